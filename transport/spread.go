@@ -22,6 +22,10 @@ const (
 	trialRTTs = 10
 	// segmentSize is what a flow carries at a time, in bytes: so little that a slow one keeps nobody waiting.
 	segmentSize = 16 << 10
+	// maxTrain is how many of them a fast flow takes at once, and trains into how many parts its congestion window is cut at least. At the
+	// end of each write a connection runs dry, and sends a short packet by itself.
+	maxTrain = 8
+	trains   = 4
 	// segmentHeader is the segment's number and its size, 32 bits each, big-endian. The end has the next number, and no size.
 	segmentHeader = 8
 )
@@ -68,21 +72,40 @@ func newSpread(main *Conn, id flowID) *spread {
 // carry sends segments on a flow until there are no more.
 func (s *spread) carry(c *Conn) {
 	defer s.carriers.Done()
+	var train []byte
 	for {
 		select {
 		case segment, more := <-s.full:
 			if !more {
 				return
 			}
-			if _, err := c.send(segment, s.over); err != nil {
+			window := c.session.conn.ConnectionStats().CongestionWindow
+			train = s.couple(train[:0], segment, min(int(window/trains/segmentSize), maxTrain))
+			if _, err := c.send(train, s.over); err != nil {
 				s.abort(err, codeAborted)
 				return
 			}
-			s.free <- segment
 		case <-s.over:
 			return
 		}
 	}
+}
+
+// couple appends a segment to train, and those that wait behind it, up to n in all.
+func (s *spread) couple(train, segment []byte, n int) []byte {
+	for more := true; more; {
+		train = append(train, segment...)
+		s.free <- segment
+		if n--; n <= 0 {
+			break
+		}
+		select {
+		case segment, more = <-s.full:
+		default:
+			more = false
+		}
+	}
+	return train
 }
 
 // Write returns when p is on its way, or will be soon.

@@ -47,6 +47,17 @@ func (t *Transport) Stats(node string) Stats {
 	return st
 }
 
+// processed is how many datagrams all connections have taken.
+func (t *Transport) processed() uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	n := t.buried
+	for s := range t.sessions {
+		n += s.conn.ConnectionStats().PacketsReceived
+	}
+	return n
+}
+
 // BytesSent returns the bytes on the wire to a node since the transport was opened: Stats.WireSent.
 func (t *Transport) BytesSent(node string) int64 { return t.Stats(node).WireSent }
 

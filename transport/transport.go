@@ -81,6 +81,7 @@ type Transport struct {
 	dialled   map[route]*dialling
 	sessions  map[*session]struct{}    // alive, dialled and accepted
 	past      map[string]*Stats        // by peer: totals of the sessions that are gone
+	buried    uint64                   // datagrams that all of them have taken
 	trips     map[string]time.Duration // by peer: the round-trip time of the last of them
 	listeners map[Kind]*listener
 }
@@ -105,7 +106,6 @@ func Listen(config Config) (*Transport, error) {
 		config: config,
 		socket: socket,
 		quic: &quic.Transport{
-			Conn:                socket,
 			ConnectionIDLength:  connectionIDLength,
 			StatelessResetKey:   &resetKey,
 			VerifySourceAddress: func(net.Addr) bool { return !handshakes.Allow() },
@@ -118,6 +118,7 @@ func Listen(config Config) (*Transport, error) {
 		listeners: map[Kind]*listener{},
 		wide:      newWideStreams(),
 	}
+	t.quic.Conn = coalesce(socket, t.processed)
 	if config.BulkRate > 0 {
 		t.limiter = rate.NewLimiter(rate.Limit(config.BulkRate), bulkChunk(config.BulkRate))
 	}
@@ -272,6 +273,7 @@ func (t *Transport) bury(s *session) {
 		t.past[s.peer] = past
 	}
 	past.add(s)
+	t.buried += s.conn.ConnectionStats().PacketsReceived
 	if rtt := s.conn.ConnectionStats().SmoothedRTT; rtt > 0 {
 		t.trips[s.peer] = rtt
 	}

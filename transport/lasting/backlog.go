@@ -5,12 +5,15 @@ import (
 	"slices"
 )
 
-// backlog is a queue of bytes that takes no more memory than it holds, but for three pieces. Its zero value is empty.
+// spares is how many blocks are kept to be used again: a receiver takes several at a time.
+const spares = 8
+
+// backlog is a queue of bytes that takes no more memory than it holds, but for some pieces. Its zero value is empty.
 type backlog struct {
 	blocks [][]byte // of the capacity piece
 	from   int      // of the first, where the queue begins
 	size   int
-	spare  []byte // nil if there is none
+	spare  [][]byte // blocks that were dropped
 }
 
 // add copies p to its end.
@@ -18,15 +21,23 @@ func (b *backlog) add(p []byte) {
 	b.size += len(p)
 	for len(p) > 0 {
 		if n := len(b.blocks); n == 0 || len(b.blocks[n-1]) == piece {
-			if b.spare == nil {
-				b.spare = make([]byte, 0, piece)
-			}
-			b.blocks, b.spare = append(b.blocks, b.spare[:0]), nil
+			b.blocks = append(b.blocks, b.block())
 		}
 		last := &b.blocks[len(b.blocks)-1]
 		n := min(len(p), piece-len(*last))
 		*last, p = append(*last, p[:n]...), p[n:]
 	}
+}
+
+// block returns an empty one.
+func (b *backlog) block() []byte {
+	last := len(b.spare) - 1
+	if last < 0 {
+		return make([]byte, 0, piece)
+	}
+	block := b.spare[last]
+	b.spare = slices.Delete(b.spare, last, last+1)
+	return block[:0]
 }
 
 // drop takes n bytes from its beginning, which it has.
@@ -35,7 +46,9 @@ func (b *backlog) drop(n int) {
 	b.from += n
 	for len(b.blocks) > 0 && (b.from >= piece || b.size == 0) {
 		b.from -= len(b.blocks[0])
-		b.spare = b.blocks[0]
+		if len(b.spare) < spares {
+			b.spare = append(b.spare, b.blocks[0])
+		}
 		b.blocks = slices.Delete(b.blocks, 0, 1)
 	}
 }
