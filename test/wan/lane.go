@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -30,7 +31,7 @@ type lane struct {
 // read takes a burst of packets from the site with that index. The router is locked.
 func (r *Router) read(from int) error {
 	for range burst {
-		n, err := unix.Read(r.sites[from].Device, r.frame[:])
+		n, err := transfer(unix.SYS_READ, r.sites[from].Device, r.frame[:])
 		if err != nil || n < headerSize {
 			if err == nil {
 				return errors.New("it was closed from the other side")
@@ -58,6 +59,15 @@ func (r *Router) read(from int) error {
 		}
 	}
 	return nil
+}
+
+// transfer reads or writes a device, which never blocks. So the runtime isn't told: its monitor would wake every 20 us to look after the thread.
+func transfer(call uintptr, device int, frame []byte) (int, error) {
+	n, _, errno := unix.RawSyscall(call, uintptr(device), uintptr(unsafe.Pointer(&frame[0])), uintptr(len(frame)))
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
 }
 
 // take returns a packet with a copy of what a device gave, in a buffer of one that has arrived.
@@ -127,7 +137,7 @@ func (r *Router) deliver(l *lane, device int, now time.Duration) (n int, wait ti
 			break
 		}
 		// What the site's kernel refuses is lost behind the WAN, as in a host that can't keep up.
-		if _, err := unix.Write(device, pkt.data); err != nil {
+		if _, err := transfer(unix.SYS_WRITE, device, pkt.data); err != nil {
 			r.log.Debug("a packet was not taken", "error", err)
 		}
 		l.counters.Delivered.add(pkt)

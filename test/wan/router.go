@@ -10,6 +10,7 @@ import (
 	"sort"
 	"sync"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -322,6 +323,10 @@ func sleep(ready []unix.PollFd, d time.Duration) {
 	if d >= 0 {
 		ts := unix.NsecToTimespec(int64(d))
 		timeout = &ts
+	}
+	if d >= 0 && d < time.Millisecond { // as good as no blocking, see transfer
+		_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(unsafe.SliceData(ready))), uintptr(len(ready)), uintptr(unsafe.Pointer(timeout)), 0, 0, 0)
+		return
 	}
 	unix.Ppoll(ready, timeout, nil) //nolint:errcheck // a signal is as good as a wake-up
 }
