@@ -25,6 +25,9 @@ type HandlerConfig struct {
 	Log   *slog.Logger
 }
 
+// compressFrom is the size in bytes from which answers are compressed. gzip clears a MiB for each, also for the progress of a move.
+const compressFrom = 4 << 10
+
 // handler implements the Connect services: it finds the node that has to answer and asks it, or the backend.
 type handler struct {
 	backend Backend
@@ -36,6 +39,7 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	h := &handler{backend: backend, config: config}
 	options := []connect.HandlerOption{
 		connect.WithReadMaxBytes(maxMessage),
+		connect.WithCompressMinBytes(compressFrom),
 		connect.WithInterceptors(&outcome{log: config.Log}),
 	}
 	mux := http.NewServeMux()

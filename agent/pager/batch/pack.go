@@ -22,6 +22,10 @@ const (
 	// remeasure is after how many contents that weren't packed, because the link is faster, one is: to see whether it still is.
 	remeasure = 32
 
+	// maxShunned bounds how many full contents are not even looked at after some that didn't shrink: memory comes in long stretches of
+	// one kind, and to pack in vain takes as long as to encrypt.
+	maxShunned = 16
+
 	// worth is how small the packed content has to be for it: below 15/16 of what it was.
 	worthNumerator, worthDenominator = 15, 16
 )
@@ -32,6 +36,8 @@ type packer struct {
 	linkRate func() float64
 	rate     float64 // of packing, in bytes a second, as measured; 0 before the first
 	passed   int     // contents that weren't packed since, because the link is faster
+	vain     int     // full contents in a row that were looked at, and didn't shrink
+	shunned  int     // so many are not looked at from now on
 	now      func() time.Time
 	sample   []byte
 	tried    []byte
@@ -47,9 +53,29 @@ func newPacker(linkRate func() float64) (*packer, error) {
 	return &packer{zstd: enc, linkRate: linkRate, now: time.Now}, nil
 }
 
-// pack appends content to b, packed if that pays: if the link is slower than packing is, and a sample of the content shrinks.
+// pack appends content to b, packed if that pays: if the link is slower than packing is, and the content shrinks.
 func (p *packer) pack(b, content []byte) ([]byte, byte) {
-	if len(content) == 0 || p.linkIsFaster() || !p.shrinks(content) {
+	if len(content) == 0 || p.linkIsFaster() {
+		return append(b, content...), unpacked
+	}
+	if len(content) < MaxContent { // the end of a round, or small changes
+		return p.try(b, content)
+	}
+	if p.shunned > 0 {
+		p.shunned--
+		return append(b, content...), unpacked
+	}
+	b, packing := p.try(b, content)
+	if p.vain++; packing == packed {
+		p.vain = 0
+	}
+	p.shunned = min(p.vain/2, maxShunned)
+	return b, packing
+}
+
+// try packs content if a sample of it shrinks, and all of it does.
+func (p *packer) try(b, content []byte) ([]byte, byte) {
+	if !p.shrinks(content) {
 		return append(b, content...), unpacked
 	}
 	begun, start := p.now(), len(b)

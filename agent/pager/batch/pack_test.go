@@ -63,6 +63,27 @@ func TestALinkFasterThanPackingGetsContentsAsTheyAre(t *testing.T) {
 	require.Equal(t, packed, packing, "packing is faster now")
 }
 
+func TestPackingGoesOnSoonAfterAStretchThatDoesNotShrink(t *testing.T) {
+	p, err := newPacker(nil)
+	require.NoError(t, err)
+	random, text := randomBytes(MaxContent), bytes.Repeat([]byte("drover, "), MaxContent/8)
+	for p.shunned < maxShunned {
+		p.pack(nil, random)
+		require.Less(t, p.vain, 100)
+	}
+	_, packing := p.pack(nil, text[:1000])
+	require.Equal(t, packed, packing, "what a frozen pod waits for")
+	for range maxShunned {
+		_, packing = p.pack(nil, text)
+		require.Equal(t, unpacked, packing)
+	}
+	for range 3 {
+		_, packing = p.pack(nil, text)
+		require.Equal(t, packed, packing)
+		p.pack(nil, random) // a single one changes nothing
+	}
+}
+
 // BenchmarkIncompressible is what finding out costs: 2 % of a core at 125 MB/s are 42 µs a content.
 func BenchmarkIncompressible(b *testing.B) {
 	p, err := newPacker(nil)
