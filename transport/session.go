@@ -44,7 +44,7 @@ type session struct {
 	payloadSent     atomic.Int64
 	payloadReceived atomic.Int64
 	warmRate        atomic.Uint64             // bytes a second that were under way then
-	warmWindow      atomic.Uint64             // the congestion window, in bytes, when Warm was done; 0: never
+	warmWindow      atomic.Uint64             // the congestion window, in bytes, that filled the path when Warm was done; 0: never
 	warmed          atomic.Pointer[time.Time] // when the peer last did that; nil: never
 	lastHeard       atomic.Pointer[time.Time] // when anything last arrived, at most a heartbeat too late; nil: never
 }

@@ -80,8 +80,9 @@ func (c *Conn) warm(ctx context.Context) (sent int64, err error) {
 		last, lastAt = now, time.Now()
 	}
 	now := s.conn.ConnectionStats()
-	s.warmRate.Store(uint64(float64(now.CongestionWindow) / max(now.LatestRTT, time.Millisecond).Seconds()))
-	s.warmWindow.Store(now.CongestionWindow)
+	rate := float64(now.CongestionWindow) / max(now.LatestRTT, time.Millisecond).Seconds()
+	s.warmRate.Store(uint64(rate))
+	s.warmWindow.Store(max(1, uint64(rate*now.MinRTT.Seconds()))) // the rest of it stands in a queue, and the next losses take it
 	return sent, nil
 }
 

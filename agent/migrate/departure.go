@@ -40,6 +40,7 @@ type Departure struct {
 
 	// What a step leaves for those after it.
 	offer      Offer
+	warming    *task[any] // the path finds its speed while both ends prepare
 	upper      Upper
 	uppers     int
 	packed     time.Time // when the last of them was begun
@@ -197,9 +198,6 @@ func (d *Departure) prepare(ctx context.Context) error {
 }
 
 func (d *Departure) presync(ctx context.Context) error {
-	if err := d.warm(ctx); err != nil { // before anything else has spoilt the path's first speed
-		return err
-	}
 	for _, l := range d.offer.Missing {
 		err := d.target.SendLayer(ctx, d.plan, l, func(w io.Writer) error { return d.source.Layer(ctx, l, d.pace.over(ctx, w)) })
 		if err != nil {
@@ -216,6 +214,9 @@ func (d *Departure) presync(ctx context.Context) error {
 		}
 	}
 	if err := d.sendFiles(ctx); err != nil {
+		return err
+	}
+	if _, err := d.warming.wait(ctx); err != nil {
 		return err
 	}
 	return d.warm(ctx) // again: what was sent meanwhile may have met losses
@@ -327,6 +328,9 @@ func (d *Departure) last() string {
 
 // close frees what the steps left open. A move that ended has nothing else left.
 func (d *Departure) close() {
+	if d.warming != nil {
+		d.warming.end()
+	}
 	if d.milestones != nil {
 		_ = d.milestones.Close()
 	}

@@ -184,6 +184,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	if refusals := ahead.Refusals(); len(refusals) > 0 {
 		return &RefusedError{Target: d.plan.Target, Refusals: refusals}
 	}
+	d.warming = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.warm(ctx) })
 	d.offer = ahead.Offer
 	d.notes = strings.Join(append([]string{d.offer.Note}, ahead.Warnings()...), "; ")
 	if d.plan.Mode != StopCopy && d.offer.NoPages != "" {
