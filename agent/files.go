@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -29,6 +30,11 @@ type tree struct {
 	dir  string
 }
 
+// rootTrees begins the names of those that are the writable layers of containers.
+const rootTrees = "root/"
+
+func (t tree) isRoot() bool { return strings.HasPrefix(t.name, rootTrees) }
+
 // trees are the pod's directories on this host: the writable layers of its containers, and its volumes on disk. They need
 // not exist yet.
 func (h *host) trees(p state.Pod) ([]tree, error) {
@@ -38,7 +44,7 @@ func (h *host) trees(p state.Pod) ([]tree, error) {
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, tree{"root/" + c.Name, root.Upper})
+		all = append(all, tree{rootTrees + c.Name, root.Upper})
 	}
 	dirs, err := h.volumeDirs(p)
 	if err != nil {
@@ -64,7 +70,7 @@ func (h *host) places(p state.Pod) (all []tree, named map[string]string, err err
 		if err != nil {
 			return nil, nil, err
 		}
-		all = append(all, tree{"root/" + c.Name, upper})
+		all = append(all, tree{rootTrees + c.Name, upper})
 	}
 	m, err := pod.ParseManifest(p.Manifest)
 	if err != nil {

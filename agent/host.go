@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"log/slog"
@@ -111,30 +110,4 @@ func processes(cgroup string) ([]int, error) {
 		pids = append(pids, pid)
 	}
 	return pids, nil
-}
-
-// mappedFiles lists the files that a pod's processes map shared and writable, by their path in its root file system,
-// without the leading slash: a store through such a mapping need not show in the file's times.
-func mappedFiles(cgroup string) (map[string]bool, error) {
-	pids, err := processes(cgroup)
-	if err != nil {
-		return nil, err
-	}
-	mapped := map[string]bool{}
-	for _, pid := range pids {
-		f, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
-		if err != nil {
-			continue // it has ended
-		}
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			// 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
-			if fields := strings.Fields(lines.Text()); len(fields) >= 6 && fields[1][1] == 'w' && fields[1][3] == 's' {
-				if path, ok := strings.CutPrefix(strings.Join(fields[5:], " "), "/"); ok {
-					mapped[path] = true
-				}
-			}
-		}
-		f.Close()
-	}
-	return mapped, nil
 }

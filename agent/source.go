@@ -30,7 +30,11 @@ func (s source) Layer(ctx context.Context, d state.Digest, w io.Writer) error {
 
 // Upper implements [migrate.Source].
 func (s source) Upper(p state.Pod) (migrate.Upper, error) {
-	return s.files(p), nil
+	f := s.files(p)
+	if err := f.watch(); err != nil {
+		return nil, err
+	}
+	return f, nil
 }
 
 func (s source) files(p state.Pod) *files {

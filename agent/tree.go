@@ -8,7 +8,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -37,6 +37,8 @@ type files struct {
 	pod  state.Pod
 	last map[string]volumes.Manifest
 	logs map[string]logMark
+	// watches are those of its volumes, by the names of their trees; nil if all files are looked at.
+	watches map[string]*volumes.Watch
 	// still is when the pod stood still last, so that no write to its files was under way.
 	still time.Time
 }
@@ -97,17 +99,15 @@ func (f *files) pack(ctx context.Context, w io.Writer, final bool) error {
 	} else if err := f.settle(ctx, trees); err != nil {
 		return err
 	}
-	mapped := map[string]map[string]bool{}
-	for _, c := range f.pod.Containers {
-		if mapped[c.Name], err = mappedFiles(f.host.runtime.Freezer(f.pod.UID, c.Name).Path()); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
+	used, err := f.host.filesInUse(f.pod)
+	if err != nil {
+		return err
 	}
 	for _, t := range trees {
 		if err := wire.WriteMessage(w, frameTree, section{Name: t.name}); err != nil {
 			return err
 		}
-		m, _, err := volumes.Pack(ctx, w, t.dir, f.last[t.name], func(path string) bool { return isMapped(mapped, t.name, path) })
+		m, err := f.packTree(ctx, w, t, used)
 		if err != nil {
 			return err
 		}
@@ -142,20 +142,39 @@ func (f *files) settle(ctx context.Context, trees []tree) error {
 	return err
 }
 
-// isMapped says whether a container maps that file of a tree. Where a volume is mounted, or which part of it, isn't looked up: a file of that
-// name is taken for it.
-func isMapped(mapped map[string]map[string]bool, tree, path string) bool {
-	if container, ok := strings.CutPrefix(tree, "root/"); ok {
-		return mapped[container][path]
+func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (m volumes.Manifest, err error) {
+	if watch := f.watches[t.name]; watch != nil {
+		m, _, err = watch.Pack(ctx, w, f.last[t.name], used.mappedIn(t), used.open)
+	} else {
+		m, _, err = volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
 	}
-	for _, files := range mapped {
-		for file := range files {
-			if filepath.Base(file) == filepath.Base(path) {
-				return true
-			}
+	return m, err
+}
+
+// watch has the kernel tell what changes in the pod's volumes, until Close.
+func (f *files) watch() error {
+	trees, err := f.host.trees(f.pod)
+	if err != nil {
+		return err
+	}
+	f.watches = map[string]*volumes.Watch{}
+	for _, t := range slices.DeleteFunc(trees, tree.isRoot) {
+		w, err := volumes.OpenWatch(t.dir)
+		if err != nil {
+			return errors.Join(err, f.Close())
 		}
+		f.watches[t.name] = w
 	}
-	return false
+	return nil
+}
+
+// Close implements [migrate.Upper].
+func (f *files) Close() (err error) {
+	for _, w := range f.watches {
+		err = errors.Join(err, w.Close())
+	}
+	f.watches = nil
+	return err
 }
 
 // packLog sends what a log has grown by. One that was begun anew is sent anew.

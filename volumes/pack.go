@@ -18,7 +18,7 @@ import (
 
 // Stats says what a round did.
 type Stats struct {
-	Scanned  int   // files of all types in the upper
+	Scanned  int   // files of all types that were looked at
 	Compared int   // of them, those that may have changed since the round before
 	Shipped  int   // of them, those that were written to the snapshot
 	Deleted  int   // paths that the snapshot names as gone; what was below them isn't counted
@@ -47,6 +47,11 @@ func pack(ctx context.Context, w io.Writer, upper string, since Manifest, force 
 	if err != nil {
 		return Manifest{}, Stats{}, err
 	}
+	return packScanned(ctx, w, upper, since, now, force)
+}
+
+// packScanned writes what differs between two looks at an upper.
+func packScanned(ctx context.Context, w io.Writer, upper string, since, now Manifest, force func(string) bool) (Manifest, Stats, error) {
 	t, err := openTree(upper)
 	if err != nil {
 		return Manifest{}, Stats{}, err
@@ -290,7 +295,7 @@ func (p *packer) shipLink(name, first string) error {
 	_, had := p.has.files[name]
 	p.has.files[name] = p.has.files[first]
 	old, of := p.since.files[name], p.since.files[first]
-	if had && p.kept[first] && old.linked() && old.ino == of.ino {
+	if had && p.kept[first] && old.linked() && of.linked() && old.ino == of.ino { // a scan may have seen one before it had the other
 		return nil
 	}
 	return p.entry(&entry{path: name, hard: true, link: first})

@@ -279,3 +279,20 @@ func TestWhatIsInDoubtIsLookedAtAgain(t *testing.T) {
 	_, stats = ship(t, from, to, known, nil)
 	require.Positive(t, stats.Compared)
 }
+
+func TestANameThatAFileGotDuringAScanBecomesALink(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(from, "a"), []byte("content"), 0o600))
+	before, err := Scan(t.Context(), from)
+	require.NoError(t, err)
+	require.NoError(t, os.Link(filepath.Join(from, "a"), filepath.Join(from, "b")))
+	seen, err := Scan(t.Context(), from)
+	require.NoError(t, err)
+	seen.files["a"] = before.files["a"]
+	var wire bytes.Buffer
+	known, _, err := packScanned(t.Context(), &wire, from, Manifest{}, seen, nil)
+	require.NoError(t, err)
+	require.NoError(t, Apply(t.Context(), &wire, to))
+	ship(t, from, to, known, nil)
+	requireSameTree(t, from, to)
+}

@@ -343,4 +343,9 @@ func (d *Departure) close() {
 		d.images.end()
 	}
 	d.closeMemory()
+	if d.upper != nil {
+		if err := d.upper.Close(); err != nil {
+			d.Log.Warn("ending the watch over a pod's files", "move", d.plan.ID, "err", err)
+		}
+	}
 }

@@ -55,6 +55,8 @@ type Upper interface {
 	Known(r io.Reader) error
 	// Pack writes what changed since the last Pack. final is set under the freeze.
 	Pack(ctx context.Context, w io.Writer, final bool) error
+	// Close ends what watches the files.
+	Close() error
 }
 
 // Memory is a pod's memory on its way to the target. Until Close something of it may be in the pod, and watch it.

@@ -243,6 +243,8 @@ func (u upper) Known(r io.Reader) error {
 	return errors.Join(u.at("known", func() error { return nil }), drained(r))
 }
 
+func (upper) Close() error { return nil }
+
 func (u upper) Pack(_ context.Context, w io.Writer, _ bool) error {
 	return u.at("pack", func() error { _, err := w.Write([]byte("upper")); return err })
 }

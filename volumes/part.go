@@ -1,0 +1,183 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// errBeyond says that a change reaches beyond the files that were touched.
+var errBeyond = errors.New("more has changed than was looked at")
+
+// A part is what of a directory may have changed since a round: files that were touched or are in doubt, and all that is right in such
+// directories. It is packed as if there were nothing else.
+type part struct {
+	dir    string
+	whole  Manifest
+	before Manifest
+	now    scanner
+	listed map[string]bool // directories
+}
+
+// scanPart looks at that part, and changes nothing of since.
+func scanPart(ctx context.Context, dir string, since Manifest, touched Inodes) (*part, error) {
+	t, err := openTree(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer t.close()
+	p := &part{dir: dir, whole: since, now: scanner{ctx: ctx, started: time.Now(), Manifest: Manifest{files: map[string]record{}}}}
+	p.choose(touched)
+	for _, name := range p.before.order {
+		if err := p.look(t, name); err != nil {
+			return nil, err
+		}
+	}
+	for name, r := range p.now.files {
+		if old := p.before.files[name]; r.linked() && !touched[r.ino] && !r.same(old) { // its other names may be anywhere
+			return nil, errBeyond
+		}
+	}
+	slices.SortFunc(p.now.order, comparePaths)
+	return p, nil
+}
+
+// choose finds what was known of the part.
+func (p *part) choose(touched Inodes) {
+	files := map[string]record{".": p.whole.files["."]}
+	p.listed = map[string]bool{}
+	for name, r := range p.whole.files {
+		if r.unsure || touched[r.ino] {
+			files[name] = r
+			if r.isDir() {
+				p.listed[name] = true
+			}
+		}
+	}
+	if len(p.listed) > 0 {
+		for _, name := range p.whole.order {
+			if p.listed[parentOf(name)] {
+				files[name] = p.whole.files[name]
+			}
+		}
+	}
+	p.addNames(files, touched)
+	p.before = Manifest{files: files, order: slices.SortedFunc(maps.Keys(files), comparePaths), round: p.whole.round, has: p.whole.has}
+}
+
+// addNames adds the other names of those files that have several, and counts them as touched.
+func (p *part) addNames(files map[string]record, touched Inodes) {
+	linked := Inodes{}
+	for _, r := range files {
+		if r.linked() && !touched[r.ino] {
+			linked[r.ino], touched[r.ino] = true, true
+		}
+	}
+	if len(linked) == 0 {
+		return
+	}
+	for name, r := range p.whole.files {
+		if linked[r.ino] {
+			files[name] = r
+		}
+	}
+}
+
+// look records what has become of a name that was known.
+func (p *part) look(t *tree, name string) error {
+	dir, base, err := t.parent(name)
+	if err != nil {
+		return err
+	}
+	old := p.before.files[name]
+	if !old.isDir() {
+		return p.now.file(dir, base, name)
+	}
+	var st unix.Stat_t
+	if err := unix.Fstatat(dir, base, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return err
+	}
+	r := recordOf(&st, p.now.started)
+	if r.ino != old.ino || !r.isDir() || !p.listed[name] && !r.same(old) { // all that was below it may be gone
+		return errBeyond
+	}
+	if p.now.add(name, r); !p.listed[name] {
+		return nil
+	}
+	return p.list(t, name)
+}
+
+// list records what is new in a directory.
+func (p *part) list(t *tree, name string) error {
+	fd, err := t.open(name, unix.O_RDONLY|unix.O_DIRECTORY)
+	if err != nil {
+		return err
+	}
+	dir := os.NewFile(uintptr(fd), name)
+	defer dir.Close()
+	names, err := dir.Readdirnames(-1)
+	if err != nil {
+		return err
+	}
+	for _, base := range names {
+		child := strings.TrimPrefix(name+"/", "./") + base
+		if _, known := p.before.files[child]; known {
+			continue
+		}
+		if err := p.now.file(fd, base, child); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// pack writes what has changed, and returns what the receiver knows of the whole then.
+func (p *part) pack(ctx context.Context, w io.Writer, force func(string) bool) (Manifest, Stats, error) {
+	now, stats, err := packScanned(ctx, w, p.dir, p.before, p.now.Manifest, force)
+	if err != nil {
+		return Manifest{}, stats, fmt.Errorf("packing %s: %w", p.dir, err)
+	}
+	whole, gone := p.whole, map[string]bool{}
+	for _, name := range p.before.order {
+		if _, there := now.files[name]; !there {
+			gone[name] = true
+			delete(whole.files, name)
+		}
+	}
+	whole.order = slices.DeleteFunc(whole.order, func(name string) bool { return gone[name] })
+	for _, name := range now.order {
+		if _, had := whole.files[name]; !had {
+			whole.order = append(whole.order, name)
+		}
+		whole.files[name] = now.files[name]
+	}
+	whole.round = now.round
+	return whole, stats, nil
+}
+
+// parentOf is path.Dir of a path that is clean, in a fifth of the time.
+func parentOf(name string) string {
+	if i := strings.LastIndexByte(name, '/'); i >= 0 {
+		return name[:i]
+	}
+	return "."
+}
+
+// comparePaths orders as a scan does: right behind a directory all that it holds.
+func comparePaths(a, b string) int {
+	key := func(name string) string {
+		if name == "." {
+			return ""
+		}
+		return strings.ReplaceAll(name, "/", "\x00")
+	}
+	return strings.Compare(key(a), key(b))
+}
