@@ -129,7 +129,7 @@ func (a *agent) open(ctx context.Context) error {
 
 func (a *agent) openHost(ctx context.Context) error {
 	c := a.config
-	h := &host{node: c.Node, stateDir: c.StateDir, runDir: c.RunDir, log: a.log}
+	h := &host{node: c.Node, stateDir: c.StateDir, runDir: c.RunDir, log: a.log, flags: a.openFlags()}
 	var err error
 	if h.checkpoints, err = checkpoint.Open(filepath.Join(c.StateDir, "checkpoints")); err != nil {
 		return err

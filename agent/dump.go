@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/criu/vmflags"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 )
@@ -39,6 +40,17 @@ type partDump struct {
 	dir       string
 	watcher   *criu.Watcher
 	finished  sync.Once
+}
+
+// openFlags opens what spares dumps a look at every page, if this kernel can.
+func (a *agent) openFlags() criu.Flags {
+	flags, err := vmflags.Open()
+	if err != nil {
+		a.log.Info("pods that move stand still for some 12 ms more a GiB", "cure", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
+		return nil
+	}
+	a.onClose(flags.Close)
+	return flags
 }
 
 // Dump implements [migrate.Source].
@@ -98,7 +110,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 		if i > 0 {
 			memory = nil
 		}
-		part, err := startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, memory, found.Watched[one.Name], p.Mode != migrate.StopCopy, leave)
+		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, memory, found.Watched[one.Name], p.Mode != migrate.StopCopy, leave)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", one.Name, err)
 		}
@@ -109,7 +121,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 }
 
 // startPart starts CRIU for a container. The watch over its images goes on for life.
-func startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, lazy, leaveShared bool) (*partDump, error) {
+func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, lazy, leaveShared bool) (*partDump, error) {
 	if err := freshDirs(images, work); err != nil {
 		return nil, err
 	}
@@ -120,7 +132,7 @@ func startPart(ctx, life context.Context, images, work string, of pod.Checkpoint
 	options := criu.DumpOptions{
 		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work, Lazy: lazy, LeaveShared: leaveShared,
-		Apart: of.Apart,
+		Apart: of.Apart, Flags: s.flags,
 	}
 	if leaveShared {
 		options.LeaveFile = crossesApart

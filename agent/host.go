@@ -30,6 +30,7 @@ type host struct {
 	layers           *volumes.Store
 	router           *router
 	runtime          *pod.Runtime
+	flags            criu.Flags // nil where the kernel doesn't tell
 	fenced           *fenced
 	pagers           *pagers
 	stores           *stores

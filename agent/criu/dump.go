@@ -47,6 +47,7 @@ type DumpOptions struct {
 	Work        string                 // directory for the log and the marker of this dump; another one
 	Lazy        bool                   // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
 	LeaveShared bool                   // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
+	Flags       Flags                  `json:"-"` // spares CRIU a look at every page; may be nil
 	Program     string                 // CRIU; found in PATH when empty
 	Apart       []string               // a command that starts the one behind it where it outlives the caller, by exec; may be empty
 }
@@ -161,7 +162,7 @@ func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
 		case "":
 			return nil
 		case "network-lock":
-			err = call(onLock)
+			err = errors.Join(call(onLock), d.tellFlags())
 		case "post-dump":
 			err = d.dumped(ctx, onDumped)
 		}

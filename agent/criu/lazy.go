@@ -27,6 +27,8 @@ const (
 	skipRouteEvents = "skip-route-events"
 	// gateOption has CRIU do itself what the gate's script does, without starting it three times and more.
 	gateOption = "gate"
+	// vmflagsDir has it take the flags of mappings from files.
+	vmflagsDir = "vmflags-dir"
 )
 
 // knows says which of its options that CRIU has. It refuses a request with one that it doesn't know.
@@ -49,7 +51,10 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 	if o.LeaveShared && !has(shmemExternal) {
 		return nil, fmt.Errorf("%s can't leave out shared memory, it lacks the patches in configs/criu; run `drover doctor`", named(o.Program))
 	}
-	config := ""
+	config := "file-validation filesize\n" // files are verified by digests; else a restore reads each library for its build id
+	if has(vmflagsDir) {
+		config += vmflagsDir + " " + flagsDir + "\n"
+	}
 	if has(skipRouteEvents) {
 		config += skipRouteEvents + "\n"
 	}

@@ -20,6 +20,16 @@ import (
 // What it can't take back is a system call that CRIU was just having a process make, by code that it had written over that of the
 // process: that one crashes (compel/src/lib/infect.c, compel_execute_syscall). Code that is there whole finds its own way out.
 func mend(cgroup string) error {
+	return eachProcess(cgroup, func(pid int) error {
+		if err := mendProcess(pid); err != nil {
+			return fmt.Errorf("taking back what CRIU has left in process %d: %w", pid, err)
+		}
+		return nil
+	})
+}
+
+// eachProcess does something to the processes of a cgroup, which may be gone.
+func eachProcess(cgroup string, do func(pid int) error) error {
 	list, err := os.ReadFile(filepath.Join(cgroup, "cgroup.procs"))
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ENODEV) {
 		return nil
@@ -30,10 +40,10 @@ func mend(cgroup string) error {
 	for _, field := range strings.Fields(string(list)) {
 		pid, err := strconv.Atoi(field)
 		if err == nil && pid > 0 {
-			err = mendProcess(pid)
+			err = do(pid)
 		}
 		if err != nil {
-			return fmt.Errorf("taking back what CRIU has left in process %s: %w", field, err)
+			return err
 		}
 	}
 	return nil

@@ -95,7 +95,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	}
 	has := knows(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
-	f.Patched = has(gateOption) // the newest of the options
+	f.Patched = has(gateOption) // it came after them
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {
 		f.KernelRelease = unix.ByteSliceToString(name.Release[:])

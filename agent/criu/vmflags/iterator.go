@@ -1,0 +1,132 @@
+package vmflags
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unsafe"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
+	"golang.org/x/sys/unix"
+)
+
+// mapping is what the program writes of each.
+type mapping struct{ start, end, flags uint64 }
+
+const mappingSize = int(unsafe.Sizeof(mapping{}))
+
+// load loads a program that the kernel calls for each mapping of a task: Documentation/bpf/bpf_iterators.rst. It is given a struct
+// bpf_iter__task_vma (kernel/bpf/task_iter.c).
+func load() (*ebpf.Program, error) {
+	types := btf.NewCache()
+	kernel, err := types.Kernel()
+	if err != nil {
+		return nil, err
+	}
+	var area *btf.Struct
+	if err := kernel.TypeByName("vm_area_struct", &area); err != nil {
+		return nil, err
+	}
+	const meta, vma, seq = 0, 16, 0 // offsets in that, and in struct bpf_iter_meta
+	code := asm.Instructions{
+		asm.LoadMem(asm.R2, asm.R1, vma, asm.DWord),
+		asm.JEq.Imm(asm.R2, 0, "end"), // behind the last one
+	}
+	for i, field := range []string{"vm_start", "vm_end", "vm_flags"} {
+		at, has := offsetOf(area, field)
+		if !has {
+			return nil, fmt.Errorf("this kernel's mappings have no %s", field)
+		}
+		code = append(code, asm.LoadMem(asm.R3, asm.R2, int16(at), asm.DWord), asm.StoreMem(asm.RFP, int16(8*i-mappingSize), asm.R3, asm.DWord))
+	}
+	code = append(code,
+		asm.LoadMem(asm.R1, asm.R1, meta, asm.DWord),
+		asm.LoadMem(asm.R1, asm.R1, seq, asm.DWord),
+		asm.Mov.Reg(asm.R2, asm.RFP),
+		asm.Add.Imm(asm.R2, -int32(mappingSize)),
+		asm.Mov.Imm(asm.R3, int32(mappingSize)),
+		asm.FnSeqWrite.Call(),
+		asm.Mov.Imm(asm.R0, 0).WithSymbol("end"),
+		asm.Return(),
+	)
+	const name = "vmflags"
+	loaded, err := ebpf.NewCollectionWithOptions(&ebpf.CollectionSpec{Programs: map[string]*ebpf.ProgramSpec{name: {
+		Name: name, Type: ebpf.Tracing, AttachType: ebpf.AttachTraceIter, AttachTo: "task_vma", Instructions: code,
+		License: "Dual MIT/GPL", // of these instructions: the kernel shows its structures to no others
+	}}}, ebpf.CollectionOptions{Cache: types})
+	if err != nil {
+		return nil, err
+	}
+	return loaded.DetachProgram(name), nil
+}
+
+// offsetOf finds a field, also within those that have no name, and tells how many bytes are before it.
+func offsetOf(in btf.Type, field string) (at uint32, has bool) {
+	var members []btf.Member
+	switch in := btf.UnderlyingType(in).(type) {
+	case *btf.Struct:
+		members = in.Members
+	case *btf.Union:
+		members = in.Members
+	}
+	for _, m := range members {
+		if m.Name == "" {
+			at, has = offsetOf(m.Type, field)
+		}
+		if has || m.Name == field {
+			return m.Offset.Bytes() + at, true
+		}
+	}
+	return 0, false
+}
+
+// list runs the program over the mappings of a process.
+func (r *Reader) list(pid int) ([]mapping, error) {
+	f, err := r.iterate(pid)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	var all []mapping
+	var b [mappingSize]byte
+	for written, last := bufio.NewReader(f), uint64(0); ; {
+		_, err := io.ReadFull(written, b[:])
+		if err != nil && (!errors.Is(err, io.EOF) || len(all) == 0) {
+			return nil, err
+		}
+		m := mapping{binary.NativeEndian.Uint64(b[:]), binary.NativeEndian.Uint64(b[8:]), binary.NativeEndian.Uint64(b[16:])}
+		if err != nil || m.end <= last { // some kernels begin again, for ever
+			return all, nil
+		}
+		all, last = append(all, m), m.end
+	}
+}
+
+// iterate opens what the program writes of one task. cilium/ebpf can only have it run over all that there are.
+func (r *Reader) iterate(pid int) (*os.File, error) {
+	task := struct{ tid, pid, pidfd, _ uint32 }{tid: uint32(pid)} // union bpf_iter_link_info of linux/bpf.h
+	link, err := bpf(unix.BPF_LINK_CREATE, &struct {
+		program, _, attachType, _ uint32
+		info                      unsafe.Pointer
+		infoSize, _               uint32
+	}{program: uint32(r.program.FD()), attachType: unix.BPF_TRACE_ITER, info: unsafe.Pointer(&task), infoSize: uint32(unsafe.Sizeof(task))})
+	if err != nil {
+		return nil, err
+	}
+	defer link.Close()
+	return bpf(unix.BPF_ITER_CREATE, &struct{ link, _ uint32 }{link: uint32(link.Fd())})
+}
+
+// bpf is a command of bpf(2) that opens something.
+func bpf[Attributes any](command uintptr, a *Attributes) (*os.File, error) {
+	fd, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(a)), unsafe.Sizeof(*a))
+	if errno != 0 {
+		return nil, os.NewSyscallError("bpf", errno)
+	}
+	return os.NewFile(fd, "bpf"), nil
+}
