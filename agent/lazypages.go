@@ -29,13 +29,13 @@ func (l *leaving) checkAddedIn(i migrate.Image) error {
 // checkAdded makes sure that CRIU has left no page of a process out of the images that is not sent either, unless it is zero.
 func (l *leaving) checkAdded(container string, pid int, found []criu.Extent) error {
 	space := pager.Space{Container: container, Pid: pid}
-	var lazy []pager.Run
-	for _, e := range found {
-		if e.Lazy {
-			lazy = append(lazy, pager.Run{Space: space, Start: e.Address, Pages: int(e.Pages)})
+	return l.watch.CheckAdded(space, func(yield func(pager.Run) bool) {
+		for _, e := range found {
+			if e.Lazy && !yield(pager.Run{Space: space, Start: e.Address, Pages: int(e.Pages)}) {
+				return
+			}
 		}
-	}
-	return l.watch.CheckAdded(space, lazy)
+	})
 }
 
 // hugePage is what a transparent huge page has, in bytes.

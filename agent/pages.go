@@ -171,8 +171,7 @@ func (d destination) Image(ctx context.Context, p migrate.Plan, name string, r i
 	if err != nil {
 		return migrate.File{}, err
 	}
-	sum := sha256.New()
-	size, err := d.unpack(ctx, p, io.MultiWriter(&sparing{file: f, spare: spare}, sum), r)
+	size, digest, err := d.unpack(ctx, p, &sparing{file: f, spare: spare}, r)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return migrate.File{}, err
 	}
@@ -181,27 +180,28 @@ func (d destination) Image(ctx context.Context, p migrate.Plan, name string, r i
 			d.log.Warn("CRIU starts only when the pod has come", "pod", p.Pod.Name, "move", p.ID, "err", err)
 		}
 	}
-	return migrate.File{Name: name, Size: size, Digest: sha256Digest(sum.Sum(nil))}, nil
+	return migrate.File{Name: name, Size: size, Digest: sha256Digest(digest)}, nil
 }
 
-// unpack writes an image out.
-func (d destination) unpack(ctx context.Context, p migrate.Plan, w io.Writer, r io.Reader) (int64, error) {
+// unpack writes an image out, and returns its SHA-256.
+func (d destination) unpack(ctx context.Context, p migrate.Plan, w io.Writer, r io.Reader) (size int64, digest []byte, err error) {
 	if p.Mode == migrate.StopCopy {
-		return io.Copy(w, r)
+		sum := sha256.New()
+		size, err := io.Copy(io.MultiWriter(w, sum), r)
+		return size, sum.Sum(nil), err
 	}
 	s, err := d.stores.get(ctx, p.ID)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
-	size, err := s.Image(r, w)
-	if err != nil {
-		return size, err
+	if size, digest, err = s.Image(r, w); err != nil {
+		return 0, nil, err
 	}
 	n, err := io.Copy(io.Discard, r) // the end of the body comes after that of the image
 	if err == nil && n > 0 {
 		err = fmt.Errorf("%d bytes follow an image", n)
 	}
-	return size, err
+	return size, digest, err
 }
 
 // forgetPages removes what has come of the pod's memory. No process of the pod is here.

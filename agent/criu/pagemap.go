@@ -88,7 +88,8 @@ func ReadPagemap(path string) ([]Extent, error) {
 var errPagemap = errors.New("not an image of what it should be of")
 
 func parsePagemap(data []byte) (found []Extent, err error) {
-	head := true
+	const entrySize = 20 // bytes, as a rule
+	head, found := true, make([]Extent, 0, len(data)/entrySize)
 	err = messages(data, pagemapMagic, func(entry []byte) error {
 		if head {
 			head = false

@@ -7,7 +7,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"runtime/debug"
 	"strconv"
 	"syscall"
 	"time"
@@ -196,7 +195,6 @@ const maxDescriptors = maxSpaces + maxContainers + maxConns + maxClients + 256
 // secure makes sure of what the pager needs when memory is short: that it isn't what the kernel ends, and doesn't wait for a disk.
 // What can't be had is done without.
 func secure() {
-	debug.FreeOSMemory() // before the memory is locked, which it would stay
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)
 	// Of what is there: not of the store, which is mapped later. On fault, as the kernel would also fill the 64 MiB in which Go's
 	// heap grows.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"syscall"
@@ -117,6 +118,8 @@ func (w *Prepared) start(ctx context.Context, containers []Container) error {
 
 // Await reads the orders of a pager that was prepared: which containers it serves. None are the order to end.
 func Await(orders io.Reader) (containers []Container, err error) {
+	debug.FreeOSMemory() // before the memory is locked, which it would stay
+	secure()             // it takes its time only once, and as yet the pod runs
 	text, err := io.ReadAll(io.LimitReader(orders, maxOrders))
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the start of a pager: %w", err)

@@ -3,13 +3,14 @@ package memory
 import (
 	"bytes"
 	"fmt"
+	"iter"
 
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
 // CheckAdded makes sure that of these pages of a frozen process, which somebody has found after the last scan, that has missed none but such of
 // zeros. The kernel adds those also to frozen processes, where it makes a huge page of small ones and of gaps between them (mm/khugepaged.c).
-func (m *Memory) CheckAdded(of pager.Space, found []pager.Run) error {
+func (m *Memory) CheckAdded(of pager.Space, found iter.Seq[pager.Run]) error {
 	var content []byte
 	for _, s := range m.unseen(of, found) {
 		if content == nil {
@@ -39,13 +40,14 @@ func (m *Memory) noteSeen() {
 }
 
 // unseen is what of these pages the last scan hasn't found.
-func (m *Memory) unseen(of pager.Space, found []pager.Run) []span {
-	var all []span
-	for _, r := range found {
+func (m *Memory) unseen(of pager.Space, found iter.Seq[pager.Run]) []span {
+	var seen []span
+	if spaces := m.seen.Load(); spaces != nil {
+		seen = (*spaces)[of]
+	}
+	all := make([]span, 0, len(seen))
+	for r := range found {
 		all = add(all, span{r.Start, r.End()})
 	}
-	if seen := m.seen.Load(); seen != nil {
-		all = minus(all, (*seen)[of])
-	}
-	return all
+	return minus(all, seen)
 }

@@ -3,6 +3,7 @@
 package memory
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,12 +19,12 @@ func TestPagesThatWereAddedHaveToBeZero(t *testing.T) {
 	scan(t, m)
 	found := []pager.Run{{Space: p.space(), Start: a, Pages: 150}, {Space: p.space(), Start: a + 200*pager.PageSize, Pages: 100}}
 	p.do("set %d 200 0", a+100*pager.PageSize)
-	require.NoError(t, m.CheckAdded(p.space(), found))
+	require.NoError(t, m.CheckAdded(p.space(), slices.Values(found)))
 	p.do("set %d 1 1", a+170*pager.PageSize)
-	require.NoError(t, m.CheckAdded(p.space(), found), "nobody asked for that one")
+	require.NoError(t, m.CheckAdded(p.space(), slices.Values(found)), "nobody asked for that one")
 	p.do("set %d 1 1", a+299*pager.PageSize)
-	require.ErrorContains(t, m.CheckAdded(p.space(), found), "was missed")
+	require.ErrorContains(t, m.CheckAdded(p.space(), slices.Values(found)), "was missed")
 	scan(t, m)
-	require.NoError(t, m.CheckAdded(p.space(), found))
-	require.Error(t, m.CheckAdded(pager.Space{Container: "c", Pid: 1 << 20}, found), "of a process that was never seen")
+	require.NoError(t, m.CheckAdded(p.space(), slices.Values(found)))
+	require.Error(t, m.CheckAdded(pager.Space{Container: "c", Pid: 1 << 20}, slices.Values(found)), "of a process that was never seen")
 }

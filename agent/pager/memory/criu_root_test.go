@@ -126,7 +126,7 @@ func comparedWithCRIU(t *testing.T, how Tracking, w walker) {
 		require.Empty(t, minus(own, d.all), "not in CRIU's images of %d", pid)
 		require.Empty(t, minus(minus(d.all, own), code(t, pid)), "in CRIU's images of %d, and missed", pid)
 		require.Greater(t, count(d.lazy), 2000)
-		require.NoError(t, m.CheckAdded(s.id, runs(nil, s.id, d.lazy)))
+		require.NoError(t, m.CheckAdded(s.id, slices.Values(runs(nil, s.id, d.lazy))))
 		into := make([]byte, pager.PageSize)
 		for _, o := range own {
 			for at := o.start; at < o.end; at += pager.PageSize {

@@ -170,7 +170,7 @@ func (r *round) look(s *space) error {
 		return err
 	}
 	s.shared = s.shared[:0]
-	var v view
+	v := view{present: make([]span, 0, len(s.present)+len(s.present)/64)}
 	if err := r.meetOpen(s); err != nil && !gone(err) {
 		return fmt.Errorf("looking for shared memory that %v has open: %w", s.id, err)
 	}

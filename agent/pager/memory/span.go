@@ -1,6 +1,8 @@
 package memory
 
 import (
+	"slices"
+
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -85,6 +87,7 @@ func count(list []span) int {
 
 // runs gives the spans of a space as such.
 func runs(to []pager.Run, of pager.Space, list []span) []pager.Run {
+	to = slices.Grow(to, len(list))
 	for _, s := range list {
 		to = append(to, pager.Run{Space: of, Start: s.start, Pages: s.pages()})
 	}

@@ -9,7 +9,10 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// chunk is what is read at a time: runs of up to leafPages pages altogether.
+// chunkPages fit into a processor's own cache, from when they are read until they are hashed.
+const chunkPages = 64
+
+// chunk is what is read at a time: runs of up to chunkPages pages altogether.
 type chunk struct {
 	runs    []pager.Run
 	pages   int
@@ -22,7 +25,7 @@ type chunk struct {
 
 func newChunk() *chunk {
 	return &chunk{
-		content: make([]byte, leafPages*pager.PageSize), hashes: make([]batch.Hash, leafPages), gone: make([]bool, leafPages),
+		content: make([]byte, chunkPages*pager.PageSize), hashes: make([]batch.Hash, chunkPages), gone: make([]bool, chunkPages),
 		done: make(chan struct{}, 1),
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// recentPages bounds the contents that are kept to make deltas against: 8 MiB.
-const recentPages = 8 << 20 / pager.PageSize
+// recentPages bounds the contents that are kept to make deltas against: 4 MiB.
+const recentPages = 4 << 20 / pager.PageSize
 
 // recent has the contents of pages that change again and again, by their hashes. They are much of what is left for the freeze, and
 // mostly little of each changes.

@@ -10,7 +10,7 @@ import (
 // none is the slot of a page that isn't there.
 const none = ^pager.Slot(0)
 
-// leafPages is how many pages a leaf has: 1 MiB, which is also what is read in one piece.
+// leafPages is how many pages a leaf has: 1 MiB.
 const leafPages = 256
 
 // leaf is what is known of 1 MiB of a space.

@@ -149,11 +149,11 @@ func (t *transfer) read(run pager.Run) error {
 			last := len(t.readers.spare) - 1
 			t.chunk, t.readers.spare = t.readers.spare[last], t.readers.spare[:last]
 		}
-		n := min(run.Pages, leafPages-t.chunk.pages)
+		n := min(run.Pages, chunkPages-t.chunk.pages)
 		t.chunk.runs = append(t.chunk.runs, pager.Run{Space: run.Space, Start: run.Start, Pages: n})
 		t.chunk.pages += n
 		run.Start, run.Pages = run.Start+uint64(n)*pager.PageSize, run.Pages-n
-		if t.chunk.pages == leafPages {
+		if t.chunk.pages == chunkPages {
 			t.readers.give(t.chunk)
 			t.chunk = nil
 		}

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"fmt"
+	"hash"
 	"io"
 
 	"github.com/drover-mesh/drover/agent/pager"
@@ -13,14 +14,14 @@ import (
 
 // Image reads one image from r, a stream of its own, and writes it to w, with what it shares with the pod's memory taken from the
 // store. It waits until the memory has arrived that it needs, and so it must not be called by who is to call Receive. It returns
-// the size of the image, having compared its SHA-256 with the source's; what w has after an error is of no use. How much it may
+// the size of the image and its SHA-256, having compared that with the source's; what w has after an error is of no use. How much it may
 // write is for w to limit. It may be called while others are, until the store is sealed or closed.
-func (s *Store) Image(r io.Reader, w io.Writer) (int64, error) {
-	size, err := s.image(r, w)
-	if err != nil {
-		return 0, fmt.Errorf("receiving an image: %w", explain(err, s.dir))
+func (s *Store) Image(r io.Reader, w io.Writer) (size int64, digest []byte, err error) {
+	sum := sha256.New()
+	if size, err = s.image(r, w, sum); err != nil {
+		return 0, nil, fmt.Errorf("receiving an image: %w", explain(err, s.dir))
 	}
-	return size, nil
+	return size, sum.Sum(nil), nil
 }
 
 // kit is what the receiving of an image needs of memory. There are hundreds, and most are small.
@@ -41,8 +42,7 @@ func (s *Store) kit(r io.Reader, w io.Writer) (*kit, error) {
 	return &kit{decoder: d, out: bufio.NewWriterSize(w, copyPages*pager.PageSize)}, err
 }
 
-func (s *Store) image(r io.Reader, w io.Writer) (int64, error) {
-	digest := sha256.New()
+func (s *Store) image(r io.Reader, w io.Writer, digest hash.Hash) (int64, error) {
 	k, err := s.kit(r, io.MultiWriter(w, digest))
 	if err != nil {
 		return 0, err

@@ -16,20 +16,16 @@ func (t *table) layout(l *layout, entries uint64) error {
 		return errors.New("the table has more than 4 G entries")
 	}
 	l.header = &header{Magic: magic, Version: version}
-	l.spaces, l.extents, l.entries, l.names = l.spaces[:0], l.extents[:0], slices.Grow(l.entries[:0], int(entries)), l.names[:0]
-	var leaves []placed
+	l.spaces, l.extents, l.entries, l.names = l.spaces[:0], l.extents[:0], l.entries[:0], l.names[:0]
+	if cap(l.entries) < int(entries) { // with room for what the next rounds add
+		l.entries = make([]pager.Slot, 0, entries+entries/64)
+	}
 	for _, s := range slices.SortedFunc(maps.Keys(t.spaces), compare) {
-		sp := t.spaces[s]
-		leaves = leaves[:0]
-		for key, n := range sp.leaves {
-			leaves = append(leaves, placed{key, n})
-		}
-		slices.SortFunc(leaves, func(a, b placed) int { return cmp.Compare(a.key, b.key) })
 		rec := spaceRecord{
 			Pid: int64(s.Pid), Name: uint32(len(l.names)), NameLen: uint32(len(s.Container)),
 			FirstExtent: uint32(len(l.extents)), FirstEntry: uint32(len(l.entries)),
 		}
-		for _, p := range leaves {
+		for _, p := range t.spaces[s].inOrder() {
 			l.add(t.leaf(p.leaf), p.key*leafPages*pager.PageSize, int(rec.FirstExtent))
 		}
 		rec.Extents, rec.Entries = uint32(len(l.extents))-rec.FirstExtent, uint32(len(l.entries))-rec.FirstEntry
@@ -46,17 +42,31 @@ type placed struct {
 	leaf uint32
 }
 
+// inOrder returns the leaves of a space. From one round to the next they are mostly the same.
+func (sp *space) inOrder() []placed {
+	differs := func(p placed) bool { n, there := sp.leaves[p.key]; return !there || n != p.leaf }
+	if len(sp.sorted) == len(sp.leaves) && !slices.ContainsFunc(sp.sorted, differs) {
+		return sp.sorted
+	}
+	sp.sorted = sp.sorted[:0]
+	for key, n := range sp.leaves {
+		sp.sorted = append(sp.sorted, placed{key, n})
+	}
+	slices.SortFunc(sp.sorted, func(a, b placed) int { return cmp.Compare(a.key, b.key) })
+	return sp.sorted
+}
+
 // add appends the pages of a leaf that begins at addr. The extents of its space begin at first.
 func (l *layout) add(from *leaf, addr uint64, first int) {
 	for i := 0; i < leafPages; i++ {
 		if from[i] == unknown {
 			continue
 		}
-		start := i
-		for i < leafPages && from[i] != unknown {
-			l.entries = append(l.entries, from[i].slot())
-			i++
+		start, entries := i, l.entries
+		for ; i < leafPages && from[i] != unknown; i++ {
+			entries = append(entries, from[i].slot())
 		}
+		l.entries = entries
 		e := extent{Start: addr + uint64(start)*pager.PageSize, Pages: uint32(i - start), First: uint32(len(l.entries) - (i - start))}
 		if n := len(l.extents); n > first && l.extents[n-1].end() == e.Start {
 			l.extents[n-1].Pages += e.Pages

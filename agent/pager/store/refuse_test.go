@@ -167,7 +167,7 @@ func TestImagesThatCantBeWhole(t *testing.T) {
 			src := feed(t, s)
 			require.NoError(t, src.Pages(run(web, 0, 1), 1, page('a')))
 			require.NoError(t, src.end())
-			_, err := s.Image(bytes.NewReader(wire(t, write)), io.Discard)
+			_, _, err := s.Image(bytes.NewReader(wire(t, write)), io.Discard)
 			require.Error(t, err)
 		})
 	}

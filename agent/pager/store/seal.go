@@ -68,14 +68,21 @@ func (s *Store) draft() error {
 		return err
 	}
 	if l.header.Absent > 0 {
-		there := func(slot uint32) bool { return !s.slots.absent(pager.Slot(slot)) }
-		if err := writeBitmap(s.path(presentFile+newSuffix), int(l.header.Slots), there); err != nil {
+		if err := writeBitmap(s.path(presentFile+newSuffix), int(l.header.Slots), s.markPresent); err != nil {
 			return err
 		}
 	}
 	err := writeTable(s.path(tableFile+newSuffix), l)
 	s.drafted = err == nil
 	return err
+}
+
+func (s *Store) markPresent(b *bitmap) {
+	for slot := range s.slots.end {
+		if !s.slots.absent(pager.Slot(slot)) {
+			b.set(slot)
+		}
+	}
 }
 
 func writeTable(path string, l *layout) error {
@@ -93,11 +100,17 @@ func writeTable(path string, l *layout) error {
 
 // writeGone makes the file of what isn't owed: at first pages of zeros, which is what a page is of which nothing is known.
 func writeGone(path string, entries []pager.Slot) error {
-	return writeBitmap(path, len(entries), func(i uint32) bool { return entries[i] == pager.Zero })
+	return writeBitmap(path, len(entries), func(b *bitmap) {
+		for i, slot := range entries {
+			if slot == pager.Zero {
+				b.set(uint32(i))
+			}
+		}
+	})
 }
 
-// writeBitmap makes a file of n bits, of which those are 1 that is says.
-func writeBitmap(path string, n int, is func(i uint32) bool) error {
+// writeBitmap makes a file of n bits, of which those are 1 that fill sets.
+func writeBitmap(path string, n int, fill func(*bitmap)) error {
 	if err := createBitmap(path, n); err != nil {
 		return err
 	}
@@ -105,11 +118,7 @@ func writeBitmap(path string, n int, is func(i uint32) bool) error {
 	if err != nil {
 		return err
 	}
-	for i := range uint32(n) {
-		if is(i) {
-			b.set(i)
-		}
-	}
+	fill(b)
 	return b.close()
 }
 

@@ -157,7 +157,7 @@ func TestImageTakesPagesFromTheStore(t *testing.T) {
 	got, done := make(chan []byte, 1), make(chan error, 1)
 	go func() {
 		var w bytes.Buffer
-		_, err := s.Image(io.MultiReader(&image), &w)
+		_, _, err := s.Image(io.MultiReader(&image), &w)
 		got <- w.Bytes()
 		done <- err
 	}()

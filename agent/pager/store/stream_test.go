@@ -151,7 +151,7 @@ func TestSenderAndStore(t *testing.T) {
 		}()
 		var got bytes.Buffer
 		go func() {
-			_, err := s.Image(reads, &got)
+			_, _, err := s.Image(reads, &got)
 			images <- err
 		}()
 		var sum batch.Sum

@@ -41,6 +41,7 @@ type table struct {
 type space struct {
 	key    batch.SpaceKey
 	leaves map[uint64]uint32 // number of a leaf by number of its first page / leafPages
+	sorted []placed          // as they were when the table was last written
 	memfd  *os.File          // that has the pages too; of shared memory
 }
 
