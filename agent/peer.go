@@ -124,7 +124,7 @@ func (p peer) upload(ctx context.Context, t wire.Type, c call) (upload, error) {
 			return nil, err
 		}
 		return conn, nil
-	}, p.link.again)
+	}, p.link.again, p.RTT())
 	return upload{s}, err
 }
 

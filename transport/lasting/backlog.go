@@ -6,7 +6,7 @@ import (
 )
 
 // spares is how many blocks are kept to be used again: a receiver takes several at a time.
-const spares = 8
+const spares = 4
 
 // backlog is a queue of bytes that takes no more memory than it holds, but for some pieces. Its zero value is empty.
 type backlog struct {

@@ -30,8 +30,10 @@ const (
 )
 
 const (
-	// window bounds what a sender keeps, in bytes: 1 Gbit/s x 100 ms are 12.5 MB under way.
-	window = 16 << 20
+	// minWindow and maxWindow bound what a sender keeps, in bytes: 1 Gbit/s x 100 ms are 12.5 MB under way. Between them it is what crosses
+	// in a round trip at windowRate, in bytes a second: three times that, for queues and for what is sent again.
+	minWindow, maxWindow = 4 << 20, 16 << 20
+	windowRate           = 3 * 125e6
 	// piece is how much of that is written at a time.
 	piece = 256 << 10
 	// tellAfter is after how many bytes a receiver says how many it has taken.

@@ -186,7 +186,7 @@ func TestEachByteArrivesOnce(t *testing.T) {
 			l := newLink(under, time.Hour)
 			var got bytes.Buffer
 			l.answer(&got)
-			s, err := Open(t.Context(), l.dial, patiently)
+			s, err := Open(t.Context(), l.dial, patiently, 0)
 			require.NoError(t, err)
 			cuts := 0
 			for rest := all; len(rest) > 0; {
@@ -222,7 +222,7 @@ func TestWriteWaitsForTheLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(1000, time.Hour)
 		var got bytes.Buffer
-		s, err := Open(t.Context(), l.dial, patiently)
+		s, err := Open(t.Context(), l.dial, patiently, 0)
 		require.NoError(t, err)
 		time.AfterFunc(time.Second, l.cut)
 		time.AfterFunc(31*time.Second, func() { l.up(); l.answer(&got) })
@@ -244,7 +244,7 @@ func TestPatienceEnds(t *testing.T) {
 	for _, wait := range []time.Duration{0, 2 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLink(1000, wait)
-			s, err := Open(t.Context(), l.dial, patiently)
+			s, err := Open(t.Context(), l.dial, patiently, 0)
 			require.NoError(t, err)
 			l.answer(io.Discard)
 			_, err = s.Write(content(500))
@@ -267,7 +267,7 @@ func TestPatienceEnds(t *testing.T) {
 func TestReceiverThatTakesNoMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(1000, time.Hour)
-		s, err := Open(t.Context(), l.dial, patiently)
+		s, err := Open(t.Context(), l.dial, patiently, 0)
 		require.NoError(t, err)
 		l.receiver.Answer([]byte("no room"))
 		for err == nil {
@@ -279,7 +279,7 @@ func TestReceiverThatTakesNoMore(t *testing.T) {
 		require.Equal(t, "no room", string(answer))
 
 		l = newLink(1000, time.Hour)
-		s, err = Open(t.Context(), l.dial, patiently)
+		s, err = Open(t.Context(), l.dial, patiently, 0)
 		require.NoError(t, err)
 		l.answer(io.Discard)
 		_, err = s.Write(content(2 * tellAfter))
@@ -311,7 +311,7 @@ func TestGivingUpDoesNotWait(t *testing.T) {
 						<-ctx.Done()
 					}
 					return err
-				})
+				}, 0)
 				require.NoError(t, err)
 				l.cut()
 				begun := time.Now()

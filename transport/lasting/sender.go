@@ -27,11 +27,12 @@ type Again func(ctx context.Context, err error, try func() error) error
 
 // Sender is the sending end of a stream. Write and CloseWrite are called one after the other, the rest at any time.
 type Sender struct {
-	dial  func(context.Context) (Conn, error)
-	again Again
-	ctx   context.Context //nolint:containedctx // the stream's
-	end   context.CancelCauseFunc
-	over  chan struct{} // closed when answer or err is set
+	dial   func(context.Context) (Conn, error)
+	again  Again
+	window int             // bytes that are kept at most
+	ctx    context.Context //nolint:containedctx // the stream's
+	end    context.CancelCauseFunc
+	over   chan struct{} // closed when answer or err is set
 
 	mu      sync.Mutex
 	changed *sync.Cond // of what follows
@@ -44,9 +45,13 @@ type Sender struct {
 }
 
 // Open begins a stream. dial makes a connection and says on it which stream goes on; it ends the connection with the context that it
-// is given. The stream ends with ctx, and the caller closes it before.
-func Open(ctx context.Context, dial func(context.Context) (Conn, error), again Again) (*Sender, error) {
-	s := &Sender{dial: dial, again: again, over: make(chan struct{})}
+// is given. The stream ends with ctx, and the caller closes it before. rtt is the path's round trip, 0 if that isn't known: what is under
+// way takes memory at both ends whenever the receiver is slower than the link.
+func Open(ctx context.Context, dial func(context.Context) (Conn, error), again Again, rtt time.Duration) (*Sender, error) {
+	s := &Sender{dial: dial, again: again, over: make(chan struct{}), window: maxWindow}
+	if rtt > 0 {
+		s.window = min(max(int(windowRate*rtt.Seconds()), minWindow), maxWindow)
+	}
 	s.changed = sync.NewCond(&s.mu)
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	first := func() (err error) { s.conn, err = dial(s.ctx); return err }
@@ -183,7 +188,7 @@ func (s *Sender) Write(p []byte) (n int, err error) {
 
 // keep waits for a connection, and for room to keep what is to be written on it.
 func (s *Sender) keep(part []byte) (Conn, error) {
-	err := s.await(func() bool { return s.conn != nil && s.kept.size+len(part) <= window })
+	err := s.await(func() bool { return s.conn != nil && s.kept.size+len(part) <= s.window })
 	defer s.mu.Unlock()
 	if err != nil {
 		return nil, err
