@@ -33,7 +33,7 @@ func (in *intake) admit(n int) {
 		return
 	}
 	now := time.Now()
-	in.due += uint64(in.unseen)
+	in.due = max(in.due+uint64(in.unseen), in.processed())
 	if now.Sub(in.looked) > intakeRest || now.Before(in.rests) || !in.await(now) {
 		in.due = in.processed() // the others were for no connection
 	}
