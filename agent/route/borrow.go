@@ -50,13 +50,20 @@ func borrowOf(pid int, sockets map[uint32]*netlink.Socket, use func(int, *netlin
 	}
 	defer unix.Close(process) //nolint:errcheck // only looked at
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
-	names, err := os.ReadDir(dir)
+	fds, err := os.Open(dir)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
+	} else if err != nil {
+		return err
 	}
+	defer fds.Close()
+	names, err := fds.Readdirnames(-1) // by their numbers: a server opens what it listens at before its connections
 	errs := []error{err}
 	for _, name := range names {
-		link, _ := os.Readlink(filepath.Join(dir, name.Name())) // it may have been closed
+		if len(sockets) == 0 {
+			break
+		}
+		link, _ := os.Readlink(filepath.Join(dir, name)) // it may have been closed
 		text, ok := strings.CutPrefix(strings.TrimSuffix(link, "]"), "socket:[")
 		inode, bad := strconv.ParseUint(text, 10, 32)
 		s := sockets[uint32(inode)]
@@ -64,7 +71,7 @@ func borrowOf(pid int, sockets map[uint32]*netlink.Socket, use func(int, *netlin
 			continue
 		}
 		delete(sockets, uint32(inode))
-		number, _ := strconv.Atoi(name.Name())
+		number, _ := strconv.Atoi(name)
 		fd, err := unix.PidfdGetfd(process, number, 0)
 		switch {
 		case err == nil:
