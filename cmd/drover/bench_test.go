@@ -21,7 +21,7 @@ func measured() migration.Result {
 		Runs:    []migration.Trial{{}},
 		Median: &migration.Trial{
 			ClientGapMS: 231, FloorMS: 170, DowntimeMS: 180, TotalMS: 64000, BytesSent: 1100 << 20, UniqueBytes: 1040 << 20, FrozenBytes: 2 << 20,
-			Rounds: 3, Throughput: &percent, TCPSurvived: true, CheckedKeys: 16384, AgentPeakRSS: 60 << 20, Steps: []api.Step{{Name: "freeze", MS: 12}},
+			Rounds: 3, Throughput: &percent, TCPSurvived: true, CheckedKeys: 16384, AgentPeakRSS: 60 << 20, AgentPeakOwn: 30 << 20, Steps: []api.Step{{Name: "freeze", MS: 12}},
 			Against: []migration.Rival{{Name: "podman", ClientGapMS: 60000, TotalMS: 60000, BytesSent: 1080 << 20}},
 		},
 	}
@@ -50,7 +50,7 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	table := tableOf("drover bench migrate --table x.md", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), measured().Machine, rows)
 	filled, err := fillTable(page, table)
 	require.NoError(t, err)
-	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 11 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB | all 16384 keys right |\n")
+	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 11 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys right |\n")
 	require.Contains(t, string(filled), "| 10.0 MiB | 1gbit/10ms | failed: it broke in two |")
 	require.NotContains(t, string(filled), "old")
 	require.True(t, strings.HasPrefix(string(filled), "# A page\n\n") && strings.HasSuffix(string(filled), tableEnd+"\n\nThe end.\n"))

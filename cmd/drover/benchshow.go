@@ -88,7 +88,7 @@ func showBench(out io.Writer, r migration.Result) {
 		[2]string{"rounds", positive(m.Rounds)},
 		[2]string{"throughput", throughput},
 		[2]string{"throttled", slowdown},
-		[2]string{"agent", size(m.AgentPeakRSS) + " of memory at most"},
+		[2]string{"agent", size(m.AgentPeakRSS) + " of memory at most, " + size(m.AgentPeakOwn) + " without its program"},
 		[2]string{"data", correctness(*m)},
 		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, size(r.Machine.Memory), r.Machine.Kernel)},
 	)

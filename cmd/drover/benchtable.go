@@ -86,7 +86,7 @@ func fillTable(page []byte, table string) ([]byte, error) {
 func tableOf(command string, at time.Time, m migration.Machine, rows []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, size(m.Memory), m.Kernel)
-	b.WriteString("| memory | link | client gap | floor | gap - floor - RTT | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent | data |\n")
+	b.WriteString("| memory | link | client gap | floor | gap - floor - RTT | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
 		b.WriteString(row + "\n")
@@ -105,8 +105,8 @@ func tableRow(r migration.Result, err error) string {
 	if m.Throughput != nil {
 		throughput = fmt.Sprintf("%.0f %%", *m.Throughput)
 	}
-	cells = append(cells, milliseconds(m.ClientGapMS), milliseconds(m.FloorMS), milliseconds(m.ClientGapMS-m.FloorMS-r.RTTms), milliseconds(m.DowntimeMS),
+	cells = append(cells, milliseconds(m.ClientGapMS), milliseconds(m.FloorMS), fmt.Sprintf("%.0f ms", m.ClientGapMS-m.FloorMS-r.RTTms), milliseconds(m.DowntimeMS),
 		duration(m.TotalMS), fmt.Sprintf("%.2f x", linkShare(r)), fmt.Sprintf("%.2f x", sentShare(m)), size(m.FrozenBytes),
-		fmt.Sprint(m.Rounds), throughput, size(m.AgentPeakRSS), correctness(*m))
+		fmt.Sprint(m.Rounds), throughput, size(m.AgentPeakRSS)+" ("+size(m.AgentPeakOwn)+")", correctness(*m))
 	return "| " + strings.Join(cells, " | ") + " |"
 }

@@ -18,6 +18,7 @@ type peaks struct {
 	stop    context.CancelFunc
 	watched sync.WaitGroup
 	most    int64 // bytes
+	own     int64 // the same without the program
 	err     error
 }
 
@@ -57,15 +58,18 @@ func (p *peaks) look(agents []int) {
 				kib, err := strconv.ParseInt(fields[1], 10, 64)
 				p.err = errors.Join(p.err, err)
 				has += kib << 10
+				if fields[0] == "RssAnon:" {
+					p.own = max(p.own, kib<<10)
+				}
 			}
 		}
 		p.most = max(p.most, has)
 	}
 }
 
-// largest is the most that one of them has had, in bytes.
-func (p *peaks) largest() (int64, error) {
+// largest is the most that one of them has had, in bytes: in all, and without its program.
+func (p *peaks) largest() (all, own int64, err error) {
 	p.stop()
 	p.watched.Wait()
-	return p.most, p.err
+	return p.most, p.own, p.err
 }

@@ -40,6 +40,7 @@ type Trial struct {
 	WrongKeys    int64      `json:"wrong_keys"`         // of CheckedKeys
 	CheckedKeys  int64      `json:"checked_keys"`
 	AgentPeakRSS int64      `json:"agent_peak_rss_bytes"` // of the larger of both agents
+	AgentPeakOwn int64      `json:"agent_peak_own_bytes"` // without the pages of its program, which the page cache has
 	Steps        []api.Step `json:"steps"`
 	Against      []Rival    `json:"against"`
 }
@@ -82,6 +83,7 @@ func median(runs []Trial) *Trial {
 		Lost:        most(func(r Trial) int64 { return r.Lost }), WrongKeys: most(func(r Trial) int64 { return r.WrongKeys }),
 		CheckedKeys:  count(func(r Trial) int64 { return r.CheckedKeys }),
 		AgentPeakRSS: count(func(r Trial) int64 { return r.AgentPeakRSS }),
+		AgentPeakOwn: count(func(r Trial) int64 { return r.AgentPeakOwn }),
 		Steps:        []api.Step{}, Against: []Rival{},
 	}
 	for i, s := range runs[0].Steps {

@@ -154,7 +154,7 @@ func (b *bench) measure(ctx context.Context, n int, p api.Pod, g guest, w way, r
 	if r.Undone != "" { // of which there is no report
 		r.BytesSent = r.WireBytes
 	}
-	if r.AgentPeakRSS, err = memory.largest(); err != nil {
+	if r.AgentPeakRSS, r.AgentPeakOwn, err = memory.largest(); err != nil {
 		return err
 	}
 	if err := clients.settle(ctx); err != nil {
