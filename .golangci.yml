@@ -232,6 +232,14 @@ linters:
             - github.com/drover-mesh/drover/agent/route
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
+        agent-bpf:
+          list-mode: lax
+          files: ["${config-path}/agent/bpf/**"]
+          deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
+          allow:
+            - github.com/drover-mesh/drover/agent/bpf
+            - github.com/drover-mesh/drover/durable$
+            - github.com/drover-mesh/drover/state$
         agent-tunnel:
           list-mode: lax
           files: ["${config-path}/agent/tunnel/**"]

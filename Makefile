@@ -72,11 +72,11 @@ test: ## every test but matrix and test-hosts: those of check, then with all see
 	@echo "test: on meshes of three emulated hosts, some 8 minutes"
 	@$(GO) test -tags root $(ROOT_TESTS) ./test/host
 
-test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (10 minutes)
+test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
 	@$(ROOT_ONLY)
 	@configs/deps.sh test-hosts
 	@$(MAKE) build
-	@CGO_ENABLED=0 $(GO) test -tags hosts -count 1 -timeout 20m -v ./test/hosts
+	@CGO_ENABLED=0 $(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
 
 lint: tools ## vet and golangci-lint (import rules included) on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"

@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/drover-mesh/drover/agent/bpf/vmflags"
 	"github.com/drover-mesh/drover/agent/criu"
-	"github.com/drover-mesh/drover/agent/criu/vmflags"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 )

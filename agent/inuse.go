@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -17,14 +16,17 @@ import (
 
 // inUse are the files that a pod can write without a trace, in their times or in what the kernel tells.
 type inUse struct {
-	open  volumes.Inodes  // or mapped shared
+	open  volumes.Inodes  // or mapped; nil if nobody has asked
 	paths map[string]bool // mapped shared and writable: the tree of the container's root, and the path in the container
 	names map[string]bool // the last elements of those
 }
 
-// filesInUse looks at the processes of a pod.
-func (h *host) filesInUse(p state.Pod) (inUse, error) {
-	u := inUse{open: volumes.Inodes{}, paths: map[string]bool{}, names: map[string]bool{}}
+// filesInUse looks at the processes of a pod, and at each of their descriptors if open is set.
+func (h *host) filesInUse(p state.Pod, open bool) (inUse, error) {
+	u := inUse{paths: map[string]bool{}, names: map[string]bool{}}
+	if open {
+		u.open = volumes.Inodes{}
+	}
 	for _, c := range p.Containers {
 		pids, err := processes(h.runtime.Freezer(p.UID, c.Name).Path())
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -44,17 +46,21 @@ func (u inUse) add(container string, pid int) error {
 	if err != nil {
 		return err
 	}
-	for line := range bytes.Lines(maps) { // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
-		_, rest, _ := bytes.Cut(line, []byte(" "))
-		if len(rest) < 4 || rest[3] != 's' {
+	for line := range strings.Lines(string(maps)) { // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
+		about, path, named := strings.Cut(strings.TrimSuffix(line, "\n"), "/")
+		fields := strings.Fields(about)
+		if !named || len(fields) < 5 {
 			continue
 		}
-		if inode, err := strconv.ParseUint(string(bytes.Fields(rest)[3]), 10, 64); err == nil {
-			u.open[inode] = true
-		}
-		if _, path, named := strings.Cut(strings.TrimSuffix(string(rest), "\n"), "/"); named && rest[1] == 'w' {
+		if fields[1][1] == 'w' && fields[1][3] == 's' {
 			u.paths[rootTrees+container+"/"+path], u.names[filepath.Base(path)] = true, true
 		}
+		if inode, err := strconv.ParseUint(fields[4], 10, 64); err == nil && u.open != nil {
+			u.open[inode] = true
+		}
+	}
+	if u.open == nil {
+		return nil
 	}
 	return u.addOpen(pid)
 }

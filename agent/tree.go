@@ -38,7 +38,7 @@ type files struct {
 	last map[string]volumes.Manifest
 	logs map[string]logMark
 	// watches are those of its volumes, by the names of their trees; nil if all files are looked at.
-	watches map[string]*volumes.Watch
+	watches map[string]*volumeWatch
 	// still is when the pod stood still last, so that no write to its files was under way.
 	still time.Time
 }
@@ -99,7 +99,8 @@ func (f *files) pack(ctx context.Context, w io.Writer, final bool) error {
 	} else if err := f.settle(ctx, trees); err != nil {
 		return err
 	}
-	used, err := f.host.filesInUse(f.pod)
+	many := slices.ContainsFunc(trees, func(t tree) bool { return f.watches[t.name] != nil && f.last[t.name].Files() >= manyFiles })
+	used, err := f.host.filesInUse(f.pod, many)
 	if err != nil {
 		return err
 	}
@@ -126,6 +127,9 @@ func (f *files) pack(ctx context.Context, w io.Writer, final bool) error {
 
 // settle has what the pod has written to its files so far, while it runs, show in their times.
 func (f *files) settle(ctx context.Context, trees []tree) error {
+	for name, v := range f.watches {
+		v.followBlocks(f.last[name])
+	}
 	for _, t := range trees {
 		// From here on a store through a shared mapping shows in the file's time.
 		if err := volumes.SyncFS(t.dir); err != nil {
@@ -136,18 +140,20 @@ func (f *files) settle(ctx context.Context, trees []tree) error {
 	still, err := pause(ctx, f.host.runtime, f.pod.UID)
 	if earliest := now.Add(-longestWrite); still {
 		f.still = now
+		for _, v := range f.watches {
+			err = errors.Join(err, v.stoodStill())
+		}
 	} else if f.still.Before(earliest) {
 		f.still = earliest
 	}
 	return err
 }
 
-func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (m volumes.Manifest, err error) {
-	if watch := f.watches[t.name]; watch != nil {
-		m, _, err = watch.Pack(ctx, w, f.last[t.name], used.mappedIn(t), used.open)
-	} else {
-		m, _, err = volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
+func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (volumes.Manifest, error) {
+	if v := f.watches[t.name]; v != nil {
+		return v.pack(ctx, w, f.last[t.name], volumes.Hints{Force: used.mappedIn(t), Open: used.open})
 	}
+	m, _, err := volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
 	return m, err
 }
 
@@ -157,9 +163,9 @@ func (f *files) watch() error {
 	if err != nil {
 		return err
 	}
-	f.watches = map[string]*volumes.Watch{}
+	f.watches = map[string]*volumeWatch{}
 	for _, t := range slices.DeleteFunc(trees, tree.isRoot) {
-		w, err := volumes.OpenWatch(t.dir)
+		w, err := watchVolume(t.dir, f.host.log.With("pod", f.pod.Name, "tree", t.name))
 		if err != nil {
 			return errors.Join(err, f.Close())
 		}
@@ -171,7 +177,7 @@ func (f *files) watch() error {
 // Close implements [migrate.Upper].
 func (f *files) Close() (err error) {
 	for _, w := range f.watches {
-		err = errors.Join(err, w.Close())
+		err = errors.Join(err, w.close())
 	}
 	f.watches = nil
 	return err

@@ -47,7 +47,10 @@ func (p *packer) shipContent(e *entry, r record) error {
 	}
 	e.size = st.Size
 	had, keep := p.base(e.path, r)
-	now := had.resized(e.size)
+	old, now := p.since.files[e.path], had
+	if had.size != e.size || old.linked() { // whose other names have the same sums
+		now = had.resized(e.size)
+	}
 	now.entry = xxh3.Hash128Seed(e.encode(nil), p.has.seed)
 	e.keep = keep
 	p.due = e
@@ -57,7 +60,11 @@ func (p *packer) shipContent(e *entry, r record) error {
 		}
 	}
 	// Whatever becomes of f meanwhile, now is what the receiver has.
-	err = p.shipBlocks(f, &now)
+	if keep && p.knowsWritten(e.path, old, r) {
+		err = p.shipWritten(f, &now, r.ino)
+	} else {
+		err = p.shipBlocks(f, &now, 0)
+	}
 	p.has.files[e.path] = now
 	p.due = nil
 	if r.linked() {
@@ -83,8 +90,27 @@ func (p *packer) content(kind byte, payload ...[]byte) error {
 	return p.out.frame(kind, payload...)
 }
 
-func (p *packer) shipBlocks(f *os.File, has *content) error {
-	for at := int64(0); at < has.size; {
+// knowsWritten says that the hints tell all that differs between a file and what the receiver has under its name.
+func (p *packer) knowsWritten(name string, old, r record) bool {
+	mapped := p.hints.Force != nil && p.hints.Force(name)
+	return p.hints.Written != nil && !mapped && old.ino == r.ino && !old.linked() && !r.linked()
+}
+
+// shipWritten compares only those blocks of a file that were written since the receiver got it.
+func (p *packer) shipWritten(f *os.File, has *content, inode uint64) error {
+	ranges, rest := p.hints.Written(inode)
+	rest = max(0, rest/blockSize*blockSize)
+	for _, r := range ranges {
+		if _, err := p.shipRange(f, has, r[0], min(r[1], rest)); err != nil {
+			return err
+		}
+	}
+	return p.shipBlocks(f, has, rest)
+}
+
+// shipBlocks compares all from the beginning of a block on.
+func (p *packer) shipBlocks(f *os.File, has *content, from int64) error {
+	for at := from; at < has.size; {
 		data, end, err := nextData(f, at)
 		if err != nil {
 			return err
@@ -140,7 +166,7 @@ func (p *packer) shipRange(f *os.File, has *content, from, to int64) (int64, err
 		if err != nil && !errors.Is(err, io.EOF) {
 			return from, err
 		}
-		if n > 0 {
+		if p.stats.Read += int64(n); n > 0 {
 			if err := p.shipChanged(has.piece(from / chunkSize)[from%chunkSize/blockSize:], from, p.chunk[:n]); err != nil {
 				return from, err
 			}

@@ -22,6 +22,7 @@ type Stats struct {
 	Compared int   // of them, those that may have changed since the round before
 	Shipped  int   // of them, those that were written to the snapshot
 	Deleted  int   // paths that the snapshot names as gone; what was below them isn't counted
+	Read     int64 // bytes of content, to compare them
 	Bytes    int64 // length of the snapshot
 }
 
@@ -35,23 +36,21 @@ type Stats struct {
 //
 // After an error the receiver's state is unknown: start again with the zero Manifest.
 func Pack(ctx context.Context, w io.Writer, upper string, since Manifest, force func(path string) bool) (Manifest, Stats, error) {
-	now, stats, err := pack(ctx, w, upper, since, force)
+	return packAll(ctx, w, upper, since, Hints{Force: force})
+}
+
+func packAll(ctx context.Context, w io.Writer, upper string, since Manifest, hints Hints) (now Manifest, stats Stats, err error) {
+	if now, err = scan(ctx, upper, len(since.files)); err == nil {
+		now, stats, err = packScanned(ctx, w, upper, since, now, hints)
+	}
 	if err != nil {
 		return Manifest{}, stats, fmt.Errorf("packing %s: %w", upper, err)
 	}
 	return now, stats, nil
 }
 
-func pack(ctx context.Context, w io.Writer, upper string, since Manifest, force func(string) bool) (Manifest, Stats, error) {
-	now, err := scan(ctx, upper, len(since.files))
-	if err != nil {
-		return Manifest{}, Stats{}, err
-	}
-	return packScanned(ctx, w, upper, since, now, force)
-}
-
 // packScanned writes what differs between two looks at an upper.
-func packScanned(ctx context.Context, w io.Writer, upper string, since, now Manifest, force func(string) bool) (Manifest, Stats, error) {
+func packScanned(ctx context.Context, w io.Writer, upper string, since, now Manifest, hints Hints) (Manifest, Stats, error) {
 	t, err := openTree(upper)
 	if err != nil {
 		return Manifest{}, Stats{}, err
@@ -66,9 +65,11 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 	if now.has == nil {
 		now.has = newContents()
 	}
-	p := &packer{tree: t, ctx: ctx, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool)}
+	p := &packer{
+		tree: t, ctx: ctx, hints: hints, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool),
+	}
 	p.stats.Scanned = len(now.files)
-	err = p.run(force)
+	err = p.run()
 	if err == nil {
 		p.now.round, err = frames.end()
 	}
@@ -81,6 +82,7 @@ type packer struct {
 	*tree
 	ctx   context.Context
 	out   *frameWriter
+	hints Hints
 	since Manifest
 	now   Manifest
 	has   *contents
@@ -93,7 +95,7 @@ type packer struct {
 	chunk         []byte
 }
 
-func (p *packer) run(force func(string) bool) error {
+func (p *packer) run() error {
 	base, err := p.since.base()
 	if err != nil {
 		return err
@@ -115,7 +117,7 @@ func (p *packer) run(force func(string) bool) error {
 			return err
 		}
 	}
-	for _, name := range p.now.changed(p.since, force) {
+	for _, name := range p.now.changed(p.since, p.hints.Force) {
 		if p.ctx.Err() != nil {
 			return context.Cause(p.ctx)
 		}

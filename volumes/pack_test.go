@@ -290,9 +290,43 @@ func TestANameThatAFileGotDuringAScanBecomesALink(t *testing.T) {
 	require.NoError(t, err)
 	seen.files["a"] = before.files["a"]
 	var wire bytes.Buffer
-	known, _, err := packScanned(t.Context(), &wire, from, Manifest{}, seen, nil)
+	known, _, err := packScanned(t.Context(), &wire, from, Manifest{}, seen, Hints{})
 	require.NoError(t, err)
 	require.NoError(t, Apply(t.Context(), &wire, to))
 	ship(t, from, to, known, nil)
 	requireSameTree(t, from, to)
+}
+
+func TestOnlyWhatWasWrittenIsRead(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	w, err := OpenWatch(from)
+	require.NoError(t, err)
+	defer w.Close()
+	var known Manifest
+	read := func(rest int64, ranges ...[2]int64) int64 {
+		var wire bytes.Buffer
+		var stats Stats
+		known, stats, err = w.Pack(t.Context(), &wire, known, Hints{Written: func(uint64) ([][2]int64, int64) { return ranges, rest }})
+		require.NoError(t, err)
+		require.NoError(t, Apply(t.Context(), &wire, to))
+		requireSameTree(t, from, to)
+		return stats.Read
+	}
+	const size, never = 300*blockSize + 10, 1<<63 - 1
+	name := filepath.Join(from, "table")
+	require.NoError(t, os.WriteFile(name, bytes.Repeat([]byte{1}, size), 0o600))
+	require.EqualValues(t, size, read(never), "the first time")
+	f, err := os.OpenFile(name, os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer f.Close()
+	for _, at := range []int64{5 * blockSize, 400 * blockSize} {
+		_, err := f.WriteAt([]byte{2}, at)
+		require.NoError(t, err)
+	}
+	require.EqualValues(t, blockSize+1, read(never, [2]int64{5 * blockSize, 6 * blockSize}, [2]int64{400 * blockSize, 401 * blockSize}))
+	require.NoError(t, unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_PUNCH_HOLE|unix.FALLOC_FL_KEEP_SIZE, 290*blockSize+7, 3*blockSize))
+	require.Less(t, read(290*blockSize+7), int64(size/2))
+	require.NoError(t, os.WriteFile(name+".new", bytes.Repeat([]byte{3}, size), 0o600))
+	require.NoError(t, os.Rename(name+".new", name))
+	require.EqualValues(t, size, read(never), "another file has the name")
 }

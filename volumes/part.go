@@ -140,8 +140,8 @@ func (p *part) list(t *tree, name string) error {
 }
 
 // pack writes what has changed, and returns what the receiver knows of the whole then.
-func (p *part) pack(ctx context.Context, w io.Writer, force func(string) bool) (Manifest, Stats, error) {
-	now, stats, err := packScanned(ctx, w, p.dir, p.before, p.now.Manifest, force)
+func (p *part) pack(ctx context.Context, w io.Writer, hints Hints) (Manifest, Stats, error) {
+	now, stats, err := packScanned(ctx, w, p.dir, p.before, p.now.Manifest, hints)
 	if err != nil {
 		return Manifest{}, stats, fmt.Errorf("packing %s: %w", p.dir, err)
 	}

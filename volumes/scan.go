@@ -34,6 +34,14 @@ func (m Manifest) Bytes() int64 {
 	return total
 }
 
+// Largest returns the size of the largest file, in bytes.
+func (m Manifest) Largest() (size int64) {
+	for _, r := range m.files {
+		size = max(size, r.size)
+	}
+	return size
+}
+
 // groups are the names of the files that have several, by inode.
 func (m Manifest) groups() map[uint64][]string {
 	groups := make(map[uint64][]string)

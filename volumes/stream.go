@@ -102,7 +102,7 @@ type frameReader struct {
 }
 
 func newFrameReader(r io.Reader) (*frameReader, error) {
-	f := &frameReader{r: r, hash: sha256.New(), buf: make([]byte, chunkSize+8)}
+	f := &frameReader{r: r, hash: sha256.New()}
 	magic := make([]byte, len(streamMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return nil, cutShort(err)
@@ -136,7 +136,7 @@ func (f *frameReader) next() error {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrCorrupt, size)
 	}
 	if size > len(f.buf) {
-		f.buf = make([]byte, size)
+		f.buf = make([]byte, max(size, 2*len(f.buf)))
 	}
 	f.kind, f.payload = head[0], f.buf[:size]
 	if _, err := io.ReadFull(f.r, f.payload); err != nil {

@@ -19,6 +19,15 @@ import (
 // Inodes is a set of numbers of files. Those of other files than are meant do no harm.
 type Inodes map[uint64]bool
 
+// Hints are what else is known of a directory's files, as found just before a round.
+type Hints struct {
+	Force func(path string) bool // as of [Pack]
+	Open  Inodes                 // the files that processes have open, or mapped; nil has all be looked at
+	// Written tells what of a file may have changed since before the last round: ranges of whole blocks of 4 KiB, each from one offset up to
+	// another, and all from rest on. The others aren't read. Nil is all of each.
+	Written func(inode uint64) (ranges [][2]int64, rest int64)
+}
+
 // A Watch packs a directory in a time that goes by how many of its files have changed, not by how many there are: the kernel tells which
 // to look at (fanotify(7)). It doesn't tell of stores through mappings, nor of asynchronous writes. But for those a file has to be open, and
 // it tells when that ends.
@@ -66,17 +75,20 @@ func (w *Watch) Close() error {
 	return errors.Join(unix.Close(w.events), w.dir.Close())
 }
 
-// Pack is [Pack] of its directory. open are the files that processes have open, or mapped shared, as found just before.
-func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, force func(path string) bool, open Inodes) (now Manifest, stats Stats, err error) {
+// Pack is [Pack] of its directory.
+func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hints) (now Manifest, stats Stats, err error) {
 	defer func() { w.round = now.round }()
 	touched, known := w.touched(since.Files())
-	if known && w.round != "" && w.round == since.round {
-		maps.Copy(touched, open)
+	if w.round == "" || w.round != since.round { // what was told is since another time
+		known, hints.Written = false, nil
+	}
+	if known && hints.Open != nil {
+		maps.Copy(touched, hints.Open)
 		if p, err := scanPart(ctx, w.dir.Name(), since, touched); err == nil { // else a look at all of it finds what that was
-			return p.pack(ctx, to, force)
+			return p.pack(ctx, to, hints)
 		}
 	}
-	return Pack(ctx, to, w.dir.Name(), since, force)
+	return packAll(ctx, to, w.dir.Name(), since, hints)
 }
 
 // touched empties the queue, and returns the files and directories that it named. They aren't known if it was too short for them, or if

@@ -53,8 +53,11 @@ func (w *watched) write(name string) {
 
 // ship does a round, and tells whether that has left the crowd alone.
 func (w *watched) ship(open Inodes) (narrow bool) {
+	if open == nil {
+		open = Inodes{}
+	}
 	var wire bytes.Buffer
-	now, stats, err := w.Pack(w.t.Context(), &wire, w.known, nil, open)
+	now, stats, err := w.Pack(w.t.Context(), &wire, w.known, Hints{Open: open})
 	require.NoError(w.t, err)
 	require.NoError(w.t, Apply(w.t.Context(), &wire, w.to))
 	require.Len(w.t, now.order, len(now.files))
@@ -111,7 +114,7 @@ func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 func TestAWatchTrustsOnlyItsOwnLastRound(t *testing.T) {
 	w := newWatched(t)
 	require.NoError(t, os.Truncate(w.at("1/1"), 1))
-	_, _, err := w.Pack(t.Context(), io.Discard, Manifest{}, nil, nil) // takes the event
+	_, _, err := w.Pack(t.Context(), io.Discard, Manifest{}, Hints{}) // takes the event
 	require.NoError(t, err)
 	require.False(t, w.ship(nil))
 	requireSameTree(t, w.from, w.to)

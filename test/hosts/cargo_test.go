@@ -19,7 +19,7 @@ const (
 	secondVersion = "v0.1.1"
 )
 
-// packCargo makes what the guests find as their second disk: a tar with old.deb, new.deb, redis.tar and redis.yaml.
+// packCargo makes what the guests find as their second disk: a tar with old.deb, new.deb, and the pods that they run.
 func packCargo(ctx context.Context, dir string) (string, error) {
 	content := filepath.Join(dir, "cargo")
 	if err := os.MkdirAll(content, 0o700); err != nil {
@@ -37,6 +37,7 @@ func packCargo(ctx context.Context, dir string) (string, error) {
 	err = errors.Join(
 		lean(tar, "usr/bin/redis-server", filepath.Join(content, "redis.tar")),
 		os.WriteFile(filepath.Join(content, "redis.yaml"), workload.Redis, 0o600),
+		packTable(ctx, content),
 	)
 	if err != nil {
 		return "", err

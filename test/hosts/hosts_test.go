@@ -16,6 +16,8 @@ func TestHosts(t *testing.T) {
 	}{
 		{"install the package", w.install},
 		{"join both into a mesh", w.join},
+		{"the kernel tells of mappings and of writes", w.askKernel},
+		{"move a large file that is written", w.moveTable},
 		{"run a pod, with a client connected", w.runPod},
 		{"move it there", func(t *testing.T) { w.move(t, w.h1, w.h2) }},
 		{"move it back", func(t *testing.T) { w.move(t, w.h2, w.h1) }},

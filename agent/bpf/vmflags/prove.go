@@ -43,7 +43,8 @@ func (r *Reader) prove() error {
 	if r.try(sample{"gu", private, guardInstall}) != nil {
 		r.assumed |= maybeGuard
 	}
-	return nil
+	_, err := r.Of(os.Getpid()) // what every process has
+	return err
 }
 
 // try looks for the flag of a sample. The error is errors.ErrUnsupported if the kernel makes no such mapping.

@@ -4,15 +4,15 @@ import (
 	"bufio"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"unsafe"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
-	"github.com/cilium/ebpf/btf"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/bpf"
 )
 
 // mapping is what the program writes of each.
@@ -23,26 +23,15 @@ const mappingSize = int(unsafe.Sizeof(mapping{}))
 // load loads a program that the kernel calls for each mapping of a task: Documentation/bpf/bpf_iterators.rst. It is given a struct
 // bpf_iter__task_vma (kernel/bpf/task_iter.c).
 func load() (*ebpf.Program, error) {
-	types := btf.NewCache()
-	kernel, err := types.Kernel()
-	if err != nil {
-		return nil, err
-	}
-	var area *btf.Struct
-	if err := kernel.TypeByName("vm_area_struct", &area); err != nil {
-		return nil, err
-	}
+	var k bpf.Kernel
 	const meta, vma, seq = 0, 16, 0 // offsets in that, and in struct bpf_iter_meta
 	code := asm.Instructions{
 		asm.LoadMem(asm.R2, asm.R1, vma, asm.DWord),
 		asm.JEq.Imm(asm.R2, 0, "end"), // behind the last one
 	}
 	for i, field := range []string{"vm_start", "vm_end", "vm_flags"} {
-		at, has := offsetOf(area, field)
-		if !has {
-			return nil, fmt.Errorf("this kernel's mappings have no %s", field)
-		}
-		code = append(code, asm.LoadMem(asm.R3, asm.R2, int16(at), asm.DWord), asm.StoreMem(asm.RFP, int16(8*i-mappingSize), asm.R3, asm.DWord))
+		code = append(code, k.Read(asm.R3, asm.R2, "vm_area_struct."+field)...)
+		code = append(code, asm.StoreMem(asm.RFP, int16(8*i-mappingSize), asm.R3, asm.DWord))
 	}
 	code = append(code,
 		asm.LoadMem(asm.R1, asm.R1, meta, asm.DWord),
@@ -54,35 +43,7 @@ func load() (*ebpf.Program, error) {
 		asm.Mov.Imm(asm.R0, 0).WithSymbol("end"),
 		asm.Return(),
 	)
-	const name = "vmflags"
-	loaded, err := ebpf.NewCollectionWithOptions(&ebpf.CollectionSpec{Programs: map[string]*ebpf.ProgramSpec{name: {
-		Name: name, Type: ebpf.Tracing, AttachType: ebpf.AttachTraceIter, AttachTo: "task_vma", Instructions: code,
-		License: "Dual MIT/GPL", // of these instructions: the kernel shows its structures to no others
-	}}}, ebpf.CollectionOptions{Cache: types})
-	if err != nil {
-		return nil, err
-	}
-	return loaded.DetachProgram(name), nil
-}
-
-// offsetOf finds a field, also within those that have no name, and tells how many bytes are before it.
-func offsetOf(in btf.Type, field string) (at uint32, has bool) {
-	var members []btf.Member
-	switch in := btf.UnderlyingType(in).(type) {
-	case *btf.Struct:
-		members = in.Members
-	case *btf.Union:
-		members = in.Members
-	}
-	for _, m := range members {
-		if m.Name == "" {
-			at, has = offsetOf(m.Type, field)
-		}
-		if has || m.Name == field {
-			return m.Offset.Bytes() + at, true
-		}
-	}
-	return 0, false
+	return k.Load("vmflags", ebpf.AttachTraceIter, "task_vma", code)
 }
 
 // list runs the program over the mappings of a process.
@@ -110,7 +71,7 @@ func (r *Reader) list(pid int) ([]mapping, error) {
 // iterate opens what the program writes of one task. cilium/ebpf can only have it run over all that there are.
 func (r *Reader) iterate(pid int) (*os.File, error) {
 	task := struct{ tid, pid, pidfd, _ uint32 }{tid: uint32(pid)} // union bpf_iter_link_info of linux/bpf.h
-	link, err := bpf(unix.BPF_LINK_CREATE, &struct {
+	link, err := create(unix.BPF_LINK_CREATE, &struct {
 		program, _, attachType, _ uint32
 		info                      unsafe.Pointer
 		infoSize, _               uint32
@@ -119,11 +80,11 @@ func (r *Reader) iterate(pid int) (*os.File, error) {
 		return nil, err
 	}
 	defer link.Close()
-	return bpf(unix.BPF_ITER_CREATE, &struct{ link, _ uint32 }{link: uint32(link.Fd())})
+	return create(unix.BPF_ITER_CREATE, &struct{ link, _ uint32 }{link: uint32(link.Fd())})
 }
 
-// bpf is a command of bpf(2) that opens something.
-func bpf[Attributes any](command uintptr, a *Attributes) (*os.File, error) {
+// create is a command of bpf(2) that opens something.
+func create[Attributes any](command uintptr, a *Attributes) (*os.File, error) {
 	fd, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(a)), unsafe.Sizeof(*a))
 	if errno != 0 {
 		return nil, os.NewSyscallError("bpf", errno)

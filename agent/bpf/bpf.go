@@ -1,0 +1,88 @@
+// Package bpf loads small programs that read the structures of the running kernel, whichever it is. The packages below it ask by such
+// programs what no system call tells in time.
+package bpf
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
+)
+
+// Kernel knows the types of the kernel, which take some MiB: it isn't kept when programs are loaded. The zero Kernel is ready.
+type Kernel struct {
+	types btf.Cache
+	err   error // of the first field that it hasn't
+}
+
+// Read gives the instructions that follow pointers from the one in a register, and leave the last field in another. Fields are named as
+// "file.f_inode". If one isn't there, Load fails.
+func (k *Kernel) Read(to, from asm.Register, fields ...string) (code asm.Instructions) {
+	for _, name := range fields {
+		at, size, err := k.find(name)
+		if err != nil && k.err == nil {
+			k.err = fmt.Errorf("looking for the kernel's %s: %w", name, err)
+		}
+		code, from = append(code, asm.LoadMem(to, from, at, size)), to
+	}
+	return code
+}
+
+func (k *Kernel) find(name string) (at int16, _ asm.Size, err error) {
+	types, err := k.types.Kernel()
+	if err != nil {
+		return 0, 0, err
+	}
+	structure, field, _ := strings.Cut(name, ".")
+	var in *btf.Struct
+	if err := types.TypeByName(structure, &in); err != nil {
+		return 0, 0, err
+	}
+	m, has := member(in, field)
+	if !has {
+		return 0, 0, btf.ErrNotFound
+	}
+	bytes, err := btf.Sizeof(m.Type)
+	if bytes == asm.Word.Sizeof() {
+		return int16(m.Offset.Bytes()), asm.Word, err
+	}
+	return int16(m.Offset.Bytes()), asm.DWord, err
+}
+
+// member finds a field, also within those that have no name.
+func member(in btf.Type, field string) (_ btf.Member, has bool) {
+	var members []btf.Member
+	switch in := btf.UnderlyingType(in).(type) {
+	case *btf.Struct:
+		members = in.Members
+	case *btf.Union:
+		members = in.Members
+	}
+	for _, m := range members {
+		if m.Name == field {
+			return m, true
+		}
+		if inner, has := member(m.Type, field); has && m.Name == "" {
+			inner.Offset += m.Offset
+			return inner, true
+		}
+	}
+	return btf.Member{}, false
+}
+
+// Load loads a program that traces a function or an iterator of the kernel. The caller closes it.
+func (k *Kernel) Load(name string, as ebpf.AttachType, at string, code asm.Instructions) (*ebpf.Program, error) {
+	if k.err != nil {
+		return nil, k.err
+	}
+	loaded, err := ebpf.NewCollectionWithOptions(&ebpf.CollectionSpec{Programs: map[string]*ebpf.ProgramSpec{name: {
+		Name: name, Type: ebpf.Tracing, AttachType: as, AttachTo: at, Instructions: code,
+		License: "Dual MIT/GPL", // of the instructions: the kernel shows its structures to no others
+	}}}, ebpf.CollectionOptions{Cache: &k.types})
+	if err != nil {
+		return nil, fmt.Errorf("loading a program for %s: %w", at, err)
+	}
+	return loaded.DetachProgram(name), nil
+}
