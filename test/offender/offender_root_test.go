@@ -61,7 +61,7 @@ func offenders() []offender {
 		{name: "executed", role: "idle", after: executes, reason: "it was started in the container from outside", criu: lost},
 		{name: "traced", reason: "it is traced by offender (pid 1)", criu: "found while seizing"},
 		{name: "traced from outside", role: "idle", after: traces, reason: "it is traced by exe (pid ", slow: true},
-		{name: "vfork", reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
+		{name: "vfork", after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
 		{name: "shared directories", reason: "it shares its directories", criu: "Can't make FS id"},
 		{name: "first thread ended", reason: "its first thread has ended", criu: "Zombies with threads"},
 		{name: "deadline", options: mighty(), reason: "SCHED_DEADLINE", criu: lost},

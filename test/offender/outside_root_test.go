@@ -3,12 +3,15 @@
 package offender
 
 import (
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/nftables"
 	"github.com/stretchr/testify/require"
@@ -123,4 +126,15 @@ func addsRules(t *testing.T, c *container) {
 	require.NoError(t, err)
 	conn.AddTable(&nftables.Table{Name: "extra", Family: nftables.TableFamilyINet})
 	require.NoError(t, conn.Flush())
+}
+
+// hasForked waits until the container's first process has a child: the thread that makes it can't tell.
+func hasForked(t *testing.T, c *container) {
+	require.Eventually(t, func() bool {
+		lists, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", c.init))
+		return slices.ContainsFunc(lists, func(list string) bool {
+			children, _ := os.ReadFile(list)
+			return len(children) > 0
+		})
+	}, time.Minute, time.Millisecond)
 }
