@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"time"
 
 	"github.com/vishvananda/netlink"
 )
@@ -49,16 +50,33 @@ func (r *Router) release(ep *endpoint) error {
 		return nil
 	}
 	for _, addr := range ep.addrs {
-		relays := relays(addr)
-		turns := []struct{ open, next netip.Addr }{{addr, relays[0]}, {relays[0], relays[1]}, {relays[1], addr}}
-		for _, turn := range turns {
-			err := errors.Join(r.queue(ep, turn.next), r.relay(ep, addr, turn.next), r.pass(ep, turn.open))
-			if err != nil {
-				return errors.Join(fmt.Errorf("releasing pod %s: %w", ep.uid, err), r.passAll(ep))
-			}
+		if err := r.releaseAddress(ep, addr); err != nil {
+			return errors.Join(fmt.Errorf("releasing pod %s: %w", ep.uid, err), r.passAll(ep))
 		}
 	}
 	return errors.Join(r.passAll(ep), r.note(ep, func(s *state) { s.held = false }))
+}
+
+func (r *Router) releaseAddress(ep *endpoint, addr netip.Addr) error {
+	relays := relays(addr)
+	turn := func(open, next netip.Addr) error {
+		return errors.Join(r.queue(ep, next), r.relay(ep, addr, next), r.pass(ep, open))
+	}
+	err := untilQuick(func() error {
+		return errors.Join(turn(addr, relays[0]), turn(relays[0], relays[1]), turn(relays[1], addr))
+	})
+	return errors.Join(err, r.pass(ep, addr)) // at once: what waits there by now can be overtaken
+}
+
+// untilQuick repeats what empties a queue while new packets wait in another, until it took so little time that hardly any do.
+func untilQuick(empty func() error) error {
+	const quick, attempts = 2 * time.Millisecond, 4
+	for n := 1; ; n++ {
+		begun := time.Now()
+		if err := empty(); err != nil || time.Since(begun) < quick || n == attempts {
+			return err
+		}
+	}
 }
 
 // Holds says whether packets for the pod queue here.
@@ -80,15 +98,14 @@ func (r *Router) relay(ep *endpoint, addr, via netip.Addr) error {
 	return r.setPodLocked(addr, nil)
 }
 
-// passAll opens the neighbours of the pod's own addresses, and the relays' for what an interrupted release left there, and removes
-// the relays.
+// passAll opens the neighbours of the pod's own addresses, and the relays' for what an interrupted release left there. The relays
+// stay until the device goes: a packet that has found its route over one may still be on its way.
 func (r *Router) passAll(ep *endpoint) error {
 	var errs []error
 	for _, addr := range ep.addrs {
 		errs = append(errs, r.relay(ep, addr, addr), r.pass(ep, addr))
 		for _, relay := range relays(addr) {
-			n := ep.neighbour(relay)
-			errs = append(errs, r.pass(ep, relay), r.host.NeighDel(&n))
+			errs = append(errs, r.pass(ep, relay))
 		}
 	}
 	return wrap(errors.Join(errs...), "releasing pod %s", ep.uid)

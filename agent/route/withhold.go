@@ -48,19 +48,21 @@ func (r *Router) Withhold(uid string) error {
 // Turn parts what the pod has sent from what it will send. Call it when the pod is frozen for a copy, and none of its sockets has been read:
 // what its kernel still says for them waits for the next one. If something waits still for an earlier copy, then this one lets out only that.
 func (r *Router) Turn(uid string) error {
-	return r.atGate(uid, "parting what pod %s has sent from what it will", func(ep *endpoint, eth0 int) error {
-		if ep.gate == 0 || ep.behind {
-			return nil
-		}
-		next := other(ep.gate)
-		if err := ep.shutGate(next, eth0); err != nil {
-			return err
-		}
-		if err := r.note(ep, func(s *state) { s.gate, s.behind = next, true }); err != nil {
-			return err
-		}
-		return ep.lead(eth0)
-	})
+	return r.atGate(uid, "parting what pod %s has sent from what it will", r.turn)
+}
+
+func (r *Router) turn(ep *endpoint, eth0 int) error {
+	if ep.gate == 0 || ep.behind {
+		return nil
+	}
+	next := other(ep.gate)
+	if err := ep.shutGate(next, eth0); err != nil {
+		return err
+	}
+	if err := r.note(ep, func(s *state) { s.gate, s.behind = next, true }); err != nil {
+		return err
+	}
+	return ep.lead(eth0)
 }
 
 // Pass lets out what was sent before the last Turn, in order.
@@ -82,11 +84,13 @@ func (r *Router) passBehind(ep *endpoint, eth0 int) error {
 // Unwithhold lets out all that the pod has sent, in order, and what it sends from now on. Twice is once.
 func (r *Router) Unwithhold(uid string) error {
 	return r.atGate(uid, "letting out all that pod %s sends", func(ep *endpoint, eth0 int) error {
-		gate := ep.gate
-		if gate == 0 {
+		if ep.gate == 0 {
 			return nil
 		}
-		if err := errors.Join(r.passBehind(ep, eth0), ep.openGate(gate, eth0)); err != nil {
+		// What comes to a gate that opens overtakes what waits there.
+		err := untilQuick(func() error { return errors.Join(r.passBehind(ep, eth0), r.turn(ep, eth0), r.passBehind(ep, eth0)) })
+		gate := ep.gate
+		if err := errors.Join(err, ep.openGate(gate, eth0)); err != nil {
 			return err
 		}
 		// An agent that ends before this is noted does it again.

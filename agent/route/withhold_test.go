@@ -142,8 +142,6 @@ func TestWithholdingLosesNothingAndKeepsOrder(t *testing.T) {
 		pause(50 * time.Millisecond)
 		require.NoError(t, ams.r.Pass(uid))
 	}
-	require.NoError(t, ams.r.Turn(uid))
-	require.NoError(t, ams.r.Pass(uid))
 	require.NoError(t, ams.r.Unwithhold(uid))
 	f.whole()
 }
