@@ -163,7 +163,7 @@ func (p *part) pack(ctx context.Context, w io.Writer, hints Hints) (Manifest, St
 	return whole, stats, nil
 }
 
-// parentOf is path.Dir of a path that is clean, in a fifth of the time.
+// parentOf is path.Dir of a path that is clean, which it doesn't clean again.
 func parentOf(name string) string {
 	if i := strings.LastIndexByte(name, '/'); i >= 0 {
 		return name[:i]
@@ -173,11 +173,24 @@ func parentOf(name string) string {
 
 // comparePaths orders as a scan does: right behind a directory all that it holds.
 func comparePaths(a, b string) int {
-	key := func(name string) string {
-		if name == "." {
-			return ""
-		}
-		return strings.ReplaceAll(name, "/", "\x00")
+	switch {
+	case a == b:
+		return 0
+	case a == ".":
+		return -1
+	case b == ".":
+		return 1
 	}
-	return strings.Compare(key(a), key(b))
+	for i := range min(len(a), len(b)) {
+		switch {
+		case a[i] == b[i]:
+		case a[i] == '/':
+			return -1
+		case b[i] == '/':
+			return 1
+		default:
+			return int(a[i]) - int(b[i])
+		}
+	}
+	return len(a) - len(b)
 }

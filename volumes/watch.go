@@ -61,7 +61,7 @@ func subscribe(dir int) (events int) {
 	}
 	const changes = unix.FAN_MODIFY | unix.FAN_CLOSE_WRITE | unix.FAN_ATTRIB | unix.FAN_CREATE | unix.FAN_DELETE | unix.FAN_MOVE | unix.FAN_MOVE_SELF
 	if unix.FanotifyMark(events, unix.FAN_MARK_ADD|unix.FAN_MARK_FILESYSTEM, changes|unix.FAN_ONDIR, dir, ".") != nil {
-		_ = unix.Close(events)
+		_ = unix.Close(events) // it was never used
 		return -1
 	}
 	return events
@@ -78,11 +78,14 @@ func (w *Watch) Close() error {
 // Pack is [Pack] of its directory.
 func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hints) (now Manifest, stats Stats, err error) {
 	defer func() { w.round = now.round }()
-	touched, known := w.touched(since.Files())
+	handles, known := w.drain()
 	if w.round == "" || w.round != since.round { // what was told is since another time
 		known, hints.Written = false, nil
 	}
-	if known && hints.Open != nil {
+	if !known || hints.Open == nil || len(handles) > since.Files() {
+		return packAll(ctx, to, w.dir.Name(), since, hints)
+	}
+	if touched, known := w.inodesOf(handles); known {
 		maps.Copy(touched, hints.Open)
 		if p, err := scanPart(ctx, w.dir.Name(), since, touched); err == nil { // else a look at all of it finds what that was
 			return p.pack(ctx, to, hints)
@@ -91,13 +94,8 @@ func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hi
 	return packAll(ctx, to, w.dir.Name(), since, hints)
 }
 
-// touched empties the queue, and returns the files and directories that it named. They aren't known if it was too short for them, or if
-// they are more than most. Nobody reads it between rounds: the last ones, which count, follow each other closely.
-func (w *Watch) touched(most int) (_ Inodes, known bool) {
-	handles, known := w.drain()
-	if !known || len(handles) > most {
-		return nil, false
-	}
+// inodesOf finds the numbers of those files and directories that are still there.
+func (w *Watch) inodesOf(handles map[handle]bool) (_ Inodes, known bool) {
 	touched := make(Inodes, len(handles))
 	for h := range handles {
 		fd, err := unix.OpenByHandleAt(int(w.dir.Fd()), unix.NewFileHandle(h.kind, []byte(h.bytes)), unix.O_PATH|unix.O_CLOEXEC)
@@ -119,6 +117,8 @@ type handle struct {
 	bytes string
 }
 
+// drain empties the queue, and returns what it named: not all if it was too short. Nobody reads it between rounds: the last ones, which
+// count, follow each other closely.
 func (w *Watch) drain() (_ map[handle]bool, complete bool) {
 	const reads, longest = 64, 512 // for more than fs.fanotify.max_queued_events; bytes of an event
 	handles, buffer := map[handle]bool{}, make([]byte, 64<<10)
