@@ -52,7 +52,7 @@ func (b *backend) Exec(ctx context.Context, e api.Exec) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	b.pods.awaitCapture(p.UID)
+	b.pods.awaitFree(p.UID, time.Now())
 	// CRIU can't take along what was started from outside: once a move has begun nothing more is.
 	if p.Migration != "" || b.pods.isBusy(p.UID) {
 		return 0, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")

@@ -24,7 +24,7 @@ func bereaved(t *testing.T) *pods {
 		host: &host{
 			node: "ams1", stateDir: t.TempDir(), runtime: &pod.Runtime{}, pagers: &pagers{root: root}, log: slog.New(slog.DiscardHandler),
 		},
-		ledger: &behind{views{next: []state.View{here, here}}}, busy: map[string]bool{},
+		ledger: &behind{views{next: []state.View{here, here}}},
 	}
 	deadPager(t, p.pagers, "u1")
 	return p

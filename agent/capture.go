@@ -38,8 +38,9 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 	if err != nil {
 		return c, err
 	}
-	over, goOn := p.capturing(s.UID), p.probes.pause(s.UID)
-	free := sync.OnceFunc(func() { goOn(); over() })
+	p.keepFor(capture, s.UID)
+	goOn := p.probes.pause(s.UID)
+	free := sync.OnceFunc(func() { goOn(); p.give(s.UID) })
 	defer free()
 	src := source{p.host}
 	facts, err := src.Facts(ctx, s)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,7 +62,7 @@ func TestPodThatHasJustLeftIsLeftAlone(t *testing.T) {
 	before, after := placed(t)
 	nobody := func(string) bool { return false }
 	h := &host{node: "ams1", log: slog.New(slog.DiscardHandler)}
-	p := &pods{host: h, ledger: &views{next: []state.View{before, before, after}}, busy: map[string]bool{}}
+	p := &pods{host: h, ledger: &views{next: []state.View{before, before, after}}}
 	require.NoError(t, p.recover(t.Context(), nobody))
 	require.False(t, p.isBusy("u1"))
 
@@ -101,8 +103,58 @@ func TestNothingIsStartedByAnOldView(t *testing.T) {
 	require.ErrorContains(t, err, "making sure that pod redis is still this node's")
 }
 
+// late is the ledger of a server that doesn't lead: it has the answer to a command before its view has that.
+type late struct {
+	currentLedger
+	machine *state.Machine
+	heard   state.View
+}
+
+func (l *late) Propose(_ context.Context, c state.Command) (state.Result, error) {
+	return l.machine.Apply(c), nil
+}
+func (l *late) Sync(context.Context) error { l.heard = l.machine.View(); return nil }
+func (l *late) View() state.View           { return l.heard }
+
+// Else who looks after the pod next finds a container that has ended, of a pod that isn't stopped, and starts it.
+func TestWhatWasAgreedUnderAClaimIsInTheView(t *testing.T) {
+	m := state.New()
+	m.Apply(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")})
+	m.Apply(state.RegisterNode{Node: state.Node{Name: "ams1", Site: "ams", Addr: netip.MustParseAddrPort("10.77.0.1:7400")}})
+	layers := []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}
+	m.Apply(state.CreatePod{Name: "redis", UID: "u1", Manifest: []byte(`{}`), Containers: []state.Container{{Name: "main", Layers: layers}}, Node: "ams1"})
+	p := &pods{ledger: &late{machine: m, heard: m.View()}}
+	require.NoError(t, p.agree(t.Context(), "stopping", state.StopPod{Name: "redis", UID: "u1", Stopped: true}))
+	s, _ := p.ledger.View().Pod("redis")
+	require.True(t, s.Stopped)
+}
+
+func TestPeopleWaitForAllButWork(t *testing.T) {
+	for name, c := range map[string]struct {
+		purpose
+		lasts, waits time.Duration
+		busy, gets   bool
+	}{
+		"work":           {work, time.Second, 0, true, false},
+		"a chore":        {chore, time.Second, time.Second, true, true},
+		"a long chore":   {chore, time.Hour, 5 * time.Second, true, false},
+		"a capture":      {capture, 30 * time.Second, 30 * time.Second, false, true},
+		"a long capture": {capture, time.Hour, time.Minute, false, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var all claims
+			require.True(t, all.takeFor(c.purpose, "u1"))
+			require.Equal(t, c.busy, all.isBusy("u1"), name)
+			defer time.AfterFunc(c.lasts, func() { all.give("u1") }).Stop()
+			begun := time.Now()
+			require.Equal(t, c.gets, all.takeSoon("u1"), name)
+			require.Equal(t, c.waits, time.Since(begun), name)
+		})
+	}
+}
+
 func TestMovesOfAnEarlierAgentClaimTheirPods(t *testing.T) {
-	p := &pods{busy: map[string]bool{}}
+	p := &pods{}
 	c := claiming{pods: p}
 	require.True(t, p.take("u1"))
 	plan := migrate.Plan{Pod: state.Pod{UID: "u1", Name: "redis"}}

@@ -145,7 +145,7 @@ func (p *pods) advance(ctx context.Context, s state.Pod, m *pod.Manifest) (pod.S
 func (p *pods) keepRunning(ctx context.Context, arriving func(uid string) bool) {
 	for wait(ctx, lookEvery) {
 		for _, s := range p.ledger.View().Pods() {
-			if _, ok := p.owned(s); !ok || s.Deleting || s.Stopped || arriving(s.UID) || p.settled(s) || !p.take(s.UID) {
+			if _, ok := p.owned(s); !ok || s.Deleting || s.Stopped || arriving(s.UID) || p.settled(s) || !p.takeFor(chore, s.UID) {
 				continue
 			}
 			// It may have been moved or removed since the look.

@@ -65,8 +65,8 @@ func TestReturningPodWaitsForItsRemoval(t *testing.T) {
 	cancel()
 	require.ErrorContains(t, m.departed(soon, state.Pod{Name: "db", UID: "a"}), "what was left of pod db is still being removed")
 	m.end(left)
-	m.pods.busy = map[string]bool{"a": true} // what a failover has left is removed
+	m.pods.take("a") // what a failover has left is removed
 	require.ErrorContains(t, m.departed(soon, state.Pod{Name: "db", UID: "a"}), "what was left of pod db is still being removed")
-	m.pods.busy = nil
+	m.pods.give("a")
 	require.NoError(t, m.departed(t.Context(), state.Pod{UID: "a"}))
 }

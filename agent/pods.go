@@ -37,76 +37,11 @@ type pods struct {
 	backOffs backOffs // of whoever has taken the pod
 	probes   *probes
 
-	mu   sync.Mutex
-	busy map[string]bool // UIDs that somebody starts, removes or moves now
-	// captures are closed when those of the busy pods of which a checkpoint is being made are free again.
-	captures map[string]chan struct{}
+	claims
+
+	mu sync.Mutex
 	// troubles say, by their UIDs, why pods that are to begin anew here could not yet.
 	troubles map[string]string
-}
-
-// take claims a pod for one who changes it; the caller gives it back.
-func (p *pods) take(uid string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.busy[uid] {
-		return false
-	}
-	p.busy[uid] = true
-	return true
-}
-
-// takeSoon is take, but waits for the end of a checkpoint: nobody has to know that one is being made.
-func (p *pods) takeSoon(uid string) bool {
-	p.awaitCapture(uid)
-	return p.take(uid)
-}
-
-// awaitCapture waits for the end of a checkpoint that is being made, if that doesn't take too long.
-func (p *pods) awaitCapture(uid string) {
-	p.mu.Lock()
-	free := p.captures[uid]
-	p.mu.Unlock()
-	if free == nil {
-		return
-	}
-	select {
-	case <-free:
-	case <-time.After(captureWait):
-	}
-}
-
-// captureWait bounds how long somebody waits for a checkpoint who wants to do something else to the pod.
-const captureWait = time.Minute
-
-// capturing says that a pod is claimed for a checkpoint alone. The caller gives it back by over.
-func (p *pods) capturing(uid string) (over func()) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	free := make(chan struct{})
-	if p.captures == nil {
-		p.captures = map[string]chan struct{}{}
-	}
-	p.captures[uid] = free
-	return func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		delete(p.captures, uid)
-		delete(p.busy, uid)
-		close(free)
-	}
-}
-
-func (p *pods) give(uid string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	delete(p.busy, uid)
-}
-
-func (p *pods) isBusy(uid string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.busy[uid] && p.captures[uid] == nil
 }
 
 // run creates a pod here and returns when it runs; if that fails nothing is left of it.
@@ -129,7 +64,7 @@ func (p *pods) run(ctx context.Context, m *pod.Manifest) (state.Pod, error) {
 	uid := newID()
 	p.take(uid)
 	defer p.give(uid)
-	r, err := p.ask(ctx, what, state.CreatePod{
+	r, err := p.askAndHear(ctx, what, state.CreatePod{
 		Name: m.Name(), UID: uid, Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(),
 		Node: p.node, Created: time.Now(),
 	})
@@ -172,6 +107,19 @@ func (p *pods) ask(ctx context.Context, what string, c state.Command) (state.Res
 	defer cancel()
 	r, err := p.ledger.Propose(ctx, c)
 	return r, unheard(what, err, ". It may still agree later: see drover pod ls")
+}
+
+// askAndHear is ask for who has claimed the pod. A server gets its answer before its own view has the command, and by that view the
+// next one to claim the pod would undo it: start a container that was stopped, or stop one that was started.
+func (p *pods) askAndHear(ctx context.Context, what string, c state.Command) (state.Result, error) {
+	r, err := p.ask(ctx, what, c)
+	if err != nil || !r.OK {
+		return r, err
+	}
+	if err := p.hearAll(context.WithoutCancel(ctx), what); err != nil { // it is agreed all the same
+		p.log.Warn("this node is late to hear what it has asked for", "err", err)
+	}
+	return r, nil
 }
 
 // hearAll returns when this node knows all that was agreed before, for a refusal that must not rest on old news.
@@ -257,15 +205,14 @@ func (p *pods) recover(ctx context.Context, arriving func(uid string) bool) erro
 
 // recoverClaimed recovers a pod if this node owns it and nobody else is at work on it.
 func (p *pods) recoverClaimed(ctx context.Context, s state.Pod, arriving func(uid string) bool) error {
-	if _, ok := p.owned(s); !ok || !p.take(s.UID) {
+	if _, ok := p.owned(s); !ok || !p.takeFor(chore, s.UID) {
 		return nil
 	}
-	free := func() { p.give(s.UID) }
-	defer func() { free() }()
+	defer p.give(s.UID)
 	// Starting one takes a while, in which the others may have moved: what was read before the claim is stale.
 	now, ok := p.owned(s)
 	if ok && beginsAnew(now) { // it may fail, and is tried again: people want to get between
-		free = p.capturing(s.UID)
+		p.keepFor(capture, s.UID)
 	}
 	if !ok || arriving(s.UID) {
 		return nil

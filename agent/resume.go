@@ -70,7 +70,7 @@ func (p *pods) beginFrom(ctx context.Context, what, uid string, c state.Command)
 		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "the pod is being started, moved or removed").WithCure("try again when that has ended")
 	}
 	defer p.give(uid)
-	r, err := p.ask(ctx, what, c)
+	r, err := p.askAndHear(ctx, what, c)
 	if err != nil {
 		return state.Pod{}, err
 	}

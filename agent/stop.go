@@ -87,7 +87,7 @@ func (p *pods) startStopped(ctx context.Context, s state.Pod) error {
 
 // agree proposes what a person wants; that the mesh refuses it is an error.
 func (p *pods) agree(ctx context.Context, what string, c state.Command) error {
-	r, err := p.ask(ctx, what, c)
+	r, err := p.askAndHear(ctx, what, c)
 	if err != nil {
 		return err
 	}

@@ -72,8 +72,9 @@ func TestAgentIsKilledAtACheckpoint(t *testing.T) {
 	strike := func(point string, do func(c *api.Client) error) {
 		t.Helper()
 		met := m.meet(t, "ams", point, func() { m.kill(t, "ams") })
-		require.Error(t, do(m.clients["ams"]))
-		require.True(t, met(), point)
+		err := do(m.clients["ams"])
+		require.Error(t, err)
+		require.True(t, met(), "%s: %v", point, err)
 	}
 	strike("checkpoint.dumped", func(c *api.Client) error { _, err := c.CreateCheckpoint(t.Context(), "redis", "noon"); return err })
 	m.awaitSettled(t, "redis")
