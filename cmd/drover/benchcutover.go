@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -43,7 +44,7 @@ The lab is taken down however it ends. Needs root.`,
 	cmd.Flags().IntVar(&o.TCP, "tcp", 200, "`number` of connections, over which clients ask again and again")
 	cmd.Flags().IntVar(&o.UDP, "udp-pps", 5000, "datagrams a second, as a `number`; each is answered")
 	cmd.Flags().StringVar(&network, "wan", network, "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "what carries the pods' packets between sites: vxlan or `wireguard`")
+	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "what carries the pods' packets between sites: vxlan, `wireguard` or routed")
 	cmd.Flags().DurationVar(&o.Unattended, "unattended", 0, "after the moves, stop all agents for this `time` while clients go on")
 	cmd.Flags().BoolVar(&o.Undo, "undo", false, "do the moves once more, each cancelled while the pod is frozen")
 	cmd.Flags().BoolVar(&o.NoHold, "no-hold", false, "do the moves once more, with packets dropped instead of held while the pod is frozen")
@@ -62,8 +63,8 @@ func checkCutover(o *cutover.Options, network string) (err error) {
 		return errors.New("--tcp: want 0 or more")
 	case o.UDP < 100: // by them the release is found
 		return errors.New("--udp-pps: want 100 or more")
-	case o.Backend != state.VXLAN && o.Backend != state.WireGuard:
-		return errors.New("--backend: want vxlan or wireguard (routed needs nodes that share an Ethernet, which the sites of a lab don't)")
+	case !slices.Contains(state.Backends(), o.Backend):
+		return errors.New("--backend: want vxlan, wireguard or routed")
 	case o.Unattended < 0:
 		return errors.New("--unattended: want no time below zero")
 	}

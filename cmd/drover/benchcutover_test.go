@@ -31,7 +31,7 @@ func TestCutoverIsShown(t *testing.T) {
 }
 
 func TestBenchCutoverRefusesWrongFlags(t *testing.T) {
-	for _, args := range [][]string{{"--moves", "-1"}, {"--tcp", "-1"}, {"--udp-pps", "5"}, {"--unattended", "-1s"}, {"--wan", "fast"}, {"--backend", "routed"}} {
+	for _, args := range [][]string{{"--moves", "-1"}, {"--tcp", "-1"}, {"--udp-pps", "5"}, {"--unattended", "-1s"}, {"--wan", "fast"}, {"--backend", "geneve"}} {
 		var out, errs bytes.Buffer
 		c := &cli{in: strings.NewReader(""), out: &out, err: &errs}
 		require.Equal(t, exitUsage, c.run(t.Context(), append([]string{"bench", "cutover"}, args...)), "%v: %s", args, errs.String())

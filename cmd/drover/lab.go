@@ -106,7 +106,7 @@ func newLabUp(flags *labFlags) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&options.Sites, "sites", 3, "`number` of sites")
 	cmd.Flags().StringVar(&network, "wan", "200mbit/50ms", "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar((*string)(&options.Overlay), "overlay", string(state.VXLAN), "what carries the pods' packets between sites: vxlan or `wireguard`")
+	cmd.Flags().StringVar((*string)(&options.Overlay), "overlay", string(state.VXLAN), "what carries the pods' packets between sites: vxlan, `wireguard` or routed")
 	cmd.Flags().TextVar(&options.PodCIDR6, "pod-cidr6", netip.Prefix{}, "`network` of IPv6 addresses that pods get too, such as fd00:10:88::/64")
 	cmd.Flags().Uint64Var(&options.Seed, "seed", 1, "`seed` of all that is random in the WAN")
 	hosts.addFlags(cmd)

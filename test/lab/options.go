@@ -22,7 +22,7 @@ type Options struct {
 	Seed         uint64          // of all that is random in the WAN
 	PodCIDR      netip.Prefix    // default 10.88.0.0/16
 	PodCIDR6     netip.Prefix    // default none: pods have IPv4 alone
-	Overlay      state.Backend   // default vxlan
+	Overlay      state.Backend   // default vxlan; with routed the sites share an Ethernet
 	Executable   string          // drover, or what runs the lab's hidden commands; default this program
 	AgentCommand []string        // default Executable agent --config /etc/drover/agent.yaml
 	Hosts        map[string]Host // what differs, by site
@@ -58,6 +58,9 @@ func (o *Options) complete() error {
 	}
 	if o.Overlay == "" {
 		o.Overlay = state.VXLAN
+	}
+	if !slices.Contains(state.Backends(), o.Overlay) {
+		return fmt.Errorf("overlay %q: want one of %v", o.Overlay, state.Backends())
 	}
 	if o.Executable == "" {
 		path, err := os.Executable()

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/wan"
 )
 
@@ -48,7 +49,7 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 		}
 		sites = append(sites, site)
 	}
-	router, err := wan.NewRouter(wan.Config{Conditions: l.plan.Conditions, Seed: l.plan.Seed, Log: log}, sites)
+	router, err := wan.NewRouter(wan.Config{Conditions: l.plan.Conditions, Seed: l.plan.Seed, Ethernet: l.plan.ethernet(), Log: log}, sites)
 	if err != nil {
 		return err
 	}
@@ -106,10 +107,13 @@ func (l *Lab) connect(s Site, gateway bool) (wan.Site, error) {
 	own := []netip.Prefix{netip.PrefixFrom(s.Address, 32), netip.PrefixFrom(s.Address6, 128)}
 	device := wan.Device{
 		NetNS: fmt.Sprintf("/proc/%d/ns/net", init), Name: wanDevice, MTU: wanMTU, Addresses: own,
-		Routes: []netip.Prefix{netip.MustParsePrefix("10.77.0.0/16"), netip.MustParsePrefix("fd00:77::/32")},
+		Routes: []wan.Route{{To: netip.MustParsePrefix("10.77.0.0/16")}, {To: netip.MustParsePrefix("fd00:77::/32")}},
+	}
+	if l.plan.ethernet() {
+		device.MAC = append(net.HardwareAddr{0x02, 0}, s.Address.AsSlice()...) // administered locally
 	}
 	if !s.Agent {
-		device.Routes = append(device.Routes, l.plan.podCIDRs()...)
+		device.Routes = append(device.Routes, l.plan.routesToPods()...)
 	}
 	tun, err := wan.OpenDevice(device)
 	if err != nil {
@@ -120,4 +124,21 @@ func (l *Lab) connect(s Site, gateway bool) (wan.Site, error) {
 		prefixes = append(prefixes, l.plan.podCIDRs()...)
 	}
 	return wan.Site{Name: s.Name, Prefixes: prefixes, Device: tun}, nil
+}
+
+// ethernet says whether the sites share one, which the overlay routed needs.
+func (p plan) ethernet() bool { return p.Overlay == state.Routed }
+
+// routesToPods are those of the outside host.
+func (p plan) routesToPods() (all []wan.Route) {
+	for _, pods := range p.podCIDRs() {
+		r := wan.Route{To: pods}
+		if gateway := p.Sites[0]; p.ethernet() && pods.Addr().Is4() {
+			r.Via = gateway.Address
+		} else if p.ethernet() {
+			r.Via = gateway.Address6
+		}
+		all = append(all, r)
+	}
+	return all
 }

@@ -41,24 +41,44 @@ func (r *Router) read(from int) error {
 			}
 			return err
 		}
-		to := r.lookup(destination(r.frame[headerSize:n]))
-		if to < 0 || to == from { // multicast of the kernel's own, or nobody's address
-			continue
-		}
-		pkt := r.take(r.frame[:n])
-		lane := r.lanes[to][from]
-		p := lane.enqueue(r.now(), pkt) // not before it was sent, or it could arrive too early
-		if p.Fate != Carried {
-			r.free = append(r.free, pkt)
-		}
-		if p.Twice {
-			again := r.take(pkt.data)
-			again.arrival, again.number = pkt.arrival, pkt.number
-			lane.counters.Duplicated.add(again)
-			lane.fly(again)
+		switch to := r.receiver(r.frame[headerSize:n], from); to {
+		case nowhere: // multicast of the kernel's own, or nobody's address
+		case everywhere:
+			for to := range r.sites {
+				r.send(r.frame[:n], from, to)
+			}
+		default:
+			r.send(r.frame[:n], from, to)
 		}
 	}
 	return nil
+}
+
+// receiver is the site to which a packet goes, or a frame.
+func (r *Router) receiver(content []byte, from int) int {
+	if r.stations != nil {
+		return r.stations.forward(content, from)
+	}
+	return r.lookup(destination(content))
+}
+
+// send puts what a device gave on the link to another site.
+func (r *Router) send(frame []byte, from, to int) {
+	if to == from {
+		return
+	}
+	pkt := r.take(frame)
+	lane := r.lanes[to][from]
+	p := lane.enqueue(r.now(), pkt) // not before it was sent, or it could arrive too early
+	if p.Fate != Carried {
+		r.free = append(r.free, pkt)
+	}
+	if p.Twice {
+		again := r.take(pkt.data)
+		again.arrival, again.number = pkt.arrival, pkt.number
+		lane.counters.Duplicated.add(again)
+		lane.fly(again)
+	}
 }
 
 // transfer reads or writes a device, which never blocks. So the runtime isn't told: its monitor would wake every 20 us to look after the thread.

@@ -28,7 +28,9 @@ type Site struct {
 type Config struct {
 	Conditions Conditions // of every link
 	Seed       uint64     // of all random decisions
-	Log        *slog.Logger
+	// Ethernet says that the sites share one: their devices carry frames, which go by hardware addresses and not by prefixes.
+	Ethernet bool
+	Log      *slog.Logger
 }
 
 // Router carries packets between its sites. One thread does it all, in rounds: it reads what the
@@ -44,11 +46,12 @@ type Router struct {
 	thread  sync.WaitGroup
 	once    sync.Once
 
-	mu      sync.Mutex // of all below, and of the sites' devices
-	lanes   [][]*lane  // by receiver, then sender
-	free    []*packet
-	frame   [headerSize + 64<<10]byte // what was read last
-	closing bool
+	mu       sync.Mutex // of all below, and of the sites' devices
+	lanes    [][]*lane  // by receiver, then sender
+	stations stations   // nil unless it is an Ethernet
+	free     []*packet
+	frame    [headerSize + 64<<10]byte // what was read last
+	closing  bool
 }
 
 type route struct {
@@ -78,6 +81,9 @@ func newRouter(cfg Config, sites []Site) (*Router, error) {
 		return nil, err
 	}
 	r := &Router{log: cfg.Log, started: time.Now(), sites: sites, index: make(map[string]int)}
+	if cfg.Ethernet {
+		r.stations = stations{}
+	}
 	for i, site := range sites {
 		if _, ok := r.index[site.Name]; ok {
 			return nil, fmt.Errorf("site %q is given twice", site.Name)
@@ -114,14 +120,17 @@ func newLane(cfg Config, from, to string) *lane {
 // now is the router's clock: monotonic, from its start.
 func (r *Router) now() time.Duration { return time.Since(r.started) }
 
-// lookup finds the site of a destination, or -1.
+// nowhere is the site of an address that none has.
+const nowhere = -1
+
+// lookup finds the site of a destination.
 func (r *Router) lookup(dst netip.Addr) int {
 	for i := range r.routes {
 		if r.routes[i].prefix.Contains(dst) {
 			return r.routes[i].site
 		}
 	}
-	return -1
+	return nowhere
 }
 
 // Change alters the direction from one site to another.

@@ -59,6 +59,12 @@ func packetTo(dst string, size, sequence int) []byte {
 
 func newTestRouter(t *testing.T, c Conditions) (*Router, map[string]wire) {
 	t.Helper()
+	return startRouter(t, Config{Conditions: c})
+}
+
+func startRouter(t *testing.T, c Config) (*Router, map[string]wire) {
+	t.Helper()
+	c.Seed, c.Log = 1, slog.New(slog.DiscardHandler)
 	devices := make(map[string]wire)
 	var sites []Site
 	for i, name := range []string{"a", "b", "c"} {
@@ -69,7 +75,7 @@ func newTestRouter(t *testing.T, c Conditions) (*Router, map[string]wire) {
 			netip.PrefixFrom(netip.AddrFrom16([16]byte{0xfd, 15: byte(i + 1)}), 128),
 		}})
 	}
-	r, err := NewRouter(Config{Conditions: c, Seed: 1, Log: slog.New(slog.DiscardHandler)}, sites)
+	r, err := NewRouter(c, sites)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, r.Close()) })
 	return r, devices
@@ -110,6 +116,18 @@ func TestRouterRoutesByDestination(t *testing.T) {
 	require.Equal(t, Count{1, 100}, link(t, r.Links(), "a", "b").Counters.Delivered)
 	require.Equal(t, Count{1, 60}, link(t, r.Links(), "a", "c").Counters.Sent)
 	require.Len(t, r.Links(), 6)
+}
+
+func TestEthernetLearnsWhereStationsAre(t *testing.T) {
+	r, devices := startRouter(t, Config{Ethernet: true})
+	frame := func(to, from byte) []byte { return []byte{2, 0, 0, 0, 0, to, 2, 0, 0, 0, 0, from, 8, 0} }
+	send(t, devices["a"], []byte{1, 2, 3})
+	send(t, devices["a"], frame('b', 'a'))
+	require.Equal(t, frame('b', 'a'), receive(t, devices["b"]))
+	require.Equal(t, frame('b', 'a'), receive(t, devices["c"]), "nobody has heard of b")
+	send(t, devices["b"], frame('a', 'b'))
+	require.Equal(t, frame('a', 'b'), receive(t, devices["a"]))
+	require.Zero(t, link(t, r.Links(), "b", "c").Counters.Sent)
 }
 
 func TestRouterKeepsOrderAndTime(t *testing.T) {

@@ -23,7 +23,15 @@ type Device struct {
 	Name      string
 	MTU       int
 	Addresses []netip.Prefix // of the site itself
-	Routes    []netip.Prefix // what lies behind the WAN
+	Routes    []Route        // what lies behind the WAN
+	// MAC makes it a TAP device with that hardware address, for a router that is an Ethernet; nil has it carry IP packets.
+	MAC net.HardwareAddr
+}
+
+// Route is a network that a device leads to.
+type Route struct {
+	To  netip.Prefix
+	Via netip.Addr // a neighbour, by an earlier route; the zero Addr is none
 }
 
 // OpenDevice makes the device, up, with its addresses and routes, and returns its end of it, a
@@ -35,7 +43,7 @@ func OpenDevice(d Device) (fd int, err error) {
 		return -1, fmt.Errorf("opening network namespace %s: %w", d.NetNS, err)
 	}
 	defer ns.Close() //nolint:errcheck // only read
-	fd, err = openTUN(ns, d.Name)
+	fd, err = openTUN(ns, d)
 	if err != nil {
 		return -1, fmt.Errorf("making TUN device %s in %s: %w", d.Name, d.NetNS, err)
 	}
@@ -47,7 +55,11 @@ func OpenDevice(d Device) (fd int, err error) {
 
 // openTUN attaches to a new device. A TUN device belongs to the namespace of the thread that opened
 // /dev/net/tun (drivers/net/tun.c, tun_chr_open).
-func openTUN(ns netns.NsHandle, name string) (int, error) {
+func openTUN(ns netns.NsHandle, d Device) (int, error) {
+	kind := uint16(unix.IFF_TUN)
+	if d.MAC != nil {
+		kind = unix.IFF_TAP
+	}
 	type result struct {
 		fd  int
 		err error
@@ -64,9 +76,9 @@ func openTUN(ns netns.NsHandle, name string) (int, error) {
 			done <- result{-1, fmt.Errorf("opening /dev/net/tun: %w", err)}
 			return
 		}
-		ifr, err := unix.NewIfreq(name)
+		ifr, err := unix.NewIfreq(d.Name)
 		if err == nil {
-			ifr.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
+			ifr.SetUint16(kind | unix.IFF_NO_PI | unix.IFF_VNET_HDR)
 			err = unix.IoctlIfreq(fd, unix.TUNSETIFF, ifr)
 		}
 		if err != nil {
@@ -98,9 +110,13 @@ func configure(ns netns.NsHandle, d Device) error {
 	if err := h.LinkSetGSOMaxSize(link, maxBurst); err != nil {
 		return fmt.Errorf("bounding what it is given at once: %w", err)
 	}
-	// A link-local address would be a random one, another each time, and nobody needs it on such a wire.
-	if err := h.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE); err != nil {
-		return fmt.Errorf("keeping link-local addresses away: %w", err)
+	if d.MAC != nil {
+		err = h.LinkSetHardwareAddr(link, d.MAC)
+	} else { // a link-local address would be a random one, another each time, and nobody needs it on such a wire
+		err = h.LinkSetIP6AddrGenMode(link, nl.IN6_ADDR_GEN_MODE_NONE)
+	}
+	if err != nil {
+		return fmt.Errorf("setting its addresses on the link: %w", err)
 	}
 	for _, a := range d.Addresses {
 		// Without NODAD an IPv6 address is tentative, if only for a moment.
@@ -112,8 +128,12 @@ func configure(ns netns.NsHandle, d Device) error {
 		return fmt.Errorf("setting it up: %w", err)
 	}
 	for _, r := range d.Routes {
-		if err := h.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(r.Masked())}); err != nil {
-			return fmt.Errorf("adding the route to %s: %w", r, err)
+		route := netlink.Route{LinkIndex: link.Attrs().Index, Dst: ipNet(r.To.Masked()), Gw: r.Via.AsSlice()}
+		if !r.Via.IsValid() {
+			route.Scope = netlink.SCOPE_LINK
+		}
+		if err := h.RouteReplace(&route); err != nil {
+			return fmt.Errorf("adding the route to %s: %w", r.To, err)
 		}
 	}
 	return nil

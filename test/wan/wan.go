@@ -1,7 +1,7 @@
 // Package wan emulates a wide area network between sites on one machine: it routes IP packets
 // between TUN devices and gives every directed pair of sites a delay with jitter, a rate with a bounded
 // queue, packets that are lost, held back, doubled and damaged, and a switch to cut it, all of which
-// may change while it runs. It needs nothing of the kernel but TUN, and whatever it made is gone when
+// may change while it runs. It can be an Ethernet that the sites share instead. It needs nothing of the kernel but TUN, and whatever it made is gone when
 // its process ends.
 package wan
 

@@ -62,7 +62,7 @@ func pair(t testing.TB, c Conditions) (r *Router, a, b *namespace) {
 		v4 := netip.PrefixFrom(netip.AddrFrom4([4]byte{10, 77, byte(i + 1), 1}), 32)
 		v6 := netip.PrefixFrom(netip.MustParseAddr(fmt.Sprintf("fd77::%d:1", i+1)), 128)
 		tun, err := OpenDevice(Device{NetNS: ns.path, Name: "wan0", MTU: 1500, Addresses: []netip.Prefix{v4, v6},
-			Routes: []netip.Prefix{netip.MustParsePrefix("10.77.0.0/16"), netip.MustParsePrefix("fd77::/64")}})
+			Routes: []Route{{To: netip.MustParsePrefix("10.77.0.0/16")}, {To: netip.MustParsePrefix("fd77::/64")}}})
 		require.NoError(t, err)
 		sites = append(sites, Site{Name: name, Device: tun, Prefixes: []netip.Prefix{v4, v6}})
 		spaces = append(spaces, ns)

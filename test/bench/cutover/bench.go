@@ -27,7 +27,7 @@ type Options struct {
 	TCP        int            // connections, of all clients together
 	UDP        int            // datagrams a second, of all clients together
 	Conditions wan.Conditions // of every link
-	Backend    state.Backend  // of the overlay: state.VXLAN or state.WireGuard
+	Backend    state.Backend  // of the overlay
 	Undo       bool           // the same again, with each move cancelled while the pod is frozen
 	NoHold     bool           // the same again, with packets dropped instead of held
 	Unattended time.Duration  // for how long no agent runs at the end; 0: they always do
