@@ -3,7 +3,6 @@ package main
 import (
 	"os"
 	"os/signal"
-	"runtime/debug"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -11,10 +10,6 @@ import (
 	"github.com/drover-mesh/drover/agent"
 	"github.com/drover-mesh/drover/configs"
 )
-
-// garbage is how much an agent may have beside what it uses, in per cent of that, instead of the usual 100: the memory of a host is
-// its pods'. A move allocates little, so to collect more often costs hardly any time.
-const garbage = 25
 
 // agentCommand runs an agent in the foreground.
 func (c *cli) agentCommand() *cobra.Command {
@@ -33,7 +28,7 @@ Pods outlive it: stop it, kill it or replace it by a newer one, and the next age
 				return err
 			}
 			if os.Getenv("GOGC") == "" {
-				debug.SetGCPercent(garbage)
+				boundGarbage(cmd.Context(), 100)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
