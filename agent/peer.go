@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
@@ -256,47 +255,6 @@ func (p peer) Hurry(ctx context.Context) error {
 
 // Away implements [migrate.Target].
 func (p peer) Away() time.Duration { return p.link.down() }
-
-// SendImages implements [migrate.Target].
-func (p peer) SendImages(ctx context.Context, plan migrate.Plan) (migrate.ImageWriter, error) {
-	s, err := p.open(ctx, transport.Bulk, frameImages, call{Move: plan.ID})
-	if err != nil {
-		return nil, err
-	}
-	out := bufio.NewWriterSize(s, chunk)
-	return imageWriter{s, out, bufio.NewWriterSize(dataWriter{out}, chunk)}, nil
-}
-
-// imageWriter gives the stream an image at once: most are small, and a write is a packet. Its buffers are used for all of them.
-type imageWriter struct {
-	*stream
-	out  *bufio.Writer
-	body *bufio.Writer
-}
-
-// Send implements [migrate.ImageWriter].
-func (w imageWriter) Send(_ context.Context, name string, write func(io.Writer) (migrate.File, error)) (f migrate.File, err error) {
-	if err := wire.WriteMessage(w.out, frameImage, image{name}); err != nil {
-		return f, w.why(err)
-	}
-	err = bufferedBody(w.out, w.body, func(b io.Writer) (err error) {
-		f, err = write(b)
-		return err
-	})
-	if err == nil {
-		err = w.out.Flush()
-	}
-	if err != nil {
-		return f, w.why(err)
-	}
-	return f, nil
-}
-
-// Close implements [migrate.ImageWriter].
-func (w imageWriter) Close() error {
-	defer w.end()
-	return wire.WriteFrame(w, frameEnd, nil)
-}
 
 // Restore implements [migrate.Target].
 func (p peer) Restore(ctx context.Context, plan migrate.Plan, m migrate.Manifest) (migrate.Milestones, error) {

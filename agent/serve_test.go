@@ -382,14 +382,14 @@ func TestNamesOfImages(t *testing.T) {
 
 // TestImageThatIsCut cuts the stream of images within one, and between two: the take-over fails at once.
 func TestImageThatIsCut(t *testing.T) {
-	for name, cut := range map[string]func(t *testing.T, s *site, p peer, w imageWriter){
-		"within an image": func(t *testing.T, _ *site, _ peer, w imageWriter) {
+	for name, cut := range map[string]func(t *testing.T, s *site, p peer, w *imageWriter){
+		"within an image": func(t *testing.T, _ *site, _ peer, w *imageWriter) {
 			require.NoError(t, wire.WriteMessage(w, frameImage, image{"pages-1.img"}))
 			require.NoError(t, wire.WriteFrame(w, frameData, make([]byte, 1000)))
 			w.end()
 		},
-		"between images": func(_ *testing.T, _ *site, _ peer, w imageWriter) { w.end() },
-		"by a reset": func(t *testing.T, s *site, _ peer, w imageWriter) {
+		"between images": func(_ *testing.T, _ *site, _ peer, w *imageWriter) { w.end() },
+		"by a reset": func(t *testing.T, s *site, _ peer, w *imageWriter) {
 			require.Eventually(t, func() bool { // what is reset before it arrives was never sent
 				s.memoryHost.mu.Lock()
 				defer s.memoryHost.mu.Unlock()
@@ -405,7 +405,8 @@ func TestImageThatIsCut(t *testing.T) {
 			w, err := p.SendImages(t.Context(), s.plan)
 			require.NoError(t, err)
 			f := s.image(t, w, "core-1.img", "core")
-			cut(t, s, p, w.(imageWriter))
+			w.(*imageWriter).flush()
+			cut(t, s, p, w.(*imageWriter))
 			begun := time.Now()
 			news, err := p.Restore(t.Context(), s.plan, migrate.Manifest{Images: []migrate.File{f, {Name: "pages-1.img"}}})
 			require.NoError(t, err)

@@ -19,6 +19,10 @@ const (
 	pieces    = 4
 	pieceSize = 4096
 
+	// tiny is the size in bytes below which packing takes longer than any link would for what it saves. A dump has such an image for each
+	// TCP connection.
+	tiny = 512
+
 	// remeasure is after how many contents that weren't packed, because the link is faster, one is: to see whether it still is.
 	remeasure = 32
 
@@ -55,7 +59,7 @@ func newPacker(linkRate func() float64) (*packer, error) {
 
 // pack appends content to b, packed if that pays: if the link is slower than packing is, and the content shrinks.
 func (p *packer) pack(b, content []byte) ([]byte, byte) {
-	if len(content) == 0 || p.linkIsFaster() {
+	if len(content) < tiny || p.linkIsFaster() {
 		return append(b, content...), unpacked
 	}
 	if len(content) < MaxContent { // the end of a round, or small changes

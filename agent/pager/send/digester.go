@@ -1,49 +1,44 @@
 package send
 
-import "crypto/sha256"
+import (
+	"crypto/sha256"
+	"hash"
+	"sync"
+)
 
-// digester takes the SHA-256 of an image in a goroutine of its own, since that takes longer than all else that is done with it.
+// digester takes the SHA-256 of an image, of a large one beside all else that is done with it: that takes less long.
 type digester struct {
-	buffers *[2][]byte
-	empty   chan []byte
-	full    chan []byte
-	digest  chan [sha256.Size]byte
-}
-
-// newDigester starts a digester, which has the buffers until end ends it.
-func newDigester(buffers *[2][]byte) *digester {
-	d := &digester{buffers: buffers, empty: make(chan []byte, 2), full: make(chan []byte, 2), digest: make(chan [sha256.Size]byte, 1)}
-	for _, b := range buffers {
-		d.empty <- b // the second is made when the image turns out to be larger
-	}
-	go func() {
-		sum := sha256.New()
-		for b := range d.full {
-			_, _ = sum.Write(b) // never fails
-			d.empty <- b[:cap(b)]
-		}
-		d.digest <- [sha256.Size]byte(sum.Sum(nil))
-	}()
-	return d
+	sum     hash.Hash
+	buffers [2][]byte // of imagePiece; nil until they are needed
+	turn    int
+	taking  sync.WaitGroup
 }
 
 // buffer returns a buffer to read into. The one before stays readable until it is asked for the next.
 func (d *digester) buffer() []byte {
-	b := <-d.empty
-	if b == nil {
-		b = make([]byte, imagePiece)
+	if d.buffers[d.turn] == nil {
+		d.buffers[d.turn] = make([]byte, imagePiece)
 	}
-	return b
+	return d.buffers[d.turn]
 }
 
-// take adds b, which was read into a buffer.
-func (d *digester) take(b []byte) { d.full <- b }
-
-func (d *digester) end() [sha256.Size]byte {
-	close(d.full)
-	sum := <-d.digest
-	for i := range d.buffers {
-		d.buffers[i] = <-d.empty
+// take adds b, which was read into the buffer.
+func (d *digester) take(b []byte) {
+	d.taking.Wait()
+	add := func() { _, _ = d.sum.Write(b) } // never fails
+	if len(b) < imagePiece {
+		add()
+		return
 	}
-	return sum
+	d.taking.Go(add)
+	d.turn = 1 - d.turn
+}
+
+// end returns the digest. Another image may follow.
+func (d *digester) end() (digest [sha256.Size]byte) {
+	d.taking.Wait()
+	d.sum.Sum(digest[:0])
+	d.sum.Reset()
+	d.turn = 0
+	return digest
 }

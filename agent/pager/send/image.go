@@ -27,7 +27,7 @@ func (s *Sender) Image(ctx context.Context, r io.Reader, w io.Writer) (size int6
 		return 0, digest, err
 	}
 	defer s.kits.Put(k)
-	enc, digests := k.encoder, newDigester(&k.buffers)
+	enc, digests := k.encoder, &k.digester
 	i := &image{Sender: s, encoder: enc}
 	size, err = i.send(ctx, r, digests)
 	digest = digests.end()
@@ -42,8 +42,8 @@ func (s *Sender) Image(ctx context.Context, r io.Reader, w io.Writer) (size int6
 
 // kit is what the sending of an image needs of memory. There are hundreds, and most are small.
 type kit struct {
-	encoder *batch.Encoder
-	buffers [2][]byte // of imagePiece; nil until they are needed
+	encoder  *batch.Encoder
+	digester digester
 }
 
 // kit returns one that is free, to write to w.
@@ -53,7 +53,7 @@ func (s *Sender) kit(w io.Writer) (*kit, error) {
 		return k, nil
 	}
 	enc, err := batch.NewEncoder(w, batch.EncoderOptions{Seed: s.options.Seed, LinkRate: s.options.LinkRate})
-	return &kit{encoder: enc}, err
+	return &kit{encoder: enc, digester: digester{sum: sha256.New()}}, err
 }
 
 // image is an image on its way.
