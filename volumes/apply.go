@@ -175,8 +175,10 @@ func (a *applier) step() error {
 
 // content writes the chunks and the holes that follow an entry into its file.
 func (a *applier) content(f *os.File, e *entry) error {
-	if err := f.Truncate(e.size); err != nil {
-		return fmt.Errorf("giving it %d bytes: %w", e.size, err)
+	if size, err := f.Seek(0, io.SeekEnd); err != nil || size != e.size { // also to the size that it has takes as long as to write a block
+		if err := f.Truncate(e.size); err != nil {
+			return fmt.Errorf("giving it %d bytes: %w", e.size, err)
+		}
 	}
 	for {
 		if err := a.in.next(); err != nil {

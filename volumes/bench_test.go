@@ -2,12 +2,14 @@ package volumes
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -98,4 +100,40 @@ func BenchmarkApplyAll(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkRoundOfSmallFiles is the round under the freeze at both ends, when one page was written in each of some hundred small files.
+func BenchmarkRoundOfSmallFiles(b *testing.B) {
+	const files, touched, size = 3000, 300, 104 << 10
+	root, target := manyFiles(b, files, size), filepath.Join(b.TempDir(), "copy")
+	require.NoError(b, os.Mkdir(target, 0o755))
+	watch, err := OpenWatch(root)
+	require.NoError(b, err)
+	defer watch.Close()
+	var known Manifest
+	var snapshot bytes.Buffer
+	round := func() (packing, applying time.Duration) {
+		begun := time.Now()
+		known, _, err = watch.Pack(b.Context(), &snapshot, known, Hints{Open: Inodes{}})
+		require.NoError(b, err)
+		packing = time.Since(begun)
+		require.NoError(b, Apply(b.Context(), &snapshot, target))
+		return packing, time.Since(begun) - packing
+	}
+	round()
+	var packing, applying time.Duration
+	for n := 0; b.Loop(); n++ {
+		for _, i := range rand.Perm(files)[:touched] {
+			f, err := os.OpenFile(filepath.Join(root, fmt.Sprintf("dir-%03d", i/100), fmt.Sprintf("file-%05d", i)), os.O_WRONLY, 0)
+			require.NoError(b, err)
+			_, err = f.WriteAt(fmt.Append(nil, n), rand.Int64N(size-20))
+			require.NoError(b, errors.Join(err, f.Close()))
+		}
+		settle(b)
+		require.NoError(b, SyncFS(root))
+		p, a := round()
+		packing, applying = packing+p, applying+a
+	}
+	b.ReportMetric(float64(packing.Microseconds())/float64(b.N*touched), "µs/packed")
+	b.ReportMetric(float64(applying.Microseconds())/float64(b.N*touched), "µs/applied")
 }
