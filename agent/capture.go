@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -93,14 +94,14 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	if l.files == nil {
 		l.files = s.files(p)
 	}
-	pack := func(final bool) error {
+	generation := func(pack func(context.Context, io.Writer) error) error {
 		l.next++
-		return packTo(ctx, l.files, filepath.Join(dir, filesDir, fmt.Sprint(l.next-1)), final)
+		return packTo(ctx, filepath.Join(dir, filesDir, fmt.Sprint(l.next-1)), pack)
 	}
 	if err := os.MkdirAll(s.moveDir(plan.ID), 0o700); err != nil {
 		return taken, 0, err
 	}
-	if err := s.ahead(ctx, plan, dir, l.memory, func() error { return pack(false) }); err != nil {
+	if err := s.ahead(ctx, plan, dir, l.memory, func() error { return generation(l.files.Pack) }); err != nil {
 		return taken, 0, errors.Join(err, s.goOn(context.WithoutCancel(ctx), plan))
 	}
 	dump, err := s.dumpTo(ctx, plan, filepath.Join(dir, "images"))
@@ -120,7 +121,7 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 				return err
 			}
 		}
-		return pack(true)
+		return generation(l.files.packDumped)
 	})
 	// Should that fail, whoever recovers pods tries again.
 	err = errors.Join(err, dump.Cancel(), s.goOnWith(context.WithoutCancel(ctx), plan, func() { paused = time.Since(taken) }))
@@ -208,13 +209,13 @@ func (h *host) openGeneration(c checkpoint.Checkpoint, n int) (*os.File, error) 
 }
 
 // packTo writes a generation of files to a file.
-func packTo(ctx context.Context, upper migrate.Upper, path string, final bool) error {
+func packTo(ctx context.Context, path string, pack func(context.Context, io.Writer) error) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	w := bufio.NewWriterSize(f, 256<<10)
-	return errors.Join(upper.Pack(ctx, w, final), w.Flush(), f.Close())
+	return errors.Join(pack(ctx, w), w.Flush(), f.Close())
 }
 
 // endCapture lets a pod go on that an agent before this one has frozen for a checkpoint.

@@ -36,7 +36,7 @@ func TestStandbyTakesOverOnADiskOfItsVolume(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, os.Mkdir(filepath.Join(d.Dir, filesDir), 0o700))
 			upper := &files{host: h, pod: p, last: map[string]volumes.Manifest{}}
-			require.NoError(t, packTo(t.Context(), upper, filepath.Join(d.Dir, filesDir, "0"), true))
+			require.NoError(t, packTo(t.Context(), filepath.Join(d.Dir, filesDir, "0"), upper.packDumped))
 			_, err = d.Commit(t.Context(), checkpoint.Checkpoint{Pod: p, Node: "ams", Standby: true, Taken: time.Unix(1, 0)})
 			require.NoError(t, err)
 

@@ -46,7 +46,7 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 		require.NoError(t, os.Mkdir(filepath.Join(d.Dir, filesDir), 0o700))
 		for _, text := range []string{"half of " + content, content} {
 			require.NoError(t, os.WriteFile(file(ams), []byte(text), 0o600))
-			require.NoError(t, packTo(t.Context(), upper, filepath.Join(d.Dir, filesDir, string(rune('0'+generation))), true))
+			require.NoError(t, packTo(t.Context(), filepath.Join(d.Dir, filesDir, string(rune('0'+generation))), upper.packDumped))
 			generation++
 		}
 		_, err = d.Commit(t.Context(), checkpoint.Checkpoint{Pod: p, Node: "ams", Standby: true, Since: since, Taken: time.Unix(int64(generation), 0)})

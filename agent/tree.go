@@ -56,11 +56,63 @@ type logMark struct {
 const filesWindow = 1 << 20
 
 // Pack implements [migrate.Upper].
-func (f *files) Pack(ctx context.Context, w io.Writer, final bool) error {
-	return compressed(w, func(z io.Writer) error { return f.pack(ctx, z, final) })
+func (f *files) Pack(ctx context.Context, w io.Writer) error {
+	trees, err := f.host.trees(f.pod)
+	if err == nil {
+		err = f.settle(ctx, trees)
+	}
+	if err != nil {
+		return err
+	}
+	used, err := f.inUse(trees)
+	if err != nil {
+		return err
+	}
+	err = compressed(w, func(z *zstd.Encoder) error { return f.pack(ctx, z, trees, used) })
+	for _, m := range f.last {
+		m.Doubt(f.still)
+	}
+	return err
 }
 
-func compressed(w io.Writer, write func(io.Writer) error) error {
+// PackLast implements [migrate.Upper]. Volumes that are watched are packed beside the dump, and once more after it: to find the names that
+// CRIU has given takes no time there.
+func (f *files) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
+	f.still = time.Now()
+	trees, err := f.host.trees(f.pod)
+	if err != nil {
+		return err
+	}
+	used, err := f.inUse(trees)
+	if err != nil {
+		return err
+	}
+	return compressed(w, func(z *zstd.Encoder) error {
+		for _, t := range trees {
+			if v := f.watches[t.name]; v != nil && v.files.Told() {
+				if err := errors.Join(f.packTree(ctx, z, t, used), z.Flush()); err != nil {
+					return err
+				}
+				v.rests = true
+			}
+		}
+		select {
+		case <-dumped:
+			return f.pack(ctx, z, trees, used)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	})
+}
+
+// packDumped is PackLast when the dump is over.
+func (f *files) packDumped(ctx context.Context, w io.Writer) error {
+	dumped := make(chan struct{})
+	close(dumped)
+	return f.PackLast(ctx, w, dumped)
+}
+
+func compressed(w io.Writer, write func(*zstd.Encoder) error) error {
 	z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(filesWindow))
 	if err != nil {
 		return err
@@ -89,33 +141,17 @@ func uncompressed(r io.Reader, read func(io.Reader) error) error {
 	return nil
 }
 
-func (f *files) pack(ctx context.Context, w io.Writer, final bool) error {
-	trees, err := f.host.trees(f.pod)
-	if err != nil {
-		return err
-	}
-	if final { // it stands still
-		f.still = time.Now()
-	} else if err := f.settle(ctx, trees); err != nil {
-		return err
-	}
+// inUse finds the files that the pod can write without a trace.
+func (f *files) inUse(trees []tree) (inUse, error) {
 	many := slices.ContainsFunc(trees, func(t tree) bool { return f.watches[t.name] != nil && f.last[t.name].Files() >= manyFiles })
-	used, err := f.host.filesInUse(f.pod, many)
-	if err != nil {
-		return err
-	}
+	return f.host.filesInUse(f.pod, many)
+}
+
+func (f *files) pack(ctx context.Context, w io.Writer, trees []tree, used inUse) error {
 	for _, t := range trees {
-		if err := wire.WriteMessage(w, frameTree, section{Name: t.name}); err != nil {
+		if err := f.packTree(ctx, w, t, used); err != nil {
 			return err
 		}
-		m, err := f.packTree(ctx, w, t, used)
-		if err != nil {
-			return err
-		}
-		if !final {
-			m.Doubt(f.still)
-		}
-		f.last[t.name] = m
 	}
 	for _, c := range f.pod.Containers {
 		if err := f.packLog(w, c.Name); err != nil {
@@ -149,12 +185,16 @@ func (f *files) settle(ctx context.Context, trees []tree) error {
 	return err
 }
 
-func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (volumes.Manifest, error) {
-	if v := f.watches[t.name]; v != nil {
-		return v.pack(ctx, w, f.last[t.name], volumes.Hints{Force: used.mappedIn(t), Open: used.open})
+func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (err error) {
+	if err := wire.WriteMessage(w, frameTree, section{Name: t.name}); err != nil {
+		return err
 	}
-	m, _, err := volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
-	return m, err
+	if v := f.watches[t.name]; v != nil {
+		f.last[t.name], err = v.pack(ctx, w, f.last[t.name], volumes.Hints{Force: used.mappedIn(t), Open: used.open})
+	} else {
+		f.last[t.name], _, err = volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
+	}
+	return err
 }
 
 // watch has the kernel tell what changes in the pod's volumes, until Close.
@@ -235,7 +275,7 @@ func (d destination) Files(ctx context.Context, p migrate.Plan) (func(io.Writer)
 
 // describe writes a description of trees, by their names.
 func describe(w io.Writer, trees map[string]volumes.Manifest) error {
-	return compressed(w, func(z io.Writer) error {
+	return compressed(w, func(z *zstd.Encoder) error {
 		for name, m := range trees {
 			if err := wire.WriteMessage(z, frameTree, section{Name: name}); err != nil {
 				return err

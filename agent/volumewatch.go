@@ -22,6 +22,7 @@ type volumeWatch struct {
 	dir   string
 	log   *slog.Logger
 	files *volumes.Watch
+	rests bool // the pod has stood still since before the last round
 
 	tried   bool
 	blocks  *writes.Log // nil as long as there is no large file, and where the kernel doesn't tell
@@ -45,7 +46,10 @@ func (v *volumeWatch) stoodStill() error {
 
 // pack is a round. Before each but the last the file system was synced.
 func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manifest, hints volumes.Hints) (volumes.Manifest, error) {
-	if v.blocks != nil {
+	if v.rests {
+		since.Trust()
+		hints = volumes.Hints{Open: volumes.Inodes{}}
+	} else if v.blocks != nil {
 		v.addWritten(&hints)
 	}
 	m, stats, err := v.files.Pack(ctx, w, since, hints)

@@ -88,6 +88,17 @@ func (m Manifest) Doubt(since time.Time) {
 	}
 }
 
+// Trust is for who knows that nothing has written to a file since before the round that made m, nor will until the next one is over. That
+// then reads no file again whose times are as they were.
+func (m Manifest) Trust() {
+	for name, r := range m.files {
+		if r.unsure {
+			r.unsure = false
+			m.files[name] = r
+		}
+	}
+}
+
 // tick is longer than the clock by which file systems stamp changes takes from one value to the next: 10 ms
 // at CONFIG_HZ=100, before the fine-grained stamps of Linux 6.13.
 const tick = 50 * time.Millisecond

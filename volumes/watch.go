@@ -67,6 +67,9 @@ func subscribe(dir int) (events int) {
 	return events
 }
 
+// Told says whether the kernel tells it what changes.
+func (w *Watch) Told() bool { return w.events >= 0 }
+
 // Close ends it.
 func (w *Watch) Close() error {
 	if w.events < 0 {

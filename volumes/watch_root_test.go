@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -109,6 +110,17 @@ func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 	}
 	_, complete := w.drain()
 	require.False(t, complete, "the queue was too short")
+}
+
+func TestWhatIsTrustedIsNotReadAgain(t *testing.T) {
+	w := newWatched(t)
+	w.write("1/1")
+	w.ship(nil)
+	w.known.Doubt(time.Time{})
+	w.known.Trust()
+	_, stats, err := w.Pack(t.Context(), io.Discard, w.known, Hints{Open: Inodes{}})
+	require.NoError(t, err)
+	require.Zero(t, stats.Read)
 }
 
 func TestAWatchTrustsOnlyItsOwnLastRound(t *testing.T) {

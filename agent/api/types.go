@@ -183,7 +183,7 @@ type Report struct {
 
 	FilesBytes       int64   `json:"files_bytes"`        // of the pod's own files, sent while it ran
 	FilesFrozenBytes int64   `json:"files_frozen_bytes"` // of them sent while it was frozen
-	FilesFrozenMS    float64 `json:"files_frozen_ms"`    // from the search for what had changed until the target had it
+	FilesFrozenMS    float64 `json:"files_frozen_ms"`    // from the end of the dump until the target had them
 }
 
 // Step is one step of a finished migration.

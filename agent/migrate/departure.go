@@ -230,62 +230,6 @@ func (d *Departure) warm(ctx context.Context) error {
 	return d.target.Warm(ctx)
 }
 
-// sendFiles sends what has changed in the pod's files while it runs.
-func (d *Departure) sendFiles(ctx context.Context) error {
-	if d.plan.Terms.FilesLast {
-		return nil
-	}
-	applied, err := d.sendUpper(ctx, ctx, false)
-	if err == nil {
-		err = during("applying the pod's files", applied())
-	}
-	return err
-}
-
-// sendLastFiles sends it under the freeze. It doesn't wait for the target to have applied it: Restore names it.
-func (d *Departure) sendLastFiles(life, ctx context.Context) error {
-	life, d.cutFiles = context.WithCancel(life)
-	applied, err := d.sendUpper(life, ctx, true)
-	if err != nil {
-		return err
-	}
-	d.listening.Go(func() {
-		if applied() == nil { // or else it is the target's restore that fails
-			d.files.FrozenTime = time.Since(d.packed) - d.target.RTT()/2
-		}
-	})
-	return nil
-}
-
-// sendUpper sends a generation. The call lasts as long as life, what is written into it as long as ctx.
-func (d *Departure) sendUpper(life, ctx context.Context, final bool) (applied func() error, err error) {
-	d.packed = time.Now()
-	sent := &d.files.Bytes
-	if final {
-		sent = &d.files.FrozenBytes
-	}
-	applied, err = d.target.SendUpper(life, d.plan, func(w io.Writer) error {
-		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), sent}, final)
-	})
-	if err != nil {
-		return nil, fmt.Errorf("sending the pod's files: %w", err)
-	}
-	d.uppers++
-	return applied, nil
-}
-
-// counted adds what is written to a sum.
-type counted struct {
-	w   io.Writer
-	sum *int64
-}
-
-func (c *counted) Write(b []byte) (int, error) {
-	n, err := c.w.Write(b)
-	*c.sum += int64(n)
-	return n, err
-}
-
 // retire destroys the frozen copy, which nobody holds any more.
 func (d *Departure) retire(ctx context.Context) error {
 	d.dumping.Wait()

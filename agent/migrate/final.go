@@ -73,8 +73,8 @@ func (d *Departure) sendLast(ctx context.Context, looked func()) (Sum, error) {
 	return sum, err
 }
 
-// final sends the rest of the memory, each image as soon as it is whole, and what changed in the writable layer once all is
-// dumped. It doesn't wait until CRIU has let go of the pod, which stays frozen: who thaws or retires it does.
+// final sends the rest of the memory, each image as soon as it is whole, and what changed in the pod's
+// files. It doesn't wait until CRIU has let go of the pod, which stays frozen: who thaws or retires it does.
 func (d *Departure) final(ctx context.Context) error {
 	manifest, err := d.dumpAndSend(ctx)
 	if err != nil {
@@ -144,12 +144,14 @@ func (d *Departure) runDump(life, ctx context.Context, packed func()) error {
 			stop()
 		}
 	})()
+	files := d.beginLastFiles(life, ctx)
+	defer files.end()
 	return d.dump.Run(run, func() error {
 		d.pass(ctx, seized)
 		return d.cutover.ShutEgress()
 	}, func() error {
 		d.pass(ctx, dumped)
-		if err := d.sendLastFiles(life, ctx); err != nil {
+		if err := d.finishLastFiles(ctx, files); err != nil {
 			return err
 		}
 		all.Store(true)

@@ -53,8 +53,10 @@ type Source interface {
 type Upper interface {
 	// Known reads what the target has already. It comes before the first Pack.
 	Known(r io.Reader) error
-	// Pack writes what changed since the last Pack. final is set under the freeze.
-	Pack(ctx context.Context, w io.Writer, final bool) error
+	// Pack writes what changed since the last Pack, while the pod runs.
+	Pack(ctx context.Context, w io.Writer) error
+	// PackLast does that under the freeze. It may begin while CRIU dumps the pod, which can give files names: dumped is closed when that is over.
+	PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error
 	// Close ends what watches the files.
 	Close() error
 }

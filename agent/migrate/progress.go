@@ -69,7 +69,7 @@ type Report struct {
 type FilesSent struct {
 	Bytes       int64         // sent while it ran
 	FrozenBytes int64         // sent while it was frozen
-	FrozenTime  time.Duration // from the search for what had changed since until the target had it; 0 if it never said so
+	FrozenTime  time.Duration // from the end of the dump until the target had them; 0 if it never said so
 }
 
 // ErrCancelled is why a move failed that somebody has cancelled.

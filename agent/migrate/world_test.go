@@ -245,7 +245,16 @@ func (u upper) Known(r io.Reader) error {
 
 func (upper) Close() error { return nil }
 
-func (u upper) Pack(_ context.Context, w io.Writer, _ bool) error {
+func (u upper) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
+	select {
+	case <-dumped:
+		return u.Pack(ctx, w)
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (u upper) Pack(_ context.Context, w io.Writer) error {
 	return u.at("pack", func() error { _, err := w.Write([]byte("upper")); return err })
 }
 

@@ -16,7 +16,7 @@ type VolumeResult struct {
 type VolumeTrial struct {
 	PresyncMS    float64       `json:"presync_ms"`    // while the pod ran, before its memory was sent
 	PresyncBytes int64         `json:"presync_bytes"` // of files, while the pod ran
-	FrozenMS     float64       `json:"frozen_ms"`     // from the search for what had changed until the target had it
+	FrozenMS     float64       `json:"frozen_ms"`     // from the end of the dump until the target had the files
 	FrozenBytes  int64         `json:"frozen_bytes"`  // of files, under the freeze
 	ClientGapMS  float64       `json:"client_gap_ms"` // the longest that a client went without an answer
 	DowntimeMS   float64       `json:"downtime_ms"`   // from the freeze to the resume

@@ -1,0 +1,78 @@
+package migrate
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"time"
+)
+
+// sendFiles sends what has changed in the pod's files while it runs.
+func (d *Departure) sendFiles(ctx context.Context) error {
+	if d.plan.Terms.FilesLast {
+		return nil
+	}
+	d.packed = time.Now()
+	applied, err := d.sendUpper(ctx, func(w io.Writer) error {
+		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), &d.files.Bytes})
+	})
+	if err == nil {
+		err = during("applying the pod's files", applied())
+	}
+	return err
+}
+
+// lastFiles are those that cross under the freeze.
+type lastFiles struct {
+	*task[func() error]
+	dumped chan struct{}
+}
+
+// beginLastFiles sends them beside the dump, as far as that can be. The call lasts as long as life, what is written into it as long as ctx.
+// The caller ends it.
+func (d *Departure) beginLastFiles(life, ctx context.Context) lastFiles {
+	life, d.cutFiles = context.WithCancel(life)
+	dumped := make(chan struct{})
+	return lastFiles{dumped: dumped, task: begin(ctx, func(ctx context.Context) (func() error, error) {
+		return d.sendUpper(life, func(w io.Writer) error {
+			return d.upper.PackLast(ctx, &counted{d.pace.over(ctx, w), &d.files.FrozenBytes}, dumped)
+		})
+	})}
+}
+
+// finishLastFiles sends the rest when all is dumped. It doesn't wait for the target to have applied it: Restore names it.
+func (d *Departure) finishLastFiles(ctx context.Context, last lastFiles) error {
+	dumped := time.Now()
+	close(last.dumped)
+	applied, err := last.wait(ctx)
+	if err != nil {
+		return err
+	}
+	d.listening.Go(func() {
+		if applied() == nil { // or else it is the target's restore that fails
+			d.files.FrozenTime = time.Since(dumped) - d.target.RTT()/2
+		}
+	})
+	return nil
+}
+
+// sendUpper sends a generation.
+func (d *Departure) sendUpper(ctx context.Context, pack func(io.Writer) error) (applied func() error, err error) {
+	if applied, err = d.target.SendUpper(ctx, d.plan, pack); err != nil {
+		return nil, fmt.Errorf("sending the pod's files: %w", err)
+	}
+	d.uppers++
+	return applied, nil
+}
+
+// counted adds what is written to a sum.
+type counted struct {
+	w   io.Writer
+	sum *int64
+}
+
+func (c *counted) Write(b []byte) (int, error) {
+	n, err := c.w.Write(b)
+	*c.sum += int64(n)
+	return n, err
+}
