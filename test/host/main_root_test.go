@@ -54,7 +54,7 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, joinName, tunnelName}, meshNames...)
+	labs := append([]string{demoName, joinName, tunnelName, routedName}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -109,6 +109,7 @@ const (
 	demoName   = "hostdemo"
 	joinName   = "hostjoin"
 	tunnelName = "hosttunnel"
+	routedName = "hostrouted"
 )
 
 // normal is the network between the sites, as in the demonstration.

@@ -19,7 +19,7 @@ import (
 // Nothing that pods say can be read between the hosts; a pod moves with its connection, which goes on while no agent lives and while
 // keys are changed.
 func TestPacketsOfPodsAreEncrypted(t *testing.T) {
-	m := tunnelled(t)
+	m := overlaid(t, tunnelName, state.WireGuard)
 	heard := m.overhear(t, "fra")
 	pod, counter := m.redis(t, "ams", 1<<16)
 	six := m.overIPv6(t, pod)
@@ -44,12 +44,28 @@ func TestPacketsOfPodsAreEncrypted(t *testing.T) {
 	heard.requireSecret()
 }
 
-// tunnelled starts a lab of two sites whose overlay is encrypted.
-func tunnelled(t *testing.T) *mesh {
+// Where hosts share an Ethernet a pod moves there and back with its connections, and no overlay is between them.
+func TestPodMovesBetweenHostsOfOneEthernet(t *testing.T) {
+	m := overlaid(t, routedName, state.Routed)
+	pod, counter := m.redis(t, "ams", 1<<16)
+	six := m.overIPv6(t, pod)
+	for _, to := range []string{"fra", "ams"} {
+		_, err := m.migrate(t.Context(), t, "ams", pod.Name, to)
+		require.NoError(t, err)
+		m.requireCounting(t, counter)
+		m.requireCounting(t, six)
+	}
+	m.requireUnharmed(t, counter)
+	m.requireUnharmed(t, six)
+	require.Empty(t, m.inSite(t, "fra", "ip link show type vxlan"))
+}
+
+// overlaid starts a lab of two sites with another overlay than the usual.
+func overlaid(t *testing.T, name string, overlay state.Backend) *mesh {
 	t.Helper()
 	t.Parallel()
 	l, err := lab.Up(t.Context(), lab.Options{
-		Name: tunnelName, Sites: 2, Overlay: state.WireGuard, Executable: executable, Conditions: normal, PodCIDR6: podCIDR6,
+		Name: name, Sites: 2, Overlay: overlay, Executable: executable, Conditions: normal, PodCIDR6: podCIDR6,
 	}, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l}
