@@ -66,18 +66,16 @@ func (c *claims) takeSoon(uid string) bool {
 	return true
 }
 
-// awaitFree waits for the end of a pod's claim, with the patience that is left since a time, and says whether that has come.
+// awaitFree waits until nobody has claimed a pod, with the patience that is left since a time, and says whether that has come.
 func (c *claims) awaitFree(uid string, since time.Time) bool {
-	now, taken := c.of(uid)
-	if !taken {
-		return true
+	for now, taken := c.of(uid); taken; now, taken = c.of(uid) {
+		select {
+		case <-now.over:
+		case <-time.After(now.patience() - time.Since(since)):
+			return false
+		}
 	}
-	select {
-	case <-now.over:
-		return true
-	case <-time.After(now.patience() - time.Since(since)):
-		return false
-	}
+	return true
 }
 
 // keepFor changes the purpose of the caller's claim.
