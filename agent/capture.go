@@ -101,7 +101,8 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	if err := os.MkdirAll(s.moveDir(plan.ID), 0o700); err != nil {
 		return taken, 0, err
 	}
-	if err := s.ahead(ctx, plan, dir, l.memory, func() error { return generation(l.files.Pack) }); err != nil {
+	running := func(ctx context.Context, w io.Writer) error { return l.files.Pack(ctx, w, nil) }
+	if err := s.ahead(ctx, plan, dir, l.memory, func() error { return generation(running) }); err != nil {
 		return taken, 0, errors.Join(err, s.goOn(context.WithoutCancel(ctx), plan))
 	}
 	dump, err := s.dumpTo(ctx, plan, filepath.Join(dir, "images"))

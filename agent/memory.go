@@ -136,6 +136,9 @@ func (l *leaving) Throttle(cores float64) error { return l.slowed.set(cores) }
 // Ease implements [migrate.Memory].
 func (l *leaving) Ease(waits bool) { l.slowed.ease(waits) }
 
+// Lift implements [migrate.Memory].
+func (l *leaving) Lift() (again func()) { return l.slowed.lift() }
+
 // Final implements [migrate.Memory].
 func (l *leaving) Final(ctx context.Context, looked func()) (migrate.Sum, error) {
 	l.watch.looked = looked

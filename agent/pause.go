@@ -12,7 +12,11 @@ const pauseAtMost = 50 * time.Millisecond
 
 // pause has a pod stand still for a moment, if it can soon. A process does once it has left the kernel: what it was reading from a disk into its
 // memory, or writing to a file, is over then. Should the agent die meanwhile, the end of the move lets the pod go on.
-func pause(ctx context.Context, r *pod.Runtime, uid string) (still bool, err error) {
+// lift, unless it is nil, takes a throttle off meanwhile.
+func pause(ctx context.Context, r *pod.Runtime, uid string, lift func() (again func())) (still bool, err error) {
+	if lift != nil {
+		defer lift()()
+	}
 	soon, cancel := context.WithTimeout(ctx, pauseAtMost)
 	defer cancel()
 	late := r.Freeze(soon, uid)

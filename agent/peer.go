@@ -91,20 +91,20 @@ func (p peer) ask(ctx context.Context, t wire.Type, c call) (answer, error) {
 
 // send makes a call that has a body, and waits for its answer.
 func (p peer) send(ctx context.Context, t wire.Type, c call, write func(io.Writer) error) error {
-	answered, err := p.post(ctx, t, c, write)
+	answered, err := p.post(ctx, t, c, func(w io.Writer) error { return writeBody(w, write) })
 	if err != nil {
 		return err
 	}
 	return answered()
 }
 
-// post is send that returns once all was written. answered, which must be called, waits for the answer.
+// post is send that returns once write has written the frames of the body. answered, which must be called, waits for the answer.
 func (p peer) post(ctx context.Context, t wire.Type, c call, write func(io.Writer) error) (answered func() error, err error) {
 	u, err := p.upload(ctx, t, c)
 	if err != nil {
 		return nil, err
 	}
-	if err := writeBody(u, write); err != nil {
+	if err := write(u); err != nil {
 		_ = u.Close()
 		return nil, err
 	}
@@ -217,7 +217,12 @@ func (p peer) files(ctx context.Context, plan migrate.Plan, read func(io.Reader)
 
 // SendUpper implements [migrate.Target].
 func (p peer) SendUpper(ctx context.Context, plan migrate.Plan, write func(io.Writer) error) (applied func() error, err error) {
-	return p.post(ctx, frameUpper, call{Move: plan.ID}, write)
+	return p.post(ctx, frameUpper, call{Move: plan.ID}, func(w io.Writer) error {
+		if err := write(dataWriter{w}); err != nil { // without a buffer, in which it would wait for the dump: it comes in whole blocks
+			return err
+		}
+		return wire.WriteFrame(w, frameEnd, nil)
+	})
 }
 
 // SendPages implements [migrate.Target].

@@ -42,8 +42,7 @@ func (t *throttle) lift() (again func()) {
 
 // pause is what memory.Options wants.
 func (t *throttle) pause(ctx context.Context) (still bool, err error) {
-	defer t.lift()()
-	return pause(ctx, t.runtime, t.uid)
+	return pause(ctx, t.runtime, t.uid, t.lift)
 }
 
 // ease is called again and again: what has failed is tried again.

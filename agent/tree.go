@@ -56,10 +56,10 @@ type logMark struct {
 const filesWindow = 1 << 20
 
 // Pack implements [migrate.Upper].
-func (f *files) Pack(ctx context.Context, w io.Writer) error {
+func (f *files) Pack(ctx context.Context, w io.Writer, lift func() (again func())) error {
 	trees, err := f.host.trees(f.pod)
 	if err == nil {
-		err = f.settle(ctx, trees)
+		err = f.settle(ctx, trees, lift)
 	}
 	if err != nil {
 		return err
@@ -162,7 +162,7 @@ func (f *files) pack(ctx context.Context, w io.Writer, trees []tree, used inUse)
 }
 
 // settle has what the pod has written to its files so far, while it runs, show in their times.
-func (f *files) settle(ctx context.Context, trees []tree) error {
+func (f *files) settle(ctx context.Context, trees []tree, lift func() (again func())) error {
 	for name, v := range f.watches {
 		v.followBlocks(f.last[name])
 	}
@@ -173,7 +173,7 @@ func (f *files) settle(ctx context.Context, trees []tree) error {
 		}
 	}
 	now := time.Now()
-	still, err := pause(ctx, f.host.runtime, f.pod.UID)
+	still, err := pause(ctx, f.host.runtime, f.pod.UID, lift)
 	if earliest := now.Add(-longestWrite); still {
 		f.still = now
 		for _, v := range f.watches {

@@ -12,9 +12,13 @@ func (d *Departure) sendFiles(ctx context.Context) error {
 	if d.plan.Terms.FilesLast {
 		return nil
 	}
+	var lift func() func()
+	if d.memory != nil {
+		lift = d.memory.Lift
+	}
 	d.packed = time.Now()
 	applied, err := d.sendUpper(ctx, func(w io.Writer) error {
-		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), &d.files.Bytes})
+		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), &d.files.Bytes}, lift)
 	})
 	if err == nil {
 		err = during("applying the pod's files", applied())
@@ -28,16 +32,26 @@ type lastFiles struct {
 	dumped chan struct{}
 }
 
-// beginLastFiles sends them beside the dump, as far as that can be. The call lasts as long as life, what is written into it as long as ctx.
-// The caller ends it.
-func (d *Departure) beginLastFiles(life, ctx context.Context) lastFiles {
+// beginLastFiles sends them beside the dump, as far as that can be, and tells at once if that fails. The call lasts as long as life, what is
+// written into it as long as ctx. The caller ends it by finishLastFiles or dropLastFiles.
+func (d *Departure) beginLastFiles(life, ctx context.Context, failed func(error)) lastFiles {
 	life, d.cutFiles = context.WithCancel(life)
 	dumped := make(chan struct{})
 	return lastFiles{dumped: dumped, task: begin(ctx, func(ctx context.Context) (func() error, error) {
-		return d.sendUpper(life, func(w io.Writer) error {
+		applied, err := d.sendUpper(life, func(w io.Writer) error {
 			return d.upper.PackLast(ctx, &counted{d.pace.over(ctx, w), &d.files.FrozenBytes}, dumped)
 		})
+		if err != nil {
+			failed(err)
+		}
+		return applied, err
 	})}
+}
+
+// dropLastFiles gives them up, also if the target takes nothing just now.
+func (d *Departure) dropLastFiles(last lastFiles) {
+	d.cutFiles()
+	last.end()
 }
 
 // finishLastFiles sends the rest when all is dumped. It doesn't wait for the target to have applied it: Restore names it.

@@ -114,7 +114,7 @@ func (d *Departure) dumpAndSend(life context.Context) (m Manifest, err error) {
 	packed := make(chan struct{})
 	d.dumping.Go(func() {
 		done := sync.OnceFunc(func() { close(packed) })
-		if err := d.runDump(life, ctx, done); err != nil {
+		if err := d.runDump(life, ctx, cancel, done); err != nil {
 			cancel(err)
 			d.Log.Warn("dumping a pod", "move", d.plan.ID, "err", err)
 		}
@@ -129,8 +129,8 @@ func (d *Departure) dumpAndSend(life context.Context) (m Manifest, err error) {
 }
 
 // runDump has CRIU dump the pod, as soon as it may look at its memory. packed is called when all of it was sent that isn't an
-// image. ctx ends when final does, life later.
-func (d *Departure) runDump(life, ctx context.Context, packed func()) error {
+// image. ctx ends when final does, or by fail; life later.
+func (d *Departure) runDump(life, ctx context.Context, fail func(error), packed func()) error {
 	select {
 	case <-d.looked:
 	case <-ctx.Done():
@@ -144,9 +144,8 @@ func (d *Departure) runDump(life, ctx context.Context, packed func()) error {
 			stop()
 		}
 	})()
-	files := d.beginLastFiles(life, ctx)
-	defer files.end()
-	return d.dump.Run(run, func() error {
+	files := d.beginLastFiles(life, ctx, fail)
+	err := d.dump.Run(run, func() error {
 		d.pass(ctx, seized)
 		return d.cutover.ShutEgress()
 	}, func() error {
@@ -158,6 +157,11 @@ func (d *Departure) runDump(life, ctx context.Context, packed func()) error {
 		packed()
 		return nil
 	})
+	if !all.Load() {
+		fail(err) // the cause, before the end of the files can pass for it
+		d.dropLastFiles(files)
+	}
+	return err
 }
 
 func (d *Departure) sendImages(ctx context.Context) (files []File, err error) {

@@ -53,8 +53,8 @@ type Source interface {
 type Upper interface {
 	// Known reads what the target has already. It comes before the first Pack.
 	Known(r io.Reader) error
-	// Pack writes what changed since the last Pack, while the pod runs.
-	Pack(ctx context.Context, w io.Writer) error
+	// Pack writes what changed since the last Pack, while the pod runs. lift is [Memory.Lift]; nil if nothing can have throttled the pod.
+	Pack(ctx context.Context, w io.Writer, lift func() (again func())) error
 	// PackLast does that under the freeze. It may begin while CRIU dumps the pod, which can give files names: dumped is closed when that is over.
 	PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error
 	// Close ends what watches the files.
@@ -72,6 +72,8 @@ type Memory interface {
 	Throttle(cores float64) error
 	// Ease lets a throttled pod go as long as its move waits for the link: it would be slowed in vain. Twice is once; it may be called beside the others.
 	Ease(waits bool)
+	// Lift takes it off until again is called: a pod that has used up its time can't even come to stand still.
+	Lift() (again func())
 	// Final sends the rest of the pod, which is frozen, and lifts the throttle. looked is called as soon as its processes' own memory was looked
 	// through: before, CRIU must not change it.
 	Final(ctx context.Context, looked func()) (Sum, error)

@@ -54,6 +54,8 @@ func (m *pagesOut) Throttle(cores float64) error {
 	return m.at("throttle", func() error { m.host.throttled = cores > 0; return nil })
 }
 
+func (m *pagesOut) Lift() func() { return func() {} }
+
 func (m *pagesOut) Ease(waits bool) {
 	m.world.mu.Lock()
 	defer m.world.mu.Unlock()

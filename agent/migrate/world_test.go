@@ -248,13 +248,13 @@ func (upper) Close() error { return nil }
 func (u upper) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
 	select {
 	case <-dumped:
-		return u.Pack(ctx, w)
+		return u.Pack(ctx, w, nil)
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-func (u upper) Pack(_ context.Context, w io.Writer) error {
+func (u upper) Pack(_ context.Context, w io.Writer, _ func() func()) error {
 	return u.at("pack", func() error { _, err := w.Write([]byte("upper")); return err })
 }
 
