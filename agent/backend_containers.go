@@ -191,12 +191,8 @@ func (b *backend) ListKept(_ context.Context, _ bool) ([]api.KeptPod, error) {
 // RemoveVolume implements [api.Volumes].
 func (b *backend) RemoveVolume(ctx context.Context, name string) error {
 	what := "removing volume " + name
-	r, err := b.pods.ask(ctx, what, state.DeleteVolume{Name: name, Node: b.config.Node})
-	if err != nil {
+	if err := b.pods.agree(ctx, what, state.DeleteVolume{Name: name, Node: b.config.Node}); err != nil {
 		return err
-	}
-	if !r.OK {
-		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason)
 	}
 	return removeTree(filepath.Join(b.pods.stateDir, namedVolumes, name))
 }

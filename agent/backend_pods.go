@@ -230,7 +230,7 @@ func (b *backend) ReplicatePod(ctx context.Context, name string, s *api.Standby)
 			return api.Pod{}, unchanged(err)
 		}
 	}
-	r, err := b.pods.ask(ctx, what, c)
+	r, err := b.pods.askAndHear(ctx, what, c)
 	if err != nil {
 		return api.Pod{}, err
 	}

@@ -109,8 +109,8 @@ func (p *pods) ask(ctx context.Context, what string, c state.Command) (state.Res
 	return r, unheard(what, err, ". It may still agree later: see drover pod ls")
 }
 
-// askAndHear is ask for who has claimed the pod. A server gets its answer before its own view has the command, and by that view the
-// next one to claim the pod would undo it: start a container that was stopped, or stop one that was started.
+// askAndHear is ask that returns when this node's view has the command. A server gets its answer earlier. The person's next question
+// would be answered by that view, and the next one to claim the pod would undo the command: start a container that was stopped.
 func (p *pods) askAndHear(ctx context.Context, what string, c state.Command) (state.Result, error) {
 	r, err := p.ask(ctx, what, c)
 	if err != nil || !r.OK {
