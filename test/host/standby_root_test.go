@@ -41,14 +41,15 @@ func TestPodGoesOnFromItsStandby(t *testing.T) {
 	counter.Start()
 	client := m.redisClient(t, lab.ClientSite, redis)
 	eventually(t, "it is set, if not while the pod stands still", func() error { return client.Set(t.Context(), "what", "it had", 0).Err() })
+	patient := client.WithTimeout(patience / 4) // for scripts: each that is given up and sent again makes the next one wait
 	read := func() (sum string) {
 		eventually(t, "it reads all that it has", func() (err error) {
-			sum, err = client.Eval(t.Context(), digest, nil).Text()
+			sum, err = patient.Eval(t.Context(), digest, nil).Text()
 			return err
 		})
 		return sum
 	}
-	eventually(t, "it is filled", func() error { return client.Eval(t.Context(), fill, nil).Err() })
+	eventually(t, "it is filled", func() error { return patient.Eval(t.Context(), fill, nil).Err() })
 	filled := read()
 	set := time.Now()
 	bank := m.run(t, "fra", []byte(strings.NewReplacer("name: redis\n  ", "name: bank\n  ", "standby-every: 1s", `output-commit: "true"`).Replace(manifest)))
