@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"os"
 	"time"
 
@@ -47,10 +48,26 @@ func (s source) Cutover(_ context.Context, p state.Pod, target string) (migrate.
 	if err != nil {
 		return nil, err
 	}
-	return cutover{c}, nil
+	return cutover{c, s.log.With("pod", p.Name)}, nil
 }
 
-type cutover struct{ *route.Cutover }
+type cutover struct {
+	*route.Cutover
+	log *slog.Logger
+}
+
+// handshakesFor bounds how long new connections wait for those before them to be accepted: a round trip halfway around the world, and less
+// than the second after which a client sends its SYN again.
+const handshakesFor = 400 * time.Millisecond
+
+// FinishHandshakes implements [migrate.Cutover]. To fail costs no more than those connections.
+func (c cutover) FinishHandshakes(ctx context.Context) error {
+	left, err := c.Cutover.FinishHandshakes(ctx, handshakesFor)
+	if ctx.Err() == nil && (left > 0 || err != nil) {
+		c.log.Warn("connections that are not accepted yet, or closed and not sent to their end, may be reset", "connections", left, "err", err)
+	}
+	return ctx.Err()
+}
 
 // Drain implements [migrate.Cutover].
 func (c cutover) Drain(ctx context.Context) error {
@@ -72,12 +89,12 @@ func (s source) Freeze(ctx context.Context, p state.Pod) error {
 
 // Thaw implements [migrate.Source].
 func (s source) Thaw(ctx context.Context, p migrate.Plan) error {
-	return s.letGo(ctx, p, func(*route.Cutover) error { return nil }, s.takeBack)
+	return s.stay(ctx, p, func(*route.Cutover) error { return nil }, s.takeBack)
 }
 
 // Revive implements [migrate.Source].
 func (s source) Revive(ctx context.Context, p migrate.Plan) error {
-	return s.letGo(ctx, p, func(c *route.Cutover) error {
+	return s.stay(ctx, p, func(c *route.Cutover) error {
 		status, err := s.runtime.Status(p.Pod.UID)
 		if err != nil || status.Phase != pod.Frozen { // a revival before this one had come further: what it has now is new
 			return err
@@ -88,6 +105,17 @@ func (s source) Revive(ctx context.Context, p migrate.Plan) error {
 		}
 		return err
 	}, func(context.Context, migrate.Plan) {}) // its target is lost, with what it held
+}
+
+// stay is letGo for a pod that was about to move, and so was kept from new connections.
+func (s source) stay(ctx context.Context, p migrate.Plan, before func(*route.Cutover) error, back func(context.Context, migrate.Plan)) error {
+	if err := s.letGo(ctx, p, before, back); err != nil {
+		return err
+	}
+	if err := s.router.Admit(p.Pod.UID); err != nil && !errors.Is(err, route.ErrNoPod) { // it ends by itself
+		s.log.Warn("new connections to a pod wait for a time-out", "pod", p.Pod.Name, "move", p.ID, "err", err)
+	}
+	return nil
 }
 
 // letGo lets the frozen pod go on here. before is what comes first, while nothing of it runs and its egress is shut; back comes

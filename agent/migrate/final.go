@@ -31,6 +31,9 @@ func (d *Departure) freeze(ctx context.Context) error {
 		return err
 	}
 	d.images = begin(ctx, d.sendImages) // the first are there while the pod still runs: by them the target starts CRIU
+	if err := d.cutover.FinishHandshakes(ctx); err != nil {
+		return err
+	}
 	d.sentFrozen = d.target.Sent()
 	d.frozen = time.Now()
 	if err := d.cutover.Divert(); err != nil {

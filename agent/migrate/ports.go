@@ -86,8 +86,10 @@ type Memory interface {
 	Close() error
 }
 
-// Cutover switches one pod's packets at its source. Each method takes well below a millisecond.
+// Cutover switches one pod's packets at its source. From Divert on each method takes well below a millisecond.
 type Cutover interface {
+	// FinishHandshakes has new connections wait for wherever the pod goes on, and gives those that are being opened a moment to be accepted.
+	FinishHandshakes(ctx context.Context) error
 	Divert() error                   // packets for the pod go to the target, which holds them
 	Drain(ctx context.Context) error // waits, briefly, until the pod's sockets hold nothing unread or unsent
 	ShutEgress() error               // nothing leaves the pod any more

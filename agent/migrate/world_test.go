@@ -277,6 +277,7 @@ func (s source) Cutover(context.Context, state.Pod, string) (Cutover, error) {
 
 type cutover struct{ *agent }
 
+func (c cutover) FinishHandshakes(context.Context) error { return nil }
 func (c cutover) Divert() error {
 	return c.at("divert", func() error { c.host.diverted = true; return nil })
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 )
 
@@ -216,15 +217,20 @@ func (r *Router) networks(x index) []netip.Prefix {
 	return []netip.Prefix{r.cfg.PodCIDR}
 }
 
-// removeClients ends the translation. Without nf_tables it does nothing.
+// removeClients ends the translation.
 func (r *Router) removeClients() error {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
+	return wrap(removeTable(r.ns, clientsTable), "translating clients no more")
+}
+
+// removeTable removes a table of the packet filter. Without it, or without nf_tables, it does nothing.
+func removeTable(ns netns.NsHandle, name string) error {
+	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {
-		return fmt.Errorf("translating clients no more: %w", err)
+		return err
 	}
-	conn.DelTable(&nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet})
+	conn.DelTable(&nftables.Table{Name: name, Family: nftables.TableFamilyINet})
 	if err := conn.Flush(); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EPROTONOSUPPORT) && !errors.Is(err, unix.EINVAL) {
-		return fmt.Errorf("translating clients no more: %w", err)
+		return err
 	}
 	return nil
 }

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cutover is the source's side of a pod's move, with all that it needs opened ahead: each of its operations takes a
+// Cutover is the source's side of a pod's move, with all that it needs opened ahead: each of its operations from Divert on takes a
 // fraction of a millisecond, and doing one twice is harmless. A migration calls them in this order, see the methods:
-// Divert, Drain, ShutEgress at the source, then Release at the target; to go back OpenEgress, Undivert at the source, and
+// FinishHandshakes, Divert, Drain, ShutEgress at the source, then Release at the target; to go back OpenEgress, Undivert, Admit at the source, and
 // only then RemovePod at the target.
 type Cutover struct {
 	r      *Router

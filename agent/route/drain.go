@@ -10,18 +10,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Queues is what a pod's sockets hold, in bytes.
+// Queues is what a pod's sockets hold, in bytes but for Waiting.
 type Queues struct {
 	Unread  uint64 // TCP and UDP: arrived, and not yet read by the pod
 	Unsent  uint64 // TCP: written, and not yet sent for the first time
 	Unacked uint64 // TCP: written, and not yet acknowledged; includes Unsent
+	Waiting uint64 // TCP: connections that are not accepted yet
 }
 
 // settled says that nothing would be lost or late if the pod were frozen now: UDP's receive queues are not part of its image.
-func (q Queues) settled() bool { return q.Unread == 0 && q.Unsent == 0 }
+func (q Queues) settled() bool { return q.Unread == 0 && q.Unsent == 0 && q.Waiting == 0 }
 
-// tcpListen is the state of a listening socket (net/tcp_states.h); its queue counts connections, not bytes.
-const tcpListen = 10
+// States of TCP sockets (net/tcp_states.h). The queue of one that listens counts connections, not bytes.
+const tcpSynReceived, tcpListen = 3, 10
 
 // drainPoll is the pause between two looks at the sockets; one look takes up to 0.5 ms (it walks the hash tables of all connections).
 const drainPoll = 200 * time.Microsecond
@@ -62,6 +63,7 @@ func (ep *endpoint) queues() (q Queues, err error) {
 		}
 		for _, s := range tcp {
 			if s.InetDiagMsg.State == tcpListen {
+				q.Waiting += uint64(s.InetDiagMsg.RQueue)
 				continue
 			}
 			q.Unread += uint64(s.InetDiagMsg.RQueue)

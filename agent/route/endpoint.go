@@ -29,6 +29,8 @@ type endpoint struct {
 	op   sync.Mutex // held by one operation of Hold, Release, Divert, ... at a time, see use
 	gone bool       // removed, or the Router is closed; guarded by op
 
+	deferred *deferred // nil while the pod gets new connections; guarded by op
+
 	// Guarded by Router.mu; changed by who holds op as well.
 	state
 	relay netip.Addr // a release is under way: the neighbour whose turn it is, for packets of its family
@@ -56,6 +58,7 @@ func (ep *endpoint) use(f func() error) error {
 // close is the last use of the place in this process. The caller holds op.
 func (ep *endpoint) close() error {
 	ep.gone = true
+	ep.endDeferring()
 	ep.pod.Close()
 	return wrap(ep.ns.Close(), "closing the namespace of pod %s", ep.uid)
 }

@@ -133,7 +133,7 @@ func (r *Router) Deliver(uid string, all Packets) error {
 		if err != nil {
 			return err
 		}
-		defer tap.close()
+		defer r.closing.Go(tap.close) // what is held waits for this to return
 		return wrap(tap.write(all), "giving pod %s its packets back", uid)
 	})
 }

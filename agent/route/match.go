@@ -53,9 +53,14 @@ func (h header) translate(to netip.Addr) []expr.Any {
 
 // overlay compares the device by which a packet came with the overlay's.
 func overlay(op expr.CmpOp) []expr.Any {
-	device := make([]byte, unix.IFNAMSIZ)
-	copy(device, Device)
-	return []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: device}}
+	return []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: deviceName(Device)}}
+}
+
+// deviceName is a name as the kernel has it.
+func deviceName(name string) []byte {
+	padded := make([]byte, unix.IFNAMSIZ)
+	copy(padded, name)
+	return padded
 }
 
 // from is of packets that came by a device whose name begins so.
@@ -67,13 +72,15 @@ func protocol(number byte) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{number}}}
 }
 
-// opens is of packets that begin a TCP connection: RFC 9293, section 3.1.
+// Flags of TCP: RFC 9293, section 3.1.
+const tcpFIN, tcpSYN, tcpRST, tcpACK = 0x01, 0x02, 0x04, 0x10
+
+// opens is of packets that begin a TCP connection.
 func opens() []expr.Any {
-	const fin, syn, rst, ack = 0x01, 0x02, 0x04, 0x10
 	return append(protocol(unix.IPPROTO_TCP),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{fin | syn | rst | ack}, Xor: []byte{0}},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{syn}},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpFIN | tcpSYN | tcpRST | tcpACK}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{tcpSYN}},
 	)
 }
 

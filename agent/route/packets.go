@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vishvananda/netns"
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
 
@@ -58,7 +59,8 @@ func ReadPackets(r io.Reader) (all Packets, err error) {
 // tap sends and receives packets at a device, below the kernel's IP.
 type tap struct{ fd int }
 
-func openTap(ns netns.NsHandle, device int) (t tap, err error) {
+// openTap opens one that gets what a filter accepts; without one, all.
+func openTap(ns netns.NsHandle, device int, filter ...bpf.Instruction) (t tap, err error) {
 	err = inside(ns, func() error {
 		const all = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in network order
 		t.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
@@ -68,6 +70,7 @@ func openTap(ns netns.NsHandle, device int) (t tap, err error) {
 		err = errors.Join(
 			unix.SetsockoptInt(t.fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1),
 			unix.SetsockoptInt(t.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, 2*holdBytes),
+			t.attach(filter),
 			unix.Bind(t.fd, &unix.SockaddrLinklayer{Protocol: all, Ifindex: device}),
 		)
 		if err != nil {
@@ -78,6 +81,19 @@ func openTap(ns netns.NsHandle, device int) (t tap, err error) {
 	return t, wrap(err, "opening a packet socket")
 }
 
+func (t tap) attach(filter []bpf.Instruction) error {
+	raw, err := bpf.Assemble(filter)
+	if err != nil || len(raw) == 0 {
+		return err
+	}
+	program := make([]unix.SockFilter, len(raw))
+	for i, one := range raw {
+		program[i] = unix.SockFilter{Code: one.Op, Jt: one.Jt, Jf: one.Jf, K: one.K}
+	}
+	return unix.SetsockoptSockFprog(t.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
+}
+
+// close waits for a grace period of the kernel's, 10 to 20 ms.
 func (t tap) close() { _ = unix.Close(t.fd) }
 
 // read returns the next n packets that come in.
@@ -101,6 +117,21 @@ func (t tap) read(n int, limit time.Duration) (all Packets, err error) {
 		all = append(all, append([]byte(nil), buf[:size]...))
 	}
 	return all, nil
+}
+
+// waiting returns the packets that have come, in either direction.
+func (t tap) waiting() (all Packets, err error) {
+	buf := make([]byte, maxPacket)
+	for {
+		size, _, err := unix.Recvfrom(t.fd, buf, unix.MSG_DONTWAIT)
+		if errors.Is(err, unix.EAGAIN) {
+			return all, nil
+		}
+		if err != nil {
+			return all, err
+		}
+		all = append(all, append([]byte(nil), buf[:size]...))
+	}
 }
 
 func (t tap) write(all Packets) error {

@@ -88,6 +88,8 @@ type Router struct {
 	clients clients    // guarded by setting
 	trouble string     // with clients, guarded by setting
 
+	closing sync.WaitGroup // of taps, for which nobody else should wait
+
 	// mu guards the state below, and is held while the routes of one pod are written (some 0.1 ms), so that they always
 	// follow from the state.
 	mu      sync.Mutex
@@ -176,6 +178,7 @@ func (r *Router) Close() error {
 	for _, ep := range pods {
 		errs = append(errs, ep.use(ep.close))
 	}
+	r.closing.Wait()
 	r.host.Close()
 	return errors.Join(append(errs, r.ns.Close())...)
 }

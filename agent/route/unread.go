@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unread copies the datagrams that the processes of a frozen pod have not read. They are not part of its images: Deliver gives them to it at the
-// target, but for those that came in fragments. What the pod has sent to itself is not among them.
+// Unread copies the datagrams that the processes of a frozen pod have not read, and the SYNs that were deferred. They are not part of its images: Deliver
+// gives them to it at the target, but for those that came in fragments. What the pod has sent to itself is not among them.
 func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -27,6 +27,7 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 		}
 	}
 	var all Packets
+	unread := ep.use(func() (err error) { all, err = ep.deferredSYNs(); return err })
 	err = borrow(pids, sockets, func(fd int, s *netlink.Socket) error {
 		defer unix.Close(fd) //nolint:errcheck // only read
 		return peekAll(fd, func(from netip.AddrPort, data []byte) {
@@ -35,7 +36,7 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 			}
 		})
 	})
-	return all, wrap(err, "reading what pod %s has not read", uid)
+	return all, wrap(errors.Join(unread, err), "reading what pod %s has not read", uid)
 }
 
 // addressFor is the pod's address to which another host sends; false if the pod itself does.
