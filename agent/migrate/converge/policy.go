@@ -141,9 +141,11 @@ func (p *Policy) count(r Round, l left) {
 
 func (p *Policy) stuck() bool { return p.stale >= staleRounds || p.wasted >= staleTime }
 
-// noting says whether the kernel could note what is written, and that would pay. Not so for a pod that is throttled and whose memory is read
-// within the budget: its page faults would take what processor time it has left.
-func (p *Policy) noting(r Round) bool { return r.Blind && (p.cores == 0 || r.Took > p.limits.Budget) }
+// noting says whether the kernel could note what is written, and that would pay. Not so for a pod that is throttled, unless it is the reading
+// that takes longer than the budget: the processor time that it would need for its page faults it could also use to write.
+func (p *Policy) noting(r Round) bool {
+	return r.Blind && (p.cores == 0 || r.Took > p.limits.Budget && p.reads(r))
+}
 
 // reads says whether a round took its time to find out what was written, and not to send it.
 func (p *Policy) reads(r Round) bool { return float64(r.Bytes)/p.est.rate < r.Took.Seconds()/2 }

@@ -210,6 +210,15 @@ func TestWritesAreWatchedBeforeAThrottle(t *testing.T) {
 	require.NotEqual(t, Throttle, p.Next(r).Do)
 }
 
+// With more processor time for page faults it would write faster than the link carries again.
+func TestThrottledPodIsNotWatchedForTheTimeThatSendingTakes(t *testing.T) {
+	p := New(Limits{})
+	p.begun, p.used, p.cores, p.best = true, 1, 0.2, time.Nanosecond
+	d := p.Next(Round{Sent: 1000, Bytes: 1600 << 10, Since: Budget * 5 / 4, Took: Budget * 5 / 4, Rate: 18 << 20, Present: 25000, Blind: true})
+	require.Equal(t, Freeze, d.Do)
+	require.InDelta(t, 0.2, d.Cores, 1e-9)
+}
+
 // A throttled pod has hardly time for the page faults that come with the noting of its writes.
 func TestThrottledPodsAreWatchedOnlyIfThatPays(t *testing.T) {
 	for took, want := range map[time.Duration]Decision{
