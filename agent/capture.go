@@ -157,7 +157,7 @@ func (s source) dumpFrozen(ctx context.Context, p state.Pod, dump migrate.Dump, 
 	if err := s.router.Hold(p.UID); err != nil {
 		return err
 	}
-	if _, err := cut.Drain(ctx, drainFor); err != nil { // CRIU refuses a connection that is not accepted yet
+	if err := cut.AwaitAccepted(ctx, drainFor); err != nil {
 		return err
 	}
 	if err := s.Freeze(ctx, p); err != nil {

@@ -112,8 +112,8 @@ func (s source) stay(ctx context.Context, p migrate.Plan, before func(*route.Cut
 	if err := s.letGo(ctx, p, before, back); err != nil {
 		return err
 	}
-	if err := s.router.Admit(p.Pod.UID); err != nil && !errors.Is(err, route.ErrNoPod) { // it ends by itself
-		s.log.Warn("new connections to a pod wait for a time-out", "pod", p.Pod.Name, "move", p.ID, "err", err)
+	if err := s.router.Admit(p.Pod.UID); !errors.Is(err, route.ErrNoPod) {
+		return err
 	}
 	return nil
 }

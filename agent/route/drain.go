@@ -31,13 +31,23 @@ const drainPoll = 200 * time.Microsecond
 // nothing is, or after limit, which is no error. A sender with a full congestion window never gets there, so the limit should
 // be some milliseconds.
 func (c *Cutover) Drain(ctx context.Context, limit time.Duration) (Queues, error) {
+	return c.await(ctx, limit, Queues.settled)
+}
+
+// AwaitAccepted is as much of Drain as a pod needs that goes on here: CRIU refuses a connection that is not accepted yet.
+func (c *Cutover) AwaitAccepted(ctx context.Context, limit time.Duration) error {
+	_, err := c.await(ctx, limit, func(q Queues) bool { return q.Waiting == 0 })
+	return err
+}
+
+func (c *Cutover) await(ctx context.Context, limit time.Duration, enough func(Queues) bool) (Queues, error) {
 	end := time.Now().Add(limit)
 	ticker := time.NewTicker(drainPoll)
 	defer ticker.Stop()
 	for {
 		var q Queues
 		err := c.ep.use(func() (err error) { q, err = c.ep.queues(); return err })
-		if err == nil && q.settled() {
+		if err == nil && enough(q) {
 			return q, nil
 		}
 		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {

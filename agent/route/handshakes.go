@@ -68,18 +68,20 @@ func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (le
 	}
 }
 
-// unowned counts the TCP connections that no process has open, and that aren't over. Those whose peer has let a time-out pass aren't counted.
+// unowned counts the TCP connections that no process has open, and to which a move would do harm. A handshake that has had a time-out
+// isn't waited for, nor what is withheld of a pod: it won't leave. The caller holds op.
 func (ep *endpoint) unowned() (n int, listens bool, err error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		all, err := ep.pod.SocketDiagTCP(family)
+		all, err := ep.pod.SocketDiagTCPInfo(family)
 		if err != nil {
 			return n, listens, err
 		}
-		for _, s := range all {
-			switch {
+		for _, one := range all {
+			switch s := one.InetDiagMsg; {
 			case s.State == tcpListen:
 				n, listens = n+int(s.RQueue), true
-			case s.INode == 0 && s.Retrans == 0 && (s.State == tcpSynReceived || s.WQueue > 0):
+			case s.INode != 0 || ep.gate != 0:
+			case s.State == tcpSynReceived && s.Retrans == 0, one.TCPInfo != nil && one.TCPInfo.Notsent_bytes > 0:
 				n++
 			}
 		}

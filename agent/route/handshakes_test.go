@@ -4,6 +4,7 @@ package route
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/netip"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 // caller is a pod at fra that connects to one at ams.
@@ -53,6 +55,19 @@ func (c *caller) awaitConnected() {
 	require.NoError(c, <-c.connected)
 }
 
+// halfOpen counts the handshakes that the pod has answered.
+func (c *caller) halfOpen() (n int) {
+	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
+		all, _ := c.ams.r.pods[uidOf(5)].pod.SocketDiagTCP(family) // none, if it is interrupted
+		for _, s := range all {
+			if s.State == tcpSynReceived {
+				n++
+			}
+		}
+	}
+	return n
+}
+
 func (c *caller) finish(limit time.Duration) (left int) {
 	c.Helper()
 	left, err := c.ams.cutover(5, c.fra).FinishHandshakes(c.Context(), limit)
@@ -62,7 +77,6 @@ func (c *caller) finish(limit time.Duration) (left int) {
 
 func TestNewConnectionsAreDeferredUntilThePodStays(t *testing.T) {
 	c := newCaller(t)
-	halfOpen := func() int { n, _, _ := c.ams.r.pods[uidOf(5)].unowned(); return n }
 	require.Zero(t, c.finish(time.Hour))
 	_, err := c.from.dial("udp", podAddr(5), 53).Write([]byte("no SYN"))
 	require.NoError(t, err)
@@ -72,14 +86,14 @@ func TestNewConnectionsAreDeferredUntilThePodStays(t *testing.T) {
 		syns, _ = c.ams.r.Unread(uidOf(5), nil)
 		return len(syns) >= 2
 	}, time.Minute, time.Millisecond)
-	require.Zero(t, halfOpen())
+	require.Zero(t, c.halfOpen())
 	for _, syn := range syns {
 		require.NotContains(t, string(syn), "no SYN")
 	}
 
 	require.NoError(t, c.fra.r.Hold(uidOf(6))) // so that the handshakes don't end
 	require.NoError(t, c.ams.r.Admit(uidOf(5)))
-	require.Eventually(t, func() bool { return halfOpen() == 2 }, time.Minute, time.Millisecond)
+	require.Eventually(t, func() bool { return c.halfOpen() == 2 }, time.Minute, time.Millisecond)
 	require.NoError(t, c.fra.r.Release(uidOf(6)))
 	c.awaitConnected()
 	conn, err := nftables.New(nftables.WithNetNSFd(int(c.to.ns)))
@@ -100,6 +114,21 @@ func TestConnectionsThatWaitToBeAcceptedAreWaitedFor(t *testing.T) {
 		require.NoError(t, err)
 		defer conn.Close()
 	}
+	require.Zero(t, c.finish(time.Hour))
+}
+
+func TestWhatAClosedConnectionHasToSendIsWaitedFor(t *testing.T) {
+	c := newCaller(t)
+	slow := c.from.dial("tcp", podAddr(5), 80)
+	conn, err := c.listener.Accept()
+	require.NoError(t, err)
+	require.NoError(t, conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
+	sent, _ := conn.Write(make([]byte, 64<<20)) // as much as there is room for
+	require.NoError(t, conn.Close())
+	require.Equal(t, 1, c.finish(0))
+	got, err := io.Copy(io.Discard, slow)
+	require.NoError(t, err)
+	require.EqualValues(t, sent, got)
 	require.Zero(t, c.finish(time.Hour))
 }
 
