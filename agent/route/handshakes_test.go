@@ -122,8 +122,14 @@ func TestWhatAClosedConnectionHasToSendIsWaitedFor(t *testing.T) {
 	slow := c.from.dial("tcp", podAddr(5), 80)
 	conn, err := c.listener.Accept()
 	require.NoError(t, err)
-	require.NoError(t, conn.SetWriteDeadline(time.Now().Add(100*time.Millisecond)))
-	sent, _ := conn.Write(make([]byte, 64<<20)) // as much as there is room for
+	raw, err := conn.(*net.TCPConn).SyscallConn()
+	require.NoError(t, err)
+	sent := 0
+	require.NoError(t, raw.Control(func(fd uintptr) { // as much as there is room for
+		for n := 0; n >= 0; n, _ = unix.Write(int(fd), make([]byte, 64<<10)) {
+			sent += n
+		}
+	}))
 	require.NoError(t, conn.Close())
 	require.Equal(t, 1, c.finish(0))
 	got, err := io.Copy(io.Discard, slow)
