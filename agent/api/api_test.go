@@ -179,24 +179,35 @@ func (zeros) Read(p []byte) (int, error) {
 }
 
 func TestCutImageIsNotWhole(t *testing.T) {
-	m := newMesh(t)
-	for _, b := range []*apitest.Backend{m.ams, m.fra} {
-		has := func(call string) func() bool {
-			return func() bool { return slices.Contains(b.Calls(), call) }
+	for _, failure := range []error{errors.New("disk is gone"), io.ErrUnexpectedEOF, fmt.Errorf("a file has shrunk: %w", io.EOF), context.Canceled} {
+		m := newMesh(t)
+		for _, b := range []*apitest.Backend{m.ams, m.fra} {
+			calls := func(n int) func() bool {
+				return func() bool { return len(b.Calls()) == n }
+			}
+			ctx, cancel := context.WithCancel(t.Context())
+			tar := io.MultiReader(io.LimitReader(zeros{}, 1_000_000), readFunc(func(p []byte) (int, error) {
+				require.Eventually(t, calls(1), time.Minute, time.Millisecond)
+				if errors.Is(failure, context.Canceled) {
+					cancel()
+					return len(p), nil
+				}
+				return 0, failure
+			}))
+			_, err := m.client.LoadImage(ctx, api.LoadImage{Name: "bad", Node: b.Node}, tar)
+			cancel()
+			assert.ErrorIs(t, err, failure)
+			require.Eventually(t, calls(2), time.Minute, time.Millisecond)
+			assert.Equal(t, []string{"loading bad", "cut bad"}, b.Calls(), failure)
 		}
-		tar := io.MultiReader(io.LimitReader(zeros{}, 1_000_000), readFunc(func([]byte) (int, error) {
-			require.Eventually(t, has("loading bad"), time.Minute, time.Millisecond)
-			return 0, errors.New("disk is gone")
-		}))
-		_, err := m.client.LoadImage(t.Context(), api.LoadImage{Name: "bad", Node: b.Node}, tar)
-		assert.Equal(t, api.InvalidArgument, codeOf(t, err))
-		assert.ErrorContains(t, err, "disk is gone")
-		require.Eventually(t, has("cut bad"), time.Minute, time.Millisecond)
-		assert.NotContains(t, b.Calls(), "loaded bad")
 	}
+}
+
+func TestImageIsRefusedBeforeItsEnd(t *testing.T) {
+	m := newMesh(t)
 	m.ams.Err = api.Errorf(api.InvalidArgument, "", "no")
 	_, err := m.client.LoadImage(t.Context(), api.LoadImage{}, zeros{})
-	assert.Equal(t, api.InvalidArgument, codeOf(t, err), "refused without reading to the end")
+	assert.Equal(t, api.InvalidArgument, codeOf(t, err))
 }
 
 type readFunc func([]byte) (int, error)

@@ -143,15 +143,7 @@ func (h checkpointsHandler) Import(ctx context.Context, stream *connect.ClientSt
 	if err != nil {
 		return nil, err
 	}
-	c, err := at.ImportCheckpoint(ctx, header.GetName(), header.GetNode(), &messageReader{next: func() ([]byte, error) {
-		if stream.Receive() {
-			return stream.Msg().GetData(), nil
-		}
-		if err := stream.Err(); err != nil {
-			return nil, err
-		}
-		return nil, io.EOF
-	}})
+	c, err := at.ImportCheckpoint(ctx, header.GetName(), header.GetNode(), readChunks(stream, (*droverv1.ImportCheckpointRequest).GetData))
 	if err != nil {
 		return nil, err
 	}
@@ -199,23 +191,15 @@ func (c *Client) ExportCheckpoint(ctx context.Context, name string, archive io.W
 
 // ImportCheckpoint sends an archive to a node. If reading it fails, the node keeps nothing of it.
 func (c *Client) ImportCheckpoint(ctx context.Context, name, node string, archive io.Reader) (Checkpoint, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := c.checkpoints.Import(ctx)
-	if err != nil {
-		return Checkpoint{}, c.wrap(err)
-	}
 	header := &droverv1.ImportCheckpointHeader{Name: name, Node: node}
-	err = stream.Send(&droverv1.ImportCheckpointRequest{Part: &droverv1.ImportCheckpointRequest_Header{Header: header}})
-	if err == nil {
-		_, err = io.CopyBuffer(chunkWriter(func(p []byte) error {
-			return stream.Send(&droverv1.ImportCheckpointRequest{Part: &droverv1.ImportCheckpointRequest_Data{Data: p}})
-		}), archive, make([]byte, chunkSize))
-	}
-	if err != nil && !errors.Is(err, io.EOF) { // reading it failed; io.EOF stands for the answer that is there already
-		return Checkpoint{}, AsError(err)
-	}
-	resp, err := stream.CloseAndReceive()
+	resp, err := upload[droverv1.ImportCheckpointRequest, droverv1.ImportCheckpointResponse]{
+		what:   "importing a checkpoint",
+		open:   c.checkpoints.Import,
+		header: &droverv1.ImportCheckpointRequest{Part: &droverv1.ImportCheckpointRequest_Header{Header: header}},
+		chunk: func(p []byte) *droverv1.ImportCheckpointRequest {
+			return &droverv1.ImportCheckpointRequest{Part: &droverv1.ImportCheckpointRequest_Data{Data: p}}
+		},
+	}.send(ctx, archive)
 	return checkpointFromProto(resp.GetCheckpoint()), c.wrap(err)
 }
 

@@ -35,16 +35,7 @@ func (h containersHandler) CopyTo(ctx context.Context, stream *connect.ClientStr
 	if err != nil {
 		return nil, err
 	}
-	tar := &messageReader{next: func() ([]byte, error) {
-		if stream.Receive() {
-			return stream.Msg().GetData(), nil
-		}
-		if err := stream.Err(); err != nil {
-			return nil, err
-		}
-		return nil, io.EOF
-	}}
-	if err := at.CopyTo(ctx, to, tar); err != nil {
+	if err := at.CopyTo(ctx, to, readChunks(stream, (*droverv1.CopyToRequest).GetData)); err != nil {
 		return nil, err
 	}
 	return &droverv1.CopyToResponse{}, nil
@@ -67,52 +58,13 @@ func (c *Client) CopyFrom(ctx context.Context, at Path, tar io.Writer) error {
 
 // CopyTo unpacks a tar in a container's directory.
 func (c *Client) CopyTo(ctx context.Context, at Path, tar io.Reader) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := c.containers.CopyTo(ctx)
-	if err != nil {
-		return c.wrap(err)
-	}
-	err = stream.Send(&droverv1.CopyToRequest{Part: &droverv1.CopyToRequest_To{To: pathToProto(at)}})
-	if err == nil {
-		_, err = io.Copy(chunkWriter(func(p []byte) error {
-			return stream.Send(&droverv1.CopyToRequest{Part: &droverv1.CopyToRequest_Data{Data: p}})
-		}), tar)
-	}
-	if err != nil && !errors.Is(err, io.EOF) { // reading the tar failed; io.EOF stands for the answer that is there already
-		return AsError(err)
-	}
-	_, err = stream.CloseAndReceive()
+	_, err := upload[droverv1.CopyToRequest, droverv1.CopyToResponse]{
+		what:   "copying to " + at.Pod,
+		open:   c.containers.CopyTo,
+		header: &droverv1.CopyToRequest{Part: &droverv1.CopyToRequest_To{To: pathToProto(at)}},
+		chunk: func(p []byte) *droverv1.CopyToRequest {
+			return &droverv1.CopyToRequest{Part: &droverv1.CopyToRequest_Data{Data: p}}
+		},
+	}.send(ctx, tar)
 	return c.wrap(err)
-}
-
-// chunkWriter sends what is written to it, in chunks that fit a message.
-type chunkWriter func([]byte) error
-
-func (send chunkWriter) Write(p []byte) (n int, err error) {
-	for n < len(p) {
-		part := p[n:min(n+chunkSize, len(p))]
-		if err := send(part); err != nil {
-			return n, err
-		}
-		n += len(part)
-	}
-	return n, nil
-}
-
-// messageReader reads what messages bring. next returns io.EOF only if the sender ended the stream in order.
-type messageReader struct {
-	next func() ([]byte, error)
-	rest []byte
-}
-
-func (r *messageReader) Read(p []byte) (n int, err error) {
-	for len(r.rest) == 0 {
-		if r.rest, err = r.next(); err != nil {
-			return 0, err
-		}
-	}
-	n = copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
 }

@@ -2,7 +2,6 @@ package api
 
 import (
 	"context"
-	"errors"
 	"io"
 	"strings"
 
@@ -11,30 +10,15 @@ import (
 
 // LoadImage sends a file to a node. If reading it fails, the node keeps nothing of it.
 func (c *Client) LoadImage(ctx context.Context, o LoadImage, r io.Reader) ([]Image, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	stream, err := c.images.Load(ctx)
-	if err != nil {
-		return nil, c.wrap(err)
-	}
 	header := &droverv1.LoadImageHeader{Name: o.Name, Node: o.Node, Platform: o.Platform}
-	err = stream.Send(&droverv1.LoadImageRequest{Part: &droverv1.LoadImageRequest_Header{Header: header}})
-	buf := make([]byte, chunkSize)
-	for err == nil {
-		n, readErr := io.ReadFull(r, buf)
-		if n > 0 {
-			err = stream.Send(&droverv1.LoadImageRequest{Part: &droverv1.LoadImageRequest_Chunk{Chunk: buf[:n]}})
-		}
-		if errors.Is(readErr, io.EOF) || errors.Is(readErr, io.ErrUnexpectedEOF) {
-			break
-		}
-		if readErr != nil {
-			cancel() // so that the node sees a cut, not an end
-			_, _ = stream.CloseAndReceive()
-			return nil, Errorf(InvalidArgument, strings.TrimSpace("loading image "+o.Name), "reading it: %w", readErr)
-		}
-	}
-	resp, err := stream.CloseAndReceive() // has the node's error too, if a Send failed with io.EOF
+	resp, err := upload[droverv1.LoadImageRequest, droverv1.LoadImageResponse]{
+		what:   strings.TrimSpace("loading image " + o.Name),
+		open:   c.images.Load,
+		header: &droverv1.LoadImageRequest{Part: &droverv1.LoadImageRequest_Header{Header: header}},
+		chunk: func(p []byte) *droverv1.LoadImageRequest {
+			return &droverv1.LoadImageRequest{Part: &droverv1.LoadImageRequest_Chunk{Chunk: p}}
+		},
+	}.send(ctx, r)
 	return each(resp.GetImages(), imageFromProto), c.wrap(err)
 }
 

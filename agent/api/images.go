@@ -2,16 +2,12 @@ package api
 
 import (
 	"context"
-	"io"
 	"sync"
 
 	"connectrpc.com/connect"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 )
-
-// chunkSize is how much of an image or a log goes into one message.
-const chunkSize = 256 << 10
 
 type imagesHandler struct{ *handler }
 
@@ -31,7 +27,7 @@ func (h imagesHandler) Load(ctx context.Context, stream *connect.ClientStream[dr
 		return nil, err
 	}
 	o := LoadImage{Name: header.GetName(), Node: header.GetNode(), Platform: header.GetPlatform()}
-	images, err := at.LoadImage(ctx, o, &chunkReader{stream: stream})
+	images, err := at.LoadImage(ctx, o, readChunks(stream, (*droverv1.LoadImageRequest).GetChunk))
 	if err != nil {
 		return nil, err
 	}
@@ -108,25 +104,4 @@ func (h imagesHandler) Pull(ctx context.Context, req *droverv1.PullImageRequest,
 	one.Lock()
 	defer one.Unlock()
 	return stream.Send(&droverv1.PullImageResponse{Part: &droverv1.PullImageResponse_Image{Image: imageToProto(image)}})
-}
-
-// chunkReader reads the chunks of a stream. It ends with io.EOF only if the sender ended the stream in order.
-type chunkReader struct {
-	stream *connect.ClientStream[droverv1.LoadImageRequest]
-	rest   []byte
-}
-
-func (r *chunkReader) Read(p []byte) (int, error) {
-	for len(r.rest) == 0 {
-		if !r.stream.Receive() {
-			if err := r.stream.Err(); err != nil {
-				return 0, err
-			}
-			return 0, io.EOF
-		}
-		r.rest = r.stream.Msg().GetChunk()
-	}
-	n := copy(p, r.rest)
-	r.rest = r.rest[n:]
-	return n, nil
 }
