@@ -123,11 +123,28 @@ func TestThreeMembers(t *testing.T) {
 	fra.sees(t, "nyc", Alive)
 
 	// One leaves in order.
-	wrongly := ams.log.count(`taken for dead" node=fra`) // for a while, by a busy machine
 	require.NoError(t, fra.Close())
 	ams.sees(t, "fra", Left)
 	back.sees(t, "fra", Left)
-	assert.Equal(t, wrongly, ams.log.count(`taken for dead" node=fra`))
+}
+
+// Its word and memberlist's news that it is gone are two messages, of which either may come first.
+func TestWhoSaysThatItLeavesIsNotTakenForDead(t *testing.T) {
+	ams := start(t, "ams", "127.0.0.1:0", 1, nil)
+	ams.mu.Lock()
+	ams.members["fra"], ams.members["nyc"] = Member{Node: "fra", State: Alive}, Member{Node: "nyc", State: Alive}
+	ams.mu.Unlock()
+	says := func(node string) { (&delegate{mesh: ams.Mesh}).NotifyMsg(append([]byte{leavingMessage}, node...)) }
+	gone := func(node string) { (*events)(ams.Mesh).NotifyLeave(&memberlist.Node{Name: node}) }
+
+	says("fra")
+	gone("fra")
+	ams.sees(t, "fra", Left)
+	assert.Zero(t, ams.log.count("taken for dead"))
+
+	gone("nyc")
+	says("nyc")
+	ams.sees(t, "nyc", Left)
 }
 
 func TestJoinsWhenPeersComeLater(t *testing.T) {
