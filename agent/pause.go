@@ -14,11 +14,13 @@ const pauseAtMost = 50 * time.Millisecond
 // memory, or writing to a file, is over then. Should the agent die meanwhile, the end of the move lets the pod go on.
 // lift, unless it is nil, takes a throttle off meanwhile.
 func pause(ctx context.Context, r *pod.Runtime, uid string, lift func() (again func())) (still bool, err error) {
-	if lift != nil {
-		defer lift()()
+	again := func() {}
+	if lift != nil && r.BeginFreeze(uid) == nil { // or else it would make up for its throttle meanwhile
+		again = lift()
 	}
 	soon, cancel := context.WithTimeout(ctx, pauseAtMost)
 	defer cancel()
 	late := r.Freeze(soon, uid)
+	again()
 	return late == nil, r.Thaw(ctx, uid)
 }

@@ -75,16 +75,16 @@ func (c cutover) Drain(ctx context.Context) error {
 	return err
 }
 
-// Freeze implements [migrate.Source]. What bounds the pod's processor time ends once it stands still, for the dump, and not before: a
-// pod that is throttled for its writes would write in that moment what it has been kept from.
+// Freeze implements [migrate.Source]. What bounds the pod's processor time ends in the middle of it. A pod that is throttled for its writes would
+// before write what it has been kept from; and one that has used up its time would not come to stand still until it gets more, a tenth of a second later.
 func (s source) Freeze(ctx context.Context, p state.Pod) error {
-	if err := s.runtime.Freeze(ctx, p.UID); err != nil {
+	if err := s.runtime.BeginFreeze(p.UID); err != nil {
 		return err
 	}
 	if err := s.runtime.Hurry(p.UID); err != nil { // it only takes longer
 		s.log.Warn("a pod is dumped under its limits", "pod", p.Name, "err", err)
 	}
-	return nil
+	return s.runtime.Freeze(ctx, p.UID)
 }
 
 // Thaw implements [migrate.Source].

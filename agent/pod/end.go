@@ -27,6 +27,9 @@ func (r *Runtime) Freeze(ctx context.Context, uid string) error {
 	return r.eachLive(uid, func(f Freezer) error { return f.Freeze(ctx) })
 }
 
+// BeginFreeze has the pod's processes run no further, and doesn't wait until they stand still, as Freeze does. For that they need the processor.
+func (r *Runtime) BeginFreeze(uid string) error { return r.eachLive(uid, Freezer.order) }
+
 // Thaw lets the pod go on. See Freezer.Thaw.
 func (r *Runtime) Thaw(_ context.Context, uid string) error {
 	return r.eachLive(uid, Freezer.Thaw)

@@ -40,11 +40,6 @@ func (f Freezer) Path() string { return f.dir }
 // Freeze stops every process of the pod and returns when none runs any more, typically in less than a millisecond. An
 // error leaves the pod asked to freeze: thaw it or freeze it again. It may be called on a frozen pod.
 func (f Freezer) Freeze(ctx context.Context) error {
-	ask, want := "freezer.state", "FROZEN"
-	if f.v2 {
-		ask, want = "cgroup.freeze", "1"
-	}
-	path := filepath.Join(f.dir, ask)
 	// cgroup v1 can get stuck in FREEZING when a task was just forking: asking again cures it. Or when one of several
 	// threads was in execve: it waits for the others to die, uninterruptibly, and they are frozen already (de_thread in
 	// fs/exec.c in the kernel's source); only a thaw lets them.
@@ -56,8 +51,8 @@ func (f Freezer) Freeze(ctx context.Context) error {
 			}
 			pause(time.Millisecond)
 		}
-		if err := os.WriteFile(path, []byte(want), 0); err != nil {
-			return fmt.Errorf("freezing the pod: %w", err)
+		if err := f.order(); err != nil {
+			return err
 		}
 		for deadline := time.Now().Add(time.Duration(1+attempt) * time.Millisecond); ; {
 			frozen, err := f.Frozen()
@@ -73,7 +68,19 @@ func (f Freezer) Freeze(ctx context.Context) error {
 			pause(50 * time.Microsecond)
 		}
 	}
-	return fmt.Errorf("freezing the pod: %s doesn't reach %s", path, want)
+	return fmt.Errorf("freezing the pod: processes of %s don't come to stand still", f.dir)
+}
+
+// order tells the processes to freeze, and doesn't wait for them.
+func (f Freezer) order() error {
+	ask, want := "freezer.state", "FROZEN"
+	if f.v2 {
+		ask, want = "cgroup.freeze", "1"
+	}
+	if err := os.WriteFile(filepath.Join(f.dir, ask), []byte(want), 0); err != nil {
+		return fmt.Errorf("freezing the pod: %w", err)
+	}
+	return nil
 }
 
 // Thaw lets the pod run again. It may be called on a pod that runs.

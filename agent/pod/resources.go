@@ -11,8 +11,10 @@ const (
 	// cpuPeriod is over how long a limit of processor time holds, in microseconds: the kernel's and the kubelet's default.
 	cpuPeriod = 100_000
 	minQuota  = 1000 // the kernel's
-	minShares = 2
-	maxShares = 1 << 18 // the kernel's
+	// shortPeriod is that of a throttle. The kernel counts time by ticks of up to as long.
+	shortPeriod = 10_000
+	minShares   = 2
+	maxShares   = 1 << 18 // the kernel's
 	// minMemory is the least limit in bytes that Docker takes: with less, runc itself hardly gets a container started.
 	minMemory = 6 << 20
 )

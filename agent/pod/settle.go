@@ -18,7 +18,7 @@ func (r *Runtime) Settled(uid string) bool {
 	return !exists(r.pod(uid).unsettled()) && !r.throttled(uid)
 }
 
-// Hurry frees a frozen pod that is about to be dumped from what limits its processor time.
+// Hurry frees a pod that is being frozen for a dump from what limits its processor time.
 func (r *Runtime) Hurry(uid string) error {
 	status, err := r.Status(uid)
 	if err == nil {

@@ -64,7 +64,7 @@ func (r *Runtime) throttle(s Spec, quota int64) error {
 		for _, c := range s.Containers {
 			wanted, err := s.wanted(c)
 			if err == nil {
-				err = setQuota(hierarchies, v2, r.cgroups.container(s.UID, c.Name), lower(cpuQuota(wanted), quota))
+				err = setQuota(hierarchies, v2, r.cgroups.container(s.UID, c.Name), below(cpuQuota(wanted), quota))
 			}
 			if err != nil {
 				return fmt.Errorf("container %s: %w", c.Name, err)
@@ -77,7 +77,7 @@ func (r *Runtime) throttle(s Spec, quota int64) error {
 	if !exists(quotaFile(hierarchies, v2, of)) {
 		return errors.New("the kernel can't limit processor time, or the cgroup has no cpu controller")
 	}
-	return setQuota(hierarchies, v2, of, quota)
+	return spreadQuota(hierarchies, v2, of, quota)
 }
 
 // cpuQuota is what a container may have of each period by its own limit, in microseconds; -1 is no limit.
@@ -88,12 +88,12 @@ func cpuQuota(c *corev1.Container) int64 {
 	return -1
 }
 
-// lower is the lower of two quotas.
-func lower(a, b int64) int64 {
-	if a < 0 || b >= 0 && b < a {
-		return b
+// below is a container's quota under that of its pod. One that has none gets none: it would have to wait for its own, longer period too.
+func below(own, pod int64) int64 {
+	if pod < 0 {
+		return own
 	}
-	return a
+	return min(own, pod)
 }
 
 // CPUTime is the processor time that the pod's processes have used since its cgroup was made.

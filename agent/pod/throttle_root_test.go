@@ -21,14 +21,15 @@ func busy(t *testing.T, r *Runtime, root, limits string) Spec {
 	return s
 }
 
-// quotas are those of the pod and of its container, as the kernel has them.
+// quotas are those of the pod and of its container, as the kernel has them: "quota period" without the usual period, or -1 for none.
 func quotas(t *testing.T, r *Runtime) [2]string {
 	t.Helper()
 	var all [2]string
 	for i, cgroup := range []string{r.cgroups.pod(uid), r.cgroups.container(uid, main)} {
-		content, err := os.ReadFile(quotaFile(hierarchies, unified(hierarchies), cgroup))
-		require.NoError(t, err)
-		all[i] = strings.ReplaceAll(strings.TrimSuffix(strings.TrimSpace(string(content)), " 100000"), "max", "-1")
+		both := strings.Fields(shell(t, "cd %s; cat cpu.max 2>/dev/null || cat cpu.cfs_quota_us cpu.cfs_period_us", filepath.Dir(quotaFile(hierarchies, unified(hierarchies), cgroup))))
+		if all[i] = strings.TrimSuffix(strings.Join(both, " "), " 100000"); both[0] == "max" || both[0] == "-1" {
+			all[i] = "-1"
+		}
 	}
 	return all
 }
@@ -60,14 +61,14 @@ func TestThrottleBoundsAllContainersTogether(t *testing.T) {
 
 	for range 2 { // again it is the same
 		require.NoError(t, r.Throttle(uid, 0.2))
-		require.Equal(t, quotasOn("20000", "20000", "70000"), quotas(t, r))
+		require.Equal(t, quotasOn("2000 10000", "20000", "70000"), quotas(t, r))
 	}
 	require.False(t, r.Settled(uid))
 	require.Less(t, uses(t, r), 0.3, "of the four processors that it wants")
-	require.NoError(t, r.Throttle(uid, 0.1), "a step down")
-	require.Equal(t, quotasOn("10000", "10000", "70000"), quotas(t, r))
+	require.NoError(t, r.Throttle(uid, 0.03), "a step down")
+	require.Equal(t, quotasOn("1000 33333", "3000", "70000"), quotas(t, r))
 	require.NoError(t, r.Throttle(uid, 5), "a step up, beyond the container's own limit")
-	require.Equal(t, quotasOn("500000", "70000", "70000"), quotas(t, r))
+	require.Equal(t, quotasOn("50000 10000", "70000", "70000"), quotas(t, r))
 	require.NoError(t, r.Throttle(uid, 0), "hardly anything, and more than the kernel takes for none")
 	require.Equal(t, quotasOn("1000", "1000", "70000"), quotas(t, r))
 
@@ -82,7 +83,7 @@ func TestAThrottleIsLiftedByWhoFindsIt(t *testing.T) {
 	r, s := newRuntime(t, "")
 	busy(t, r, s.Containers[0].Root, "{memory: 64Mi}")
 	require.NoError(t, r.Throttle(uid, 0.3))
-	require.Equal(t, quotasOn("30000", "30000", "-1"), quotas(t, r))
+	require.Equal(t, [2]string{"3000 10000", "-1"}, quotas(t, r))
 
 	weight := func() string {
 		return shell(t, "cat /sys/fs/cgroup/cpu%[1]s/cpu.shares 2>/dev/null || cat /sys/fs/cgroup%[1]s/cpu.weight", r.cgroups.parent)
@@ -131,4 +132,18 @@ func TestAThrottleEndsWithThePod(t *testing.T) {
 	require.True(t, r.Settled(uid))
 	require.Equal(t, [2]string{"-1", "70000"}, quotas(t, r))
 	require.NoFileExists(t, filepath.Join(r.bundles(), uid, "throttled"))
+}
+
+// Its processes have to run to come to stand still.
+func TestAPodThatHasUsedUpItsTimeFreezesWhenItIsHurried(t *testing.T) {
+	r, s := newRuntime(t, "")
+	busy(t, r, s.Containers[0].Root, "{cpu: 700m}")
+	require.NoError(t, r.Throttle(uid, 0))
+	require.NoError(t, r.BeginFreeze(uid))
+	require.NoError(t, r.Hurry(uid))
+	require.Eventually(t, func() bool {
+		frozen, err := r.Freezer(uid, main).Frozen()
+		return err == nil && frozen
+	}, time.Minute, time.Millisecond)
+	require.NoError(t, r.Thaw(limited(t), uid))
 }

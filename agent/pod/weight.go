@@ -49,6 +49,21 @@ func setQuota(hierarchies string, v2 bool, cgroup string, quota int64) error {
 	return set(file, quota) // the period is the kernel's own
 }
 
+// spreadQuota gives a cgroup that has no quota as much time as setQuota does, in as short periods as the kernel allows for that: who has used
+// up a quota waits for the next period, and so do its clients.
+func spreadQuota(hierarchies string, v2 bool, cgroup string, quota int64) error {
+	period := max(shortPeriod, cpuPeriod*minQuota/quota)
+	quota = (quota*period + cpuPeriod - 1) / cpuPeriod // rounded up, that on v1 the cgroups below still fit
+	file := quotaFile(hierarchies, v2, cgroup)
+	if v2 {
+		return set(file, fmt.Sprintf("%d %d", quota, period))
+	}
+	if err := set(filepath.Join(filepath.Dir(file), "cpu.cfs_period_us"), period); err != nil {
+		return err
+	}
+	return set(file, quota)
+}
+
 func quotaFile(hierarchies string, v2 bool, cgroup string) string {
 	if v2 {
 		return filepath.Join(hierarchies, cgroup, "cpu.max")

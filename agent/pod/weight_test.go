@@ -96,8 +96,8 @@ func TestProcessorTimeIsRead(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-func TestTheLowerQuotaHolds(t *testing.T) {
-	for _, c := range []struct{ a, b, want int64 }{{-1, -1, -1}, {-1, 5, 5}, {5, -1, 5}, {4, 5, 4}, {5, 4, 4}} {
-		require.Equal(t, c.want, lower(c.a, c.b))
+func TestAContainersQuotaFitsBelowThatOfItsPod(t *testing.T) {
+	for _, c := range []struct{ own, pod, want int64 }{{-1, -1, -1}, {-1, 5, -1}, {5, -1, 5}, {4, 5, 4}, {5, 4, 4}} {
+		require.Equal(t, c.want, below(c.own, c.pod))
 	}
 }
