@@ -30,8 +30,8 @@
 // rounds: each round ships only what changed since the one before, of large files by the block, and a round with nothing running
 // makes them equal. [Describe] lets the first round build on what the other node has already, and a [Watch] lets the later ones look only
 // at what was touched.
-// The format is described in stream.go. A move goes so: the target calls [Store.Prepare]; the source calls [SyncFS]
-// and Pack, the target Apply, as often as it is worth it; then once more with the pod frozen; the target calls
+// The format is described in stream.go. A move goes so: the target calls [Store.Prepare]; the source calls [SyncFS],
+// if the pod has files mapped, and Pack, the target Apply, as often as it is worth it; then once more with the pod frozen; the target calls
 // SyncFS and [Store.Mount].
 //
 // # What a tar may do here

@@ -32,7 +32,7 @@ type Stats struct {
 // round, and a round with nothing running makes the copy equal.
 //
 // force, if not nil, names files that are shipped whether they seem changed or not: those that a process has
-// mapped shared and writable, since stores into them may leave no trace. Precede a first round by SyncFS.
+// mapped shared and writable, since stores into them may leave no trace. Where there are such, precede a round by SyncFS.
 //
 // After an error the receiver's state is unknown: start again with the zero Manifest.
 func Pack(ctx context.Context, w io.Writer, upper string, since Manifest, force func(path string) bool) (Manifest, Stats, error) {
@@ -67,6 +67,7 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 	}
 	p := &packer{
 		tree: t, ctx: ctx, hints: hints, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool),
+		ahead: readAhead{opened: make(map[string]*os.File)},
 	}
 	p.stats.Scanned = len(now.files)
 	err = p.run()
@@ -87,6 +88,7 @@ type packer struct {
 	now   Manifest
 	has   *contents
 	stats Stats
+	ahead readAhead
 	names map[uint64]string // first name shipped of each file that has several
 	kept  map[string]bool   // those of them that the receiver had
 	// Names of each file that has several, and that had; nil until they are needed.
@@ -117,10 +119,13 @@ func (p *packer) run() error {
 			return err
 		}
 	}
-	for _, name := range p.now.changed(p.since, p.hints.Force) {
+	changed := p.now.changed(p.since, p.hints.Force)
+	defer p.ahead.close()
+	for i, name := range changed {
 		if p.ctx.Err() != nil {
 			return context.Cause(p.ctx)
 		}
+		p.readAheadFrom(changed, i)
 		p.stats.Compared++
 		err := p.ship(name, p.now.files[name])
 		if err != nil && !isGone(err) {
@@ -356,14 +361,4 @@ func nextData(f *os.File, at int64) (data, hole int64, err error) {
 		return beyond, beyond, nil
 	}
 	return data, hole, err
-}
-
-// openFile opens the file of a record, and no other that a running pod may have put in its place meanwhile.
-func (p *packer) openFile(name string, r record) (*os.File, error) {
-	return p.openRegular(name, unix.O_RDONLY, func(st *unix.Stat_t) error {
-		if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Ino != r.ino {
-			return unix.ENOENT
-		}
-		return nil
-	})
 }

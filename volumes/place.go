@@ -90,7 +90,9 @@ func (p *placer) place(e *entry, write func(*os.File) error) error {
 
 // change writes into a regular file that is there.
 func (p *placer) change(e *entry, write func(*os.File) error) error {
+	var owned bool // by whom it shall be, in a mode that no write changes
 	f, err := p.openRegular(e.path, unix.O_WRONLY, func(st *unix.Stat_t) error {
+		owned = st.Uid == e.uid && st.Gid == e.gid && st.Mode == e.mode && e.mode&(unix.S_ISUID|unix.S_ISGID) == 0
 		if st.Mode&unix.S_IFMT != unix.S_IFREG {
 			return &RefusedError{Entry: e.path, Reason: "changes the content of what is no regular file"}
 		}
@@ -103,7 +105,9 @@ func (p *placer) change(e *entry, write func(*os.File) error) error {
 		return fmt.Errorf("changing %s: %w", e.path, err)
 	}
 	parent, base, err := p.parent(e.path)
-	if err == nil {
+	if err == nil && owned {
+		err = setAttributes(procPath(parent, base), e, true)
+	} else if err == nil {
 		err = setMetadata(procPath(parent, base), e, true)
 	}
 	if err != nil {
@@ -320,6 +324,11 @@ func setMetadata(path string, e *entry, existed bool) error {
 			return fmt.Errorf("changing its mode: %w", err)
 		}
 	}
+	return setAttributes(path, e, existed)
+}
+
+// setAttributes is setMetadata of a file that has its owner and its mode.
+func setAttributes(path string, e *entry, existed bool) error {
 	if err := writeXattrs(path, e.xattrs, existed); err != nil {
 		return err
 	}

@@ -167,7 +167,7 @@ func cleanOne(dir string) error {
 	return removeTree(dir)
 }
 
-// SyncFS writes all that is cached of the file system of path to its disk. A snapshot of a running pod begins with
+// SyncFS writes all that is cached of the file system of path to its disk. A snapshot of a running pod that has files mapped begins with
 // it: afterwards the first store through a shared mapping into each page changes the file's time again, so that
 // the next round sees it. After the last Apply it makes the copy as durable as the original was.
 func SyncFS(path string) error {
