@@ -16,7 +16,6 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/fill"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
-	"github.com/drover-mesh/drover/volumes"
 )
 
 // spare is what must stay free beside what a pod brings, in bytes.
@@ -128,12 +127,7 @@ func (d destination) keep(p state.Pod) error {
 	if err != nil {
 		return err
 	}
-	for _, t := range trees {
-		if err := volumes.SyncFS(t.dir); err != nil {
-			return err
-		}
-	}
-	return nil
+	return syncTrees(trees)
 }
 
 // Discard implements [migrate.Destination].

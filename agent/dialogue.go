@@ -87,7 +87,8 @@ type call struct {
 	Digest   state.Digest      `json:"digest,omitempty"`
 	Manifest *migrate.Manifest `json:"manifest,omitempty"`
 	Runs     []pager.Run       `json:"runs,omitempty"`
-	Left     int64             `json:"left,omitempty"` // pages that the pod still lacks
+	Left     int64             `json:"left,omitempty"`  // pages that the pod still lacks
+	After    int               `json:"after,omitempty"` // generations of its files that come before this one
 
 	// Of a stream that outlasts its connections: which of its sender's it is, and for how long one may be missing.
 	Stream string        `json:"stream,omitempty"`

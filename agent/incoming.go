@@ -79,7 +79,7 @@ func (s moveServer) takeBody(ctx context.Context, peer string, t wire.Type, c ca
 	case frameLayer:
 		return s.arrivals.Layer(ctx, peer, c.Move, c.Digest, b)
 	case frameUpper:
-		return s.arrivals.Upper(ctx, peer, c.Move, b)
+		return s.arrivals.Upper(ctx, peer, c.Move, c.After, b)
 	case framePages:
 		return s.arrivals.Pages(ctx, peer, c.Move, r)
 	case frameStandby:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,36 +28,83 @@ func (h *host) filesInUse(p state.Pod, open bool) (inUse, error) {
 	if open {
 		u.open = volumes.Inodes{}
 	}
+	err := h.eachProcess(p, u.add)
+	return u, err
+}
+
+// storesToFiles says whether a pod has a file of a disk mapped that it may store to, now or when it has changed the mapping's protection.
+func (h *host) storesToFiles(p state.Pod, trees []tree) (stores bool, err error) {
+	dirs := dirsOf(trees)
+	err = h.eachProcess(p, func(container string, pid int) error {
+		all, err := mappedFiles(pid)
+		stores = stores || slices.ContainsFunc(all, func(m mappedFile) bool { return m.mayStore(pid, dirs[rootTrees+container]) })
+		return err
+	})
+	return stores, err
+}
+
+func (h *host) eachProcess(p state.Pod, look func(container string, pid int) error) error {
 	for _, c := range p.Containers {
 		pids, err := processes(h.runtime.Freezer(p.UID, c.Name).Path())
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return u, err
+			return err
 		}
 		for _, pid := range pids {
-			if err := u.add(c.Name, pid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, os.ErrPermission) { // as it ends
-				return u, fmt.Errorf("looking for the files that a pod uses: %w", err)
+			if err := look(c.Name, pid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, os.ErrPermission) { // as it ends
+				return fmt.Errorf("looking for the files that a pod uses: %w", err)
 			}
 		}
 	}
-	return u, nil
+	return nil
+}
+
+// mappedFile is a line of proc_pid_maps(5) that has a path.
+type mappedFile struct {
+	addresses        string // 7f00-7f01
+	writable, shared bool
+	inode            uint64
+	path             string // with \012 for a newline, and " (deleted)" if it is
+}
+
+func mappedFiles(pid int) (all []mappedFile, err error) {
+	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	for line := range strings.Lines(string(maps)) { // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
+		about, path, named := strings.Cut(strings.TrimSuffix(line, "\n"), "/")
+		if fields := strings.Fields(about); named && len(fields) >= 5 {
+			inode, _ := strconv.ParseUint(fields[4], 10, 64) // no file has 0
+			all = append(all, mappedFile{fields[0], fields[1][1] == 'w', fields[1][3] == 's', inode, "/" + path})
+		}
+	}
+	return all, err
+}
+
+// mayStore is storesToFiles of one mapping, in a container with that upper.
+func (m mappedFile) mayStore(pid int, upper string) bool {
+	var fs unix.Statfs_t
+	switch {
+	case !m.shared:
+		return false
+	case unix.Statfs(fmt.Sprintf("/proc/%d/map_files/%s", pid, m.addresses), &fs) != nil:
+		return true
+	case fs.Type == unix.OVERLAYFS_SUPER_MAGIC && !m.writable && !strings.HasSuffix(m.path, " (deleted)") && !strings.Contains(m.path, `\`):
+		// Most programs map files of their image so. One that was opened for writing has been copied to the upper.
+		_, err := os.Lstat(filepath.Join(upper, m.path))
+		return !errors.Is(err, os.ErrNotExist)
+	}
+	return fs.Type != unix.TMPFS_MAGIC && fs.Type != unix.HUGETLBFS_MAGIC
 }
 
 func (u inUse) add(container string, pid int) error {
-	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	all, err := mappedFiles(pid)
 	if err != nil {
 		return err
 	}
-	for line := range strings.Lines(string(maps)) { // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
-		about, path, named := strings.Cut(strings.TrimSuffix(line, "\n"), "/")
-		fields := strings.Fields(about)
-		if !named || len(fields) < 5 {
-			continue
+	for _, m := range all {
+		if m.writable && m.shared {
+			u.paths[rootTrees+container+m.path], u.names[filepath.Base(m.path)] = true, true
 		}
-		if fields[1][1] == 'w' && fields[1][3] == 's' {
-			u.paths[rootTrees+container+"/"+path], u.names[filepath.Base(path)] = true, true
-		}
-		if inode, err := strconv.ParseUint(fields[4], 10, 64); err == nil && u.open != nil {
-			u.open[inode] = true
+		if u.open != nil {
+			u.open[m.inode] = true
 		}
 	}
 	if u.open == nil {

@@ -57,7 +57,7 @@ func TestWhatBreaksWithTheLinkGoesOn(t *testing.T) {
 	write := func(w io.Writer) error { _, err := w.Write(content); return err }
 	for name, send := range map[string]func(p peer, plan migrate.Plan) error{
 		"files": func(p peer, plan migrate.Plan) error {
-			applied, err := p.SendUpper(t.Context(), plan, write)
+			applied, err := p.SendUpper(t.Context(), plan, 0, write)
 			if err != nil {
 				return err
 			}

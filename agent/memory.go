@@ -27,10 +27,11 @@ type leaving struct {
 	sender *send.Sender
 	slowed *throttle
 
-	scanned time.Time     // when the round before began
-	used    time.Duration // of the processors, until then
-	closing sync.Once
-	closed  error
+	preceded bool          // pods were given the processors before it
+	scanned  time.Time     // when the round before began
+	used     time.Duration // of the processors, until then
+	closing  sync.Once
+	closed   error
 }
 
 // Memory implements [migrate.Source].
@@ -103,8 +104,11 @@ func (w *watched) Scan(ctx context.Context) (pager.Scan, error) {
 func (l *leaving) Round(ctx context.Context) (converge.Round, error) {
 	begun := time.Now()
 	used, known := l.host.runtime.CPUTime(l.uid)
-	if err := l.host.runtime.Precede(l.uid); err != nil {
-		return converge.Round{}, err
+	if !l.preceded { // once: its dump ends that, and the rounds after it are in a hurry too
+		if err := l.host.runtime.Precede(l.uid); err != nil {
+			return converge.Round{}, err
+		}
+		l.preceded = true
 	}
 	r, err := l.sender.Round(ctx)
 	if err != nil {
@@ -125,7 +129,10 @@ func (l *leaving) Round(ctx context.Context) (converge.Round, error) {
 }
 
 // rest ends what a pod that stays has of being looked at, until it is sent again.
-func (l *leaving) rest() error { return errors.Join(l.watch.Rest(), l.host.runtime.Cede(l.uid)) }
+func (l *leaving) rest() error {
+	l.preceded = false
+	return errors.Join(l.watch.Rest(), l.host.runtime.Cede(l.uid))
+}
 
 // Watch implements [migrate.Memory].
 func (l *leaving) Watch() { l.watch.Watch() }

@@ -216,8 +216,8 @@ func (p peer) files(ctx context.Context, plan migrate.Plan, read func(io.Reader)
 }
 
 // SendUpper implements [migrate.Target].
-func (p peer) SendUpper(ctx context.Context, plan migrate.Plan, write func(io.Writer) error) (applied func() error, err error) {
-	return p.post(ctx, frameUpper, call{Move: plan.ID}, func(w io.Writer) error {
+func (p peer) SendUpper(ctx context.Context, plan migrate.Plan, after int, write func(io.Writer) error) (applied func() error, err error) {
+	return p.post(ctx, frameUpper, call{Move: plan.ID, After: after}, func(w io.Writer) error {
 		if err := write(dataWriter{w}); err != nil { // without a buffer, in which it would wait for the dump: it comes in whole blocks
 			return err
 		}

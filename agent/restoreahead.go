@@ -125,9 +125,6 @@ func (d destination) dropAhead(ctx context.Context, p migrate.Plan, r *aheadRest
 // startAhead starts what of a restore can be started while the pod runs at its source: its monitors and runtimes. A pod can be restored
 // without it, later by as long as they take to start.
 func (d destination) startAhead(ctx context.Context, p migrate.Plan) {
-	if !d.ahead.try(p.ID) {
-		return
-	}
 	ctx, cancel := context.WithTimeout(ctx, readyWithin)
 	defer cancel()
 	r, err := d.readyRestore(ctx, p)

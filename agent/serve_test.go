@@ -241,7 +241,7 @@ func imageOf(name, content string) func(io.Writer) (migrate.File, error) {
 }
 
 func sendUpper(t *testing.T, to peer, p migrate.Plan, content string) error {
-	applied, err := to.SendUpper(t.Context(), p, func(w io.Writer) error { _, err := io.WriteString(w, content); return err })
+	applied, err := to.SendUpper(t.Context(), p, 0, func(w io.Writer) error { _, err := io.WriteString(w, content); return err })
 	if err != nil {
 		return err
 	}

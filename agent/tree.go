@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -166,11 +167,8 @@ func (f *files) settle(ctx context.Context, trees []tree, lift func() (again fun
 	for name, v := range f.watches {
 		v.followBlocks(f.last[name])
 	}
-	for _, t := range trees {
-		// From here on a store through a shared mapping shows in the file's time.
-		if err := volumes.SyncFS(t.dir); err != nil {
-			return err
-		}
+	if err := f.protect(trees); err != nil {
+		return err
 	}
 	now := time.Now()
 	still, err := pause(ctx, f.host.runtime, f.pod.UID, lift)
@@ -183,6 +181,24 @@ func (f *files) settle(ctx context.Context, trees []tree, lift func() (again fun
 		f.still = earliest
 	}
 	return err
+}
+
+// protect has the next store through each shared mapping show in the file's time, as the first through a new one does anyway. For that all
+// that is cached of a file system has to be written to its disk, of other pods too.
+func (f *files) protect(trees []tree) error {
+	if stores, err := f.host.storesToFiles(f.pod, trees); err != nil || !stores {
+		return err
+	}
+	return syncTrees(trees)
+}
+
+func syncTrees(trees []tree) error {
+	for _, t := range trees {
+		if err := volumes.SyncFS(t.dir); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (err error) {
@@ -322,12 +338,22 @@ func (f *files) Known(r io.Reader) error {
 
 // ApplyUpper implements [migrate.Destination].
 func (d destination) ApplyUpper(ctx context.Context, p migrate.Plan, r io.Reader) error {
-	if err := d.applyFiles(ctx, p.Pod, r); err != nil {
+	counted := &io.LimitedReader{R: r, N: math.MaxInt64}
+	if err := d.applyFiles(ctx, p.Pod, counted); err != nil {
 		return err
 	}
+	if first := d.ahead.try(p.ID); !first {
+		return nil
+	}
 	d.startAhead(ctx, p)
-	return nil
+	if p.Terms.FilesLast || math.MaxInt64-counted.N < manyBytes {
+		return nil
+	}
+	return d.keep(p.Pod) // now, or what the pod syncs when it runs here would wait for all of it
 }
+
+// manyBytes take a slow disk so long to write that clients would notice.
+const manyBytes = 8 << 20
 
 // landing is where a pod's files go to.
 type landing struct {

@@ -44,7 +44,7 @@ func (v *volumeWatch) stoodStill() error {
 	return volumes.SyncFS(v.dir) // of pages that it may store to the next fault is seen
 }
 
-// pack is a round. Before each but the last the file system was synced.
+// pack is a round.
 func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manifest, hints volumes.Hints) (volumes.Manifest, error) {
 	if v.rests {
 		since.Trust()

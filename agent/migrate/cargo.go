@@ -54,6 +54,23 @@ func (c *cargo) addUpper() {
 	c.tell()
 }
 
+// awaitUppers returns when n generations of the writable layer have been applied, or why something has not arrived.
+func (c *cargo) awaitUppers(ctx context.Context, n int) error {
+	for {
+		c.mu.Lock()
+		applied, news, err := c.uppers, c.news, c.err
+		c.mu.Unlock()
+		if applied >= n || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-news:
+		}
+	}
+}
+
 func (c *cargo) addPages() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -43,9 +43,9 @@ type Departure struct {
 	warming    *task[any] // the path finds its speed while both ends prepare
 	upper      Upper
 	uppers     int
-	packed     time.Time // when the last of them was begun
 	files      FilesSent
 	cutFiles   context.CancelFunc // ends the call that has sent the last of them
+	cutTrail   context.CancelFunc // those of the trail
 	pages      io.WriteCloser
 	cutPages   context.CancelFunc
 	memory     Memory        // nil in stop-copy
@@ -58,6 +58,8 @@ type Departure struct {
 	milestones Milestones
 	dumping    sync.WaitGroup
 	listening  sync.WaitGroup
+
+	unsentFiles, unsentMemory unsent
 
 	throttles atomic.Bool // the memory is there, and has throttled the pod
 
@@ -212,9 +214,9 @@ func (d *Departure) presync(ctx context.Context) error {
 		if err := d.target.Files(ctx, d.plan, d.upper.Known); err != nil {
 			return fmt.Errorf("asking what the target has of the pod's files: %w", err)
 		}
-	}
-	if err := d.sendFiles(ctx); err != nil {
-		return err
+		if err := d.sendFiles(ctx); err != nil {
+			return err
+		}
 	}
 	if _, err := d.warming.wait(ctx); err != nil {
 		return err
@@ -280,6 +282,9 @@ func (d *Departure) close() {
 	}
 	if d.cutFiles != nil {
 		d.cutFiles()
+	}
+	if d.cutTrail != nil {
+		d.cutTrail()
 	}
 	d.listening.Wait()
 	d.dumping.Wait()

@@ -7,23 +7,25 @@ import (
 	"time"
 )
 
-// sendFiles sends what has changed in the pod's files while it runs.
+// sendFiles sends what has changed in the pod's files while it runs, and returns when the target has it.
 func (d *Departure) sendFiles(ctx context.Context) error {
-	if d.plan.Terms.FilesLast {
-		return nil
+	applied, err := d.postFiles(ctx)
+	if err != nil {
+		return err
 	}
+	return during("applying the pod's files", applied())
+}
+
+// postFiles is sendFiles that leaves the waiting to its caller.
+func (d *Departure) postFiles(ctx context.Context) (applied func() error, err error) {
 	var lift func() func()
 	if d.memory != nil {
 		lift = d.memory.Lift
 	}
-	d.packed = time.Now()
-	applied, err := d.sendUpper(ctx, func(w io.Writer) error {
+	d.unsentFiles.since = time.Now()
+	return d.sendUpper(ctx, func(w io.Writer) error {
 		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), &d.files.Bytes}, lift)
 	})
-	if err == nil {
-		err = during("applying the pod's files", applied())
-	}
-	return err
 }
 
 // lastFiles are those that cross under the freeze.
@@ -72,7 +74,7 @@ func (d *Departure) finishLastFiles(ctx context.Context, last lastFiles) error {
 
 // sendUpper sends a generation.
 func (d *Departure) sendUpper(ctx context.Context, pack func(io.Writer) error) (applied func() error, err error) {
-	if applied, err = d.target.SendUpper(ctx, d.plan, pack); err != nil {
+	if applied, err = d.target.SendUpper(ctx, d.plan, d.uppers, pack); err != nil {
 		return nil, fmt.Errorf("sending the pod's files: %w", err)
 	}
 	d.uppers++

@@ -63,7 +63,7 @@ type Upper interface {
 
 // Memory is a pod's memory on its way to the target. Until Close something of it may be in the pod, and watch it.
 type Memory interface {
-	// Round sends what has been written since the round before, the first time everything, and returns when the target has it.
+	// Round sends what has been written since the round before, the first time everything, and returns when the link has taken it.
 	Round(ctx context.Context) (converge.Round, error)
 	// Watch has the kernel note what the pod writes from the next round on, instead of reading all of it in each. It costs the pod
 	// page faults.
@@ -119,8 +119,8 @@ type Target interface {
 	SendLayer(ctx context.Context, p Plan, d state.Digest, write func(io.Writer) error) error
 	// Files has read read what the target has of the pod's files, to the end.
 	Files(ctx context.Context, p Plan, read func(io.Reader) error) error
-	// SendUpper sends a generation of the pod's files. applied, which must be called, waits until the target has applied it.
-	SendUpper(ctx context.Context, p Plan, write func(io.Writer) error) (applied func() error, err error)
+	// SendUpper sends a generation of the pod's files, which the target applies after so many others. applied, which must be called, waits until it has.
+	SendUpper(ctx context.Context, p Plan, after int, write func(io.Writer) error) (applied func() error, err error)
 	// SendPages opens the stream of the pod's memory, which lasts as long as ctx. A write fails by what the target says when it
 	// takes no more. Close says that all was written.
 	SendPages(ctx context.Context, p Plan) (io.WriteCloser, error)

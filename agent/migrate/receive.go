@@ -77,8 +77,13 @@ func (a *Arrivals) Files(ctx context.Context, peer, id string) (write func(io.Wr
 	return a.dest.Files(ctx, x.plan)
 }
 
-// Upper receives a generation of the pod's writable layer.
-func (a *Arrivals) Upper(ctx context.Context, peer, id string, r io.ReadCloser) error {
+// Upper receives a generation of the pod's writable layer, after so many others. Those may still be on their way.
+func (a *Arrivals) Upper(ctx context.Context, peer, id string, after int, r io.ReadCloser) error {
+	if x, err := a.find(peer, id); err == nil && x.receives() {
+		if err := x.cargo.awaitUppers(x.over, after); err != nil {
+			return err
+		}
+	}
 	x, done, err := a.receive(peer, id, r)
 	if err != nil {
 		return err

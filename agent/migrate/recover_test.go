@@ -125,7 +125,7 @@ func TestAbandonedArrivalIsAborted(t *testing.T) {
 		require.NoError(t, fra.arrivals.Prepare(t.Context(), "ams", p))
 		r, wr := io.Pipe()
 		received := make(chan error)
-		go func() { received <- fra.arrivals.Upper(t.Context(), "ams", p.ID, r) }()
+		go func() { received <- fra.arrivals.Upper(t.Context(), "ams", p.ID, 0, r) }()
 		time.Sleep(3 * decide.Abandoned)
 		require.True(t, fra.arrivals.Held(p.Pod.UID), "something is received")
 		_, err := wr.Write([]byte("x"))

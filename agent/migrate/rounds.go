@@ -20,9 +20,9 @@ func (d *Departure) precopy(ctx context.Context) error {
 	}
 	policy := converge.New(d.plan.limits())
 	for {
-		r, err := d.memory.Round(ctx)
+		r, err := d.round(ctx)
 		if err != nil {
-			return fmt.Errorf("sending memory: %w", err)
+			return err
 		}
 		next := policy.Next(r)
 		d.tellRound(r, next)
@@ -31,10 +31,18 @@ func (d *Departure) precopy(ctx context.Context) error {
 			return err
 		}
 		if last {
+			d.unsentMemory.learn(next)
 			d.behind = d.plan.Mode == Hybrid || next.Do == converge.Hybrid
 			return d.catchUp(ctx, next, policy.Anew())
 		}
 	}
+}
+
+// round sends what was written of the memory since the one before.
+func (d *Departure) round(ctx context.Context) (converge.Round, error) {
+	d.unsentMemory.since = time.Now()
+	r, err := d.memory.Round(ctx)
+	return r, during("sending memory", err)
 }
 
 // heed does what was decided after a round, and says whether that was the last.
@@ -62,30 +70,33 @@ const stale = time.Second
 // that are written all the time are sent again, as memory is, until what is left fits the budget or won't get less. Of the memory of a pod
 // that diverges it would only be as much again.
 func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, policy *converge.Policy) error {
-	if time.Since(d.packed) < stale || d.plan.Terms.FilesLast {
+	if time.Since(d.unsentFiles.since) < stale || d.plan.Terms.FilesLast {
 		return nil
 	}
 	rate := memory.LinkRate
 	for {
-		since, sent := d.packed, d.files.Bytes
+		since, sent := d.unsentFiles.since, d.files.Bytes
 		if err := d.sendFiles(ctx); err != nil {
 			return err
 		}
-		r := converge.Round{Since: d.packed.Sub(since), Bytes: d.files.Bytes - sent, Present: math.MaxInt}
+		r := converge.Round{Since: d.unsentFiles.since.Sub(since), Bytes: d.files.Bytes - sent, Present: math.MaxInt}
 		r.Sent = int(r.Bytes >> 12)
 		if !memory.Diverges {
-			pages, err := d.memory.Round(ctx)
+			pages, err := d.round(ctx)
 			if err != nil {
-				return fmt.Errorf("sending memory: %w", err)
+				return err
 			}
 			r.Cores = pages.Cores
 		}
-		r.Took = time.Since(d.packed)
+		r.Took = time.Since(d.unsentFiles.since)
 		rate = max(rate, float64(r.Bytes)/r.Took.Seconds()) // little memory tells little of the link
 		r.Rate = rate
 		next := policy.Next(r)
 		next.Why = "its files: " + next.Why
 		if last, err := d.heed(next); last || err != nil {
+			if !memory.Diverges {
+				d.unsentFiles.learn(next)
+			}
 			return err
 		}
 	}

@@ -43,9 +43,9 @@ type counting struct {
 	uppers *int
 }
 
-func (c counting) SendUpper(ctx context.Context, p Plan, write func(io.Writer) error) (func() error, error) {
+func (c counting) SendUpper(ctx context.Context, p Plan, after int, write func(io.Writer) error) (func() error, error) {
 	*c.uppers++
-	return c.peer.SendUpper(ctx, p, write)
+	return c.peer.SendUpper(ctx, p, after, write)
 }
 
 // What has become of the files while the memory was sent doesn't wait for the freeze.

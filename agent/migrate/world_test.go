@@ -421,12 +421,12 @@ func (p peer) Files(ctx context.Context, plan Plan, read func(io.Reader) error) 
 	return read(&b)
 }
 
-func (p peer) SendUpper(ctx context.Context, plan Plan, write func(io.Writer) error) (func() error, error) {
+func (p peer) SendUpper(ctx context.Context, plan Plan, after int, write func(io.Writer) error) (func() error, error) {
 	var b bytes.Buffer
 	if err := write(&b); err != nil {
 		return nil, err
 	}
-	err := p.serve("upper", func(a *Arrivals) error { return a.Upper(ctx, plan.Source, plan.ID, io.NopCloser(&b)) })
+	err := p.serve("upper", func(a *Arrivals) error { return a.Upper(ctx, plan.Source, plan.ID, after, io.NopCloser(&b)) })
 	return func() error { return nil }, err
 }
 
