@@ -84,7 +84,8 @@ func destroy(ctx context.Context, name string, children []*exec.Cmd) error {
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("taking lab %q down: %w", name, err)
 	}
-	if err := os.Remove(stateRoot); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
+	// It stays if there are other labs, or if somebody has mounted a disk there.
+	if err := os.Remove(stateRoot); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) && !errors.Is(err, unix.EBUSY) {
 		return fmt.Errorf("taking lab %q down: %w", name, err)
 	}
 	return nil
