@@ -27,7 +27,7 @@ type part struct {
 	listed map[string]bool // directories
 }
 
-// scanPart looks at that part, and changes nothing of since.
+// scanPart looks at that part. Of since it only takes away doubts that the kernel has answered.
 func scanPart(ctx context.Context, dir string, since Manifest, touched Inodes) (*part, error) {
 	t, err := openTree(dir)
 	if err != nil {
@@ -55,6 +55,11 @@ func (p *part) choose(touched Inodes) {
 	files := map[string]record{".": p.whole.files["."]}
 	p.listed = map[string]bool{}
 	for name, r := range p.whole.files {
+		if r.unsure && !touched[r.ino] && p.wasRead(name, r) {
+			// Whoever wrote to it had closed it before that: else it would be open, or the kernel would have told of its closing.
+			r.unsure = false
+			p.whole.files[name] = r
+		}
 		if r.unsure || touched[r.ino] {
 			files[name] = r
 			if r.isDir() {
@@ -71,6 +76,12 @@ func (p *part) choose(touched Inodes) {
 	}
 	p.addNames(files, touched)
 	p.before = Manifest{files: files, order: slices.SortedFunc(maps.Keys(files), comparePaths), round: p.whole.round, has: p.whole.has}
+}
+
+// wasRead says that a name is of a regular file which a round has read to its end.
+func (p *part) wasRead(name string, r record) bool {
+	_, has := p.whole.has.files[name]
+	return has && r.kind() == unix.S_IFREG
 }
 
 // addNames adds the other names of those files that have several, and counts them as touched.

@@ -123,6 +123,34 @@ func TestWhatIsTrustedIsNotReadAgain(t *testing.T) {
 	require.Zero(t, stats.Read)
 }
 
+func TestAFileIsInDoubtOnlyUntilItWasClosed(t *testing.T) {
+	w := newWatched(t)
+	f, err := os.OpenFile(w.at("1/1"), os.O_RDWR, 0)
+	require.NoError(t, err)
+	mapped, err := unix.Mmap(int(f.Fd()), 0, 4, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	open := Inodes{w.known.files["1/1"].ino: true}
+	mapped[0] = 'x'
+	w.ship(open)
+
+	mapped[0] = 'y' // as of a write that was under way, its time tells nothing
+	w.known.Doubt(time.Time{})
+	w.ship(open)
+	requireSameTree(t, w.from, w.to)
+
+	mapped[0] = 'z'
+	require.NoError(t, unix.Munmap(mapped))
+	w.known.Doubt(time.Time{})
+	w.ship(nil)
+	requireSameTree(t, w.from, w.to)
+
+	w.known.Doubt(time.Time{})
+	_, stats, err := w.Pack(t.Context(), io.Discard, w.known, Hints{Open: Inodes{}})
+	require.NoError(t, err)
+	require.Zero(t, stats.Read)
+}
+
 func TestAWatchTrustsOnlyItsOwnLastRound(t *testing.T) {
 	w := newWatched(t)
 	require.NoError(t, os.Truncate(w.at("1/1"), 1))
