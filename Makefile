@@ -30,6 +30,10 @@ export TOOLS
 GOLANGCI  := $(TOOLS)/golangci-lint
 ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $@: needs root: it makes namespaces, mounts and cgroups. Run: sudo make $@" >&2; exit 1;; esac
 
+# Where transparent huge pages are always on, they keep resident what Go has given back: a quarter of an agent's memory.
+# https://go.dev/doc/gc-guide#Linux_transparent_huge_pages; a //go:debug line can't say this one.
+SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
+
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
 .PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak
@@ -37,7 +41,7 @@ ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
 	@mkdir -p bin
-	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o bin/drover ./cmd/drover
+	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)' -o bin/drover ./cmd/drover
 
 man: build ## write the manual pages to build/man
 	@echo "man: build/man"
