@@ -115,6 +115,8 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 		p.chances--
 		p.restart(l.dirty)
 		d.Why = "the pod writes more than it did"
+	case p.limits.Answer == AnswerThrottle && l.dirty <= min(l.fixed, p.limits.Budget/2):
+		d.Do, d.Why = Freeze, "most of what is left is not what the pod writes: a throttle would hardly make it shorter"
 	default:
 		p.diverge(d, r)
 	}

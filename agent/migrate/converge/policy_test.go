@@ -233,3 +233,16 @@ func TestThrottledPodsAreWatchedOnlyIfThatPays(t *testing.T) {
 		require.InDelta(t, want.Share, d.Share, 1e-9)
 	}
 }
+
+// PostgreSQL with 512 MiB of shared buffers: to look through its processes takes longer than the budget, whatever they write.
+func TestAPodIsNotThrottledForTheTimeThatAScanTakes(t *testing.T) {
+	r := Round{Sent: 170, Bytes: 700 << 10, Since: 190 * time.Millisecond, Took: 190 * time.Millisecond, Rate: 16 << 20, Present: 150_000, Scan: 150 * time.Millisecond, Cores: 0.3}
+	for answer, want := range map[Answer]Action{AnswerThrottle: Freeze, AnswerFail: Fail} {
+		p := New(Limits{Answer: answer})
+		d := p.Next(r)
+		for d.Do == Again {
+			d = p.Next(r)
+		}
+		require.Equal(t, want, d.Do, d.Why)
+	}
+}
