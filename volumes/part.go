@@ -17,7 +17,7 @@ import (
 // errBeyond says that a change reaches beyond the files that were touched.
 var errBeyond = errors.New("more has changed than was looked at")
 
-// A part is what of a directory may have changed since a round: files that were touched or are in doubt, and all that is right in such
+// A part is what of a directory may have changed since a round: files that were touched, others that are in doubt, and all that is right in such
 // directories. It is packed as if there were nothing else.
 type part struct {
 	dir    string
@@ -27,7 +27,7 @@ type part struct {
 	listed map[string]bool // directories
 }
 
-// scanPart looks at that part. Of since it only takes away doubts that the kernel has answered.
+// scanPart looks at that part, and changes nothing of since.
 func scanPart(ctx context.Context, dir string, since Manifest, touched Inodes) (*part, error) {
 	t, err := openTree(dir)
 	if err != nil {
@@ -55,12 +55,9 @@ func (p *part) choose(touched Inodes) {
 	files := map[string]record{".": p.whole.files["."]}
 	p.listed = map[string]bool{}
 	for name, r := range p.whole.files {
-		if r.unsure && !touched[r.ino] && p.wasRead(name, r) {
-			// Whoever wrote to it had closed it before that: else it would be open, or the kernel would have told of its closing.
-			r.unsure = false
-			p.whole.files[name] = r
-		}
-		if r.unsure || touched[r.ino] {
+		// A doubt about a file that was read can wait: whoever has written on has it open, or the kernel tells of its closing. That may
+		// be later, for a process that is just ending.
+		if touched[r.ino] || r.unsure && !p.wasRead(name, r) {
 			files[name] = r
 			if r.isDir() {
 				p.listed[name] = true

@@ -125,6 +125,8 @@ func TestWhatIsTrustedIsNotReadAgain(t *testing.T) {
 
 func TestAFileIsInDoubtOnlyUntilItWasClosed(t *testing.T) {
 	w := newWatched(t)
+	settle(t)
+	begun := time.Now()
 	f, err := os.OpenFile(w.at("1/1"), os.O_RDWR, 0)
 	require.NoError(t, err)
 	mapped, err := unix.Mmap(int(f.Fd()), 0, 4, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
@@ -132,20 +134,22 @@ func TestAFileIsInDoubtOnlyUntilItWasClosed(t *testing.T) {
 	require.NoError(t, f.Close())
 	open := Inodes{w.known.files["1/1"].ino: true}
 	mapped[0] = 'x'
+	settle(t)
 	w.ship(open)
 
 	mapped[0] = 'y' // as of a write that was under way, its time tells nothing
-	w.known.Doubt(time.Time{})
+	w.known.Doubt(begun)
 	w.ship(open)
 	requireSameTree(t, w.from, w.to)
 
 	mapped[0] = 'z'
+	w.known.Doubt(begun)
+	w.ship(nil) // nothing shows the mappings of a process that is ending
 	require.NoError(t, unix.Munmap(mapped))
-	w.known.Doubt(time.Time{})
 	w.ship(nil)
 	requireSameTree(t, w.from, w.to)
 
-	w.known.Doubt(time.Time{})
+	w.known.Doubt(begun)
 	_, stats, err := w.Pack(t.Context(), io.Discard, w.known, Hints{Open: Inodes{}})
 	require.NoError(t, err)
 	require.Zero(t, stats.Read)

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/migrate/converge"
@@ -12,8 +13,8 @@ const (
 	negligible = 10 * time.Millisecond
 	// shrunk is what a round must have brought the rest down to, for another one to be worth it.
 	shrunk = 0.9
-	// trailRounds bounds them: what the pod does while they go on, CRIU has not been readied for.
-	trailRounds = 8
+	// trailFor is how long they are begun at most. Meanwhile the move doesn't outlast a cut link, and the pod may do what CRIU was not readied for.
+	trailFor = 500 * time.Millisecond
 )
 
 // unsent is what a pod writes of its memory, or of its files, and the target hasn't got yet.
@@ -42,14 +43,19 @@ func (d *Departure) trail(ctx context.Context) error {
 	}
 	ctx, d.cutTrail = context.WithCancel(ctx)
 	left := func() time.Duration { return d.unsentFiles.takes() + d.unsentMemory.takes() }
-	first := left()
-	for least, n := first, 0; least > negligible && n < trailRounds; n++ {
+	var refused atomic.Pointer[error]
+	begun, first := time.Now(), left()
+	for least := first; least > negligible && time.Since(begun) < trailFor; {
 		if d.unsentFiles.takes() > negligible/2 {
 			applied, err := d.postFiles(ctx)
 			if err != nil {
 				return err
 			}
-			d.listening.Go(func() { _ = applied() }) // if it isn't, the last generation and the restore fail by that
+			d.listening.Go(func() {
+				if err := applied(); err != nil {
+					refused.CompareAndSwap(nil, &err)
+				}
+			})
 		}
 		if _, err := d.round(ctx); err != nil {
 			return err
@@ -60,6 +66,9 @@ func (d *Departure) trail(ctx context.Context) error {
 			break
 		}
 		least = min(least, now)
+	}
+	if err := refused.Load(); err != nil { // of a later answer the last generation fails, when the pod is frozen
+		return during("applying the pod's files", *err)
 	}
 	return nil
 }

@@ -74,6 +74,7 @@ func TestRoundsTrailThePodUpToItsFreeze(t *testing.T) {
 	}{
 		"it writes next to nothing":          {0.001, 0.001, 0, negligible},
 		"it writes a third of what can go":   {0.3, 0.3, 3, negligible},
+		"it writes most of what can go":      {0.3, 0.8, 1, time.Second},
 		"it has just got faster than a link": {0.3, 3, 1, time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {
