@@ -30,7 +30,7 @@ export TOOLS
 GOLANGCI  := $(TOOLS)/golangci-lint
 ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $@: needs root: it makes namespaces, mounts and cgroups. Run: sudo make $@" >&2; exit 1;; esac
 
-# Where transparent huge pages are always on, they keep resident what Go has given back: a quarter of an agent's memory.
+# Where transparent huge pages are always on, they keep resident what Go has given back: some 10 MiB of an agent.
 # https://go.dev/doc/gc-guide#Linux_transparent_huge_pages; a //go:debug line can't say this one.
 SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
