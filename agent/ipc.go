@@ -1,10 +1,11 @@
 package agent
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -39,8 +40,8 @@ func attachesSharedMemory(cgroup string) (bool, error) {
 		return false, err
 	}
 	for _, pid := range pids {
-		maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-		if err == nil && bytes.Contains(maps, []byte(" /SYSV")) {
+		all, err := mappedFiles(pid)
+		if err == nil && slices.ContainsFunc(all, func(m mappedFile) bool { return strings.HasPrefix(m.path, "/SYSV") }) {
 			return true, nil
 		}
 	}
