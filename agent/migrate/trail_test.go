@@ -56,7 +56,7 @@ func (m steadyMemory) Round(ctx context.Context) (converge.Round, error) {
 	if m.of.scanned = time.Now(); m.of.ready {
 		m.of.trail++
 	}
-	time.Sleep(r.Took)
+	time.Sleep(r.Took) // virtual
 	_, err := m.Memory.Round(ctx)
 	return r, err
 }
