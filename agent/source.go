@@ -84,7 +84,7 @@ func (s source) Freeze(ctx context.Context, p state.Pod) error {
 	if err := s.runtime.Hurry(p.UID); err != nil { // it only takes longer
 		s.log.Warn("a pod is dumped under its limits", "pod", p.Name, "err", err)
 	}
-	return s.runtime.Freeze(ctx, p.UID)
+	return s.freezeBetweenVforks(ctx, p)
 }
 
 // Thaw implements [migrate.Source].

@@ -84,6 +84,12 @@ func identify(pid int) (identity, error) {
 	return id, nil
 }
 
+// Vforked tells whether a process is between vfork and exec, for which its parent waits. One that has ended is not.
+func Vforked(pid int) bool {
+	id, err := identify(pid)
+	return err == nil && borrows(pid, id.parent)
+}
+
 // borrows tells whether a process still uses the address space of another one, as between vfork and exec. Linux 3.5, kcmp(2).
 func borrows(pid, from int) bool {
 	const kcmpVM = 1 // KCMP_VM in include/uapi/linux/kcmp.h
