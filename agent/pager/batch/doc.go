@@ -35,7 +35,7 @@
 //	Absent  run slot        the pages have these slots; their content has not come yet
 //	Sum     entries hi lo   what the reader's table must add up to, see [Sum]
 //	After   n               what follows needs what the first n frames of the memory's own stream bring (images only)
-//	Data    n               n bytes of an image. Content: they
+//	Data    n               n bytes of an image, or of [Pack]. Content: they
 //	Same    slot n          n pages of an image, which these slots have; if slot is 0, zeros
 //	End     size            the end of an image of so many bytes. Content: its SHA-256, 32 bytes
 //	space   n pid len name  gives a space its number; never seen by who reads operations
