@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/agent/pager/batch"
 	"github.com/drover-mesh/drover/agent/pager/fill"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/state"
@@ -280,7 +282,8 @@ func (x *borrower) bringOnce(ctx context.Context, kind transport.Kind, runs []pa
 		come, pages = come[:0], 0
 		return err
 	}
-	c := call{Move: x.plan.ID, Runs: runs, Left: int64(x.store.Absent())}
+	c := call{Move: x.plan.ID, Runs: runs, Left: int64(x.store.Absent()), Rate: x.plan.Terms.Bandwidth}
+	c.Packed = kind == transport.Wide // who waits for a few pages would wait longer
 	err := x.get(ctx, x.plan.Source, kind, c, func(r pager.Run, content []byte) error {
 		if err := x.store.Put(r.Space, r.Start, content); err != nil {
 			return err
@@ -313,19 +316,26 @@ func (p peer) Get(ctx context.Context, kind transport.Kind, c call, got gotPages
 	}
 	defer s.end()
 	a, err := readAnswer(s)
-	if a.Gone {
-		err = fmt.Errorf("%w: %w", errGone, err)
-	}
 	if err != nil {
 		return err
 	}
-	from, buffer := newBody(s.Conn), make([]byte, portion*pager.PageSize)
-	for _, r := range c.Runs {
+	read := func(from io.Reader) error { return readRuns(from, c.Runs, got) }
+	if a.Packed {
+		return batch.Unpack(newBody(s.Conn), read)
+	}
+	return read(newBody(s.Conn))
+}
+
+// readRuns reads the content of pages.
+func readRuns(from io.Reader, runs []pager.Run, got gotPages) error {
+	var buffer []byte
+	for _, r := range runs {
 		for r.Pages > 0 {
 			part := pager.Run{Space: r.Space, Start: r.Start, Pages: min(r.Pages, portion)}
+			buffer = slices.Grow(buffer[:0], part.Pages*pager.PageSize)
 			content := buffer[:part.Pages*pager.PageSize]
 			if _, err := io.ReadFull(from, content); err != nil {
-				return fmt.Errorf("reading pages from %s: %w", p.node, err)
+				return fmt.Errorf("reading pages: %w", err)
 			}
 			if err := got(part, content); err != nil {
 				return err

@@ -90,6 +90,10 @@ type call struct {
 	Left     int64             `json:"left,omitempty"`  // pages that the pod still lacks
 	After    int               `json:"after,omitempty"` // generations of its files that come before this one
 
+	// Of pages: the bytes a second that their move may send, and whether they may come by [batch.Pack].
+	Rate   int64 `json:"rate,omitempty"`
+	Packed bool  `json:"packed,omitempty"`
+
 	// Of a stream that outlasts its connections: which of its sender's it is, and for how long one may be missing.
 	Stream string        `json:"stream,omitempty"`
 	Waits  time.Duration `json:"waits,omitzero"`
@@ -100,6 +104,8 @@ type answer struct {
 	Error string         `json:"error,omitempty"`
 	Offer *migrate.Offer `json:"offer,omitempty"`
 	Gone  bool           `json:"gone,omitempty"` // what was asked for is, for good
+	// Packed says that pages come as the call has allowed. A node with an older release doesn't pack them.
+	Packed bool `json:"packed,omitempty"`
 	// Stopped says that it was not done because the agent stops, or had stopped.
 	Stopped bool `json:"stopped,omitempty"`
 	// Later says that it can be done soon: errLater.
@@ -120,9 +126,14 @@ type image struct {
 }
 
 // saidError is what the other end of a call says went wrong.
-type saidError struct{ text string }
+type saidError struct {
+	text string
+	gone bool // it is errGone
+}
 
 func (e *saidError) Error() string { return e.text }
+
+func (e *saidError) Is(other error) bool { return e.gone && other == errGone }
 
 // readAnswer reads the target's last word.
 func readAnswer(r io.Reader) (answer, error) {
@@ -148,7 +159,7 @@ func answerOf(m wire.Message) (answer, error) {
 		return a, fmt.Errorf("%w: %s", migrate.ErrStopped, a.Error)
 	}
 	if a.Error != "" {
-		return a, &saidError{a.Error}
+		return a, &saidError{text: a.Error, gone: a.Gone}
 	}
 	return a, nil
 }

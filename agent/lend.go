@@ -1,13 +1,16 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"sync"
 
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/agent/pager/batch"
 	"github.com/drover-mesh/drover/agent/pager/memory"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -16,16 +19,17 @@ import (
 // maxLentRuns bounds the runs of a call: with names of containers of 63 letters it stays below maxCall.
 const maxLentRuns = 16 << 10
 
-// errGone is that there is no frozen copy any more of a pod that runs elsewhere.
-var errGone = errors.New("its processes are gone")
+// errGone is that the frozen copy of a pod that runs elsewhere is no more, or a process of it.
+var errGone = errors.New("its frozen copy is gone")
 
 // lender lends the memory of pods that run at their targets already and haven't got all of it: it reads the frozen copies that stand
 // here, for as long as the mesh says that their moves are open. It remembers nothing of who has got what, so any call may come again,
 // also to an agent that has started since.
 type lender struct {
 	*host
-	ledger interface{ View() state.View }
-	left   func(move string, pages int64) // hears how many the target lacks
+	ledger   interface{ View() state.View }
+	left     func(move string, pages int64) // hears how many the target lacks
+	linkRate func(node string) float64      // bytes a second; 0 if that isn't known
 }
 
 // Lend implements [pageLender].
@@ -42,12 +46,21 @@ func (l lender) Lend(ctx context.Context, peer string, c call) (func(io.Writer) 
 		}
 	}
 	g, _ := l.ledger.View().Migration(c.Move)
-	m, err := l.frozen(ctx, g)
+	m, err := l.frozen(ctx, g, c.Rate)
+	if err == nil {
+		err = m.has(c.Runs)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("reading pod %s at %s: %w", g.Pod, l.node, err)
 	}
+	read := func(w io.Writer) error {
+		return m.writeRuns(c.Runs, w, func(pages int) { l.left(c.Move, c.Left-int64(pages)) })
+	}
 	return func(w io.Writer) error {
-		return readRuns(m, c.Runs, w, func(pages int) { l.left(c.Move, c.Left-int64(pages)) })
+		if w = m.pace.Over(ctx, w); !c.Packed {
+			return read(w)
+		}
+		return batch.Pack(w, func() float64 { return cmp.Or(float64(c.Rate), l.linkRate(peer)) }, read)
 	}, nil
 }
 
@@ -60,8 +73,8 @@ func (l lender) authorise(peer, move string) error {
 	return nil
 }
 
-// frozen is the memory of the frozen copy of a move's pod.
-func (l lender) frozen(ctx context.Context, g state.Migration) (*memory.Memory, error) {
+// frozen is the memory of the frozen copy of a move's pod, of which so many bytes a second may be sent.
+func (l lender) frozen(ctx context.Context, g state.Migration, rate int64) (*loan, error) {
 	status, err := l.runtime.Status(g.UID)
 	switch {
 	case errors.Is(err, pod.ErrNotFound), err == nil && len(status.Live()) == 0:
@@ -71,7 +84,7 @@ func (l lender) frozen(ctx context.Context, g state.Migration) (*memory.Memory, 
 	case status.Phase != pod.Frozen:
 		return nil, fmt.Errorf("it is %s, and not frozen", status.Phase)
 	}
-	return l.lent.get(ctx, g.ID, func(ctx context.Context) (*memory.Memory, error) {
+	return l.lent.get(ctx, g.ID, func(ctx context.Context) (*loan, error) {
 		c, err := l.runtime.Checkpoint(g.UID)
 		if err != nil {
 			return nil, err
@@ -83,12 +96,28 @@ func (l lender) frozen(ctx context.Context, g state.Migration) (*memory.Memory, 
 		if _, err := m.Scan(ctx); err != nil { // which finds its processes
 			return nil, errors.Join(err, m.Close())
 		}
-		return m, nil
+		return &loan{Memory: m, pace: migrate.NewPace(rate)}, nil
 	})
 }
 
-// readRuns writes the content of pages, all of it or it fails, and tells how many it has written.
-func readRuns(m *memory.Memory, runs []pager.Run, w io.Writer, wrote func(pages int)) error {
+// loan is a frozen copy that is being read.
+type loan struct {
+	*memory.Memory
+	pace *migrate.Pace // of all that is sent of it
+}
+
+// has makes sure that the processes are there whose pages are asked for. Frozen as they are, they can be killed.
+func (m *loan) has(runs []pager.Run) error {
+	for i, r := range runs {
+		if (i == 0 || r.Space != runs[i-1].Space) && m.Ended(r.Space) {
+			return fmt.Errorf("%w in part: process %d of container %s was killed", errGone, r.Space.Pid, r.Space.Container)
+		}
+	}
+	return nil
+}
+
+// writeRuns writes the content of pages, all of it or it fails, and tells how many it has written.
+func (m *loan) writeRuns(runs []pager.Run, w io.Writer, wrote func(pages int)) error {
 	pages := 0
 	buffer := make([]byte, chunk/pager.PageSize*pager.PageSize)
 	for _, r := range runs {
@@ -114,13 +143,13 @@ func readRuns(m *memory.Memory, runs []pager.Run, w io.Writer, wrote func(pages 
 // lent are the frozen copies that are being read, by move.
 type lent struct {
 	mu   sync.Mutex
-	open map[string]*memory.Memory
+	open map[string]*loan
 }
 
-func newLent() *lent { return &lent{open: map[string]*memory.Memory{}} }
+func newLent() *lent { return &lent{open: map[string]*loan{}} }
 
 // get returns the memory of a move's copy, opened by open the first time.
-func (l *lent) get(ctx context.Context, move string, open func(context.Context) (*memory.Memory, error)) (*memory.Memory, error) {
+func (l *lent) get(ctx context.Context, move string, open func(context.Context) (*loan, error)) (*loan, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := l.open[move]; m != nil {

@@ -42,7 +42,7 @@ type standbyKeeper interface {
 // pageLender has memory of pods that run elsewhere already.
 type pageLender interface {
 	// Lend begins to read pages of a move's frozen copy for its target, which lacks left pages. The error is errGone if there is
-	// no copy any more.
+	// no copy any more, or not all of it.
 	Lend(ctx context.Context, peer string, c call) (write func(io.Writer) error, err error)
 }
 
@@ -75,9 +75,9 @@ func (s moveServer) answer(ctx context.Context, conn *transport.Conn) error {
 	case frameFetch:
 		return s.sendLayer(ctx, conn, c.Digest)
 	case frameGet:
-		return s.give(ctx, conn, func() (func(io.Writer) error, error) { return s.lender.Lend(ctx, conn.Peer(), c) })
+		return s.give(ctx, conn, answer{Packed: c.Packed}, func() (func(io.Writer) error, error) { return s.lender.Lend(ctx, conn.Peer(), c) })
 	case frameFiles:
-		return s.give(ctx, conn, func() (func(io.Writer) error, error) { return s.arrivals.Files(ctx, conn.Peer(), c.Move) })
+		return s.give(ctx, conn, answer{}, func() (func(io.Writer) error, error) { return s.arrivals.Files(ctx, conn.Peer(), c.Move) })
 	case frameHeld:
 		return s.sendHeld(ctx, conn, c.Move)
 	case frameLayer, frameUpper, framePages, frameStandby:
@@ -111,12 +111,12 @@ func (s moveServer) sendLayer(ctx context.Context, conn *transport.Conn, layer s
 }
 
 // give answers, and then sends what find finds. What breaks in the middle of it breaks the stream.
-func (s moveServer) give(ctx context.Context, conn *transport.Conn, find func() (write func(io.Writer) error, err error)) error {
+func (s moveServer) give(ctx context.Context, conn *transport.Conn, found answer, find func() (write func(io.Writer) error, err error)) error {
 	write, err := find()
 	if err != nil {
 		return wire.WriteMessage(conn, frameAnswer, failure(ctx, err))
 	}
-	if err := wire.WriteMessage(conn, frameAnswer, answer{}); err != nil {
+	if err := wire.WriteMessage(conn, frameAnswer, found); err != nil {
 		return err
 	}
 	if err := writeBody(conn, write); err != nil {

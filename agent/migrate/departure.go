@@ -35,7 +35,7 @@ type Departure struct {
 	target   Target
 	driver   *driver
 	watch    func(Progress)
-	pace     *pace
+	pace     *Pace
 	watching sync.Mutex // held while watch is called
 
 	// What a step leaves for those after it.
@@ -89,7 +89,7 @@ type Departure struct {
 // NewDeparture readies the move of a pod from this node. watch is called for each thing that happens, one at a
 // time; it must not block.
 func NewDeparture(c Config, p Plan, s Source, t Target, watch func(Progress)) *Departure {
-	return &Departure{Config: c, plan: p, source: s, target: t, watch: watch, pace: newPace(p.Terms.Bandwidth)}
+	return &Departure{Config: c, plan: p, source: s, target: t, watch: watch, pace: NewPace(p.Terms.Bandwidth)}
 }
 
 // Run moves the pod. When ctx is cancelled before the mesh has activated the move, it is rolled back; after that
@@ -201,7 +201,7 @@ func (d *Departure) prepare(ctx context.Context) error {
 
 func (d *Departure) presync(ctx context.Context) error {
 	for _, l := range d.offer.Missing {
-		err := d.target.SendLayer(ctx, d.plan, l, func(w io.Writer) error { return d.source.Layer(ctx, l, d.pace.over(ctx, w)) })
+		err := d.target.SendLayer(ctx, d.plan, l, func(w io.Writer) error { return d.source.Layer(ctx, l, d.pace.Over(ctx, w)) })
 		if err != nil {
 			return fmt.Errorf("sending layer %s: %w", l, err)
 		}

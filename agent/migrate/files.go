@@ -24,7 +24,7 @@ func (d *Departure) postFiles(ctx context.Context) (applied func() error, err er
 	}
 	d.unsentFiles.since = time.Now()
 	return d.sendUpper(ctx, func(w io.Writer) error {
-		return d.upper.Pack(ctx, &counted{d.pace.over(ctx, w), &d.files.Bytes}, lift)
+		return d.upper.Pack(ctx, &counted{d.pace.Over(ctx, w), &d.files.Bytes}, lift)
 	})
 }
 
@@ -41,7 +41,7 @@ func (d *Departure) beginLastFiles(life, ctx context.Context, failed func(error)
 	dumped := make(chan struct{})
 	return lastFiles{dumped: dumped, task: begin(ctx, func(ctx context.Context) (func() error, error) {
 		applied, err := d.sendUpper(life, func(w io.Writer) error {
-			return d.upper.PackLast(ctx, &counted{d.pace.over(ctx, w), &d.files.FrozenBytes}, dumped)
+			return d.upper.PackLast(ctx, &counted{d.pace.Over(ctx, w), &d.files.FrozenBytes}, dumped)
 		})
 		if err != nil {
 			failed(err)

@@ -190,7 +190,7 @@ func (d *Departure) sendImages(ctx context.Context) (files []File, err error) {
 			if !more {
 				return files, nil
 			}
-			f, err := w.Send(ctx, i.Name, func(w io.Writer) (File, error) { return write(ctx, i, d.pace.over(ctx, w)) })
+			f, err := w.Send(ctx, i.Name, func(w io.Writer) (File, error) { return write(ctx, i, d.pace.Over(ctx, w)) })
 			if err != nil {
 				return nil, fmt.Errorf("sending image %s: %w", i.Name, err)
 			}

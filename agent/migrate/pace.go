@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// pace keeps what a move sends below a rate, and knows since when nothing gets through. All streams of the move share it.
-type pace struct {
+// Pace keeps what a move sends below a rate, and knows since when nothing gets through. All streams of the move share it.
+type Pace struct {
 	rate int64 // bytes a second; 0 is no limit
 
 	mu      sync.Mutex
@@ -18,10 +18,11 @@ type pace struct {
 	through time.Time // with writing: when the last of them got on, or the first began
 }
 
-func newPace(rate int64) *pace { return &pace{rate: max(rate, 0)} }
+// NewPace returns one of so many bytes a second; 0 is no limit.
+func NewPace(rate int64) *Pace { return &Pace{rate: max(rate, 0)} }
 
 // piece is how much of n bytes is sent at a time: what takes a fiftieth of a second, and not less than a few packets.
-func (p *pace) piece(n int) int {
+func (p *Pace) piece(n int) int {
 	if p.rate == 0 {
 		return n
 	}
@@ -29,7 +30,7 @@ func (p *pace) piece(n int) int {
 }
 
 // wait waits until n bytes may be sent.
-func (p *pace) wait(ctx context.Context, n int) error {
+func (p *Pace) wait(ctx context.Context, n int) error {
 	if p.rate == 0 {
 		return nil
 	}
@@ -52,7 +53,7 @@ func (p *pace) wait(ctx context.Context, n int) error {
 }
 
 // began and ended enclose a write that waits for the link alone.
-func (p *pace) began() {
+func (p *Pace) began() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.writing++; p.writing == 1 {
@@ -60,7 +61,7 @@ func (p *pace) began() {
 	}
 }
 
-func (p *pace) ended() {
+func (p *Pace) ended() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writing--
@@ -68,7 +69,7 @@ func (p *pace) ended() {
 }
 
 // stalled is for how long something has been waiting for the link while nothing got through.
-func (p *pace) stalled() time.Duration {
+func (p *Pace) stalled() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.writing == 0 {
@@ -77,12 +78,12 @@ func (p *pace) stalled() time.Duration {
 	return time.Since(p.through)
 }
 
-// over is w at that pace, until ctx ends.
-func (p *pace) over(ctx context.Context, w io.Writer) io.Writer { return paced{ctx, p, w} }
+// Over is w at that pace, until ctx ends.
+func (p *Pace) Over(ctx context.Context, w io.Writer) io.Writer { return paced{ctx, p, w} }
 
 type paced struct {
 	ctx  context.Context //nolint:containedctx // writers have none of their own
-	pace *pace
+	pace *Pace
 	w    io.Writer
 }
 

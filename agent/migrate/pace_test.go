@@ -16,8 +16,8 @@ import (
 func TestPaceIsKept(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent bytes.Buffer
-		p := newPace(1 << 20)
-		w := p.over(t.Context(), &sent)
+		p := NewPace(1 << 20)
+		w := p.Over(t.Context(), &sent)
 		begun := time.Now()
 		for range 4 {
 			n, err := w.Write(make([]byte, 1<<20))
@@ -34,17 +34,17 @@ func TestPaceEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
 		var sent bytes.Buffer
-		n, err := newPace(1<<10).over(ctx, &sent).Write(make([]byte, 1<<20))
+		n, err := NewPace(1<<10).Over(ctx, &sent).Write(make([]byte, 1<<20))
 		require.ErrorIs(t, err, context.Canceled)
 		require.Equal(t, sent.Len(), n)
-		require.ErrorIs(t, newPace(1).over(ctx, &sent).(paced).SetWriteDeadline(time.Time{}), os.ErrNoDeadline)
+		require.ErrorIs(t, NewPace(1).Over(ctx, &sent).(paced).SetWriteDeadline(time.Time{}), os.ErrNoDeadline)
 	})
 }
 
 func TestNoPaceIsNoLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()
-		n, err := newPace(0).over(t.Context(), io.Discard).Write(make([]byte, 1<<24))
+		n, err := NewPace(0).Over(t.Context(), io.Discard).Write(make([]byte, 1<<24))
 		require.NoError(t, err)
 		require.Equal(t, 1<<24, n)
 		require.Zero(t, time.Since(begun))
@@ -55,11 +55,11 @@ func TestStreamsShareAPaceFairly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		p := newPace(1 << 20)
+		p := NewPace(1 << 20)
 		var sent [4]bytes.Buffer
 		var all sync.WaitGroup
 		for i := range sent {
-			all.Go(func() { _, _ = p.over(ctx, &sent[i]).Write(make([]byte, 100<<20)) })
+			all.Go(func() { _, _ = p.Over(ctx, &sent[i]).Write(make([]byte, 100<<20)) })
 		}
 		all.Wait()
 		total := 0
@@ -78,13 +78,13 @@ func (s stuck) Write([]byte) (int, error) { <-s; return 0, io.ErrClosedPipe }
 
 func TestStallIsSomethingToSendThatDoesNotGetThrough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, link := newPace(100), make(stuck)
+		p, link := NewPace(100), make(stuck)
 		require.Zero(t, p.stalled())
-		_, err := p.over(t.Context(), io.Discard).Write(make([]byte, 8<<10)) // waits 40 s for its pace
+		_, err := p.Over(t.Context(), io.Discard).Write(make([]byte, 8<<10)) // waits 40 s for its pace
 		require.NoError(t, err)
 		require.Zero(t, p.stalled(), "nothing is to be sent")
-		go func() { _, _ = newPace(0).over(t.Context(), link).Write([]byte("x")) }()
-		go func() { _, _ = p.over(t.Context(), link).Write([]byte("x")) }()
+		go func() { _, _ = NewPace(0).Over(t.Context(), link).Write([]byte("x")) }()
+		go func() { _, _ = p.Over(t.Context(), link).Write([]byte("x")) }()
 		time.Sleep(5 * time.Minute) // virtual
 		stalled := p.stalled()
 		require.Greater(t, stalled, 3*time.Minute)

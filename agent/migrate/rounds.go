@@ -108,7 +108,7 @@ func (d *Departure) openMemory(ctx context.Context) (err error) {
 	if d.pages, err = d.target.SendPages(ctx, d.plan); err != nil {
 		return fmt.Errorf("opening the stream of memory: %w", err)
 	}
-	d.memory, err = d.source.Memory(ctx, d.plan, d.pace.over(ctx, d.pages))
+	d.memory, err = d.source.Memory(ctx, d.plan, d.pace.Over(ctx, d.pages))
 	return during("opening the pod's memory", err)
 }
 

@@ -134,6 +134,17 @@ func (m *Memory) Read(r pager.Run, into []byte) (int, error) {
 	return s.read(r.Start, into), nil
 }
 
+// Ended tells that the process of a space has ended, since the last scan or before: nothing of it can be read ever again.
+func (m *Memory) Ended(of pager.Space) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	if m.spaces == nil || m.shared[of] != nil {
+		return false
+	}
+	s := m.spaces[of]
+	return s == nil || s.ended()
+}
+
 // Rest ends the kernel's tracking until [Memory.Watch] is called again: nothing in the pod reminds of it meanwhile. It works on frozen
 // processes, and needs nothing of them, but takes some 20 ms a GiB that is tracked, in each process that maps it: it has no place within a downtime.
 func (m *Memory) Rest() error {

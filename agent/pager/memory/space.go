@@ -146,6 +146,13 @@ func (s *space) lives() bool {
 	return unix.PidfdSendSignal(s.process, 0, nil, 0) == nil
 }
 
+// ended tells that the address space is gone, also that of a process which nobody has waited for yet.
+func (s *space) ended() bool {
+	var entry [8]byte
+	n, err := unix.Pread(s.pagemap, entry[:], 0) // fs/proc/task_mmu.c, pagemap_read
+	return err == nil && n == 0
+}
+
 // release ends tracking.
 func (s *space) release() error {
 	err := s.tracker.release()
