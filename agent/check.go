@@ -85,18 +85,8 @@ func (d destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts)
 	}
 	images := f.MemoryBytes // that pass through runDir
 	if p.Mode != migrate.StopCopy {
-		if c.offer.NoPages, err = d.noPages(ctx, f); err != nil {
+		if images, err = d.offerPages(ctx, c, p, f); err != nil {
 			return c.offer, err
-		}
-		if c.offer.NoPages != "" {
-			c.warn("the memory is sent while the pod is frozen: %s", c.offer.NoPages)
-		}
-		c.offer.SharedPages, c.offer.PagedStandbys = features.SharedMemory, c.offer.NoPages == ""
-		if s, err := d.checkpoints.Get(f.Standby); err == nil && len(s.Pages) > 0 {
-			c.offer.Standby = f.Standby
-		}
-		if c.offer.SharedPages && c.offer.NoPages == "" {
-			images = f.ImageBytes
 		}
 	}
 	if err := d.space(c, p, f, images); err != nil {
@@ -240,24 +230,4 @@ func (c *check) room(dir string, bytes, files int64, what string) error {
 		c.refuse("remove some files there", "it has room for %d files in %s, and %s has %d", st.Ffree, dir, what, files)
 	}
 	return nil
-}
-
-// noPages is why a pod's memory can't be restored from pages here, "" if it can.
-func (d destination) noPages(ctx context.Context, f migrate.Facts) (string, error) {
-	features, err := d.features(ctx)
-	if err != nil {
-		return "", err
-	}
-	room, err := d.pagers.room()
-	switch {
-	case err != nil:
-		return "", err
-	case !features.Userfaultfd:
-		return d.node + " can't restore memory from pages: its kernel has no userfaultfd with events, or its CRIU can't use it", nil
-	case f.Unshares != "":
-		return f.Unshares, nil
-	case room < f.MemoryBytes:
-		return fmt.Sprintf("%s has room for %d MiB of pages in %s, and the pod has %d MiB", d.node, room>>20, d.pagers.root, f.MemoryBytes>>20), nil
-	}
-	return "", nil
 }

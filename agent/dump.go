@@ -101,8 +101,8 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	if refusals := s.refusals(found); len(refusals) > 0 {
 		return nil, &migrate.RefusedError{Target: p.Target, Refusals: refusals}
 	}
-	leave, err := s.leavesShared(ctx, p)
-	if err != nil {
+	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages}
+	if leave.shared, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
 	}
 	for i, one := range c.Containers {
@@ -110,7 +110,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 		if i > 0 {
 			memory = nil
 		}
-		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, memory, found.Watched[one.Name], p.Mode != migrate.StopCopy, leave)
+		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, memory, found.Watched[one.Name], leave)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", one.Name, err)
 		}
@@ -120,8 +120,11 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	return d, nil
 }
 
+// leftOut says which memory is in no image, as it crosses by pages.
+type leftOut struct{ private, locked, shared bool }
+
 // startPart starts CRIU for a container. The watch over its images goes on for life.
-func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, lazy, leaveShared bool) (*partDump, error) {
+func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, leave leftOut) (*partDump, error) {
 	if err := freshDirs(images, work); err != nil {
 		return nil, err
 	}
@@ -131,10 +134,11 @@ func (s source) startPart(ctx, life context.Context, images, work string, of pod
 	}
 	options := criu.DumpOptions{
 		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
-		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work, Lazy: lazy, LeaveShared: leaveShared,
+		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
+		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared,
 		Apart: of.Apart, Flags: s.flags,
 	}
-	if leaveShared {
+	if leave.shared {
 		options.LeaveFile = crossesApart
 	}
 	d, err := criu.StartDump(ctx, options)

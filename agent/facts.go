@@ -38,6 +38,11 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation,
 		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
 	}
+	features, err := s.features(ctx)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	facts.LockedPages = features.LazyLocked
 	if facts.Unshares, err = unshares(p, found.Private); err != nil {
 		return migrate.Facts{}, err
 	}

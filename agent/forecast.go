@@ -28,7 +28,8 @@ const (
 )
 
 // forecast looks at the pod and at the path to the target, and says what the move would take.
-func (m *moves) forecast(ctx context.Context, p migrate.Plan) (*api.Forecast, error) {
+func (m *moves) forecast(ctx context.Context, ahead migrate.Preflight) (*api.Forecast, error) {
+	p := ahead.Plan
 	look, err := m.pods.lookAtMemory(ctx, p.Pod)
 	if err != nil {
 		return nil, err
@@ -45,7 +46,7 @@ func (m *moves) forecast(ctx context.Context, p migrate.Plan) (*api.Forecast, er
 	if look.Rate == 0 {
 		return nil, errors.New("the path is too young to know its speed")
 	}
-	f := p.Forecast(look)
+	f := ahead.Forecast(look)
 	return &api.Forecast{
 		Mode: string(p.Mode), TotalMS: api.Milliseconds(f.Took + usualRest), DowntimeMS: api.Milliseconds(f.Left + usualRest), Bytes: f.Bytes,
 		Rounds: f.Rounds, Converges: f.Converges, DirtyRate: f.DirtyRate, LinkRate: look.Rate, Answer: string(cmp.Or(p.Terms.OnDivergence, converge.Answers()[0])),
@@ -55,15 +56,13 @@ func (m *moves) forecast(ctx context.Context, p migrate.Plan) (*api.Forecast, er
 
 // lookAtMemory compares some of a pod's pages with what they were a moment before. It reads only: the pod notices nothing.
 func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, error) {
-	status, err := h.runtime.Status(p.UID)
+	c, err := h.runtime.Checkpoint(p.UID)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	var of []memory.Container
-	for _, c := range status.Live() {
-		of = append(of, memory.Container{Name: c.Name, Pid: c.Pid, Cgroup: h.runtime.Freezer(p.UID, c.Name).Path()})
-	}
-	m, err := memory.Open(ctx, of, memory.Options{Tracking: memory.Hash, Log: h.log})
+	m, err := memory.Open(ctx, memoryOf(c), memory.Options{
+		Tracking: memory.Hash, Apart: true, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Log: h.log,
+	})
 	if err != nil {
 		return converge.Look{}, err
 	}
@@ -100,7 +99,18 @@ func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, er
 	}
 	l := converge.Look{Over: over, Images: usualImages, Cores: (now - used).Seconds() / time.Since(begun).Seconds()}
 	l.Present, l.Written = extrapolate(before, after, scan.Present)
+	l.Shared = sharedOf(some, after, scan.Present)
 	return l, nil
+}
+
+// sharedOf says by a sample how many of all pages are in memory that processes can share, and aren't zero.
+func sharedOf(some []pager.Run, hashes []uint64, all int) (shared int) {
+	for i, r := range some {
+		if r.Space.Apart() && hashes[i] != 0 {
+			shared++
+		}
+	}
+	return shared * all / max(len(some), 1)
 }
 
 // extrapolate says of all pages what holds for the sample: how many aren't zero, and how many of those were written.

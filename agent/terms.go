@@ -26,6 +26,7 @@ func terms(p state.Pod, o api.MoveOptions) (migrate.Mode, migrate.Terms, error) 
 		OnDivergence: converge.Answer(cmp.Or(o.OnDivergence, says.OnDivergence)),
 		Budget:       cmp.Or(o.Budget, says.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
 	}
+	t.Insists = o.Mode != "" || says.Mode != "" || t.Budget != 0 || t.OnDivergence != "" && t.OnDivergence != converge.AnswerFreeze
 	refused := &api.Error{Code: api.InvalidArgument, What: what}
 	if !slices.Contains(migrate.Modes(), mode) {
 		refused.Violations = append(refused.Violations, api.Violation{Field: "mode", Why: none(mode, migrate.Modes())})

@@ -29,11 +29,11 @@ func TestTermsAreTheCallersThenThePods(t *testing.T) {
 		terms migrate.Terms
 	}{
 		{"nobody says anything", annotated(""), api.MoveOptions{}, migrate.DefaultMode, migrate.Terms{}},
-		{"the pod does", pod, api.MoveOptions{}, migrate.PostCopy, migrate.Terms{OnDivergence: converge.AnswerFreeze, Budget: 50 * time.Millisecond}},
+		{"the pod does", pod, api.MoveOptions{}, migrate.PostCopy, migrate.Terms{OnDivergence: converge.AnswerFreeze, Budget: 50 * time.Millisecond, Insists: true}},
 		{
 			"the caller does", pod, api.MoveOptions{Mode: "stop-copy", OnDivergence: "fail", Budget: time.Second, Bandwidth: 7, Timeout: time.Hour, Stall: time.Minute},
 			migrate.StopCopy,
-			migrate.Terms{OnDivergence: converge.AnswerFail, Budget: time.Second, Bandwidth: 7, Timeout: time.Hour, Stall: time.Minute},
+			migrate.Terms{OnDivergence: converge.AnswerFail, Budget: time.Second, Bandwidth: 7, Timeout: time.Hour, Stall: time.Minute, Insists: true},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

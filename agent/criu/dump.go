@@ -46,6 +46,7 @@ type DumpOptions struct {
 	Images      string                 // directory for the images and nothing else; empty
 	Work        string                 // directory for the log and the marker of this dump; another one
 	Lazy        bool                   // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
+	LeaveLocked bool                   // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
 	LeaveShared bool                   // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
 	Flags       Flags                  `json:"-"` // spares CRIU a look at every page; may be nil
 	Program     string                 // CRIU; found in PATH when empty

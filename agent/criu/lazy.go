@@ -20,6 +20,8 @@ const (
 const (
 	// lazyExternal leaves lazy pages to others. Without it, all of them are spliced into pipes first, 0.1 ms a MiB.
 	lazyExternal = "lazy-pages-external"
+	// lazyLocked has locked memory be lazy too.
+	lazyLocked = "lazy-locked"
 	// shmemExternal leaves out shared memory, and shmemDir brings it.
 	shmemExternal = "shmem-external"
 	shmemDir      = "shmem-dir"
@@ -39,7 +41,7 @@ func knows(ctx context.Context, program string) func(option string) bool {
 
 // leaveOut has CRIU leave out of the images what a restore may bring in by other ways.
 //
-// Lazy is private anonymous memory, neither locked nor huge, but for the pages that stack pointers are in (criu/mem.c, is_stack
+// Lazy is private anonymous memory, not huge, and locked only with LeaveLocked, but for the pages that stack pointers are in (criu/mem.c, is_stack
 // and vma_entry_can_be_lazy). CRIU without our patch (stack-pages.patch) takes all of it for stacks once a stack pointer is at
 // the beginning of a page: that dump is only slow.
 //
@@ -60,6 +62,9 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 	}
 	if o.LeaveShared {
 		config += shmemExternal + "\n"
+	}
+	if o.LeaveLocked {
+		config += lazyLocked + "\n"
 	}
 	if o.Lazy && has(lazyExternal) {
 		config += lazyExternal + "\n"

@@ -50,6 +50,7 @@ type Features struct {
 	Check         string // why `criu check` fails; "" if it passes
 	Userfaultfd   bool   // memory may be restored lazily
 	LazyExternal  bool   // a lazy dump leaves memory where it is, and doesn't copy it first
+	LazyLocked    bool   // locked memory can be lazy too
 	SharedMemory  bool   // a dump can leave out shared memory, and a restore take it from files
 	RouteEvents   bool   // programs that listen to changes of routes can be dumped
 	Patched       bool   // it has those patches in configs/criu, too, that bring no option
@@ -95,6 +96,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	}
 	has := knows(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
+	f.LazyLocked = has(lazyLocked)
 	f.Patched = has(gateOption) // it came after them
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {

@@ -26,7 +26,7 @@ func TestModesAreForecast(t *testing.T) {
 		{Hybrid, converge.Budget, whole, 1, true},
 	} {
 		t.Run(string(c.mode), func(t *testing.T) {
-			f := Plan{Mode: c.mode}.Forecast(look)
+			f := Preflight{Plan: Plan{Mode: c.mode}}.Forecast(look)
 			require.LessOrEqual(t, f.Left, c.left)
 			require.InEpsilon(t, c.took, f.Took.Seconds(), 0.35)
 			require.GreaterOrEqual(t, f.Took.Seconds(), c.took-1e-3)
@@ -36,16 +36,42 @@ func TestModesAreForecast(t *testing.T) {
 		})
 	}
 	look.Written = 10_000 // in half a second
-	f := Plan{Mode: PreCopy, Terms: Terms{OnDivergence: converge.AnswerFail}}.Forecast(look)
+	f := Preflight{Plan: Plan{Mode: PreCopy, Terms: Terms{OnDivergence: converge.AnswerFail}}}.Forecast(look)
 	require.False(t, f.Converges)
 	require.Equal(t, converge.Fail, f.Then.Do)
-	f = Plan{Mode: PreCopy}.Forecast(look)
+	f = Preflight{Plan: Plan{Mode: PreCopy}}.Forecast(look)
 	require.False(t, f.Converges)
 	require.InDelta(t, 0.11, f.Then.Share, 0.01, "more than a tenth of what it used, with less than a tenth of a core")
 	require.LessOrEqual(t, f.Left, converge.Budget, "is low enough")
 	look.Cores = 4
-	f = Plan{Mode: PreCopy}.Forecast(look)
+	f = Preflight{Plan: Plan{Mode: PreCopy}}.Forecast(look)
 	require.False(t, f.Converges)
 	require.Less(t, f.Then.Share, 0.3)
 	require.LessOrEqual(t, f.Left, converge.Budget)
+}
+
+// A pod of 1 GiB on a link that carries that in 10 s.
+func TestForecastCountsWhatCanNotFollowThePod(t *testing.T) {
+	quiet := converge.Look{Present: 1 << 18, Over: time.Second, Rate: 1 << 30 / 10.0, Cores: 1}
+	busy, shared := quiet, quiet
+	busy.Written, shared.Shared = 1<<17, 1<<17
+	both := busy
+	both.Shared = 1 << 17
+	follows := Plan{Mode: PreCopy, Terms: Terms{OnDivergence: converge.AnswerHybrid}}
+	for name, c := range map[string]struct {
+		ahead      Preflight
+		look       converge.Look
+		left, took float64 // seconds
+	}{
+		"what diverges follows":            {Preflight{Plan: follows}, busy, 0, 30},
+		"after as many rounds by hybrid":   {Preflight{Plan: Plan{Mode: Hybrid}}, busy, 0, 30},
+		"but not what of it is shared":     {Preflight{Plan: follows}, both, 5, 30},
+		"nor by post-copy":                 {Preflight{Plan: Plan{Mode: PostCopy}}, shared, 5, 10},
+		"CRIU copies what is in images":    {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{ImageBytes: copyRate, MemoryBytes: 1 << 30}}, quiet, 1, 11},
+		"files take time, but no downtime": {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{UpperBytes: 1 << 30}}, quiet, 0, 20},
+	} {
+		f := c.ahead.Forecast(c.look)
+		require.InDelta(t, c.left, f.Left.Seconds(), 0.1, name)
+		require.InDelta(t, c.took, f.Took.Seconds(), 0.2, name)
+	}
 }

@@ -35,6 +35,8 @@ type Terms struct {
 	Timeout      time.Duration   `json:"timeout,omitzero"`         // from the start of the move to its point of no return
 	Stall        time.Duration   `json:"stall_timeout,omitzero"`   // in which something was to be sent and nothing got through, until then
 	FilesLast    bool            `json:"files_last,omitempty"`     // the pod's own files are sent under the freeze alone
+	// Insists says that a mode or a bound of the downtime was named: the move is refused rather than made by stop-copy instead.
+	Insists bool `json:"insists,omitempty"`
 }
 
 // Limits are what the rounds go by.
@@ -56,6 +58,8 @@ type Plan struct {
 	Again int    `json:"again,omitempty"`
 	// SharedPages says that the source may leave shared memory out of the images, as the target makes it of pages.
 	SharedPages bool `json:"shared_pages,omitempty"`
+	// LockedPages says the same of locked memory.
+	LockedPages bool `json:"locked_pages,omitempty"`
 	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.
 	Standby string `json:"standby,omitempty"`
 }

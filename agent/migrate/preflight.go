@@ -21,7 +21,7 @@ type Facts struct {
 	Descriptors int   `json:"descriptors"`
 	MemoryBytes int64 `json:"memory_bytes"` // that a dump would hold, at most
 	HugeBytes   int64 `json:"huge_bytes"`   // of them in huge pages
-	ImageBytes  int64 `json:"image_bytes"`  // of them in images also if memory crosses as pages
+	ImageBytes  int64 `json:"image_bytes"`  // of them in huge or locked pages: see Imaged
 	SpaceBytes  int64 `json:"space_bytes"`  // of private address space, used or only reserved
 	// ReservedBytes are those of them that the process with most of them has only reserved, and LargestBytes are in one piece, which the kernel
 	// would count if it were made writable. A node with an older release says neither.
@@ -35,6 +35,8 @@ type Facts struct {
 	// Unshares is why the pod's memory has to be restored at once, "" if it needn't be: what processes share since a fork they have each for
 	// themselves if they get it later, and then there is too little.
 	Unshares string `json:"unshares,omitempty"`
+	// LockedPages says that its dump could leave out locked memory.
+	LockedPages bool `json:"locked_pages,omitempty"`
 	// Standby is the pod's at the target, whose memory that of the move could continue; "" if there is none.
 	Standby string `json:"standby,omitempty"`
 
@@ -47,6 +49,14 @@ type Facts struct {
 
 	// IPv6 says that the pod has sockets of IPv6. A node with an older release doesn't say.
 	IPv6 bool `json:"ipv6,omitempty"`
+}
+
+// Imaged is how many bytes of the memory are in images even if it crosses as pages to who offers that, at most.
+func (f Facts) Imaged(o Offer) int64 {
+	if o.LockedPages {
+		return f.HugeBytes
+	}
+	return min(f.ImageBytes, f.MemoryBytes)
 }
 
 // HostFacts is what programs, and CRIU, find at a host.
@@ -71,6 +81,8 @@ type Offer struct {
 	NoPages string `json:"no_pages,omitempty"`
 	// SharedPages says that shared memory can be restored from pages, without an image of it.
 	SharedPages bool `json:"shared_pages,omitempty"`
+	// LockedPages says the same of locked memory, and that the source can leave it out.
+	LockedPages bool `json:"locked_pages,omitempty"`
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
 	// Cgroups says that containers can see their control groups at the target.
@@ -135,7 +147,7 @@ func (e *RefusedError) Summary() string {
 
 // Preflight is what a move would be.
 type Preflight struct {
-	Plan  Plan
+	Plan  Plan // with the mode that it would have
 	Facts Facts
 	Offer Offer
 	Took  time.Duration
@@ -157,7 +169,27 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 			Node: p.Target, Reason: "its drover is older, and can't show the pod its control group", Cure: "upgrade it first",
 		})
 	}
-	return Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}, nil
+	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
+	if p.Mode != StopCopy && offer.NoPages != "" {
+		ahead.withoutPages()
+	}
+	return ahead, nil
+}
+
+// withoutPages has the pod stand still for all of its memory, unless somebody has asked for what that would not keep.
+func (p *Preflight) withoutPages() {
+	if !p.Plan.Terms.Insists {
+		p.Plan.Mode = StopCopy
+		return
+	}
+	node := p.Plan.Target
+	if p.Facts.Unshares != "" { // no other target would do better
+		node = p.Plan.Source
+	}
+	p.Offer.Refusals = append(p.Offer.Refusals, Refusal{
+		Node: node, Reason: fmt.Sprintf("it can't move by %s: %s", p.Plan.Mode, p.Offer.NoPages),
+		Cure: "mend that, or let it stand still until all of its memory has crossed: --mode stop-copy",
+	})
 }
 
 // Refusals are all reasons against the move, of both ends. The slice is the caller's.
@@ -187,10 +219,11 @@ func (d *Departure) preflight(ctx context.Context) error {
 	d.warming = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.warm(ctx) })
 	d.offer = ahead.Offer
 	d.notes = strings.Join(append([]string{d.offer.Note}, ahead.Warnings()...), "; ")
-	if d.plan.Mode != StopCopy && d.offer.NoPages != "" {
-		d.choose(StopCopy)
+	if ahead.Plan.Mode != d.plan.Mode {
+		d.choose(ahead.Plan.Mode)
 	}
 	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
+	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared
 		d.plan.Standby = d.offer.Standby

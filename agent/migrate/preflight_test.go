@@ -61,6 +61,29 @@ func TestOlderNodesAreRefused(t *testing.T) {
 	})
 }
 
+// To stand still for all of its memory is no answer to who has asked for a short downtime.
+func TestWithoutPagesAMoveFallsBackOrIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start("ams")
+		w.start("fra")
+		defer w.drain()
+		ams, plan := w.hosts["ams"].agent, w.plan()
+		w.hosts["fra"].agent.noPages, plan.Mode = "fra has no room", PreCopy
+		ahead, err := LookAhead(t.Context(), plan, source{ams}, peer{ams, w.hosts["fra"]})
+		require.NoError(t, err)
+		require.Empty(t, ahead.Refusals())
+		require.Equal(t, StopCopy, ahead.Plan.Mode)
+
+		plan.Terms.Insists = true
+		ahead, err = LookAhead(t.Context(), plan, source{ams}, peer{ams, w.hosts["fra"]})
+		require.NoError(t, err)
+		require.Len(t, ahead.Refusals(), 1)
+		require.Equal(t, "fra", ahead.Refusals()[0].Node)
+		require.Equal(t, "it can't move by pre-copy: fra has no room", ahead.Refusals()[0].Reason)
+	})
+}
+
 func TestLookAheadChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -82,6 +82,7 @@ type agent struct {
 	killed   atomic.Bool
 	arrivals *Arrivals
 	refusals []Refusal   // that it has against every move, as source and as target
+	noPages  string      // why it takes no memory as pages
 	cgroups  bool        // its pods see their control groups, and it can show them; set at one of them alone the releases differ
 	hurries  atomic.Bool // its move waits for nobody any more
 }
@@ -497,7 +498,7 @@ func (m *milestones) Close() error { m.once.Do(func() { close(m.broken) }); retu
 type destination struct{ *agent }
 
 func (d destination) Check(context.Context, Plan, Facts) (o Offer, err error) {
-	return Offer{Refusals: d.refusals, Cgroups: d.cgroups, Missing: []state.Digest{"sha256:1"}}, d.at("check", func() error { return nil })
+	return Offer{Refusals: d.refusals, Cgroups: d.cgroups, NoPages: d.noPages, Missing: []state.Digest{"sha256:1"}}, d.at("check", func() error { return nil })
 }
 func (d destination) Prepare(_ context.Context, p Plan) error {
 	return d.at("prepare", func() error {

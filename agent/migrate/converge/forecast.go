@@ -10,10 +10,16 @@ type Look struct {
 	Present int           // pages that it has, those of zeros left out
 	Written int           // of which so many were written
 	Over    time.Duration // in this time
+	Shared  int           // of those that it has, so many are in memory that processes can share
 	Rate    float64       // of the link, bytes a second
 	Images  int64         // bytes that cross under the freeze whatever it writes
 	Cores   float64       // that it used; 0 if nobody knows
 	Scan    time.Duration // that a scan takes
+}
+
+// Takes is for how long so many bytes cross.
+func (l Look) Takes(bytes int64) time.Duration {
+	return time.Duration(float64(bytes) / max(l.Rate, 1) * float64(time.Second))
 }
 
 // Outlook is what rounds would come to.
@@ -35,7 +41,7 @@ func Forecast(l Limits, look Look) Outlook {
 	sent, since := look.Present, time.Duration(0)
 	for {
 		bytes := int64(sent) * pageSize
-		took := look.Scan + time.Duration(float64(bytes)/max(look.Rate, 1)*float64(time.Second))
+		took := look.Scan + look.Takes(bytes)
 		out.Rounds, out.Bytes, out.Took = out.Rounds+1, out.Bytes+bytes, out.Took+took
 		out.Then = p.Next(Round{
 			Sent: sent, Bytes: bytes, Since: since, Took: took, Rate: look.Rate,

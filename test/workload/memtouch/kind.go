@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// private is memory that no other process can have; all other kinds could be shared.
+// private is memory that no other process can have; all other kinds but "locked" could be shared.
 const private = "private"
 
 // mapped is new memory of a kind, of that many bytes.
@@ -15,6 +15,11 @@ func mapped(kind string, size int) ([]byte, error) {
 	switch kind {
 	case private:
 		return unix.Mmap(-1, 0, size, access, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	case "locked": // as Vault and Elasticsearch do
+		if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE); err != nil {
+			return nil, err
+		}
+		return mapped(private, size)
 	case "anonymous":
 		return unix.Mmap(-1, 0, size, access, unix.MAP_SHARED|unix.MAP_ANONYMOUS)
 	case "sysv":
