@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -329,18 +330,26 @@ func (m *mesh) awaitSettled(t *testing.T, name string) (pod api.Pod) {
 func (m *mesh) copies(t *testing.T, uid string) (sites []string) {
 	t.Helper()
 	for _, s := range m.Sites() {
-		lists, err := filepath.Glob("/sys/fs/cgroup/*/drover-lab-" + m.Name() + "/" + s.Name + "/*/" + uid + "/*/cgroup.procs")
-		require.NoError(t, err)
-		unified, err := filepath.Glob("/sys/fs/cgroup/drover-lab-" + m.Name() + "/" + s.Name + "/*/" + uid + "/*/cgroup.procs")
-		require.NoError(t, err)
-		for _, list := range append(lists, unified...) {
-			if text, err := os.ReadFile(list); err == nil && len(bytes.TrimSpace(text)) > 0 {
-				sites = append(sites, s.Name)
-				break
-			}
+		if len(m.processes(t, s.Name, uid, "*")) > 0 {
+			sites = append(sites, s.Name)
 		}
 	}
 	return sites
+}
+
+// processes are the ids, as this machine counts, of those in the containers of a pod whose names match a pattern.
+func (m *mesh) processes(t *testing.T, site, uid, containers string) (pids []string) {
+	t.Helper()
+	for _, hierarchy := range []string{"/sys/fs/cgroup/*", "/sys/fs/cgroup"} {
+		lists, err := filepath.Glob(filepath.Join(hierarchy, "drover-lab-"+m.Name(), site, "*", uid, containers, "cgroup.procs"))
+		require.NoError(t, err)
+		for _, list := range lists {
+			text, _ := os.ReadFile(list) // it may have been removed just now
+			pids = append(pids, strings.Fields(string(text))...)
+		}
+	}
+	slices.Sort(pids)
+	return slices.Compact(pids)
 }
 
 // eventually waits for something that other processes do, and tells why it has not come.

@@ -261,15 +261,7 @@ func TestPodFailsWhoseSourceIsLostBeforeItsMemoryHasCrossed(t *testing.T) {
 	require.ErrorContains(t, err, "moving", "it can't move on: %v", err)
 	m.boot(t, "ams")
 	m.awaitWhole(t)
-	eventually(t, "the pod has failed", func() error {
-		p, err := m.clients["fra"].GetPod(t.Context(), "redis")
-		if err == nil && (p.Phase != api.PodFailed || p.Migration != "") {
-			err = errors.New(string(p.Phase) + ": " + p.Reason + " " + p.Migration)
-		}
-		return err
-	})
-	p, err := m.clients["fra"].GetPod(t.Context(), "redis")
-	require.NoError(t, err)
+	p := m.awaitFailed(t, "fra", "redis")
 	t.Log(p.Reason)
 	require.Equal(t, "fra", p.Node)
 	require.Contains(t, p.Reason, "memory that the pod still lacked is lost")
@@ -293,4 +285,17 @@ func TestPodFailsWhoseSourceIsLostBeforeItsMemoryHasCrossed(t *testing.T) {
 		}
 		return err
 	})
+}
+
+// awaitFailed waits until a site says that a pod has failed, and its move is over.
+func (m *mesh) awaitFailed(t *testing.T, site, name string) (p api.Pod) {
+	t.Helper()
+	eventually(t, "the pod has failed", func() (err error) {
+		p, err = m.clients[site].GetPod(t.Context(), name)
+		if err == nil && (p.Phase != api.PodFailed || p.Migration != "") {
+			err = errors.New(string(p.Phase) + ": " + p.Reason + " " + p.Migration)
+		}
+		return err
+	})
+	return p
 }

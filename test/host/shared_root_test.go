@@ -12,7 +12,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
-	"github.com/drover-mesh/drover/test/workload"
 )
 
 const sharedFill = 8 << 20
@@ -24,18 +23,11 @@ var kinds = []string{"anonymous", "memfd", "sysv", "/dev/shm/file"}
 // is lost, on later moves neither, nor when the target's agent is killed as it restores.
 func TestSharedMemoryMoves(t *testing.T) {
 	m := begin(t)
-	dir := t.TempDir()
-	image, err := workload.ProgramImage(t.Context(), dir, "memtouch")
-	require.NoError(t, err)
-	manifest := "apiVersion: v1\nkind: Pod\nmetadata:\n  name: shared\nspec:\n  terminationGracePeriodSeconds: 1\n  containers:\n"
-	for i, kind := range kinds {
-		manifest += fmt.Sprintf("    - name: c%d\n      image: memtouch\n      command: [/memtouch, -memory, %q, -rate, \"500\", -in, %q, -listen, \":%d\"]\n",
-			i, fmt.Sprint(sharedFill), kind, 7001+i)
+	var flags []string
+	for _, kind := range kinds {
+		flags = append(flags, "-rate=500, -in="+kind)
 	}
-	for _, site := range []string{"ams", "fra"} {
-		require.NoError(t, m.load(t.Context(), site, "memtouch", image))
-	}
-	pod := m.run(t, "ams", []byte(manifest))
+	pod := m.memtouch(t, sharedFill, flags...)
 	var all []*bufio.ReadWriter
 	for i := range kinds {
 		all = append(all, m.dialMemtouch(t, pod, 7001+i))
@@ -47,17 +39,18 @@ func TestSharedMemoryMoves(t *testing.T) {
 		}
 	}
 	verify()
-	for _, to := range []string{"fra", "ams"} {
-		report, err := m.migrate(t.Context(), t, "nyc", "shared", to)
+	for _, c := range []struct{ to, mode string }{{"fra", "pre-copy"}, {"ams", "hybrid"}} {
+		to := c.to
+		report, err := m.clients["nyc"].Migrate(t.Context(), pod.Name, to, api.MoveOptions{Mode: c.mode}, &watcher{t: t})
 		require.NoError(t, err)
 		verify()
-		require.Equal(t, to, m.awaitSettled(t, "shared").Node)
+		require.Equal(t, to, m.awaitSettled(t, pod.Name).Node)
 		t.Logf("to %s: downtime %.0f ms, %d bytes sent, %d under the freeze", to, report.DowntimeMS, report.BytesSent, report.FrozenBytes)
 		require.Less(t, report.FrozenBytes, int64(sharedFill), "it crosses before")
 	}
-	_, err = m.migrate(t.Context(), t, "ams", "shared", "fra", on("restore", api.StepStarted, func() { m.kill(t, "fra") }))
+	_, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra", on("restore", api.StepStarted, func() { m.kill(t, "fra") }))
 	t.Logf("the target's agent is killed: %v", err)
-	m.awaitSettled(t, "shared")
+	m.awaitSettled(t, pod.Name)
 	verify()
 }
 
