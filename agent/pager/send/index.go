@@ -22,6 +22,8 @@ const (
 	tags          = 254 // other values of a tag
 
 	smallestIndex = 1024
+	// slack is the part of its entries that an index has room for at least when it was made anew: so it isn't full again at once.
+	slack = 64
 )
 
 // fullAt is how many places of n are used at most.
@@ -90,17 +92,26 @@ func (ix *index) remove(h batch.Hash, x pager.Slot) {
 	}
 }
 
-// reserve makes room for n more. Growing takes time in proportion to all that is there.
+// reserve makes room for n more. That takes time in proportion to all that is there, and memory only if what was removed doesn't leave enough.
 func (ix *index) reserve(n int, of *slots) {
 	if ix.used+n <= fullAt(len(ix.tags)) {
 		return
 	}
-	size := max(len(ix.tags), smallestIndex, (ix.live+n)*5/4) // so that it isn't full again at once
-	old := *ix
-	*ix = index{tags: make([]uint8, size), slots: make([]pager.Slot, size)}
-	for at, tag := range old.tags {
-		if tag > removed {
-			x := old.slots[at]
+	indexed := make([]uint64, len(of.free)) // a bit for each slot
+	for at, tag := range ix.tags {
+		if x := ix.slots[at]; tag > removed {
+			indexed[x/64] |= 1 << (x % 64)
+		}
+	}
+	if need := ix.live + n; need+need/slack > fullAt(len(ix.tags)) {
+		size := max(smallestIndex, need*5/4)
+		ix.tags, ix.slots = make([]uint8, size), make([]pager.Slot, size)
+	}
+	clear(ix.tags)
+	ix.live, ix.used = 0, 0
+	for i, word := range indexed { // in the order in which their hashes lie in memory
+		for ; word != 0; word &= word - 1 {
+			x := pager.Slot(i*64 + bits.TrailingZeros64(word))
 			ix.put(of.hash(x), x)
 		}
 	}

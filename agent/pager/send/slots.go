@@ -2,7 +2,6 @@ package send
 
 import (
 	"errors"
-	"math"
 	"math/bits"
 
 	"github.com/drover-mesh/drover/agent/pager"
@@ -12,20 +11,16 @@ import (
 // errFull says that the target can't keep more different pages.
 var errFull = errors.New("the pod has more different pages than the target keeps")
 
-// Slots come in pieces of this many, so that their arrays grow without being copied.
+// Slots come in pieces of this many, so that their hashes grow without being copied.
 const (
 	pieceBits = 10
 	piece     = 1 << pieceBits
 )
 
-// many in a count of references stands for so many and those in slots.more.
-const many = math.MaxUint8
-
 // slots is what the target has of contents: of each slot the hash, and how many pages have it.
 type slots struct {
 	hashes [][]batch.Hash
-	counts [][]uint8
-	more   map[pager.Slot]uint32 // references beyond many
+	counts pager.Counts
 	index  index
 	high   pager.Slot // the first that was never given out
 	max    pager.Slot
@@ -36,7 +31,7 @@ type slots struct {
 }
 
 func newSlots(zero batch.Hash, most pager.Slot) *slots {
-	s := &slots{max: most, more: map[pager.Slot]uint32{}}
+	s := &slots{max: most}
 	s.grow(pager.Zero)
 	s.hashes[0][pager.Zero] = zero
 	s.high = 1
@@ -50,7 +45,7 @@ func (s *slots) find(h batch.Hash) (pager.Slot, bool) { return s.index.find(h, s
 
 // only tells whether x can be given another content because one page alone has it.
 func (s *slots) only(x pager.Slot) bool {
-	return !s.hold && x != pager.Zero && x != none && s.counts[x>>pieceBits][x%piece] == 1
+	return !s.hold && x != pager.Zero && x != none && s.counts.Of(x) == 1
 }
 
 // add gives out the lowest slot, for one page of content h.
@@ -60,7 +55,7 @@ func (s *slots) add(h batch.Hash) (pager.Slot, error) {
 		return 0, err
 	}
 	s.hashes[x>>pieceBits][x%piece] = h
-	s.counts[x>>pieceBits][x%piece] = 1
+	s.counts.Add(x)
 	s.index.insert(h, x, s)
 	return x, nil
 }
@@ -76,7 +71,7 @@ func (s *slots) addMissing(n int) (first pager.Slot, err error) {
 	missing := batch.Missing()
 	for x := first; x < s.high; x++ {
 		s.hashes[x>>pieceBits][x%piece] = missing
-		s.counts[x>>pieceBits][x%piece] = 1
+		s.counts.Add(x)
 	}
 	return first, nil
 }
@@ -90,32 +85,17 @@ func (s *slots) change(x pager.Slot, h batch.Hash) {
 
 // refer counts one more page that has x.
 func (s *slots) refer(x pager.Slot) {
-	if x == pager.Zero {
-		return
-	}
-	if count := &s.counts[x>>pieceBits][x%piece]; *count < many {
-		*count++
-	} else {
-		s.more[x]++
+	if x != pager.Zero {
+		s.counts.Add(x)
 	}
 }
 
-// drop counts one page less that has x. After the last one the slot is free.
+// drop counts one page less that has x. After the last one the slot is free; while they are held it stays in the index, as its content
+// remains what it is.
 func (s *slots) drop(x pager.Slot) {
-	if x == pager.Zero || x == none {
-		return
+	if x != pager.Zero && x != none && s.counts.Drop(x) && !s.hold {
+		s.release(x)
 	}
-	count := &s.counts[x>>pieceBits][x%piece]
-	if *count == many && s.more[x] > 0 {
-		if s.more[x]--; s.more[x] == 0 {
-			delete(s.more, x)
-		}
-		return
-	}
-	if *count--; *count > 0 || s.hold { // it stays in the index then: its content remains what it is
-		return
-	}
-	s.release(x)
 }
 
 // release makes x free, which no page has.
@@ -131,7 +111,7 @@ func (s *slots) release(x pager.Slot) {
 func (s *slots) letGo() {
 	s.hold = false
 	for x := pager.Zero + 1; x < s.high; x++ {
-		if s.counts[x>>pieceBits][x%piece] == 0 && s.free[x/64]&(1<<(x%64)) == 0 {
+		if s.counts.Of(x) == 0 && s.free[x/64]&(1<<(x%64)) == 0 {
 			s.release(x)
 		}
 	}
@@ -149,7 +129,7 @@ func (s *slots) recall(high pager.Slot, hash func(pager.Slot) batch.Hash) {
 
 func (s *slots) recalled() {
 	for x := pager.Zero + 1; x < s.high; x++ {
-		if s.counts[x>>pieceBits][x%piece] == 0 {
+		if s.counts.Of(x) == 0 {
 			s.release(x)
 		} else {
 			s.index.insert(s.hash(x), x, s)
@@ -179,7 +159,7 @@ func (s *slots) take() (pager.Slot, error) {
 func (s *slots) grow(x pager.Slot) {
 	for int(x>>pieceBits) >= len(s.hashes) {
 		s.hashes = append(s.hashes, make([]batch.Hash, piece))
-		s.counts = append(s.counts, make([]uint8, piece))
+		s.counts.Grow(len(s.hashes) * piece)
 		s.free = append(s.free, make([]uint64, piece/64)...)
 	}
 }

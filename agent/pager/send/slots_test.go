@@ -69,6 +69,33 @@ func TestSlotsAreWhatAMapWouldSay(t *testing.T) {
 	}
 }
 
+// It has an entry for every page of a pod: there must not be two of it for a while.
+func TestIndexMakesRoomInPlace(t *testing.T) {
+	const pages = 10_000
+	hasher, page := batch.NewHasher(1), make([]byte, pager.PageSize)
+	next := func(n int) batch.Hash {
+		binary.LittleEndian.PutUint32(page, uint32(n+1))
+		return hasher.Page(page)
+	}
+	s := newSlots(hasher.Zero(), pages)
+	s.index.reserve(pages, s)
+	first := &s.index.tags[0]
+	for n := range 3 * pages {
+		if n < pages {
+			_, err := s.add(next(n))
+			require.NoError(t, err)
+		} else {
+			s.change(pager.Slot(1+n%pages), next(n))
+		}
+	}
+	s.index.reserve(pages/headroom, s)
+	require.Same(t, first, &s.index.tags[0])
+	for n := range 3 * pages {
+		_, there := s.find(next(n))
+		require.Equal(t, n >= 2*pages, there)
+	}
+}
+
 func TestHeldSlotsKeepTheirContent(t *testing.T) {
 	s := newSlots(batch.Hash{}, 100)
 	h := batch.Hash{1}

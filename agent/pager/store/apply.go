@@ -130,8 +130,8 @@ func (s *Store) vacate(r pager.Run, first pager.Slot) error {
 	s.forget(r)
 	s.slots.grow(uint32(end))
 	for slot := first; slot < first+pager.Slot(r.Pages); slot++ {
-		if *s.slots.refs(slot) > 0 {
-			return fmt.Errorf("%w: new content for slot %d, which %d pages have", batch.ErrCorrupt, slot, *s.slots.refs(slot))
+		if s.slots.refs.Of(slot) > 0 {
+			return fmt.Errorf("%w: new content for slot %d, which %d pages have", batch.ErrCorrupt, slot, s.slots.refs.Of(slot))
 		}
 	}
 	return nil

@@ -48,7 +48,7 @@ func FuzzReceive(f *testing.F) {
 			require.NoError(t, o.Close())
 		}
 		require.LessOrEqual(t, size(t, s), int64(65*pager.PageSize))
-		require.LessOrEqual(t, len(s.slots.slabs), 1)
+		require.LessOrEqual(t, len(s.slots.hashes), 1)
 		left, err := os.ReadDir(dir)
 		require.NoError(t, err)
 		require.Len(t, left, 1)

@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"golang.org/x/sys/unix"
@@ -21,49 +20,27 @@ func (v *View) eachOwed(f func(pager.Slot)) {
 	}
 }
 
-// references are how many pages owed have each slot. Most have one, so they take a byte each: it is the memory that takes the time.
-type references struct {
-	counts []uint8
-	more   map[pager.Slot]int // beyond what a byte holds
-}
-
-func (r *references) add(slot pager.Slot) {
-	if r.counts[slot] < math.MaxUint8 {
-		r.counts[slot]++
-	} else {
-		r.more[slot]++
-	}
-}
-
-// drop says whether it was the last.
-func (r *references) drop(slot pager.Slot) bool {
-	if r.more[slot] > 0 {
-		r.more[slot]--
-		return false
-	}
-	r.counts[slot]--
-	return r.counts[slot] == 0
-}
-
 // count counts the references to all slots, and finds those that have none. The caller holds changing.
 func (s *Sealed) count() {
 	if s.refs != nil {
 		return
 	}
-	s.refs = &references{counts: make([]uint8, s.table.header.Slots), more: map[pager.Slot]int{}}
+	slots := pager.Slot(s.table.header.Slots)
+	s.refs = &pager.Counts{}
+	s.refs.Grow(int(slots))
 	for _, v := range s.views {
-		v.eachOwed(s.refs.add)
+		v.eachOwed(s.refs.Add)
 	}
-	for slot, n := range s.refs.counts {
-		if n == 0 {
-			s.idle = append(s.idle, pager.Slot(slot))
+	for slot := range slots {
+		if s.refs.Of(slot) == 0 {
+			s.idle = append(s.idle, slot)
 		}
 	}
 }
 
 // release takes back a reference to a slot, once they are counted. The caller holds changing.
 func (s *Sealed) release(slot pager.Slot) {
-	if s.refs != nil && s.refs.drop(slot) {
+	if s.refs != nil && s.refs.Drop(slot) {
 		s.idle = append(s.idle, slot)
 	}
 }

@@ -37,9 +37,9 @@ type Sealed struct {
 	present *bitmap  // a bit a slot; nil if all content is there
 	gone    *bitmap  // a bit an entry
 
-	changing sync.Mutex   // held by who changes what is owed; taken before mu
-	refs     *references  // guarded by changing; nil until they are first needed
-	idle     []pager.Slot // guarded by changing: slots to which nothing refers any more and whose memory wasn't given back
+	changing sync.Mutex    // held by who changes what is owed; taken before mu
+	refs     *pager.Counts // guarded by changing; nil until they are first needed
+	idle     []pager.Slot  // guarded by changing: slots to which nothing refers any more and whose memory wasn't given back
 
 	mu    sync.RWMutex
 	views map[int]*View // guarded by mu
