@@ -31,8 +31,8 @@ func newBenchVolume() *cobra.Command {
 moves to the other site, and back. After each move it compares all files with what it has written. The lab is taken down however it ends.
 Needs root.
 
---against does the same by other means: "rsync" copies the volume while the pod writes and once more when it has stopped; "files-last"
-is drover, when it sends no file before the freeze.`,
+--against does the same by other means: "rsync" copies the volume while the pod writes and once more when it has stopped, and then
+both it and drover bring over the very same changes; "files-last" is drover, when it sends no file before the freeze.`,
 		Example: `  drover bench volume --files 2000 --size 200MiB --runs 1
   drover bench volume --files 20000 --size 2GiB --churn 1%/s --wan 200mbit/50ms --runs 3 --against rsync,files-last -o json`,
 		Args: cobra.NoArgs,
@@ -134,6 +134,11 @@ func showBenchVolume(out io.Writer, r migration.VolumeResult) {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", a.Name, duration(a.PresyncMS), milliseconds(a.FinalMS), size(a.Bytes))
 	}
 	_ = t.Flush()
+	for _, a := range m.Against {
+		if s := a.SameChanges; s != nil {
+			fmt.Fprintf(out, "\nthe same changes, of 10 s: %s by drover, %s by %s\n", size(s.DroverBytes), size(s.RsyncBytes), a.Name)
+		}
+	}
 	fmt.Fprintln(out)
 	_ = fields(out,
 		[2]string{"client gap", milliseconds(m.ClientGapMS)},

@@ -31,6 +31,14 @@ type VolumeRival struct {
 	PresyncMS float64 `json:"presync_ms"` // while the pod ran
 	FinalMS   float64 `json:"final_ms"`   // when it had stopped
 	Bytes     int64   `json:"bytes"`
+
+	SameChanges *SameChanges `json:"same_changes,omitempty"` // of rsync
+}
+
+// SameChanges is what crosses, both ways and in bytes of IP packets, to bring a copy up to date after the pod has written for 10 s.
+type SameChanges struct {
+	RsyncBytes  int64 `json:"rsync_bytes"`
+	DroverBytes int64 `json:"drover_bytes"` // of a whole move, with the pod's memory
 }
 
 // medianVolume is the run whose every number is the median of the runs'; trees must have been equal in all.
@@ -62,6 +70,12 @@ func medianVolume(runs []VolumeTrial) *VolumeTrial {
 			FinalMS:   number(func(t VolumeTrial) float64 { return at(t.Against, i).FinalMS }),
 			Bytes:     count(func(t VolumeTrial) int64 { return at(t.Against, i).Bytes }),
 		})
+		if a.SameChanges != nil {
+			m.Against[i].SameChanges = &SameChanges{
+				RsyncBytes:  count(func(t VolumeTrial) int64 { return t.Against[i].SameChanges.RsyncBytes }),
+				DroverBytes: count(func(t VolumeTrial) int64 { return t.Against[i].SameChanges.DroverBytes }),
+			}
+		}
 	}
 	return m
 }
