@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
@@ -52,6 +53,7 @@ func (p *packer) shipContent(e *entry, r record) error {
 		now = had.resized(e.size)
 	}
 	now.entry = xxh3.Hash128Seed(e.encode(nil), p.has.seed)
+	now.followed = r.born != 0 && time.Since(time.Unix(0, r.born)) > tick // while it is open no other gets its number
 	e.keep = keep
 	p.due = e
 	if !keep || now.entry != had.entry {
@@ -93,7 +95,7 @@ func (p *packer) content(kind byte, payload ...[]byte) error {
 // knowsWritten says that the hints tell all that differs between a file and what the receiver has under its name.
 func (p *packer) knowsWritten(name string, old, r record) bool {
 	mapped := p.hints.Force != nil && p.hints.Force(name)
-	return p.hints.Written != nil && !mapped && old.ino == r.ino && !old.linked() && !r.linked()
+	return p.hints.Written != nil && !mapped && p.has.files[name].followed && r.is(old) && !old.linked() && !r.linked()
 }
 
 // shipWritten compares only those blocks of a file that were written since the receiver got it.

@@ -39,6 +39,8 @@ type content struct {
 	entry  blockSum
 	size   int64
 	pieces []piece // sorted
+	// followed says that the sums are of the file that the last round found, and that no later one can be taken for it.
+	followed bool
 }
 
 // piece is chunkBlocks blocks, or up to the file's end.

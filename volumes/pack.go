@@ -319,15 +319,14 @@ func (p *packer) complete(e *entry, r record) error {
 	if err != nil {
 		return err
 	}
-	var st unix.Stat_t
-	if err := unix.Fstatat(dir, base, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	now, err := recordAt(dir, base, time.Time{})
+	if err != nil {
 		return err
 	}
-	now := recordOf(&st, time.Time{})
-	if now.ino != r.ino || now.kind() != r.kind() || now.rdev != r.rdev {
+	if !now.is(r) || now.kind() != r.kind() || now.rdev != r.rdev {
 		return unix.ENOENT // another file has its name
 	}
-	e.mode, e.uid, e.gid, e.mtime = st.Mode, st.Uid, st.Gid, st.Mtim
+	e.mode, e.uid, e.gid, e.mtime = now.mode, now.uid, now.gid, now.mtime
 	if r.kind() == unix.S_IFLNK {
 		buf := make([]byte, unix.PathMax)
 		n, err := unix.Readlinkat(dir, base, buf)

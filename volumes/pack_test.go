@@ -3,6 +3,7 @@ package volumes
 import (
 	"bytes"
 	"errors"
+	"math"
 	"os"
 	"path/filepath"
 	"sync"
@@ -315,6 +316,7 @@ func TestOnlyWhatWasWrittenIsRead(t *testing.T) {
 	const size, never = 300*blockSize + 10, 1<<63 - 1
 	name := filepath.Join(from, "table")
 	require.NoError(t, os.WriteFile(name, bytes.Repeat([]byte{1}, size), 0o600))
+	settle(t)
 	require.EqualValues(t, size, read(never), "the first time")
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -329,4 +331,43 @@ func TestOnlyWhatWasWrittenIsRead(t *testing.T) {
 	require.NoError(t, os.WriteFile(name+".new", bytes.Repeat([]byte{3}, size), 0o600))
 	require.NoError(t, os.Rename(name+".new", name))
 	require.EqualValues(t, size, read(never), "another file has the name")
+}
+
+// Nothing tells of the holes in a new file: they were not written.
+func TestANewFileWithAnOldNumberIsReadWhole(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	name := filepath.Join(from, "table")
+	require.NoError(t, os.WriteFile(name, noise(2*blockSize), 0o600))
+	settle(t)
+	w, err := OpenWatch(from)
+	require.NoError(t, err)
+	defer w.Close()
+	known, _ := shipWatched(t, w, to, Manifest{}, Hints{})
+	require.NoError(t, os.Remove(name))
+	f, err := os.Create(name)
+	require.NoError(t, err)
+	_, err = f.WriteAt(noise(blockSize), blockSize)
+	require.NoError(t, errors.Join(err, f.Close()))
+	reuseNumber(t, known, "table", from, "table")
+	shipWatched(t, w, to, known, Hints{Written: func(uint64) ([][2]int64, int64) { return [][2]int64{{blockSize, 2 * blockSize}}, math.MaxInt64 }})
+	requireSameTree(t, from, to)
+}
+
+func shipWatched(t *testing.T, w *Watch, to string, since Manifest, hints Hints) (Manifest, Stats) {
+	t.Helper()
+	var wire bytes.Buffer
+	now, stats, err := w.Pack(t.Context(), &wire, since, hints)
+	require.NoError(t, err)
+	require.NoError(t, Apply(t.Context(), &wire, to))
+	return now, stats
+}
+
+// reuseNumber has it that a file in dir has got the inode number of one that was known, on any file system.
+func reuseNumber(t *testing.T, known Manifest, old, dir, name string) {
+	t.Helper()
+	var st unix.Stat_t
+	require.NoError(t, unix.Lstat(filepath.Join(dir, name), &st))
+	r := known.files[old]
+	r.ino = st.Ino
+	known.files[old] = r
 }

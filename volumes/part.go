@@ -109,12 +109,11 @@ func (p *part) look(t *tree, name string) error {
 	if !old.isDir() {
 		return p.now.file(dir, base, name)
 	}
-	var st unix.Stat_t
-	if err := unix.Fstatat(dir, base, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	r, err := recordAt(dir, base, p.now.started)
+	if err != nil {
 		return err
 	}
-	r := recordOf(&st, p.now.started)
-	if r.ino != old.ino || !r.isDir() || !p.listed[name] && !r.same(old) { // all that was below it may be gone
+	if !r.is(old) || !r.isDir() || !p.listed[name] && !r.same(old) { // all that was below it may be gone
 		return errBeyond
 	}
 	if p.now.add(name, r); !p.listed[name] {

@@ -60,7 +60,8 @@ type record struct {
 	mode, uid, gid   uint32
 	size, blocks     int64
 	mtime, ctime     unix.Timespec
-	unsure           bool // shipped in a state that can't be told from a later one: ship it again
+	born             int64 // in nanoseconds since 1970; 0 if the file system doesn't tell, or a peer has described it
+	unsure           bool  // shipped in a state that can't be told from a later one: ship it again
 }
 
 // same says if nothing of what the receiver has of old needs to change.
@@ -69,6 +70,9 @@ func (r record) same(old record) bool {
 	r.blocks = old.blocks // settled by the file system when it writes back
 	return r == old
 }
+
+// is says that two records are of one file. Its number alone doesn't: ext4 gives that of a removed file to the next that is made.
+func (r *record) is(other record) bool { return r.ino == other.ino && r.born == other.born }
 
 func (r *record) kind() uint32 { return r.mode & unix.S_IFMT }
 func (r *record) isDir() bool  { return r.kind() == unix.S_IFDIR }
@@ -103,21 +107,31 @@ func (m Manifest) Trust() {
 // at CONFIG_HZ=100, before the fine-grained stamps of Linux 6.13.
 const tick = 50 * time.Millisecond
 
-func recordOf(st *unix.Stat_t, started time.Time) record {
+// recordAt looks at a name in a directory, or with "" at the directory, for a scan that started at some time.
+func recordAt(dir int, base string, started time.Time) (record, error) {
+	var st unix.Statx_t
+	const how = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_EMPTY_PATH
+	if err := unix.Statx(dir, base, how, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st); err != nil {
+		return record{}, err
+	}
+	timespec := func(t unix.StatxTimestamp) unix.Timespec { return unix.Timespec{Sec: t.Sec, Nsec: int64(t.Nsec)} }
 	r := record{
-		ino: st.Ino, nlink: uint64(st.Nlink), rdev: uint64(st.Rdev), mode: st.Mode, uid: st.Uid, gid: st.Gid, //nolint:unconvert // types differ by architecture
-		size: st.Size, blocks: st.Blocks, mtime: st.Mtim, ctime: st.Ctim,
+		ino: st.Ino, nlink: uint64(st.Nlink), rdev: unix.Mkdev(st.Rdev_major, st.Rdev_minor), mode: uint32(st.Mode), uid: st.Uid, gid: st.Gid,
+		size: int64(st.Size), blocks: int64(st.Blocks), mtime: timespec(st.Mtime), ctime: timespec(st.Ctime),
+	}
+	if st.Mask&unix.STATX_BTIME != 0 {
+		r.born = st.Btime.Sec*1e9 + int64(st.Btime.Nsec)
 	}
 	if r.isWhiteout() {
 		// Overlayfs makes all whiteouts names of one inode, which changes with every new name.
-		return record{mode: r.mode & unix.S_IFMT}
+		return record{mode: r.mode & unix.S_IFMT}, nil
 	}
 	margin := tick
-	if st.Ctim.Nsec == 0 {
+	if r.ctime.Nsec == 0 {
 		margin = 2 * time.Second // maybe a file system that counts seconds, as ext4 does with inodes of 128 bytes
 	}
-	r.unsure = time.Unix(st.Ctim.Unix()).After(started.Add(-margin))
-	return r
+	r.unsure = time.Unix(r.ctime.Unix()).After(started.Add(-margin))
+	return r, nil
 }
 
 // Scan looks at all of an upper, which may change meanwhile, and reads no content.
@@ -152,11 +166,11 @@ func (s *scanner) directory(dir *os.File, name string) error {
 		return fmt.Errorf("%w: a path of %d bytes, the longest that can be moved is %d: %s", ErrTooLarge, len(name), maxPath, shorten(name))
 	}
 	fd := int(dir.Fd())
-	var st unix.Stat_t
-	if err := unix.Fstat(fd, &st); err != nil {
+	r, err := recordAt(fd, "", s.started)
+	if err != nil {
 		return err
 	}
-	s.add(name, recordOf(&st, s.started))
+	s.add(name, r)
 	names, err := dir.Readdirnames(-1)
 	if err != nil && !errors.Is(err, unix.ENOENT) { // deleted meanwhile
 		return err
@@ -175,12 +189,12 @@ func (s *scanner) directory(dir *os.File, name string) error {
 }
 
 func (s *scanner) file(dir int, base, name string) error {
-	var st unix.Stat_t
-	if err := unix.Fstatat(dir, base, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+	r, err := recordAt(dir, base, s.started)
+	if err != nil {
 		return unlessGone(fmt.Errorf("%s: %w", name, err))
 	}
-	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
-		s.add(name, recordOf(&st, s.started))
+	if !r.isDir() {
+		s.add(name, r)
 		return nil
 	}
 	sub, err := openBeneath(dir, base, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW)
