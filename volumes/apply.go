@@ -23,12 +23,6 @@ func Apply(ctx context.Context, r io.Reader, upper string) error {
 	return applied(ctx, r, upper, false)
 }
 
-// Reapply is Apply for who knows that the upper is what the snapshot continues, or what an Apply or Reapply of the same snapshot has
-// left that was interrupted, or whose work was lost with the power. Directories that the snapshot doesn't name may then have a later time.
-func Reapply(ctx context.Context, r io.Reader, upper string) error {
-	return applied(ctx, r, upper, true)
-}
-
 func applied(ctx context.Context, r io.Reader, upper string, again bool) error {
 	path, err := filepath.EvalSymlinks(upper)
 	if err == nil {
@@ -53,8 +47,8 @@ func apply(ctx context.Context, r io.Reader, upper string, again bool) error {
 		return err
 	}
 	defer t.close()
-	a := &applier{placer: newPlacer(t, true), in: frames, limits: Limits{}.withDefaults(), again: again}
-	if err := a.begin(upper); err != nil {
+	a := &applier{placer: newPlacer(t, true), upper: upper, in: frames, limits: Limits{}.withDefaults(), again: again}
+	if err := a.begin(); err != nil {
 		return err
 	}
 	for {
@@ -97,21 +91,23 @@ func checkNotMounted(upper string) error {
 
 type applier struct {
 	*placer
+	upper   string
 	in      *frameReader
 	limits  Limits
-	entries bool // the first entry has come
-	again   bool // some of it may have been applied before
+	token   string // of the once frame, if that has come
+	entries bool   // the first entry has come
+	again   bool   // some of it may have been applied before
 }
 
 // begin reads the base frame and sees to it that the upper is that base.
-func (a *applier) begin(upper string) error {
+func (a *applier) begin() error {
 	if err := a.in.next(); err != nil {
 		return err
 	}
 	if a.in.kind != frameBase || len(a.in.payload) != 0 && len(a.in.payload) != 32 {
 		return fmt.Errorf("%w: it doesn't say what it continues", ErrCorrupt)
 	}
-	last, err := os.ReadFile(roundFile(upper))
+	last, err := os.ReadFile(roundFile(a.upper))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -119,17 +115,29 @@ func (a *applier) begin(upper string) error {
 	if known && !a.again && string(last) != hex.EncodeToString(a.in.payload) {
 		return fmt.Errorf("%w: it continues another snapshot than the one applied last: send a complete one", ErrCorrupt)
 	}
-	if err := os.Remove(roundFile(upper)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if len(a.in.payload) == 0 {
+		return a.empty(a.upper)
+	}
+	return removeNote(roundFile(a.upper))
+}
+
+// empty deletes all that the tree of an upper holds, and what is noted of how it came about.
+func (t *tree) empty(upper string) error {
+	if err := errors.Join(removeNote(roundFile(upper)), removeNote(onceFile(upper))); err != nil {
 		return err
 	}
-	if len(a.in.payload) > 0 {
-		return nil
-	}
-	fd, err := unix.Openat(a.root, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Openat(t.root, ".", unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return err
 	}
 	return emptyDir(os.NewFile(uintptr(fd), upper))
+}
+
+func removeNote(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (a *applier) step() error {
@@ -155,10 +163,14 @@ func (a *applier) step() error {
 		if err := errors.Join(checkPath(from), checkPath(to)); err != nil {
 			return err
 		}
-		if a.again && a.has(to) { // nothing had that name
+		if a.again && (a.has(to) || !a.has(from)) { // it was moved, and an entry may have been replacing it
 			return nil
 		}
 		return a.move(from, to)
+	case frameOnce:
+		return a.once()
+	case frameOnward:
+		return a.onward()
 	case frameEntry:
 		a.entries = true
 		e, err := decodeEntry(a.in.payload)

@@ -65,7 +65,7 @@ func (m *mutator) change(t testing.TB) {
 func (m *mutator) try() (string, error) {
 	p := m.name()
 	_ = os.MkdirAll(filepath.Dir(p), 0o755)
-	switch m.IntN(17) {
+	switch m.IntN(22) {
 	case 0:
 		return "mkdir", os.MkdirAll(p, 0o755)
 	case 1:
@@ -107,8 +107,44 @@ func (m *mutator) try() (string, error) {
 		return "truncate", os.Truncate(m.existing(), m.Int64N(10000))
 	case 15:
 		return "append", m.appendTo(m.existing())
+	case 16:
+		return "rotate", m.rotate(p)
+	case 17:
+		return "exchange", unix.Renameat2(unix.AT_FDCWD, m.below(), unix.AT_FDCWD, m.below(), unix.RENAME_EXCHANGE)
+	case 18:
+		return "rename over", unix.Rename(m.below(), m.below())
+	case 19:
+		return "nest", m.nest(m.below())
+	case 20:
+		return "new version", errors.Join(m.write(p+".new"), unix.Rename(p+".new", m.below()))
 	}
 	return m.trySuper(p)
+}
+
+// below is something that exists, but for the root.
+func (m *mutator) below() string {
+	if e := m.existing(); e != m.root {
+		return e
+	}
+	return m.name()
+}
+
+// rotate has each of some files take the name of the one before, and begins the last anew.
+func (m *mutator) rotate(to string) error {
+	for range 1 + m.IntN(3) {
+		from := m.below()
+		if err := unix.Rename(from, to); err != nil {
+			return err
+		}
+		to = from
+	}
+	return m.write(to)
+}
+
+// nest puts something into a directory that takes its name.
+func (m *mutator) nest(p string) error {
+	aside := filepath.Join(m.root, "aside")
+	return errors.Join(unix.Rename(p, aside), os.Mkdir(p, 0o755), unix.Rename(aside, filepath.Join(p, "a")))
 }
 
 func (m *mutator) trySuper(p string) (string, error) {

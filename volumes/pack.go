@@ -105,19 +105,8 @@ func (p *packer) run() error {
 	if err := p.out.frame(frameBase, base); err != nil {
 		return err
 	}
-	for _, m := range p.now.moved(p.since) {
-		if err := p.out.frame(frameMoved, []byte(m.from+"\x00"+m.to)); err != nil {
-			return err
-		}
-		p.since.files[m.to], p.has.files[m.to] = p.since.files[m.from], p.has.files[m.from]
-		delete(p.since.files, m.from)
-		delete(p.has.files, m.from)
-	}
-	for _, name := range p.now.gone(p.since) {
-		p.stats.Deleted++
-		if err := p.out.frame(frameDeleted, []byte(name)); err != nil {
-			return err
-		}
+	if err := p.shipNames(); err != nil {
+		return err
 	}
 	changed := p.now.changed(p.since, p.hints.Force)
 	defer p.ahead.close()
@@ -131,14 +120,26 @@ func (p *packer) run() error {
 		if err != nil && !isGone(err) {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if err != nil { // the receiver has what it had, or nothing
-			r := p.now.files[name]
-			r.unsure = true
-			p.now.files[name] = r
-			delete(p.has.files, name)
+		if err != nil {
+			p.missed(name)
 		}
 	}
 	return nil
+}
+
+// missed notes that a file was gone when its turn came: the receiver has what it had, or nothing. What it had of a file with one name
+// stays known, since that may only have got another.
+func (p *packer) missed(name string) {
+	r, old := p.now.files[name], p.since.files[name]
+	r.unsure = true
+	p.now.files[name] = r
+	had, ok := p.has.files[name]
+	if !ok || !r.isPlain() || !old.isPlain() {
+		delete(p.has.files, name)
+		return
+	}
+	had.followed = false
+	p.has.files[name] = had
 }
 
 // base is the payload of the base frame of a snapshot since m.
@@ -150,33 +151,6 @@ func (m Manifest) base() ([]byte, error) {
 		return make([]byte, 32), nil
 	}
 	return hex.DecodeString(hexOf(m.round))
-}
-
-// move is another name for a file.
-type move struct{ from, to string }
-
-// moved returns the files that the receiver has under a name which is gone, and that have one now which it doesn't know: logs that were rotated, and
-// those that a database uses again. That an inode number may be of another file by now does no harm: what differs is written.
-func (m Manifest) moved(since Manifest) []move {
-	plain := func(r record) bool { return r.kind() == unix.S_IFREG && !r.linked() }
-	left := make(map[uint64]string)
-	for name, r := range since.files {
-		_, there := m.files[name]
-		if _, has := since.has.files[name]; has && !there && plain(r) {
-			left[r.ino] = name
-		}
-	}
-	var moved []move
-	for _, name := range m.order {
-		r := m.files[name]
-		from, ok := left[r.ino]
-		dir, known := since.files[path.Dir(name)]
-		if _, had := since.files[name]; ok && !had && plain(r) && known && dir.isDir() {
-			moved = append(moved, move{from, name})
-			delete(left, r.ino)
-		}
-	}
-	return moved
 }
 
 // gone returns the paths that since has and m hasn't, sorted, without those below another one of them.

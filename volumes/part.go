@@ -57,7 +57,7 @@ func (p *part) choose(touched Inodes) {
 	for name, r := range p.whole.files {
 		// A doubt about a file that was read can wait: whoever has written on has it open, or the kernel tells of its closing. That may
 		// be later, for a process that is just ending.
-		if touched[r.ino] || r.unsure && !p.wasRead(name, r) {
+		if touched[r.ino] || r.unsure && !p.whole.has.files[name].followed {
 			files[name] = r
 			if r.isDir() {
 				p.listed[name] = true
@@ -73,12 +73,6 @@ func (p *part) choose(touched Inodes) {
 	}
 	p.addNames(files, touched)
 	p.before = Manifest{files: files, order: slices.SortedFunc(maps.Keys(files), comparePaths), round: p.whole.round, has: p.whole.has}
-}
-
-// wasRead says that a name is of a regular file which a round has read to its end.
-func (p *part) wasRead(name string, r record) bool {
-	_, has := p.whole.has.files[name]
-	return has && r.kind() == unix.S_IFREG
 }
 
 // addNames adds the other names of those files that have several, and counts them as touched.

@@ -31,8 +31,9 @@ func TestReapplyGoesOnFromAnywhere(t *testing.T) {
 			var err error
 			known, _, err = Pack(t.Context(), &snapshot, m.root, known, nil)
 			require.NoError(t, err)
+			ends := frameEnds(t, snapshot.Bytes())
 			for range m.IntN(4) {
-				cut := m.IntN(snapshot.Len() + 1)
+				cut := ends[m.IntN(len(ends))] - m.IntN(2) // most bytes are content, on which little depends
 				if err := Reapply(t.Context(), bytes.NewReader(snapshot.Bytes()[:cut]), to); cut < snapshot.Len() {
 					require.Error(t, err)
 				}

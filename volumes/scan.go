@@ -80,6 +80,7 @@ func (r *record) isDir() bool  { return r.kind() == unix.S_IFDIR }
 // isWhiteout says if it hides a name of the layers below: overlayfs.rst, "Whiteouts and opaque directories".
 func (r *record) isWhiteout() bool { return r.kind() == unix.S_IFCHR && r.rdev == 0 }
 func (r *record) linked() bool     { return r.nlink > 1 && !r.isDir() && !r.isWhiteout() }
+func (r *record) isPlain() bool    { return r.kind() == unix.S_IFREG && !r.linked() }
 
 // Doubt has the next round look again at what has changed since a time: a write that was under way then may have gone on while the file
 // was read. The kernel notes in a file when a write begins, and not when it ends.

@@ -19,8 +19,10 @@ import (
 //
 //	base     first: the SHA-256 of the snapshot that this one continues, zeros if the receiver's state is known
 //	         otherwise, nothing if it is complete and the receiver must empty its upper first
-//	moved    the path of a regular file, a zero, and the path that it has now; all of these come first
-//	deleted  a path that is gone, with all below it; all of these come before the first entry
+//	moved    the path of a regular file, a zero, and a path that nothing has; missing directories are made
+//	deleted  a path that is gone, with all below it; these two come before the first entry
+//	once     a token that no other snapshot has: the moves and deletions from here on must not be repeated...
+//	onward   ...once anything behind this frame was done, which gives names that they free to other files
 //	entry    a file of any type, its directory before it, the target of a hard link before the link
 //	chunk    eight bytes of offset and content of the regular file that the last entry described; what no
 //	         chunk covers is as it was if the entry keeps its content, else a hole
@@ -35,6 +37,8 @@ const (
 	frameBase    = 'b'
 	frameMoved   = 'm'
 	frameDeleted = 'd'
+	frameOnce    = 'o'
+	frameOnward  = 'w'
 	frameEntry   = 'e'
 	frameChunk   = 'c'
 	frameHole    = 'h'

@@ -112,6 +112,28 @@ func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 	require.False(t, complete, "the queue was too short")
 }
 
+func TestAWatchSendsOnlyTheNameOfWhatWasRenamed(t *testing.T) {
+	for name, script := range renames() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			w := newWatched(t)
+			furnish(t, w.from)
+			settle(t)
+			w.ship(nil)
+			shell(t, w.from, script)
+			for range 2 {
+				var stats Stats
+				w.known, stats = shipWatched(t, w.Watch, w.to, w.known, Hints{Open: Inodes{}})
+				requireSameTree(t, w.from, w.to)
+				require.Less(t, stats.Bytes, int64(blockSize))
+				if strings.Contains(name, "rotated") {
+					require.Less(t, stats.Scanned, crowd/2)
+				}
+			}
+		})
+	}
+}
+
 func TestWhatIsTrustedIsNotReadAgain(t *testing.T) {
 	w := newWatched(t)
 	w.write("1/1")
