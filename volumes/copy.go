@@ -2,20 +2,106 @@ package volumes
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 )
 
-// Copy makes an upper, which must not be mounted, what another directory is, in which nothing may change meanwhile.
+// Copy makes an upper, which must not be mounted, what another directory is, in which nothing may change meanwhile. Holes stay holes, and
+// where the file system can, as XFS and Btrfs, the two share their blocks. Copy doesn't wait for the disk: see SyncFS.
 func Copy(ctx context.Context, from, to string) error {
-	r, w := io.Pipe()
-	packed := make(chan error, 1)
-	go func() {
-		_, _, err := Pack(ctx, w, from, Manifest{}, nil)
-		w.CloseWithError(err)
-		packed <- err
-	}()
-	err := Apply(ctx, r, to)
-	_ = r.Close() // so that Pack ends
-	return errors.Join(err, <-packed)
+	upper, err := filepath.EvalSymlinks(to)
+	if err == nil {
+		err = copyTree(ctx, from, upper)
+	}
+	if err != nil {
+		return fmt.Errorf("copying %s to %s: %w", from, to, explainFull(err, to))
+	}
+	return nil
+}
+
+func copyTree(ctx context.Context, from, upper string) error {
+	if err := checkNotMounted(upper); err != nil {
+		return err
+	}
+	all, err := Scan(ctx, from)
+	if err != nil {
+		return err
+	}
+	source, err := openTree(from)
+	if err != nil {
+		return err
+	}
+	defer source.close()
+	target, err := openTree(upper)
+	if err != nil {
+		return err
+	}
+	defer target.close()
+	if err := target.empty(upper); err != nil {
+		return err
+	}
+	c := copier{from: source, to: newPlacer(target, true), names: make(map[uint64]string)}
+	for _, name := range all.order {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err := c.file(ctx, name, all.files[name]); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return c.to.finish()
+}
+
+type copier struct {
+	from  *tree
+	to    *placer
+	names map[uint64]string // the first of each file that has several
+}
+
+// file copies one of any type.
+func (c *copier) file(ctx context.Context, name string, r record) error {
+	if r.linked() {
+		if first, ok := c.names[r.ino]; ok {
+			return c.to.place(&entry{path: name, hard: true, link: first}, nil)
+		}
+		c.names[r.ino] = name
+	}
+	e := &entry{path: name, rdev: r.rdev}
+	if err := c.from.complete(e, r); err != nil {
+		return err
+	}
+	return c.to.place(e, func(to *os.File) error {
+		from, err := c.from.openRecorded(name, r)
+		if err != nil {
+			return err
+		}
+		defer from.Close()
+		return copyContent(ctx, to, from, r.size)
+	})
+}
+
+// copyContent fills an empty file. Between files package io has the kernel copy (copy_file_range(2)), which shares blocks where it can.
+func copyContent(ctx context.Context, to, from *os.File, size int64) error {
+	const step = 64 << 20 // so much is copied until the context is asked again
+	for at := int64(0); ctx.Err() == nil; {
+		data, hole, err := nextData(from, at)
+		if err != nil {
+			return err
+		}
+		if data >= size {
+			return to.Truncate(size)
+		}
+		at = min(hole, size, data+step)
+		for _, f := range []*os.File{to, from} {
+			if _, err := f.Seek(data, io.SeekStart); err != nil {
+				return err
+			}
+		}
+		if _, err := io.CopyN(to, from, at-data); err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
 }

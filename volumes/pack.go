@@ -288,8 +288,8 @@ func (p *packer) entry(e *entry) error {
 }
 
 // complete adds to e what isn't in its record.
-func (p *packer) complete(e *entry, r record) error {
-	dir, base, err := p.parent(e.path)
+func (t *tree) complete(e *entry, r record) error {
+	dir, base, err := t.parent(e.path)
 	if err != nil {
 		return err
 	}

@@ -58,20 +58,25 @@ func (a *readAhead) close() {
 	}
 }
 
-// openFile opens the file of a record, and no other that a running pod may have put in its place meanwhile.
+// openFile is openRecorded, unless that was done ahead.
 func (p *packer) openFile(name string, r record) (*os.File, error) {
 	if f := p.ahead.take(name); f != nil {
 		return f, nil
 	}
+	return p.openRecorded(name, r)
+}
+
+// openRecorded opens the file of a record, and no other that a running pod may have put in its place meanwhile.
+func (t *tree) openRecorded(name string, r record) (*os.File, error) {
 	is := func(st *unix.Stat_t) error {
 		if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Ino != r.ino {
 			return unix.ENOENT
 		}
 		return nil
 	}
-	f, err := p.openRegular(name, unix.O_RDONLY|unix.O_NOATIME, is) // to note the access would be a write to the disk
+	f, err := t.openRegular(name, unix.O_RDONLY|unix.O_NOATIME, is) // to note the access would be a write to the disk
 	if errors.Is(err, unix.EPERM) {                                 // only its owner may
-		return p.openRegular(name, unix.O_RDONLY, is)
+		return t.openRegular(name, unix.O_RDONLY, is)
 	}
 	return f, err
 }
