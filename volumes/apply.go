@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,10 @@ func apply(ctx context.Context, r io.Reader, upper string, again bool) error {
 		return err
 	}
 	defer t.close()
-	a := &applier{placer: newPlacer(t, true), upper: upper, in: frames, limits: Limits{}.withDefaults(), again: again}
+	if frames.room, err = t.capacity(); err != nil {
+		return err
+	}
+	a := &applier{placer: newPlacer(t, true), upper: upper, in: frames, again: again}
 	if err := a.begin(); err != nil {
 		return err
 	}
@@ -89,11 +93,23 @@ func checkNotMounted(upper string) error {
 	return nil
 }
 
+// capacity is the size of its file system in bytes, if that has one. A pod's files are bounded by nothing else, and a snapshot names no block
+// twice: one that brings more would go on for ever.
+func (t *tree) capacity() (int64, error) {
+	var st unix.Statfs_t
+	if err := unix.Fstatfs(t.root, &st); err != nil {
+		return 0, fmt.Errorf("asking for the size of its file system: %w", err)
+	}
+	if st.Blocks == 0 {
+		return math.MaxInt64, nil
+	}
+	return int64(st.Blocks) * st.Frsize, nil
+}
+
 type applier struct {
 	*placer
 	upper   string
 	in      *frameReader
-	limits  Limits
 	token   string // of the once frame, if that has come
 	entries bool   // the first entry has come
 	again   bool   // some of it may have been applied before
@@ -177,9 +193,6 @@ func (a *applier) step() error {
 		if err != nil {
 			return err
 		}
-		if err := a.limits.spend(&entry{path: e.path}); err != nil { // of its size, chunks count
-			return err
-		}
 		return a.place(e, func(f *os.File) error { return a.content(f, e) })
 	}
 	return fmt.Errorf("%w: a frame of type %q has no place here", ErrCorrupt, a.in.kind)
@@ -216,9 +229,6 @@ func (a *applier) content(f *os.File, e *entry) error {
 				return fmt.Errorf("making a hole of %d bytes: %w", length, err)
 			}
 			continue
-		}
-		if a.limits.Bytes -= int64(len(data)); a.limits.Bytes < 0 {
-			return fmt.Errorf("%w: more content than is allowed", ErrTooLarge)
 		}
 		if _, err := f.WriteAt(data, int64(offset)); err != nil {
 			return err

@@ -42,5 +42,6 @@
 // as every container engine does: a Debian root file system brings its /dev, and which devices a container may
 // open is decided by its device cgroup, not by the nodes it has. A character device 0:0 is refused: it is overlayfs's
 // whiteout. OCI's own whiteouts are translated into those, in layers, and refused in the tar of a root file system.
-// Set-user-ID bits and file capabilities stay. [Limits] bound how much comes.
+// Set-user-ID bits and file capabilities stay. [Limits] bound how much comes in a layer, the size of the file system how
+// much in a snapshot.
 package volumes

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"math"
 
 	"golang.org/x/sys/unix"
 
@@ -102,11 +103,12 @@ type frameReader struct {
 	buf     []byte
 	kind    byte
 	payload []byte
-	again   bool // the next call returns the same frame
+	room    int64 // bytes of a disk that the frames to come may take
+	again   bool  // the next call returns the same frame
 }
 
 func newFrameReader(r io.Reader) (*frameReader, error) {
-	f := &frameReader{r: r, hash: sha256.New()}
+	f := &frameReader{r: r, hash: sha256.New(), room: math.MaxInt64}
 	magic := make([]byte, len(streamMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return nil, cutShort(err)
@@ -139,6 +141,9 @@ func (f *frameReader) next() error {
 	if size > maxFrame {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrCorrupt, size)
 	}
+	if f.room -= leastRoom(head[0], size); f.room < 0 {
+		return fmt.Errorf("the snapshot is larger than the whole file system: %w", unix.ENOSPC)
+	}
 	if size > len(f.buf) {
 		f.buf = make([]byte, max(size, 2*len(f.buf)))
 	}
@@ -152,6 +157,15 @@ func (f *frameReader) next() error {
 	f.hash.Write(head[:])
 	f.hash.Write(f.payload)
 	return nil
+}
+
+// leastRoom is how many bytes of a disk what a frame describes takes at least.
+func leastRoom(kind byte, size int) int64 {
+	const name = 12 // in a directory of ext4
+	if kind == frameChunk {
+		return int64(max(size-8, name))
+	}
+	return name
 }
 
 // encode appends the entry: numbers as varints, strings with their length before them.

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits bound what one layer or one upper snapshot may bring. Zero fields mean the default.
+// Limits bound what one layer may bring. Zero fields mean the default.
 type Limits struct {
 	Entries int64 // files of all types; default 4,000,000
 	Bytes   int64 // content when unpacked, holes included; default 256 GiB
