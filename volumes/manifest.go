@@ -18,7 +18,8 @@ func Describe(ctx context.Context, dir string) (Manifest, error) {
 	return m, err
 }
 
-// maxDescription bounds what a peer's description of its files may take, in bytes of memory: the sums of 256 GiB.
+// maxDescription bounds what a peer's description of its files may take, in bytes of memory: once for the names, of five million, and once
+// for the sums, of 256 GiB.
 const maxDescription = 1 << 30
 
 // A description is the seed of its sums and then, for each file, its path and numbers as varints, the sum of its entry, and how many
@@ -61,7 +62,10 @@ func appendSum(b []byte, s blockSum) []byte {
 }
 
 // ReadManifest reads what [Manifest.Write] has written. It reads beyond it unless r is a bufio.Reader of 64 KiB.
-func ReadManifest(r io.Reader) (Manifest, error) {
+func ReadManifest(r io.Reader) (Manifest, error) { return readManifest(r, maxDescription) }
+
+// readManifest keeps the sums of those files that fit into so many bytes. The others cross again.
+func readManifest(r io.Reader, room int64) (Manifest, error) {
 	d := describer{in: bufio.NewReaderSize(r, 64<<10), left: maxDescription}
 	m := Manifest{files: make(map[string]record), has: &contents{seed: d.uint(), files: make(map[string]content)}}
 	for d.err == nil {
@@ -75,7 +79,7 @@ func ReadManifest(r io.Reader) (Manifest, error) {
 		if c.size < 0 {
 			return Manifest{}, d.corrupt()
 		}
-		last := int64(-1)
+		last, left := int64(-1), room
 		for range d.uint() {
 			p := piece{index: int64(d.uint())}
 			n := c.blocksOf(p.index)
@@ -83,16 +87,18 @@ func ReadManifest(r io.Reader) (Manifest, error) {
 				return Manifest{}, d.corrupt()
 			}
 			last = p.index
-			if d.left -= n * 16; d.left < 0 {
-				return Manifest{}, fmt.Errorf("the files that a peer has: %w", ErrTooLarge)
-			}
 			p.sums = make([]blockSum, n)
 			for i := range p.sums {
 				p.sums[i] = d.sum()
 			}
-			c.pieces = append(c.pieces, p)
+			if left -= n * 16; left >= 0 {
+				c.pieces = append(c.pieces, p)
+			}
 		}
-		m.files[name], m.has.files[name] = f, c
+		if left >= 0 {
+			m.has.files[name], room = c, left
+		}
+		m.files[name] = f
 		m.order = append(m.order, name)
 	}
 	if d.err != nil {

@@ -63,6 +63,22 @@ func TestNothingIsShippedToWhoHasItAll(t *testing.T) {
 	requireSameTree(t, from, to)
 }
 
+func TestFilesWhoseSumsTakeTooMuchMemoryCrossAgain(t *testing.T) {
+	from, to := t.TempDir(), t.TempDir()
+	furnish(t, from)
+	ship(t, from, to, Manifest{}, nil)
+	there, err := Describe(t.Context(), to)
+	require.NoError(t, err)
+	var wire bytes.Buffer
+	require.NoError(t, there.Write(&wire))
+	known, err := readManifest(&wire, 6*furnitureSize/blockSize*16) // for all but the two in tmp, which come last
+	require.NoError(t, err)
+	shell(t, from, "rm tmp/data")
+	_, stats := ship(t, from, to, known, nil)
+	requireSameTree(t, from, to)
+	require.InDelta(t, furnitureSize, stats.Bytes, blockSize)
+}
+
 func FuzzReadManifest(f *testing.F) {
 	dir := f.TempDir()
 	require.NoError(f, os.WriteFile(filepath.Join(dir, "a"), noise(10_000), 0o644))
