@@ -293,11 +293,11 @@ func (t *tree) complete(e *entry, r record) error {
 	if err != nil {
 		return err
 	}
-	now, err := recordAt(dir, base, time.Time{})
+	now, err := statAt(dir, base)
 	if err != nil {
 		return err
 	}
-	if !now.is(r) || now.kind() != r.kind() || now.rdev != r.rdev {
+	if !r.is(now.scanned(time.Time{})) || now.kind() != r.kind() || now.rdev != r.rdev {
 		return unix.ENOENT // another file has its name
 	}
 	e.mode, e.uid, e.gid, e.mtime = now.mode, now.uid, now.gid, now.mtime

@@ -110,6 +110,12 @@ const tick = 50 * time.Millisecond
 
 // recordAt looks at a name in a directory, or with "" at the directory, for a scan that started at some time.
 func recordAt(dir int, base string, started time.Time) (record, error) {
+	r, err := statAt(dir, base)
+	return r.scanned(started), err
+}
+
+// statAt is all that the kernel tells of it.
+func statAt(dir int, base string) (record, error) {
 	var st unix.Statx_t
 	const how = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_EMPTY_PATH
 	if err := unix.Statx(dir, base, how, unix.STATX_BASIC_STATS|unix.STATX_BTIME, &st); err != nil {
@@ -123,16 +129,21 @@ func recordAt(dir int, base string, started time.Time) (record, error) {
 	if st.Mask&unix.STATX_BTIME != 0 {
 		r.born = st.Btime.Sec*1e9 + int64(st.Btime.Nsec)
 	}
+	return r, nil
+}
+
+// scanned is what a scan that started at some time keeps of it.
+func (r record) scanned(started time.Time) record {
 	if r.isWhiteout() {
 		// Overlayfs makes all whiteouts names of one inode, which changes with every new name.
-		return record{mode: r.mode & unix.S_IFMT}, nil
+		return record{mode: r.mode & unix.S_IFMT}
 	}
 	margin := tick
 	if r.ctime.Nsec == 0 {
 		margin = 2 * time.Second // maybe a file system that counts seconds, as ext4 does with inodes of 128 bytes
 	}
 	r.unsure = time.Unix(r.ctime.Unix()).After(started.Add(-margin))
-	return r, nil
+	return r
 }
 
 // Scan looks at all of an upper, which may change meanwhile, and reads no content.
