@@ -56,14 +56,14 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 	if c.Needs, err = json.Marshal(facts); err != nil {
 		return c, err
 	}
-	draft, err := p.checkpoints.Draft(c.Name, facts.MemoryBytes+facts.UpperBytes)
+	draft, err := p.checkpoints.Draft(c.Name, l.room(facts))
 	if err != nil {
 		return c, checkpointError(what, err)
 	}
 	c.Pod, c.Node = s, p.node
 	c.Since = l.last.Name
 	if err = os.Mkdir(filepath.Join(draft.Dir, filesDir), 0o700); err == nil {
-		c.Taken, c.Paused, err = src.capture(ctx, s, draft.Dir, l, func() { p.reach(ctx, "checkpoint.dumped") })
+		c.Taken, c.Paused, err = src.capture(ctx, s, draft.Dir, l, l.images(facts), func() { p.reach(ctx, "checkpoint.dumped") })
 	}
 	if err == nil && l.memory != nil {
 		c.Pages, err = json.Marshal(l.memory.sum)
@@ -85,8 +85,8 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 }
 
 // capture writes memory and files of one moment of a pod to a directory, and says when that was and for how long the pod stood still.
-// However it ends, the pod goes on. dumped is called when all of it is written, and the pod still frozen.
-func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage, dumped func()) (taken time.Time, paused time.Duration, err error) {
+// However it ends, the pod goes on. CRIU may write up to images bytes. dumped is called when all of it is written, and the pod still frozen.
+func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage, images int64, dumped func()) (taken time.Time, paused time.Duration, err error) {
 	plan := s.goingNowhere(p)
 	if l.memory != nil {
 		plan.Mode, plan.SharedPages = migrate.PreCopy, l.memory.shared
@@ -102,7 +102,11 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 		return taken, 0, err
 	}
 	running := func(ctx context.Context, w io.Writer) error { return l.files.Pack(ctx, w, nil) }
-	if err := s.ahead(ctx, plan, dir, l.memory, func() error { return generation(running) }); err != nil {
+	err = s.ahead(ctx, plan, dir, l.memory, func() error { return generation(running) })
+	if err == nil {
+		err = s.checkpoints.Room(images) // CRIU doesn't look what it leaves to others
+	}
+	if err != nil {
 		return taken, 0, errors.Join(err, s.goOn(context.WithoutCancel(ctx), plan))
 	}
 	dump, err := s.dumpTo(ctx, plan, filepath.Join(dir, "images"))
@@ -218,7 +222,7 @@ func packTo(ctx context.Context, path string, pack func(context.Context, io.Writ
 	if err != nil {
 		return err
 	}
-	w := bufio.NewWriterSize(f, 256<<10)
+	w := bufio.NewWriterSize(&sparing{file: f, spare: checkpoint.Spare}, 256<<10)
 	return errors.Join(pack(ctx, w), w.Flush(), f.Close())
 }
 

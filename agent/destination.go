@@ -68,8 +68,8 @@ func (d destination) ImportLayer(ctx context.Context, p migrate.Plan, digest sta
 	return d.layers.Import(ctx, digest, r)
 }
 
-// sparing is a file that leaves some space of its file system to others: images are memory, and how much the source
-// said that it would send binds nobody.
+// sparing is a file that leaves some space of its file system to others: how much a source has said that it would send binds
+// nobody, and how much a pod has changed isn't known beforehand.
 type sparing struct {
 	file  *os.File
 	spare int64

@@ -26,6 +26,23 @@ type lineage struct {
 	owed   bool      // the other node may not have the last one
 }
 
+// room is how many bytes have to be free for its next checkpoint to begin. The first has all of the pod; how much has changed for a later one
+// shows only while that is written.
+func (l *lineage) room(f migrate.Facts) int64 {
+	if l.last.Name == "" {
+		return f.MemoryBytes + f.UpperBytes
+	}
+	return l.images(f)
+}
+
+// images is how many bytes CRIU writes for each of its checkpoints, at most.
+func (l *lineage) images(f migrate.Facts) int64 {
+	if l.memory != nil && l.memory.shared {
+		return f.ImageBytes
+	}
+	return f.MemoryBytes
+}
+
 // close leaves nothing in the pod. It is of no use any more then.
 func (l *lineage) close() error {
 	if l.memory == nil {

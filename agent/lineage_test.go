@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -82,4 +83,14 @@ func changeBequest(t *testing.T, path string, change func(*bequest)) {
 	var changed bytes.Buffer
 	require.NoError(t, gob.NewEncoder(&changed).Encode(b))
 	require.NoError(t, os.WriteFile(path, changed.Bytes(), 0o600))
+}
+
+func TestOnlyTheFirstOfALineageNeedsRoomForAllOfThePod(t *testing.T) {
+	f := migrate.Facts{UpperBytes: 60 << 30, MemoryBytes: 4 << 30, ImageBytes: 1 << 20}
+	l := &lineage{memory: &pagedLog{shared: true}}
+	require.Equal(t, int64(64<<30), l.room(f))
+	l.last.Name = "first"
+	require.Equal(t, f.ImageBytes, l.room(f))
+	l.memory = nil
+	require.Equal(t, f.MemoryBytes, l.room(f), "all memory is in the images of each")
 }

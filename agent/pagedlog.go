@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/memory"
@@ -48,8 +49,9 @@ func (g *pagedLog) begin(ctx context.Context, s source, plan migrate.Plan, dir s
 		return err
 	}
 	g.next++
+	pages := &sparing{file: g.file, spare: checkpoint.Spare}
 	if g.memory != nil {
-		g.memory.sender.Continue(g.file)
+		g.memory.sender.Continue(pages)
 		return nil
 	}
 	c, err := s.runtime.Checkpoint(plan.Pod.UID)
@@ -57,7 +59,7 @@ func (g *pagedLog) begin(ctx context.Context, s source, plan migrate.Plan, dir s
 		return err
 	}
 	g.of = memoryOf(c)
-	g.memory, err = s.openMemory(ctx, plan, g.file, g.known)
+	g.memory, err = s.openMemory(ctx, plan, pages, g.known)
 	g.known = nil
 	return err
 }

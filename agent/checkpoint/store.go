@@ -28,8 +28,8 @@ var (
 	ErrDamaged  = errors.New("its files are not what they were")
 )
 
-// spare is how much of the file system checkpoints leave to others, in bytes.
-const spare = 1 << 30
+// Spare is how much of the file system checkpoints leave to others, in bytes.
+const Spare = 1 << 30
 
 // draftSuffix ends the directories of those that aren't whole yet. No name may.
 const draftSuffix = ".draft"
@@ -195,7 +195,7 @@ type Draft struct {
 	over  bool // guarded by store.mu
 }
 
-// Draft begins a checkpoint of at most that many bytes. Commit ends it, or Discard.
+// Draft begins a checkpoint if there is room for that many bytes. Who writes more has to leave [Spare] free. Commit ends it, or Discard.
 func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("a checkpoint can't be named %q: up to 200 lower-case letters, digits, and between them '-' and '.'", name)
@@ -203,7 +203,7 @@ func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	if strings.HasSuffix(name, draftSuffix) {
 		return nil, fmt.Errorf("a checkpoint can't be named %q: that is what unfinished ones are called", name)
 	}
-	if err := s.room(bytes); err != nil {
+	if err := s.Room(bytes); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
@@ -219,13 +219,14 @@ func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	return d, nil
 }
 
-func (s *Store) room(bytes int64) error {
+// Room returns ErrFull unless that many bytes more may be written.
+func (s *Store) Room(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(s.dir, &st); err != nil {
 		return fmt.Errorf("asking for free space in %s: %w", s.dir, err)
 	}
-	if free := int64(st.Bavail) * st.Bsize; free < bytes+spare {
-		return fmt.Errorf("%w: %d MiB are free in %s, and it needs up to %d MiB and a spare %d", ErrFull, free>>20, s.dir, bytes>>20, spare>>20)
+	if free := int64(st.Bavail) * st.Bsize; free < bytes+Spare {
+		return fmt.Errorf("%w: %d MiB are free in %s, and it needs up to %d MiB and a spare %d", ErrFull, free>>20, s.dir, bytes>>20, Spare>>20)
 	}
 	return nil
 }
