@@ -189,8 +189,10 @@ func (k *kept) usage(key string, measure func() (int64, error)) (int64, error) {
 	return bytes, err
 }
 
-// diskUsage is what a directory and all below it takes, in bytes and in files of all types.
+// diskUsage is what a directory and all below it takes, in bytes and in files of all types. A regular file with several names counts once.
 func diskUsage(dir string) (bytes, files int64, err error) {
+	type inode struct{ device, number uint64 }
+	linked := map[inode]bool{}
 	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // it may change meanwhile
@@ -206,6 +208,13 @@ func diskUsage(dir string) (bytes, files int64, err error) {
 			return err
 		}
 		if st, ok := info.Sys().(*syscall.Stat_t); ok {
+			if e.Type().IsRegular() && st.Nlink > 1 {
+				id := inode{st.Dev, st.Ino}
+				if linked[id] {
+					return nil
+				}
+				linked[id] = true
+			}
 			bytes += st.Blocks * 512 // stat(2)
 		}
 		files++

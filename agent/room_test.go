@@ -65,3 +65,17 @@ func TestTheOldestGoesWhenTheLimitIsReached(t *testing.T) {
 	require.Empty(t, has())
 	require.Empty(t, k.asked)
 }
+
+func TestAFileWithSeveralNamesTakesItsRoomOnce(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "table"), []byte(strings.Repeat("x", 1<<20)), 0o600))
+	bytes, files, err := diskUsage(dir)
+	require.NoError(t, err)
+	for _, name := range []string{"monday", "tuesday"} {
+		require.NoError(t, os.Link(filepath.Join(dir, "table"), filepath.Join(dir, name)))
+	}
+	linkedBytes, linkedFiles, err := diskUsage(dir)
+	require.NoError(t, err)
+	require.Less(t, linkedBytes, bytes+1<<20)
+	require.Equal(t, files, linkedFiles)
+}
