@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -196,7 +195,7 @@ func (d destination) space(c *check, p migrate.Plan, f migrate.Facts, images int
 		return err
 	}
 	c.memory(f)
-	need := f.UpperBytes
+	var layers int64
 	for _, layer := range p.Pod.Layers() {
 		here, err := d.layers.Use(layer)
 		if err != nil {
@@ -204,14 +203,10 @@ func (d destination) space(c *check, p migrate.Plan, f migrate.Facts, images int
 		}
 		if !here {
 			c.offer.Missing = append(c.offer.Missing, layer)
-			need += unpacked * f.Layers[layer]
+			layers += unpacked * f.Layers[layer]
 		}
 	}
-	need, err := d.kept.admit(p.Pod.UID, need)
-	if err != nil {
-		return err
-	}
-	return c.room(filepath.Join(d.stateDir, volumesDir), need, f.UpperFiles, "the pod's files")
+	return d.roomForFiles(c, p.Pod, f, layers)
 }
 
 // spareFiles is how many more files must fit than a pod brings.

@@ -59,7 +59,7 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	if !found.ShadowStacks {
 		facts.Host.CPUFlags = criu.WithoutShadowStacks(facts.Host.CPUFlags)
 	}
-	if facts.UpperBytes, facts.UpperFiles, err = s.size(p); err != nil {
+	if err := s.measure(p, &facts); err != nil {
 		return migrate.Facts{}, err
 	}
 	for _, d := range p.Layers() {
@@ -138,18 +138,24 @@ func (h *host) hostFacts(ctx context.Context) (migrate.HostFacts, error) {
 	return f, err
 }
 
-// size adds up a pod's own files, which may change meanwhile.
-func (h *host) size(p state.Pod) (bytes, files int64, err error) {
+// measure adds up a pod's own files, which may change meanwhile.
+func (h *host) measure(p state.Pod, f *migrate.Facts) error {
 	trees, err := h.trees(p)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
+	f.Volumes = map[string]migrate.Usage{}
 	for _, t := range trees {
-		b, n, err := diskUsage(t.dir)
+		bytes, files, err := diskUsage(t.dir)
 		if err != nil {
-			return 0, 0, err
+			return err
 		}
-		bytes, files = bytes+b, files+n
+		f.UpperBytes, f.UpperFiles = f.UpperBytes+bytes, f.UpperFiles+files
+		for _, name := range p.Needs.Volumes {
+			if t.dir == h.namedDir(name) {
+				f.Volumes[name] = migrate.Usage{Bytes: bytes, Files: files}
+			}
+		}
 	}
-	return bytes, files, nil
+	return nil
 }

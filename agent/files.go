@@ -114,10 +114,15 @@ func (h *host) volumeDir(p state.Pod, v pod.Volume) (string, os.FileMode) {
 	case pod.DiskVolume:
 		return filepath.Join(h.stateDir, emptyDirs, p.UID, v.Name, "data"), 0o777 // as the kubelet makes an emptyDir
 	case pod.NamedVolume:
-		return filepath.Join(h.stateDir, namedVolumes, v.Claim, "data"), 0o755
+		return h.namedDir(v.Claim), 0o755
 	case pod.MemoryVolume, pod.HostVolume:
 	}
 	return "", 0
+}
+
+// namedDir is where a named volume is.
+func (h *host) namedDir(name string) string {
+	return filepath.Join(h.stateDir, namedVolumes, name, "data")
 }
 
 // makeDir makes a directory with that mode, whatever the umask, unless there is one.

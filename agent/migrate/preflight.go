@@ -29,6 +29,8 @@ type Facts struct {
 	LargestBytes  int64 `json:"largest_bytes,omitempty"`
 	UpperBytes    int64 `json:"upper_bytes"` // in its writable layers and volumes now
 	UpperFiles    int64 `json:"upper_files"`
+	// Volumes is how much of those is in each named volume, by its name in the mesh. A node with an older release doesn't say.
+	Volumes map[string]Usage `json:"volumes,omitempty"`
 	// Layers are the sizes of the layers that it stands on, packed, in bytes.
 	Layers map[state.Digest]int64 `json:"layers"`
 
@@ -57,6 +59,12 @@ func (f Facts) Imaged(o Offer) int64 {
 		return f.HugeBytes
 	}
 	return min(f.ImageBytes, f.MemoryBytes)
+}
+
+// Usage is what files take of a disk.
+type Usage struct {
+	Bytes int64 `json:"bytes"`
+	Files int64 `json:"files"`
 }
 
 // HostFacts is what programs, and CRIU, find at a host.
