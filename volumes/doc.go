@@ -29,7 +29,7 @@
 // [Scan], [Pack] and [Apply] make the writable directory of an overlay at one node equal to that at another, in
 // rounds: each round ships only what changed since the one before, of large files by the block, and a round with nothing running
 // makes them equal. [Describe] lets the first round build on what the other node has already, and a [Watch] lets the later ones look only
-// at what was touched.
+// at what was touched. By a [Fingerprint] it can be told later that the other node still has what it got.
 // The format is described in stream.go. A move goes so: the target calls [Store.Prepare]; the source calls [SyncFS],
 // if the pod has files mapped, and Pack, the target Apply, as often as it is worth it; then once more with the pod frozen; the target calls
 // SyncFS and [Store.Mount].
