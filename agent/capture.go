@@ -69,6 +69,9 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 		c.Pages, err = json.Marshal(l.memory.sum)
 	}
 	free()
+	if err == nil && c.Standby {
+		c.Trees, err = json.Marshal(l.files.fingerprints())
+	}
 	if err == nil {
 		c, err = draft.Commit(ctx, c)
 	}

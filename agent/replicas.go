@@ -62,6 +62,8 @@ type followed struct {
 	Lineage string `json:"lineage,omitempty"`
 	// Ran is the boot of this host in which the pod was let run with the files, "" if it wasn't.
 	Ran string `json:"ran,omitempty"`
+	// Trees is what the standby says of its files, by the names of their trees; nil while they are on their way to the next one.
+	Trees map[string]volumes.Fingerprint `json:"trees,omitempty"`
 }
 
 // before says whether a standby is newer than the one that is followed. Times are those of one node in each epoch.
@@ -118,6 +120,12 @@ func (r *replicas) bring(ctx context.Context, c checkpoint.Checkpoint) error {
 		if !now.before(c) {
 			return nil
 		}
+		if now.Trees != nil { // or what is interrupted would seem damaged
+			now.Trees = nil
+			if err := r.note(c.Pod.UID, now); err != nil {
+				return err
+			}
+		}
 		if all[0] == 0 {
 			now.Next, now.Lineage = 0, c.Name
 		}
@@ -136,6 +144,11 @@ func (r *replicas) bring(ctx context.Context, c checkpoint.Checkpoint) error {
 			return err
 		}
 		now = followed{Standby: c.Name, Epoch: c.Pod.Epoch, Taken: c.Taken, Next: n + 1, Lineage: now.Lineage}
+		if n == all[len(all)-1] && len(c.Trees) > 0 {
+			if err := json.Unmarshal(c.Trees, &now.Trees); err != nil {
+				return err
+			}
+		}
 		if err := r.note(c.Pod.UID, now); err != nil {
 			return err
 		}

@@ -75,6 +75,17 @@ func (b *backend) keepings(report *api.ScrubReport) (all []keeping, err error) {
 			func(context.Context) (api.Outcome, string) { return ifRemoved(b.pods.kept.drop(p.UID)) },
 		})
 	}
+	replicated, err := b.pods.replicas.replicated()
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range replicated {
+		all = append(all, keeping{
+			"standby", p.Name, new(int), // it counts with its checkpoint
+			func(ctx context.Context) (int64, error) { return b.pods.verifyReplica(ctx, p) },
+			func(ctx context.Context) (api.Outcome, string) { return ifRemoved(b.dropStandbys(ctx, p.UID)) },
+		})
+	}
 	names, err := b.pods.checkpoints.Names()
 	for _, name := range names {
 		k := keeping{

@@ -36,10 +36,11 @@ func keeper(t *testing.T) (b *backend, dir string, layer state.Digest) {
 		d, err := checkpoints.Draft(name, 0)
 		require.NoError(t, err)
 		require.NoError(t, os.WriteFile(filepath.Join(d.Dir, "pages"), []byte("memory"), 0o600))
-		_, err = d.Commit(t.Context(), checkpoint.Checkpoint{Standby: name == "standby"})
+		_, err = d.Commit(t.Context(), checkpoint.Checkpoint{Node: "ams", Standby: name == "standby"})
 		require.NoError(t, err)
 	}
 	h := &host{node: "ams", stateDir: dir, layers: store, log: log, checkpoints: checkpoints, kept: newKept(filepath.Join(dir, keptFiles), store, 0, log)}
+	h.replicas = newReplicas(filepath.Join(dir, replicaFiles), h)
 	for _, name := range []string{"web", "shop"} {
 		data := filepath.Join(dir, "data")
 		require.NoError(t, os.MkdirAll(data, 0o700))

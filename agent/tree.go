@@ -106,6 +106,15 @@ func (f *files) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{
 	})
 }
 
+// fingerprints are those of the trees as they were packed last, by their names.
+func (f *files) fingerprints() map[string]volumes.Fingerprint {
+	all := map[string]volumes.Fingerprint{}
+	for name, m := range f.last {
+		all[name] = m.Fingerprint()
+	}
+	return all
+}
+
 // packDumped is PackLast when the dump is over.
 func (f *files) packDumped(ctx context.Context, w io.Writer) error {
 	dumped := make(chan struct{})

@@ -29,7 +29,7 @@ type ScrubReport struct {
 // Damage is something that isn't as it was stored.
 type Damage struct {
 	Kind    string  `json:"kind"` // "layer", "kept pod", "checkpoint" or "standby"
-	Name    string  `json:"name"` // of a layer its digest
+	Name    string  `json:"name"` // of a layer its digest; of the files and memory of a standby its pod's
 	Reason  string  `json:"reason"`
 	Outcome Outcome `json:"outcome"`
 	Cure    string  `json:"cure"` // of what stays
