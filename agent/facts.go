@@ -53,6 +53,7 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	if facts.Warnings, err = s.translated(p); err != nil {
 		return migrate.Facts{}, err
 	}
+	facts.Warnings = append(facts.Warnings, withheld(p)...)
 	if facts.Host, err = s.hostFacts(ctx); err != nil {
 		return migrate.Facts{}, err
 	}
@@ -92,6 +93,14 @@ func (h *host) translated(p state.Pod) ([]string, error) {
 		return nil, err
 	}
 	return []string{fmt.Sprintf("%s translates addresses (NAT) of %d TCP connections of the pod, which will break; one is with %v", h.node, len(ends), ends[0])}, nil
+}
+
+// withheld warns of answers that wait for a standby. None is made during a move: both need the pod's freezer, and to know which pages it writes.
+func withheld(p state.Pod) []string {
+	if !p.CommitsOutput() {
+		return nil
+	}
+	return []string{"the pod has drover.dev/output-commit: its clients get no answer during all of the move, and until its new node has sent a whole standby"}
 }
 
 // lookAt lets preflight look at a pod, also at what it has reserved, which only matters before a move begins.
