@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -37,24 +40,58 @@ func (i *images) ensureLayers(ctx context.Context, c state.Container) error {
 	return nil
 }
 
-// copyLayers makes layers be here that other nodes have.
-func (i *images) copyLayers(ctx context.Context, layers []state.Digest) error {
-	for _, layer := range layers {
-		if err := i.layer(ctx, layer); err != nil {
-			return err
-		}
-	}
-	return nil
-}
+// layersAtOnce is how many layers are fetched from other nodes at a time. More would compete for the disk.
+const layersAtOnce = 3
 
-// layer makes one layer be here.
-func (i *images) layer(ctx context.Context, layer state.Digest) error {
-	here, err := i.store.Use(layer)
-	if err != nil || here {
+// copyLayers makes layers be here that other nodes have. They come side by side in lanes, each of which asks another of the nearest nodes
+// first: so their links add up, and a slow one gets fewer layers to send.
+func (i *images) copyLayers(ctx context.Context, layers []state.Digest) error {
+	missing, err := i.missing(layers)
+	if err != nil || len(missing) == 0 {
 		return err
 	}
+	todo := make(chan state.Digest, len(missing))
+	for _, layer := range missing {
+		todo <- layer
+	}
+	close(todo)
+	nodes := i.peers.Nodes()
+	lanes, ctx := errgroup.WithContext(ctx)
+	for lane := range min(layersAtOnce, len(missing)) {
+		from := slices.Clone(nodes)
+		if lane < len(from) {
+			from[0], from[lane] = from[lane], from[0]
+		}
+		lanes.Go(func() error {
+			for layer := range todo {
+				if err := i.layer(ctx, layer, from); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	return lanes.Wait()
+}
+
+// missing are those of some layers that are not here, each once.
+func (i *images) missing(layers []state.Digest) (missing []state.Digest, err error) {
+	for _, layer := range layers {
+		here, err := i.store.Use(layer)
+		if err != nil {
+			return nil, err
+		}
+		if !here && !slices.Contains(missing, layer) {
+			missing = append(missing, layer)
+		}
+	}
+	return missing, nil
+}
+
+// layer gets a layer from the first of some nodes that sends it whole.
+func (i *images) layer(ctx context.Context, layer state.Digest, from []string) error {
 	var tried []string
-	for _, node := range i.peers.Nodes() {
+	for _, node := range from {
 		err := i.layerFrom(ctx, node, layer)
 		if err == nil || ctx.Err() != nil {
 			return err
