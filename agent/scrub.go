@@ -81,7 +81,7 @@ func (b *backend) keepings(report *api.ScrubReport) (all []keeping, err error) {
 	}
 	for _, p := range replicated {
 		all = append(all, keeping{
-			"standby", p.Name, new(int), // it counts with its checkpoint
+			"standby", p.Name, &report.Checkpoints,
 			func(ctx context.Context) (int64, error) { return b.pods.verifyReplica(ctx, p) },
 			func(ctx context.Context) (api.Outcome, string) { return ifRemoved(b.dropStandbys(ctx, p.UID)) },
 		})
@@ -97,6 +97,9 @@ func (b *backend) keepings(report *api.ScrubReport) (all []keeping, err error) {
 		}
 		if c, err := b.pods.checkpoints.Get(name); err == nil && c.Standby {
 			k.kind = "standby"
+			if c.Node != b.config.Node {
+				k.count = new(int) // its replica counts, which outlasts it
+			}
 			// The next renewal doesn't find it, and sends all anew.
 			k.mend = func(ctx context.Context) (api.Outcome, string) { return ifRemoved(b.RemoveCheckpoint(ctx, name)) }
 		}
