@@ -109,6 +109,8 @@ func (e envelope) command() (Command, error) {
 		return strict[Replicate](e.Body)
 	case KindKeepStandby:
 		return strict[KeepStandby](e.Body)
+	case KindDropStandby:
+		return strict[DropStandby](e.Body)
 	default:
 		return nil, fmt.Errorf("unknown kind %.40q", string(e.Kind))
 	}

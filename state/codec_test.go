@@ -41,6 +41,7 @@ func everyCommand() []Command {
 		StartOver{"u-1", "ams", 1, time.Unix(1, 5).UTC(), "why"},
 		Replicate{"u-1", &Standby{To: "fra", Every: time.Minute}},
 		KeepStandby{"u-1", 1, "ams", "fra", "s-1", time.Unix(1, 5).UTC(), time.Second, 1},
+		DropStandby{"u-1", "fra", "s-1"},
 		RestorePod{"u-1", 1, "ams", "fra", "c-1", time.Unix(1, 5).UTC(), time.Unix(2, 5).UTC()},
 	}
 }

@@ -41,6 +41,7 @@ const (
 	KindRestorePod       Kind = "RestorePod"
 	KindReplicate        Kind = "Replicate"
 	KindKeepStandby      Kind = "KeepStandby"
+	KindDropStandby      Kind = "DropStandby"
 )
 
 // A Result is the machine's answer. A refusal is an answer, not an error: it is committed, and final.

@@ -24,7 +24,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if pod, ok := m.podByUID(c.UID); ok {
 		return m.lost(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
 	}
-	if reason := m.closed(c.Node, c.UID, c.Needs); reason != "" {
+	if reason := (View{t: m.t}).Closed(c.Node, c.UID, c.Needs); reason != "" {
 		return refused("%s", reason)
 	}
 	manifest, err := compactObject(c.Manifest)

@@ -96,7 +96,7 @@ func (m *Machine) closedTo(pod Pod, from, to string) (reason string) {
 	if pod.Needs.Pinned != "" {
 		return fmt.Sprintf("pod %s can't leave %s: %s", pod.Name, from, pod.Needs.Pinned)
 	}
-	return m.closed(to, pod.UID, pod.Needs)
+	return View{t: m.t}.Closed(to, pod.UID, pod.Needs)
 }
 
 // beginAnew makes a node the owner of the pod at an epoch, with which a life of it begins.

@@ -154,17 +154,17 @@ func (c CordonNode) apply(m *Machine) Result {
 	return Result{OK: true}
 }
 
-// closed says why a pod may not come to a node, or returns "". Since commands come one after the other, pods never request
+// Closed says why a pod may not come to a node, or returns "". Since commands come one after the other, pods never request
 // more of a node than it has, however many are placed at the same time, unless the node comes back with less.
-func (m *Machine) closed(node, uid string, needs Needs) (reason string) {
-	n, ok := m.t.nodes[node]
+func (v View) Closed(node, uid string, needs Needs) (reason string) {
+	n, ok := v.t.nodes[node]
 	switch {
 	case !ok:
 		return unknownNode(node)
 	case n.Cordoned:
 		return fmt.Sprintf("node %s is cordoned", node)
 	}
-	if lack := n.lacks(View{t: m.t}.allocations(uid, nil)[node].Requested, needs); lack != "" {
+	if lack := n.lacks(v.allocations(uid, nil)[node].Requested, needs); lack != "" {
 		return fmt.Sprintf("node %s has no room: %s", node, lack)
 	}
 	return ""

@@ -165,6 +165,9 @@ func (g *generator) command(v View) Command {
 	if record.Phase == Activated && g.IntN(40) == 0 {
 		return ForgetNode{Name: record.Source, DeletePods: true}
 	}
+	if current.Failover == FailoverStandby && g.IntN(20) == 0 {
+		return DropStandby{current.UID, current.Standby.Node, current.Standby.Checkpoint}
+	}
 	if current.Failover == FailoverStandby && g.IntN(3) == 0 {
 		return KeepStandby{current.UID, current.Epoch - uint64(g.IntN(8)/7), current.Node, nodes[g.IntN(3)], fmt.Sprintf("s-%d", g.count), time.Unix(int64(g.count), 0), time.Second, current.Standby.Run - g.IntN(8)/7}
 	}

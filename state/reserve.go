@@ -43,7 +43,7 @@ func (c Reserve) apply(m *Machine) Result {
 	case pod.Needs.Pinned != "":
 		return m.lost(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
-	if reason := m.closed(c.Target, pod.UID, pod.Needs); reason != "" {
+	if reason := (View{t: m.t}).Closed(c.Target, pod.UID, pod.Needs); reason != "" {
 		return m.lost(pod.Name, "", "%s", reason)
 	}
 	m.putMigration(Migration{

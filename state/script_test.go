@@ -202,6 +202,8 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 		return Replicate{args["uid"], standby(t, args)}
 	case "keep-standby":
 		return KeepStandby{args["uid"], number(t, args["epoch"]), args["from"], args["to"], name, time.Unix(int64(number(t, args["taken"])), 0), time.Millisecond, int(number(t, args["run"]))}
+	case "drop-standby":
+		return DropStandby{args["uid"], args["to"], name}
 	case "restore":
 		return RestorePod{args["uid"], number(t, args["epoch"]), args["from"], args["to"], name, time.Unix(2, 0), time.Unix(3, 0)}
 	}
