@@ -22,8 +22,9 @@ func (b *backend) CreateCheckpoint(ctx context.Context, pod, name string) (api.C
 	if name == "" {
 		name = pod + "-" + time.Now().UTC().Format("20060102-150405")
 	}
-	c, err := b.pods.checkpoint(ctx, p, checkpoint.Checkpoint{Name: name}, &lineage{})
-	return b.describeCheckpoint(c), err
+	var alone lineage
+	c, err := b.pods.checkpoint(ctx, p, checkpoint.Checkpoint{Name: name}, &alone)
+	return b.describeCheckpoint(c), errors.Join(err, alone.close())
 }
 
 func (b *backend) describeCheckpoint(c checkpoint.Checkpoint) api.Checkpoint {

@@ -226,7 +226,7 @@ func (b *backend) ReplicatePod(ctx context.Context, name string, s *api.Standby)
 	if s != nil {
 		c.Standby = &state.Standby{To: s.To, Every: cmp.Or(time.Duration(s.EveryS)*time.Second, state.DefaultStandby)}
 		p.Standby = c.Standby
-		if _, err := b.standbys.target(p); err != nil {
+		if _, err := b.standbys.target(p, &renewal{}); err != nil {
 			return api.Pod{}, unchanged(err)
 		}
 	}

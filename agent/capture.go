@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -97,6 +98,10 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	if l.files == nil {
 		l.files = s.files(p)
 	}
+	l.files.noRenames = !l.renames
+	if err := l.files.watch(slog.LevelDebug); err != nil {
+		return taken, 0, err
+	}
 	generation := func(pack func(context.Context, io.Writer) error) error {
 		l.next++
 		return packTo(ctx, filepath.Join(dir, filesDir, fmt.Sprint(l.next-1)), pack)
@@ -139,20 +144,38 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	return taken, paused, err
 }
 
-// ahead writes files and memory of a pod that still runs, so that little is left for the freeze.
+const (
+	// shortPass is for how long files and memory may take for the freeze to follow: what is written meanwhile is left for that.
+	shortPass = 250 * time.Millisecond
+	// mostPasses bounds those before it.
+	mostPasses = 4
+)
+
+// ahead writes files and memory of a pod that still runs, again and again while that gets shorter: so little is left for the freeze.
 func (s source) ahead(ctx context.Context, p migrate.Plan, dir string, memory *pagedLog, files func() error) error {
-	if err := files(); err != nil || memory == nil {
-		return err
+	round := func() error { return nil }
+	if memory != nil {
+		round = func() error { return memory.round(ctx) }
 	}
-	if err := memory.begin(ctx, s, p, dir); err != nil {
-		return err
-	}
-	for range 2 { // the second is short, and so is what the last will find
-		if err := memory.round(ctx); err != nil {
+	for pass, before := 0, time.Duration(math.MaxInt64); pass < mostPasses; pass++ {
+		begun := time.Now()
+		err := files()
+		if err == nil && pass == 0 && memory != nil {
+			err = memory.begin(ctx, s, p, dir)
+		}
+		if err == nil {
+			err = round()
+		}
+		if err != nil {
 			return err
 		}
+		took := time.Since(begun)
+		if took < shortPass || took > before/3*2 {
+			break
+		}
+		before = took
 	}
-	return nil
+	return round() // it is short, and so is what the last will find
 }
 
 // dumpFrozen freezes a pod and dumps it; then comes final. What is sent to the pod waits outside of it, since CRIU reads its sockets.

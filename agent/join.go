@@ -49,7 +49,7 @@ func (a *agent) join(ctx context.Context, settle func(), arriving func(uid strin
 	settling.Go(func() { a.pods.keepRecovering(ctx, arriving) })
 	settling.Go(func() { a.pods.keepStartingOver(ctx, arriving) })
 	settling.Go(func() { a.pods.keepRunning(ctx, arriving) })
-	settling.Go(func() { newLeftovers(a.pods).keep(ctx, arriving) })
+	settling.Go(func() { newLeftovers(a.pods, a.peers).keep(ctx, arriving) })
 	settling.Go(func() { a.pods.probes.keep(ctx) })
 	settling.Go(func() { a.standbys.keep(ctx) })
 	settling.Go(func() { a.standbys.follow(ctx) })

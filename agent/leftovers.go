@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
@@ -14,11 +16,18 @@ import (
 // here are stale: they never run again, and no packet of them leaves.
 type leftovers struct {
 	pods *pods
+	// ask asks the node that a pod is at.
+	ask func(context.Context, state.Pod) (api.Pod, error)
 	// swept are the epochs at which nothing was left of pods, by their UIDs.
 	swept map[string]uint64
 }
 
-func newLeftovers(p *pods) *leftovers { return &leftovers{pods: p, swept: map[string]uint64{}} }
+func newLeftovers(p *pods, peers *http.Client) *leftovers {
+	ask := func(ctx context.Context, s state.Pod) (api.Pod, error) {
+		return api.NewPeerClient(peers, p.node, s.Node).GetPod(ctx, s.Name)
+	}
+	return &leftovers{pods: p, ask: ask, swept: map[string]uint64{}}
+}
 
 // keep looks again and again until ctx ends.
 func (l *leftovers) keep(ctx context.Context, arriving func(uid string) bool) {
@@ -43,12 +52,13 @@ func (l *leftovers) sweep(ctx context.Context, arriving func(uid string) bool) e
 	found, err := l.found()
 	errs := []error{err}
 	for _, s := range found {
+		last := l.isLast(ctx, s)
 		if arriving(s.UID) || !l.pods.take(s.UID) {
 			continue
 		}
 		// What was read before the claim is stale.
 		if v := l.pods.ledger.View(); !concerns(v, l.pods.node, s.UID) {
-			if err := l.remove(ctx, v, s); err != nil {
+			if err := l.remove(ctx, v, s, last); err != nil {
 				errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
 			}
 		}
@@ -57,7 +67,22 @@ func (l *leftovers) sweep(ctx context.Context, arriving func(uid string) bool) e
 	return errors.Join(errs...)
 }
 
-func (l *leftovers) remove(ctx context.Context, v state.View, s state.Pod) error {
+// isLast says whether the files that are here may be the last of a pod: it is to go on from its standby, and nobody knows that it has.
+func (l *leftovers) isLast(ctx context.Context, s state.Pod) bool {
+	now, ok := l.pods.ledger.View().Pod(s.Name)
+	if !ok || now.UID != s.UID || now.Deleting || !beginsAnew(now) || now.Origin.Kind != state.OriginStandby || now.Standby.Checkpoint != "" {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, repairEvery)
+	defer cancel()
+	there, err := l.ask(ctx, now)
+	return err != nil || there.Epoch != now.Epoch || there.Phase != api.PodRunning
+}
+
+func (l *leftovers) remove(ctx context.Context, v state.View, s state.Pod, last bool) error {
+	if last {
+		return l.pods.router.RemovePod(ctx, s.UID)
+	}
 	if err := l.pods.removePod(ctx, s, true); err != nil { // its volumes are where it is
 		return err
 	}

@@ -19,11 +19,12 @@ import (
 
 // lineage is what the checkpoints of a pod have in common that are made one after the other: each has what has changed since the one before.
 type lineage struct {
-	files  *files // nil at first
-	last   checkpoint.Checkpoint
-	next   int       // the number of its next generation of files
-	memory *pagedLog // nil: all memory is in the images of each
-	owed   bool      // the other node may not have the last one
+	files   *files // nil at first
+	last    checkpoint.Checkpoint
+	next    int       // the number of its next generation of files
+	memory  *pagedLog // nil: all memory is in the images of each
+	owed    bool      // the other node may not have the last one
+	renames bool      // that node takes them: see migrate.Offer
 }
 
 // room is how many bytes have to be free for its next checkpoint to begin. The first has all of the pod; how much has changed for a later one
@@ -38,29 +39,33 @@ func (l *lineage) room(f migrate.Facts) int64 {
 // images is how many bytes CRIU writes for each of its checkpoints, at most.
 func (l *lineage) images(f migrate.Facts) int64 {
 	if l.memory != nil && l.memory.shared {
-		return f.ImageBytes
+		return min(f.ImageBytes, f.MemoryBytes) // what is locked may only be reserved
 	}
 	return f.MemoryBytes
 }
 
 // close leaves nothing in the pod. It is of no use any more then.
-func (l *lineage) close() error {
-	if l.memory == nil {
-		return nil
+func (l *lineage) close() (err error) {
+	if l.files != nil {
+		err = l.files.Close()
 	}
-	return l.memory.close()
+	if l.memory != nil {
+		err = errors.Join(err, l.memory.close())
+	}
+	return err
 }
 
 // bequest is the lineage of a pod's standbys as an agent leaves it to the next one, which sends only what has changed since.
 type bequest struct {
-	Form   int    // bequestForm
-	Boot   string // of the host: the pod's processes don't outlive it
-	Node   string // that has the standbys
-	Last   string
-	Owed   bool
-	Files  []byte // what that node has of the pod's files, as it would describe it itself
-	Next   int
-	Memory *pagesBequest
+	Form    int    // bequestForm
+	Boot    string // of the host: the pod's processes don't outlive it
+	Node    string // that has the standbys
+	Last    string
+	Owed    bool
+	Renames bool
+	Files   []byte // what that node has of the pod's files, as it would describe it itself
+	Next    int
+	Memory  *pagesBequest
 }
 
 type pagesBequest struct {
@@ -85,7 +90,7 @@ func (h *host) bequestFile(uid string) string { return filepath.Join(h.bequests(
 
 // bequeath leaves a lineage to the next agent. It is of no use to this one any more.
 func (h *host) bequeath(uid, node string, l *lineage) error {
-	b := bequest{Form: bequestForm, Node: node, Last: l.last.Name, Owed: l.owed, Next: l.next}
+	b := bequest{Form: bequestForm, Node: node, Last: l.last.Name, Owed: l.owed, Renames: l.renames, Next: l.next}
 	boot, err := os.ReadFile(bootID)
 	if err != nil {
 		return err
@@ -154,7 +159,7 @@ func (h *host) inherit(s state.Pod) (l *lineage, node string, err error) {
 	if boot, err := os.ReadFile(bootID); err != nil || string(boot) != b.Boot || b.Form != bequestForm {
 		return nil, "", err
 	}
-	l = &lineage{files: source{h}.files(s), next: b.Next, owed: b.Owed}
+	l = &lineage{files: source{h}.files(s), next: b.Next, owed: b.Owed, renames: b.Renames}
 	if l.last, err = h.checkpoints.Get(b.Last); err != nil {
 		return nil, "", err
 	}

@@ -286,6 +286,9 @@ func (p *pods) recoverOne(ctx context.Context, s state.Pod) error {
 		if over, _ := ended(m, status); over {
 			return nil
 		}
+		if s.Failover == state.FailoverStandby && s.Standby.Checkpoint != "" { // as if this host had been given up: its memory is only there
+			return p.admitLoss(ctx, s)
+		}
 		if err := p.runtime.Reset(ctx, s.UID); err != nil {
 			return err
 		}

@@ -345,7 +345,11 @@ func (r *replicas) admit(ctx context.Context, c checkpoint.Checkpoint) error {
 		}
 		return err
 	}
-	need := needs.UpperBytes + c.Size() + spare
+	had, _, err := diskUsage(filepath.Join(r.dir, c.Pod.UID)) // which gives way
+	if err != nil {
+		return err
+	}
+	need := max(needs.UpperBytes-had, 0) + c.Size() + spare
 	if err := r.host.kept.makeRoom(need); err != nil {
 		return err
 	}

@@ -85,8 +85,11 @@ func (r *replicas) verifyTree(ctx context.Context, uid string, t tree) (read int
 			return checkpoint.ErrNotFound
 		}
 		seen, still = now.Trees[t.name].Blank(), time.Now()
-		return volumes.DropCache(t.dir)
+		return nil
 	})
+	if err == nil {
+		err = volumes.DropCache(ctx, t.dir)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -145,7 +148,7 @@ func (r *replicas) verifyMemory(ctx context.Context, uid string) (read int64, er
 
 // verify reads a generation to its end, and returns the seed of its pages' hashes.
 func (g generation) verify(ctx context.Context) (seed uint64, err error) {
-	if err := volumes.DropCache(g.path); err != nil {
+	if err := volumes.DropCache(ctx, g.path); err != nil {
 		return 0, err
 	}
 	f, err := os.Open(g.path)

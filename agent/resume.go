@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,6 +42,11 @@ func (p *pods) restoreCheckpoint(ctx context.Context, name string, stop func(con
 	if !bytes.Equal(now.Manifest, c.Pod.Manifest) || !reflect.DeepEqual(now.Containers, c.Pod.Containers) || now.Addr != c.Pod.Addr {
 		return now, api.Errorf(api.FailedPrecondition, what, "pod %s is another one by now: its manifest, images or address differ from those at the checkpoint", now.Name).
 			WithCure("remove it first, if you don't need it any more: drover pod rm " + now.Name)
+	}
+	if now.Node != p.node {
+		if why := cmp.Or(now.Needs.Pinned, p.ledger.View().Closed(p.node, now.UID, now.Needs)); why != "" {
+			return now, unchanged(api.Errorf(api.FailedPrecondition, what, "%s can't take the pod: %s", p.node, why))
+		}
 	}
 	if !now.Stopped {
 		if err := stop(ctx, now); err != nil {

@@ -117,7 +117,7 @@ func ifRemoved(err error) (api.Outcome, string) {
 
 func (b *backend) verifyCheckpoint(ctx context.Context, name string) (int64, error) {
 	dir := b.pods.checkpoints.Dir(name)
-	if err := volumes.DropCache(dir); err != nil {
+	if err := volumes.DropCache(ctx, dir); err != nil {
 		return 0, err
 	}
 	c, err := b.pods.checkpoints.Get(name)
@@ -177,7 +177,7 @@ func (b *backend) imagesWith(layer state.Digest) (names []string) {
 func (k *kept) verify(ctx context.Context, uid string) (read int64, err error) {
 	dirs, err := filepath.Glob(filepath.Join(k.dir, uid, "*", "*"))
 	for _, dir := range dirs {
-		if err := volumes.DropCache(dir); err != nil {
+		if err := volumes.DropCache(ctx, dir); err != nil {
 			return read, err
 		}
 		files, err := volumes.Describe(ctx, dir)

@@ -30,9 +30,10 @@ func (s source) Layer(ctx context.Context, d state.Digest, w io.Writer) error {
 }
 
 // Upper implements [migrate.Source].
-func (s source) Upper(p state.Pod) (migrate.Upper, error) {
-	f := s.files(p)
-	if err := f.watch(); err != nil {
+func (s source) Upper(p migrate.Plan) (migrate.Upper, error) {
+	f := s.files(p.Pod)
+	f.noRenames = !p.Renames
+	if err := f.watch(slog.LevelInfo); err != nil {
 		return nil, err
 	}
 	return f, nil

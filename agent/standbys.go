@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
@@ -50,10 +48,14 @@ type renewal struct {
 	lineage *lineage  // nil: the next one begins another
 	node    string    // has the last of them
 	begun   time.Time // the latest
+	ended   time.Time // the one before that, if it is going
 	next    time.Time // when the next is due
 	going   bool
 	urgent  bool   // the one that is going: what the pod sends waits for it
 	trouble string // why it has failed, "" if it has not
+
+	fitted   time.Time         // when the node that has the standby would do the last time
+	refusing map[string]string // nodes that couldn't run the pod when they were asked, and why
 
 	// Of a pod that commits its output to it: what it has sent since then waits, and how long it did at most when the last of it left.
 	since  time.Time
@@ -135,9 +137,10 @@ func (x *standbys) due(s state.Pod) *renewal {
 	defer x.mu.Unlock()
 	r := x.renewals[s.UID]
 	if r == nil {
-		r = &renewal{since: time.Now()}
+		r = &renewal{since: time.Now(), fitted: time.Now()}
 		x.renewals[s.UID] = r
 	}
+	r.heed(*s.Standby)
 	urgent := s.CommitsOutput()
 	if r.going || time.Now().Before(r.next) || !urgent && x.full() {
 		return nil
@@ -147,10 +150,23 @@ func (x *standbys) due(s state.Pod) *renewal {
 	return r
 }
 
+// heed has the next one begin sooner if the interval was made shorter since the last, or the mesh has lost that.
+func (r *renewal) heed(s state.Standby) {
+	if r.going || r.trouble != "" || r.lineage == nil {
+		return
+	}
+	if s.Checkpoint == "" {
+		s.Every = renewAgain // by then this node has heard of one that was just agreed on
+	}
+	if latest := r.ended.Add(max(s.Every, r.lineage.last.Paused)); latest.Before(r.next) {
+		r.next = latest
+	}
+}
+
 func (x *standbys) done(ctx context.Context, s state.Pod, r *renewal, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	r.going = false
+	r.going, r.ended = false, time.Now()
 	select {
 	case x.ended <- struct{}{}:
 	default:
@@ -160,9 +176,7 @@ func (x *standbys) done(ctx context.Context, s state.Pod, r *renewal, err error)
 		r.next = renewAt(r.begun, time.Now(), r.lineage.last, s.Standby.Every)
 		return
 	}
-	if soon := time.Now().Add(renewAgain); soon.Before(r.next) {
-		r.next = soon
-	}
+	r.next = time.Now().Add(max(min(renewAgain, s.Standby.Every), time.Since(r.begun)/8)) // each try freezes the pod
 	if now := err.Error(); now != r.trouble && ctx.Err() == nil {
 		r.trouble = now
 		x.log.Warn("a standby can't be renewed", "pod", s.Name, "err", err)
@@ -245,7 +259,7 @@ func (x *standbys) trouble(uid string) string {
 
 // renew makes a checkpoint of a pod and sends what of it is new to another node. When that has all of it on its disk the mesh is told.
 func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) error {
-	node, err := x.target(s)
+	node, err := x.target(s, r)
 	if err != nil {
 		return err
 	}
@@ -257,15 +271,18 @@ func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) error {
 	if !x.goesOn(s, r, node) {
 		x.endLineage(r)
 		if r.lineage, err = x.begin(ctx, s, node); err != nil {
-			return err
+			return r.refusedBy(node, err)
 		}
-		r.node = node
+		r.node, r.refusing = node, nil
 	}
 	if !r.lineage.owed {
 		longer, cancel := outlive(ctx, captureTime) // else an agent that ends would lose what it knows of the other node
 		defer cancel()
+		before := r.lineage.next
 		if _, err := x.pods.checkpoint(longer, s, checkpoint.Checkpoint{Name: "standby-" + s.Name + "-" + newID(), Standby: true}, r.lineage); err != nil {
-			x.endLineage(r)
+			if r.lineage.next != before || before == 0 { // else it was refused, as while somebody has a shell in the pod
+				x.endLineage(r)
+			}
 			return err
 		}
 		r.lineage.owed = true
@@ -336,21 +353,38 @@ func (x *standbys) goesOn(s state.Pod, r *renewal, node string) bool {
 	return err == nil && r.lineage.memory.fits(memoryOf(c))
 }
 
-// begin asks a node in which form a pod's standbys have to come. What keeps it from taking the pod now may have passed when it has to.
+// begin asks a node in which form a pod's standbys have to come, and whether it could run the pod: else a failover to it would be the end.
 func (x *standbys) begin(ctx context.Context, s state.Pod, node string) (*lineage, error) {
+	if err := x.removeUnsent(s); err != nil {
+		return nil, err
+	}
 	plan := x.pods.goingNowhere(s)
 	plan.Target, plan.Mode = node, migrate.PreCopy
 	ahead, err := migrate.LookAhead(ctx, plan, source{x.pods.host}, x.peer(node))
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", node, err)
 	}
-	if ahead.Facts.Cgroups && !ahead.Offer.Cgroups {
-		return nil, fmt.Errorf("%s has an older drover, which couldn't restore the pod: upgrade it", node)
+	if len(ahead.Offer.Refusals) > 0 {
+		return nil, &unableError{node, ahead.Offer.Refusals[0]}
 	}
-	if !ahead.Offer.PagedStandbys {
-		return &lineage{}, nil
+	l := &lineage{renames: ahead.Offer.Renames}
+	if ahead.Offer.PagedStandbys {
+		l.memory = &pagedLog{shared: ahead.Offer.SharedPages}
 	}
-	return &lineage{memory: &pagedLog{shared: ahead.Offer.SharedPages}}, nil
+	return l, nil
+}
+
+// removeUnsent removes the standbys of a pod that an earlier agent has made and not delivered. They may take the room that the next one needs.
+func (x *standbys) removeUnsent(s state.Pod) error {
+	all, err := x.pods.checkpoints.List()
+	for _, c := range all {
+		if c.Standby && c.Pod.UID == s.UID && c.Node == x.pods.node && c.Name != s.Standby.Checkpoint {
+			if failed := x.pods.checkpoints.Remove(c.Name); !errors.Is(failed, checkpoint.ErrNotFound) {
+				err = errors.Join(err, failed)
+			}
+		}
+	}
+	return err
 }
 
 // letOut lets leave what a pod had sent when the latest standby was taken.
@@ -372,87 +406,6 @@ func (x *standbys) outputWaits(uid string) time.Duration {
 		return max(r.waited, time.Since(r.since))
 	}
 	return 0
-}
-
-// target is the node that gets the standby of a pod: the one that has the last, as long as it will do, else the best there is.
-func (x *standbys) target(s state.Pod) (string, error) {
-	v, ready := x.pods.ledger.View(), x.ready()
-	r := state.Request{Pod: &s, To: s.Standby.To, Ready: ready, Exclude: map[string]string{s.Node: "the pod runs there"}}
-	d := state.Schedule(v, r)
-	elsewhere := func(f state.Fit) bool { return f.Node != s.Node }
-	if r.To != "" && !slices.ContainsFunc(d.Nodes, elsewhere) { // it has come to where its standby was to be
-		r.To = ""
-		d = state.Schedule(v, r)
-	}
-	for _, f := range d.Nodes {
-		if f.Fits && f.Node == s.Standby.Node {
-			return f.Node, nil
-		}
-	}
-	if d.Node == "" {
-		return "", nowhere("keeping a standby of pod "+s.Name, v, r, d)
-	}
-	return d.Node, nil
-}
-
-// Receive takes what another node sends of a pod of its own. Meanwhile the replica follows the standby before, on which the mesh has agreed: that may
-// be removed then.
-func (x *standbys) Receive(ctx context.Context, from string, r io.Reader) error {
-	var following errgroup.Group
-	c, err := x.pods.checkpoints.Receive(ctx, r, func(c checkpoint.Checkpoint) error {
-		now, _ := x.pods.ledger.View().Pod(c.Pod.Name)
-		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
-			return fmt.Errorf("no standby of pod %s is wanted of %s", c.Pod.Name, from)
-		}
-		if err := x.pods.replicas.admit(ctx, c); err != nil || c.Since == "" {
-			return err
-		}
-		following.Go(func() error { return x.pods.replicas.follow(ctx, c.Since) })
-		return nil
-	})
-	if errors.Is(err, checkpoint.ErrExists) {
-		err = errLater
-	}
-	if err := errors.Join(err, following.Wait()); err != nil {
-		return err
-	}
-	if _, err := io.Copy(io.Discard, r); err != nil { // the end of the body
-		return err
-	}
-	return x.pods.images.copyLayers(ctx, c.Pod.Layers()) // it may be that only that node has them
-}
-
-// follow has the replicas on this node follow the standbys on which the mesh agrees, until ctx ends, so that little is left to do when one is needed.
-func (x *standbys) follow(ctx context.Context) {
-	changes, trouble := x.pods.ledger.Watch(ctx), ""
-	for ctx.Err() == nil {
-		var errs []error
-		for _, s := range x.pods.ledger.View().Pods() {
-			if s.Standby == nil || s.Standby.Node != x.pods.node {
-				continue
-			}
-			err := x.pods.replicas.follow(ctx, s.Standby.Checkpoint)
-			if err == nil {
-				err = x.pods.replicas.thin(ctx, s.UID)
-			}
-			if err != nil && !errors.Is(err, checkpoint.ErrNotFound) {
-				errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
-			}
-		}
-		if err := errors.Join(errs...); err != nil {
-			if now := err.Error(); now != trouble && ctx.Err() == nil {
-				trouble = now
-				x.log.Warn("the files of a standby are not ready", "err", err)
-			}
-			wait(ctx, renewAgain)
-			continue
-		}
-		trouble = ""
-		select {
-		case <-ctx.Done():
-		case <-changes:
-		}
-	}
 }
 
 // sweep removes standbys that are not the latest of a pod, nor on their way to be it.

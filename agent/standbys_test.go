@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -28,6 +29,54 @@ func TestNextStandbyArrivesInTime(t *testing.T) {
 		last := checkpoint.Checkpoint{Taken: begun.Add(c.took / 10), Paused: c.paused}
 		require.Equal(t, c.next, renewAt(begun, begun.Add(c.took), last, c.every).Sub(begun), "every %s, took %s", c.every, c.took)
 	}
+}
+
+func TestAStandbyIsDueSoonerIfItsIntervalIsShortenedOrItIsLost(t *testing.T) {
+	ended := time.Unix(1, 0)
+	for rest, now := range map[time.Duration]state.Standby{
+		time.Hour:   {Every: 2 * time.Hour, Checkpoint: "s-1"},
+		time.Minute: {Every: time.Minute, Checkpoint: "s-1"},
+		renewAgain:  {Every: time.Hour},
+	} {
+		r := renewal{lineage: &lineage{}, ended: ended, next: ended.Add(time.Hour)}
+		r.heed(now)
+		require.Equal(t, rest, r.next.Sub(ended))
+	}
+}
+
+func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := threeNodes(t).machine.View()
+		s, _ := v.Pod("plain")
+		s.Standby = &state.Standby{Every: time.Second, Node: "nyc"}
+		var gone []string
+		p := &pods{host: &host{node: "fra"}, ledger: &views{next: []state.View{v}}}
+		x, r := newStandbys(p, nil, func() readiness { return away(gone...) }, nil), &renewal{}
+		require.Equal(t, "nyc", must(x.target(s, r)))
+
+		gone = []string{"nyc"}
+		_, err := x.target(s, r)
+		require.EqualError(t, err, "waiting for nyc, which has the last: it does not answer")
+		require.True(t, wait(t.Context(), time.Second+standbyPatience))
+		require.Equal(t, "ams", must(x.target(s, r)))
+
+		gone = nil
+		for _, next := range []string{"nyc", "ams"} {
+			require.Equal(t, next, must(x.target(s, r)))
+			require.Error(t, r.refusedBy(next, &unableError{next, migrate.Refusal{Reason: "it can't fence"}}))
+		}
+		_, err = x.target(s, r)
+		require.ErrorContains(t, err, "it can't fence")
+		require.Equal(t, "nyc", must(x.target(s, r)), "it may be able by now")
+	})
+}
+
+// must is a node, or else what was wrong.
+func must(node string, err error) string {
+	if err != nil {
+		return err.Error()
+	}
+	return node
 }
 
 // Who has waited longest is next; a pod whose output waits for its standby waits for no other.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -40,6 +41,8 @@ type files struct {
 	logs map[string]logMark
 	// watches are those of its volumes, by the names of their trees; nil if all files are looked at.
 	watches map[string]*volumeWatch
+	// noRenames is for a node with an older release.
+	noRenames bool
 	// still is when the pod stood still last, so that no write to its files was under way.
 	still time.Time
 }
@@ -79,12 +82,7 @@ func (f *files) Pack(ctx context.Context, w io.Writer, lift func() (again func()
 // PackLast implements [migrate.Upper]. Volumes that are watched are packed beside the dump, and once more after it: to find the names that
 // CRIU has given takes no time there.
 func (f *files) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
-	f.still = time.Now()
-	trees, err := f.host.trees(f.pod)
-	if err != nil {
-		return err
-	}
-	used, err := f.inUse(trees)
+	trees, used, err := f.standing()
 	if err != nil {
 		return err
 	}
@@ -115,11 +113,24 @@ func (f *files) fingerprints() map[string]volumes.Fingerprint {
 	return all
 }
 
-// packDumped is PackLast when the dump is over.
+// packDumped is PackLast when the dump is over. The pod may go on, and be packed again.
 func (f *files) packDumped(ctx context.Context, w io.Writer) error {
-	dumped := make(chan struct{})
-	close(dumped)
-	return f.PackLast(ctx, w, dumped)
+	trees, used, err := f.standing()
+	if err != nil {
+		return err
+	}
+	return compressed(w, func(z *zstd.Encoder) error { return f.pack(ctx, z, trees, used) })
+}
+
+// standing looks at a pod that stands still.
+func (f *files) standing() ([]tree, inUse, error) {
+	f.still = time.Now()
+	trees, err := f.host.trees(f.pod)
+	if err != nil {
+		return nil, inUse{}, err
+	}
+	used, err := f.inUse(trees)
+	return trees, used, err
 }
 
 func compressed(w io.Writer, write func(*zstd.Encoder) error) error {
@@ -214,23 +225,27 @@ func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (
 	if err := wire.WriteMessage(w, frameTree, section{Name: t.name}); err != nil {
 		return err
 	}
+	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: f.noRenames}
 	if v := f.watches[t.name]; v != nil {
-		f.last[t.name], err = v.pack(ctx, w, f.last[t.name], volumes.Hints{Force: used.mappedIn(t), Open: used.open})
+		f.last[t.name], err = v.pack(ctx, w, f.last[t.name], hints)
 	} else {
-		f.last[t.name], _, err = volumes.Pack(ctx, w, t.dir, f.last[t.name], used.mappedIn(t))
+		f.last[t.name], _, err = hints.Pack(ctx, w, t.dir, f.last[t.name])
 	}
 	return err
 }
 
-// watch has the kernel tell what changes in the pod's volumes, until Close.
-func (f *files) watch() error {
+// watch has the kernel tell what changes in the pod's volumes, until Close. Each pass is logged at that level. Done again it does nothing.
+func (f *files) watch(level slog.Level) error {
+	if f.watches != nil {
+		return nil
+	}
 	trees, err := f.host.trees(f.pod)
 	if err != nil {
 		return err
 	}
 	f.watches = map[string]*volumeWatch{}
 	for _, t := range slices.DeleteFunc(trees, tree.isRoot) {
-		w, err := watchVolume(t.dir, f.host.log.With("pod", f.pod.Name, "tree", t.name))
+		w, err := watchVolume(t.dir, f.host.log.With("pod", f.pod.Name, "tree", t.name), level)
 		if err != nil {
 			return errors.Join(err, f.Close())
 		}

@@ -17,10 +17,11 @@ const (
 	largeFile = 32 << 20
 )
 
-// volumeWatch has the kernel tell what a pod changes of a volume that moves: which files, and of large ones which blocks.
+// volumeWatch has the kernel tell what a pod changes of a volume that moves or has a standby: which files, and of large ones which blocks.
 type volumeWatch struct {
 	dir   string
 	log   *slog.Logger
+	level slog.Level // of what is logged of each pass
 	files *volumes.Watch
 	rests bool // the pod has stood still since before the last round
 
@@ -30,9 +31,9 @@ type volumeWatch struct {
 	whole   bool        // it has all that was written since the last round began
 }
 
-func watchVolume(dir string, log *slog.Logger) (*volumeWatch, error) {
+func watchVolume(dir string, log *slog.Logger, level slog.Level) (*volumeWatch, error) {
 	files, err := volumes.OpenWatch(dir)
-	return &volumeWatch{dir: dir, log: log, files: files}, err
+	return &volumeWatch{dir: dir, log: log, level: level, files: files}, err
 }
 
 // stoodStill says that the pod has: what it had begun before blocks were noted is over.
@@ -48,12 +49,12 @@ func (v *volumeWatch) stoodStill() error {
 func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manifest, hints volumes.Hints) (volumes.Manifest, error) {
 	if v.rests {
 		since.Trust()
-		hints = volumes.Hints{Open: volumes.Inodes{}}
+		hints = volumes.Hints{Open: volumes.Inodes{}, NoRenames: hints.NoRenames}
 	} else if v.blocks != nil {
 		v.addWritten(&hints)
 	}
 	m, stats, err := v.files.Pack(ctx, w, since, hints)
-	v.log.Info("a volume was packed", "looked_at", stats.Scanned, "compared", stats.Compared, "read_bytes", stats.Read)
+	v.log.Log(ctx, v.level, "a volume was packed", "looked_at", stats.Scanned, "compared", stats.Compared, "read_bytes", stats.Read)
 	return m, err
 }
 

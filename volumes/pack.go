@@ -36,12 +36,13 @@ type Stats struct {
 //
 // After an error the receiver's state is unknown: start again with the zero Manifest.
 func Pack(ctx context.Context, w io.Writer, upper string, since Manifest, force func(path string) bool) (Manifest, Stats, error) {
-	return packAll(ctx, w, upper, since, Hints{Force: force})
+	return Hints{Force: force}.Pack(ctx, w, upper, since)
 }
 
-func packAll(ctx context.Context, w io.Writer, upper string, since Manifest, hints Hints) (now Manifest, stats Stats, err error) {
+// Pack is [Pack] with these hints. It looks at all files, whichever are open.
+func (h Hints) Pack(ctx context.Context, w io.Writer, upper string, since Manifest) (now Manifest, stats Stats, err error) {
 	if now, err = scan(ctx, upper, len(since.files)); err == nil {
-		now, stats, err = packScanned(ctx, w, upper, since, now, hints)
+		now, stats, err = packScanned(ctx, w, upper, since, now, h)
 	}
 	if err != nil {
 		return Manifest{}, stats, fmt.Errorf("packing %s: %w", upper, err)

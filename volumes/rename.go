@@ -67,7 +67,10 @@ func (m Manifest) obstacle(name string) string {
 // shipNames writes which names have changed and which are gone, and makes p.since what the receiver has then. Files that have an obstacle
 // wait in the root until all else has made room: so chains and rings need no order.
 func (p *packer) shipNames() error {
-	moves := p.now.moves(p.since)
+	var moves []move
+	if !p.hints.NoRenames {
+		moves = p.now.moves(p.since)
+	}
 	token, waiting := rand.Text(), []move(nil)
 	for i := range moves {
 		if r := &moves[i]; r.obstacle != "" {

@@ -78,6 +78,27 @@ func TestOfWhatWasRenamedOnlyTheNameCrosses(t *testing.T) {
 	}
 }
 
+func TestWithoutRenamesContentCrossesAgain(t *testing.T) {
+	for name, script := range renames() {
+		t.Run(name, func(t *testing.T) {
+			from, to := t.TempDir(), t.TempDir()
+			furnish(t, from)
+			known, _ := ship(t, from, to, Manifest{}, nil)
+			shell(t, from, script)
+			var snapshot bytes.Buffer
+			_, _, err := Hints{NoRenames: true}.Pack(t.Context(), &snapshot, from, known)
+			require.NoError(t, err)
+			frames, err := newFrameReader(bytes.NewReader(snapshot.Bytes()))
+			for ; err == nil && frames.kind != frameEnd; err = frames.next() {
+				require.NotContains(t, []byte{frameMoved, frameOnce}, frames.kind)
+			}
+			require.NoError(t, err)
+			require.NoError(t, Apply(t.Context(), &snapshot, to))
+			requireSameTree(t, from, to)
+		})
+	}
+}
+
 func TestRenamesAreReappliedFromAnyFrame(t *testing.T) {
 	for name, script := range renames() {
 		t.Run(name, func(t *testing.T) {

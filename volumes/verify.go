@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -51,7 +52,7 @@ func (s *Store) Verify(ctx context.Context, layer state.Digest) (read int64, err
 	}
 	defer tree.close()
 	// What can't be opened is told below.
-	_, _ = DropCache(s.blobPath(layer)), DropCache(s.layerPath(layer))
+	_, _ = DropCache(ctx, s.blobPath(layer)), DropCache(ctx, s.layerPath(layer))
 	in, c := &input{ctx: ctx, r: blob}, comparison{tree: tree, wrong: map[string]string{}}
 	got, err := s.compare(ctx, in, &c)
 	switch {
@@ -207,16 +208,23 @@ func (c *comparison) stat(name string) (st unix.Stat_t, err error) {
 }
 
 // DropCache has the kernel read a file, or all files below a directory, from the disk the next time, as far as nobody maps them: to verify
-// what it has in memory would say nothing of the disk.
-func DropCache(path string) error {
-	return filepath.WalkDir(path, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.Type().IsRegular() {
-			return err
+// what it has in memory would say nothing of the disk. What is below may change meanwhile.
+func DropCache(ctx context.Context, root string) error {
+	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+		if err == nil && e.Type().IsRegular() {
+			err = dropPages(path)
 		}
-		f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW, 0)
-		if err != nil {
-			return err
+		if path != root {
+			err = unlessGone(err)
 		}
-		return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
+		return cmp.Or(context.Cause(ctx), err)
 	})
+}
+
+func dropPages(path string) error {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close())
 }

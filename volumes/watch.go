@@ -26,6 +26,8 @@ type Hints struct {
 	// Written tells what of a file may have changed since before the last round: ranges of whole blocks of 4 KiB, each from one offset up to
 	// another, and all from rest on. The others aren't read. Nil is all of each.
 	Written func(inode uint64) (ranges [][2]int64, rest int64)
+	// NoRenames has files that were renamed cross again, for a receiver that knows only some of the frames for that.
+	NoRenames bool
 }
 
 // A Watch packs a directory in a time that goes by how many of its files have changed, not by how many there are: the kernel tells which
@@ -86,7 +88,7 @@ func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hi
 		known, hints.Written = false, nil
 	}
 	if !known || hints.Open == nil || len(handles) > since.Files() {
-		return packAll(ctx, to, w.dir.Name(), since, hints)
+		return hints.Pack(ctx, to, w.dir.Name(), since)
 	}
 	if touched, known := w.inodesOf(handles); known {
 		maps.Copy(touched, hints.Open)
@@ -94,7 +96,7 @@ func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hi
 			return p.pack(ctx, to, hints)
 		}
 	}
-	return packAll(ctx, to, w.dir.Name(), since, hints)
+	return hints.Pack(ctx, to, w.dir.Name(), since)
 }
 
 // inodesOf finds the numbers of those files and directories that are still there.

@@ -207,7 +207,7 @@ func (d *Departure) presync(ctx context.Context) error {
 		}
 	}
 	var err error
-	if d.upper, err = d.source.Upper(d.plan.Pod); err != nil {
+	if d.upper, err = d.source.Upper(d.plan); err != nil {
 		return err
 	}
 	if !d.plan.Terms.FilesLast {

@@ -28,7 +28,7 @@ type Source interface {
 	// Layer writes the blob of a read-only layer.
 	Layer(ctx context.Context, d state.Digest, w io.Writer) error
 	// Upper packs the pod's writable layer: each call writes what changed since the one before.
-	Upper(pod state.Pod) (Upper, error)
+	Upper(p Plan) (Upper, error)
 	// Memory opens the pod's memory for being sent as pages, which is what Target.SendPages takes.
 	Memory(ctx context.Context, p Plan, pages io.Writer) (Memory, error)
 	// Image writes a checkpoint image as it is.

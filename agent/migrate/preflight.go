@@ -93,6 +93,8 @@ type Offer struct {
 	LockedPages bool `json:"locked_pages,omitempty"`
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
+	// Renames says that of a file which has another name it takes the name alone, in whatever way that came about.
+	Renames bool `json:"renames,omitempty"`
 	// Cgroups says that containers can see their control groups at the target.
 	Cgroups bool `json:"cgroups,omitempty"`
 	// Standby is that of the facts if the target has its memory, and takes what has changed since.
@@ -232,6 +234,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	}
 	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
 	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
+	d.plan.Renames = d.offer.Renames
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared
 		d.plan.Standby = d.offer.Standby

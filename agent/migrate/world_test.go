@@ -234,7 +234,7 @@ func (s source) Layer(_ context.Context, _ state.Digest, w io.Writer) error {
 	return s.at("layer", func() error { _, err := w.Write([]byte("layer")); return err })
 }
 
-func (s source) Upper(state.Pod) (Upper, error) {
+func (s source) Upper(Plan) (Upper, error) {
 	return upper(s), s.at("upper", func() error { return nil })
 }
 

@@ -1,0 +1,64 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/state"
+)
+
+// target is the node that gets the standby of a pod: the one that has the last, as long as it will do, else the best there is.
+func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
+	v, ready := x.pods.ledger.View(), x.ready()
+	ask := state.Request{Pod: &s, To: s.Standby.To, Ready: ready, Exclude: map[string]string{s.Node: "the pod runs there"}}
+	maps.Copy(ask.Exclude, r.refusing)
+	d := state.Schedule(v, ask)
+	elsewhere := func(f state.Fit) bool { return f.Node != s.Node }
+	if ask.To != "" && !slices.ContainsFunc(d.Nodes, elsewhere) { // it has come to where its standby was to be
+		ask.To = ""
+		d = state.Schedule(v, ask)
+	}
+	for _, f := range d.Nodes {
+		if f.Node != s.Standby.Node {
+			continue
+		}
+		if f.Fits {
+			r.fitted = time.Now()
+			return f.Node, nil
+		}
+		// Another node would need all of the pod, and this one's agent may only be restarted. Answers that wait for a standby can't wait for that.
+		if why := ready(f.Node); why != "" && !s.CommitsOutput() && time.Since(r.fitted) < s.Standby.Every+standbyPatience {
+			return "", fmt.Errorf("waiting for %s, which has the last: %s", f.Node, why)
+		}
+	}
+	if d.Node == "" {
+		r.refusing = nil // they are asked again
+		return "", nowhere("keeping a standby of pod "+s.Name, v, ask, d)
+	}
+	return d.Node, nil
+}
+
+// unableError says that a node couldn't run a pod.
+type unableError struct {
+	node string
+	why  migrate.Refusal
+}
+
+func (e *unableError) Error() string {
+	return fmt.Sprintf("%s couldn't run the pod: %s", e.node, e.why)
+}
+
+// refusedBy has the next try go to another node if err says that this one is unable, and returns err.
+func (r *renewal) refusedBy(node string, err error) error {
+	if unable, ok := errors.AsType[*unableError](err); ok {
+		if r.refusing == nil {
+			r.refusing = map[string]string{}
+		}
+		r.refusing[node] = unable.why.String()
+	}
+	return err
+}
