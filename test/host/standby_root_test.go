@@ -3,7 +3,9 @@
 package host
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net"
 	"strings"
 	"testing"
@@ -12,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
@@ -110,6 +113,57 @@ func TestPodGoesOnFromItsStandby(t *testing.T) {
 	m.awaitWhole(t)
 	m.awaitGone(t, "fra", redis.UID)
 	require.Empty(t, copies(), "it ran at two places at once")
+}
+
+// The standby of a Redis with a volume disappears from its node, which says so, and gets another. Then the pod's host is rebooted, too quickly
+// to be given up: it goes on from the standby all the same, and until it does the host keeps its volume.
+func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
+	const volume = "/var/lib/drover/named/saved/data"
+	m := begin(t)
+	redis := m.run(t, "fra", []byte(`{apiVersion: v1, kind: Pod,
+		metadata: {name: redis, annotations: {drover.dev/failover: standby, drover.dev/standby-every: 1h, drover.dev/standby-to: nyc}},
+		spec: {containers: [{name: redis, image: redis, command: [redis-server, --dir, /saved, --protected-mode, "no"], volumeMounts: [{name: v, mountPath: /saved}]}],
+		volumes: [{name: v, persistentVolumeClaim: {claimName: saved}}]}}`))
+	m.removeWithVolume(t, "redis", "saved")
+	awaitStandby := func(what string, ok func(api.Standby) bool) {
+		eventually(t, what, func() error {
+			p, err := m.clients["fra"].GetPod(t.Context(), "redis")
+			if err == nil && !ok(*p.Standby) {
+				err = fmt.Errorf("%+v", *p.Standby)
+			}
+			return err
+		})
+	}
+	awaitStandby("there is a standby", func(s api.Standby) bool { return s.Node == "nyc" })
+	m.inSite(t, "nyc", "rm -r /var/lib/drover/checkpoints/standby-redis-*")
+	awaitStandby("the mesh knows that it is gone", func(s api.Standby) bool { return s.Node == "" })
+	awaitStandby("there is another", func(s api.Standby) bool { return s.Node == "nyc" })
+
+	client := m.redisClient(t, lab.ClientSite, redis)
+	eventually(t, "it has saved", func() error { return client.Save(t.Context()).Err() })
+	require.NoError(t, client.Set(t.Context(), "what", "only memory has", 0).Err())
+	set, saved := time.Now(), m.inSite(t, "fra", "sha256sum "+volume+"/dump.rdb")
+	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "1s")
+	awaitStandby("it is renewed", func(s api.Standby) bool { return s.Taken.After(set) })
+
+	var kept string
+	booting, booted := context.WithCancel(t.Context())
+	defer booted()
+	met := m.meet(t, "nyc", "checkpoint.gate", func() {
+		<-booting.Done()
+		kept = m.inSite(t, "fra", "sha256sum "+volume+"/dump.rdb || true")
+	})
+	m.crash(t, "fra")
+	m.boot(t, "fra")
+	m.awaitWhole(t)
+	booted()
+	pod := m.awaitServing(t, redis, client)
+	t.Log(pod.Origin.Reason)
+	require.True(t, met())
+	require.Equal(t, "only memory has", client.Get(t.Context(), "what").Val())
+	require.Equal(t, saved, kept, "at fra")
+	require.Equal(t, saved, m.inSite(t, "nyc", "sha256sum "+volume+"/dump.rdb"))
+	m.awaitGone(t, "fra", redis.UID)
 }
 
 // A Redis with 100 MiB moves to the node that has its standby: only what has changed since crosses.

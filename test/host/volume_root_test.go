@@ -62,11 +62,7 @@ func TestNamedVolumeMovesWithItsPod(t *testing.T) {
 	require.NoError(t, m.load(t.Context(), "ams", "memtouch", image))
 	require.NoError(t, m.load(t.Context(), "ams", "nginx", images["nginx"]))
 	pod := m.run(t, "ams", []byte(hoarder))
-	t.Cleanup(func() { // a named volume outlives its pod
-		m.awaitSettled(t, "hoarder")
-		require.NoError(t, m.clients["ams"].RemovePod(context.Background(), "hoarder"))
-		eventually(t, "removing the volume", func() error { return m.clients["ams"].RemoveVolume(context.Background(), "hoard") })
-	})
+	m.removeWithVolume(t, "hoarder", "hoard")
 	mapper := m.dialMemtouch(t, pod, 7001)
 	in := func(script string) string {
 		return m.do(t, "ams", "pod", "exec", "hoarder", "-c", "holder", "--", "sh", "-ec", script)
@@ -81,4 +77,13 @@ func TestNamedVolumeMovesWithItsPod(t *testing.T) {
 		require.Equal(t, before, in(lookAtHoard), "at %s", to)
 		requirePages(t, mapper, 256, "the mapped file at "+to)
 	}
+}
+
+// removeWithVolume removes a pod when the test ends, and its named volume, which outlives it.
+func (m *mesh) removeWithVolume(t *testing.T, pod, volume string) {
+	t.Cleanup(func() {
+		m.awaitSettled(t, pod)
+		require.NoError(t, m.clients["ams"].RemovePod(context.Background(), pod))
+		eventually(t, "removing the volume", func() error { return m.clients["ams"].RemoveVolume(context.Background(), volume) })
+	})
 }
