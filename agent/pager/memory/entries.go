@@ -14,6 +14,7 @@ import (
 const (
 	entryFrame     = 1<<55 - 1
 	entrySoftDirty = 1 << 55
+	entryExclusive = 1 << 56
 	entryGuard     = 1 << 58
 	entryFile      = 1 << 61
 	entrySwapped   = 1 << 62

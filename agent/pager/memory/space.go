@@ -97,50 +97,6 @@ func gone(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESRCH)
 }
 
-// read reads whole pages from an address on, and gives how many bytes.
-func (s *space) read(from uint64, into []byte) int {
-	n := 0
-	for n < len(into) {
-		at, want := from+uint64(n), into[n:]
-		var k int
-		if seg := s.sharedAt(at); seg != nil {
-			k = seg.read(at, want[:min(uint64(len(want)), seg.end-at)])
-		} else {
-			k = s.readPrivate(at, want[:min(uint64(len(want)), s.privateUntil(at)-at)])
-		}
-		if k == 0 {
-			break
-		}
-		n += k
-	}
-	if at := s.entry.address; at >= from && at < from+uint64(n) {
-		copy(into[at-from:n], s.entry.content)
-	}
-	return n
-}
-
-// readPrivate reads pages of the address space itself.
-func (s *space) readPrivate(from uint64, into []byte) int {
-	n := 0
-	local := [1]unix.Iovec{{Base: &into[0]}}
-	local[0].SetLen(len(into))
-	remote := [1]unix.RemoteIovec{{Base: uintptr(from), Len: len(into)}}
-	if k, err := unix.ProcessVMReadv(s.pid, local[:], remote[:], 0); err == nil && s.lives() {
-		n = whole(k)
-	}
-	// What has no permission to be read is read by /proc/PID/mem: proc_pid_mem(5).
-	for n < len(into) {
-		k, err := unix.Pread(s.mem, into[n:], int64(from)+int64(n))
-		if err != nil || whole(k) == 0 {
-			break
-		}
-		n += whole(k)
-	}
-	return n
-}
-
-func whole(n int) int { return n &^ (pager.PageSize - 1) }
-
 // lives tells that the process has not ended, so that its number means no other one.
 func (s *space) lives() bool {
 	return unix.PidfdSendSignal(s.process, 0, nil, 0) == nil
