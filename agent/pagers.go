@@ -274,13 +274,13 @@ func (p *pagers) cancel(ctx context.Context, uid string) error {
 		return err
 	}
 	one, err := p.find(ctx, uid)
+	if one != nil {
+		return one.Cancel(ctx)
+	}
 	if errors.Is(err, fill.ErrLost) { // it has no processes to harm
 		return nil
 	}
-	if one == nil || err != nil {
-		return err
-	}
-	return one.Cancel(ctx)
+	return err
 }
 
 // borrow finds who brings a pod what it lacks, or has it brought from now on. It is nil if nothing is missing.

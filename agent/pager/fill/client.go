@@ -28,14 +28,18 @@ type Pager struct {
 }
 
 // Open finds the pager of the store in dir, after a restart of the agent. The error is ErrNone if there is none, ErrLost if it was
-// killed. One that has ended because all is filled in is no error: then Wait returns at once.
+// killed, or can't go on: one that is still there is returned with that, to be cancelled. One that has ended because all is filled in is no error: then Wait returns at once.
 func Open(ctx context.Context, dir string) (*Pager, error) {
 	p := &Pager{dir: dir}
 	if _, err := os.Lstat(filepath.Join(dir, socketName)); errors.Is(err, os.ErrNotExist) && !p.ended() {
 		return nil, ErrNone
 	}
-	if _, err := p.Progress(ctx); err != nil {
+	how, err := p.Progress(ctx)
+	if err != nil {
 		return nil, err
+	}
+	if how.Failed != "" {
+		return p, fmt.Errorf("%w: %s", ErrLost, how.Failed)
 	}
 	return p, nil
 }

@@ -74,6 +74,9 @@ func TestGivesUpWhatAlwaysKillsIt(t *testing.T) {
 	require.GreaterOrEqual(t, killed, tooQuick)
 	require.NoError(t, p.Begin(t.Context()))
 	require.ErrorIs(t, p.Wait(t.Context()), ErrLost)
+	found, err := Open(t.Context(), p.dir)
+	require.ErrorIs(t, err, ErrLost, "so the agent ends the pod")
+	require.NotNil(t, found, "and this pager")
 	// Whoever needs a page waits, and doesn't read zeros.
 	require.NoError(t, v.in.Close())
 	ended := make(chan error, 1)

@@ -113,7 +113,11 @@ const roomWithin = 30 * time.Second
 // hear reads what the kernel says of a space, and does it. While there is no room for another space nothing is read: who forks
 // waits.
 func (p *process) hear(s *space) {
-	if p.failed != "" || p.crowded {
+	if p.failed != "" { // or the same would be told again and again
+		_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, int(s.fd), nil)
+		return
+	}
+	if p.crowded {
 		return
 	}
 	for range 64 {
