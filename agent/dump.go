@@ -101,6 +101,16 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	if refusals := s.refusals(found); len(refusals) > 0 {
 		return nil, &migrate.RefusedError{Target: p.Target, Refusals: refusals}
 	}
+	if p.Mode != migrate.StopCopy && p.Target != p.Source { // of a standby its node is asked
+		why, err := unshares(p.Pod, found.Private)
+		if err != nil {
+			return nil, err
+		}
+		if why != "" {
+			forked := migrate.Refusal{Node: s.node, Reason: why, Cure: "try again when what it has just forked has ended"}
+			return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{forked}}
+		}
+	}
 	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages}
 	if leave.shared, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
