@@ -250,7 +250,7 @@ func (a *agent) serve(ctx context.Context) error {
 	}
 	peers := meshPeers{node: a.config.Node, gossip: a.gossip, transport: a.transport, peers: a.peers}
 	images := newImages(a.config.Node, a.host.layers, peers, a.config.Registries, a.log.With("part", "images"))
-	a.pods = &pods{host: a.host, images: images, ledger: a.quorum, reach: drills.Reach, backOffs: backOffs{}}
+	a.pods = &pods{host: a.host, images: images, ledger: a.quorum, reach: drills.Reach, started: time.Now(), backOffs: backOffs{}}
 	a.pods.probes = newProbes(a.pods)
 	var jobs sync.WaitGroup
 	defer jobs.Wait()
@@ -282,11 +282,11 @@ func (a *agent) serve(ctx context.Context) error {
 	defer m.jobs.Wait()
 	defer end()
 	b := &backend{
-		config: a.config, version: a.version, started: time.Now(), pods: a.pods, images: images, moves: m,
+		config: a.config, version: a.version, started: a.pods.started, pods: a.pods, images: images, moves: m,
 		gossip: a.gossip, quorum: a.quorum, catchUp: a.catchUp, transport: a.transport, peers: a.peers,
 	}
 	a.standbys = newStandbys(a.pods, a.transport, b.ready, a.log.With("part", "standby"))
-	b.standbys, m.standbys = a.standbys, a.standbys
+	b.standbys, m.standbys, a.pods.ready = a.standbys, a.standbys, b.ready
 	settle := m.takeUp()
 	handler := api.NewHandler(b, api.HandlerConfig{Node: a.config.Node, Peers: a.peers, Log: a.log.With("part", "api")})
 	socket, err := api.ListenUnix(a.config.Socket)

@@ -75,6 +75,7 @@ func (x *standbys) take(uid, standby string) (*leaving, error) {
 		return nil, fmt.Errorf("standby %s isn't the latest any more", standby)
 	}
 	l := r.lineage.memory.memory
-	r.lineage = nil
+	r.lineage.memory = nil
+	x.endLineage(r)
 	return l, nil
 }

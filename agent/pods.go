@@ -34,6 +34,9 @@ type pods struct {
 
 	reach func(ctx context.Context, point string) // tells drills that a checkpoint, or a restore from one, has come to a point
 
+	ready   func() readiness
+	started time.Time // this agent
+
 	backOffs backOffs // of whoever has taken the pod
 	probes   *probes
 
@@ -286,7 +289,9 @@ func (p *pods) recoverOne(ctx context.Context, s state.Pod) error {
 		if over, _ := ended(m, status); over {
 			return nil
 		}
-		if s.Failover == state.FailoverStandby && s.Standby.Checkpoint != "" { // as if this host had been given up: its memory is only there
+		if there, err := p.goesOnAtStandby(s); err != nil {
+			return err
+		} else if there {
 			return p.admitLoss(ctx, s)
 		}
 		if err := p.runtime.Reset(ctx, s.UID); err != nil {

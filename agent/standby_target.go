@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,12 +28,14 @@ func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
 			continue
 		}
 		if f.Fits {
-			r.fitted = time.Now()
+			r.missed = time.Time{}
 			return f.Node, nil
 		}
 		// Another node would need all of the pod, and this one's agent may only be restarted. Answers that wait for a standby can't wait for that.
-		if why := ready(f.Node); why != "" && !s.CommitsOutput() && time.Since(r.fitted) < s.Standby.Every+standbyPatience {
-			return "", fmt.Errorf("waiting for %s, which has the last: %s", f.Node, why)
+		if why := ready(f.Node); why != "" && !s.CommitsOutput() {
+			if r.missed = cmp.Or(r.missed, time.Now()); time.Since(r.missed) < standbyPatience {
+				return "", fmt.Errorf("waiting for %s, which has the last: %s", f.Node, why)
+			}
 		}
 	}
 	if d.Node == "" {

@@ -54,7 +54,7 @@ type renewal struct {
 	urgent  bool   // the one that is going: what the pod sends waits for it
 	trouble string // why it has failed, "" if it has not
 
-	fitted   time.Time         // when the node that has the standby would do the last time
+	missed   time.Time         // since when the node that has the standby is found to be away
 	refusing map[string]string // nodes that couldn't run the pod when they were asked, and why
 
 	// Of a pod that commits its output to it: what it has sent since then waits, and how long it did at most when the last of it left.
@@ -137,7 +137,7 @@ func (x *standbys) due(s state.Pod) *renewal {
 	defer x.mu.Unlock()
 	r := x.renewals[s.UID]
 	if r == nil {
-		r = &renewal{since: time.Now(), fitted: time.Now()}
+		r = &renewal{since: time.Now()}
 		x.renewals[s.UID] = r
 	}
 	r.heed(*s.Standby)

@@ -57,7 +57,7 @@ func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
 		gone = []string{"nyc"}
 		_, err := x.target(s, r)
 		require.EqualError(t, err, "waiting for nyc, which has the last: it does not answer")
-		require.True(t, wait(t.Context(), time.Second+standbyPatience))
+		require.True(t, wait(t.Context(), standbyPatience))
 		require.Equal(t, "ams", must(x.target(s, r)))
 
 		gone = nil
@@ -68,6 +68,25 @@ func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
 		_, err = x.target(s, r)
 		require.ErrorContains(t, err, "it can't fence")
 		require.Equal(t, "nyc", must(x.target(s, r)), "it may be able by now")
+	})
+}
+
+func TestAfterARebootAPodWaitsAWhileForItsStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, gone := threeNodes(t).machine.View(), []string{"nyc"}
+		p := &pods{host: &host{node: "fra"}, ledger: &views{next: []state.View{v}}, started: time.Now(), ready: func() readiness { return away(gone...) }}
+		at := func(s state.Standby) string {
+			there, err := p.goesOnAtStandby(state.Pod{Failover: state.FailoverStandby, Standby: &s})
+			return must(map[bool]string{true: s.Node, false: "anew"}[there], err)
+		}
+		const waits = "waiting for nyc, which has its standby: it does not answer"
+		require.Equal(t, "anew", at(state.Standby{}))
+		require.Equal(t, "anew", at(state.Standby{Node: "fra", Checkpoint: "s-1"}), "it has just moved here")
+		require.Equal(t, "ams", at(state.Standby{Node: "ams", Checkpoint: "s-1"}))
+		require.Equal(t, waits, at(state.Standby{Node: "nyc", Checkpoint: "s-1"}))
+		require.True(t, wait(t.Context(), standbyReturns))
+		require.Equal(t, "anew", at(state.Standby{Node: "nyc", Checkpoint: "s-1"}))
+		require.Equal(t, waits, at(state.Standby{Node: "nyc", Checkpoint: "s-1", CommitsOutput: true}))
 	})
 }
 

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,6 +49,25 @@ func (p *pods) startOver(ctx context.Context, s state.Pod) error {
 	p.log.Warn("a pod that was lost has begun anew here, from its image", "pod", s.Name, "from", s.Origin.From, "epoch", s.Epoch,
 		"lost", s.Origin.Lost, "ms", time.Since(begun).Milliseconds())
 	return nil
+}
+
+// standbyReturns is how long the node of a standby may take longer than this one to come back from a loss of power.
+const standbyReturns = 2 * time.Minute
+
+// goesOnAtStandby says whether a pod that a reboot has ended goes on from its standby, which alone has its memory, or else begins anew with the
+// files that are here. The error says what it waits for until that is known.
+func (p *pods) goesOnAtStandby(s state.Pod) (bool, error) {
+	if s.Failover != state.FailoverStandby || s.Standby.Checkpoint == "" || s.Standby.Node == p.node {
+		return false, nil
+	}
+	why := cmp.Or(p.ready()(s.Standby.Node), p.ledger.View().Closed(s.Standby.Node, s.UID, s.Needs))
+	if why == "" {
+		return true, nil
+	}
+	if s.CommitsOutput() || time.Since(p.started) < standbyReturns {
+		return false, fmt.Errorf("waiting for %s, which has its standby: %s", s.Standby.Node, why)
+	}
+	return false, nil
 }
 
 // admitLoss is for a pod of which nothing is on this host, though it came here with its state. One with a failover policy begins

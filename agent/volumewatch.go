@@ -72,6 +72,7 @@ func (v *volumeWatch) addWritten(to *volumes.Hints) {
 			to.Open[inode] = true
 		}
 	}
+	v.settled = v.settled && known // else pages may have been made writable unseen
 	v.whole = v.settled
 }
 
