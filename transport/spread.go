@@ -32,7 +32,7 @@ const (
 
 // spread is the end of a wide stream that is written to. What is written is cut into segments, and each flow takes one as soon as it
 // has sent the last: so a fast connection carries more than a slow one. The first flow is the stream itself; others join it while those that
-// are there are not enough, for as long as that makes the stream faster: on a link that one connection fills there are two.
+// are there are not enough, for as long as that makes the stream faster: on a link that one connection fills, or others do, there are two.
 type spread struct {
 	main *Conn
 	id   flowID
@@ -44,11 +44,12 @@ type spread struct {
 	joining  context.Context //nolint:containedctx // of connections that are being made
 	enough   context.CancelFunc
 
-	writing sync.Mutex // held during Write
-	next    uint32     // number of the segment to come
-	sent    int        // bytes
-	ended   bool       // full is closed
-	gain    gain
+	writing  sync.Mutex // held during Write
+	next     uint32     // number of the segment to come
+	sent     int        // bytes
+	ended    bool       // full is closed
+	gain     gain
+	courtesy courtesy
 
 	mu    sync.Mutex
 	flows []*Conn       // that have joined
@@ -59,7 +60,8 @@ type spread struct {
 
 func newSpread(main *Conn, id flowID) *spread {
 	s := &spread{
-		main: main, id: id, deadline: newDeadline(), over: make(chan struct{}),
+		courtesy: courtesy{least: main.session.transport.leastRTT(main.Peer())},
+		main:     main, id: id, deadline: newDeadline(), over: make(chan struct{}),
 		free: make(chan []byte, 2*maxFlows), full: make(chan []byte, 2*maxFlows),
 	}
 	for range cap(s.free) {
@@ -167,7 +169,7 @@ func (s *spread) take() ([]byte, error) {
 	}
 }
 
-// widen doubles the flows, if that was of use the last time.
+// widen doubles the flows, if that was of use the last time and the path has room for more.
 func (s *spread) widen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,8 +178,10 @@ func (s *spread) widen() {
 		return
 	}
 	t := s.main.session.transport
-	while := max(trial, trialRTTs*s.main.session.conn.ConnectionStats().SmoothedRTT)
-	if !s.gain.more(n, s.sent, while, time.Now()) {
+	path, now := s.main.session.conn.ConnectionStats(), time.Now()
+	while := max(trial, trialRTTs*path.SmoothedRTT)
+	crowded := s.courtesy.crowded(path.LatestRTT, while/2, now)
+	if crowded && n > 1 || !s.gain.more(n, s.sent, while, now) {
 		return
 	}
 	for i := range min(n, maxFlows-n) {
