@@ -277,7 +277,13 @@ func TestPodFailsWhoseSourceIsLostBeforeItsMemoryHasCrossed(t *testing.T) {
 		}
 		return err
 	})
-	require.NoError(t, m.clients["fra"].RemovePod(t.Context(), "redis"))
+	m.removeOnly(t, "fra", "redis")
+}
+
+// removeOnly removes the only pod, and waits until ams has heard of that, which is asked when the test ends.
+func (m *mesh) removeOnly(t *testing.T, site, name string) {
+	t.Helper()
+	require.NoError(t, m.clients[site].RemovePod(t.Context(), name))
 	eventually(t, "ams hears that it is removed", func() error {
 		pods, err := m.clients["ams"].ListPods(t.Context(), false)
 		if err == nil && len(pods) > 0 {

@@ -61,7 +61,7 @@ func TestPodFailsWhoseFrozenCopyLosesAProcess(t *testing.T) {
 		&watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, kill)}})
 	require.ErrorContains(t, err, "of container c0 was killed")
 	require.Contains(t, m.awaitFailed(t, "fra", pod.Name).Reason, "of container c0 was killed")
-	require.NoError(t, m.clients["ams"].RemovePod(t.Context(), pod.Name))
+	m.removeOnly(t, "fra", pod.Name)
 }
 
 // killFrozen does to a frozen process what the kernel does when it is out of memory.
