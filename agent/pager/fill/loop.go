@@ -79,9 +79,14 @@ func (p *process) watchFor(events uint32, fd int, act func()) error {
 // forget closes a descriptor that was watched. It is taken out of the epoll first: there it would stay while the keeper before this
 // one still has it open.
 func (p *process) forget(fd int) {
-	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, fd, nil)
-	delete(p.act, int32(fd))
+	p.unwatch(fd)
 	_ = unix.Close(fd)
+}
+
+// unwatch ends what watch has begun, and leaves the descriptor open.
+func (p *process) unwatch(fd int) {
+	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, fd, nil) // it fails only of one that isn't watched
+	delete(p.act, int32(fd))
 }
 
 // run serves until nothing is left to do. A fault waits for one piece of work at most.

@@ -114,7 +114,7 @@ const roomWithin = 30 * time.Second
 // waits.
 func (p *process) hear(s *space) {
 	if p.failed != "" { // or the same would be told again and again
-		_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, int(s.fd), nil)
+		p.unwatch(int(s.fd))
 		return
 	}
 	if p.crowded {

@@ -61,10 +61,15 @@ func (w *entryWalker) isZero(entry uint64) bool {
 
 // fill reads the entries of the first pages of a range.
 func (w *entryWalker) fill(pagemap int, of span) (int, error) {
+	return readEntries(pagemap, of.start, w.entries[:min(of.pages(), len(w.entries))])
+}
+
+// readEntries reads those of the pages from an address on, and gives how many: none of an address space that is gone (pagemap_read in
+// fs/proc/task_mmu.c).
+func readEntries(pagemap int, from uint64, into []uint64) (int, error) {
 	const size = 8
-	want := min(of.pages(), len(w.entries)) * size
-	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(w.entries))), want)
-	n, err := unix.Pread(pagemap, buffer, int64(of.start/pager.PageSize*size))
+	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(into))), len(into)*size)
+	n, err := unix.Pread(pagemap, buffer, int64(from/pager.PageSize*size))
 	if err != nil {
 		return 0, fmt.Errorf("reading the page map: %w", err)
 	}

@@ -1,8 +1,6 @@
 package memory
 
 import (
-	"unsafe"
-
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/pager"
@@ -62,10 +60,8 @@ func (s *space) readPrivate(from uint64, into []byte) int {
 
 // hasAlone tells that no other process maps any of these pages.
 func (s *space) hasAlone(from uint64, pages int) bool {
-	const size = 8 // bytes of an entry
 	var entries [atOnce]uint64
-	raw := unsafe.Slice((*byte)(unsafe.Pointer(&entries)), pages*size)
-	if n, err := unix.Pread(s.pagemap, raw, int64(from/pager.PageSize*size)); err != nil || n < len(raw) {
+	if n, err := readEntries(s.pagemap, from, entries[:pages]); err != nil || n < pages {
 		return false
 	}
 	for _, e := range entries[:pages] {

@@ -104,8 +104,8 @@ func (s *space) lives() bool {
 
 // ended tells that the address space is gone, also that of a process which nobody has waited for yet.
 func (s *space) ended() bool {
-	var entry [8]byte
-	n, err := unix.Pread(s.pagemap, entry[:], 0) // fs/proc/task_mmu.c, pagemap_read
+	var first [1]uint64
+	n, err := readEntries(s.pagemap, 0, first[:])
 	return err == nil && n == 0
 }
 
