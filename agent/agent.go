@@ -282,10 +282,10 @@ func (a *agent) serve(ctx context.Context) error {
 	defer m.jobs.Wait()
 	defer end()
 	b := &backend{
-		config: a.config, version: a.version, started: a.pods.started, pods: a.pods, images: images, moves: m,
+		config: a.config, version: a.version, pods: a.pods, images: images, moves: m,
 		gossip: a.gossip, quorum: a.quorum, catchUp: a.catchUp, transport: a.transport, peers: a.peers,
 	}
-	a.standbys = newStandbys(a.pods, a.transport, b.ready, a.log.With("part", "standby"))
+	a.standbys = newStandbys(a.pods, a.transport, a.log.With("part", "standby"))
 	b.standbys, m.standbys, a.pods.ready = a.standbys, a.standbys, b.ready
 	settle := m.takeUp()
 	handler := api.NewHandler(b, api.HandlerConfig{Node: a.config.Node, Peers: a.peers, Log: a.log.With("part", "api")})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/gossip"
@@ -17,7 +16,6 @@ import (
 type backend struct {
 	config    configs.Config
 	version   string
-	started   time.Time
 	pods      *pods
 	images    *images
 	moves     *moves
@@ -41,7 +39,7 @@ func (b *backend) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	q := b.quorum.Status()
 	s := api.Status{
-		Node: b.config.Node, Site: b.config.Site, Version: b.version, Started: b.started,
+		Node: b.config.Node, Site: b.config.Site, Version: b.version, Started: b.pods.started,
 		Leader: q.Leader, Role: q.Role, Servers: q.Voters, AppliedIndex: v.Index(), NodesKnown: len(nodes),
 	}
 	if v.PodCIDR().IsValid() {

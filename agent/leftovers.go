@@ -15,18 +15,14 @@ import (
 // leftovers removes what this host still has of pods that the mesh has started elsewhere while this node was lost. Their copies
 // here are stale: they never run again, and no packet of them leaves.
 type leftovers struct {
-	pods *pods
-	// ask asks the node that a pod is at.
-	ask func(context.Context, state.Pod) (api.Pod, error)
+	pods  *pods
+	peers *http.Client
 	// swept are the epochs at which nothing was left of pods, by their UIDs.
 	swept map[string]uint64
 }
 
 func newLeftovers(p *pods, peers *http.Client) *leftovers {
-	ask := func(ctx context.Context, s state.Pod) (api.Pod, error) {
-		return api.NewPeerClient(peers, p.node, s.Node).GetPod(ctx, s.Name)
-	}
-	return &leftovers{pods: p, ask: ask, swept: map[string]uint64{}}
+	return &leftovers{pods: p, peers: peers, swept: map[string]uint64{}}
 }
 
 // keep looks again and again until ctx ends.
@@ -75,7 +71,7 @@ func (l *leftovers) isLast(ctx context.Context, s state.Pod) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, repairEvery)
 	defer cancel()
-	there, err := l.ask(ctx, now)
+	there, err := api.NewPeerClient(l.peers, l.pods.node, now.Node).GetPod(ctx, now.Name)
 	return err != nil || there.Epoch != now.Epoch || there.Phase != api.PodRunning
 }
 

@@ -39,7 +39,7 @@ func (l *lineage) room(f migrate.Facts) int64 {
 // images is how many bytes CRIU writes for each of its checkpoints, at most.
 func (l *lineage) images(f migrate.Facts) int64 {
 	if l.memory != nil && l.memory.shared {
-		return min(f.ImageBytes, f.MemoryBytes) // what is locked may only be reserved
+		return f.Imaged(migrate.Offer{}) // nobody is asked to take locked memory as pages
 	}
 	return f.MemoryBytes
 }

@@ -14,7 +14,7 @@ import (
 
 // target is the node that gets the standby of a pod: the one that has the last, as long as it will do, else the best there is.
 func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
-	v, ready := x.pods.ledger.View(), x.ready()
+	v, ready := x.pods.ledger.View(), x.pods.ready()
 	ask := state.Request{Pod: &s, To: s.Standby.To, Ready: ready, Exclude: map[string]string{s.Node: "the pod runs there"}}
 	maps.Copy(ask.Exclude, r.refusing)
 	d := state.Schedule(v, ask)

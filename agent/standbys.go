@@ -21,9 +21,8 @@ import (
 // standbys keep what this node's pods are on other nodes, and what pods of others are here. The latest whole one is in the committed
 // state: from that a pod goes on, and older ones are removed.
 type standbys struct {
-	pods  *pods
-	ready func() readiness
-	log   *slog.Logger
+	pods *pods
+	log  *slog.Logger
 
 	transport *transport.Transport
 
@@ -62,8 +61,8 @@ type renewal struct {
 	waited time.Duration
 }
 
-func newStandbys(p *pods, t *transport.Transport, ready func() readiness, log *slog.Logger) *standbys {
-	return &standbys{pods: p, ready: ready, log: log, transport: t, ended: make(chan struct{}, 1), renewals: map[string]*renewal{}}
+func newStandbys(p *pods, t *transport.Transport, log *slog.Logger) *standbys {
+	return &standbys{pods: p, log: log, transport: t, ended: make(chan struct{}, 1), renewals: map[string]*renewal{}}
 }
 
 func (x *standbys) peer(node string) peer {

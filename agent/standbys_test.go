@@ -50,8 +50,8 @@ func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
 		s, _ := v.Pod("plain")
 		s.Standby = &state.Standby{Every: time.Second, Node: "nyc"}
 		var gone []string
-		p := &pods{host: &host{node: "fra"}, ledger: &views{next: []state.View{v}}}
-		x, r := newStandbys(p, nil, func() readiness { return away(gone...) }, nil), &renewal{}
+		p := &pods{host: &host{node: "fra"}, ledger: &views{next: []state.View{v}}, ready: func() readiness { return away(gone...) }}
+		x, r := newStandbys(p, nil, nil), &renewal{}
 		require.Equal(t, "nyc", must(x.target(s, r)))
 
 		gone = []string{"nyc"}
@@ -101,7 +101,7 @@ func must(node string, err error) string {
 // Who has waited longest is next; a pod whose output waits for its standby waits for no other.
 func TestFewStandbysAreRenewedAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := newStandbys(nil, nil, nil, slog.New(slog.DiscardHandler))
+		x := newStandbys(nil, nil, slog.New(slog.DiscardHandler))
 		pods, going := map[string]state.Pod{}, map[string]*renewal{}
 		for _, uid := range []string{"a", "b", "c", "d", "e"} {
 			pods[uid] = state.Pod{UID: uid, Standby: &state.Standby{Every: time.Minute, CommitsOutput: uid == "e"}}
