@@ -29,33 +29,26 @@ func (e *events) put(n *memberlist.Node, what string) {
 	member := Member{Node: n.Name, Site: meta.Site, Addr: meta.QUIC, Gossip: addrPort(n), Version: meta.Version, State: Alive}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.members[n.Name] = member
-	delete(e.leaving, n.Name)
-	if n.Name != e.config.Node {
+	if n.Name != e.config.Node && e.members[n.Name] != member {
 		e.log.Info(what, "node", n.Name, "site", member.Site, "address", member.Addr.String())
 	}
-	(*Mesh)(e).changed()
+	e.members[n.Name] = member
+	(*Mesh)(e).become(n.Name, Alive)
 }
 
-// NotifyLeave notes that a member is gone.
+// NotifyLeave notes that a member has left, or that memberlist has given it up: see [Mesh.keepAsking].
 func (e *events) NotifyLeave(n *memberlist.Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	member, ok := e.members[n.Name]
-	if !ok {
-		return
-	}
 	switch {
+	case e.members[n.Name].State != Alive:
 	case n.Name == e.config.Node, e.leaving[n.Name]:
-		member.State = Left
 		e.log.Info("node left", "node", n.Name)
+		(*Mesh)(e).become(n.Name, Left)
 	default:
-		member.State = Dead
-		e.log.Warn("node does not answer: taken for dead", "node", n.Name, "site", member.Site)
+		e.doubted[n.Name] = true
+		(*Mesh)(e).changed()
 	}
-	e.members[n.Name] = member
-	delete(e.leaving, n.Name)
-	(*Mesh)(e).changed()
 }
 
 // NotifyConflict complains about a second node of one name.
@@ -87,10 +80,8 @@ func (d *delegate) NotifyMsg(b []byte) {
 	member, ok := d.mesh.members[name]
 	switch {
 	case !ok || name == d.mesh.config.Node:
-	case member.State == Dead: // the news that it is gone was faster
-		member.State = Left
-		d.mesh.members[name] = member
-		d.mesh.changed()
+	case member.State == Dead, d.mesh.doubted[name]: // the news that it is gone was faster
+		d.mesh.become(name, Left)
 	case member.State == Alive:
 		d.mesh.leaving[name] = true
 	}

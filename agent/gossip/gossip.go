@@ -65,11 +65,12 @@ type Mesh struct {
 	complain *complaints
 	list     *memberlist.Memberlist
 	stop     context.CancelFunc // ends dials and joining
-	joined   sync.WaitGroup     // the goroutine that joins
+	running  sync.WaitGroup     // the goroutines that join and ask
 
 	mu       sync.Mutex
 	members  map[string]Member
 	leaving  map[string]bool // said that they leave
+	doubted  map[string]bool // given up by memberlist, and Alive until they have been asked
 	watchers map[chan struct{}]bool
 }
 
@@ -91,13 +92,15 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 		stop:     stop,
 		members:  make(map[string]Member),
 		leaving:  make(map[string]bool),
+		doubted:  make(map[string]bool),
 		watchers: make(map[chan struct{}]bool),
 	}
 	if err := m.listen(ctx, meta); err != nil {
 		stop()
 		return nil, fmt.Errorf("gossiping on %s: %w", config.Bind, err)
 	}
-	m.joined.Go(func() { m.keepJoined(ctx) })
+	m.running.Go(func() { m.keepJoined(ctx) })
+	m.running.Go(func() { m.keepAsking(ctx) })
 	return m, nil
 }
 
@@ -122,7 +125,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.Delegate = &delegate{mesh: m, meta: meta}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)
 	// A mesh has tens of nodes, not thousands: probing twice as often as memberlist's WAN default costs little, and a
-	// dead node is found in about 15 s. A probe may still take 2 s, which is a slow satellite link and a loss.
+	// dead node is found in about 17 s. A probe may still take 2 s, which is a slow satellite link and a loss.
 	c.ProbeInterval, c.ProbeTimeout = 2500*time.Millisecond, 2*time.Second
 	c.TCPTimeout = 10 * time.Second
 	c.DeadNodeReclaimTime = 30 * time.Second // a host may come back with another address
@@ -175,6 +178,16 @@ func (m *Mesh) Watch(ctx context.Context) <-chan struct{} {
 	return c
 }
 
+// become settles how a member fares. The caller holds m.mu.
+func (m *Mesh) become(node string, s State) {
+	member := m.members[node]
+	member.State = s
+	m.members[node] = member
+	delete(m.leaving, node)
+	delete(m.doubted, node)
+	m.changed()
+}
+
 // changed wakes the watchers. The caller holds m.mu.
 func (m *Mesh) changed() {
 	for c := range m.watchers {
@@ -191,7 +204,7 @@ const leavePatience = 2 * time.Second
 // Close tells the others that this node leaves, and stops. It takes at most about two such patiences.
 func (m *Mesh) Close() error {
 	m.stop()
-	m.joined.Wait()
+	m.running.Wait()
 	m.sayLeaving()
 	var errs error
 	if err := m.list.Leave(leavePatience); err != nil {

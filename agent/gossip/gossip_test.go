@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -67,7 +68,7 @@ func start(t *testing.T, name, bind string, key byte, peers []netip.AddrPort, ed
 // kill stops a member without a word, as kill -9 does.
 func (n *node) kill() {
 	n.stop()
-	n.joined.Wait()
+	n.running.Wait()
 	_ = n.list.Shutdown()
 }
 
@@ -145,6 +146,53 @@ func TestWhoSaysThatItLeavesIsNotTakenForDead(t *testing.T) {
 	gone("nyc")
 	says("nyc")
 	ams.sees(t, "nyc", Left)
+}
+
+// cable is a member's network, which can be pulled. It is plugged in again just when memberlist gives somebody up.
+type cable struct {
+	memberlist.NodeAwareTransport
+	memberlist.EventDelegate
+	pulled atomic.Bool
+	gaveUp chan struct{}
+}
+
+func (c *cable) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	if c.pulled.Load() {
+		return time.Now(), nil
+	}
+	return c.NodeAwareTransport.WriteToAddress(b, a)
+}
+
+func (c *cable) NotifyLeave(n *memberlist.Node) {
+	was := c.pulled.Swap(false)
+	c.EventDelegate.NotifyLeave(n)
+	if was {
+		close(c.gaveUp)
+	}
+}
+
+func TestWhoAnswersAgainIsNotTakenForDead(t *testing.T) {
+	c := &cable{gaveUp: make(chan struct{})}
+	tuned := func(more func(*memberlist.Config)) func(*Config) {
+		return func(config *Config) {
+			tune := config.tune
+			config.tune = func(m *memberlist.Config) { tune(m); more(m) }
+		}
+	}
+	fra := start(t, "fra", "127.0.0.2:0", 1, nil, tuned(func(m *memberlist.Config) { m.ProbeInterval = 0 })) // it suspects nobody
+	ams := start(t, "ams", "127.0.0.1:0", 1, []netip.AddrPort{fra.Bind()}, tuned(func(m *memberlist.Config) {
+		c.NodeAwareTransport, c.EventDelegate = m.Transport.(memberlist.NodeAwareTransport), m.Events
+		m.Transport, m.Events, m.DisableTcpPings = c, c, true
+		m.ProbeInterval, m.ProbeTimeout, m.SuspicionMult = time.Second, 900*time.Millisecond, 1
+	}))
+	ams.sees(t, "fra", Alive)
+	c.pulled.Store(true)
+	<-c.gaveUp
+	require.Eventually(t, func() bool { return ams.list.NumMembers() == 2 }, time.Minute, 10*time.Millisecond, "it refutes the verdict")
+	assert.Zero(t, ams.log.count("taken for dead"))
+
+	fra.kill()
+	ams.sees(t, "fra", Dead)
 }
 
 func TestJoinsWhenPeersComeLater(t *testing.T) {
