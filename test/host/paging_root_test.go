@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
@@ -42,18 +43,26 @@ const (
 func TestRedisRunsBeforeItsMemoryHasCrossed(t *testing.T) {
 	m := begin(t)
 	pod, counter := m.redis(t, "ams", 0)
-	stored := m.dialRedis(t, pod)
+	stored, late := m.dialRedis(t, pod), m.dialRedis(t, pod)
 	content := stored.fill(t, leftBehind)
 	stop := stored.overwrite(t, content)
 	sites, modes := []string{"ams", "fra", "nyc"}, []string{"hybrid", "post-copy"}
 	for i := range moves(t) {
 		from, to, mode := sites[i%3], sites[(i+1)%3], modes[i%2]
 		var left int64
-		w := &watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, func() { m.cutForAWhile(t, from, to) })}}
+		// However busy the machine is, something is left, and still on its way when the pod runs.
+		met := m.meet(t, from, "source.freeze", func() {
+			value := make([]byte, leftBehind/8)
+			_, _ = rand.Read(value) // never fails
+			assert.NoError(t, late.client.Set(t.Context(), "late", value, 0).Err())
+			m.slow(t, from, to, normal.Rate/20)
+		})
+		w := &watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, func() { m.slow(t, from, to, normal.Rate); m.cutForAWhile(t, from, to) })}}
 		report, err := m.clients[sites[(i+2)%3]].Migrate(t.Context(), "redis", to, api.MoveOptions{Mode: mode}, leftWatcher{w, &left})
 		require.NoError(t, err, "move %d", i+1)
 		m.requireCounting(t, counter)
-		require.Positive(t, left, "nothing was left behind") // by hybrid it may be little, if the machine is so busy that the Redis writes slowly
+		require.True(t, met())
+		require.Positive(t, left, "nothing was left behind")
 		require.Equal(t, to, m.awaitSettled(t, "redis").Node)
 		t.Logf("%s to %s by %s: downtime %.0f ms, total %.0f ms, %d pages were left behind, %d bytes sent under the freeze, longest wait %s",
 			from, to, mode, report.DowntimeMS, report.TotalMS, left, report.FrozenBytes, counter.Longest())
@@ -151,7 +160,7 @@ func (s stored) overwrite(t *testing.T, c content) (stop func()) {
 	}()
 	stop = sync.OnceFunc(func() {
 		done()
-		require.NoError(t, <-ended, "overwriting over one connection")
+		assert.NoError(t, <-ended, "overwriting over one connection")
 	})
 	t.Cleanup(stop)
 	return stop
