@@ -111,7 +111,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 			return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{forked}}
 		}
 	}
-	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages}
+	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages, huge: p.HugePages}
 	if leave.shared, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 }
 
 // leftOut says which memory is in no image, as it crosses by pages.
-type leftOut struct{ private, locked, shared bool }
+type leftOut struct{ private, locked, shared, huge bool }
 
 // startPart starts CRIU for a container. The watch over its images goes on for life.
 func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, leave leftOut) (*partDump, error) {
@@ -145,7 +145,7 @@ func (s source) startPart(ctx, life context.Context, images, work string, of pod
 	options := criu.DumpOptions{
 		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
-		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared,
+		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared, LeaveHuge: leave.huge,
 		Apart: of.Apart, Flags: s.flags,
 	}
 	if leave.shared {

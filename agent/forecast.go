@@ -61,7 +61,7 @@ func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, er
 		return converge.Look{}, err
 	}
 	m, err := memory.Open(ctx, memoryOf(c), memory.Options{
-		Tracking: memory.Hash, Apart: true, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Log: h.log,
+		Tracking: memory.Hash, Apart: true, Huge: true, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Log: h.log,
 	})
 	if err != nil {
 		return converge.Look{}, err

@@ -2,8 +2,10 @@ package agent
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -32,7 +34,11 @@ func (c *check) limits(f migrate.Facts) {
 
 // sysctl reads a setting that is a number.
 func sysctl(name string) (int, error) {
-	text, err := os.ReadFile(filepath.Join("/proc/sys", strings.ReplaceAll(name, ".", "/")))
+	return number(filepath.Join("/proc/sys", strings.ReplaceAll(name, ".", "/")))
+}
+
+func number(path string) (int, error) {
+	text, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
@@ -45,12 +51,25 @@ func (c *check) memory(f migrate.Facts) {
 	if need := 2 * f.MemoryBytes; available > 0 && available < need+spare {
 		c.refuse("free some memory there", "it has %d MiB of memory available, and restoring the pod takes %d MiB and a spare %d", available>>20, need>>20, spare>>20)
 	}
-	if free := meminfo("HugePages_Free") >> 10 * meminfo("Hugepagesize"); free < f.HugeBytes {
-		c.refuse(fmt.Sprintf("sysctl -w vm.nr_hugepages=N there, for %d MiB more", (f.HugeBytes-free)>>20),
-			"it has %d MiB of huge pages free, and the pod uses %d MiB", free>>20, f.HugeBytes>>20)
+	for _, page := range slices.Sorted(maps.Keys(f.HugePages)) {
+		c.hugePages(page, f.HugePages[page])
 	}
 	if mode, err := sysctl("vm.overcommit_memory"); err == nil && mode == neverOvercommit {
 		c.commit(f, meminfo("CommitLimit")-meminfo("Committed_AS"))
+	}
+}
+
+// hugePages looks for that many bytes in the host's pool of pages of a size: Documentation/admin-guide/mm/hugetlbpage.rst in the kernel's source.
+func (c *check) hugePages(page, need int64) {
+	pool := fmt.Sprintf("/sys/kernel/mm/hugepages/hugepages-%dkB", page>>10)
+	pages := func(which string) int64 {
+		n, _ := number(filepath.Join(pool, which+"_hugepages")) // none of a size that it doesn't know
+		return int64(n)
+	}
+	free := pages("free") - pages("resv") + max(0, pages("nr_overcommit")-pages("surplus"))
+	if lacks := (need+page-1)/page - free; lacks > 0 {
+		c.refuse(fmt.Sprintf("echo %d > %s/nr_hugepages there", pages("nr")+lacks, pool),
+			"it has %d MiB of huge pages free, and the pod uses %d MiB", free*page>>20, need>>20)
 	}
 }
 
@@ -91,7 +110,7 @@ func (c *check) commit(f migrate.Facts, free int64) {
 	}
 }
 
-// meminfo reads a line of /proc/meminfo, in bytes; 0 if there is none. A count is taken for KiB, as all others are.
+// meminfo reads a line of /proc/meminfo, in bytes; 0 if there is none.
 func meminfo(name string) int64 {
 	text, err := os.ReadFile("/proc/meminfo")
 	if err != nil {

@@ -39,7 +39,7 @@ func (l *lineage) room(f migrate.Facts) int64 {
 // images is how many bytes CRIU writes for each of its checkpoints, at most.
 func (l *lineage) images(f migrate.Facts) int64 {
 	if l.memory != nil && l.memory.shared {
-		return f.Imaged(migrate.Offer{}) // nobody is asked to take locked memory as pages
+		return f.Imaged(migrate.Offer{HugePages: l.memory.huge}) // nobody is asked to take locked memory as pages
 	}
 	return f.MemoryBytes
 }
@@ -75,6 +75,7 @@ type pagesBequest struct {
 	Sum    migrate.Sum
 	Most   uint64
 	Shared bool
+	Huge   bool
 }
 
 // bequestForm tells the bequests of this release from those that mean something else.
@@ -104,7 +105,7 @@ func (h *host) bequeath(uid, node string, l *lineage) error {
 		if err != nil {
 			return err
 		}
-		b.Memory = &pagesBequest{Of: g.of, Known: known, Next: g.next, Sum: g.sum, Most: g.most, Shared: g.shared}
+		b.Memory = &pagesBequest{Of: g.of, Known: known, Next: g.next, Sum: g.sum, Most: g.most, Shared: g.shared, Huge: g.huge}
 	}
 	var description, all bytes.Buffer
 	if err := describe(&description, l.files.last); err != nil {
@@ -177,7 +178,7 @@ func (h *host) inherit(s state.Pod) (l *lineage, node string, err error) {
 		return nil, "", nil
 	}
 	if g := b.Memory; g != nil {
-		l.memory = &pagedLog{shared: g.Shared, of: g.Of, next: g.Next, sum: g.Sum, most: g.Most, known: &g.Known}
+		l.memory = &pagedLog{shared: g.Shared, huge: g.Huge, of: g.Of, next: g.Next, sum: g.Sum, most: g.Most, known: &g.Known}
 	}
 	if err := l.files.Known(bytes.NewReader(b.Files)); err != nil {
 		return nil, "", err

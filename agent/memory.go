@@ -63,7 +63,7 @@ func (s source) openMemory(ctx context.Context, p migrate.Plan, pages io.Writer,
 	}
 	w := &watched{looked: func() {}}
 	w.Memory, err = memory.Open(ctx, memoryOf(c), memory.Options{
-		Apart: apart, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Hurry: slowed.lift, Pause: slowed.pause,
+		Apart: apart, Huge: p.HugePages, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Hurry: slowed.lift, Pause: slowed.pause,
 		Spare: func() int64 { return meminfo("MemAvailable") }, Looked: func() { w.looked() }, Known: before,
 		Log: s.log.With("part", "memory", "pod", p.Pod.Name),
 	})

@@ -23,6 +23,7 @@ const memoryDir = "memory"
 // stands still for what it has written in the last moment, however much memory it has.
 type pagedLog struct {
 	shared bool // where they go, shared memory can be restored from pages
+	huge   bool // also if it has huge ones
 
 	of     []memory.Container
 	known  *send.Known // what the other node has, by an agent before this one; until there is memory

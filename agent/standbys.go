@@ -368,7 +368,7 @@ func (x *standbys) begin(ctx context.Context, s state.Pod, node string) (*lineag
 	}
 	l := &lineage{renames: ahead.Offer.Renames}
 	if ahead.Offer.PagedStandbys {
-		l.memory = &pagedLog{shared: ahead.Offer.SharedPages}
+		l.memory = &pagedLog{shared: ahead.Offer.SharedPages, huge: ahead.Offer.HugePages}
 	}
 	return l, nil
 }

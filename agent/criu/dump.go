@@ -48,6 +48,7 @@ type DumpOptions struct {
 	Lazy        bool                   // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
 	LeaveLocked bool                   // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
 	LeaveShared bool                   // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
+	LeaveHuge   bool                   // with LeaveShared: also if they have huge pages; only where Features.SharedHuge is
 	Flags       Flags                  `json:"-"` // spares CRIU a look at every page; may be nil
 	Program     string                 // CRIU; found in PATH when empty
 	Apart       []string               // a command that starts the one behind it where it outlives the caller, by exec; may be empty

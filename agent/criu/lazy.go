@@ -25,6 +25,8 @@ const (
 	// shmemExternal leaves out shared memory, and shmemDir brings it.
 	shmemExternal = "shmem-external"
 	shmemDir      = "shmem-dir"
+	// hugetlbExternal leaves it out also if it has huge pages.
+	hugetlbExternal = "hugetlb-external"
 	// skipRouteEvents drops what tells a program that the pod's routes have changed, which the move itself does.
 	skipRouteEvents = "skip-route-events"
 	// gateOption has CRIU do itself what the gate's script does, without starting it three times and more.
@@ -62,6 +64,9 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 	}
 	if o.LeaveShared {
 		config += shmemExternal + "\n"
+	}
+	if o.LeaveHuge {
+		config += hugetlbExternal + "\n"
 	}
 	if o.LeaveLocked {
 		config += lazyLocked + "\n"

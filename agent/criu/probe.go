@@ -52,6 +52,7 @@ type Features struct {
 	LazyExternal  bool   // a lazy dump leaves memory where it is, and doesn't copy it first
 	LazyLocked    bool   // locked memory can be lazy too
 	SharedMemory  bool   // a dump can leave out shared memory, and a restore take it from files
+	SharedHuge    bool   // also if it has huge pages
 	RouteEvents   bool   // programs that listen to changes of routes can be dumped
 	Patched       bool   // it has those patches in configs/criu, too, that bring no option
 	PagemapScan   bool   // written pages can be found by write protection
@@ -96,7 +97,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	}
 	has := knows(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
-	f.LazyLocked = has(lazyLocked)
+	f.LazyLocked, f.SharedHuge = has(lazyLocked), has(hugetlbExternal)
 	f.Patched = has(gateOption) // it came after them
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {

@@ -60,6 +60,8 @@ type Plan struct {
 	SharedPages bool `json:"shared_pages,omitempty"`
 	// LockedPages says the same of locked memory.
 	LockedPages bool `json:"locked_pages,omitempty"`
+	// HugePages says the same of huge pages that are shared.
+	HugePages bool `json:"huge_pages,omitempty"`
 	// Renames is that of the target's [Offer].
 	Renames bool `json:"renames,omitempty"`
 	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.

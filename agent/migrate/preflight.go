@@ -39,6 +39,10 @@ type Facts struct {
 	Unshares string `json:"unshares,omitempty"`
 	// LockedPages says that its dump could leave out locked memory.
 	LockedPages bool `json:"locked_pages,omitempty"`
+	// HugePages are HugeBytes by the size of their pages, and SharedHugeBytes those of them that its dump could leave out. A node with an older
+	// release says neither.
+	HugePages       map[int64]int64 `json:"huge_pages,omitempty"`
+	SharedHugeBytes int64           `json:"shared_huge_bytes,omitempty"`
 	// Standby is the pod's at the target, whose memory that of the move could continue; "" if there is none.
 	Standby string `json:"standby,omitempty"`
 
@@ -55,10 +59,14 @@ type Facts struct {
 
 // Imaged is how many bytes of the memory are in images even if it crosses as pages to who offers that, at most.
 func (f Facts) Imaged(o Offer) int64 {
+	bytes := min(f.ImageBytes, f.MemoryBytes)
 	if o.LockedPages {
-		return f.HugeBytes
+		bytes = f.HugeBytes
 	}
-	return min(f.ImageBytes, f.MemoryBytes)
+	if o.HugePages {
+		bytes -= f.SharedHugeBytes
+	}
+	return bytes
 }
 
 // Usage is what files take of a disk.
@@ -91,6 +99,8 @@ type Offer struct {
 	SharedPages bool `json:"shared_pages,omitempty"`
 	// LockedPages says the same of locked memory, and that the source can leave it out.
 	LockedPages bool `json:"locked_pages,omitempty"`
+	// HugePages says the same of huge pages that are shared.
+	HugePages bool `json:"huge_pages,omitempty"`
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
 	// Renames says that of a file which has another name it takes the name alone, in whatever way that came about.
@@ -234,6 +244,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	}
 	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
 	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
+	d.plan.HugePages = d.plan.SharedPages && d.offer.HugePages
 	d.plan.Renames = d.offer.Renames
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared

@@ -2,6 +2,7 @@ package pager
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -14,7 +15,10 @@ type Space struct {
 	Pid       int // in the container's PID namespace: the number that CRIU's images have in their names
 }
 
-func (s Space) String() string { return fmt.Sprintf("%s/%d", s.Container, s.Pid) }
+func (s Space) String() string {
+	name, _, _ := strings.Cut(s.Container, sizeMark)
+	return fmt.Sprintf("%s/%d", name, s.Pid)
+}
 
 // sharedMark comes before the name of shared memory where others have a container's name, which doesn't begin with it.
 const sharedMark = "/"
@@ -26,7 +30,31 @@ func Shared(name string, inode int) Space { return Space{Container: sharedMark +
 // Shared tells such a space, and what it was made of.
 func (s Space) Shared() (name string, inode int, ok bool) {
 	name, ok = strings.CutPrefix(s.Container, sharedMark)
+	name, _, _ = strings.Cut(name, sizeMark)
 	return name, s.Pid, ok
+}
+
+// sizeMark is in no name. Behind it is the size of huge pages.
+const sizeMark = "\x00"
+
+// Sized is a space of [Shared] whose memory has pages of that size, in bytes: huge ones, unless it is PageSize. It crosses by the small ones.
+func (s Space) Sized(page int64) Space {
+	if page != PageSize {
+		s.Container += sizeMark + strconv.FormatInt(page, 10)
+	}
+	return s
+}
+
+// PageSize is what was given to [Space.Sized]; 0 if that was no size of a page.
+func (s Space) PageSize() int64 {
+	_, digits, huge := strings.Cut(s.Container, sizeMark)
+	if !huge {
+		return PageSize
+	}
+	if page, err := strconv.ParseInt(digits, 10, 64); err == nil && page > PageSize && page&(page-1) == 0 {
+		return page
+	}
+	return 0
 }
 
 // fileMark is sharedMark for files that are in memory.

@@ -11,7 +11,10 @@ import (
 )
 
 // mapped is a file that is mapped, as /proc/PID/maps names it.
-type mapped struct{ dev, ino, path string }
+type mapped struct {
+	dev, ino, path string
+	private        bool
+}
 
 // checkMappings looks at what a process maps (criu/proc_parse.c, parse_smaps). Files that several processes of the container
 // map are looked at once.
@@ -27,7 +30,8 @@ func (l *look) checkMappings(p *process) error {
 		// 7f00-7f01 rw-s 00000000 08:01 42                         /a/path
 		fields := strings.Fields(lines.Text())
 		size := length(fields[0])
-		if strings.HasSuffix(fields[1], "p") {
+		own := strings.HasSuffix(fields[1], "p")
+		if own {
 			l.report.Space += size
 		}
 		if isReservation(fields) {
@@ -37,7 +41,7 @@ func (l *look) checkMappings(p *process) error {
 			private += size
 			continue
 		}
-		m := mapped{fields[3], fields[4], strings.Join(fields[5:], " ")}
+		m := mapped{fields[3], fields[4], strings.Join(fields[5:], " "), own}
 		if err := l.checkMapping(p, fields[0], m); err != nil && !ended(err) {
 			return err
 		}
@@ -89,7 +93,23 @@ func (l *look) checkMapping(p *process, addresses string, m mapped) error {
 	if err != nil {
 		return err
 	}
+	if isInternal(m.path) && f.dev != l.shmem {
+		l.noteHuge(p, m, f)
+	}
 	return l.checkFile(p, f, m.path, link)
+}
+
+// noteHuge counts huge pages, once for all who share them. A restore reserves all that were reserved.
+func (l *look) noteHuge(p *process, m mapped, f file) {
+	if l.objects[object{"huge", f.ino}] == nil {
+		l.report.Memory += f.length
+		l.report.Images += f.length
+		l.report.HugePages[f.block] += f.length
+		if !m.private && !strings.HasPrefix(m.path, "/SYSV") {
+			l.report.SharedHuge += f.length
+		}
+	}
+	l.note("huge", f.ino, p)
 }
 
 // checkAnonymousMapping refuses what has no file.

@@ -165,6 +165,8 @@ type file struct {
 	mode       uint16
 	nlink      uint32
 	size       int64 // on the disk, in bytes
+	length     int64 // with its holes
+	block      int64 // bytes; of huge pages their size
 	dev, rdev  uint64
 	ino, mount uint64
 }
@@ -179,7 +181,7 @@ func statAt(link string, flags int) (file, error) {
 		return file{}, &fs.PathError{Op: "statx", Path: link, Err: err}
 	}
 	return file{
-		mode: st.Mode, nlink: st.Nlink, size: int64(st.Blocks) * 512,
+		mode: st.Mode, nlink: st.Nlink, size: int64(st.Blocks) * 512, length: int64(st.Size), block: int64(st.Blksize),
 		dev: unix.Mkdev(st.Dev_major, st.Dev_minor), rdev: unix.Mkdev(st.Rdev_major, st.Rdev_minor), ino: st.Ino, mount: st.Mnt_id,
 	}, nil
 }

@@ -114,7 +114,7 @@ type look struct {
 
 // object is something that processes share, by its kind and inode.
 type object struct {
-	kind string // "socket", "pipe", "memory", "segment"
+	kind string // "socket", "pipe", "memory", "segment", "huge"
 	ino  uint64
 }
 
@@ -126,7 +126,8 @@ func take(ctx context.Context, t Target) (*look, error) {
 	}
 	l := &look{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]end{}, counted: map[uint64]bool{},
-		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, report: Report{Private: map[string]int64{}},
+		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations,
+		report: Report{Private: map[string]int64{}, HugePages: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
 		opened, err := l.open(c)
@@ -209,7 +210,7 @@ func (l *look) checkSharing() {
 	for key, holders := range l.objects {
 		first := holders[0]
 		i := slices.IndexFunc(holders, func(p *process) bool { return p.container != first.container })
-		what, ok := map[string]string{"socket": "a socket", "pipe": "a pipe", "memory": "memory"}[key.kind]
+		what, ok := map[string]string{"socket": "a socket", "pipe": "a pipe", "memory": "memory", "huge": "huge pages"}[key.kind]
 		if i < 0 || !ok { // of segments, none can be shared
 			continue
 		}

@@ -53,7 +53,9 @@ type Report struct {
 	Processes   int
 	Descriptors int
 	Memory      int64 // bytes that a dump would hold at most
-	HugePages   int64 // bytes of them in huge pages
+	// HugePages are the bytes of them in huge pages, touched or only reserved, by the size of those.
+	HugePages   map[int64]int64
+	SharedHuge  int64 // bytes of those that are shared, but not in System V segments
 	Images      int64 // bytes of them that a lazy dump holds too, at most
 	Space       int64 // bytes of private address space, used or only reserved, of all processes
 	Reserved    int64 // bytes of private address space without memory, of the process that has most

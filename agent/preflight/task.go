@@ -22,10 +22,9 @@ func (l *look) checkTask(p *process) error {
 	s := p.status
 	// Private memory is dumped for each process, also what a child still has in common with its parent.
 	private := s.bytes("RssAnon") + s.bytes("VmSwap")
-	l.report.Memory += private + s.bytes("HugetlbPages")
+	l.report.Memory += private
 	l.report.Private[p.container.Name] += private
-	l.report.Images += s.bytes("VmLck") + s.bytes("HugetlbPages") // criu/mem.c, vma_entry_can_be_lazy
-	l.report.HugePages += s.bytes("HugetlbPages")
+	l.report.Images += s.bytes("VmLck") // criu/mem.c, vma_entry_can_be_lazy
 	l.report.ShadowStacks = l.report.ShadowStacks || slices.Contains(strings.Fields(s["x86_Thread_features"]), "shstk")
 	if tracer := s.number("TracerPid"); tracer != 0 {
 		// compel/src/lib/infect.c, compel_wait_task: a process has one tracer, and CRIU must be it.

@@ -11,18 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/isolation"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
 const sharedFill = 8 << 20
 
-// kinds are the kinds of memory that processes can share, as memtouch has them.
-var kinds = []string{"anonymous", "memfd", "sysv", "/dev/shm/file"}
+// kinds are the kinds of memory that processes can share, as memtouch has them, and private huge pages.
+var kinds = []string{"anonymous", "anonymous-huge", "huge", "memfd", "sysv", "/dev/shm/file"}
 
 // A pod has memory of each kind that processes can share, and writes it all the while. It crosses while the pod runs, and no page of it
 // is lost, on later moves neither, nor when the target's agent is killed as it restores.
 func TestSharedMemoryMoves(t *testing.T) {
-	m := begin(t)
+	t.Parallel()
+	isolation.HugePages(t, 3*2*sharedFill/isolation.HugePage) // for two kinds at three sites
+	m := take(t)
 	var flags []string
 	for _, kind := range kinds {
 		flags = append(flags, "-rate=500, -in="+kind)

@@ -14,6 +14,7 @@ type mapping struct {
 	private   bool
 	anonymous bool // and what is discarded of it leaves no trace in the page table: not so for huge pages of hugetlbfs
 	systemV   bool // a segment of System V memory
+	ownHuge   bool // private and anonymous huge pages, though the kernel shows a file for them
 	code      bool // may be executed
 	offset    uint64
 	object    objectKey // what is mapped; zero for private anonymous memory
@@ -84,6 +85,7 @@ func parseMapping(line []byte) (m mapping, ok bool) {
 	}
 	m.private, m.code = perms[3] == 'p', perms[2] == 'x'
 	m.systemV = bytes.HasPrefix(name, []byte("/SYSV"))
+	m.ownHuge = m.private && bytes.HasPrefix(name, []byte(anonymousHuge))
 	m.anonymous = m.private && m.object.inode == 0
 	return m, true
 }

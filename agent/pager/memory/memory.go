@@ -34,6 +34,7 @@ const (
 type Options struct {
 	Tracking Tracking // empty is Auto
 	Apart    bool     // memory that processes share without a file has a space of its own: [pager.Shared]
+	Huge     bool     // with Apart: also if it has huge pages
 	Files    Files    // with Apart: have spaces of their own too
 	// Hurry is called before processes are stopped for a moment, and what it returns afterwards: one that has little processor time
 	// needs more of it for that. Nil does nothing.
@@ -72,7 +73,7 @@ type Memory struct {
 	objects map[objectKey]*object
 	shared  map[pager.Space]*object // those that have spaces of their own
 	rested  map[pager.Space][]span  // the pages that those had at the last scan before Rest, and what was known before Open
-	apart   uint64                  // the device that those are on; 0 if there are to be none
+	apart   map[uint64]uint64       // the devices that those are on, with the size of their pages; nil if there are to be none
 	files   Files
 	walker  walker
 	births  map[string]*births // in containers, from when it was needed on
@@ -106,7 +107,7 @@ func Open(ctx context.Context, of []Container, o Options) (*Memory, error) {
 	}
 	if err == nil && o.Apart {
 		m.files = o.Files
-		m.apart, err = sharedDevice()
+		m.apart, err = sharedDevices(o.Huge)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the pod's memory: %w", err)

@@ -19,6 +19,7 @@ type object struct {
 
 	id      pager.Space // if it has one of its own
 	present []span      // then, at the last scan
+	page    uint64      // then, unless it is named: the size of its pages, in bytes
 	named   bool        // then: it is a file that was found by its name
 
 	anonymous bool // nobody has it open: who writes to it maps it

@@ -58,7 +58,7 @@ func (s *sentinel) open(object, size int) (err error) {
 	if s.pagemap, err = unix.Open("/proc/self/pagemap", unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 		return err
 	}
-	if s.pages, err = unix.Mmap(object, 0, size, unix.PROT_READ, unix.MAP_SHARED); err != nil {
+	if s.pages, err = unix.Mmap(object, 0, size, unix.PROT_READ, unix.MAP_SHARED|unix.MAP_NORESERVE); err != nil {
 		unix.Close(s.pagemap)
 		return err
 	}

@@ -160,15 +160,24 @@ func newWriteProtect(w walker) (*method, error) {
 	if !canInject {
 		return nil, errors.New("it is not built for this processor")
 	}
-	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|userModeOnly, 0, 0)
-	if errno != 0 {
-		return nil, fmt.Errorf("making a userfaultfd: %w", errno)
+	fd, err := newUserfaultfd()
+	if err != nil {
+		return nil, err
 	}
-	defer unix.Close(int(fd))
-	if err := enable(int(fd)); err != nil {
+	defer unix.Close(fd)
+	if err := enable(fd); err != nil {
 		return nil, err
 	}
 	return &method{name: WriteProtect, track: trackWriteProtect}, nil
+}
+
+// newUserfaultfd makes one for this process.
+func newUserfaultfd() (int, error) {
+	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|userModeOnly, 0, 0)
+	if errno != 0 {
+		return -1, fmt.Errorf("making a userfaultfd: %w", errno)
+	}
+	return int(fd), nil
 }
 
 // protect write-protects a range, or lifts that if mode is 0, so much of it at once.

@@ -2,7 +2,6 @@ package store
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/agent/pager/batch"
@@ -42,7 +41,7 @@ type space struct {
 	key    batch.SpaceKey
 	leaves map[uint64]uint32 // number of a leaf by number of its first page / leafPages
 	sorted []placed          // as they were when the table was last written
-	memfd  *os.File          // that has the pages too; of shared memory
+	memfd  sharedFile        // that has the pages too; of shared memory
 }
 
 func newTable(limit uint32) *table { return &table{spaces: map[pager.Space]*space{}, limit: limit} }

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// private is memory that no other process can have; all other kinds but "locked" could be shared.
+// private is memory that no other process can have; all other kinds but "locked" and "huge" could be shared.
 const private = "private"
 
 // mapped is new memory of a kind, of that many bytes.
@@ -22,6 +22,10 @@ func mapped(kind string, size int) ([]byte, error) {
 		return mapped(private, size)
 	case "anonymous":
 		return unix.Mmap(-1, 0, size, access, unix.MAP_SHARED|unix.MAP_ANONYMOUS)
+	case "huge":
+		return unix.Mmap(-1, 0, size, access, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_HUGETLB)
+	case "anonymous-huge": // as PostgreSQL does where the host has huge pages
+		return unix.Mmap(-1, 0, size, access, unix.MAP_SHARED|unix.MAP_ANONYMOUS|unix.MAP_HUGETLB)
 	case "sysv":
 		id, err := unix.SysvShmGet(unix.IPC_PRIVATE, size, unix.IPC_CREAT|0o600)
 		if err != nil {
