@@ -13,9 +13,22 @@ const copyRate = 700 << 20
 // Forecast says what the move would take, by what a look at the pod has found. Files and layers count with their size: less crosses of
 // those that can be packed, or that the target has from an earlier visit.
 func (p Preflight) Forecast(look converge.Look) converge.Outlook {
+	if s := p.Plan.Pod.Standby; s != nil && s.Node == p.Plan.Target {
+		return p.forecastToStandby(look, p.Plan.Asked.Sub(s.Taken))
+	}
 	out := p.forecastMemory(look)
 	files := p.Facts.UpperBytes + p.MissingBytes()
 	out.Bytes, out.Took = out.Bytes+files, out.Took+look.Takes(files)
+	return out
+}
+
+// forecastToStandby is for a target that has the pod as it was some time ago.
+func (p Preflight) forecastToStandby(look converge.Look, age time.Duration) converge.Outlook {
+	if p.Plan.memory().Ahead {
+		look.Behind = max(age, time.Second) // whatever the clocks say
+	}
+	out := p.forecastMemory(look)
+	out.Then.Why += "; its standby is there, and what has changed of its files since is not counted"
 	return out
 }
 

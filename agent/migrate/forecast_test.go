@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/migrate/converge"
+	"github.com/drover-mesh/drover/state"
 )
 
 // A pod of 1 GiB that writes 1000 pages a second, on 150 Mbit/s.
@@ -57,6 +58,9 @@ func TestForecastCountsWhatCanNotFollowThePod(t *testing.T) {
 	busy.Written, shared.Shared = 1<<17, 1<<17
 	both := busy
 	both.Shared = 1 << 17
+	calm := quiet
+	calm.Written = 1 << 18 / 1000
+	toStandby := Plan{Mode: PreCopy, Target: "fra", Asked: time.Unix(100, 0), Pod: state.Pod{Standby: &state.Standby{Node: "fra", Taken: time.Unix(0, 0)}}}
 	follows := Plan{Mode: PreCopy, Terms: Terms{OnDivergence: converge.AnswerHybrid}}
 	for name, c := range map[string]struct {
 		ahead      Preflight
@@ -69,6 +73,7 @@ func TestForecastCountsWhatCanNotFollowThePod(t *testing.T) {
 		"nor by post-copy":                 {Preflight{Plan: Plan{Mode: PostCopy}}, shared, 5, 10},
 		"CRIU copies what is in images":    {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{ImageBytes: copyRate, MemoryBytes: 1 << 30}}, quiet, 1, 11},
 		"files take time, but no downtime": {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{UpperBytes: 1 << 30}}, quiet, 0, 20},
+		"to its standby what has changed":  {Preflight{Plan: toStandby, Facts: Facts{UpperBytes: 1 << 30}}, calm, 0, 1},
 	} {
 		f := c.ahead.Forecast(c.look)
 		require.InDelta(t, c.left, f.Left.Seconds(), 0.1, name)

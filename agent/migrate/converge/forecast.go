@@ -11,6 +11,7 @@ type Look struct {
 	Written int           // of which so many were written
 	Over    time.Duration // in this time
 	Shared  int           // of those that it has, so many are in memory that processes can share
+	Behind  time.Duration // the target has them as they were so long ago; 0: it has none
 	Rate    float64       // of the link, bytes a second
 	Images  int64         // bytes that cross under the freeze whatever it writes
 	Cores   float64       // that it used; 0 if nobody knows
@@ -39,6 +40,9 @@ func Forecast(l Limits, look Look) Outlook {
 	out := Outlook{DirtyRate: float64(look.Written) * pageSize / max(look.Over.Seconds(), 1e-3)}
 	p, share, throttled := New(l), 1.0, false
 	sent, since := look.Present, time.Duration(0)
+	if look.Behind > 0 {
+		sent = look.writtenIn(look.Behind, 1)
+	}
 	for {
 		bytes := int64(sent) * pageSize
 		took := look.Scan + look.Takes(bytes)
