@@ -68,6 +68,7 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 test: ## every test but matrix and test-hosts: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps tools
+	@configs/deps.sh checkpointctl
 	@$(MAKE) build
 	@echo "test: without root, with the race detector"
 	@$(GO) test -race -short -timeout 20m ./...

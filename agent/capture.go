@@ -136,12 +136,39 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 		}
 		return generation(l.files.packDumped)
 	})
+	var notes map[string][]byte
+	if err == nil && l.memory == nil { // else nobody can inspect the images
+		notes, err = s.notes(plan)
+	}
 	// Should that fail, whoever recovers pods tries again.
 	err = errors.Join(err, dump.Cancel(), s.goOnWith(context.WithoutCancel(ctx), plan, func() { paused = time.Since(taken) }))
 	if l.memory != nil {
 		err = errors.Join(err, l.memory.end())
 	}
+	for name, content := range notes {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, "images", name), content, 0o600))
+	}
 	return taken, paused, err
+}
+
+// notes are what checkpointctl shows of the containers that were dumped beside their images, by their paths among those. They go when the pod goes on.
+func (s source) notes(p migrate.Plan) (map[string][]byte, error) {
+	all := map[string][]byte{}
+	for _, c := range p.Pod.Containers {
+		stats, err := os.ReadFile(filepath.Join(s.moveDir(p.ID), "dump", c.Name, checkpoint.StatsFile))
+		if errors.Is(err, os.ErrNotExist) { // it doesn't run
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		spec, err := os.ReadFile(s.runtime.ConfigFile(p.Pod.UID, c.Name))
+		if err != nil {
+			return nil, err
+		}
+		all[filepath.Join(c.Name, checkpoint.StatsFile)], all[filepath.Join(c.Name, checkpoint.SpecFile)] = stats, spec
+	}
+	return all, nil
 }
 
 const (

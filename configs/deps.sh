@@ -4,7 +4,7 @@
 # programs through the Go module proxy, CRIU (where the host's is too old) from Debian's source archive; no
 # binary is fetched from anywhere else, and no setting of the host is changed: `drover doctor` tells of those.
 #
-# usage: deps.sh pods | criu | host | test-hosts | mirror | go | golangci-lint | govulncheck | protoc
+# usage: deps.sh pods | criu | host | test-hosts | mirror | go | golangci-lint | govulncheck | checkpointctl | protoc
 #   pods: what a host needs to run pods; criu: the CRIU that dumps fastest, whatever is there; host: both, and what build,
 #   demo and tests need; test-hosts: emulated hosts
 set -euo pipefail
@@ -21,6 +21,7 @@ criu_pin=4.2.1
 criu_pin_sha256=29ec0ee09e296479fe7048c80980e8ef1d0684d0b0204c2b101dfea19f6725b9
 golangci_pin=2.15.0
 govulncheck_pin=1.8.0
+checkpointctl_pin=1.7.0
 
 tools=${TOOLS:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover/tools}
 apt_options=(-qq -o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -o Acquire::http::Timeout=30 -o APT::Sandbox::User=root)
@@ -418,6 +419,7 @@ mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it enforces the import rules and finds mistakes" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it knows the published vulnerabilities" ;;
+checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests have it read exported checkpoints" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|host|test-hosts|mirror|go|golangci-lint|govulncheck|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|host|test-hosts|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac

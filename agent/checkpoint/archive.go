@@ -29,6 +29,7 @@ import (
 //
 //	drover/checkpoint.json   the record, with the size and digest of all files that follow
 //	spec.dump, config.dump   what checkpointctl shows of the first container
+//	stats-dump               and of its dump
 //	checkpoint/...           its images
 //	drover/...               the images of the others, and the pod's files
 const (
@@ -36,6 +37,12 @@ const (
 	archiveImages = "checkpoint/"
 	archiveOthers = "drover/"
 	imagesPrefix  = "images/"
+)
+
+// Among the images of a container may be what no restore needs, but who inspects an archive.
+const (
+	SpecFile  = "spec.dump"  // its configuration, as the OCI runtime had it
+	StatsFile = "stats-dump" // CRIU's statistics
 )
 
 const (
@@ -92,6 +99,10 @@ func (s *Store) export(ctx context.Context, c Checkpoint, w io.Writer) error {
 	if err != nil {
 		return err
 	}
+	spec, err := s.spec(c, first)
+	if err != nil {
+		return err
+	}
 	packed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return err
@@ -100,16 +111,33 @@ func (s *Store) export(ctx context.Context, c Checkpoint, w io.Writer) error {
 	config := containerConfig{
 		ID: c.Pod.UID + "." + first.Name, Name: first.Name, RootfsImageName: first.Image, OCIRuntime: "runc", CreatedTime: c.Pod.Created, CheckpointedAt: c.Taken,
 	}
-	spec := specs.Spec{Version: specs.Version, Annotations: map[string]string{ // those by which checkpointctl finds the names
-		"io.kubernetes.cri.container-name": first.Name, "io.kubernetes.cri.sandbox-name": c.Pod.Name, "io.kubernetes.cri.sandbox-namespace": "default",
-	}}
-	err = errors.Join(a.value(archiveRecord, c), a.value("spec.dump", spec), a.value("config.dump", config), a.dir(archiveImages))
+	err = errors.Join(a.value(archiveRecord, c), a.value(SpecFile, spec), a.value("config.dump", config), a.dir(archiveImages))
 	for _, f := range c.Files {
+		name, from := inArchive(f.Path, first.Name), filepath.Join(s.Dir(c.Name), filepath.FromSlash(f.Path))
+		if err == nil && name == archiveImages+StatsFile {
+			err = a.file(ctx, StatsFile, from, f.Size)
+		}
 		if err == nil {
-			err = a.file(ctx, inArchive(f.Path, first.Name), filepath.Join(s.Dir(c.Name), filepath.FromSlash(f.Path)), f.Size)
+			err = a.file(ctx, name, from, f.Size)
 		}
 	}
 	return errors.Join(err, a.tar.Close(), packed.Close())
+}
+
+// spec is the configuration of a container, with the annotations by which checkpointctl finds names. Of an older release's checkpoint it is only those.
+func (s *Store) spec(c Checkpoint, of state.Container) (specs.Spec, error) {
+	spec := specs.Spec{Version: specs.Version}
+	f, err := os.Open(filepath.Join(s.Dir(c.Name), imagesPrefix, of.Name, SpecFile))
+	if err == nil {
+		err = errors.Join(json.NewDecoder(io.LimitReader(f, maxRecord)).Decode(&spec), f.Close())
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return spec, fmt.Errorf("reading the configuration of container %s: %w", of.Name, err)
+	}
+	spec.Annotations = map[string]string{
+		"io.kubernetes.cri.container-name": of.Name, "io.kubernetes.cri.sandbox-name": c.Pod.Name, "io.kubernetes.cri.sandbox-namespace": "default",
+	}
+	return spec, nil
 }
 
 type archiver struct {

@@ -90,6 +90,11 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	return c, nil
 }
 
+// ConfigFile is where the configuration of a container is, as its OCI runtime has it.
+func (r *Runtime) ConfigFile(uid, container string) string {
+	return r.container(uid, container).config()
+}
+
 // external are the mount points of a container whose content is not its own.
 func (r *Runtime) external(s Spec, c Container, pid int) (map[string]string, error) {
 	binds, err := r.binds(s, c)

@@ -3,8 +3,11 @@
 package host
 
 import (
+	"cmp"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,6 +47,7 @@ func TestCheckpoint(t *testing.T) {
 	out, err := os.Create(file)
 	require.NoError(t, err)
 	require.NoError(t, m.clients["nyc"].ExportCheckpoint(t.Context(), "noon", out))
+	requireInspectable(t, file, redis)
 	_, err = out.Seek(0, 0)
 	require.NoError(t, err)
 	require.NoError(t, m.clients["ams"].RemovePod(t.Context(), "redis"))
@@ -61,6 +65,32 @@ func TestCheckpoint(t *testing.T) {
 	all, err := m.clients["ams"].ListCheckpoints(t.Context(), false)
 	require.NoError(t, err)
 	require.Empty(t, all)
+}
+
+// requireInspectable has checkpointctl read the archive of a Redis.
+func requireInspectable(t *testing.T, archive string, redis api.Pod) {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	require.NoError(t, err)
+	tools := cmp.Or(os.Getenv("TOOLS"), filepath.Join(cache, "drover/tools"))
+	install := exec.CommandContext(t.Context(), "../../configs/deps.sh", "checkpointctl")
+	install.Env = append(os.Environ(), "TOOLS="+tools)
+	out, err := install.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	for command, shown := range map[string][]string{
+		"show": {`redis +redis +\w+ +runc`},
+		"inspect --all": {
+			`Pod name: redis`, `Pages written: [1-9]`, `\[1\] +redis-server`, `\[REG 0\] +/dev/null`, `ESTABLISHED\)\] +` + redis.Address + `:6379`, `Destination: /dev/shm`,
+		},
+		"memparse":                       {`1 +redis-server +[\d.]+ MiB`},
+		"memparse --pid 1 --search noon": {`[0-9a-f]{16} +noon`},
+	} {
+		out, err := exec.CommandContext(t.Context(), filepath.Join(tools, "checkpointctl"), append(strings.Fields(command), archive)...).CombinedOutput()
+		require.NoError(t, err, "%s: %s", command, out)
+		for _, pattern := range shown {
+			require.Regexp(t, pattern, string(out), command)
+		}
+	}
 }
 
 // The agent is killed while the pod is frozen for a checkpoint, then while it waits to run from one, then when it runs from one and
