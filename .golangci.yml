@@ -265,6 +265,8 @@ linters:
           deny:
             - {pkg: github.com/drover-mesh/drover/cmd, desc: "the agent doesn't know the command line"}
             - {pkg: github.com/drover-mesh/drover/test, desc: "the product doesn't import its tests"}
+          allow:
+            - github.com/drover-mesh/drover/test/volatile$ # tests alone: test/structure
 
   exclusions:
     generated: lax

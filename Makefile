@@ -126,10 +126,10 @@ soak: ## move pods and strike at random for MINUTES=60, and look whether anythin
 	@rm -rf build/soak-logs
 	build/crash -soak $(MINUTES)m -seed $(or $(SEED),1) -report build/soak.json -logs build/soak-logs
 
-power: ## take the power from a node's store CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
+power: ## take the power from a node's store, and from the standbys that it keeps, CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
 	@$(ROOT_ONLY)
 	@$(MAKE) deps
-	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root -count 1 -timeout 60m -run '^TestPowerCuts$$' ./test/volatile
+	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root $(ROOT_TESTS) -timeout 60m -run '^TestPowerCuts$$' ./test/volatile ./agent
 
 bench: ## the benchmarks, side by side with what one would pick instead
 	@$(ROOT_ONLY)

@@ -132,6 +132,11 @@ func (r *replicas) thin(ctx context.Context, uid string) error {
 	if changes := changesOf(all); len(all) <= mostGenerations && changes < max(all[0].size, leastThinned) {
 		return nil
 	}
+	return r.thinTo(ctx, uid, now.Lineage, all)
+}
+
+// thinTo makes one of all generations of a lineage.
+func (r *replicas) thinTo(ctx context.Context, uid, lineage string, all []generation) error {
 	free, err := freeBytes(r.dir)
 	if err != nil || free <= spare {
 		return err
@@ -146,12 +151,12 @@ func (r *replicas) thin(ctx context.Context, uid string) error {
 		if full := (*store.FullError)(nil); errors.As(err, &full) { // the source will begin anew some day, see admit
 			return nil
 		}
-		if later, _, _ := r.history(uid); later.Lineage != now.Lineage { // it was taken away meanwhile
+		if later, _, _ := r.history(uid); later.Lineage != lineage { // it was taken away meanwhile
 			return nil
 		}
 		return fmt.Errorf("thinning the memory of the standby of a pod: %w", err)
 	}
-	return r.replace(uid, now.Lineage, all, whole)
+	return r.replace(uid, lineage, all, whole)
 }
 
 // changesOf is how many bytes there are beside the whole.

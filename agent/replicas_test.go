@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -18,9 +19,14 @@ import (
 // filesHost is a host that can have the files of pods without containers.
 func filesHost(t *testing.T, node string) *host {
 	t.Helper()
-	dir := t.TempDir()
+	return hostIn(t, node, t.TempDir())
+}
+
+// hostIn is filesHost with that state directory.
+func hostIn(t *testing.T, node, dir string) *host {
+	t.Helper()
 	h := &host{node: node, stateDir: dir, layers: newImageStore(t), log: slog.New(slog.DiscardHandler)}
-	require.NoError(t, os.Mkdir(filepath.Join(dir, replicaFiles), 0o700))
+	require.NoError(t, durable.MkdirAll(filepath.Join(dir, replicaFiles), 0o700))
 	var err error
 	h.checkpoints, err = checkpoint.Open(filepath.Join(dir, "checkpoints"))
 	require.NoError(t, err)

@@ -29,18 +29,9 @@ import (
 // TestPowerCuts has a node's store work at random, and takes its power in between, CUTS times. Afterwards all that it had acknowledged is
 // there, and all that is there is whole. make power cuts it a thousand times.
 func TestPowerCuts(t *testing.T) {
-	Cuts{Count: number(t, "CUTS", 40), Seed: uint64(number(t, "SEED", 1)), Begin: newKeeper}.Run(t)
-}
-
-func number(t *testing.T, variable string, otherwise int) int {
-	t.Helper()
-	text := os.Getenv(variable)
-	if text == "" {
-		return otherwise
-	}
-	n, err := strconv.Atoi(text)
-	require.NoError(t, err, variable)
-	return n
+	cuts := CutsAsTold(t, 40)
+	cuts.Begin = newKeeper
+	cuts.Run(t)
 }
 
 // A keeper works with a store, and knows in which states each thing in it may be found.

@@ -3,12 +3,15 @@
 package volatile
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -53,7 +56,7 @@ func (l Losses) Run(t *testing.T) {
 	for _, kind := range FileSystems() {
 		t.Run(kind.Name, func(t *testing.T) {
 			s := newShelf(t)
-			d := newDisk(diskSize, format(t))
+			d := newDisk(diskSize, format(t, diskSize))
 			dir := t.TempDir()
 			unmount := s.mount(t, d, dir, kind.Options)
 			l.Work(t, dir, d.Mark)
@@ -97,9 +100,21 @@ func (l Losses) check(t *testing.T, s *shelf, d *Disk, kind FileSystem) {
 type Cuts struct {
 	Count int // on all file systems together
 	Seed  uint64
+	Size  int64 // of the disk in bytes, if a small one won't do
 	// Begin returns who lives with an empty disk: looks at what is found below dir, with what was promised since the last time, then
 	// works there, as chance has it, and marks what it promises.
 	Begin func(t *testing.T) (live func(t *testing.T, dir string, chance *rand.Rand, promised []string, promise func(what string)))
+}
+
+// CutsAsTold are as many as the variable CUTS says, else count, with the seed that SEED says.
+func CutsAsTold(t *testing.T, count int) Cuts {
+	t.Helper()
+	number := func(variable string, otherwise int) int {
+		n, err := strconv.Atoi(cmp.Or(os.Getenv(variable), strconv.Itoa(otherwise)))
+		require.NoError(t, err, variable)
+		return n
+	}
+	return Cuts{Count: number("CUTS", count), Seed: uint64(number("SEED", 1))}
 }
 
 // Run ends at the first failure: what follows would build on it.
@@ -107,7 +122,8 @@ func (c Cuts) Run(t *testing.T) {
 	for n, kind := range FileSystems() {
 		t.Run(kind.Name, func(t *testing.T) {
 			s, chance := newShelf(t), rand.New(rand.NewPCG(c.Seed, uint64(n)))
-			d, promised := newDisk(diskSize, format(t)), []string(nil)
+			size := cmp.Or(c.Size, diskSize)
+			d, promised := newDisk(size, format(t, size)), []string(nil)
 			live := c.Begin(t)
 			for cut := range (c.Count + n) / len(FileSystems()) {
 				if !t.Run(fmt.Sprintf("after cut %d of seed %d", cut, c.Seed), func(t *testing.T) {
@@ -126,20 +142,28 @@ func (c Cuts) Run(t *testing.T) {
 }
 
 // format makes an empty file system.
-func format(t *testing.T) pages {
+func format(t *testing.T, size int64) pages {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "image")
-	out, err := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", path, fmt.Sprint(diskSize>>10)).CombinedOutput()
+	out, err := exec.Command("mkfs.ext4", "-q", "-F", "-m", "0", path, fmt.Sprint(size>>10)).CombinedOutput()
 	require.NoError(t, err, "mkfs.ext4: install e2fsprogs: %s", out)
-	image, err := os.ReadFile(path)
+	image, err := os.Open(path)
 	require.NoError(t, err)
+	defer image.Close()
 	content, zero := pages{}, make([]byte, page)
-	for at := 0; at < len(image); at += page {
-		if !slices.Equal(image[at:at+page], zero) {
-			content[int64(at/page)] = image[at : at+page]
+	for at := int64(0); ; at += page {
+		if at, err = image.Seek(at, unix.SEEK_DATA); errors.Is(err, unix.ENXIO) { // most of it is holes
+			return content
+		}
+		require.NoError(t, err)
+		at -= at % page
+		one := make([]byte, page)
+		_, err = image.ReadAt(one, at)
+		require.NoError(t, err)
+		if !slices.Equal(one, zero) {
+			content[at/page] = one
 		}
 	}
-	return content
 }
 
 // mount mounts a disk at dir, until unmount is called.
