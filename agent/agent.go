@@ -129,12 +129,12 @@ func (a *agent) open(ctx context.Context) error {
 
 func (a *agent) openHost(ctx context.Context) error {
 	c := a.config
-	h := &host{node: c.Node, stateDir: c.StateDir, runDir: c.RunDir, log: a.log, flags: a.openFlags()}
+	h := &host{node: c.Node, stateDir: c.StateDir, runDir: c.RunDir, log: a.log, flags: a.openFlags(), quota: quota{limit: int64(c.DiskLimit)}}
 	var err error
-	if h.checkpoints, err = checkpoint.Open(filepath.Join(c.StateDir, "checkpoints")); err != nil {
+	if h.checkpoints, err = checkpoint.Open(filepath.Join(c.StateDir, checkpointsDir)); err != nil {
 		return err
 	}
-	if h.layers, err = volumes.OpenStore(filepath.Join(c.StateDir, volumesDir), volumes.WithNeeds(h.checkpointLayers)); err != nil {
+	if h.layers, err = volumes.OpenStore(filepath.Join(c.StateDir, volumesDir), volumes.WithNeeds(h.checkpointLayers), volumes.WithRoom(h.roomForLayers)); err != nil {
 		return err
 	}
 	if h.runtime, err = pod.Open(runtimeConfig(c, a.log)); err != nil {
@@ -188,7 +188,7 @@ func (a *agent) openRouter(ctx context.Context, runtime *pod.Runtime) (*router, 
 
 func runtimeConfig(c configs.Config, log *slog.Logger) pod.Config {
 	return pod.Config{
-		StateDir: filepath.Join(c.StateDir, "runtime"), RunDir: c.RunDir,
+		StateDir: filepath.Join(c.StateDir, runtimeDir), RunDir: c.RunDir,
 		CgroupDriver: pod.CgroupDriver(c.CgroupDriver), CgroupParent: c.CgroupParent, Log: log.With("part", "pod"),
 	}
 }

@@ -85,7 +85,7 @@ func (b *backend) fetchCheckpoint(ctx context.Context, name string) error {
 		}
 		r, w := io.Pipe()
 		go func() { w.CloseWithError(from.ExportCheckpoint(ctx, name, w)) }()
-		_, err = b.pods.checkpoints.Import(ctx, "", r)
+		_, err = b.pods.importCheckpoint(ctx, "", r)
 		_ = r.Close() // so that who writes ends
 		if err != nil {
 			return checkpointError(what+" from "+node, err)
@@ -117,9 +117,13 @@ func (b *backend) ExportCheckpoint(ctx context.Context, name string, archive io.
 
 // ImportCheckpoint implements [api.Checkpoints].
 func (b *backend) ImportCheckpoint(ctx context.Context, name, _ string, archive io.Reader) (api.Checkpoint, error) {
-	c, err := b.pods.checkpoints.Import(ctx, name, archive)
+	c, err := b.pods.importCheckpoint(ctx, name, archive)
 	if err != nil {
 		return api.Checkpoint{}, checkpointError("importing a checkpoint", err)
 	}
 	return b.describeCheckpoint(c), nil
+}
+
+func (h *host) importCheckpoint(ctx context.Context, name string, archive io.Reader) (checkpoint.Checkpoint, error) {
+	return h.checkpoints.Import(ctx, name, archive, func(c checkpoint.Checkpoint) error { return h.withinLimit(ctx, c.Size(), "the checkpoint") })
 }

@@ -188,6 +188,17 @@ func (b *backend) ListKept(_ context.Context, _ bool) ([]api.KeptPod, error) {
 	return out, err
 }
 
+// DiskUsage implements [api.Volumes].
+func (b *backend) DiskUsage(ctx context.Context, _ string) (api.DiskUsage, error) {
+	u, err := b.pods.usage(ctx)
+	if err != nil {
+		return u, fmt.Errorf("counting what is in %s: %w", b.pods.stateDir, err)
+	}
+	u.Node, u.Limit = b.config.Node, b.pods.quota.limit
+	u.Free, err = freeBytes(b.pods.stateDir)
+	return u, err
+}
+
 // RemoveVolume implements [api.Volumes].
 func (b *backend) RemoveVolume(ctx context.Context, name string) error {
 	what := "removing volume " + name

@@ -57,6 +57,11 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 	if c.Needs, err = json.Marshal(facts); err != nil {
 		return c, err
 	}
+	if !c.Standby { // which is here only until it is sent, and which a pod that runs must not go without
+		if err := p.withinLimit(ctx, l.room(facts), "the checkpoint"); err != nil {
+			return c, checkpointError(what, err)
+		}
+	}
 	draft, err := p.checkpoints.Draft(c.Name, l.room(facts))
 	if err != nil {
 		return c, checkpointError(what, err)
@@ -303,9 +308,12 @@ func (h *host) forgetCheckpointing(uid string) error {
 
 // checkpointError makes of an error of the store one that people understand.
 func checkpointError(what string, err error) error {
+	var over *overLimitError
 	switch {
 	case err == nil:
 		return nil
+	case errors.As(err, &over):
+		return over.told(what)
 	case errors.Is(err, checkpoint.ErrNotFound):
 		return api.Errorf(api.NotFound, what, "%w", err).WithCure("drover checkpoint ls shows them")
 	case errors.Is(err, checkpoint.ErrExists):

@@ -88,7 +88,7 @@ func (d destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts)
 			return c.offer, err
 		}
 	}
-	if err := d.space(c, p, f, images); err != nil {
+	if err := d.space(ctx, c, p, f, images); err != nil {
 		return c.offer, err
 	}
 	c.offer.Note = fmt.Sprintf("%s can take it: CRIU %s, %s free", d.node, features.Version, p.Pod.Addr)
@@ -190,7 +190,7 @@ func older(version, than string) bool {
 }
 
 // space looks for room: for images, for the memory that is restored from them, and for files.
-func (d destination) space(c *check, p migrate.Plan, f migrate.Facts, images int64) error {
+func (d destination) space(ctx context.Context, c *check, p migrate.Plan, f migrate.Facts, images int64) error {
 	if err := c.room(d.runDir, images, 0, "the pod's memory"); err != nil {
 		return err
 	}
@@ -206,7 +206,7 @@ func (d destination) space(c *check, p migrate.Plan, f migrate.Facts, images int
 			layers += unpacked * f.Layers[layer]
 		}
 	}
-	return d.roomForFiles(c, p.Pod, f, layers)
+	return d.roomForFiles(ctx, c, p, f, layers)
 }
 
 // spareFiles is how many more files must fit than a pod brings.

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -34,8 +35,8 @@ func diskOf(dir string) (disk, error) {
 }
 
 // roomForFiles looks at each disk for room for what comes to it, of a pod's files and of so many bytes of layers.
-func (h *host) roomForFiles(c *check, p state.Pod, f migrate.Facts, layers int64) error {
-	disks, err := h.disksFor(p, f, layers)
+func (h *host) roomForFiles(ctx context.Context, c *check, p migrate.Plan, f migrate.Facts, layers int64) error {
+	disks, err := h.disksFor(p.Pod, f, layers)
 	if err != nil {
 		return err
 	}
@@ -45,7 +46,10 @@ func (h *host) roomForFiles(c *check, p state.Pod, f migrate.Facts, layers int64
 	}
 	for _, d := range disks {
 		if d.device == keeps.device { // what is removed there makes no room elsewhere
-			if d.need.Bytes, err = h.kept.admit(p.UID, d.need.Bytes); err != nil {
+			if d.need.Bytes, err = h.kept.admit(p.Pod.UID, d.need.Bytes); err != nil {
+				return err
+			}
+			if err := h.roomInQuota(ctx, c, p, f, d.need.Bytes); err != nil {
 				return err
 			}
 		}
@@ -54,6 +58,31 @@ func (h *host) roomForFiles(c *check, p state.Pod, f migrate.Facts, layers int64
 		}
 	}
 	return nil
+}
+
+// roomInQuota looks whether the diskLimit has room for so many bytes of a pod that comes, or for its first standby.
+func (h *host) roomInQuota(ctx context.Context, c *check, p migrate.Plan, f migrate.Facts, need int64) error {
+	if h.quota.limit == 0 {
+		return nil
+	}
+	what := "the pod's files"
+	if p.ID == captureID(p.Pod.UID) && p.Source != p.Target {
+		if h.speaksThrough(p.Pod) {
+			return nil
+		}
+		had, _, err := diskUsage(filepath.Join(h.replicas.dir, p.Pod.UID))
+		if err != nil {
+			return err
+		}
+		// Beside the files lies what has brought them, and the memory. Refused now, it goes to another node before anything was captured.
+		need, what = max(need-had, 0)+f.UpperBytes+f.MemoryBytes, "the standby"
+	}
+	err := h.withinLimit(ctx, need, what)
+	if over, ok := errors.AsType[*overLimitError](err); ok {
+		c.refuse(over.cure(), "%v", over)
+		return nil
+	}
+	return err
 }
 
 // disksFor are those to which a pod comes. Of a source that doesn't tell its volumes apart all counts for the first, that of the layers.

@@ -34,7 +34,7 @@ func stateOn(t *testing.T, size int64) *host {
 func refusalsOfFiles(t *testing.T, h *host, f migrate.Facts) []migrate.Refusal {
 	t.Helper()
 	c := &check{node: h.node}
-	require.NoError(t, destination{h}.space(c, migrate.Plan{Pod: claimant()}, f, 0))
+	require.NoError(t, destination{h}.space(t.Context(), c, migrate.Plan{Pod: claimant()}, f, 0))
 	return c.offer.Refusals
 }
 

@@ -20,8 +20,12 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// volumesDir is where below its state directory a node keeps layers and the writable files of pods.
-const volumesDir = "volumes"
+// Where below its state directory a node keeps what.
+const (
+	volumesDir     = "volumes" // layers, and the writable files of pods
+	runtimeDir     = "runtime" // the configuration of containers, and their logs
+	checkpointsDir = "checkpoints"
+)
 
 // host is what this node's pods live on.
 type host struct {
@@ -40,6 +44,7 @@ type host struct {
 	departed         func(ctx context.Context, p state.Pod) error                          // see moves.departed
 	later            func(job func(ctx context.Context))                                   // runs a job that nobody waits for; ctx ends with the agent
 	kept             *kept
+	quota            quota
 	checkpoints      *checkpoint.Store
 	replicas         *replicas
 	log              *slog.Logger

@@ -13,6 +13,7 @@ import (
 func imageError(what string, err error) error {
 	var refused *volumes.RefusedError
 	var platform *oci.PlatformError
+	var over *overLimitError
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case is(oci.ErrName), is(oci.ErrUnnamed), is(volumes.ErrAmbiguous):
@@ -21,6 +22,8 @@ func imageError(what string, err error) error {
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("--platform chooses another one, for nodes of that kind")
 	case errors.As(err, &refused), is(volumes.ErrCorrupt), is(volumes.ErrTooLarge), is(oci.ErrInvalid):
 		return api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("nothing was kept of it")
+	case errors.As(err, &over):
+		return over.told(what)
 	case is(volumes.ErrFull):
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("nothing was kept of it")
 	case is(registry.ErrNotFound):

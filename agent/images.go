@@ -102,6 +102,9 @@ func (i *images) find(ctx context.Context, what string, name oci.Name, policy st
 	if ctx.Err() != nil {
 		return volumes.Image{}, context.Cause(ctx)
 	}
+	if errors.Is(err, volumes.ErrFull) { // wherever it comes from
+		return volumes.Image{}, imageError(what, err)
+	}
 	tried = append(tried, err.Error())
 	switch {
 	case policy == pullNever:

@@ -54,6 +54,7 @@ func (a *agent) join(ctx context.Context, settle func(), arriving func(uid strin
 	settling.Go(func() { a.standbys.keep(ctx) })
 	settling.Go(func() { a.standbys.follow(ctx) })
 	settling.Go(func() { a.host.kept.tend(ctx, a.quorum) }) // an older view may lack pods whose files it would remove
+	settling.Go(func() { a.host.keepQuota(ctx) })
 	if a.host.router.tunnels != nil {
 		settling.Go(func() { a.keepTunnels(ctx, self) })
 	}

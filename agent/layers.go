@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/volumes"
 )
 
 // EnsureLayers makes the layers that a pod stands on be on this node: those, whatever the names of its images stand for by
@@ -25,7 +26,7 @@ func (i *images) EnsureLayers(ctx context.Context, p state.Pod) error {
 
 func (i *images) ensureLayers(ctx context.Context, c state.Container) error {
 	missing := i.copyLayers(ctx, c.Layers)
-	if missing == nil || ctx.Err() != nil {
+	if missing == nil || ctx.Err() != nil || errors.Is(missing, volumes.ErrFull) {
 		return missing
 	}
 	// Nobody has it, so somebody has to get the image once more, and it may be another one by now.
@@ -93,7 +94,7 @@ func (i *images) layer(ctx context.Context, layer state.Digest, from []string) e
 	var tried []string
 	for _, node := range from {
 		err := i.layerFrom(ctx, node, layer)
-		if err == nil || ctx.Err() != nil {
+		if err == nil || ctx.Err() != nil || errors.Is(err, volumes.ErrFull) {
 			return err
 		}
 		tried = append(tried, err.Error())
@@ -120,4 +121,8 @@ func (h *host) checkpointLayers() ([]state.Digest, error) {
 		}
 	}
 	return all, err
+}
+
+func (h *host) roomForLayers(ctx context.Context, bytes int64) error {
+	return h.withinLimit(ctx, bytes, "the image")
 }

@@ -329,6 +329,9 @@ func (r *replicas) admit(ctx context.Context, c checkpoint.Checkpoint) error {
 	if err := json.Unmarshal(c.Needs, &needs); err != nil {
 		return fmt.Errorf("reading what the pod needs: %w", err)
 	}
+	if err := r.withinLimit(ctx, c, needs.UpperBytes); err != nil {
+		return err
+	}
 	if len(c.Pages) > 0 {
 		why, err := (destination{r.host}).noPages(ctx, needs)
 		if err == nil && why != "" { // the next one comes with images

@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -102,27 +101,33 @@ func (k *kept) shrink(ctx context.Context) error {
 	if k.limit == 0 {
 		return nil
 	}
+	_, err := k.shed(ctx, "keepLimit", func(total int64) int64 { return total - k.limit })
+	return err
+}
+
+// shed removes the oldest until so many bytes are gone as excess says, which is told how many all of them take.
+func (k *kept) shed(ctx context.Context, why string, excess func(total int64) int64) (freed int64, err error) {
 	all, err := k.dispensables()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	total, sizes := int64(0), make([]int64, len(all))
 	for i, d := range all {
 		if sizes[i], err = d.size(ctx); err != nil {
-			return err
+			return 0, err
 		}
 		total += sizes[i]
 	}
 	for i, d := range all {
-		if total <= k.limit {
+		if freed >= excess(total) {
 			break
 		}
-		if err := k.dispense(d, "keepLimit"); err != nil {
-			return err
+		if err := k.dispense(d, why); err != nil {
+			return freed, err
 		}
-		total -= sizes[i]
+		freed += sizes[i]
 	}
-	return nil
+	return freed, nil
 }
 
 // freeBytes is how much room there is on the file system of a directory.
@@ -187,38 +192,4 @@ func (k *kept) usage(key string, measure func() (int64, error)) (int64, error) {
 		k.mu.Unlock()
 	}
 	return bytes, err
-}
-
-// diskUsage is what a directory and all below it takes, in bytes and in files of all types. A regular file with several names counts once.
-func diskUsage(dir string) (bytes, files int64, err error) {
-	type inode struct{ device, number uint64 }
-	linked := map[inode]bool{}
-	err = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // it may change meanwhile
-		}
-		if err != nil {
-			return err
-		}
-		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		if st, ok := info.Sys().(*syscall.Stat_t); ok {
-			if e.Type().IsRegular() && st.Nlink > 1 {
-				id := inode{st.Dev, st.Ino}
-				if linked[id] {
-					return nil
-				}
-				linked[id] = true
-			}
-			bytes += st.Blocks * 512 // stat(2)
-		}
-		files++
-		return nil
-	})
-	return bytes, files, err
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -363,7 +364,7 @@ func (f *files) Known(r io.Reader) error {
 // ApplyUpper implements [migrate.Destination].
 func (d destination) ApplyUpper(ctx context.Context, p migrate.Plan, r io.Reader) error {
 	counted := &io.LimitedReader{R: r, N: math.MaxInt64}
-	if err := d.applyFiles(ctx, p.Pod, counted); err != nil {
+	if err := d.applyFilesWithinLimit(ctx, p.Pod, counted); err != nil {
 		return err
 	}
 	if first := d.ahead.try(p.ID); !first {
@@ -388,12 +389,30 @@ type landing struct {
 
 // applyFiles makes of a pod's files here what a generation says.
 func (h *host) applyFiles(ctx context.Context, p state.Pod, r io.Reader) error {
-	trees, err := h.trees(p)
+	to, err := h.landing(p)
 	if err != nil {
 		return err
 	}
-	to := landing{dirsOf(trees), func(container string) string { return h.runtime.LogFile(p.UID, container) }, volumes.Apply}
 	return to.land(ctx, p, r)
+}
+
+// applyFilesWithinLimit is applyFiles for a pod that runs elsewhere, and can stay there.
+func (h *host) applyFilesWithinLimit(ctx context.Context, p state.Pod, r io.Reader) error {
+	to, err := h.landing(p)
+	if err != nil {
+		return err
+	}
+	return uncompressed(r, func(z io.Reader) error {
+		in := &metered{r: z, room: func() error { return h.withinLimit(ctx, 0, "the pod's files") }}
+		err := to.sections(ctx, p, in)
+		return cmp.Or(in.err, err)
+	})
+}
+
+// landing is the places of a pod's files on this host.
+func (h *host) landing(p state.Pod) (landing, error) {
+	trees, err := h.trees(p)
+	return landing{dirsOf(trees), func(container string) string { return h.runtime.LogFile(p.UID, container) }, volumes.Apply}, err
 }
 
 func dirsOf(trees []tree) map[string]string {

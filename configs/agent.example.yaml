@@ -86,6 +86,11 @@ pageStore:
   # Most that one move may put there, such as 512MiB or 1.5GiB. "" is as much as there is room for.
   limit: ""
 
+# Most that drover's files may take in stateDir, such as 100GiB; `drover volume df` shows them. What is kept only to make
+# later moves cheaper gives way; then moves, standbys, checkpoints and images that don't fit are refused. Pods that run
+# here go on, and may write more. "" is as much as there is room for.
+diskLimit: ""
+
 # Most that this node keeps only to make later moves cheaper, such as 20GiB: files of pods that have left, and layers that
 # nothing needs. The oldest go first. "" is as much as there is room for.
 keepLimit: ""

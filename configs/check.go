@@ -69,6 +69,7 @@ func (c *Config) check(doc *document) {
 	k.assert(store == "" || path.IsAbs(store) && path.Clean(store) != "/", "pageStore.dir", "%q is not valid", store)
 	k.assert(c.pageStore() != c.RunDir && c.pageStore() != c.StateDir, "pageStore.dir", "%q has other files in it", c.pageStore())
 	k.assert(c.PageStore.Limit == 0 || c.PageStore.Limit >= 1<<20, "pageStore.limit", "%v is too small for any pod", c.PageStore.Limit)
+	k.assert(c.DiskLimit == 0 || c.DiskLimit >= 1<<20, "diskLimit", "%v is too small for anything", c.DiskLimit)
 	k.assert(c.KeepLimit == 0 || c.KeepLimit >= 1<<20, "keepLimit", "%v is too small for anything", c.KeepLimit)
 	k.assert(len(c.socket()) <= maxSocket, "socket", "%q has %d bytes", c.socket(), len(c.socket()))
 	k.assert(c.Registries.AuthFile == "" || path.IsAbs(c.Registries.AuthFile), "registries.authFile", "%q is not absolute", c.Registries.AuthFile)

@@ -49,6 +49,7 @@ type Config struct {
 
 	PageStore PageStore `yaml:"pageStore"`
 
+	DiskLimit Size `yaml:"diskLimit" want:"a size of 1MiB or more such as 100GiB; \"\" is as much as there is room for"`
 	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is as much as there is room for"`
 
 	Registries Registries `yaml:"registries"`

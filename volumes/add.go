@@ -146,6 +146,11 @@ func (s *Store) take(ctx context.Context, all []incoming, progress func(Progress
 	if progress == nil {
 		progress = func(Progress) {}
 	}
+	if bytes := s.lacks(all); bytes > 0 {
+		if err := s.roomFor(ctx, bytes); err != nil {
+			return nil, err
+		}
+	}
 	var named []Image
 	for try := 0; ; try++ {
 		fetched, err := s.fetch(ctx, all, progress)
@@ -163,6 +168,20 @@ func (s *Store) take(ctx context.Context, all []incoming, progress func(Progress
 		}
 		return named, s.collect() // of images that had the names before
 	}
+}
+
+// lacks is how many bytes have to come for some images, packed, as far as that is known.
+func (s *Store) lacks(all []incoming) (bytes int64) {
+	seen := map[state.Digest]bool{}
+	for _, in := range all {
+		for _, layer := range in.layers {
+			if !seen[layer.digest] && !s.Has(layer.digest) {
+				bytes += layer.size
+			}
+			seen[layer.digest] = true
+		}
+	}
+	return bytes
 }
 
 // isBad says that an error will come again, however often the same is tried.

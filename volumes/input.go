@@ -13,7 +13,8 @@ type input struct {
 	ctx  context.Context
 	r    io.Reader
 	read int64
-	tell func(read int64) // may be nil
+	tell func(read int64)                             // may be nil
+	room func(ctx context.Context, bytes int64) error // for what it unpacks to; may be nil
 	err  error
 }
 
@@ -56,9 +57,20 @@ type unpacked struct {
 	packed *input
 	limits Limits
 	read   int64
+	look   int64 // at how many bytes room is asked for next
 }
 
+// lookEvery is how much is unpacked without asking for room, in bytes.
+const lookEvery = 8 << 20
+
 func (u *unpacked) Read(b []byte) (int, error) {
+	if in := u.packed; in.room != nil && u.read >= u.look {
+		if err := in.room(in.ctx, 0); err != nil {
+			in.err = err
+			return 0, err
+		}
+		u.look = u.read + lookEvery
+	}
 	n, err := u.r.Read(b)
 	u.read += int64(n)
 	// Headers count too: a tar of nothing but padding has no content that Limits could see.

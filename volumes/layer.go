@@ -41,7 +41,7 @@ func (s *Store) importLayer(ctx context.Context, digest state.Digest, blob io.Re
 		return err
 	}
 	defer tmp.remove() //nolint:errcheck // what stays is deleted when the store is opened again
-	if err := s.receivePacked(ctx, tmp, digest, &input{ctx: ctx, r: blob, tell: tell}); err != nil {
+	if err := s.receivePacked(ctx, tmp, digest, &input{ctx: ctx, r: blob, tell: tell, room: s.roomFor}); err != nil {
 		return err
 	}
 	return s.publish(tmp, digest, func() error { return nil })
@@ -73,7 +73,7 @@ func (s *Store) importPacked(ctx context.Context, layer oci.Layer, progress func
 		return err
 	}
 	defer blob.Close()
-	in := &input{ctx: ctx, r: blob, tell: progress}
+	in := &input{ctx: ctx, r: blob, tell: progress, room: s.roomFor}
 	got, err := s.repack(ctx, tmp, in, layerTar)
 	if err := checkDigest(got, layer.Digest, err); err != nil {
 		return in.because(err)

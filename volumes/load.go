@@ -47,7 +47,7 @@ func (s *Store) load(ctx context.Context, o LoadOptions, r io.Reader) ([]Image, 
 		return nil, err
 	}
 	defer tmp.remove() //nolint:errcheck // as in importLayer
-	in := &input{ctx: ctx, r: r}
+	in := &input{ctx: ctx, r: r, room: s.roomFor}
 	digest, err := s.repack(ctx, tmp, in, rootTar)
 	if err != nil {
 		return nil, in.because(err)

@@ -32,7 +32,7 @@ func (s *Store) podPath(uid string) (string, error) {
 	if !podUID.MatchString(uid) {
 		return "", fmt.Errorf("pod UID %q: take letters, digits and . _ -, at most 128, a letter or digit first", shorten(uid))
 	}
-	return filepath.Join(s.dir, "pods", uid), nil
+	return filepath.Join(s.Roots(), uid), nil
 }
 
 func rootIn(dir string) Root {
@@ -95,7 +95,7 @@ func (s *Store) prepare(ctx context.Context, uid string, lowers []state.Digest) 
 }
 
 func (s *Store) readLowers(uid string) ([]state.Digest, error) {
-	content, err := os.ReadFile(filepath.Join(s.dir, "pods", uid, "lowers.json"))
+	content, err := os.ReadFile(filepath.Join(s.Roots(), uid, "lowers.json"))
 	if err != nil {
 		return nil, err
 	}

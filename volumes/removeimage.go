@@ -85,7 +85,7 @@ func (s *Store) checkUnused(image Image) error {
 
 // roots returns the layers of each overlay.
 func (s *Store) roots() (map[string][]state.Digest, error) {
-	dirs, err := os.ReadDir(filepath.Join(s.dir, "pods"))
+	dirs, err := os.ReadDir(s.Roots())
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -21,6 +22,7 @@ type Store struct {
 	limits Limits
 	keep   time.Duration // how long an unused layer stays
 	needs  func() ([]state.Digest, error)
+	room   func(ctx context.Context, bytes int64) error // nil is any
 }
 
 // An Option changes what OpenStore opens.
@@ -32,6 +34,23 @@ func WithLimits(l Limits) Option { return func(s *Store) { s.limits = l.withDefa
 // WithNeeds tells of layers that something outside the store needs. They are kept as those of its images are.
 func WithNeeds(needs func() ([]state.Digest, error)) Option {
 	return func(s *Store) { s.needs = needs }
+}
+
+// WithRoom has room asked whether so many bytes more may come in: before layers do with their size, as far as that is known, and with 0 again and
+// again while they are written. Its error ends that as a full disk does. What mends a layer isn't asked for.
+func WithRoom(room func(ctx context.Context, bytes int64) error) Option {
+	return func(s *Store) { s.room = room }
+}
+
+// roomFor returns ErrFull unless so many bytes more may come in.
+func (s *Store) roomFor(ctx context.Context, bytes int64) error {
+	if s.room == nil {
+		return nil
+	}
+	if err := s.room(ctx, bytes); err != nil {
+		return fmt.Errorf("%w: %w", ErrFull, err)
+	}
+	return nil
 }
 
 // OpenStore opens the store in dir, makes it if there is none, and deletes what a crash left half made there.
@@ -62,6 +81,9 @@ func OpenStore(dir string, options ...Option) (*Store, error) {
 	}
 	return s, nil
 }
+
+// Roots is the directory below which the overlays of pods are, with what they write.
+func (s *Store) Roots() string { return filepath.Join(s.dir, "pods") }
 
 func (s *Store) blobPath(d state.Digest) string {
 	return filepath.Join(s.dir, "blobs/sha256", hexOf(d)+".tar.zst")

@@ -130,6 +130,10 @@ func TestRequestsGoToTheOwner(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, "fra", pulled.Node)
 	assert.Len(t, layers, 4)
+	m.fra.Disk = api.DiskUsage{Node: "fra", Images: 1, Pods: 2, Kept: 3, Standbys: 4, Checkpoints: 5, Other: 6, Used: 21, Limit: 30, Free: 40}
+	disk, err := m.client.DiskUsage(t.Context(), "fra")
+	require.NoError(t, err)
+	assert.Equal(t, m.fra.Disk, disk)
 	m.fra.Scrubbed = api.ScrubReport{Node: "fra", Layers: 1, KeptPods: 2, Checkpoints: 3, Bytes: 4, Damaged: []api.Damage{{Kind: "layer", Name: "x", Reason: "y", Outcome: api.Stays, Cure: "z"}}}
 	var read []api.ScrubProgress
 	scrubbed, err := m.client.Scrub(t.Context(), "fra", func(p api.ScrubProgress) { read = append(read, p) })

@@ -65,13 +65,15 @@ type Containers interface {
 }
 
 // Volumes shows and removes named volumes, and looks after what nodes keep. A Backend is asked to remove only those that lie on its
-// node, and to scrub only that.
+// node, and to count and scrub only that.
 type Volumes interface {
 	ListVolumes(ctx context.Context) ([]Volume, error)
 	// RemoveVolume deletes a volume that no pod uses, with its files.
 	RemoveVolume(ctx context.Context, name string) error
 	// ListKept returns the pods of which nodes keep the files, oldest first, or those of the asked node only.
 	ListKept(ctx context.Context, local bool) ([]KeptPod, error)
+	// DiskUsage counts what is in the state directory of a node ("" is the asked one).
+	DiskUsage(ctx context.Context, node string) (DiskUsage, error)
 	// Scrub reads all that a node keeps ("" is the asked one), layers, files of pods that have left, and checkpoints, and mends or removes
 	// what is damaged. progress is called before each of them.
 	Scrub(ctx context.Context, node string, progress func(ScrubProgress)) (ScrubReport, error)

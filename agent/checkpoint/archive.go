@@ -179,16 +179,16 @@ func (a archiver) file(ctx context.Context, name, from string, size int64) error
 }
 
 // Import makes a checkpoint of what Export has written, under another name unless name is "". It takes what the record in the archive
-// names, with its size and digest, and nothing else.
-func (s *Store) Import(ctx context.Context, name string, r io.Reader) (Checkpoint, error) {
-	c, err := s.importFrom(ctx, name, r)
+// names, with its size and digest, and nothing else. It asks allow before it writes anything.
+func (s *Store) Import(ctx context.Context, name string, r io.Reader, allow func(Checkpoint) error) (Checkpoint, error) {
+	c, err := s.importFrom(ctx, name, r, allow)
 	if err != nil {
 		return c, fmt.Errorf("importing a checkpoint: %w", err)
 	}
 	return c, nil
 }
 
-func (s *Store) importFrom(ctx context.Context, name string, r io.Reader) (c Checkpoint, err error) {
+func (s *Store) importFrom(ctx context.Context, name string, r io.Reader, allow func(Checkpoint) error) (c Checkpoint, err error) {
 	in, err := unpacked(&patient{ctx, r})
 	if err != nil {
 		return c, err
@@ -206,6 +206,9 @@ func (s *Store) importFrom(ctx context.Context, name string, r io.Reader) (c Che
 		return c, fmt.Errorf("reading its record: %w", err)
 	}
 	if err := c.check(); err != nil {
+		return c, err
+	}
+	if err := allow(c); err != nil {
 		return c, err
 	}
 	if name == "" {

@@ -65,20 +65,22 @@ func TestCheckpointsAreKept(t *testing.T) {
 	require.Empty(t, left)
 }
 
+func anyOne(Checkpoint) error { return nil }
+
 func TestArchives(t *testing.T) {
 	s, c := made(t, "noon")
 	var archive bytes.Buffer
 	require.NoError(t, s.Export(t.Context(), "noon", &archive))
-	_, err := s.Import(t.Context(), "", bytes.NewReader(archive.Bytes()))
+	_, err := s.Import(t.Context(), "", bytes.NewReader(archive.Bytes()), anyOne)
 	require.ErrorIs(t, err, ErrExists)
-	again, err := s.Import(t.Context(), "again", bytes.NewReader(archive.Bytes()))
+	again, err := s.Import(t.Context(), "again", bytes.NewReader(archive.Bytes()), anyOne)
 	require.NoError(t, err)
 	c.Name = "again"
 	require.Equal(t, c, again)
 	require.NoError(t, s.Verify(t.Context(), "again"))
 
 	cut := archive.Bytes()[:archive.Len()-20]
-	_, err = s.Import(t.Context(), "cut", bytes.NewReader(cut))
+	_, err = s.Import(t.Context(), "cut", bytes.NewReader(cut), anyOne)
 	require.Error(t, err)
 	_, err = s.Get("cut")
 	require.ErrorIs(t, err, ErrNotFound)
@@ -112,10 +114,10 @@ func TestArchivesThatAreRefused(t *testing.T) {
 		_, err = w.Write(data)
 		require.NoError(t, err)
 		require.NoError(t, w.Close())
-		_, err = s.Import(t.Context(), "evil", &archive)
+		_, err = s.Import(t.Context(), "evil", &archive, anyOne)
 		require.Error(t, err, name)
 	}
-	_, err := s.Import(t.Context(), "evil", bytes.NewReader([]byte("no archive")))
+	_, err := s.Import(t.Context(), "evil", bytes.NewReader([]byte("no archive")), anyOne)
 	require.Error(t, err)
 	left, err := os.ReadDir(s.dir)
 	require.NoError(t, err)

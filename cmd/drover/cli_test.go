@@ -110,7 +110,10 @@ func fake() *apitest.Backend {
 			{Name: "dusk", Pod: "redis", Node: "ams", Taken: apitest.Created.Add(2 * time.Hour), PausedMS: 1204, Size: 3_200_000_000},
 		},
 		Volumes: []api.Volume{{Name: "data", Node: "fra", Pod: "db"}, {Name: "old", Node: "ams"}},
-		Kept:    []api.KeptPod{{Pod: "db", Node: "ams", Bytes: 1_300_000_000, Since: apitest.Created.Add(2 * time.Hour)}},
+		Disk: api.DiskUsage{
+			Node: "ams", Images: 3 << 30, Pods: 9 << 30, Kept: 1200 << 20, Standbys: 2 << 30, Checkpoints: 800 << 20, Other: 48 << 20, Used: 16 << 30, Limit: 20 << 30, Free: 70 << 30,
+		},
+		Kept: []api.KeptPod{{Pod: "db", Node: "ams", Bytes: 1_300_000_000, Since: apitest.Created.Add(2 * time.Hour)}},
 		Migrations: []api.Migration{
 			{ID: "m1", Pod: "redis", From: "fra", To: "ams", Epoch: 3, Phase: api.MigrationDone},
 			{ID: "m2", Pod: "redis", From: "ams", To: "nyc", Epoch: 4, Phase: api.MigrationAborted, Reason: "restore on nyc: no memory"},
@@ -191,6 +194,7 @@ func TestOutput(t *testing.T) {
 		"checkpoint-restore": {"checkpoint", "restore", "noon", "--to", "ams"},
 		"checkpoint-rm":      {"checkpoint", "rm", "noon", "dusk"},
 		"checkpoint-import":  {"checkpoint", "import", tar},
+		"volume-df":          {"volume", "df"},
 		"volume-ls":          {"volume", "ls"},
 		"status":             {"status"},
 		"migrate":            {"migrate", "redis", "--to", "fra"},

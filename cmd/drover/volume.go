@@ -61,6 +61,7 @@ comes back, only what differs has to cross.`,
 				})
 			}),
 		},
+		c.volumeDF(),
 		c.volumeScrub(),
 	)
 	return cmd

@@ -27,6 +27,7 @@ type Backend struct {
 	Checkpoints []api.Checkpoint
 	Tokens      []api.Token
 	Kept        []api.KeptPod
+	Disk        api.DiskUsage
 	Scrubbed    api.ScrubReport
 	Status      api.Status
 	Err         error // if set, every method fails with it
@@ -158,6 +159,9 @@ func (b *Backend) RemoveVolume(_ context.Context, name string) error {
 
 // ListKept answers from Kept.
 func (b *Backend) ListKept(context.Context, bool) ([]api.KeptPod, error) { return b.Kept, b.Err }
+
+// DiskUsage answers with Disk.
+func (b *Backend) DiskUsage(context.Context, string) (api.DiskUsage, error) { return b.Disk, b.Err }
 
 // Scrub tells that it reads two things, and answers with Scrubbed.
 func (b *Backend) Scrub(_ context.Context, _ string, progress func(api.ScrubProgress)) (api.ScrubReport, error) {

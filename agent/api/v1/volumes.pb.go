@@ -577,6 +577,173 @@ func (x *KeptPod) GetSince() *timestamppb.Timestamp {
 	return nil
 }
 
+type DiskUsageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty is the asked one.
+	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskUsageRequest) Reset() {
+	*x = DiskUsageRequest{}
+	mi := &file_volumes_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskUsageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskUsageRequest) ProtoMessage() {}
+
+func (x *DiskUsageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_volumes_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskUsageRequest.ProtoReflect.Descriptor instead.
+func (*DiskUsageRequest) Descriptor() ([]byte, []int) {
+	return file_volumes_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DiskUsageRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+// All in bytes on the disk.
+type DiskUsageResponse struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Node   string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Images int64                  `protobuf:"varint,2,opt,name=images,proto3" json:"images,omitempty"`
+	// Their writable layers, volumes and logs.
+	Pods int64 `protobuf:"varint,3,opt,name=pods,proto3" json:"pods,omitempty"`
+	// Of pods that have left.
+	Kept        int64 `protobuf:"varint,4,opt,name=kept,proto3" json:"kept,omitempty"`
+	Standbys    int64 `protobuf:"varint,5,opt,name=standbys,proto3" json:"standbys,omitempty"`
+	Checkpoints int64 `protobuf:"varint,6,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`
+	Other       int64 `protobuf:"varint,7,opt,name=other,proto3" json:"other,omitempty"`
+	// All of those.
+	Used int64 `protobuf:"varint,8,opt,name=used,proto3" json:"used,omitempty"`
+	// The node's diskLimit; 0 is none.
+	Limit int64 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
+	// On that disk, whatever the limit.
+	Free          int64 `protobuf:"varint,10,opt,name=free,proto3" json:"free,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiskUsageResponse) Reset() {
+	*x = DiskUsageResponse{}
+	mi := &file_volumes_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskUsageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskUsageResponse) ProtoMessage() {}
+
+func (x *DiskUsageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_volumes_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskUsageResponse.ProtoReflect.Descriptor instead.
+func (*DiskUsageResponse) Descriptor() ([]byte, []int) {
+	return file_volumes_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *DiskUsageResponse) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DiskUsageResponse) GetImages() int64 {
+	if x != nil {
+		return x.Images
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetPods() int64 {
+	if x != nil {
+		return x.Pods
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetKept() int64 {
+	if x != nil {
+		return x.Kept
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetStandbys() int64 {
+	if x != nil {
+		return x.Standbys
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetCheckpoints() int64 {
+	if x != nil {
+		return x.Checkpoints
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetOther() int64 {
+	if x != nil {
+		return x.Other
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetUsed() int64 {
+	if x != nil {
+		return x.Used
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetLimit() int64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *DiskUsageResponse) GetFree() int64 {
+	if x != nil {
+		return x.Free
+	}
+	return 0
+}
+
 type ScrubRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty is the asked one.
@@ -587,7 +754,7 @@ type ScrubRequest struct {
 
 func (x *ScrubRequest) Reset() {
 	*x = ScrubRequest{}
-	mi := &file_volumes_proto_msgTypes[11]
+	mi := &file_volumes_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +766,7 @@ func (x *ScrubRequest) String() string {
 func (*ScrubRequest) ProtoMessage() {}
 
 func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_volumes_proto_msgTypes[11]
+	mi := &file_volumes_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +779,7 @@ func (x *ScrubRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubRequest.ProtoReflect.Descriptor instead.
 func (*ScrubRequest) Descriptor() ([]byte, []int) {
-	return file_volumes_proto_rawDescGZIP(), []int{11}
+	return file_volumes_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScrubRequest) GetNode() string {
@@ -635,7 +802,7 @@ type ScrubResponse struct {
 
 func (x *ScrubResponse) Reset() {
 	*x = ScrubResponse{}
-	mi := &file_volumes_proto_msgTypes[12]
+	mi := &file_volumes_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -647,7 +814,7 @@ func (x *ScrubResponse) String() string {
 func (*ScrubResponse) ProtoMessage() {}
 
 func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_volumes_proto_msgTypes[12]
+	mi := &file_volumes_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -660,7 +827,7 @@ func (x *ScrubResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubResponse.ProtoReflect.Descriptor instead.
 func (*ScrubResponse) Descriptor() ([]byte, []int) {
-	return file_volumes_proto_rawDescGZIP(), []int{12}
+	return file_volumes_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScrubResponse) GetPart() isScrubResponse_Part {
@@ -720,7 +887,7 @@ type ScrubProgress struct {
 
 func (x *ScrubProgress) Reset() {
 	*x = ScrubProgress{}
-	mi := &file_volumes_proto_msgTypes[13]
+	mi := &file_volumes_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +899,7 @@ func (x *ScrubProgress) String() string {
 func (*ScrubProgress) ProtoMessage() {}
 
 func (x *ScrubProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_volumes_proto_msgTypes[13]
+	mi := &file_volumes_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +912,7 @@ func (x *ScrubProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubProgress.ProtoReflect.Descriptor instead.
 func (*ScrubProgress) Descriptor() ([]byte, []int) {
-	return file_volumes_proto_rawDescGZIP(), []int{13}
+	return file_volumes_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ScrubProgress) GetKind() string {
@@ -799,7 +966,7 @@ type ScrubReport struct {
 
 func (x *ScrubReport) Reset() {
 	*x = ScrubReport{}
-	mi := &file_volumes_proto_msgTypes[14]
+	mi := &file_volumes_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +978,7 @@ func (x *ScrubReport) String() string {
 func (*ScrubReport) ProtoMessage() {}
 
 func (x *ScrubReport) ProtoReflect() protoreflect.Message {
-	mi := &file_volumes_proto_msgTypes[14]
+	mi := &file_volumes_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +991,7 @@ func (x *ScrubReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubReport.ProtoReflect.Descriptor instead.
 func (*ScrubReport) Descriptor() ([]byte, []int) {
-	return file_volumes_proto_rawDescGZIP(), []int{14}
+	return file_volumes_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScrubReport) GetNode() string {
@@ -885,7 +1052,7 @@ type Damage struct {
 
 func (x *Damage) Reset() {
 	*x = Damage{}
-	mi := &file_volumes_proto_msgTypes[15]
+	mi := &file_volumes_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1064,7 @@ func (x *Damage) String() string {
 func (*Damage) ProtoMessage() {}
 
 func (x *Damage) ProtoReflect() protoreflect.Message {
-	mi := &file_volumes_proto_msgTypes[15]
+	mi := &file_volumes_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1077,7 @@ func (x *Damage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Damage.ProtoReflect.Descriptor instead.
 func (*Damage) Descriptor() ([]byte, []int) {
-	return file_volumes_proto_rawDescGZIP(), []int{15}
+	return file_volumes_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Damage) GetKind() string {
@@ -984,7 +1151,21 @@ const file_volumes_proto_rawDesc = "" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x120\n" +
-	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\"\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"&\n" +
+	"\x10DiskUsageRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\xf9\x01\n" +
+	"\x11DiskUsageResponse\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
+	"\x06images\x18\x02 \x01(\x03R\x06images\x12\x12\n" +
+	"\x04pods\x18\x03 \x01(\x03R\x04pods\x12\x12\n" +
+	"\x04kept\x18\x04 \x01(\x03R\x04kept\x12\x1a\n" +
+	"\bstandbys\x18\x05 \x01(\x03R\bstandbys\x12 \n" +
+	"\vcheckpoints\x18\x06 \x01(\x03R\vcheckpoints\x12\x14\n" +
+	"\x05other\x18\a \x01(\x03R\x05other\x12\x12\n" +
+	"\x04used\x18\b \x01(\x03R\x04used\x12\x14\n" +
+	"\x05limit\x18\t \x01(\x03R\x05limit\x12\x12\n" +
+	"\x04free\x18\n" +
+	" \x01(\x03R\x04free\"\"\n" +
 	"\fScrubRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x81\x01\n" +
 	"\rScrubResponse\x126\n" +
@@ -1009,13 +1190,14 @@ const file_volumes_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x18\n" +
 	"\aoutcome\x18\x04 \x01(\tR\aoutcome\x12\x12\n" +
-	"\x04cure\x18\x05 \x01(\tR\x04cure2\x9c\x03\n" +
+	"\x04cure\x18\x05 \x01(\tR\x04cure2\xe4\x03\n" +
 	"\aVolumes\x12E\n" +
 	"\x04List\x12\x1d.drover.v1.ListVolumesRequest\x1a\x1e.drover.v1.ListVolumesResponse\x12@\n" +
 	"\x03Get\x12\x1b.drover.v1.GetVolumeRequest\x1a\x1c.drover.v1.GetVolumeResponse\x12:\n" +
 	"\x04Look\x12\x1b.drover.v1.GetVolumeRequest\x1a\x15.drover.v1.VolumeCopy\x12I\n" +
 	"\x06Remove\x12\x1e.drover.v1.RemoveVolumeRequest\x1a\x1f.drover.v1.RemoveVolumeResponse\x12C\n" +
-	"\bListKept\x12\x1a.drover.v1.ListKeptRequest\x1a\x1b.drover.v1.ListKeptResponse\x12<\n" +
+	"\bListKept\x12\x1a.drover.v1.ListKeptRequest\x1a\x1b.drover.v1.ListKeptResponse\x12F\n" +
+	"\tDiskUsage\x12\x1b.drover.v1.DiskUsageRequest\x1a\x1c.drover.v1.DiskUsageResponse\x12<\n" +
 	"\x05Scrub\x12\x17.drover.v1.ScrubRequest\x1a\x18.drover.v1.ScrubResponse0\x01B5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
 
 var (
@@ -1030,7 +1212,7 @@ func file_volumes_proto_rawDescGZIP() []byte {
 	return file_volumes_proto_rawDescData
 }
 
-var file_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_volumes_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_volumes_proto_goTypes = []any{
 	(*Volume)(nil),                // 0: drover.v1.Volume
 	(*ListVolumesRequest)(nil),    // 1: drover.v1.ListVolumesRequest
@@ -1043,37 +1225,41 @@ var file_volumes_proto_goTypes = []any{
 	(*ListKeptRequest)(nil),       // 8: drover.v1.ListKeptRequest
 	(*ListKeptResponse)(nil),      // 9: drover.v1.ListKeptResponse
 	(*KeptPod)(nil),               // 10: drover.v1.KeptPod
-	(*ScrubRequest)(nil),          // 11: drover.v1.ScrubRequest
-	(*ScrubResponse)(nil),         // 12: drover.v1.ScrubResponse
-	(*ScrubProgress)(nil),         // 13: drover.v1.ScrubProgress
-	(*ScrubReport)(nil),           // 14: drover.v1.ScrubReport
-	(*Damage)(nil),                // 15: drover.v1.Damage
-	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
+	(*DiskUsageRequest)(nil),      // 11: drover.v1.DiskUsageRequest
+	(*DiskUsageResponse)(nil),     // 12: drover.v1.DiskUsageResponse
+	(*ScrubRequest)(nil),          // 13: drover.v1.ScrubRequest
+	(*ScrubResponse)(nil),         // 14: drover.v1.ScrubResponse
+	(*ScrubProgress)(nil),         // 15: drover.v1.ScrubProgress
+	(*ScrubReport)(nil),           // 16: drover.v1.ScrubReport
+	(*Damage)(nil),                // 17: drover.v1.Damage
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
 }
 var file_volumes_proto_depIdxs = []int32{
 	0,  // 0: drover.v1.ListVolumesResponse.volumes:type_name -> drover.v1.Volume
 	0,  // 1: drover.v1.GetVolumeResponse.volume:type_name -> drover.v1.Volume
 	5,  // 2: drover.v1.GetVolumeResponse.copies:type_name -> drover.v1.VolumeCopy
-	16, // 3: drover.v1.VolumeCopy.kept_since:type_name -> google.protobuf.Timestamp
+	18, // 3: drover.v1.VolumeCopy.kept_since:type_name -> google.protobuf.Timestamp
 	10, // 4: drover.v1.ListKeptResponse.pods:type_name -> drover.v1.KeptPod
-	16, // 5: drover.v1.KeptPod.since:type_name -> google.protobuf.Timestamp
-	13, // 6: drover.v1.ScrubResponse.progress:type_name -> drover.v1.ScrubProgress
-	14, // 7: drover.v1.ScrubResponse.report:type_name -> drover.v1.ScrubReport
-	15, // 8: drover.v1.ScrubReport.damaged:type_name -> drover.v1.Damage
+	18, // 5: drover.v1.KeptPod.since:type_name -> google.protobuf.Timestamp
+	15, // 6: drover.v1.ScrubResponse.progress:type_name -> drover.v1.ScrubProgress
+	16, // 7: drover.v1.ScrubResponse.report:type_name -> drover.v1.ScrubReport
+	17, // 8: drover.v1.ScrubReport.damaged:type_name -> drover.v1.Damage
 	1,  // 9: drover.v1.Volumes.List:input_type -> drover.v1.ListVolumesRequest
 	3,  // 10: drover.v1.Volumes.Get:input_type -> drover.v1.GetVolumeRequest
 	3,  // 11: drover.v1.Volumes.Look:input_type -> drover.v1.GetVolumeRequest
 	6,  // 12: drover.v1.Volumes.Remove:input_type -> drover.v1.RemoveVolumeRequest
 	8,  // 13: drover.v1.Volumes.ListKept:input_type -> drover.v1.ListKeptRequest
-	11, // 14: drover.v1.Volumes.Scrub:input_type -> drover.v1.ScrubRequest
-	2,  // 15: drover.v1.Volumes.List:output_type -> drover.v1.ListVolumesResponse
-	4,  // 16: drover.v1.Volumes.Get:output_type -> drover.v1.GetVolumeResponse
-	5,  // 17: drover.v1.Volumes.Look:output_type -> drover.v1.VolumeCopy
-	7,  // 18: drover.v1.Volumes.Remove:output_type -> drover.v1.RemoveVolumeResponse
-	9,  // 19: drover.v1.Volumes.ListKept:output_type -> drover.v1.ListKeptResponse
-	12, // 20: drover.v1.Volumes.Scrub:output_type -> drover.v1.ScrubResponse
-	15, // [15:21] is the sub-list for method output_type
-	9,  // [9:15] is the sub-list for method input_type
+	11, // 14: drover.v1.Volumes.DiskUsage:input_type -> drover.v1.DiskUsageRequest
+	13, // 15: drover.v1.Volumes.Scrub:input_type -> drover.v1.ScrubRequest
+	2,  // 16: drover.v1.Volumes.List:output_type -> drover.v1.ListVolumesResponse
+	4,  // 17: drover.v1.Volumes.Get:output_type -> drover.v1.GetVolumeResponse
+	5,  // 18: drover.v1.Volumes.Look:output_type -> drover.v1.VolumeCopy
+	7,  // 19: drover.v1.Volumes.Remove:output_type -> drover.v1.RemoveVolumeResponse
+	9,  // 20: drover.v1.Volumes.ListKept:output_type -> drover.v1.ListKeptResponse
+	12, // 21: drover.v1.Volumes.DiskUsage:output_type -> drover.v1.DiskUsageResponse
+	14, // 22: drover.v1.Volumes.Scrub:output_type -> drover.v1.ScrubResponse
+	16, // [16:23] is the sub-list for method output_type
+	9,  // [9:16] is the sub-list for method input_type
 	9,  // [9:9] is the sub-list for extension type_name
 	9,  // [9:9] is the sub-list for extension extendee
 	0,  // [0:9] is the sub-list for field type_name
@@ -1084,7 +1270,7 @@ func file_volumes_proto_init() {
 	if File_volumes_proto != nil {
 		return
 	}
-	file_volumes_proto_msgTypes[12].OneofWrappers = []any{
+	file_volumes_proto_msgTypes[14].OneofWrappers = []any{
 		(*ScrubResponse_Progress)(nil),
 		(*ScrubResponse_Report)(nil),
 	}
@@ -1094,7 +1280,7 @@ func file_volumes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_volumes_proto_rawDesc), len(file_volumes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -43,6 +43,8 @@ const (
 	VolumesRemoveProcedure = "/drover.v1.Volumes/Remove"
 	// VolumesListKeptProcedure is the fully-qualified name of the Volumes's ListKept RPC.
 	VolumesListKeptProcedure = "/drover.v1.Volumes/ListKept"
+	// VolumesDiskUsageProcedure is the fully-qualified name of the Volumes's DiskUsage RPC.
+	VolumesDiskUsageProcedure = "/drover.v1.Volumes/DiskUsage"
 	// VolumesScrubProcedure is the fully-qualified name of the Volumes's Scrub RPC.
 	VolumesScrubProcedure = "/drover.v1.Volumes/Scrub"
 )
@@ -57,6 +59,8 @@ type VolumesClient interface {
 	Remove(context.Context, *v1.RemoveVolumeRequest) (*v1.RemoveVolumeResponse, error)
 	// ListKept lists pods that have left a node, which keeps their files for their return.
 	ListKept(context.Context, *v1.ListKeptRequest) (*v1.ListKeptResponse, error)
+	// DiskUsage counts what is in the state directory of a node.
+	DiskUsage(context.Context, *v1.DiskUsageRequest) (*v1.DiskUsageResponse, error)
 	// Scrub reads all that a node keeps, and mends or removes what is damaged. The last message is the report.
 	Scrub(context.Context, *v1.ScrubRequest) (*connect.ServerStreamForClient[v1.ScrubResponse], error)
 }
@@ -102,6 +106,12 @@ func NewVolumesClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(volumesMethods.ByName("ListKept")),
 			connect.WithClientOptions(opts...),
 		),
+		diskUsage: connect.NewClient[v1.DiskUsageRequest, v1.DiskUsageResponse](
+			httpClient,
+			baseURL+VolumesDiskUsageProcedure,
+			connect.WithSchema(volumesMethods.ByName("DiskUsage")),
+			connect.WithClientOptions(opts...),
+		),
 		scrub: connect.NewClient[v1.ScrubRequest, v1.ScrubResponse](
 			httpClient,
 			baseURL+VolumesScrubProcedure,
@@ -113,12 +123,13 @@ func NewVolumesClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 
 // volumesClient implements VolumesClient.
 type volumesClient struct {
-	list     *connect.Client[v1.ListVolumesRequest, v1.ListVolumesResponse]
-	get      *connect.Client[v1.GetVolumeRequest, v1.GetVolumeResponse]
-	look     *connect.Client[v1.GetVolumeRequest, v1.VolumeCopy]
-	remove   *connect.Client[v1.RemoveVolumeRequest, v1.RemoveVolumeResponse]
-	listKept *connect.Client[v1.ListKeptRequest, v1.ListKeptResponse]
-	scrub    *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
+	list      *connect.Client[v1.ListVolumesRequest, v1.ListVolumesResponse]
+	get       *connect.Client[v1.GetVolumeRequest, v1.GetVolumeResponse]
+	look      *connect.Client[v1.GetVolumeRequest, v1.VolumeCopy]
+	remove    *connect.Client[v1.RemoveVolumeRequest, v1.RemoveVolumeResponse]
+	listKept  *connect.Client[v1.ListKeptRequest, v1.ListKeptResponse]
+	diskUsage *connect.Client[v1.DiskUsageRequest, v1.DiskUsageResponse]
+	scrub     *connect.Client[v1.ScrubRequest, v1.ScrubResponse]
 }
 
 // List calls drover.v1.Volumes.List.
@@ -166,6 +177,15 @@ func (c *volumesClient) ListKept(ctx context.Context, req *v1.ListKeptRequest) (
 	return nil, err
 }
 
+// DiskUsage calls drover.v1.Volumes.DiskUsage.
+func (c *volumesClient) DiskUsage(ctx context.Context, req *v1.DiskUsageRequest) (*v1.DiskUsageResponse, error) {
+	response, err := c.diskUsage.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // Scrub calls drover.v1.Volumes.Scrub.
 func (c *volumesClient) Scrub(ctx context.Context, req *v1.ScrubRequest) (*connect.ServerStreamForClient[v1.ScrubResponse], error) {
 	return c.scrub.CallServerStream(ctx, connect.NewRequest(req))
@@ -181,6 +201,8 @@ type VolumesHandler interface {
 	Remove(context.Context, *v1.RemoveVolumeRequest) (*v1.RemoveVolumeResponse, error)
 	// ListKept lists pods that have left a node, which keeps their files for their return.
 	ListKept(context.Context, *v1.ListKeptRequest) (*v1.ListKeptResponse, error)
+	// DiskUsage counts what is in the state directory of a node.
+	DiskUsage(context.Context, *v1.DiskUsageRequest) (*v1.DiskUsageResponse, error)
 	// Scrub reads all that a node keeps, and mends or removes what is damaged. The last message is the report.
 	Scrub(context.Context, *v1.ScrubRequest, *connect.ServerStream[v1.ScrubResponse]) error
 }
@@ -222,6 +244,12 @@ func NewVolumesHandler(svc VolumesHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(volumesMethods.ByName("ListKept")),
 		connect.WithHandlerOptions(opts...),
 	)
+	volumesDiskUsageHandler := connect.NewUnaryHandlerSimple(
+		VolumesDiskUsageProcedure,
+		svc.DiskUsage,
+		connect.WithSchema(volumesMethods.ByName("DiskUsage")),
+		connect.WithHandlerOptions(opts...),
+	)
 	volumesScrubHandler := connect.NewServerStreamHandlerSimple(
 		VolumesScrubProcedure,
 		svc.Scrub,
@@ -240,6 +268,8 @@ func NewVolumesHandler(svc VolumesHandler, opts ...connect.HandlerOption) (strin
 			volumesRemoveHandler.ServeHTTP(w, r)
 		case VolumesListKeptProcedure:
 			volumesListKeptHandler.ServeHTTP(w, r)
+		case VolumesDiskUsageProcedure:
+			volumesDiskUsageHandler.ServeHTTP(w, r)
 		case VolumesScrubProcedure:
 			volumesScrubHandler.ServeHTTP(w, r)
 		default:
@@ -269,6 +299,10 @@ func (UnimplementedVolumesHandler) Remove(context.Context, *v1.RemoveVolumeReque
 
 func (UnimplementedVolumesHandler) ListKept(context.Context, *v1.ListKeptRequest) (*v1.ListKeptResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Volumes.ListKept is not implemented"))
+}
+
+func (UnimplementedVolumesHandler) DiskUsage(context.Context, *v1.DiskUsageRequest) (*v1.DiskUsageResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("drover.v1.Volumes.DiskUsage is not implemented"))
 }
 
 func (UnimplementedVolumesHandler) Scrub(context.Context, *v1.ScrubRequest, *connect.ServerStream[v1.ScrubResponse]) error {

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/drover-mesh/drover/agent/api"
+)
+
+func (c *cli) volumeDF() *cobra.Command {
+	var node string
+	cmd := &cobra.Command{
+		Use: "df", Short: "Show what takes the room on a node's disk, and its limit",
+		Long: `Counts what is in the state directory of a node. diskLimit in its agent's configuration bounds that: what is kept only to make later moves
+cheaper goes first, then moves, standbys, checkpoints and images that don't fit are refused. Pods that run there go on, and may write more.`,
+		Example: "  drover volume df\n  drover volume df --node fra -o json", Args: cobra.NoArgs,
+		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
+			u, err := client.DiskUsage(ctx, node)
+			if err != nil {
+				return err
+			}
+			return c.print(u, func(w io.Writer) error { return tellDiskUsage(w, u) })
+		}),
+	}
+	cmd.Flags().StringVar(&node, "node", "", "`node` that is meant (default: the agent's own)")
+	return cmd
+}
+
+func tellDiskUsage(w io.Writer, u api.DiskUsage) error {
+	err := table(w, []string{"WHAT", "SIZE", "SEE"}, [][]string{
+		{"images", size(u.Images), "drover image ls"},
+		{"pods and volumes", size(u.Pods), "drover pod ls, drover volume ls"},
+		{"kept of pods that have left", size(u.Kept), "drover volume ls"},
+		{"standbys", size(u.Standbys), "drover pod get"},
+		{"checkpoints", size(u.Checkpoints), "drover checkpoint ls"},
+		{"other", size(u.Other), ""},
+	})
+	if err != nil {
+		return err
+	}
+	limit := "and has no diskLimit"
+	switch {
+	case u.Limit > 0 && u.Used > u.Limit:
+		limit = "more than its diskLimit of " + size(u.Limit)
+	case u.Limit > 0:
+		limit = fmt.Sprintf("%d%% of its diskLimit of %s", 100*u.Used/u.Limit, size(u.Limit))
+	}
+	_, err = fmt.Fprintf(w, "\n%s uses %s, %s; %s are free on that disk\n", u.Node, size(u.Used), limit, size(u.Free))
+	return err
+}
