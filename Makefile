@@ -68,6 +68,7 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 test: ## every test but matrix and test-hosts: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps tools
+	@configs/deps.sh checkpointctl
 	@$(MAKE) build
 	@echo "test: without root, with the race detector"
 	@$(GO) test -race -short -timeout 20m ./...
@@ -125,10 +126,10 @@ soak: ## move pods and strike at random for MINUTES=60, and look whether anythin
 	@rm -rf build/soak-logs
 	build/crash -soak $(MINUTES)m -seed $(or $(SEED),1) -report build/soak.json -logs build/soak-logs
 
-power: ## take the power from a node's store CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
+power: ## take the power from a node's store, and from the standbys that it keeps, CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
 	@$(ROOT_ONLY)
 	@$(MAKE) deps
-	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root -count 1 -timeout 60m -run '^TestPowerCuts$$' ./test/volatile
+	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root $(ROOT_TESTS) -timeout 60m -run '^TestPowerCuts$$' ./test/volatile ./agent
 
 bench: ## the benchmarks, side by side with what one would pick instead
 	@$(ROOT_ONLY)
