@@ -222,6 +222,7 @@ linters:
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
             - github.com/drover-mesh/drover/agent/preflight
+            - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
         agent-route:

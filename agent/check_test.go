@@ -98,7 +98,7 @@ func TestCheckMemoryAndRoom(t *testing.T) {
 	c.memory(migrate.Facts{MemoryBytes: 1 << 20})
 	require.NoError(t, c.room(t.TempDir(), 1<<20, 10, "the pod's files"))
 	require.Empty(t, c.offer.Refusals)
-	c.memory(migrate.Facts{MemoryBytes: 1 << 50, HugePages: map[int64]int64{2 << 20: 1 << 50}})
+	c.memory(migrate.Facts{MemoryBytes: 1 << 50, HugeBytes: 1 << 50})
 	require.NoError(t, c.room(t.TempDir(), 1<<60, 1<<60, "the pod's files"))
 	require.GreaterOrEqual(t, len(c.offer.Refusals), 3, "%+v", c.offer.Refusals)
 	assert.Contains(t, c.offer.Refusals[0].Reason, "MiB of memory available")

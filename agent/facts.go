@@ -34,21 +34,15 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	}
 	facts := migrate.Facts{
 		Cgroups:   c.Cgroups,
-		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory, HugePages: found.HugePages, ImageBytes: found.Images, SpaceBytes: found.Space,
-		ReservedBytes: found.Reserved, LargestBytes: found.Reservation,
+		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory, HugeBytes: found.Huge, ImageBytes: found.Images, SpaceBytes: found.Space,
+		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
 		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
 	}
 	features, err := s.features(ctx)
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.LockedPages = features.LazyLocked
-	for _, bytes := range found.HugePages {
-		facts.HugeBytes += bytes
-	}
-	if features.SharedHuge {
-		facts.SharedHugeBytes = found.SharedHuge
-	}
+	facts.LockedPages, facts.HugePages = features.LazyLocked, features.SharedHuge
 	if facts.Unshares, err = unshares(p, found.Private); err != nil {
 		return migrate.Facts{}, err
 	}

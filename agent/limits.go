@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -48,11 +49,15 @@ func number(path string) (int, error) {
 // memory looks for memory that is free: while a pod is restored, its images and its processes are there.
 func (c *check) memory(f migrate.Facts) {
 	available := meminfo("MemAvailable")
-	if need := 2 * f.MemoryBytes; available > 0 && available < need+spare {
+	if need := 2*f.MemoryBytes - f.HugeBytes; available > 0 && available < need+spare {
 		c.refuse("free some memory there", "it has %d MiB of memory available, and restoring the pod takes %d MiB and a spare %d", available>>20, need>>20, spare>>20)
 	}
-	for _, page := range slices.Sorted(maps.Keys(f.HugePages)) {
-		c.hugePages(page, f.HugePages[page])
+	pool := f.HugePool
+	if len(pool) == 0 && f.HugeBytes > 0 {
+		pool = map[int64]int64{cmp.Or(meminfo("Hugepagesize"), 2<<20): f.HugeBytes}
+	}
+	for _, page := range slices.Sorted(maps.Keys(pool)) {
+		c.hugePages(page, pool[page])
 	}
 	if mode, err := sysctl("vm.overcommit_memory"); err == nil && mode == neverOvercommit {
 		c.commit(f, meminfo("CommitLimit")-meminfo("Committed_AS"))

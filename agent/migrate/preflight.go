@@ -39,10 +39,11 @@ type Facts struct {
 	Unshares string `json:"unshares,omitempty"`
 	// LockedPages says that its dump could leave out locked memory.
 	LockedPages bool `json:"locked_pages,omitempty"`
-	// HugePages are HugeBytes by the size of their pages, and SharedHugeBytes those of them that its dump could leave out. A node with an older
-	// release says neither.
-	HugePages       map[int64]int64 `json:"huge_pages,omitempty"`
-	SharedHugeBytes int64           `json:"shared_huge_bytes,omitempty"`
+	// HugePages says the same of huge pages that are shared, of which it has SharedHugeBytes.
+	HugePages       bool  `json:"huge_pages,omitempty"`
+	SharedHugeBytes int64 `json:"shared_huge_bytes,omitempty"`
+	// HugePool is how many bytes of huge pages it uses or has only reserved, by the size of those. A node with an older release doesn't say.
+	HugePool map[int64]int64 `json:"huge_pool,omitempty"`
 	// Standby is the pod's at the target, whose memory that of the move could continue; "" if there is none.
 	Standby string `json:"standby,omitempty"`
 

@@ -75,7 +75,10 @@ func (l *look) checkMapping(p *process, addresses string, m mapped) error {
 	if strings.HasPrefix(m.path, "/SYSV") { // as the kernel names it (ipc/shm.c)
 		p.container.attached = p
 	}
+	link := fmt.Sprintf("/proc/%d/map_files/%s", p.pid, addresses)
 	switch {
+	case isInternal(m.path) && m.dev != fmt.Sprintf("%02x:%02x", unix.Major(l.shmem), unix.Minor(l.shmem)):
+		return l.countHuge(p, m, link, length(addresses))
 	case m.path == "[uprobes]":
 		l.refuse(p, "stop the tracer that put probes into the program", "it has breakpoints of a tracer (uprobes)")
 		return nil
@@ -88,28 +91,39 @@ func (l *look) checkMapping(p *process, addresses string, m mapped) error {
 		return nil
 	}
 	p.container.looked[m] = true
-	link := fmt.Sprintf("/proc/%d/map_files/%s", p.pid, addresses)
 	f, err := statFile(link)
 	if err != nil {
 		return err
 	}
-	if isInternal(m.path) && f.dev != l.shmem {
-		l.noteHuge(p, m, f)
-	}
 	return l.checkFile(p, f, m.path, link)
 }
 
-// noteHuge counts huge pages, once for all who share them. A restore reserves all that were reserved.
-func (l *look) noteHuge(p *process, m mapped, f file) {
-	if l.objects[object{"huge", f.ino}] == nil {
-		l.report.Memory += f.length
-		l.report.Images += f.length
-		l.report.HugePages[f.block] += f.length
-		if !m.private && !strings.HasPrefix(m.path, "/SYSV") {
-			l.report.SharedHuge += f.length
+// countHuge counts a mapping of so many bytes of huge pages: once for all who share it, else for each, as CRIU restores it. That takes all
+// from the pool that was reserved, touched or not.
+func (l *look) countHuge(p *process, m mapped, link string, bytes int64) error {
+	f, err := statFile(link)
+	if err != nil {
+		return err
+	}
+	reserved := bytes
+	if !m.private {
+		kind := "huge"
+		if strings.HasPrefix(m.path, "/SYSV") {
+			kind = "huge segment"
+		}
+		counted := l.objects[object{kind, f.ino}] != nil
+		if l.note(kind, f.ino, p); counted {
+			return nil
+		}
+		if bytes, reserved = f.size, f.length; kind == "huge" {
+			l.report.SharedHuge += bytes
 		}
 	}
-	l.note("huge", f.ino, p)
+	l.report.Memory += bytes
+	l.report.Images += bytes
+	l.report.Huge += bytes
+	l.report.HugePool[f.block] += reserved
+	return nil
 }
 
 // checkAnonymousMapping refuses what has no file.

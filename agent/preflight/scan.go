@@ -114,7 +114,7 @@ type look struct {
 
 // object is something that processes share, by its kind and inode.
 type object struct {
-	kind string // "socket", "pipe", "memory", "segment", "huge"
+	kind string // "socket", "pipe", "memory", "segment", "huge", "huge segment"
 	ino  uint64
 }
 
@@ -127,7 +127,7 @@ func take(ctx context.Context, t Target) (*look, error) {
 	l := &look{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]end{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations,
-		report: Report{Private: map[string]int64{}, HugePages: map[int64]int64{}},
+		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
 		opened, err := l.open(c)

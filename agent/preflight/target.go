@@ -53,13 +53,14 @@ type Report struct {
 	Processes   int
 	Descriptors int
 	Memory      int64 // bytes that a dump would hold at most
-	// HugePages are the bytes of them in huge pages, touched or only reserved, by the size of those.
-	HugePages   map[int64]int64
+	Huge        int64 // bytes of them in huge pages
 	SharedHuge  int64 // bytes of those that are shared, but not in System V segments
 	Images      int64 // bytes of them that a lazy dump holds too, at most
 	Space       int64 // bytes of private address space, used or only reserved, of all processes
 	Reserved    int64 // bytes of private address space without memory, of the process that has most
 	Reservation int64 // bytes of the largest mapping that nobody can write, and that the kernel would count if somebody could
+	// HugePool is how many bytes of huge pages are used or only reserved, by the size of those.
+	HugePool map[int64]int64
 	// Private is how many bytes the processes of each container have of their own, or share only since one has forked the other: that counts
 	// for each.
 	Private     map[string]int64

@@ -137,7 +137,7 @@ func (d *Decoder) define() error {
 		}
 	}
 	number, pid, size := fields[0], fields[1], fields[2]
-	if number >= MaxSpaces || pid > 1<<31 || size > MaxName || size > uint64(len(d.ops)) {
+	if number >= MaxSpaces || pid >= 1<<32 || size > MaxName || size > uint64(len(d.ops)) {
 		return errSpace
 	}
 	if _, given := d.spaces[uint32(number)]; given {

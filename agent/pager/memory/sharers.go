@@ -114,7 +114,7 @@ func (r *round) askSharers(ctx context.Context) {
 		if r.frozen && !same {
 			continue // all of it is read
 		}
-		err := r.ask(ctx, &o.now)
+		err := r.ask(ctx, &o.now, max(stride, o.page))
 		if err != nil {
 			r.memory.log.Debug("shared memory is read whole", "space", o.id, "error", err)
 		}
@@ -124,7 +124,7 @@ func (r *round) askSharers(ctx context.Context) {
 }
 
 // ask asks all sharers of an object: those of a frozen pod on all processors, as the pod can't use them.
-func (r *round) ask(ctx context.Context, of *sharers) error {
+func (r *round) ask(ctx context.Context, of *sharers, step uint64) error {
 	const regions = 512 // not on the stack, which may move while the kernel writes there
 	walkers := sync.Pool{New: func() any { return &scanWalker{regions: make([]pageRegion, regions)} }}
 	var mu sync.Mutex
@@ -137,7 +137,7 @@ func (r *round) ask(ctx context.Context, of *sharers) error {
 		asking.Go(func() error {
 			w := walkers.Get().(*scanWalker)
 			defer walkers.Put(w)
-			written, err := s.space.tracker.(*writeProtect).takeWritten(w, s.space.pagemap, s.span)
+			written, err := s.space.tracker.(*writeProtect).takeWritten(w, s.space.pagemap, s.span, step)
 			for i := range written {
 				written[i] = span{written[i].start - s.start + s.offset, written[i].end - s.start + s.offset}
 			}

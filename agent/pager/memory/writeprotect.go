@@ -107,11 +107,11 @@ func guess(w walker, pagemap int, of mapping, flags uint64, visit func(span, sta
 	return err
 }
 
-// takeWritten finds what a process may have written of a mapping that others have too, and has what it writes from now on noted.
+// takeWritten finds what a process may have written of a mapping that others have too, and has what it writes from now on noted, for step bytes at once.
 //
 // What isn't written has a mark, whether the process has touched it or not. What the kernel takes away from the process keeps the mark only if it
 // has one, and a process that has ended has none, so that nothing that was written seems clean.
-func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span) (written []span, err error) {
+func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span, step uint64) (written []span, err error) {
 	var clean []span
 	_, err = w.scan(pagemap, of, scanArg{
 		flags: scanCheck, categoryInverted: pageWritten, categoryMask: pageWritten, categoryAnyOf: pagePresent | pageSwapped, // as a mark without a page
@@ -129,7 +129,7 @@ func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span) (written
 	// A page that is written between the two calls is among these already, or stays without a mark and is found the next time.
 	written = bridged(written, 16*pager.PageSize) // a call takes as long as some pages
 	for _, s := range written {
-		if err := t.protect(s, uffdProtect, stride); err != nil {
+		if err := t.protect(s, uffdProtect, step); err != nil {
 			return nil, err
 		}
 	}

@@ -25,38 +25,80 @@ func hugeFlags(size int64) int {
 // hugeFile is a memfd of huge pages, of which the kernel has neither write(2) nor holes that are smaller than a page.
 type hugeFile struct {
 	*os.File
-	page int64 // bytes
+	page    int64            // bytes
+	taken   map[int64]bool   // from the host's pool, by their offsets
+	windows map[int64][]byte // mappings, by their offsets
 }
 
-// WriteAt writes through a mapping. Its page is taken from the host's pool first: if there were none, that would be a SIGBUS.
-func (f hugeFile) WriteAt(content []byte, offset int64) (n int, err error) {
+func newHugeFile(f *os.File, page int64) *hugeFile {
+	return &hugeFile{File: f, page: page, taken: map[int64]bool{}, windows: map[int64][]byte{}}
+}
+
+// WriteAt writes through a mapping.
+func (f *hugeFile) WriteAt(content []byte, offset int64) (n int, err error) {
 	for at, size := range f.parts(offset, int64(len(content))) {
-		first := at - at%f.page
-		if err := fallocate(f.File, 0, first, f.page); errors.Is(err, unix.ENOSPC) {
-			return n, fmt.Errorf("the host has no more huge pages of %d KiB: raise vm.nr_hugepages there", f.page>>10)
-		} else if err != nil {
+		if err := f.take(at - at%f.page); err != nil {
 			return n, err
 		}
-		page, err := unix.Mmap(int(f.Fd()), first, int(f.page), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+		rest, err := f.mapped(at)
 		if err != nil {
 			return n, err
 		}
-		n += copy(page[at-first:][:size], content[n:])
-		if err := unix.Munmap(page); err != nil {
-			return n, err
-		}
+		n += copy(rest[:size], content[n:])
 	}
 	return n, nil
 }
 
+// take gets a page from the host's pool before it is touched: if there were none, that would be a SIGBUS.
+func (f *hugeFile) take(offset int64) error {
+	if f.taken[offset] {
+		return nil
+	}
+	err := fallocate(f.File, 0, offset, f.page)
+	if errors.Is(err, unix.ENOSPC) {
+		return fmt.Errorf("the host has no more huge pages of %d KiB: raise vm.nr_hugepages there", f.page>>10)
+	}
+	f.taken[offset] = err == nil
+	return err
+}
+
+// mapped is the memory from an offset on, at least to the end of its page. It stays mapped: to map it takes ten times as long as to write 4 KiB.
+func (f *hugeFile) mapped(offset int64) ([]byte, error) {
+	size := max(f.page, 1<<30)
+	first := offset - offset%size
+	if f.windows[first] == nil {
+		window, err := unix.Mmap(int(f.Fd()), first, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_NORESERVE)
+		if err != nil {
+			return nil, err
+		}
+		f.windows[first] = window
+	}
+	return f.windows[first][offset-first:], nil
+}
+
+// unmap lets go of its mappings. f may be nil.
+func (f *hugeFile) unmap() {
+	if f == nil {
+		return
+	}
+	for first, window := range f.windows {
+		_ = unix.Munmap(window) // never fails for all of a mapping of ours
+		delete(f.windows, first)
+	}
+}
+
 // punch gives back the pages that are in a range, and clears what it has of others.
-func (f hugeFile) punch(offset, length int64) error {
+func (f *hugeFile) punch(offset, length int64) error {
 	if err := (smallFile{f.File}).punch(offset, length); err != nil {
 		return err
 	}
 	var content [pager.PageSize]byte
 	for at, size := range f.parts(offset, length) {
-		for end := at + size; size < f.page && at < end; at += pager.PageSize {
+		if size == f.page {
+			delete(f.taken, at)
+			continue
+		}
+		for end := at + size; at < end; at += pager.PageSize {
 			n, err := f.ReadAt(content[:], at)
 			if slices.ContainsFunc(content[:n], func(b byte) bool { return b != 0 }) { // Linux 5.19 has done that
 				clear(content[:])
@@ -71,7 +113,7 @@ func (f hugeFile) punch(offset, length int64) error {
 }
 
 // parts are offset and length of what each page has of a range.
-func (f hugeFile) parts(offset, length int64) iter.Seq2[int64, int64] {
+func (f *hugeFile) parts(offset, length int64) iter.Seq2[int64, int64] {
 	return func(yield func(int64, int64) bool) {
 		for end := offset + length; offset < end; {
 			size := min(end-offset, f.page-offset%f.page)
