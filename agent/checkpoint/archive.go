@@ -243,28 +243,34 @@ func (d *Draft) fill(t *tar.Reader, c Checkpoint) error {
 			continue // what only others need
 		}
 		delete(left, h.Name)
-		if err := writeFile(root, f, t); err != nil {
+		if err := writeFile(root, f, 0, t); err != nil {
 			return fmt.Errorf("file %s: %w", f.Path, err)
 		}
 	}
 	return nil
 }
 
-// writeFile writes a file that has to be as f says.
-func writeFile(root *os.Root, f File, r io.Reader) error {
+// writeFile writes a file that has to be as f says. So many bytes of it have arrived before, and r has the rest.
+func writeFile(root *os.Root, f File, arrived int64, r io.Reader) error {
 	if err := root.MkdirAll(path.Dir(f.Path), 0o700); err != nil {
 		return err
 	}
-	out, err := root.OpenFile(f.Path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	out, err := root.OpenFile(f.Path, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
 		return err
 	}
 	sum := sha256.New()
-	n, err := io.Copy(io.MultiWriter(&flushed{File: out}, sum), io.LimitReader(r, f.Size+1))
+	var n int64
+	if _, err = io.CopyN(sum, out, arrived); err == nil && arrived > 0 {
+		err = out.Truncate(arrived)
+	}
+	if err == nil {
+		n, err = io.Copy(io.MultiWriter(&flushed{out, arrived, arrived}, sum), io.LimitReader(r, f.Size-arrived+1))
+	}
 	if err = errors.Join(err, out.Close()); err != nil {
 		return err
 	}
-	if n != f.Size || state.Digest("sha256:"+hex.EncodeToString(sum.Sum(nil))) != f.Digest {
+	if arrived+n != f.Size || state.Digest("sha256:"+hex.EncodeToString(sum.Sum(nil))) != f.Digest {
 		return errors.New("it is damaged: its size or digest is not what the record says")
 	}
 	return nil

@@ -2,6 +2,7 @@ package checkpoint
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -18,8 +19,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// What Send writes is packed with zstd: the length of the checkpoint's record and the record, then for each file that none of the checkpoint
-// before is equal to its operations. Numbers are as in package encoding/binary.
+// What Send writes is packed with zstd: the length of its head and the head, then for each file that none of the checkpoint before is
+// equal to the operations for what hasn't arrived of it. Numbers are as in package encoding/binary.
 //
 //	data n, n bytes   these
 //	copy at n         n blocks of the file of that name in the one before, from block at on
@@ -29,6 +30,12 @@ const (
 	opData = 1
 	opCopy = 2
 )
+
+// head is the record of a checkpoint that is sent, and what is left out.
+type head struct {
+	Checkpoint
+	Arrived Arrived `json:"arrived,omitempty"`
+}
 
 // block is what of a file is compared: a page of memory. Images of memory have them one after the other, so one that has moved is found.
 const block = 4096
@@ -45,13 +52,18 @@ func (c Checkpoint) twin(f File) (File, bool) {
 
 // Send writes a checkpoint for another store that has the one since which it is, as this one does.
 func (s *Store) Send(ctx context.Context, name string, w io.Writer) error {
+	return s.SendRest(ctx, name, nil, w)
+}
+
+// SendRest is Send without what [Store.Compare] has found to have arrived.
+func (s *Store) SendRest(ctx context.Context, name string, arrived Arrived, w io.Writer) error {
 	c, err := s.Get(name)
 	var old Checkpoint
 	if err == nil {
 		old, err = s.base(c)
 	}
 	if err == nil {
-		err = s.send(ctx, c, old, w)
+		err = s.send(ctx, head{c, arrived}, old, w)
 	}
 	if err != nil {
 		return fmt.Errorf("sending checkpoint %s: %w", name, err)
@@ -94,7 +106,7 @@ func (s *Store) Spend(name string) error {
 	return err
 }
 
-func (s *Store) send(ctx context.Context, c, base Checkpoint, w io.Writer) error {
+func (s *Store) send(ctx context.Context, c head, base Checkpoint, w io.Writer) error {
 	packed, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return err
@@ -108,9 +120,10 @@ func (s *Store) send(ctx context.Context, c, base Checkpoint, w io.Writer) error
 		if _, same := base.twin(f); same || err != nil {
 			continue
 		}
-		err = out.file(ctx, filepath.Join(s.Dir(c.Name), filepath.FromSlash(f.Path)), filepath.Join(s.Dir(base.Name), filepath.FromSlash(f.Path)), base.Name != "")
+		err = out.file(ctx, filepath.Join(s.Dir(c.Name), filepath.FromSlash(f.Path)), c.Arrived[f.Path],
+			filepath.Join(s.Dir(base.Name), filepath.FromSlash(f.Path)), base.Name != "")
 	}
-	return errors.Join(err, out.Flush(), packed.Close())
+	return cmp.Or(err, out.Flush(), packed.Close()) // if w fails, all three say so
 }
 
 type sending struct{ *bufio.Writer }
@@ -132,8 +145,8 @@ func (s sending) bytes(p []byte) error {
 	return err
 }
 
-// file writes a file as what of it an older one lacks.
-func (s sending) file(ctx context.Context, name, old string, hasOld bool) error {
+// file writes a file, but for so many bytes that have arrived, as what of it an older one lacks.
+func (s sending) file(ctx context.Context, name string, arrived int64, old string, hasOld bool) error {
 	known := map[xxh3.Uint128]uint64{}
 	if hasOld {
 		var err error
@@ -146,6 +159,9 @@ func (s sending) file(ctx context.Context, name, old string, hasOld bool) error 
 		return err
 	}
 	defer f.Close()
+	if _, err := f.Seek(arrived, io.SeekStart); err != nil {
+		return err
+	}
 	in, buf := bufio.NewReaderSize(&patient{ctx, f}, 256<<10), make([]byte, block)
 	var from, n uint64 // what is to be copied next
 	flush := func() error {
@@ -206,7 +222,7 @@ func blocks(ctx context.Context, name string) (map[xxh3.Uint128]uint64, error) {
 	}
 }
 
-// Receive makes a checkpoint of what Send has written. It asks allow before it writes anything.
+// Receive makes a checkpoint of what Send has written. It asks allow before it writes anything. If r breaks, what has come stays as a part.
 func (s *Store) Receive(ctx context.Context, r io.Reader, allow func(Checkpoint) error) (Checkpoint, error) {
 	c, err := s.receive(ctx, r, allow)
 	if err != nil {
@@ -216,7 +232,8 @@ func (s *Store) Receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 }
 
 func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint) error) (c Checkpoint, err error) {
-	z, err := zstd.NewReader(&patient{ctx, r}, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
+	stream := &breakable{r: &patient{ctx, r}}
+	z, err := zstd.NewReader(stream, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		return c, err
 	}
@@ -226,9 +243,11 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 	if err != nil {
 		return c, err
 	}
-	if err := json.Unmarshal(text, &c); err != nil {
+	var h head
+	if err := json.Unmarshal(text, &h); err != nil {
 		return c, err
 	}
+	c = h.Checkpoint
 	if err := c.check(); err != nil {
 		return c, err
 	}
@@ -242,12 +261,14 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 	if err != nil {
 		return c, err
 	}
-	d, err := s.Draft(c.Name, c.Size())
+	d, err := s.resume(c, h.Arrived)
 	if err != nil {
 		return c, err
 	}
-	if err = d.take(in, c, base); err == nil {
+	if err = d.take(in, h, base); err == nil {
 		err = d.commit(c, true)
+	} else if stream.broken {
+		d.leave(c)
 	}
 	if err != nil {
 		return c, errors.Join(err, d.Discard())
@@ -255,8 +276,20 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 	return c, nil
 }
 
+// breakable is a reader that notes whether it has failed.
+type breakable struct {
+	r      io.Reader
+	broken bool
+}
+
+func (b *breakable) Read(p []byte) (int, error) {
+	n, err := b.r.Read(p)
+	b.broken = b.broken || err != nil && !errors.Is(err, io.EOF)
+	return n, err
+}
+
 // take writes the files of a checkpoint.
-func (d *Draft) take(in receiving, c, base Checkpoint) error {
+func (d *Draft) take(in receiving, c head, base Checkpoint) error {
 	root, err := os.OpenRoot(d.Dir)
 	if err != nil {
 		return err
@@ -264,9 +297,9 @@ func (d *Draft) take(in receiving, c, base Checkpoint) error {
 	defer root.Close()
 	for _, f := range c.Files {
 		if same, ok := base.twin(f); ok {
-			err = errors.Join(root.MkdirAll(path.Dir(f.Path), 0o700), d.link(base, same, f.Path))
+			err = errors.Join(root.MkdirAll(path.Dir(f.Path), 0o700), root.RemoveAll(f.Path), d.link(base, same, f.Path))
 		} else {
-			err = d.patch(root, in, f, base)
+			err = d.patch(root, in, f, c.Arrived[f.Path], base)
 		}
 		if err != nil {
 			return fmt.Errorf("file %s: %w", f.Path, err)
@@ -280,7 +313,7 @@ func (d *Draft) link(from Checkpoint, f File, as string) error {
 	return os.Link(filepath.Join(d.store.Dir(from.Name), filepath.FromSlash(f.Path)), filepath.Join(d.Dir, filepath.FromSlash(as)))
 }
 
-func (d *Draft) patch(root *os.Root, in receiving, f File, base Checkpoint) error {
+func (d *Draft) patch(root *os.Root, in receiving, f File, arrived int64, base Checkpoint) error {
 	var old *os.File
 	if base.Name != "" {
 		var err error
@@ -300,7 +333,7 @@ func (d *Draft) patch(root *os.Root, in receiving, f File, base Checkpoint) erro
 		_ = r.Close() // so that it ends
 		<-done
 	}()
-	return writeFile(root, f, r)
+	return writeFile(root, f, arrived, r)
 }
 
 type receiving struct{ *bufio.Reader }

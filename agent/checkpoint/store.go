@@ -43,9 +43,10 @@ type Store struct {
 
 	mu     sync.Mutex
 	making map[string]bool // by name
+	parts  map[string]part // those that wait, by name
 }
 
-// Open opens the store in a directory, which is made if need be, and removes what an earlier process has left unfinished.
+// Open opens the store in a directory, which is made if need be, and removes what an earlier process has left unfinished, but for parts.
 func Open(dir string) (*Store, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -54,12 +55,16 @@ func Open(dir string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s := &Store{dir: dir, making: map[string]bool{}, parts: map[string]part{}}
 	for _, draft := range drafts {
+		if s.adopt(draft) {
+			continue
+		}
 		if err := os.RemoveAll(draft); err != nil {
 			return nil, fmt.Errorf("removing an unfinished checkpoint: %w", err)
 		}
 	}
-	return &Store{dir: dir, making: map[string]bool{}}, nil
+	return s, nil
 }
 
 // Dir is where the files of a checkpoint are. Nobody may change them.
@@ -98,16 +103,12 @@ func (s *Store) List() ([]Checkpoint, error) {
 
 // Get returns a checkpoint, or ErrNotFound.
 func (s *Store) Get(name string) (Checkpoint, error) {
-	var c Checkpoint
 	if !nameForm.MatchString(name) {
-		return c, fmt.Errorf("%w: %q", ErrNotFound, name)
+		return Checkpoint{}, fmt.Errorf("%w: %q", ErrNotFound, name)
 	}
-	data, err := os.ReadFile(filepath.Join(s.Dir(name), record))
+	c, err := read(s.Dir(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return c, fmt.Errorf("%w: %s", ErrNotFound, name)
-	}
-	if err == nil {
-		err = json.Unmarshal(data, &c)
 	}
 	if err != nil {
 		return c, fmt.Errorf("reading checkpoint %s: %w", name, err)
@@ -197,6 +198,19 @@ type Draft struct {
 
 // Draft begins a checkpoint if there is room for that many bytes. Who writes more has to leave [Spare] free. Commit ends it, or Discard.
 func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
+	d, err := s.reserve(name, s.Dir(name)+draftSuffix, bytes)
+	if err != nil {
+		return nil, err
+	}
+	if err := errors.Join(os.RemoveAll(d.Dir), os.Mkdir(d.Dir, 0o700)); err != nil {
+		d.end()
+		return nil, fmt.Errorf("making checkpoint %s: %w", name, err)
+	}
+	return d, nil
+}
+
+// reserve is Draft that leaves the directory to its caller.
+func (s *Store) reserve(name, dir string, bytes int64) (*Draft, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("a checkpoint can't be named %q: up to 200 lower-case letters, digits, and between them '-' and '.'", name)
 	}
@@ -206,17 +220,24 @@ func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	if err := s.Room(bytes); err != nil {
 		return nil, err
 	}
+	if d := s.claim(name, dir); d != nil {
+		return d, nil
+	}
+	return nil, fmt.Errorf("%w: %s", ErrExists, name)
+}
+
+// claim takes a name for a draft, and the part that may be in its directory. It returns nil if the name is taken.
+func (s *Store) claim(name, dir string) *Draft {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, err := os.Lstat(s.Dir(name)); s.making[name] || err == nil {
-		return nil, fmt.Errorf("%w: %s", ErrExists, name)
-	}
-	d := &Draft{Dir: s.Dir(name) + draftSuffix, store: s, name: name}
-	if err := errors.Join(os.RemoveAll(d.Dir), os.Mkdir(d.Dir, 0o700)); err != nil {
-		return nil, fmt.Errorf("making checkpoint %s: %w", name, err)
+		return nil
 	}
 	s.making[name] = true
-	return d, nil
+	if dir == s.partDir(name) {
+		delete(s.parts, name)
+	}
+	return &Draft{Dir: dir, store: s, name: name}
 }
 
 // Room returns ErrFull unless that many bytes more may be written.
@@ -255,6 +276,15 @@ func (d *Draft) commit(c Checkpoint, lasting bool) error {
 	}
 	d.end()
 	return nil
+}
+
+// read reads the record in the directory of a checkpoint.
+func read(dir string) (c Checkpoint, err error) {
+	data, err := os.ReadFile(filepath.Join(dir, record))
+	if err == nil {
+		err = json.Unmarshal(data, &c)
+	}
+	return c, err
 }
 
 // write writes the record into the directory of a checkpoint.
