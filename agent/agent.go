@@ -85,7 +85,7 @@ func (a *agent) open(ctx context.Context) error {
 	if identity.Node != c.Node {
 		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
 	}
-	dirs := []string{c.StateDir, c.RunDir, filepath.Join(c.RunDir, "moves"), c.PageStore.Dir}
+	dirs := []string{c.StateDir, c.RunDir, filepath.Join(c.RunDir, "moves"), filepath.Join(c.RunDir, bequestsDir), c.PageStore.Dir}
 	for _, name := range []string{emptyDirs, namedVolumes, keptFiles, replicaFiles} {
 		dirs = append(dirs, filepath.Join(c.StateDir, name))
 	}

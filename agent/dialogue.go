@@ -44,9 +44,11 @@ import (
 //
 //	held       call{move}             answer            body
 //
-// A node that keeps a standby of a pod gets it from the pod's owner, as package checkpoint sends it.
+// A node that keeps a standby of a pod gets it from the pod's owner, as package checkpoint sends it. After a try that was interrupted the owner
+// asks first what has arrived.
 //
 //	standby    call{}                 body              answer
+//	arrived    call{standby}          answer            body
 //
 // A body is frames of data and one that ends it.
 const (
@@ -69,6 +71,7 @@ const (
 	frameHeld
 	frameFiles
 	frameStandby
+	frameArrived
 )
 
 const (
@@ -89,6 +92,7 @@ type call struct {
 	Runs     []pager.Run       `json:"runs,omitempty"`
 	Left     int64             `json:"left,omitempty"`  // pages that the pod still lacks
 	After    int               `json:"after,omitempty"` // generations of its files that come before this one
+	Standby  string            `json:"standby,omitempty"`
 
 	// Of pages: the bytes a second that their move may send, and whether they may come by [batch.Pack].
 	Rate   int64 `json:"rate,omitempty"`
@@ -112,8 +116,8 @@ type answer struct {
 	Later bool `json:"later,omitempty"`
 }
 
-// errLater is that an earlier try stands in the way, which isn't over yet here.
-var errLater = errors.New("what came of it before the link was cut is still being given up")
+// errLater is that what has come of a standby is kept for the next try.
+var errLater = errors.New("it can go on later")
 
 // failure is the answer to a call that was not done. ctx ends with the agent.
 func failure(ctx context.Context, err error) answer {
@@ -127,13 +131,16 @@ type image struct {
 
 // saidError is what the other end of a call says went wrong.
 type saidError struct {
-	text string
-	gone bool // it is errGone
+	text  string
+	gone  bool // it is errGone
+	later bool // it is errLater
 }
 
 func (e *saidError) Error() string { return e.text }
 
-func (e *saidError) Is(other error) bool { return e.gone && other == errGone }
+func (e *saidError) Is(other error) bool {
+	return e.gone && other == errGone || e.later && other == errLater
+}
 
 // readAnswer reads the target's last word.
 func readAnswer(r io.Reader) (answer, error) {
@@ -152,14 +159,11 @@ func answerOf(m wire.Message) (answer, error) {
 	if err := m.Decode(&a); err != nil {
 		return answer{}, err
 	}
-	if a.Later {
-		return a, errLater
-	}
 	if a.Stopped {
 		return a, fmt.Errorf("%w: %s", migrate.ErrStopped, a.Error)
 	}
 	if a.Error != "" {
-		return a, &saidError{text: a.Error, gone: a.Gone}
+		return a, &saidError{text: a.Error, gone: a.Gone, later: a.Later}
 	}
 	return a, nil
 }

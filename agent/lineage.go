@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -26,6 +27,12 @@ type lineage struct {
 	owed    bool      // the other node may not have the last one
 	renames bool      // that node takes them: see migrate.Offer
 }
+
+// owes says whether there is a lineage whose last standby the other node may not have.
+func (l *lineage) owes() bool { return l != nil && l.owed }
+
+// owesAll is owes of the first, which has all of the pod.
+func (l *lineage) owesAll() bool { return l.owes() && l.last.Since == "" }
 
 // room is how many bytes have to be free for its next checkpoint to begin. The first has all of the pod; how much has changed for a later one
 // shows only while that is written.
@@ -84,11 +91,14 @@ const bequestForm = 1
 // times while it is written.
 const mostBequeathed = 4 << 20
 
-func (h *host) bequests() string { return filepath.Join(h.runDir, "standbys") }
+// bequestsDir, below runDir, has them by the UIDs of their pods.
+const bequestsDir = "standbys"
+
+func (h *host) bequests() string { return filepath.Join(h.runDir, bequestsDir) }
 
 func (h *host) bequestFile(uid string) string { return filepath.Join(h.bequests(), uid) }
 
-// bequeath leaves a lineage to the next agent. It is of no use to this one any more.
+// bequeath leaves a lineage to the next agent. That holds until this one makes another checkpoint of it.
 func (h *host) bequeath(uid, node string, l *lineage) error {
 	b := bequest{Form: bequestForm, Node: node, Last: l.last.Name, Owed: l.owed, Renames: l.renames, Next: l.next}
 	boot, err := os.ReadFile(bootID)
@@ -123,6 +133,9 @@ func (h *host) bequeath(uid, node string, l *lineage) error {
 	return durable.WriteFile(path, all.Bytes(), 0o600)
 }
 
+// disinherit takes back what was left of a pod, if anything was.
+func (h *host) disinherit(uid string) error { return os.RemoveAll(h.bequestFile(uid)) }
+
 // sweepBequests removes those of pods that are not here any more.
 func (h *host) sweepBequests(v state.View) error {
 	here := map[string]bool{}
@@ -134,8 +147,8 @@ func (h *host) sweepBequests(v state.View) error {
 		return nil
 	}
 	for _, f := range left {
-		if !here[f.Name()] {
-			err = errors.Join(err, os.Remove(h.bequestFile(f.Name())))
+		if !here[strings.TrimSuffix(f.Name(), durable.Draft)] {
+			err = errors.Join(err, h.disinherit(f.Name()))
 		}
 	}
 	return err
@@ -174,7 +187,9 @@ func (h *host) inherit(s state.Pod) (l *lineage, node string, err error) {
 			return nil, "", nil
 		}
 	default:
-		return nil, "", nil
+		if !l.owesAll() { // which continues nothing
+			return nil, "", nil
+		}
 	}
 	if g := b.Memory; g != nil {
 		l.memory = &pagedLog{shared: g.Shared, of: g.Of, next: g.Next, sum: g.Sum, most: g.Most, known: &g.Known}

@@ -200,11 +200,12 @@ func (p peer) SendLayer(ctx context.Context, plan migrate.Plan, d state.Digest, 
 
 // Files implements [migrate.Target].
 func (p peer) Files(ctx context.Context, plan migrate.Plan, read func(io.Reader) error) error {
-	return p.patiently(ctx, func() error { return p.files(ctx, plan, read) })
+	return p.patiently(ctx, func() error { return p.askBody(ctx, frameFiles, call{Move: plan.ID}, read) })
 }
 
-func (p peer) files(ctx context.Context, plan migrate.Plan, read func(io.Reader) error) error {
-	s, err := p.open(ctx, transport.Wide, frameFiles, call{Move: plan.ID})
+// askBody makes a call that is answered with a body.
+func (p peer) askBody(ctx context.Context, t wire.Type, c call, read func(io.Reader) error) error {
+	s, err := p.open(ctx, transport.Wide, t, c)
 	if err != nil {
 		return err
 	}

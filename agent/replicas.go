@@ -323,7 +323,7 @@ func removeGhosts(dir string) error {
 	})
 }
 
-// admit returns an error if a standby couldn't be restored here, or if it is the first and there is no room for the pod's files.
+// admit returns an error if a standby couldn't be restored here, or if there is no room for it and the pod's files.
 func (r *replicas) admit(ctx context.Context, c checkpoint.Checkpoint) error {
 	var needs migrate.Facts
 	if err := json.Unmarshal(c.Needs, &needs); err != nil {
@@ -343,19 +343,37 @@ func (r *replicas) admit(ctx context.Context, c checkpoint.Checkpoint) error {
 		if overgrown {
 			err = fmt.Errorf("what has changed of the memory of pod %s takes too much room: it has to come anew", c.Pod.Name)
 		}
+		if err != nil {
+			return err
+		}
+	}
+	return r.makeRoom(c, needs.UpperBytes)
+}
+
+// makeRoom returns an error unless there is room for a standby, and for its replica to grow to so many bytes of files.
+func (r *replicas) makeRoom(c checkpoint.Checkpoint, files int64) error {
+	need := r.host.checkpoints.Lacks(c) + checkpoint.Spare
+	if free, err := freeBytes(r.dir); err != nil || free >= need+files { // mostly, and then nothing has to be added up
 		return err
 	}
-	had, _, err := diskUsage(filepath.Join(r.dir, c.Pod.UID)) // which gives way
+	had, _, err := diskUsage(filepath.Join(r.dir, c.Pod.UID))
 	if err != nil {
 		return err
 	}
-	need := max(needs.UpperBytes-had, 0) + c.Size() + spare
+	memory, _, err := diskUsage(r.memoryDir(c.Pod.UID, ""))
+	if err != nil {
+		return err
+	}
+	if c.Since != "" { // else that gives way, too
+		had -= memory
+	}
+	need += max(files-had, 0)
 	if err := r.host.kept.makeRoom(need); err != nil {
 		return err
 	}
 	free, err := freeBytes(r.dir)
 	if err == nil && free < need {
-		err = fmt.Errorf("%d MiB are free, and the files of pod %s need up to %d", free>>20, c.Pod.Name, need>>20)
+		err = fmt.Errorf("%d MiB are free, and the standby of pod %s needs up to %d, of which %d stay free for others", free>>20, c.Pod.Name, need>>20, checkpoint.Spare>>20)
 	}
 	return err
 }

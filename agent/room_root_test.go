@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/state"
 )
 
 // mountDisk gives a directory a file system of its own, of so many bytes.
@@ -39,4 +40,25 @@ func TestAGenerationLeavesRoomToThePod(t *testing.T) {
 	free, err := freeBytes(dir)
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, free, int64(checkpoint.Spare-lookAfter))
+}
+
+// What has changed of a pod's files may be little when it is packed, and much when it is applied.
+func TestARenewalLeavesRoomOnTheOtherNode(t *testing.T) {
+	const mib = 1 << 20
+	h := filesHost(t, "fra")
+	mountDisk(t, h.replicas.dir, checkpoint.Spare+16*mib)
+	for _, file := range []string{"u-db/data/table", "u-db/memory/first/0.whole"} {
+		path := filepath.Join(h.replicas.dir, file)
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		require.NoError(t, os.WriteFile(path, make([]byte, 4*mib), 0o600))
+	}
+	require.NoError(t, os.MkdirAll(h.kept.dir, 0o700))
+	admit := func(files int64) error {
+		return h.replicas.admit(t.Context(), checkpoint.Checkpoint{
+			Name: "two", Since: "one", Pod: state.Pod{Name: "db", UID: "u-db"}, Files: []checkpoint.File{{Size: mib}},
+			Needs: fmt.Appendf(nil, `{"upper_bytes": %d}`, files),
+		})
+	}
+	require.NoError(t, admit(10*mib))
+	require.ErrorContains(t, admit(12*mib), "1024 stay free for others")
 }

@@ -36,7 +36,9 @@ type layerSource interface {
 
 // standbyKeeper takes standbys of pods that run on another node.
 type standbyKeeper interface {
-	Receive(ctx context.Context, from string, r io.Reader) error
+	Receive(ctx context.Context, from string, r io.ReadCloser) error
+	// Describe writes what has arrived of one. What is still on its way of it is given up.
+	Describe(ctx context.Context, from, standby string, w io.Writer) error
 }
 
 // pageLender has memory of pods that run elsewhere already.
@@ -78,6 +80,9 @@ func (s moveServer) answer(ctx context.Context, conn *transport.Conn) error {
 		return s.give(ctx, conn, answer{Packed: c.Packed}, func() (func(io.Writer) error, error) { return s.lender.Lend(ctx, conn.Peer(), c) })
 	case frameFiles:
 		return s.give(ctx, conn, answer{}, func() (func(io.Writer) error, error) { return s.arrivals.Files(ctx, conn.Peer(), c.Move) })
+	case frameArrived:
+		describe := func(w io.Writer) error { return s.standbys.Describe(ctx, conn.Peer(), c.Standby, w) }
+		return s.give(ctx, conn, answer{}, func() (func(io.Writer) error, error) { return describe, nil })
 	case frameHeld:
 		return s.sendHeld(ctx, conn, c.Move)
 	case frameLayer, frameUpper, framePages, frameStandby:

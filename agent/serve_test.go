@@ -75,12 +75,15 @@ func (l *machineLedger) Watch(context.Context) <-chan struct{} {
 	return w
 }
 
+func (l *machineLedger) Sync(context.Context) error { return nil }
+
 // memoryHost is a destination that keeps what arrives in memory.
 type memoryHost struct {
 	mu       sync.Mutex
 	calls    []string
 	restores int
-	takes    io.Writer // gets files and memory, if it isn't nil
+	keeper   standbyKeeper // if standbys are to be kept
+	takes    io.Writer     // gets files and memory, if it isn't nil
 }
 
 func (h *memoryHost) note(call string) {
@@ -133,9 +136,17 @@ func (h *memoryHost) Pages(_ context.Context, _ migrate.Plan, r io.Reader) error
 }
 
 // Receive implements [standbyKeeper].
-func (h *memoryHost) Receive(_ context.Context, _ string, r io.Reader) error {
+func (h *memoryHost) Receive(ctx context.Context, from string, r io.ReadCloser) error {
+	if h.keeper != nil {
+		return h.keeper.Receive(ctx, from, r)
+	}
 	_, err := io.Copy(h.takes, r)
 	return err
+}
+
+// Describe implements [standbyKeeper].
+func (h *memoryHost) Describe(ctx context.Context, from, standby string, w io.Writer) error {
+	return h.keeper.Describe(ctx, from, standby, w)
 }
 func (h *memoryHost) Seal(context.Context, migrate.Plan, migrate.Sum) error {
 	h.note("seal")

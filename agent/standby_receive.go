@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -15,12 +16,20 @@ import (
 
 // Receive takes what another node sends of a pod of its own. Meanwhile the replica follows the standby before, on which the mesh has agreed: that may
 // be removed then.
-func (x *standbys) Receive(ctx context.Context, from string, r io.Reader) error {
+func (x *standbys) Receive(ctx context.Context, from string, r io.ReadCloser) error {
 	var following errgroup.Group
+	end := func() {}
 	c, err := x.pods.checkpoints.Receive(ctx, r, func(c checkpoint.Checkpoint) error {
 		now, _ := x.pods.ledger.View().Pod(c.Pod.Name)
 		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
 			return fmt.Errorf("no standby of pod %s is wanted of %s", c.Pod.Name, from)
+		}
+		end = x.coming.add(from, c.Name, r)
+		replaced := func(of checkpoint.Checkpoint, _ time.Duration) bool {
+			return of.Pod.UID == c.Pod.UID && of.Name != c.Name
+		}
+		if err := x.pods.checkpoints.DropParts(replaced); err != nil {
+			return err
 		}
 		if err := x.pods.replicas.admit(ctx, c); err != nil || c.Since == "" {
 			return err
@@ -28,16 +37,20 @@ func (x *standbys) Receive(ctx context.Context, from string, r io.Reader) error 
 		following.Go(func() error { return x.pods.replicas.follow(ctx, c.Since) })
 		return nil
 	})
-	if errors.Is(err, checkpoint.ErrExists) {
-		err = errLater
+	if err == nil {
+		_, err = io.Copy(io.Discard, r) // the end of the body
+	}
+	end()
+	if errors.Is(err, checkpoint.ErrExists) || errors.Is(err, os.ErrClosed) || lost(err) { // another try is in the way, or this one was given up
+		err = fmt.Errorf("%w: %w", err, errLater)
 	}
 	if err := errors.Join(err, following.Wait()); err != nil {
 		return err
 	}
-	if _, err := io.Copy(io.Discard, r); err != nil { // the end of the body
-		return err
+	if err := x.pods.images.copyLayers(ctx, c.Pod.Layers()); err != nil { // it may be that only that node has them
+		return fmt.Errorf("%w: %w", err, errLater)
 	}
-	return x.pods.images.copyLayers(ctx, c.Pod.Layers()) // it may be that only that node has them
+	return nil
 }
 
 // follow has the replicas on this node follow the standbys on which the mesh agrees, until ctx ends, so that little is left to do when one is needed.

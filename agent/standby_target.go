@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// target is the node that gets the standby of a pod: the one that has the last, as long as it will do, else the best there is.
+// target is the node that gets the standby of a pod: the one that has the last or is getting it, as long as it will do, else the best there is.
 func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
 	v, ready := x.pods.ledger.View(), x.pods.ready()
 	ask := state.Request{Pod: &s, To: s.Standby.To, Ready: ready, Exclude: map[string]string{s.Node: "the pod runs there"}}
@@ -23,8 +23,12 @@ func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
 		ask.To = ""
 		d = state.Schedule(v, ask)
 	}
+	has := s.Standby.Node
+	if r.lineage.owes() {
+		has = r.node
+	}
 	for _, f := range d.Nodes {
-		if f.Node != s.Standby.Node {
+		if f.Node != has {
 			continue
 		}
 		if f.Fits {
@@ -33,8 +37,8 @@ func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
 		}
 		// Another node would need all of the pod, and this one's agent may only be restarted. Answers that wait for a standby can't wait for that.
 		if why := ready(f.Node); why != "" && !s.CommitsOutput() {
-			if r.missed = cmp.Or(r.missed, time.Now()); time.Since(r.missed) < standbyPatience {
-				return "", fmt.Errorf("waiting for %s, which has the last: %s", f.Node, why)
+			if r.missed = cmp.Or(r.missed, time.Now()); time.Since(r.missed) < r.patience() {
+				return "", fmt.Errorf("waiting for %s, which was to get it: %s", f.Node, why)
 			}
 		}
 	}
@@ -43,6 +47,14 @@ func (x *standbys) target(s state.Pod, r *renewal) (string, error) {
 		return "", nowhere("keeping a standby of pod "+s.Name, v, ask, d)
 	}
 	return d.Node, nil
+}
+
+// patience is how long the node is waited for that is missed. If all of the pod was on its way there, another node would take as long to get as far.
+func (r *renewal) patience() time.Duration {
+	if !r.lineage.owesAll() {
+		return standbyPatience
+	}
+	return min(max(r.missed.Sub(r.lineage.last.Taken), standbyPatience), partPatience)
 }
 
 // unableError says that a node couldn't run a pod.

@@ -26,7 +26,8 @@ type standbys struct {
 
 	transport *transport.Transport
 
-	ended chan struct{} // says that a renewal has ended; coalesces
+	ended  chan struct{} // says that a renewal has ended; coalesces
+	coming coming
 
 	mu       sync.Mutex
 	renewals map[string]*renewal // by UID of the pod
@@ -175,7 +176,11 @@ func (x *standbys) done(ctx context.Context, s state.Pod, r *renewal, err error)
 		r.next = renewAt(r.begun, time.Now(), r.lineage.last, s.Standby.Every)
 		return
 	}
-	r.next = time.Now().Add(max(min(renewAgain, s.Standby.Every), time.Since(r.begun)/8)) // each try freezes the pod
+	rest := min(renewAgain, s.Standby.Every)
+	if !r.lineage.owes() { // the next try freezes the pod
+		rest = max(rest, time.Since(r.begun)/8)
+	}
+	r.next = time.Now().Add(rest)
 	if now := err.Error(); now != r.trouble && ctx.Err() == nil {
 		r.trouble = now
 		x.log.Warn("a standby can't be renewed", "pod", s.Name, "err", err)
@@ -225,7 +230,8 @@ func (x *standbys) endLineage(r *renewal) {
 		x.log.Warn("a pod's memory is still looked at for its standby", "err", err)
 	}
 	if r.lineage.owed {
-		if err := x.pods.checkpoints.Remove(r.lineage.last.Name); err != nil {
+		last := r.lineage.last
+		if err := errors.Join(x.pods.disinherit(last.Pod.UID), x.pods.checkpoints.Remove(last.Name)); err != nil {
 			x.log.Warn("a standby that was not sent takes room", "err", err)
 		}
 	}
@@ -257,14 +263,21 @@ func (x *standbys) trouble(uid string) string {
 }
 
 // renew makes a checkpoint of a pod and sends what of it is new to another node. When that has all of it on its disk the mesh is told.
-func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) error {
+func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) (err error) {
+	if r.lineage == nil {
+		if r.lineage, r.node, err = x.pods.inherit(s); err != nil {
+			x.log.Warn("all of a pod is sent to its standby", "pod", s.Name, "err", err)
+		}
+		x.insure(s, r)
+	}
 	node, err := x.target(s, r)
 	if err != nil {
 		return err
 	}
-	if r.lineage == nil {
-		if r.lineage, r.node, err = x.pods.inherit(s); err != nil {
-			x.log.Warn("all of a pod is sent to its standby", "pod", s.Name, "err", err)
+	var arrived checkpoint.Arrived
+	if r.lineage.owes() && x.goesOn(s, r, node) {
+		if arrived, err = x.resume(ctx, s, r); err != nil {
+			return err
 		}
 	}
 	if !x.goesOn(s, r, node) {
@@ -272,7 +285,7 @@ func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) error {
 		if r.lineage, err = x.begin(ctx, s, node); err != nil {
 			return r.refusedBy(node, err)
 		}
-		r.node, r.refusing = node, nil
+		r.node, r.refusing, r.missed = node, nil, time.Time{}
 	}
 	if !r.lineage.owed {
 		longer, cancel := outlive(ctx, captureTime) // else an agent that ends would lose what it knows of the other node
@@ -284,9 +297,10 @@ func (x *standbys) renew(ctx context.Context, s state.Pod, r *renewal) error {
 			}
 			return err
 		}
-		r.lineage.owed = true
+		r.lineage.owed, arrived = true, nil
+		x.insure(s, r)
 	}
-	if err := x.deliver(ctx, s.UID, node, r.lineage); err != nil {
+	if err := x.deliver(ctx, s.UID, node, r.lineage, arrived); err != nil {
 		if !passes(err) && ctx.Err() == nil {
 			x.endLineage(r)
 		}
@@ -317,10 +331,10 @@ func passes(err error) bool {
 	return errors.Is(err, migrate.ErrStopped) || errors.Is(err, errLater) || lost(err)
 }
 
-// deliver sends the last standby of a lineage to a node, and tells the mesh.
-func (x *standbys) deliver(ctx context.Context, uid, node string, l *lineage) error {
+// deliver sends a node what hasn't arrived of the last standby of a lineage, and tells the mesh.
+func (x *standbys) deliver(ctx context.Context, uid, node string, l *lineage, arrived checkpoint.Arrived) error {
 	c := l.last
-	write := func(w io.Writer) error { return x.pods.checkpoints.Send(ctx, c.Name, w) }
+	write := func(w io.Writer) error { return x.pods.checkpoints.SendRest(ctx, c.Name, arrived, w) }
 	if err := x.peer(node).send(ctx, frameStandby, call{}, write); err != nil {
 		return fmt.Errorf("sending it to %s: %w", node, err)
 	}
@@ -334,6 +348,9 @@ func (x *standbys) deliver(ctx context.Context, uid, node string, l *lineage) er
 		return errors.New(told.Reason)
 	}
 	l.owed = false
+	if err := x.pods.disinherit(uid); err != nil {
+		x.log.Warn("what was left to another agent takes room", "uid", uid, "err", err)
+	}
 	return nil
 }
 
@@ -421,7 +438,10 @@ func (x *standbys) sweep(v state.View) error {
 			return err
 		}
 	}
-	return errors.Join(x.pods.sweepBequests(v), x.pods.replicas.sweep(all))
+	useless := func(of checkpoint.Checkpoint, waits time.Duration) bool {
+		return waits > partPatience || !x.needed(v, of)
+	}
+	return errors.Join(x.pods.checkpoints.DropParts(useless), x.pods.sweepBequests(v), x.pods.replicas.sweep(all))
 }
 
 func (x *standbys) needed(v state.View, c checkpoint.Checkpoint) bool {

@@ -56,7 +56,7 @@ func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
 
 		gone = []string{"nyc"}
 		_, err := x.target(s, r)
-		require.EqualError(t, err, "waiting for nyc, which has the last: it does not answer")
+		require.EqualError(t, err, "waiting for nyc, which was to get it: it does not answer")
 		require.True(t, wait(t.Context(), standbyPatience))
 		require.Equal(t, "ams", must(x.target(s, r)))
 

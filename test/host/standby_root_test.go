@@ -166,19 +166,29 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	m.awaitGone(t, "fra", redis.UID)
 }
 
-// A Redis with 100 MiB moves to the node that has its standby: only what has changed since crosses.
+// The first standby of a Redis with 100 MiB goes on where it was when the agent is killed that gets it, and the one that sends it. Then the Redis moves to
+// that node: only what has changed since crosses.
 func TestPodMovesToItsStandby(t *testing.T) {
 	m := begin(t)
 	const size = 100 << 20
 	redis, counter := m.redis(t, "fra", size)
-	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "5s")
-	eventually(t, "nyc has a standby", func() error {
+	before := m.carried(t, "fra", "nyc")
+	crossed := func() int64 { return m.carried(t, "fra", "nyc") - before }
+	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "2s")
+	for i, site := range []string{"nyc", "fra"} {
+		require.True(t, waitFor(func() bool { return crossed() > int64(i+1)*size*2/5 }))
+		m.replace(t, site, unix.SIGKILL)
+	}
+	killed := time.Now()
+	eventually(t, "nyc has a standby that continues the first", func() error {
 		p, err := m.clients["fra"].GetPod(t.Context(), "redis")
-		if err == nil && p.Standby.Node != "nyc" {
+		if err == nil && (p.Standby.Node != "nyc" || p.Standby.Taken.Before(killed)) {
 			err = errors.New("there is none yet: " + p.Standby.Problem)
 		}
 		return err
 	})
+	t.Logf("%d KiB crossed for the standby", crossed()>>10)
+	require.Less(t, crossed(), int64(size*13/10), "to begin anew once takes two fifths more")
 	report, err := m.migrate(t.Context(), t, "fra", "redis", "nyc")
 	require.NoError(t, err)
 	t.Logf("%d KiB crossed", report.BytesSent>>10)
