@@ -174,7 +174,7 @@ func TestPodMovesToItsStandby(t *testing.T) {
 	redis, counter := m.redis(t, "fra", size)
 	before := m.carried(t, "fra", "nyc")
 	crossed := func() int64 { return m.carried(t, "fra", "nyc") - before }
-	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "2s")
+	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "1s")
 	for i, site := range []string{"nyc", "fra"} {
 		require.True(t, waitFor(func() bool { return crossed() > int64(i+1)*size*2/5 }))
 		m.replace(t, site, unix.SIGKILL)
