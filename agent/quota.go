@@ -167,7 +167,7 @@ func (r *replicas) withinLimit(ctx context.Context, c checkpoint.Checkpoint, fil
 	if err != nil {
 		return err
 	}
-	return r.host.withinLimit(ctx, c.Size()+max(files-had, 0), "the standby")
+	return r.host.withinLimit(ctx, r.host.checkpoints.Lacks(c)+max(files-had, 0), "the standby")
 }
 
 // had is how many bytes of a replica give way to a standby. The one that it continues tells, without a look at each file.
