@@ -39,7 +39,7 @@ ffffffffff600000-ffffffffff601000 --xp 00000000 00:00 0                  [vsysca
 	require.Equal(t, []mapping{
 		{span: span{0x400000, 0x401000}, private: true, code: true, offset: 0x1000, object: objectKey{0xfd<<32 | 1, 1234}},
 		{span: span{0x600000, 0x601000}, private: true, anonymous: true},
-		{span: span{0x7f0000000000, 0x7f0000200000}, private: true, object: objectKey{0xf, 77}},
+		{span: span{0x7f0000000000, 0x7f0000200000}, private: true, ownHuge: true, object: objectKey{0xf, 77}},
 		{span: span{0x7f0000200000, 0x7f0000400000}, offset: 0x3000, object: objectKey{1, 99}},
 		{span: span{0x7f0000400000, 0x7f0000401000}, private: true, anonymous: true},
 		{span: span{0x7ffffffde000, 0x7ffffffff000}, private: true, anonymous: true},
