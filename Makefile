@@ -74,8 +74,8 @@ test: ## every test but matrix and test-hosts: those of check, then with all see
 	@$(GO) test -race -short -timeout 20m ./...
 	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
 	@$(GO) test -tags root -p 2 $(ROOT_TESTS) $$(configs/test-packages.sh)
-	@echo "test: on meshes of three emulated hosts, some 8 minutes"
-	@$(GO) test -tags root $(ROOT_TESTS) ./test/host
+	@echo "test: on meshes of three emulated hosts, some 7 minutes"
+	@$(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
 
 test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
 	@$(ROOT_ONLY)

@@ -183,7 +183,7 @@ func TestWhoAnswersAgainIsNotTakenForDead(t *testing.T) {
 	ams := start(t, "ams", "127.0.0.1:0", 1, []netip.AddrPort{fra.Bind()}, tuned(func(m *memberlist.Config) {
 		c.NodeAwareTransport, c.EventDelegate = m.Transport.(memberlist.NodeAwareTransport), m.Events
 		m.Transport, m.Events, m.DisableTcpPings = c, c, true
-		m.ProbeInterval, m.ProbeTimeout, m.SuspicionMult = time.Second, 900*time.Millisecond, 1
+		m.ProbeInterval, m.ProbeTimeout, m.SuspicionMult, m.SuspicionMaxTimeoutMult = time.Second, 900*time.Millisecond, 1, 1
 	}))
 	ams.sees(t, "fra", Alive)
 	c.pulled.Store(true)

@@ -102,8 +102,8 @@ func prepare(ctx context.Context, dir string) error {
 	return nil
 }
 
-// The names of the labs of these tests. Two tests run at a time, each on a mesh of its own: they mostly wait.
-var meshNames = []string{"hosttest-1", "hosttest-2"}
+// The names of the labs of these tests. Three tests run at a time, each on a mesh of its own: they mostly wait.
+var meshNames = []string{"hosttest-1", "hosttest-2", "hosttest-3"}
 
 const (
 	demoName   = "hostdemo"

@@ -14,7 +14,11 @@ import (
 // the same in the end.
 func TestStreamsThatFollowEachOther(t *testing.T) {
 	spaces := manySpaces(4)
-	for seed := range uint64(10) {
+	seeds := uint64(10)
+	if testing.Short() {
+		seeds = 2
+	}
+	for seed := range seeds {
 		p, first := newPod(seed), newStore(t, 64*mib)
 		var stream bytes.Buffer
 		sender, err := send.New(p, &stream, send.Options{Seed: seed + 1})
