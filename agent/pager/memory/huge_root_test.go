@@ -18,11 +18,11 @@ func TestSharedHugePagesAreFollowed(t *testing.T) {
 	isolation.HugePages(t, all+1)
 	p := startIn(t, unix.CLONE_NEWPID)
 	m := p.openAs(Options{Tracking: WriteProtect, Apart: true, Huge: true})
-	a := p.do("huge %d %d", all*huge, unix.MAP_SHARED)
+	a := p.do("hugetlb %d %d", all*huge, unix.MAP_SHARED)
 	at := func(page uint64) uint64 { return a + page*isolation.HugePage + 5*pager.PageSize }
 	p.do("set %d %d 1", a, (all-4)*huge)
 	p.do("fork %d 5 2", a)
-	own := p.do("huge %d %d", huge, unix.MAP_PRIVATE)
+	own := p.do("hugetlb %d %d", huge, unix.MAP_PRIVATE)
 	p.do("set %d 1 1", own)
 
 	first := scan(t, m).Written

@@ -198,7 +198,7 @@ int main(int argc, char **argv)
 		uint64_t answer = 0;
 		if (!strcmp(word, "map"))
 			answer = (uint64_t)map(a, MAP_PRIVATE | MAP_ANONYMOUS);
-		else if (!strcmp(word, "huge"))
+		else if (!strcmp(word, "hugetlb"))
 			answer = (uint64_t)map(a, b | MAP_ANONYMOUS | MAP_HUGETLB);
 		else if (!strcmp(word, "shared"))
 			answer = (uint64_t)map(a, MAP_SHARED | MAP_ANONYMOUS);
