@@ -104,7 +104,7 @@ func (c *coming) giveUp(from, standby string) {
 	c.mu.Unlock()
 	for one := range all {
 		if one.from == from && one.standby == standby {
-			_ = one.stream.Close()
+			_ = one.stream.Close() // who reads it fails, and says why
 			<-one.over
 		}
 	}

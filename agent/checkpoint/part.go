@@ -169,7 +169,7 @@ func (s *Store) resume(c Checkpoint, arrived Arrived) (*Draft, error) {
 		return nil, err
 	}
 	path := filepath.Join(d.Dir, record)
-	if before, _ := os.ReadFile(path); bytes.Equal(before, text) {
+	if before, _ := os.ReadFile(path); bytes.Equal(before, text) { // a part whose record can't be read is none
 		err = filepath.WalkDir(d.Dir, func(file string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() || file == path || arrived[strings.TrimPrefix(file, d.Dir+"/")] > 0 {
 				return err
