@@ -103,7 +103,7 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	if l.files == nil {
 		l.files = s.files(p)
 	}
-	l.files.noRenames = !l.renames
+	l.files.older = !l.chunks
 	if err := l.files.watch(slog.LevelDebug); err != nil {
 		return taken, 0, err
 	}
@@ -114,7 +114,10 @@ func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage
 	if err := os.MkdirAll(s.moveDir(plan.ID), 0o700); err != nil {
 		return taken, 0, err
 	}
-	running := func(ctx context.Context, w io.Writer) error { return l.files.Pack(ctx, w, nil) }
+	running := func(ctx context.Context, w io.Writer) error {
+		l.files.reusing = 1
+		return l.files.Pack(ctx, w, nil)
+	}
 	err = s.ahead(ctx, plan, dir, l.memory, func() error { return generation(running) })
 	if err == nil {
 		err = s.checkpoints.Room(images) // CRIU doesn't look what it leaves to others

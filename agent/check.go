@@ -45,7 +45,7 @@ func (d destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts)
 	if err != nil {
 		return migrate.Offer{}, err
 	}
-	c := &check{node: d.node, offer: migrate.Offer{Cgroups: true, Renames: true}}
+	c := &check{node: d.node, offer: migrate.Offer{Cgroups: true, Chunks: true}}
 	if err := features.Usable(); err != nil {
 		c.refuse("run drover doctor there", "%v", err)
 	}

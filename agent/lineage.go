@@ -20,12 +20,12 @@ import (
 
 // lineage is what the checkpoints of a pod have in common that are made one after the other: each has what has changed since the one before.
 type lineage struct {
-	files   *files // nil at first
-	last    checkpoint.Checkpoint
-	next    int       // the number of its next generation of files
-	memory  *pagedLog // nil: all memory is in the images of each
-	owed    bool      // the other node may not have the last one
-	renames bool      // that node takes them: see migrate.Offer
+	files  *files // nil at first
+	last   checkpoint.Checkpoint
+	next   int       // the number of its next generation of files
+	memory *pagedLog // nil: all memory is in the images of each
+	owed   bool      // the other node may not have the last one
+	chunks bool      // that node takes them: see migrate.Offer
 }
 
 // owes says whether there is a lineage whose last standby the other node may not have.
@@ -64,15 +64,15 @@ func (l *lineage) close() (err error) {
 
 // bequest is the lineage of a pod's standbys as an agent leaves it to the next one, which sends only what has changed since.
 type bequest struct {
-	Form    int    // bequestForm
-	Boot    string // of the host: the pod's processes don't outlive it
-	Node    string // that has the standbys
-	Last    string
-	Owed    bool
-	Renames bool
-	Files   []byte // what that node has of the pod's files, as it would describe it itself
-	Next    int
-	Memory  *pagesBequest
+	Form   int    // bequestForm
+	Boot   string // of the host: the pod's processes don't outlive it
+	Node   string // that has the standbys
+	Last   string
+	Owed   bool
+	Chunks bool
+	Files  []byte // what that node has of the pod's files, as it would describe it itself
+	Next   int
+	Memory *pagesBequest
 }
 
 type pagesBequest struct {
@@ -86,7 +86,7 @@ type pagesBequest struct {
 }
 
 // bequestForm tells the bequests of this release from those that mean something else.
-const bequestForm = 1
+const bequestForm = 2
 
 // mostBequeathed is up to how many pages of memory a lineage is left to the next agent: 16 GiB. What is noted of them takes 32 bytes each, several
 // times while it is written.
@@ -101,7 +101,7 @@ func (h *host) bequestFile(uid string) string { return filepath.Join(h.bequests(
 
 // bequeath leaves a lineage to the next agent. That holds until this one makes another checkpoint of it.
 func (h *host) bequeath(uid, node string, l *lineage) error {
-	b := bequest{Form: bequestForm, Node: node, Last: l.last.Name, Owed: l.owed, Renames: l.renames, Next: l.next}
+	b := bequest{Form: bequestForm, Node: node, Last: l.last.Name, Owed: l.owed, Chunks: l.chunks, Next: l.next}
 	boot, err := os.ReadFile(bootID)
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (h *host) bequeath(uid, node string, l *lineage) error {
 	if err := describe(&description, l.files.last); err != nil {
 		return err
 	}
-	if b.Files = description.Bytes(); len(b.Files) > 32*mostBequeathed {
+	if b.Files = description.Bytes(); len(b.Files) > 64*mostBequeathed {
 		return errors.New("it has more than 32 GiB of files")
 	}
 	if err := gob.NewEncoder(&all).Encode(b); err != nil {
@@ -173,7 +173,7 @@ func (h *host) inherit(s state.Pod) (l *lineage, node string, err error) {
 	if boot, err := os.ReadFile(bootID); err != nil || string(boot) != b.Boot || b.Form != bequestForm {
 		return nil, "", err
 	}
-	l = &lineage{files: source{h}.files(s), next: b.Next, owed: b.Owed, renames: b.Renames}
+	l = &lineage{files: source{h}.files(s), next: b.Next, owed: b.Owed, chunks: b.Chunks}
 	if l.last, err = h.checkpoints.Get(b.Last); err != nil {
 		return nil, "", err
 	}

@@ -187,7 +187,8 @@ func (h *host) speaksThrough(p state.Pod) bool { return p.CommitsOutput() && p.S
 type metered struct {
 	r      io.Reader
 	room   func() error
-	unseen int // bytes
+	all    int64 // bytes
+	unseen int   // of them, since room was asked
 	err    error
 }
 
@@ -199,6 +200,9 @@ func (m *metered) Read(p []byte) (int, error) {
 		return 0, m.err
 	}
 	n, err := m.r.Read(p)
-	m.unseen += n
+	m.count(n)
 	return n, err
 }
+
+// count notes that so many bytes are written.
+func (m *metered) count(n int) { m.all, m.unseen = m.all+int64(n), m.unseen+n }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -18,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/klauspost/compress/zstd"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -155,18 +157,28 @@ func TestOnlyWhoSeemsNotToFitWaitsForACount(t *testing.T) {
 }
 
 func TestAPodThatBringsMoreThanItSaidIsStopped(t *testing.T) {
-	p, ams, fra := claimant(), filesHost(t, "ams"), limited(t, 4*mib)
-	require.NoError(t, os.MkdirAll(ams.namedDir("tables"), 0o700))
-	require.NoError(t, os.WriteFile(filepath.Join(ams.namedDir("tables"), "table"), bytes.Repeat([]byte("x"), 3*lookAfter), 0o600))
-	var sent bytes.Buffer
-	require.NoError(t, (&files{host: ams, pod: p, last: map[string]volumes.Manifest{}}).packDumped(t.Context(), &sent))
+	for what, tables := range map[string]int{"a large file": 1, "copies of a file, which don't cross": 24} {
+		t.Run(what, func(t *testing.T) {
+			p, ams, fra := claimant(), filesHost(t, "ams"), limited(t, 4*mib)
+			require.NoError(t, os.MkdirAll(ams.namedDir("tables"), 0o700))
+			for i := range tables {
+				require.NoError(t, os.WriteFile(filepath.Join(ams.namedDir("tables"), fmt.Sprint(i)), bytes.Repeat([]byte("x"), 3*lookAfter/tables), 0o600))
+			}
+			var sent bytes.Buffer
+			f := source{ams}.files(p)
+			f.reusing = 1
+			trees, err := ams.trees(p)
+			require.NoError(t, err)
+			require.NoError(t, compressed(&sent, func(z *zstd.Encoder) error { return f.pack(t.Context(), z, trees, inUse{}) }))
 
-	err := destination{fra}.ApplyUpper(t.Context(), migrate.Plan{Pod: p}, bytes.NewReader(sent.Bytes()))
-	require.ErrorContains(t, err, "its diskLimit is 4MiB: no room is left for the pod's files")
-	u, err := fra.usage(t.Context())
-	require.NoError(t, err)
-	require.Less(t, u.Used, int64(4*mib+lookAfter))
-	require.NoError(t, fra.applyFiles(t.Context(), p, &sent), "one that goes on from a checkpoint has no other place")
+			err = destination{fra}.ApplyUpper(t.Context(), migrate.Plan{Pod: p}, bytes.NewReader(sent.Bytes()))
+			require.ErrorContains(t, err, "its diskLimit is 4MiB: no room is left for the pod's files")
+			u, err := fra.usage(t.Context())
+			require.NoError(t, err)
+			require.Less(t, u.Used, int64(4*mib+lookAfter))
+			require.NoError(t, fra.applyFiles(t.Context(), p, &sent), "one that goes on from a checkpoint has no other place")
+		})
+	}
 }
 
 func TestStandbysAndCheckpointsKeepTheLimit(t *testing.T) {

@@ -63,7 +63,7 @@ type followed struct {
 	// Ran is the boot of this host in which the pod was let run with the files, "" if it wasn't.
 	Ran string `json:"ran,omitempty"`
 	// Trees is what the standby says of its files, by the names of their trees; nil while they are on their way to the next one.
-	Trees map[string]volumes.Fingerprint `json:"trees,omitempty"`
+	Trees map[string]volumes.Fingerprint `json:"fingerprints,omitempty"`
 }
 
 // before says whether a standby is newer than the one that is followed. Times are those of one node in each epoch.

@@ -93,18 +93,17 @@ func (r *replicas) verifyTree(ctx context.Context, uid string, t tree) (read int
 	if err != nil {
 		return 0, err
 	}
-	seen, stats, err := volumes.Pack(ctx, io.Discard, t.dir, seen, nil)
+	seen, stats, err := volumes.Hints{NoCopies: true}.Pack(ctx, io.Discard, t.dir, seen)
 	if err != nil {
 		return stats.Read, err
 	}
 	seen.Doubt(still)
 	return stats.Read, r.standingStill(uid, func(now followed) error {
-		seen, _, err := volumes.Pack(ctx, io.Discard, t.dir, seen, nil)
+		seen, _, err := volumes.Hints{NoCopies: true}.Pack(ctx, io.Discard, t.dir, seen)
 		if err != nil {
 			return err
 		}
-		want, told := now.Trees[t.name]
-		if is := seen.Fingerprint(); told && is.Seed == want.Seed && is != want { // with another seed all of it has just come anew
+		if seen.Fingerprint().Differs(now.Trees[t.name]) { // with another key all of it has just come anew
 			return fmt.Errorf("its files in %s are not what they were", t.name)
 		}
 		return nil

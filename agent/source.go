@@ -32,7 +32,8 @@ func (s source) Layer(ctx context.Context, d state.Digest, w io.Writer) error {
 // Upper implements [migrate.Source].
 func (s source) Upper(p migrate.Plan) (migrate.Upper, error) {
 	f := s.files(p.Pod)
-	f.noRenames = !p.Renames
+	f.older = !p.Chunks
+	f.reusing = 2 // the first, and one for all the time of the memory's rounds. What later ones take has to tell what the last will
 	if err := f.watch(slog.LevelInfo); err != nil {
 		return nil, err
 	}

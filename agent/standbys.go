@@ -383,7 +383,7 @@ func (x *standbys) begin(ctx context.Context, s state.Pod, node string) (*lineag
 	if len(ahead.Offer.Refusals) > 0 {
 		return nil, &unableError{node, ahead.Offer.Refusals[0]}
 	}
-	l := &lineage{renames: ahead.Offer.Renames}
+	l := &lineage{chunks: ahead.Offer.Chunks}
 	if ahead.Offer.PagedStandbys {
 		l.memory = &pagedLog{shared: ahead.Offer.SharedPages, huge: ahead.Offer.HugePages}
 	}

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -42,8 +41,11 @@ type files struct {
 	logs map[string]logMark
 	// watches are those of its volumes, by the names of their trees; nil if all files are looked at.
 	watches map[string]*volumeWatch
-	// noRenames is for a node with an older release.
-	noRenames bool
+	// older says that the other node has an older release: see [migrate.Offer.Chunks].
+	older bool
+	// reusing is how many more generations leave out chunks that the other node has in other files. One under the freeze never does: to find them
+	// takes time by all that is there.
+	reusing int
 	// still is when the pod stood still last, so that no write to its files was under way.
 	still time.Time
 }
@@ -74,6 +76,7 @@ func (f *files) Pack(ctx context.Context, w io.Writer, lift func() (again func()
 		return err
 	}
 	err = compressed(w, func(z *zstd.Encoder) error { return f.pack(ctx, z, trees, used) })
+	f.reusing--
 	for _, m := range f.last {
 		m.Doubt(f.still)
 	}
@@ -125,7 +128,7 @@ func (f *files) packDumped(ctx context.Context, w io.Writer) error {
 
 // standing looks at a pod that stands still.
 func (f *files) standing() ([]tree, inUse, error) {
-	f.still = time.Now()
+	f.still, f.reusing = time.Now(), 0
 	trees, err := f.host.trees(f.pod)
 	if err != nil {
 		return nil, inUse{}, err
@@ -226,7 +229,7 @@ func (f *files) packTree(ctx context.Context, w io.Writer, t tree, used inUse) (
 	if err := wire.WriteMessage(w, frameTree, section{Name: t.name}); err != nil {
 		return err
 	}
-	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: f.noRenames}
+	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: f.older, NoCopies: f.older || f.reusing <= 0}
 	if v := f.watches[t.name]; v != nil {
 		f.last[t.name], err = v.pack(ctx, w, f.last[t.name], hints)
 	} else {
@@ -306,6 +309,9 @@ func (d destination) Files(ctx context.Context, p migrate.Plan) (func(io.Writer)
 		return nil, fmt.Errorf("taking the files that are here of the pod: %w", err)
 	}
 	all := map[string]volumes.Manifest{}
+	if !p.Chunks { // an older source would misread it. Without it all crosses
+		trees = nil
+	}
 	for _, t := range trees {
 		if all[t.name], err = volumes.Describe(ctx, t.dir); err != nil {
 			return nil, err
@@ -343,6 +349,10 @@ func (h *host) bringNear(ctx context.Context, p state.Pod, trees []tree) error {
 
 // Known implements [migrate.Upper].
 func (f *files) Known(r io.Reader) error {
+	if f.older { // its digests are others: all crosses
+		_, err := io.Copy(io.Discard, r)
+		return err
+	}
 	return uncompressed(r, func(z io.Reader) error {
 		in := bufio.NewReaderSize(z, 64<<10)
 		for {
@@ -363,15 +373,15 @@ func (f *files) Known(r io.Reader) error {
 
 // ApplyUpper implements [migrate.Destination].
 func (d destination) ApplyUpper(ctx context.Context, p migrate.Plan, r io.Reader) error {
-	counted := &io.LimitedReader{R: r, N: math.MaxInt64}
-	if err := d.applyFilesWithinLimit(ctx, p.Pod, counted); err != nil {
+	written, err := d.applyFilesWithinLimit(ctx, p.Pod, r)
+	if err != nil {
 		return err
 	}
 	if first := d.ahead.try(p.ID); !first {
 		return nil
 	}
 	d.startAhead(ctx, p)
-	if p.Terms.FilesLast || math.MaxInt64-counted.N < manyBytes {
+	if p.Terms.FilesLast || written < manyBytes {
 		return nil
 	}
 	return d.keep(p.Pod) // now, or what the pod syncs when it runs here would wait for all of it
@@ -396,17 +406,22 @@ func (h *host) applyFiles(ctx context.Context, p state.Pod, r io.Reader) error {
 	return to.land(ctx, p, r)
 }
 
-// applyFilesWithinLimit is applyFiles for a pod that runs elsewhere, and can stay there.
-func (h *host) applyFilesWithinLimit(ctx context.Context, p state.Pod, r io.Reader) error {
+// applyFilesWithinLimit is applyFiles for a pod that runs elsewhere, and can stay there. It says about how many bytes were written.
+func (h *host) applyFilesWithinLimit(ctx context.Context, p state.Pod, r io.Reader) (written int64, err error) {
 	to, err := h.landing(p)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return uncompressed(r, func(z io.Reader) error {
-		in := &metered{r: z, room: func() error { return h.withinLimit(ctx, 0, "the pod's files") }}
+	in := &metered{room: func() error { return h.withinLimit(ctx, 0, "the pod's files") }}
+	to.apply = func(ctx context.Context, r io.Reader, dir string) error {
+		return volumes.ApplyCounted(ctx, r, dir, in.count)
+	}
+	err = uncompressed(r, func(z io.Reader) error {
+		in.r = z
 		err := to.sections(ctx, p, in)
 		return cmp.Or(in.err, err)
 	})
+	return in.all, err
 }
 
 // landing is the places of a pod's files on this host.

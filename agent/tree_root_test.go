@@ -35,7 +35,7 @@ func TestVolumeCrossesBesideTheDump(t *testing.T) {
 	at := func(h *host, name string) string { return filepath.Join(h.stateDir, "named/tables/data", name) }
 	require.NoError(t, unix.Mount("disk", ams.stateDir, "tmpfs", 0, ""))
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(ams.stateDir, unix.MNT_DETACH)) })
-	upper, err := source{ams}.Upper(migrate.Plan{Pod: p})
+	upper, err := source{ams}.Upper(migrate.Plan{Pod: p, Chunks: true})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, upper.Close()) })
 	require.NoError(t, os.WriteFile(at(ams, "table"), []byte("rows"), 0o600))

@@ -49,12 +49,12 @@ func (v *volumeWatch) stoodStill() error {
 func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manifest, hints volumes.Hints) (volumes.Manifest, error) {
 	if v.rests {
 		since.Trust()
-		hints = volumes.Hints{Open: volumes.Inodes{}, NoRenames: hints.NoRenames}
+		hints.Force, hints.Open = nil, volumes.Inodes{}
 	} else if v.blocks != nil {
 		v.addWritten(&hints)
 	}
 	m, stats, err := v.files.Pack(ctx, w, since, hints)
-	v.log.Log(ctx, v.level, "a volume was packed", "looked_at", stats.Scanned, "compared", stats.Compared, "read_bytes", stats.Read)
+	v.log.Log(ctx, v.level, "a volume was packed", "looked_at", stats.Scanned, "compared", stats.Compared, "read_bytes", stats.Read, "reused_bytes", stats.Reused)
 	return m, err
 }
 

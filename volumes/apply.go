@@ -21,13 +21,18 @@ import (
 // mounted. After an error the upper is neither the old nor the new; a complete snapshot (one since the zero
 // Manifest) mends it. Apply doesn't wait for the disk: see SyncFS.
 func Apply(ctx context.Context, r io.Reader, upper string) error {
-	return applied(ctx, r, upper, false)
+	return ApplyCounted(ctx, r, upper, func(int) {})
 }
 
-func applied(ctx context.Context, r io.Reader, upper string, again bool) error {
+// ApplyCounted is Apply for who goes by what is read of r to tell what the upper takes: copied is told the bytes that come from its own files.
+func ApplyCounted(ctx context.Context, r io.Reader, upper string, copied func(bytes int)) error {
+	return (&applier{copied: copied}).run(ctx, r, upper)
+}
+
+func (a *applier) run(ctx context.Context, r io.Reader, upper string) error {
 	path, err := filepath.EvalSymlinks(upper)
 	if err == nil {
-		err = apply(ctx, &contextReader{ctx, r}, path, again)
+		err = a.apply(ctx, &contextReader{ctx, r}, path)
 	}
 	if err != nil {
 		return fmt.Errorf("applying a snapshot to %s: %w", upper, explainFull(err, upper))
@@ -35,7 +40,7 @@ func applied(ctx context.Context, r io.Reader, upper string, again bool) error {
 	return nil
 }
 
-func apply(ctx context.Context, r io.Reader, upper string, again bool) error {
+func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 	if err := checkNotMounted(upper); err != nil {
 		return err
 	}
@@ -51,7 +56,7 @@ func apply(ctx context.Context, r io.Reader, upper string, again bool) error {
 	if frames.room, err = t.capacity(); err != nil {
 		return err
 	}
-	a := &applier{placer: newPlacer(t, true), upper: upper, in: frames, again: again}
+	a.placer, a.upper, a.in = newPlacer(t, true), upper, frames
 	if err := a.begin(); err != nil {
 		return err
 	}
@@ -113,6 +118,7 @@ type applier struct {
 	token   string // of the once frame, if that has come
 	entries bool   // the first entry has come
 	again   bool   // some of it may have been applied before
+	copied  func(bytes int)
 }
 
 // begin reads the base frame and sees to it that the upper is that base.
@@ -198,7 +204,7 @@ func (a *applier) step() error {
 	return fmt.Errorf("%w: a frame of type %q has no place here", ErrCorrupt, a.in.kind)
 }
 
-// content writes the chunks and the holes that follow an entry into its file.
+// content writes the chunks, copies and holes that follow an entry into its file.
 func (a *applier) content(f *os.File, e *entry) error {
 	if size, err := f.Seek(0, io.SeekEnd); err != nil || size != e.size { // also to the size that it has takes as long as to write a block
 		if err := f.Truncate(e.size); err != nil {
@@ -209,31 +215,41 @@ func (a *applier) content(f *os.File, e *entry) error {
 		if err := a.in.next(); err != nil {
 			return err
 		}
-		if a.in.kind != frameChunk && a.in.kind != frameHole {
+		if a.in.kind != frameChunk && a.in.kind != frameHole && a.in.kind != frameCopy {
 			a.in.again = true
 			return nil
 		}
-		if len(a.in.payload) < 8 || a.in.kind == frameHole && len(a.in.payload) != 16 {
-			return fmt.Errorf("%w: a chunk without an offset, or a hole without a length", ErrCorrupt)
-		}
-		offset, data := binary.LittleEndian.Uint64(a.in.payload), a.in.payload[8:]
-		length := uint64(len(data))
-		if a.in.kind == frameHole {
-			length = binary.LittleEndian.Uint64(data)
-		}
-		if offset > uint64(e.size) || length > uint64(e.size)-offset {
-			return fmt.Errorf("%w: a chunk beyond the end of %s", ErrCorrupt, e.path)
-		}
-		if a.in.kind == frameHole {
-			if err := punch(f, int64(offset), int64(length)); err != nil {
-				return fmt.Errorf("making a hole of %d bytes: %w", length, err)
-			}
-			continue
-		}
-		if _, err := f.WriteAt(data, int64(offset)); err != nil {
+		if err := a.extent(f, e); err != nil {
 			return err
 		}
 	}
+}
+
+// extent writes one of them.
+func (a *applier) extent(f *os.File, e *entry) error {
+	kind, size := a.in.kind, len(a.in.payload)
+	if size < 8 || kind == frameHole && size != 16 || kind == frameCopy && size <= 24 {
+		return fmt.Errorf("%w: a chunk without an offset, a hole without a length, or a copy of nothing", ErrCorrupt)
+	}
+	offset, data := binary.LittleEndian.Uint64(a.in.payload), a.in.payload[8:]
+	length := uint64(len(data))
+	if kind != frameChunk {
+		length = binary.LittleEndian.Uint64(data)
+	}
+	if offset > uint64(e.size) || length > uint64(e.size)-offset {
+		return fmt.Errorf("%w: a chunk beyond the end of %s", ErrCorrupt, e.path)
+	}
+	switch kind {
+	case frameHole:
+		if err := punch(f, int64(offset), int64(length)); err != nil {
+			return fmt.Errorf("making a hole of %d bytes: %w", length, err)
+		}
+		return nil
+	case frameCopy:
+		return a.copyChunk(f, int64(offset), int64(length), data[8:])
+	}
+	_, err := f.WriteAt(data, int64(offset))
+	return err
 }
 
 // punch makes a hole, or zeros on a file system that knows no holes.

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/zeebo/xxh3"
 )
 
 // manyFiles makes n files of the given size, a hundred in each directory.
@@ -136,4 +138,21 @@ func BenchmarkRoundOfSmallFiles(b *testing.B) {
 	}
 	b.ReportMetric(float64(packing.Microseconds())/float64(b.N*touched), "µs/packed")
 	b.ReportMetric(float64(applying.Microseconds())/float64(b.N*touched), "µs/applied")
+}
+
+// BenchmarkDigest is what it takes to compare a block that was read, beside other digests.
+func BenchmarkDigest(b *testing.B) {
+	k, block := newKey(), unique(blockSize)
+	for name, digest := range map[string]func(){
+		"ours":     func() { k.sum(block) },
+		"SHA-256":  func() { sha256.Sum256(block) },
+		"XXH3-128": func() { xxh3.Hash128Seed(block, 1) },
+	} {
+		b.Run(name, func(b *testing.B) {
+			b.SetBytes(blockSize)
+			for b.Loop() {
+				digest()
+			}
+		})
+	}
 }

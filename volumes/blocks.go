@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 )
 
@@ -52,7 +51,8 @@ func (p *packer) shipContent(e *entry, r record) error {
 	if had.size != e.size || old.linked() { // whose other names have the same sums
 		now = had.resized(e.size)
 	}
-	now.entry = xxh3.Hash128Seed(e.encode(nil), p.has.seed)
+	now.entry = p.has.key.sum(e.encode(nil))
+	now.alone = !r.linked() && !old.linked()
 	now.followed = r.born != 0 && time.Since(time.Unix(0, r.born)) > tick // while it is open no other gets its number
 	e.keep = keep
 	p.due = e
@@ -68,6 +68,7 @@ func (p *packer) shipContent(e *entry, r record) error {
 		err = p.shipBlocks(f, &now, 0)
 	}
 	p.has.files[e.path] = now
+	p.chunks.add(e.path)
 	p.due = nil
 	if r.linked() {
 		p.kept[e.path] = keep
@@ -169,7 +170,7 @@ func (p *packer) shipRange(f *os.File, has *content, from, to int64) (int64, err
 			return from, err
 		}
 		if p.stats.Read += int64(n); n > 0 {
-			if err := p.shipChanged(has.piece(from / chunkSize)[from%chunkSize/blockSize:], from, p.chunk[:n]); err != nil {
+			if err := p.shipChanged(has, from, p.chunk[:n]); err != nil {
 				return from, err
 			}
 		}
@@ -180,8 +181,17 @@ func (p *packer) shipRange(f *os.File, has *content, from, to int64) (int64, err
 	return to, nil
 }
 
-// shipChanged writes those blocks of data, which is at that offset, of which the receiver has others: has are their sums.
-func (p *packer) shipChanged(has []blockSum, offset int64, data []byte) error {
+// shipChanged writes those blocks of data, which is at that offset of a file and within one piece, that the receiver hasn't.
+func (p *packer) shipChanged(of *content, offset int64, data []byte) error {
+	has, sums := of.piece(offset / chunkSize)[offset%chunkSize/blockSize:], make([]blockSum, 0, chunkBlocks)
+	for block := range slices.Chunk(data, blockSize) {
+		sums = append(sums, p.has.key.sum(block))
+	}
+	if offset%chunkSize == 0 && int64(len(data)) == min(chunkSize, of.size-offset) {
+		if known, err := p.shipKnown(has, sums, offset, data); known || err != nil {
+			return err
+		}
+	}
 	begin := 0 // of the blocks that differ and are not written yet
 	flush := func(end int) error {
 		if begin == end {
@@ -194,7 +204,7 @@ func (p *packer) shipChanged(has []blockSum, offset int64, data []byte) error {
 	for at := 0; at < len(data); at += blockSize {
 		end := min(at+blockSize, len(data))
 		known := &has[at/blockSize]
-		if sum := xxh3.Hash128Seed(data[at:end], p.has.seed); sum != *known {
+		if sum := sums[at/blockSize]; sum != *known {
 			*known = sum
 			continue
 		}

@@ -2,36 +2,24 @@ package volumes
 
 import (
 	"cmp"
-	"math/rand/v2"
 	"slices"
-
-	"github.com/zeebo/xxh3"
 )
 
 const (
 	// blockSize is the unit in which the content of files is compared with what the receiver has: a page of the page cache, and
 	// the least that databases write. A hole is kept as far as it covers whole blocks.
 	blockSize = 4 << 10
-	// chunkBlocks is how many blocks are read at a time. What is known of them is kept together, 4 KiB for each MiB of content.
+	// chunkBlocks is how many blocks are read at a time. What is known of them is kept together, 8 KiB for each MiB of content.
 	chunkBlocks = chunkSize / blockSize
 )
 
-// A blockSum is the seeded xxh3-128 of a block, or one of the two values below, which no content has as far as anyone will see.
-type blockSum = xxh3.Uint128
-
-var (
-	hole    = blockSum{}
-	unknown = blockSum{Hi: ^uint64(0), Lo: ^uint64(0)}
-)
-
-// contents is what a receiver has of each file, by name. The seed is new for each receiver, so that no pod can prepare two
-// blocks of one sum.
+// contents is what a receiver has of each file, by name.
 type contents struct {
-	seed  uint64
+	key   key
 	files map[string]content
 }
 
-func newContents() *contents { return &contents{seed: rand.Uint64(), files: make(map[string]content)} }
+func newContents() *contents { return &contents{key: newKey(), files: make(map[string]content)} }
 
 // content is what it has of one file: the sum of its entry, and of a regular file those of its blocks. Where there is no piece
 // the file is a hole, so that a file costs memory by what it holds, not by its size.
@@ -41,6 +29,8 @@ type content struct {
 	pieces []piece // sorted
 	// followed says that the sums are of the file that the last round found, and that no later one can be taken for it.
 	followed bool
+	// alone says that the file has no other name there, by which it could be changed.
+	alone bool
 }
 
 // piece is chunkBlocks blocks, or up to the file's end.

@@ -82,7 +82,7 @@ func (c *copier) file(ctx context.Context, name string, r record) error {
 	})
 }
 
-// copyContent fills an empty file. Between files package io has the kernel copy (copy_file_range(2)), which shares blocks where it can.
+// copyContent fills an empty file.
 func copyContent(ctx context.Context, to, from *os.File, size int64) error {
 	const step = 64 << 20 // so much is copied until the context is asked again
 	for at := int64(0); ctx.Err() == nil; {
@@ -94,14 +94,21 @@ func copyContent(ctx context.Context, to, from *os.File, size int64) error {
 			return to.Truncate(size)
 		}
 		at = min(hole, size, data+step)
-		for _, f := range []*os.File{to, from} {
-			if _, err := f.Seek(data, io.SeekStart); err != nil {
-				return err
-			}
-		}
-		if _, err := io.CopyN(to, from, at-data); err != nil {
+		if err := copyRange(to, data, from, data, at-data); err != nil {
 			return err
 		}
 	}
 	return context.Cause(ctx)
+}
+
+// copyRange copies so many bytes. Between files package io has the kernel do that (copy_file_range(2)), which shares blocks where it can.
+func copyRange(to *os.File, offset int64, from *os.File, at, length int64) error {
+	if _, err := to.Seek(offset, io.SeekStart); err != nil {
+		return err
+	}
+	if _, err := from.Seek(at, io.SeekStart); err != nil {
+		return err
+	}
+	_, err := io.CopyN(to, from, length)
+	return err
 }

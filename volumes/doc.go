@@ -27,7 +27,7 @@
 // # Upper snapshots
 //
 // [Scan], [Pack] and [Apply] make the writable directory of an overlay at one node equal to that at another, in
-// rounds: each round ships only what changed since the one before, of large files by the block, and a round with nothing running
+// rounds: each round ships only what changed since the one before, of large files by the block, and of copies what isn't in their originals. A round with nothing running
 // makes them equal. [Describe] lets the first round build on what the other node has already, and a [Watch] lets the later ones look only
 // at what was touched. By a [Fingerprint] it can be told later that the other node still has what it got.
 // The format is described in stream.go. A move goes so: the target calls [Store.Prepare]; the source calls [SyncFS],

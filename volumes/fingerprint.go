@@ -9,27 +9,27 @@ import (
 // A Fingerprint stands for the names, types and sizes of the files in a directory, and the content of the regular ones. It leaves out what may
 // differ between true copies: times, attributes that a host gives, and whether zeros are a hole.
 type Fingerprint struct {
-	Seed uint64    `json:"seed"` // only those with the same one can be compared
-	Sum  [2]uint64 `json:"sum"`
+	Key key       `json:"key"`
+	Sum [2]uint64 `json:"sum"`
 }
 
 // Fingerprint returns that of what the receiver has after the round of [Pack] that made m. It reads nothing.
 func (m Manifest) Fingerprint() Fingerprint {
-	f := Fingerprint{Seed: m.has.seed}
+	f := Fingerprint{Key: m.has.key}
 	zeros, hash := make([]byte, blockSize), xxh3.New()
-	whole := xxh3.Hash128Seed(zeros, f.Seed)
+	whole := f.Key.sum(zeros)
 	var b []byte
 	for name, c := range m.has.files {
 		r := m.files[name]
 		b = binary.AppendUvarint(binary.AppendUvarint(appendString(b[:0], name), uint64(r.kind())), uint64(c.size))
 		hash.Reset()
 		_, _ = hash.Write(b) // never fails
-		last := xxh3.Hash128Seed(zeros[:c.size%blockSize], f.Seed)
+		last := f.Key.sum(zeros[:c.size%blockSize])
 		for _, p := range c.pieces {
 			b = b[:0]
 			for i, sum := range p.sums {
 				if sum != hole && sum != whole && sum != last {
-					b = appendSum(binary.AppendVarint(b, p.index*chunkBlocks+int64(i)), sum)
+					b = append(binary.AppendVarint(b, p.index*chunkBlocks+int64(i)), sum[:]...)
 				}
 			}
 			_, _ = hash.Write(b)
@@ -40,9 +40,14 @@ func (m Manifest) Fingerprint() Fingerprint {
 	return f
 }
 
+// Differs says that the files of two are not the same. That can't be told if they have other keys, or none, as one of an older release.
+func (f Fingerprint) Differs(other Fingerprint) bool {
+	return f.Key != key{} && f.Key == other.Key && f.Sum != other.Sum
+}
+
 // Blank returns a Manifest that knows nothing, like the zero one. Rounds since it make fingerprints that can be compared with f.
 func (f Fingerprint) Blank() Manifest {
 	has := newContents()
-	has.seed = f.Seed
+	has.key = f.Key
 	return Manifest{has: has}
 }

@@ -42,7 +42,7 @@ func TestWhatAFingerprintTells(t *testing.T) {
 	content[0] = 1
 	require.NoError(t, os.WriteFile(file, content[:1], 0o600))
 	require.NoError(t, os.Truncate(file, int64(len(content))))
-	want := fingerprintLike(t, Fingerprint{Seed: 7}, dir)
+	want := fingerprintLike(t, Fingerprint{Key: key{7}}, dir)
 	require.NoError(t, os.WriteFile(file, content, 0o600))
 	require.Equal(t, want, fingerprintLike(t, want, dir), "zeros are as good as a hole")
 	for _, at := range []int{0, blockSize, len(content) - 1} {

@@ -6,29 +6,27 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-
-	"github.com/zeebo/xxh3"
 )
 
 // Describe reads all of a directory, in which nothing may change meanwhile, and returns what [Pack] needs to know at another node
 // to ship only what differs there: that of a pod that was here before, say.
 func Describe(ctx context.Context, dir string) (Manifest, error) {
-	m, _, err := Pack(ctx, io.Discard, dir, Manifest{}, nil)
+	m, _, err := Hints{NoCopies: true}.Pack(ctx, io.Discard, dir, Manifest{})
 	m.round = ""
 	return m, err
 }
 
 // maxDescription bounds what a peer's description of its files may take, in bytes of memory: once for the names, of five million, and once
-// for the sums, of 256 GiB.
+// for the sums, of 128 GiB.
 const maxDescription = 1 << 30
 
-// A description is the seed of its sums and then, for each file, its path and numbers as varints, the sum of its entry, and how many
+// A description is the key of its sums and then, for each file, its path and numbers as varints, the sum of its entry, and how many
 // pieces it has: for each its index, and the sums of its blocks. An empty path ends it.
 
 // Write writes m for [ReadManifest].
 func (m Manifest) Write(w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
-	b := binary.AppendUvarint(nil, m.has.seed)
+	b := append([]byte(nil), m.has.key[:]...)
 	for _, name := range m.order {
 		r := m.files[name]
 		c, ok := m.has.files[name]
@@ -39,11 +37,11 @@ func (m Manifest) Write(w io.Writer) error {
 		for _, n := range []uint64{uint64(r.mode), r.ino, r.nlink, r.rdev, uint64(c.size)} {
 			b = binary.AppendUvarint(b, n)
 		}
-		b = binary.AppendUvarint(appendSum(b, c.entry), uint64(len(c.pieces)))
+		b = binary.AppendUvarint(append(b, c.entry[:]...), uint64(len(c.pieces)))
 		for _, p := range c.pieces {
 			b = binary.AppendUvarint(b, uint64(p.index))
 			for _, sum := range p.sums {
-				b = appendSum(b, sum)
+				b = append(b, sum[:]...)
 			}
 			if _, err := out.Write(b); err != nil {
 				return err
@@ -57,17 +55,13 @@ func (m Manifest) Write(w io.Writer) error {
 	return out.Flush()
 }
 
-func appendSum(b []byte, s blockSum) []byte {
-	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, s.Hi), s.Lo)
-}
-
 // ReadManifest reads what [Manifest.Write] has written. It reads beyond it unless r is a bufio.Reader of 64 KiB.
 func ReadManifest(r io.Reader) (Manifest, error) { return readManifest(r, maxDescription) }
 
 // readManifest keeps the sums of those files that fit into so many bytes. The others cross again.
 func readManifest(r io.Reader, room int64) (Manifest, error) {
 	d := describer{in: bufio.NewReaderSize(r, 64<<10), left: maxDescription}
-	m := Manifest{files: make(map[string]record), has: &contents{seed: d.uint(), files: make(map[string]content)}}
+	m := Manifest{files: make(map[string]record), has: &contents{key: d.sum(), files: make(map[string]content)}}
 	for d.err == nil {
 		name := d.string()
 		if name == "" {
@@ -91,7 +85,7 @@ func readManifest(r io.Reader, room int64) (Manifest, error) {
 			for i := range p.sums {
 				p.sums[i] = d.sum()
 			}
-			if left -= n * 16; left >= 0 {
+			if left -= n * int64(len(hole)); left >= 0 {
 				c.pieces = append(c.pieces, p)
 			}
 		}
@@ -141,10 +135,9 @@ func (d *describer) string() string {
 	return string(b)
 }
 
-func (d *describer) sum() (s xxh3.Uint128) {
-	var b [16]byte
+func (d *describer) sum() (s blockSum) {
 	if d.err == nil {
-		_, d.err = io.ReadFull(d.in, b[:])
+		_, d.err = io.ReadFull(d.in, s[:])
 	}
-	return xxh3.Uint128{Hi: binary.LittleEndian.Uint64(b[:8]), Lo: binary.LittleEndian.Uint64(b[8:])}
+	return s
 }

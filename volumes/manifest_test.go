@@ -71,7 +71,7 @@ func TestFilesWhoseSumsTakeTooMuchMemoryCrossAgain(t *testing.T) {
 	require.NoError(t, err)
 	var wire bytes.Buffer
 	require.NoError(t, there.Write(&wire))
-	known, err := readManifest(&wire, 6*furnitureSize/blockSize*16) // for all but the two in tmp, which come last
+	known, err := readManifest(&wire, 6*furnitureSize/blockSize*int64(len(hole))) // for all but the two in tmp, which come last
 	require.NoError(t, err)
 	shell(t, from, "rm tmp/data")
 	_, stats := ship(t, from, to, known, nil)

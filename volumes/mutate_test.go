@@ -65,7 +65,7 @@ func (m *mutator) change(t testing.TB) {
 func (m *mutator) try() (string, error) {
 	p := m.name()
 	_ = os.MkdirAll(filepath.Dir(p), 0o755)
-	switch m.IntN(22) {
+	switch m.IntN(25) {
 	case 0:
 		return "mkdir", os.MkdirAll(p, 0o755)
 	case 1:
@@ -117,8 +117,22 @@ func (m *mutator) try() (string, error) {
 		return "nest", m.nest(m.below())
 	case 20:
 		return "new version", errors.Join(m.write(p+".new"), unix.Rename(p+".new", m.below()))
+	case 21, 22, 23:
+		return "copy", m.copy(m.existing(), p)
 	}
 	return m.trySuper(p)
+}
+
+// copy copies what is a regular file of a modest size.
+func (m *mutator) copy(from, to string) error {
+	if info, err := os.Lstat(from); err != nil || !info.Mode().IsRegular() || info.Size() > 1<<20 {
+		return err
+	}
+	content, err := os.ReadFile(from)
+	if err != nil {
+		return err
+	}
+	return m.with(to, unix.O_CREAT|unix.O_TRUNC, func(f *os.File) error { _, err := f.Write(content); return err })
 }
 
 // below is something that exists, but for the root.

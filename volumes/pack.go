@@ -12,7 +12,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/zeebo/xxh3"
 	"golang.org/x/sys/unix"
 )
 
@@ -23,12 +22,13 @@ type Stats struct {
 	Shipped  int   // of them, those that were written to the snapshot
 	Deleted  int   // paths that the snapshot names as gone; what was below them isn't counted
 	Read     int64 // bytes of content, to compare them
+	Reused   int64 // of them, those that the receiver copies from its other files
 	Bytes    int64 // length of the snapshot
 }
 
 // Pack writes what has changed in an upper since a round before (the zero Manifest: all of it), and returns what the
 // receiver then knows, to be given to the next round; since is used up. Of a file that has changed only those blocks are
-// written that the receiver hasn't. The upper's pod may run: what it changes while Pack reads is shipped by the next
+// written that the receiver hasn't, there or as a chunk of another file. The upper's pod may run: what it changes while Pack reads is shipped by the next
 // round, and a round with nothing running makes the copy equal.
 //
 // force, if not nil, names files that are shipped whether they seem changed or not: those that a process has
@@ -68,7 +68,7 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 	}
 	p := &packer{
 		tree: t, ctx: ctx, hints: hints, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool),
-		ahead: readAhead{opened: make(map[string]*os.File)},
+		ahead: readAhead{opened: make(map[string]*os.File)}, chunks: chunks{has: now.has},
 	}
 	p.stats.Scanned = len(now.files)
 	err = p.run()
@@ -82,16 +82,17 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 
 type packer struct {
 	*tree
-	ctx   context.Context
-	out   *frameWriter
-	hints Hints
-	since Manifest
-	now   Manifest
-	has   *contents
-	stats Stats
-	ahead readAhead
-	names map[uint64]string // first name shipped of each file that has several
-	kept  map[string]bool   // those of them that the receiver had
+	ctx    context.Context
+	out    *frameWriter
+	hints  Hints
+	since  Manifest
+	now    Manifest
+	has    *contents
+	stats  Stats
+	ahead  readAhead
+	chunks chunks
+	names  map[uint64]string // first name shipped of each file that has several
+	kept   map[string]bool   // those of them that the receiver had
 	// Names of each file that has several, and that had; nil until they are needed.
 	groups, links map[uint64][]string
 	due           *entry // of the file that is being shipped, if it isn't written yet
@@ -110,12 +111,16 @@ func (p *packer) run() error {
 		return err
 	}
 	changed := p.now.changed(p.since, p.hints.Force)
+	if !p.hints.NoCopies {
+		changed = p.originalsFirst(changed)
+	}
 	defer p.ahead.close()
 	for i, name := range changed {
 		if p.ctx.Err() != nil {
 			return context.Cause(p.ctx)
 		}
 		p.readAheadFrom(changed, i)
+		p.chunks.pending = changed[i:]
 		p.stats.Compared++
 		err := p.ship(name, p.now.files[name])
 		if err != nil && !isGone(err) {
@@ -262,7 +267,7 @@ func (p *packer) first(name string, r record) (string, error) {
 
 // shipEntry writes a file without content, unless the receiver has it.
 func (p *packer) shipEntry(e *entry, r record) error {
-	now := content{entry: xxh3.Hash128Seed(e.encode(nil), p.has.seed)}
+	now := content{entry: p.has.key.sum(e.encode(nil))}
 	had, ok := p.has.files[e.path]
 	p.has.files[e.path] = now
 	old := p.since.files[e.path]

@@ -13,7 +13,7 @@ import (
 // Reapply is Apply for who knows that the upper is what the snapshot continues, or what a Reapply of the same snapshot has left that was
 // interrupted, or whose work was lost with the power. Directories that the snapshot doesn't name may then have a later time.
 func Reapply(ctx context.Context, r io.Reader, upper string) error {
-	return applied(ctx, r, upper, true)
+	return (&applier{again: true, copied: func(int) {}}).run(ctx, r, upper)
 }
 
 // onceFile holds the token of the last snapshot of which Reapply has come past the onward frame. The upper itself can't tell: when two files

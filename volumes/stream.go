@@ -28,6 +28,8 @@ import (
 //	chunk    eight bytes of offset and content of the regular file that the last entry described; what no
 //	         chunk covers is as it was if the entry keeps its content, else a hole
 //	hole     eight bytes of offset and eight of length: what was there is a hole now
+//	copy     eight bytes each of offset, length and another offset, and a path: a chunk that is there in that file, which
+//	         nothing that follows changes
 //	end      last: the SHA-256 of all before it
 //
 // It is not a tar: that has no sockets, no holes without reading all of a file beforehand, no attribute with "=" in
@@ -43,6 +45,7 @@ const (
 	frameEntry   = 'e'
 	frameChunk   = 'c'
 	frameHole    = 'h'
+	frameCopy    = 'y'
 	frameEnd     = 'z'
 
 	chunkSize = 256 << 10

@@ -28,6 +28,9 @@ type Hints struct {
 	Written func(inode uint64) (ranges [][2]int64, rest int64)
 	// NoRenames has files that were renamed cross again, for a receiver that knows only some of the frames for that.
 	NoRenames bool
+	// NoCopies has chunks cross that the receiver has in other files: for one that knows no frame for that, or for a round whose time must not go by
+	// how much that has.
+	NoCopies bool
 }
 
 // A Watch packs a directory in a time that goes by how many of its files have changed, not by how many there are: the kernel tells which

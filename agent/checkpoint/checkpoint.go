@@ -33,7 +33,7 @@ type Checkpoint struct {
 	// Pages says what the pod's memory adds up to, in the words of who made the checkpoint. It is empty if that is in the images.
 	Pages json.RawMessage `json:"pages,omitempty"`
 	// Trees says what the pod's files add up to, in the same words. Only standbys have it, and not those of an older release.
-	Trees json.RawMessage `json:"trees,omitempty"`
+	Trees json.RawMessage `json:"fingerprints,omitempty"`
 	Files []File          `json:"files"`
 }
 

@@ -213,7 +213,9 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		if s := pod.Standby; p.Standby != "" && (s == nil || s.Checkpoint != p.Standby) {
 			return p, false, fmt.Errorf("the mesh knows no standby %s of pod %s", p.Standby, m.Pod)
 		}
-		return Plan{ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby}, true, nil
+		return Plan{
+			ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby, Chunks: p.Chunks,
+		}, true, nil
 	})
 }
 

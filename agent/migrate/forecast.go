@@ -13,7 +13,7 @@ const copyRate = 700 << 20
 // Forecast says what the move would take, by what a look at the pod has found. Files and layers count with their size: less crosses of
 // those that can be packed, or that the target has from an earlier visit.
 func (p Preflight) Forecast(look converge.Look) converge.Outlook {
-	if s := p.Plan.Pod.Standby; s != nil && s.Node == p.Plan.Target {
+	if s := p.Plan.Pod.Standby; s != nil && s.Node == p.Plan.Target && p.Offer.Chunks {
 		return p.forecastToStandby(look, p.Plan.Asked.Sub(s.Taken))
 	}
 	out := p.forecastMemory(look)

@@ -73,7 +73,7 @@ func TestForecastCountsWhatCanNotFollowThePod(t *testing.T) {
 		"nor by post-copy":                 {Preflight{Plan: Plan{Mode: PostCopy}}, shared, 5, 10},
 		"CRIU copies what is in images":    {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{ImageBytes: copyRate, MemoryBytes: 1 << 30}}, quiet, 1, 11},
 		"files take time, but no downtime": {Preflight{Plan: Plan{Mode: PreCopy}, Facts: Facts{UpperBytes: 1 << 30}}, quiet, 0, 20},
-		"to its standby what has changed":  {Preflight{Plan: toStandby, Facts: Facts{UpperBytes: 1 << 30}}, calm, 0, 1},
+		"to its standby what has changed":  {Preflight{Plan: toStandby, Offer: Offer{Chunks: true}, Facts: Facts{UpperBytes: 1 << 30}}, calm, 0, 1},
 	} {
 		f := c.ahead.Forecast(c.look)
 		require.InDelta(t, c.left, f.Left.Seconds(), 0.1, name)

@@ -62,8 +62,8 @@ type Plan struct {
 	LockedPages bool `json:"locked_pages,omitempty"`
 	// HugePages says the same of huge pages that are shared.
 	HugePages bool `json:"huge_pages,omitempty"`
-	// Renames is that of the target's [Offer].
-	Renames bool `json:"renames,omitempty"`
+	// Chunks is that of the target's [Offer].
+	Chunks bool `json:"chunks,omitempty"`
 	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.
 	Standby string `json:"standby,omitempty"`
 }

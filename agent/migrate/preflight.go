@@ -104,8 +104,8 @@ type Offer struct {
 	HugePages bool `json:"huge_pages,omitempty"`
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
-	// Renames says that of a file which has another name it takes the name alone, in whatever way that came about.
-	Renames bool `json:"renames,omitempty"`
+	// Chunks says that it knows files by the digests of this release, and takes what it has of one under another name from there.
+	Chunks bool `json:"chunks,omitempty"`
 	// Cgroups says that containers can see their control groups at the target.
 	Cgroups bool `json:"cgroups,omitempty"`
 	// Standby is that of the facts if the target has its memory, and takes what has changed since.
@@ -246,7 +246,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
 	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
 	d.plan.HugePages = d.plan.SharedPages && d.offer.HugePages
-	d.plan.Renames = d.offer.Renames
+	d.plan.Chunks = d.offer.Chunks
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared
 		d.plan.Standby = d.offer.Standby

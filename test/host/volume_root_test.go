@@ -37,6 +37,8 @@ spec:
       mkdir below
       head -c 1M /dev/urandom > plain
       ln plain below/alias
+      head -c 32M /dev/urandom > table
+      cp table table.copy
       truncate -s 1G sparse
       echo end >> sparse
       head -c 100K /dev/urandom > deleted
@@ -52,7 +54,7 @@ const lookAtHoard = `cd /data
 	test plain -ef below/alias
 	test $(du -k sparse | cut -f1) -lt 1024
 	stat -c '%n %s %h %a %y' plain sparse
-	tail -c 1M sparse | sha256sum plain /proc/1/fd/3 -
+	tail -c 1M sparse | sha256sum plain table table.copy /proc/1/fd/3 -
 	ls -AR`
 
 func TestNamedVolumeMovesWithItsPod(t *testing.T) {
@@ -68,11 +70,13 @@ func TestNamedVolumeMovesWithItsPod(t *testing.T) {
 		return m.do(t, "ams", "pod", "exec", "hoarder", "-c", "holder", "--", "sh", "-ec", script)
 	}
 	in("until test -e /data/ready; do sleep 0.1; done")
+	most := map[string]int64{"fra": 64 << 20, "ams": 32 << 20} // the table crosses once, and not back
 	for _, to := range []string{"fra", "ams"} {
 		in(fmt.Sprintf("echo on the way to %s >> /data/below/alias", to)) // what ams has kept is stale on the way back
 		before := in(lookAtHoard)
-		_, err := m.migrate(t.Context(), t, "ams", "hoarder", to)
+		report, err := m.migrate(t.Context(), t, "ams", "hoarder", to)
 		require.NoError(t, err)
+		require.Less(t, report.FilesBytes, most[to], "to %s", to)
 		require.Equal(t, to, m.awaitSettled(t, "hoarder").Node)
 		require.Equal(t, before, in(lookAtHoard), "at %s", to)
 		requirePages(t, mapper, 256, "the mapped file at "+to)
