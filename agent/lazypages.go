@@ -41,7 +41,8 @@ func (l *leaving) checkAdded(container string, pid int, found []criu.Extent) err
 // hugePage is what a transparent huge page has, in bytes.
 const hugePage = 2 << 20
 
-// checkLazy makes sure that what CRIU has left out of the images is in the store: what isn't there would read as zeros.
+// checkLazy makes sure that what CRIU has left out of the images is in the store: what isn't there would read as zeros. Of large mappings it lists
+// nothing; there the source has counted.
 func (d destination) checkLazy(p migrate.Plan, containers []string) error {
 	s, err := store.Open(d.pagers.dir(p.Pod.UID))
 	if err != nil {

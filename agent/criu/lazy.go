@@ -20,6 +20,8 @@ const (
 const (
 	// lazyExternal leaves lazy pages to others. Without it, all of them are spliced into pipes first, 0.1 ms a MiB.
 	lazyExternal = "lazy-pages-external"
+	// lazyUnlisted has those of large mappings not even be looked for, and stand in no image.
+	lazyUnlisted = "lazy-pages-unlisted"
 	// lazyLocked has locked memory be lazy too.
 	lazyLocked = "lazy-locked"
 	// shmemExternal leaves out shared memory, and shmemDir brings it.
@@ -71,8 +73,10 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 	if o.LeaveLocked {
 		config += lazyLocked + "\n"
 	}
-	if o.Lazy && has(lazyExternal) {
-		config += lazyExternal + "\n"
+	for _, option := range []string{lazyExternal, lazyUnlisted} {
+		if o.Lazy && has(option) {
+			config += option + "\n"
+		}
 	}
 	var unasked *os.File
 	if o.Lazy || o.LeaveShared {

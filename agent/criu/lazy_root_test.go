@@ -23,6 +23,23 @@ func TestLazyRestoreWantsSomebodyToAsk(t *testing.T) {
 	require.ErrorContains(t, err, "nobody listens on "+o.Work)
 }
 
+func TestPagesOfLargeMappingsStandInNoImage(t *testing.T) {
+	const mib = 256 // pages
+	t.Setenv(ballastVariable, "64")
+	from, _ := newSites(t)
+	from.lazy = true
+	from.start(t)
+	pages := map[bool]uint64{} // by whether they are lazy
+	require.NoError(t, Pagemaps(from.images(t), func(_ int, found []Extent) error {
+		for _, e := range found {
+			pages[e.Lazy] += e.Pages
+		}
+		return nil
+	}))
+	require.Less(t, pages[true]+pages[false], uint64(32*mib), "CRIU lacks the patches in configs/criu: run make deps")
+	require.NotZero(t, pages[true], "those of small ones do")
+}
+
 // CRIU itself touches the memory of what it restores: its restore waits for somebody who never answers.
 func TestLazyRestoreIsCancelledWhileNobodyBringsItsMemory(t *testing.T) {
 	from, to := newSites(t)

@@ -41,9 +41,12 @@ func servePod() int {
 	data := make([]byte, podMemory)
 	_, _ = rand.Read(data)
 	if mib, err := strconv.Atoi(os.Getenv(ballastVariable)); err == nil {
-		ballast := make([]byte, mib<<20)
+		ballast, err := unix.Mmap(-1, 0, mib<<20+1, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+		if err != nil {
+			fmt.Println(err)
+			return 1
+		}
 		_, _ = mathrand.NewChaCha8([32]byte{}).Read(ballast)
-		defer runtime.KeepAlive(ballast)
 	}
 	if _, err := unix.Mmap(-1, 0, podReserved, unix.PROT_NONE, unix.MAP_PRIVATE|unix.MAP_ANON); err != nil {
 		fmt.Println(err)

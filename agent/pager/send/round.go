@@ -61,7 +61,7 @@ func (s *Sender) Final(ctx context.Context) (Round, batch.Sum, error) {
 		if err := t.finish(); err != nil {
 			return err
 		}
-		return t.tellSum()
+		return t.tellLast(scan)
 	})
 	return round, s.sum, err
 }
@@ -97,7 +97,7 @@ func (s *Sender) Absent(ctx context.Context) (Round, batch.Sum, error) {
 		if err != nil {
 			return err
 		}
-		return t.tellSum()
+		return t.tellLast(scan)
 	})
 	return round, s.sum, err
 }

@@ -76,6 +76,24 @@ func requireEqual(t *testing.T, p *pod, m *target) {
 	}
 }
 
+// forgetful is a pod whose scans count pages that they don't give.
+type forgetful struct{ *pod }
+
+func (f forgetful) Scan(ctx context.Context) (pager.Scan, error) {
+	scan, err := f.pod.Scan(ctx)
+	scan.Written = scan.Written[1:]
+	return scan, err
+}
+
+func TestPagesThatNoRoundHasSentAreMissed(t *testing.T) {
+	p := newPod(1, true)
+	p.frozen = true
+	s, err := send.New(forgetful{p}, io.Discard, send.Options{})
+	require.NoError(t, err)
+	_, _, err = s.Final(t.Context())
+	require.ErrorContains(t, err, "the pod has 12 pages, and 8 were sent")
+}
+
 func TestTheTargetHasTheMemoryOfTheFreeze(t *testing.T) {
 	var all send.Round
 	seeds := uint64(6)

@@ -75,3 +75,12 @@ func (t *transfer) tellSum() error {
 	defer t.mu.Unlock()
 	return t.encoder.Sum(t.sum)
 }
+
+// tellLast is tellSum of a frozen pod. The table is the work of many rounds, and a page that it lacked would read as zeros: so it is compared with
+// what the last scan has counted.
+func (t *transfer) tellLast(scan pager.Scan) error {
+	if t.sum.Entries != uint64(scan.Present) {
+		return fmt.Errorf("the pod has %d pages, and %d were sent", scan.Present, t.sum.Entries)
+	}
+	return t.tellSum()
+}
