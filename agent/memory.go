@@ -92,6 +92,13 @@ type watched struct {
 	looked func()        // called by each scan when a frozen pod may be dumped
 }
 
+// last readies the scan of a pod that is frozen, and returns what ends that.
+func (w *watched) last(looked func()) (end func()) {
+	w.Stands()
+	w.looked = looked
+	return func() { w.looked = func() {} }
+}
+
 // Scan implements [send.Reader].
 func (w *watched) Scan(ctx context.Context) (pager.Scan, error) {
 	begun := time.Now()
@@ -148,16 +155,14 @@ func (l *leaving) Lift() (again func()) { return l.slowed.lift() }
 
 // Final implements [migrate.Memory].
 func (l *leaving) Final(ctx context.Context, looked func()) (migrate.Sum, error) {
-	l.watch.looked = looked
-	defer func() { l.watch.looked = func() {} }()
+	defer l.watch.last(looked)()
 	_, sum, err := l.sender.Final(ctx)
 	return migrate.Sum{Entries: sum.Entries, Digest: [2]uint64{sum.Hi, sum.Lo}}, err
 }
 
 // Absent implements [migrate.Memory].
 func (l *leaving) Absent(ctx context.Context, looked func()) (migrate.Sum, int64, error) {
-	l.watch.looked = looked
-	defer func() { l.watch.looked = func() {} }()
+	defer l.watch.last(looked)()
 	r, sum, err := l.sender.Absent(ctx)
 	return migrate.Sum{Entries: sum.Entries, Digest: [2]uint64{sum.Hi, sum.Lo}}, int64(r.Absent), err
 }

@@ -50,7 +50,7 @@ type Departure struct {
 	cutPages   context.CancelFunc
 	memory     Memory        // nil in stop-copy
 	rest       *task[*Sum]   // what is left of the memory at the freeze is sent
-	looked     chan struct{} // closed when CRIU may look at the memory of the frozen pod
+	looked     chan struct{} // closed when CRIU may change the memory of the frozen pod
 	images     *task[[]File] // each is sent as soon as it is whole
 	behind     bool          // it follows the pod
 	cutover    Cutover

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -56,7 +55,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	return nil
 }
 
-// sendRest sends what is left of the memory when the pod is frozen, beside the dump. d.looked is closed when CRIU may look at that memory.
+// sendRest sends what is left of the memory when the pod is frozen, beside the dump. d.looked is closed when CRIU may change that memory.
 func (d *Departure) sendRest(ctx context.Context) (*Sum, error) {
 	if d.memory == nil {
 		close(d.looked)
@@ -134,14 +133,9 @@ func (d *Departure) dumpAndSend(life context.Context) (m Manifest, err error) {
 	return m, nil
 }
 
-// runDump has CRIU dump the pod, as soon as it may look at its memory. packed is called when all of it was sent that isn't an
+// runDump has CRIU dump the pod: it seizes the processes beside the last look at their memory, and waits for that before it changes any. packed is called when all of it was sent that isn't an
 // image. ctx ends when final does, or by fail; life later.
 func (d *Departure) runDump(life, ctx context.Context, fail func(error), packed func()) error {
-	select {
-	case <-d.looked:
-	case <-ctx.Done():
-		return errors.Join(context.Cause(ctx), d.dump.Cancel())
-	}
 	run, stop := context.WithCancel(life)
 	defer stop()
 	var all atomic.Bool
@@ -153,7 +147,15 @@ func (d *Departure) runDump(life, ctx context.Context, fail func(error), packed 
 	files := d.beginLastFiles(life, ctx, fail)
 	err := d.dump.Run(run, func() error {
 		d.pass(ctx, seized)
-		return d.cutover.ShutEgress()
+		if err := d.cutover.ShutEgress(); err != nil {
+			return err
+		}
+		select {
+		case <-d.looked:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}, func() error {
 		d.pass(ctx, dumped)
 		if err := d.finishLastFiles(ctx, files); err != nil {

@@ -75,7 +75,7 @@ type Memory interface {
 	// Lift takes it off until again is called: a pod that has used up its time can't even come to stand still.
 	Lift() (again func())
 	// Final sends the rest of the pod, which is frozen, and lifts the throttle. looked is called as soon as its processes' own memory was looked
-	// through: before, CRIU must not change it.
+	// through: before, CRIU may seize them, but must not change it.
 	Final(ctx context.Context, looked func()) (Sum, error)
 	// Absent is Final that names the pages of the rest without their content, and says how many they are: the target asks for them
 	// when the pod runs there. The frozen copy is needed until then.

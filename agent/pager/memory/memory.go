@@ -66,7 +66,8 @@ type Memory struct {
 	pause      func(context.Context) (bool, error)
 	spare      func() int64
 	looked     func()
-	least      int // pages from which on it pays
+	least      int         // pages from which on it pays
+	stands     atomic.Bool // see Stands
 
 	mu      sync.RWMutex // held to read while the spaces are in use, to write while they are changed
 	spaces  map[pager.Space]*space

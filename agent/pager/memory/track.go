@@ -86,10 +86,11 @@ const attempts = 3
 // track has the spaces tracked that are not and can be. What can't be is given as unknown.
 func (r *round) track() {
 	m := r.memory
+	stands := m.stands.Swap(false)
 	if m.method == nil || !m.tracked {
 		return
 	}
-	if r.frozen = m.frozen(); r.frozen { // no process of a frozen pod can make a system call
+	if r.frozen = stands || m.frozen(); r.frozen { // no process of a frozen pod can make a system call
 		return
 	}
 	var untracked []*space
@@ -125,6 +126,9 @@ func (m *Memory) Watch() {
 	defer m.mu.Unlock()
 	m.tracked = true
 }
+
+// Stands says that the pod stands still for all of the next scan, whatever its cgroups tell: CRIU thaws them when it holds the processes.
+func (m *Memory) Stands() { m.stands.Store(true) }
 
 // frozen tells whether a container is: files of cgroup v1 and of v2.
 func (m *Memory) frozen() bool {
