@@ -28,8 +28,15 @@ func (c *Counts) Of(s Slot) int {
 func (c *Counts) Add(s Slot) {
 	if c.bytes[s] < math.MaxUint8 {
 		c.bytes[s]++
-		return
+	} else {
+		c.addMore(s)
 	}
+}
+
+// addMore is apart so that Add is inlined: it is called for each page of a pod that stands still.
+//
+//go:noinline
+func (c *Counts) addMore(s Slot) {
 	if c.more == nil {
 		c.more = map[Slot]uint32{}
 	}

@@ -50,7 +50,9 @@ func (p *process) answer(s *space, addr uint64) {
 		if known {
 			p.state.Filled++
 			s.view.Drop(addr, 1)
-			s.near = pager.Run{Space: s.name, Start: addr &^ (around - 1), Pages: around / pager.PageSize}
+			if !p.backlog.lasts(p.state.Begun != 0) || p.backlog.again(addr) {
+				s.near = pager.Run{Space: s.name, Start: addr &^ (around - 1), Pages: around / pager.PageSize}
+			}
 		}
 	case errors.Is(err, unix.EEXIST):
 		if known {

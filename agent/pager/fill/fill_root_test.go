@@ -26,6 +26,18 @@ func TestAnswersFaults(t *testing.T) {
 	wait(t, p)
 }
 
+func TestForgetsWhatIsNotLazy(t *testing.T) {
+	v := startVictim(t, "idle", 2*maxCheck+16)
+	set := newSetting(t, v.base, v.pages, v.pages)
+	p := startPager(t, set)
+	v.restore(set.work)
+	require.Eventually(t, func() bool { return progress(t, p).Left == v.pages/16*15 }, within, time.Millisecond)
+	require.Zero(t, progress(t, p).Filled)
+	require.NoError(t, p.Begin(t.Context()))
+	wait(t, p)
+	v.end()
+}
+
 func TestFillsInWhatNobodyAskedFor(t *testing.T) {
 	v := startVictim(t, "idle", 5000)
 	set := newSetting(t, v.base, v.pages, v.pages)

@@ -38,8 +38,10 @@ type process struct {
 	clients    []int     // that want to know of faults
 	held       []int     // that wait for the end
 	short      time.Time // until when nothing is filled in, as memory is short
-	refused    bool      // an event is to be read before anything can be filled in
-	crowded    bool      // events aren't read, as there is no room for another space
+	backlog    backlog
+	yielding   bool // to that: nothing is filled in but what is near a fault
+	refused    bool // an event is to be read before anything can be filled in
+	crowded    bool // events aren't read, as there is no room for another space
 	cancelled  bool
 	failed     string
 	unreadable []byte // memory that not even the kernel can read
@@ -124,6 +126,8 @@ func (p *process) patience() int {
 		return 1
 	case time.Now().Before(p.short):
 		return 10
+	case p.idle() && p.yielding:
+		return int(lull.Milliseconds())
 	case p.idle() && p.state.Quick > 0:
 		return int(longEnough.Milliseconds())
 	case p.idle():

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -73,7 +74,7 @@ func (p *process) obey(r request) error {
 	switch r.Op {
 	case opProgress:
 	case opBegin:
-		p.state.Begun = 1
+		p.state.Begun, p.backlog.begun = 1, time.Now()
 	case opArrived:
 		p.arrived(r.Pages)
 		p.recheck()

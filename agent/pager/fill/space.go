@@ -20,13 +20,13 @@ type space struct {
 	name  pager.Space // of the process that was restored, also for those that it has forked
 	child bool        // it was forked since
 
-	next   uint64      // address behind what was filled in last
-	near   pager.Run   // what is around the page that was last asked for: it comes first
-	limit  int         // pages that are filled in at once
-	blank  bool        // nothing of what is missing is in the store, but for what has come
-	come   []pager.Run // what has arrived since
-	known  uint64      // address up to which it is known which pages are lazy
-	absent uint64      // the first address from known on whose page is absent from the store
+	next  uint64      // address behind what was filled in last
+	near  pager.Run   // what is around the page that was last asked for: it comes first
+	limit int         // pages that are filled in at once
+	blank bool        // nothing of what is missing is in the store, but for what has come
+	come  []pager.Run // what has arrived since
+	known uint64      // address up to which it is known which pages are lazy
+	asks  int         // of how many that is asked next
 }
 
 // adopt serves a space from now on. What it is stands in the state when it returns.
@@ -153,6 +153,7 @@ func (p *process) do(s *space) error {
 	switch m.Event {
 	case eventFault:
 		p.state.Faults++
+		p.backlog.faulted = time.Now()
 		p.answer(s, m.Args[1]&^uint64(pager.PageSize-1))
 		return nil
 	case eventFork:

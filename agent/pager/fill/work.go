@@ -14,9 +14,6 @@ import (
 const (
 	// maxChunk is how many pages are filled in at once: so long a fault may have to wait.
 	maxChunk = 32
-	// maxCheck is of how many pages it is found out at once whether they are lazy: mostly a single question. If the store has them in
-	// disorder, to gather so many takes a millisecond.
-	maxCheck = 16 << 10
 	// punchEvery is after how many pages memory of the store is given back.
 	punchEvery = 128
 )
@@ -38,7 +35,7 @@ func (p *process) busy(s *space) bool {
 	if p.allRestored() && s.known != allKnown {
 		return true
 	}
-	return p.mayFill() && (!s.blank || len(s.come) > 0 || s.near.Pages > 0)
+	return p.mayFill() && (s.near.Pages > 0 || !p.yielding && (!s.blank || len(s.come) > 0))
 }
 
 // mayFill says whether to fill in what nobody has asked for. Before the pod is known to run only so much: should it never run, the memory was
@@ -49,7 +46,7 @@ func (p *process) mayFill() bool {
 
 // work does one piece of what nobody waits for.
 func (p *process) work() {
-	p.refused = false
+	p.refused, p.yielding = false, p.backlog.pressing(p.state.Begun != 0)
 	if p.store == nil || time.Now().Before(p.short) {
 		return
 	}
@@ -57,6 +54,8 @@ func (p *process) work() {
 	case s == nil:
 	case s.known != allKnown && p.allRestored():
 		p.check(s)
+	case p.yielding && !s.lacks(s.near):
+		s.near = pager.Run{}
 	default:
 		p.fill(s)
 	}
@@ -145,6 +144,12 @@ func (s *space) piece() (store.Piece, bool) {
 	return store.Piece{}, false
 }
 
+// lacks says whether something of a run can be filled in.
+func (s *space) lacks(r pager.Run) bool {
+	_, ok := s.first(r)
+	return ok
+}
+
 // first is what of a run is filled in next.
 func (s *space) first(r pager.Run) (store.Piece, bool) {
 	if r.Pages == 0 {
@@ -186,65 +191,6 @@ func (p *process) filled(s *space) {
 		s.next = 0 // what was left out
 	default:
 		s.blank = true // until something arrives
-	}
-}
-
-// allKnown is above all addresses.
-const allKnown = ^uint64(0)
-
-// check finds out of some pages whether they are lazy. The store knows more: pages of shared memory, of files, of stacks. CRIU
-// has restored those, and nobody will ask for them; but a lazy mapping could grow over their place once they are gone, and nobody
-// would tell of that.
-func (p *process) check(s *space) {
-	start, pages := s.run(p.store.Absent() > 0)
-	if pages == 0 {
-		s.known = allKnown
-		return
-	}
-	s.known = start + uint64(pages)*pager.PageSize
-	p.judge(s, start, pages)
-}
-
-// run is the next run of pages, in the store or absent from it, of which it isn't known whether they are lazy.
-func (s *space) run(absent bool) (uint64, int) {
-	if s.known == 0 || s.known > s.absent {
-		s.absent = allKnown
-		if piece, ok := s.view.NextAbsent(s.known, 1); absent && ok {
-			s.absent = piece.Start
-		}
-	}
-	piece, ok := s.view.Next(s.known, maxCheck)
-	if s.absent != allKnown && (!ok || s.absent < piece.Start) {
-		return s.absent, 1
-	}
-	if !ok {
-		return 0, 0
-	}
-	pages := piece.Pages
-	for pages < maxCheck {
-		end := piece.Start + uint64(pages)*pager.PageSize
-		more, ok := s.view.Next(end, maxCheck-pages)
-		if !ok || more.Start != end {
-			break
-		}
-		pages += more.Pages
-	}
-	return piece.Start, pages
-}
-
-// judge forgets those of the pages that aren't lazy.
-func (p *process) judge(s *space, start uint64, pages int) {
-	err := s.fd.probe(start, pages*pager.PageSize, p.unreadable)
-	if !errors.Is(err, unix.ENOENT) {
-		return // lazy; or it can't be told now, and whoever fills them in will see
-	}
-	if pages > 1 {
-		p.judge(s, start, pages/2)
-		p.judge(s, start+uint64(pages/2)*pager.PageSize, pages-pages/2)
-		return
-	}
-	if errors.Is(s.fd.probe(start, pager.PageSize, p.unreadable), unix.ENOENT) { // see fill
-		s.view.Drop(start, 1)
 	}
 }
 

@@ -9,12 +9,13 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// eachOwed calls f with the slot of each page that the view owes. The caller holds changing.
-func (v *View) eachOwed(f func(pager.Slot)) {
+// countOwed counts each page that the view owes as one that has its slot. The caller holds changing.
+func (v *View) countOwed(refs *pager.Counts) {
+	gone, base := v.bits()
 	for _, r := range v.runs {
-		for entry := r.First; entry < r.First+r.Pages; entry++ {
-			if !v.isGone(entry) {
-				f(v.store.table.entries[entry])
+		for i, slot := range v.store.table.entries[r.First : r.First+r.Pages] {
+			if !gone.get(r.First + uint32(i) - base) {
+				refs.Add(slot)
 			}
 		}
 	}
@@ -29,7 +30,7 @@ func (s *Sealed) count() {
 	s.refs = &pager.Counts{}
 	s.refs.Grow(int(slots))
 	for _, v := range s.views {
-		v.eachOwed(s.refs.Add)
+		v.countOwed(s.refs)
 	}
 	for slot := range slots {
 		if s.refs.Of(slot) == 0 {

@@ -91,16 +91,26 @@ func (v *View) Lookup(addr uint64) (pager.Slot, bool) {
 }
 
 // Next is the first run of pages at or behind addr that the view owes and whose content is there, at most limit pages of it.
-func (v *View) Next(addr uint64, limit int) (Piece, bool) { return v.search(addr, limit, true) }
+func (v *View) Next(addr uint64, limit int) (Piece, bool) {
+	return v.search(addr, limit, v.store.Present)
+}
 
 // NextAbsent is Next for pages whose content isn't there.
-func (v *View) NextAbsent(addr uint64, limit int) (Piece, bool) { return v.search(addr, limit, false) }
+func (v *View) NextAbsent(addr uint64, limit int) (Piece, bool) {
+	return v.search(addr, limit, func(slot pager.Slot) bool { return !v.store.Present(slot) })
+}
 
-func (v *View) search(addr uint64, limit int, present bool) (Piece, bool) {
+// NextOwed is the first page at or behind addr that the view owes, whether its content is there or not.
+func (v *View) NextOwed(addr uint64) (uint64, bool) {
+	piece, ok := v.search(addr, 1, func(pager.Slot) bool { return true })
+	return piece.Start, ok
+}
+
+func (v *View) search(addr uint64, limit int, pick func(pager.Slot) bool) (Piece, bool) {
 	v.store.mu.RLock()
 	defer v.store.mu.RUnlock()
 	wanted := func(entry uint32) bool {
-		return !v.isGone(entry) && v.store.Present(v.store.table.entries[entry]) == present
+		return !v.isGone(entry) && pick(v.store.table.entries[entry])
 	}
 	for _, r := range v.runs[v.find(addr):] {
 		var i uint32

@@ -39,7 +39,7 @@ func (v *View) Fork() (*View, error) {
 	}
 	child.left.Store(v.left.Load())
 	if s.refs != nil {
-		child.eachOwed(s.refs.Add)
+		child.countOwed(s.refs)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
