@@ -27,6 +27,7 @@ import (
 //	upper      call{move}             body              answer
 //	pages      call{move}             memory, to the end of the stream  answer
 //	images     call{move}             (image, body)...  end  answer
+//	ready      call{move}             answer
 //	take over  call{move, manifest}   milestone...      answer
 //
 // Layer, upper, pages and standby are streams as package lasting has them: each connection of one begins with the same call.
@@ -72,6 +73,7 @@ const (
 	frameFiles
 	frameStandby
 	frameArrived
+	frameReady
 )
 
 const (

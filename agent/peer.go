@@ -259,6 +259,14 @@ func (p peer) Hurry(ctx context.Context) error {
 	return nil
 }
 
+// Ready implements [migrate.Target].
+func (p peer) Ready(ctx context.Context, plan migrate.Plan) error {
+	if _, err := p.ask(ctx, frameReady, call{Move: plan.ID}); lost(err) || errors.Is(err, migrate.ErrStopped) {
+		return err
+	}
+	return ctx.Err() // an older release doesn't know the call
+}
+
 // Away implements [migrate.Target].
 func (p peer) Away() time.Duration { return p.link.down() }
 

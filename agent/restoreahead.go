@@ -20,6 +20,10 @@ import (
 // readyWithin bounds how long a move waits for what is started ahead: without it the pod stands still for that much longer.
 const readyWithin = 5 * time.Second
 
+// beginWithin bounds how long a source waits for CRIU to start here, before it freezes the pod all the same: a container that has ended there sends
+// no first image.
+const beginWithin = 500 * time.Millisecond
+
 // ahead are the restores that wait for their checkpoints, by move.
 type ahead struct {
 	mu   sync.Mutex
@@ -30,6 +34,7 @@ type ahead struct {
 type aheadRestore struct {
 	pod   pod.Restore
 	parts []*criu.Ready // one for each of its containers
+	begun chan struct{} // gets one for each whose CRIU was started, or tried to be
 }
 
 func newAhead() *ahead { return &ahead{open: map[string]*aheadRestore{}} }
@@ -51,6 +56,13 @@ func (a *ahead) put(move string, r *aheadRestore) {
 	a.open[move] = r
 }
 
+// of returns the restore of a move, nil if there is none.
+func (a *ahead) of(move string) *aheadRestore {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.open[move]
+}
+
 // take returns the restore of a move, nil if there is none, which is then nobody else's.
 func (a *ahead) take(move string) *aheadRestore {
 	a.mu.Lock()
@@ -62,9 +74,7 @@ func (a *ahead) take(move string) *aheadRestore {
 
 // begin starts CRIU for a container, of which a first image has come.
 func (a *ahead) begin(ctx context.Context, move, container string) error {
-	a.mu.Lock()
-	r := a.open[move]
-	a.mu.Unlock()
+	r := a.of(move)
 	if r == nil {
 		return nil
 	}
@@ -72,10 +82,31 @@ func (a *ahead) begin(ctx context.Context, move, container string) error {
 	defer cancel()
 	for i, c := range r.pod.Containers {
 		if c.Name == container {
-			return r.parts[i].Begin(ctx)
+			err := r.parts[i].Begin(ctx)
+			select {
+			case r.begun <- struct{}{}:
+			default:
+			}
+			return err
 		}
 	}
 	return nil
+}
+
+// Ready implements [migrate.Destination].
+func (d destination) Ready(ctx context.Context, p migrate.Plan) {
+	r := d.ahead.of(p.ID)
+	if r == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, beginWithin)
+	defer cancel()
+	for range r.parts {
+		select {
+		case <-r.begun:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // cancel ends what waits for the checkpoint of a move. Idempotent.
@@ -156,7 +187,7 @@ func (d destination) readyRestore(ctx context.Context, p migrate.Plan) (out *ahe
 	if err := writeOrder(work, r); err != nil {
 		return nil, err
 	}
-	out = &aheadRestore{pod: r}
+	out = &aheadRestore{pod: r, begun: make(chan struct{}, len(r.Containers))}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.dropAhead(context.WithoutCancel(ctx), p, out))

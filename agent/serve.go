@@ -148,6 +148,8 @@ func (s moveServer) do(ctx context.Context, conn *transport.Conn, t wire.Type, c
 		return s.arrivals.Prepare(ctx, peer, *c.Plan)
 	case frameImages:
 		return s.images(ctx, conn, c.Move)
+	case frameReady:
+		return s.arrivals.Ready(ctx, peer, c.Move)
 	case frameTakeOver:
 		if c.Manifest == nil {
 			return errors.New("a take-over without a manifest")

@@ -148,6 +148,8 @@ func (h *memoryHost) Receive(ctx context.Context, from string, r io.ReadCloser) 
 func (h *memoryHost) Describe(ctx context.Context, from, standby string, w io.Writer) error {
 	return h.keeper.Describe(ctx, from, standby, w)
 }
+func (h *memoryHost) Ready(context.Context, migrate.Plan) {}
+
 func (h *memoryHost) Seal(context.Context, migrate.Plan, migrate.Sum) error {
 	h.note("seal")
 	return nil

@@ -29,10 +29,13 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if d.dump, err = d.source.Dump(ctx, d.plan); err != nil {
 		return err
 	}
+	d.images = begin(ctx, d.sendImages) // the first are there while the pod still runs: by them the target starts CRIU
+	if err := d.target.Ready(ctx, d.plan); err != nil {
+		return err
+	}
 	if err := d.trail(ctx); err != nil {
 		return err
 	}
-	d.images = begin(ctx, d.sendImages) // the first are there while the pod still runs: by them the target starts CRIU
 	if err := d.cutover.FinishHandshakes(ctx); err != nil {
 		return err
 	}

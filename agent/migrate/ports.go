@@ -126,6 +126,8 @@ type Target interface {
 	SendPages(ctx context.Context, p Plan) (io.WriteCloser, error)
 	// SendImages opens the stream of checkpoint images.
 	SendImages(ctx context.Context, p Plan) (ImageWriter, error)
+	// Ready returns when the target has started what the first images let it, or has had its time for that. It fails only with the link.
+	Ready(ctx context.Context, p Plan) error
 	// Restore tells the target what to wait for; then it goes on by itself.
 	Restore(ctx context.Context, p Plan, m Manifest) (Milestones, error)
 	// Hurry returns when the target is in reach, for which it waits as well. From then on all that breaks with the link fails: the
@@ -168,6 +170,8 @@ type Destination interface {
 	Seal(ctx context.Context, p Plan, s Sum) error
 	// Image receives a checkpoint image; see Image for its name. If pages were sent, r is what is not among them.
 	Image(ctx context.Context, p Plan, name string, r io.Reader) (File, error)
+	// Ready waits, for a short while at most, until all that can be started before the pod stands still waits for its images.
+	Ready(ctx context.Context, p Plan)
 	// Restore starts CRIU on what has arrived.
 	Restore(ctx context.Context, p Plan) (Restore, error)
 	// Release lets the held packets go to the pod, which runs, and makes the pod this node's own. The error is ErrBereft if memory that

@@ -128,6 +128,15 @@ func (a *Arrivals) Image(ctx context.Context, peer, id, name string, r io.ReadCl
 	return nil
 }
 
+// Ready is [Destination.Ready].
+func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
+	x, err := a.find(peer, id)
+	if err == nil {
+		a.dest.Ready(ctx, x.plan)
+	}
+	return err
+}
+
 // Lost says that a stream to an arrival has broken, between what it brought: a take-over that waits for more of it
 // need not wait longer.
 func (a *Arrivals) Lost(peer, id string, why error) {

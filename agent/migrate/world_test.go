@@ -431,6 +431,10 @@ func (p peer) SendUpper(ctx context.Context, plan Plan, after int, write func(io
 	return func() error { return nil }, err
 }
 
+func (p peer) Ready(ctx context.Context, plan Plan) error {
+	return p.serve("ready", func(a *Arrivals) error { return a.Ready(ctx, plan.Source, plan.ID) })
+}
+
 func (p peer) SendImages(_ context.Context, plan Plan) (ImageWriter, error) {
 	return images{p, plan}, p.at("call images", func() error { return nil })
 }
@@ -519,6 +523,8 @@ func (d destination) Image(_ context.Context, _ Plan, name string, r io.Reader) 
 	content, err := io.ReadAll(r)
 	return fileOf(name, content), errors.Join(err, d.at("receive image", func() error { d.host.images = true; return nil }))
 }
+
+func (d destination) Ready(context.Context, Plan) {}
 
 func drained(r io.Reader) error {
 	_, err := io.Copy(io.Discard, r)
