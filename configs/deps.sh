@@ -87,6 +87,8 @@ mmdebstrap mmdebstrap   it makes the root file systems of the demo and the tests
 ip        iproute2      the tests and people look at the network with it
 nft       nftables      CRIU locks the network with its library; doctor and tests look at the tables
 git       git           the version of the build is read from it
+mkfs.ext4 e2fsprogs     it makes the disks of the lab and of the tests
+mkfs.xfs  xfsprogs      the tests want a file system whose files can share blocks
 gcc       gcc           the race detector of go test needs a C compiler
 '
 programs_hosts='
