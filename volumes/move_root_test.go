@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -28,6 +29,8 @@ func systemTar(t testing.TB, dir string) []byte {
 	return out.Bytes()
 }
 
+var socketLine = regexp.MustCompile(`^mode 14\d{4} `)
+
 func TestLoadKeepsEverythingThatTarKeeps(t *testing.T) {
 	needRoot(t)
 	for seed := range uint64(10) {
@@ -44,7 +47,7 @@ func TestLoadKeepsEverythingThatTarKeeps(t *testing.T) {
 		for name, line := range wanted {
 			// What tar leaves out: sockets, and that other files than regular ones have several names.
 			switch {
-			case strings.HasPrefix(line, "mode 14"):
+			case socketLine.MatchString(line):
 				delete(wanted, name)
 			case !strings.Contains(line, " content "):
 				wanted[name], _, _ = strings.Cut(line, " linked")
