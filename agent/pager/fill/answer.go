@@ -27,6 +27,7 @@ type waiting struct {
 
 // around is what is filled in next when a page was asked for: who needs that will soon need its neighbours, and each that is there by then
 // saves two switches between processes. The kernel does the same for mapped files, with as much (fault_around_bytes, mm/memory.c).
+// While the pod has a [backlog] that takes a second fault there.
 const around = 64 << 10
 
 // outOfMemory is how long to wait when there is none.

@@ -20,7 +20,7 @@ const (
 // stacks. CRIU has restored those, and nobody will ask for them; but a lazy mapping could grow over their place once they are gone, and nobody
 // would tell of that.
 //
-// The kernel says whether a range is within one lazy mapping. So the questions go by how many mappings there are, not by the gaps within them.
+// The kernel says whether a range is within one lazy mapping. So those cost a few questions each, whatever gaps they have; a page that isn't lazy, two.
 func (p *process) check(s *space) {
 	for range checks {
 		start, ok := s.view.NextOwed(s.known)

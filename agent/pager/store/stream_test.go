@@ -179,7 +179,7 @@ func TestSenderAndStore(t *testing.T) {
 func pull(t *testing.T, o *Sealed, p *pod) {
 	for _, space := range o.Spaces() {
 		for {
-			piece, ok := o.View(space).NextAbsent(0, 16)
+			piece, ok := o.View(space).nextAbsent(0, 16)
 			if !ok {
 				break
 			}

@@ -95,11 +95,6 @@ func (v *View) Next(addr uint64, limit int) (Piece, bool) {
 	return v.search(addr, limit, v.store.Present)
 }
 
-// NextAbsent is Next for pages whose content isn't there.
-func (v *View) NextAbsent(addr uint64, limit int) (Piece, bool) {
-	return v.search(addr, limit, func(slot pager.Slot) bool { return !v.store.Present(slot) })
-}
-
 // NextOwed is the first page at or behind addr that the view owes, whether its content is there or not.
 func (v *View) NextOwed(addr uint64) (uint64, bool) {
 	piece, ok := v.search(addr, 1, func(pager.Slot) bool { return true })

@@ -158,7 +158,7 @@ func TestAbsentPagesArrive(t *testing.T) {
 	filler := open(t, agent.dir)
 	require.Equal(t, 3, filler.Absent())
 	v := filler.View(web)
-	piece, ok := v.NextAbsent(0, 64)
+	piece, ok := v.nextAbsent(0, 64)
 	require.True(t, ok)
 	require.Equal(t, Piece{Start: 0x2000, Slot: 2, Pages: 3}, piece)
 	piece, ok = v.Next(0, 64)
@@ -179,11 +179,16 @@ func TestAbsentPagesArrive(t *testing.T) {
 
 	// An agent that was restarted goes on.
 	agent = open(t, agent.dir)
-	piece, ok = agent.View(web).NextAbsent(0, 64)
+	piece, ok = agent.View(web).nextAbsent(0, 64)
 	require.True(t, ok)
 	require.Equal(t, Piece{Start: 0x4000, Slot: 4, Pages: 1}, piece)
 	require.NoError(t, agent.Put(web, 0x4000, append(page('d'), page('e')...)))
 	require.Zero(t, filler.Absent())
-	_, ok = v.NextAbsent(0, 64)
+	_, ok = v.nextAbsent(0, 64)
 	require.False(t, ok)
+}
+
+// nextAbsent is Next for pages whose content isn't there.
+func (v *View) nextAbsent(addr uint64, limit int) (Piece, bool) {
+	return v.search(addr, limit, func(slot pager.Slot) bool { return !v.store.Present(slot) })
 }
