@@ -26,7 +26,7 @@ func (l *leaving) checkAddedIn(i migrate.Image) error {
 	return l.checkAdded(path.Clean(container), pid, found)
 }
 
-// checkAdded makes sure that CRIU has left no page of a process out of the images that is not sent either, unless it is zero.
+// checkAdded makes sure that of the pages which CRIU lists and leaves out of the images each is sent, unless it is zero.
 func (l *leaving) checkAdded(container string, pid int, found []criu.Extent) error {
 	space := pager.Space{Container: container, Pid: pid}
 	return l.watch.CheckAdded(space, func(yield func(pager.Run) bool) {
@@ -42,7 +42,7 @@ func (l *leaving) checkAdded(container string, pid int, found []criu.Extent) err
 const hugePage = 2 << 20
 
 // checkLazy makes sure that what CRIU has left out of the images is in the store: what isn't there would read as zeros. Of large mappings it lists
-// nothing; there the source has counted.
+// nothing: there the scan is trusted, which the tests of package memory compare with CRIU.
 func (d destination) checkLazy(p migrate.Plan, containers []string) error {
 	s, err := store.Open(d.pagers.dir(p.Pod.UID))
 	if err != nil {

@@ -91,7 +91,7 @@ func (g *pagedLog) last(ctx context.Context) (rest func() error, err error) {
 	}
 }
 
-// check makes sure that what the dump of the pod, which is still frozen, has left out of its images is in the generation.
+// check makes sure that what the dump of the pod, which is still frozen, lists and has left out of its images is in the generation.
 func (g *pagedLog) check(images string) error {
 	for _, c := range g.of {
 		err := criu.Pagemaps(filepath.Join(images, c.Name), func(pid int, found []criu.Extent) error { return g.memory.checkAdded(c.Name, pid, found) })

@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/batch"
 	"github.com/drover-mesh/drover/agent/pager/store"
+	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -174,6 +175,9 @@ func (d destination) Image(ctx context.Context, p migrate.Plan, name string, r i
 	size, digest, err := d.unpack(ctx, p, &sparing{file: f, spare: spare}, r)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return migrate.File{}, err
+	}
+	if record := (pod.Record{}); name == recordImage && readJSON(f.Name(), &record) == nil { // else the restore says so
+		d.ahead.expect(p.ID, record)
 	}
 	if container, file := path.Split(name); file == criu.FirstImage {
 		if err := d.ahead.begin(ctx, p.ID, path.Clean(container)); err != nil { // what can't be used is started again

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,8 +21,7 @@ import (
 // readyWithin bounds how long a move waits for what is started ahead: without it the pod stands still for that much longer.
 const readyWithin = 5 * time.Second
 
-// beginWithin bounds how long a source waits for CRIU to start here, before it freezes the pod all the same: a container that has ended there sends
-// no first image.
+// beginWithin bounds how long a source waits for CRIU to start here, before it freezes the pod all the same.
 const beginWithin = 500 * time.Millisecond
 
 // ahead are the restores that wait for their checkpoints, by move.
@@ -34,7 +34,7 @@ type ahead struct {
 type aheadRestore struct {
 	pod   pod.Restore
 	parts []*criu.Ready // one for each of its containers
-	begun chan struct{} // gets one for each whose CRIU was started, or tried to be
+	begun chan struct{} // gets one for each whose CRIU was started, or won't be
 }
 
 func newAhead() *ahead { return &ahead{open: map[string]*aheadRestore{}} }
@@ -82,15 +82,32 @@ func (a *ahead) begin(ctx context.Context, move, container string) error {
 	defer cancel()
 	for i, c := range r.pod.Containers {
 		if c.Name == container {
-			err := r.parts[i].Begin(ctx)
-			select {
-			case r.begun <- struct{}{}:
-			default:
-			}
-			return err
+			defer r.done()
+			return r.parts[i].Begin(ctx)
 		}
 	}
 	return nil
+}
+
+// expect notes which containers are dumped: of the others no first image comes.
+func (a *ahead) expect(move string, record pod.Record) {
+	r := a.of(move)
+	if r == nil {
+		return
+	}
+	for _, c := range r.pod.Containers {
+		if !slices.ContainsFunc(record.Containers, func(of pod.ContainerRecord) bool { return of.Name == c.Name && of.Live }) {
+			r.done()
+		}
+	}
+}
+
+// done says that one part less is to be waited for.
+func (r *aheadRestore) done() {
+	select {
+	case r.begun <- struct{}{}:
+	default:
+	}
 }
 
 // Ready implements [migrate.Destination].

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/migrate/decide"
@@ -44,6 +45,7 @@ type arrival struct {
 	cut     context.CancelFunc
 	ended   chan struct{} // closed when nothing is left of it to do
 	earlier bool          // an earlier agent has begun it
+	readied atomic.Bool   // the source was told that it may freeze the pod
 
 	news  sync.Mutex
 	takes bool            // what the source sends is taken

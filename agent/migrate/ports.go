@@ -126,7 +126,7 @@ type Target interface {
 	SendPages(ctx context.Context, p Plan) (io.WriteCloser, error)
 	// SendImages opens the stream of checkpoint images.
 	SendImages(ctx context.Context, p Plan) (ImageWriter, error)
-	// Ready returns when the target has started what the first images let it, or has had its time for that. It fails only with the link.
+	// Ready returns when the target has started what the first images let it, or has had its time for that. It fails only if the target is gone, or with ctx.
 	Ready(ctx context.Context, p Plan) error
 	// Restore tells the target what to wait for; then it goes on by itself.
 	Restore(ctx context.Context, p Plan, m Manifest) (Milestones, error)

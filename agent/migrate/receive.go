@@ -119,7 +119,9 @@ func (a *Arrivals) Image(ctx context.Context, peer, id, name string, r io.ReadCl
 		return err
 	}
 	defer done()
-	a.reach(x.over, AsTarget, "final")
+	if x.readied.Load() { // those before come while the pod runs
+		a.reach(x.over, AsTarget, "final")
+	}
 	f, err := a.image(ctx, x, name, r)
 	if err != nil {
 		return x.cargo.broke(fmt.Errorf("receiving image %q: %w", name, err))
@@ -133,6 +135,7 @@ func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
 	x, err := a.find(peer, id)
 	if err == nil {
 		a.dest.Ready(ctx, x.plan)
+		x.readied.Store(true)
 	}
 	return err
 }
