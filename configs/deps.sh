@@ -112,7 +112,8 @@ version_of() {
 	nft) nft --version | awk '{print $2; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
-	mke2fs) mke2fs -V 2>&1 | awk '{print $2; exit}' ;;
+	mke2fs | mkfs.ext4) $1 -V 2>&1 | awk '{print $2; exit}' ;;
+	mkfs.xfs) mkfs.xfs -V | awk '{print $3; exit}' ;;
 	cpio | xz) $1 --version | awk '{print $NF; exit}' ;;
 	busybox) busybox | awk '{print $2; exit}' ;;
 	ssh) ssh -V 2>&1 | sed 's/[, ].*//' ;;
