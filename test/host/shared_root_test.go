@@ -28,7 +28,7 @@ func TestSharedMemoryMoves(t *testing.T) {
 	m := take(t)
 	var flags []string
 	for _, kind := range kinds {
-		flags = append(flags, "-rate=500, -in="+kind)
+		flags = append(flags, "-rate=100, -in="+kind)
 	}
 	pod := m.memtouch(t, sharedFill, flags...)
 	var all []*bufio.ReadWriter
