@@ -52,6 +52,7 @@ type Departure struct {
 	rest       *task[*Sum]   // what is left of the memory at the freeze is sent
 	looked     chan struct{} // closed when CRIU may change the memory of the frozen pod
 	images     *task[[]File] // each is sent as soon as it is whole
+	readying   *task[any]    // the target starts CRIU by the first of them
 	behind     bool          // it follows the pod
 	cutover    Cutover
 	dump       Dump
@@ -276,6 +277,9 @@ func (d *Departure) last() string {
 func (d *Departure) close() {
 	if d.warming != nil {
 		d.warming.end()
+	}
+	if d.readying != nil {
+		d.readying.end()
 	}
 	if d.milestones != nil {
 		_ = d.milestones.Close()

@@ -30,7 +30,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 		return err
 	}
 	d.images = begin(ctx, d.sendImages) // the first are there while the pod still runs: by them the target starts CRIU
-	if err := d.target.Ready(ctx, d.plan); err != nil {
+	if err := d.awaitReady(ctx); err != nil {
 		return err
 	}
 	if err := d.trail(ctx); err != nil {
@@ -56,6 +56,16 @@ func (d *Departure) freeze(ctx context.Context) error {
 	d.looked = make(chan struct{})
 	d.rest = begin(ctx, d.sendRest)
 	return nil
+}
+
+// awaitReady lets the pod run on until CRIU has started at the target. Not one whose memory follows it: no round would catch up with what it writes meanwhile.
+func (d *Departure) awaitReady(ctx context.Context) error {
+	d.readying = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.target.Ready(ctx, d.plan) })
+	if d.behind {
+		return nil
+	}
+	_, err := d.readying.wait(ctx)
+	return err
 }
 
 // sendRest sends what is left of the memory when the pod is frozen, beside the dump. d.looked is closed when CRIU may change that memory.
