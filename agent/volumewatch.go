@@ -84,7 +84,7 @@ func (v *volumeWatch) followBlocks(found volumes.Manifest) {
 	v.tried = true
 	var err error
 	if v.blocks, err = writes.Open(v.dir); err != nil {
-		v.log.Info("files that a pod writes are read whole while it stands still, 0.2 s a GiB", "err", err)
+		v.log.Info("files that a pod writes are read whole while it stands still, 0.3 s a GiB", "err", err)
 	}
 }
 
