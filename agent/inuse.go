@@ -66,13 +66,19 @@ type mappedFile struct {
 	path             string // with \012 for a newline, and " (deleted)" if it is
 }
 
-func mappedFiles(pid int) (all []mappedFile, err error) {
-	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	for line := range strings.Lines(string(maps)) { // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
-		about, path, named := strings.Cut(strings.TrimSuffix(line, "\n"), "/")
-		if fields := strings.Fields(about); named && len(fields) >= 5 {
+// mappedFiles lists those of a process. There are hundreds, and a pod stands still meanwhile: so no line makes garbage.
+func mappedFiles(pid int) ([]mappedFile, error) {
+	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	maps := string(data)
+	all := make([]mappedFile, 0, strings.Count(maps, "\n"))
+	for line := range strings.Lines(maps) {
+		var fields [5]string // 7f00-7f01 rw-s 00000000 08:01 42    /var/lib/file
+		for i := range fields {
+			fields[i], line, _ = strings.Cut(line, " ")
+		}
+		if path := strings.TrimLeft(line, " "); strings.HasPrefix(path, "/") {
 			inode, _ := strconv.ParseUint(fields[4], 10, 64) // no file has 0
-			all = append(all, mappedFile{fields[0], fields[1][1] == 'w', fields[1][3] == 's', inode, "/" + path})
+			all = append(all, mappedFile{fields[0], fields[1][1] == 'w', fields[1][3] == 's', inode, strings.TrimSuffix(path, "\n")})
 		}
 	}
 	return all, err

@@ -115,7 +115,7 @@ func (r *round) list(c Container) error {
 	}
 	for _, pid := range pids {
 		s := known[pid]
-		if s != nil && r.over(s) { // by exec, or another process has the number now
+		if s != nil && s.over() { // by exec, or another process has the number now
 			r.end(s)
 			s = nil
 		}
@@ -139,7 +139,7 @@ func (r *round) list(c Container) error {
 // enter makes a new space one of the pod's, in place of one whose number it has inherited.
 func (r *round) enter(s *space) bool {
 	if former := r.memory.spaces[s.id]; former != nil {
-		if !r.over(former) {
+		if !former.over() {
 			return false
 		}
 		r.end(former)
@@ -148,12 +148,6 @@ func (r *round) enter(s *space) bool {
 	s.present = r.memory.rested[s.id]
 	delete(r.memory.rested, s.id)
 	return true
-}
-
-// over tells that an address space is gone.
-func (r *round) over(s *space) bool {
-	mappings, err := r.maps.read(s.maps)
-	return err == nil && len(mappings) == 0
 }
 
 // look finds the pages of a space, and what became of them since the last scan.

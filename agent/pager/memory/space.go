@@ -109,6 +109,13 @@ func (s *space) ended() bool {
 	return err == nil && n == 0
 }
 
+// over tells that its mappings can't be listed any more: it is gone, or the thread is by which it was opened.
+func (s *space) over() bool {
+	var first [1]byte // the kernel describes no more of them than are asked for
+	n, err := unix.Pread(s.maps, first[:], 0)
+	return errors.Is(err, unix.ESRCH) || err == nil && n == 0
+}
+
 // release ends tracking.
 func (s *space) release() error {
 	err := s.tracker.release()
