@@ -111,7 +111,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 			return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{forked}}
 		}
 	}
-	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages, huge: p.HugePages}
+	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages, huge: p.HugePages, forked: p.ForkedPages}
 	if leave.shared, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
 	}
@@ -130,8 +130,8 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	return d, nil
 }
 
-// leftOut says which memory is in no image, as it crosses by pages.
-type leftOut struct{ private, locked, shared, huge bool }
+// leftOut says which memory is in no image, as it crosses by pages; or in that of a parent alone.
+type leftOut struct{ private, locked, shared, huge, forked bool }
 
 // startPart starts CRIU for a container. The watch over its images goes on for life.
 func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, leave leftOut) (*partDump, error) {
@@ -145,7 +145,7 @@ func (s source) startPart(ctx, life context.Context, images, work string, of pod
 	options := criu.DumpOptions{
 		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
-		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared, LeaveHuge: leave.huge,
+		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared, LeaveHuge: leave.huge, LeaveForked: leave.forked,
 		Apart: of.Apart, Flags: s.flags,
 	}
 	if leave.shared {

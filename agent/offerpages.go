@@ -20,7 +20,7 @@ func (d destination) offerPages(ctx context.Context, c *check, p migrate.Plan, f
 		return 0, err
 	}
 	c.offer.SharedPages, c.offer.LockedPages = features.SharedMemory, features.LazyLocked && f.LockedPages
-	c.offer.HugePages = features.SharedMemory && f.HugePages
+	c.offer.HugePages, c.offer.ForkedPages = features.SharedMemory && f.HugePages, features.Forked && f.ForkedPages
 	c.offer.PagedStandbys = c.offer.NoPages == ""
 	if s, err := d.checkpoints.Get(f.Standby); err == nil && len(s.Pages) > 0 {
 		c.offer.Standby = f.Standby

@@ -47,6 +47,7 @@ type DumpOptions struct {
 	Work        string                 // directory for the log and the marker of this dump; another one
 	Lazy        bool                   // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
 	LeaveLocked bool                   // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
+	LeaveForked bool                   // what processes share of files' pages with their parents is written once; only where Features.Forked is, here and for the restore
 	LeaveShared bool                   // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
 	LeaveHuge   bool                   // with LeaveShared: also if they have huge pages; only where Features.SharedHuge is
 	Flags       Flags                  `json:"-"` // spares CRIU a look at every page; may be nil
@@ -164,7 +165,7 @@ func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
 		case "":
 			return nil
 		case "network-lock":
-			err = errors.Join(call(onLock), d.tellFlags())
+			err = errors.Join(d.tellFlags(), call(onLock)) // in that order: onLock may wait for work that goes on meanwhile
 		case "post-dump":
 			err = d.dumped(ctx, onDumped)
 		}

@@ -24,6 +24,8 @@ const (
 	lazyUnlisted = "lazy-pages-unlisted"
 	// lazyLocked has locked memory be lazy too.
 	lazyLocked = "lazy-locked"
+	// forkedPages has what a process shares with its parent written once.
+	forkedPages = "forked-pages"
 	// shmemExternal leaves out shared memory, and shmemDir brings it.
 	shmemExternal = "shmem-external"
 	shmemDir      = "shmem-dir"
@@ -61,21 +63,20 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 	if has(vmflagsDir) {
 		config += vmflagsDir + " " + flagsDir + "\n"
 	}
-	if has(skipRouteEvents) {
-		config += skipRouteEvents + "\n"
-	}
-	if o.LeaveShared {
-		config += shmemExternal + "\n"
-	}
-	if o.LeaveHuge {
-		config += hugetlbExternal + "\n"
-	}
-	if o.LeaveLocked {
-		config += lazyLocked + "\n"
-	}
-	for _, option := range []string{lazyExternal, lazyUnlisted} {
-		if o.Lazy && has(option) {
-			config += option + "\n"
+	for _, option := range []struct {
+		name string
+		on   bool
+	}{
+		{skipRouteEvents, has(skipRouteEvents)},
+		{lazyExternal, o.Lazy && has(lazyExternal)},
+		{lazyUnlisted, o.Lazy && has(lazyUnlisted)},
+		{lazyLocked, o.LeaveLocked},
+		{forkedPages, o.LeaveForked},
+		{shmemExternal, o.LeaveShared},
+		{hugetlbExternal, o.LeaveHuge},
+	} {
+		if option.on {
+			config += option.name + "\n"
 		}
 	}
 	var unasked *os.File

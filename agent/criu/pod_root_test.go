@@ -52,6 +52,12 @@ func servePod() int {
 		fmt.Println(err)
 		return 1
 	}
+	if os.Getenv(workersVariable) != "" {
+		if err := forkWorkers(); err != nil {
+			fmt.Println(err)
+			return 1
+		}
+	}
 	config := net.ListenConfig{}
 	config.SetMultipathTCP(false) // CRIU refuses it
 	listener, err := config.Listen(context.Background(), "tcp4", ":"+podPort)

@@ -51,6 +51,7 @@ type Features struct {
 	Userfaultfd   bool   // memory may be restored lazily
 	LazyExternal  bool   // a lazy dump leaves memory where it is, and doesn't copy it first
 	LazyLocked    bool   // locked memory can be lazy too
+	Forked        bool   // what processes share with their parents can be in the images once
 	SharedMemory  bool   // a dump can leave out shared memory, and a restore take it from files
 	SharedHuge    bool   // also if it has huge pages
 	RouteEvents   bool   // programs that listen to changes of routes can be dumped
@@ -97,7 +98,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	}
 	has := knows(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
-	f.LazyLocked, f.SharedHuge = has(lazyLocked), has(hugetlbExternal)
+	f.LazyLocked, f.SharedHuge, f.Forked = has(lazyLocked), has(hugetlbExternal), has(forkedPages)
 	f.Patched = has(gateOption) // it came after them
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {

@@ -113,7 +113,7 @@ func (s *site) bundle(t testing.TB) {
 	config := map[string]any{
 		"ociVersion": "1.0.2", "hostname": "pod", "root": map[string]any{"path": s.dir + "/root"},
 		"process": map[string]any{"args": []string{"/pod"}, "env": []string{isolation.Environ("pod"), ballastVariable + "=" + os.Getenv(ballastVariable),
-			sharedVariable + "=" + os.Getenv(sharedVariable)}, "cwd": "/"},
+			sharedVariable + "=" + os.Getenv(sharedVariable), workersVariable + "=" + os.Getenv(workersVariable)}, "cwd": "/"},
 		"annotations": map[string]any{"org.criu.config": s.dir + "/criu.conf"},
 		"mounts": []map[string]any{
 			{"destination": "/proc", "type": "proc", "source": "proc"},

@@ -62,8 +62,9 @@ type Plan struct {
 	LockedPages bool `json:"locked_pages,omitempty"`
 	// HugePages says the same of huge pages that are shared.
 	HugePages bool `json:"huge_pages,omitempty"`
-	// Chunks is that of the target's [Offer].
-	Chunks bool `json:"chunks,omitempty"`
+	// ForkedPages and Chunks are those of the target's [Offer].
+	ForkedPages bool `json:"forked_pages,omitempty"`
+	Chunks      bool `json:"chunks,omitempty"`
 	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.
 	Standby string `json:"standby,omitempty"`
 }

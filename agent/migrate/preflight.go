@@ -39,6 +39,8 @@ type Facts struct {
 	Unshares string `json:"unshares,omitempty"`
 	// LockedPages says that its dump could leave out locked memory.
 	LockedPages bool `json:"locked_pages,omitempty"`
+	// ForkedPages says the same of the pages that its processes share with their parents.
+	ForkedPages bool `json:"forked_pages,omitempty"`
 	// HugePages says the same of huge pages that are shared, of which it has SharedHugeBytes.
 	HugePages       bool  `json:"huge_pages,omitempty"`
 	SharedHugeBytes int64 `json:"shared_huge_bytes,omitempty"`
@@ -102,6 +104,8 @@ type Offer struct {
 	LockedPages bool `json:"locked_pages,omitempty"`
 	// HugePages says the same of huge pages that are shared.
 	HugePages bool `json:"huge_pages,omitempty"`
+	// ForkedPages says that a process can be restored with pages from the images of its parent, and that the source can leave them out of its own.
+	ForkedPages bool `json:"forked_pages,omitempty"`
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
 	// Chunks says that it knows files by the digests of this release, and takes what it has of one under another name from there.
@@ -245,6 +249,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	}
 	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
 	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
+	d.plan.ForkedPages = d.plan.Mode != StopCopy && d.offer.ForkedPages
 	d.plan.HugePages = d.plan.SharedPages && d.offer.HugePages
 	d.plan.Chunks = d.offer.Chunks
 	d.plan.Standby = ""
