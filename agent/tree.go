@@ -46,6 +46,8 @@ type files struct {
 	// reusing is how many more generations leave out chunks that the other node has in other files. One under the freeze never does: to find them
 	// takes time by all that is there.
 	reusing int
+	// packed says that there was a generation.
+	packed bool
 	// still is when the pod stood still last, so that no write to its files was under way.
 	still time.Time
 }
@@ -64,6 +66,10 @@ const filesWindow = 1 << 20
 
 // Pack implements [migrate.Upper].
 func (f *files) Pack(ctx context.Context, w io.Writer, lift func() (again func())) error {
+	if !f.packed { // later generations are short, and the freeze waits for them
+		f.packed = true
+		defer f.giveWay()()
+	}
 	trees, err := f.host.trees(f.pod)
 	if err == nil {
 		err = f.settle(ctx, trees, lift)
@@ -81,6 +87,18 @@ func (f *files) Pack(ctx context.Context, w io.Writer, lift func() (again func()
 		m.Doubt(f.still)
 	}
 	return err
+}
+
+// giveWay lets pods have the processors first, until done is called.
+func (f *files) giveWay() (done func()) {
+	work := "files of " + f.pod.UID
+	note := func(err error) {
+		if err != nil {
+			f.host.log.Warn("letting pods go before the packing of files", "pod", f.pod.Name, "err", err)
+		}
+	}
+	note(f.host.runtime.Precede(work))
+	return func() { note(f.host.runtime.Cede(work)) }
 }
 
 // PackLast implements [migrate.Upper]. Volumes that are watched are packed beside the dump, and once more after it: to find the names that

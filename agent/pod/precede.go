@@ -10,7 +10,7 @@ import (
 	"sync"
 )
 
-// To read and send the memory of a running pod is work that can wait. It can't be told apart from all else that the agent does,
+// To read and send the memory or the files of a running pod is work that can wait. It can't be told apart from all else that the agent does,
 // since goroutines have no weight. But pods have a cgroup of their own, whose weight decides where they and everybody else want
 // more processor time than there is.
 
@@ -24,26 +24,26 @@ const (
 	usualWeight = 100
 )
 
-// preceding are the pods on whose behalf all pods go first.
+// preceding names the works that pods go before.
 type preceding struct {
 	mu  sync.Mutex
 	set map[string]bool
 }
 
-// Precede lets the pods of this host go before everything else that runs on it, until Cede is called for the same pod, or a
+// Precede lets the pods of this host go before everything else that runs on it, until Cede is called with the same name of a work, or a
 // runtime is opened anew. Done again it does nothing. If somebody has given the pods' cgroup another weight, that holds.
-func (r *Runtime) Precede(uid string) error {
+func (r *Runtime) Precede(work string) error {
 	r.preceding.mu.Lock()
 	defer r.preceding.mu.Unlock()
-	r.preceding.set[uid] = true
+	r.preceding.set[work] = true
 	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, true)
 }
 
 // Cede ends what Precede has begun. Done again it does nothing.
-func (r *Runtime) Cede(uid string) error {
+func (r *Runtime) Cede(work string) error {
 	r.preceding.mu.Lock()
 	defer r.preceding.mu.Unlock()
-	if delete(r.preceding.set, uid); len(r.preceding.set) > 0 {
+	if delete(r.preceding.set, work); len(r.preceding.set) > 0 {
 		return nil
 	}
 	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, false)
