@@ -109,17 +109,13 @@ func (d destination) Release(ctx context.Context, p migrate.Plan) error {
 	}
 	d.later(func(ctx context.Context) { d.bringArguments(ctx, p.Pod) })
 	select {
-	case <-time.After(workOff):
+	case <-time.After(fill.WorkOff): // its limits, its files and the end of its copy at the source don't matter so soon
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	d.settle(ctx, p.Pod)
 	return d.keep(p.Pod)
 }
-
-// workOff is how long a pod that runs again has the processors for itself. It works off what was held for it, and clients wait for that; its
-// limits, its files and the end of its copy at the source don't matter so soon.
-const workOff = 200 * time.Millisecond
 
 // keep makes the files that came with a pod as durable as they were where it came from, before the copy there is destroyed.
 func (d destination) keep(p state.Pod) error {

@@ -2,12 +2,12 @@ package fill
 
 import "time"
 
-const (
-	// workOff is for how long at most a pod that runs again is taken to work off its backlog.
-	workOff = 200 * time.Millisecond
-	// lull is how long it has to be without a page fault for the pager to do something else meanwhile.
-	lull = time.Millisecond
-)
+// WorkOff is for how long at most a pod that runs again is taken to work off what was held for it. Its clients wait for that, and whatever else
+// is to be done for it had better wait too.
+const WorkOff = 200 * time.Millisecond
+
+// lull is how long it has to be without a page fault for the pager to do something else meanwhile.
+const lull = time.Millisecond
 
 // backlog is the time in which a pod works off what was held for it, one page fault after the other. Its clients wait for the last of them, and
 // each would wait behind pages that nobody needs yet. What a pager that was killed knew of it doesn't matter.
@@ -18,7 +18,7 @@ type backlog struct {
 }
 
 // lasts says whether it isn't over. The pod runs a moment before the pager is told.
-func (b *backlog) lasts(told bool) bool { return !told || time.Since(b.begun) < workOff }
+func (b *backlog) lasts(told bool) bool { return !told || time.Since(b.begun) < WorkOff }
 
 // pressing says whether the pod will ask for the next page at once.
 func (b *backlog) pressing(told bool) bool { return b.lasts(told) && time.Since(b.faulted) < lull }

@@ -19,7 +19,7 @@ func TestAPodGoesFirstOnlyWhileItWorksOffItsBacklog(t *testing.T) {
 		require.True(t, b.pressing(true))
 		time.Sleep(lull)
 		require.False(t, b.pressing(true))
-		time.Sleep(workOff)
+		time.Sleep(WorkOff)
 		b.faulted = time.Now()
 		require.False(t, b.pressing(true), "or one that always asks would never have all")
 	})

@@ -126,14 +126,14 @@ func (p *process) patience() int {
 		return 1
 	case time.Now().Before(p.short):
 		return 10
-	case p.idle() && p.yielding:
+	case !p.idle():
+		return 0
+	case p.yielding:
 		return int(lull.Milliseconds())
-	case p.idle() && p.state.Quick > 0:
+	case p.state.Quick > 0:
 		return int(longEnough.Milliseconds())
-	case p.idle():
-		return -1
 	}
-	return 0
+	return -1
 }
 
 // over says whether all is done: CRIU has no more process to hand over, and no space lacks a page.

@@ -14,8 +14,9 @@ import (
 const (
 	// maxChunk is how many pages are filled in at once: so long a fault may have to wait.
 	maxChunk = 32
-	// punchEvery is after how many pages memory of the store is given back.
+	// punchEvery is after how many pages memory of the store is given back; punchLate is that while the pod has a [backlog], whose next fault would wait for it.
 	punchEvery = 128
+	punchLate  = 16 << 20 / pager.PageSize
 )
 
 // idle says whether there is nothing to do before something happens.
@@ -197,7 +198,7 @@ func (p *process) filled(s *space) {
 // punch gives memory of the store back now and then, once the pod runs: until then it may have to be restored again.
 func (p *process) punch(done int) {
 	p.unpunched += done
-	if p.unpunched < punchEvery || p.state.Begun == 0 {
+	if p.unpunched < punchEvery || p.yielding && p.unpunched < punchLate || p.state.Begun == 0 {
 		return
 	}
 	p.unpunched = 0
