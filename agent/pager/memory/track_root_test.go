@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -90,6 +91,29 @@ func TestFrozenPodIsScanned(t *testing.T) {
 	require.Equal(t, until(3), pagesAt(found.Written, spaceOf(t, child), a, 10))
 	require.Positive(t, found.Guessed)
 	require.Empty(t, scan(t, m).Freed)
+}
+
+// A dump looks at them beside the last scan.
+func TestMappingsOfAFrozenPodStayAsTheyAre(t *testing.T) {
+	p := start(t)
+	m := p.open(WriteProtect)
+	scan(t, m)
+	a := p.do("map 10")
+	p.do("set %d 3 1", a)
+	freeze(t, m, p.cgroup)
+	flags := func() []string {
+		smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", p.cmd.Process.Pid))
+		require.NoError(t, err)
+		return regexp.MustCompile(`(?m)^(\w+-\w+|VmFlags:.*)`).FindAllString(string(smaps), -1)
+	}
+	before := flags()
+	require.Equal(t, until(3), pagesAt(scan(t, m).Written, p.space(), a, 10))
+	require.Equal(t, before, flags())
+
+	thaw(t, p.cgroup)
+	scan(t, m)
+	p.do("set %d 1 2", a)
+	require.Equal(t, until(1), pagesAt(scan(t, m).Written, p.space(), a, 10), "when it goes on, that is watched too")
 }
 
 func TestSystemCallsGoOn(t *testing.T) {

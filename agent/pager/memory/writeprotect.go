@@ -72,9 +72,10 @@ func (t *writeProtect) pages(w walker, pagemap int, of mapping, visit func(span,
 }
 
 func (t *writeProtect) register(w walker, pagemap int, of mapping, visit func(span, state)) error {
+	// The mappings of a frozen pod stay as they are: one that is registered may merge with the next, and a dump has begun to look at them.
 	flags := t.flags
-	if !t.watch(of.span) {
-		flags = 0 // somebody else's userfaultfd, or unmapped meanwhile
+	if flags&scanProtect == 0 || !t.watch(of.span) {
+		flags = 0 // or somebody else's userfaultfd, or unmapped meanwhile
 	}
 	return guess(w, pagemap, of, flags, visit)
 }
