@@ -26,9 +26,10 @@ const recordImage = "pod.json"
 type dump struct {
 	parts  []*partDump
 	images chan migrate.Image
-	unread func()             // writes unreadImage if there is something, and sends it on last
-	last   chan migrate.Image // closed when all is dumped
-	stop   context.CancelFunc // ends the watch over the images
+	hurry  func() (done func()) // see overtake
+	unread func()               // writes unreadImage if there is something, and sends it on last
+	last   chan migrate.Image   // closed when all is dumped
+	stop   context.CancelFunc   // ends the watch over the images
 	ran    bool
 	over   chan struct{} // closed when Run has ended
 }
@@ -88,6 +89,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	}
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d := &dump{images: make(chan migrate.Image), stop: cancel, over: make(chan struct{}), last: make(chan migrate.Image, 1)}
+	d.hurry = s.overtake
 	d.unread = func() { s.keepUnread(p.Pod, images, d.last) }
 	defer func() {
 		if err != nil {
@@ -128,6 +130,16 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	}
 	go d.forward(life, images)
 	return d, nil
+}
+
+// overtake keeps pods from going before a dump for the sake of another move, until done is called.
+func (h *host) overtake() (done func()) {
+	end, err := h.runtime.Overtake()
+	return func() {
+		if err := errors.Join(err, end()); err != nil {
+			h.log.Warn("letting a dump go before pods", "err", err)
+		}
+	}
 }
 
 // leftOut says which memory is in no image, as it crosses by pages; or in that of a parent alone.
@@ -199,6 +211,7 @@ func (d *dump) forward(ctx context.Context, dir string) {
 func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	d.ran = true
 	defer close(d.over)
+	defer d.hurry()()
 	g, together := errgroup.WithContext(ctx)
 	locked := newRendezvous(len(d.parts), onLock)
 	dumped := newRendezvous(len(d.parts), func() error {

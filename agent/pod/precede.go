@@ -26,27 +26,34 @@ const (
 
 // preceding names the works that pods go before.
 type preceding struct {
-	mu  sync.Mutex
-	set map[string]bool
+	mu     sync.Mutex
+	set    map[string]bool
+	urgent int // works that don't wait for anybody
 }
 
 // Precede lets the pods of this host go before everything else that runs on it, until Cede is called with the same name of a work, or a
 // runtime is opened anew. Done again it does nothing. If somebody has given the pods' cgroup another weight, that holds.
 func (r *Runtime) Precede(work string) error {
-	r.preceding.mu.Lock()
-	defer r.preceding.mu.Unlock()
-	r.preceding.set[work] = true
-	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, true)
+	return r.reorder(func(p *preceding) { p.set[work] = true })
 }
 
 // Cede ends what Precede has begun. Done again it does nothing.
 func (r *Runtime) Cede(work string) error {
-	r.preceding.mu.Lock()
-	defer r.preceding.mu.Unlock()
-	if delete(r.preceding.set, work); len(r.preceding.set) > 0 {
-		return nil
-	}
-	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, false)
+	return r.reorder(func(p *preceding) { delete(p.set, work) })
+}
+
+// Overtake suspends all that Precede has begun, for work that a frozen pod waits for. The caller calls done once, also after an error.
+func (r *Runtime) Overtake() (done func() error, err error) {
+	return func() error { return r.reorder(func(p *preceding) { p.urgent-- }) }, r.reorder(func(p *preceding) { p.urgent++ })
+}
+
+// reorder gives the pods the weight that they are to have after a change.
+func (r *Runtime) reorder(change func(*preceding)) error {
+	p := &r.preceding
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	change(p)
+	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, len(p.set) > 0 && p.urgent == 0)
 }
 
 // precede turns the weight of the cgroup of all pods from the usual one into that of precedence, or back.

@@ -91,6 +91,11 @@ func TestAThrottleIsLiftedByWhoFindsIt(t *testing.T) {
 	usual := weight()
 	require.NoError(t, errors.Join(r.Precede("one"), r.Precede("other"), r.Cede("one")))
 	require.NotEqual(t, usual, weight(), "for the other")
+	overtaken, err := r.Overtake()
+	require.NoError(t, errors.Join(err, r.Precede("third")))
+	require.Equal(t, usual, weight(), "while a pod is dumped")
+	require.NoError(t, overtaken())
+	require.NotEqual(t, usual, weight())
 
 	next, err := Open(testConfig()) // of an agent that has been killed only this is left
 	require.NoError(t, err)
