@@ -24,14 +24,14 @@ const recordImage = "pod.json"
 // reads a socket before all of them hold their processes, and none lets go before all are done: what containers say to each
 // other is in their images as it was at one moment.
 type dump struct {
-	parts  []*partDump
-	images chan migrate.Image
-	hurry  func() (done func()) // see overtake
-	unread func()               // writes unreadImage if there is something, and sends it on last
-	last   chan migrate.Image   // closed when all is dumped
-	stop   context.CancelFunc   // ends the watch over the images
-	ran    bool
-	over   chan struct{} // closed when Run has ended
+	parts    []*partDump
+	images   chan migrate.Image
+	overtake func() (done func()) // that of its host
+	unread   func()               // writes unreadImage if there is something, and sends it on last
+	last     chan migrate.Image   // closed when all is dumped
+	stop     context.CancelFunc   // ends the watch over the images
+	ran      bool
+	over     chan struct{} // closed when Run has ended
 }
 
 // partDump is the dump of one container.
@@ -89,7 +89,7 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	}
 	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	d := &dump{images: make(chan migrate.Image), stop: cancel, over: make(chan struct{}), last: make(chan migrate.Image, 1)}
-	d.hurry = s.overtake
+	d.overtake = s.overtake
 	d.unread = func() { s.keepUnread(p.Pod, images, d.last) }
 	defer func() {
 		if err != nil {
@@ -211,7 +211,7 @@ func (d *dump) forward(ctx context.Context, dir string) {
 func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	d.ran = true
 	defer close(d.over)
-	defer d.hurry()()
+	defer d.overtake()()
 	g, together := errgroup.WithContext(ctx)
 	locked := newRendezvous(len(d.parts), onLock)
 	dumped := newRendezvous(len(d.parts), func() error {

@@ -48,7 +48,7 @@ func forkWorkers() error {
 	if err := unix.Pipe(done[:]); err != nil {
 		return err
 	}
-	_, _ = rand.Read(pages)
+	_, _ = rand.Read(pages) // never fails
 	copy(pages[relocated-page:], relocatedMark)
 	forkThree((*[relocated]byte)(pages), uintptr(done[1]))
 	unix.Close(done[1])
@@ -83,6 +83,8 @@ func forkThree(pages *[relocated]byte, done uintptr) {
 	}
 }
 
+// raw makes a system call for who has no runtime to tell of an error. A fork that has failed shows in the number of processes.
+//
 //go:nosplit
 //go:norace
 func raw(call, a, b, c uintptr) uintptr {
