@@ -216,14 +216,14 @@ func TestFailedUpLeavesNothing(t *testing.T) {
 	noLeaks(t, "t-fail")
 	o := testOptions("t-fail")
 	o.AgentCommand = []string{"/bin/sh", "-c", "echo it is broken >&2; exit 3"}
-	o.Ready = agentReady
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	go func() { // is impatient as soon as the agent has said why
-		for !strings.Contains(read(filepath.Join(stateRoot, "t-fail", "sites", "ams", "agent.log")), "it is broken") && pause(ctx, 10*time.Millisecond) == nil {
+	o.Ready = func(ctx context.Context, l *Lab, site string) error { // is impatient as soon as the agent has said why; all are started by then
+		if strings.Contains(read(filepath.Join(stateRoot, "t-fail", "sites", "ams", "agent.log")), "it is broken") {
+			cancel()
 		}
-		cancel()
-	}()
+		return agentReady(ctx, l, site)
+	}
 	_, err := Up(ctx, o, func(string) {})
 	require.ErrorContains(t, err, "the agent of site ams")
 	require.ErrorContains(t, err, "it is broken")
