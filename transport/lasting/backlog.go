@@ -3,17 +3,15 @@ package lasting
 import (
 	"io"
 	"slices"
+	"sync"
 )
 
-// spares is how many blocks are kept to be used again: a receiver takes several at a time.
-const spares = 4
-
-// backlog is a queue of bytes that takes no more memory than it holds, but for some pieces. Its zero value is empty.
+// backlog is a queue of bytes that takes no more memory than it has held lately. Its zero value is empty.
 type backlog struct {
 	blocks [][]byte // of the capacity piece
 	from   int      // of the first, where the queue begins
 	size   int
-	spare  [][]byte // blocks that were dropped
+	spare  sync.Pool // of *[piece]byte: blocks that were dropped
 }
 
 // add copies p to its end.
@@ -31,13 +29,10 @@ func (b *backlog) add(p []byte) {
 
 // block returns an empty one.
 func (b *backlog) block() []byte {
-	last := len(b.spare) - 1
-	if last < 0 {
-		return make([]byte, 0, piece)
+	if block, there := b.spare.Get().(*[piece]byte); there {
+		return block[:0]
 	}
-	block := b.spare[last]
-	b.spare = slices.Delete(b.spare, last, last+1)
-	return block[:0]
+	return make([]byte, 0, piece)
 }
 
 // drop takes n bytes from its beginning, which it has.
@@ -46,9 +41,7 @@ func (b *backlog) drop(n int) {
 	b.from += n
 	for len(b.blocks) > 0 && (b.from >= piece || b.size == 0) {
 		b.from -= len(b.blocks[0])
-		if len(b.spare) < spares {
-			b.spare = append(b.spare, b.blocks[0])
-		}
+		b.spare.Put((*[piece]byte)(b.blocks[0][:piece]))
 		b.blocks = slices.Delete(b.blocks, 0, 1)
 	}
 }

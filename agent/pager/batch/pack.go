@@ -49,7 +49,7 @@ type packer struct {
 
 func newPacker(linkRate func() float64) (*packer, error) {
 	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
-		zstd.WithWindowSize(MaxContent), zstd.WithEncoderCRC(false),
+		zstd.WithWindowSize(MaxContent), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
 		zstd.WithAllLitEntropyCompression(true)) // numbers and short strings repeat bytes, if nothing longer
 	if err != nil {
 		return nil, fmt.Errorf("make a zstd encoder: %w", err)

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	outletBuffers = 4 // frames on their way to the writer
+	outletBuffers = 3 // frames on their way to the writer
 	rateWindow    = 250 * time.Millisecond
 	// standstill is from when on a write has waited for a link that was down. That says nothing of how fast it is.
 	standstill = 5 * time.Second

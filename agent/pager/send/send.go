@@ -39,7 +39,7 @@ type Options struct {
 const (
 	defaultReaders = 1
 	finalReaders   = 2
-	chunks         = 6 // being read or sent
+	chunks         = 2 * finalReaders // being read or sent
 )
 
 // Sender sends the memory of one pod to one target. Its methods but [Sender.Image] are called one after the other.
