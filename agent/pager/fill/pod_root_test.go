@@ -87,12 +87,18 @@ func (v *victim) end() []string {
 // setting is a store and a work directory.
 type setting struct{ dir, work string }
 
-// store makes the store of a process of so many pages. Pages from absent on are known and have no content.
+// newSetting makes the store of a process of so many pages. Pages from absent on are known and have no content.
 func newSetting(t *testing.T, base uint64, pages, absent int) setting {
 	t.Helper()
 	at, err := os.MkdirTemp("/run", "fill")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(at) })
+	return newSettingAt(t, at, base, pages, absent)
+}
+
+// newSettingAt is newSetting in a directory that is there.
+func newSettingAt(t *testing.T, at string, base uint64, pages, absent int) setting {
+	t.Helper()
 	set := setting{filepath.Join(at, "store"), filepath.Join(at, "work")}
 	require.NoError(t, os.Mkdir(set.work, 0o700))
 	s, err := store.Create(set.dir, 0)

@@ -133,6 +133,7 @@ func (p *process) hear(s *space) {
 		fork := p.state.Mail.Event == eventFork
 		err = p.do(s)
 		for began := time.Now(); errors.Is(err, unix.ENOSPC) && time.Since(began) < roomWithin; err = p.do(s) {
+			p.giveBack()
 			time.Sleep(outOfMemory)
 		}
 		if err != nil {

@@ -60,7 +60,7 @@ func runVictim(kind, size string) error {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		close(ended)
 	}()
-	work := map[string]func(<-chan struct{}) error{"idle": m.idle, "huge": m.idle, "churn": m.churn, "crowd": m.crowd, "touch": m.touch, "burst": m.burst, "chase": m.chase}[kind]
+	work := map[string]func(<-chan struct{}) error{"idle": m.idle, "huge": m.idle, "churn": m.churn, "crowd": m.crowd, "touch": m.touch, "burst": m.burst, "chase": m.chase, "fork": m.fork}[kind]
 	if err := work(ended); err != nil {
 		return err
 	}
@@ -118,6 +118,32 @@ const victimPid = 17
 func (m *memory) idle(ended <-chan struct{}) error {
 	<-ended
 	return nil
+}
+
+// fork has a child that ends at once, when it is told to.
+func (m *memory) fork(ended <-chan struct{}) error {
+	signalled := make(chan os.Signal, 1)
+	signal.Notify(signalled, unix.SIGUSR1)
+	fmt.Println("ready")
+	<-signalled
+	pid, errno := forkAndExit()
+	if errno != 0 {
+		return errno
+	}
+	fmt.Println("forked")
+	<-ended
+	return reap(pid, 0)
+}
+
+//go:noinline
+//go:norace
+//go:nosplit
+func forkAndExit() (uintptr, unix.Errno) {
+	pid, _, errno := unix.RawSyscall6(unix.SYS_CLONE, uintptr(unix.SIGCHLD), 0, 0, 0, 0, 0)
+	if errno == 0 && pid == 0 {
+		exit(0)
+	}
+	return pid, errno
 }
 
 // chase moves a block to where nothing is, and another one to its place at once, in two threads. The first move is told of before the second,

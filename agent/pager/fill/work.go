@@ -195,14 +195,19 @@ func (p *process) filled(s *space) {
 	}
 }
 
-// punch gives memory of the store back now and then, once the pod runs: until then it may have to be restored again.
+// punch gives memory of the store back now and then.
 func (p *process) punch(done int) {
 	p.unpunched += done
-	if p.unpunched < punchEvery || p.yielding && p.unpunched < punchLate || p.state.Begun == 0 {
+	if p.unpunched >= punchLate || p.unpunched >= punchEvery && !p.yielding {
+		p.giveBack()
+	}
+}
+
+// giveBack frees in the store what the pod has got, once that runs: until then it may have to be restored again.
+func (p *process) giveBack() {
+	if p.state.Begun == 0 {
 		return
 	}
 	p.unpunched = 0
-	if err := p.store.Punch(); err != nil {
-		p.fail(err)
-	}
+	_ = p.store.Punch() // a full disk may have no room for a hole: that is freed with the store, and no reason to give the pod up
 }
