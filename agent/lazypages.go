@@ -42,26 +42,32 @@ func (l *leaving) checkAdded(container string, pid int, found []criu.Extent) err
 const hugePage = 2 << 20
 
 // checkLazy makes sure that what CRIU has left out of the images is in the store: what isn't there would read as zeros. Of large mappings it lists
-// nothing: there the scan is trusted, which the tests of package memory compare with CRIU.
+// nothing: there the scan is trusted, which the tests of package memory compare with CRIU. It also tells the store what children don't inherit.
 func (d destination) checkLazy(p migrate.Plan, containers []string) error {
 	s, err := store.Open(d.pagers.dir(p.Pod.UID))
 	if err != nil {
 		return err
 	}
 	defer s.Close()
+	var wiped []pager.Run
 	for _, c := range containers {
-		err := criu.Pagemaps(filepath.Join(d.moveDir(p.ID), "images", c), func(pid int, found []criu.Extent) error {
+		images := filepath.Join(d.moveDir(p.ID), "images", c)
+		err := criu.Pagemaps(images, func(pid int, found []criu.Extent) error {
 			space := pager.Space{Container: c, Pid: pid}
 			if page, is := missing(s, space, found); is {
 				return fmt.Errorf("the page of %s at %#x was not sent", space, page)
 			}
-			return nil
+			mappings, err := criu.WipedOnFork(images, pid)
+			for _, m := range mappings {
+				wiped = append(wiped, pager.Run{Space: space, Start: m.Start, Pages: int((m.End - m.Start) / pager.PageSize)})
+			}
+			return err
 		})
 		if err != nil {
 			return fmt.Errorf("looking for memory that is missing: %w", err)
 		}
 	}
-	return nil
+	return s.WipeOnFork(wiped)
 }
 
 // missing finds a page of a process that was left out of the images and never sent.

@@ -92,7 +92,7 @@ func prepare(ctx context.Context, dir string) error {
 		return fmt.Errorf("building drover: %w: %s", err, out)
 	}
 	images = map[string]string{}
-	for name, packages := range map[string][]string{"redis": {"redis-server"}, "nginx": workload.NginxPackages()} {
+	for name, packages := range map[string][]string{"redis": {"redis-server"}, "nginx": append(workload.NginxPackages(), "perl-base")} {
 		path, err := workload.Image(ctx, func(line string) { fmt.Println(line) }, packages...)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@
 //	present  a bit a slot: whether its content is there. Only of a pod that was resumed before all had arrived
 //	gone     a bit an entry of the table: whether the page isn't owed to the pod any more
 //	view-N   the same for a process that was forked since, or has moved its mappings
+//	wiped    the entries that children don't inherit, if there are any
 //
 // A Store is what receives. Its table is in memory and dies with it: a store that isn't sealed can only be removed. A Sealed
 // is a store that is complete; any number of processes may have it open, and it survives them, though not the host if it is

@@ -22,6 +22,7 @@ const (
 	tableFile   = "table"
 	presentFile = "present"
 	goneFile    = "gone"
+	wipedFile   = "wiped"
 	viewPrefix  = "view-"
 	newSuffix   = ".new" // of a file that isn't whole yet
 )

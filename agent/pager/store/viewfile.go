@@ -25,7 +25,7 @@ const (
 	viewHeaderSize = int(unsafe.Sizeof(viewHeader{}))
 )
 
-// Fork is the view of a child that was forked at this moment: it owes what this one owes.
+// Fork is the view of a child that was forked at this moment: it owes what this one owes, but see [Sealed.WipeOnFork].
 func (v *View) Fork() (*View, error) {
 	if v.id == noView {
 		return v, nil
@@ -34,10 +34,15 @@ func (v *View) Fork() (*View, error) {
 	s.changing.Lock()
 	defer s.changing.Unlock()
 	child := &View{store: s, id: s.next, rec: v.rec}
-	if err := child.save(v, v.runs, 0); err != nil {
+	wiped, err := s.wiped()
+	if err == nil {
+		err = child.save(v, v.runs, 0)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("following a fork: %w", err)
 	}
 	child.left.Store(v.left.Load())
+	child.wipe(wiped)
 	if s.refs != nil {
 		child.countOwed(s.refs)
 	}

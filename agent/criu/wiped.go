@@ -1,0 +1,29 @@
+package criu
+
+import (
+	"fmt"
+	"path/filepath"
+	"strconv"
+
+	"github.com/checkpoint-restore/go-criu/v8/crit/images/mm"
+	"golang.org/x/sys/unix"
+)
+
+// Mapping is a range of addresses: its first byte, and the one behind its last.
+type Mapping struct{ Start, End uint64 }
+
+// WipedOnFork returns the mappings of a dumped process, by its id in its container, that are zeros in its children (MADV_WIPEONFORK).
+func WipedOnFork(images string, pid int) (wiped []Mapping, err error) {
+	err = changeImage(filepath.Join(images, memoryPrefix+strconv.Itoa(pid)+".img"), &mm.MmEntry{}, func(m *mm.MmEntry) fate {
+		for _, area := range m.GetVmas() {
+			if area.GetMadv()&(1<<unix.MADV_WIPEONFORK) != 0 { // criu/proc_parse.c, __parse_vmflags
+				wiped = append(wiped, Mapping{Start: area.GetStart(), End: area.GetEnd()})
+			}
+		}
+		return kept
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reading the mappings of process %d: %w", pid, err)
+	}
+	return wiped, nil
+}
