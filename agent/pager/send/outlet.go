@@ -4,26 +4,18 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"math"
 	"sync/atomic"
 	"time"
 )
 
-const (
-	outletBuffers = 3 // frames on their way to the writer
-	rateWindow    = 250 * time.Millisecond
-	// standstill is from when on a write has waited for a link that was down. That says nothing of how fast it is.
-	standstill = 5 * time.Second
-)
+// outletBuffers is how many frames are on their way to the writer.
+const outletBuffers = 3
 
 // outlet writes in a goroutine of its own, so that pages are read and packed meanwhile, and measures how fast they are taken.
 type outlet struct {
 	w     io.Writer
-	taken atomic.Int64  // bytes that w took
-	rate  atomic.Uint64 // float64: bytes a second that w takes while something waits for it; 0: not known yet
-
-	bytes int           // taken since rate was last set
-	busy  time.Duration // what that took
+	taken atomic.Int64 // bytes that w took
+	meter meter
 
 	full  chan []byte
 	empty chan []byte
@@ -41,8 +33,8 @@ func newOutlet(w io.Writer) *outlet {
 
 // redirect has it write to w from now on, of whose speed nothing is known. Nothing is being written.
 func (o *outlet) redirect(w io.Writer) {
-	o.w, o.bytes, o.busy = w, 0, 0
-	o.rate.Store(0)
+	o.w = w
+	o.meter.forget()
 }
 
 // start begins to write. stop must follow. When ctx ends a write that waits is broken off if the writer has deadlines, as
@@ -50,6 +42,7 @@ func (o *outlet) redirect(w io.Writer) {
 func (o *outlet) start(ctx context.Context, failed context.CancelCauseFunc) {
 	o.full, o.ended, o.err = make(chan []byte, outletBuffers), make(chan struct{}), nil
 	full, ended := o.full, o.ended
+	o.meter.resume()
 	release := context.AfterFunc(ctx, func() {
 		if d, ok := o.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
 			_ = d.SetWriteDeadline(time.Unix(1, 0)) // it is being given up
@@ -70,10 +63,7 @@ func (o *outlet) run(ctx context.Context, full <-chan []byte, failed context.Can
 		if o.err == nil {
 			begun := time.Now()
 			n, err := o.w.Write(b)
-			if took := time.Since(begun); took < standstill {
-				o.busy += took
-				o.bytes += n
-			}
+			o.meter.wrote(n, begun, time.Now())
 			o.taken.Add(int64(n))
 			switch {
 			case err == nil:
@@ -82,10 +72,6 @@ func (o *outlet) run(ctx context.Context, full <-chan []byte, failed context.Can
 			default:
 				o.err = fmt.Errorf("write memory pages: %w", err)
 				failed(o.err)
-			}
-			if o.busy > rateWindow {
-				o.rate.Store(math.Float64bits(float64(o.bytes) / o.busy.Seconds()))
-				o.bytes, o.busy = 0, 0
 			}
 		}
 		o.empty <- b[:0]
@@ -105,8 +91,6 @@ func (o *outlet) stop() error {
 	<-o.ended
 	return o.err
 }
-
-func (o *outlet) linkRate() float64 { return math.Float64frombits(o.rate.Load()) }
 
 func broken(ctx context.Context) error {
 	return fmt.Errorf("write memory pages: %w", context.Cause(ctx))

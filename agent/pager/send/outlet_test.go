@@ -20,15 +20,16 @@ func (slow) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestTheRateOfTheLinkIsMeasuredAcrossRounds(t *testing.T) {
+func TestTheRateOfTheLinkIsKeptAcrossRounds(t *testing.T) {
+	const frame = 100_000
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutlet(slow{})
-		for round := range 3 {
-			require.Zero(t, o.linkRate(), "after %d rounds of 100 ms", round)
+		require.Zero(t, o.meter.rate())
+		for _, frames := range []int{50, 10, 1} {
 			ctx, cancel := context.WithCancelCause(context.Background())
 			o.start(ctx, cancel)
-			for range 10 {
-				_, err := o.Write(make([]byte, 1000))
+			for range frames {
+				_, err := o.Write(make([]byte, frame))
 				require.NoError(t, err)
 			}
 			_, err := o.Write([]byte{1}) // meanwhile the link is down
@@ -36,8 +37,8 @@ func TestTheRateOfTheLinkIsMeasuredAcrossRounds(t *testing.T) {
 			require.NoError(t, o.stop())
 			cancel(nil)
 			time.Sleep(time.Minute) // isn't the link's
+			require.InDelta(t, 100*frame, o.meter.rate(), 1, "after a round of %d frames", frames)
 		}
-		require.InDelta(t, 100e3, o.linkRate(), 1)
-		require.EqualValues(t, 30e3+3, o.taken.Load())
+		require.EqualValues(t, 61*frame+3, o.taken.Load())
 	})
 }

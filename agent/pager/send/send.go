@@ -84,7 +84,7 @@ func New(r Reader, w io.Writer, o Options) (*Sender, error) {
 	}
 	out := newOutlet(w)
 	if o.LinkRate == nil {
-		o.LinkRate = out.linkRate
+		o.LinkRate = out.meter.rate
 	}
 	enc, err := batch.NewEncoder(out, batch.EncoderOptions{Seed: o.Seed, LinkRate: o.LinkRate})
 	if err != nil {
@@ -119,6 +119,6 @@ func (s *Sender) Continue(w io.Writer) {
 // Bytes is how many bytes the writer has taken so far. It may be called at any time.
 func (s *Sender) Bytes() int64 { return s.outlet.taken.Load() }
 
-// LinkRate is how many bytes a second the writer takes while something waits for it; 0 while that isn't known. It may be called
+// LinkRate is how many bytes a second the writer takes if it is kept busy; 0 while that isn't known. It may be called
 // at any time.
-func (s *Sender) LinkRate() float64 { return s.outlet.linkRate() }
+func (s *Sender) LinkRate() float64 { return s.outlet.meter.rate() }

@@ -1,0 +1,60 @@
+package send
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// metered is a connection with a buffer, and a meter on it.
+type metered struct {
+	meter
+	link float64 // bytes a second
+	now  time.Time
+	dry  time.Time // when the link will have sent all
+}
+
+// round writes frames, each of which takes so long to make.
+func (c *metered) round(frames int, each time.Duration) {
+	const frame = 256 << 10
+	takes := func(n float64) time.Duration { return time.Duration(n / c.link * float64(time.Second)) }
+	c.resume()
+	for range frames {
+		begun := c.now.Add(each)
+		c.dry = begun.Add(max(c.dry.Sub(begun), 0) + takes(frame))
+		c.now = begun.Add(max(c.dry.Sub(begun)-takes(buffered), 100*time.Microsecond))
+		c.wrote(frame, begun, c.now)
+	}
+}
+
+func TestMeterTellsWhatTheLinkCarries(t *testing.T) {
+	for name, then := range map[string]func(*metered){
+		"a pod that writes little, and then much": func(c *metered) { c.round(200, 200*time.Millisecond); c.round(25, 0) },
+		"short rounds": func(c *metered) {
+			for range 100 {
+				c.now = c.dry
+				c.round(3, 0)
+			}
+		},
+		"a cut": func(c *metered) {
+			c.round(5, 0)
+			begun := c.now
+			c.now = c.now.Add(3 * time.Second)
+			c.wrote(256<<10, begun, c.now)
+		},
+		"a link that has become slow": func(c *metered) { c.link /= 100; c.round(8, 0) },
+	} {
+		c := &metered{link: 150e6 / 8}
+		c.round(100, 0)
+		then(c)
+		require.InEpsilon(t, c.link, c.rate(), 0.1, name)
+	}
+}
+
+func TestMeterTellsAtLeastWhatHasCrossed(t *testing.T) {
+	c := &metered{link: 1e9}
+	c.round(10, time.Second) // little but zeros
+	c.round(20, 10*time.Millisecond)
+	require.InEpsilon(t, 100*256<<10, c.rate(), 0.2)
+}
