@@ -63,6 +63,7 @@ type Departure struct {
 	unsentFiles, unsentMemory unsent
 
 	throttles atomic.Bool // the memory is there, and has throttled the pod
+	cut       atomic.Bool // the link has been down since the last round was judged
 
 	life   context.Context //nolint:containedctx // the agent's
 	asked  context.Context //nolint:containedctx // ends when the move is cancelled, for who waits at a point of a drill

@@ -24,6 +24,7 @@ func (d *Departure) precopy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		r.Cut = d.cut.Swap(false)
 		next := policy.Next(r)
 		d.tellRound(r, next)
 		last, err := d.heed(next)
@@ -63,6 +64,19 @@ func (d *Departure) heed(next converge.Decision) (last bool, err error) {
 	return false, nil
 }
 
+// outage is how long nothing must get through for the link to count as down. Its connections end only some seconds later.
+const outage = 1500 * time.Millisecond
+
+// heedLink is called now and then beside the rounds: the pod isn't blamed, or slowed, for a link that is down. away says that it has no connection.
+func (d *Departure) heedLink(away bool) {
+	if away || d.pace.stalled() >= outage {
+		d.cut.Store(true)
+	}
+	if d.throttles.Load() {
+		d.memory.Ease(away)
+	}
+}
+
 // stale is from which age on a generation of the writable layer is renewed before the freeze.
 const stale = time.Second
 
@@ -90,7 +104,7 @@ func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, polic
 		}
 		r.Took = time.Since(d.unsentFiles.since)
 		rate = max(rate, float64(r.Bytes)/r.Took.Seconds()) // little memory tells little of the link
-		r.Rate = rate
+		r.Rate, r.Cut = rate, d.cut.Swap(false)
 		next := policy.Next(r)
 		next.Why = "its files: " + next.Why
 		if last, err := d.heed(next); last || err != nil {

@@ -147,9 +147,16 @@ func TestThrottleIsLiftedWhileTheLinkIsDown(t *testing.T) {
 		w.hosts["ams"].dirty = 100 // all that it has
 		var away atomic.Int64
 		var slows []bool
-		_, err := NewDeparture(a.config(), w.plan(), cutOnce{source{a}, &away, &slows}, flaky{peer{a, w.hosts["fra"]}, &away}, func(Progress) {}).Run(a.life, t.Context())
+		cuts := 0
+		watch := func(p Progress) {
+			if p.Round != nil && p.Round.Went.Cut {
+				cuts++
+			}
+		}
+		_, err := NewDeparture(a.config(), w.plan(), cutOnce{source{a}, &away, &slows}, flaky{peer{a, w.hosts["fra"]}, &away}, watch).Run(a.life, t.Context())
 		require.NoError(t, err)
 		require.Equal(t, []bool{false, true}, slows)
+		require.Equal(t, 1, cuts, "rounds that aren't held against the pod")
 		require.False(t, w.hosts["fra"].throttled)
 	})
 }

@@ -148,8 +148,8 @@ func (d *Departure) tellGoing(g going) (end func()) {
 				if away > 0 {
 					p.Note = fmt.Sprintf("waiting for the link to %s, %d s", d.plan.Target, int(away.Seconds()))
 				}
-				if g.Step == decide.Precopy && d.throttles.Load() {
-					d.memory.Ease(away > 0)
+				if g.Step == decide.Precopy {
+					d.heedLink(away > 0)
 				}
 				d.show(p)
 			}

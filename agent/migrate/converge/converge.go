@@ -43,20 +43,20 @@ func (l Limits) orDefaults() Limits {
 }
 
 // Round is what a round has measured. A round begins with a scan that finds the pages written since the one before, sends
-// those whose content is new, and ends when the target has acknowledged them.
+// those whose content is new, and ends when the link has taken them.
 type Round struct {
 	Sent  int           // pages that it sent
 	Bytes int64         // that they took on the wire
 	Since time.Duration // in which they were written: from the scan before to that of this round. 0 in the first
 	Took  time.Duration // from its scan to its end: since then the pod has been writing again
-	Rate  float64       // of the link in acknowledged bytes a second; 0: Bytes over Took
+	Rate  float64       // of the link in bytes a second; 0: Bytes over Took
+	Cut   bool          // the link was down for some of it
 
-	Present  int           // pages that the pod has, those of zeros left out
-	Images   int64         // bytes that cross under the freeze whatever the pod writes
-	InFlight int64         // bytes of earlier rounds that are not acknowledged yet
-	Scan     time.Duration // that the last scan under the freeze takes
-	Blind    bool          // what was written was found by reading everything, and the kernel could note it
-	Cores    float64       // that the pod used during the round; 0 if nobody knows
+	Present int           // pages that the pod has, those of zeros left out
+	Images  int64         // bytes that cross under the freeze whatever the pod writes
+	Scan    time.Duration // that the last scan under the freeze takes
+	Blind   bool          // what was written was found by reading everything, and the kernel could note it
+	Cores   float64       // that the pod used during the round; 0 if nobody knows
 }
 
 // Action is what to do next.

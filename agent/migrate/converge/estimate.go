@@ -52,7 +52,7 @@ func (e *estimator) look(r Round) left {
 	if e.since, e.written = r.Since, float64(r.Sent); r.Since == 0 {
 		e.written = 0
 	}
-	return left{pages: pages, dirty: e.transfer(pages * e.perPage), fixed: r.Scan + e.transfer(float64(r.Images+r.InFlight))}
+	return left{pages: pages, dirty: e.transfer(pages * e.perPage), fixed: r.Scan + e.transfer(float64(r.Images))}
 }
 
 // forget drops what is known of how the pod writes: it does otherwise from now on.

@@ -20,6 +20,8 @@ const (
 	// A pod that writes more than it did is another one to judge anew: worse times its best, chances times.
 	worse   = 2
 	chances = 3
+	// A round in which the link was down says nothing of the pod, nor does the one that catches up. Beyond so many the link is what it is.
+	excuses = 10
 	// A step of throttling aims at aim of what the link carries, so that rounds get shorter by as much; it takes mildest of the
 	// processor time at least, and harshest at most.
 	aim      = 0.5
@@ -44,10 +46,11 @@ type Policy struct {
 	stale   int           // rounds without progress
 	wasted  time.Duration // that they took
 	chances int           // how often it may be judged anew still
+	cuts    int           // rounds that were excused
 
 	used     float64 // cores, before it was throttled
 	cores    float64 // that it has; 0 is no throttle
-	settling bool    // what the next round sends was written before the throttle, or before writes are noted
+	settling bool    // what the next round sends was written before the throttle, before writes are noted, or while the link was down
 }
 
 // New begins a move.
@@ -92,6 +95,10 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 	case fits && l.dirty <= little:
 		d.Do, d.Why = Freeze, "hardly anything is left"
 		return
+	case r.Cut && p.cuts < excuses:
+		p.cuts, p.settling = p.cuts+1, true
+		d.Why = "the link was down for a while"
+		return
 	case p.settling:
 		p.settle(l)
 		d.Why = "this was written before that"
@@ -122,7 +129,7 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 	}
 }
 
-// settle begins to judge a pod that has just been throttled.
+// settle begins to judge a pod anew that has just been throttled, or caught up with.
 func (p *Policy) settle(l left) {
 	p.settling = false
 	p.est.forget()

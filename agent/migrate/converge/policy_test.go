@@ -91,6 +91,7 @@ func TestRoundsEndWhateverIsMeasured(t *testing.T) {
 			r := Round{
 				Sent: int(upTo(1e9)), Bytes: int64(upTo(1e15)), Since: time.Duration(upTo(1e15)), Took: time.Duration(upTo(1e15)), Rate: upTo(1e12),
 				Present: int(upTo(1e9)), Images: int64(upTo(1e12)), Scan: time.Duration(upTo(1e12)), Cores: upTo(100),
+				Cut: dice.IntN(2) == 0,
 			}
 			d := p.Next(r)
 			require.GreaterOrEqual(t, d.Estimate, time.Duration(0), "%+v", r)
@@ -181,6 +182,33 @@ func TestForecastsComeTrue(t *testing.T) {
 }
 
 // A pod whose memory was read whole in each round is not frozen before the kernel has noted, for one round, what it writes.
+// The pod writes a twentieth of what the link carries. A round that has waited for the link may leave as much as the one before it.
+func TestACutLinkIsNotTakenForDivergence(t *testing.T) {
+	const rate = 10 << 20
+	move := func(in int, down time.Duration, told bool) Action {
+		p := New(Limits{Answer: AnswerFail})
+		r := Round{Sent: 1 << 20, Bytes: 4 << 30, Took: 410 * time.Second, Rate: rate, Present: 1 << 20}
+		d := p.Next(r)
+		for n := 2; d.Do == Again; n++ {
+			r.Since, r.Took, r.Cut = r.Took, r.Took/20, false
+			r.Bytes = int64(r.Took.Seconds() * rate)
+			if r.Sent = int(r.Bytes / pageSize); n == in {
+				r.Took, r.Cut = r.Took+down, told
+			}
+			d = p.Next(r)
+		}
+		return d.Do
+	}
+	var untold []Action
+	for in := 2; in <= 4; in++ {
+		for down := 2 * time.Second; down <= 2*time.Minute; down += time.Second {
+			require.Equal(t, Freeze, move(in, down, true), "down for %s in round %d", down, in)
+			untold = append(untold, move(in, down, false))
+		}
+	}
+	require.Contains(t, untold, Fail, "it takes knowing")
+}
+
 func TestWritesAreWatchedBeforeTheFreeze(t *testing.T) {
 	p := New(Limits{})
 	r := Round{Sent: 1000, Bytes: 4 << 20, Took: time.Second, Present: 1000, Blind: true}
