@@ -20,7 +20,7 @@ const sharedFill = 8 << 20
 // kinds are the kinds of memory that processes can share, as memtouch has them, and private huge pages.
 var kinds = []string{"anonymous", "anonymous-huge", "huge", "memfd", "sysv", "/dev/shm/file"}
 
-// A pod has memory of each kind that processes can share, and writes it all the while. It crosses while the pod runs, and no page of it
+// A pod has memory of each kind that processes can share, and writes it all the while, one kind by hundreds of threads. It crosses while the pod runs, and no page of it
 // is lost, on later moves neither, nor when the target's agent is killed as it restores.
 func TestSharedMemoryMoves(t *testing.T) {
 	t.Parallel()
@@ -30,6 +30,7 @@ func TestSharedMemoryMoves(t *testing.T) {
 	for _, kind := range kinds {
 		flags = append(flags, "-rate=100, -in="+kind)
 	}
+	flags[0] += ", -threads=200"
 	pod := m.memtouch(t, sharedFill, flags...)
 	var all []*bufio.ReadWriter
 	for i := range kinds {

@@ -22,15 +22,16 @@ func main() {
 	how := flag.String("pattern", "uniform", "which: uniform; hot, nine in ten of them a tenth of the memory; sequential")
 	kind := flag.String("in", private, "what to fill: private memory, locked or huge; memory that could be shared: anonymous, anonymous-huge, memfd, sysv; or the path of a file to make and map")
 	files := flag.Int("files", 0, "put the pages into so many files in the directory that -in names, which are written, not mapped")
+	threads := flag.Int("threads", 1, "that overwrite")
 	listen := flag.String("listen", ":7001", "address to answer at")
 	seed := flag.Uint64("seed", 1, "of the data")
 	flag.Parse()
-	fmt.Fprintln(os.Stderr, "memtouch:", run(*listen, *kind, *size, *files, *seed, *rate, *how))
+	fmt.Fprintln(os.Stderr, "memtouch:", run(*listen, *kind, *size, *files, *threads, *seed, *rate, *how))
 	os.Exit(1)
 }
 
 // run ends only if it can't go on. It listens once the memory is filled.
-func run(listen, kind string, size int64, files int, seed uint64, rate float64, how string) error {
+func run(listen, kind string, size int64, files, threads int, seed uint64, rate float64, how string) error {
 	m, err := fill(kind, size, files, seed)
 	if err != nil {
 		return err
@@ -39,7 +40,9 @@ func run(listen, kind string, size int64, files int, seed uint64, rate float64, 
 		return err
 	}
 	m.setRate(rate)
-	go m.overwrite()
+	for range threads {
+		go m.overwrite(threads)
+	}
 	var config net.ListenConfig
 	config.SetMultipathTCP(false) // CRIU can't dump such sockets
 	l, err := config.Listen(context.Background(), "tcp", listen)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -97,13 +98,16 @@ func (m *memory) setRate(rate float64) {
 	m.rate = rate
 }
 
-// overwrite touches pages at the rate, for ever. What falls due while it can't run, as when it is frozen, is left out.
-func (m *memory) overwrite() {
-	const tick = 2 * time.Millisecond
+// overwrite touches pages at its share of the rate, for ever, as one of so many threads. What falls due while it can't run, as when it is frozen, is left out.
+func (m *memory) overwrite(threads int) {
+	if threads > 1 {
+		runtime.LockOSThread()
+	}
+	tick := time.Duration(threads+1) * time.Millisecond
 	last, owed := time.Now(), 0.0
 	for now := range time.Tick(tick) {
 		m.mu.Lock()
-		rate := m.rate
+		rate := m.rate / float64(threads)
 		m.mu.Unlock()
 		owed += rate * min(now.Sub(last), 10*tick).Seconds()
 		last = now
