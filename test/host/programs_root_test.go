@@ -22,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/programs"
+	"github.com/drover-mesh/drover/test/programs/manifests"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
@@ -54,7 +55,7 @@ func movedTwice(t *testing.T, p programs.Program) row {
 	for _, site := range []string{"ams", "fra"} {
 		require.NoError(t, m.load(t.Context(), site, p.Name, image))
 	}
-	manifest, err := p.Manifest()
+	manifest, err := manifests.Of(p.Name)
 	require.NoError(t, err)
 	pod := m.run(t, "ams", manifest)
 	client := m.dialProgram(t, p, net.JoinHostPort(pod.Address, p.Port))

@@ -4,9 +4,10 @@ package programs
 
 import (
 	"context"
-	"embed"
 	"fmt"
 	"net"
+
+	"github.com/drover-mesh/drover/test/programs/manifests"
 )
 
 // Dialer connects from where the clients stand.
@@ -34,7 +35,7 @@ func All() []Program {
 	with := func(packages ...string) []string { return append(packages, shell...) }
 	return []Program{
 		{Name: "redis", Packages: with("redis-server"), Port: "6379", Dial: dialRedis},
-		{Name: "postgres", Packages: with("postgresql-15"), Port: "5432", Dial: dialPostgres},
+		{Name: "postgres", Packages: manifests.PostgresPackages(), Port: "5432", Dial: dialPostgres},
 		{Name: "mariadb", Packages: with("mariadb-server", "sed", "grep", "hostname"), Port: "3306", Dial: dialMariaDB},
 		{Name: "memcached", Packages: with("memcached"), Port: "11211", Dial: dialMemcached},
 		{Name: "nginx", Packages: with("nginx"), Port: "80", Dial: dialHTTP},
@@ -47,18 +48,6 @@ func All() []Program {
 		{Name: "node", Packages: with("nodejs"), Port: "80", Dial: dialHTTP},
 		{Name: "dnsmasq", Packages: with("dnsmasq-base"), Port: "53", Dial: dialDNS},
 	}
-}
-
-//go:embed manifests/*.yaml
-var manifests embed.FS
-
-// Manifest is the pod that runs the program, as YAML; its image has the program's name.
-func (p Program) Manifest() ([]byte, error) {
-	data, err := manifests.ReadFile("manifests/" + p.Name + ".yaml")
-	if err != nil {
-		return nil, fmt.Errorf("program %s: %w", p.Name, err)
-	}
-	return data, nil
 }
 
 // once lets a client library connect one time only.

@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
-	"github.com/drover-mesh/drover/test/programs"
+	"github.com/drover-mesh/drover/test/programs/manifests"
 	images "github.com/drover-mesh/drover/test/workload"
 	"github.com/drover-mesh/drover/test/workload/noise"
 )
@@ -38,14 +38,12 @@ type postgresWorkload struct {
 }
 
 func (w *postgresWorkload) pod(ctx context.Context, say func(string), _ string, memory int64) (map[string]string, []byte, error) {
-	all := programs.All()
-	p := all[slices.IndexFunc(all, func(p programs.Program) bool { return p.Name == "postgres" })]
-	manifest, err := p.Manifest()
+	manifest, err := manifests.Of("postgres")
 	if err != nil {
 		return nil, nil, err
 	}
 	w.manifest = string(manifest)
-	if w.image, err = images.Image(ctx, say, p.Packages...); err != nil {
+	if w.image, err = images.Image(ctx, say, manifests.PostgresPackages()...); err != nil {
 		return nil, nil, err
 	}
 	text, err := configured(w.manifest, memory)
