@@ -23,10 +23,11 @@ func NewPace(rate int64) *Pace { return &Pace{rate: max(rate, 0)} }
 
 // piece is how much of n bytes is sent at a time: what takes a fiftieth of a second, and not less than a few packets.
 func (p *Pace) piece(n int) int {
+	const most = 64 << 10 // so that a slow link is seen to get on
 	if p.rate == 0 {
-		return n
+		return min(n, most)
 	}
-	return min(n, int(max(p.rate/50, 4<<10)))
+	return min(n, int(max(p.rate/50, 4<<10)), most)
 }
 
 // wait waits until n bytes may be sent.
