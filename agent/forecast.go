@@ -20,8 +20,11 @@ const (
 	// samples is how many of a pod's pages are compared to learn how fast it writes: one in so many of them is seen that is
 	// written in the time between.
 	samples = 8192
-	// sampleTime is how long a look at them takes.
+	// sampleTime is how long a look at them takes. Those that have changed after hotTime already are written all the time, unless they are
+	// no more than byChance.
 	sampleTime = 500 * time.Millisecond
+	hotTime    = 50 * time.Millisecond
+	byChance   = 8
 	// usualImages is what CRIU's images have besides memory, in bytes, and usualRest what a downtime has besides transfers.
 	usualImages = 512 << 10
 	usualRest   = 150 * time.Millisecond
@@ -81,15 +84,19 @@ func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, er
 	if err != nil {
 		return converge.Look{}, err
 	}
-	wait := time.NewTimer(sampleTime - time.Since(begun))
-	defer wait.Stop()
-	select {
-	case <-wait.C:
-	case <-ctx.Done():
-		return converge.Look{}, context.Cause(ctx)
+	again := func(after time.Duration) ([]uint64, time.Duration, error) {
+		if !wait(ctx, after-time.Since(begun)) {
+			return nil, 0, context.Cause(ctx)
+		}
+		after = time.Since(begun)
+		all, err := hashes(ctx, m, some, seed)
+		return all, after, err
 	}
-	over := time.Since(begun)
-	after, err := hashes(ctx, m, some, seed)
+	soon, within, err := again(hotTime)
+	if err != nil {
+		return converge.Look{}, err
+	}
+	after, over, err := again(sampleTime)
 	if err != nil {
 		return converge.Look{}, err
 	}
@@ -99,6 +106,9 @@ func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, er
 	}
 	l := converge.Look{Over: over, Images: usualImages, Cores: (now - used).Seconds() / time.Since(begun).Seconds()}
 	l.Present, l.Written = extrapolate(before, after, scan.Present)
+	if _, hot := extrapolate(before, soon, scan.Present); hot*len(some) > byChance*scan.Present {
+		l.Hot, l.Within = hot, within
+	}
 	l.Shared = sharedOf(some, after, scan.Present)
 	return l, nil
 }

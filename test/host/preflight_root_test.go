@@ -45,6 +45,8 @@ func TestDryRunOfAPodThatCanMove(t *testing.T) {
 		require.Greater(t, p.MemoryBytes, int64(1<<20))
 		require.Less(t, p.MemoryBytes, int64(64<<20))
 		require.Empty(t, p.MissingLayers, "every site has the image")
+		require.NotNil(t, p.Forecast)
+		require.Greater(t, p.Forecast.Bytes, int64(1<<20))
 	}
 	m.requireMovesOn(t, counter, "fra")
 }

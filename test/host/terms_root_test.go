@@ -37,7 +37,11 @@ func TestPodThatOutwritesItsLink(t *testing.T) {
 	m := begin(t)
 	program := m.dialMemtouch(t, m.memtouch(t, size, "-rate=50000"), 7001)
 	terms := api.MoveOptions{Bandwidth: 8 << 20, OnDivergence: "fail"}
-	_, err := m.clients["ams"].Migrate(t.Context(), "memtouch", "fra", terms, &watcher{t: t})
+	ahead, err := m.clients["ams"].Preflight(t.Context(), "memtouch", "fra", terms)
+	require.NoError(t, err)
+	require.NotNil(t, ahead.Forecast)
+	require.False(t, ahead.Forecast.Converges, "a dry run tells: %+v", ahead.Forecast)
+	_, err = m.clients["ams"].Migrate(t.Context(), "memtouch", "fra", terms, &watcher{t: t})
 	require.ErrorContains(t, err, "writes faster than the link carries")
 	require.Equal(t, "ams", m.awaitSettled(t, "memtouch").Node)
 

@@ -10,6 +10,8 @@ type Look struct {
 	Present int           // pages that it has, those of zeros left out
 	Written int           // of which so many were written
 	Over    time.Duration // in this time
+	Hot     int           // of those, so many were written
+	Within  time.Duration // already in this shorter one; 0: nobody has looked
 	Shared  int           // of those that it has, so many are in memory that processes can share
 	Behind  time.Duration // the target has them as they were so long ago; 0: it has none
 	Rate    float64       // of the link, bytes a second
@@ -34,10 +36,11 @@ type Outlook struct {
 	DirtyRate float64       // bytes a second
 }
 
-// Forecast lets a [Policy] decide about a pod that goes on writing as it was seen to, all over its memory: of one that
+// Forecast lets a [Policy] decide about a pod that goes on writing as it was seen to, and in longer times all over its memory: of one that
 // writes the same pages over and over it expects the worse.
 func Forecast(l Limits, look Look) Outlook {
-	out := Outlook{DirtyRate: float64(look.Written) * pageSize / max(look.Over.Seconds(), 1e-3)}
+	rate := func(pages int, in time.Duration) float64 { return float64(pages) * pageSize / max(in.Seconds(), 1e-3) }
+	out := Outlook{DirtyRate: max(rate(look.Written, look.Over), rate(look.Hot, look.Within))}
 	p, share, throttled := New(l), 1.0, false
 	sent, since := look.Present, time.Duration(0)
 	if look.Behind > 0 {
@@ -67,13 +70,30 @@ func Forecast(l Limits, look Look) Outlook {
 	}
 }
 
-// writtenIn is how many different pages are written in some time, each as likely as any other, by a pod with a share of its
-// processor time.
+// writtenIn is how many different pages are written in some time by a pod with a share of its processor time.
 func (l Look) writtenIn(d time.Duration, share float64) int {
+	d = time.Duration(share * float64(d))
+	return int(math.Round(max(l.evenly(d), l.atLeast(d))))
+}
+
+// evenly is how many are written in some time if each is as likely as any other.
+func (l Look) evenly(d time.Duration) float64 {
 	all := float64(l.Present)
 	if all == 0 || l.Over <= 0 {
 		return 0
 	}
 	idle := max(1-float64(l.Written)/all, 1e-6) // part of the pages that weren't written
-	return int(math.Round(all * (1 - math.Pow(idle, share*d.Seconds()/l.Over.Seconds()))))
+	return all * (1 - math.Pow(idle, d.Seconds()/l.Over.Seconds()))
+}
+
+// atLeast is the line through both looks. The number grows slower and slower, so it is never below that: by far not for pages that
+// are written all the time, which no round makes fewer.
+func (l Look) atLeast(d time.Duration) float64 {
+	switch {
+	case l.Within <= 0 || d >= l.Over:
+		return 0
+	case d <= l.Within:
+		return float64(l.Hot) * d.Seconds() / l.Within.Seconds()
+	}
+	return float64(l.Hot) + float64(l.Written-l.Hot)*(d-l.Within).Seconds()/(l.Over-l.Within).Seconds()
 }

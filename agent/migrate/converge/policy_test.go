@@ -155,12 +155,27 @@ func TestForecastsEnd(t *testing.T) {
 		p, l := anyPod(dice, false), anyLimits(dice)
 		over := time.Duration(1 + dice.IntN(2e9))
 		look := Look{Present: p.present, Written: int(p.written(0, over, 1)), Over: over, Rate: p.link, Images: p.images, Cores: p.cores}
+		look.Within = over / 10
+		look.Hot = int(p.written(0, look.Within, 1))
 		f := Forecast(l, look)
 		require.Less(t, f.Rounds, bounded)
 		require.GreaterOrEqual(t, f.Bytes, int64(p.present)*pageSize)
 		require.GreaterOrEqual(t, f.Left, time.Duration(0))
 	})
 	require.Equal(t, 2, Forecast(Limits{}, Look{}).Rounds, "of a pod of which nothing is known")
+}
+
+// Few pages that are written all the time take as long in each round, whatever else the pod has.
+func TestForecastsSeeAHotSet(t *testing.T) {
+	const rate, soon, later = 18.75e6, 50 * time.Millisecond, 500 * time.Millisecond
+	for hot, converges := range map[float64]bool{100: true, 1500: false} {
+		p := &pod{present: 1 << 18, cores: 1, link: rate, writers: []writer{{pages: hot, rate: 100_000}}}
+		f := Forecast(Limits{Answer: AnswerFail}, Look{
+			Present: p.present, Written: int(p.written(0, later, 1)), Over: later, Hot: int(p.written(0, soon, 1)), Within: soon, Rate: rate, Cores: 1,
+		})
+		require.Equal(t, converges, f.Converges, "%v pages: %+v", hot, f)
+		require.Equal(t, converges, p.move(Limits{Answer: AnswerFail}, bounded, nil).last.Do == Freeze)
+	}
 }
 
 // One that writes evenly does what was foretold.
