@@ -160,34 +160,21 @@ func (p *process) do(s *space) error {
 	case eventFork:
 		return p.forked(s, int(int32(m.Args[0])))
 	case eventRemap:
-		if err := s.view.Move(m.Args[0], m.Args[1], int(m.Args[2]/pager.PageSize), p.state.Number); err != nil {
-			return fmt.Errorf("following %s: %w", s.name, err)
+		if err := p.remapped(s, m.Args[0], m.Args[1], m.Args[2]); err != nil {
+			return err
 		}
-		// The kernel will say that the old place is unmapped, too.
-		p.state.Moves[p.state.Number%maxMoves] = moved{Start: m.Args[0], End: m.Args[0] + m.Args[2], Place: int32(s.place)}
-		s.again()
-	case eventRemove, eventUnmap:
-		if m.Event == eventUnmap && p.endsMove(s, m.Args[0], m.Args[1]) {
+	case eventUnmap:
+		if p.endsMove(s, m.Args[0], m.Args[1]) {
 			return nil
 		}
+		p.unmapped(s, m.Args[0], m.Args[1])
+	case eventRemove:
 		s.view.Drop(m.Args[0], int((m.Args[1]-m.Args[0])/pager.PageSize))
 	default:
 		return fmt.Errorf("the kernel tells of an event %#x in %s, which is unknown", m.Event, s.name)
 	}
 	p.recheck()
 	return nil
-}
-
-// endsMove says whether that something was unmapped is the second message of a move.
-func (p *process) endsMove(s *space, start, end uint64) bool {
-	for i := range p.state.Moves {
-		m := &p.state.Moves[i]
-		if m.Start == start && m.End == end && m.Place == int32(s.place) && (m.Over == 0 || m.Over == p.state.Number) {
-			m.Over = p.state.Number
-			return true
-		}
-	}
-	return false
 }
 
 // again lets a space be filled in from its beginning: something has moved to where it was done already.

@@ -40,15 +40,6 @@ type shared struct {
 	Spaces [maxSpaces]place
 }
 
-// moved is where a mapping was that a process has moved away. The kernel tells of that twice (mm/mremap.c): of the move, and that nothing is at
-// the old place any more. By then another thread may have moved something to there.
-type moved struct {
-	Start, End uint64 // 0: none
-	Place      int32  // of the space
-	_          int32
-	Over       uint64 // number of the second message, 0 until it has come
-}
-
 // door is where CRIU connects for a container.
 type door struct {
 	Fd       int32 // -1: there is none
