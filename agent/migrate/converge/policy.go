@@ -89,7 +89,7 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 	fits := l.total() <= p.limits.Budget || l.dirty <= max(little, l.fixed/10) // else it never will: the rest takes longer
 	switch {
 	case !p.begun:
-		p.begun, p.best = true, l.dirty
+		p.begun, p.best, p.settling = true, l.dirty, r.Cut
 		d.Why = "every page has been sent once"
 		return
 	case fits && l.dirty <= little:

@@ -199,23 +199,22 @@ func TestForecastsComeTrue(t *testing.T) {
 // A pod whose memory was read whole in each round is not frozen before the kernel has noted, for one round, what it writes.
 // The pod writes a twentieth of what the link carries. A round that has waited for the link may leave as much as the one before it.
 func TestACutLinkIsNotTakenForDivergence(t *testing.T) {
-	const rate = 10 << 20
+	const rate, all = 10 << 20, 1 << 13 // pages
 	move := func(in int, down time.Duration, told bool) Action {
-		p := New(Limits{Answer: AnswerFail})
-		r := Round{Sent: 1 << 20, Bytes: 4 << 30, Took: 410 * time.Second, Rate: rate, Present: 1 << 20}
-		d := p.Next(r)
-		for n := 2; d.Do == Again; n++ {
-			r.Since, r.Took, r.Cut = r.Took, r.Took/20, false
-			r.Bytes = int64(r.Took.Seconds() * rate)
-			if r.Sent = int(r.Bytes / pageSize); n == in {
-				r.Took, r.Cut = r.Took+down, told
+		p, r := New(Limits{Answer: AnswerFail}), Round{Sent: all, Rate: rate, Present: all}
+		for n := 1; ; n++ {
+			r.Bytes, r.Cut = int64(r.Sent)*pageSize, n == in && told
+			if r.Took = time.Duration(r.Bytes) * time.Second / rate; n == in {
+				r.Took += down
 			}
-			d = p.Next(r)
+			if d := p.Next(r); d.Do != Again {
+				return d.Do
+			}
+			r.Since, r.Sent = r.Took, min(int(r.Took.Seconds()*rate/20/pageSize), all)
 		}
-		return d.Do
 	}
 	var untold []Action
-	for in := 2; in <= 4; in++ {
+	for in := 1; in <= 3; in++ {
 		for down := 2 * time.Second; down <= 2*time.Minute; down += time.Second {
 			require.Equal(t, Freeze, move(in, down, true), "down for %s in round %d", down, in)
 			untold = append(untold, move(in, down, false))
