@@ -4,9 +4,13 @@ import (
 	"context"
 	"io"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
+
+// atOnce is how many bytes are written at a time at most, so that a slow link is seen to get on.
+const atOnce = 64 << 10
 
 // Pace keeps what a move sends below a rate, and knows since when nothing gets through. All streams of the move share it.
 type Pace struct {
@@ -23,11 +27,10 @@ func NewPace(rate int64) *Pace { return &Pace{rate: max(rate, 0)} }
 
 // piece is how much of n bytes is sent at a time: what takes a fiftieth of a second, and not less than a few packets.
 func (p *Pace) piece(n int) int {
-	const most = 64 << 10 // so that a slow link is seen to get on
 	if p.rate == 0 {
-		return min(n, most)
+		return n
 	}
-	return min(n, int(max(p.rate/50, 4<<10)), most)
+	return min(n, int(max(p.rate/50, 4<<10)))
 }
 
 // wait waits until n bytes may be sent.
@@ -94,14 +97,24 @@ func (p paced) Write(b []byte) (n int, err error) {
 		if err := p.pace.wait(p.ctx, len(part)); err != nil {
 			return n, err
 		}
-		p.pace.began()
-		wrote, err := p.w.Write(part)
-		p.pace.ended()
-		if n += wrote; err != nil {
-			return n, err
+		for some := range slices.Chunk(part, atOnce) {
+			p.pace.began()
+			wrote, err := p.w.Write(some)
+			p.pace.ended()
+			if n += wrote; err != nil {
+				return n, err
+			}
 		}
 	}
 	return n, nil
+}
+
+// Untaken is that of the writer below, if it tells: how many bytes are on their way.
+func (p paced) Untaken() int {
+	if w, ok := p.w.(interface{ Untaken() int }); ok {
+		return w.Untaken()
+	}
+	return 0
 }
 
 // SetWriteDeadline is that of the writer below, if it has one.

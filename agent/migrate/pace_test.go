@@ -41,6 +41,19 @@ func TestPaceEndsWithItsContext(t *testing.T) {
 	})
 }
 
+// underWay has a byte on its way for each write.
+type underWay struct{ writes int }
+
+func (u *underWay) Write(b []byte) (int, error) { u.writes++; return len(b), nil }
+func (u *underWay) Untaken() int                { return u.writes }
+
+func TestPaceWritesInPiecesAndTellsWhatIsUnderWay(t *testing.T) {
+	w := NewPace(0).Over(t.Context(), &underWay{})
+	_, err := w.Write(make([]byte, 4*atOnce))
+	require.NoError(t, err)
+	require.Equal(t, 4, w.(interface{ Untaken() int }).Untaken())
+}
+
 func TestNoPaceIsNoLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begun := time.Now()

@@ -219,6 +219,13 @@ func (s *Sender) await(so func() bool) error {
 	}
 }
 
+// Untaken is how many of the bytes that were written the receiver isn't known to have. It tells of each 256 KiB.
+func (s *Sender) Untaken() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.kept.size
+}
+
 // CloseWrite says that all was written.
 func (s *Sender) CloseWrite() error {
 	err := s.await(func() bool { return s.conn != nil })

@@ -7,55 +7,66 @@ import (
 )
 
 const (
-	// rateWindow is how long a measurement takes.
+	// A measurement takes rateWindow, and rateBytes at least: four times as many as a receiver may be late with telling of.
 	rateWindow = 250 * time.Millisecond
-	// buffered is how many bytes a connection that was idle takes at once, however slow its link is.
-	buffered = 512 << 10
+	rateBytes  = 1 << 20
 	// A write has waited for a link that was down if it took standstill, and sudden times as long as it should.
 	standstill = time.Second
 	sudden     = 10
 )
 
-// meter tells by the writes to a connection what its link carries. All but rate is for one goroutine at a time.
+// meter tells what a link carries by how much of what is written to it has arrived: its buffers take megabytes at once, however slow it
+// is. All but rate is for one goroutine at a time.
 type meter struct {
 	measured atomic.Uint64 // float64
 
-	ahead int  // bytes that don't count, since they may just have filled buffers
-	stood bool // the last write seemed to wait for a link that was down: if the next does too, that has become slow
+	stood   bool // the last write seemed to wait for a link that was down: if the next does too, that has become slow
+	untaken int  // bytes that were on their way after it
 
-	since time.Time     // of the present window
-	bytes int           // written in it
-	busy  time.Duration // what that took
+	since time.Time     // of the present window; zero: none has begun
+	bytes int           // that have arrived in it
+	busy  time.Duration // that writes took
 }
 
 // rate is in bytes a second; 0 if it isn't known.
 func (m *meter) rate() float64 { return math.Float64frombits(m.measured.Load()) }
 
 // forget is called when there is another connection.
-func (m *meter) forget() { m.set(0) }
+func (m *meter) forget() {
+	m.set(0)
+	m.begin(time.Time{})
+}
 
-// resume is called when the connection has been idle.
-func (m *meter) resume() { m.ahead = buffered }
-
-// wrote takes in a write of n bytes.
-func (m *meter) wrote(n int, begun, ended time.Time) {
-	took, rate := ended.Sub(begun), m.rate()
-	m.stood = !m.stood && took >= standstill && (rate == 0 || took.Seconds() > sudden*float64(n)/rate)
-	if m.ahead > 0 || m.stood {
-		m.ahead -= min(n, m.ahead)
+// wrote takes in a write of n bytes, after which so many were still on their way.
+func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
+	took, rate, before := ended.Sub(begun), m.rate(), m.stood
+	m.bytes, m.busy, m.untaken = m.bytes+m.untaken+n-untaken, m.busy+took, untaken
+	m.stood = took >= standstill && (rate == 0 || took.Seconds() > sudden*float64(n)/rate)
+	if m.stood && !before || m.since.IsZero() {
 		m.begin(ended)
 		return
 	}
-	m.bytes, m.busy = m.bytes+n, m.busy+took
 	window := ended.Sub(m.since)
-	if window >= rateWindow && m.busy > window/2 {
-		m.set(float64(m.bytes) / window.Seconds())
-	} else if least := float64(m.bytes-buffered) / window.Seconds(); least > rate && window > 0 {
-		m.set(least) // all that shows of a link that was not kept busy
+	if window < rateWindow {
+		return
 	}
-	if window >= rateWindow {
-		m.begin(ended)
+	// While the link has mostly nothing to do, all that shows is that it carries this much at least.
+	limits := m.busy > window/2
+	if limits && m.bytes < rateBytes {
+		return
 	}
+	if got := float64(m.bytes) / window.Seconds(); m.bytes >= rateBytes && (limits || got > rate) {
+		m.set(smoothed(rate, got))
+	}
+	m.begin(ended)
+}
+
+// smoothed is what is believed after a measurement. One lost packet holds up a third of a window, so it takes several, unless all has changed.
+func smoothed(rate, got float64) float64 {
+	if got < rate/2 || got > 2*rate {
+		return got
+	}
+	return rate + (got-rate)/4
 }
 
 func (m *meter) set(rate float64) { m.measured.Store(math.Float64bits(rate)) }

@@ -17,16 +17,17 @@ type metered struct {
 
 // round writes frames, each of which takes so long to make.
 func (c *metered) round(frames int, each time.Duration) {
-	const frame = 256 << 10
+	const frame, buffered = 256 << 10, 2 << 20
 	takes := func(n float64) time.Duration { return time.Duration(n / c.link * float64(time.Second)) }
-	c.resume()
 	for range frames {
 		begun := c.now.Add(each)
 		c.dry = begun.Add(max(c.dry.Sub(begun), 0) + takes(frame))
 		c.now = begun.Add(max(c.dry.Sub(begun)-takes(buffered), 100*time.Microsecond))
-		c.wrote(frame, begun, c.now)
+		c.wrote(frame, c.underWay(), begun, c.now)
 	}
 }
+
+func (c *metered) underWay() int { return int(c.link * max(c.dry.Sub(c.now), 0).Seconds()) }
 
 func TestMeterTellsWhatTheLinkCarries(t *testing.T) {
 	for name, then := range map[string]func(*metered){
@@ -41,9 +42,14 @@ func TestMeterTellsWhatTheLinkCarries(t *testing.T) {
 			c.round(5, 0)
 			begun := c.now
 			c.now = c.now.Add(3 * time.Second)
-			c.wrote(256<<10, begun, c.now)
+			c.wrote(256<<10, c.untaken, begun, c.now)
 		},
-		"a link that has become slow": func(c *metered) { c.link /= 100; c.round(8, 0) },
+		"a link that has become slow": func(c *metered) { c.now, c.link = c.dry, c.link/100; c.round(20, 0) },
+		"short rounds on a link that has become slower": func(c *metered) {
+			for c.now, c.link = c.dry, c.link/2; c.now.Sub(time.Time{}) < 10*time.Second; c.now = c.now.Add(20 * time.Millisecond) {
+				c.round(6, 0)
+			}
+		},
 	} {
 		c := &metered{link: 150e6 / 8}
 		c.round(100, 0)
@@ -55,6 +61,6 @@ func TestMeterTellsWhatTheLinkCarries(t *testing.T) {
 func TestMeterTellsAtLeastWhatHasCrossed(t *testing.T) {
 	c := &metered{link: 1e9}
 	c.round(10, time.Second) // little but zeros
-	c.round(20, 10*time.Millisecond)
+	c.round(60, 10*time.Millisecond)
 	require.InEpsilon(t, 100*256<<10, c.rate(), 0.2)
 }

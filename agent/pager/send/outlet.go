@@ -42,7 +42,6 @@ func (o *outlet) redirect(w io.Writer) {
 func (o *outlet) start(ctx context.Context, failed context.CancelCauseFunc) {
 	o.full, o.ended, o.err = make(chan []byte, outletBuffers), make(chan struct{}), nil
 	full, ended := o.full, o.ended
-	o.meter.resume()
 	release := context.AfterFunc(ctx, func() {
 		if d, ok := o.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
 			_ = d.SetWriteDeadline(time.Unix(1, 0)) // it is being given up
@@ -63,7 +62,7 @@ func (o *outlet) run(ctx context.Context, full <-chan []byte, failed context.Can
 		if o.err == nil {
 			begun := time.Now()
 			n, err := o.w.Write(b)
-			o.meter.wrote(n, begun, time.Now())
+			o.meter.wrote(n, o.untaken(), begun, time.Now())
 			o.taken.Add(int64(n))
 			switch {
 			case err == nil:
@@ -76,6 +75,14 @@ func (o *outlet) run(ctx context.Context, full <-chan []byte, failed context.Can
 		}
 		o.empty <- b[:0]
 	}
+}
+
+// untaken is how many bytes the writer has taken that have not arrived yet, if it tells.
+func (o *outlet) untaken() int {
+	if w, ok := o.w.(interface{ Untaken() int }); ok {
+		return w.Untaken()
+	}
+	return 0
 }
 
 // Write hands over a copy of b. It waits while too much is on its way.

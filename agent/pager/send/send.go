@@ -66,7 +66,7 @@ type Sender struct {
 
 // New returns a sender of the memory that r reads, whose stream goes to w. w stays the caller's; it should have
 // SetWriteDeadline, as connections have, or be closed when the context of a transfer ends: a write that waits is not broken off
-// otherwise.
+// otherwise. One with buffers should say by Untaken() int how many bytes are on their way: else its link seems faster than it is.
 func New(r Reader, w io.Writer, o Options) (*Sender, error) {
 	if o.Readers == 0 {
 		o.Readers = defaultReaders
