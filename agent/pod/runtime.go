@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -302,7 +303,24 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 	if err := r.run(ctx, "start", containerID(uid, container)); err != nil {
 		return errors.Join(err, r.discard(ctx, uid, container))
 	}
+	if status, err := r.containerStatus(s, container); err == nil { // it was started in any case
+		awaitProgram(ctx, status.Pid)
+	}
 	return nil
+}
+
+// awaitProgram gives a process that runc has let go a moment to become the container's program. Until then it has files of the host
+// open, and a move would be refused for that.
+func awaitProgram(ctx context.Context, pid int) {
+	const stillRunc = "runc:[2:INIT]\n" // libcontainer/nsenter/nsexec.c
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for ctx.Err() == nil {
+		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); string(name) != stillRunc { // or it has ended
+			return
+		}
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // run calls runc, which must come to an end soon.
