@@ -203,6 +203,7 @@ func TestACutLinkIsNotTakenForDivergence(t *testing.T) {
 	move := func(in int, down time.Duration, told bool) Action {
 		p, r := New(Limits{Answer: AnswerFail}), Round{Sent: all, Rate: rate, Present: all}
 		for n := 1; ; n++ {
+			require.Less(t, n, bounded)
 			r.Bytes, r.Cut = int64(r.Sent)*pageSize, n == in && told
 			if r.Took = time.Duration(r.Bytes) * time.Second / rate; n == in {
 				r.Took += down

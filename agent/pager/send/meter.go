@@ -50,12 +50,12 @@ func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
 	if window < rateWindow {
 		return
 	}
-	// While the link has mostly nothing to do, all that shows is that it carries this much at least.
-	limits := m.busy > window/2
-	if limits && m.bytes < rateBytes {
+	limits, enough := m.busy > window/2, m.bytes >= rateBytes
+	if limits && !enough { // a slow link takes longer to measure
 		return
 	}
-	if got := float64(m.bytes) / window.Seconds(); m.bytes >= rateBytes && (limits || got > rate) {
+	// While the link has mostly nothing to do, all that shows is that it carries this much at least.
+	if got := float64(m.bytes) / window.Seconds(); enough && (limits || got > rate) {
 		m.set(smoothed(rate, got))
 	}
 	m.begin(ended)
