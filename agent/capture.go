@@ -98,7 +98,7 @@ func (p *pods) checkpoint(ctx context.Context, s state.Pod, c checkpoint.Checkpo
 func (s source) capture(ctx context.Context, p state.Pod, dir string, l *lineage, images int64, dumped func()) (taken time.Time, paused time.Duration, err error) {
 	plan := s.goingNowhere(p)
 	if l.memory != nil {
-		plan.Mode, plan.SharedPages, plan.HugePages = migrate.PreCopy, l.memory.shared, l.memory.huge
+		plan.Mode, plan.Omissions = migrate.PreCopy, l.memory.omits
 	}
 	if l.files == nil {
 		l.files = s.files(p)

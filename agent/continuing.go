@@ -21,9 +21,9 @@ type continuing struct {
 func (c continuing) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	f, err := c.source.Facts(ctx, p)
 	if err == nil && p.Standby != nil && p.Standby.Node == c.target {
-		var huge bool
-		if f.Standby, huge = c.standbys.last(ctx, p.UID); f.Standby != "" {
-			f.HugePages = f.HugePages && huge // what is continued is looked at as it was
+		var omits migrate.Omissions
+		if f.Standby, omits = c.standbys.last(ctx, p.UID); f.Standby != "" { // what is continued is looked at as it was
+			f.HugePages, f.SegmentPages = f.HugePages && omits.HugePages, f.SegmentPages && omits.SegmentPages
 		}
 	}
 	return f, err
@@ -43,8 +43,8 @@ func (c continuing) Memory(ctx context.Context, p migrate.Plan, pages io.Writer)
 }
 
 // last is the latest standby of a pod that is about to move, if its memory can be continued, and "" otherwise. A renewal that is on its way is
-// waited for: that takes no longer than to send as much once more. huge is that of its [pagedLog].
-func (x *standbys) last(ctx context.Context, uid string) (name string, huge bool) {
+// waited for: that takes no longer than to send as much once more. omits is that of its [pagedLog].
+func (x *standbys) last(ctx context.Context, uid string) (name string, omits migrate.Omissions) {
 	ctx, cancel := context.WithTimeout(ctx, standbyPatience)
 	defer cancel()
 	for {
@@ -53,18 +53,18 @@ func (x *standbys) last(ctx context.Context, uid string) (name string, huge bool
 		if r == nil || !r.going {
 			defer x.mu.Unlock()
 			if r == nil || r.lineage == nil || r.lineage.owed || r.lineage.memory == nil || r.lineage.memory.memory == nil {
-				return "", false
+				return "", omits
 			}
 			if c, err := x.pods.runtime.Checkpoint(uid); err != nil || !r.lineage.memory.fits(memoryOf(c)) {
-				return "", false
+				return "", omits
 			}
-			return r.lineage.last.Name, r.lineage.memory.huge
+			return r.lineage.last.Name, r.lineage.memory.omits
 		}
 		x.mu.Unlock()
 		select {
 		case <-time.After(notBefore):
 		case <-ctx.Done():
-			return "", false
+			return "", omits
 		}
 	}
 }

@@ -113,8 +113,8 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 			return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{forked}}
 		}
 	}
-	leave := leftOut{private: p.Mode != migrate.StopCopy, locked: p.LockedPages, huge: p.HugePages, forked: p.ForkedPages}
-	if leave.shared, err = s.leavesShared(ctx, p); err != nil {
+	leave := leftOut{Omissions: p.Omissions, private: p.Mode != migrate.StopCopy}
+	if leave.SharedPages, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
 	}
 	for i, one := range c.Containers {
@@ -143,7 +143,10 @@ func (h *host) overtake() (done func()) {
 }
 
 // leftOut says which memory is in no image, as it crosses by pages; or in that of a parent alone.
-type leftOut struct{ private, locked, shared, huge, forked bool }
+type leftOut struct {
+	migrate.Omissions
+	private bool
+}
 
 // startPart starts CRIU for a container. The watch over its images goes on for life.
 func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, leave leftOut) (*partDump, error) {
@@ -157,11 +160,14 @@ func (s source) startPart(ctx, life context.Context, images, work string, of pod
 	options := criu.DumpOptions{
 		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
-		Lazy: leave.private, LeaveLocked: leave.locked, LeaveShared: leave.shared, LeaveHuge: leave.huge, LeaveForked: leave.forked,
+		Lazy: leave.private, LeaveLocked: leave.LockedPages, LeaveShared: leave.SharedPages, LeaveHuge: leave.HugePages, LeaveForked: leave.ForkedPages,
 		Apart: of.Apart, Flags: s.flags,
 	}
-	if leave.shared {
+	if leave.SharedPages {
 		options.LeaveFile = crossesApart
+	}
+	if leave.SharedPages && leave.SegmentPages {
+		options.LeaveSegments = apartFrom
 	}
 	d, err := criu.StartDump(ctx, options)
 	if err != nil {

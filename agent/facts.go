@@ -42,7 +42,7 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.LockedPages, facts.HugePages, facts.ForkedPages = features.LazyLocked, features.SharedHuge, features.Forked
+	facts.Omissions = migrate.Omissions{LockedPages: features.LazyLocked, HugePages: features.SharedHuge, SegmentPages: features.Segments, ForkedPages: features.Forked}
 	if facts.Unshares, err = unshares(p, found.Private); err != nil {
 		return migrate.Facts{}, err
 	}

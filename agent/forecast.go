@@ -64,7 +64,8 @@ func (h *host) lookAtMemory(ctx context.Context, p state.Pod) (converge.Look, er
 		return converge.Look{}, err
 	}
 	m, err := memory.Open(ctx, memoryOf(c), memory.Options{
-		Tracking: memory.Hash, Apart: true, Huge: true, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Log: h.log,
+		Tracking: memory.Hash, Apart: true, Huge: true, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart},
+		Segments: memory.Segments{Namespace: c.IPC, From: apartFrom}, Log: h.log,
 	})
 	if err != nil {
 		return converge.Look{}, err

@@ -4,9 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/pager/sysv"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -46,4 +50,24 @@ func attachesSharedMemory(cgroup string) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// removeSegments removes again what a pod had removed while it was attached to it, as it is once more. Else that would never end. holder is the
+// container that has brought them.
+func (d destination) removeSegments(p migrate.Plan, holder string) error {
+	ids, err := criu.RemovedSegments(filepath.Join(d.moveDir(p.ID), "images", holder))
+	if len(ids) == 0 || err != nil {
+		return err
+	}
+	in, err := sysv.Open(d.runtime.IPC(p.Pod.UID))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	for _, id := range ids {
+		if err := in.Remove(id); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -45,8 +45,8 @@ func (l *lineage) room(f migrate.Facts) int64 {
 
 // images is how many bytes CRIU writes for each of its checkpoints, at most.
 func (l *lineage) images(f migrate.Facts) int64 {
-	if l.memory != nil && l.memory.shared {
-		return f.Imaged(migrate.Offer{HugePages: l.memory.huge}) // nobody is asked to take locked memory as pages
+	if l.memory != nil && l.memory.omits.SharedPages {
+		return f.Imaged(l.memory.omits)
 	}
 	return f.MemoryBytes
 }
@@ -76,13 +76,14 @@ type bequest struct {
 }
 
 type pagesBequest struct {
-	Of     []memory.Container
-	Known  send.Known
-	Next   int
-	Sum    migrate.Sum
-	Most   uint64
-	Shared bool
-	Huge   bool
+	Of       []memory.Container
+	Known    send.Known
+	Next     int
+	Sum      migrate.Sum
+	Most     uint64
+	Shared   bool
+	Huge     bool
+	Segments bool
 }
 
 // bequestForm tells the bequests of this release from those that mean something else.
@@ -115,7 +116,10 @@ func (h *host) bequeath(uid, node string, l *lineage) error {
 		if err != nil {
 			return err
 		}
-		b.Memory = &pagesBequest{Of: g.of, Known: known, Next: g.next, Sum: g.sum, Most: g.most, Shared: g.shared, Huge: g.huge}
+		b.Memory = &pagesBequest{
+			Of: g.of, Known: known, Next: g.next, Sum: g.sum, Most: g.most,
+			Shared: g.omits.SharedPages, Huge: g.omits.HugePages, Segments: g.omits.SegmentPages,
+		}
 	}
 	var description, all bytes.Buffer
 	if err := describe(&description, l.files.last); err != nil {
@@ -193,7 +197,8 @@ func (h *host) inherit(s state.Pod) (l *lineage, node string, err error) {
 		}
 	}
 	if g := b.Memory; g != nil {
-		l.memory = &pagedLog{shared: g.Shared, huge: g.Huge, of: g.Of, next: g.Next, sum: g.Sum, most: g.Most, known: &g.Known}
+		omits := migrate.Omissions{SharedPages: g.Shared, HugePages: g.Huge, SegmentPages: g.Segments}
+		l.memory = &pagedLog{omits: omits, of: g.Of, next: g.Next, sum: g.Sum, most: g.Most, known: &g.Known}
 	}
 	if err := l.files.Known(bytes.NewReader(b.Files)); err != nil {
 		return nil, "", err

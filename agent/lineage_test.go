@@ -87,7 +87,7 @@ func changeBequest(t *testing.T, path string, change func(*bequest)) {
 
 func TestOnlyTheFirstOfALineageNeedsRoomForAllOfThePod(t *testing.T) {
 	f := migrate.Facts{UpperBytes: 60 << 30, MemoryBytes: 4 << 30, ImageBytes: 1 << 20}
-	l := &lineage{memory: &pagedLog{shared: true}}
+	l := &lineage{memory: &pagedLog{omits: migrate.Omissions{SharedPages: true}}}
 	require.Equal(t, int64(64<<30), l.room(f))
 	l.last.Name = "first"
 	require.Equal(t, f.ImageBytes, l.room(f))

@@ -61,10 +61,14 @@ func (s source) openMemory(ctx context.Context, p migrate.Plan, pages io.Writer,
 	if known != nil {
 		before = known.Pages()
 	}
+	var segments memory.Segments
+	if p.SegmentPages {
+		segments = memory.Segments{Namespace: c.IPC, From: apartFrom}
+	}
 	w := &watched{looked: func() {}}
 	w.Memory, err = memory.Open(ctx, memoryOf(c), memory.Options{
-		Apart: apart, Huge: p.HugePages, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Hurry: slowed.lift, Pause: slowed.pause,
-		Spare: func() int64 { return meminfo("MemAvailable") }, Looked: func() { w.looked() }, Known: before,
+		Apart: apart, Huge: p.HugePages, Files: memory.Files{Dirs: c.Memory, Pick: crossesApart}, Segments: segments,
+		Hurry: slowed.lift, Pause: slowed.pause, Spare: func() int64 { return meminfo("MemAvailable") }, Looked: func() { w.looked() }, Known: before,
 		Log: s.log.With("part", "memory", "pod", p.Pod.Name),
 	})
 	if err != nil {

@@ -19,8 +19,10 @@ func (d destination) offerPages(ctx context.Context, c *check, p migrate.Plan, f
 	if c.offer.NoPages, err = d.noPages(ctx, f); err != nil {
 		return 0, err
 	}
-	c.offer.SharedPages, c.offer.LockedPages = features.SharedMemory, features.LazyLocked && f.LockedPages
-	c.offer.HugePages, c.offer.ForkedPages = features.SharedMemory && f.HugePages, features.Forked && f.ForkedPages
+	c.offer.Omissions = migrate.Omissions{
+		SharedPages: features.SharedMemory, HugePages: features.SharedMemory && f.HugePages, SegmentPages: features.Segments && f.SegmentPages,
+		LockedPages: features.LazyLocked && f.LockedPages, ForkedPages: features.Forked && f.ForkedPages,
+	}
 	c.offer.PagedStandbys = c.offer.NoPages == ""
 	if s, err := d.checkpoints.Get(f.Standby); err == nil && len(s.Pages) > 0 {
 		c.offer.Standby = f.Standby
@@ -31,7 +33,7 @@ func (d destination) offerPages(ctx context.Context, c *check, p migrate.Plan, f
 		}
 		return f.MemoryBytes, nil
 	}
-	if images = f.Imaged(c.offer); images >= muchImaged {
+	if images = f.Imaged(c.offer.Omissions); images >= muchImaged {
 		c.warn("up to %d MiB of the pod's memory are huge or locked pages, which CRIU copies while it stands still: 1 to 2 s a GiB", images>>20)
 	}
 	if !c.offer.SharedPages {

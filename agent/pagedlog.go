@@ -22,8 +22,7 @@ const memoryDir = "memory"
 // pagedLog writes the memory of a running pod to its standbys: to each, as a generation, what has changed since the one before. So the pod
 // stands still for what it has written in the last moment, however much memory it has.
 type pagedLog struct {
-	shared bool // where they go, shared memory can be restored from pages
-	huge   bool // also if it has huge ones
+	omits migrate.Omissions // of shared memory, as far as it can be restored from pages where they go
 
 	of     []memory.Container
 	known  *send.Known // what the other node has, by an agent before this one; until there is memory

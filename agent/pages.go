@@ -108,9 +108,9 @@ func (d destination) Pages(ctx context.Context, p migrate.Plan, r io.Reader) err
 		return err
 	}
 	d.stores.put(p.ID, s)
-	tmpfs, err := d.runtime.Memory(p.Pod.UID)
+	places, err := d.places(p.Pod.UID)
 	if err == nil {
-		err = s.Tmpfs(tmpfs)
+		err = s.Place(places)
 	}
 	if err != nil {
 		return err

@@ -24,7 +24,7 @@ import (
 type restore struct {
 	parts []*criu.Restore
 	names []string
-	own   func() error // gives the containers their streams
+	mend  func() error // what CRIU has left undone, once it has restored all
 	check func() error // that their memory is all there; nil if it is in the images
 	// allow returns nil once the pod may run here, by its node's lease.
 	allow func(ctx context.Context) error
@@ -57,6 +57,7 @@ func (d destination) Restore(ctx context.Context, p migrate.Plan) (migrate.Resto
 	if err != nil {
 		return nil, errors.Join(err, ahead.cancel(context.WithoutCancel(ctx)))
 	}
+	out.mend = func() error { return errors.Join(d.runtime.OwnStreams(p.Pod.UID), d.removeSegments(p, record.IPC)) }
 	out.allow = func(ctx context.Context) error {
 		if _, err := d.pagers.find(ctx, p.Pod.UID); err != nil { // it would read zeros; as yet it can go back
 			return err
@@ -89,7 +90,7 @@ func (d destination) restore(ctx context.Context, p migrate.Plan, ahead *aheadRe
 
 // startRestore starts CRIU for each container. ipc is the one that brings the pod's System V objects.
 func (d destination) startRestore(ctx context.Context, p migrate.Plan, r pod.Restore, ipc string) (restore, error) {
-	out := restore{own: func() error { return d.runtime.OwnStreams(r.UID) }}
+	var out restore
 	dir, lazy := d.moveDir(p.ID), p.Mode != migrate.StopCopy
 	work := filepath.Join(dir, "restore")
 	works, err := makeWorks(work, r)
@@ -267,7 +268,7 @@ func (r restore) Wait(ctx context.Context) error {
 	if err := errors.Join(r.each(func(p *criu.Restore) error { return p.Restored(ctx) }), <-checked); err != nil {
 		return err
 	}
-	return r.own()
+	return r.mend()
 }
 
 // Resume implements [migrate.Restore].
@@ -344,6 +345,6 @@ func (d destination) endRestore(ctx context.Context, p migrate.Plan) error {
 	if err := d.Cancel(ctx, p); err != nil {
 		return err
 	}
-	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there.
-	return d.router.RemovePod(ctx, p.Pod.UID)
+	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there, and System V objects their ids.
+	return errors.Join(d.router.RemovePod(ctx, p.Pod.UID), d.runtime.RemoveNamespaces(p.Pod.UID))
 }

@@ -252,7 +252,7 @@ func (d destination) mountRoots(ctx context.Context, p migrate.Plan) error {
 
 // startReady has what waits go on with the checkpoint, which is there. ipc is the container that brings the pod's System V objects.
 func (d destination) startReady(ctx context.Context, p migrate.Plan, ahead *aheadRestore, record pod.Record) (restore, error) {
-	out := restore{own: func() error { return d.runtime.OwnStreams(p.Pod.UID) }}
+	var out restore
 	if err := d.runtime.Recall(p.Pod.UID, record); err != nil {
 		return out, err
 	}

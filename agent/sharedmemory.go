@@ -24,7 +24,7 @@ func (h *host) leavesShared(ctx context.Context, p migrate.Plan) (bool, error) {
 	return f.SharedMemory, err
 }
 
-// apartFrom is from which size on a file in memory crosses by itself, in bytes: those that are smaller are many, and cost little.
+// apartFrom is from which size on a file in memory or a System V segment crosses by itself, in bytes: those that are smaller are many, and cost little.
 const apartFrom = 1 << 20
 
 // crossesApart picks the files in memory that cross as pages. What could be executed doesn't: the kernel refuses that of files that
@@ -36,6 +36,9 @@ func crossesApart(file fs.FileInfo) bool { return file.Size() >= apartFrom && fi
 func (d destination) offerShared(p migrate.Plan, names []string, works map[string]string) error {
 	shared, err := d.sharedOf(p)
 	if err != nil {
+		return err
+	}
+	if err := shared.PlaceSegments(d.runtime.IPC(p.Pod.UID)); err != nil {
 		return err
 	}
 	if err := shared.OfferFiles(filepath.Join(works[names[0]], sharedDir), criu.LeftFile); err != nil {
@@ -55,12 +58,21 @@ func (d destination) offerShared(p migrate.Plan, names []string, works map[strin
 	return nil
 }
 
+// places are where a pod that comes will look for memory that it shares; none while it isn't prepared.
+func (d destination) places(uid string) (store.Places, error) {
+	tmpfs, err := d.runtime.Memory(uid)
+	if tmpfs == nil || err != nil {
+		return store.Places{}, err
+	}
+	return store.Places{Tmpfs: tmpfs, IPC: d.runtime.IPC(uid)}, nil
+}
+
 // sharedOf is the shared memory of a move whose store is sealed. It stays the stores'. If this agent has not received it, it is made again.
 func (d destination) sharedOf(p migrate.Plan) (*store.Shared, error) {
 	if m := d.stores.sealed(p.ID); m != nil {
 		return m, nil
 	}
-	tmpfs, err := d.runtime.Memory(p.Pod.UID)
+	places, err := d.places(p.Pod.UID)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +80,7 @@ func (d destination) sharedOf(p migrate.Plan) (*store.Shared, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, err := from.Shared(tmpfs)
+	m, err := from.Shared(places)
 	if err = errors.Join(err, from.Close()); err != nil {
 		return nil, err
 	}

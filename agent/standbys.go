@@ -385,7 +385,8 @@ func (x *standbys) begin(ctx context.Context, s state.Pod, node string) (*lineag
 	}
 	l := &lineage{chunks: ahead.Offer.Chunks}
 	if ahead.Offer.PagedStandbys {
-		l.memory = &pagedLog{shared: ahead.Offer.SharedPages, huge: ahead.Offer.HugePages}
+		o := ahead.Offer // nobody is asked to take locked memory as pages, or what a parent has
+		l.memory = &pagedLog{omits: migrate.Omissions{SharedPages: o.SharedPages, HugePages: o.HugePages, SegmentPages: o.SegmentPages}}
 	}
 	return l, nil
 }

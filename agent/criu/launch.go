@@ -21,7 +21,7 @@ func (r *Restore) adapt() error {
 	if err := unpackTmpfs(o.Images, o.Tmpfs, o.Shared); err != nil {
 		return err
 	}
-	for _, mend := range []func(images string) error{mendTimers, mendTimestamps, dropMounts, dropProfiles, keepDroppable} {
+	for _, mend := range []func(images string) error{mendTimers, mendTimestamps, dropMounts, dropProfiles, keepDroppable, keepDetached} {
 		if err := mend(o.Images); err != nil {
 			return err
 		}

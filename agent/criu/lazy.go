@@ -31,6 +31,8 @@ const (
 	shmemDir      = "shmem-dir"
 	// hugetlbExternal leaves it out also if it has huge pages.
 	hugetlbExternal = "hugetlb-external"
+	// sysvExternal leaves out System V segments from a size on.
+	sysvExternal = "sysv-external"
 	// skipRouteEvents drops what tells a program that the pod's routes have changed, which the move itself does.
 	skipRouteEvents = "skip-route-events"
 	// gateOption has CRIU do itself what the gate's script does, without starting it three times and more.
@@ -74,6 +76,7 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 		{forkedPages, o.LeaveForked},
 		{shmemExternal, o.LeaveShared},
 		{hugetlbExternal, o.LeaveHuge},
+		{fmt.Sprint(sysvExternal, " ", o.LeaveSegments), o.LeaveSegments > 0},
 	} {
 		if option.on {
 			config += option.name + "\n"

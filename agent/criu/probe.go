@@ -54,6 +54,7 @@ type Features struct {
 	Forked        bool   // what processes share with their parents can be in the images once
 	SharedMemory  bool   // a dump can leave out shared memory, and a restore take it from files
 	SharedHuge    bool   // also if it has huge pages
+	Segments      bool   // and the same of System V segments, which a restore finds in their namespace
 	RouteEvents   bool   // programs that listen to changes of routes can be dumped
 	Patched       bool   // it has those patches in configs/criu, too, that bring no option
 	PagemapScan   bool   // written pages can be found by write protection
@@ -98,7 +99,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	}
 	has := knows(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
-	f.LazyLocked, f.SharedHuge, f.Forked = has(lazyLocked), has(hugetlbExternal), has(forkedPages)
+	f.LazyLocked, f.SharedHuge, f.Forked, f.Segments = has(lazyLocked), has(hugetlbExternal), has(forkedPages), has(sysvExternal)
 	f.Patched = has(gateOption) // it came after them
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {

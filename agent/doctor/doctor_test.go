@@ -103,7 +103,7 @@ func perfect() *paperHost {
 		programs: map[string]program{
 			"criu --version":      {"Version: 4.2.1\n", nil},
 			"criu check":          {"Looks good.\n", nil},
-			"criu --help":         {"  --lazy-pages-external\n  on dump\n  --shmem-external --gate --skip-route-events --vmflags-dir --lazy-locked --lazy-pages-unlisted --forked-pages\n", nil},
+			"criu --help":         {"  --lazy-pages-external\n  on dump\n  --shmem-external --gate --skip-route-events --vmflags-dir --lazy-locked --lazy-pages-unlisted --forked-pages --sysv-external\n", nil},
 			"runc --version":      {runcVersion, nil},
 			"conmon --version":    {"conmon version 2.1.6\n", nil},
 			"nsenter --version":   {"nsenter from util-linux 2.38.1\n", nil},

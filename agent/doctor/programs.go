@@ -37,7 +37,7 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 		}}
 	}
 	out, _ = host.Run(ctx, "criu", "--help")
-	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages"} // by the options that they bring, see configs/criu
+	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // by the options that they bring, see configs/criu
 	if slices.ContainsFunc(patches, func(option string) bool { return !strings.Contains(out, option) }) {
 		return []Finding{{
 			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches by which pods stand still for a shorter time, and more programs move",

@@ -35,7 +35,7 @@ func (p Preflight) forecastToStandby(look converge.Look, age time.Duration) conv
 func (p Preflight) forecastMemory(look converge.Look) converge.Outlook {
 	const pageSize = 4096
 	memory := int64(look.Present) * pageSize
-	imaged := min(memory, p.Facts.Imaged(p.Offer))
+	imaged := min(memory, p.Facts.Imaged(p.Offer.Omissions))
 	copying := time.Duration(float64(imaged) / copyRate * float64(time.Second))
 	out := converge.Forecast(p.Plan.limits(), look)
 	once := converge.Outlook{DirtyRate: out.DirtyRate, Converges: true, Bytes: memory + look.Images, Then: converge.Decision{Share: 1}}

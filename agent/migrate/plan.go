@@ -56,17 +56,20 @@ type Plan struct {
 	// After is the move that this one begins again, and Again how often that was done before.
 	After string `json:"after,omitempty"`
 	Again int    `json:"again,omitempty"`
-	// SharedPages says that the source may leave shared memory out of the images, as the target makes it of pages.
-	SharedPages bool `json:"shared_pages,omitempty"`
-	// LockedPages says the same of locked memory.
-	LockedPages bool `json:"locked_pages,omitempty"`
-	// HugePages says the same of huge pages that are shared.
-	HugePages bool `json:"huge_pages,omitempty"`
-	// ForkedPages and Chunks are those of the target's [Offer].
-	ForkedPages bool `json:"forked_pages,omitempty"`
-	Chunks      bool `json:"chunks,omitempty"`
+	// Omissions and Chunks are those of the target's [Offer].
+	Omissions
+	Chunks bool `json:"chunks,omitempty"`
 	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.
 	Standby string `json:"standby,omitempty"`
+}
+
+// Omissions say what images may lack beside private memory, when memory crosses as pages. Each takes a CRIU that can do it, at both ends.
+type Omissions struct {
+	SharedPages  bool `json:"shared_pages,omitempty"`  // memory that processes share, and files in memory
+	HugePages    bool `json:"huge_pages,omitempty"`    // with SharedPages: also if it has huge pages
+	SegmentPages bool `json:"segment_pages,omitempty"` // with SharedPages: also System V segments
+	LockedPages  bool `json:"locked_pages,omitempty"`
+	ForkedPages  bool `json:"forked_pages,omitempty"` // what a process shares with its parent is in the images of that alone
 }
 
 // mostAgain bounds how often a move is begun again whose agents stop: it may be what stops them.

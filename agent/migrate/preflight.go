@@ -37,12 +37,9 @@ type Facts struct {
 	// Unshares is why the pod's memory has to be restored at once, "" if it needn't be: what processes share since a fork they have each for
 	// themselves if they get it later, and then there is too little.
 	Unshares string `json:"unshares,omitempty"`
-	// LockedPages says that its dump could leave out locked memory.
-	LockedPages bool `json:"locked_pages,omitempty"`
-	// ForkedPages says the same of the pages that its processes share with their parents.
-	ForkedPages bool `json:"forked_pages,omitempty"`
-	// HugePages says the same of huge pages that are shared, of which it has SharedHugeBytes.
-	HugePages       bool  `json:"huge_pages,omitempty"`
+	// Omissions are those that its dump could make. SharedPages isn't said, but asked of CRIU when it is due.
+	Omissions
+	// SharedHugeBytes are those of HugeBytes that are shared.
 	SharedHugeBytes int64 `json:"shared_huge_bytes,omitempty"`
 	// HugePool is how many bytes of huge pages it uses or has only reserved, by the size of those. A node with an older release doesn't say.
 	HugePool map[int64]int64 `json:"huge_pool,omitempty"`
@@ -60,8 +57,8 @@ type Facts struct {
 	IPv6 bool `json:"ipv6,omitempty"`
 }
 
-// Imaged is how many bytes of the memory are in images even if it crosses as pages to who offers that, at most.
-func (f Facts) Imaged(o Offer) int64 {
+// Imaged is how many bytes of the memory are in images even if it crosses as pages, at most.
+func (f Facts) Imaged(o Omissions) int64 {
 	bytes := min(f.ImageBytes, f.MemoryBytes)
 	if o.LockedPages {
 		bytes = f.HugeBytes
@@ -98,14 +95,8 @@ type Offer struct {
 	Note     string         `json:"note,omitempty"`     // for people: why it can take the pod
 	// NoPages is why memory can't be sent as pages: all of it goes while the pod is frozen. "" if it can.
 	NoPages string `json:"no_pages,omitempty"`
-	// SharedPages says that shared memory can be restored from pages, without an image of it.
-	SharedPages bool `json:"shared_pages,omitempty"`
-	// LockedPages says the same of locked memory, and that the source can leave it out.
-	LockedPages bool `json:"locked_pages,omitempty"`
-	// HugePages says the same of huge pages that are shared.
-	HugePages bool `json:"huge_pages,omitempty"`
-	// ForkedPages says that a process can be restored with pages from the images of its parent, and that the source can leave them out of its own.
-	ForkedPages bool `json:"forked_pages,omitempty"`
+	// Omissions are those of the facts that the target can restore with.
+	Omissions
 	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
 	// Chunks says that it knows files by the digests of this release, and takes what it has of one under another name from there.
@@ -247,10 +238,10 @@ func (d *Departure) preflight(ctx context.Context) error {
 	if ahead.Plan.Mode != d.plan.Mode {
 		d.choose(ahead.Plan.Mode)
 	}
-	d.plan.SharedPages = d.plan.Mode != StopCopy && d.offer.SharedPages
-	d.plan.LockedPages = d.plan.Mode != StopCopy && d.offer.LockedPages
-	d.plan.ForkedPages = d.plan.Mode != StopCopy && d.offer.ForkedPages
-	d.plan.HugePages = d.plan.SharedPages && d.offer.HugePages
+	d.plan.Omissions = Omissions{}
+	if d.plan.Mode != StopCopy {
+		d.plan.Omissions = d.offer.Omissions
+	}
 	d.plan.Chunks = d.offer.Chunks
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared

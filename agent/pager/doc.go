@@ -5,5 +5,6 @@
 //   - send decides what of it has to cross, in rounds while the pod runs and once more while it is frozen;
 //   - batch is how it crosses: frames of pages, compressed or as changes to earlier ones;
 //   - store keeps at the target what has arrived;
-//   - fill answers there the page faults of the restored pod, from that store, in a process of its own.
+//   - fill answers there the page faults of the restored pod, from that store, in a process of its own;
+//   - sysv is how both ends get at System V segments, which have no files.
 package pager

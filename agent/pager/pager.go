@@ -9,7 +9,7 @@ import (
 // PageSize is the size of a page in bytes.
 const PageSize = 4096
 
-// Space is an address space of a pod: that of a process, of memory that processes share, see [Shared], or of a file in memory: [File].
+// Space is an address space of a pod: that of a process, of memory that processes share, see [Shared] and [Segment], or of a file in memory: [File].
 type Space struct {
 	Container string
 	Pid       int // in the container's PID namespace: the number that CRIU's images have in their names
@@ -72,7 +72,7 @@ func (s Space) File() (tmpfs string, inode int, ok bool) {
 
 // Apart tells the spaces that are no process's.
 func (s Space) Apart() bool {
-	return strings.HasPrefix(s.Container, sharedMark) || strings.HasPrefix(s.Container, fileMark)
+	return strings.HasPrefix(s.Container, sharedMark) || strings.HasPrefix(s.Container, fileMark) || strings.HasPrefix(s.Container, segmentMark)
 }
 
 // Run is a run of adjacent pages of a space.

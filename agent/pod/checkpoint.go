@@ -11,6 +11,7 @@ import (
 // Checkpoint is what a dump of a pod needs to know.
 type Checkpoint struct {
 	NetNS      string                // its network namespace, which is not dumped
+	IPC        string                // its IPC namespace, of which the content is
 	Containers []ContainerCheckpoint // those that have a process, in the order of its Spec
 	Memory     map[string]string     // what it has in memory beside its processes: a name that is the same at every site -> the directory
 	Record     Record                // what else the next site has to know
@@ -58,7 +59,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	if len(status.Live()) == 0 {
 		return Checkpoint{}, fmt.Errorf("pod %s doesn't run", s.Name)
 	}
-	c := Checkpoint{NetNS: s.NetNS, Memory: r.memory(s), Apart: r.cgroups.apart()}
+	c := Checkpoint{NetNS: s.NetNS, IPC: r.IPC(uid), Memory: r.memory(s), Apart: r.cgroups.apart()}
 	for _, one := range status.Containers {
 		c.Record.Containers = append(c.Record.Containers, ContainerRecord{
 			Name: one.Name, Live: one.Pid != 0, Starts: one.Starts, Ended: one.Phase == Exited, ExitCode: one.ExitCode, Exited: one.Exited,

@@ -16,6 +16,9 @@ func shared() map[specs.LinuxNamespaceType]string {
 	return map[specs.LinuxNamespaceType]string{specs.IPCNamespace: "ipc", specs.UTSNamespace: "uts"}
 }
 
+// IPC is the path of a pod's IPC namespace, which is there once the pod is prepared: when [Runtime.Memory] has something.
+func (r *Runtime) IPC(uid string) string { return r.pod(uid).namespace("ipc") }
+
 // makeNamespaces makes the pod's shared namespaces where they are missing, bound to files. A restored pod gets what is in
 // them from its images.
 func makeNamespaces(p podPaths, hostname string) error {
@@ -66,6 +69,9 @@ func bindNamespaces(p podPaths, hostname string) error {
 	}
 	return nil
 }
+
+// RemoveNamespaces removes the shared namespaces of a pod that has no process, with what is in them. Restore makes them anew.
+func (r *Runtime) RemoveNamespaces(uid string) error { return removeNamespaces(r.pod(uid)) }
 
 func removeNamespaces(p podPaths) error {
 	for _, kind := range shared() {

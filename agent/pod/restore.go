@@ -2,6 +2,7 @@ package pod
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 )
@@ -32,23 +33,7 @@ type ContainerRestore struct {
 // Restore prepares the restore of a pod that was dumped elsewhere, and says what it needs to know. What an earlier attempt has
 // left is removed first, but the logs. Nothing runs yet. The containers have no limits until Settle.
 func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, error) {
-	if status, err := r.Status(s.UID); err == nil && len(status.Live()) > 0 {
-		return Restore{}, fmt.Errorf("restoring pod %s: it runs here already", s.Name)
-	}
-	if err := r.Kill(ctx, s.UID); err != nil {
-		return Restore{}, fmt.Errorf("restoring pod %s: %w", s.Name, err)
-	}
-	if s.Hostname == "" {
-		s.Hostname = s.Manifest.Hostname()
-	}
-	err := os.MkdirAll(r.pod(s.UID).bundles, 0o700)
-	if err == nil {
-		err = os.WriteFile(r.pod(s.UID).unsettled(), nil, 0o600)
-	}
-	if err == nil {
-		err = r.create(s, false)
-	}
-	if err != nil {
+	if err := r.prepare(ctx, &s); err != nil {
 		return Restore{}, fmt.Errorf("restoring pod %s: %w", s.Name, err)
 	}
 	out := Restore{UID: s.UID, Memory: r.memory(s)}
@@ -79,8 +64,29 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 	return out, nil
 }
 
+// prepare makes what the containers of a pod that is to be restored have in common.
+func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
+	if status, err := r.Status(s.UID); err == nil && len(status.Live()) > 0 {
+		return errors.New("it runs here already")
+	}
+	if err := r.Kill(ctx, s.UID); err != nil {
+		return err
+	}
+	if s.Hostname == "" {
+		s.Hostname = s.Manifest.Hostname()
+	}
+	if err := os.MkdirAll(r.pod(s.UID).bundles, 0o700); err != nil {
+		return err
+	}
+	if err := os.WriteFile(r.pod(s.UID).unsettled(), nil, 0o600); err != nil {
+		return err
+	}
+	return r.create(*s, false)
+}
+
 // RestoreAhead is Restore before anything is known of the pod but its Spec: of all its containers that are no init containers. Recall
-// tells their history later. It is false if that can't be: a container mounts a part of a volume, which may not be there yet.
+// tells their history later. It is false if that can't be: a container mounts a part of a volume, which may not be there yet. Then only
+// what they have in common is made, so that the memory which they share can come to its place.
 func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, error) {
 	var record Record
 	for _, c := range s.Containers {
@@ -90,7 +96,7 @@ func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, erro
 		}
 		for _, m := range wanted.VolumeMounts {
 			if m.SubPath != "" {
-				return Restore{}, false, nil
+				return Restore{}, false, r.prepare(ctx, &s)
 			}
 		}
 		if !c.Init {

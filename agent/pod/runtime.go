@@ -141,7 +141,7 @@ func (r *Runtime) create(s Spec, limited bool) error {
 	if err := r.makeMemory(s); err != nil {
 		return err
 	}
-	if err := r.applySysctls(s); err != nil {
+	if err := r.applySysctls(s, limited); err != nil {
 		return err
 	}
 	if err := r.writeBundles(s, limited); err != nil {
@@ -218,7 +218,7 @@ func (r *Runtime) Ready(uid string) bool {
 	if _, err := r.spec(uid); err != nil {
 		return false
 	}
-	mounted, err := isMount(r.pod(uid).namespace("ipc"))
+	mounted, err := isMount(r.IPC(uid))
 	return err == nil && mounted
 }
 

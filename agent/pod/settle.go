@@ -70,6 +70,11 @@ func (r *Runtime) settle(ctx context.Context, s Spec) error {
 			return fmt.Errorf("container %s: %w", c.Name, err)
 		}
 	}
+	if _, has := s.Manifest.sysctls()[removesDetached]; has {
+		if err := r.applySysctls(s, true); err != nil {
+			return err
+		}
+	}
 	if err := r.weigh(ctx, s); err != nil {
 		return err
 	}

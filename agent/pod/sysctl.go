@@ -16,7 +16,7 @@ import (
 // the mesh itself sets in a pod's network is not among them.
 func sysctls() []string {
 	return []string{
-		"kernel.shm_rmid_forced", "kernel.shmmax", "kernel.shmall", "kernel.shmmni", "kernel.sem", "kernel.msgmax", "kernel.msgmnb", "kernel.msgmni",
+		removesDetached, "kernel.shmmax", "kernel.shmall", "kernel.shmmni", "kernel.sem", "kernel.msgmax", "kernel.msgmnb", "kernel.msgmni",
 		"net.ipv4.ip_local_port_range", "net.ipv4.ip_local_reserved_ports", "net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range",
 		"net.ipv4.tcp_fin_timeout", "net.ipv4.tcp_keepalive_intvl", "net.ipv4.tcp_keepalive_probes", "net.ipv4.tcp_keepalive_time",
 		"net.ipv4.tcp_rmem", "net.ipv4.tcp_syncookies", "net.ipv4.tcp_wmem",
@@ -34,16 +34,22 @@ func (m *Manifest) sysctls() map[string]string {
 	return values
 }
 
-// applySysctls sets the manifest's sysctls in the pod's namespaces, which are made at each site anew.
-func (r *Runtime) applySysctls(s Spec) error {
+// removesDetached ends a System V segment with its last detach: that of who fills it for a restore, before the pod is attached again.
+const removesDetached = "kernel.shm_rmid_forced"
+
+// applySysctls sets the manifest's sysctls in the pod's namespaces, which are made at each site anew. One waits until the pod is settled.
+func (r *Runtime) applySysctls(s Spec, settled bool) error {
 	values := s.Manifest.sysctls()
+	if !settled {
+		delete(values, removesDetached)
+	}
 	if len(values) == 0 {
 		return nil
 	}
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread ends with its namespaces
-		done <- setSysctls(values, map[string]int{s.NetNS: unix.CLONE_NEWNET, r.pod(s.UID).namespace("ipc"): unix.CLONE_NEWIPC})
+		done <- setSysctls(values, map[string]int{s.NetNS: unix.CLONE_NEWNET, r.IPC(s.UID): unix.CLONE_NEWIPC})
 	}()
 	return <-done
 }

@@ -102,6 +102,14 @@ func (m *mesh) awaitPath(t *testing.T, site, pattern string) {
 	}
 }
 
+// awaitActivated waits until the mesh has given a pod to the target of its move. It may be called beside the test.
+func (m *mesh) awaitActivated(t *testing.T) {
+	waitFor(func() bool {
+		migrations, err := m.clients["nyc"].ListMigrations(t.Context())
+		return err == nil && slices.ContainsFunc(migrations, func(g api.Migration) bool { return g.Phase == api.MigrationActivated })
+	})
+}
+
 // The target owns the pod already, CRIU takes its time there, and the agent dies. Its next one must restore again: the
 // source's copy may not run any more.
 func TestTargetKilledAfterActivateBeforeTheRestore(t *testing.T) {
@@ -117,10 +125,7 @@ func TestTargetKilledAfterActivateBeforeTheRestore(t *testing.T) {
 	}()
 	go func() {
 		defer close(killed)
-		waitFor(func() bool {
-			migrations, err := m.clients["nyc"].ListMigrations(t.Context())
-			return err == nil && slices.ContainsFunc(migrations, func(g api.Migration) bool { return g.Phase == api.MigrationActivated })
-		})
+		m.awaitActivated(t)
 		m.kill(t, "fra")
 	}()
 	<-killed

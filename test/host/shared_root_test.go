@@ -20,6 +20,9 @@ const sharedFill = 8 << 20
 // kinds are the kinds of memory that processes can share, as memtouch has them, and private huge pages.
 var kinds = []string{"anonymous", "anonymous-huge", "huge", "memfd", "sysv", "/dev/shm/file"}
 
+// inIPC runs the command behind it in the IPC namespace of a site's only pod.
+const inIPC = "nsenter --ipc=$(echo /run/drover/pods/*/_ns/ipc) "
+
 // A pod has memory of each kind that processes can share, and writes it all the while, one kind by hundreds of threads. It crosses while the pod runs, and no page of it
 // is lost, on later moves neither, nor when the target's agent is killed as it restores.
 func TestSharedMemoryMoves(t *testing.T) {
@@ -51,10 +54,16 @@ func TestSharedMemoryMoves(t *testing.T) {
 		require.Equal(t, to, m.awaitSettled(t, pod.Name).Node)
 		t.Logf("to %s: downtime %.0f ms, %d bytes sent, %d under the freeze", to, report.DowntimeMS, report.BytesSent, report.FrozenBytes)
 		require.Less(t, report.FrozenBytes, int64(sharedFill), "it crosses before")
+		require.Equal(t, "1600", m.inSite(t, to, inIPC+`awk 'NR > 1 { print $3 }' /proc/sysvipc/shm`), "the segment ends with its last detach")
+		require.Equal(t, "1", m.inSite(t, to, inIPC+"cat /proc/sys/kernel/shm_rmid_forced"))
 	}
-	_, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra", on("restore", api.StepStarted, func() { m.kill(t, "fra") }))
-	t.Logf("the target's agent is killed: %v", err)
-	m.awaitSettled(t, pod.Name)
+	// The next agent restores it once more, and must not stumble over what the first restore has made.
+	m.inSite(t, "ams", inIPC+"ipcmk --semaphore 1 --queue")
+	met := m.meet(t, "fra", "target.gate", func() { m.awaitActivated(t); m.kill(t, "fra") })
+	_, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra")
+	require.NoError(t, err)
+	require.True(t, met())
+	require.Equal(t, "fra", m.awaitSettled(t, pod.Name).Node)
 	verify()
 }
 

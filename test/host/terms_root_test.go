@@ -23,7 +23,8 @@ func (m *mesh) memtouch(t *testing.T, bytes int, flags ...string) api.Pod {
 	for _, site := range []string{"ams", "fra"} {
 		require.NoError(t, m.load(t.Context(), site, "memtouch", image))
 	}
-	manifest := "apiVersion: v1\nkind: Pod\nmetadata:\n  name: memtouch\nspec:\n  terminationGracePeriodSeconds: 1\n  containers:\n"
+	manifest := "apiVersion: v1\nkind: Pod\nmetadata:\n  name: memtouch\nspec:\n  terminationGracePeriodSeconds: 1\n"
+	manifest += "  securityContext: {sysctls: [{name: kernel.shm_rmid_forced, value: '1'}]}\n  containers:\n" // the hard case for System V segments
 	for i, more := range flags {
 		manifest += fmt.Sprintf("    - name: c%d\n      image: memtouch\n      command: [/memtouch, -memory=%d, \"-listen=:%d\", -seed=%d, %s]\n", i, bytes, 7001+i, 1+i, more)
 		manifest += "      securityContext: {capabilities: {add: [IPC_LOCK]}}\n"

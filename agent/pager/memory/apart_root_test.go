@@ -110,13 +110,6 @@ func sharedSpaces(found pager.Scan) (all []pager.Space) {
 	return all
 }
 
-func TestSystemVMemoryIsNotApart(t *testing.T) {
-	p := start(t)
-	m := p.openAs(Options{Tracking: Hash, Apart: true})
-	p.do("segment 20")
-	require.Empty(t, sharedIn(scan(t, m).Written))
-}
-
 // BenchmarkOpenFiles tells what it takes to look for shared memory among open files.
 func BenchmarkOpenFiles(b *testing.B) {
 	p := start(b)

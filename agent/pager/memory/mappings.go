@@ -13,7 +13,6 @@ type mapping struct {
 	span
 	private   bool
 	anonymous bool // and what is discarded of it leaves no trace in the page table: not so for huge pages of hugetlbfs
-	systemV   bool // a segment of System V memory
 	ownHuge   bool // private and anonymous huge pages, though the kernel shows a file for them
 	code      bool // may be executed
 	offset    uint64
@@ -22,8 +21,9 @@ type mapping struct {
 
 // objectKey identifies what is mapped: the numbers that the kernel shows for it.
 type objectKey struct {
-	device uint64 // major<<32 | minor
-	inode  uint64
+	device  uint64 // major<<32 | minor
+	inode   uint64
+	systemV bool // a segment, whose id is in inode; other shared memory may have the same number, on the same device
 }
 
 // mapsReader reads lists of mappings; its buffer is used again.
@@ -84,7 +84,9 @@ func parseMapping(line []byte) (m mapping, ok bool) {
 		}
 	}
 	m.private, m.code = perms[3] == 'p', perms[2] == 'x'
-	m.systemV = bytes.HasPrefix(name, []byte("/SYSV"))
+	if bytes.HasPrefix(name, []byte("/SYSV")) { // ipc/shm.c
+		m.object = objectKey{inode: m.object.inode, systemV: true}
+	}
 	m.ownHuge = m.private && bytes.HasPrefix(name, []byte(anonymousHuge))
 	m.anonymous = m.private && m.object.inode == 0
 	return m, true

@@ -30,6 +30,7 @@ func TestMappingsAreRead(t *testing.T) {
 7f0000000000-7f0000200000 rw-p 00000000 00:0f 77                         /anon_hugepage (deleted)
 7f0000200000-7f0000400000 rw-s 00003000 00:01 99                         /dev/zero (deleted)
 7f0000400000-7f0000401000 ---p 00000000 00:00 0
+7f0000401000-7f0000402000 rw-s 00000000 00:01 99                         /SYSV00000000 (deleted)
 7ffff7fc0000-7ffff7fc4000 r--p 00000000 00:00 0                          [vvar]
 7ffff7fc4000-7ffff7fc6000 r--p 00000000 00:00 0                          [vvar_vclock]
 7ffff7fc6000-7ffff7fc8000 r-xp 00000000 00:00 0                          [vdso]
@@ -37,11 +38,12 @@ func TestMappingsAreRead(t *testing.T) {
 ffffffffff600000-ffffffffff601000 --xp 00000000 00:00 0                  [vsyscall]
 `)
 	require.Equal(t, []mapping{
-		{span: span{0x400000, 0x401000}, private: true, code: true, offset: 0x1000, object: objectKey{0xfd<<32 | 1, 1234}},
+		{span: span{0x400000, 0x401000}, private: true, code: true, offset: 0x1000, object: objectKey{device: 0xfd<<32 | 1, inode: 1234}},
 		{span: span{0x600000, 0x601000}, private: true, anonymous: true},
-		{span: span{0x7f0000000000, 0x7f0000200000}, private: true, ownHuge: true, object: objectKey{0xf, 77}},
-		{span: span{0x7f0000200000, 0x7f0000400000}, offset: 0x3000, object: objectKey{1, 99}},
+		{span: span{0x7f0000000000, 0x7f0000200000}, private: true, ownHuge: true, object: objectKey{device: 0xf, inode: 77}},
+		{span: span{0x7f0000200000, 0x7f0000400000}, offset: 0x3000, object: objectKey{device: 1, inode: 99}},
 		{span: span{0x7f0000400000, 0x7f0000401000}, private: true, anonymous: true},
+		{span: span{0x7f0000401000, 0x7f0000402000}, object: objectKey{inode: 99, systemV: true}},
 		{span: span{0x7ffffffde000, 0x7ffffffff000}, private: true, anonymous: true},
 	}, list)
 	require.Empty(t, readMaps(t, ""))

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/agent/pager/sysv"
 )
 
 // Container is one of the pod's.
@@ -36,6 +37,7 @@ type Options struct {
 	Apart    bool     // memory that processes share without a file has a space of its own: [pager.Shared]
 	Huge     bool     // with Apart: also if it has huge pages
 	Files    Files    // with Apart: have spaces of their own too
+	Segments Segments // with Apart: so do these
 	// Hurry is called before processes are stopped for a moment, and what it returns afterwards: one that has little processor time
 	// needs more of it for that. Nil does nothing.
 	Hurry func() (done func())
@@ -57,6 +59,12 @@ type Files struct {
 	Pick func(of fs.FileInfo) bool // says which regular files are meant; the others are left to somebody else
 }
 
+// Segments are those of System V memory, but for those of huge pages: [pager.Segment].
+type Segments struct {
+	Namespace string // the path of the pod's IPC namespace; "" leaves all of them to the processes that map them
+	From      int64  // so does a smaller size, in bytes
+}
+
 // Memory is the memory of a pod. Read may be called at any time, by several goroutines at once; the others wait for each other.
 type Memory struct {
 	containers []Container
@@ -69,19 +77,21 @@ type Memory struct {
 	least      int         // pages from which on it pays
 	stands     atomic.Bool // see Stands
 
-	mu      sync.RWMutex // held to read while the spaces are in use, to write while they are changed
-	spaces  map[pager.Space]*space
-	objects map[objectKey]*object
-	shared  map[pager.Space]*object // those that have spaces of their own
-	rested  map[pager.Space][]span  // the pages that those had at the last scan before Rest, and what was known before Open
-	apart   map[uint64]uint64       // the devices that those are on, with the size of their pages; nil if there are to be none
-	files   Files
-	walker  walker
-	births  map[string]*births // in containers, from when it was needed on
-	lost    []pager.Space      // ended, by a scan that failed
-	scans   uint64
-	present int  // pages, at the last scan
-	tracked bool // by the method, from the next scan on
+	mu       sync.RWMutex // held to read while the spaces are in use, to write while they are changed
+	spaces   map[pager.Space]*space
+	objects  map[objectKey]*object
+	shared   map[pager.Space]*object // those that have spaces of their own
+	rested   map[pager.Space][]span  // the pages that those had at the last scan before Rest, and what was known before Open
+	apart    map[uint64]uint64       // the devices that those are on, with the size of their pages; nil if there are to be none
+	files    Files
+	segments Segments
+	ipc      *sysv.Namespace // of those; nil if there are to be none
+	walker   walker
+	births   map[string]*births // in containers, from when it was needed on
+	lost     []pager.Space      // ended, by a scan that failed
+	scans    uint64
+	present  int  // pages, at the last scan
+	tracked  bool // by the method, from the next scan on
 
 	// seen are the pages that the last scan has found, from when it has looked at the processes on.
 	seen atomic.Pointer[map[pager.Space][]span]
@@ -109,6 +119,10 @@ func Open(ctx context.Context, of []Container, o Options) (*Memory, error) {
 	if err == nil && o.Apart {
 		m.files = o.Files
 		m.apart, err = sharedDevices(o.Huge)
+	}
+	if err == nil && o.Apart && o.Segments.Namespace != "" {
+		m.segments = o.Segments
+		m.ipc, err = sysv.Open(o.Segments.Namespace)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("opening the pod's memory: %w", err)
@@ -185,6 +199,7 @@ func (m *Memory) Close() error {
 	for _, s := range m.spaces {
 		s.close()
 	}
-	m.spaces, m.objects, m.shared = nil, nil, nil
+	err = errors.Join(err, m.ipc.Close())
+	m.spaces, m.objects, m.shared, m.ipc = nil, nil, nil, nil
 	return err
 }

@@ -22,10 +22,11 @@ type object struct {
 	page    uint64      // then, unless it is named: the size of its pages, in bytes
 	named   bool        // then: it is a file that was found by its name
 
-	anonymous bool // nobody has it open: who writes to it maps it
-	followed  bool // in this scan
-	last, now sharers
-	sentinel  sentinel
+	anonymous   bool // nobody has it open: who writes to it maps it
+	followed    bool // in this scan
+	last, now   sharers
+	sentinel    sentinel
+	attachments attachments // of a segment
 }
 
 // segment is where a space stands for an object, or for a part of one.

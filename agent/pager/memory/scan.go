@@ -63,6 +63,9 @@ func (r *round) scan(ctx context.Context) error {
 	if err := r.meetFiles(); err != nil {
 		return fmt.Errorf("looking for files in memory: %w", err)
 	}
+	if err := r.meetSegments(); err != nil {
+		return err
+	}
 	for _, s := range r.spaces {
 		if err := ctx.Err(); err != nil {
 			return err

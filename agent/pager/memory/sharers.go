@@ -18,7 +18,7 @@ import (
 //  3. asks each of those what it has written (askSharers),
 //  4. adds what was taken out of the object itself (writtenTo, and the sentinel).
 //
-// The answers hold if the same processes map it at the same places as in the scan before, and nobody was born since. Else all of it is read.
+// The answers hold if the same processes map it at the same places as in the scan before, and nobody was born since, nor has attached it. Else all of it is read.
 //
 // What this can't see is a process that maps the same memory a second time (mremap(2) with an old size of 0, or by /proc/PID/map_files),
 // writes there, and unmaps it again, all of it between two scans.
@@ -110,7 +110,7 @@ func (r *round) askSharers(ctx context.Context) {
 		if !o.followed || slices.ContainsFunc(o.now.all, untracked) {
 			continue
 		}
-		same := o.last.watched && slices.Equal(o.now.all, o.last.all) && !slices.ContainsFunc(o.now.all, born)
+		same := o.last.watched && slices.Equal(o.now.all, o.last.all) && !slices.ContainsFunc(o.now.all, born) && !o.attachments.since
 		if r.frozen && !same {
 			continue // all of it is read
 		}

@@ -86,11 +86,8 @@ const attempts = 3
 // track has the spaces tracked that are not and can be. What can't be is given as unknown.
 func (r *round) track() {
 	m := r.memory
-	stands := m.stands.Swap(false)
-	if m.method == nil || !m.tracked {
-		return
-	}
-	if r.frozen = stands || m.frozen(); r.frozen { // no process of a frozen pod can make a system call
+	r.frozen = m.stands.Swap(false) || m.frozen()
+	if m.method == nil || !m.tracked || r.frozen { // no process of a frozen pod can make a system call
 		return
 	}
 	var untracked []*space

@@ -32,7 +32,7 @@ func TestSharedHugePagesAreReadyWhenTheyAreSealed(t *testing.T) {
 	want := make([]byte, 4*huge)
 	copy(want[edge:], append(page('a'), page('b')...))
 
-	again, err := sealed(t, s, sum).Shared(nil)
+	again, err := sealed(t, s, sum).Shared(Places{})
 	require.NoError(t, err)
 	for _, m := range []*Shared{s.Shared(), again} {
 		content, _ := offered(t, m, 42, 4*huge, false)
@@ -47,7 +47,7 @@ func TestSharedHugePagesAreReadyWhenTheyAreSealed(t *testing.T) {
 
 // It is an error, not a signal. No host has pages of a GiB to spare unless it was booted so.
 func TestHostWithoutHugePages(t *testing.T) {
-	m := newShared(nil)
+	m := newShared(Places{})
 	defer m.Close()
 	f, err := m.begin(pager.Shared("buffers", 42).Sized(1 << 30))
 	if err == nil { // or it doesn't know them at all

@@ -72,7 +72,7 @@ func Create(dir string, limit int64) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("making a page store: %w", err), Remove(dir))
 	}
-	s := &Store{dir: dir, limit: limit, file: file, table: newTable(leafLimit(limit)), shared: newShared(nil)}
+	s := &Store{dir: dir, limit: limit, file: file, table: newTable(leafLimit(limit)), shared: newShared(Places{})}
 	s.changed = sync.NewCond(&s.mu)
 	return s, nil
 }

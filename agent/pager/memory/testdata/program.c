@@ -202,10 +202,15 @@ int main(int argc, char **argv)
 			answer = (uint64_t)map(a, b | MAP_ANONYMOUS | MAP_HUGETLB);
 		else if (!strcmp(word, "shared"))
 			answer = (uint64_t)map(a, MAP_SHARED | MAP_ANONYMOUS);
-		else if (!strcmp(word, "segment")) {
-			set(shmat(answer = shmget(IPC_PRIVATE, a * PAGE, 0600), NULL, 0), a, 1);
-			shmctl(answer, IPC_RMID, NULL);
-		} else if (!strcmp(word, "memfd")) {
+		else if (!strcmp(word, "segment")) // of so many pages, with that key; its last page isn't whole
+			answer = shmget(b, a * PAGE - 100, IPC_CREAT | 0600);
+		else if (!strcmp(word, "attach"))
+			answer = (unsigned long)shmat(a, NULL, 0);
+		else if (!strcmp(word, "detach"))
+			answer = shmdt(p);
+		else if (!strcmp(word, "remove"))
+			answer = shmctl(a, IPC_RMID, NULL);
+		else if (!strcmp(word, "memfd")) {
 			answer = memfd_create("m", 0);
 			if (ftruncate(answer, a * PAGE - 100))
 				DIE("memfd");

@@ -1,0 +1,158 @@
+// Package sysv lists, opens and makes the segments of System V shared memory of an IPC namespace that the caller is not in. A segment is
+// handed out as a file of a tmpfs, which it is to the kernel (ipc/shm.c): that counts as no attachment, and doesn't keep it from being removed.
+package sysv
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"runtime"
+	"strconv"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/pager"
+)
+
+// Namespace is an IPC namespace. It lives, with all of its segments, at least until it is closed.
+type Namespace struct {
+	file *os.File
+	list *os.File // /proc/sysvipc/shm shows the namespace of who has opened it
+}
+
+// Open opens the namespace at a path: /proc/PID/ns/ipc, or where that is bound to.
+func Open(path string) (*Namespace, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	n := &Namespace{file: file}
+	err = n.inside(func() (err error) {
+		n.list, err = os.Open("/proc/sysvipc/shm")
+		return err
+	})
+	if err != nil {
+		return nil, errors.Join(err, file.Close())
+	}
+	return n, nil
+}
+
+// Close lets go of it. n may be nil.
+func (n *Namespace) Close() error {
+	if n == nil {
+		return nil
+	}
+	return errors.Join(n.list.Close(), n.file.Close())
+}
+
+// Listed is a segment that a namespace has.
+type Listed struct {
+	pager.Segment
+	// Attached is when that was done last, also by a fork or by [Namespace.File]: seconds of CLOCK_REALTIME_COARSE. 0 is never.
+	Attached int64
+}
+
+// List lists its segments: proc_sysvipc(5).
+func (n *Namespace) List() ([]Listed, error) {
+	text, err := io.ReadAll(io.NewSectionReader(n.list, 0, math.MaxInt64))
+	if err != nil {
+		return nil, fmt.Errorf("listing System V segments: %w", err)
+	}
+	_, text, _ = bytes.Cut(text, []byte{'\n'})
+	var all []Listed
+	for line := range bytes.Lines(text) {
+		var s Listed
+		var other string // perms, then cpid lpid nattch uid gid cuid cgid
+		if _, err := fmt.Sscan(string(line), &s.Key, &s.ID, &other, &s.Size, &other, &other, &other, &other, &other, &other, &other, &s.Attached); err != nil {
+			return nil, fmt.Errorf("listing System V segments: %q: %w", line, err)
+		}
+		all = append(all, s)
+	}
+	return all, nil
+}
+
+// File opens a segment, with os.O_RDONLY or os.O_RDWR. It is attached for a moment. The error is os.ErrNotExist if there is none with that id.
+func (n *Namespace) File(id, flag int) (f *os.File, err error) {
+	err = n.inside(func() error {
+		f, err = open(id, flag)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("opening System V segment %d: %w", id, err)
+	}
+	return f, nil
+}
+
+func open(id, flag int) (*os.File, error) {
+	attached, err := unix.SysvShmAttach(id, 0, unix.SHM_RDONLY)
+	if gone(err) {
+		return nil, os.ErrNotExist
+	}
+	if err != nil {
+		return nil, err
+	}
+	start := uintptr(unsafe.Pointer(unsafe.SliceData(attached)))
+	end := start + uintptr(len(attached)+pager.PageSize-1)&^(pager.PageSize-1)
+	f, err := os.OpenFile(fmt.Sprintf("/proc/self/map_files/%x-%x", start, end), flag, 0)
+	return f, errors.Join(err, unix.SysvShmDetach(attached))
+}
+
+// gone tells the errors for an id that no segment has, or one that is just being removed.
+func gone(err error) bool { return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EIDRM) }
+
+// Make makes a segment of zeros that only root may attach, and opens it for writing. It fails if another one has its key, or the place of its id.
+func (n *Namespace) Make(s pager.Segment) (f *os.File, err error) {
+	err = n.inside(func() error {
+		if err := os.WriteFile("/proc/sys/kernel/shm_next_id", []byte(strconv.Itoa(s.ID)), 0); err != nil { // as CRIU does it
+			return err
+		}
+		id, err := unix.SysvShmGet(int(s.Key), int(s.Size), unix.IPC_CREAT|unix.IPC_EXCL|0o600)
+		if err != nil {
+			return err
+		}
+		if id != s.ID {
+			return errors.Join(errors.New("another one is in its place"), remove(id))
+		}
+		if f, err = open(id, os.O_RDWR); err != nil {
+			return errors.Join(err, remove(id))
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("making System V segment %d: %w", s.ID, err)
+	}
+	return f, nil
+}
+
+// Remove removes a segment, if there is one with that id, as soon as nobody is attached to it: IPC_RMID of shmctl(2).
+func (n *Namespace) Remove(id int) error {
+	if err := n.inside(func() error { return remove(id) }); err != nil {
+		return fmt.Errorf("removing System V segment %d: %w", id, err)
+	}
+	return nil
+}
+
+func remove(id int) error {
+	if _, err := unix.SysvShmCtl(id, unix.IPC_RMID, nil); !gone(err) {
+		return err
+	}
+	return nil
+}
+
+// inside does something by a thread that is in the namespace.
+func (n *Namespace) inside(do func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked: the thread ends here
+		if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWIPC); err != nil {
+			done <- fmt.Errorf("entering %s: %w", n.file.Name(), err)
+			return
+		}
+		done <- do()
+	}()
+	return <-done
+}
