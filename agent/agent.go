@@ -300,7 +300,7 @@ func (a *agent) serve(ctx context.Context) error {
 	g, life := errgroup.WithContext(life)
 	g.Go(func() error { return api.Serve(life, socket, handler, a.log) })
 	g.Go(func() error { return api.Serve(life, a.transport.Listener(transport.API), mesh, a.log) })
-	lends := lender{host: a.host, ledger: a.quorum, left: m.left, linkRate: a.transport.Rate}
+	lends := lender{host: a.host, ledger: a.quorum, moves: m, linkRate: a.transport.Rate}
 	calls := moveServer{
 		arrivals: arrivals, layers: a.host.layers, lender: lends, standbys: b.standbys, holder: returner{a.host.node, a.quorum, a.host.router.HandBack}, log: a.log.With("part", "migrate"),
 		incoming: newIncoming(),

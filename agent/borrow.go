@@ -77,8 +77,8 @@ func (b borrowing) borrow(ctx context.Context, p migrate.Plan, dir string) (*bor
 	if err != nil {
 		return nil, err
 	}
-	if s.Absent() == 0 {
-		return nil, s.Close()
+	if s.Absent() == 0 { // an agent before this one may have been killed before it told of the last pages
+		return nil, errors.Join(one.Arrived(ctx), s.Close())
 	}
 	x := &borrower{borrowing: b, plan: p, pager: one, store: s, ended: make(chan struct{}), turn: make(chan struct{}, 1), flights: map[uint32]struct{}{}}
 	ctx, x.stop = context.WithCancel(b.life)

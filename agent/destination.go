@@ -107,6 +107,7 @@ func (d destination) Release(ctx context.Context, p migrate.Plan) error {
 	} else if err != nil {
 		return err
 	}
+	d.pagers.look() // now: should the pager be lost, the pod must not run on until the mesh has recorded its move
 	d.later(func(ctx context.Context) { d.bringArguments(ctx, p.Pod) })
 	select {
 	case <-time.After(fill.WorkOff): // its limits, its files and the end of its copy at the source don't matter so soon

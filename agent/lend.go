@@ -27,9 +27,12 @@ var errGone = errors.New("its frozen copy is gone")
 // also to an agent that has started since.
 type lender struct {
 	*host
-	ledger   interface{ View() state.View }
-	left     func(move string, pages int64) // hears how many the target lacks
-	linkRate func(node string) float64      // bytes a second; 0 if that isn't known
+	ledger interface{ View() state.View }
+	moves  interface {
+		left(move string, pages int64) // hears how many the target lacks
+		gone(move string, why error)   // that it will never get them
+	}
+	linkRate func(node string) float64 // bytes a second; 0 if that isn't known
 }
 
 // Lend implements [pageLender].
@@ -51,10 +54,14 @@ func (l lender) Lend(ctx context.Context, peer string, c call) (func(io.Writer) 
 		err = m.has(c.Runs)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reading pod %s at %s: %w", g.Pod, l.node, err)
+		err = fmt.Errorf("reading pod %s at %s: %w", g.Pod, l.node, err)
+		if errors.Is(err, errGone) {
+			l.moves.gone(c.Move, err)
+		}
+		return nil, err
 	}
 	read := func(w io.Writer) error {
-		return m.writeRuns(c.Runs, w, func(pages int) { l.left(c.Move, c.Left-int64(pages)) })
+		return m.writeRuns(c.Runs, w, func(pages int) { l.moves.left(c.Move, c.Left-int64(pages)) })
 	}
 	return func(w io.Writer) error {
 		if w = m.pace.Over(ctx, w); !c.Packed {
@@ -176,10 +183,21 @@ func (l *lent) close(move string) error {
 
 // left hears how far the target of a move from here is.
 func (m *moves) left(id string, pages int64) {
-	m.mu.Lock()
-	x := m.running[id]
-	m.mu.Unlock()
-	if x != nil {
+	if x := m.under(id); x != nil {
 		x.departure.Left(pages)
 	}
+}
+
+// gone hears that it won't get further.
+func (m *moves) gone(id string, why error) {
+	if x := m.under(id); x != nil {
+		x.departure.Bereft(why)
+	}
+}
+
+// under is the move that is under way with that id, nil if there is none.
+func (m *moves) under(id string) *move {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.running[id]
 }

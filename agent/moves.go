@@ -179,6 +179,9 @@ func (m *moves) takeUp() (settle func()) {
 	all := make([]*move, len(left))
 	for i, l := range left {
 		all[i] = m.open(l.Plan)
+		if err := m.pods.runtime.Unthrottle(l.Plan.Pod.UID); err != nil { // that needn't wait for a majority
+			m.config.Log.Warn("lifting the throttle of an earlier move", "move", l.Plan.ID, "err", err)
+		}
 	}
 	return func() {
 		for i, l := range left {

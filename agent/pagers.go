@@ -140,7 +140,9 @@ func (p *pagers) find(ctx context.Context, uid string) (*fill.Pager, error) {
 
 // begin lets the pager of a pod that runs fill in what nobody has asked for.
 func (p *pagers) begin(ctx context.Context, uid string) error {
+	p.borrowed.Lock() // see clear
 	one, err := p.find(ctx, uid)
+	p.borrowed.Unlock()
 	if one == nil || err != nil {
 		return err
 	}
@@ -195,13 +197,27 @@ func (p *pagers) look() {
 func (p *pagers) keep(ctx context.Context) {
 	var waits sync.WaitGroup
 	defer waits.Wait()
-	waiting := map[string]bool{}
+	again := map[string]bool{} // has those that are waited for: whether there was news since that began
 	done := make(chan string)
+	begin := func(uid string) {
+		again[uid] = false
+		waits.Go(func() {
+			p.await(ctx, uid)
+			select {
+			case done <- uid:
+			case <-ctx.Done():
+			}
+		})
+	}
 	for p.look(); ; {
 		select {
 		case <-p.news:
 		case uid := <-done:
-			delete(waiting, uid)
+			if again[uid] {
+				begin(uid)
+			} else {
+				delete(again, uid)
+			}
 			continue
 		case <-ctx.Done():
 			return
@@ -211,18 +227,11 @@ func (p *pagers) keep(ctx context.Context) {
 			p.log.Error("looking for stores of pages", "err", err)
 		}
 		for _, e := range entries {
-			uid := e.Name()
-			if waiting[uid] {
-				continue
+			if _, waited := again[e.Name()]; waited {
+				again[e.Name()] = true
+			} else {
+				begin(e.Name())
 			}
-			waiting[uid] = true
-			waits.Go(func() {
-				p.await(ctx, uid)
-				select {
-				case done <- uid:
-				case <-ctx.Done():
-				}
-			})
 		}
 	}
 }

@@ -23,6 +23,9 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.target.Hurry(ctx); err != nil {
 		return err
 	}
+	if d.throttles.Swap(false) { // from here on nothing waits for the link
+		d.memory.Ease(false)
+	}
 	if d.cutover, err = d.source.Cutover(ctx, d.plan.Pod, d.plan.Target); err != nil {
 		return err
 	}

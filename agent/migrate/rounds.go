@@ -67,7 +67,7 @@ func (d *Departure) heed(next converge.Decision) (last bool, err error) {
 // outage is how long nothing must get through for the link to count as down. Its connections end only some seconds later.
 const outage = 1500 * time.Millisecond
 
-// heedLink is called now and then beside the rounds: the pod isn't blamed, or slowed, for a link that is down. away says that it has no connection.
+// heedLink is called now and then beside the rounds, and the wait for the link after them: the pod isn't blamed, or slowed, for a link that is down. away says that it has no connection.
 func (d *Departure) heedLink(away bool) {
 	if away || d.pace.stalled() >= outage {
 		d.cut.Store(true)

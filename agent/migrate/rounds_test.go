@@ -160,3 +160,35 @@ func TestThrottleIsLiftedWhileTheLinkIsDown(t *testing.T) {
 		require.False(t, w.hosts["fra"].throttled)
 	})
 }
+
+// cutLate is a target whose link is down for a minute when the rounds are over.
+type cutLate struct {
+	flaky
+	meanwhile func()
+}
+
+func (c cutLate) Hurry(ctx context.Context) error {
+	c.away.Store(int64(time.Minute))
+	time.Sleep(time.Minute) // virtual
+	c.meanwhile()
+	c.away.Store(0)
+	return c.flaky.Hurry(ctx)
+}
+
+func TestThrottleIsLiftedWhileTheFreezeWaitsForTheLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a := w.start("ams")
+		w.start("fra")
+		defer w.drain()
+		w.hosts["ams"].dirty = 100
+		var away atomic.Int64
+		slows := []bool{true} // so that no round is cut
+		s := cutOnce{source{a}, &away, &slows}
+		target := cutLate{flaky{peer{a, w.hosts["fra"]}, &away}, func() { slows = append(slows, cutOnceMemory{cutOnce: s}.throttled()) }}
+		report, err := NewDeparture(a.config(), w.plan(), s, target, func(Progress) {}).Run(a.life, t.Context())
+		require.NoError(t, err)
+		require.Positive(t, report.Throttled)
+		require.Equal(t, []bool{true, false}, slows)
+	})
+}

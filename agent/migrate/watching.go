@@ -148,7 +148,7 @@ func (d *Departure) tellGoing(g going) (end func()) {
 				if away > 0 {
 					p.Note = fmt.Sprintf("waiting for the link to %s, %d s", d.plan.Target, int(away.Seconds()))
 				}
-				if g.Step == decide.Precopy {
+				if g.Step == decide.Precopy || g.Step == decide.Freeze {
 					d.heedLink(away > 0)
 				}
 				d.show(p)
@@ -163,6 +163,11 @@ func (d *Departure) tellGoing(g going) (end func()) {
 
 // Left hears from the target how many pages the pod still lacks there.
 func (d *Departure) Left(pages int64) { d.left.Store(pages) }
+
+// Bereft hears that pages which the pod lacks there are gone. The target says so too, but may not be heard any more.
+func (d *Departure) Bereft(why error) {
+	d.bereft.CompareAndSwap(nil, new(fmt.Errorf("%w: %w", ErrBereft, why).Error()))
+}
 
 // stake is what people are told when the pod runs and not all of its memory is there.
 func (d *Departure) stake() string {

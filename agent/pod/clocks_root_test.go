@@ -30,7 +30,7 @@ esac
 	require.NoError(t, r.monitor(limited(t), s, main))
 	state, err := r.state(r.container(uid, main))
 	require.NoError(t, err)
-	seen, ok := startTime(state.Pid)
+	seen, ok, _ := startTime(state.Pid)
 	require.True(t, ok)
 	require.InDelta(t, seen+500_000, state.Start, 1, "the namespace is 5000 s ahead")
 	path := r.container(uid, main).runcState()

@@ -95,23 +95,24 @@ func readPid(path string) (int, error) {
 	return pid, err
 }
 
-// alive tells whether a process runs; one that has ended and was not reaped yet doesn't.
+// alive tells whether a process runs, or may; one that has ended and was not reaped yet doesn't.
 func alive(pid int) bool {
-	_, ok := startTime(pid)
-	return ok
+	_, ok, err := startTime(pid)
+	return ok || err != nil
 }
 
 // startTime is when a live process began, in clock ticks since boot: proc_pid_stat(5), field 22. With it a process id that
-// was given to another process in between is told apart.
-func startTime(pid int) (ticks uint64, ok bool) {
+// was given to another process in between is told apart. An error, as for lack of descriptors, says nothing of the process.
+func startTime(pid int) (ticks uint64, ok bool, err error) {
 	if pid <= 0 {
-		return 0, false
+		return 0, false, nil
 	}
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, false
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return 0, false, nil
 	}
-	return parseStart(string(data))
+	ticks, ok = parseStart(string(data))
+	return ticks, ok, err
 }
 
 // parseStart reads it from /proc/PID/stat.

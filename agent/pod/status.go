@@ -113,7 +113,11 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	}
 	state, err := r.state(p)
 	if err == nil {
-		if start, ok := startTime(state.Pid); ok && start == state.Start {
+		start, ok, err := startTime(state.Pid)
+		if err != nil {
+			return status, err
+		}
+		if ok && start == state.Start {
 			status.Phase, status.Pid = Running, state.Pid
 			if frozen, err := r.Freezer(s.UID, name).Frozen(); err == nil && frozen {
 				status.Phase = Frozen

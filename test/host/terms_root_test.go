@@ -54,14 +54,14 @@ func TestPodThatOutwritesItsLink(t *testing.T) {
 }
 
 // If a process of the frozen copy is killed while memory follows the pod, that can never have all
-// of it: it fails, and doesn't wait for ever.
+// of it: it fails, and doesn't wait for ever. Who moves it hears that, also from a target that has started anew and tells nothing.
 func TestPodFailsWhoseFrozenCopyLosesAProcess(t *testing.T) {
 	const size = 16 << 20
 	m := begin(t)
 	pod := m.memtouch(t, size, "-rate=0", "-rate=0")
 	m.dialMemtouch(t, pod, 7001)
 	m.dialMemtouch(t, pod, 7002)
-	kill := func() { killFrozen(t, m.processes(t, "ams", pod.UID, "c0")[0]) }
+	kill := func() { m.kill(t, "fra"); killFrozen(t, m.processes(t, "ams", pod.UID, "c0")[0]) }
 	_, err := m.clients["ams"].Migrate(t.Context(), pod.Name, "fra", api.MoveOptions{Mode: "post-copy", Bandwidth: 1 << 20},
 		&watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, kill)}})
 	require.ErrorContains(t, err, "of container c0 was killed")
