@@ -7,6 +7,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	mathrand "math/rand/v2"
 	"net"
@@ -92,7 +93,10 @@ func servePod() int {
 				return 1
 			}
 		}
-		if err := held.check(); err != nil {
+		if do := map[string]func() error{"sprawl\n": sprawl, "poll\n": pollDevice}[string(line)]; do != nil {
+			err = do()
+		}
+		if err := errors.Join(err, held.check()); err != nil {
 			fmt.Fprintln(conn, err)
 			return 1
 		}

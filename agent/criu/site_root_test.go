@@ -117,6 +117,7 @@ func (s *site) bundle(t testing.TB) {
 		"annotations": map[string]any{"org.criu.config": s.dir + "/criu.conf"},
 		"mounts": []map[string]any{
 			{"destination": "/proc", "type": "proc", "source": "proc"},
+			{"destination": "/sys", "type": "sysfs", "source": "sysfs", "options": []string{"ro"}},
 			{"destination": "/dev/shm", "type": "bind", "source": s.dir + "/shm", "options": []string{"bind", "rprivate"}},
 		},
 		"linux": map[string]any{
