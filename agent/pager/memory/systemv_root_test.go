@@ -67,7 +67,7 @@ func TestWritesToSegmentsAreFound(t *testing.T) {
 	a := p.do("attach %d", s.ID)
 	p.do("set %d %d 1", a, sharedPages)
 	written := func() []int { return pagesAt(scan(t, m).Written, s.Space(), 0, sharedPages) }
-	quiet := func() { require.Eventually(t, func() bool { return len(written()) == 0 }, 5*second, tick) }
+	quiet := func() { require.Eventually(t, func() bool { return len(written()) == 0 }, second, tick) }
 	quiet()
 	p.do("set %d 3 7", a+100*pager.PageSize)
 	require.Equal(t, "100-102", ranges(written()))

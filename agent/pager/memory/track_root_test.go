@@ -269,6 +269,7 @@ func TestProcessesThatEndMeanwhile(t *testing.T) {
 		case err := <-done:
 			require.NoError(t, err, "no program has died of it")
 			require.NotZero(t, scans)
+			require.Eventually(t, func() bool { pids, err := processes(cgroup); return err == nil && len(pids) == 0 }, second, tick, "none is held")
 			return
 		default:
 		}

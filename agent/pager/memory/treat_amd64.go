@@ -121,6 +121,9 @@ func examine(v *victim, s *scratch) unix.Errno {
 	if critical(v, s) {
 		return unix.EAGAIN
 	}
+	if !peek(v, s, v.syscall) || byte(s.word) != syscallInstruction[0] || byte(s.word>>8) != syscallInstruction[1] {
+		return unix.EAGAIN // it has become another program since that was found
+	}
 	return ptrace(unix.PTRACE_GETSIGMASK, v.thread, unsafe.Sizeof(s.mask), unsafe.Pointer(&s.mask))
 }
 
@@ -237,6 +240,8 @@ func proceed(v *victim, s *scratch, how, stop int) bool {
 			return true
 		case status == stopSignal:
 			s.suspended = true
+		case stop != 0 && status>>16 == 0: // a fault, which would come again and again
+			return false
 		}
 	}
 }
