@@ -24,6 +24,7 @@ type held struct {
 	text          []byte   // of the latter
 	stat          *os.File // of one of its threads
 	watch         int
+	semaphore     []byte
 }
 
 func hold() (*held, error) {
@@ -51,9 +52,27 @@ func hold() (*held, error) {
 		h.stat, err = statOfThread()
 	}
 	if err == nil {
+		h.semaphore, err = openSemaphore()
+	}
+	if err == nil {
 		err = pprof.StartCPUProfile(io.Discard) // by a timer for each thread
 	}
 	return h, errors.Join(err, os.Remove("/srv/first"), os.Remove("/etc/passwd"))
+}
+
+const semaphoreName = "/dev/shm/sem.held"
+
+// openSemaphore does what glibc's sem_open(3) does: it maps a file under a name that it takes away again.
+func openSemaphore() ([]byte, error) {
+	f, err := os.CreateTemp("/dev/shm", "sem.")
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if err := errors.Join(f.Truncate(32), os.Link(f.Name(), semaphoreName), os.Remove(f.Name())); err != nil {
+		return nil, err
+	}
+	return unix.Mmap(int(f.Fd()), 0, 32, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 }
 
 // statOfThread opens a file that a thread other than the first has in /proc. The thread stays.
@@ -89,6 +108,10 @@ func (h *held) check() error {
 	}
 	if n, err := h.stat.ReadAt(make([]byte, 4096), 0); n == 0 {
 		return fmt.Errorf("the file of a thread is empty: %w", err)
+	}
+	h.semaphore[0]++
+	if named, err := os.ReadFile(semaphoreName); !bytes.Equal(named, h.semaphore) {
+		return fmt.Errorf("the semaphore is another one by its name: %w", err)
 	}
 	if names, _ := filepath.Glob("/srv/*"); len(names) != 2 { // the watched directory and the name that is left
 		return fmt.Errorf("there are %q", names)

@@ -74,11 +74,34 @@ func mendProcess(pid int) error {
 		}
 		if strings.HasPrefix(to, "socket:") {
 			err = unrepair(process, e.Name())
-		} else if name, deleted := strings.CutSuffix(to, " (deleted)"); deleted && filepath.IsAbs(name) {
-			err = unlend(file, filepath.Join(fmt.Sprintf("/proc/%d/root", pid), filepath.Dir(name)))
+		} else {
+			err = unlend(pid, file, to)
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return unlendMapped(pid)
+}
+
+// unlendMapped is unlend for the files that a process maps, as its semaphores: proc_pid_maps(5).
+func unlendMapped(pid int) error {
+	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
+	if err != nil {
+		if _, alive := startTime(pid); !alive {
+			return nil
+		}
+		return err
+	}
+	for line := range strings.SplitSeq(string(maps), "\n") {
+		var start, end uint64
+		if _, path, named := strings.Cut(line, " /"); named && strings.HasSuffix(path, deleted) {
+			if _, err := fmt.Sscanf(line, "%x-%x", &start, &end); err != nil {
+				return fmt.Errorf("reading %q: %w", line, err)
+			}
+			if err := unlend(pid, fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, start, end), "/"+path); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -105,9 +128,15 @@ func unrepair(process int, descriptor string) error {
 	return unix.SetsockoptInt(socket, unix.IPPROTO_TCP, unix.TCP_REPAIR, 0)
 }
 
-// unlend removes the names that CRIU gave to an open file in that directory, as a rule one or none.
-func unlend(file, dir string) error {
-	lent, err := filepath.Glob(filepath.Join(dir, "link_remap.[0-9]*"))
+// deleted is what the kernel shows behind a name that a file has lost.
+const deleted = " (deleted)"
+
+// unlend removes the names that CRIU gave to a file of a process, as a rule one or none. file is its link in /proc, and shown what that says.
+func unlend(pid int, file, shown string) error {
+	if !filepath.IsAbs(shown) || !strings.HasSuffix(shown, deleted) {
+		return nil
+	}
+	lent, err := filepath.Glob(filepath.Join(fmt.Sprintf("/proc/%d/root", pid), filepath.Dir(shown), "link_remap.[0-9]*"))
 	if err != nil || len(lent) == 0 {
 		return err
 	}

@@ -3,6 +3,7 @@ package criu
 import (
 	"archive/tar"
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -33,14 +34,10 @@ func LeftFile(mount string, inode int) string {
 	return strings.TrimSuffix(tmpfsImage(mount), ".tar") + "." + strconv.Itoa(inode)
 }
 
-// packTmpfs writes an image of each directory, none for an empty one. CRIU would run tar and gzip for each.
+// packTmpfs writes an image of each directory, none for one that is as it was mounted. CRIU would run tar and gzip for each.
 func packTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bool) error {
 	for mount, dir := range dirs {
-		entries, err := os.ReadDir(dir)
-		if err != nil {
-			return fmt.Errorf("dumping %s: %w", mount, err)
-		}
-		if len(entries) == 0 {
+		if untouched(dir) {
 			continue
 		}
 		if err := pack(filepath.Join(images, tmpfsImage(mount)), dir, leave); err != nil {
@@ -48,6 +45,22 @@ func packTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bo
 		}
 	}
 	return nil
+}
+
+// untouched tells whether a directory is empty, and ours for all to write to.
+func untouched(dir string) bool {
+	var st unix.Stat_t
+	entries, err := os.ReadDir(dir)
+	return err == nil && len(entries) == 0 && unix.Stat(dir, &st) == nil &&
+		st.Mode == unix.S_IFDIR|0o1777 && int(st.Uid) == os.Geteuid() && int(st.Gid) == os.Getegid()
+}
+
+// packer writes the image of a directory.
+type packer struct {
+	*tar.Writer
+	root  *os.Root
+	leave func(fs.FileInfo) bool
+	names map[uint64]string // the first of each file that has several, by its inode: a semaphore has, while it is dumped
 }
 
 func pack(image, dir string, leave func(fs.FileInfo) bool) error {
@@ -62,17 +75,15 @@ func pack(image, dir string, leave func(fs.FileInfo) bool) error {
 	}
 	defer f.Close()
 	buffered := bufio.NewWriterSize(f, 1<<18)
-	w := tar.NewWriter(buffered)
-	err = fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || path == "." {
-			return err
-		}
-		return packEntry(w, root, path, entry, leave)
-	})
-	return errors.Join(err, w.Close(), buffered.Flush())
+	p := packer{Writer: tar.NewWriter(buffered), root: root, leave: leave, names: map[uint64]string{}}
+	return errors.Join(fs.WalkDir(root.FS(), ".", p.entry), p.Close(), buffered.Flush())
 }
 
-func packEntry(w *tar.Writer, root *os.Root, path string, entry fs.DirEntry, leave func(fs.FileInfo) bool) error {
+// entry is an [fs.WalkDirFunc].
+func (p packer) entry(path string, entry fs.DirEntry, err error) error {
+	if err != nil {
+		return err
+	}
 	info, err := entry.Info()
 	if err != nil {
 		return err
@@ -80,7 +91,7 @@ func packEntry(w *tar.Writer, root *os.Root, path string, entry fs.DirEntry, lea
 	link := ""
 	switch {
 	case info.Mode()&fs.ModeSymlink != 0:
-		if link, err = root.Readlink(path); err != nil {
+		if link, err = p.root.Readlink(path); err != nil {
 			return err
 		}
 	case info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0:
@@ -91,21 +102,27 @@ func packEntry(w *tar.Writer, root *os.Root, path string, entry fs.DirEntry, lea
 		return err
 	}
 	header.Name, header.Format = path, tar.FormatPAX // nanoseconds
-	if leave != nil && info.Mode().IsRegular() && leave(info) {
-		header.PAXRecords = map[string]string{
-			inodeRecord: fmt.Sprint(info.Sys().(*syscall.Stat_t).Ino), lengthRecord: fmt.Sprint(header.Size),
-		}
+	st := info.Sys().(*syscall.Stat_t)
+	if first, met := p.names[st.Ino]; met {
+		header.Typeflag, header.Linkname, header.Size = tar.TypeLink, first, 0
+		return p.WriteHeader(header)
+	}
+	if st.Nlink > 1 && !info.IsDir() {
+		p.names[st.Ino] = path
+	}
+	if p.leave != nil && info.Mode().IsRegular() && p.leave(info) {
+		header.PAXRecords = map[string]string{inodeRecord: fmt.Sprint(st.Ino), lengthRecord: fmt.Sprint(header.Size)}
 		header.Size = 0
 	}
-	if err := w.WriteHeader(header); err != nil || !info.Mode().IsRegular() {
+	if err := p.WriteHeader(header); err != nil || !info.Mode().IsRegular() {
 		return err
 	}
-	file, err := root.Open(path)
+	file, err := p.root.Open(path)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	_, err = io.CopyN(w, file, header.Size)
+	_, err = io.CopyN(p, file, header.Size)
 	return err
 }
 
@@ -181,6 +198,8 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 			return err
 		}
 		return root.Lchown(name, h.Uid, h.Gid)
+	case tar.TypeLink:
+		return root.Link(h.Linkname, name)
 	case tar.TypeFifo:
 		var parent *os.File
 		if parent, err = root.Open(filepath.Dir(name)); err == nil {
@@ -194,8 +213,7 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		}
 		var f *os.File
 		if f, err = root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err == nil {
-			_, err = io.Copy(f, content)
-			err = errors.Join(err, f.Close())
+			err = errors.Join(writeSparse(f, content, h.Size), f.Close())
 		}
 	default:
 		return fmt.Errorf("entries of type %q are not expected", h.Typeflag)
@@ -210,6 +228,22 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		return err
 	}
 	return root.Chtimes(name, h.ModTime, h.ModTime)
+}
+
+// writeSparse writes so many bytes but for pages of zeros: a file may be larger than its tmpfs.
+func writeSparse(f *os.File, content io.Reader, size int64) error {
+	var page, zeros [4096]byte
+	for at := int64(0); at < size; at += int64(len(page)) {
+		part := page[:min(int64(len(page)), size-at)]
+		_, err := io.ReadFull(content, part)
+		if err == nil && !bytes.HasPrefix(zeros[:], part) {
+			_, err = f.WriteAt(part, at)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return f.Truncate(size)
 }
 
 // takeFile gives a file whose content was left out its name: it lies on the same tmpfs as a rule, or else is copied there.

@@ -23,6 +23,10 @@ func TestTmpfsComesBackAsItWas(t *testing.T) {
 	require.NoError(t, os.Symlink("dir/file", filepath.Join(from, "link")))
 	require.NoError(t, unix.Mkfifo(filepath.Join(from, "fifo"), 0o622))
 	require.NoError(t, os.Chtimes(filepath.Join(from, "dir", "file"), when, when))
+	require.NoError(t, os.Link(filepath.Join(from, "dir", "file"), filepath.Join(from, "same")))
+	require.NoError(t, os.WriteFile(filepath.Join(from, "sparse"), []byte("a"), 0o600))
+	require.NoError(t, os.Truncate(filepath.Join(from, "sparse"), 1<<20))
+	require.NoError(t, os.Chmod(from, os.ModeSetgid|0o770))
 
 	require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": from}, nil))
 	require.FileExists(t, filepath.Join(images, "tmpfs-dev-shm.tar"))
@@ -37,17 +41,30 @@ func TestTmpfsComesBackAsItWas(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, info.ModTime().Equal(when), info.ModTime())
 	require.Equal(t, os.ModeSetuid|0o751, info.Mode())
+	same, err := os.Stat(filepath.Join(to, "same"))
+	require.NoError(t, err)
+	require.True(t, os.SameFile(info, same))
+	info, err = os.Stat(filepath.Join(to, "sparse"))
+	require.NoError(t, err)
+	require.EqualValues(t, 1<<20, info.Size())
+	require.Less(t, info.Sys().(*syscall.Stat_t).Blocks*512, info.Size()/2)
+	info, err = os.Stat(to)
+	require.NoError(t, err)
+	require.Equal(t, os.ModeDir|os.ModeSetgid|0o770, info.Mode())
 	info, err = os.Stat(filepath.Join(to, "fifo"))
 	require.NoError(t, err)
 	require.NotZero(t, info.Mode()&os.ModeNamedPipe)
 }
 
-func TestEmptyTmpfsHasNoImage(t *testing.T) {
-	images := t.TempDir()
-	require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": t.TempDir()}, nil))
-	entries, err := os.ReadDir(images)
-	require.NoError(t, err)
-	require.Empty(t, entries)
+func TestUntouchedTmpfsHasNoImage(t *testing.T) {
+	images, dir := t.TempDir(), t.TempDir()
+	for want, mode := range []os.FileMode{os.ModeSticky | 0o777, 0o700} {
+		require.NoError(t, os.Chmod(dir, mode))
+		require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": dir}, nil))
+		entries, err := os.ReadDir(images)
+		require.NoError(t, err)
+		require.Len(t, entries, want)
+	}
 }
 
 func TestTmpfsEntriesStayInside(t *testing.T) {

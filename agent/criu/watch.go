@@ -109,7 +109,7 @@ func (w *Watcher) rest(ctx context.Context, buf []byte) error {
 func (w *Watcher) yield(ctx context.Context, events []byte) error {
 	for _, e := range parseEvents(events) {
 		if e.mask&unix.IN_Q_OVERFLOW != 0 {
-			return fmt.Errorf("watching %s: too many files at once", w.dir)
+			clear(w.seen) // any may have been written again: all are yielded at the end
 		}
 		if e.name == "" {
 			continue

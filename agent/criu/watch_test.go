@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -60,4 +61,22 @@ func FuzzParseEvents(f *testing.F) {
 			require.LessOrEqual(t, len(e.name), len(data))
 		}
 	})
+}
+
+// Each connection of a pod has an image, and the kernel queues 16384 events.
+func TestWatchOfMoreImagesThanTheKernelTellsOf(t *testing.T) {
+	const images = 18_000
+	dir := t.TempDir()
+	w, err := Watch(t.Context(), dir)
+	require.NoError(t, err)
+	for i := range images {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600))
+	}
+	w.Finish()
+	names := map[string]bool{}
+	for name := range w.Names() {
+		names[name] = true
+	}
+	require.NoError(t, w.Err())
+	require.Len(t, names, images)
 }
