@@ -9,6 +9,9 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 )
 
+// nobody is the kernel's id for a user or a group that it doesn't know: /proc/sys/kernel/overflowuid.
+const nobody = 65534
+
 // bundle is the OCI configuration of a container.
 //
 // It is lean on purpose: what CRIU has to dump and restore is downtime. /dev is no mount, its nodes lie in the root file
@@ -26,6 +29,9 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 		return nil, err
 	}
 	user, err := security.identity(c.Root, c.Image.User)
+	if err != nil && restored { // its root may not be mounted yet, and what is restored has its own: Settle looks again
+		user, err = specs.User{UID: nobody, GID: nobody}, nil
+	}
 	if err != nil {
 		return nil, err
 	}

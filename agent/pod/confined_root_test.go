@@ -251,3 +251,12 @@ func TestStreamsBelongToTheContainersUser(t *testing.T) {
 	require.NoError(t, r.Kill(limited(t), uid))
 	require.NoError(t, r.OwnStreams(uid), "nothing runs")
 }
+
+// The accounts of an image are in its root file system, which is mounted only when the pod's files have come.
+func TestRestoreIsReadiedForAUserThatHasAName(t *testing.T) {
+	r, _ := newRuntime(t, "")
+	s := specOf(t, t.TempDir(), "", "", "true", ImageConfig{User: "node"})
+	_, possible, err := r.RestoreAhead(limited(t), s)
+	require.NoError(t, err)
+	require.True(t, possible)
+}

@@ -1,14 +1,11 @@
 package pod
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"strings"
-
-	specs "github.com/opencontainers/runtime-spec/specs-go"
 )
 
 // OwnStreams gives the standard streams of the pod's restored containers to their users, as runc does when it starts one: a
@@ -20,24 +17,24 @@ func (r *Runtime) OwnStreams(uid string) error {
 		return err
 	}
 	for _, c := range s.Containers {
-		if err := r.ownStreams(uid, c.Name); err != nil {
+		if err := r.ownStreams(s, c); err != nil {
 			return fmt.Errorf("giving container %s of pod %s its streams: %w", c.Name, s.Name, err)
 		}
 	}
 	return nil
 }
 
-func (r *Runtime) ownStreams(uid, container string) error {
-	config, err := os.ReadFile(r.container(uid, container).config())
+func (r *Runtime) ownStreams(s Spec, c Container) error {
+	pids, err := r.Freezer(s.UID, c.Name).pids()
+	if err != nil || len(pids) == 0 {
+		return err
+	}
+	wanted, err := s.wanted(c)
 	if err != nil {
 		return err
 	}
-	var bundle specs.Spec
-	if err := json.Unmarshal(config, &bundle); err != nil {
-		return err
-	}
-	pids, err := r.Freezer(uid, container).pids()
-	if err != nil || bundle.Process.User.UID == 0 {
+	user, err := s.Manifest.security(wanted).identity(c.Root, c.Image.User)
+	if err != nil || user.UID == 0 {
 		return err
 	}
 	for _, pid := range pids {
@@ -51,7 +48,7 @@ func (r *Runtime) ownStreams(uid, container string) error {
 				continue
 			}
 			if err == nil {
-				err = os.Chown(path, int(bundle.Process.User.UID), -1)
+				err = os.Chown(path, int(user.UID), -1)
 			}
 			if err != nil {
 				return err
