@@ -32,9 +32,13 @@ func (s source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
 	if err != nil {
 		return migrate.Facts{}, err
 	}
+	detached, err := detachedBytes(c.IPC)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
 	facts := migrate.Facts{
 		Cgroups:   c.Cgroups,
-		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory, HugeBytes: found.Huge, ImageBytes: found.Images, SpaceBytes: found.Space,
+		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge, ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
 		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
 	}

@@ -52,6 +52,22 @@ func attachesSharedMemory(cgroup string) (bool, error) {
 	return false, nil
 }
 
+// detachedBytes is what the segments of an IPC namespace hold that no process maps, so that preflight doesn't find them.
+func detachedBytes(ipc string) (bytes int64, err error) {
+	in, err := sysv.Open(ipc)
+	if err != nil {
+		return 0, err
+	}
+	defer in.Close()
+	all, err := in.List()
+	for _, s := range all {
+		if s.Mappings == 0 {
+			bytes += s.Held
+		}
+	}
+	return bytes, err
+}
+
 // removeSegments removes again what a pod had removed while it was attached to it, as it is once more. Else that would never end. holder is the
 // container that has brought them.
 func (d destination) removeSegments(p migrate.Plan, holder string) error {

@@ -24,7 +24,7 @@ func (d destination) offerPages(ctx context.Context, c *check, p migrate.Plan, f
 		LockedPages: features.LazyLocked && f.LockedPages, ForkedPages: features.Forked && f.ForkedPages,
 	}
 	c.offer.PagedStandbys = c.offer.NoPages == ""
-	if s, err := d.checkpoints.Get(f.Standby); err == nil && len(s.Pages) > 0 {
+	if s, err := d.checkpoints.Get(f.Standby); err == nil && len(s.Pages) > 0 && c.offer.SegmentPages == f.SegmentPages {
 		c.offer.Standby = f.Standby
 	}
 	if c.offer.NoPages != "" {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -41,6 +43,7 @@ func (m *Memory) Scan(ctx context.Context) (pager.Scan, error) {
 // round is one scan under way.
 type round struct {
 	memory  *Memory
+	began   unix.Timespec // before processes are listed: who is not, and writes to a segment, has attached it since
 	found   pager.Scan
 	spaces  []*space // in the order in which they are looked at
 	frozen  bool
@@ -53,6 +56,9 @@ type round struct {
 }
 
 func (r *round) scan(ctx context.Context) error {
+	if err := unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &r.began); err != nil {
+		return err
+	}
 	r.chooseFollowed()
 	for _, c := range r.memory.containers {
 		if err := r.list(c); err != nil {

@@ -9,16 +9,11 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/sysv"
 )
 
-// meetSegments looks at the System V segments, whoever is attached to them. It comes before mappings are listed, so that who writes to one
-// and is not listed counts as attached since.
+// meetSegments looks at the System V segments, whoever is attached to them.
 func (r *round) meetSegments() error {
 	m := r.memory
 	if m.ipc == nil {
 		return nil
-	}
-	var now unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_REALTIME_COARSE, &now); err != nil {
-		return err
 	}
 	all, err := m.ipc.List()
 	if err != nil {
@@ -34,7 +29,7 @@ func (r *round) meetSegments() error {
 			return err
 		}
 		if o != nil {
-			o.attachments.note(s.Attached, now.Sec)
+			o.attachments.note(s.Attached, r.began.Sec)
 		}
 	}
 	for key, o := range m.objects {
@@ -84,7 +79,7 @@ func openSegment(in *sysv.Namespace, s pager.Segment) (*object, error) {
 
 // attachments tell whether a process may have attached a segment between two scans, written to it, and detached it again.
 type attachments struct {
-	last, looked int64 // when it was attached last, and when that was looked up; seconds
+	last, looked int64 // when it was attached last, and when the scan began that has found that; seconds
 	since        bool  // somebody may have, between the last two looks
 }
 

@@ -30,7 +30,7 @@ func (m *Shared) PlaceSegments(ipc string) error {
 		if err != nil {
 			return err
 		}
-		if err := copySparse(f, s.File); err != nil {
+		if err := moveSparse(f, s.File); err != nil {
 			return errors.Join(fmt.Errorf("filling System V segment %d: %w", of.ID, err), f.Close())
 		}
 		_ = s.Close()

@@ -54,6 +54,8 @@ type Listed struct {
 	pager.Segment
 	// Attached is when that was done last, also by a fork or by [Namespace.File]: seconds of CLOCK_REALTIME_COARSE. 0 is never.
 	Attached int64
+	Mappings int   // that it has now
+	Held     int64 // bytes that are in memory or swapped out
 }
 
 // List lists its segments: proc_sysvipc(5).
@@ -66,8 +68,11 @@ func (n *Namespace) List() ([]Listed, error) {
 	var all []Listed
 	for line := range bytes.Lines(text) {
 		var s Listed
-		var other string // perms, then cpid lpid nattch uid gid cuid cgid
-		if _, err := fmt.Sscan(string(line), &s.Key, &s.ID, &other, &s.Size, &other, &other, &other, &other, &other, &other, &other, &s.Attached); err != nil {
+		var other string
+		var resident, swapped int64
+		_, err := fmt.Sscan(string(line), &s.Key, &s.ID, &other, &s.Size, &other, &other, &s.Mappings, // perms, cpid, lpid
+			&other, &other, &other, &other, &s.Attached, &other, &other, &resident, &swapped) // uid, gid, cuid, cgid, dtime, ctime
+		if s.Held = resident + swapped; err != nil {
 			return nil, fmt.Errorf("listing System V segments: %q: %w", line, err)
 		}
 		all = append(all, s)
