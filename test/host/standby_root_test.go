@@ -142,6 +142,7 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	client := m.redisClient(t, lab.ClientSite, redis)
 	eventually(t, "it has saved", func() error { return client.Save(t.Context()).Err() })
 	require.NoError(t, client.Set(t.Context(), "what", "only memory has", 0).Err())
+	m.inSite(t, "fra", inIPC+`perl -e 'shmwrite(shmget(77, 2 << 20, 01600), "a segment", 1 << 20, 9) or die'`) // that nobody stays attached to
 	set, saved := time.Now(), m.inSite(t, "fra", "sha256sum "+volume+"/dump.rdb")
 	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "1s")
 	awaitStandby("it is renewed", func(s api.Standby) bool { return s.Taken.After(set) })
@@ -161,6 +162,7 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	t.Log(pod.Origin.Reason)
 	require.True(t, met())
 	require.Equal(t, "only memory has", client.Get(t.Context(), "what").Val())
+	require.Equal(t, "a segment", m.inSite(t, "nyc", inIPC+`perl -e 'shmread(shmget(77, 0, 0), $_, 1 << 20, 9); print'`))
 	require.Equal(t, saved, kept, "at fra")
 	require.Equal(t, saved, m.inSite(t, "nyc", "sha256sum "+volume+"/dump.rdb"))
 	m.awaitGone(t, "fra", redis.UID)
