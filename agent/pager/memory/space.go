@@ -63,8 +63,12 @@ func (s *space) open(id identity) (err error) {
 		dir = task
 	}
 	s.task = dir
-	for name, fd := range map[string]*int{"maps": &s.maps, "pagemap": &s.pagemap, "mem": &s.mem} {
-		if *fd, err = unix.Open(dir+name, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
+	// Each is of the address space that the process has just then. By the first it is seen to have got another, so none may be of an older one.
+	for _, file := range []struct {
+		name string
+		fd   *int
+	}{{"maps", &s.maps}, {"pagemap", &s.pagemap}, {"mem", &s.mem}} {
+		if *file.fd, err = unix.Open(dir+file.name, unix.O_RDONLY|unix.O_CLOEXEC, 0); err != nil {
 			return err
 		}
 	}

@@ -50,9 +50,8 @@ func ptrace(request int, thread int64, address uintptr, data unsafe.Pointer) uni
 //go:nosplit
 //go:norace
 func treat(v *victim, s *scratch) (halted bool) {
-	const options = unix.PTRACE_O_SUSPEND_SECCOMP | unix.PTRACE_O_TRACESYSGOOD
 	s.suspended, s.full = false, ^uint64(0)
-	_, _, errno := unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(v.thread), 0, options, 0, 0)
+	_, _, errno := unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SEIZE, uintptr(v.thread), 0, 0, 0, 0)
 	if errno != 0 {
 		v.errno = int64(errno)
 		return true
@@ -61,7 +60,11 @@ func treat(v *victim, s *scratch) (halted bool) {
 		v.errno = int64(unix.EAGAIN)
 		return false
 	}
-	if errno := examine(v, s); errno != 0 {
+	if errno = examine(v, s); errno == 0 { // only now: its own system calls must never pass its filter by
+		const options = unix.PTRACE_O_SUSPEND_SECCOMP | unix.PTRACE_O_TRACESYSGOOD
+		_, _, errno = unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SETOPTIONS, uintptr(v.thread), 0, options, 0, 0)
+	}
+	if errno != 0 {
 		v.errno = int64(errno)
 		ptrace(unix.PTRACE_DETACH, v.thread, 0, nil)
 		return true
