@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
@@ -27,6 +28,7 @@ type dump struct {
 	parts    []*partDump
 	images   chan migrate.Image
 	overtake func() (done func()) // that of its host
+	pack     func() error         // writes the images of what the containers share in memory
 	unread   func()               // writes unreadImage if there is something, and sends it on last
 	last     chan migrate.Image   // closed when all is dumped
 	stop     context.CancelFunc   // ends the watch over the images
@@ -117,12 +119,13 @@ func (s source) dumpTo(ctx context.Context, p migrate.Plan, images string) (_ mi
 	if leave.SharedPages, err = s.leavesShared(ctx, p); err != nil {
 		return nil, err
 	}
-	for i, one := range c.Containers {
-		memory := c.Memory // one of them packs what they share
-		if i > 0 {
-			memory = nil
-		}
-		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, memory, found.Watched[one.Name], leave)
+	var apart func(fs.FileInfo) bool
+	if leave.SharedPages {
+		apart = crossesApart
+	}
+	d.pack = func() error { return criu.PackTmpfs(d.parts[0].dir, c.Memory, apart) }
+	for _, one := range c.Containers {
+		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, found.Watched[one.Name], leave)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", one.Name, err)
 		}
@@ -149,7 +152,7 @@ type leftOut struct {
 }
 
 // startPart starts CRIU for a container. The watch over its images goes on for life.
-func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, memory map[string]string, watched []string, leave leftOut) (*partDump, error) {
+func (s source) startPart(ctx, life context.Context, images, work string, of pod.Checkpoint, c pod.ContainerCheckpoint, watched []string, leave leftOut) (*partDump, error) {
 	if err := freshDirs(images, work); err != nil {
 		return nil, err
 	}
@@ -158,13 +161,10 @@ func (s source) startPart(ctx, life context.Context, images, work string, of pod
 		return nil, err
 	}
 	options := criu.DumpOptions{
-		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External, Tmpfs: memory,
+		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Freezer, External: c.External,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
 		Lazy: leave.private, LeaveLocked: leave.LockedPages, LeaveShared: leave.SharedPages, LeaveHuge: leave.HugePages, LeaveForked: leave.ForkedPages,
 		Apart: of.Apart, Flags: s.flags,
-	}
-	if leave.SharedPages {
-		options.LeaveFile = crossesApart
 	}
 	if leave.SharedPages && leave.SegmentPages {
 		options.LeaveSegments = apartFrom
@@ -221,6 +221,9 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	g, together := errgroup.WithContext(ctx)
 	locked := newRendezvous(len(d.parts), onLock)
 	dumped := newRendezvous(len(d.parts), func() error {
+		if err := d.pack(); err != nil {
+			return err
+		}
 		d.unread()
 		close(d.last)
 		for _, p := range d.parts { // what CRIU does from here on is to let go of the pod

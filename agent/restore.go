@@ -106,21 +106,31 @@ func (d destination) startRestore(ctx context.Context, p migrate.Plan, r pod.Res
 	if err := writeOrder(work, r); err != nil {
 		return out, err
 	}
-	memory := r.Memory // the first brings what they share
+	if err := d.fillMemory(p, r, works); err != nil {
+		return out, err
+	}
+	if err := d.runtime.BindSubPaths(r); err != nil {
+		return out, err
+	}
 	for _, c := range r.Containers {
 		o, err := d.partOptions(ctx, dir, works, c, lazy)
 		if err != nil {
 			return out, err
 		}
-		o.Tmpfs, o.LeaveIPC = memory, c.Name != ipc
+		o.LeaveIPC = c.Name != ipc
 		part, err := criu.StartRestore(ctx, o)
 		if err != nil {
 			return out, fmt.Errorf("container %s: %w", c.Name, err)
 		}
 		out.parts = append(out.parts, part)
-		memory = nil
 	}
 	return out, nil
+}
+
+// fillMemory brings the files that a pod has in memory. They are with the images of its first container.
+func (d destination) fillMemory(p migrate.Plan, r pod.Restore, works map[string]string) error {
+	first := r.Containers[0].Name
+	return criu.UnpackTmpfs(filepath.Join(d.moveDir(p.ID), "images", first), r.Memory, filepath.Join(works[first], sharedDir))
 }
 
 // makeWorks makes the work directories of a restore, by container.
@@ -345,6 +355,6 @@ func (d destination) endRestore(ctx context.Context, p migrate.Plan) error {
 	if err := d.Cancel(ctx, p); err != nil {
 		return err
 	}
-	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there, and System V objects their ids.
-	return errors.Join(d.router.RemovePod(ctx, p.Pod.UID), d.runtime.RemoveNamespaces(p.Pod.UID))
+	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there; System V objects keep their ids, and files their room.
+	return errors.Join(d.router.RemovePod(ctx, p.Pod.UID), d.runtime.RemoveShared(p.Pod.UID))
 }

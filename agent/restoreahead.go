@@ -267,17 +267,18 @@ func (d destination) startReady(ctx context.Context, p migrate.Plan, ahead *ahea
 	if err := g.Wait(); err != nil {
 		return out, err
 	}
-	memory := ahead.pod.Memory // the first brings what they share
+	if err := d.fillMemory(p, ahead.pod, works); err != nil {
+		return out, err
+	}
 	for i, c := range ahead.pod.Containers {
 		if err := unix.Mount(c.Root, c.Bound, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return out, fmt.Errorf("container %s: binding its root file system: %w", c.Name, err)
 		}
-		part, err := ahead.parts[i].Start(ctx, memory, c.Name != record.IPC)
+		part, err := ahead.parts[i].Start(ctx, c.Name != record.IPC)
 		if err != nil {
 			return out, fmt.Errorf("container %s: %w", c.Name, err)
 		}
 		out.parts = append(out.parts, part)
-		memory = nil
 	}
 	return out, nil
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -34,26 +33,24 @@ type Freezer interface {
 
 // DumpOptions say what is dumped, and where to. Directories are absolute and exist.
 type DumpOptions struct {
-	Pid           int                    // the pod's first process
-	Root          string                 // its root file system
-	NetNS         string                 // its network namespace, which is not dumped
-	Freezer       Freezer                // its cgroup
-	External      map[string]string      // mount points that are not dumped -> the names by which a restore finds their sources
-	Tmpfs         map[string]string      // mount points of External whose content is dumped all the same -> the directory outside
-	LeaveFile     func(fs.FileInfo) bool `json:"-"` // says which regular files of Tmpfs stay out of the images; none when nil
-	Descriptors   []string               // what its standard streams were opened on, as runc notes it
-	Watched       []string               // watched files that CRIU finds only by their paths
-	Images        string                 // directory for the images and nothing else; empty
-	Work          string                 // directory for the log and the marker of this dump; another one
-	Lazy          bool                   // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
-	LeaveLocked   bool                   // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
-	LeaveForked   bool                   // what processes share of files' pages with their parents is written once; only where Features.Forked is, here and for the restore
-	LeaveShared   bool                   // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
-	LeaveHuge     bool                   // with LeaveShared: also if they have huge pages; only where Features.SharedHuge is
-	LeaveSegments int64                  // System V segments of so many bytes or more stay out, but for huge pages; 0 is none. Only where Features.Segments is, here and for the restore
-	Flags         Flags                  `json:"-"` // spares CRIU a look at every page; may be nil
-	Program       string                 // CRIU; found in PATH when empty
-	Apart         []string               // a command that starts the one behind it where it outlives the caller, by exec; may be empty
+	Pid           int               // the pod's first process
+	Root          string            // its root file system
+	NetNS         string            // its network namespace, which is not dumped
+	Freezer       Freezer           // its cgroup
+	External      map[string]string // mount points that are not dumped -> the names by which a restore finds their sources
+	Descriptors   []string          // what its standard streams were opened on, as runc notes it
+	Watched       []string          // watched files that CRIU finds only by their paths
+	Images        string            // directory for the images and nothing else; empty
+	Work          string            // directory for the log and the marker of this dump; another one
+	Lazy          bool              // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
+	LeaveLocked   bool              // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
+	LeaveForked   bool              // what processes share of files' pages with their parents is written once; only where Features.Forked is, here and for the restore
+	LeaveShared   bool              // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
+	LeaveHuge     bool              // with LeaveShared: also if they have huge pages; only where Features.SharedHuge is
+	LeaveSegments int64             // System V segments of so many bytes or more stay out, but for huge pages; 0 is none. Only where Features.Segments is, here and for the restore
+	Flags         Flags             `json:"-"` // spares CRIU a look at every page; may be nil
+	Program       string            // CRIU; found in PATH when empty
+	Apart         []string          // a command that starts the one behind it where it outlives the caller, by exec; may be empty
 }
 
 // Dump is a dump under way.
@@ -179,9 +176,6 @@ func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
 // dumped is CRIU's post-dump: the processes stand still because CRIU holds them, not by the freezer, which it has thawed.
 func (d *Dump) dumped(ctx context.Context, onDumped func() error) error {
 	if err := d.options.Freezer.Freeze(ctx); err != nil {
-		return err
-	}
-	if err := packTmpfs(d.options.Images, d.options.Tmpfs, d.options.LeaveFile); err != nil {
 		return err
 	}
 	return call(onDumped)

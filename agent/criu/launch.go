@@ -18,9 +18,6 @@ func (r *Restore) adapt() error {
 	if o.Lazy && !exists(r.path(lazySocket)) {
 		return fmt.Errorf("nobody listens on %s", r.path(lazySocket))
 	}
-	if err := unpackTmpfs(o.Images, o.Tmpfs, o.Shared); err != nil {
-		return err
-	}
 	for _, mend := range []func(images string) error{mendTimers, mendTimestamps, dropMounts, dropProfiles, keepDroppable, keepDetached} {
 		if err := mend(o.Images); err != nil {
 			return err

@@ -26,7 +26,7 @@ type Ready struct {
 }
 
 // ReadyRestore starts what of a restore can be started while Images is empty, and returns when the runtime waits for the file of
-// descriptors. Of o, Tmpfs and LeaveIPC are left to Start. Begin and Start come next; instead of either, Cancel.
+// descriptors. Of o, LeaveIPC is left to Start. Begin and Start come next; instead of either, Cancel.
 func ReadyRestore(ctx context.Context, o RestoreOptions) (*Ready, error) {
 	y := &Ready{restore: newRestore(o), answer: -1}
 	if err := y.wait(ctx, FirstImage, func() error { return y.restore.launch(ctx) }); err != nil {
@@ -94,9 +94,9 @@ func (y *Ready) Waits() bool {
 	return err == nil && state[0].Revents&unix.POLLERR == 0 // pipe(7): the read end has been closed
 }
 
-// Start begins the restore, whose images are all there, and returns while it goes on. Tmpfs and leaveIPC are as in RestoreOptions.
-func (y *Ready) Start(ctx context.Context, tmpfs map[string]string, leaveIPC bool) (*Restore, error) {
-	y.restore.options.Tmpfs, y.restore.options.LeaveIPC = tmpfs, leaveIPC
+// Start begins the restore, whose images are all there, and returns while it goes on. leaveIPC is as in RestoreOptions.
+func (y *Ready) Start(ctx context.Context, leaveIPC bool) (*Restore, error) {
+	y.restore.options.LeaveIPC = leaveIPC
 	err := y.restore.adapt()
 	if err == nil {
 		err = y.tell(inventory)

@@ -39,11 +39,10 @@ type RestoreOptions struct {
 	CRIUConfig string            // file of CRIU options that runc passes on; it is written here
 	Cgroup     string            // directory of the cgroup in which all of the restore happens
 	RuntimeLog string            // where runc complains, a JSON object a line
-	Tmpfs      map[string]string // mount points whose content was dumped apart -> the directory outside
 	Mounts     map[string]string // those that the runtime doesn't tell CRIU of: their names in the images -> what is mounted
 	ReadOnly   []string          // paths below /proc that the pod must not write to, wherever it comes from
 	Lazy       bool              // the images lack memory: whoever listens on lazy-pages.socket in Work brings it, from before Restored on
-	Shared     string            // directory with shared memory that was left out: each one's memfd by its inode there, in hexadecimal, and files by LeftFile; may be empty
+	Shared     string            // directory with shared memory that was left out: each one's memfd by its inode there, in hexadecimal; may be empty
 	LeaveIPC   bool              // another restore into the same IPC namespace brings its System V objects
 }
 

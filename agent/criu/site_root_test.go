@@ -183,14 +183,19 @@ func (s *site) dump(t testing.TB) DumpOptions {
 	shell(t, "mkdir -p %[1]s/images %[1]s/work", work)
 	return DumpOptions{
 		Pid: state.Pid, Root: s.dir + "/root", NetNS: "/run/netns/" + s.netns(), Freezer: s.freezer(),
-		External: map[string]string{"/dev/shm": "/dev/shm"}, Tmpfs: map[string]string{"/dev/shm": s.dir + "/shm"},
+		External:    map[string]string{"/dev/shm": "/dev/shm"},
 		Descriptors: state.Descriptors, Watched: []string{watchedDir}, Images: work + "/images", Work: work + "/work",
 		Lazy: s.lazy, LeaveShared: s.apart, Apart: apart(t),
 	}
 }
 
+func (s *site) tmpfs() map[string]string { return map[string]string{"/dev/shm": s.dir + "/shm"} }
+
 // pack keeps the files as they are when all is dumped: some have names then that CRIU lends them. And the memory.
 func (s *site) pack() (err error) {
+	if err := PackTmpfs(fmt.Sprintf("%s/move-%d/images", s.dir, s.move), s.tmpfs(), nil); err != nil {
+		return err
+	}
 	if s.lazy {
 		if s.memory, err = readMemory(string(s.freezer())); err != nil {
 			return err
@@ -224,10 +229,11 @@ func (s *site) prepare(t testing.TB, from *site, images string) RestoreOptions {
 		sharedDir = work + "/shared"
 		from.shared.offer(t, sharedDir)
 	}
+	require.NoError(t, UnpackTmpfs(images, s.tmpfs(), sharedDir))
 	return RestoreOptions{
 		Images: work + "/images", Work: work + "/work", Gate: s.disk() + "/gate.sh", Command: append(apart(t), s.command()...), Env: environment(), MonitorPid: s.dir + "/conmon.pid",
 		CRIUConfig: s.dir + "/criu.conf", Cgroup: string(s.freezer()), RuntimeLog: s.dir + "/runc.log",
-		Tmpfs: map[string]string{"/dev/shm": s.dir + "/shm"}, Lazy: s.lazy, Shared: sharedDir,
+		Lazy: s.lazy, Shared: sharedDir,
 	}
 }
 

@@ -28,14 +28,17 @@ const (
 	lengthRecord = "DROVER.size"
 )
 
-// LeftFile names a file of a tmpfs whose content was left out, by the mount point of that and its inode at the source: so a restore
-// finds it in RestoreOptions.Shared.
+// LeftFile names a file of a tmpfs whose content was left out, by the mount point of that and its inode at the source: so
+// [UnpackTmpfs] finds it.
 func LeftFile(mount string, inode int) string {
 	return strings.TrimSuffix(tmpfsImage(mount), ".tar") + "." + strconv.Itoa(inode)
 }
 
-// packTmpfs writes an image of each directory, none for one that is as it was mounted. CRIU would run tar and gzip for each.
-func packTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bool) error {
+// PackTmpfs writes an image of each tmpfs that containers have mounted, none for one that is as it was mounted: CRIU would run tar and gzip for each.
+// dirs are their directories outside, by names that are the same at both ends. leave, unless nil, says of which regular files the content stays out.
+//
+// It is called when all who share them are dumped, and not yet let go: some files have names then that CRIU lends them.
+func PackTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bool) error {
 	for mount, dir := range dirs {
 		if untouched(dir) {
 			continue
@@ -126,8 +129,8 @@ func (p packer) entry(path string, entry fs.DirEntry, err error) error {
 	return err
 }
 
-// unpackTmpfs fills each directory from its image, if there is one, and with the files that shared has.
-func unpackTmpfs(images string, dirs map[string]string, shared string) error {
+// UnpackTmpfs fills each directory from its image, if there is one, and with the files that the directory shared has: see [LeftFile]. It comes before a restore.
+func UnpackTmpfs(images string, dirs map[string]string, shared string) error {
 	for mount, dir := range dirs {
 		f, err := os.Open(filepath.Join(images, tmpfsImage(mount)))
 		if errors.Is(err, os.ErrNotExist) {

@@ -28,10 +28,10 @@ func TestTmpfsComesBackAsItWas(t *testing.T) {
 	require.NoError(t, os.Truncate(filepath.Join(from, "sparse"), 1<<20))
 	require.NoError(t, os.Chmod(from, os.ModeSetgid|0o770))
 
-	require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": from}, nil))
+	require.NoError(t, PackTmpfs(images, map[string]string{"/dev/shm": from}, nil))
 	require.FileExists(t, filepath.Join(images, "tmpfs-dev-shm.tar"))
 	for range 2 { // the second attempt finds what the first has left
-		require.NoError(t, unpackTmpfs(images, map[string]string{"/dev/shm": to, "/other": to}, ""))
+		require.NoError(t, UnpackTmpfs(images, map[string]string{"/dev/shm": to, "/other": to}, ""))
 	}
 
 	data, err := os.ReadFile(filepath.Join(to, "link"))
@@ -60,7 +60,7 @@ func TestUntouchedTmpfsHasNoImage(t *testing.T) {
 	images, dir := t.TempDir(), t.TempDir()
 	for want, mode := range []os.FileMode{os.ModeSticky | 0o777, 0o700} {
 		require.NoError(t, os.Chmod(dir, mode))
-		require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": dir}, nil))
+		require.NoError(t, PackTmpfs(images, map[string]string{"/dev/shm": dir}, nil))
 		entries, err := os.ReadDir(images)
 		require.NoError(t, err)
 		require.Len(t, entries, want)
@@ -103,7 +103,7 @@ func TestTmpfsTakesFilesThatWereLeftOut(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(from, name), content[:len(content)/len(name)*4], 0o640))
 	}
 	large := func(f os.FileInfo) bool { return f.Name() != "small" }
-	require.NoError(t, packTmpfs(images, map[string]string{"/dev/shm": from}, large))
+	require.NoError(t, PackTmpfs(images, map[string]string{"/dev/shm": from}, large))
 	packed, err := os.ReadFile(filepath.Join(images, "tmpfs-dev-shm.tar"))
 	require.NoError(t, err)
 	require.Equal(t, 800, bytes.Count(packed, []byte("content ")), "the small one's")
@@ -123,7 +123,7 @@ func TestTmpfsTakesFilesThatWereLeftOut(t *testing.T) {
 		link := LeftFile("/dev/shm", int(info.Sys().(*syscall.Stat_t).Ino))
 		require.NoError(t, os.Symlink(fmt.Sprintf("/proc/self/fd/%d", f.Fd()), filepath.Join(shared, link)))
 	}
-	require.NoError(t, unpackTmpfs(images, map[string]string{"/dev/shm": to}, shared))
+	require.NoError(t, UnpackTmpfs(images, map[string]string{"/dev/shm": to}, shared))
 	for _, name := range []string{"here", "elsewhere", "small"} {
 		want, err := os.ReadFile(filepath.Join(from, name))
 		require.NoError(t, err)
@@ -139,5 +139,5 @@ func TestTmpfsTakesFilesThatWereLeftOut(t *testing.T) {
 	taken, err := os.Stat(filepath.Join(to, "here"))
 	require.NoError(t, err)
 	require.True(t, os.SameFile(made, taken), "it wasn't copied")
-	require.Error(t, unpackTmpfs(images, map[string]string{"/dev/shm": t.TempDir()}, t.TempDir()), "it is missing")
+	require.Error(t, UnpackTmpfs(images, map[string]string{"/dev/shm": t.TempDir()}, t.TempDir()), "it is missing")
 }

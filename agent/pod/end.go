@@ -159,15 +159,9 @@ func (r *Runtime) Remove(ctx context.Context, uid string) error {
 	return nil
 }
 
-func (r *Runtime) remove(ctx context.Context, uid string) error {
-	if err := r.Kill(ctx, uid); err != nil {
-		return err
-	}
+// RemoveShared removes what the containers of a pod that has no process share in memory: namespaces and files. Restore makes them anew.
+func (r *Runtime) RemoveShared(uid string) error {
 	p := r.pod(uid)
-	containers, err := r.known(uid)
-	if err != nil {
-		return err
-	}
 	if err := removeNamespaces(p); err != nil {
 		return err
 	}
@@ -183,6 +177,21 @@ func (r *Runtime) remove(ctx context.Context, uid string) error {
 		if err := unmount(at); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+func (r *Runtime) remove(ctx context.Context, uid string) error {
+	if err := r.Kill(ctx, uid); err != nil {
+		return err
+	}
+	p := r.pod(uid)
+	containers, err := r.known(uid)
+	if err != nil {
+		return err
+	}
+	if err := r.RemoveShared(uid); err != nil {
+		return err
 	}
 	if err := r.cgroups.removePod(ctx, uid); err != nil {
 		return err

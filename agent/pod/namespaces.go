@@ -70,9 +70,6 @@ func bindNamespaces(p podPaths, hostname string) error {
 	return nil
 }
 
-// RemoveNamespaces removes the shared namespaces of a pod that has no process, with what is in them. Restore makes them anew.
-func (r *Runtime) RemoveNamespaces(uid string) error { return removeNamespaces(r.pod(uid)) }
-
 func removeNamespaces(p podPaths) error {
 	for _, kind := range shared() {
 		if err := unmount(p.namespace(kind)); err != nil {

@@ -48,9 +48,6 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 		if !past.Live {
 			continue
 		}
-		if err := r.bindSubPaths(s, s.container(past.Name)); err != nil {
-			return Restore{}, fmt.Errorf("restoring pod %s: container %s: %w", s.Name, past.Name, err)
-		}
 		out.Containers = append(out.Containers, ContainerRestore{
 			Name: past.Name, Command: r.command(s, past.Name), Env: environment(), MonitorPid: p.conmonPid(),
 			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, past.Name), RuntimeLog: p.runcLog(),
@@ -62,6 +59,20 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 		return Restore{}, fmt.Errorf("restoring pod %s: no container of it ran", s.Name)
 	}
 	return out, nil
+}
+
+// BindSubPaths binds the parts of volumes that the containers of a restore mount, once all files are there: a part may be one.
+func (r *Runtime) BindSubPaths(of Restore) error {
+	s, err := r.spec(of.UID)
+	if err != nil {
+		return err
+	}
+	for _, c := range of.Containers {
+		if err := r.bindSubPaths(s, s.container(c.Name)); err != nil {
+			return fmt.Errorf("restoring pod %s: container %s: %w", s.Name, c.Name, err)
+		}
+	}
+	return nil
 }
 
 // prepare makes what the containers of a pod that is to be restored have in common.

@@ -31,6 +31,8 @@ spec:
   volumes:
   - {name: disk}
   - {name: fast, emptyDir: {medium: Memory, sizeLimit: 8Mi}}
+  initContainers:
+  - {name: init, image: nginx, command: [sh, -c, echo given > /fast/conf], volumeMounts: [{name: fast, mountPath: /fast}]}
   containers:
   - name: main
     image: nginx
@@ -45,6 +47,7 @@ spec:
       while :; do
         n=$((n+1)); echo x >&9
         while read -r key value; do case $key in CapBnd:|NoNewPrivs:|Seccomp:) facts="$facts $key$value";; esac; done < /proc/self/status
+        read -r conf < /conf; [ "$conf" = given ] || facts="$facts noconf"
         (: > /x) && facts="$facts rootwritable"
         (: > /ro/x) && facts="$facts rowritable"
         (: > /too/x) && facts="$facts toowritable"
@@ -68,6 +71,7 @@ spec:
     - {name: disk, mountPath: /var/run/part, subPath: a/b}
     - {name: disk, mountPath: /part, subPath: a/b}
     - {name: fast, mountPath: /fast}
+    - {name: fast, mountPath: /conf, subPath: conf}
 `
 
 // What a pod is and may do is the same at every site: users, capabilities, system call filters, read-only files, volumes, limits,

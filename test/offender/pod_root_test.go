@@ -183,7 +183,7 @@ func (c *container) dump(t *testing.T) error {
 	ctx := limited(t)
 	d, err := criu.StartDump(ctx, criu.DumpOptions{
 		Pid: c.init, Root: c.dir + "/root", NetNS: "/run/netns/" + c.pod.netns, Freezer: c.freezer(),
-		External: map[string]string{"/dev/shm": "/dev/shm"}, Tmpfs: map[string]string{"/dev/shm": c.dir + "/shm"},
+		External:    map[string]string{"/dev/shm": "/dev/shm"},
 		Descriptors: state.Descriptors, Images: c.dir + "/images", Work: c.dir + "/work",
 		Watched: c.pod.look(t).Watched[strings.TrimPrefix(c.id, c.pod.netns+".")],
 	})
