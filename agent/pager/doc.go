@@ -6,5 +6,5 @@
 //   - batch is how it crosses: frames of pages, compressed or as changes to earlier ones;
 //   - store keeps at the target what has arrived;
 //   - fill answers there the page faults of the restored pod, from that store, in a process of its own;
-//   - sysv is how both ends get at System V segments, which have no files.
+//   - sysv is how both ends get at System V segments, which have no paths.
 package pager

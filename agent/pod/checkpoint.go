@@ -11,7 +11,7 @@ import (
 // Checkpoint is what a dump of a pod needs to know.
 type Checkpoint struct {
 	NetNS      string                // its network namespace, which is not dumped
-	IPC        string                // its IPC namespace, of which the content is
+	IPC        string                // its IPC namespace
 	Containers []ContainerCheckpoint // those that have a process, in the order of its Spec
 	Memory     map[string]string     // what it has in memory beside its processes: a name that is the same at every site -> the directory
 	Record     Record                // what else the next site has to know

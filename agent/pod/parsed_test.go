@@ -47,7 +47,8 @@ func BenchmarkStatus(b *testing.B) {
 		require.NoError(b, os.MkdirAll(dir, 0o700))
 	}
 	require.NoError(b, r.writeSpec(s))
-	start, _, _ := startTime(os.Getpid())
+	start, _, err := startTime(os.Getpid())
+	require.NoError(b, err)
 	require.NoError(b, writeJSON(p.runcState(), map[string]any{
 		"init_process_pid": os.Getpid(), "init_process_start": start,
 		"config": strings.Split(strings.Repeat("syscall ", 4000), " "), // as large as with the default seccomp profile

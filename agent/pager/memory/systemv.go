@@ -1,8 +1,6 @@
 package memory
 
 import (
-	"os"
-
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/pager"
@@ -61,7 +59,7 @@ func (r *round) meetSegment(s pager.Segment) (*object, error) {
 
 // openSegment opens one; nil if it has gone, or has huge pages.
 func openSegment(in *sysv.Namespace, s pager.Segment) (*object, error) {
-	f, err := in.File(s.ID, os.O_RDONLY)
+	f, err := in.File(s.ID)
 	if err != nil {
 		return nil, passing(err)
 	}

@@ -33,7 +33,7 @@ func (m *Shared) PlaceSegments(ipc string) error {
 		if err := moveSparse(f, s.File); err != nil {
 			return errors.Join(fmt.Errorf("filling System V segment %d: %w", of.ID, err), f.Close())
 		}
-		_ = s.Close()
+		_ = s.Close() // nothing is left in it
 		s.File, s.placed = f, true
 	}
 	return nil

@@ -5,7 +5,6 @@ package store
 import (
 	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"syscall"
 	"testing"
@@ -22,7 +21,7 @@ func newIPC(t *testing.T) string {
 	holder := exec.CommandContext(t.Context(), "sleep", "600")
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWIPC}
 	require.NoError(t, holder.Start())
-	t.Cleanup(func() { _ = holder.Wait() })
+	t.Cleanup(func() { _ = holder.Wait() }) // it was killed
 	return fmt.Sprintf("/proc/%d/ns/ipc", holder.Process.Pid)
 }
 
@@ -35,7 +34,7 @@ func segmentsIn(t *testing.T, ipc string) map[pager.Segment][]byte {
 	require.NoError(t, err)
 	contents := map[pager.Segment][]byte{}
 	for _, s := range all {
-		f, err := in.File(s.ID, os.O_RDONLY)
+		f, err := in.File(s.ID)
 		require.NoError(t, err)
 		contents[s.Segment], err = io.ReadAll(f)
 		require.NoError(t, err)

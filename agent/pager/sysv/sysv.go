@@ -80,10 +80,10 @@ func (n *Namespace) List() ([]Listed, error) {
 	return all, nil
 }
 
-// File opens a segment, with os.O_RDONLY or os.O_RDWR. It is attached for a moment. The error is os.ErrNotExist if there is none with that id.
-func (n *Namespace) File(id, flag int) (f *os.File, err error) {
+// File opens a segment for reading. It is attached for a moment. The error is os.ErrNotExist if there is none with that id.
+func (n *Namespace) File(id int) (f *os.File, err error) {
 	err = n.inside(func() error {
-		f, err = open(id, flag)
+		f, err = open(id, os.O_RDONLY)
 		return err
 	})
 	if err != nil {
