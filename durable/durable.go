@@ -33,6 +33,16 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 	return nil
 }
 
+// Replace is WriteFile without the wait for the disk. A process that is killed leaves the old content or all of the new, which
+// os.WriteFile doesn't promise: it empties the file first. A loss of power may leave it empty.
+func Replace(path string, data []byte, mode os.FileMode) error {
+	draft := path + Draft
+	if err := os.WriteFile(draft, data, mode); err != nil {
+		return err
+	}
+	return os.Rename(draft, path)
+}
+
 // Create makes a file that must not exist, and leaves none if it fails. Its content is durable; its name is only once its
 // directory has been synced, as Rename does.
 func Create(path string, data []byte, mode os.FileMode) error {

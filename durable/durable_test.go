@@ -8,6 +8,20 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestReplaceLeavesTheOldFileAsItWas(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	require.NoError(t, Replace(path, []byte("old"), 0o600))
+	require.NoError(t, os.Link(path, path+".old"))
+	require.NoError(t, os.WriteFile(path+Draft, []byte("of a crash"), 0o600))
+	require.NoError(t, Replace(path, []byte("new"), 0o600))
+	for name, want := range map[string]string{path: "new", path + ".old": "old"} {
+		data, err := os.ReadFile(name)
+		require.NoError(t, err)
+		require.Equal(t, want, string(data))
+	}
+	require.NoFileExists(t, path+Draft)
+}
+
 func TestWriteFileReplaces(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(path+Draft, []byte("of a crash"), 0o644))

@@ -2,11 +2,11 @@ package pod
 
 import (
 	"encoding/json"
-	"fmt"
-	"os"
 	"path/filepath"
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/drover-mesh/drover/durable"
 )
 
 // nobody is the kernel's id for a user or a group that it doesn't know: /proc/sys/kernel/overflowuid.
@@ -123,9 +123,5 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	next := filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".new")
-	if err := os.WriteFile(next, data, 0o600); err != nil {
-		return fmt.Errorf("writing %s: %w", path, err)
-	}
-	return os.Rename(next, path)
+	return durable.Replace(path, data, 0o600)
 }
