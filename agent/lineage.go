@@ -18,6 +18,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// bootID names the present boot of the host: proc_sys_kernel(5).
+const bootID = "/proc/sys/kernel/random/boot_id"
+
 // lineage is what the checkpoints of a pod have in common that are made one after the other: each has what has changed since the one before.
 type lineage struct {
 	files  *files // nil at first

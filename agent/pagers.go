@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -89,21 +88,12 @@ func (p *pagers) take(uid string) (*fill.Prepared, error) {
 
 // start starts the pager of a pod that is about to be restored. works are the work directories of the restores, by container.
 func (p *pagers) start(ctx context.Context, uid string, works map[string]string) error {
-	if _, err := os.Stat(filepath.Join(p.dir(uid), bootFile)); err == nil { // another restore had it
-		if err := store.Rewind(p.dir(uid)); err != nil {
-			return err
-		}
+	if err := store.Lend(p.dir(uid)); err != nil {
+		return err
 	}
 	var containers []fill.Container
 	for _, name := range slices.Sorted(maps.Keys(works)) {
 		containers = append(containers, fill.Container{Name: name, Work: works[name]})
-	}
-	boot, err := os.ReadFile(bootID)
-	if err == nil {
-		err = os.WriteFile(filepath.Join(p.dir(uid), bootFile), boot, 0o600)
-	}
-	if err != nil {
-		return err
 	}
 	one, err := p.take(uid)
 	if err != nil {
@@ -113,22 +103,9 @@ func (p *pagers) start(ctx context.Context, uid string, works map[string]string)
 	return err
 }
 
-// A store on a disk outlives the processes to which it owes memory, when its host goes down. bootFile says in which boot they began, as
-// bootID does of the present one: proc_sys_kernel(5).
-const (
-	bootFile = "boot"
-	bootID   = "/proc/sys/kernel/random/boot_id"
-)
-
-func (p *pagers) outlivedHost(uid string) bool {
-	began, err := os.ReadFile(filepath.Join(p.dir(uid), bootFile))
-	now, failed := os.ReadFile(bootID)
-	return err == nil && failed == nil && !bytes.Equal(began, now)
-}
-
 // find returns the pager of a pod, nil if it has none.
 func (p *pagers) find(ctx context.Context, uid string) (*fill.Pager, error) {
-	if _, err := os.Stat(p.dir(uid)); errors.Is(err, os.ErrNotExist) || p.outlivedHost(uid) {
+	if _, err := os.Stat(p.dir(uid)); errors.Is(err, os.ErrNotExist) || store.OutlivedHost(p.dir(uid)) {
 		return nil, nil
 	}
 	one, err := fill.Open(ctx, p.dir(uid))
@@ -238,7 +215,8 @@ func (p *pagers) keep(ctx context.Context) {
 
 // await clears the store of a pod away as soon as the pod has got all of it, if it has a pager that is at that.
 func (p *pagers) await(ctx context.Context, uid string) {
-	if p.outlivedHost(uid) {
+	if store.OutlivedHost(p.dir(uid)) {
+		p.log.Info("the memory of a pod from before the host went down is removed", "uid", uid)
 		if err := p.end(ctx, uid); err != nil {
 			p.log.Error("removing what a pod lacked before its host went down", "uid", uid, "err", err)
 		}

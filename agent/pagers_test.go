@@ -47,7 +47,7 @@ func TestPodIsEndedWhosePagerWasKilled(t *testing.T) {
 	}
 	deadPager(t, p, "u-1")
 	deadPager(t, p, "u-2") // and its host was down since
-	require.NoError(t, os.WriteFile(filepath.Join(p.dir("u-2"), bootFile), []byte("an earlier one"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(p.dir("u-2"), "boot"), []byte("an earlier one"), 0o600))
 	var keeping sync.WaitGroup
 	keeping.Go(func() { p.keep(ctx) })
 	require.Equal(t, "u-1", <-lost)

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/durable"
 )
 
 // restore is the restore of a pod: one of CRIU's for each container, in an order that is the same whoever looks.
@@ -158,7 +159,7 @@ func writeOrder(work string, r pod.Restore) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(work, orderImage), order, 0o600)
+	return durable.Replace(filepath.Join(work, orderImage), order, 0o600)
 }
 
 // page starts the pager of a restore that is lazy.

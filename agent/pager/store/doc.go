@@ -8,6 +8,7 @@
 //	gone     a bit an entry of the table: whether the page isn't owed to the pod any more
 //	view-N   the same for a process that was forked since, or has moved its mappings
 //	wiped    the entries that children don't inherit, if there are any
+//	boot     in which boot of the host it was lent to a restore, if it was
 //
 // A Store is what receives. Its table is in memory and dies with it: a store that isn't sealed can only be removed. A Sealed
 // is a store that is complete; any number of processes may have it open, and it survives them, though not the host if it is

@@ -3,9 +3,12 @@ package store
 import (
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/pager"
 )
@@ -56,8 +59,9 @@ func TestZerosAreKnownAndNotOwed(t *testing.T) {
 	require.Equal(t, Piece{Start: 0x1000, Slot: 1, Pages: 1}, piece)
 }
 
-func TestRewoundStoreOwesAllAgain(t *testing.T) {
+func TestStoreThatIsLentAgainOwesAll(t *testing.T) {
 	o := sparse(t)
+	require.NoError(t, Lend(o.dir))
 	v := o.View(web)
 	require.NoError(t, v.Move(0x1000, 0x9000, 1, 1))
 	_, err := v.Fork()
@@ -66,7 +70,13 @@ func TestRewoundStoreOwesAllAgain(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(o.dir, "another's"), nil, 0o600))
 	require.NoError(t, o.Close())
 
-	require.NoError(t, Rewind(o.dir))
+	// One attempt ends halfway, as if it were killed.
+	obstacle := filepath.Join(o.dir, "obstacle")
+	require.NoError(t, os.MkdirAll(filepath.Join(obstacle, "below"), 0o700))
+	require.ErrorIs(t, Lend(o.dir), unix.ENOTEMPTY)
+	require.NoError(t, os.RemoveAll(obstacle))
+
+	require.NoError(t, Lend(o.dir))
 	o = open(t, o.dir)
 	require.Empty(t, o.Forked())
 	require.NoFileExists(t, filepath.Join(o.dir, "another's"))
@@ -76,5 +86,31 @@ func TestRewoundStoreOwesAllAgain(t *testing.T) {
 		_, ok := v.Lookup(addr)
 		require.Equal(t, want, ok, "page %#x", addr)
 	}
-	require.ErrorIs(t, Rewind(filepath.Join(o.dir, "none")), os.ErrNotExist)
+	require.ErrorIs(t, Lend(filepath.Join(o.dir, "none")), os.ErrNotExist)
+}
+
+// Who looks at a store while it is lent sees what one that is killed there would leave.
+func TestStoreThatIsBeingLentHasNotOutlivedItsHost(t *testing.T) {
+	o := sparse(t)
+	require.NoError(t, o.Close())
+	var lending errgroup.Group
+	var over atomic.Bool
+	lending.Go(func() error {
+		defer over.Store(true)
+		for range 300 {
+			if err := Lend(o.dir); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	outlived := false
+	for !over.Load() && !outlived {
+		outlived = OutlivedHost(o.dir)
+	}
+	require.NoError(t, lending.Wait())
+	require.False(t, outlived)
+
+	require.NoError(t, os.WriteFile(filepath.Join(o.dir, bootFile), []byte("an earlier one"), 0o600))
+	require.True(t, OutlivedHost(o.dir))
 }

@@ -23,6 +23,7 @@ const (
 	presentFile = "present"
 	goneFile    = "gone"
 	wipedFile   = "wiped"
+	bootFile    = "boot"
 	viewPrefix  = "view-"
 	newSuffix   = ".new" // of a file that isn't whole yet
 )
@@ -179,9 +180,11 @@ func (s *Sealed) Absent() int {
 // Remove removes a store, sealed or not, or what is left of one. It is no error if there is none. Who has it open keeps what is
 // mapped until he closes it.
 func Remove(dir string) error {
-	// The table first: what is left after that is no store.
-	if err := os.Remove(filepath.Join(dir, tableFile)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTDIR) {
-		return fmt.Errorf("removing the page store: %w", err)
+	// These first: whoever is killed after them leaves no store, and next to nothing.
+	for _, name := range []string{tableFile, pagesFile} {
+		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTDIR) {
+			return fmt.Errorf("removing the page store: %w", err)
+		}
 	}
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("removing the page store: %w", err)
