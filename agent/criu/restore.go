@@ -120,10 +120,7 @@ func (r *Restore) path(name string) string { return filepath.Join(r.options.Work
 // Restored returns when everything has been restored and waits for Resume or Cancel. An error other than ctx's is the reason
 // for which the restore failed; it has to be cancelled then too, for what it has left.
 func (r *Restore) Restored(ctx context.Context) error {
-	if err := r.await(ctx, gateRestored); err != nil {
-		return fmt.Errorf("restoring: %w", err)
-	}
-	return nil
+	return r.await(ctx, gateRestored)
 }
 
 // Resume lets the restored pod run and returns when it does. Done again it does nothing.

@@ -253,3 +253,23 @@ func TestTooManyImages(t *testing.T) {
 		require.NotContains(t, w.calls, "fra receive image")
 	})
 }
+
+// The target's agent dies, and the next one can't restore the pod. Why, the source hears only of the mesh.
+func TestCallerHearsWhyARestartedTargetGaveThePodBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.start("ams")
+		w.start("fra")
+		defer w.drain()
+		w.hosts["fra"].hangs = true
+		done := make(chan error, 1)
+		go func() { done <- w.move(context.Background(), func(Progress) {}) }()
+		synctest.Wait()
+		w.hosts["fra"].agent.kill()
+		w.suffer(once("fra start restore", before, func(*world) {}))
+		w.revive(t)
+		require.ErrorContains(t, <-done, "; then fra gave the pod back: starting the restore: "+errFault.Error())
+		synctest.Wait()
+		w.settled(t, "given back")
+	})
+}

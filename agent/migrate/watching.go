@@ -3,6 +3,7 @@ package migrate
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/migrate/decide"
@@ -100,6 +101,9 @@ func (d *Departure) outcome(end *decide.Finish, unsettled error) error {
 		return nil
 	case end.Outcome == decide.Untouched:
 		return d.driver.failure(end.Why)
+	}
+	if !strings.HasPrefix(end.Why, end.Refusal) { // the target couldn't tell of it; the mesh keeps only the start of a long one
+		d.failed.Cause = fmt.Errorf("%w; then %s gave the pod back: %s", d.failed.Cause, d.plan.Target, end.Refusal)
 	}
 	source, note := d.plan.Source, "the pod goes on at "+d.plan.Source
 	switch {

@@ -41,6 +41,7 @@ type (
 		Outcome Outcome
 		Step    Step   // at which a source gave up, "" if it did not
 		Why     string // it gave up
+		Refusal string // why the target gave the pod back, "" if it did not
 		Again   bool   // the move is to be begun again, as another one: see [SetAside]
 	}
 )

@@ -19,6 +19,9 @@ func (s *Source) abort() {
 // judge acts on the answer to an Abort.
 func (s *Source) judge(r state.Result) {
 	s.goesOn = !s.has(Freeze) && s.move.mayGoOn(r)
+	if phase(r) == state.Returned {
+		s.refusal = r.Migration.Reason
+	}
 	switch f, later := s.move.atSource(r, s.has(Presync)); f {
 	case undecided:
 		s.wait(later)
@@ -114,5 +117,5 @@ func (s *Source) finish(o Outcome) {
 	case s.has(Reserve):
 		s.emit(RemoveJournal{})
 	}
-	s.emit(Finish{o, s.at, s.why, s.goesOn})
+	s.emit(Finish{o, s.at, s.why, s.refusal, s.goesOn})
 }

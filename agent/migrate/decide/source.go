@@ -19,6 +19,7 @@ type Source struct {
 	at      Step // with stopped: where it was
 	why     string
 
+	refusal string // why the target gave the pod back
 	later   string // with waiting: another open move of the pod, which has to end first
 	outcome Outcome
 	goesOn  bool // as another move
