@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -303,24 +302,11 @@ func (r *replicas) takeBack(p state.Pod) error {
 		if _, err := os.Lstat(to); err == nil {
 			continue
 		}
-		if err := errors.Join(removeGhosts(t.dir), os.Rename(t.dir, to)); err != nil {
+		if err := errors.Join(removeGhostsBelow(t.dir, t.dir), os.Rename(t.dir, to)); err != nil {
 			return fmt.Errorf("taking the files of the standby of pod %s back: %w", p.Name, err)
 		}
 	}
 	return nil
-}
-
-// ghost is how CRIU names a deleted file that a process has open while it restores it (criu/files-reg.c). A restore that was killed leaves it, and
-// the next one fails because it is there.
-var ghost = regexp.MustCompile(`\.cr\.[0-9a-f]+\.ghost$`)
-
-func removeGhosts(dir string) error {
-	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		if err == nil && ghost.MatchString(path) {
-			err = os.RemoveAll(path)
-		}
-		return err
-	})
 }
 
 // admit returns an error if a standby couldn't be restored here, or if there is no room for it and the pod's files.

@@ -356,6 +356,6 @@ func (d destination) endRestore(ctx context.Context, p migrate.Plan) error {
 	if err := d.Cancel(ctx, p); err != nil {
 		return err
 	}
-	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there; System V objects keep their ids, and files their room.
-	return errors.Join(d.router.RemovePod(ctx, p.Pod.UID), d.runtime.RemoveShared(p.Pod.UID))
+	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there; System V objects keep their ids, files their room, and ghosts their names.
+	return errors.Join(d.router.RemovePod(ctx, p.Pod.UID), d.runtime.RemoveShared(p.Pod.UID), d.removeGhosts(ctx, p.Pod))
 }

@@ -139,3 +139,37 @@ func TestTargetKilledAfterActivateBeforeTheRestore(t *testing.T) {
 	m.unwrapCRIU(t, "fra")
 	m.requireMovesOn(t, counter, "nyc")
 }
+
+// CRIU gives deleted files names while it restores them, and takes those away as it ends. If it is killed with the agent, the next restore finds them.
+func TestTargetKilledWithCRIUWhileDeletedFilesHaveNames(t *testing.T) {
+	m := begin(t)
+	require.NoError(t, m.load(t.Context(), "ams", "nginx", images["nginx"]))
+	m.run(t, "ams", []byte(`
+apiVersion: v1
+kind: Pod
+metadata: {name: holder}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: data, emptyDir: {}}]
+  containers:
+  - name: holder
+    image: nginx
+    command: [sh, -ec, 'echo root > /a; echo volume > /data/b; exec 3< /a 4< /data/b; rm /a /data/b; touch /ready; exec sleep 1d']
+    volumeMounts: [{name: data, mountPath: /data}]
+`))
+	look := func() string {
+		return m.do(t, "ams", "pod", "exec", "holder", "--", "sh", "-ec", "until test -e /ready; do sleep 0.1; done; cat /proc/1/fd/3 /proc/1/fd/4; ls -A / /data")
+	}
+	before := look()
+	m.wrapCRIU(t, "fra", `echo $$ > /run/criu-pid`)
+	met := m.meet(t, "fra", "target.gate", func() {
+		m.awaitActivated(t)
+		m.inSite(t, "fra", "kill -9 $(cat /run/criu-pid); rm /run/criu-pid")
+		m.kill(t, "fra")
+	})
+	_, err := m.migrate(t.Context(), t, "ams", "holder", "fra")
+	require.NoError(t, err)
+	require.True(t, met())
+	require.Equal(t, "fra", m.awaitSettled(t, "holder").Node)
+	require.Equal(t, before, look())
+}
