@@ -136,15 +136,17 @@ func unlend(pid int, file, shown string) error {
 	if !filepath.IsAbs(shown) || !strings.HasSuffix(shown, deleted) {
 		return nil
 	}
-	lent, err := filepath.Glob(filepath.Join(fmt.Sprintf("/proc/%d/root", pid), filepath.Dir(shown), "link_remap.[0-9]*"))
-	if err != nil || len(lent) == 0 {
-		return err
-	}
 	open, err := os.Stat(file)
 	if err != nil {
 		return nil // closed since
 	}
-	for _, name := range lent {
+	dir := filepath.Join(fmt.Sprintf("/proc/%d/root", pid), filepath.Dir(shown))
+	entries, _ := os.ReadDir(dir) // it may be gone too. No Glob: its name is the pod's choice, and no pattern
+	for _, e := range entries {
+		if lent, _ := filepath.Match("link_remap.[0-9]*", e.Name()); !lent {
+			continue
+		}
+		name := filepath.Join(dir, e.Name())
 		found, err := os.Lstat(name)
 		if err == nil && os.SameFile(open, found) {
 			err = os.Remove(name)

@@ -34,15 +34,15 @@ func startTime(pid int) (ticks uint64, ok bool) {
 // gone waits for the end of the process that had that id and began at that time, which need not be a child of ours.
 func gone(ctx context.Context, pid int, start uint64) error {
 	fd, err := unix.PidfdOpen(pid, 0)
-	if pid <= 0 || errors.Is(err, unix.ESRCH) {
+	if err == nil {
+		defer unix.Close(fd)
+	}
+	// Read after the open, so that both mean one process. That fails also for an id which a thread has got since.
+	if now, ok := startTime(pid); !ok || now != start || errors.Is(err, unix.ESRCH) {
 		return nil
 	}
 	if err != nil {
 		return fmt.Errorf("watching process %d: %w", pid, err)
-	}
-	defer unix.Close(fd)
-	if now, ok := startTime(pid); !ok || now != start { // read after the open, so that both mean one process
-		return nil
 	}
 	for {
 		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, look)
