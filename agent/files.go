@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -133,10 +134,11 @@ func makeDir(dir string, mode os.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
 		return err
 	}
-	if err := os.Mkdir(dir, mode); err != nil {
+	draft := dir + durable.Draft // an agent that is killed must not leave it with another mode
+	if err := errors.Join(os.MkdirAll(draft, mode), os.Chmod(draft, mode)); err != nil {
 		return err
 	}
-	return os.Chmod(dir, mode)
+	return os.Rename(draft, dir)
 }
 
 // spec mounts the pod's root file systems and says what the runtime needs to know of the pod.

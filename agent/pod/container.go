@@ -76,6 +76,7 @@ func (r *Runtime) pod(uid string) podPaths {
 func (p podPaths) spec() string                 { return filepath.Join(p.bundles, "spec.json") }
 func (p podPaths) unsettled() string            { return filepath.Join(p.bundles, "unsettled") }
 func (p podPaths) throttled() string            { return filepath.Join(p.bundles, "throttled") }
+func (p podPaths) creating() string             { return filepath.Join(p.run, "_creating") }
 func (p podPaths) shm() string                  { return filepath.Join(p.run, "_shm") }
 func (p podPaths) namespaces() string           { return filepath.Join(p.run, "_ns") }
 func (p podPaths) namespace(kind string) string { return filepath.Join(p.namespaces(), kind) }

@@ -92,7 +92,10 @@ func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 	if err := os.WriteFile(r.pod(s.UID).unsettled(), nil, 0o600); err != nil {
 		return err
 	}
-	return r.create(*s, false)
+	if err := r.create(*s, false); err != nil {
+		return err
+	}
+	return os.Remove(r.pod(s.UID).creating())
 }
 
 // RestoreAhead is Restore before anything is known of the pod but its Spec: of all its containers that are no init containers. Recall

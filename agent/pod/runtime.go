@@ -109,12 +109,16 @@ func (r *Runtime) Create(_ context.Context, s Spec) error {
 	if s.Hostname == "" {
 		s.Hostname = s.Manifest.Hostname()
 	}
-	err := errors.Join(os.RemoveAll(r.pod(s.UID).unsettled()), os.RemoveAll(r.pod(s.UID).throttled()))
+	p := r.pod(s.UID)
+	err := errors.Join(os.RemoveAll(p.unsettled()), os.RemoveAll(p.throttled()))
 	if err == nil {
 		err = r.create(s, true)
 	}
 	if err == nil {
 		err = r.ownVolumes(s)
+	}
+	if err == nil {
+		err = os.Remove(p.creating())
 	}
 	if err != nil {
 		return fmt.Errorf("creating pod %s: %w", s.Name, err)
@@ -122,7 +126,7 @@ func (r *Runtime) Create(_ context.Context, s Spec) error {
 	return nil
 }
 
-// create is Create, without limits for a restore.
+// create is Create, without limits for a restore. The pod is not Ready until the caller has removed the file creating.
 func (r *Runtime) create(s Spec, limited bool) error {
 	for _, c := range s.Containers {
 		if id := containerID(s.UID, c.Name); !validID.MatchString(id) || strings.ContainsAny(s.UID, r.cgroups.reserved()) {
@@ -134,6 +138,9 @@ func (r *Runtime) create(s Spec, limited bool) error {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
+	}
+	if err := os.WriteFile(p.creating(), nil, 0o600); err != nil {
+		return err
 	}
 	if err := makeNamespaces(p, s.Hostname); err != nil {
 		return err
@@ -213,9 +220,12 @@ func mountTmpfs(dir string, size int64, flags uintptr) error {
 	return unix.Mount("tmpfs", dir, "tmpfs", flags|unix.MS_NOSUID|unix.MS_NODEV, options)
 }
 
-// Ready says whether the pod was created since this host's last boot: what it has in memory is there.
+// Ready says whether the pod was created, to the end, since this host's last boot: what it has in memory is there.
 func (r *Runtime) Ready(uid string) bool {
 	if _, err := r.spec(uid); err != nil {
+		return false
+	}
+	if _, err := os.Stat(r.pod(uid).creating()); err == nil {
 		return false
 	}
 	mounted, err := isMount(r.IPC(uid))

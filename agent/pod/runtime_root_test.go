@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/test/isolation"
 )
@@ -347,6 +349,21 @@ func TestRecordThatIsNotWholeIsNone(t *testing.T) {
 	require.NoError(t, os.Truncate(r.pod(uid).spec(), 10))
 	require.NoError(t, r.Remove(limited(t), uid), "all of it is found without")
 	require.NoError(t, r.Create(limited(t), s))
+}
+
+// After a reboot the record of a pod is there before all that it has in memory. An agent that is killed in between leaves what a failure does.
+func TestPodIsNotReadyThatWasCreatedHalfway(t *testing.T) {
+	r, s := newRuntime(t, `sleep 100`)
+	require.NoError(t, r.Create(limited(t), s))
+	require.True(t, r.Ready(uid))
+	shm := r.pod(uid).shm()
+	require.NoError(t, errors.Join(r.RemoveShared(uid), os.Remove(shm), os.WriteFile(shm, nil, 0o600)))
+	require.ErrorIs(t, r.Create(limited(t), s), unix.ENOTDIR)
+	require.False(t, r.Ready(uid))
+
+	require.NoError(t, os.Remove(shm))
+	require.NoError(t, r.Create(limited(t), s))
+	require.True(t, r.Ready(uid))
 }
 
 // A monitor is in none of the cgroups by which systemd knows the agent's unit.
