@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"time"
+
+	"github.com/drover-mesh/drover/durable"
 )
 
 // VitalsFile is where an agent with points tells once a second what it uses that can't be seen from outside.
@@ -46,8 +48,5 @@ func tell(path string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(path+".new", text, 0o600); err != nil {
-		return err
-	}
-	return os.Rename(path+".new", path)
+	return durable.Replace(path, text, 0o600)
 }
