@@ -140,6 +140,7 @@ linters:
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
             - github.com/drover-mesh/drover/agent/criu
+            - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
@@ -174,6 +175,13 @@ linters:
             - github.com/drover-mesh/drover/agent/gossip
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
+        agent-internal:
+          list-mode: lax
+          files: ["${config-path}/agent/internal/**"]
+          deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
+          allow:
+            - github.com/drover-mesh/drover/agent/internal
+            - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
         agent-migrate:
           list-mode: strict
           files: ["${config-path}/agent/migrate/**"]
@@ -204,6 +212,7 @@ linters:
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
             - github.com/drover-mesh/drover/agent/pager
+            - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
@@ -213,6 +222,7 @@ linters:
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
             - github.com/drover-mesh/drover/agent/pod
+            - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
@@ -222,6 +232,7 @@ linters:
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
             - github.com/drover-mesh/drover/agent/preflight
+            - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$

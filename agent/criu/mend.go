@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // mend takes back what a CRIU that was killed while it dumped has left in the processes of a cgroup, which stand still:
@@ -29,20 +31,13 @@ func mend(cgroup string) error {
 }
 
 // eachProcess does something to the processes of a cgroup, which may be gone.
-func eachProcess(cgroup string, do func(pid int) error) error {
-	list, err := os.ReadFile(filepath.Join(cgroup, "cgroup.procs"))
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ENODEV) {
-		return nil
-	}
+func eachProcess(dir string, do func(pid int) error) error {
+	pids, err := cgroup.Remaining(dir)
 	if err != nil {
 		return err
 	}
-	for _, field := range strings.Fields(string(list)) {
-		pid, err := strconv.Atoi(field)
-		if err == nil && pid > 0 {
-			err = do(pid)
-		}
-		if err != nil {
+	for _, pid := range pids {
+		if err := do(pid); err != nil {
 			return err
 		}
 	}

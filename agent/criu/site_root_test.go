@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
@@ -249,7 +250,7 @@ func (s *site) complete(t testing.TB) {
 func (s *site) end(t testing.TB) {
 	t.Helper()
 	eventually(t, "the pod's end", func() bool {
-		left, err := killCgroup(string(s.freezer()))
+		left, err := cgroup.KillProcesses(string(s.freezer()))
 		require.NoError(t, err)
 		if left > 0 {
 			require.NoError(t, s.freezer().thaw())

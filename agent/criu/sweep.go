@@ -8,9 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // slay kills all of the restore: what has been restored, CRIU and the gate, which are in the pod's cgroup, and the monitor
@@ -25,7 +26,7 @@ func (r *Restore) slay(ctx context.Context) error {
 	}
 	const rounds = 2000 // of a millisecond
 	for round := range rounds {
-		left, err := killCgroup(r.options.Cgroup)
+		left, err := cgroup.KillProcesses(r.options.Cgroup)
 		if err != nil {
 			return err
 		}
@@ -43,28 +44,6 @@ func (r *Restore) slay(ctx context.Context) error {
 		_, _ = unix.Poll(nil, 1)
 	}
 	return fmt.Errorf("the processes in %s don't die", r.options.Cgroup)
-}
-
-// killCgroup sends SIGKILL to whatever is in a cgroup and tells how much that was.
-func killCgroup(dir string) (left int, err error) {
-	list, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ENODEV) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	for _, field := range strings.Fields(string(list)) {
-		var pid int
-		if _, err := fmt.Sscan(field, &pid); err != nil || pid <= 0 {
-			continue
-		}
-		left++
-		if err := unix.Kill(pid, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
-			return left, fmt.Errorf("killing process %d: %w", pid, err)
-		}
-	}
-	return left, nil
 }
 
 // sweep removes what a CRIU that was killed has left: mounts in its work directory, and in /tmp an empty directory whose name

@@ -6,6 +6,7 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -58,7 +59,7 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 		Annotations: map[string]string{"org.criu.config": r.container(s.UID, c.Name).criuConfig()},
 		Linux: &specs.Linux{
 			CgroupsPath:       r.cgroups.forRuntime(s.UID, c.Name),
-			Resources:         resources(wanted, limitsSwap(hierarchies)),
+			Resources:         resources(wanted, limitsSwap(cgroup.Root)),
 			RootfsPropagation: "private",
 			Namespaces:        r.namespaces(s),
 			MaskedPaths:       maskedFiles(),

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // CgroupDriver says who makes the cgroups of containers.
@@ -114,12 +116,12 @@ func (c cgroups) monitors() []string {
 		root string
 		kind int64
 	}{
-		{hierarchies, unix.CGROUP2_SUPER_MAGIC},
-		{filepath.Join(hierarchies, "unified"), unix.CGROUP2_SUPER_MAGIC},
-		{filepath.Join(hierarchies, "systemd"), unix.CGROUP_SUPER_MAGIC},
+		{cgroup.Root, unix.CGROUP2_SUPER_MAGIC},
+		{filepath.Join(cgroup.Root, "unified"), unix.CGROUP2_SUPER_MAGIC},
+		{filepath.Join(cgroup.Root, "systemd"), unix.CGROUP_SUPER_MAGIC},
 	} {
 		var fs unix.Statfs_t
-		if unix.Statfs(h.root, &fs) == nil && fs.Type == h.kind && (h.root == hierarchies || !unified(hierarchies)) {
+		if unix.Statfs(h.root, &fs) == nil && fs.Type == h.kind && (h.root == cgroup.Root || !cgroup.Unified(cgroup.Root)) {
 			dirs = append(dirs, filepath.Join(h.root, c.parent, monitors))
 		}
 	}
@@ -143,16 +145,16 @@ func (c cgroups) removePod(ctx context.Context, uid string) error {
 			return err
 		}
 	}
-	return rmCgroups(c.pod(uid))
+	return cgroup.At(c.pod(uid)).Remove()
 }
 
 // dropUnit stops a slice, and forgets what it was set to. One that isn't there is fine.
-func dropUnit(ctx context.Context, slice, cgroup string) error {
+func dropUnit(ctx context.Context, slice, path string) error {
 	for _, step := range []struct {
 		command string
 		traces  []string // by which it is known that there is anything to do
 	}{
-		{"stop", []string{filepath.Join(hierarchies, cgroup), filepath.Join(hierarchies, "systemd", cgroup)}},
+		{"stop", []string{filepath.Join(cgroup.Root, path), filepath.Join(cgroup.Root, "systemd", path)}},
 		{"revert", []string{filepath.Join("/run/systemd/system.control", slice+".d")}}, // what set-property leaves: systemctl(1)
 	} {
 		if !slices.ContainsFunc(step.traces, exists) {
@@ -178,10 +180,10 @@ func RemoveCgroups(ctx context.Context, driver CgroupDriver, parent string) erro
 		}
 		return nil
 	}
-	if err := rmCgroups(filepath.Join(parent, monitors)); err != nil {
+	if err := cgroup.At(filepath.Join(parent, monitors)).Remove(); err != nil {
 		return err
 	}
-	return rmCgroups(parent)
+	return cgroup.At(parent).Remove()
 }
 
 // ownSlice is the slice that nobody else uses.

@@ -9,6 +9,8 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // Programs size themselves by the limits that they find in their control group: Java and MongoDB their memory, Go its threads. So each
@@ -43,13 +45,13 @@ func cgroupControllers() []string { return []string{"cpu", "cpuacct", "cpuset", 
 func (r *Runtime) cgroupSources(uid, container string) map[string]string {
 	none, own := r.noCgroups(), r.cgroups.container(uid, container)
 	sources := map[string]string{"cgroup1": none, "cgroup2": none}
-	if unified(hierarchies) {
-		sources["cgroup2"] = filepath.Join(hierarchies, own)
+	if cgroup.Unified(cgroup.Root) {
+		sources["cgroup2"] = filepath.Join(cgroup.Root, own)
 	}
 	for _, controller := range cgroupControllers() {
 		source := filepath.Join(none, controller)
-		if !unified(hierarchies) && hasController(hierarchies, controller) {
-			source = filepath.Join(hierarchies, controller, own)
+		if !cgroup.Unified(cgroup.Root) && hasController(cgroup.Root, controller) {
+			source = filepath.Join(cgroup.Root, controller, own)
 		}
 		sources["cgroup1/"+controller] = source
 	}
@@ -94,7 +96,7 @@ func (r *Runtime) showCgroup(uid, container string, volumes []specs.Mount) []spe
 	}
 	sources := r.cgroupSources(uid, container)
 	var mounts []specs.Mount
-	for _, m := range cgroupMounts(unified(hierarchies)) {
+	for _, m := range cgroupMounts(cgroup.Unified(cgroup.Root)) {
 		mounts = append(mounts, specs.Mount{
 			Destination: m.point, Type: "bind", Source: sources[m.name],
 			Options: []string{"bind", "rprivate", "ro", "nosuid", "nodev", "noexec"},

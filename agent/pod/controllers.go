@@ -7,11 +7,13 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // MissingControllers are the cgroup controllers that the pod's limits and requests need and this host lacks.
 func (r *Runtime) MissingControllers(m *Manifest) []string {
-	return slices.DeleteFunc(m.controllers(), func(name string) bool { return hasController(hierarchies, name) })
+	return slices.DeleteFunc(m.controllers(), func(name string) bool { return hasController(cgroup.Root, name) })
 }
 
 // controllers are those that the manifest's resources need.
@@ -31,11 +33,11 @@ func (m *Manifest) controllers() []string {
 }
 
 // hasController looks for a controller: cgroup v2 lists them, v1 has a hierarchy of each.
-func hasController(hierarchies, name string) bool {
-	if unified(hierarchies) {
-		list, err := os.ReadFile(filepath.Join(hierarchies, "cgroup.controllers"))
+func hasController(root, name string) bool {
+	if cgroup.Unified(root) {
+		list, err := os.ReadFile(filepath.Join(root, "cgroup.controllers"))
 		return err == nil && slices.Contains(strings.Fields(string(list)), name)
 	}
-	_, err := os.Stat(filepath.Join(hierarchies, name, "cgroup.procs"))
+	_, err := os.Stat(filepath.Join(root, name, "cgroup.procs"))
 	return err == nil
 }

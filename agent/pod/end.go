@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // Freezer is the cgroup of a container.
 func (r *Runtime) Freezer(uid, container string) Freezer {
-	return newFreezer(hierarchies, r.cgroups.container(uid, container))
+	return newFreezer(r.cgroups.container(uid, container))
 }
 
 // Freeze stops every container of the pod that has a process. See Freezer.Freeze.
@@ -28,7 +30,9 @@ func (r *Runtime) Freeze(ctx context.Context, uid string) error {
 }
 
 // BeginFreeze has the pod's processes run no further, and doesn't wait until they stand still, as Freeze does. For that they need the processor.
-func (r *Runtime) BeginFreeze(uid string) error { return r.eachLive(uid, Freezer.order) }
+func (r *Runtime) BeginFreeze(uid string) error {
+	return r.eachLive(uid, func(f Freezer) error { return f.cgroup.BeginFreeze() })
+}
 
 // Thaw lets the pod go on. See Freezer.Thaw.
 func (r *Runtime) Thaw(_ context.Context, uid string) error {
@@ -227,7 +231,7 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	p, id := r.container(uid, container), containerID(uid, container)
 	conmon, _ := readPid(p.conmonPid())
-	if err := slay(ctx, r.Freezer(uid, container)); err != nil {
+	if err := r.Freezer(uid, container).cgroup.KillAndWait(ctx); err != nil {
 		return err
 	}
 	if ours(conmon, id) { // it ends by itself once the container has, and writes the exit code
@@ -264,37 +268,12 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 		}
 	}
 	r.states.forget(p.runcState())
-	if err := rmCgroups(r.cgroups.container(uid, container)); err != nil {
+	if err := cgroup.At(r.cgroups.container(uid, container)).Remove(); err != nil {
 		return err
 	}
 	for _, path := range []string{p.pid(), p.conmonPid(), p.runcLog()} {
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
-		}
-	}
-	return nil
-}
-
-// rmCgroups deletes a cgroup, where runc has not, in every hierarchy.
-func rmCgroups(cgroup string) error {
-	dirs := []string{filepath.Join(hierarchies, cgroup)}
-	entries, err := os.ReadDir(hierarchies)
-	if err != nil {
-		return err
-	}
-	for _, e := range entries {
-		dirs = append(dirs, filepath.Join(hierarchies, e.Name(), cgroup))
-	}
-	for _, dir := range dirs {
-		for deadline := time.Now().Add(time.Second); ; pause(time.Millisecond) {
-			err := unix.Rmdir(dir)
-			if errors.Is(err, unix.EBUSY) && time.Now().Before(deadline) { // the last task is still being reaped
-				continue
-			}
-			if err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.ENOTDIR) {
-				return fmt.Errorf("removing cgroup %s: %w", dir, err)
-			}
-			break
 		}
 	}
 	return nil

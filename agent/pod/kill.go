@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"time"
 )
 
 // Kill ends the pod at once, also a frozen one or what a failed restore has left: no instruction of it runs any more. It
@@ -48,12 +47,12 @@ func (r *Runtime) KillFenced(uid string) error {
 // unfence lifts the freeze of the pod as a whole, in which its processes would not die, also one that they have not all come to.
 // Each has its signal before, so that none of them runs again.
 func (r *Runtime) unfence(uid string, containers []string) error {
-	whole := newFreezer(hierarchies, r.cgroups.pod(uid))
-	if !exists(whole.dir) {
+	whole := newFreezer(r.cgroups.pod(uid))
+	if !exists(whole.Path()) {
 		return nil
 	}
 	for _, name := range containers {
-		if _, err := r.Freezer(uid, name).kill(); err != nil {
+		if _, err := r.Freezer(uid, name).cgroup.Kill(); err != nil {
 			return err
 		}
 	}
@@ -61,24 +60,4 @@ func (r *Runtime) unfence(uid string, containers []string) error {
 		return err
 	}
 	return nil
-}
-
-// slay kills whatever runs in a container's cgroup until nothing does. The signal is sent before a frozen container is thawed,
-// so that nothing of it runs again.
-func slay(ctx context.Context, freezer Freezer) error {
-	const rounds = 2000
-	for range rounds {
-		left, err := freezer.kill()
-		if err != nil || left == 0 {
-			return err
-		}
-		if err := freezer.Thaw(); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return err
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		pause(time.Millisecond)
-	}
-	return fmt.Errorf("its processes in %s don't die", freezer.Path())
 }

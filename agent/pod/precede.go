@@ -1,28 +1,15 @@
 package pod
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // To read and send the memory or the files of a running pod is work that can wait. It can't be told apart from all else that the agent does,
 // since goroutines have no weight. But pods have a cgroup of their own, whose weight decides where they and everybody else want
 // more processor time than there is.
-
-// precedence is how many times their usual weight pods have then. So the others keep a twentieth of the processors, and all that the
-// pods leave.
-const precedence = 20
-
-// Weights that the kernel gives a cgroup: Documentation/admin-guide/cgroup-v2.rst, and sched-design-CFS.rst for version 1.
-const (
-	usualShares = 1024
-	usualWeight = 100
-)
 
 // preceding names the works that pods go before.
 type preceding struct {
@@ -53,28 +40,8 @@ func (r *Runtime) reorder(change func(*preceding)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	change(p)
-	return precede(hierarchies, unified(hierarchies), r.cgroups.parent, len(p.set) > 0 && p.urgent == 0)
-}
-
-// precede turns the weight of the cgroup of all pods from the usual one into that of precedence, or back.
-func precede(hierarchies string, v2 bool, cgroup string, first bool) error {
-	file, usual := filepath.Join(hierarchies, "cpu", cgroup, "cpu.shares"), usualShares
-	if v2 {
-		file, usual = filepath.Join(hierarchies, cgroup, "cpu.weight"), usualWeight
-	}
-	from, to := usual*precedence, usual
-	if first {
-		from, to = to, from
-	}
-	now, err := os.ReadFile(file)
-	if errors.Is(err, os.ErrNotExist) || err == nil && strings.TrimSpace(string(now)) != strconv.Itoa(from) {
-		return nil // there is no controller, or it is so already, or somebody else's
-	}
-	if err == nil {
-		err = set(file, to)
-	}
-	if err != nil {
-		return fmt.Errorf("weighing the cgroup of all pods: %w", err)
+	if err := cgroup.At(r.cgroups.parent).Prioritize(len(p.set) > 0 && p.urgent == 0); err != nil {
+		return fmt.Errorf("setting the CPU weight of all pods: %w", err)
 	}
 	return nil
 }

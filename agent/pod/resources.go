@@ -5,19 +5,12 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-const (
-	// cpuPeriod is over how long a limit of processor time holds, in microseconds: the kernel's and the kubelet's default.
-	cpuPeriod = 100_000
-	minQuota  = 1000 // the kernel's
-	// shortPeriod is that of a throttle. The kernel counts time by ticks of up to as long.
-	shortPeriod = 10_000
-	minShares   = 2
-	maxShares   = 1 << 18 // the kernel's
-	// minMemory is the least limit in bytes that Docker takes: with less, runc itself hardly gets a container started.
-	minMemory = 6 << 20
-)
+// minMemory is the least limit in bytes that Docker takes: with less, runc itself hardly gets a container started.
+const minMemory = 6 << 20
 
 // resources translates as the kubelet does: pkg/kubelet/cm/helpers_linux.go in kubernetes/kubernetes. runc translates on for
 // cgroup v2. swap says that the kernel can limit swap; a container with a limit gets none.
@@ -31,7 +24,7 @@ func resources(c *corev1.Container, swap bool) *specs.LinuxResources {
 	}
 	if quota := cpuQuota(c); quota >= 0 {
 		res.CPU.Quota = ptr(quota)
-		res.CPU.Period = ptr(uint64(cpuPeriod))
+		res.CPU.Period = ptr(uint64(cgroup.Period))
 	}
 	if limit, ok := limits[corev1.ResourceMemory]; ok {
 		res.Memory = &specs.LinuxMemory{Limit: ptr(limit.Value())}
@@ -53,12 +46,12 @@ func (m *Manifest) MemoryLimit(container string) (bytes int64, has bool) {
 }
 
 // shares is the weight of so many thousandths of a core. Who requests nothing gets what others leave.
-func shares(milli int64) int64 { return min(max(milli*1024/1000, minShares), maxShares) }
+func shares(milli int64) int64 { return min(max(milli*1024/1000, cgroup.MinShares), cgroup.MaxShares) }
 
 // limitsSwap tells whether the kernel can limit swap. In the root of a cgroup v2 hierarchy there is no file for it.
-func limitsSwap(hierarchies string) bool {
+func limitsSwap(root string) bool {
 	for _, file := range []string{"memory.memsw.limit_in_bytes", "memory.swap.max"} {
-		if found, err := filepath.Glob(filepath.Join(hierarchies, "*", file)); err == nil && len(found) > 0 {
+		if found, err := filepath.Glob(filepath.Join(root, "*", file)); err == nil && len(found) > 0 {
 			return true
 		}
 	}

@@ -17,6 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -24,8 +25,6 @@ const (
 	shmMount = "/dev/shm"
 	// shmSize is what Docker and containerd give a container, in bytes.
 	shmSize = 64 << 20
-	// hierarchies is where the cgroup file systems are mounted.
-	hierarchies = "/sys/fs/cgroup"
 )
 
 // ErrNotFound says that there is no such pod here.
@@ -93,7 +92,7 @@ func Open(config Config) (*Runtime, error) {
 			return nil, fmt.Errorf("opening the pod runtime: %w", err)
 		}
 	}
-	if err := errors.Join(r.makeNoCgroups(), r.cgroups.makeMonitors(), precede(hierarchies, unified(hierarchies), r.cgroups.parent, false)); err != nil {
+	if err := errors.Join(r.makeNoCgroups(), r.cgroups.makeMonitors(), cgroup.At(r.cgroups.parent).Prioritize(false)); err != nil {
 		return nil, fmt.Errorf("opening the pod runtime: %w", err)
 	}
 	return r, nil

@@ -216,7 +216,7 @@ func TestFencedPodDiesWithoutRunning(t *testing.T) {
 	logged(t, r, "up")
 	at := filepath.Join(r.pod(uid).shm(), "count")
 	require.Eventually(t, func() bool { _, err := os.Stat(at); return err == nil }, patience, time.Millisecond)
-	require.NoError(t, newFreezer(hierarchies, r.cgroups.pod(uid)).Freeze(limited(t)))
+	require.NoError(t, newFreezer(r.cgroups.pod(uid)).Freeze(limited(t)))
 	before, err := os.ReadFile(at)
 	require.NoError(t, err)
 	require.NoError(t, r.Kill(limited(t), uid))

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // A restore happens in the containers' cgroups: under a limit of a twentieth of a processor it takes four times as long, and it
@@ -25,17 +27,20 @@ func (r *Runtime) Hurry(uid string) error {
 		err = os.WriteFile(r.pod(uid).unsettled(), nil, 0o600)
 	}
 	if err == nil {
-		of := r.cgroups.pod(uid)
-		err = errors.Join(setWeight(hierarchies, unified(hierarchies), of, maxShares), setQuota(hierarchies, unified(hierarchies), of, -1))
+		err = liftCPULimits(r.cgroups.pod(uid))
 	}
 	for _, c := range status.Live() {
-		cgroup := r.cgroups.container(uid, c.Name)
-		err = errors.Join(err, setWeight(hierarchies, unified(hierarchies), cgroup, maxShares), setQuota(hierarchies, unified(hierarchies), cgroup, -1))
+		err = errors.Join(err, liftCPULimits(r.cgroups.container(uid, c.Name)))
 	}
 	if err != nil {
 		return fmt.Errorf("hurrying pod %s: %w", uid, err)
 	}
 	return nil
+}
+
+func liftCPULimits(path string) error {
+	g := cgroup.At(path)
+	return errors.Join(g.SetShares(cgroup.MaxShares), g.SetQuota(cgroup.NoQuota))
 }
 
 // Settle gives a pod's containers their limits after a Hurry, or a restore once they run; it waits for that. It also
@@ -86,7 +91,7 @@ func (r *Runtime) restored(ctx context.Context, s Spec, container string) (bool,
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		pids, err := r.Freezer(s.UID, container).pids()
+		pids, err := cgroup.Remaining(r.Freezer(s.UID, container).Path())
 		if err != nil || len(pids) == 0 {
 			return false, err
 		}
@@ -107,7 +112,7 @@ func (r *Runtime) limit(ctx context.Context, s Spec, c Container) error {
 	if err != nil {
 		return err
 	}
-	limits := resources(wanted, limitsSwap(hierarchies))
+	limits := resources(wanted, limitsSwap(cgroup.Root))
 	limits.Devices = nil
 	file := r.container(s.UID, c.Name).limits()
 	if err := writeJSON(file, limits); err != nil {

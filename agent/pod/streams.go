@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // OwnStreams gives the standard streams of the pod's restored containers to their users, as runc does when it starts one: a
@@ -25,7 +27,7 @@ func (r *Runtime) OwnStreams(uid string) error {
 }
 
 func (r *Runtime) ownStreams(s Spec, c Container) error {
-	pids, err := r.Freezer(s.UID, c.Name).pids()
+	pids, err := cgroup.Remaining(r.Freezer(s.UID, c.Name).Path())
 	if err != nil || len(pids) == 0 {
 		return err
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // busy is a container with that limit, all of whose processes would use four cores.
@@ -25,8 +27,8 @@ func busy(t *testing.T, r *Runtime, root, limits string) Spec {
 func quotas(t *testing.T, r *Runtime) [2]string {
 	t.Helper()
 	var all [2]string
-	for i, cgroup := range []string{r.cgroups.pod(uid), r.cgroups.container(uid, main)} {
-		both := strings.Fields(shell(t, "cd %s; cat cpu.max 2>/dev/null || cat cpu.cfs_quota_us cpu.cfs_period_us", filepath.Dir(quotaFile(hierarchies, unified(hierarchies), cgroup))))
+	for i, path := range []string{r.cgroups.pod(uid), r.cgroups.container(uid, main)} {
+		both := strings.Fields(shell(t, "cd %s; cat cpu.max 2>/dev/null || cat cpu.cfs_quota_us cpu.cfs_period_us", cgroup.At(path).Dir("cpu")))
 		if all[i] = strings.TrimSuffix(strings.Join(both, " "), " 100000"); both[0] == "max" || both[0] == "-1" {
 			all[i] = "-1"
 		}
@@ -36,7 +38,7 @@ func quotas(t *testing.T, r *Runtime) [2]string {
 
 // quotasOn are quotas where a container can have more than its pod, and where it can't.
 func quotasOn(pod, containerV1, containerV2 string) [2]string {
-	if unified(hierarchies) {
+	if cgroup.Unified(cgroup.Root) {
 		return [2]string{pod, containerV2}
 	}
 	return [2]string{pod, containerV1}
@@ -107,7 +109,7 @@ func TestAThrottleIsLiftedByWhoFindsIt(t *testing.T) {
 
 	// Killed between two writes: the note is there, and the limits are halfway.
 	require.NoError(t, os.WriteFile(next.pod(uid).throttled(), nil, 0o600))
-	require.NoError(t, setQuota(hierarchies, unified(hierarchies), next.cgroups.container(uid, main), 30000))
+	require.NoError(t, cgroup.At(next.cgroups.container(uid, main)).SetQuota(30000))
 	require.NoError(t, next.Unthrottle(uid))
 	require.Equal(t, [2]string{"-1", "-1"}, quotas(t, next))
 }

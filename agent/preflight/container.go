@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // container is a container whose processes are known.
@@ -52,13 +54,12 @@ func (l *look) open(c Container) (*container, error) {
 	}
 	children := map[int][]*process{}
 	var all []*process
-	for _, cgroup := range c.Cgroups {
-		pids, err := members(cgroup)
+	for _, dir := range c.Cgroups {
+		pids, err := cgroup.AllProcesses(dir)
 		if err != nil {
 			return nil, err
 		}
-		slices.Sort(pids)
-		for _, pid := range slices.Compact(pids) {
+		for _, pid := range pids {
 			p, err := opened.read(pid)
 			if ended(err) || err == nil && slices.ContainsFunc(all, func(q *process) bool { return q.pid == pid }) {
 				continue

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -128,36 +127,6 @@ func numbers(dir string) ([]int, error) {
 		}
 	}
 	return all, nil
-}
-
-// members lists the processes of a cgroup and of those below it.
-func members(cgroup string) ([]int, error) {
-	var pids []int
-	err := filepath.WalkDir(cgroup, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() {
-			if errors.Is(err, fs.ErrNotExist) && path != cgroup {
-				return nil // removed meanwhile
-			}
-			return err
-		}
-		text, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
-		if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENODEV) || errors.Is(err, fs.ErrNotExist) && path != cgroup {
-			return nil // threaded: its processes are listed above; or removed meanwhile
-		}
-		if err != nil {
-			return err
-		}
-		for _, word := range strings.Fields(string(text)) {
-			if pid, err := strconv.Atoi(word); err == nil && pid > 0 { // 0 is one of a PID namespace out of sight
-				pids = append(pids, pid)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("listing the processes of cgroup %s: %w", cgroup, err)
-	}
-	return pids, nil
 }
 
 // file is what statx tells of an open or mapped file.

@@ -32,7 +32,7 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", module: []string{"durable", "state$"}},
-	{dir: "agent/*", module: []string{"durable", "state$"}, thirdParty: anything},
+	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/*", module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -97,9 +98,9 @@ func newEntryWalker(t *testing.T) walker {
 
 func comparedWithCRIU(t *testing.T, how Tracking, w walker) {
 	t.Helper()
-	cgroup := newCgroup(t)
-	root := startOdd(t, cgroup)
-	m, err := Open(t.Context(), []Container{{Name: "c", Pid: root, Cgroup: cgroup}}, Options{Tracking: how})
+	group := newCgroup(t)
+	root := startOdd(t, group)
+	m, err := Open(t.Context(), []Container{{Name: "c", Pid: root, Cgroup: group}}, Options{Tracking: how})
 	require.NoError(t, err)
 	defer m.Close()
 	if w != nil {
@@ -112,7 +113,7 @@ func comparedWithCRIU(t *testing.T, how Tracking, w walker) {
 		"--leave-running", "--shell-job", "--file-locks").CombinedOutput()
 	log, _ := exec.Command("grep", "-B3", "Error", images+"/log").Output()
 	require.NoError(t, err, "%s\n%s", out, log)
-	pids, err := processes(cgroup)
+	pids, err := cgroup.AllProcesses(group)
 	require.NoError(t, err)
 	require.Len(t, pids, 7)
 	for _, pid := range pids {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/test/isolation"
 )
@@ -85,7 +86,7 @@ func newCgroup(t testing.TB) string {
 	t.Cleanup(func() {
 		thaw(t, dir)
 		require.Eventually(t, func() bool {
-			pids, err := processes(dir)
+			pids, err := cgroup.AllProcesses(dir)
 			require.NoError(t, err)
 			for _, pid := range pids {
 				_ = unix.Kill(pid, unix.SIGKILL)

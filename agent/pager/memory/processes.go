@@ -2,52 +2,12 @@ package memory
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
 
 	"golang.org/x/sys/unix"
 )
-
-// processes lists the processes of a cgroup and of those below it, as the host numbers them, sorted.
-func processes(cgroup string) ([]int, error) {
-	var pids []int
-	err := filepath.WalkDir(cgroup, func(path string, d fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) && path != cgroup {
-			return nil
-		}
-		if err != nil || !d.IsDir() {
-			return err
-		}
-		// cgroup v1 and v2 alike; a threaded one refuses, and its processes are listed above it.
-		list, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
-		if path != cgroup && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENODEV)) || errors.Is(err, unix.EOPNOTSUPP) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		for _, field := range bytes.Fields(list) {
-			pid, err := strconv.Atoi(string(field))
-			if err != nil {
-				return err
-			}
-			if pid > 0 { // 0: of a PID namespace that isn't below ours
-				pids = append(pids, pid)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, fmt.Errorf("listing the processes of %s: %w", cgroup, err)
-	}
-	slices.Sort(pids)
-	return slices.Compact(pids), nil
-}
 
 // identity is what /proc/PID/status tells of a process.
 type identity struct {

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -112,7 +113,7 @@ func (r *round) scan(ctx context.Context) error {
 
 // list finds the processes of a container, and opens the spaces of those that are new.
 func (r *round) list(c Container) error {
-	pids, err := processes(c.Cgroup)
+	pids, err := cgroup.AllProcesses(c.Cgroup)
 	if err != nil {
 		return err
 	}

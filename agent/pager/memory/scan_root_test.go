@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -149,7 +150,7 @@ func TestBorrowedMemoryIsItsOwners(t *testing.T) {
 	var pids []int
 	require.Eventually(t, func() bool {
 		var err error
-		pids, err = processes(p.cgroup)
+		pids, err = cgroup.AllProcesses(p.cgroup)
 		return err == nil && len(pids) == 2
 	}, second, tick)
 	found := scan(t, m)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/test/isolation"
 )
@@ -249,13 +250,13 @@ func watch() int {
 }
 
 func TestProcessesThatEndMeanwhile(t *testing.T) {
-	cgroup := newCgroup(t)
-	shell := exec.Command("sh", "-c", "echo $$ >"+filepath.Join(cgroup, "cgroup.procs")+
+	dir := newCgroup(t)
+	shell := exec.Command("sh", "-c", "echo $$ >"+filepath.Join(dir, "cgroup.procs")+
 		"; i=0; while [ $i -lt 400 ]; do (sh -c 'a=1; exec true' & true | true; sleep 0.001 &) ; i=$((i+1)); done; wait")
 	require.NoError(t, shell.Start())
 	done := make(chan error, 1)
 	go func() { done <- shell.Wait() }()
-	m, err := Open(t.Context(), []Container{{Name: "c", Cgroup: cgroup}}, Options{Tracking: WriteProtect})
+	m, err := Open(t.Context(), []Container{{Name: "c", Cgroup: dir}}, Options{Tracking: WriteProtect})
 	require.NoError(t, err)
 	defer m.Close()
 	into := make([]byte, 256*pager.PageSize)
@@ -269,7 +270,7 @@ func TestProcessesThatEndMeanwhile(t *testing.T) {
 		case err := <-done:
 			require.NoError(t, err, "no program has died of it")
 			require.NotZero(t, scans)
-			require.Eventually(t, func() bool { pids, err := processes(cgroup); return err == nil && len(pids) == 0 }, second, tick, "none is held")
+			require.Eventually(t, func() bool { pids, err := cgroup.AllProcesses(dir); return err == nil && len(pids) == 0 }, second, tick, "none is held")
 			return
 		default:
 		}

@@ -1,4 +1,4 @@
-package pod
+package cgroup
 
 import (
 	"os"
@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestPodsWeighWhatTheyRequest(t *testing.T) {
+func TestSetShares(t *testing.T) {
 	for _, test := range []struct {
 		name, file string
 		v2         bool
@@ -19,13 +19,13 @@ func TestPodsWeighWhatTheyRequest(t *testing.T) {
 	}{
 		{"cgroup v1", "cpu/drover/u1/cpu.shares", false, 512, "512\n"},
 		{"cgroup v2", "drover/u1/cpu.weight", true, 512, "20\n"},
-		{"least", "drover/u1/cpu.weight", true, minShares, "1\n"},
-		{"most", "drover/u1/cpu.weight", true, maxShares, "10000\n"},
+		{"least", "drover/u1/cpu.weight", true, MinShares, "1\n"},
+		{"most", "drover/u1/cpu.weight", true, MaxShares, "10000\n"},
 		{"no hierarchy", "other", false, 512, "\n"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			dir := rootWith(t, map[string]string{test.file: "\n\n\n\n\n\n"})
-			require.NoError(t, setWeight(dir, test.v2, "/drover/u1", test.shares))
+			require.NoError(t, Group{dir, "/drover/u1", test.v2}.SetShares(test.shares))
 			got, err := os.ReadFile(filepath.Join(dir, test.file))
 			require.NoError(t, err)
 			require.Equal(t, test.want, string(got)[:len(test.want)])
@@ -33,7 +33,7 @@ func TestPodsWeighWhatTheyRequest(t *testing.T) {
 	}
 }
 
-func TestPodsGoFirstAndCedeAgain(t *testing.T) {
+func TestPrioritizeLeavesACustomWeightAlone(t *testing.T) {
 	for _, test := range []struct {
 		file, usual, first string
 		v2                 bool
@@ -44,7 +44,7 @@ func TestPodsGoFirstAndCedeAgain(t *testing.T) {
 		dir := rootWith(t, map[string]string{test.file: test.usual + "\n"})
 		weighs := func(first bool, want string) {
 			t.Helper()
-			require.NoError(t, precede(dir, test.v2, "/drover", first))
+			require.NoError(t, Group{dir, "/drover", test.v2}.Prioritize(first))
 			got, err := os.ReadFile(filepath.Join(dir, test.file))
 			require.NoError(t, err)
 			require.Equal(t, want, strings.TrimSpace(string(got)))
@@ -57,7 +57,7 @@ func TestPodsGoFirstAndCedeAgain(t *testing.T) {
 		weighs(true, "300")
 		weighs(false, "300")
 	}
-	require.NoError(t, precede(t.TempDir(), false, "/drover", true), "no controller")
+	require.NoError(t, Group{t.TempDir(), "/drover", false}.Prioritize(true), "no controller")
 }
 
 func TestQuotaIsSetAndLifted(t *testing.T) {
@@ -71,33 +71,33 @@ func TestQuotaIsSetAndLifted(t *testing.T) {
 		dir := rootWith(t, map[string]string{file: ""})
 		for quota, want := range map[int64]string{25000: want.set, -1: want.lifted} {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, file), nil, 0o600))
-			require.NoError(t, setQuota(dir, strings.HasPrefix(file, "drover"), "/drover/u1", quota))
+			require.NoError(t, Group{dir, "/drover/u1", strings.HasPrefix(file, "drover")}.SetQuota(quota))
 			got, err := os.ReadFile(filepath.Join(dir, file))
 			require.NoError(t, err)
 			require.Equal(t, want, string(got))
 		}
-		require.NoError(t, setQuota(dir, want.v2, "/drover/none", -1))
+		require.NoError(t, Group{dir, "/drover/none", want.v2}.SetQuota(NoQuota))
 	}
 }
 
-func TestProcessorTimeIsRead(t *testing.T) {
+func TestCPUTime(t *testing.T) {
 	v1 := rootWith(t, map[string]string{"cpuacct/drover/u1/cpuacct.usage": "1500000000\n"})
-	used, err := cpuTime(v1, false, "/drover/u1")
+	used, err := Group{v1, "/drover/u1", false}.CPUTime()
 	require.NoError(t, err)
 	require.Equal(t, 1500*time.Millisecond, used)
 
 	v2 := rootWith(t, map[string]string{"drover/u1/cpu.stat": "usage_usec 1500000\nuser_usec 900000\n", "drover/u2/cpu.stat": "nr_periods 0\n"})
-	used, err = cpuTime(v2, true, "/drover/u1")
+	used, err = Group{v2, "/drover/u1", true}.CPUTime()
 	require.NoError(t, err)
 	require.Equal(t, 1500*time.Millisecond, used)
-	_, err = cpuTime(v2, true, "/drover/u2")
+	_, err = Group{v2, "/drover/u2", true}.CPUTime()
 	require.ErrorContains(t, err, "has no usage_usec")
-	_, err = cpuTime(v2, true, "/drover/u3")
+	_, err = Group{v2, "/drover/u3", true}.CPUTime()
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-func TestAContainersQuotaFitsBelowThatOfItsPod(t *testing.T) {
+func TestChildQuotaFitsUnderItsParent(t *testing.T) {
 	for _, c := range []struct{ own, pod, want int64 }{{-1, -1, -1}, {-1, 5, -1}, {5, -1, 5}, {4, 5, 4}, {5, 4, 4}} {
-		require.Equal(t, c.want, below(c.own, c.pod))
+		require.Equal(t, c.want, childQuota(c.own, c.pod))
 	}
 }

@@ -1,6 +1,6 @@
 //go:build root
 
-package pod
+package cgroup
 
 import (
 	"fmt"
@@ -16,11 +16,13 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// The freezer of cgroup v2 is there on hosts with v1 controllers too, in the hierarchy named unified.
+func TestMain(m *testing.M) { isolation.Main(m, "cgroup", nil) }
+
+// A host with v1 controllers also has the v2 freezer, in the hierarchy named unified.
 func TestFreezerOfBothVersions(t *testing.T) {
 	v2 := "/sys/fs/cgroup"
 	freezers := map[string]Freezer{}
-	if !unified(v2) {
+	if !Unified(v2) {
 		freezers["v1"] = Freezer{dir: filepath.Join("/sys/fs/cgroup/freezer", isolation.Name()+"-freezer")}
 		v2 += "/unified"
 	}
@@ -33,7 +35,7 @@ func TestFreezerOfBothVersions(t *testing.T) {
 			require.NoError(t, cmd.Start())
 			require.NoError(t, os.WriteFile(filepath.Join(f.dir, "cgroup.procs"), []byte(fmt.Sprint(cmd.Process.Pid)), 0))
 			for range 10 {
-				require.NoError(t, f.Freeze(limited(t)))
+				require.NoError(t, f.Freeze(t.Context()))
 				frozen, err := f.Frozen()
 				require.NoError(t, err)
 				require.True(t, frozen)
@@ -42,14 +44,14 @@ func TestFreezerOfBothVersions(t *testing.T) {
 				require.NoError(t, err)
 				require.False(t, frozen)
 			}
-			require.NoError(t, f.Freeze(limited(t)))
-			n, err := f.kill()
+			require.NoError(t, f.Freeze(t.Context()))
+			n, err := f.Kill()
 			require.NoError(t, err)
 			require.Equal(t, 1, n)
 			require.NoError(t, f.Thaw())
 			require.Error(t, cmd.Wait())
-			require.Eventually(t, func() bool { n, err := f.kill(); return err == nil && n == 0 }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { n, err := f.Kill(); return err == nil && n == 0 }, time.Minute, time.Millisecond)
 		})
 	}
-	require.Error(t, Freezer{dir: "/sys/fs/cgroup/none"}.Freeze(limited(t)))
+	require.Error(t, Freezer{dir: "/sys/fs/cgroup/none"}.Freeze(t.Context()))
 }
