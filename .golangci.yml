@@ -69,6 +69,7 @@ linters:
             - $gostd
             - github.com/drover-mesh/drover/state$
             - github.com/stretchr/testify
+            - github.com/tidwall/btree$
         quorum:
           list-mode: strict
           files: ["${config-path}/state/quorum/**"]

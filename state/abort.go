@@ -17,13 +17,13 @@ type Abort struct {
 func (Abort) Kind() Kind { return KindAbort }
 
 func (c Abort) apply(m *Machine) Result {
-	g, ok := m.t.migrations[c.Migration]
+	g, ok := m.t.migrations.get(c.Migration)
 	if !ok {
 		return c.forestall(m)
 	}
 	switch g.Phase {
 	case Reserved:
-		pod := m.t.pods[g.Pod]
+		pod := m.t.pods.at(g.Pod)
 		pod.Migration = ""
 		m.putPod(pod)
 		m.finish(g, Aborted, c.Reason)
@@ -42,7 +42,7 @@ func (c Abort) forestall(m *Machine) Result {
 	if reason := checkName("ID of the migration", c.Migration); reason != "" {
 		return refused("%s", reason)
 	}
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
 		return refused("there is no migration %s", c.Migration)
 	}

@@ -31,11 +31,11 @@ type AbortAndFailover struct {
 func (AbortAndFailover) Kind() Kind { return KindAbortAndFailover }
 
 func (c AbortAndFailover) apply(m *Machine) Result {
-	g, ok := m.t.migrations[c.Migration]
+	g, ok := m.t.migrations.get(c.Migration)
 	if !ok || g.UID != c.UID {
 		return refused("there is no migration %s of a pod with the UID %s", c.Migration, c.UID)
 	}
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
 		return refused("there is no pod with the UID %s", c.UID)
 	}

@@ -27,7 +27,7 @@ func (c Activate) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Reserved:
-		pod := m.t.pods[g.Pod]
+		pod := m.t.pods.at(g.Pod)
 		pod.Node, pod.Epoch = g.Target, g.Epoch
 		m.putPod(pod)
 		m.placeVolumes(pod)

@@ -1,8 +1,10 @@
 package state
 
 import (
+	"encoding/binary"
 	"fmt"
 	"net/netip"
+	"sort"
 )
 
 // An IPFamily restricts a pod to addresses of one family; "" is all that the mesh has.
@@ -43,10 +45,8 @@ func (m *Machine) taken(c CreatePod) (reason string) {
 	if !cidr.Contains(c.Addr) {
 		return fmt.Sprintf("pod %s had the address %s at its checkpoint, which is outside the pod CIDR %s", c.Name, c.Addr, cidr)
 	}
-	for _, other := range m.t.pods {
-		if inIPv4(other.Addr) == inIPv4(c.Addr) {
-			return fmt.Sprintf("pod %s had the address %s at its checkpoint, and pod %s has it now", c.Name, c.Addr, other.Name)
-		}
+	if other, ok := m.t.podByAddr.get(addrKey(c.Addr)); ok {
+		return fmt.Sprintf("pod %s had the address %s at its checkpoint, and pod %s has it now", c.Name, c.Addr, other)
 	}
 	return ""
 }
@@ -54,19 +54,15 @@ func (m *Machine) taken(c CreatePod) (reason string) {
 // freeAddress returns the lowest address of the pod CIDR that no pod has. The network's own address, the
 // one after it (by custom a router's) and the broadcast address are never given.
 func (m *Machine) freeAddress() (netip.Addr, bool) {
-	used := make(map[netip.Addr]bool, len(m.t.pods))
-	for _, pod := range m.t.pods {
-		used[inIPv4(pod.Addr)] = true
-	}
-	addr := m.t.podCIDR.Addr().Next().Next()
+	used, first := m.t.podByAddr, addrKey(m.t.podCIDR.Addr())+2
+	// The keys are sorted and distinct, so binary search finds the end of the unbroken run that starts at first.
+	below := sort.Search(used.len(), func(i int) bool { return used.keyAt(i) >= first })
+	run := sort.Search(used.len()-below, func(i int) bool { return used.keyAt(below+i) != first+uint32(i) })
+	var four [4]byte
+	binary.BigEndian.PutUint32(four[:], first+uint32(run))
+	addr := netip.AddrFrom4(four)
 	// The broadcast address is the last of the prefix: the one whose successor is outside (or doesn't exist).
-	for m.t.podCIDR.Contains(addr.Next()) {
-		if !used[addr] {
-			return addr, true
-		}
-		addr = addr.Next()
-	}
-	return netip.Addr{}, false
+	return addr, m.t.podCIDR.Contains(addr) && m.t.podCIDR.Contains(addr.Next())
 }
 
 // inIPv6 is the address of the IPv6 pod CIDR that ends by one of the pod CIDR: so either both are free or neither.
@@ -76,7 +72,13 @@ func (m *Machine) inIPv6(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom16(six)
 }
 
-// inIPv4 is the IPv4 address that a pod's has in it, or is.
+// addrKey returns the last four bytes of an address. They are the same for a pod's IPv4 and IPv6 address, and differ between pods.
+func addrKey(addr netip.Addr) uint32 {
+	six := addr.As16()
+	return binary.BigEndian.Uint32(six[12:])
+}
+
+// inIPv4 returns the IPv4 address in the last four bytes of addr.
 func inIPv4(addr netip.Addr) netip.Addr {
 	six := addr.As16()
 	return netip.AddrFrom4([4]byte(six[12:]))

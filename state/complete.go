@@ -18,7 +18,7 @@ func (c Complete) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Activated:
-		pod := m.t.pods[g.Pod]
+		pod := m.t.pods.at(g.Pod)
 		pod.Migration, pod.DrainedFrom = "", drainedFrom(pod, g)
 		m.putPod(pod)
 		m.finish(g, Done, "")

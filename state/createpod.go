@@ -15,16 +15,16 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
 		return refused("%s", reason)
 	}
-	if pod, ok := m.t.pods[c.Name]; ok {
+	if pod, ok := m.t.pods.get(c.Name); ok {
 		if pod.UID == c.UID {
 			return m.won(c.Name, "")
 		}
 		return m.lost(c.Name, "", "there is a pod %s already, at %s: remove it first or choose another name", c.Name, pod.Node)
 	}
-	if pod, ok := m.podByUID(c.UID); ok {
+	if pod, ok := m.View().PodByUID(c.UID); ok {
 		return m.lost(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
 	}
-	if reason := (View{t: m.t}).Closed(c.Node, c.UID, c.Needs); reason != "" {
+	if reason := m.View().Closed(c.Node, c.UID, c.Needs); reason != "" {
 		return refused("%s", reason)
 	}
 	manifest, err := compactObject(c.Manifest)
@@ -42,7 +42,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.checkVolumes(c.Name, c.Needs, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
-	if reasons := (View{t: m.t}).takenPorts(c.Needs); len(reasons) > 0 {
+	if reasons := m.View().takenPorts(c.Needs); len(reasons) > 0 {
 		return refused("%s", strings.Join(reasons, "; "))
 	}
 	pod := Pod{
@@ -94,7 +94,7 @@ func (c CreatePod) refusal(m *Machine) string {
 	case c.Failover != FailoverNone && c.Needs.Pinned != "":
 		return fmt.Sprintf("pod %s has the failover policy %s, and can't leave its node: %s", c.Name, c.Failover, c.Needs.Pinned)
 	}
-	if _, ok := m.t.nodes[c.Node]; !ok {
+	if !m.t.nodes.has(c.Node) {
 		return unknownNode(c.Node)
 	}
 	if !m.t.podCIDR.IsValid() {

@@ -12,7 +12,7 @@ type MarkDeleting struct {
 func (MarkDeleting) Kind() Kind { return KindMarkDeleting }
 
 func (c MarkDeleting) apply(m *Machine) Result {
-	pod, ok := m.t.pods[c.Name]
+	pod, ok := m.t.pods.get(c.Name)
 	if !ok || c.UID != "" && pod.UID != c.UID {
 		return refused("%s", unknownPod(c.Name))
 	}
@@ -32,14 +32,14 @@ type DeletePod struct {
 func (DeletePod) Kind() Kind { return KindDeletePod }
 
 func (c DeletePod) apply(m *Machine) Result {
-	pod, ok := m.t.pods[c.Name]
+	pod, ok := m.t.pods.get(c.Name)
 	if !ok || pod.UID != c.UID {
 		return Result{OK: true}
 	}
 	if pod.Migration != "" {
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	}
 	m.freeVolumes(pod)
-	m.dropPod(pod.Name)
+	m.dropPod(pod)
 	return Result{OK: true}
 }

@@ -13,7 +13,7 @@ type DropStandby struct {
 func (DropStandby) Kind() Kind { return KindDropStandby }
 
 func (c DropStandby) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
 		return refused("there is no pod with the UID %s", c.UID)
 	}

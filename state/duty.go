@@ -33,7 +33,8 @@ type Duty struct {
 // with what it finds on its host. Whatever it finds beyond this is not its own any more.
 func (v View) Duties(node string) []Duty {
 	var duties []Duty
-	for _, pod := range v.Pods() {
+	for name := range v.t.podsByNode.names(node) {
+		pod := v.t.pods.at(name)
 		d := Duty{Pod: pod}
 		if g, ok := v.Migration(pod.Migration); ok {
 			d.Migration = &g

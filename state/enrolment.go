@@ -47,7 +47,7 @@ func (e Enrolment) forgettable(now time.Time) bool {
 // enrolled answers with the enrolment of a node.
 func (m *Machine) enrolled(node string) Result {
 	r := Result{OK: true}
-	if e, ok := m.t.enrolments[node]; ok {
+	if e, ok := m.t.enrolments.get(node); ok {
 		r.Enrolment = &e
 	}
 	return r
@@ -55,13 +55,13 @@ func (m *Machine) enrolled(node string) Result {
 
 // expel voids the certificates of a node that is removed, and the tokens with which it could come back.
 func (m *Machine) expel(node string, at time.Time) {
-	e, enrolled := m.t.enrolments[node]
-	if _, known := m.t.nodes[node]; !known && !enrolled || e.Removed {
+	e, enrolled := m.t.enrolments.get(node)
+	if !m.t.nodes.has(node) && !enrolled || e.Removed {
 		return
 	}
 	e.Node, e.Removed, e.RemovedAt = node, true, instant(at)
 	m.putEnrolment(e)
-	for _, t := range sorted(m.t.tokens) {
+	for _, t := range m.t.tokens.all() {
 		if t.Left() > 0 && t.usedBy(node, e.Key) {
 			m.revoke(t, "node "+node+", which joined with it, was removed")
 		}

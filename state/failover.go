@@ -31,7 +31,7 @@ type Failover struct {
 func (Failover) Kind() Kind { return KindFailover }
 
 func (c Failover) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
 		return refused("there is no pod with the UID %s", c.UID)
 	}
@@ -43,7 +43,7 @@ func (c Failover) apply(m *Machine) Result {
 	}
 	switch {
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end with the failover", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end with the failover", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.lost(pod.Name, "", "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	case pod.Deleting:
@@ -96,7 +96,7 @@ func (m *Machine) closedTo(pod Pod, from, to string) (reason string) {
 	if pod.Needs.Pinned != "" {
 		return fmt.Sprintf("pod %s can't leave %s: %s", pod.Name, from, pod.Needs.Pinned)
 	}
-	return View{t: m.t}.Closed(to, pod.UID, pod.Needs)
+	return m.View().Closed(to, pod.UID, pod.Needs)
 }
 
 // beginAnew makes a node the owner of the pod at an epoch, with which a life of it begins.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -27,11 +28,14 @@ type Stranded struct {
 // failed over yet, are decided on again when something has changed.
 func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 	d := failing{Loss: l, view: v, planned: map[string]string{}, exclude: map[string]string{}}
-	for _, node := range l.Nodes {
+	var pods []Pod
+	for _, node := range slices.Compact(slices.Sorted(slices.Values(l.Nodes))) {
 		d.exclude[node] = "it was given up: it does not renew its lease"
+		pods = append(pods, v.PodsAt(node)...)
 	}
-	for _, pod := range v.Pods() {
-		if !pod.NeedsLease() || !slices.Contains(l.Nodes, pod.Node) {
+	slices.SortFunc(pods, func(a, b Pod) int { return cmp.Compare(a.Name, b.Name) })
+	for _, pod := range pods {
+		if !pod.NeedsLease() {
 			continue
 		}
 		switch c, why := d.decide(pod); {

@@ -21,17 +21,15 @@ func (ForgetNode) Kind() Kind { return KindForgetNode }
 
 func (c ForgetNode) apply(m *Machine) Result {
 	v := m.View()
-	for _, g := range v.Migrations() {
+	for _, g := range v.OpenMigrations() {
 		lost := c.DeletePods && g.Phase == Activated && g.Source == c.Name
-		if g.Phase.Open() && (g.Source == c.Name || g.Target == c.Name) && !lost {
+		if (g.Source == c.Name || g.Target == c.Name) && !lost {
 			return refused("node %s takes part in %s", c.Name, g)
 		}
 	}
 	var owned []string
-	for _, pod := range v.Pods() {
-		if pod.Node == c.Name {
-			owned = append(owned, pod.Name)
-		}
+	for _, pod := range v.PodsAt(c.Name) {
+		owned = append(owned, pod.Name)
 	}
 	volumes := v.VolumesAt(c.Name)
 	switch {
@@ -44,18 +42,17 @@ func (c ForgetNode) apply(m *Machine) Result {
 		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
 	}
 	for _, name := range owned {
-		m.dropPod(name)
+		m.dropPod(m.t.pods.at(name))
 	}
 	for _, volume := range volumes {
-		m.dropVolume(volume.Name)
+		m.dropVolume(volume)
 	}
-	for _, pod := range v.Pods() {
-		if pod.DrainedFrom == c.Name && pod.Node != c.Name {
-			pod.DrainedFrom = ""
-			m.putPod(pod)
-		}
+	for name := range m.t.podsDrained.names(c.Name) {
+		pod := m.t.pods.at(name)
+		pod.DrainedFrom = ""
+		m.putPod(pod)
 	}
 	m.expel(c.Name, c.At)
-	m.dropNode(c.Name)
+	m.t.nodes.remove(c.Name)
 	return Result{OK: true}
 }

@@ -53,10 +53,8 @@ func (v View) takenPorts(needs Needs) (reasons []string) {
 		if v.ownPort(p.Port) {
 			reasons = append(reasons, fmt.Sprintf("port %d is the mesh's own", p.Port))
 		}
-		for _, pod := range v.t.pods {
-			if slices.ContainsFunc(pod.Needs.HostPorts, p.same) {
-				reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at every node", p, pod.Name))
-			}
+		if pod, ok := v.t.podByHostPort.get(p.String()); ok {
+			reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at every node", p, pod))
 		}
 	}
 	return reasons
@@ -64,7 +62,7 @@ func (v View) takenPorts(needs Needs) (reasons []string) {
 
 // ownPort tells whether nodes speak to each other by a port.
 func (v View) ownPort(port uint16) bool {
-	for _, n := range v.t.nodes {
+	for _, n := range v.t.nodes.all() {
 		if port == n.Addr.Port() || port == n.Gossip.Port() || slices.ContainsFunc(n.Tunnels, func(t Tunnel) bool { return t.Port == port }) {
 			return true
 		}

@@ -22,7 +22,7 @@ type KeepStandby struct {
 func (KeepStandby) Kind() Kind { return KindKeepStandby }
 
 func (c KeepStandby) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	switch {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
@@ -41,7 +41,7 @@ func (c KeepStandby) apply(m *Machine) Result {
 	case c.Epoch == pod.Standby.Epoch && !instant(c.Taken).After(pod.Standby.Taken): // by the clock of one node
 		return m.lost(pod.Name, pod.Migration, "there is a newer standby of pod %s", pod.Name)
 	}
-	if _, ok := m.t.nodes[c.Node]; !ok {
+	if !m.t.nodes.has(c.Node) {
 		return m.lost(pod.Name, pod.Migration, "%s", unknownNode(c.Node))
 	}
 	if reason := checkName("name of the checkpoint", c.Checkpoint); reason != "" {

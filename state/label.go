@@ -84,7 +84,7 @@ type LabelNode struct {
 func (LabelNode) Kind() Kind { return KindLabelNode }
 
 func (c LabelNode) apply(m *Machine) Result {
-	n, ok := m.t.nodes[c.Name]
+	n, ok := m.t.nodes.get(c.Name)
 	if !ok {
 		return refused("%s", unknownNode(c.Name))
 	}

@@ -2,7 +2,6 @@ package state
 
 import (
 	"fmt"
-	"slices"
 	"time"
 )
 
@@ -80,15 +79,10 @@ func (p Pod) NeedsLease() bool { return p.Failover != FailoverNone }
 // move: the target before it resumes the pod, the source to be ready for its return.
 func (v View) LeaseHolders() []string {
 	var nodes []string
-	for _, pod := range v.t.pods {
-		if !pod.NeedsLease() {
-			continue
-		}
-		nodes = append(nodes, pod.Node)
-		if g, moving := v.t.migrations[pod.Migration]; moving {
-			nodes = append(nodes, g.Source, g.Target)
+	for node, u := range v.t.usage.all() {
+		if u.leased > 0 {
+			nodes = append(nodes, node)
 		}
 	}
-	slices.Sort(nodes)
-	return slices.Compact(nodes)
+	return nodes
 }

@@ -37,7 +37,7 @@ func Backends() []Backend { return []Backend{VXLAN, WireGuard, Routed} }
 func (SetMesh) Kind() Kind { return KindSetMesh }
 
 func (c SetMesh) apply(m *Machine) Result {
-	cidr, backend, now := c.PodCIDR, cmp.Or(c.Backend, VXLAN), View{t: m.t}.Backend()
+	cidr, backend, now := c.PodCIDR, cmp.Or(c.Backend, VXLAN), m.View().Backend()
 	switch {
 	case !cidr.IsValid() || !cidr.Addr().Is4():
 		return refused("the pod CIDR %s is not an IPv4 prefix such as 10.88.0.0/16", cidr)

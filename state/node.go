@@ -75,7 +75,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 	if reason := checkName("site of node "+n.Name, n.Site); reason != "" {
 		return refused("%s", reason)
 	}
-	switch e := m.t.enrolments[n.Name]; {
+	switch e := m.t.enrolments.at(n.Name); {
 	case e.Removed:
 		return refused("node %s was removed from the mesh", n.Name).withCure("join it again, with a new token")
 	case n.Server && e.Generation > 0 && !e.Server:
@@ -96,7 +96,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 	}
 	n.Arch, n.Version = clip(n.Arch, maxNodeText), clip(n.Version, maxNodeText)
 	n.CRIU, n.Kernel = clip(n.CRIU, maxNodeText), clip(n.Kernel, maxNodeText)
-	before := m.t.nodes[n.Name]
+	before := m.t.nodes.at(n.Name)
 	n.Set, n.Cordoned = before.Set, before.Cordoned
 	m.putNode(n)
 	return Result{OK: true}
@@ -145,7 +145,7 @@ type CordonNode struct {
 func (CordonNode) Kind() Kind { return KindCordonNode }
 
 func (c CordonNode) apply(m *Machine) Result {
-	n, ok := m.t.nodes[c.Name]
+	n, ok := m.t.nodes.get(c.Name)
 	if !ok {
 		return refused("%s", unknownNode(c.Name))
 	}
@@ -157,14 +157,14 @@ func (c CordonNode) apply(m *Machine) Result {
 // Closed says why a pod may not come to a node, or returns "". Since commands come one after the other, pods never request
 // more of a node than it has, however many are placed at the same time, unless the node comes back with less.
 func (v View) Closed(node, uid string, needs Needs) (reason string) {
-	n, ok := v.t.nodes[node]
+	n, ok := v.t.nodes.get(node)
 	switch {
 	case !ok:
 		return unknownNode(node)
 	case n.Cordoned:
 		return fmt.Sprintf("node %s is cordoned", node)
 	}
-	if lack := n.lacks(v.allocations(uid, nil)[node].Requested, needs); lack != "" {
+	if lack := n.lacks(v.allocation(node, uid).Requested, needs); lack != "" {
 		return fmt.Sprintf("node %s has no room: %s", node, lack)
 	}
 	return ""

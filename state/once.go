@@ -24,7 +24,7 @@ type outcome struct {
 func (m *Machine) ApplyOnce(id string, c Command) Result {
 	if o, ok := m.seen[id]; ok {
 		m.t.index++
-		pod, _ := m.podByUID(o.UID)
+		pod, _ := m.View().PodByUID(o.UID)
 		r := m.won(pod.Name, o.Migration)
 		r.OK, r.Reason, r.Cure = o.OK, o.Reason, o.Cure
 		r.Enrolment = m.enrolled(o.Node).Enrolment

@@ -33,7 +33,7 @@ func TestRandomDelivery(t *testing.T) {
 				origins[p.Origin.Kind]++
 			}
 		}
-		for _, e := range m.View().t.enrolments {
+		for _, e := range m.View().t.enrolments.all() {
 			if e.Generation > 1 {
 				rejoined++
 			}

@@ -11,7 +11,7 @@ type Replicate struct {
 func (Replicate) Kind() Kind { return KindReplicate }
 
 func (c Replicate) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
 		return refused("there is no pod with the UID %s", c.UID)
 	}

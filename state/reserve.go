@@ -20,16 +20,16 @@ func (c Reserve) apply(m *Machine) Result {
 	if reason := checkName("ID of the migration", c.Migration); reason != "" {
 		return refused("%s", reason)
 	}
-	if g, ok := m.t.migrations[c.Migration]; ok {
+	if g, ok := m.t.migrations.get(c.Migration); ok {
 		return c.again(m, g)
 	}
-	pod, ok := m.t.pods[c.Pod]
+	pod, ok := m.t.pods.get(c.Pod)
 	if !ok {
 		return refused("%s", unknownPod(c.Pod))
 	}
 	switch {
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
 		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
 	case pod.Stopped:
@@ -43,12 +43,12 @@ func (c Reserve) apply(m *Machine) Result {
 	case pod.Needs.Pinned != "":
 		return m.lost(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
-	if reason := (View{t: m.t}).Closed(c.Target, pod.UID, pod.Needs); reason != "" {
+	if reason := m.View().Closed(c.Target, pod.UID, pod.Needs); reason != "" {
 		return m.lost(pod.Name, "", "%s", reason)
 	}
 	m.putMigration(Migration{
 		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target,
-		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: m.t.nodes[c.Source].Cordoned,
+		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: m.t.nodes.at(c.Source).Cordoned,
 	})
 	pod.Migration = c.Migration
 	m.putPod(pod)

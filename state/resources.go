@@ -15,8 +15,9 @@ type Resources struct {
 	Memory int64 `json:"memory"`
 }
 
-func (r Resources) plus(other Resources) Resources {
-	return Resources{CPU: r.CPU + other.CPU, Memory: r.Memory + other.Memory}
+// plus returns r with other added that many times.
+func (r Resources) plus(other Resources, times int) Resources {
+	return Resources{CPU: r.CPU + int64(times)*other.CPU, Memory: r.Memory + int64(times)*other.Memory}
 }
 
 // Bounds of what a pod may ask for: sums of many of them must not overflow, and the log keeps them.
@@ -72,51 +73,64 @@ type Allocation struct {
 	usual Resources
 }
 
-func (a *Allocation) add(n Needs) {
-	a.Pods++
-	a.Requested = a.Requested.plus(n.requests())
-	a.usual = a.usual.plus(n.usual())
+// add counts a pod that the node doesn't own yet.
+func (a *Allocation) add(n Needs) { a.count(n, false, 1) }
+
+// count adds a pod (sign 1) or subtracts it (sign -1).
+func (a *Allocation) count(n Needs, owned bool, sign int) {
+	a.Pods += sign
+	if owned {
+		a.Owned += sign
+	}
+	a.Requested = a.Requested.plus(n.requests(), sign)
+	a.usual = a.usual.plus(n.usual(), sign)
 }
 
 // Allocations say what is taken of each node: by the pods that it owns, by those that an open migration brings there, and
 // by those that one takes away, whose frozen copy is there to the end. Nodes of which nothing is taken are not in it.
 func (v View) Allocations() map[string]Allocation { return v.allocations("", nil) }
 
-// allocations leave out the pod with that UID, and take the pods of planned to be at the nodes that it names, too. One pass over the
-// pods tells of all nodes: a pass for each would take a large mesh long, for each pod that is to be placed.
+// allocations is [View.Allocations] without the pod with that UID, and with each pod in planned also counted at its planned node.
 func (v View) allocations(uid string, planned map[string]string) map[string]Allocation {
-	taken := make(map[string]Allocation, len(v.t.nodes))
-	for _, pod := range v.t.pods {
-		if pod.UID == uid {
-			continue
+	taken := make(map[string]Allocation, v.t.usage.len())
+	for node, u := range v.t.usage.all() {
+		taken[node] = u.Allocation
+	}
+	if pod, ok := v.PodByUID(uid); ok {
+		for _, node := range v.t.nodesOf(pod) {
+			taken[node] = v.allocation(node, uid)
 		}
-		g := v.t.migrations[pod.Migration]
-		at := [...]string{pod.Node, g.Source, g.Target, planned[pod.UID]}
-		for i, node := range at {
-			if node != "" && !slices.Contains(at[:i], node) {
-				a := taken[node]
-				a.add(pod.Needs)
-				if node == pod.Node {
-					a.Owned++
-				}
-				taken[node] = a
-			}
+	}
+	for other, node := range planned {
+		if pod, ok := v.PodByUID(other); ok && other != uid && !slices.Contains(v.t.nodesOf(pod), node) {
+			a := taken[node]
+			a.add(pod.Needs)
+			taken[node] = a
 		}
 	}
 	return taken
 }
 
+// allocation returns what pods take of one node, without the pod with that UID.
+func (v View) allocation(node, uid string) Allocation {
+	a := v.t.usage.at(node).Allocation
+	if pod, ok := v.PodByUID(uid); ok && slices.Contains(v.t.nodesOf(pod), node) {
+		a.count(pod.Needs, pod.Node == node, -1)
+	}
+	return a
+}
+
 // lacks says what a node of which that much is taken lacks for a pod, or returns "". A node that has not said what it
 // has lacks nothing.
 func (n Node) lacks(taken Resources, needs Needs) (reason string) {
-	want, has := taken.plus(needs.requests()), n.Capacity
+	want, has := taken.plus(needs.requests(), 1), n.Capacity
 	var lack []string
 	if has.CPU > 0 && needs.CPU > 0 && want.CPU > has.CPU {
 		lack = append(lack, fmt.Sprintf("%s CPU is requested, and %s of %s is free", cores(needs.CPU), cores(max(0, has.CPU-taken.CPU)), cores(has.CPU)))
 	}
 	if has.Memory > 0 && needs.Memory > 0 && want.Memory > has.Memory {
 		lack = append(lack, fmt.Sprintf("%s of memory is requested, and %s of %s is free",
-			binary(needs.Memory), binary(max(0, has.Memory-taken.Memory)), binary(has.Memory)))
+			formatBytes(needs.Memory), formatBytes(max(0, has.Memory-taken.Memory)), formatBytes(has.Memory)))
 	}
 	return strings.Join(lack, "; ")
 }
@@ -129,8 +143,8 @@ func cores(milli int64) string {
 	return fmt.Sprintf("%dm", milli)
 }
 
-// binary writes an amount of memory with a binary unit, rounded.
-func binary(n int64) string {
+// formatBytes writes an amount of memory with a binary unit, rounded.
+func formatBytes(n int64) string {
 	switch {
 	case n == 0:
 		return "0"

@@ -24,7 +24,7 @@ type RestorePod struct {
 func (RestorePod) Kind() Kind { return KindRestorePod }
 
 func (c RestorePod) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	switch {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
@@ -33,7 +33,7 @@ func (c RestorePod) apply(m *Machine) Result {
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.lost(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
 		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
 	case !pod.Stopped:

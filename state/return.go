@@ -35,7 +35,7 @@ func (c Return) apply(m *Machine) Result {
 		if reason := m.copyLost(g); reason != "" {
 			return m.lost(g.Pod, g.ID, "%s", reason)
 		}
-		pod := m.t.pods[g.Pod]
+		pod := m.t.pods.at(g.Pod)
 		if c.Ran {
 			m.finish(g, Returned, c.Reason)
 			m.beginAnew(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
@@ -55,7 +55,7 @@ func (c Return) apply(m *Machine) Result {
 
 // copyLost says why a pod can't go on from the copy that the source of its move has kept frozen, or returns "".
 func (m *Machine) copyLost(g Migration) (reason string) {
-	if _, ok := m.t.nodes[g.Source]; !ok {
+	if !m.t.nodes.has(g.Source) {
 		return "the frozen copy of pod " + g.Pod + " is lost: node " + g.Source + " was removed from the mesh"
 	}
 	return ""

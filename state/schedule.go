@@ -64,6 +64,9 @@ func Schedule(v View, r Request) Decision {
 		s.from, _ = v.Node(r.Pod.Node)
 	}
 	s.taken = v.allocations(s.uid(), r.Planned)
+	if r.Pod == nil { // a pod that moves keeps its host ports
+		s.portConflicts = v.takenPorts(s.Needs)
+	}
 	var d Decision
 	for _, n := range v.asked(r.To) {
 		d.Nodes = append(d.Nodes, s.fit(n))
@@ -94,6 +97,8 @@ type scheduler struct {
 	view  View
 	from  Node                  // that the pod would leave; the zero Node for a new one
 	taken map[string]Allocation // of each node, without the pod
+
+	portConflicts []string // the same at every node
 }
 
 // asked returns the nodes that go by the name of a node or else of a site; "" is any.

@@ -79,12 +79,7 @@ func besideVolumes(s scheduler, n Node, _ Allocation) (reasons []string) {
 	return reasons
 }
 
-func freePorts(s scheduler, _ Node, _ Allocation) []string {
-	if s.Pod != nil { // they go with it
-		return nil
-	}
-	return s.view.takenPorts(s.Needs)
-}
+func freePorts(s scheduler, _ Node, _ Allocation) []string { return s.portConflicts }
 
 func roomy(s scheduler, n Node, taken Allocation) []string {
 	if lack := n.lacks(taken.Requested, s.Needs); lack != "" {

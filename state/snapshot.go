@@ -77,11 +77,11 @@ func (m *Machine) Restore(r io.Reader) error {
 	for _, n := range s.Nodes {
 		fresh.putNode(n)
 	}
-	for _, p := range s.Pods {
-		fresh.putPod(p)
-	}
 	for _, g := range s.Migrations {
 		fresh.putMigration(g)
+	}
+	for _, p := range s.Pods {
+		fresh.putPod(p)
 	}
 	for _, x := range s.Volumes {
 		fresh.putVolume(x)

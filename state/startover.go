@@ -20,7 +20,7 @@ type StartOver struct {
 func (StartOver) Kind() Kind { return KindStartOver }
 
 func (c StartOver) apply(m *Machine) Result {
-	pod, ok := m.podByUID(c.UID)
+	pod, ok := m.View().PodByUID(c.UID)
 	switch {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
@@ -29,7 +29,7 @@ func (c StartOver) apply(m *Machine) Result {
 	case pod.Node != c.Node || pod.Epoch != c.Epoch:
 		return m.lost(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.Node, c.Epoch)
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	case !pod.NeedsLease():
 		return m.lost(pod.Name, "", "pod %s has no failover policy: it never begins anew by itself", pod.Name)
 	case pod.Deleting:

@@ -12,12 +12,12 @@ type StopPod struct {
 func (StopPod) Kind() Kind { return KindStopPod }
 
 func (c StopPod) apply(m *Machine) Result {
-	pod, ok := m.t.pods[c.Name]
+	pod, ok := m.t.pods.get(c.Name)
 	switch {
 	case !ok || pod.UID != c.UID:
 		return refused("%s", unknownPod(c.Name))
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations[pod.Migration])
+		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
 		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
 	}

@@ -97,7 +97,7 @@ func (c CreateToken) refusal(m *Machine) string {
 		return fmt.Sprintf("token %s would expire before it is made", c.ID)
 	}
 	kept := 0
-	for _, t := range m.t.tokens {
+	for _, t := range m.t.tokens.all() {
 		if t.ID == c.ID {
 			return "there is a token " + c.ID + " already"
 		}
@@ -116,14 +116,14 @@ func (t Token) forgettable(now time.Time) bool { return t.Expires.Add(expiredTok
 // tidyTokens forgets what nobody needs any more: long expired tokens, and revocations that outlived every
 // certificate.
 func (m *Machine) tidyTokens(now time.Time) {
-	for _, t := range sorted(m.t.tokens) {
+	for _, t := range m.t.tokens.all() {
 		if t.forgettable(now) {
-			m.dropToken(t.ID)
+			m.t.tokens.remove(t.ID)
 		}
 	}
-	for _, e := range sorted(m.t.enrolments) {
+	for _, e := range m.t.enrolments.all() {
 		if e.forgettable(now) {
-			m.dropEnrolment(e.Node)
+			m.t.enrolments.remove(e.Node)
 		}
 	}
 }
@@ -156,14 +156,14 @@ func (c UseToken) apply(m *Machine) Result {
 	if !writable(c.At) {
 		return refused("the time at which token %s is used is not within the years 0 to 9999", c.ID)
 	}
-	t, ok := m.t.tokens[c.ID]
+	t, ok := m.t.tokens.get(c.ID)
 	if !ok || t.Hash != c.Hash {
 		return refused("token %s is not known to this mesh", c.ID).withCure(newTokenCure)
 	}
 	if t.Revoked != "" {
 		return refused("token %s was revoked: %s", c.ID, t.Revoked).withCure(newTokenCure)
 	}
-	e, enrolled := m.t.enrolments[c.Node]
+	e, enrolled := m.t.enrolments.get(c.Node)
 	if enrolled && !e.Removed && e.Key == c.Key && t.usedBy(c.Node, c.Key) {
 		return m.enrolled(c.Node)
 	}
@@ -174,7 +174,7 @@ func (c UseToken) apply(m *Machine) Result {
 		return refused("token %s admits only a node of the name %s, not %s", c.ID, t.Node, c.Node).
 			withCure("join with --node " + t.Node)
 	}
-	if _, known := m.t.nodes[c.Node]; known || enrolled && !e.Removed {
+	if m.t.nodes.has(c.Node) || enrolled && !e.Removed {
 		return refused("the mesh has a node %s already", c.Node).
 			withCure("choose another name with --node; or, if that host is gone for good: drover node rm " + c.Node)
 	}
@@ -207,7 +207,7 @@ type RevokeToken struct {
 func (RevokeToken) Kind() Kind { return KindRevokeToken }
 
 func (c RevokeToken) apply(m *Machine) Result {
-	t, ok := m.t.tokens[c.ID]
+	t, ok := m.t.tokens.get(c.ID)
 	if !ok {
 		return refused("there is no token %s", c.ID)
 	}

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"maps"
 	"net/netip"
 	"slices"
 )
@@ -38,24 +37,36 @@ func (v View) Backend() Backend { return cmp.Or(v.t.backend, VXLAN) }
 
 // Pods returns all pods by name.
 func (v View) Pods() []Pod {
-	return sorted(v.t.pods)
+	return v.t.pods.values()
 }
 
 // Pod returns the pod of that name.
 func (v View) Pod(name string) (Pod, bool) {
-	pod, ok := v.t.pods[name]
-	return pod, ok
+	return v.t.pods.get(name)
+}
+
+// PodByUID returns the pod with that UID.
+func (v View) PodByUID(uid string) (Pod, bool) { return v.t.pods.get(v.t.podByUID.at(uid)) }
+
+// PodsAt returns the pods that a node owns, sorted by name. Its cost depends on those pods, not on the size of the mesh.
+func (v View) PodsAt(node string) []Pod {
+	var pods []Pod
+	for name := range v.t.podsByNode.names(node) {
+		if pod := v.t.pods.at(name); pod.Node == node {
+			pods = append(pods, pod)
+		}
+	}
+	return pods
 }
 
 // Nodes returns all nodes by name.
 func (v View) Nodes() []Node {
-	return sorted(v.t.nodes)
+	return v.t.nodes.values()
 }
 
 // Node returns the node of that name.
 func (v View) Node(name string) (Node, bool) {
-	node, ok := v.t.nodes[name]
-	return node, ok
+	return v.t.nodes.get(name)
 }
 
 // NodesAt returns the nodes of a site by name.
@@ -67,43 +78,44 @@ func (v View) NodesAt(site string) []Node {
 func (v View) Migrations() []Migration {
 	var all []Migration
 	for _, id := range v.t.finished {
-		all = append(all, v.t.migrations[id])
+		all = append(all, v.t.migrations.at(id))
 	}
 	return append(all, v.OpenMigrations()...)
 }
 
 // OpenMigrations returns those that go on, by ID.
 func (v View) OpenMigrations() []Migration {
-	return slices.DeleteFunc(sorted(v.t.migrations), func(g Migration) bool { return !g.Phase.Open() })
+	open := make([]Migration, 0, v.t.open.len())
+	for id := range v.t.open.all() {
+		open = append(open, v.t.migrations.at(id))
+	}
+	return open
 }
 
 // Migration returns the migration of that ID.
 func (v View) Migration(id string) (Migration, bool) {
-	g, ok := v.t.migrations[id]
-	return g, ok
+	return v.t.migrations.get(id)
 }
 
 // Tokens returns all tokens by ID, the expired ones of the last week among them.
-func (v View) Tokens() []Token { return sorted(v.t.tokens) }
+func (v View) Tokens() []Token { return v.t.tokens.values() }
 
 // Token returns the token of that ID.
 func (v View) Token(id string) (Token, bool) {
-	t, ok := v.t.tokens[id]
-	return t, ok
+	return v.t.tokens.get(id)
 }
 
 // Enrolments returns the latest enrolment of each node that has one, by name.
-func (v View) Enrolments() []Enrolment { return sorted(v.t.enrolments) }
+func (v View) Enrolments() []Enrolment { return v.t.enrolments.values() }
 
 // Enrolment returns the latest enrolment of a node.
 func (v View) Enrolment(node string) (Enrolment, bool) {
-	e, ok := v.t.enrolments[node]
-	return e, ok
+	return v.t.enrolments.get(node)
 }
 
 // Revoked says why certificates of this generation of a node are void, or returns "".
 func (v View) Revoked(node string, generation uint64) (reason string) {
-	if e, ok := v.t.enrolments[node]; ok {
+	if e, ok := v.t.enrolments.get(node); ok {
 		return e.Revoked(generation)
 	}
 	return ""
@@ -111,19 +123,6 @@ func (v View) Revoked(node string, generation uint64) (reason string) {
 
 // Owns says whether node may run the pod with this UID at this epoch.
 func (v View) Owns(node, uid string, epoch uint64) bool {
-	for _, pod := range v.t.pods {
-		if pod.UID == uid {
-			return pod.Node == node && pod.Epoch == epoch
-		}
-	}
-	return false
-}
-
-// sorted returns the values of a map in the order of its keys.
-func sorted[K cmp.Ordered, V any](m map[K]V) []V {
-	values := make([]V, 0, len(m))
-	for _, key := range slices.Sorted(maps.Keys(m)) {
-		values = append(values, m[key])
-	}
-	return values
+	pod, ok := v.PodByUID(uid)
+	return ok && pod.Node == node && pod.Epoch == epoch
 }

@@ -1,7 +1,5 @@
 package state
 
-import "slices"
-
 // A Volume is a named directory that outlives the pods that use it. It lies on one node and moves with its pod.
 type Volume struct {
 	Name string `json:"name"`
@@ -23,17 +21,17 @@ type DeleteVolume struct {
 func (DeleteVolume) Kind() Kind { return KindDeleteVolume }
 
 func (c DeleteVolume) apply(m *Machine) Result {
-	v, ok := m.t.volumes[c.Name]
+	v, ok := m.t.volumes.get(c.Name)
 	switch {
 	case !ok:
 		return Result{OK: true}
 	case v.Pod != "":
-		pod, _ := m.podByUID(v.Pod)
+		pod, _ := m.View().PodByUID(v.Pod)
 		return refused("volume %s is used by pod %s: remove that first", v.Name, pod.Name)
 	case v.Node != c.Node:
 		return refused("volume %s is at %s, not at %s", v.Name, v.Node, c.Node)
 	}
-	m.dropVolume(c.Name)
+	m.dropVolume(v)
 	return Result{OK: true}
 }
 
@@ -43,11 +41,11 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 		if reason := checkName("name of a volume of pod "+pod, name); reason != "" {
 			return reason
 		}
-		v, ok := m.t.volumes[name]
+		v, ok := m.t.volumes.get(name)
 		if !ok {
 			continue
 		}
-		if user, used := m.podByUID(v.Pod); used {
+		if user, used := m.View().PodByUID(v.Pod); used {
 			return "volume " + name + " is used by pod " + user.Name + ": one pod at a time can"
 		}
 		if v.Node != node {
@@ -67,7 +65,7 @@ func (m *Machine) placeVolumes(pod Pod) {
 // freeVolumes records that the pod uses its volumes no more; they stay where they are.
 func (m *Machine) freeVolumes(pod Pod) {
 	for _, name := range pod.Needs.Volumes {
-		if v, ok := m.t.volumes[name]; ok && v.Pod == pod.UID {
+		if v, ok := m.t.volumes.get(name); ok && v.Pod == pod.UID {
 			v.Pod = ""
 			m.putVolume(v)
 		}
@@ -75,15 +73,18 @@ func (m *Machine) freeVolumes(pod Pod) {
 }
 
 // Volumes returns all named volumes by name.
-func (v View) Volumes() []Volume { return sorted(v.t.volumes) }
+func (v View) Volumes() []Volume { return v.t.volumes.values() }
 
 // Volume returns the volume of that name.
 func (v View) Volume(name string) (Volume, bool) {
-	volume, ok := v.t.volumes[name]
-	return volume, ok
+	return v.t.volumes.get(name)
 }
 
 // VolumesAt returns the volumes of a node by name.
 func (v View) VolumesAt(node string) []Volume {
-	return slices.DeleteFunc(v.Volumes(), func(x Volume) bool { return x.Node != node })
+	volumes := []Volume{}
+	for name := range v.t.volumesByNode.names(node) {
+		volumes = append(volumes, v.t.volumes.at(name))
+	}
+	return volumes
 }

@@ -22,7 +22,7 @@ type importRule struct {
 // importRules is the table of docs/ARCHITECTURE.md. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "durable"},
-	{dir: "state", only: true},
+	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
 	{dir: "state/quorum", module: []string{"state$"}, thirdParty: []string{"github.com/hashicorp/", "github.com/anishathalye/porcupine"}},
 	{dir: "transport/wire"},
 	{dir: "transport/lasting", module: []string{"transport/wire"}},

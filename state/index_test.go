@@ -1,0 +1,149 @@
+package state
+
+import (
+	"bytes"
+	"maps"
+	"net/netip"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestIndexesMatchAScan compares every index with a scan of the records after each command, and after restores from a snapshot.
+// It also checks that the commands leave older views unchanged.
+func TestIndexesMatchAScan(t *testing.T) {
+	seeds := uint64(5)
+	if testing.Short() {
+		seeds = 1
+	}
+	var full, drained, leased bool
+	for seed := range seeds {
+		m, w := New(), newWorkload(seed)
+		var old View
+		oldSnapshot := snapshotOf(t, old)
+		for step := range 1500 {
+			id, c := w.next(m.View())
+			m.ApplyOnce(id, c)
+			v := m.View()
+			require.Equal(t, scanRecords(v), readIndexes(v), "seed %d, step %d: %#v", seed, step, c)
+			if v.PodCIDR().IsValid() {
+				want, wantOK := scanFreeAddress(v)
+				got, ok := m.freeAddress()
+				require.True(t, ok == wantOK && (!ok || got == want), "seed %d, step %d: got %s, want %s", seed, step, got, want)
+				full = full || !ok
+			}
+			drained, leased = drained || v.t.podsDrained.keys.len() > 0, leased || len(v.LeaseHolders()) > 0
+			if step%100 == 0 {
+				require.Equal(t, oldSnapshot, snapshotOf(t, old), "seed %d, step %d", seed, step)
+				require.Equal(t, scanRecords(old), readIndexes(old), "seed %d, step %d", seed, step)
+				old, oldSnapshot = v, snapshotOf(t, v)
+				if w.IntN(3) == 0 {
+					require.NoError(t, m.Restore(bytes.NewReader(oldSnapshot)))
+				}
+			}
+		}
+	}
+	require.True(t, full && drained && leased, "the workload misses a case: full CIDR %t, drained pod %t, lease %t", full, drained, leased)
+}
+
+func snapshotOf(t *testing.T, v View) []byte {
+	var b bytes.Buffer
+	require.NoError(t, v.Snapshot(&b))
+	return b.Bytes()
+}
+
+// lookups is the content of all indexes, in a form that can be compared.
+type lookups struct {
+	ByUID, ByPort                   map[string]string
+	ByAddr                          map[uint32]string
+	Owned, Duties, Drained, Volumes map[string][]string // by node
+	Allocations                     map[string]Allocation
+	LeaseHolders, Open              []string
+}
+
+func newLookups() lookups {
+	return lookups{
+		ByUID: map[string]string{}, ByPort: map[string]string{}, ByAddr: map[uint32]string{}, Allocations: map[string]Allocation{},
+		Owned: map[string][]string{}, Duties: map[string][]string{}, Drained: map[string][]string{}, Volumes: map[string][]string{},
+	}
+}
+
+func readIndexes(v View) lookups {
+	l := newLookups()
+	for uid := range v.t.podByUID.all() {
+		pod, _ := v.PodByUID(uid)
+		l.ByUID[uid] = pod.Name
+	}
+	maps.Insert(l.ByPort, v.t.podByHostPort.all())
+	maps.Insert(l.ByAddr, v.t.podByAddr.all())
+	for _, node := range workloadNodes {
+		for _, pod := range v.PodsAt(node) {
+			l.Owned[node] = append(l.Owned[node], pod.Name)
+		}
+		for name := range v.t.podsByNode.names(node) {
+			l.Duties[node] = append(l.Duties[node], name)
+		}
+		for name := range v.t.podsDrained.names(node) {
+			l.Drained[node] = append(l.Drained[node], name)
+		}
+		for _, volume := range v.VolumesAt(node) {
+			l.Volumes[node] = append(l.Volumes[node], volume.Name)
+		}
+	}
+	for _, g := range v.OpenMigrations() {
+		l.Open = append(l.Open, g.ID)
+	}
+	l.Allocations, l.LeaseHolders = v.Allocations(), v.LeaseHolders()
+	return l
+}
+
+func scanRecords(v View) lookups {
+	l, holders := newLookups(), map[string]bool{}
+	for _, pod := range v.Pods() {
+		l.ByUID[pod.UID], l.ByAddr[addrKey(pod.Addr)] = pod.Name, pod.Name
+		for _, port := range pod.Needs.HostPorts {
+			l.ByPort[port.String()] = pod.Name
+		}
+		l.Owned[pod.Node] = append(l.Owned[pod.Node], pod.Name)
+		if pod.DrainedFrom != "" {
+			l.Drained[pod.DrainedFrom] = append(l.Drained[pod.DrainedFrom], pod.Name)
+		}
+		g, _ := v.Migration(pod.Migration)
+		for _, node := range workloadNodes {
+			if node != pod.Node && node != g.Source && node != g.Target {
+				continue
+			}
+			l.Duties[node] = append(l.Duties[node], pod.Name)
+			a := l.Allocations[node]
+			a.count(pod.Needs, node == pod.Node, 1)
+			l.Allocations[node] = a
+			if pod.NeedsLease() {
+				holders[node] = true
+			}
+		}
+	}
+	for _, volume := range v.Volumes() {
+		l.Volumes[volume.Node] = append(l.Volumes[volume.Node], volume.Name)
+	}
+	for id, g := range v.t.migrations.all() {
+		if g.Phase.Open() {
+			l.Open = append(l.Open, id)
+		}
+	}
+	l.LeaseHolders = slices.Sorted(maps.Keys(holders))
+	return l
+}
+
+func scanFreeAddress(v View) (netip.Addr, bool) {
+	used := map[netip.Addr]bool{}
+	for _, pod := range v.Pods() {
+		used[inIPv4(pod.Addr)] = true
+	}
+	for addr := v.PodCIDR().Addr().Next().Next(); v.PodCIDR().Contains(addr.Next()); addr = addr.Next() {
+		if !used[addr] {
+			return addr, true
+		}
+	}
+	return netip.Addr{}, false
+}

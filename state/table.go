@@ -1,0 +1,101 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"strings"
+
+	"github.com/tidwall/btree"
+)
+
+// treeDegree keeps B-tree nodes small, because every write copies one node per level.
+const treeDegree = 8
+
+// A table is a sorted map with value semantics: a write never shows in a copy that was made before it. Copies share all B-tree
+// nodes that have not changed, so a copy is free and a write takes O(log n). The zero table is empty.
+type table[K cmp.Ordered, V any] struct{ tree *btree.Map[K, *V] }
+
+func (t table[K, V]) len() int {
+	if t.tree == nil {
+		return 0
+	}
+	return t.tree.Len()
+}
+
+func (t table[K, V]) get(key K) (value V, ok bool) {
+	if t.tree != nil {
+		if p, ok := t.tree.Get(key); ok {
+			return *p, true
+		}
+	}
+	return value, false
+}
+
+// at returns the value of key, or the zero value.
+func (t table[K, V]) at(key K) V {
+	value, _ := t.get(key)
+	return value
+}
+
+func (t table[K, V]) has(key K) bool {
+	_, ok := t.get(key)
+	return ok
+}
+
+// keyAt returns the i-th smallest key, for 0 <= i < len, in O(log n).
+func (t table[K, V]) keyAt(i int) K {
+	key, _, _ := t.tree.GetAt(i)
+	return key
+}
+
+// all iterates in key order. The loop may write to the table: it continues over the old contents.
+func (t table[K, V]) all() iter.Seq2[K, V] {
+	return func(yield func(K, V) bool) {
+		if t.tree != nil {
+			t.tree.Scan(func(key K, p *V) bool { return yield(key, *p) })
+		}
+	}
+}
+
+// values returns all values in key order. The slice is never nil: a snapshot writes an empty table as [].
+func (t table[K, V]) values() []V {
+	values := make([]V, 0, t.len())
+	for _, value := range t.all() {
+		values = append(values, value)
+	}
+	return values
+}
+
+func (t *table[K, V]) put(key K, value V) { t.fork().Set(key, &value) }
+
+func (t *table[K, V]) remove(key K) { t.fork().Delete(key) }
+
+// fork gives t a tree that no copy of t has, and returns it.
+func (t *table[K, V]) fork() *btree.Map[K, *V] {
+	if t.tree == nil {
+		t.tree = btree.NewMap[K, *V](treeDegree)
+		return t.tree
+	}
+	header := *t.tree // Copy writes to its receiver, which views may be reading
+	t.tree = header.Copy()
+	return t.tree
+}
+
+// A nodeIndex maps a node to a sorted set of names. Its keys are "node/name": no name contains a slash.
+type nodeIndex struct{ keys table[string, struct{}] }
+
+func (x *nodeIndex) add(node, name string)    { x.keys.put(node+"/"+name, struct{}{}) }
+func (x *nodeIndex) remove(node, name string) { x.keys.remove(node + "/" + name) }
+
+func (x nodeIndex) names(node string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		if x.keys.tree == nil {
+			return
+		}
+		prefix := node + "/"
+		x.keys.tree.Ascend(prefix, func(key string, _ *struct{}) bool {
+			name, ok := strings.CutPrefix(key, prefix)
+			return ok && yield(name)
+		})
+	}
+}
