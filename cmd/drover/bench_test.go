@@ -50,7 +50,7 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	table := tableOf("drover bench migrate --table x.md", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), measured().Machine, rows)
 	filled, err := fillTable(page, table)
 	require.NoError(t, err)
-	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 11 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys right |\n")
+	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys right |\n")
 	require.Contains(t, string(filled), "| 10.0 MiB | 1gbit/10ms | failed: it broke in two |")
 	require.NotContains(t, string(filled), "old")
 	require.True(t, strings.HasPrefix(string(filled), "# A page\n\n") && strings.HasSuffix(string(filled), tableEnd+"\n\nThe end.\n"))
@@ -60,7 +60,7 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 			columns = append(columns, strings.Count(line, "|"))
 		}
 	}
-	require.Equal(t, []int{15, 15, 15, 15}, columns)
+	require.Equal(t, []int{14, 14, 14, 14}, columns)
 	again, err := fillTable(filled, table)
 	require.NoError(t, err)
 	require.Equal(t, string(filled), string(again))

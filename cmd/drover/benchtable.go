@@ -86,8 +86,8 @@ func fillTable(page []byte, table string) ([]byte, error) {
 func tableOf(command string, at time.Time, m migration.Machine, rows []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, size(m.Memory), m.Kernel)
-	b.WriteString("| memory | link | client gap | floor | gap - floor - RTT | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
-	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
+	b.WriteString("| memory | link | client gap | serial runc | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
+	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
 		b.WriteString(row + "\n")
 	}
@@ -98,14 +98,14 @@ func tableOf(command string, at time.Time, m migration.Machine, rows []string) s
 func tableRow(r migration.Result, err error) string {
 	cells := []string{size(r.Memory), fmt.Sprintf("%s/%s", wan.Rate(r.RateBit), strings.ReplaceAll(milliseconds(r.RTTms), " ", ""))}
 	if r.Median == nil {
-		return "| " + strings.Join(append(cells, "failed: "+strings.Join(strings.Fields(fmt.Sprint(err)), " ")), " | ") + " |" + strings.Repeat(" |", 11)
+		return "| " + strings.Join(append(cells, "failed: "+strings.Join(strings.Fields(fmt.Sprint(err)), " ")), " | ") + " |" + strings.Repeat(" |", 10)
 	}
 	m := r.Median
 	throughput := "-"
 	if m.Throughput != nil {
 		throughput = fmt.Sprintf("%.0f %%", *m.Throughput)
 	}
-	cells = append(cells, milliseconds(m.ClientGapMS), milliseconds(m.FloorMS), fmt.Sprintf("%.0f ms", m.ClientGapMS-m.FloorMS-r.RTTms), milliseconds(m.DowntimeMS),
+	cells = append(cells, milliseconds(m.ClientGapMS), milliseconds(m.FloorMS), milliseconds(m.DowntimeMS),
 		duration(m.TotalMS), fmt.Sprintf("%.2f x", linkShare(r)), fmt.Sprintf("%.2f x", sentShare(m)), size(m.FrozenBytes),
 		fmt.Sprint(m.Rounds), throughput, size(m.AgentPeakRSS)+" ("+size(m.AgentPeakOwn)+")", correctness(*m))
 	return "| " + strings.Join(cells, " | ") + " |"
