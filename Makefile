@@ -89,7 +89,7 @@ lint: tools ## vet and golangci-lint (import rules included) on all build tags; 
 	@$(GO) vet -tags root,hosts,matrix ./...
 	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix ./...
 
-sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/simulation.md)
+sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/drills.md)
 	@mkdir -p bin
 	@$(GO) build -o bin/simulate ./test/sim/simulate
 	@bin/simulate $(if $(SEED),-seed "$(SEED)",-seeds "$(SEEDS)" $(if $(BREAK),-break "$(BREAK)")) $(ARGS)

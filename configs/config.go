@@ -16,44 +16,68 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Config is the configuration of an agent; agent.example.yaml explains each field. The tag want says what is valid, for
-// error messages.
+// Config is the configuration of an agent; the tag want says what is valid, for error messages. docs/configuration.md is
+// generated from the fields' comments, these tags and Default: go test ./configs -run Reference -update.
 type Config struct {
-	Node    string           `yaml:"node" want:"a name of at most 63 lower-case letters, digits and '-', such as ams"`
-	Site    string           `yaml:"site" want:"a name of at most 63 lower-case letters, digits and '-', such as amsterdam"`
-	Address netip.AddrPort   `yaml:"address" want:"the IP address and UDP port that peers reach, such as 10.77.1.1:7400"`
-	Gossip  netip.AddrPort   `yaml:"gossip" want:"the IP address and port that peers reach, such as 10.77.1.1:7946"`
-	Join    []netip.AddrPort `yaml:"join" want:"gossip addresses of peers, such as [10.77.2.1:7946]"`
-	Role    Role             `yaml:"role" want:"server or plain"`
-	Servers []string         `yaml:"servers" want:"names of the servers with which a new mesh begins, the same list on each, such as [ams, fra, nyc]; or role, in a mesh that is there"`
-	// DeadServerAfter is quorum.Config's DeadAfter.
+	// Node is the node's name. It is unique in the mesh and must match the node's certificate. Required.
+	Node string `yaml:"node" want:"a name of at most 63 lower-case letters, digits and '-', such as ams"`
+	// Site is the node's location. Several nodes can share a site. It defaults to the node's name.
+	Site string `yaml:"site" want:"a name of at most 63 lower-case letters, digits and '-', such as amsterdam"`
+	// Address is the IPv4 address and port for control, Raft and bulk data. Pod traffic uses the same IP address. Required.
+	Address netip.AddrPort `yaml:"address" want:"the IP address and UDP port that peers reach, such as 10.77.1.1:7400"`
+	// Gossip is the address for gossip, over UDP and TCP. It defaults to the IP of `address`, port 7946.
+	Gossip netip.AddrPort `yaml:"gossip" want:"the IP address and port that peers reach, such as 10.77.1.1:7946"`
+	// Join is a list of peers through which to find the mesh. Every node can have the same list.
+	Join []netip.AddrPort `yaml:"join" want:"gossip addresses of peers, such as [10.77.2.1:7946]"`
+	// Role is whether the node stores the Raft log and votes. It defaults to `server` if `servers` names the node, and otherwise
+	// to `plain`.
+	Role Role `yaml:"role" want:"server or plain"`
+	// Servers is the first one, three or five servers. Changing it later has no effect. Required unless `role` is set.
+	Servers []string `yaml:"servers" want:"the names of a new mesh's servers, the same list on each node, such as [ams, fra, nyc]; to join an existing mesh, set role instead"`
+	// DeadServerAfter is how long a server can be silent before it loses its vote. The leader's value applies.
 	DeadServerAfter Duration `yaml:"deadServerAfter" want:"a duration of a minute or more, such as 10m; \"\" is never"`
-	// Lease is quorum.Config's Lease.
+	// Lease is how long a node can be cut off before it freezes its pods that have a failover policy. Use the same value on all
+	// servers: the leader's applies, and a new leader waits for the longest one ever used.
 	Lease Duration `yaml:"lease" want:"a duration from 2s to 1m, such as 6s"`
 
+	// PodCIDR is the pod network. It is the same on all nodes, must not contain a node's address, and cannot be changed.
 	PodCIDR netip.Prefix `yaml:"podCIDR" want:"an IPv4 network of /8 to /28, such as 10.88.0.0/16"`
-	// PodCIDR6 has the IPv6 addresses that pods get beside those; the zero Prefix is none.
+	// PodCIDR6 is the IPv6 pod network. The first node that sets it adds it to the mesh; then it cannot be changed.
 	PodCIDR6 netip.Prefix `yaml:"podCIDR6" want:"an IPv6 network of /64 or larger, such as fd00:10:88::/64; \"\" is none"`
 	Overlay  Overlay      `yaml:"overlay"`
-	// Gateway is route.Config's Gateway.
+	// Gateway is whether outside clients that route through this node also get their replies through it. Pods then see this
+	// node's address instead of the client's.
 	Gateway bool `yaml:"gateway" want:"true or false"`
 
+	// Labels is the node's labels, for `nodeSelector`.
 	Labels map[string]string `yaml:"labels" want:"names and values of at most 63 letters, digits, '-', '_' and '.', such as disk: ssd"`
 
-	Identity     string `yaml:"identity" want:"the absolute path of a directory"`
-	StateDir     string `yaml:"stateDir" want:"the absolute path of a directory"`
-	RunDir       string `yaml:"runDir" want:"the absolute path of a directory"`
-	Socket       string `yaml:"socket" want:"an absolute path of at most 107 bytes"`
+	// Identity is where the node's keys and certificates are.
+	Identity string `yaml:"identity" want:"the absolute path of a directory"`
+	// StateDir is where images, pod files, logs and the Raft log are stored.
+	StateDir string `yaml:"stateDir" want:"the absolute path of a directory"`
+	// RunDir is where sockets, runc's state and CRIU's images are kept. It should be a tmpfs.
+	RunDir string `yaml:"runDir" want:"the absolute path of a directory"`
+	// Socket is the API socket. It defaults to `agent.sock` in `runDir`.
+	Socket string `yaml:"socket" want:"an absolute path of at most 107 bytes"`
+	// CgroupDriver is who creates the pods' cgroups. With `systemd`, each container is a scope, and downtime is longer. Change
+	// it only while the node has no pods.
 	CgroupDriver string `yaml:"cgroupDriver" want:"cgroupfs or systemd"`
-	CgroupParent string `yaml:"cgroupParent" want:"an absolute cgroup path such as /drover, for the driver systemd the path of a slice such as /drover.slice"`
+	// CgroupParent is the parent of the pods' cgroups. It defaults to `/drover`, or `/drover.slice` with `systemd`. Change it
+	// only while the node has no pods.
+	CgroupParent string `yaml:"cgroupParent" want:"an absolute cgroup path such as /drover, or with the systemd driver a slice such as /drover.slice"`
 
 	PageStore PageStore `yaml:"pageStore"`
 
-	DiskLimit Size `yaml:"diskLimit" want:"a size of 1MiB or more such as 100GiB; \"\" is as much as there is room for"`
-	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is as much as there is room for"`
+	// DiskLimit is the most that drover stores in `stateDir`. Running pods can exceed it.
+	DiskLimit Size `yaml:"diskLimit" want:"a size of 1MiB or more such as 100GiB; \"\" is unlimited"`
+	// KeepLimit is the most that cached files and unused image layers may take.
+	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is unlimited"`
 
 	Registries Registries `yaml:"registries"`
 
+	// BulkRate is the bandwidth limit for all moves, standbys and image copies from this node. Control and Raft traffic is not
+	// limited. A low limit makes downtime longer.
 	BulkRate Rate `yaml:"bulkRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
 	Log      Log  `yaml:"log"`
 
@@ -79,9 +103,12 @@ const (
 
 // Overlay carries the pods' packets between nodes, over the IP of Config.Address. It must be the same on each node.
 type Overlay struct {
+	// Backend is how pod traffic travels between nodes. It is the same on all nodes and cannot be changed.
 	Backend state.Backend `yaml:"backend" want:"vxlan, wireguard or routed"`
-	VNI     uint32        `yaml:"vni" want:"a number from 1 to 16777215"`
-	// Port is VXLAN's or, of WireGuard, the first of two.
+	// VNI is the VXLAN network identifier, the same on all nodes.
+	VNI uint32 `yaml:"vni" want:"a number from 1 to 16777215"`
+	// Port is the overlay's port, the same on all nodes. It defaults to 4789, or 51820 for WireGuard, which also uses the next
+	// port to rotate keys.
 	Port uint16 `yaml:"port" want:"a UDP port from 1 to 65535"`
 }
 
@@ -95,13 +122,17 @@ func overlayPort(b state.Backend) uint16 {
 
 // PageStore is where the memory of pods is kept that move to this node, until they have it.
 type PageStore struct {
-	Dir   string `yaml:"dir" want:"the absolute path of a directory, on a tmpfs or on disk"`
-	Limit Size   `yaml:"limit" want:"a size of 1MiB or more such as 512MiB or 1.5GiB, for each move; \"\" is as much as there is room for"`
+	// Dir is where the memory of incoming pods is collected. It must hold nothing else, and defaults to `pages` in `runDir`.
+	Dir string `yaml:"dir" want:"the absolute path of a directory, on a tmpfs or on disk"`
+	// Limit is the most that one move may put into the page store.
+	Limit Size `yaml:"limit" want:"a size of 1MiB or more such as 512MiB or 1.5GiB, for each move; \"\" is unlimited"`
 }
 
 // Registries says how this node asks registries for images.
 type Registries struct {
-	AuthFile string   `yaml:"authFile" want:"the absolute path of a file with credentials, as docker login writes it"`
+	// AuthFile is the credentials for images that the node pulls by itself. It defaults to those of the agent's user.
+	AuthFile string `yaml:"authFile" want:"the absolute path of a file with credentials, as docker login writes it"`
+	// Insecure is a list of registries that may use plain HTTP or an untrusted certificate.
 	Insecure []string `yaml:"insecure" want:"registries, with their ports, such as [registry.example.org:5000]"`
 }
 
@@ -110,7 +141,9 @@ func (r Registries) IsInsecure(host string) bool { return slices.Contains(r.Inse
 
 // Log says what is logged and how.
 type Log struct {
-	Level  string `yaml:"level" want:"debug, info, warn or error"`
+	// Level is the lowest level that is logged.
+	Level string `yaml:"level" want:"debug, info, warn or error"`
+	// Format is the format of the log, which goes to stderr.
 	Format string `yaml:"format" want:"text or json"`
 }
 

@@ -10,7 +10,7 @@ func checkFirewall(_ context.Context, host Host, cfg Config) []Finding {
 	if !cfg.PodCIDR.IsValid() {
 		return nil
 	}
-	cure := fmt.Sprintf("iptables -I DOCKER-USER -s %[1]s -j ACCEPT; iptables -I DOCKER-USER -d %[1]s -j ACCEPT # Docker; others: docs/install.md", cfg.PodCIDR)
+	cure := fmt.Sprintf("iptables -I DOCKER-USER -s %[1]s -j ACCEPT; iptables -I DOCKER-USER -d %[1]s -j ACCEPT # Docker; others: docs/network.md", cfg.PodCIDR)
 	chain, err := host.Refuses(cfg.PodCIDR)
 	if err == nil && chain != "" {
 		err = fmt.Errorf("%s drops what is forwarded, and accepts nothing of %s", chain, cfg.PodCIDR)

@@ -7,7 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// copyRate is how many bytes a second CRIU writes to images and reads from them again, as measured: docs/memory.md.
+// copyRate is how many bytes a second CRIU writes to images and reads from them again, as measured: docs/BENCHMARKS.md.
 const copyRate = 700 << 20
 
 // Forecast says what the move would take, by what a look at the pod has found. Files and layers count with their size: less crosses of

@@ -31,7 +31,7 @@ const journalTitle = "drover journal %d %d %08x"
 
 // errDamaged says that a journal is not what was synced to the disk.
 var errDamaged = errors.New("the journal is damaged: the disk has lost or changed what it had confirmed; " +
-	"its move stays as it is until the file is put right or removed, see docs/failures.md")
+	"its move stays as it is until the file is put right or removed, see docs/troubleshooting.md")
 
 // header is what a journal is about.
 type header struct {
