@@ -59,6 +59,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/durable/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/durable$
             - github.com/stretchr/testify
@@ -66,6 +67,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/state/*.go"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/state$
             - github.com/stretchr/testify
@@ -74,6 +76,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/state/quorum/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/state
             - github.com/anishathalye/porcupine
@@ -83,6 +86,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/transport/wire/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/transport/wire
             - github.com/stretchr/testify
@@ -90,6 +94,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/transport/lasting/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/transport/wire$
             - github.com/stretchr/testify
@@ -98,6 +103,7 @@ linters:
           files: ["${config-path}/transport/*.go"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "transport imports only durable, state and transport/wire"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/transport
@@ -106,6 +112,7 @@ linters:
           files: ["${config-path}/volumes/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "volumes imports only durable and state"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/volumes
@@ -113,6 +120,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/configs/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/configs
             - github.com/drover-mesh/drover/state$
@@ -124,6 +132,7 @@ linters:
           files: ["${config-path}/agent/api/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/api
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -132,6 +141,7 @@ linters:
           files: ["${config-path}/agent/checkpoint/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/checkpoint
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -140,6 +150,7 @@ linters:
           files: ["${config-path}/agent/criu/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/criu
             - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
@@ -150,6 +161,7 @@ linters:
           files: ["${config-path}/agent/doctor/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/doctor
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -158,6 +170,7 @@ linters:
           files: ["${config-path}/agent/drill/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/drill
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -166,6 +179,7 @@ linters:
           files: ["${config-path}/agent/fence/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/fence
             - github.com/drover-mesh/drover/state$
         agent-gossip:
@@ -173,6 +187,7 @@ linters:
           files: ["${config-path}/agent/gossip/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/gossip
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -187,6 +202,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/agent/migrate/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/agent/migrate
             - github.com/drover-mesh/drover/durable$
@@ -198,12 +214,14 @@ linters:
           list-mode: strict
           files: ["${config-path}/agent/migrate/converge/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/stretchr/testify
         agent-migrate-decide:
           list-mode: strict
           files: ["${config-path}/agent/migrate/decide/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/state$
             - github.com/stretchr/testify
@@ -212,6 +230,7 @@ linters:
           files: ["${config-path}/agent/pager/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/pager
             - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
@@ -222,6 +241,7 @@ linters:
           files: ["${config-path}/agent/pod/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/pod
             - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/durable$
@@ -232,6 +252,7 @@ linters:
           files: ["${config-path}/agent/preflight/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/preflight
             - github.com/drover-mesh/drover/agent/internal/cgroup$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
@@ -242,6 +263,7 @@ linters:
           files: ["${config-path}/agent/route/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/route
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -250,6 +272,7 @@ linters:
           files: ["${config-path}/agent/bpf/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/bpf
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -258,6 +281,7 @@ linters:
           files: ["${config-path}/agent/tunnel/**"]
           deny: [{pkg: github.com/drover-mesh/drover, desc: "packages under agent/ import only durable and state, never each other"}]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/tunnel
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
@@ -265,6 +289,7 @@ linters:
           list-mode: strict
           files: ["${config-path}/test/sim/**"]
           allow:
+            - github.com/drover-mesh/drover/internal/units$
             - $gostd
             - github.com/drover-mesh/drover/agent/fence$
             - github.com/drover-mesh/drover/agent/migrate/decide$

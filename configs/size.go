@@ -2,15 +2,19 @@ package configs
 
 import (
 	"errors"
-	"math"
+	"regexp"
 	"strconv"
-	"strings"
+
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 // Size is a number of bytes. 0 is one that wasn't given.
 type Size int64
 
 var errSize = errors.New("not a size")
+
+// sizeSyntax is stricter than what flags accept, so that an older agent can read the same file after a downgrade.
+var sizeSyntax = regexp.MustCompile(`^[0-9.]+[KMGT]iB$`)
 
 // sizeUnits are the units of a size, the largest first.
 var sizeUnits = []struct {
@@ -23,22 +27,11 @@ func ParseSize(s string) (Size, error) {
 	if s == "" {
 		return 0, nil
 	}
-	for _, unit := range sizeUnits {
-		number, ok := strings.CutSuffix(s, unit.name)
-		if !ok {
-			continue
-		}
-		if strings.Trim(number, "0123456789.") != "" {
-			return 0, errSize
-		}
-		n, err := strconv.ParseFloat(number, 64)
-		bytes := math.Round(n * float64(unit.bytes))
-		if err != nil || bytes < 1 || bytes > math.MaxInt64/2 {
-			return 0, errSize
-		}
-		return Size(bytes), nil
+	bytes, err := units.ParseSize(s)
+	if err != nil || bytes < 1 || !sizeSyntax.MatchString(s) {
+		return 0, errSize
 	}
-	return 0, errSize
+	return Size(bytes), nil
 }
 
 // UnmarshalText is ParseSize.

@@ -6,11 +6,11 @@
 package wan
 
 import (
-	"fmt"
 	"math"
 	"strconv"
-	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 // minQueue is the least default queue: small enough to matter, large enough for a TCP burst.
@@ -27,22 +27,8 @@ var rateUnits = []struct {
 
 // ParseRate reads a rate such as "200mbit", "1.5gbit" or "unlimited".
 func ParseRate(s string) (Rate, error) {
-	lower := strings.ToLower(strings.TrimSpace(s))
-	if lower == "unlimited" {
-		return 0, nil
-	}
-	for _, unit := range rateUnits {
-		number, ok := strings.CutSuffix(lower, unit.suffix)
-		if !ok {
-			continue
-		}
-		value, err := strconv.ParseFloat(number, 64)
-		if err != nil || !(value*unit.bits >= 1) || value*unit.bits > 1e12 {
-			break
-		}
-		return Rate(math.Round(value * unit.bits)), nil
-	}
-	return 0, fmt.Errorf("rate %q: want a number from 1bit to 1000gbit with its unit (bit, kbit, mbit, gbit), or unlimited", s)
+	bits, err := units.ParseRate(s)
+	return Rate(bits), err
 }
 
 // String is the shortest exact form that ParseRate reads.
