@@ -13,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -51,7 +53,7 @@ acknowledged last. The lab is taken down however it ends. Needs root.
   drover bench migrate --workload pod.yaml --image web=web.tar --port 80`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkFormat(outputOf(cmd)); err != nil {
+			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := f.parse(); err != nil {
@@ -91,7 +93,7 @@ func (f *benchFlags) parse() (err error) {
 	if o.Conditions, err = wan.ParseConditions(f.network); err != nil {
 		return err
 	}
-	if o.Memory, err = parseSize(f.memory); err != nil {
+	if o.Memory, err = units.ParseSize(f.memory); err != nil {
 		return fmt.Errorf("--memory %q: %w", f.memory, err)
 	}
 	number, ok := strings.CutSuffix(f.writes, "/s")
@@ -114,11 +116,11 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
-	width := widthOf(os.Stdout)
-	if structured(outputOf(cmd)) { // the result stands alone on stdout
-		out, width = cmd.ErrOrStderr(), widthOf(os.Stderr)
+	width := ui.TerminalWidth(os.Stdout)
+	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
-	shown := &benchScreen{progress{screen{out: out, width: width}}}
+	shown := &benchScreen{ui.Progress{Screen: ui.Screen{Out: out, Width: width}}}
 	var results []migration.Result
 	var err error
 	if table == "" {
@@ -128,7 +130,7 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	} else {
 		results, err = benchTable(ctx, table, strings.Join(append([]string{"drover"}, os.Args[1:]...), " "), o, shown)
 	}
-	shown.clear()
+	shown.Clear()
 	if err != nil && ctx.Err() != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
 		err = errInterrupted
@@ -136,14 +138,14 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	measured := slices.DeleteFunc(results, func(r migration.Result) bool { return r.Median == nil })
 	switch {
 	case len(measured) == 0:
-	case !structured(outputOf(cmd)):
+	case !ui.Structured(outputOf(cmd)):
 		for _, r := range measured {
 			showBench(out, r)
 		}
 	case table == "":
-		err = errors.Join(writeAs(cmd.OutOrStdout(), outputOf(cmd), measured[0]), err)
+		err = errors.Join(ui.Encode(cmd.OutOrStdout(), outputOf(cmd), measured[0]), err)
 	default:
-		err = errors.Join(writeAs(cmd.OutOrStdout(), outputOf(cmd), measured), err)
+		err = errors.Join(ui.Encode(cmd.OutOrStdout(), outputOf(cmd), measured), err)
 	}
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/bench/cutover"
 	"github.com/drover-mesh/drover/test/wan"
@@ -31,7 +32,7 @@ The lab is taken down however it ends. Needs root.`,
   drover bench cutover --moves 0 --unattended 1m`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkFormat(outputOf(cmd)); err != nil {
+			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := checkCutover(&o, network); err != nil {
@@ -76,13 +77,13 @@ func runCutover(cmd *cobra.Command, o cutover.Options) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
-	width := widthOf(os.Stdout)
-	if structured(outputOf(cmd)) { // the result stands alone on stdout
-		out, width = cmd.ErrOrStderr(), widthOf(os.Stderr)
+	width := ui.TerminalWidth(os.Stdout)
+	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
-	shown := &cutoverScreen{screen{out: out, width: width}}
+	shown := &cutoverScreen{ui.Screen{Out: out, Width: width}}
 	r, err := cutover.Run(ctx, o, shown)
-	shown.clear()
+	shown.Clear()
 	if err != nil && ctx.Err() != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
 		return errInterrupted
@@ -90,20 +91,20 @@ func runCutover(cmd *cobra.Command, o cutover.Options) error {
 	if err != nil {
 		return err
 	}
-	if structured(outputOf(cmd)) {
-		return writeAs(cmd.OutOrStdout(), outputOf(cmd), r)
+	if ui.Structured(outputOf(cmd)) {
+		return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r)
 	}
 	return showCutover(out, r)
 }
 
 // cutoverScreen shows the benchmark as it goes on.
-type cutoverScreen struct{ screen }
+type cutoverScreen struct{ ui.Screen }
 
 // Say implements [cutover.Screen].
-func (s *cutoverScreen) Say(line string) { s.line("%s", line) }
+func (s *cutoverScreen) Say(line string) { s.Line("%s", line) }
 
 // Status implements [cutover.Screen].
-func (s *cutoverScreen) Status(line string) { s.overwrite(line) }
+func (s *cutoverScreen) Status(line string) { s.Overwrite(line) }
 
 // Moved implements [cutover.Screen].
 func (s *cutoverScreen) Moved(n int, m cutover.Move) {
@@ -113,10 +114,10 @@ func (s *cutoverScreen) Moved(n int, m cutover.Move) {
 	}
 	stalls := ""
 	if m.Stalls > 0 {
-		stalls = fmt.Sprintf(", %d connections STALLED for up to %s", m.Stalls, milliseconds(m.LatestMS))
+		stalls = fmt.Sprintf(", %d connections STALLED for up to %s", m.Stalls, ui.Milliseconds(m.LatestMS))
 	}
-	s.line("%3d  %s in %s: down for %s, a client waited %s, %d datagrams were held, routes followed in %s%s", n, what,
-		duration(m.TotalMS), milliseconds(m.DowntimeMS), milliseconds(m.ClientGapMS), m.Held, milliseconds(m.ConvergedMS), stalls)
+	s.Line("%3d  %s in %s: down for %s, a client waited %s, %d datagrams were held, routes followed in %s%s", n, what,
+		ui.Duration(m.TotalMS), ui.Milliseconds(m.DowntimeMS), ui.Milliseconds(m.ClientGapMS), m.Held, ui.Milliseconds(m.ConvergedMS), stalls)
 }
 
 // showCutover is the result for people; all kinds of moves stand side by side.
@@ -141,25 +142,25 @@ func showCutover(out io.Writer, r cutover.Result) error {
 		{"connections", fmt.Sprint(r.TCP)},
 		{"broken", number(func(s cutover.Series) int64 { return s.Resets })},
 		{"stalled", text(func(s cutover.Series) string {
-			return fmt.Sprintf("%d, for %s at most", s.Stalls, milliseconds(s.Latest))
+			return fmt.Sprintf("%d, for %s at most", s.Stalls, ui.Milliseconds(s.Latest))
 		})},
 		{"sent again", number(func(s cutover.Series) int64 { return s.Retransmits })},
 		{"clients waited", text(func(s cutover.Series) string {
-			return fmt.Sprintf("%s, 99 %% up to %s, at most %s", milliseconds(s.ClientGap.P50), milliseconds(s.ClientGap.P99), milliseconds(s.ClientGap.Max))
+			return fmt.Sprintf("%s, 99 %% up to %s, at most %s", ui.Milliseconds(s.ClientGap.P50), ui.Milliseconds(s.ClientGap.P99), ui.Milliseconds(s.ClientGap.Max))
 		})},
-		{"downtime", text(func(s cutover.Series) string { return milliseconds(s.Downtime.P50) })},
+		{"downtime", text(func(s cutover.Series) string { return ui.Milliseconds(s.Downtime.P50) })},
 		{"routes followed", text(func(s cutover.Series) string {
-			return fmt.Sprintf("in %s, at most %s", milliseconds(s.Converged.P50), milliseconds(s.Converged.Max))
+			return fmt.Sprintf("in %s, at most %s", ui.Milliseconds(s.Converged.P50), ui.Milliseconds(s.Converged.Max))
 		})},
 		{"most held", number(func(s cutover.Series) int64 { return int64(s.HeldMost) })},
 		{"no room: holds", number(func(s cutover.Series) int64 { return s.Overflow })},
 		{"no room: links", number(func(s cutover.Series) int64 { return s.LinkDrops })},
 	}
 	if u := r.Unattended; u != nil {
-		rows = append(rows, [2]string{"without agents", fmt.Sprintf("%s: %d datagrams sent, %d lost, %d connections broken", duration(u.MS), u.Sent, u.Lost, u.Resets)})
+		rows = append(rows, [2]string{"without agents", fmt.Sprintf("%s: %d datagrams sent, %d lost, %d connections broken", ui.Duration(u.MS), u.Sent, u.Lost, u.Resets)})
 	}
 	fmt.Fprintln(out)
-	return fields(out, rows...)
+	return ui.Fields(out, rows...)
 }
 
 // beside is one thing of several series side by side.

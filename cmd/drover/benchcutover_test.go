@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/test/bench/cutover"
 )
 
@@ -23,7 +24,7 @@ func TestCutoverIsShown(t *testing.T) {
 		require.Contains(t, out.String(), want)
 	}
 	out.Reset()
-	s := &cutoverScreen{screen{out: &out}}
+	s := &cutoverScreen{ui.Screen{Out: &out}}
 	s.Moved(3, cutover.Move{From: "ams", To: "fra", DowntimeMS: 100, TotalMS: 1500, ClientGapMS: 130, Held: 500, ConvergedMS: 31, Stalls: 2, LatestMS: 40})
 	s.Moved(4, cutover.Move{From: "fra", To: "ams", Undone: true})
 	require.Contains(t, out.String(), "  3  ams -> fra in 1.5 s: down for 100 ms, a client waited 130 ms, 500 datagrams were held, routes followed in 31 ms, 2 connections STALLED for up to 40 ms\n")

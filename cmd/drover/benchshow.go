@@ -6,31 +6,33 @@ import (
 	"strconv"
 	"text/tabwriter"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/wan"
 )
 
 // benchScreen shows a benchmark as it goes on.
-type benchScreen struct{ progress }
+type benchScreen struct{ ui.Progress }
 
 // Say implements [migration.Screen].
-func (s *benchScreen) Say(line string) { s.line("%s", line) }
+func (s *benchScreen) Say(line string) { s.Line("%s", line) }
 
 // Status implements [migration.Screen]. What is no terminal, as a log, gets lines.
 func (s *benchScreen) Status(line string) {
-	if s.width == nil {
-		s.line("%s", line)
+	if s.Width == nil {
+		s.Line("%s", line)
 		return
 	}
-	s.overwrite(line)
+	s.Overwrite(line)
 }
 
 // Ran implements [migration.Screen].
 func (s *benchScreen) Ran(n int, t migration.Trial) {
-	s.line("run %d: a client waited %s; %s sent in %s; %s", n, milliseconds(t.ClientGapMS),
-		size(t.BytesSent), duration(t.TotalMS), correctness(t))
+	s.Line("run %d: a client waited %s; %s sent in %s; %s", n, ui.Milliseconds(t.ClientGapMS),
+		units.Size(t.BytesSent), ui.Duration(t.TotalMS), correctness(t))
 	for _, a := range t.Against {
-		s.line("       %s: %s, %s sent in %s", a.Name, milliseconds(a.ClientGapMS), size(a.BytesSent), duration(a.TotalMS))
+		s.Line("       %s: %s, %s sent in %s", a.Name, ui.Milliseconds(a.ClientGapMS), units.Size(a.BytesSent), ui.Duration(a.TotalMS))
 	}
 }
 
@@ -50,16 +52,16 @@ func showBench(out io.Writer, r migration.Result) {
 	m := r.Median
 	cut := ""
 	if r.CutMS > 0 {
-		cut = fmt.Sprintf(" that was cut for %s meanwhile", duration(r.CutMS))
+		cut = fmt.Sprintf(" that was cut for %s meanwhile", ui.Duration(r.CutMS))
 	}
 	fmt.Fprintf(out, "\n%s with %s, %.0f writes/s, moved by %s over %s, %s round trip%s; median of %d\n\n",
-		r.Workload, size(r.Memory), r.Writes, r.Mode, wan.Rate(r.RateBit), milliseconds(r.RTTms), cut, len(r.Runs))
+		r.Workload, units.Size(r.Memory), r.Writes, r.Mode, wan.Rate(r.RateBit), ui.Milliseconds(r.RTTms), cut, len(r.Runs))
 	t := tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "\tCLIENT WAITED\tTOTAL\tSENT\t")
-	fmt.Fprintf(t, "drover\t%s\t%s\t%s\t\n", milliseconds(m.ClientGapMS), duration(m.TotalMS), size(m.BytesSent))
+	fmt.Fprintf(t, "drover\t%s\t%s\t%s\t\n", ui.Milliseconds(m.ClientGapMS), ui.Duration(m.TotalMS), units.Size(m.BytesSent))
 	for _, a := range m.Against {
-		fmt.Fprintf(t, "%s\t%s (%.0f x)\t%s (%.2f x)\t%s\t\n", a.Name, milliseconds(a.ClientGapMS), a.ClientGapMS/m.ClientGapMS,
-			duration(a.TotalMS), a.TotalMS/m.TotalMS, size(a.BytesSent))
+		fmt.Fprintf(t, "%s\t%s (%.0f x)\t%s (%.2f x)\t%s\t\n", a.Name, ui.Milliseconds(a.ClientGapMS), a.ClientGapMS/m.ClientGapMS,
+			ui.Duration(a.TotalMS), a.TotalMS/m.TotalMS, units.Size(a.BytesSent))
 	}
 	_ = t.Flush()
 	fmt.Fprintln(out)
@@ -77,25 +79,25 @@ func showBench(out io.Writer, r migration.Result) {
 	}
 	slowdown := ""
 	if m.SlowdownMS > 0 {
-		slowdown = fmt.Sprintf("for %s, to %.0f %% of its processor time", duration(m.SlowdownMS), m.LowestCPU)
+		slowdown = fmt.Sprintf("for %s, to %.0f %% of its processor time", ui.Duration(m.SlowdownMS), m.LowestCPU)
 	}
-	_ = fields(out,
+	_ = ui.Fields(out,
 		[2]string{"client gap", gap(m.ClientGapMS, m.FloorMS, r.RTTms)},
-		[2]string{"downtime", milliseconds(m.DowntimeMS)},
-		[2]string{"total", fmt.Sprintf("%s, %s", duration(m.TotalMS), fast)},
-		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while frozen", size(m.BytesSent), sentShare(m), size(m.UniqueBytes), size(m.FrozenBytes))},
+		[2]string{"downtime", ui.Milliseconds(m.DowntimeMS)},
+		[2]string{"total", fmt.Sprintf("%s, %s", ui.Duration(m.TotalMS), fast)},
+		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while frozen", units.Size(m.BytesSent), sentShare(m), units.Size(m.UniqueBytes), units.Size(m.FrozenBytes))},
 		[2]string{"undone", undone},
 		[2]string{"rounds", positive(m.Rounds)},
 		[2]string{"throughput", throughput},
 		[2]string{"throttled", slowdown},
-		[2]string{"agent", size(m.AgentPeakRSS) + " of memory at most, " + size(m.AgentPeakOwn) + " without its program"},
+		[2]string{"agent", units.Size(m.AgentPeakRSS) + " of memory at most, " + units.Size(m.AgentPeakOwn) + " without its program"},
 		[2]string{"data", correctness(*m)},
-		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, size(r.Machine.Memory), r.Machine.Kernel)},
+		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, units.Size(r.Machine.Memory), r.Machine.Kernel)},
 	)
 	fmt.Fprintln(out)
 	t = tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
 	for _, s := range m.Steps {
-		fmt.Fprintf(t, "%s\t%s\t\n", s.Name, milliseconds(s.MS))
+		fmt.Fprintf(t, "%s\t%s\t\n", s.Name, ui.Milliseconds(s.MS))
 	}
 	_ = t.Flush()
 }
@@ -115,9 +117,9 @@ func sentShare(t *migration.Trial) float64 {
 
 // gap tells what a client noticed beside what can't be less; a floor of 0 was not measured.
 func gap(ms, floor, rtt float64) string {
-	text := milliseconds(ms)
+	text := ui.Milliseconds(ms)
 	if floor > 0 {
-		text += fmt.Sprintf("; dump and restore of 8 MiB alone take %s, a round trip %s", milliseconds(floor), milliseconds(rtt))
+		text += fmt.Sprintf("; dump and restore of 8 MiB alone take %s, a round trip %s", ui.Milliseconds(floor), ui.Milliseconds(rtt))
 	}
 	return text
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -53,7 +55,7 @@ func benchTable(ctx context.Context, page, command string, o migration.Options, 
 	var failed error
 	rows := []string{}
 	for i, one := range cases {
-		shown.Say(fmt.Sprintf("case %d of %d: %s over %s, %s", i+1, len(cases), size(one.Memory), one.Conditions.Rate, 2*one.Conditions.Delay))
+		shown.Say(fmt.Sprintf("case %d of %d: %s over %s, %s", i+1, len(cases), units.Size(one.Memory), one.Conditions.Rate, 2*one.Conditions.Delay))
 		r, err := migration.Run(ctx, one, shown)
 		if ctx.Err() != nil {
 			return all, err
@@ -85,7 +87,7 @@ func fillTable(page []byte, table string) ([]byte, error) {
 // tableOf is the table in Markdown, with where it comes from.
 func tableOf(command string, at time.Time, m migration.Machine, rows []string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, size(m.Memory), m.Kernel)
+	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, units.Size(m.Memory), m.Kernel)
 	b.WriteString("| memory | link | client gap | serial runc | downtime | total | of the link | sent / pages | frozen | rounds | throughput | agent (its own) | data |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, row := range rows {
@@ -96,7 +98,7 @@ func tableOf(command string, at time.Time, m migration.Machine, rows []string) s
 }
 
 func tableRow(r migration.Result, err error) string {
-	cells := []string{size(r.Memory), fmt.Sprintf("%s/%s", wan.Rate(r.RateBit), strings.ReplaceAll(milliseconds(r.RTTms), " ", ""))}
+	cells := []string{units.Size(r.Memory), fmt.Sprintf("%s/%s", wan.Rate(r.RateBit), strings.ReplaceAll(ui.Milliseconds(r.RTTms), " ", ""))}
 	if r.Median == nil {
 		return "| " + strings.Join(append(cells, "failed: "+strings.Join(strings.Fields(fmt.Sprint(err)), " ")), " | ") + " |" + strings.Repeat(" |", 10)
 	}
@@ -105,8 +107,8 @@ func tableRow(r migration.Result, err error) string {
 	if m.Throughput != nil {
 		throughput = fmt.Sprintf("%.0f %%", *m.Throughput)
 	}
-	cells = append(cells, milliseconds(m.ClientGapMS), milliseconds(m.FloorMS), milliseconds(m.DowntimeMS),
-		duration(m.TotalMS), fmt.Sprintf("%.2f x", linkShare(r)), fmt.Sprintf("%.2f x", sentShare(m)), size(m.FrozenBytes),
-		fmt.Sprint(m.Rounds), throughput, size(m.AgentPeakRSS)+" ("+size(m.AgentPeakOwn)+")", correctness(*m))
+	cells = append(cells, ui.Milliseconds(m.ClientGapMS), ui.Milliseconds(m.FloorMS), ui.Milliseconds(m.DowntimeMS),
+		ui.Duration(m.TotalMS), fmt.Sprintf("%.2f x", linkShare(r)), fmt.Sprintf("%.2f x", sentShare(m)), units.Size(m.FrozenBytes),
+		fmt.Sprint(m.Rounds), throughput, units.Size(m.AgentPeakRSS)+" ("+units.Size(m.AgentPeakOwn)+")", correctness(*m))
 	return "| " + strings.Join(cells, " | ") + " |"
 }

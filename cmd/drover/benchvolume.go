@@ -12,6 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -37,7 +39,7 @@ both it and drover bring over the very same changes; "files-last" is drover, whe
   drover bench volume --files 20000 --size 2GiB --churn 1%/s --wan 200mbit/50ms --runs 3 --against rsync,files-last -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkFormat(outputOf(cmd)); err != nil {
+			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := f.parse(); err != nil {
@@ -66,7 +68,7 @@ func (f *benchVolumeFlags) parse() (err error) {
 	if o.Conditions, err = wan.ParseConditions(f.network); err != nil {
 		return err
 	}
-	if o.Size, err = parseSize(f.size); err != nil {
+	if o.Size, err = units.ParseSize(f.size); err != nil {
 		return fmt.Errorf("--size %q: %w", f.size, err)
 	}
 	number, ok := strings.CutSuffix(f.churn, "%/s")
@@ -88,21 +90,21 @@ func runBenchVolume(cmd *cobra.Command, o migration.VolumeOptions) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
-	width := widthOf(os.Stdout)
-	if structured(outputOf(cmd)) { // the result stands alone on stdout
-		out, width = cmd.ErrOrStderr(), widthOf(os.Stderr)
+	width := ui.TerminalWidth(os.Stdout)
+	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
-	shown := &benchScreen{progress{screen{out: out, width: width}}}
+	shown := &benchScreen{ui.Progress{Screen: ui.Screen{Out: out, Width: width}}}
 	r, err := migration.RunVolume(ctx, o, shown)
-	shown.clear()
+	shown.Clear()
 	if err != nil && ctx.Err() != nil {
 		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
 		err = errInterrupted
 	}
 	switch {
 	case r.Median == nil:
-	case structured(outputOf(cmd)):
-		err = errors.Join(writeAs(cmd.OutOrStdout(), outputOf(cmd), r), err)
+	case ui.Structured(outputOf(cmd)):
+		err = errors.Join(ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r), err)
 	default:
 		showBenchVolume(out, r)
 	}
@@ -111,8 +113,8 @@ func runBenchVolume(cmd *cobra.Command, o migration.VolumeOptions) error {
 
 // RanVolume implements [migration.VolumeScreen].
 func (s *benchScreen) RanVolume(n int, t migration.VolumeTrial) {
-	s.line("run %d: %s before the freeze, %s in %s under it; a client waited %s; %s on the way back; %s", n, size(t.PresyncBytes),
-		size(t.FrozenBytes), milliseconds(t.FrozenMS), milliseconds(t.ClientGapMS), size(t.ReturnBytes), sameFiles(t))
+	s.Line("run %d: %s before the freeze, %s in %s under it; a client waited %s; %s on the way back; %s", n, units.Size(t.PresyncBytes),
+		units.Size(t.FrozenBytes), ui.Milliseconds(t.FrozenMS), ui.Milliseconds(t.ClientGapMS), units.Size(t.ReturnBytes), sameFiles(t))
 }
 
 func sameFiles(t migration.VolumeTrial) string {
@@ -126,26 +128,26 @@ func sameFiles(t migration.VolumeTrial) string {
 func showBenchVolume(out io.Writer, r migration.VolumeResult) {
 	m := r.Median
 	fmt.Fprintf(out, "\n%s in %d files, %.3g %% overwritten a second, moved over %s, %s round trip; median of %d\n\n",
-		size(r.Size), r.Files, r.Churn, wan.Rate(r.RateBit), milliseconds(r.RTTms), len(r.Runs))
+		units.Size(r.Size), r.Files, r.Churn, wan.Rate(r.RateBit), ui.Milliseconds(r.RTTms), len(r.Runs))
 	t := tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "\tWHILE IT RAN\tFILES WHEN IT STOOD\tSENT\t")
-	fmt.Fprintf(t, "drover\t%s\t%s\t%s\t\n", duration(m.PresyncMS), milliseconds(m.FrozenMS), size(m.PresyncBytes+m.FrozenBytes))
+	fmt.Fprintf(t, "drover\t%s\t%s\t%s\t\n", ui.Duration(m.PresyncMS), ui.Milliseconds(m.FrozenMS), units.Size(m.PresyncBytes+m.FrozenBytes))
 	for _, a := range m.Against {
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", a.Name, duration(a.PresyncMS), milliseconds(a.FinalMS), size(a.Bytes))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", a.Name, ui.Duration(a.PresyncMS), ui.Milliseconds(a.FinalMS), units.Size(a.Bytes))
 	}
 	_ = t.Flush()
 	for _, a := range m.Against {
 		if s := a.SameChanges; s != nil {
-			fmt.Fprintf(out, "\nthe same changes, of 10 s: %s by drover, %s by %s\n", size(s.DroverBytes), size(s.RsyncBytes), a.Name)
+			fmt.Fprintf(out, "\nthe same changes, of 10 s: %s by drover, %s by %s\n", units.Size(s.DroverBytes), units.Size(s.RsyncBytes), a.Name)
 		}
 	}
 	fmt.Fprintln(out)
-	_ = fields(out,
-		[2]string{"client gap", milliseconds(m.ClientGapMS)},
-		[2]string{"downtime", milliseconds(m.DowntimeMS)},
-		[2]string{"frozen", fmt.Sprintf("%s of files in %s", size(m.FrozenBytes), milliseconds(m.FrozenMS))},
-		[2]string{"way back", size(m.ReturnBytes)},
+	_ = ui.Fields(out,
+		[2]string{"client gap", ui.Milliseconds(m.ClientGapMS)},
+		[2]string{"downtime", ui.Milliseconds(m.DowntimeMS)},
+		[2]string{"frozen", fmt.Sprintf("%s of files in %s", units.Size(m.FrozenBytes), ui.Milliseconds(m.FrozenMS))},
+		[2]string{"way back", units.Size(m.ReturnBytes)},
 		[2]string{"files", sameFiles(*m)},
-		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, size(r.Machine.Memory), r.Machine.Kernel)},
+		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, units.Size(r.Machine.Memory), r.Machine.Kernel)},
 	)
 }

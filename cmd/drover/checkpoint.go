@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) checkpointCommand() *cobra.Command {
@@ -39,7 +41,7 @@ func (c *cli) checkpointCreate() *cobra.Command {
 				return err
 			}
 			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s stood still for %s\n", made.Name, made.Node, size(made.Size), made.Pod, stoodStill(made))
+				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s stood still for %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, stoodStill(made))
 				return err
 			})
 		}),
@@ -63,9 +65,9 @@ func (c *cli) checkpointList() *cobra.Command {
 			return c.print(map[string]any{"checkpoints": all}, func(w io.Writer) error {
 				var rows [][]string
 				for _, one := range all {
-					rows = append(rows, []string{one.Name, one.Pod, one.Node, age(c.now(), one.Taken), size(one.Size), stoodStill(one).String()})
+					rows = append(rows, []string{one.Name, one.Pod, one.Node, ui.Age(c.now(), one.Taken), units.Size(one.Size), stoodStill(one).String()})
 				}
-				return table(w, []string{"NAME", "POD", "NODE", "AGE", "SIZE", "PAUSED"}, rows)
+				return ui.Table(w, []string{"NAME", "POD", "NODE", "AGE", "SIZE", "PAUSED"}, rows)
 			})
 		}),
 	}
@@ -147,7 +149,7 @@ it. The file has all that the pod had in memory, its secrets too.`,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.out, "%s has %s\n", path, size(info.Size()))
+			_, err = fmt.Fprintf(c.out, "%s has %s\n", path, units.Size(info.Size()))
 			return err
 		}),
 	}
@@ -183,7 +185,7 @@ files is verified. Import only what you trust: a checkpoint is programs that are
 				return err
 			}
 			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s is on %s, %s: pod %s as it was at %s\n", made.Name, made.Node, size(made.Size), made.Pod, c.when(made.Taken))
+				_, err := fmt.Fprintf(w, "%s is on %s, %s: pod %s as it was at %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, c.when(made.Taken))
 				return err
 			})
 		}),

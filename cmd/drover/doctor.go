@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/doctor"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/configs"
 )
 
@@ -25,7 +26,7 @@ or missing; fail, no pod can move here. It changes nothing. The exit code is 0 o
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			output := outputOf(cmd)
 			// A wish for an unknown format is refused before the host is looked at.
-			if err := checkFormat(output); err != nil {
+			if err := ui.CheckFormat(output); err != nil {
 				return err
 			}
 			wish, err := doctorConfig(file)
@@ -80,8 +81,8 @@ func installer(packaged, part string) string {
 // presentReport writes the report, and returns an error that sums it up if no pod can move here.
 func presentReport(w io.Writer, report doctor.Report, output string) error {
 	write := writeReport
-	if structured(output) {
-		write = func(w io.Writer, report doctor.Report) error { return writeAs(w, output, report) }
+	if ui.Structured(output) {
+		write = func(w io.Writer, report doctor.Report) error { return ui.Encode(w, output, report) }
 	}
 	if err := write(w, report); err != nil {
 		return fmt.Errorf("writing the report: %w", err)
@@ -102,7 +103,7 @@ func writeReport(w io.Writer, report doctor.Report) error {
 	for i, f := range report.Findings {
 		rows[i] = []string{f.Check, string(f.Level), f.Found}
 	}
-	if err := table(w, []string{"CHECK", "LEVEL", "FOUND"}, rows); err != nil {
+	if err := ui.Table(w, []string{"CHECK", "LEVEL", "FOUND"}, rows); err != nil {
 		return err
 	}
 	for _, level := range []doctor.Level{doctor.Fail, doctor.Warn} {

@@ -2,10 +2,9 @@ package main
 
 import (
 	"errors"
-	"fmt"
-	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/configs"
 )
 
@@ -78,21 +77,10 @@ func (c *cli) report(err error) {
 	}
 	e := describe(err)
 	if c.structured() {
-		_ = writeAs(c.err, c.output, map[string]any{"error": e}) // there is nowhere left to complain
+		_ = ui.Encode(c.err, c.output, map[string]any{"error": e}) // there is nowhere left to complain
 		return
 	}
-	line := "drover: "
-	if e.What != "" {
-		line += e.What + ": "
-	}
-	fmt.Fprintln(c.err, printable(line+e.Why, '\n'))
-	for _, v := range e.Violations {
-		fmt.Fprintln(c.err, "  "+printable(strings.TrimPrefix(v.Field+": "+v.Why, ": "), '\n')) // of the whole when there is no field
-	}
-	tellRefusals(c.err, e.Refusals)
-	if e.Cure != "" {
-		fmt.Fprintln(c.err, "  "+strings.ReplaceAll(printable(e.Cure, '\n'), "\n", "\n  "))
-	}
+	ui.WriteError(c.err, e)
 }
 
 // describe is err in the shape in which failures are told.

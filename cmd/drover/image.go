@@ -11,6 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) imageCommand() *cobra.Command {
@@ -56,7 +58,7 @@ func (c *cli) imageInspectCommand(node *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return writeAs(c.out, c.output, struct {
+			return ui.Encode(c.out, c.output, struct {
 				api.Image
 				Config json.RawMessage `json:"config"`
 			}{image, image.Config()})
@@ -99,7 +101,7 @@ func (c *cli) imageRemoveCommand(node *string) *cobra.Command {
 				if c.structured() {
 					continue
 				}
-				fmt.Fprintf(c.out, "%s is removed, %s freed\n", r.Name, size(r.Freed))
+				fmt.Fprintf(c.out, "%s is removed, %s freed\n", r.Name, units.Size(r.Freed))
 			}
 			return c.print(map[string]any{"removed": removed}, func(io.Writer) error { return nil })
 		}),
@@ -108,7 +110,7 @@ func (c *cli) imageRemoveCommand(node *string) *cobra.Command {
 
 // told says what an image is and where.
 func told(w io.Writer, i api.Image) error {
-	_, err := fmt.Fprintf(w, "%s is on %s: %s, %s\n", i.Name, i.Node, i.Digest, size(i.Size))
+	_, err := fmt.Fprintf(w, "%s is on %s: %s, %s\n", i.Name, i.Node, i.Digest, units.Size(i.Size))
 	return err
 }
 
@@ -120,17 +122,17 @@ func (c *cli) imageTable(w io.Writer, images []api.Image) error {
 	}
 	for _, i := range images {
 		repository, tag := split(i.Name)
-		created := age(c.now(), i.Created)
+		created := ui.Age(c.now(), i.Created)
 		if created != "" {
 			created += " ago"
 		}
-		row := []string{repository, tag, shortID(i.Digest), created, size(i.Size)}
+		row := []string{repository, tag, shortID(i.Digest), created, units.Size(i.Size)}
 		if c.wide() {
 			row = append(row, i.Platform, i.Node, cmp.Or(i.Manifest, i.Digest))
 		}
 		rows = append(rows, row)
 	}
-	return table(w, headings, rows)
+	return ui.Table(w, headings, rows)
 }
 
 // split takes a complete name apart. One that was pulled by its digest has no tag.

@@ -10,6 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/volumes/oci"
 	"github.com/drover-mesh/drover/volumes/registry"
 )
@@ -54,13 +56,13 @@ func (c *cli) pullImage(ctx context.Context, client *api.Client, o api.PullImage
 	if found != (registry.Credentials{}) {
 		o.Credentials = &api.RegistryCredentials{Username: found.Username, Password: found.Password, IdentityToken: found.IdentityToken, RegistryToken: found.RegistryToken}
 	}
-	shown := &layers{screen: screen{out: c.out, width: c.width}}
+	shown := &layers{Screen: ui.Screen{Out: c.out, Width: c.width}}
 	progress := shown.progress
 	if c.structured() {
 		progress = func(api.LayerProgress) {}
 	}
 	image, err := client.PullImage(ctx, o, progress)
-	shown.clear()
+	shown.Clear()
 	if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 		return errInterrupted
 	}
@@ -73,7 +75,7 @@ func (c *cli) pullImage(ctx context.Context, client *api.Client, o api.PullImage
 // layers shows the layers of a pull: a line each when it has come and, on a terminal, all those that are coming in one
 // line that is overwritten.
 type layers struct {
-	screen
+	ui.Screen
 	coming []api.LayerProgress // in the order in which they began
 }
 
@@ -86,10 +88,10 @@ func (l *layers) progress(p api.LayerProgress) {
 	}
 	switch {
 	case p.Here && begun < 0:
-		l.line("  %s  already here", shortID(p.Layer))
+		l.Line("  %s  already here", shortID(p.Layer))
 	case p.Here:
 		l.coming = append(l.coming[:begun], l.coming[begun+1:]...)
-		l.line("  %s  %s", shortID(p.Layer), size(p.BytesDone))
+		l.Line("  %s  %s", shortID(p.Layer), units.Size(p.BytesDone))
 	case begun < 0:
 		l.coming = append(l.coming, p)
 	default:
@@ -101,13 +103,13 @@ func (l *layers) progress(p api.LayerProgress) {
 func (l *layers) show() {
 	var parts []string
 	for _, p := range l.coming {
-		part := shortID(p.Layer) + " " + size(p.BytesDone)
+		part := shortID(p.Layer) + " " + units.Size(p.BytesDone)
 		if p.BytesTotal > 0 {
 			part = fmt.Sprintf("%s %d %%", shortID(p.Layer), min(100*p.BytesDone/p.BytesTotal, 100))
 		}
 		parts = append(parts, part)
 	}
 	if len(parts) > 0 {
-		l.overwrite("  " + strings.Join(parts, "  "))
+		l.Overwrite("  " + strings.Join(parts, "  "))
 	}
 }

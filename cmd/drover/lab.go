@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -38,7 +39,7 @@ func newLabCommand() *cobra.Command {
 /run and state directory, and a real agent; an emulated WAN joins them, and an outside host
 called client stands beside them. Needs root. Nothing stays after drover lab down.`,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
-			return checkFormat(outputOf(cmd))
+			return ui.CheckFormat(outputOf(cmd))
 		},
 	}
 	cmd.PersistentFlags().StringVar(&flags.name, "name", "lab", "`name` of the lab; several can run at once")
@@ -78,8 +79,8 @@ func newLabUp(flags *labFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if structured(outputOf(cmd)) {
-				return writeAs(cmd.OutOrStdout(), outputOf(cmd), l.Status(ctx))
+			if ui.Structured(outputOf(cmd)) {
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), l.Status(ctx))
 			}
 			name := ""
 			if flags.name != "lab" {
@@ -127,8 +128,8 @@ func newLabDown(flags *labFlags) *cobra.Command {
 			if err := lab.Down(ctx, flags.name); err != nil {
 				return err
 			}
-			if structured(outputOf(cmd)) {
-				return writeAs(cmd.OutOrStdout(), outputOf(cmd), map[string]string{"name": flags.name, "state": "down"})
+			if ui.Structured(outputOf(cmd)) {
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), map[string]string{"name": flags.name, "state": "down"})
 			}
 			fmt.Fprintf(cmd.OutOrStdout(), "lab %s is down\n", flags.name)
 			return nil

@@ -35,15 +35,3 @@ func TestLabHostsAreParsed(t *testing.T) {
 		require.ErrorContains(t, err, ": want SITE=")
 	}
 }
-
-func TestSizesAreParsed(t *testing.T) {
-	for text, want := range map[string]int64{"0": 0, "512": 512, "3B": 3, "64KiB": 64 << 10, "8mib": 8 << 20, "2 GiB": 2 << 30, "500mb": 500e6, "1GB": 1e9, "7kb": 7000} {
-		got, err := parseSize(text)
-		require.NoError(t, err)
-		require.Equal(t, want, got, text)
-	}
-	for _, text := range []string{"", "MiB", "-1", "1.5GiB", "9999999999", "5TiB", "5 bananas", "0x10"} {
-		_, err := parseSize(text)
-		require.ErrorContains(t, err, "want a size", text)
-	}
-}

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -79,12 +80,12 @@ func newLabAgent(flags *labFlags, v agentVerb) *cobra.Command {
 					return err
 				}
 				sites = append(sites, status)
-				if !structured(outputOf(cmd)) {
+				if !ui.Structured(outputOf(cmd)) {
 					fmt.Fprintf(cmd.OutOrStdout(), v.done, site)
 				}
 			}
-			if structured(outputOf(cmd)) {
-				return writeAs(cmd.OutOrStdout(), outputOf(cmd), sites)
+			if ui.Structured(outputOf(cmd)) {
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), sites)
 			}
 			return nil
 		},

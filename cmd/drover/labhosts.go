@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -49,7 +50,7 @@ func (h *labHosts) parse(sites int) (map[string]lab.Host, error) {
 		return nil, fmt.Errorf("--cpu-mask %w: want SITE=FLAG,..., for example fra=avx2,bmi2", err)
 	}
 	if err := each(hosts, h.disks, func(host *lab.Host, value string) (err error) {
-		host.Disk, err = parseSize(value)
+		host.Disk, err = units.ParseSize(value)
 		return err
 	}); err != nil {
 		return nil, fmt.Errorf("--disk %w: want SITE=SIZE, for example fra=512mb", err)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -31,8 +33,8 @@ func newLabList(flags *labFlags) *cobra.Command {
 			if cmd.Flags().Changed("name") {
 				labs = onlyLab(labs, flags.name)
 			}
-			if structured(outputOf(cmd)) {
-				return writeAs(cmd.OutOrStdout(), outputOf(cmd), labs)
+			if ui.Structured(outputOf(cmd)) {
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), labs)
 			}
 			if len(labs) == 0 {
 				fmt.Fprintln(cmd.OutOrStdout(), "no lab: start one with drover lab up")
@@ -94,9 +96,9 @@ func printSites(w io.Writer, sites []lab.SiteStatus) error {
 		if s.Disk == 0 {
 			return ""
 		}
-		return size(s.DiskUsed) + " of " + size(s.Disk)
+		return units.Size(s.DiskUsed) + " of " + units.Size(s.Disk)
 	})
-	return table(w, t.headings, t.rows)
+	return ui.Table(w, t.headings, t.rows)
 }
 
 // number is n, or empty for none.
@@ -143,14 +145,14 @@ func printLinks(w io.Writer, links []lab.LinkStatus) error {
 		return ""
 	})
 	t.column("DELIVERED", func(l lab.LinkStatus) string { return number(l.Counters.Delivered.Packets) })
-	t.column("BYTES", func(l lab.LinkStatus) string { return size(int64(l.Counters.Delivered.Bytes)) })
+	t.column("BYTES", func(l lab.LinkStatus) string { return units.Size(int64(l.Counters.Delivered.Bytes)) })
 	t.column("LOST", func(l lab.LinkStatus) string { return number(l.Counters.Lost.Packets) })
 	t.column("OVERFLOW", func(l lab.LinkStatus) string { return number(l.Counters.Overflow.Packets) })
 	t.column("CUT", func(l lab.LinkStatus) string { return number(l.Counters.Cut.Packets) })
 	packets("REORDERED", func(c wan.Counters) wan.Count { return c.Reordered })
 	packets("DUPLICATED", func(c wan.Counters) wan.Count { return c.Duplicated })
 	packets("CORRUPTED", func(c wan.Counters) wan.Count { return c.Corrupted })
-	return table(w, t.headings, t.rows)
+	return ui.Table(w, t.headings, t.rows)
 }
 
 // sheet puts a table together column by column.

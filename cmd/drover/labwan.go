@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -120,8 +121,8 @@ func changeLink(cmd *cobra.Command, flags *labFlags, sites []string, change wan.
 			links = append(links, lab.NewLinkStatus(link))
 		}
 	}
-	if structured(outputOf(cmd)) {
-		return writeAs(cmd.OutOrStdout(), outputOf(cmd), links)
+	if ui.Structured(outputOf(cmd)) {
+		return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), links)
 	}
 	return printLinks(cmd.OutOrStdout(), links)
 }

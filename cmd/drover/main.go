@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/signal"
 	"time"
+
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // version is set by the linker: go build -ldflags "-X main.version=...".
@@ -17,7 +19,7 @@ func main() {
 		out:   os.Stdout,
 		err:   os.Stderr,
 		now:   time.Now,
-		width: widthOf(os.Stdout),
+		width: ui.TerminalWidth(os.Stdout),
 
 		machine: realMachine{},
 		notify: func(c chan<- os.Signal) func() {

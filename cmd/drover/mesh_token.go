@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) meshToken() *cobra.Command {
@@ -116,7 +117,7 @@ func (c *cli) tokenTable(w io.Writer, tokens []api.Token) error {
 			role = "server"
 		}
 		row := []string{
-			t.ID, role, t.Node, fmt.Sprintf("%d of %d", t.UsesLeft, t.Uses), string(t.State), age(c.now(), t.Created),
+			t.ID, role, t.Node, fmt.Sprintf("%d of %d", t.UsesLeft, t.Uses), string(t.State), ui.Age(c.now(), t.Created),
 			t.Expires.UTC().Format(time.RFC3339), strings.Join(t.UsedBy, ", "),
 		}
 		if c.wide() {
@@ -124,7 +125,7 @@ func (c *cli) tokenTable(w io.Writer, tokens []api.Token) error {
 		}
 		rows = append(rows, row)
 	}
-	return table(w, headings, rows)
+	return ui.Table(w, headings, rows)
 }
 
 func (c *cli) tokenRevoke() *cobra.Command {

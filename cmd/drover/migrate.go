@@ -12,7 +12,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/migrate"
-	"github.com/drover-mesh/drover/test/wan"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) migrateCommand() *cobra.Command {
@@ -48,11 +49,11 @@ drover.dev/on-divergence, drover.dev/downtime-budget), and those before the defa
 				return err
 			}
 			if bandwidth != "" {
-				rate, err := wan.ParseRate(bandwidth)
+				rate, err := units.ParseRate(bandwidth)
 				if err != nil {
 					return &api.Error{Code: api.InvalidArgument, What: "moving " + args[0], Violations: []api.Violation{{Field: "bandwidth", Why: err.Error()}}}
 				}
-				o.Bandwidth = int64(rate) / 8
+				o.Bandwidth = rate / 8
 			}
 			client := api.NewClient(c.socket)
 			defer client.Close()
@@ -77,16 +78,16 @@ drover.dev/on-divergence, drover.dev/downtime-budget), and those before the defa
 }
 
 func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o api.MoveOptions) error {
-	shown := &progress{screen{out: c.out, width: c.width}}
+	shown := &ui.Progress{Screen: ui.Screen{Out: c.out, Width: c.width}}
 	var told api.Progress = shown
 	if c.structured() {
-		told = silent{}
+		told = ui.Silent{}
 	}
 	o.Outlast = true // whoever has it cancelled says so
 	var report api.Report
 	err := c.interruptible(ctx, longRun{
 		do: func(ctx context.Context) (err error) {
-			defer shown.clear()
+			defer shown.Clear()
 			report, err = c.follow(ctx, client, pod, told, func(p api.Progress) (api.Report, error) { return client.Migrate(ctx, pod, to, o, p) })
 			return err
 		},
@@ -97,7 +98,7 @@ func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o
 		return err
 	}
 	return c.print(report, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, summary(report))
+		_, err := fmt.Fprintln(w, ui.Summary(report))
 		return err
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/apitest"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func TestMigrateOnATerminal(t *testing.T) {
@@ -31,7 +32,7 @@ func TestMigrateOnATerminal(t *testing.T) {
 
 func TestProgressInPlace(t *testing.T) {
 	var b strings.Builder
-	p := &progress{screen{out: &b, width: columns(80)}}
+	p := &ui.Progress{Screen: ui.Screen{Out: &b, Width: columns(80)}}
 	_, err := aMove(t.Context(), "redis", "fra", api.MoveOptions{}, p)
 	require.NoError(t, err)
 	p.Event(api.Event{Step: "restore", Node: "fra", State: api.StepStarted})
@@ -146,7 +147,7 @@ func TestFailedCancelDecidesNothing(t *testing.T) {
 // What keeps a connection alive is no transfer of the step that runs meanwhile.
 func TestFewBytesAreNotTold(t *testing.T) {
 	var b strings.Builder
-	p := &progress{screen{out: &b}}
+	p := &ui.Progress{Screen: ui.Screen{Out: &b}}
 	p.Event(api.Event{Step: "activate", State: api.StepDone, MS: 14, BytesDone: 132})
 	p.Event(api.Event{Step: "final", State: api.StepDone, MS: 500, BytesDone: 12 << 20})
 	assert.Equal(t, "  activate      14 ms\n  final        500 ms  12.0 MiB\n", b.String())

@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) migrationCommand() *cobra.Command {
@@ -76,7 +78,7 @@ func (c *cli) migrationTable(w io.Writer, migrations []api.Migration) error {
 		}
 		rows = append(rows, row)
 	}
-	return table(w, headings, rows)
+	return ui.Table(w, headings, rows)
 }
 
 func describeMigration(w io.Writer, m api.Migration) error {
@@ -85,20 +87,20 @@ func describeMigration(w io.Writer, m api.Migration) error {
 		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Reason", m.Reason},
 	}
 	if r := m.Report; r != nil {
-		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", milliseconds(r.DowntimeMS)}, [2]string{"Total", duration(r.TotalMS)},
-			[2]string{"Sent", fmt.Sprintf("%s, %s of it under the freeze", size(r.BytesSent), size(r.FrozenBytes))})
+		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
+			[2]string{"Sent", fmt.Sprintf("%s, %s of it under the freeze", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
 		if r.Rounds > 0 {
-			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", size(r.MemoryBytes), count(r.Rounds, "round"), size(r.SavedBytes))})
+			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", units.Size(r.MemoryBytes), ui.Count(r.Rounds, "round"), units.Size(r.SavedBytes))})
 		}
 		if r.FilesBytes > 0 {
-			pairs = append(pairs, [2]string{"Files", fmt.Sprintf("%s, and %s in %s under the freeze", size(r.FilesBytes), size(r.FilesFrozenBytes), milliseconds(r.FilesFrozenMS))})
+			pairs = append(pairs, [2]string{"Files", fmt.Sprintf("%s, and %s in %s under the freeze", units.Size(r.FilesBytes), units.Size(r.FilesFrozenBytes), ui.Milliseconds(r.FilesFrozenMS))})
 		}
 		if r.ThrottledMS > 0 {
-			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its processor time", duration(r.ThrottledMS), r.LowestCPUPct)})
+			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its processor time", ui.Duration(r.ThrottledMS), r.LowestCPUPct)})
 		}
 		for _, s := range r.Steps {
-			pairs = append(pairs, [2]string{"  " + s.Name, milliseconds(s.MS)})
+			pairs = append(pairs, [2]string{"  " + s.Name, ui.Milliseconds(s.MS)})
 		}
 	}
-	return fields(w, pairs...)
+	return ui.Fields(w, pairs...)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) nodeCommand() *cobra.Command {
@@ -55,7 +56,7 @@ func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
 	for _, n := range nodes {
 		rtt := ""
 		if n.RTTms > 0 {
-			rtt = milliseconds(n.RTTms)
+			rtt = ui.Milliseconds(n.RTTms)
 		}
 		row := []string{
 			n.Name, nodeStatus(n), n.Role, n.Site, fmt.Sprint(n.Pods), percent(n.Requested.CPUMilli, n.Capacity.CPUMilli),
@@ -69,7 +70,7 @@ func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
 		}
 		rows = append(rows, row)
 	}
-	return table(w, headings, rows)
+	return ui.Table(w, headings, rows)
 }
 
 // nodeStatus is in kubectl's words.

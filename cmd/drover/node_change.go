@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) nodeLabel() *cobra.Command {
@@ -93,7 +94,7 @@ addresses to others.`,
 			}
 			return c.print(lost, func(w io.Writer) error {
 				fmt.Fprintf(w, "%s is removed from the mesh\n", lost.Node)
-				return fields(w, [2]string{"lost pods", strings.Join(lost.Pods, ", ")}, [2]string{"lost volumes", strings.Join(lost.Volumes, ", ")})
+				return ui.Fields(w, [2]string{"lost pods", strings.Join(lost.Pods, ", ")}, [2]string{"lost volumes", strings.Join(lost.Volumes, ", ")})
 			})
 		}),
 	}

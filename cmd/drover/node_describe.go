@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) nodeDescribe() *cobra.Command {
@@ -31,13 +33,13 @@ func (c *cli) nodeDescribe() *cobra.Command {
 func describeNode(w io.Writer, n api.NodeDetails) error {
 	rtt := ""
 	if n.RTTms > 0 {
-		rtt = milliseconds(n.RTTms)
+		rtt = ui.Milliseconds(n.RTTms)
 	}
 	pairs := [][2]string{
 		{"Name", n.Name}, {"Site", n.Site}, {"Role", n.Role}, {"Status", nodeStatus(n.Node)}, {"Address", n.Address}, {"Gossip", n.Gossip},
 		{"RTT", rtt}, {"Arch", n.Arch}, {"Kernel", n.Kernel}, {"CRIU", n.CRIU}, {"Version", n.Version},
 	}
-	if err := fields(w, pairs...); err != nil {
+	if err := ui.Fields(w, pairs...); err != nil {
 		return err
 	}
 	fmt.Fprintln(w, "Labels:")
@@ -45,16 +47,16 @@ func describeNode(w io.Writer, n api.NodeDetails) error {
 		fmt.Fprintln(w, "  "+label)
 	}
 	fmt.Fprintln(w, "Conditions:")
-	if err := indented(w, []string{"TYPE", "STATUS", "REASON"}, nodeConditions(n)); err != nil {
+	if err := ui.IndentedTable(w, []string{"TYPE", "STATUS", "REASON"}, nodeConditions(n)); err != nil {
 		return err
 	}
 	fmt.Fprintln(w, "Resources:")
-	if err := indented(w, []string{"RESOURCE", "CAPACITY", "REQUESTED", "SHARE"}, nodeResources(n.Node)); err != nil {
+	if err := ui.IndentedTable(w, []string{"RESOURCE", "CAPACITY", "REQUESTED", "SHARE"}, nodeResources(n.Node)); err != nil {
 		return err
 	}
 	fmt.Fprintf(w, "Pods: %d\n", len(n.PodList))
 	if len(n.PodList) > 0 {
-		if err := indented(w, []string{"NAME", "STATUS", "CPU", "MEMORY", "NOTE"}, nodePods(n)); err != nil {
+		if err := ui.IndentedTable(w, []string{"NAME", "STATUS", "CPU", "MEMORY", "NOTE"}, nodePods(n)); err != nil {
 			return err
 		}
 	}
@@ -69,10 +71,10 @@ func describeNode(w io.Writer, n api.NodeDetails) error {
 
 func nodeResources(n api.Node) [][]string {
 	has, used := n.Capacity, n.Requested
-	rows := [][]string{{"cpu", "", cores(used.CPUMilli), ""}, {"memory", "", size(used.MemoryBytes), ""}}
+	rows := [][]string{{"cpu", "", cores(used.CPUMilli), ""}, {"memory", "", units.Size(used.MemoryBytes), ""}}
 	if has.CPUMilli > 0 && has.MemoryBytes > 0 {
 		rows[0][1], rows[0][3] = cores(has.CPUMilli), percent(used.CPUMilli, has.CPUMilli)
-		rows[1][1], rows[1][3] = size(has.MemoryBytes), percent(used.MemoryBytes, has.MemoryBytes)
+		rows[1][1], rows[1][3] = units.Size(has.MemoryBytes), percent(used.MemoryBytes, has.MemoryBytes)
 	}
 	return rows
 }
@@ -83,7 +85,7 @@ func nodePods(n api.NodeDetails) (rows [][]string) {
 		if p.Pinned != "" {
 			note = "pinned: " + p.Pinned
 		}
-		rows = append(rows, []string{p.Name, string(p.Phase), cores(p.Requested.CPUMilli), size(p.Requested.MemoryBytes), note})
+		rows = append(rows, []string{p.Name, string(p.Phase), cores(p.Requested.CPUMilli), units.Size(p.Requested.MemoryBytes), note})
 	}
 	return rows
 }
@@ -101,20 +103,6 @@ func nodeConditions(n api.NodeDetails) [][]string {
 		schedulable = []string{"Schedulable", "False", "it is cordoned: drover node uncordon " + n.Name}
 	}
 	return [][]string{ready, schedulable}
-}
-
-// indented writes a table below a title.
-func indented(w io.Writer, headings []string, rows [][]string) error {
-	var b strings.Builder
-	if err := table(&b, headings, rows); err != nil {
-		return err
-	}
-	for line := range strings.Lines(b.String()) {
-		if _, err := io.WriteString(w, "  "+strings.TrimRight(line, " \n")+"\n"); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // cores writes thousandths of a core as Kubernetes does: "2" or "250m".

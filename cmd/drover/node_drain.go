@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) nodeDrain() *cobra.Command {
@@ -71,7 +72,7 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 	}
 	client := api.NewClient(c.socket)
 	defer client.Close()
-	shown := &drainProgress{screen: screen{out: c.out, width: c.width}, steps: map[string]string{}}
+	shown := &drainProgress{Screen: ui.Screen{Out: c.out, Width: c.width}, steps: map[string]string{}}
 	var told api.DrainProgress = shown
 	if c.structured() {
 		told = silentDrain{}
@@ -79,7 +80,7 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 	var report api.DrainReport
 	err := c.interruptible(ctx, longRun{
 		do: func(ctx context.Context) (err error) {
-			defer shown.clear()
+			defer shown.Clear()
 			report, err = call(client, ctx, node, o, told)
 			return err
 		},
@@ -127,7 +128,7 @@ func (c *cli) drained(ctx context.Context, w io.Writer, client *api.Client, r ap
 
 // drainProgress shows a drain: a line a pod when its turn ends and, on a terminal, what moves just now in place.
 type drainProgress struct {
-	screen
+	ui.Screen
 	pods, ended int
 	moving      []string          // pods, in the order of their begins
 	steps       map[string]string // how far each is
@@ -137,7 +138,7 @@ type drainProgress struct {
 func (p *drainProgress) Planned(pods []string) {
 	p.pods = len(pods)
 	if p.pods > 0 {
-		p.line("Pods to move: %s", strings.Join(pods, ", "))
+		p.Line("Pods to move: %s", strings.Join(pods, ", "))
 	}
 }
 
@@ -154,11 +155,11 @@ func (p *drainProgress) Event(pod string, e api.Event) {
 	to, _, _ := strings.Cut(p.steps[pod], ": ")
 	switch e.State {
 	case api.StepStarted, api.StepProgress:
-		p.steps[pod] = strings.TrimRight(fmt.Sprintf("%s: %s %s", to, e.Step, transferred(e)), " ")
+		p.steps[pod] = strings.TrimRight(fmt.Sprintf("%s: %s %s", to, e.Step, ui.Transferred(e)), " ")
 	case api.StepFailed:
-		p.line("%s: %s failed on %s: %s", to, e.Step, e.Node, e.Note)
+		p.Line("%s: %s failed on %s: %s", to, e.Step, e.Node, e.Note)
 	case api.StepUndone:
-		p.line("%s: undone: %s", to, e.Note)
+		p.Line("%s: undone: %s", to, e.Note)
 	}
 	p.show()
 }
@@ -171,21 +172,21 @@ func (p *drainProgress) Ended(d api.DrainedPod) {
 	turn := fmt.Sprintf("[%d/%d] ", p.ended, p.pods)
 	switch {
 	case d.Outcome == api.DrainMoved && d.Report != nil:
-		p.line("%s%s", turn, summary(*d.Report))
+		p.Line("%s%s", turn, ui.Summary(*d.Report))
 	case d.Outcome == api.DrainWouldMove:
-		p.line("%s%s would go to %s", turn, d.Pod, d.To)
+		p.Line("%s%s would go to %s", turn, d.Pod, d.To)
 	default:
-		p.line("%s%s stays on %s: %s", turn, d.Pod, d.From, d.Reason)
+		p.Line("%s%s stays on %s: %s", turn, d.Pod, d.From, d.Reason)
 		for _, n := range d.Nodes {
-			p.line("  %s: %s", n.Node, n.Why)
+			p.Line("  %s: %s", n.Node, n.Why)
 		}
 		var refusals strings.Builder
-		tellRefusals(&refusals, d.Refusals)
+		ui.WriteRefusals(&refusals, d.Refusals)
 		for line := range strings.Lines(refusals.String()) {
-			p.line("%s", strings.TrimRight(line, "\n"))
+			p.Line("%s", strings.TrimRight(line, "\n"))
 		}
 		if d.Cure != "" {
-			p.line("  %s", strings.ReplaceAll(d.Cure, "\n", "\n  "))
+			p.Line("  %s", strings.ReplaceAll(d.Cure, "\n", "\n  "))
 		}
 	}
 	p.show()
@@ -207,11 +208,11 @@ func (p *drainProgress) show() {
 	for _, pod := range p.moving {
 		now = append(now, p.steps[pod])
 	}
-	p.overwrite(strings.Join(now, " | "))
+	p.Overwrite(strings.Join(now, " | "))
 }
 
 // silentDrain is a DrainProgress that shows nothing.
-type silentDrain struct{ silent }
+type silentDrain struct{ ui.Silent }
 
 // Planned shows nothing.
 func (silentDrain) Planned([]string) {}

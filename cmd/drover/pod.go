@@ -15,6 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 // maxManifest is far more than any pod needs.
@@ -78,7 +80,7 @@ func (c *cli) readManifest(file string) ([]byte, error) {
 		return nil, inputError("reading the manifest", err)
 	}
 	if len(manifest) > maxManifest {
-		return nil, api.Errorf(api.InvalidArgument, "reading the manifest", "%s is larger than %s", file, size(maxManifest))
+		return nil, api.Errorf(api.InvalidArgument, "reading the manifest", "%s is larger than %s", file, units.Size(maxManifest))
 	}
 	return manifest, nil
 }
@@ -112,13 +114,13 @@ func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
 	var rows [][]string
 	for _, p := range pods {
 		ready, restarts := containerCounts(p)
-		row := []string{p.Name, ready, string(p.Phase), restarts, age(c.now(), p.Created), p.Node, p.Address}
+		row := []string{p.Name, ready, string(p.Phase), restarts, ui.Age(c.now(), p.Created), p.Node, p.Address}
 		if c.wide() {
 			row = append(row, p.Site, fmt.Sprint(p.Epoch), p.Failover, originInShort(p.Origin), strings.Join(imagesOf(p), ","), p.UID, p.Reason)
 		}
 		rows = append(rows, row)
 	}
-	return table(w, headings, rows)
+	return ui.Table(w, headings, rows)
 }
 
 // addresses are all that a pod has. An agent that is older than this program tells of one.
@@ -190,7 +192,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 	if !p.Created.IsZero() {
 		created = c.when(p.Created)
 	}
-	err := fields(w, append([][2]string{
+	err := ui.Fields(w, append([][2]string{
 		{"Name", p.Name}, {"UID", p.UID}, {"Status", string(p.Phase)}, {"Reason", p.Reason},
 		{"Node", fmt.Sprintf("%s (%s)", p.Node, p.Site)}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
 		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", output(p.Standby)},
@@ -213,12 +215,12 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 		}
 		rows = append(rows, []string{name, one.State, code, fmt.Sprint(one.Restarts), pid, one.Image})
 	}
-	return table(w, []string{"CONTAINER", "STATE", "EXIT CODE", "RESTARTS", "PID", "IMAGE"}, rows)
+	return ui.Table(w, []string{"CONTAINER", "STATE", "EXIT CODE", "RESTARTS", "PID", "IMAGE"}, rows)
 }
 
 // when says when something was, and how long ago.
 func (c *cli) when(t time.Time) string {
-	return fmt.Sprintf("%s (%s ago)", t.UTC().Format("2006-01-02 15:04:05 MST"), age(c.now(), t))
+	return fmt.Sprintf("%s (%s ago)", t.UTC().Format("2006-01-02 15:04:05 MST"), ui.Age(c.now(), t))
 }
 
 func (c *cli) podRemove() *cobra.Command {

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) podExplain() *cobra.Command {
@@ -71,5 +72,5 @@ func explain(w io.Writer, x api.Explanation) error {
 		}
 		rows = append(rows, []string{n.Node, n.Site, fits, score, strings.Join(n.Reasons, "; ")})
 	}
-	return table(w, []string{"NODE", "SITE", "FITS", "SCORE", "WHY"}, rows)
+	return ui.Table(w, []string{"NODE", "SITE", "FITS", "SCORE", "WHY"}, rows)
 }

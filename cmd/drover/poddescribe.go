@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) podDescribe() *cobra.Command {
@@ -61,7 +62,7 @@ func describeManifest(w io.Writer, manifest []byte) error {
 	if policy == "" {
 		policy = corev1.RestartPolicyAlways
 	}
-	err := fields(w, [][2]string{
+	err := ui.Fields(w, [][2]string{
 		{"Labels", pairs(p.Labels)}, {"Annotations", pairs(p.Annotations)}, {"Restart policy", string(policy)}, {"Node selector", pairs(p.Spec.NodeSelector)},
 	}...)
 	if err != nil {
@@ -80,7 +81,7 @@ func describeManifest(w io.Writer, manifest []byte) error {
 		for _, mount := range container.VolumeMounts {
 			mounts = append(mounts, mount.MountPath+" from "+mount.Name)
 		}
-		err := fields(w, [][2]string{
+		err := ui.Fields(w, [][2]string{
 			{"  Command", strings.Join(append(slices.Clone(container.Command), container.Args...), " ")},
 			{"  Ports", strings.Join(ports, "; ")}, {"  Mounts", strings.Join(mounts, ", ")},
 			{"  Limits", quantities(container.Resources.Limits)}, {"  Requests", quantities(container.Resources.Requests)},
@@ -101,7 +102,7 @@ func describeMoves(w io.Writer, moves []api.Migration) error {
 	for _, m := range moves[max(0, len(moves)-10):] {
 		rows = append(rows, []string{m.ID, m.From, m.To, string(m.Phase), m.Reason})
 	}
-	return table(w, []string{"MOVE", "FROM", "TO", "PHASE", "REASON"}, rows)
+	return ui.Table(w, []string{"MOVE", "FROM", "TO", "PHASE", "REASON"}, rows)
 }
 
 // pairs writes a map as k=v, in order.

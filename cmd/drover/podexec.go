@@ -11,6 +11,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // commandEnded is the exit code of a command that was run in a pod; it becomes drover's own.
@@ -64,7 +65,7 @@ container's first process. drover migrate says so and names it.`,
 // takeTerminal passes every key of this terminal on, and its size as it changes, until restore is called.
 func (c *cli) takeTerminal(ctx context.Context, e *api.Exec) (restore func(), err error) {
 	in, ok := c.in.(*os.File)
-	if !ok || !isTerminal(in) {
+	if !ok || !ui.IsTerminal(in) {
 		return nil, &api.Error{Code: api.InvalidArgument, Why: "--tty needs a terminal, and the standard input is none", Cure: "leave out -t"}
 	}
 	fd := int(in.Fd())

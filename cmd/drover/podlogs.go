@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) podLogs() *cobra.Command {
@@ -92,7 +93,7 @@ func (l *lineObjects) flush() error {
 }
 
 func (l *lineObjects) put(line string) error {
-	return writeNext(l.out, l.format, struct {
+	return ui.EncodeNext(l.out, l.format, struct {
 		Line string `json:"line"`
 	}{line})
 }

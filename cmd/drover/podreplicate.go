@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) podReplicate() *cobra.Command {
@@ -79,7 +80,7 @@ func output(s *api.Standby) string {
 	}
 	text := "waits until the standby has sent it as well"
 	if s.OutputWaitsMS > 0 {
-		text += ", " + milliseconds(s.OutputWaitsMS) + " at most lately"
+		text += ", " + ui.Milliseconds(s.OutputWaitsMS) + " at most lately"
 	}
 	return text
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // defaultSocket is where an agent with the default configuration listens.
@@ -69,7 +70,7 @@ stand; 130 interrupted. drover pod exec ends with the code of its command.`,
 	)
 	c.noteRuns(root)
 	c.complete(root)
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(formats(), cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(ui.Formats(), cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	return root
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/apitest"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // rounds are those of a pod that has to be throttled.
@@ -37,7 +38,7 @@ func rounds() []api.Event {
 // Rounds are lines, but not those that are many and short.
 func TestRoundsAreShown(t *testing.T) {
 	var terminal, pipe strings.Builder
-	for _, p := range []*progress{{screen{out: &terminal, width: columns(120)}}, {screen{out: &pipe}}} {
+	for _, p := range []*ui.Progress{{Screen: ui.Screen{Out: &terminal, Width: columns(120)}}, {Screen: ui.Screen{Out: &pipe}}} {
 		for _, e := range rounds() {
 			p.Event(e)
 		}

@@ -3,38 +3,37 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"strings"
 	"testing"
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/creack/pty"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // columns is the width of a terminal that stays as it is.
 func columns(n int) func() int { return func() int { return n } }
 
 // shows are what is shown while something goes on, on a screen.
-func shows() map[string]func(*testing.T, screen) {
-	return map[string]func(*testing.T, screen){
-		"migrate": func(t *testing.T, s screen) {
-			p := &progress{s}
+func shows() map[string]func(*testing.T, ui.Screen) {
+	return map[string]func(*testing.T, ui.Screen){
+		"migrate": func(t *testing.T, s ui.Screen) {
+			p := &ui.Progress{Screen: s}
 			_, err := aMove(t.Context(), "redis", "fra", api.MoveOptions{}, p)
 			require.NoError(t, err)
 			p.Event(api.Event{Step: "restore", State: api.StepStarted, Note: "from\nanother\x1b[2J\rhost, and much more than a narrow terminal can show in a line"})
-			p.clear()
+			p.Clear()
 		},
-		"node-drain": func(t *testing.T, s screen) {
-			_, err := aDrain(t.Context(), "ams", api.DrainOptions{}, &drainProgress{screen: s, steps: map[string]string{}})
+		"node-drain": func(t *testing.T, s ui.Screen) {
+			_, err := aDrain(t.Context(), "ams", api.DrainOptions{}, &drainProgress{Screen: s, steps: map[string]string{}})
 			require.Error(t, err)
 		},
-		"image-pull": func(_ *testing.T, s screen) {
-			l := &layers{screen: s}
+		"image-pull": func(_ *testing.T, s ui.Screen) {
+			l := &layers{Screen: s}
 			for _, p := range []api.LayerProgress{
 				{Layer: "sha256:00112233445566778899", BytesTotal: 4 << 20},
 				{Layer: "sha256:44556677889900112233", BytesDone: 1 << 20},
@@ -45,7 +44,7 @@ func shows() map[string]func(*testing.T, screen) {
 			} {
 				l.progress(p)
 			}
-			l.clear()
+			l.Clear()
 		},
 	}
 }
@@ -53,11 +52,11 @@ func shows() map[string]func(*testing.T, screen) {
 func TestProgressFitsTheTerminal(t *testing.T) {
 	for name, show := range shows() {
 		var plain strings.Builder
-		show(t, screen{out: &plain})
+		show(t, ui.Screen{Out: &plain})
 		for _, width := range []int{200, 80, 40, 20, 2, 1, 0} {
 			t.Run(fmt.Sprint(name, width), func(t *testing.T) {
 				var b strings.Builder
-				show(t, screen{out: &b, width: columns(width)})
+				show(t, ui.Screen{Out: &b, Width: columns(width)})
 				var left []string
 				for line := range strings.Lines(b.String()) {
 					parts := strings.Split(line, "\r\x1b[K")
@@ -80,7 +79,7 @@ func TestPipesGetPlainLines(t *testing.T) {
 	for name, show := range shows() {
 		r, w := io.Pipe()
 		go func() {
-			show(t, screen{out: w})
+			show(t, ui.Screen{Out: w})
 			w.Close()
 		}()
 		got, err := io.ReadAll(r)
@@ -92,50 +91,14 @@ func TestPipesGetPlainLines(t *testing.T) {
 	}
 }
 
-func TestTheWidthMayChange(t *testing.T) {
-	var b strings.Builder
-	width := 80
-	s := screen{out: &b, width: func() int { return width }}
-	s.overwrite("a line of some words")
-	width = 10
-	s.overwrite("a line of some words")
-	s.clear()
-	assert.Equal(t, "a line of some words\r\x1b[Ka line o…\r\x1b[K", b.String())
-}
-
-func TestTheTerminalTellsItsWidth(t *testing.T) {
-	t.Setenv("TERM", "xterm")
-	controller, terminal, err := pty.Open()
-	require.NoError(t, err)
-	defer controller.Close()
-	defer terminal.Close()
-	width := widthOf(terminal)
-	require.NotNil(t, width)
-	for _, columns := range []uint16{40, 20} {
-		require.NoError(t, pty.Setsize(controller, &pty.Winsize{Rows: 24, Cols: columns}))
-		assert.Equal(t, int(columns), width())
-	}
-	require.NoError(t, pty.Setsize(controller, &pty.Winsize{}))
-	assert.Equal(t, usualWidth, width(), "a serial line doesn't tell")
-
-	t.Setenv("TERM", "dumb")
-	assert.Nil(t, widthOf(terminal))
-
-	r, w, err := os.Pipe()
-	require.NoError(t, err)
-	defer r.Close()
-	defer w.Close()
-	assert.Nil(t, widthOf(w))
-}
-
 // Pods choose names that are told, such as those of their message queues.
 func TestNamesOfPodsDontReachTheTerminalRaw(t *testing.T) {
 	const name = "queue\x1b[2J\u009b2J\rname"
 	refusals := []api.Refusal{{Process: name, Reason: name, Cure: name}}
 	var out strings.Builder
-	require.NoError(t, table(&out, []string{"NAME"}, [][]string{{name}}))
-	require.NoError(t, fields(&out, [2]string{"name", name}))
-	require.NoError(t, describePreflight(&out, api.Preflight{Warnings: []string{name}, Refusals: refusals}))
+	require.NoError(t, ui.Table(&out, []string{"NAME"}, [][]string{{name}}))
+	require.NoError(t, ui.Fields(&out, [2]string{"name", name}))
+	require.NoError(t, ui.WritePreflight(&out, api.Preflight{Warnings: []string{name}, Refusals: refusals}))
 	c := &cli{err: &out}
 	c.report(&api.Error{What: name, Why: name, Cure: name, Violations: []api.Violation{{Field: name, Why: name}}, Refusals: refusals})
 	require.Equal(t, 14, strings.Count(out.String(), "queue"), out.String())

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 func (c *cli) statusCommand() *cobra.Command {
@@ -46,8 +47,8 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if s.AppliedIndex == 0 {
 		pods = "not known yet: this node has not heard of the mesh since it started"
 	}
-	err := fields(w, [][2]string{
-		{"Node", fmt.Sprintf("%s at %s, version %s, up %s", s.Node, s.Site, s.Version, age(c.now(), s.Started))},
+	err := ui.Fields(w, [][2]string{
+		{"Node", fmt.Sprintf("%s at %s, version %s, up %s", s.Node, s.Site, s.Version, ui.Age(c.now(), s.Started))},
 		{"Mesh", fmt.Sprintf("%d of %d nodes alive", s.NodesAlive, s.NodesKnown)},
 		{"Consensus", fmt.Sprintf("%s; servers %s; applied %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
 		{"Pods", pods},

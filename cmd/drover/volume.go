@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) volumeCommand() *cobra.Command {
@@ -73,25 +75,25 @@ func (c *cli) volumeTable(w io.Writer, volumes []api.Volume, kept []api.KeptPod)
 		rows = append(rows, []string{v.Name, v.Node, v.Pod})
 	}
 	for _, k := range kept {
-		left = append(left, []string{k.Pod, k.Node, size(k.Bytes), age(c.now(), k.Since)})
+		left = append(left, []string{k.Pod, k.Node, units.Size(k.Bytes), ui.Age(c.now(), k.Since)})
 	}
-	err := table(w, []string{"NAME", "NODE", "POD"}, rows)
+	err := ui.Table(w, []string{"NAME", "NODE", "POD"}, rows)
 	if err != nil || len(left) == 0 {
 		return err
 	}
 	fmt.Fprintln(w)
-	return table(w, []string{"KEPT FOR", "NODE", "SIZE", "AGE"}, left)
+	return ui.Table(w, []string{"KEPT FOR", "NODE", "SIZE", "AGE"}, left)
 }
 
 func (c *cli) describeVolume(w io.Writer, v api.VolumeDetails) error {
 	pairs := [][2]string{{"Name", v.Name}, {"Node", v.Node}, {"Pod", v.Pod}}
 	for _, has := range v.Copies {
-		text := fmt.Sprintf("%s in %s", size(has.Bytes), count(int(has.Files), "file"))
+		text := fmt.Sprintf("%s in %s", units.Size(has.Bytes), ui.Count(int(has.Files), "file"))
 		if has.KeptSince.IsZero() {
 			pairs = append(pairs, [2]string{"Size", text})
 		} else {
 			pairs = append(pairs, [2]string{"Kept at " + has.Node, fmt.Sprintf("%s, since %s", text, c.when(has.KeptSince))})
 		}
 	}
-	return fields(w, append(pairs, [2]string{"No answer", strings.Join(v.Silent, ", ")})...)
+	return ui.Fields(w, append(pairs, [2]string{"No answer", strings.Join(v.Silent, ", ")})...)
 }

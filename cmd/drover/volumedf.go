@@ -8,6 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) volumeDF() *cobra.Command {
@@ -30,13 +32,13 @@ cheaper goes first, then moves, standbys, checkpoints and images that don't fit 
 }
 
 func tellDiskUsage(w io.Writer, u api.DiskUsage) error {
-	err := table(w, []string{"WHAT", "SIZE", "SEE"}, [][]string{
-		{"images", size(u.Images), "drover image ls"},
-		{"pods and volumes", size(u.Pods), "drover pod ls, drover volume ls"},
-		{"kept of pods that have left", size(u.Kept), "drover volume ls"},
-		{"standbys", size(u.Standbys), "drover pod get"},
-		{"checkpoints", size(u.Checkpoints), "drover checkpoint ls"},
-		{"other", size(u.Other), ""},
+	err := ui.Table(w, []string{"WHAT", "SIZE", "SEE"}, [][]string{
+		{"images", units.Size(u.Images), "drover image ls"},
+		{"pods and volumes", units.Size(u.Pods), "drover pod ls, drover volume ls"},
+		{"kept of pods that have left", units.Size(u.Kept), "drover volume ls"},
+		{"standbys", units.Size(u.Standbys), "drover pod get"},
+		{"checkpoints", units.Size(u.Checkpoints), "drover checkpoint ls"},
+		{"other", units.Size(u.Other), ""},
 	})
 	if err != nil {
 		return err
@@ -44,10 +46,10 @@ func tellDiskUsage(w io.Writer, u api.DiskUsage) error {
 	limit := "and has no diskLimit"
 	switch {
 	case u.Limit > 0 && u.Used > u.Limit:
-		limit = "more than its diskLimit of " + size(u.Limit)
+		limit = "more than its diskLimit of " + units.Size(u.Limit)
 	case u.Limit > 0:
-		limit = fmt.Sprintf("%d%% of its diskLimit of %s", 100*u.Used/u.Limit, size(u.Limit))
+		limit = fmt.Sprintf("%d%% of its diskLimit of %s", 100*u.Used/u.Limit, units.Size(u.Limit))
 	}
-	_, err = fmt.Fprintf(w, "\n%s uses %s, %s; %s are free on that disk\n", u.Node, size(u.Used), limit, size(u.Free))
+	_, err = fmt.Fprintf(w, "\n%s uses %s, %s; %s are free on that disk\n", u.Node, units.Size(u.Used), limit, units.Size(u.Free))
 	return err
 }

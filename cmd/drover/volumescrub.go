@@ -9,6 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 // errDamaged is that something was damaged, which has been told.
@@ -25,15 +27,15 @@ What is damaged is mended, of what this node or another one has, or removed if n
 named, with what can be done. The exit code is 1 if anything was damaged. Pods run on meanwhile.`,
 		Example: "  drover volume scrub\n  drover volume scrub --node fra -o json", Args: cobra.NoArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			shown := &screen{out: c.out, width: c.width}
+			shown := &ui.Screen{Out: c.out, Width: c.width}
 			progress := func(p api.ScrubProgress) {
-				shown.overwrite(fmt.Sprintf("  %d of %d, %s  %s", p.Done+1, p.Total, size(p.Bytes), keptAs(p.Kind, p.Name)))
+				shown.Overwrite(fmt.Sprintf("  %d of %d, %s  %s", p.Done+1, p.Total, units.Size(p.Bytes), keptAs(p.Kind, p.Name)))
 			}
 			if c.structured() {
 				progress = func(api.ScrubProgress) {}
 			}
 			report, err := client.Scrub(ctx, node, progress)
-			shown.clear()
+			shown.Clear()
 			if err != nil && errors.Is(ctx.Err(), context.Canceled) {
 				return errInterrupted
 			}
@@ -74,6 +76,6 @@ func tellScrub(w io.Writer, r api.ScrubReport) error {
 		damaged = fmt.Sprintf("%d damaged", n)
 	}
 	_, err := fmt.Fprintf(w, "scrubbed %s, %s, %s, %s: %s\n",
-		count(r.Layers, "layer"), count(r.KeptPods, "kept pod"), count(r.Checkpoints, "checkpoint"), size(r.Bytes), damaged)
+		ui.Count(r.Layers, "layer"), ui.Count(r.KeptPods, "kept pod"), ui.Count(r.Checkpoints, "checkpoint"), units.Size(r.Bytes), damaged)
 	return err
 }

@@ -4,37 +4,18 @@ import (
 	"fmt"
 	"io"
 	"sync/atomic"
-	"time"
-)
 
-// showEvery is how often a wait shows that it goes on.
-const showEvery = 500 * time.Millisecond
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
+)
 
 // waiting makes a call that tells nothing until it ends and shows meanwhile, on a terminal, what it is at and for how long.
 func (c *cli) waiting(at func() string, call func() error) error {
 	if c.width == nil || c.structured() {
 		return call()
 	}
-	s := &screen{out: c.out, width: c.width}
-	stop, stopped := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(stopped)
-		defer s.clear()
-		tick := time.NewTicker(showEvery)
-		defer tick.Stop()
-		for begun := time.Now(); ; {
-			select {
-			case <-stop:
-				return
-			case now := <-tick.C:
-				s.overwrite(fmt.Sprintf("  %s  %.0f s", at(), now.Sub(begun).Seconds()))
-			}
-		}
-	}()
-	err := call()
-	close(stop)
-	<-stopped
-	return err
+	s := &ui.Screen{Out: c.out, Width: c.width}
+	return s.Wait(at, call)
 }
 
 // upload is something that is sent, and knows how far that is.
@@ -60,9 +41,9 @@ func (u *upload) String() string {
 	sent := u.sent.Load()
 	switch {
 	case u.whole.Load():
-		return size(sent) + " sent, unpacking"
+		return units.Size(sent) + " sent, unpacking"
 	case u.total > 0:
-		return fmt.Sprintf("%s of %s (%d %%)", size(sent), size(u.total), min(100*sent/u.total, 100))
+		return fmt.Sprintf("%s of %s (%d %%)", units.Size(sent), units.Size(u.total), min(100*sent/u.total, 100))
 	}
-	return size(sent)
+	return units.Size(sent)
 }

@@ -21,6 +21,7 @@ type importRule struct {
 
 // importRules is the table of docs/ARCHITECTURE.md. The first rule that fits a directory holds.
 var importRules = []importRule{
+	{dir: "internal/units"},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
 	{dir: "state/quorum", module: []string{"state$"}, thirdParty: []string{"github.com/hashicorp/", "github.com/anishathalye/porcupine"}},
@@ -34,7 +35,8 @@ var importRules = []importRule{
 	{dir: "agent/migrate", module: []string{"durable", "state$"}},
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
-	{dir: "cmd/*", module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/internal", module: []string{"agent/api"}, thirdParty: anything},
+	{dir: "cmd/*", module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
 	{dir: "test", module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }
@@ -59,6 +61,8 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile"): // what a test runs on, whatever it tests
 		return true
+	case local == "internal/units":
+		return true
 	case isLocal:
 		return local == own || !r.only && strings.HasPrefix(local, own+"/") || slices.ContainsFunc(r.module, func(m string) bool {
 			exact, only := strings.CutSuffix(m, "$")
@@ -70,6 +74,12 @@ func (r importRule) allows(own, path string, test bool) bool {
 		return true
 	}
 	return slices.ContainsFunc(r.thirdParty, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
+}
+
+// commandImportsTests reports whether a command other than lab and bench imports a package of test/.
+func commandImportsTests(file, imported string) bool {
+	return strings.HasPrefix(file, "cmd/") && strings.HasPrefix(imported, module+"/test/") &&
+		!strings.HasPrefix(file, "cmd/drover/lab") && !strings.HasPrefix(file, "cmd/drover/bench")
 }
 
 func checkImports(tr tree) []string {
@@ -86,7 +96,7 @@ func checkImports(tr tree) []string {
 		rule := importRules[i]
 		for _, spec := range src.Imports {
 			path, err := strconv.Unquote(spec.Path.Value)
-			if err != nil || !rule.allows(rule.fit(src.dir), path, src.test) {
+			if err != nil || !rule.allows(rule.fit(src.dir), path, src.test) || commandImportsTests(src.path, path) {
 				problems = append(problems, fmt.Sprintf("%s: %s may not import %s", src.path, src.dir, path))
 			}
 		}
@@ -148,6 +158,7 @@ var importBreaches = func() []breach {
 		all = append(all, breach{v.dir + " may not import " + v.path, map[string]string{v.dir + "/x.go": "package x\n\nimport _ \"" + v.path + "\"\n"}})
 	}
 	return append(all,
+		breach{"may not import", map[string]string{"cmd/drover/migrate.go": "package main\n\nimport _ \"" + module + "/test/wan\"\n"}},
 		breach{"no rule", map[string]string{"pkg/x.go": "package pkg\n"}},
 		breach{"may not import", map[string]string{"test/sim/x.go": "package sim\n\nimport _ \"" + module + "/cmd/drover\"\n"}},
 		breach{"may not import", map[string]string{"state/x.go": "package state\n\nimport _ \"github.com/stretchr/testify/require\"\n"}},

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/demo"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -33,7 +35,7 @@ the lab. Needs root.`,
 			if o.Conditions, err = wan.ParseConditions(network); err != nil {
 				return err
 			}
-			if o.Fill, err = parseSize(fill); err != nil {
+			if o.Fill, err = units.ParseSize(fill); err != nil {
 				return fmt.Errorf("--fill %q: %w", fill, err)
 			}
 			o.Name = flags.name
@@ -42,13 +44,13 @@ the lab. Needs root.`,
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
 			defer stop()
-			screen, width := cmd.OutOrStdout(), widthOf(os.Stdout)
-			if structured(outputOf(cmd)) {
+			screen, width := cmd.OutOrStdout(), ui.TerminalWidth(os.Stdout)
+			if ui.Structured(outputOf(cmd)) {
 				screen, width = cmd.ErrOrStderr(), nil // the result stands alone on stdout
 			}
 			r, err := demo.Run(ctx, o, newDemoScreen(screen, width))
-			if structured(outputOf(cmd)) {
-				if wrong := writeAs(cmd.OutOrStdout(), outputOf(cmd), r); wrong != nil {
+			if ui.Structured(outputOf(cmd)) {
+				if wrong := ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r); wrong != nil {
 					return wrong
 				}
 				return err
@@ -68,16 +70,16 @@ the lab. Needs root.`,
 }
 
 // demoScreen shows a demonstration as it happens.
-type demoScreen struct{ progress }
+type demoScreen struct{ ui.Progress }
 
 func newDemoScreen(out io.Writer, width func() int) *demoScreen {
-	return &demoScreen{progress{screen{out: out, width: width}}}
+	return &demoScreen{ui.Progress{Screen: ui.Screen{Out: out, Width: width}}}
 }
 
-func (s *demoScreen) Say(line string) { s.line("%s", line) }
+func (s *demoScreen) Say(line string) { s.Line("%s", line) }
 
 func (s *demoScreen) Moved(m demo.Move) {
-	s.line("%s The client waited %s at most.", summary(m.Report), milliseconds(m.ClientGapMS))
+	s.Line("%s The client waited %s at most.", ui.Summary(m.Report), ui.Milliseconds(m.ClientGapMS))
 }
 
 // showDemo is the table at the end.
@@ -89,8 +91,8 @@ func showDemo(out io.Writer, r demo.Result) {
 	t := tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(t, "MOVE\tDOWNTIME\tCLIENT WAITED\tTOTAL\tSENT\tSENT FROZEN\t")
 	for _, m := range r.Moves {
-		fmt.Fprintf(t, "%s -> %s\t%s\t%s\t%s\t%s\t%s\t\n", m.From, m.To, milliseconds(m.DowntimeMS), milliseconds(m.ClientGapMS),
-			duration(m.TotalMS), size(m.BytesSent), size(m.FrozenBytes))
+		fmt.Fprintf(t, "%s -> %s\t%s\t%s\t%s\t%s\t%s\t\n", m.From, m.To, ui.Milliseconds(m.DowntimeMS), ui.Milliseconds(m.ClientGapMS),
+			ui.Duration(m.TotalMS), units.Size(m.BytesSent), units.Size(m.FrozenBytes))
 	}
 	_ = t.Flush()
 	c := r.Client

@@ -1,0 +1,25 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/api"
+)
+
+// WriteError writes "drover: what: why". The invalid fields, the refusals and the fix follow, indented.
+func WriteError(w io.Writer, e api.Error) {
+	line := "drover: "
+	if e.What != "" {
+		line += e.What + ": "
+	}
+	fmt.Fprintln(w, Printable(line+e.Why, '\n'))
+	for _, v := range e.Violations {
+		fmt.Fprintln(w, "  "+Printable(strings.TrimPrefix(v.Field+": "+v.Why, ": "), '\n')) // of the whole when there is no field
+	}
+	WriteRefusals(w, e.Refusals)
+	if e.Cure != "" {
+		fmt.Fprintln(w, "  "+strings.ReplaceAll(Printable(e.Cure, '\n'), "\n", "\n  "))
+	}
+}

@@ -1,0 +1,61 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/units"
+)
+
+// WritePreflight writes the result of a dry run.
+func WritePreflight(w io.Writer, p api.Preflight) error {
+	fmt.Fprintf(w, "%s: %s -> %s, dry run\n", p.Pod, p.From, p.To)
+	image := "is there"
+	if n := len(p.MissingLayers); n > 0 {
+		image = fmt.Sprintf("%s to send, %s", Count(n, "layer"), units.Size(p.MissingBytes))
+	}
+	for _, line := range [][2]string{
+		{"processes", fmt.Sprintf("%d with %s, looked at in %s", p.Processes, Count(p.Descriptors, "open file"), Milliseconds(p.MS))},
+		{"memory", units.Size(p.MemoryBytes) + " at most"},
+		{"files", fmt.Sprintf("%s of its own, %s", Count(int(p.Files), "file"), units.Size(p.FilesBytes))},
+		{"image", image},
+	} {
+		fmt.Fprintf(w, "  %-9s  %s\n", line[0], line[1])
+	}
+	if p.Forecast != nil {
+		tellForecast(w, *p.Forecast)
+	}
+	for _, warning := range p.Warnings {
+		fmt.Fprintf(w, "  %-9s  %s\n", "warning", Printable(warning, '\n'))
+	}
+	if len(p.Refusals) == 0 {
+		_, err := fmt.Fprintf(w, "%s can move to %s. Nothing was changed.\n", p.Pod, p.To)
+		return err
+	}
+	fmt.Fprintf(w, "%s can't move to %s:\n", p.Pod, p.To)
+	WriteRefusals(w, p.Refusals)
+	_, err := fmt.Fprintln(w, "Nothing was changed.")
+	return err
+}
+
+// tellForecast writes what the move would take.
+func tellForecast(w io.Writer, f api.Forecast) {
+	rounds := ""
+	if f.Rounds > 0 {
+		rounds = " and " + Count(f.Rounds, "round")
+	}
+	fmt.Fprintf(w, "  %-9s  %s in some %s%s; downtime some %s\n", f.Mode, units.Size(f.Bytes), Duration(f.TotalMS), rounds, Duration(f.DowntimeMS))
+	fmt.Fprintf(w, "  %-9s  the pod writes %s/s, the link carries %s/s: %s\n", "", units.Size(int64(f.DirtyRate)), units.Size(int64(f.LinkRate)), f.Why)
+}
+
+// WriteRefusals writes each reason on a line, and below it what can be done.
+func WriteRefusals(w io.Writer, refusals []api.Refusal) {
+	for _, r := range refusals {
+		fmt.Fprintf(w, "  %s: %s\n", Printable(r.Who(), ' '), Printable(r.Reason, '\n'))
+		if r.Cure != "" {
+			fmt.Fprintf(w, "    %s\n", strings.ReplaceAll(Printable(r.Cure, '\n'), "\n", "\n    "))
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"text/tabwriter"
+)
+
+// Table writes rows below headings, in columns; empty cells as "-".
+func Table(w io.Writer, headings []string, rows [][]string) error {
+	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
+	for _, row := range append([][]string{headings}, rows...) {
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			if cell == "" {
+				cell = "-"
+			}
+			cells[i] = Printable(cell, ' ')
+		}
+		fmt.Fprintln(t, strings.Join(cells, "\t"))
+	}
+	return t.Flush()
+}
+
+// Fields writes one thing as names and values, leaving out those without a value.
+func Fields(w io.Writer, pairs ...[2]string) error {
+	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	for _, p := range pairs {
+		if p[1] != "" {
+			fmt.Fprintf(t, "%s:\t%s\n", p[0], Printable(p[1], '\n'))
+		}
+	}
+	return t.Flush()
+}
+
+// IndentedTable writes a table below a title.
+func IndentedTable(w io.Writer, headings []string, rows [][]string) error {
+	var b strings.Builder
+	if err := Table(&b, headings, rows); err != nil {
+		return err
+	}
+	for line := range strings.Lines(b.String()) {
+		if _, err := io.WriteString(w, "  "+strings.TrimRight(line, " \n")+"\n"); err != nil {
+			return err
+		}
+	}
+	return nil
+}
