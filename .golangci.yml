@@ -153,6 +153,7 @@ linters:
             - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/criu
             - github.com/drover-mesh/drover/agent/internal/cgroup$
+            - github.com/drover-mesh/drover/agent/internal/detached$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure
@@ -244,6 +245,7 @@ linters:
             - github.com/drover-mesh/drover/internal/units$
             - github.com/drover-mesh/drover/agent/pod
             - github.com/drover-mesh/drover/agent/internal/cgroup$
+            - github.com/drover-mesh/drover/agent/internal/detached$
             - github.com/drover-mesh/drover/durable$
             - github.com/drover-mesh/drover/state$
             - github.com/drover-mesh/drover/test/isolation$ # tests alone: test/structure

@@ -11,6 +11,8 @@ import (
 
 	"github.com/checkpoint-restore/go-criu/v8/rpc"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 const (
@@ -96,7 +98,7 @@ func StartDump(ctx context.Context, o DumpOptions) (*Dump, error) {
 }
 
 func (d *Dump) begin(ctx context.Context, opts *rpc.CriuOpts) error {
-	start, _ := startTime(d.criu.cmd.Process.Pid)
+	start, _, _ := detached.StartTime(d.criu.cmd.Process.Pid)
 	m, err := json.Marshal(marker{Pid: d.criu.cmd.Process.Pid, Start: start, Cgroup: d.options.Freezer.Path()})
 	if err != nil {
 		return err
@@ -229,7 +231,7 @@ func AwaitDump(ctx context.Context, work string) error {
 	if err != nil {
 		return fmt.Errorf("looking for a dump in %s: %w", work, err)
 	}
-	if err := gone(ctx, m.Pid, m.Start); err != nil || m.Cgroup == "" {
+	if err := detached.WaitStarted(ctx, m.Pid, m.Start); err != nil || m.Cgroup == "" {
 		return err
 	}
 	return mend(m.Cgroup)

@@ -10,6 +10,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // killDump kills the CRIU of a dump, as when memory is short.
@@ -19,13 +21,13 @@ func killDump(t *testing.T, o DumpOptions) error {
 	require.NoError(t, err)
 	var m marker
 	require.NoError(t, json.Unmarshal(data, &m))
-	start, ok := startTime(m.Pid)
+	start, ok, _ := detached.StartTime(m.Pid)
 	require.True(t, ok)
 	require.Equal(t, m.Start, start)
 	if err := unix.Kill(m.Pid, unix.SIGKILL); err != nil {
 		return err
 	}
-	return gone(limited(t), m.Pid, m.Start)
+	return detached.WaitStarted(limited(t), m.Pid, m.Start)
 }
 
 // A CRIU that is killed lets its tasks go, and has thawed their cgroup. The pod must stand still all the same when Run

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // mend takes back what a CRIU that was killed while it dumped has left in the processes of a cgroup, which stand still:
@@ -56,7 +57,7 @@ func mendProcess(pid int) error {
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		if _, alive := startTime(pid); !alive {
+		if _, alive, _ := detached.StartTime(pid); !alive {
 			return nil
 		}
 		return err
@@ -83,7 +84,7 @@ func mendProcess(pid int) error {
 func unlendMapped(pid int) error {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
-		if _, alive := startTime(pid); !alive {
+		if _, alive, _ := detached.StartTime(pid); !alive {
 			return nil
 		}
 		return err

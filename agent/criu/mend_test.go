@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 func TestLentNamesAreTakenBackWhateverTheirDirectoryIsCalled(t *testing.T) {
@@ -36,6 +38,6 @@ func TestProcessIsGoneWhoseIDAThreadHasNow(t *testing.T) {
 	for _, thread := range threads {
 		id, err := strconv.Atoi(thread.Name())
 		require.NoError(t, err)
-		require.NoError(t, gone(t.Context(), id, 1))
+		require.NoError(t, detached.WaitStarted(t.Context(), id, 1))
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // MinVersion is the oldest CRIU that is relied on.
@@ -115,7 +117,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 
 func probe(ctx context.Context, program string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
-	cmd.Env = environment()
+	cmd.Env = detached.Environ()
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {

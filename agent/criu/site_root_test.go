@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
@@ -232,7 +233,7 @@ func (s *site) prepare(t testing.TB, from *site, images string) RestoreOptions {
 	}
 	require.NoError(t, UnpackTmpfs(images, s.tmpfs(), sharedDir))
 	return RestoreOptions{
-		Images: work + "/images", Work: work + "/work", Gate: s.disk() + "/gate.sh", Command: append(apart(t), s.command()...), Env: environment(), MonitorPid: s.dir + "/conmon.pid",
+		Images: work + "/images", Work: work + "/work", Gate: s.disk() + "/gate.sh", Command: append(apart(t), s.command()...), Env: detached.Environ(), MonitorPid: s.dir + "/conmon.pid",
 		CRIUConfig: s.dir + "/criu.conf", Cgroup: string(s.freezer()), RuntimeLog: s.dir + "/runc.log",
 		Lazy: s.lazy, Shared: sharedDir,
 	}

@@ -7,10 +7,11 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"strings"
 
 	"github.com/checkpoint-restore/go-criu/v8/rpc"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // swrk is a CRIU process that serves one request: criu/cr-service.c, cr_service_work.
@@ -44,7 +45,7 @@ func startSwrk(program string, apart []string, files ...*os.File) (*swrk, error)
 	args := append(append([]string{}, apart...), named(program), "swrk", "3")
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = "/"
-	cmd.Env = environment()
+	cmd.Env = detached.Environ()
 	cmd.ExtraFiles = append([]*os.File{theirs}, files...)
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
@@ -104,17 +105,4 @@ func (s *swrk) close() error {
 		return fmt.Errorf("CRIU: %w", err)
 	}
 	return nil
-}
-
-// environment is the agent's without what is meant for the agent alone.
-func environment() []string {
-	var env []string
-	for _, v := range os.Environ() {
-		switch name, _, _ := strings.Cut(v, "="); name {
-		case "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES":
-		default:
-			env = append(env, v)
-		}
-	}
-	return env
 }

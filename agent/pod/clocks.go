@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // startField is what runc's state says of when a container's first process began: libcontainer, BaseState.
@@ -58,7 +60,7 @@ func startSeen(enter []string, pid int) (uint64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", enter[0], err)
 	}
-	start, ok := parseStart(string(stat))
+	start, ok := detached.ParseStartTime(string(stat))
 	if !ok {
 		return 0, ErrNotRunning
 	}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // A command in a pod that has moved lives by the pod's clocks. Here runc makes the container in a time namespace, and its
@@ -30,7 +32,7 @@ esac
 	require.NoError(t, r.monitor(limited(t), s, main))
 	state, err := r.state(r.container(uid, main))
 	require.NoError(t, err)
-	seen, ok, err := startTime(state.Pid)
+	seen, ok, err := detached.StartTime(state.Pid)
 	require.NoError(t, err)
 	require.True(t, ok)
 	require.InDelta(t, seen+500_000, state.Start, 1, "the namespace is 5000 s ahead")

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Freezer is the cgroup of a container.
@@ -107,7 +108,7 @@ func (s Spec) ask(ctx context.Context, live []ContainerStatus, grace time.Durati
 		}
 	}
 	for _, c := range live {
-		if err := gone(limit, c.Pid); ctx.Err() != nil {
+		if err := detached.Wait(limit, c.Pid); ctx.Err() != nil {
 			return err
 		}
 	}
@@ -236,11 +237,11 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	}
 	if ours(conmon, id) { // it ends by itself once the container has, and writes the exit code
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := gone(limit, conmon)
+		err := detached.Wait(limit, conmon)
 		cancel()
 		if err != nil && ctx.Err() == nil && ours(conmon, id) {
 			_ = unix.Kill(conmon, unix.SIGKILL)
-			err = gone(ctx, conmon)
+			err = detached.Wait(ctx, conmon)
 		}
 		if err != nil {
 			return fmt.Errorf("waiting for its monitor to end: %w", err)
@@ -286,31 +287,6 @@ func ours(pid int, id string) bool {
 	}
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && strings.Contains(string(line), "\x00--cid\x00"+id+"\x00")
-}
-
-// gone waits for the end of a process that need not be a child of ours.
-func gone(ctx context.Context, pid int) error {
-	fd, err := unix.PidfdOpen(pid, 0)
-	if err != nil {
-		if errors.Is(err, unix.ESRCH) {
-			return nil
-		}
-		return fmt.Errorf("watching process %d: %w", pid, err)
-	}
-	defer unix.Close(fd)
-	const look = 20 // milliseconds between two looks at the context
-	for {
-		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, look)
-		if n > 0 {
-			return nil
-		}
-		if err != nil && !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("watching process %d: %w", pid, err)
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-	}
 }
 
 // unmount takes away whatever is mounted there, and does nothing where nothing is.

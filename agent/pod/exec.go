@@ -14,6 +14,8 @@ import (
 
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Exec is a command to be run in a container, beside what runs there: as its user, with its environment and its limits.
@@ -72,7 +74,7 @@ func (r *Runtime) exec(ctx context.Context, uid, container string, e Exec) (int,
 	}
 	args = append(append(args, containerID(uid, container)), e.Command...)
 	x.cmd = exec.Command(args[0], args[1:]...)
-	x.cmd.Env = environment()
+	x.cmd.Env = detached.Environ()
 	if e.TTY {
 		return x.onTerminal(ctx, e)
 	}
@@ -173,7 +175,7 @@ func (x *execution) end() {
 	_ = unix.Kill(pid, unix.SIGHUP)
 	limit, cancel := context.WithTimeout(context.Background(), endAfter)
 	defer cancel()
-	if gone(limit, pid) != nil {
+	if detached.Wait(limit, pid) != nil {
 		_ = unix.Kill(pid, unix.SIGKILL)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // maxLog is the size in bytes from which conmon begins a container's log anew.
@@ -41,7 +43,7 @@ func (r *Runtime) monitor(ctx context.Context, s Spec, container string) error {
 	p := r.container(s.UID, container)
 	args := r.command(s, container)
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = environment()
+	cmd.Env = detached.Environ()
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("conmon: %w: %s", err, lastLine(string(out)))
@@ -97,30 +99,6 @@ func readPid(path string) (int, error) {
 
 // alive tells whether a process runs, or may; one that has ended and was not reaped yet doesn't.
 func alive(pid int) bool {
-	_, ok, err := startTime(pid)
+	_, ok, err := detached.StartTime(pid)
 	return ok || err != nil
-}
-
-// startTime is when a live process began, in clock ticks since boot: proc_pid_stat(5), field 22. With it a process id that
-// was given to another process in between is told apart. An error, as for lack of descriptors, says nothing of the process.
-func startTime(pid int) (ticks uint64, ok bool, err error) {
-	if pid <= 0 {
-		return 0, false, nil
-	}
-	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-		return 0, false, nil
-	}
-	ticks, ok = parseStart(string(data))
-	return ticks, ok, err
-}
-
-// parseStart reads it from /proc/PID/stat.
-func parseStart(stat string) (ticks uint64, ok bool) {
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // from the third on
-	if len(fields) < 20 || fields[0] == "Z" || fields[0] == "X" {
-		return 0, false
-	}
-	_, err := fmt.Sscan(fields[19], &ticks)
-	return ticks, err == nil
 }

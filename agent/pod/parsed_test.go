@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -47,7 +48,7 @@ func BenchmarkStatus(b *testing.B) {
 		require.NoError(b, os.MkdirAll(dir, 0o700))
 	}
 	require.NoError(b, r.writeSpec(s))
-	start, _, err := startTime(os.Getpid())
+	start, _, err := detached.StartTime(os.Getpid())
 	require.NoError(b, err)
 	require.NoError(b, writeJSON(p.runcState(), map[string]any{
 		"init_process_pid": os.Getpid(), "init_process_start": start,

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Restore is what a restore of a pod needs to know.
@@ -49,7 +51,7 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 			continue
 		}
 		out.Containers = append(out.Containers, ContainerRestore{
-			Name: past.Name, Command: r.command(s, past.Name), Env: environment(), MonitorPid: p.conmonPid(),
+			Name: past.Name, Command: r.command(s, past.Name), Env: detached.Environ(), MonitorPid: p.conmonPid(),
 			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, past.Name), RuntimeLog: p.runcLog(),
 			Root: s.container(past.Name).Root, Bound: p.criuRoot(), ReadOnly: readOnlyPaths(),
 			Mounts: r.cgroupSources(s.UID, past.Name),

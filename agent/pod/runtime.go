@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -335,27 +336,13 @@ func awaitProgram(ctx context.Context, pid int) {
 // run calls runc, which must come to an end soon.
 func (r *Runtime) run(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, r.runc, slices.Concat([]string{"--root", r.runcRoot()}, r.cgroups.runtimeOptions(), args)...)
-	cmd.Env = environment()
+	cmd.Env = detached.Environ()
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("runc %s: %w: %s", args[0], err, lastLine(string(out)))
 	}
 	return nil
-}
-
-// environment is the agent's without what is meant for the agent alone: whoever holds NOTIFY_SOCKET speaks to systemd in
-// the agent's name, and `runc` waits for the container to do so.
-func environment() []string {
-	var env []string
-	for _, v := range os.Environ() {
-		switch name, _, _ := strings.Cut(v, "="); name {
-		case "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES":
-		default:
-			env = append(env, v)
-		}
-	}
-	return env
 }
 
 func lastLine(text string) string {

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Phase is what a container, or a pod as a whole, does at the moment.
@@ -113,7 +115,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	}
 	state, err := r.state(p)
 	if err == nil {
-		start, ok, err := startTime(state.Pid)
+		start, ok, err := detached.StartTime(state.Pid)
 		if err != nil {
 			return status, err
 		}

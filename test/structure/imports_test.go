@@ -33,7 +33,7 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", module: []string{"durable", "state$"}},
-	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "durable", "state$"}, thirdParty: anything},
+	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/detached$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", module: []string{"agent/api"}, thirdParty: anything},
 	{dir: "cmd/*", module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},

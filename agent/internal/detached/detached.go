@@ -1,0 +1,91 @@
+// Package detached watches processes that outlive the agent and so need not be its children, such as conmon and CRIU.
+// It also prepares their environment.
+package detached
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+)
+
+// Environ returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can report
+// to systemd in the agent's name, and runc waits for the container to do so.
+func Environ() []string {
+	private := []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"}
+	return slices.DeleteFunc(os.Environ(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains(private, name)
+	})
+}
+
+// StartTime returns when a live process started, in clock ticks since boot. This tells it apart from a later process
+// with the same PID. An error, such as running out of descriptors, does not mean that the process is dead.
+func StartTime(pid int) (ticks uint64, alive bool, err error) {
+	if pid <= 0 {
+		return 0, false, nil
+	}
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return 0, false, nil
+	}
+	ticks, alive = ParseStartTime(string(stat))
+	return ticks, alive, err
+}
+
+// ParseStartTime reads field 22 of proc_pid_stat(5). A zombie is not alive. This runs while a pod is frozen, so it
+// converts no other field.
+func ParseStartTime(stat string) (ticks uint64, alive bool) {
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // starts at field 3
+	if len(fields) < 20 || fields[0] == "Z" || fields[0] == "X" {
+		return 0, false
+	}
+	ticks, err := strconv.ParseUint(fields[19], 10, 64)
+	return ticks, err == nil
+}
+
+// Wait waits until a process has exited.
+func Wait(ctx context.Context, pid int) error {
+	return wait(ctx, pid, func() bool { return true })
+}
+
+// WaitStarted is like Wait, but returns at once unless the process has the given StartTime.
+func WaitStarted(ctx context.Context, pid int, start uint64) error {
+	return wait(ctx, pid, func() bool {
+		now, alive, _ := StartTime(pid)
+		return alive && now == start
+	})
+}
+
+func wait(ctx context.Context, pid int, same func() bool) error {
+	fd, err := unix.PidfdOpen(pid, 0)
+	if err == nil {
+		defer unix.Close(fd)
+	}
+	// Check after the open, so that both refer to one process. Check before looking at the error, because the open
+	// also fails for a PID that a thread has since been given.
+	if !same() || errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("watching process %d: %w", pid, err)
+	}
+	const pollMillis = 20 // how often ctx is checked
+	for {
+		n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, pollMillis)
+		if n > 0 {
+			return nil
+		}
+		if err != nil && !errors.Is(err, unix.EINTR) {
+			return fmt.Errorf("watching process %d: %w", pid, err)
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+	}
+}
