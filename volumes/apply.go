@@ -91,8 +91,8 @@ func checkNotMounted(upper string) error {
 		return err
 	}
 	for _, m := range mounts {
-		if m.fsType == "overlay" && m.isUpper(upper) {
-			return fmt.Errorf("it is mounted at %s: unmount it first: %w", m.point, ErrInUse)
+		if writesTo(m, upper) {
+			return fmt.Errorf("it is mounted at %s: unmount it first: %w", m.Mountpoint, ErrInUse)
 		}
 	}
 	return nil

@@ -2,57 +2,34 @@ package volumes
 
 import (
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
+
+	"github.com/moby/sys/mountinfo"
 )
 
-// A mountPoint is one line of /proc/self/mountinfo (Documentation/filesystems/proc.rst, 3.5).
-type mountPoint struct {
-	point   string
-	fsType  string
-	options string // of the file system, as mangled by the kernel
-}
-
-// option returns the value of an option of the file system, or "".
-func (m mountPoint) option(name string) string {
-	for option := range strings.SplitSeq(m.options, ",") {
-		if value, ok := strings.CutPrefix(option, name+"="); ok {
-			return unescapeMount(value)
+// writesTo reports whether a mount is an overlay with the given upper directory.
+func writesTo(m *mountinfo.Info, upper string) bool {
+	for option := range strings.SplitSeq(m.VFSOptions, ",") {
+		if value, ok := strings.CutPrefix(option, "upperdir="); ok && m.FSType == "overlay" {
+			// Some kernels show the path as it was passed to mount(2), with the overlay's own escapes.
+			shown := unescapeMount(value)
+			return shown == upper || shown == escapeOption(upper)
 		}
 	}
-	return ""
+	return false
 }
 
-// isUpper says if an overlay writes to upper. Some kernels show the path as it was given, escapes and all.
-func (m mountPoint) isUpper(upper string) bool {
-	shown := m.option("upperdir")
-	return shown == upper || shown == escapeOption(upper)
-}
-
-// mountsBelow returns what is mounted at dir or anywhere below it ("": all there is), in this mount namespace.
-func mountsBelow(dir string) ([]mountPoint, error) {
-	content, err := os.ReadFile("/proc/self/mountinfo")
+// mountsBelow lists the mounts at or below dir in the caller's mount namespace. An empty dir lists all of them.
+func mountsBelow(dir string) ([]*mountinfo.Info, error) {
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	if err != nil {
 		return nil, fmt.Errorf("listing mounts: %w", err)
 	}
-	var found []mountPoint
-	for line := range strings.Lines(string(content)) {
-		before, after, ok := strings.Cut(strings.TrimSuffix(line, "\n"), " - ")
-		left, right := strings.Fields(before), strings.Fields(after)
-		if !ok || len(left) < 6 || len(right) < 2 {
-			return nil, fmt.Errorf("listing mounts: line %q is not understood", line)
-		}
-		point := unescapeMount(left[4])
-		if point != dir && !strings.HasPrefix(point, dir+"/") {
-			continue
-		}
-		found = append(found, mountPoint{point: point, fsType: right[0], options: right[len(right)-1]})
-	}
-	return found, nil
+	return mounts, nil
 }
 
-// unescapeMount undoes the kernel's mangling of blanks and backslashes (fs/seq_file.c, mangle_path).
+// unescapeMount decodes the kernel's octal escapes (mangle_path in fs/seq_file.c). Package mountinfo leaves them in options.
 func unescapeMount(s string) string {
 	if !strings.Contains(s, `\`) {
 		return s

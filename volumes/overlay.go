@@ -144,11 +144,11 @@ func (s *Store) mount(root Root, lowers []state.Digest) error {
 			return err
 		}
 		for _, m := range mounts {
-			if m.point == root.Path {
-				if m.fsType == "overlay" && m.isUpper(root.Upper) {
+			if m.Mountpoint == root.Path {
+				if writesTo(m, root.Upper) {
 					return nil
 				}
-				return fmt.Errorf("something else (%s) is mounted at %s: unmount it: %w", m.fsType, root.Path, ErrInUse)
+				return fmt.Errorf("something else (%s) is mounted at %s: unmount it: %w", m.FSType, root.Path, ErrInUse)
 			}
 		}
 		// From now on the pod changes it, and no snapshot can continue from what was applied.
@@ -238,8 +238,8 @@ func (s *Store) Unmount(uid string) error {
 			return fmt.Errorf("unmounting the root file system of pod %s: %w", uid, err)
 		}
 		for _, m := range mounts {
-			if m.point != root.Path {
-				return fmt.Errorf("unmounting the root file system of pod %s: %s is mounted inside: %w", uid, m.point, ErrInUse)
+			if m.Mountpoint != root.Path {
+				return fmt.Errorf("unmounting the root file system of pod %s: %s is mounted inside: %w", uid, m.Mountpoint, ErrInUse)
 			}
 		}
 		for range mounts { // more than one if someone mounted over it
@@ -275,7 +275,7 @@ func (s *Store) RemoveRoot(uid string) error {
 			return err
 		}
 		if len(mounts) > 0 {
-			return fmt.Errorf("%s is mounted: unmount it first: %w", mounts[0].point, ErrInUse)
+			return fmt.Errorf("%s is mounted: unmount it first: %w", mounts[0].Mountpoint, ErrInUse)
 		}
 		if err := s.keepLowers(uid); err != nil {
 			return err

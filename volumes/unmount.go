@@ -17,12 +17,12 @@ func UnmountBelow(dir string) error {
 	}
 	slices.Reverse(mounts) // what was mounted later may stand on what was mounted before
 	for _, m := range mounts {
-		if m.point == dir {
+		if m.Mountpoint == dir {
 			continue
 		}
-		err := unix.Unmount(m.point, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
+		err := unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) { // gone with what it stood on
-			return fmt.Errorf("unmounting %s: %w", m.point, err)
+			return fmt.Errorf("unmounting %s: %w", m.Mountpoint, err)
 		}
 	}
 	return nil

@@ -36,7 +36,7 @@ func TestUnmountBelowTakesAllButTheDirectoryItself(t *testing.T) {
 		mounts, err := mountsBelow(dir)
 		require.NoError(t, err)
 		require.Len(t, mounts, 1)
-		require.Equal(t, dir, mounts[0].point)
+		require.Equal(t, dir, mounts[0].Mountpoint)
 	}
 	_, err = open.WriteString("still there")
 	require.NoError(t, err)

@@ -2,11 +2,12 @@ package preflight
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -20,50 +21,37 @@ type mount struct {
 }
 
 func readMounts(pid int) (map[uint64]mount, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/mountinfo", pid))
+	f, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
 	if err != nil {
 		return nil, err
 	}
-	mounts := map[uint64]mount{}
-	for line := range strings.Lines(string(text)) {
-		m, err := parseMount(line)
-		if err != nil {
-			return nil, err
+	defer f.Close()
+	return parseMounts(f)
+}
+
+// parseMounts reads a mountinfo file and returns its mounts by ID.
+func parseMounts(r io.Reader) (map[uint64]mount, error) {
+	infos, err := mountinfo.GetMountsFromReader(r, nil)
+	if err != nil {
+		return nil, err
+	}
+	mounts := make(map[uint64]mount, len(infos))
+	for _, i := range infos {
+		m := mount{
+			id: uint64(i.ID), parent: uint64(i.Parent), dev: unix.Mkdev(uint32(i.Major), uint32(i.Minor)),
+			root: i.Root, point: i.Mountpoint, kind: i.FSType,
+		}
+		for tag := range strings.FieldsSeq(i.Optional) {
+			switch name, group, _ := strings.Cut(tag, ":"); name {
+			case "shared":
+				m.shared = group
+			case "master":
+				m.master = group
+			}
 		}
 		mounts[m.id] = m
 	}
 	return mounts, nil
-}
-
-// parseMount reads "36 35 98:0 /root /point rw,noatime master:1 - ext3 /dev/root rw".
-func parseMount(line string) (mount, error) {
-	before, after, ok := strings.Cut(line, " - ")
-	fields, kind := strings.Fields(before), strings.Fields(after)
-	if !ok || len(fields) < 6 || len(kind) < 1 {
-		return mount{}, fmt.Errorf("mountinfo: %q", line)
-	}
-	m := mount{root: unescape(fields[3]), point: unescape(fields[4]), kind: kind[0]}
-	var major, minor uint32
-	if _, err := fmt.Sscanf(fields[2], "%d:%d", &major, &minor); err != nil {
-		return mount{}, fmt.Errorf("mountinfo: %q: %w", line, err)
-	}
-	m.dev = unix.Mkdev(major, minor)
-	m.id, _ = strconv.ParseUint(fields[0], 10, 64)
-	m.parent, _ = strconv.ParseUint(fields[1], 10, 64)
-	for _, tag := range fields[6:] {
-		if group, ok := strings.CutPrefix(tag, "shared:"); ok {
-			m.shared = group
-		}
-		if group, ok := strings.CutPrefix(tag, "master:"); ok {
-			m.master = group
-		}
-	}
-	return m, nil
-}
-
-// unescape undoes the kernel's escapes of space, tab, newline and backslash.
-func unescape(path string) string {
-	return strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace(path)
 }
 
 // remade are the file systems that CRIU mounts anew and, of those in memory, fills again (criu/filesystems.c).

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -15,15 +16,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestParseMount(t *testing.T) {
-	m, err := parseMount(`1065 1027 0:62 /a\040b /mnt/x\134y rw,relatime shared:7 master:3 - fuse.sshfs host:/dir rw,user_id=0`)
+func TestParseMounts(t *testing.T) {
+	mounts, err := parseMounts(strings.NewReader(`1065 1027 0:62 /a\040b /mnt/x\134y rw,relatime shared:7 master:3 - fuse.sshfs host:/dir rw,user_id=0
+21 1 253:0 / / ro - ext4 /dev/root ro
+22 21 0:30 / /no-source rw - tmpfs  rw
+`))
 	require.NoError(t, err)
-	assert.Equal(t, mount{id: 1065, parent: 1027, dev: unix.Mkdev(0, 62), root: "/a b", point: `/mnt/x\y`, kind: "fuse.sshfs", shared: "7", master: "3"}, m)
-	m, err = parseMount("21 1 253:0 / / ro - ext4 /dev/root ro")
-	require.NoError(t, err)
-	assert.Equal(t, mount{id: 21, parent: 1, dev: unix.Mkdev(253, 0), root: "/", point: "/", kind: "ext4"}, m)
-	for _, bad := range []string{"", "x", "1 2 3:4 / / rw", "1 2 3 / / rw - ext4 x", "1 2 3:4 / / - ", " - "} {
-		_, err := parseMount(bad)
+	assert.Equal(t, map[uint64]mount{
+		1065: {id: 1065, parent: 1027, dev: unix.Mkdev(0, 62), root: "/a b", point: `/mnt/x\y`, kind: "fuse.sshfs", shared: "7", master: "3"},
+		21:   {id: 21, parent: 1, dev: unix.Mkdev(253, 0), root: "/", point: "/", kind: "ext4"},
+		22:   {id: 22, parent: 21, dev: unix.Mkdev(0, 30), root: "/", point: "/no-source", kind: "tmpfs"},
+	}, mounts)
+	for _, bad := range []string{"x", "1 2 3:4 / / rw", "1 2 3 / / rw - ext4 x rw", "1 2 3:4 / / - ", " - "} {
+		_, err := parseMounts(strings.NewReader(bad))
 		assert.Error(t, err, bad)
 	}
 }

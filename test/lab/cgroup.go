@@ -1,7 +1,6 @@
 package lab
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -24,45 +24,20 @@ const cgroupRoot = "/sys/fs/cgroup"
 
 // openHierarchies finds the hierarchies of the caller's mount namespace.
 func openHierarchies() (hierarchies, error) {
-	mounts, err := mountTable("/proc/thread-self/mountinfo")
-	if err != nil {
-		return nil, err
-	}
-	var points hierarchies
-	seen := map[string]bool{}
-	for _, m := range mounts {
-		below := m.point == cgroupRoot || strings.HasPrefix(m.point, cgroupRoot+"/")
-		if (m.fstype == "cgroup" || m.fstype == "cgroup2") && below && !seen[m.device] {
-			seen[m.device] = true
-			points = append(points, m.point)
-		}
-	}
-	return points, nil
-}
-
-// mount is a line of mountinfo (proc_pid_mountinfo(5)).
-type mount struct{ device, root, point, fstype, source string }
-
-// octal undoes the kernel's escapes of the characters that separate fields and lines.
-var octal = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
-
-func mountTable(path string) ([]mount, error) {
-	f, err := os.Open(path)
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(cgroupRoot))
 	if err != nil {
 		return nil, fmt.Errorf("reading the mounts: %w", err)
 	}
-	defer f.Close()
-	var mounts []mount
-	lines := bufio.NewScanner(f)
-	for lines.Scan() {
-		left, right, _ := strings.Cut(lines.Text(), " - ")
-		l, r := strings.Fields(left), strings.Fields(right)
-		if len(l) < 5 || len(r) < 2 {
-			return nil, fmt.Errorf("reading the mounts: unexpected line %q", lines.Text())
+	var points hierarchies
+	seen := map[[2]int]bool{}
+	for _, m := range mounts {
+		device := [2]int{m.Major, m.Minor}
+		if (m.FSType == "cgroup" || m.FSType == "cgroup2") && !seen[device] {
+			seen[device] = true
+			points = append(points, m.Mountpoint)
 		}
-		mounts = append(mounts, mount{device: l[2], root: l[3], point: octal.Replace(l[4]), fstype: r[0], source: octal.Replace(r[1])})
 	}
-	return mounts, lines.Err()
+	return points, nil
 }
 
 // make makes the cgroup at path, and those above it, in every hierarchy, fit for processes.

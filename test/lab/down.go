@@ -8,9 +8,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -109,15 +109,12 @@ func awaitEnd(ctx context.Context, pidfd int) error {
 // unmountBelow unmounts what someone mounted in the lab's directory on the host, so that nothing is
 // deleted through a mount.
 func unmountBelow(dir string) error {
-	mounts, err := mountTable("/proc/thread-self/mountinfo")
+	mounts, err := mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	if err != nil {
-		return err
+		return fmt.Errorf("reading the mounts: %w", err)
 	}
 	for i := len(mounts) - 1; i >= 0; i-- {
-		point := mounts[i].point
-		if point != dir && !strings.HasPrefix(point, dir+"/") {
-			continue
-		}
+		point := mounts[i].Mountpoint
 		if err := unix.Unmount(point, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW); err != nil && !errors.Is(err, unix.EINVAL) {
 			return fmt.Errorf("unmounting %s: %w", point, err)
 		}

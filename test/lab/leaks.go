@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/google/nftables"
+	"github.com/moby/sys/mountinfo"
+	"github.com/prometheus/procfs"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -104,17 +106,17 @@ func (s State) Leaks(ctx context.Context) ([]Leak, error) {
 }
 
 func lookMounts(add func(kind, name string)) error {
-	mounts, err := mountTable("/proc/thread-self/mountinfo")
+	mounts, err := mountinfo.GetMounts(nil)
 	if err != nil {
-		return err
+		return fmt.Errorf("reading the mounts: %w", err)
 	}
 	count := map[string]int{} // mounts may lie on one another
 	for _, m := range mounts {
 		kind := "mount"
-		if m.fstype == "nsfs" && strings.HasPrefix(m.root, "net:") {
+		if m.FSType == "nsfs" && strings.HasPrefix(m.Root, "net:") {
 			kind = "netns"
 		}
-		name := fmt.Sprintf("%s (%s)", m.point, m.fstype)
+		name := fmt.Sprintf("%s (%s)", m.Mountpoint, m.FSType)
 		count[name]++
 		if n := count[name]; n > 1 {
 			name = fmt.Sprintf("%s, number %d", name, n)
@@ -208,12 +210,13 @@ func lookCgroups(add func(kind, name string)) error {
 // lookProcesses finds processes by the mark that a lab's processes inherit, and by their cgroup,
 // which they can't leave by a change of their environment.
 func lookProcesses(add func(kind, name string)) error {
-	pids, err := allPIDs()
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return err
 	}
 	self := os.Getpid()
-	for _, pid := range pids {
+	for _, p := range all {
+		pid := p.PID
 		dir := fmt.Sprintf("/proc/%d/", pid)
 		environ, _ := os.ReadFile(dir + "environ") // errors: it has ended
 		cgroup, _ := os.ReadFile(dir + "cgroup")

@@ -1,15 +1,12 @@
 package lab
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"slices"
-	"strconv"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -30,13 +27,13 @@ type process struct {
 
 // processes finds the router and the inits of the lab in dir.
 func processes(dir string) ([]process, error) {
-	pids, err := allPIDs()
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return nil, err
 	}
 	var found []process
-	for _, pid := range pids {
-		if p, ok := identify(pid, dir); ok {
+	for _, proc := range all {
+		if p, ok := identify(proc.PID, dir); ok {
 			found = append(found, p)
 		}
 	}
@@ -106,52 +103,30 @@ func hostPID(init, inner int) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading the PID namespace of %d: %w", init, err)
 	}
-	pids, err := allPIDs()
+	all, err := procfs.AllProcs()
 	if err != nil {
 		return 0, err
 	}
-	for _, pid := range pids {
-		if s, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid)); err != nil || s != space {
+	for _, proc := range all {
+		if s, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", proc.PID)); err != nil || s != space {
 			continue
 		}
-		if innermostPID(pid) == inner {
-			return pid, nil
+		if innermostPID(proc.PID) == inner {
+			return proc.PID, nil
 		}
 	}
 	return 0, fmt.Errorf("process %d of the PID namespace of %d is gone", inner, init)
 }
 
-// innermostPID is the pid of a process in its own namespace (the last NSpid of /proc/PID/status,
-// proc_pid_status(5)), or 0.
+// innermostPID returns the PID of a process in its own namespace, or 0 if it is gone.
 func innermostPID(pid int) int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	proc, err := procfs.NewProc(pid)
 	if err != nil {
 		return 0
 	}
-	for line := range bytes.Lines(status) {
-		if rest, ok := bytes.CutPrefix(line, []byte("NSpid:")); ok {
-			fields := bytes.Fields(rest)
-			inner, err := strconv.Atoi(string(fields[len(fields)-1]))
-			if err != nil {
-				return 0
-			}
-			return inner
-		}
+	status, err := proc.NewStatus()
+	if err != nil || len(status.NSpids) == 0 {
+		return 0
 	}
-	return 0
-}
-
-func allPIDs() ([]int, error) {
-	names, err := filepath.Glob("/proc/[0-9]*")
-	if err != nil {
-		return nil, err
-	}
-	var pids []int
-	for _, name := range names {
-		if pid, err := strconv.Atoi(filepath.Base(name)); err == nil {
-			pids = append(pids, pid)
-		}
-	}
-	slices.Sort(pids)
-	return pids, nil
+	return int(status.NSpids[len(status.NSpids)-1])
 }

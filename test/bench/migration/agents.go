@@ -2,13 +2,11 @@ package migration
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/drover-mesh/drover/test/lab"
 )
@@ -47,23 +45,17 @@ func watchPeaks(ctx context.Context, l *lab.Lab, sites ...string) (*peaks, error
 
 func (p *peaks) look(agents []int) {
 	for _, pid := range agents {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		var status procfs.ProcStatus
+		agent, err := procfs.NewProc(pid)
+		if err == nil {
+			status, err = agent.NewStatus()
+		}
 		if err != nil {
 			p.err = fmt.Errorf("an agent has ended: %w", err)
 			return
 		}
-		has := int64(0)
-		for line := range strings.Lines(string(text)) { // proc_pid_status(5)
-			if fields := strings.Fields(line); fields[0] == "RssAnon:" || fields[0] == "RssFile:" {
-				kib, err := strconv.ParseInt(fields[1], 10, 64)
-				p.err = errors.Join(p.err, err)
-				has += kib << 10
-				if fields[0] == "RssAnon:" {
-					p.own = max(p.own, kib<<10)
-				}
-			}
-		}
-		p.most = max(p.most, has)
+		p.own = max(p.own, int64(status.RssAnon))
+		p.most = max(p.most, int64(status.RssAnon+status.RssFile))
 	}
 }
 

@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"strconv"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -47,19 +46,19 @@ func (b *bench) assign(network int, here, elsewhere *unix.CPUSet) error {
 	const attempts = 10 // a thread that is begun meanwhile may still have the processors of the one that began it
 	for range attempts {
 		changed := false
-		processes, err := filepath.Glob("/proc/[0-9]*")
+		processes, err := procfs.AllProcs()
 		if err != nil {
 			return err
 		}
-		for _, dir := range processes {
+		for _, p := range processes {
 			want := elsewhere
-			switch site, ours := b.siteOf(dir); {
-			case !ours && filepath.Base(dir) != strconv.Itoa(network):
+			switch site, ours := b.siteOf(p); {
+			case !ours && p.PID != network:
 				continue
 			case site == source:
 				want = here
 			}
-			moved, err := assignProcess(dir, want)
+			moved, err := assignProcess(p.PID, want)
 			if err != nil {
 				return err
 			}
@@ -72,9 +71,9 @@ func (b *bench) assign(network int, here, elsewhere *unix.CPUSet) error {
 	return nil
 }
 
-// siteOf tells whether a process, by its directory in /proc, belongs to this benchmark, and to which site of its lab.
-func (b *bench) siteOf(dir string) (site string, ours bool) {
-	groups, err := os.ReadFile(filepath.Join(dir, "cgroup"))
+// siteOf tells whether a process belongs to this benchmark, and to which site of its lab.
+func (b *bench) siteOf(p procfs.Proc) (site string, ours bool) {
+	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
 	if err != nil {
 		return "", false // it has ended
 	}
@@ -82,24 +81,18 @@ func (b *bench) siteOf(dir string) (site string, ours bool) {
 		site, _, _ = strings.Cut(below, "/")
 		return strings.TrimSpace(site), true
 	}
-	stat, err := os.ReadFile(filepath.Join(dir, "stat")) // proc_pid_stat(5): its parent is the second field behind the name
-	_, behind, _ := strings.Cut(string(stat), ") ")
-	fields := strings.Fields(behind)
-	self := strconv.Itoa(os.Getpid())
-	return "", err == nil && len(fields) > 1 && (fields[1] == self || filepath.Base(dir) == self)
+	stat, err := p.Stat()
+	return "", err == nil && (stat.PPID == os.Getpid() || p.PID == os.Getpid())
 }
 
 // assignProcess lets all threads of a process run there, and tells whether one did not yet.
-func assignProcess(dir string, on *unix.CPUSet) (moved bool, err error) {
-	threads, err := os.ReadDir(filepath.Join(dir, "task"))
+func assignProcess(pid int, on *unix.CPUSet) (moved bool, err error) {
+	threads, err := procfs.AllThreads(pid)
 	if err != nil {
 		return false, nil // it has ended
 	}
 	for _, t := range threads {
-		id, err := strconv.Atoi(t.Name())
-		if err != nil {
-			return moved, err
-		}
+		id := t.PID
 		var now unix.CPUSet
 		if unix.SchedGetaffinity(id, &now) != nil || now == *on {
 			continue

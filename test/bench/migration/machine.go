@@ -2,11 +2,12 @@ package migration
 
 import (
 	"bufio"
-	"fmt"
+	"errors"
 	"os"
 	"runtime"
 	"strings"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 )
 
@@ -43,15 +44,16 @@ func ThisMachine() Machine {
 
 // available is the memory in bytes that can be had without swapping.
 func available() (int64, error) {
-	text, err := os.ReadFile("/proc/meminfo")
+	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return 0, err
 	}
-	for line := range strings.Lines(string(text)) {
-		var kib int64
-		if _, err := fmt.Sscanf(line, "MemAvailable: %d kB", &kib); err == nil {
-			return kib << 10, nil
-		}
+	info, err := fs.Meminfo()
+	if err != nil {
+		return 0, err
 	}
-	return 0, fmt.Errorf("/proc/meminfo doesn't say how much memory is available")
+	if info.MemAvailableBytes == nil {
+		return 0, errors.New("/proc/meminfo doesn't say how much memory is available")
+	}
+	return int64(*info.MemAvailableBytes), nil
 }
