@@ -36,7 +36,7 @@ SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
-.PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak
+.PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -82,6 +82,10 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 	@configs/deps.sh test-hosts
 	@$(MAKE) build
 	@CGO_ENABLED=0 $(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
+
+compat: ## fail if a released Go name, command, flag, JSON field, exit code, config field or API method is gone or changed
+	@echo "compat: comparing this tree with each baseline in test/compat/testdata"
+	@$(GO) run ./test/compat $(wildcard test/compat/testdata/*/)
 
 lint: tools ## vet and golangci-lint (import rules included) on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"

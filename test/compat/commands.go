@@ -1,0 +1,175 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// hiddenCommands are in no help text. They count because a process of one version starts them from the binary of
+// another during an upgrade, or because packaging scripts call them.
+var hiddenCommands = []string{"fence", "pager", "small-pages", "tunnel", "man", "lab wan-router", "lab site-init", "lab site-exec"}
+
+// binary is the path of a built drover. Commands and flags are read from its help, not from its source.
+type binary string
+
+// command is what the help says about one command.
+type command struct {
+	path     string // such as "drover pod ls"
+	summary  string // its line in the help of its parent; empty if it is hidden
+	aliases  []string
+	flags    []option
+	children []child
+}
+
+type child struct{ name, summary string }
+
+type option struct {
+	name, shorthand, fallback string
+	takesValue                bool
+	help                      string // its whole line, without padding
+}
+
+var (
+	childLine  = regexp.MustCompile(`^  (\S+) +(.*)$`)
+	optionLine = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)( \S)?`)
+	// fallbackText is what pflag appends for a default: a quoted string, or a value without blanks.
+	fallbackText = regexp.MustCompile(` \(default (".*"|\S+)\)$`)
+	usagePath    = regexp.MustCompile(`^  (drover(?: [a-z][a-z0-9-]*)*)(?: |$)`)
+)
+
+// parseHelp reads cobra's help of one command.
+func parseHelp(text string) command {
+	var c command
+	section := ""
+	if i := strings.LastIndex(text, "\nUsage:\n"); i >= 0 {
+		text = text[i:] // the description before it is free text
+	}
+	for line := range strings.SplitSeq(text, "\n") {
+		if !strings.HasPrefix(line, " ") {
+			section = line
+			continue
+		}
+		switch {
+		case section == "Usage:":
+			if m := usagePath.FindStringSubmatch(line); m != nil {
+				c.path = m[1]
+			}
+		case section == "Aliases:":
+			c.aliases = strings.Split(strings.TrimSpace(line), ", ")[1:]
+		case strings.HasSuffix(section, "Flags:"):
+			if m := optionLine.FindStringSubmatch(line); m != nil {
+				c.flags = append(c.flags, option{name: m[2], shorthand: m[1], takesValue: m[3] != "", help: strings.Join(strings.Fields(line), " ")})
+			}
+			if m := fallbackText.FindStringSubmatch(line); m != nil && len(c.flags) > 0 {
+				c.flags[len(c.flags)-1].fallback = m[1]
+			}
+		case section != "Examples:" && strings.HasSuffix(section, ":"): // "Available Commands:", or the title of a group
+			if m := childLine.FindStringSubmatch(line); m != nil {
+				c.children = append(c.children, child{m[1], m[2]})
+			}
+		}
+	}
+	return c
+}
+
+// command returns a call of the binary with an empty environment, since some defaults come from there.
+func (b binary) command(ctx context.Context, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, string(b), args...)
+	cmd.Env = []string{}
+	return cmd
+}
+
+// commands returns every command of the binary.
+func (b binary) commands(ctx context.Context) ([]command, error) {
+	queue := []command{{path: "drover"}}
+	for _, hidden := range hiddenCommands {
+		queue = append(queue, command{path: "drover " + hidden})
+	}
+	var all []command
+	for ; len(queue) > 0; queue = queue[1:] {
+		out, err := b.command(ctx, append([]string{"help"}, strings.Fields(queue[0].path)[1:]...)...).CombinedOutput()
+		if err != nil {
+			return nil, fmt.Errorf("help of %s: %w\n%s", queue[0].path, err, out)
+		}
+		c := parseHelp(string(out))
+		if c.path != queue[0].path {
+			continue // for an unknown command, cobra prints the help of its parent
+		}
+		c.summary = queue[0].summary
+		all = append(all, c)
+		for _, sub := range c.children {
+			queue = append(queue, command{path: c.path + " " + sub.name, summary: sub.summary})
+		}
+	}
+	return all, nil
+}
+
+// spellings returns the ways to call c: by its name and by its aliases. So a renamed command passes if its old name
+// stays as an alias.
+func (c command) spellings() []string {
+	all := []string{c.path}
+	for _, alias := range c.aliases {
+		all = append(all, c.path[:strings.LastIndex(c.path, " ")+1]+alias)
+	}
+	return all
+}
+
+// commandLines lists each command, and each flag with its type, default and shorthand.
+func (b binary) commandLines(ctx context.Context, commands []command) ([]string, error) {
+	var lines []string
+	flagTypes := map[string]string{} // by help line, so that an inherited flag is probed once
+	for _, c := range commands {
+		facts := []string{""}
+		for _, f := range slices.DeleteFunc(slices.Clone(c.flags), func(f option) bool { return f.name == "--help" }) {
+			if flagTypes[f.help] == "" {
+				var err error
+				if flagTypes[f.help], err = b.flagType(ctx, c, f); err != nil {
+					return nil, err
+				}
+			}
+			fact := " " + f.name + " " + flagTypes[f.help]
+			if f.fallback != "" {
+				fact += " = " + f.fallback
+			}
+			facts = append(facts, fact)
+			if f.shorthand != "" {
+				facts = append(facts, " "+f.shorthand+" is "+f.name)
+			}
+		}
+		for _, path := range c.spellings() {
+			for _, fact := range facts {
+				lines = append(lines, path+fact)
+			}
+		}
+	}
+	return lines, nil
+}
+
+// flagType finds the type of a flag from the error for a bad value: the help shows only a placeholder, which may be
+// reworded. --help keeps the command from running.
+func (b binary) flagType(ctx context.Context, c command, f option) (string, error) {
+	if !f.takesValue {
+		return "switch", nil
+	}
+	out, err := b.command(ctx, append(strings.Fields(c.path)[1:], f.name+"=x", "--help")...).CombinedOutput()
+	if err == nil {
+		return "text", nil
+	}
+	if _, exited := errors.AsType[*exec.ExitError](err); !exited || ctx.Err() != nil {
+		return "", fmt.Errorf("trying %s %s: %w", c.path, f.name, err)
+	}
+	switch complaint := string(out); {
+	case strings.Contains(complaint, "strconv.ParseInt"), strings.Contains(complaint, "strconv.ParseUint"):
+		return "integer", nil
+	case strings.Contains(complaint, "strconv.ParseFloat"):
+		return "number", nil
+	case strings.Contains(complaint, "time: invalid duration"):
+		return "duration", nil
+	}
+	return "text", nil // in a syntax of drover's own, such as a size
+}
