@@ -10,27 +10,28 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// nobody is the kernel's id for a user or a group that it doesn't know: /proc/sys/kernel/overflowuid.
+// nobody is the ID that the kernel shows for an unknown user or group (/proc/sys/kernel/overflowuid).
 const nobody = 65534
 
-// bundle is the OCI configuration of a container.
+// bundle builds the OCI configuration of a container.
 //
-// It is lean on purpose: what CRIU has to dump and restore is downtime. /dev is no mount, its nodes lie in the root file
-// system and move with it; so do /etc/hosts and the like. /dev/shm and volumes are made outside and bound in, so that CRIU
-// doesn't pack them with a tar and a gzip each. Masked directories would each be one more tmpfs: they are read-only instead.
+// It has few mounts on purpose, because everything that CRIU dumps and restores adds downtime. /dev is not a mount: its
+// nodes are in the root file system and move with it, as do /etc/hosts and similar files. /dev/shm and volumes are
+// created outside and bind-mounted, so that CRIU does not run tar and gzip for each. Directories that Docker masks are
+// read-only instead, since each mask would be another tmpfs.
 func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error) {
-	wanted, err := s.wanted(c)
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return nil, err
 	}
-	security := s.Manifest.security(wanted)
-	env, values := s.environment(wanted, c.Image)
-	args, err := arguments(wanted, c.Image, values)
+	security := s.Manifest.security(containerSpec)
+	env, values := s.environment(containerSpec, c.Image)
+	args, err := arguments(containerSpec, c.Image, values)
 	if err != nil {
 		return nil, err
 	}
 	user, err := security.identity(c.Root, c.Image.User)
-	if err != nil && restored { // its root may not be mounted yet, and what is restored has its own: Settle looks again
+	if err != nil && restored { // the root may not be mounted yet; restored processes keep their user, and Settle looks it up again
 		user, err = specs.User{UID: nobody, GID: nobody}, nil
 	}
 	if err != nil {
@@ -40,26 +41,26 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 	if err != nil {
 		return nil, err
 	}
-	mounts := append(ownMounts(), binds...)
+	mounts := append(kernelMounts(), binds...)
 	if !restored {
-		mounts = append(mounts, r.showCgroup(s.UID, c.Name, binds)...)
+		mounts = append(mounts, r.newCgroupMounts(s.UID, c.Name, binds)...)
 	}
 	caps := security.capabilities
 	bundle := &specs.Spec{
 		Version: "1.0.2",
 		Root:    &specs.Root{Path: c.Root, Readonly: security.readOnlyRoot},
 		Process: &specs.Process{
-			Args: args, Env: env, Cwd: workingDir(wanted.WorkingDir, c.Image.WorkingDir), User: user,
+			Args: args, Env: env, Cwd: workingDir(containerSpec.WorkingDir, c.Image.WorkingDir), User: user,
 			Capabilities:    &specs.LinuxCapabilities{Bounding: caps, Effective: caps, Permitted: caps},
 			NoNewPrivileges: security.noNewPrivs,
-			// The agent's own, which is low, would be inherited: when memory is short a pod has to go before it.
+			// Don't inherit the agent's low score: under memory pressure a pod must be killed before the agent.
 			OOMScoreAdj: ptr(0),
 		},
 		Mounts:      mounts,
 		Annotations: map[string]string{"org.criu.config": r.container(s.UID, c.Name).criuConfig()},
 		Linux: &specs.Linux{
 			CgroupsPath:       r.cgroups.forRuntime(s.UID, c.Name),
-			Resources:         resources(wanted, limitsSwap(cgroup.Root)),
+			Resources:         resources(containerSpec, limitsSwap(cgroup.Root)),
 			RootfsPropagation: "private",
 			Namespaces:        r.namespaces(s),
 			MaskedPaths:       maskedFiles(),
@@ -70,9 +71,9 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 	return bundle, err
 }
 
-// workingDir is the first of those directories that is one: relative ones count from the root.
-func workingDir(asked ...string) string {
-	for _, dir := range asked {
+// workingDir returns the first directory that is set. A relative one is taken from the root.
+func workingDir(requested ...string) string {
+	for _, dir := range requested {
 		if dir != "" {
 			return filepath.Join("/", dir)
 		}
@@ -80,19 +81,19 @@ func workingDir(asked ...string) string {
 	return "/"
 }
 
-// namespaces are a PID, a mount and a cgroup namespace of the container's own, and those that the pod shares.
+// namespaces returns the container's own PID, mount and cgroup namespaces, and those shared by the pod.
 func (r *Runtime) namespaces(s Spec) []specs.LinuxNamespace {
 	all := []specs.LinuxNamespace{
 		{Type: specs.PIDNamespace}, {Type: specs.MountNamespace}, {Type: specs.CgroupNamespace}, {Type: specs.NetworkNamespace, Path: s.NetNS},
 	}
-	for kind, name := range shared() {
+	for kind, name := range sharedNamespaces() {
 		all = append(all, specs.LinuxNamespace{Type: kind, Path: r.pod(s.UID).namespace(name)})
 	}
 	return all
 }
 
-// ownMounts are those whose content is the container's own, or the kernel's.
-func ownMounts() []specs.Mount {
+// kernelMounts returns the mounts whose content belongs to the container or the kernel.
+func kernelMounts() []specs.Mount {
 	return []specs.Mount{
 		{Destination: "/proc", Type: "proc", Source: "proc", Options: []string{"nosuid", "noexec", "nodev"}},
 		{Destination: "/dev/pts", Type: "devpts", Source: "devpts",
@@ -101,8 +102,9 @@ func ownMounts() []specs.Mount {
 	}
 }
 
-// maskedFiles are those of Docker's masked paths that are files, and the name of the kernel's clock source. Where that is the processor's cycle
-// counter, Redis and Valkey take the time from there (src/monotonic.c), which would jump with a move: no namespace shifts it.
+// maskedFiles returns those of Docker's masked paths that are files, plus the name of the kernel's clock source. If
+// that names the CPU's cycle counter, Redis and Valkey read the counter directly (src/monotonic.c). No namespace
+// offsets it, so their clock would jump after a move.
 func maskedFiles() []string {
 	return []string{
 		"/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug",
@@ -110,15 +112,15 @@ func maskedFiles() []string {
 	}
 }
 
-// readOnlyPaths are Docker's, and those of its masked paths that are directories: the kernel lets root detach the host's disks by /proc/scsi,
-// whatever capabilities he has (proc_scsi_write in drivers/scsi/scsi_proc.c).
+// readOnlyPaths returns Docker's read-only paths, plus those of its masked paths that are directories. Through
+// /proc/scsi, root can detach the host's disks without any capability (proc_scsi_write in drivers/scsi/scsi_proc.c).
 func readOnlyPaths() []string {
 	return []string{
 		"/proc/acpi", "/proc/asound", "/proc/bus", "/proc/fs", "/proc/irq", "/proc/scsi", "/proc/sys", "/proc/sysrq-trigger",
 	}
 }
 
-// writeJSON replaces a file in one step, so that a killed agent leaves the old one or the new one.
+// writeJSON replaces a file atomically, so that a killed agent leaves either the old or the new content.
 func writeJSON(path string, v any) error {
 	data, err := json.Marshal(v)
 	if err != nil {

@@ -7,18 +7,18 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// allCapabilities stands for each of them in a list of those to drop.
+// allCapabilities stands for every capability in a drop list.
 const allCapabilities = "CAP_ALL"
 
-// usualCapabilities are Docker's and containerd's default set.
-func usualCapabilities() []string {
+// defaultCapabilities returns the default set of Docker and containerd.
+func defaultCapabilities() []string {
 	return []string{
 		"CAP_AUDIT_WRITE", "CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER", "CAP_FSETID", "CAP_KILL", "CAP_MKNOD",
 		"CAP_NET_BIND_SERVICE", "CAP_NET_RAW", "CAP_SETFCAP", "CAP_SETGID", "CAP_SETPCAP", "CAP_SETUID", "CAP_SYS_CHROOT",
 	}
 }
 
-// otherCapabilities are the rest of those in linux/capability.h.
+// otherCapabilities returns the remaining capabilities of linux/capability.h.
 func otherCapabilities() []string {
 	return []string{
 		"CAP_AUDIT_CONTROL", "CAP_AUDIT_READ", "CAP_BLOCK_SUSPEND", "CAP_BPF", "CAP_CHECKPOINT_RESTORE", "CAP_DAC_READ_SEARCH",
@@ -28,15 +28,15 @@ func otherCapabilities() []string {
 	}
 }
 
-// capability is the kernel's name of a capability in a manifest, which may lack the prefix.
+// capability returns the kernel's name for a capability. A manifest may omit the CAP_ prefix.
 func capability(name corev1.Capability) string {
 	return "CAP_" + strings.TrimPrefix(strings.ToUpper(string(name)), "CAP_")
 }
 
-// grant is the usual set, or nothing when ALL are dropped, then with what is added, then less what is dropped by name: the
-// order of containerd, internal/cri/server/container_create.go. It is sorted.
-func grant(change *corev1.Capabilities) []string {
-	granted := usualCapabilities()
+// effectiveCapabilities starts from the default set (or from nothing if ALL is dropped), applies the additions, then
+// the drops by name. containerd uses the same order (internal/cri/server/container_create.go). The result is sorted.
+func effectiveCapabilities(change *corev1.Capabilities) []string {
+	granted := defaultCapabilities()
 	if change == nil {
 		return granted
 	}
@@ -55,7 +55,7 @@ func grant(change *corev1.Capabilities) []string {
 }
 
 func (e *ManifestError) validateCapability(field string, name corev1.Capability) {
-	if !slices.Contains(usualCapabilities(), capability(name)) && !slices.Contains(otherCapabilities(), capability(name)) {
+	if !slices.Contains(defaultCapabilities(), capability(name)) && !slices.Contains(otherCapabilities(), capability(name)) {
 		e.add(field, "there is no capability %q", name)
 	}
 }

@@ -14,16 +14,16 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// CgroupDriver says who makes the cgroups of containers.
+// CgroupDriver selects who creates the cgroups of containers.
 type CgroupDriver string
 
-// The drivers, as other container engines call them.
+// The cgroup drivers, named as in other container engines.
 const (
-	Cgroupfs CgroupDriver = "cgroupfs" // the OCI runtime makes directories
+	Cgroupfs CgroupDriver = "cgroupfs" // the OCI runtime creates directories
 	Systemd  CgroupDriver = "systemd"  // the OCI runtime asks systemd for slices and scopes
 )
 
-// cgroups says where the cgroups of containers are, from the root of the hierarchies.
+// cgroups maps pods and containers to cgroup paths, relative to the root of the hierarchies.
 type cgroups struct {
 	driver CgroupDriver
 	parent string
@@ -41,7 +41,8 @@ func (c cgroups) check() error {
 	return nil
 }
 
-// reserved are characters that a pod's id can't have: '.' ends it in names of containers, '-' divides the names of slices.
+// reserved returns the characters that a pod UID must not contain. '.' ends the UID in a container ID, and '-'
+// separates the levels of a slice name.
 func (c cgroups) reserved() string {
 	if c.driver == Systemd {
 		return ".-"
@@ -49,7 +50,7 @@ func (c cgroups) reserved() string {
 	return "."
 }
 
-// pod is the cgroup that holds those of a pod's containers and nothing else.
+// pod returns the cgroup that holds the cgroups of a pod's containers, and nothing else.
 func (c cgroups) pod(uid string) string {
 	if c.driver == Systemd {
 		return filepath.Join(c.parent, c.slice(uid))
@@ -64,12 +65,12 @@ func (c cgroups) container(uid, name string) string {
 	return filepath.Join(c.pod(uid), name)
 }
 
-// slice is systemd's unit of a pod; its name tells where it lies (systemd.slice(5)).
+// slice returns a pod's systemd unit. The name determines its place in the tree (systemd.slice(5)).
 func (c cgroups) slice(uid string) string {
 	return strings.TrimSuffix(filepath.Base(c.parent), ".slice") + "-" + uid + ".slice"
 }
 
-// forRuntime is a container's cgroup as an OCI configuration has it; runc's docs/systemd.md.
+// forRuntime returns a container's cgroup in the form that an OCI configuration takes; see runc's docs/systemd.md.
 func (c cgroups) forRuntime(uid, name string) string {
 	if c.driver == Systemd {
 		return c.slice(uid) + ":drover:" + uid + "-" + name
@@ -77,7 +78,7 @@ func (c cgroups) forRuntime(uid, name string) string {
 	return c.container(uid, name)
 }
 
-// runtimeOptions are runc's global ones.
+// runtimeOptions returns the global options for runc.
 func (c cgroups) runtimeOptions() []string {
 	if c.driver == Systemd {
 		return []string{"--systemd-cgroup"}
@@ -85,13 +86,14 @@ func (c cgroups) runtimeOptions() []string {
 	return nil
 }
 
-// apart is a command that starts the one behind it where it outlives the agent, by exec: monitors of containers, and CRIU.
-// They can't stay in the agent's cgroup, which systemd takes for its unit: `systemctl kill` ends what is in it, and a restart
-// complains of what it finds there. Where systemd makes the cgroups each gets a scope, beside the pods' slices.
+// detachPrefix returns a command prefix that moves out of the agent's cgroup and then execs the rest of the command
+// line. Container monitors and CRIU use it to outlive the agent. They can't stay in the cgroup of the agent's systemd
+// unit: `systemctl kill` would kill them, and a restart would warn about them. With the systemd driver each gets a
+// scope next to the pods' slices.
 //
-// The process moves itself: clone3(2) can start it in a cgroup, but since Linux 6.14 kills it at once if anybody has ever
-// written to cgroup.kill of that one, or of the caller's.
-func (c cgroups) apart() []string {
+// The process moves itself. clone3(2) could start it in a cgroup, but since Linux 6.14 the child is killed at once if
+// cgroup.kill was ever written in that cgroup or in the caller's.
+func (c cgroups) detachPrefix() []string {
 	if c.driver == Systemd {
 		return []string{"systemd-run", "--scope", "--quiet", "--collect", "--slice=" + filepath.Base(c.parent), "--description=outlives the drover agent", "--"}
 	}
@@ -102,11 +104,12 @@ func (c cgroups) apart() []string {
 	return append(command, "--")
 }
 
-// monitors is the name of the cgroup for what outlives the agent, beside those of pods: no pod's id begins so.
+// monitors names the cgroup for processes that outlive the agent. It is a sibling of the pods' cgroups; no pod UID
+// starts with an underscore.
 const monitors = "_monitors"
 
-// monitors are the cgroups for what outlives the agent: in each of the hierarchies by which systemd tells the processes of
-// units, whether it is the one of version 2, or those beside the controllers of version 1.
+// monitors returns the directories of that cgroup, one in each hierarchy that systemd uses to track the processes of a
+// unit: the v2 hierarchy, or those mounted next to the v1 controllers.
 func (c cgroups) monitors() []string {
 	if c.driver == Systemd {
 		return nil
@@ -128,11 +131,11 @@ func (c cgroups) monitors() []string {
 	return dirs
 }
 
-// makeMonitors makes those cgroups.
+// makeMonitors creates the monitors' cgroup.
 func (c cgroups) makeMonitors() error {
 	for _, dir := range c.monitors() {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
-			return fmt.Errorf("making the monitors' cgroup: %w", err)
+			return fmt.Errorf("creating the monitors' cgroup: %w", err)
 		}
 	}
 	return nil
@@ -148,14 +151,14 @@ func (c cgroups) removePod(ctx context.Context, uid string) error {
 	return cgroup.At(c.pod(uid)).Remove()
 }
 
-// dropUnit stops a slice, and forgets what it was set to. One that isn't there is fine.
+// dropUnit stops a slice and resets its properties. A missing slice is not an error.
 func dropUnit(ctx context.Context, slice, path string) error {
 	for _, step := range []struct {
 		command string
-		traces  []string // by which it is known that there is anything to do
+		traces  []string // the step is needed only if one of these exists
 	}{
 		{"stop", []string{filepath.Join(cgroup.Root, path), filepath.Join(cgroup.Root, "systemd", path)}},
-		{"revert", []string{filepath.Join("/run/systemd/system.control", slice+".d")}}, // what set-property leaves: systemctl(1)
+		{"revert", []string{filepath.Join("/run/systemd/system.control", slice+".d")}}, // left by set-property; see systemctl(1)
 	} {
 		if !slices.ContainsFunc(step.traces, exists) {
 			continue
@@ -172,7 +175,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// RemoveCgroups removes the parent of all pods' cgroups, if there is no pod left. A slice that isn't drover's stays.
+// RemoveCgroups removes the parent cgroup of all pods. No pod may be left. It keeps a slice that is not drover's own.
 func RemoveCgroups(ctx context.Context, driver CgroupDriver, parent string) error {
 	if driver == Systemd {
 		if slice := filepath.Base(parent); slice == ownSlice {
@@ -186,5 +189,5 @@ func RemoveCgroups(ctx context.Context, driver CgroupDriver, parent string) erro
 	return cgroup.At(parent).Remove()
 }
 
-// ownSlice is the slice that nobody else uses.
+// ownSlice is the slice that only drover uses.
 const ownSlice = "drover.slice"

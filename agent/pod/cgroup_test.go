@@ -44,15 +44,15 @@ func TestImpossibleCgroupsAreRefused(t *testing.T) {
 	}
 }
 
-// What outlives the agent gets a scope where systemd makes the cgroups, and else a cgroup of its own.
+// A detached process gets a scope with the systemd driver, and otherwise a cgroup of its own.
 func TestApart(t *testing.T) {
 	c := cgroups{Systemd, "/edge.slice/edge-pods.slice"}
 	require.Empty(t, c.monitors())
-	require.Contains(t, c.apart(), "--slice=edge-pods.slice")
-	require.Equal(t, "--", c.apart()[len(c.apart())-1])
+	require.Contains(t, c.detachPrefix(), "--slice=edge-pods.slice")
+	require.Equal(t, "--", c.detachPrefix()[len(c.detachPrefix())-1])
 
 	c = cgroups{Cgroupfs, "/drover"}
 	for _, dir := range c.monitors() {
-		require.Contains(t, c.apart(), dir+"/cgroup.procs")
+		require.Contains(t, c.detachPrefix(), dir+"/cgroup.procs")
 	}
 }

@@ -13,20 +13,21 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// Programs size themselves by the limits that they find in their control group: Java and MongoDB their memory, Go its threads. So each
-// container sees its own, read-only, where every engine shows it, as the root of a cgroup namespace.
+// Programs size themselves by the limits they find in their cgroup: Java and MongoDB their memory, Go its threads. So
+// each container sees its own cgroup, read-only and at the usual path, as the root of a cgroup namespace.
 
-// cgroupPoint is where a container sees it.
+// cgroupPoint is where a container sees its cgroup.
 const cgroupPoint = "/sys/fs/cgroup"
 
-// cgroupMount is one of the mounts in which a container sees its cgroup.
+// cgroupMount is one of the mounts that show a container its cgroup.
 type cgroupMount struct {
 	point string
-	name  string // in a dump
+	name  string // identifies the mount in a dump
 }
 
-// cgroupMounts are those of a container that starts on a host with version 2, or with version 1: a directory there, and in it the
-// hierarchies without which Java looks no further (src/hotspot/os/linux/cgroupSubsystem_linux.cpp in OpenJDK's source).
+// cgroupMounts returns the mounts for a container that starts on a v2 or a v1 host. On v1 that is a directory holding
+// the hierarchies that Java requires before it reads any limit (src/hotspot/os/linux/cgroupSubsystem_linux.cpp in
+// OpenJDK).
 func cgroupMounts(v2 bool) []cgroupMount {
 	if v2 {
 		return []cgroupMount{{cgroupPoint, "cgroup2"}}
@@ -40,10 +41,10 @@ func cgroupMounts(v2 bool) []cgroupMount {
 
 func cgroupControllers() []string { return []string{"cpu", "cpuacct", "cpuset", "memory"} }
 
-// cgroupSources are what these mounts show of a container here, by their names. A pod keeps its mounts when it moves between hosts
-// of both versions; where they can't show anything they are empty.
+// cgroupSources maps the name of each cgroup mount to its source on this host. A pod keeps its mounts when it moves
+// between v1 and v2 hosts; a mount for the other version gets an empty directory.
 func (r *Runtime) cgroupSources(uid, container string) map[string]string {
-	none, own := r.noCgroups(), r.cgroups.container(uid, container)
+	none, own := r.emptyCgroups(), r.cgroups.container(uid, container)
 	sources := map[string]string{"cgroup1": none, "cgroup2": none}
 	if cgroup.Unified(cgroup.Root) {
 		sources["cgroup2"] = filepath.Join(cgroup.Root, own)
@@ -58,12 +59,12 @@ func (r *Runtime) cgroupSources(uid, container string) map[string]string {
 	return sources
 }
 
-// noCgroups is a directory with an empty one for each hierarchy.
-func (r *Runtime) noCgroups() string { return filepath.Join(r.config.RunDir, "cgroups") }
+// emptyCgroups returns a directory with an empty subdirectory for each hierarchy.
+func (r *Runtime) emptyCgroups() string { return filepath.Join(r.config.RunDir, "cgroups") }
 
-// makeNoCgroups makes it as a file system of its own that nobody can write: containers see it.
-func (r *Runtime) makeNoCgroups() error {
-	dir := r.noCgroups()
+// makeEmptyCgroups creates that directory as a read-only file system of its own, because containers can see it.
+func (r *Runtime) makeEmptyCgroups() error {
+	dir := r.emptyCgroups()
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
@@ -74,7 +75,7 @@ func (r *Runtime) makeNoCgroups() error {
 	if mounted, err := isMount(dir); err != nil || mounted && fs.Flags&unix.ST_RDONLY != 0 {
 		return err
 	}
-	if err := unmount(dir); err != nil { // what an agent has left that was killed in between
+	if err := unmount(dir); err != nil { // left by an agent that was killed halfway
 		return err
 	}
 	const flags = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
@@ -89,8 +90,8 @@ func (r *Runtime) makeNoCgroups() error {
 	return unix.Mount("", dir, "", unix.MS_REMOUNT|unix.MS_RDONLY|flags, "")
 }
 
-// showCgroup are the mounts of a container that starts here and has those volumes.
-func (r *Runtime) showCgroup(uid, container string, volumes []specs.Mount) []specs.Mount {
+// newCgroupMounts returns the cgroup mounts for a container that starts on this host with the given volumes.
+func (r *Runtime) newCgroupMounts(uid, container string, volumes []specs.Mount) []specs.Mount {
 	if hidden(cgroupPoint, volumes) {
 		return nil
 	}
@@ -105,14 +106,15 @@ func (r *Runtime) showCgroup(uid, container string, volumes []specs.Mount) []spe
 	return mounts
 }
 
-// shownCgroup are the mounts that a container has, wherever it started; none if it did under a drover that made none.
-func shownCgroup(pid int, volumes []specs.Mount) ([]cgroupMount, error) {
+// existingCgroupMounts returns the cgroup mounts of a running container, wherever it started. It returns none if an
+// older drover started the container without them.
+func existingCgroupMounts(pid int, volumes []specs.Mount) ([]cgroupMount, error) {
 	if hidden(cgroupPoint, volumes) {
 		return nil, nil
 	}
 	for _, v2 := range []bool{false, true} {
 		mounts := cgroupMounts(v2)
-		last := mounts[len(mounts)-1] // version 2 has none where version 1 has it, so that is looked for first
+		last := mounts[len(mounts)-1] // only v1 has this mount, so v1 is checked first
 		mounted, err := isMount(filepath.Join("/proc", fmt.Sprint(pid), "root", last.point))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, err
@@ -124,7 +126,7 @@ func shownCgroup(pid int, volumes []specs.Mount) ([]cgroupMount, error) {
 	return nil, nil
 }
 
-// hidden tells whether one of the volumes lies over a path.
+// hidden reports whether one of the volumes is mounted over a path.
 func hidden(path string, volumes []specs.Mount) bool {
 	return slices.ContainsFunc(volumes, func(m specs.Mount) bool {
 		below, err := filepath.Rel(m.Destination, path)

@@ -8,31 +8,31 @@ import (
 	"time"
 )
 
-// Checkpoint is what a dump of a pod needs to know.
+// Checkpoint holds what is needed to dump a pod.
 type Checkpoint struct {
 	NetNS      string                // its network namespace, which is not dumped
 	IPC        string                // its IPC namespace
-	Containers []ContainerCheckpoint // those that have a process, in the order of its Spec
-	Memory     map[string]string     // what it has in memory beside its processes: a name that is the same at every site -> the directory
-	Record     Record                // what else the next site has to know
-	Cgroups    bool                  // its containers see their control groups, which the next host has to show them
-	Apart      []string              // a command that starts the one behind it where it outlives the agent
+	Containers []ContainerCheckpoint // the containers that have a process, in Spec order
+	Memory     map[string]string     // in-memory file systems: a name that is the same on every node -> the directory
+	Record     Record                // container history for the next node
+	Cgroups    bool                  // the containers see their cgroups, so the next node must mount them too
+	Apart      []string              // command prefix for a process that must outlive the agent
 }
 
-// ContainerCheckpoint is what a dump of one container needs to know.
+// ContainerCheckpoint holds what is needed to dump one container.
 type ContainerCheckpoint struct {
 	Name        string
-	Pid         int               // its first process
+	Pid         int               // its init process
 	Root        string            // its root file system
 	Freezer     Freezer           // its cgroup
-	External    map[string]string // mount points that are not dumped -> the names by which a restore finds their sources
-	Descriptors []string          // what its first three file descriptors were opened on, in runc's notation
+	External    map[string]string // mount points that are not dumped -> the names under which a restore finds their sources
+	Descriptors []string          // what file descriptors 0, 1 and 2 refer to, in runc's notation
 }
 
 // Record is the history of a pod's containers. It moves with the pod.
 type Record struct {
 	Containers []ContainerRecord `json:"containers"`
-	// IPC is the container whose images bring the System V objects that all share.
+	// IPC names the container whose images hold the pod's System V objects.
 	IPC string `json:"ipc"`
 }
 
@@ -46,7 +46,7 @@ type ContainerRecord struct {
 	Exited   time.Time `json:"exited,omitzero"`     // when Ended
 }
 
-// Checkpoint says what a dump of the pod needs to know.
+// Checkpoint returns what is needed to dump the pod.
 func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -57,15 +57,15 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 		return Checkpoint{}, err
 	}
 	if len(status.Live()) == 0 {
-		return Checkpoint{}, fmt.Errorf("pod %s doesn't run", s.Name)
+		return Checkpoint{}, fmt.Errorf("pod %s is not running", s.Name)
 	}
-	c := Checkpoint{NetNS: s.NetNS, IPC: r.IPC(uid), Memory: r.memory(s), Apart: r.cgroups.apart()}
+	c := Checkpoint{NetNS: s.NetNS, IPC: r.IPC(uid), Memory: r.memory(s), Apart: r.cgroups.detachPrefix()}
 	for _, one := range status.Containers {
 		c.Record.Containers = append(c.Record.Containers, ContainerRecord{
 			Name: one.Name, Live: one.Pid != 0, Starts: one.Starts, Ended: one.Phase == Exited, ExitCode: one.ExitCode, Exited: one.Exited,
 		})
 		if one.Phase == Running && one.Pid == 0 {
-			return Checkpoint{}, fmt.Errorf("container %s of pod %s is just ending", one.Name, s.Name)
+			return Checkpoint{}, fmt.Errorf("container %s of pod %s is exiting", one.Name, s.Name)
 		}
 		if one.Pid == 0 {
 			continue
@@ -91,18 +91,18 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	return c, nil
 }
 
-// ConfigFile is where the configuration of a container is, as its OCI runtime has it.
+// ConfigFile returns the path of a container's OCI configuration.
 func (r *Runtime) ConfigFile(uid, container string) string {
 	return r.container(uid, container).config()
 }
 
-// external are the mount points of a container whose content is not its own.
+// external returns the container's mount points whose content comes from outside it.
 func (r *Runtime) external(s Spec, c Container, pid int) (map[string]string, error) {
 	binds, err := r.binds(s, c)
 	if err != nil {
 		return nil, err
 	}
-	cgroup, err := shownCgroup(pid, binds)
+	cgroup, err := existingCgroupMounts(pid, binds)
 	if err != nil {
 		return nil, err
 	}
@@ -111,17 +111,18 @@ func (r *Runtime) external(s Spec, c Container, pid int) (map[string]string, err
 		all[m.point] = m.name
 	}
 	for _, b := range binds {
-		all[b.Destination] = b.Destination // as runc has it: libcontainer, addCriuDumpMount
+		all[b.Destination] = b.Destination // runc's naming: addCriuDumpMount in libcontainer
 	}
 	for _, path := range maskedFiles() {
 		if _, err := os.Stat(filepath.Join("/proc", fmt.Sprint(pid), "root", path)); err == nil {
-			all[path] = "/dev/null" // as runc has it: libcontainer, addMaskPaths
+			all[path] = "/dev/null" // runc's naming: addMaskPaths in libcontainer
 		}
 	}
 	return all, nil
 }
 
-// Memory are the directories of what a pod has in memory beside its processes, as in Checkpoint; none if it isn't prepared here.
+// Memory returns the directories of a pod's in-memory file systems, as in Checkpoint. It returns none if the pod is not
+// prepared on this node.
 func (r *Runtime) Memory(uid string) (map[string]string, error) {
 	s, err := r.spec(uid)
 	if errors.Is(err, ErrNotFound) {
@@ -130,7 +131,7 @@ func (r *Runtime) Memory(uid string) (map[string]string, error) {
 	return r.memory(s), err
 }
 
-// memory are the directories of what the pod has in memory, by names that are the same at every site.
+// memory returns the directories of the pod's in-memory file systems, by names that are the same on every node.
 func (r *Runtime) memory(s Spec) map[string]string {
 	p := r.pod(s.UID)
 	all := map[string]string{shmMount: p.shm()}

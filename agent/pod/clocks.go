@@ -11,13 +11,14 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// startField is what runc's state says of when a container's first process began: libcontainer, BaseState.
+// startField is the field of runc's state that holds the start time of a container's init process (BaseState in
+// libcontainer).
 const startField = "init_process_start"
 
-// runcIn is how runc has to be called so that what it starts in a container lives by the container's clocks. A pod that has
-// moved has a time namespace of its own, and runc, before 1.2, knows of none; so runc is started there. Seen from there the
-// container's first process began at another time, by which runc would take it for another: it gets a state that says so, in
-// dir, which belongs to the caller.
+// runcIn returns the runc command line for starting a process in a container's time namespace. A pod that has moved has
+// its own time namespace. runc before 1.2 does not support those, so runc itself is started inside it. There the init
+// process has a different start time, and runc would take it for another process. So runc gets a copy of its state with
+// that start time, in dir, which the caller owns.
 func (r *Runtime) runcIn(uid, container, dir string) (command []string, err error) {
 	state, err := r.state(r.container(uid, container))
 	if err != nil {
@@ -28,19 +29,19 @@ func (r *Runtime) runcIn(uid, container, dir string) (command []string, err erro
 		return []string{r.runc, "--root", r.runcRoot()}, err
 	}
 	enter := []string{"nsenter", fmt.Sprintf("--time=/proc/%d/ns/time", state.Pid), "--no-fork", "--"}
-	start, err := startSeen(enter, state.Pid)
+	start, err := startTimeInside(enter, state.Pid)
 	if err != nil {
-		return nil, fmt.Errorf("entering the container's clocks: %w", err)
+		return nil, fmt.Errorf("entering the container's time namespace: %w", err)
 	}
 	root := filepath.Join(dir, "runc")
 	copied := filepath.Join(root, containerID(uid, container), "state.json")
 	if err := copyState(r.container(uid, container).runcState(), copied, start); err != nil {
-		return nil, fmt.Errorf("entering the container's clocks: %w", err)
+		return nil, fmt.Errorf("entering the container's time namespace: %w", err)
 	}
 	return append(enter, r.runc, "--root", root), nil
 }
 
-// sharesClocks says whether a process is in the agent's own time namespace. A kernel before 5.6 has only one.
+// sharesClocks reports whether a process is in the agent's time namespace. Kernels before 5.6 have only one.
 func sharesClocks(pid int) (bool, error) {
 	own, err := os.Readlink("/proc/self/ns/time")
 	if errors.Is(err, os.ErrNotExist) {
@@ -53,8 +54,8 @@ func sharesClocks(pid int) (bool, error) {
 	return own == theirs, err
 }
 
-// startSeen is when a process began, as who is started by the command enter sees it.
-func startSeen(enter []string, pid int) (uint64, error) {
+// startTimeInside returns the start time of a process as seen by a command run under the prefix enter.
+func startTimeInside(enter []string, pid int) (uint64, error) {
 	args := append(enter[1:len(enter):len(enter)], "cat", fmt.Sprintf("/proc/%d/stat", pid))
 	stat, err := exec.Command(enter[0], args...).Output()
 	if err != nil {
@@ -67,13 +68,13 @@ func startSeen(enter []string, pid int) (uint64, error) {
 	return start, nil
 }
 
-// copyState copies runc's state of a container, with another start of its first process.
+// copyState copies runc's state of a container and replaces the start time of its init process.
 func copyState(from, to string, start uint64) error {
 	text, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	var state map[string]json.RawMessage // numbers stay as they are
+	var state map[string]json.RawMessage // keeps numbers exact
 	if err := json.Unmarshal(text, &state); err != nil {
 		return fmt.Errorf("%s: %w", from, err)
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// A command in a pod that has moved lives by the pod's clocks. Here runc makes the container in a time namespace, and its
-// state says of its first process what the agent sees: so a restore leaves both.
+// A command run in a pod that has moved must see the pod's clocks. This test sets up what a restore leaves: a container
+// in a time namespace, and a runc state that has the start time as the agent sees it.
 func TestExecLivesByThePodsClocks(t *testing.T) {
 	r, s := newRuntime(t, "while :; do sleep 0.1; done")
 	script := filepath.Join(t.TempDir(), "runc")

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// specOf gives a pod of that spec whose first container runs a script; image says what its image does.
+// specOf returns a pod with that spec, whose first container runs a script. image is its image configuration.
 func specOf(t *testing.T, root, podSpec, container, script string, image ImageConfig) Spec {
 	t.Helper()
 	indent := func(text, by string) string {
@@ -29,7 +29,7 @@ func specOf(t *testing.T, root, podSpec, container, script string, image ImageCo
 	}
 }
 
-// volumeOf makes a volume's directory that goes with the test.
+// volumeOf creates a volume directory that is removed after the test.
 func volumeOf(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/var/tmp", "drover-pod-volume-")
@@ -39,7 +39,7 @@ func volumeOf(t *testing.T) string {
 	return dir
 }
 
-// output runs the pod to its end, which has to be a good one.
+// output runs the pod to completion and requires it to succeed.
 func output(t *testing.T, r *Runtime, s Spec) string {
 	t.Helper()
 	start(t, r, s)
@@ -131,9 +131,9 @@ func TestUnconfinedAndOwnSeccompProfiles(t *testing.T) {
 	require.Contains(t, log, "Operation not permitted")
 }
 
-// The kernel itself says of a feature with that number that the argument is invalid, and knows the others.
+// Without the filter, the kernel returns EINVAL for that feature number and accepts the other calls.
 func TestPodsFindNoTiles(t *testing.T) {
-	const archPrctl = 158 // of x86-64, the only one that has tiles
+	const archPrctl = 158 // on x86-64, the only architecture with AMX
 	r, s := newRuntime(t, "")
 	s = specOf(t, s.Containers[0].Root, "", "", fmt.Sprintf(`perl -e 'for (%d, 0x1021) { $r = syscall(%d, $_, 1000); print "$r ", $! + 0, "\n" }'`, requestFeature, archPrctl), ImageConfig{})
 	require.Equal(t, fmt.Sprintf("-1 %d\n-1 %d\n", unix.EOPNOTSUPP, unix.EFAULT), output(t, r, s))
@@ -153,7 +153,7 @@ volumeMounts:
 		s.Volumes = map[string]string{"v": dir}
 		return s
 	}
-	for range 2 { // a second start binds anew
+	for range 2 { // a second start binds again
 		log := output(t, r, mounts("new/deep"))
 		require.Contains(t, log, "setting\n")
 		require.Contains(t, log, "Read-only file system")
@@ -186,13 +186,13 @@ func TestVolumesBelongToTheirGroup(t *testing.T) {
 	list := func() string {
 		return shell(t, "cd %s; stat -c '%%n %%u %%g %%a' . sub sub/file link /etc/passwd", dir)
 	}
-	require.NoError(t, own(dir, 4003, false))
+	require.NoError(t, chgrpTree(dir, 4003, false))
 	require.Equal(t, ". 0 4003 2775\nsub 0 4003 2770\nsub/file 0 4003 660\nlink 0 4003 777\n/etc/passwd 0 0 644\n", list())
 	shell(t, "chgrp 0 %s/sub/file", dir)
-	require.NoError(t, own(dir, 4003, true))
+	require.NoError(t, chgrpTree(dir, 4003, true))
 	require.Contains(t, list(), "sub/file 0 0 660\n", "its root is right")
 	before := shell(t, "stat -c %%Z %s/sub", dir)
-	require.NoError(t, own(dir, 4003, false))
+	require.NoError(t, chgrpTree(dir, 4003, false))
 	require.Contains(t, list(), "sub/file 0 4003 660\n")
 	require.Equal(t, before, shell(t, "stat -c %%Z %s/sub", dir), "what is right is not touched")
 }
@@ -212,7 +212,7 @@ func TestLimitsGiveWayToDumpAndRestore(t *testing.T) {
 	require.False(t, r.Settled(uid))
 	s, err = r.Spec(uid)
 	require.NoError(t, err)
-	require.NoError(t, r.monitor(limited(t), s, main)) // stands for the restore
+	require.NoError(t, r.monitor(limited(t), s, main)) // stands in for the restore
 	require.NotContains(t, limits(), "67108864")
 	require.NotContains(t, limits(), "25000")
 	for range 2 {
@@ -252,7 +252,7 @@ func TestStreamsBelongToTheContainersUser(t *testing.T) {
 	require.NoError(t, r.OwnStreams(uid), "nothing runs")
 }
 
-// The accounts of an image are in its root file system, which is mounted only when the pod's files have come.
+// An image's accounts are in its root file system, which is mounted only after the pod's files have arrived.
 func TestRestoreIsReadiedForAUserThatHasAName(t *testing.T) {
 	r, _ := newRuntime(t, "")
 	s := specOf(t, t.TempDir(), "", "", "true", ImageConfig{User: "node"})

@@ -7,22 +7,22 @@ import (
 	"regexp"
 )
 
-// Container is one of a pod's: a container of the OCI runtime with a root file system, a PID namespace, a cgroup and a monitor
-// of its own. Network, IPC and host name are the pod's.
+// Container is one OCI container of a pod. It has its own root file system, PID namespace, cgroup and monitor. It
+// shares the pod's network, IPC and host name.
 type Container struct {
-	Name  string      // as the manifest has it
-	Init  bool        // runs once, to its end, before those that are not
+	Name  string      // as in the manifest
+	Init  bool        // an init container: runs to completion before the others
 	Root  string      // its root file system, mounted and writable
-	Image ImageConfig // what its image says, where the manifest is silent
+	Image ImageConfig // defaults for what the manifest leaves unset
 }
 
-// ImageConfig is what an image says about how it is run: "config" in the OCI image specification, config.md.
+// ImageConfig says how to run an image. It is the "config" object of the OCI image specification (config.md).
 type ImageConfig struct {
 	Entrypoint, Cmd, Env         []string
 	User, WorkingDir, StopSignal string
 }
 
-// ParseImageConfig reads the config object of an OCI image; null or nothing is an image that says nothing.
+// ParseImageConfig reads the config object of an OCI image. Empty input or null gives the zero ImageConfig.
 func ParseImageConfig(data []byte) (ImageConfig, error) {
 	var c ImageConfig
 	if len(data) == 0 {
@@ -34,13 +34,13 @@ func ParseImageConfig(data []byte) (ImageConfig, error) {
 	return c, nil
 }
 
-// validID is what runc and conmon take, and what is no path.
+// validID matches the IDs that runc and conmon accept and that can't be read as a path.
 var validID = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,126}$`)
 
-// containerID names a container for runc and conmon, and nothing else on this node.
+// containerID returns a container's name for runc and conmon. It is unique on this node.
 func containerID(uid, container string) string { return uid + "." + container }
 
-// containerPaths are the places of one container.
+// containerPaths locates the files of one container.
 type containerPaths struct{ bundle, run, exit, runc string }
 
 func (r *Runtime) container(uid, name string) containerPaths {
@@ -65,16 +65,16 @@ func (p containerPaths) runcLog() string    { return filepath.Join(p.run, "runc.
 func (p containerPaths) runcState() string  { return filepath.Join(p.runc, "state.json") }
 func (p containerPaths) criuRoot() string   { return filepath.Join(p.runc, "criu-root") }
 
-// podPaths are the places of a pod that its containers share.
+// podPaths locates the files that a pod's containers share.
 type podPaths struct{ bundles, run string }
 
 func (r *Runtime) pod(uid string) podPaths {
 	return podPaths{bundles: filepath.Join(r.bundles(), uid), run: filepath.Join(r.config.RunDir, "pods", uid)}
 }
 
-// The names of a container are DNS labels: none of these is one.
+// The names under run start with an underscore, so that they can't clash with the directory of a container.
 func (p podPaths) spec() string                 { return filepath.Join(p.bundles, "spec.json") }
-func (p podPaths) unsettled() string            { return filepath.Join(p.bundles, "unsettled") }
+func (p podPaths) limitsLifted() string         { return filepath.Join(p.bundles, "unsettled") }
 func (p podPaths) throttled() string            { return filepath.Join(p.bundles, "throttled") }
 func (p podPaths) creating() string             { return filepath.Join(p.run, "_creating") }
 func (p podPaths) shm() string                  { return filepath.Join(p.run, "_shm") }
@@ -82,7 +82,7 @@ func (p podPaths) namespaces() string           { return filepath.Join(p.run, "_
 func (p podPaths) namespace(kind string) string { return filepath.Join(p.namespaces(), kind) }
 func (p podPaths) memory(volume string) string  { return filepath.Join(p.run, "_volumes", volume) }
 
-// subPath is where the part of a volume that a container mounts is bound to; each of its mounts has a number.
+// subPath returns where a container's subPath mount is staged. mount is the index of the volume mount.
 func (p podPaths) subPath(container, mount string) string {
 	return filepath.Join(p.run, "_subpaths", container, mount)
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// MissingControllers are the cgroup controllers that the pod's limits and requests need and this host lacks.
+// MissingControllers returns the cgroup controllers that the pod's limits and requests need and this host lacks.
 func (r *Runtime) MissingControllers(m *Manifest) []string {
 	return slices.DeleteFunc(m.controllers(), func(name string) bool { return hasController(cgroup.Root, name) })
 }
 
-// controllers are those that the manifest's resources need.
+// controllers returns the cgroup controllers that the manifest's resources need.
 func (m *Manifest) controllers() []string {
 	needed := map[string]bool{}
 	for _, c := range slices.Concat(m.pod.Spec.InitContainers, m.pod.Spec.Containers) {
@@ -32,7 +32,7 @@ func (m *Manifest) controllers() []string {
 	return slices.DeleteFunc([]string{"cpu", "memory"}, func(name string) bool { return !needed[name] })
 }
 
-// hasController looks for a controller: cgroup v2 lists them, v1 has a hierarchy of each.
+// hasController reports whether a controller is available. cgroup v2 lists them in a file; v1 has a hierarchy for each.
 func hasController(root, name string) bool {
 	if cgroup.Unified(root) {
 		list, err := os.ReadFile(filepath.Join(root, "cgroup.controllers"))

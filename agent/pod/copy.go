@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CopyFrom writes a tar of a file or directory of a running container. A symbolic link at the path itself is followed; the
-// entries' names begin with the path's last part.
+// CopyFrom writes a tar archive of a file or directory in a running container. If path itself is a symbolic link, it is
+// followed. Entry names start with the last element of path.
 func (r *Runtime) CopyFrom(ctx context.Context, uid, container, path string, w io.Writer) error {
 	err := r.inside(uid, container, func(descriptors *os.File) error {
 		resolved, err := filepath.EvalSymlinks(filepath.Join("/", path))
@@ -42,7 +42,8 @@ func (r *Runtime) CopyFrom(ctx context.Context, uid, container, path string, w i
 	return nil
 }
 
-// nameless is a file whose owners' names aren't looked up: they would be those of the container's /etc/passwd, which may be a FIFO.
+// nameless stops tar from looking up owner names. The lookup would read the container's /etc/passwd, which may be a
+// FIFO.
 type nameless struct{ fs.FileInfo }
 
 func (nameless) Uname() (string, error) { return "", nil }
@@ -60,7 +61,7 @@ func copyOut(descriptors *os.File, t *tar.Writer, at, name string, entry fs.DirE
 			return err
 		}
 	case !mode.IsRegular() && !mode.IsDir():
-		return nil // sockets, pipes and devices are no files that one copies
+		return nil // skip sockets, pipes and devices
 	}
 	h, err := tar.FileInfoHeader(nameless{info}, link)
 	if err != nil {
@@ -79,8 +80,8 @@ func copyOut(descriptors *os.File, t *tar.Writer, at, name string, entry fs.DirE
 	return err
 }
 
-// CopyTo unpacks a tar in a directory of a running container, in which all becomes root's. Symbolic links of the container are
-// followed; none leads out of it.
+// CopyTo unpacks a tar archive into a directory of a running container. The files are owned by root. The container's
+// symbolic links are followed, but can't lead out of the container.
 func (r *Runtime) CopyTo(ctx context.Context, uid, container, dir string, from io.Reader) error {
 	err := r.inside(uid, container, func(descriptors *os.File) error {
 		dir := filepath.Join("/", dir)
@@ -146,7 +147,7 @@ func copyIn(descriptors *os.File, at string, h *tar.Header, content io.Reader) e
 	return fmt.Errorf("%s: only files, directories and symbolic links can be copied", h.Name)
 }
 
-// openInside opens a regular file of the container in which we are.
+// openInside opens a regular file in the container that this thread has entered.
 func openInside(descriptors *os.File, at string, flags int) (*os.File, error) {
 	fd, err := unix.Open(at, unix.O_PATH|unix.O_CLOEXEC|flags&unix.O_NOFOLLOW, 0)
 	if err != nil {
@@ -154,10 +155,11 @@ func openInside(descriptors *os.File, at string, flags int) (*os.File, error) {
 	}
 	handle := os.NewFile(uintptr(fd), at)
 	defer handle.Close()
-	return openRegular(descriptors, handle, flags&^unix.O_NOFOLLOW) // what it is opened by is a link itself
+	return openRegular(descriptors, handle, flags&^unix.O_NOFOLLOW) // the file is reopened through a link in /proc
 }
 
-// inside runs f in the mount namespace of a running container, whose root is then that of every path. It gets our descriptorsDir.
+// inside runs f in the mount namespace of a running container, so that every path resolves in the container's root. f
+// receives the agent's descriptorsDir.
 func (r *Runtime) inside(uid, container string, f func(descriptors *os.File) error) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -182,7 +184,7 @@ func (r *Runtime) inside(uid, container string, f func(descriptors *os.File) err
 	defer descriptors.Close()
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its namespace
+		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
 		err := unix.Unshare(unix.CLONE_FS)
 		if err == nil {
 			err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)

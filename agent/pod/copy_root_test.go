@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A pod may put a node of any device, or a FIFO, where the operator copies to or where names of users are looked up.
+// A pod may put a device node or a FIFO at the destination of a copy, or where user names are looked up.
 func TestCopyOpensNothingButFiles(t *testing.T) {
 	r, s := newRuntime(t, `mkdir /made; cd /made; echo old content > file; chown 54321:54321 file; ln -s file link
 mknod device c 1 3; mkfifo fifo; rm /etc/passwd /etc/group; mkfifo /etc/passwd /etc/group; echo up; sleep 1000`)
@@ -27,8 +27,8 @@ mknod device c 1 3; mkfifo fifo; rm /etc/passwd /etc/group; mkfifo /etc/passwd /
 		require.NoError(t, w.Close())
 		return r.CopyTo(limited(t), uid, main, "/made", &packed)
 	}
-	require.ErrorContains(t, copyTo("device"), "/made/device is no regular file")
-	require.ErrorContains(t, copyTo("fifo"), "/made/fifo is no regular file")
+	require.ErrorContains(t, copyTo("device"), "/made/device is not a regular file")
+	require.ErrorContains(t, copyTo("fifo"), "/made/fifo is not a regular file")
 	require.NoError(t, copyTo("link"))
 	require.NoError(t, copyTo("another"))
 

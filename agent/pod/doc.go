@@ -1,9 +1,9 @@
-// Package pod runs pods on an OCI runtime: it turns a Kubernetes manifest into a container, freezes, thaws and kills it,
-// keeps its output and exit code, and finds it again after the agent was restarted.
+// Package pod runs pods on an OCI runtime. It turns a Kubernetes manifest into containers; freezes, thaws and kills
+// them; keeps their output and exit codes; and finds them again after the agent restarts.
 //
-// The container runs under runc and conmon. conmon holds the container's standard streams and its exit code, in a session
-// of its own, so that a pod doesn't notice when the agent stops or is killed. What has to outlive the agent lies in
-// files, a directory a pod; the package keeps nothing in memory.
+// Each container runs under runc and conmon. conmon runs in its own session and holds the container's standard streams
+// and exit code, so a pod is not affected when the agent stops or is killed. All state that must outlive the agent is
+// in files, one directory per pod.
 //
-// It neither dumps nor restores. Checkpoint and Restore give as plain values what that needs.
+// The package does not dump or restore. Checkpoint and Restore return the information that those steps need.
 package pod

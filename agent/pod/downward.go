@@ -11,13 +11,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// keyed is a field path that picks one label or annotation.
+// keyed matches a field path that selects one label or annotation.
 var keyed = regexp.MustCompile(`^metadata\.(labels|annotations)\['([^']+)'\]$`)
 
-// namespace is the one in which all pods are.
+// namespace is the Kubernetes namespace of every pod.
 const namespace = "default"
 
-// downward is a value that a variable takes from the pod itself. What it can be was validated.
+// downward resolves an environment variable from the downward API. The source has already been validated.
 func (s Spec) downward(c *corev1.Container, from *corev1.EnvVarSource) string {
 	if ref := from.ResourceFieldRef; ref != nil {
 		quantity, _ := s.Manifest.resourceOf(c, ref)
@@ -47,7 +47,8 @@ func (s Spec) downward(c *corev1.Container, from *corev1.EnvVarSource) string {
 	return s.Address.String() // status.podIP
 }
 
-// resourceOf is a limit or request that the manifest states; what it leaves open is the node's, and changes with it.
+// resourceOf returns a limit or request that the manifest sets. An unset one would be the node's capacity, which
+// changes when the pod moves.
 func (m *Manifest) resourceOf(c *corev1.Container, ref *corev1.ResourceFieldSelector) (q resource.Quantity, ok bool) {
 	if ref.ContainerName != "" {
 		c = m.container(ref.ContainerName)
@@ -73,7 +74,7 @@ func (m *Manifest) resourceOf(c *corev1.Container, ref *corev1.ResourceFieldSele
 	return q, ok
 }
 
-// divide rounds up, as Kubernetes does. Processors are counted in thousandths if the divisor is less than one.
+// divide rounds up, as Kubernetes does. It counts in thousandths if the divisor is less than one.
 func divide(q, by resource.Quantity) int64 {
 	if by.IsZero() {
 		by = resource.MustParse("1")
@@ -93,7 +94,7 @@ func (e *ManifestError) validateEnv(at string, m *Manifest, c *corev1.Container,
 		return
 	}
 	if v.Value != "" {
-		e.add(at, "value and valueFrom exclude each other")
+		e.add(at, "value and valueFrom are mutually exclusive")
 	}
 	if ref := from.FieldRef; ref != nil {
 		e.validateFieldRef(at+".valueFrom.fieldRef", ref)
@@ -101,13 +102,13 @@ func (e *ManifestError) validateEnv(at string, m *Manifest, c *corev1.Container,
 	if ref := from.ResourceFieldRef; ref != nil {
 		at := at + ".valueFrom.resourceFieldRef"
 		if _, ok := m.resourceOf(c, ref); !ok {
-			e.add(at+".resource", "%q is not stated for that container: limits.cpu, limits.memory, requests.cpu and requests.memory are supported, "+
-				"and what a manifest leaves open changes with the node", ref.Resource)
+			e.add(at+".resource", "%q is not set for that container: limits.cpu, limits.memory, requests.cpu and requests.memory are supported, "+
+				"and must be set, since the default would change when the pod moves", ref.Resource)
 		}
 		if ref.Divisor.Sign() < 0 || !ref.Divisor.IsZero() && ref.Divisor.MilliValue() == 0 {
-			e.add(at+".divisor", "%s can't divide anything", ref.Divisor.String())
+			e.add(at+".divisor", "%s is not a valid divisor", ref.Divisor.String())
 		}
-		e.bound(at+".divisor", corev1.ResourceMemory, ref.Divisor)
+		e.checkMax(at+".divisor", corev1.ResourceMemory, ref.Divisor)
 	}
 }
 
@@ -121,11 +122,11 @@ func (e *ManifestError) validateFieldRef(at string, ref *corev1.ObjectFieldSelec
 	switch ref.FieldPath {
 	case "metadata.name", "metadata.namespace", "metadata.uid", "status.podIP", "status.podIPs":
 	case "spec.nodeName", "status.hostIP", "status.hostIPs":
-		e.add(at+".fieldPath", "%s is not supported: %s", ref.FieldPath, nodesOwn)
+		e.add(at+".fieldPath", "%s is not supported: %s", ref.FieldPath, perNode)
 	case "spec.serviceAccountName":
 		e.add(at+".fieldPath", "%s is not supported: %s", ref.FieldPath, noAccounts)
 	default:
-		e.add(at+".fieldPath", "%s", fmt.Sprintf("%q is not supported; these are: metadata.name, metadata.namespace, metadata.uid, "+
+		e.add(at+".fieldPath", "%s", fmt.Sprintf("%q is not supported; use one of: metadata.name, metadata.namespace, metadata.uid, "+
 			"metadata.labels['KEY'], metadata.annotations['KEY'], status.podIP, status.podIPs", ref.FieldPath))
 	}
 }

@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// writeNames writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, as the kubelet does at each of its starts.
-// They lie in its root file system and are no mounts: so they move with it without a dump, and it may replace them.
-func (s Spec) writeNames(root string) error {
+// writeEtcFiles writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, as the kubelet does at every
+// start. They are ordinary files in its root file system, not mounts, so they move with it without being dumped, and
+// the container may replace them.
+func (s Spec) writeEtcFiles(root string) error {
 	dns, err := s.Manifest.resolver()
 	if err != nil {
 		return err
@@ -26,7 +27,8 @@ func (s Spec) writeNames(root string) error {
 	return nil
 }
 
-// hosts is the content of hosts(5), in the form of the kubelet's: pkg/kubelet/kubelet_pods.go in kubernetes/kubernetes.
+// hosts returns the content of hosts(5), in the kubelet's layout (pkg/kubelet/kubelet_pods.go in
+// kubernetes/kubernetes).
 func (s Spec) hosts() string {
 	var b strings.Builder
 	b.WriteString("# Written by drover when the container starts.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n" +
@@ -40,7 +42,7 @@ func (s Spec) hosts() string {
 	return b.String()
 }
 
-// addresses are those of the pod that are known, Address first.
+// addresses returns the pod's known addresses, Address first.
 func (s Spec) addresses() (all []string) {
 	for _, addr := range []netip.Addr{s.Address, s.Address6} {
 		if addr.IsValid() {
@@ -50,12 +52,12 @@ func (s Spec) addresses() (all []string) {
 	return all
 }
 
-// writeInRoot replaces a file in a directory of a root file system, and does nothing if it is there with that content. A
-// link in its place is replaced too, and not followed: it leads to what a host has.
+// writeInRoot replaces a file in a root file system, unless it already has that content. A symbolic link in its place
+// is replaced, not followed, because it points to a file that only a host would have.
 func writeInRoot(root, dir, name, content string) error {
 	at, err := openInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
 	if errors.Is(err, os.ErrNotExist) {
-		// An image without the directory: only one that lies in the root itself is made.
+		// The image lacks the directory. Create it, but not its parents.
 		if err = makeInRoot(root, dir); err == nil {
 			at, err = openInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
 		}

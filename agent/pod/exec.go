@@ -18,26 +18,26 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// Exec is a command to be run in a container, beside what runs there: as its user, with its environment and its limits.
+// Exec describes an additional command to run in a container, with the container's user, environment and limits.
 type Exec struct {
 	Command        []string
-	TTY            bool      // give it a terminal: its output and its errors are one stream then
+	TTY            bool      // allocate a terminal, which merges stdout and stderr
 	Stdin          io.Reader // nil for none
 	Stdout, Stderr io.Writer
-	Sizes          <-chan Size // of the terminal, as they change; may be nil
+	Sizes          <-chan Size // terminal size changes; may be nil
 }
 
-// Size is that of a terminal, in characters.
+// Size is the size of a terminal, in characters.
 type Size struct{ Rows, Columns int }
 
-// ErrNotRunning says that a container has no process, or that it is frozen.
-var ErrNotRunning = errors.New("the container doesn't run")
+// ErrNotRunning means that a container has no process, or is frozen.
+var ErrNotRunning = errors.New("the container is not running")
 
-// endAfter is how long a command whose caller is gone may take to end by itself.
-const endAfter = 2 * time.Second
+// exitGrace is how long a command may take to exit after its caller has gone.
+const exitGrace = 2 * time.Second
 
-// Exec runs a command in a container and returns its exit code, 128 + n after signal n. When ctx ends so does the command. It
-// doesn't wait for a Stdin that is still being read.
+// Exec runs a command in a container and returns its exit code, or 128 + n after signal n. Cancelling ctx ends the
+// command. Exec does not wait for a pending read of Stdin.
 func (r *Runtime) Exec(ctx context.Context, uid, container string, e Exec) (int, error) {
 	code, err := r.exec(ctx, uid, container, e)
 	if err != nil {
@@ -81,13 +81,13 @@ func (r *Runtime) exec(ctx context.Context, uid, container string, e Exec) (int,
 	return x.onPipes(ctx, e)
 }
 
-// execution is a command under way.
+// execution is a running command.
 type execution struct {
 	cmd          *exec.Cmd
 	pidFile, log string
 }
 
-// onTerminal runs the command on a terminal of ours, which runc carries over to one in the container.
+// onTerminal runs the command on a new terminal, which runc relays to one in the container.
 func (x *execution) onTerminal(ctx context.Context, e Exec) (int, error) {
 	terminal, err := pty.Start(x.cmd)
 	if err != nil {
@@ -106,10 +106,10 @@ func (x *execution) onTerminal(ctx context.Context, e Exec) (int, error) {
 		}
 	})
 	if e.Stdin != nil {
-		go func() { _, _ = io.Copy(terminal, e.Stdin) }() // ends with Stdin, or when the terminal is closed
+		go func() { _, _ = io.Copy(terminal, e.Stdin) }() // ends at the end of Stdin, or when the terminal is closed
 	}
 	stop := context.AfterFunc(ctx, x.end)
-	_, _ = io.Copy(e.Stdout, terminal) // EIO is the end: the last one who had it open is gone
+	_, _ = io.Copy(e.Stdout, terminal) // ends with EIO when the last process closes the terminal
 	code, err := x.wait(ctx)
 	stop()
 	close(over)
@@ -121,7 +121,7 @@ func (x *execution) onTerminal(ctx context.Context, e Exec) (int, error) {
 func (x *execution) onPipes(ctx context.Context, e Exec) (int, error) {
 	x.cmd.Stdout, x.cmd.Stderr = e.Stdout, e.Stderr
 	x.cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
-	x.cmd.WaitDelay = endAfter // for what the command has left behind with its pipes
+	x.cmd.WaitDelay = exitGrace // its children may keep the pipes open
 	var input io.WriteCloser
 	if e.Stdin != nil {
 		var err error
@@ -133,7 +133,7 @@ func (x *execution) onPipes(ctx context.Context, e Exec) (int, error) {
 		return 0, err
 	}
 	if input != nil {
-		go func() { // ends with Stdin, or with the command, which closes the pipe
+		go func() { // ends at the end of Stdin, or when the command exits and closes the pipe
 			_, _ = io.Copy(input, e.Stdin)
 			input.Close()
 		}()
@@ -142,7 +142,7 @@ func (x *execution) onPipes(ctx context.Context, e Exec) (int, error) {
 	return x.wait(ctx)
 }
 
-// wait returns the command's exit code once it has one.
+// wait waits for the command and returns its exit code.
 func (x *execution) wait(ctx context.Context) (int, error) {
 	err := x.cmd.Wait()
 	if ctx.Err() != nil {
@@ -156,7 +156,7 @@ func (x *execution) wait(ctx context.Context) (int, error) {
 		return 0, err
 	}
 	if _, began := readPid(x.pidFile); began != nil {
-		return 0, errors.New(complaint(x.log))
+		return 0, errors.New(lastRuncError(x.log))
 	}
 	state := x.cmd.ProcessState.Sys().(syscall.WaitStatus)
 	if state.Signaled() {
@@ -165,7 +165,7 @@ func (x *execution) wait(ctx context.Context) (int, error) {
 	return state.ExitStatus(), nil
 }
 
-// end ends a command whose caller is gone: politely, then by force.
+// end stops a command whose caller has gone: first with SIGHUP, then with SIGKILL.
 func (x *execution) end() {
 	pid, err := readPid(x.pidFile)
 	if err != nil {
@@ -173,7 +173,7 @@ func (x *execution) end() {
 		return
 	}
 	_ = unix.Kill(pid, unix.SIGHUP)
-	limit, cancel := context.WithTimeout(context.Background(), endAfter)
+	limit, cancel := context.WithTimeout(context.Background(), exitGrace)
 	defer cancel()
 	if detached.Wait(limit, pid) != nil {
 		_ = unix.Kill(pid, unix.SIGKILL)

@@ -7,11 +7,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// defaultPath is what container images without a PATH of their own get from Docker and containerd.
+// defaultPath is the PATH that Docker and containerd give an image that sets none.
 const defaultPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// arguments is what a container runs: the manifest's command in place of the image's entrypoint, and its args in place of the
-// image's, which go with the image's entrypoint only.
+// arguments returns a container's command line. The manifest's command replaces the image's entrypoint, and its args
+// replace the image's Cmd. The image's Cmd is used only with the image's entrypoint.
 func arguments(c *corev1.Container, image ImageConfig, values map[string]string) ([]string, error) {
 	var args []string
 	for _, words := range [][]string{c.Command, c.Args} {
@@ -26,12 +26,13 @@ func arguments(c *corev1.Container, image ImageConfig, values map[string]string)
 		args = append(append([]string{}, image.Entrypoint...), args...)
 	}
 	if len(args) == 0 || args[0] == "" {
-		return nil, errors.New("its image says no program to run: give it a command in the manifest")
+		return nil, errors.New("its image has no entrypoint or command: set a command in the manifest")
 	}
 	return args, nil
 }
 
-// environment is what a container sees: its image's, and over it the manifest's, whose values alone can be referred to.
+// environment returns a container's environment: the image's, overridden by the manifest's. Only the manifest's values
+// can be referenced with $(NAME).
 func (s Spec) environment(c *corev1.Container, image ImageConfig) (list []string, values map[string]string) {
 	values = map[string]string{}
 	var env variables
@@ -46,14 +47,14 @@ func (s Spec) environment(c *corev1.Container, image ImageConfig) (list []string
 		if v.ValueFrom != nil {
 			values[v.Name] = s.downward(c, v.ValueFrom)
 		} else {
-			values[v.Name] = expand(v.Value, values) // may refer to those before it
+			values[v.Name] = expand(v.Value, values) // may refer to earlier variables
 		}
 		env.set(v.Name, values[v.Name])
 	}
 	return env, values
 }
 
-// variables are an environment, NAME=value each, in the order in which the names were first set.
+// variables is a list of NAME=value, in the order in which the names were first set.
 type variables []string
 
 func (v *variables) set(name, value string) {
@@ -66,7 +67,7 @@ func (v *variables) set(name, value string) {
 	*v = append(*v, name+"="+value)
 }
 
-// expand replaces $(NAME) by its value; $$ is a $, and a reference to nothing stays as it is. See
+// expand replaces $(NAME) with its value and $$ with $. It leaves an unknown reference unchanged. See
 // https://kubernetes.io/docs/tasks/inject-data-application/define-interdependent-environment-variables/
 func expand(text string, values map[string]string) string {
 	var out strings.Builder

@@ -29,7 +29,7 @@ func TestCommandOfManifestAndImage(t *testing.T) {
 		args, err := arguments(c, test.image, values)
 		require.Equal(t, test.want, args)
 		if test.want == nil {
-			require.ErrorContains(t, err, "its image says no program to run: give it a command")
+			require.ErrorContains(t, err, "its image has no entrypoint or command: set a command")
 		}
 	}
 	require.Equal(t, []string{"serve", "$(A)"}, image.Cmd, "the image's own words are left alone")

@@ -6,19 +6,20 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Failover says what becomes of the pod when its node is lost; "" means that it waits for it.
+// Failover returns what happens to the pod when its node is lost. "" means that the pod waits for the node.
 func (m *Manifest) Failover() state.FailoverPolicy {
 	return state.FailoverPolicy(m.pod.Annotations[failoverKey])
 }
 
-// stuck says why the pod can't do without its node, or returns "". A nodeName only asks where it begins.
-func (m *Manifest) stuck() string {
+// failoverBlocker returns why the pod can't restart on another node, or "". A nodeName is no obstacle: it only selects
+// the first node.
+func (m *Manifest) failoverBlocker() string {
 	needs := m.Needs()
 	switch {
 	case needs.Pinned != "":
 		return needs.Pinned
 	case len(needs.Volumes) > 0:
-		return fmt.Sprintf("what its volume %s holds is on one node only, and would be missing there; with %s: %s another node keeps a copy",
+		return fmt.Sprintf("the data of its volume %s is on one node only; set %s: %s to keep a copy on another node",
 			needs.Volumes[0], failoverKey, state.FailoverStandby)
 	}
 	return ""

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// failing is a pod with a failover policy, and more in its spec.
+// failing returns a pod with a failover policy and extra lines in its spec.
 func failing(spec string) string {
 	annotated := strings.Replace(minimal, "{name: redis}", "{name: redis, annotations: {drover.dev/failover: restart}}", 1)
 	return strings.Replace(annotated, "spec:\n", "spec:\n"+spec, 1)
@@ -27,14 +27,14 @@ func TestFailoverIsTheAnnotations(t *testing.T) {
 
 func TestAPodThatCannotLeaveItsNodeHasNoFailover(t *testing.T) {
 	for _, c := range []struct{ name, spec, why string }{
-		{"hostPath", "  volumes: [{name: dev, hostPath: {path: /srv/x}}]\n", "its volume dev is the node's own directory /srv/x"},
+		{"hostPath", "  volumes: [{name: dev, hostPath: {path: /srv/x}}]\n", "its volume dev is the hostPath /srv/x"},
 		{
 			"seccomp profile of the node", "  securityContext: {seccompProfile: {type: Localhost, localhostProfile: a.json}}\n",
-			"the seccomp profile of container redis is the node's own",
+			"container redis uses a Localhost seccomp profile",
 		},
 		{
 			"named volume", "  volumes: [{name: data, persistentVolumeClaim: {claimName: redis-data}}]\n",
-			"what its volume redis-data holds is on one node only",
+			"the data of its volume redis-data is on one node only",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

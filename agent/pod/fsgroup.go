@@ -11,9 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ownVolumes gives the pod's volumes to its fsGroup, if it has one: all in them belongs to that group, which may do what the
-// owner may, and so will what is made there. Files of the host are left alone. As in Kubernetes: pkg/volume/volume_linux.go.
-func (r *Runtime) ownVolumes(s Spec) error {
+// applyFSGroup applies the pod's fsGroup, if it has one, to its volumes, as Kubernetes does
+// (pkg/volume/volume_linux.go). The group owns every file, gets read and write access, and is inherited by new files.
+// hostPath volumes are left alone.
+func (r *Runtime) applyFSGroup(s Spec) error {
 	context := s.Manifest.pod.Spec.SecurityContext
 	if context == nil || context.FSGroup == nil {
 		return nil
@@ -23,21 +24,22 @@ func (r *Runtime) ownVolumes(s Spec) error {
 		if v.Kind == HostVolume || v.ReadOnly {
 			continue
 		}
-		if err := own(r.volumeDir(s, v), int(*context.FSGroup), rootOnly); err != nil {
-			return fmt.Errorf("giving volume %s to group %d: %w", v.Name, *context.FSGroup, err)
+		if err := chgrpTree(r.volumeDir(s, v), int(*context.FSGroup), rootOnly); err != nil {
+			return fmt.Errorf("changing the group of volume %s to %d: %w", v.Name, *context.FSGroup, err)
 		}
 	}
 	return nil
 }
 
-// own goes from the leaves to the root, so that a root that is right says that all was done. Nothing else uses the directory.
-func own(dir string, group int, unlessRoot bool) error {
+// chgrpTree works from the leaves up, so a correct root proves that the whole tree is done. Nothing else may be using
+// the directory.
+func chgrpTree(dir string, group int, unlessRoot bool) error {
 	if unlessRoot {
 		info, err := os.Stat(dir)
 		if err != nil {
 			return err
 		}
-		if owner, bits := owned(info); int(owner.Gid) == group && mode(info)&bits == bits {
+		if owner, bits := ownership(info); int(owner.Gid) == group && mode(info)&bits == bits {
 			return nil
 		}
 	}
@@ -50,21 +52,21 @@ func own(dir string, group int, unlessRoot bool) error {
 			dirs = append(dirs, path)
 			return nil
 		}
-		return ownOne(path, group)
+		return chgrpFile(path, group)
 	})
 	for i := len(dirs) - 1; i >= 0 && err == nil; i-- {
-		err = ownOne(dirs[i], group)
+		err = chgrpFile(dirs[i], group)
 	}
 	return err
 }
 
-// ownOne changes nothing that is right already: on an overlay a change would copy the file.
-func ownOne(path string, group int) error {
+// chgrpFile skips what is already correct, because on an overlay any change copies the file up.
+func chgrpFile(path string, group int) error {
 	info, err := os.Lstat(path)
 	if err != nil {
 		return err
 	}
-	owner, bits := owned(info)
+	owner, bits := ownership(info)
 	if int(owner.Gid) != group {
 		if err := os.Lchown(path, -1, group); err != nil {
 			return err
@@ -73,12 +75,12 @@ func ownOne(path string, group int) error {
 	if info.Mode()&fs.ModeSymlink != 0 || mode(info)&bits == bits {
 		return nil
 	}
-	// As it was before the change of owner, which takes set-ID bits away.
+	// Use the mode from before the chown, which clears the set-ID bits.
 	return unix.Chmod(path, owner.Mode&0o7777|bits)
 }
 
-// owned tells whose a file is, and which bits the group needs.
-func owned(info fs.FileInfo) (owner *syscall.Stat_t, bits uint32) {
+// ownership returns a file's owner and the mode bits that the group needs.
+func ownership(info fs.FileInfo) (owner *syscall.Stat_t, bits uint32) {
 	owner, bits = info.Sys().(*syscall.Stat_t), 0o660
 	if info.IsDir() {
 		bits = unix.S_ISGID | 0o770

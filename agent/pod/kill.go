@@ -7,11 +7,11 @@ import (
 	"os"
 )
 
-// Kill ends the pod at once, also a frozen one or what a failed restore has left: no instruction of it runs any more. It
-// returns when its processes, its monitors and runc's state are gone; bundles, logs and exit codes stay. Done again it does
-// nothing.
+// Kill kills the pod at once, so that none of its code runs again. It also works on a frozen pod and on the remains of
+// a failed restore. It returns when the processes, monitors and runc's state are gone; bundles, logs and exit codes
+// stay. Kill is idempotent.
 func (r *Runtime) Kill(ctx context.Context, uid string) error {
-	containers, err := r.known(uid)
+	containers, err := r.containerDirs(uid)
 	if err != nil {
 		return fmt.Errorf("killing pod %s: %w", uid, err)
 	}
@@ -27,14 +27,14 @@ func (r *Runtime) Kill(ctx context.Context, uid string) error {
 	return errors.Join(errs...)
 }
 
-// KillFenced kills what stands still with the pod as a whole, so that who has started it can end it: it couldn't die. Of a pod that doesn't stand still
-// so it leaves all alone.
+// KillFenced kills the processes of a pod whose pod-level cgroup is frozen, and thaws it. Until then they can't exit,
+// and whoever started one can't end it. KillFenced does nothing to any other pod.
 func (r *Runtime) KillFenced(uid string) error {
 	fenced, err := r.WholeFrozen(uid)
 	if err != nil || !fenced {
 		return err
 	}
-	containers, err := r.known(uid)
+	containers, err := r.containerDirs(uid)
 	if err == nil {
 		err = r.unfence(uid, containers)
 	}
@@ -44,8 +44,8 @@ func (r *Runtime) KillFenced(uid string) error {
 	return nil
 }
 
-// unfence lifts the freeze of the pod as a whole, in which its processes would not die, also one that they have not all come to.
-// Each has its signal before, so that none of them runs again.
+// unfence thaws the pod-level cgroup, even if it is only partly frozen, because frozen processes can't exit. It sends
+// SIGKILL first, so that none of them runs again.
 func (r *Runtime) unfence(uid string, containers []string) error {
 	whole := newFreezer(r.cgroups.pod(uid))
 	if !exists(whole.Path()) {

@@ -12,29 +12,29 @@ import (
 	"time"
 )
 
-// LogOptions say which lines of a log are wanted.
+// LogOptions selects lines of a log.
 type LogOptions struct {
-	Follow     bool      // go on until the container has ended
-	Since      time.Time // only lines that were written after that
-	Tail       int       // only the last so many of those that are there; 0 means all
-	Timestamps bool      // put before each line when it was written
+	Follow     bool      // keep reading until the container exits
+	Since      time.Time // only lines written after this time
+	Tail       int       // only this many of the existing lines, from the end; 0 means all
+	Timestamps bool      // prefix each line with the time it was written
 }
 
-// Logs gives put the lines that a container has written to its standard output and error, in the order in which they came, at
-// every site: the log moves with the pod. put also learns when the last of the lines was written. Following ends with ctx, which
-// is no error.
+// Logs passes the lines of a container's stdout and stderr to put, in the order in which they were written. The log
+// moves with the pod, so it includes lines from earlier nodes. put also receives the time of the last line. Cancelling
+// ctx stops following and is not an error.
 func (r *Runtime) Logs(ctx context.Context, uid, container string, o LogOptions, put func(lines []byte, last time.Time) error) error {
 	s, err := r.spec(uid)
 	if err != nil {
 		return err
 	}
 	p := r.container(uid, container)
-	l := &logReader{path: p.log(), options: o, begun: map[string][]byte{}}
+	l := &logReader{path: p.log(), options: o, pending: map[string][]byte{}}
 	defer l.close()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for first := true; ; first = false {
-		status, err := r.containerStatus(s, container) // before the read: what was written until then is not missed
+		status, err := r.containerStatus(s, container) // before the read, so that no final line is missed
 		monitor, _ := readPid(p.conmonPid())
 		ended := err != nil || status.Pid == 0 && !alive(monitor)
 		if err := l.read(); err != nil {
@@ -45,7 +45,7 @@ func (r *Runtime) Logs(ctx context.Context, uid, container string, o LogOptions,
 			l.flush()
 		}
 		if first {
-			l.cut()
+			l.applyTail()
 		}
 		if err := l.put(put); err != nil || last {
 			return err
@@ -57,35 +57,34 @@ func (r *Runtime) Logs(ctx context.Context, uid, container string, o LogOptions,
 	}
 }
 
-// LogFile is where a container's log is, or will be: what has come of it from another site is to be put there before the
-// container is restored, and its monitor goes on at the end of it.
+// LogFile returns the path of a container's log, which may not exist yet. Put the log from the previous node there
+// before restoring the container; its monitor appends to it.
 func (r *Runtime) LogFile(uid, container string) string { return r.container(uid, container).log() }
 
-// logReader strips what conmon puts before each line: a time, the stream, and whether the line is complete (F) or to be
-// continued (P). See the CRI's log format, kubernetes/design-proposals-archive, node/kubelet-cri-logging.md.
+// logReader strips conmon's prefix from each line: the time, the stream, and whether the line is full (F) or partial
+// (P). This is the CRI log format (node/kubelet-cri-logging.md in kubernetes/design-proposals-archive).
 type logReader struct {
 	path    string
 	options LogOptions
 	file    *os.File
 	in      *bufio.Reader
-	part    []byte // of a line of the log that is still being written
+	part    []byte // a log line that conmon is still writing
 
-	// begun holds for each stream what the pod has written of a line that is to be continued: in between there may be
-	// lines of the other stream.
-	begun map[string][]byte
-	lines []logLine // that were read and not put yet
+	// pending holds the start of an unfinished line for each stream. Lines of the other stream may come before its end.
+	pending map[string][]byte
+	lines   []logLine // read, but not yet passed on
 }
 
-// logLine is a line as the container wrote it, with its end if it has one.
+// logLine is a line as the container wrote it, including its newline if it has one.
 type logLine struct {
 	text    []byte
 	written time.Time
 }
 
-// maxBegun is how much of a line is held back, in bytes.
-const maxBegun = 1 << 20
+// maxPending is how many bytes of an unfinished line are buffered.
+const maxPending = 1 << 20
 
-// read reads all complete lines that there are, also those of a log that was begun anew.
+// read reads all complete lines, and follows a rotation of the log.
 func (l *logReader) read() error {
 	for {
 		if l.file == nil {
@@ -108,7 +107,7 @@ func (l *logReader) read() error {
 			if err != nil {
 				return err
 			}
-			l.take(l.part)
+			l.addLine(l.part)
 			l.part = l.part[:0]
 		}
 		if !replaced {
@@ -118,8 +117,8 @@ func (l *logReader) read() error {
 	}
 }
 
-// take takes in a line of the log.
-func (l *logReader) take(line []byte) {
+// addLine parses one line of the log.
+func (l *logReader) addLine(line []byte) {
 	fields := bytes.SplitN(line, []byte(" "), 4)
 	if len(fields) < 4 {
 		return
@@ -130,41 +129,41 @@ func (l *logReader) take(line []byte) {
 	}
 	stream, content := string(fields[1]), fields[3]
 	if string(fields[2]) == "P" {
-		l.begun[stream] = append(l.begun[stream], bytes.TrimSuffix(content, []byte("\n"))...)
-		if len(l.begun[stream]) < maxBegun {
+		l.pending[stream] = append(l.pending[stream], bytes.TrimSuffix(content, []byte("\n"))...)
+		if len(l.pending[stream]) < maxPending {
 			return
 		}
 		content = nil
 	}
-	text := append(l.begun[stream], content...)
+	text := append(l.pending[stream], content...)
 	if l.options.Timestamps {
 		text = append(append([]byte{}, written.UTC().Format(time.RFC3339Nano)+" "...), text...)
 	}
 	l.lines = append(l.lines, logLine{bytes.Clone(text), written})
-	delete(l.begun, stream)
-	// What is not going to be wanted need not be kept.
+	delete(l.pending, stream)
+	// Drop lines that are too old for Tail.
 	if n := l.options.Tail; n > 0 && len(l.lines) > 2*n+1024 {
 		l.lines = slices.Clone(l.lines[len(l.lines)-n:])
 	}
 }
 
-// flush takes what has been held back for lines.
+// flush turns the unfinished lines into lines.
 func (l *logReader) flush() {
-	for stream, begun := range l.begun {
-		l.lines = append(l.lines, logLine{text: begun})
-		delete(l.begun, stream)
+	for stream, pending := range l.pending {
+		l.lines = append(l.lines, logLine{text: pending})
+		delete(l.pending, stream)
 	}
 }
 
-// cut leaves the lines that are wanted of those that were there when the reading began.
-func (l *logReader) cut() {
+// applyTail applies Tail, once, to the lines that existed when reading began.
+func (l *logReader) applyTail() {
 	if n := l.options.Tail; n > 0 && len(l.lines) > n {
 		l.lines = l.lines[len(l.lines)-n:]
 	}
 	l.options.Tail = 0
 }
 
-// put hands on what was read, many lines at a time.
+// put passes on the lines that were read, in batches.
 func (l *logReader) put(to func([]byte, time.Time) error) error {
 	const batch = 64 << 10
 	for len(l.lines) > 0 {
@@ -184,7 +183,7 @@ func (l *logReader) put(to func([]byte, time.Time) error) error {
 	return nil
 }
 
-// replaced tells whether the path holds another file by now.
+// replaced reports whether the path now names a different file.
 func (l *logReader) replaced() bool {
 	here, err := l.file.Stat()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 func TestLogReader(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	var out bytes.Buffer
-	l := &logReader{path: path, begun: map[string][]byte{}}
+	l := &logReader{path: path, pending: map[string][]byte{}}
 	put := func() error {
 		return l.put(func(lines []byte, _ time.Time) error { out.Write(lines); return nil })
 	}
@@ -43,7 +43,7 @@ func TestLogReader(t *testing.T) {
 	l.close()
 
 	out.Reset()
-	add(strings.Repeat(at+"stdout P "+strings.Repeat("x", 1<<13)+"\n", 200)) // a line without end is not held back for ever
+	add(strings.Repeat(at+"stdout P "+strings.Repeat("x", 1<<13)+"\n", 200)) // an endless line is not buffered forever
 	require.Greater(t, out.Len(), 1<<20)
 	l.close()
 }
@@ -59,10 +59,10 @@ func TestLogOptions(t *testing.T) {
 	}
 	require.NoError(t, os.WriteFile(path, []byte(log), 0o600))
 	read := func(o LogOptions) (text string, last time.Time) {
-		l := &logReader{path: path, options: o, begun: map[string][]byte{}}
+		l := &logReader{path: path, options: o, pending: map[string][]byte{}}
 		defer l.close()
 		require.NoError(t, l.read())
-		l.cut()
+		l.applyTail()
 		require.NoError(t, l.put(func(lines []byte, at time.Time) error { text += string(lines); last = at; return nil }))
 		return text, last
 	}

@@ -16,22 +16,22 @@ import (
 	"sigs.k8s.io/yaml"
 )
 
-// maxManifest bounds a manifest in bytes; Kubernetes itself stores at most 1.5 MiB an object.
+// maxManifest limits the size of a manifest in bytes. Kubernetes itself stores at most 1.5 MiB per object.
 const maxManifest = 1 << 20
 
-// maxGrace is some 68 years, in seconds.
+// maxGrace is about 68 years, in seconds.
 const maxGrace = 1 << 31
 
-// Manifest is a Kubernetes v1 Pod that has been found runnable here: every field that is set is honoured.
+// Manifest is a validated Kubernetes v1 Pod. drover honours every field that is set in it.
 type Manifest struct {
 	pod corev1.Pod
 }
 
-// ParseManifest decodes a v1 Pod, as YAML or JSON. It refuses a field that Kubernetes does not know, one that it knows
-// and that is not supported yet, and a value that cannot work. The error is a *ManifestError that names all of them.
+// ParseManifest decodes a v1 Pod from YAML or JSON. It rejects fields that Kubernetes does not know, fields that drover
+// does not support yet, and values that cannot work. The error is a *ManifestError that lists all of them.
 func ParseManifest(data []byte) (*Manifest, error) {
 	if len(data) > maxManifest {
-		return nil, problem("", "the manifest has %d bytes, at most %d are read", len(data), maxManifest)
+		return nil, problem("", "the manifest has %d bytes; the limit is %d", len(data), maxManifest)
 	}
 	document, err := toJSON(data)
 	if err != nil {
@@ -45,7 +45,7 @@ func ParseManifest(data []byte) (*Manifest, error) {
 		return nil, problem("", "apiVersion v1 and kind Pod are expected, not %v %v", fields["apiVersion"], fields["kind"])
 	}
 	var found ManifestError
-	if found.implausible("", fields); len(found.Problems) > 0 {
+	if found.checkQuantities("", fields); len(found.Problems) > 0 {
 		return nil, &found
 	}
 	m := &Manifest{}
@@ -53,15 +53,15 @@ func ParseManifest(data []byte) (*Manifest, error) {
 	if err != nil {
 		return nil, problem("", "%s", strings.TrimPrefix(err.Error(), "json: "))
 	}
-	strange := map[string]bool{}
+	unknownPaths := map[string]bool{}
 	for _, err := range unknown {
 		var field kjson.FieldError
 		if errors.As(err, &field) {
-			strange[field.FieldPath()] = true
+			unknownPaths[field.FieldPath()] = true
 		}
 		found.add("", "%s", err)
 	}
-	found.refuse(fields, strange)
+	found.rejectUnsupported(fields, unknownPaths)
 	found.validate(m)
 	if len(found.Problems) > 0 {
 		return nil, &found
@@ -69,7 +69,7 @@ func ParseManifest(data []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// toJSON turns the one document that a manifest holds into JSON.
+// toJSON converts a manifest to JSON. The manifest must hold a single document.
 func toJSON(data []byte) (document []byte, err error) {
 	for documents := utilyaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(data))); ; {
 		text, err := documents.Read()
@@ -84,23 +84,23 @@ func toJSON(data []byte) (document []byte, err error) {
 		case err != nil:
 			reason := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "yaml: "), "unmarshal errors:\n")
 			return nil, errors.New(strings.TrimSpace(reason))
-		case string(next) == "null": // comments at most
+		case string(next) == "null": // empty, or only comments
 		case document != nil:
-			return nil, errors.New("one Pod is expected, and there are more documents")
+			return nil, errors.New("expected one Pod, but found several documents")
 		default:
 			document = next
 		}
 	}
 }
 
-// ManifestError lists everything that is wrong with a manifest.
+// ManifestError lists all problems of a manifest.
 type ManifestError struct {
 	Problems []Problem
 }
 
-// Problem is one thing that is wrong with a manifest.
+// Problem is one error in a manifest.
 type Problem struct {
-	Field  string // path of the field, e.g. spec.containers[0].image, or "" for the document as a whole
+	Field  string // path of the field, such as spec.containers[0].image, or "" for the whole document
 	Reason string
 }
 
@@ -129,13 +129,13 @@ func problem(field, format string, args ...any) error {
 	return e
 }
 
-// Name is the pod's name.
+// Name returns the pod's name.
 func (m *Manifest) Name() string { return m.pod.Name }
 
-// NodeName is the node that the manifest asks for, or "".
+// NodeName returns the node that the manifest requests, or "".
 func (m *Manifest) NodeName() string { return m.pod.Spec.NodeName }
 
-// Hostname is what the pod sees as its host's name: the manifest's hostname, else the pod's name.
+// Hostname returns the pod's host name: the manifest's hostname, or else the pod's name.
 func (m *Manifest) Hostname() string {
 	if m.pod.Spec.Hostname != "" {
 		return m.pod.Spec.Hostname
@@ -144,7 +144,7 @@ func (m *Manifest) Hostname() string {
 	return strings.TrimRight(name[:min(len(name), 63)], "-")
 }
 
-// RestartPolicy is Always, OnFailure or Never; Always when the manifest doesn't say, as in Kubernetes.
+// RestartPolicy returns Always, OnFailure or Never. The default is Always, as in Kubernetes.
 func (m *Manifest) RestartPolicy() string {
 	if m.pod.Spec.RestartPolicy == "" {
 		return string(corev1.RestartPolicyAlways)
@@ -152,7 +152,7 @@ func (m *Manifest) RestartPolicy() string {
 	return string(m.pod.Spec.RestartPolicy)
 }
 
-// GracePeriod is the time between SIGTERM and SIGKILL; 30 s when the manifest doesn't say, as in Kubernetes.
+// GracePeriod returns the time between SIGTERM and SIGKILL. The default is 30 s, as in Kubernetes.
 func (m *Manifest) GracePeriod() time.Duration {
 	if grace := m.pod.Spec.TerminationGracePeriodSeconds; grace != nil {
 		return time.Duration(min(*grace, maxGrace)) * time.Second
@@ -160,11 +160,11 @@ func (m *Manifest) GracePeriod() time.Duration {
 	return corev1.DefaultTerminationGracePeriodSeconds * time.Second
 }
 
-// MarshalJSON gives the manifest as a v1 Pod.
+// MarshalJSON encodes the manifest as a v1 Pod.
 func (m *Manifest) MarshalJSON() ([]byte, error) { return json.Marshal(&m.pod) }
 
-// UnmarshalJSON takes what MarshalJSON gave. It has been found runnable once, maybe by an agent of another version, and isn't
-// judged again.
+// UnmarshalJSON decodes the output of MarshalJSON. It does not validate again: the manifest was already accepted,
+// perhaps by an agent of another version.
 func (m *Manifest) UnmarshalJSON(data []byte) error {
 	var pod corev1.Pod
 	if err := json.Unmarshal(data, &pod); err != nil {
@@ -174,15 +174,15 @@ func (m *Manifest) UnmarshalJSON(data []byte) error {
 	return nil
 }
 
-// Wanted is a container as the manifest asks for it.
+// Wanted is a container as the manifest specifies it.
 type Wanted struct {
 	Name       string
-	Init       bool   // runs once, to its end, before those that are not
-	Image      string // as the manifest names it
+	Init       bool   // an init container: runs to completion before the others
+	Image      string // as written in the manifest
 	PullPolicy string // Always, IfNotPresent, Never, or "" for the default
 }
 
-// Containers are the pod's containers, the init containers first.
+// Containers returns the pod's containers, init containers first.
 func (m *Manifest) Containers() []Wanted {
 	var all []Wanted
 	for i, list := range [][]corev1.Container{m.pod.Spec.InitContainers, m.pod.Spec.Containers} {
@@ -193,7 +193,7 @@ func (m *Manifest) Containers() []Wanted {
 	return all
 }
 
-// container finds one by its name, nil if there is none.
+// container returns the container with that name, or nil.
 func (m *Manifest) container(name string) *corev1.Container {
 	for _, list := range [][]corev1.Container{m.pod.Spec.InitContainers, m.pod.Spec.Containers} {
 		for i := range list {

@@ -23,7 +23,7 @@ spec:
     command: [redis-server]
 `
 
-// full has everything that is supported.
+// full sets every supported field.
 const full = `
 apiVersion: v1
 kind: Pod
@@ -140,7 +140,7 @@ func TestManifestWithEverythingSupported(t *testing.T) {
 	}, m.Volumes())
 	require.Equal(t, state.Needs{
 		CPU: 300, Memory: 48 << 20, Selector: map[string]string{"zone": "a"},
-		Pinned: "its volume dev is the node's own directory /srv/x", Volumes: []string{"redis-data"},
+		Pinned: "its volume dev is the hostPath /srv/x", Volumes: []string{"redis-data"},
 	}, m.Needs())
 }
 
@@ -193,14 +193,14 @@ func FuzzParseManifest(f *testing.F) {
 		}
 		s := Spec{Manifest: m}
 		for _, c := range m.Containers() {
-			wanted := m.container(c.Name)
-			_, values := s.environment(wanted, ImageConfig{})
-			_, err := arguments(wanted, ImageConfig{Cmd: []string{"x"}}, values)
+			containerSpec := m.container(c.Name)
+			_, values := s.environment(containerSpec, ImageConfig{})
+			_, err := arguments(containerSpec, ImageConfig{Cmd: []string{"x"}}, values)
 			require.NoError(t, err)
-			resources(wanted, true)
-			m.security(wanted)
+			resources(containerSpec, true)
+			m.security(containerSpec)
 			m.Probes(c.Name)
-			require.NotNil(t, wanted)
+			require.NotNil(t, containerSpec)
 		}
 		s.hosts()
 		m.sysctls()

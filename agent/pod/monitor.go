@@ -15,17 +15,17 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// maxLog is the size in bytes from which conmon begins a container's log anew.
+// maxLog is the size in bytes at which conmon rotates a container's log.
 const maxLog = 32 << 20
 
-// command is how conmon is called for a container. It goes into the background by itself, starts the container (or restores it,
-// with --restore) and stays until that ends; then it writes the exit code.
+// command returns the conmon command line for a container. conmon daemonizes, starts the container (or restores it,
+// with --restore), waits for it to exit, and writes the exit code.
 //
-// It gets no pipe to the agent (_OCI_SYNCPIPE): conmon exits when it can't write to it, and the pod would lose whoever
-// reads its output if the agent died at that moment. The pid file tells the same.
+// conmon gets no pipe to the agent (_OCI_SYNCPIPE). It exits when it can't write to that pipe, so if the agent died at
+// the wrong moment, nobody would read the pod's output. The pid file gives the same information.
 func (r *Runtime) command(s Spec, container string) []string {
 	p, id := r.container(s.UID, container), containerID(s.UID, container)
-	args := append(r.cgroups.apart(),
+	args := append(r.cgroups.detachPrefix(),
 		r.conmon, "--cid", id, "--cuuid", id, "--name", s.Name+"."+container,
 		"--runtime", r.runc, "--runtime-arg=--root", "--runtime-arg="+r.runcRoot(), "--runtime-arg=--log", "--runtime-arg="+p.runcLog(),
 		"--runtime-arg=--log-format", "--runtime-arg=json",
@@ -55,10 +55,10 @@ func (r *Runtime) monitor(ctx context.Context, s Spec, container string) error {
 			return nil
 		}
 		if conmon, _ := readPid(p.conmonPid()); !alive(conmon) {
-			if pid, _ := readPid(p.pid()); pid > 0 { // the container has ended already
+			if pid, _ := readPid(p.pid()); pid > 0 { // the container has already exited
 				return nil
 			}
-			return errors.New(complaint(p.runcLog()))
+			return errors.New(lastRuncError(p.runcLog()))
 		}
 		select {
 		case <-ctx.Done():
@@ -68,8 +68,8 @@ func (r *Runtime) monitor(ctx context.Context, s Spec, container string) error {
 	}
 }
 
-// complaint is the last thing that runc complained of in that log.
-func complaint(log string) string {
+// lastRuncError returns the last error in a runc log.
+func lastRuncError(log string) string {
 	data, err := os.ReadFile(log)
 	if err != nil {
 		return "runc failed and left no log"
@@ -97,7 +97,7 @@ func readPid(path string) (int, error) {
 	return pid, err
 }
 
-// alive tells whether a process runs, or may; one that has ended and was not reaped yet doesn't.
+// alive reports whether a process is running, or might be. A zombie is not alive.
 func alive(pid int) bool {
 	_, ok, err := detached.StartTime(pid)
 	return ok || err != nil

@@ -18,22 +18,22 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// binds are the mounts of a container whose content lies outside of it: its volumes, and the pod's shared memory unless a
-// volume stands in its place. A dump leaves them out, a restore binds them again: what isn't listed here is CRIU's to dump.
+// binds returns a container's bind mounts: its volumes, and the pod's /dev/shm unless a volume replaces it. A dump
+// leaves them out and a restore binds them again. CRIU dumps every mount that is not listed here.
 func (r *Runtime) binds(s Spec, c Container) ([]specs.Mount, error) {
-	wanted, err := s.wanted(c)
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return nil, err
 	}
 	p := r.pod(s.UID)
 	shm := specs.Mount{Destination: shmMount, Type: "bind", Source: p.shm(), Options: []string{"bind", "nosuid", "noexec", "nodev", "rprivate"}}
 	var mounts []specs.Mount
-	for i, m := range wanted.VolumeMounts {
+	for i, m := range containerSpec.VolumeMounts {
 		v, ok := s.Manifest.volume(m.Name)
 		if !ok {
 			return nil, fmt.Errorf("the pod has no volume %s", m.Name)
 		}
-		// As runc resolves it, and as it therefore stands among the mounts that CRIU sees.
+		// Resolve the path as runc does, so that it matches the mount that CRIU sees.
 		destination, err := securejoin.SecureJoin(c.Root, m.MountPath)
 		if err != nil {
 			return nil, fmt.Errorf("mounting volume %s: %w", v.Name, err)
@@ -41,7 +41,7 @@ func (r *Runtime) binds(s Spec, c Container) ([]specs.Mount, error) {
 		bind := specs.Mount{Destination: strings.TrimPrefix(destination, path.Clean(c.Root)), Type: "bind", Source: r.volumeDir(s, v)}
 		bind.Options = []string{"bind", "rprivate"}
 		if v.Kind == HostVolume {
-			bind.Options[0] = "rbind" // it never moves, so that nobody has to know what is mounted in it
+			bind.Options[0] = "rbind" // such a pod never moves, so its submounts need not be known
 		}
 		if m.SubPath != "" {
 			bind.Source = p.subPath(c.Name, strconv.Itoa(i))
@@ -56,33 +56,34 @@ func (r *Runtime) binds(s Spec, c Container) ([]specs.Mount, error) {
 		mounts = append(mounts, bind)
 	}
 	mounts = append(mounts, shm)
-	// What is mounted within another comes after it.
+	// A nested mount must come after its parent.
 	slices.SortStableFunc(mounts, func(a, b specs.Mount) int {
 		return cmp.Compare(strings.Count(a.Destination, "/"), strings.Count(b.Destination, "/"))
 	})
 	return mounts, nil
 }
 
-// wanted is what the manifest asks of a container.
-func (s Spec) wanted(c Container) (*corev1.Container, error) {
-	if wanted := s.Manifest.container(c.Name); wanted != nil {
-		return wanted, nil
+// containerSpec returns a container's entry in the manifest.
+func (s Spec) containerSpec(c Container) (*corev1.Container, error) {
+	if containerSpec := s.Manifest.container(c.Name); containerSpec != nil {
+		return containerSpec, nil
 	}
 	return nil, fmt.Errorf("the manifest has no container %q", c.Name)
 }
 
-// furnish does what comes before each start of a container: the files that tell it who it is, and what its mounts stand on.
-func (r *Runtime) furnish(s Spec, c Container) error {
-	wanted, err := s.wanted(c)
+// prepareStart runs before each start of a container. It writes the files in /etc and prepares the sources of its
+// mounts.
+func (r *Runtime) prepareStart(s Spec, c Container) error {
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return err
 	}
-	if err := s.writeNames(c.Root); err != nil {
+	if err := s.writeEtcFiles(c.Root); err != nil {
 		return err
 	}
-	for _, m := range wanted.VolumeMounts {
+	for _, m := range containerSpec.VolumeMounts {
 		if v, ok := s.Manifest.volume(m.Name); ok && v.Kind == HostVolume {
-			if err := prepareHost(v); err != nil {
+			if err := prepareHostPath(v); err != nil {
 				return fmt.Errorf("volume %s: %w", v.Name, err)
 			}
 		}
@@ -90,27 +91,27 @@ func (r *Runtime) furnish(s Spec, c Container) error {
 	return r.bindSubPaths(s, c)
 }
 
-// bindSubPaths binds the parts of volumes that a container mounts to places of our own. A path would not do: another container
-// could put a link into it between our look and the mount, and have the host's files.
+// bindSubPaths stages a container's subPath mounts in a directory that the agent owns. Passing runc a path would be
+// unsafe: between the check and the mount, another container could swap in a symbolic link and expose the host's files.
 func (r *Runtime) bindSubPaths(s Spec, c Container) error {
-	wanted, err := s.wanted(c)
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return err
 	}
-	for i, m := range wanted.VolumeMounts {
+	for i, m := range containerSpec.VolumeMounts {
 		if m.SubPath == "" {
 			continue
 		}
 		v, _ := s.Manifest.volume(m.Name)
-		if err := bindPart(r.volumeDir(s, v), m.SubPath, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
+		if err := bindSubPath(r.volumeDir(s, v), m.SubPath, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
 			return fmt.Errorf("path %s of volume %s: %w", m.SubPath, v.Name, err)
 		}
 	}
 	return nil
 }
 
-// bindPart binds what is at a path within a directory to a place; a directory is made if nothing is there.
-func bindPart(dir, name, at string) error {
+// bindSubPath bind-mounts a path within dir at another place. If the path does not exist, it is created as a directory.
+func bindSubPath(dir, name, at string) error {
 	part, err := openBeneath(dir, name, unix.O_PATH)
 	if errors.Is(err, os.ErrNotExist) {
 		if err = mkdirBeneath(dir, name); err == nil {
@@ -128,20 +129,20 @@ func bindPart(dir, name, at string) error {
 	if err != nil {
 		return err
 	}
-	if err := unmount(at); err != nil { // of an earlier start: what the path leads to may be another
+	if err := unmount(at); err != nil { // from an earlier start; the path may now lead elsewhere
 		return err
 	}
 	if err := os.RemoveAll(at); err != nil {
 		return err
 	}
-	if err := makePlace(at, info.IsDir()); err != nil {
+	if err := makeMountPoint(at, info.IsDir()); err != nil {
 		return err
 	}
 	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", part.Fd()), at, "", unix.MS_BIND, "")
 }
 
-// makePlace makes what something can be bound to.
-func makePlace(at string, dir bool) error {
+// makeMountPoint creates an empty directory or file to mount on.
+func makeMountPoint(at string, dir bool) error {
 	if dir {
 		return os.MkdirAll(at, 0o700)
 	}
@@ -151,7 +152,7 @@ func makePlace(at string, dir bool) error {
 	return os.WriteFile(at, nil, 0o600)
 }
 
-// mkdirBeneath makes a directory and its parents, with the mode of the one in which all of them are.
+// mkdirBeneath creates a directory and its parents within dir, with the mode of dir.
 func mkdirBeneath(dir, name string) error {
 	info, err := os.Stat(dir)
 	if err != nil {
@@ -165,7 +166,7 @@ func mkdirBeneath(dir, name string) error {
 		}
 		err = unix.Mkdirat(int(at.Fd()), words[i], uint32(info.Mode().Perm()))
 		if err == nil {
-			err = unix.Fchmodat(int(at.Fd()), words[i], mode(info), 0) // whatever the umask
+			err = unix.Fchmodat(int(at.Fd()), words[i], mode(info), 0) // overrides the umask
 		}
 		at.Close()
 		if err != nil && !errors.Is(err, unix.EEXIST) {
@@ -175,7 +176,7 @@ func mkdirBeneath(dir, name string) error {
 	return nil
 }
 
-// mode is a file's permissions as the kernel has them, the set-group-ID bit among them.
+// mode returns a file's permission bits in the kernel's form, including the set-group-ID bit.
 func mode(info fs.FileInfo) uint32 {
 	bits := uint32(info.Mode().Perm())
 	if info.Mode()&fs.ModeSetgid != 0 {
@@ -184,9 +185,9 @@ func mode(info fs.FileInfo) uint32 {
 	return bits
 }
 
-// prepareHost makes sure that a path of the host is what the manifest says. Without a type it is made as a directory if it is
-// missing, as containerd does.
-func prepareHost(v Volume) error {
+// prepareHostPath checks that a hostPath has the type that the manifest requires. A missing path without a type is
+// created as a directory, as containerd does.
+func prepareHostPath(v Volume) error {
 	info, err := os.Stat(v.Path)
 	missing := errors.Is(err, os.ErrNotExist)
 	if err != nil && !missing {
@@ -199,7 +200,7 @@ func prepareHost(v Volume) error {
 	case missing && kind == corev1.HostPathFileOrCreate:
 		return os.WriteFile(v.Path, nil, 0o644)
 	case missing:
-		return fmt.Errorf("%s is not on this node", v.Path)
+		return fmt.Errorf("%s does not exist on this node", v.Path)
 	}
 	is := true
 	switch kind {
@@ -211,7 +212,7 @@ func prepareHost(v Volume) error {
 		is = info.Mode()&fs.ModeSocket != 0
 	}
 	if !is {
-		return fmt.Errorf("%s of this node is no %s", v.Path, strings.TrimSuffix(v.Type, "OrCreate"))
+		return fmt.Errorf("%s on this node is not a %s", v.Path, strings.TrimSuffix(v.Type, "OrCreate"))
 	}
 	return nil
 }

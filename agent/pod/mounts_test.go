@@ -79,12 +79,12 @@ func TestHostPathsAreWhatTheyShallBe(t *testing.T) {
 	path := func(name string) string { return filepath.Join(dir, name) }
 	for _, test := range []struct{ name, kind, err string }{
 		{"file", "", ""}, {"file", "File", ""}, {"file", "FileOrCreate", ""}, {".", "Directory", ""}, {".", "DirectoryOrCreate", ""},
-		{"file", "Directory", "file of this node is no Directory"}, {"file", "DirectoryOrCreate", "is no Directory"}, {".", "File", "is no File"},
-		{".", "FileOrCreate", "is no File"}, {"file", "Socket", "is no Socket"},
-		{"none", "File", "none is not on this node"}, {"none", "Directory", "is not on this node"}, {"none", "Socket", "is not on this node"},
+		{"file", "Directory", "file on this node is not a Directory"}, {"file", "DirectoryOrCreate", "is not a Directory"}, {".", "File", "is not a File"},
+		{".", "FileOrCreate", "is not a File"}, {"file", "Socket", "is not a Socket"},
+		{"none", "File", "none does not exist on this node"}, {"none", "Directory", "does not exist on this node"}, {"none", "Socket", "does not exist on this node"},
 		{"new/dir", "DirectoryOrCreate", ""}, {"untyped", "", ""}, {"newfile", "FileOrCreate", ""}, {"no/file", "FileOrCreate", "no such file"},
 	} {
-		err := prepareHost(Volume{Path: path(test.name), Type: test.kind})
+		err := prepareHostPath(Volume{Path: path(test.name), Type: test.kind})
 		if test.err == "" {
 			require.NoError(t, err, "%v", test)
 		} else {

@@ -10,20 +10,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// shared are the namespaces that all containers of a pod have in common, beside the network's. They belong to no container,
-// so that each of them may end and be started again.
-func shared() map[specs.LinuxNamespaceType]string {
+// sharedNamespaces returns the namespaces that a pod's containers share, other than the network. No container owns
+// them, so each container can exit and restart.
+func sharedNamespaces() map[specs.LinuxNamespaceType]string {
 	return map[specs.LinuxNamespaceType]string{specs.IPCNamespace: "ipc", specs.UTSNamespace: "uts"}
 }
 
-// IPC is the path of a pod's IPC namespace, which is there once the pod is prepared: when [Runtime.Memory] has something.
+// IPC returns the path of a pod's IPC namespace. It exists once the pod is prepared, that is, once [Runtime.Memory]
+// returns entries.
 func (r *Runtime) IPC(uid string) string { return r.pod(uid).namespace("ipc") }
 
-// makeNamespaces makes the pod's shared namespaces where they are missing, bound to files. A restored pod gets what is in
-// them from its images.
+// makeNamespaces creates the pod's shared namespaces if they are missing, and binds them to files. A restore fills them
+// from the pod's images.
 func makeNamespaces(p podPaths, hostname string) error {
 	missing := false
-	for _, kind := range shared() {
+	for _, kind := range sharedNamespaces() {
 		mounted, err := isMount(p.namespace(kind))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
@@ -39,7 +40,7 @@ func makeNamespaces(p podPaths, hostname string) error {
 	if err := os.MkdirAll(p.namespaces(), 0o700); err != nil {
 		return err
 	}
-	for _, kind := range shared() {
+	for _, kind := range sharedNamespaces() {
 		f, err := os.OpenFile(p.namespace(kind), os.O_CREATE|os.O_RDONLY, 0o400)
 		if err != nil {
 			return err
@@ -48,7 +49,7 @@ func makeNamespaces(p podPaths, hostname string) error {
 	}
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends, and the namespaces live on where they are bound
+		runtime.LockOSThread() // never unlocked: the thread exits, and the bind mounts keep the namespaces alive
 		done <- bindNamespaces(p, hostname)
 	}()
 	return <-done
@@ -57,12 +58,12 @@ func makeNamespaces(p podPaths, hostname string) error {
 // bindNamespaces moves the calling thread into new namespaces and binds them to their files.
 func bindNamespaces(p podPaths, hostname string) error {
 	if err := unix.Unshare(unix.CLONE_NEWIPC | unix.CLONE_NEWUTS); err != nil {
-		return fmt.Errorf("making namespaces: %w", err)
+		return fmt.Errorf("creating namespaces: %w", err)
 	}
 	if err := unix.Sethostname([]byte(hostname)); err != nil {
-		return fmt.Errorf("naming the pod's host %s: %w", hostname, err)
+		return fmt.Errorf("setting the pod's host name to %s: %w", hostname, err)
 	}
-	for _, kind := range shared() {
+	for _, kind := range sharedNamespaces() {
 		if err := unix.Mount("/proc/thread-self/ns/"+kind, p.namespace(kind), "", unix.MS_BIND, ""); err != nil {
 			return fmt.Errorf("binding the %s namespace: %w", kind, err)
 		}
@@ -71,7 +72,7 @@ func bindNamespaces(p podPaths, hostname string) error {
 }
 
 func removeNamespaces(p podPaths) error {
-	for _, kind := range shared() {
+	for _, kind := range sharedNamespaces() {
 		if err := unmount(p.namespace(kind)); err != nil {
 			return err
 		}

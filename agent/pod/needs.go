@@ -10,11 +10,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Needs is what the pod asks of the node that runs it.
+// Needs returns what the pod requires of its node.
 func (m *Manifest) Needs() state.Needs {
 	spec := &m.pod.Spec
 	n := state.Needs{Selector: spec.NodeSelector}
-	// Init containers run one after the other, before all others run at once: Kubernetes' effective request.
+	// Init containers run one at a time, then the others run together. This gives Kubernetes' effective request.
 	for i := range spec.Containers {
 		cpu, memory := requests(&spec.Containers[i])
 		n.CPU, n.Memory = n.CPU+cpu, n.Memory+memory
@@ -29,7 +29,7 @@ func (m *Manifest) Needs() state.Needs {
 	for _, v := range m.Volumes() {
 		switch v.Kind {
 		case HostVolume:
-			n.Pinned = fmt.Sprintf("its volume %s is the node's own directory %s", v.Name, v.Path)
+			n.Pinned = fmt.Sprintf("its volume %s is the hostPath %s", v.Name, v.Path)
 		case NamedVolume:
 			n.Volumes = append(n.Volumes, v.Claim)
 		case DiskVolume, MemoryVolume:
@@ -38,7 +38,7 @@ func (m *Manifest) Needs() state.Needs {
 	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
 		for i := range list {
 			if m.security(&list[i]).seccomp.Type == corev1.SeccompProfileTypeLocalhost {
-				n.Pinned = fmt.Sprintf("the seccomp profile of container %s is the node's own", list[i].Name)
+				n.Pinned = fmt.Sprintf("container %s uses a Localhost seccomp profile", list[i].Name)
 			}
 		}
 	}
@@ -47,9 +47,9 @@ func (m *Manifest) Needs() state.Needs {
 	return n
 }
 
-// requests are what a container asks for: thousandths of a core, and bytes. What has a limit only requests that.
+// requests returns a container's requests, in millicores and bytes. A request that is not set defaults to the limit.
 func requests(c *corev1.Container) (cpu, memory int64) {
-	asked := func(name corev1.ResourceName) (q int64) {
+	requested := func(name corev1.ResourceName) (q int64) {
 		quantity, ok := c.Resources.Requests[name]
 		if !ok {
 			quantity = c.Resources.Limits[name]
@@ -59,7 +59,7 @@ func requests(c *corev1.Container) (cpu, memory int64) {
 		}
 		return quantity.Value()
 	}
-	return asked(corev1.ResourceCPU), asked(corev1.ResourceMemory)
+	return requested(corev1.ResourceCPU), requested(corev1.ResourceMemory)
 }
 
 func hostPorts(ports []corev1.ContainerPort) []state.HostPort {

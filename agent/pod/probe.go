@@ -8,48 +8,48 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Probe is a question that is put to a container again and again; exactly one of Exec, HTTP and TCP is set. Kubernetes'
-// defaults stand where the manifest is silent.
+// Probe is a periodic health check of a container. Exactly one of Exec, HTTP and TCP is set. Fields that the manifest
+// omits have Kubernetes' defaults.
 type Probe struct {
-	Exec []string // a program in the container: it passes with code 0
+	Exec []string // a command in the container; exit code 0 is a success
 	HTTP *HTTPProbe
 	TCP  *TCPProbe
 
-	Delay   time.Duration // from the container's start to the first question
-	Period  time.Duration // between two questions
-	Timeout time.Duration // for an answer
-	Success int           // so many good answers in a row and it passes
-	Failure int           // so many bad ones and it fails
-	// Grace is what the container is given to end when it is killed for this probe; below 0 it is the pod's.
+	Delay   time.Duration // from the container's start to the first check
+	Period  time.Duration // between two checks
+	Timeout time.Duration // for one check
+	Success int           // consecutive successes needed to pass
+	Failure int           // consecutive failures needed to fail
+	// Grace is the grace period when this probe kills the container. A negative value means the pod's.
 	Grace time.Duration
 }
 
-// HTTPProbe is a GET; it passes with a status from 200 to 399.
+// HTTPProbe is a GET request. A status from 200 to 399 is a success.
 type HTTPProbe struct {
 	Scheme  string // http or https; the certificate isn't verified
 	Host    string // the pod's address when empty
 	Port    int
-	Path    string   // with its query, from the slash on
-	Headers []Header // Host is one of them
+	Path    string   // starts with a slash, and includes the query
+	Headers []Header // may include Host
 }
 
-// Header is one line of an HTTP request's header.
+// Header is one header of an HTTP request.
 type Header struct{ Name, Value string }
 
-// TCPProbe passes when a connection is accepted.
+// TCPProbe succeeds when a connection is accepted.
 type TCPProbe struct {
 	Host string // the pod's address when empty
 	Port int
 }
 
-// Probes are those of a container; nil where it has none.
+// Probes holds a container's probes. A probe that is not configured is nil.
 type Probes struct {
-	Startup   *Probe // until it passes the others wait; when it fails the container is killed
-	Liveness  *Probe // when it fails the container is killed
-	Readiness *Probe // tells whether the container can serve
+	Startup   *Probe // the others wait until it passes; a failure kills the container
+	Liveness  *Probe // a failure kills the container
+	Readiness *Probe // reports whether the container can serve
 }
 
-// Probes are those of a container of the manifest.
+// Probes returns the probes of a container in the manifest.
 func (m *Manifest) Probes(container string) Probes {
 	c := m.container(container)
 	if c == nil {
@@ -62,29 +62,29 @@ func (m *Manifest) Probes(container string) Probes {
 	}
 }
 
-func newProbe(asked *corev1.Probe, ports []corev1.ContainerPort) *Probe {
-	if asked == nil {
+func newProbe(requested *corev1.Probe, ports []corev1.ContainerPort) *Probe {
+	if requested == nil {
 		return nil
 	}
 	p := &Probe{
-		Delay:   seconds(asked.InitialDelaySeconds, 0),
-		Period:  seconds(asked.PeriodSeconds, 10),
-		Timeout: seconds(asked.TimeoutSeconds, 1),
-		Success: int(orElse(asked.SuccessThreshold, 1)),
-		Failure: int(orElse(asked.FailureThreshold, 3)),
+		Delay:   seconds(requested.InitialDelaySeconds, 0),
+		Period:  seconds(requested.PeriodSeconds, 10),
+		Timeout: seconds(requested.TimeoutSeconds, 1),
+		Success: int(orElse(requested.SuccessThreshold, 1)),
+		Failure: int(orElse(requested.FailureThreshold, 3)),
 		Grace:   -1,
 	}
-	if grace := asked.TerminationGracePeriodSeconds; grace != nil {
+	if grace := requested.TerminationGracePeriodSeconds; grace != nil {
 		p.Grace = time.Duration(min(*grace, maxGrace)) * time.Second
 	}
 	switch {
-	case asked.Exec != nil:
-		p.Exec = asked.Exec.Command
-	case asked.TCPSocket != nil:
-		port, _ := portOf(asked.TCPSocket.Port, ports)
-		p.TCP = &TCPProbe{Host: asked.TCPSocket.Host, Port: port}
-	case asked.HTTPGet != nil:
-		get := asked.HTTPGet
+	case requested.Exec != nil:
+		p.Exec = requested.Exec.Command
+	case requested.TCPSocket != nil:
+		port, _ := portOf(requested.TCPSocket.Port, ports)
+		p.TCP = &TCPProbe{Host: requested.TCPSocket.Host, Port: port}
+	case requested.HTTPGet != nil:
+		get := requested.HTTPGet
 		p.HTTP = &HTTPProbe{Scheme: "http", Host: get.Host, Path: "/"}
 		p.HTTP.Port, _ = portOf(get.Port, ports)
 		if get.Scheme == corev1.URISchemeHTTPS {
@@ -118,7 +118,7 @@ func orElse(n, otherwise int32) int32 {
 	return n
 }
 
-// portOf is a port by its number or by the name that the container gives it.
+// portOf resolves a port given by number or by its name in the container.
 func portOf(port intstr.IntOrString, ports []corev1.ContainerPort) (number int, ok bool) {
 	if port.Type == intstr.Int {
 		return port.IntValue(), len(validation.IsValidPortNum(port.IntValue())) == 0

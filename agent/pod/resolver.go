@@ -15,14 +15,14 @@ type resolver struct {
 	options               []string // name or name:value
 }
 
-// resolvConfs are where a node's resolver is configured. The second is systemd-resolved's, for a first that names only
-// a stub on the node's loopback, which no pod reaches.
+// resolvConfs returns the paths of the node's resolver configuration. The second is systemd-resolved's. It is used when
+// the first lists only a stub on the node's loopback, which pods can't reach.
 func resolvConfs() []string { return []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"} }
 
-// resolver is the one that the manifest asks for.
+// resolver returns the DNS configuration that the manifest requests.
 func (m *Manifest) resolver() (resolver, error) { return m.resolverOver(resolvConfs()...) }
 
-// resolverOver is given where the node's own is configured. One that stands nowhere is empty.
+// resolverOver is like resolver, but takes the paths of the node's configuration. If none exists, the node's is empty.
 func (m *Manifest) resolverOver(node ...string) (resolver, error) {
 	var out resolver
 	spec := &m.pod.Spec
@@ -43,7 +43,7 @@ func (m *Manifest) resolverOver(node ...string) (resolver, error) {
 	return out, nil
 }
 
-// nodeResolver reads the first of those files that names a server which a pod can reach.
+// nodeResolver reads the first file that lists a name server which a pod can reach.
 func nodeResolver(paths ...string) (resolver, error) {
 	var out resolver
 	for _, path := range paths {
@@ -61,7 +61,7 @@ func nodeResolver(paths ...string) (resolver, error) {
 	return out, nil
 }
 
-// parseResolver leaves out servers on the loopback.
+// parseResolver parses resolv.conf(5) and drops name servers on the loopback.
 func parseResolver(text string) resolver {
 	var out resolver
 	for line := range strings.Lines(text) {
@@ -75,7 +75,7 @@ func parseResolver(text string) resolver {
 			if err == nil && !address.IsLoopback() {
 				out.nameservers = append(out.nameservers, words[1])
 			}
-		case "search", "domain": // the last one counts
+		case "search", "domain": // the last one wins
 			out.searches = words[1:]
 		case "options":
 			out.options = append(out.options, words[1:]...)
@@ -112,7 +112,7 @@ func (r resolver) String() string {
 	return b.String()
 }
 
-// distinct is all of both, each once.
+// distinct concatenates lists and drops duplicates.
 func distinct(lists ...[]string) []string {
 	seen := map[string]bool{}
 	var all []string

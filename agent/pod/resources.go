@@ -9,16 +9,17 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// minMemory is the least limit in bytes that Docker takes: with less, runc itself hardly gets a container started.
+// minMemory is the smallest memory limit that Docker accepts, in bytes. With less, runc can barely start a container.
 const minMemory = 6 << 20
 
-// resources translates as the kubelet does: pkg/kubelet/cm/helpers_linux.go in kubernetes/kubernetes. runc translates on for
-// cgroup v2. swap says that the kernel can limit swap; a container with a limit gets none.
+// resources converts a container's resources as the kubelet does (pkg/kubelet/cm/helpers_linux.go in
+// kubernetes/kubernetes). runc converts them further for cgroup v2. swap says whether the kernel can limit swap; if so,
+// a container with a memory limit gets none.
 func resources(c *corev1.Container, swap bool) *specs.LinuxResources {
 	limits := c.Resources.Limits
 	cpu, _ := requests(c)
 	res := &specs.LinuxResources{
-		// The default set of devices (runc adds it) and nothing else.
+		// Allow only the default devices, which runc adds.
 		Devices: []specs.LinuxDeviceCgroup{{Allow: false, Access: "rwm"}},
 		CPU:     &specs.LinuxCPU{Shares: ptr(uint64(shares(cpu)))},
 	}
@@ -29,13 +30,13 @@ func resources(c *corev1.Container, swap bool) *specs.LinuxResources {
 	if limit, ok := limits[corev1.ResourceMemory]; ok {
 		res.Memory = &specs.LinuxMemory{Limit: ptr(limit.Value())}
 		if swap {
-			res.Memory.Swap = res.Memory.Limit // of memory and swap together
+			res.Memory.Swap = res.Memory.Limit // this limit covers memory plus swap
 		}
 	}
 	return res
 }
 
-// MemoryLimit is how many bytes a container may take, if that is limited.
+// MemoryLimit returns a container's memory limit in bytes, if it has one.
 func (m *Manifest) MemoryLimit(container string) (bytes int64, has bool) {
 	c := m.container(container)
 	if c == nil {
@@ -45,10 +46,11 @@ func (m *Manifest) MemoryLimit(container string) (bytes int64, has bool) {
 	return limit.Value(), has
 }
 
-// shares is the weight of so many thousandths of a core. Who requests nothing gets what others leave.
+// shares converts millicores to CPU shares. A container without a request gets what the others leave.
 func shares(milli int64) int64 { return min(max(milli*1024/1000, cgroup.MinShares), cgroup.MaxShares) }
 
-// limitsSwap tells whether the kernel can limit swap. In the root of a cgroup v2 hierarchy there is no file for it.
+// limitsSwap reports whether the kernel can limit swap. It looks one level down, because the root of a cgroup v2
+// hierarchy has no such file.
 func limitsSwap(root string) bool {
 	for _, file := range []string{"memory.memsw.limit_in_bytes", "memory.swap.max"} {
 		if found, err := filepath.Glob(filepath.Join(root, "*", file)); err == nil && len(found) > 0 {

@@ -10,7 +10,7 @@ import (
 
 func TestResourcesAsTheKubeletHasThem(t *testing.T) {
 	for _, test := range []struct {
-		asked                 string
+		requested             string
 		shares                uint64
 		quota, memory, andRAM int64 // -1 is unset
 	}{
@@ -22,7 +22,7 @@ func TestResourcesAsTheKubeletHasThem(t *testing.T) {
 		{"requests: {cpu: 1000}", 1 << 18, -1, -1, -1},
 		{"limits: {memory: 1G}", 2, -1, 1_000_000_000, 1_000_000_000},
 	} {
-		c := parse(t, with("", "    resources: {"+test.asked+"}\n")).container("redis")
+		c := parse(t, with("", "    resources: {"+test.requested+"}\n")).container("redis")
 		res := resources(c, true)
 		value := func(p *int64) int64 {
 			if p == nil {
@@ -30,14 +30,14 @@ func TestResourcesAsTheKubeletHasThem(t *testing.T) {
 			}
 			return *p
 		}
-		require.Equal(t, test.shares, *res.CPU.Shares, test.asked)
-		require.Equal(t, test.quota, value(res.CPU.Quota), test.asked)
+		require.Equal(t, test.shares, *res.CPU.Shares, test.requested)
+		require.Equal(t, test.quota, value(res.CPU.Quota), test.requested)
 		if test.memory < 0 {
-			require.Nil(t, res.Memory, test.asked)
+			require.Nil(t, res.Memory, test.requested)
 			continue
 		}
-		require.Equal(t, test.memory, value(res.Memory.Limit), test.asked)
-		require.Equal(t, test.andRAM, value(res.Memory.Swap), test.asked)
+		require.Equal(t, test.memory, value(res.Memory.Limit), test.requested)
+		require.Equal(t, test.andRAM, value(res.Memory.Swap), test.requested)
 		require.Nil(t, resources(c, false).Memory.Swap, "a kernel that can't limit swap")
 	}
 }

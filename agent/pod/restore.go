@@ -9,61 +9,62 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// Restore is what a restore of a pod needs to know.
+// Restore holds what is needed to restore a pod.
 type Restore struct {
 	UID        string
-	Containers []ContainerRestore // those that had a process, in the order of its Spec
+	Containers []ContainerRestore // the containers that had a process, in Spec order
 	Memory     map[string]string  // as in Checkpoint
 }
 
-// ContainerRestore is what a restore of one container needs to know.
+// ContainerRestore holds what is needed to restore one container.
 type ContainerRestore struct {
 	Name       string
-	Command    []string          // starts the container's monitor; the options that make it restore are to be appended
-	Env        []string          // its environment
-	MonitorPid string            // file in which the monitor's process id is found once Command has ended
+	Command    []string          // starts the container's monitor; the caller appends the restore options
+	Env        []string          // environment for Command
+	MonitorPid string            // file that holds the monitor's PID once Command has exited
 	CRIUConfig string            // file of CRIU options that the runtime passes on
-	Gate       string            // file for a script that CRIU executes, in the container's bundle
-	Freezer    Freezer           // the cgroup in which all of the restore happens
-	RuntimeLog string            // where runc complains, a JSON object a line
+	Gate       string            // path in the container's bundle for a script that CRIU runs
+	Freezer    Freezer           // the cgroup in which the whole restore runs
+	RuntimeLog string            // runc's log, one JSON object per line
 	Root       string            // its root file system
-	Bound      string            // where runc binds that to, for CRIU
-	ReadOnly   []string          // paths below /proc that it must not write to
-	Mounts     map[string]string // what runc doesn't know of: names in the images -> the sources here
+	Bound      string            // where runc bind-mounts Root for CRIU
+	ReadOnly   []string          // paths below /proc that must be read-only
+	Mounts     map[string]string // mounts that runc doesn't know: name in the images -> source on this node
 }
 
-// Restore prepares the restore of a pod that was dumped elsewhere, and says what it needs to know. What an earlier attempt has
-// left is removed first, but the logs. Nothing runs yet. The containers have no limits until Settle.
+// Restore prepares to restore a pod that was dumped elsewhere, and returns what the restore needs. It first removes
+// what an earlier attempt left, except the logs. Nothing runs yet. The containers have no limits until Settle.
 func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, error) {
 	if err := r.prepare(ctx, &s); err != nil {
 		return Restore{}, fmt.Errorf("restoring pod %s: %w", s.Name, err)
 	}
 	out := Restore{UID: s.UID, Memory: r.memory(s)}
-	for _, past := range record.Containers {
-		if s.container(past.Name).Name == "" {
-			return Restore{}, fmt.Errorf("restoring pod %s: it has no container %q", s.Name, past.Name)
+	for _, history := range record.Containers {
+		if s.container(history.Name).Name == "" {
+			return Restore{}, fmt.Errorf("restoring pod %s: it has no container %q", s.Name, history.Name)
 		}
-		p := r.container(s.UID, past.Name)
-		if err := p.remember(past); err != nil {
-			return Restore{}, fmt.Errorf("restoring pod %s: container %s: %w", s.Name, past.Name, err)
+		p := r.container(s.UID, history.Name)
+		if err := p.writeHistory(history); err != nil {
+			return Restore{}, fmt.Errorf("restoring pod %s: container %s: %w", s.Name, history.Name, err)
 		}
-		if !past.Live {
+		if !history.Live {
 			continue
 		}
 		out.Containers = append(out.Containers, ContainerRestore{
-			Name: past.Name, Command: r.command(s, past.Name), Env: detached.Environ(), MonitorPid: p.conmonPid(),
-			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, past.Name), RuntimeLog: p.runcLog(),
-			Root: s.container(past.Name).Root, Bound: p.criuRoot(), ReadOnly: readOnlyPaths(),
-			Mounts: r.cgroupSources(s.UID, past.Name),
+			Name: history.Name, Command: r.command(s, history.Name), Env: detached.Environ(), MonitorPid: p.conmonPid(),
+			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, history.Name), RuntimeLog: p.runcLog(),
+			Root: s.container(history.Name).Root, Bound: p.criuRoot(), ReadOnly: readOnlyPaths(),
+			Mounts: r.cgroupSources(s.UID, history.Name),
 		})
 	}
 	if len(out.Containers) == 0 {
-		return Restore{}, fmt.Errorf("restoring pod %s: no container of it ran", s.Name)
+		return Restore{}, fmt.Errorf("restoring pod %s: none of its containers was running", s.Name)
 	}
 	return out, nil
 }
 
-// BindSubPaths binds the parts of volumes that the containers of a restore mount, once all files are there: a part may be one.
+// BindSubPaths stages the subPath mounts of the containers being restored. Call it after all files have arrived,
+// because a subPath may be a file.
 func (r *Runtime) BindSubPaths(of Restore) error {
 	s, err := r.spec(of.UID)
 	if err != nil {
@@ -77,10 +78,10 @@ func (r *Runtime) BindSubPaths(of Restore) error {
 	return nil
 }
 
-// prepare makes what the containers of a pod that is to be restored have in common.
+// prepare creates what the containers of a pod share, before a restore.
 func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 	if status, err := r.Status(s.UID); err == nil && len(status.Live()) > 0 {
-		return errors.New("it runs here already")
+		return errors.New("it is already running on this node")
 	}
 	if err := r.Kill(ctx, s.UID); err != nil {
 		return err
@@ -91,7 +92,7 @@ func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 	if err := os.MkdirAll(r.pod(s.UID).bundles, 0o700); err != nil {
 		return err
 	}
-	if err := os.WriteFile(r.pod(s.UID).unsettled(), nil, 0o600); err != nil {
+	if err := os.WriteFile(r.pod(s.UID).limitsLifted(), nil, 0o600); err != nil {
 		return err
 	}
 	if err := r.create(*s, false); err != nil {
@@ -100,17 +101,18 @@ func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 	return os.Remove(r.pod(s.UID).creating())
 }
 
-// RestoreAhead is Restore before anything is known of the pod but its Spec: of all its containers that are no init containers. Recall
-// tells their history later. It is false if that can't be: a container mounts a part of a volume, which may not be there yet. Then only
-// what they have in common is made, so that the memory which they share can come to its place.
+// RestoreAhead is like Restore, but needs only the Spec, so it can run before the dump. It prepares every container
+// except the init containers; Recall adds their history later. It returns false if a container has a subPath mount,
+// whose source may not have arrived yet. It then creates only what the containers share, so that their shared memory
+// can be received in place.
 func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, error) {
 	var record Record
 	for _, c := range s.Containers {
-		wanted, err := s.wanted(c)
+		containerSpec, err := s.containerSpec(c)
 		if err != nil {
 			return Restore{}, false, fmt.Errorf("restoring pod %s: %w", s.Name, err)
 		}
-		for _, m := range wanted.VolumeMounts {
+		for _, m := range containerSpec.VolumeMounts {
 			if m.SubPath != "" {
 				return Restore{}, false, r.prepare(ctx, &s)
 			}
@@ -123,7 +125,7 @@ func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, erro
 	return out, err == nil, err
 }
 
-// Renew records, for good, that what is here of a pod is of the life that an epoch began; see Spec.
+// Renew durably records the epoch that the pod on this node belongs to; see Spec.
 func (r *Runtime) Renew(uid string, epoch uint64) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -133,26 +135,26 @@ func (r *Runtime) Renew(uid string, epoch uint64) error {
 	return r.writeSpec(s)
 }
 
-// Recall gives the containers of a pod the history that it brings.
+// Recall restores the history of a pod's containers from a Record.
 func (r *Runtime) Recall(uid string, record Record) error {
-	for _, past := range record.Containers {
-		if err := r.container(uid, past.Name).remember(past); err != nil {
-			return fmt.Errorf("restoring pod %s: container %s: %w", uid, past.Name, err)
+	for _, history := range record.Containers {
+		if err := r.container(uid, history.Name).writeHistory(history); err != nil {
+			return fmt.Errorf("restoring pod %s: container %s: %w", uid, history.Name, err)
 		}
 	}
 	return nil
 }
 
-// remember writes a container's history where its own would be.
-func (p containerPaths) remember(past ContainerRecord) error {
-	if err := writeJSON(p.starts(), past.Starts); err != nil {
+// writeHistory writes a container's start count and exit code to the files that normally hold them.
+func (p containerPaths) writeHistory(history ContainerRecord) error {
+	if err := writeJSON(p.starts(), history.Starts); err != nil {
 		return err
 	}
-	if !past.Ended {
+	if !history.Ended {
 		return os.RemoveAll(p.exit)
 	}
-	if err := os.WriteFile(p.exit, []byte(fmt.Sprint(past.ExitCode)), 0o600); err != nil {
+	if err := os.WriteFile(p.exit, []byte(fmt.Sprint(history.ExitCode)), 0o600); err != nil {
 		return err
 	}
-	return os.Chtimes(p.exit, past.Exited, past.Exited)
+	return os.Chtimes(p.exit, history.Exited, history.Exited)
 }

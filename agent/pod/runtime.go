@@ -24,53 +24,54 @@ import (
 
 const (
 	shmMount = "/dev/shm"
-	// shmSize is what Docker and containerd give a container, in bytes.
+	// shmSize is the size of /dev/shm in Docker and containerd, in bytes.
 	shmSize = 64 << 20
 )
 
-// ErrNotFound says that there is no such pod here.
+// ErrNotFound means that this node has no such pod.
 var ErrNotFound = errors.New("no such pod on this node")
 
-// Config says where pods live.
+// Config says where pods are kept.
 type Config struct {
 	StateDir     string       // survives a reboot: bundles, logs, exit codes
-	RunDir       string       // doesn't: runc's state, process ids, shared memory
-	CgroupParent string       // cgroup of all pods, from the root of the hierarchies, e.g. /drover, or for systemd /drover.slice
+	RunDir       string       // cleared by a reboot: runc's state, PIDs, shared memory
+	CgroupParent string       // parent cgroup of all pods, such as /drover, or /drover.slice for systemd
 	CgroupDriver CgroupDriver // Cgroupfs when empty
-	Runc, Conmon string       // programs; found in PATH when empty
+	Runc, Conmon string       // executables; looked up in PATH when empty
 	Log          *slog.Logger
 }
 
-// Runtime runs the pods of this node. Its methods may be called concurrently, for one pod one at a time.
+// Runtime runs the pods of this node. Its methods are safe for concurrent use on different pods; calls for one pod must
+// not overlap.
 type Runtime struct {
 	config       Config
 	cgroups      cgroups
 	runc, conmon string
-	preceding    preceding
-	specs        parsed[Spec]
-	states       parsed[containerState]
+	priorities   priorities
+	specs        jsonCache[Spec]
+	states       jsonCache[containerState]
 }
 
-// Spec is a pod to be run here.
+// Spec describes a pod to run on this node.
 type Spec struct {
-	UID        string // names the pod on this node: letters, digits, - and _
+	UID        string // identifies the pod on this node: letters, digits, - and _
 	Name       string // the pod's name
-	Epoch      uint64 // the pod's when it was made here, or was on its way to here
+	Epoch      uint64 // the pod's epoch when it was created on this node, or began moving here
 	Manifest   *Manifest
-	NetNS      string            // its network namespace, as a file
-	Address    netip.Addr        // its own, for its files and variables
-	Address6   netip.Addr        // its IPv6 address beside that, if it has one
-	Hostname   string            // the manifest's when empty
-	Containers []Container       // the manifest's, with what they are here; init containers first
-	Volumes    map[string]string // directories on this host of volumes on disk, by their names in the pod
+	NetNS      string            // path of its network namespace
+	Address    netip.Addr        // its address, for /etc/hosts and environment variables
+	Address6   netip.Addr        // its additional IPv6 address, if it has one
+	Hostname   string            // defaults to the manifest's
+	Containers []Container       // the manifest's containers, with their local details; init containers first
+	Volumes    map[string]string // disk volumes: name in the pod -> directory on this host
 }
 
-// Open finds the runtime's programs and makes its directories. Pods that run already are left alone.
+// Open finds runc and conmon and creates the runtime's directories. It leaves running pods alone.
 func Open(config Config) (*Runtime, error) {
 	r := &Runtime{
 		config: config, runc: config.Runc, conmon: config.Conmon,
-		cgroups:   cgroups{driver: cmp.Or(config.CgroupDriver, Cgroupfs), parent: config.CgroupParent},
-		preceding: preceding{set: map[string]bool{}},
+		cgroups:    cgroups{driver: cmp.Or(config.CgroupDriver, Cgroupfs), parent: config.CgroupParent},
+		priorities: priorities{set: map[string]bool{}},
 	}
 	for name, path := range map[string]*string{"runc": &r.runc, "conmon": &r.conmon} {
 		if *path != "" {
@@ -93,7 +94,7 @@ func Open(config Config) (*Runtime, error) {
 			return nil, fmt.Errorf("opening the pod runtime: %w", err)
 		}
 	}
-	if err := errors.Join(r.makeNoCgroups(), r.cgroups.makeMonitors(), cgroup.At(r.cgroups.parent).Prioritize(false)); err != nil {
+	if err := errors.Join(r.makeEmptyCgroups(), r.cgroups.makeMonitors(), cgroup.At(r.cgroups.parent).Prioritize(false)); err != nil {
 		return nil, fmt.Errorf("opening the pod runtime: %w", err)
 	}
 	return r, nil
@@ -103,19 +104,19 @@ func (r *Runtime) bundles() string  { return filepath.Join(r.config.StateDir, "p
 func (r *Runtime) exits() string    { return filepath.Join(r.config.StateDir, "exits") }
 func (r *Runtime) runcRoot() string { return filepath.Join(r.config.RunDir, "runc") }
 
-// Create writes the bundles of the pod's containers and makes what they share; nothing runs yet. Done again it replaces the
-// bundles.
+// Create writes the bundles of the pod's containers and creates what they share. Nothing runs yet. Calling it again
+// replaces the bundles.
 func (r *Runtime) Create(_ context.Context, s Spec) error {
 	if s.Hostname == "" {
 		s.Hostname = s.Manifest.Hostname()
 	}
 	p := r.pod(s.UID)
-	err := errors.Join(os.RemoveAll(p.unsettled()), os.RemoveAll(p.throttled()))
+	err := errors.Join(os.RemoveAll(p.limitsLifted()), os.RemoveAll(p.throttled()))
 	if err == nil {
 		err = r.create(s, true)
 	}
 	if err == nil {
-		err = r.ownVolumes(s)
+		err = r.applyFSGroup(s)
 	}
 	if err == nil {
 		err = os.Remove(p.creating())
@@ -126,7 +127,8 @@ func (r *Runtime) Create(_ context.Context, s Spec) error {
 	return nil
 }
 
-// create is Create, without limits for a restore. The pod is not Ready until the caller has removed the file creating.
+// create does the work of Create; a restore calls it without limits. The pod is not Ready until the caller removes the
+// creating marker.
 func (r *Runtime) create(s Spec, limited bool) error {
 	for _, c := range s.Containers {
 		if id := containerID(s.UID, c.Name); !validID.MatchString(id) || strings.ContainsAny(s.UID, r.cgroups.reserved()) {
@@ -154,10 +156,10 @@ func (r *Runtime) create(s Spec, limited bool) error {
 	if err := r.writeBundles(s, limited); err != nil {
 		return err
 	}
-	return r.writeSpec(s) // last: with it the pod exists
+	return r.writeSpec(s) // last: the pod exists once its spec does
 }
 
-// writeSpec writes down what a pod is, for good.
+// writeSpec stores a pod's Spec durably.
 func (r *Runtime) writeSpec(s Spec) error {
 	data, err := json.Marshal(s)
 	if err != nil {
@@ -188,24 +190,24 @@ func (r *Runtime) writeBundles(s Spec, limited bool) error {
 	return nil
 }
 
-// makeMemory mounts what the pod shares in memory: /dev/shm and its volumes of that kind.
+// makeMemory mounts the pod's in-memory file systems: /dev/shm and its memory volumes.
 func (r *Runtime) makeMemory(s Spec) error {
 	p := r.pod(s.UID)
 	if err := mountTmpfs(p.shm(), shmSize, unix.MS_NOEXEC); err != nil {
-		return fmt.Errorf("making its shared memory: %w", err)
+		return fmt.Errorf("creating its shared memory: %w", err)
 	}
 	for _, v := range s.Manifest.Volumes() {
 		if v.Kind != MemoryVolume {
 			continue
 		}
 		if err := mountTmpfs(r.volumeDir(s, v), v.Size, 0); err != nil {
-			return fmt.Errorf("making volume %s: %w", v.Name, err)
+			return fmt.Errorf("creating volume %s: %w", v.Name, err)
 		}
 	}
 	return nil
 }
 
-// mountTmpfs mounts a tmpfs of that many bytes, 0 for no bound of its own, unless one is there.
+// mountTmpfs mounts a tmpfs unless dir is already a mount point. size is in bytes; 0 sets no limit.
 func mountTmpfs(dir string, size int64, flags uintptr) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -220,7 +222,7 @@ func mountTmpfs(dir string, size int64, flags uintptr) error {
 	return unix.Mount("tmpfs", dir, "tmpfs", flags|unix.MS_NOSUID|unix.MS_NODEV, options)
 }
 
-// Ready says whether the pod was created, to the end, since this host's last boot: what it has in memory is there.
+// Ready reports whether the pod was fully created since the host last booted, so that its in-memory parts exist.
 func (r *Runtime) Ready(uid string) bool {
 	if _, err := r.spec(uid); err != nil {
 		return false
@@ -232,7 +234,7 @@ func (r *Runtime) Ready(uid string) bool {
 	return err == nil && mounted
 }
 
-// Reset forgets that the pod's containers have run: all of them begin anew, the init containers too.
+// Reset forgets that the pod's containers have run. All of them start from scratch, including the init containers.
 func (r *Runtime) Reset(ctx context.Context, uid string) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -250,7 +252,7 @@ func (r *Runtime) Reset(ctx context.Context, uid string) error {
 	return nil
 }
 
-// spec reads what Create was given.
+// spec reads the Spec that was passed to Create.
 func (r *Runtime) spec(uid string) (Spec, error) {
 	s, err := r.specs.read(r.pod(uid).spec())
 	if errors.Is(err, os.ErrNotExist) {
@@ -259,16 +261,16 @@ func (r *Runtime) spec(uid string) (Spec, error) {
 	if unread := new(os.PathError); errors.As(err, &unread) {
 		return Spec{}, fmt.Errorf("reading pod %s: %w", uid, err)
 	}
-	// These files aren't synced, which a restore would have to wait for: what a loss of power has taken of one that is new is of a pod
-	// whose processes it has ended.
+	// These files aren't synced, because a restore would have to wait for that. If a power loss damaged a new one, it
+	// also killed the pod's processes.
 	if err != nil {
-		return Spec{}, fmt.Errorf("%w: %s: its record is not whole: %w", ErrNotFound, uid, err)
+		return Spec{}, fmt.Errorf("%w: %s: its record is corrupt: %w", ErrNotFound, uid, err)
 	}
 	return s, nil
 }
 
-// Start runs a container of the pod from its beginning and returns when its first process runs. One that has ended may be
-// started again; one that runs is left alone.
+// Start starts a container from scratch and returns when its init process is running. An exited container can be
+// started again; a running one is left alone.
 func (r *Runtime) Start(ctx context.Context, uid, container string) error {
 	if err := r.start(ctx, uid, container); err != nil {
 		return fmt.Errorf("starting container %s: %w", container, err)
@@ -295,45 +297,45 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 		return err
 	}
 	p := r.container(uid, container)
-	if err := os.Remove(p.exit); err != nil && !errors.Is(err, os.ErrNotExist) { // of an earlier run
+	if err := os.Remove(p.exit); err != nil && !errors.Is(err, os.ErrNotExist) { // left by an earlier run
 		return err
 	}
 	if err := writeJSON(p.starts(), status.Starts+1); err != nil {
 		return err
 	}
-	if err := r.furnish(s, s.container(container)); err != nil {
+	if err := r.prepareStart(s, s.container(container)); err != nil {
 		return err
 	}
 	if err := r.monitor(ctx, s, container); err != nil {
 		return err
 	}
-	if err := r.weigh(ctx, s); err != nil {
+	if err := r.setPodWeight(ctx, s); err != nil {
 		return errors.Join(err, r.discard(ctx, uid, container))
 	}
 	if err := r.run(ctx, "start", containerID(uid, container)); err != nil {
 		return errors.Join(err, r.discard(ctx, uid, container))
 	}
-	if status, err := r.containerStatus(s, container); err == nil { // it was started in any case
+	if status, err := r.containerStatus(s, container); err == nil { // an error doesn't matter: the container has started
 		awaitProgram(ctx, status.Pid)
 	}
 	return nil
 }
 
-// awaitProgram gives a process that runc has let go a moment to become the container's program. Until then it has files of the host
-// open, and a move would be refused for that.
+// awaitProgram waits briefly for runc's init process to exec the container's program. Until then the process has host
+// files open, and a move would be refused.
 func awaitProgram(ctx context.Context, pid int) {
 	const stillRunc = "runc:[2:INIT]\n" // libcontainer/nsenter/nsexec.c
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); string(name) != stillRunc { // or it has ended
+		if name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid)); string(name) != stillRunc { // also true if it has exited
 			return
 		}
 		time.Sleep(time.Millisecond)
 	}
 }
 
-// run calls runc, which must come to an end soon.
+// run runs a short-lived runc command.
 func (r *Runtime) run(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, r.runc, slices.Concat([]string{"--root", r.runcRoot()}, r.cgroups.runtimeOptions(), args)...)
 	cmd.Env = detached.Environ()

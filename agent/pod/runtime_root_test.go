@@ -31,11 +31,11 @@ func testConfig() Config {
 	return Config{StateDir: "/run/drover-pod/state", RunDir: "/run/drover-pod/run", CgroupParent: "/" + isolation.Name()}
 }
 
-// newRuntime gives a runtime and a pod that runs that script.
+// newRuntime returns a runtime, and a pod that runs the script.
 func newRuntime(t *testing.T, script string) (*Runtime, Spec) {
 	t.Helper()
 	shell(t, "ip netns add drover-pod-test 2>/dev/null || true")
-	// An upper layer can't lie on the tmpfs of another user namespace, and needs a file system with extended attributes.
+	// An upper layer needs extended attributes, and can't be on a tmpfs of another user namespace.
 	dir, err := os.MkdirTemp("/var/tmp", "drover-pod-test-")
 	require.NoError(t, err)
 	root := filepath.Join(dir, "root")
@@ -49,8 +49,8 @@ func newRuntime(t *testing.T, script string) (*Runtime, Spec) {
 		all, err := r.List()
 		require.NoError(t, err)
 		require.Empty(t, all)
-		require.Eventually(t, func() bool { return shell(t, "ps -eo args | grep '[c]onmon' || true") == "" }, patience, 10*time.Millisecond, "a monitor is left")
-		require.NoError(t, unmount(r.noCgroups())) // it is no pod's
+		require.Eventually(t, func() bool { return shell(t, "ps -eo args | grep '[c]onmon' || true") == "" }, testTimeout, 10*time.Millisecond, "a monitor is left")
+		require.NoError(t, unmount(r.emptyCgroups())) // it belongs to no pod
 		mounts, err := os.ReadFile("/proc/self/mountinfo")
 		require.NoError(t, err)
 		require.False(t, strings.Contains(string(mounts), "drover-pod/"), "a mount is left")
@@ -85,11 +85,11 @@ func start(t *testing.T, r *Runtime, s Spec) {
 	require.NoError(t, r.Start(limited(t), s.UID, main))
 }
 
-// patience bounds every wait: a busy machine takes many times as long as an idle one.
-const patience = 2 * time.Minute
+// testTimeout bounds every wait. A busy machine is many times slower than an idle one.
+const testTimeout = 2 * time.Minute
 
 func limited(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -120,7 +120,7 @@ func logged(t *testing.T, r *Runtime, text string) {
 		var out bytes.Buffer
 		require.NoError(t, r.Logs(limited(t), uid, main, LogOptions{Follow: false}, to(&out)))
 		return strings.Contains(out.String(), text)
-	}, patience, 2*time.Millisecond, text)
+	}, testTimeout, 2*time.Millisecond, text)
 }
 
 func TestPodSeesAContainerAndLeavesItsExitCode(t *testing.T) {
@@ -142,7 +142,7 @@ exit 3`)
 		require.NoError(t, r.Start(limited(t), uid, main))
 		log, status := ended(t, r)
 		require.Equal(t, 3, status.ExitCode)
-		require.WithinDuration(t, time.Now(), status.Exited, patience)
+		require.WithinDuration(t, time.Now(), status.Exited, testTimeout)
 		for _, want := range []string{"hello from inside\n", "to stderr\n", "devices\n", "read only\n", "20000\n", strings.Repeat("b", 20000) + "\n"} {
 			require.True(t, strings.Contains(log, want), "%.20s", want)
 		}
@@ -187,7 +187,7 @@ func TestFrozenPodDiesWithoutRunning(t *testing.T) {
 	}
 	start(t, r, s)
 	logged(t, r, "up")
-	require.Eventually(t, func() bool { _, err := os.Stat(filepath.Join(r.pod(uid).shm(), "count")); return err == nil }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, err := os.Stat(filepath.Join(r.pod(uid).shm(), "count")); return err == nil }, testTimeout, time.Millisecond)
 	for range 20 {
 		require.NoError(t, r.Freeze(limited(t), uid))
 		require.NoError(t, r.Freeze(limited(t), uid), "a second time")
@@ -198,7 +198,7 @@ func TestFrozenPodDiesWithoutRunning(t *testing.T) {
 		require.NoError(t, r.Thaw(limited(t), uid), "a second time")
 	}
 	before := count()
-	require.Eventually(t, func() bool { return count() != before }, patience, time.Millisecond, "it runs again")
+	require.Eventually(t, func() bool { return count() != before }, testTimeout, time.Millisecond, "it runs again")
 	require.NoError(t, r.Freeze(limited(t), uid))
 	before = count()
 	require.NoError(t, r.Kill(limited(t), uid))
@@ -209,13 +209,13 @@ func TestFrozenPodDiesWithoutRunning(t *testing.T) {
 	require.NoDirExists(t, r.Freezer(uid, main).Path())
 }
 
-// The fence freezes a pod as a whole, above its containers, and isn't asked when the pod is removed.
+// The fence freezes the pod-level cgroup, and takes no part in removing the pod.
 func TestFencedPodDiesWithoutRunning(t *testing.T) {
 	r, s := newRuntime(t, `echo up; i=0; while :; do i=$((i+1)); echo $i > /dev/shm/count; done`)
 	start(t, r, s)
 	logged(t, r, "up")
 	at := filepath.Join(r.pod(uid).shm(), "count")
-	require.Eventually(t, func() bool { _, err := os.Stat(at); return err == nil }, patience, time.Millisecond)
+	require.Eventually(t, func() bool { _, err := os.Stat(at); return err == nil }, testTimeout, time.Millisecond)
 	require.NoError(t, newFreezer(r.cgroups.pod(uid)).Freeze(limited(t)))
 	before, err := os.ReadFile(at)
 	require.NoError(t, err)
@@ -236,7 +236,7 @@ func TestPodOutlivesItsAgent(t *testing.T) {
 	cmd.Stdout = nil
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
-	oomScore := func(score string) { // of the agent; its unit gives it one of its own, which the pod must not inherit
+	oomScore := func(score string) { // of the agent: its unit sets one, which the pod must not inherit
 		require.NoError(t, os.WriteFile("/proc/self/oom_score_adj", []byte(score), 0o644))
 	}
 	oomScore("300")
@@ -324,14 +324,14 @@ func TestCheckpointAndRestoreSayWhatIsNeeded(t *testing.T) {
 	require.DirExists(t, c.Memory["/dev/shm"])
 	require.DirExists(t, one.Freezer.Path())
 	_, err = r.Restore(limited(t), s, c.Record)
-	require.ErrorContains(t, err, "runs here already")
+	require.ErrorContains(t, err, "already running on this node")
 	require.NoError(t, r.Kill(limited(t), uid))
 	restore, err := r.Restore(limited(t), s, c.Record)
 	require.NoError(t, err)
 	require.Contains(t, restore.Containers[0].Command, containerID(uid, main))
 }
 
-// A loss of power leaves the record of a new pod empty, or half of it. Nothing of the pod runs then.
+// A power loss can leave the record of a new pod empty or truncated. Nothing of the pod runs then.
 func TestRecordThatIsNotWholeIsNone(t *testing.T) {
 	r, s := newRuntime(t, `sleep 100`)
 	for _, left := range []int64{0, 10} {
@@ -351,7 +351,8 @@ func TestRecordThatIsNotWholeIsNone(t *testing.T) {
 	require.NoError(t, r.Create(limited(t), s))
 }
 
-// After a reboot the record of a pod is there before all that it has in memory. An agent that is killed in between leaves what a failure does.
+// After a reboot a pod's record exists before its in-memory parts do. An agent killed in between leaves the same state
+// as a failure.
 func TestPodIsNotReadyThatWasCreatedHalfway(t *testing.T) {
 	r, s := newRuntime(t, `sleep 100`)
 	require.NoError(t, r.Create(limited(t), s))
@@ -366,22 +367,22 @@ func TestPodIsNotReadyThatWasCreatedHalfway(t *testing.T) {
 	require.True(t, r.Ready(uid))
 }
 
-// A monitor is in none of the cgroups by which systemd knows the agent's unit.
+// A monitor is in none of the cgroups that systemd uses to track the agent's unit.
 func TestMonitorIsApart(t *testing.T) {
 	r, s := newRuntime(t, `sleep 100`)
 	require.NoError(t, r.Create(limited(t), s))
 	require.NoError(t, r.Start(limited(t), uid, main))
 	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", monitorPid(t, r)))
 	require.NoError(t, err)
-	apart := 0
+	detachPrefix := 0
 	for line := range strings.Lines(string(groups)) {
 		kind := strings.SplitN(line, ":", 3)[1]
 		if kind == "" || kind == "name=systemd" {
 			require.Contains(t, line, ":"+testConfig().CgroupParent+"/_monitors\n")
-			apart++
+			detachPrefix++
 		}
 	}
-	require.Positive(t, apart, "no hierarchy by which systemd could tell units: mount -t cgroup2 cgroup2 /sys/fs/cgroup/unified")
+	require.Positive(t, detachPrefix, "no hierarchy by which systemd could tell units: mount -t cgroup2 cgroup2 /sys/fs/cgroup/unified")
 }
 
 func monitorPid(t *testing.T, r *Runtime) int {

@@ -16,14 +16,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// maxProfile bounds a seccomp profile in bytes.
+// maxProfile limits the size of a seccomp profile in bytes.
 const maxProfile = 1 << 20
 
-// seccompDir is where a node's own seccomp profiles lie.
+// seccompDir returns the directory of this node's Localhost seccomp profiles.
 func (r *Runtime) seccompDir() string { return filepath.Join(r.config.StateDir, "seccomp") }
 
-// seccomp is the system calls that the container with that configuration may make; nil is all. The default profile, which
-// depends on its capabilities, is that of Docker and containerd, without what would not survive a move.
+// seccomp returns the seccomp profile for a container, or nil if it is unconfined. The default profile depends on the
+// container's capabilities. It is that of Docker and containerd, minus the calls that would not survive a move.
 func (r *Runtime) seccomp(p corev1.SeccompProfile, container *specs.Spec) (*specs.LinuxSeccomp, error) {
 	switch p.Type {
 	case corev1.SeccompProfileTypeUnconfined:
@@ -37,24 +37,26 @@ func (r *Runtime) seccomp(p corev1.SeccompProfile, container *specs.Spec) (*spec
 	}
 	profile, err := mobyseccomp.GetDefaultProfile(container)
 	if err != nil {
-		return nil, fmt.Errorf("making the default seccomp profile: %w", err)
+		return nil, fmt.Errorf("building the default seccomp profile: %w", err)
 	}
-	refuse(profile, "io_setup", "rseq")
-	refuseTiles(profile)
+	denyAsMissing(profile, "io_setup", "rseq")
+	denyAMX(profile)
 	return profile, nil
 }
 
-// refuse has a program find a kernel without some system calls that it can do without, and that would not survive a move:
-//   - io_setup(2): what a disk is asked for by asynchronous I/O is never answered. Databases have threads wait for the disk instead.
-//   - rseq(2): allocators like tcmalloc have memory for each processor by it, and write beyond its end where the next host has more of them.
-func refuse(profile *specs.LinuxSeccomp, calls ...string) {
-	forget(profile, calls...)
+// denyAsMissing makes system calls fail with ENOSYS. Programs have a fallback for these calls, whose state would not
+// survive a move:
+//   - io_setup(2): pending asynchronous I/O would never complete. Databases use blocking threads instead.
+//   - rseq(2): allocators such as tcmalloc use it for per-CPU memory, and would write out of bounds on a host with more
+//     CPUs.
+func denyAsMissing(profile *specs.LinuxSeccomp, calls ...string) {
+	removeCalls(profile, calls...)
 	missing := uint(unix.ENOSYS)
 	profile.Syscalls = append(profile.Syscalls, specs.LinuxSyscall{Names: calls, Action: specs.ActErrno, ErrnoRet: &missing})
 }
 
-// forget takes system calls out of all rules.
-func forget(profile *specs.LinuxSeccomp, calls ...string) {
+// removeCalls removes system calls from all rules.
+func removeCalls(profile *specs.LinuxSeccomp, calls ...string) {
 	for i, rule := range profile.Syscalls {
 		profile.Syscalls[i].Names = slices.DeleteFunc(slices.Clone(rule.Names), func(name string) bool { return slices.Contains(calls, name) })
 	}
@@ -63,14 +65,15 @@ func forget(profile *specs.LinuxSeccomp, calls ...string) {
 // requestFeature is ARCH_REQ_XCOMP_PERM of asm/prctl.h.
 const requestFeature = 0x1023
 
-// refuseTiles has a program find a processor without AMX. Its registers, tiles, are for processes that have asked for them, and CRIU knows
-// neither them nor who has asked: the next instruction after a move would end the program. Libraries use AVX-512 if they are refused.
-func refuseTiles(profile *specs.LinuxSeccomp) {
+// denyAMX makes the CPU appear to lack AMX. A process must request permission to use the AMX tile registers. CRIU saves
+// neither the registers nor the permission, so the next AMX instruction after a move would kill the program. Libraries
+// fall back to AVX-512 when the request is denied.
+func denyAMX(profile *specs.LinuxSeccomp) {
 	const call = "arch_prctl"
 	if !slices.ContainsFunc(profile.Syscalls, func(rule specs.LinuxSyscall) bool { return slices.Contains(rule.Names, call) }) {
 		return // not on this architecture
 	}
-	forget(profile, call) // a rule for all arguments would outdo those for some
+	removeCalls(profile, call) // an unconditional rule would override the conditional ones
 	unsupported := uint(unix.EOPNOTSUPP)
 	argument := func(op specs.LinuxSeccompOperator) []specs.LinuxSeccompArg {
 		return []specs.LinuxSeccompArg{{Index: 0, Value: requestFeature, Op: op}}
@@ -80,7 +83,7 @@ func refuseTiles(profile *specs.LinuxSeccomp) {
 		specs.LinuxSyscall{Names: []string{call}, Action: specs.ActErrno, ErrnoRet: &unsupported, Args: argument(specs.OpEqualTo)})
 }
 
-// readProfile reads a profile in the form of the OCI runtime specification, config-linux.md, as containerd does.
+// readProfile reads a profile in the format of the OCI runtime specification (config-linux.md), as containerd does.
 func readProfile(dir, name string) (*specs.LinuxSeccomp, error) {
 	f, err := os.OpenInRoot(dir, filepath.Clean(name))
 	if err != nil {
@@ -91,7 +94,7 @@ func readProfile(dir, name string) (*specs.LinuxSeccomp, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Docker's form has more fields; ignoring them would make another profile of it.
+	// Docker's format has more fields, and ignoring them would change the profile's meaning.
 	in := json.NewDecoder(bytes.NewReader(data))
 	in.DisallowUnknownFields()
 	profile := &specs.LinuxSeccomp{}

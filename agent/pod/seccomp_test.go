@@ -10,10 +10,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// All that programs start with goes on, as the place of a thread's own variables.
+// The calls that programs need at startup still work, such as setting up thread-local storage.
 func TestOnlyTilesAreRefused(t *testing.T) {
 	profile := &specs.LinuxSeccomp{Syscalls: []specs.LinuxSyscall{{Names: []string{"arch_prctl", "read"}, Action: specs.ActAllow}}}
-	refuseTiles(profile)
+	denyAMX(profile)
 	require.Equal(t, []string{"read"}, profile.Syscalls[0].Names)
 	require.Len(t, profile.Syscalls, 3)
 	others, tiles := profile.Syscalls[1], profile.Syscalls[2]
@@ -23,7 +23,7 @@ func TestOnlyTilesAreRefused(t *testing.T) {
 	require.EqualValues(t, unix.EOPNOTSUPP, *tiles.ErrnoRet)
 	require.Equal(t, []specs.LinuxSeccompArg{{Value: requestFeature, Op: specs.OpEqualTo}}, tiles.Args)
 
-	refuseTiles(&specs.LinuxSeccomp{}) // another architecture has no such call
+	denyAMX(&specs.LinuxSeccomp{}) // another architecture has no such call
 }
 
 func TestPodsFindAnOlderKernel(t *testing.T) {

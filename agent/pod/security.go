@@ -10,19 +10,19 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// security is what a container may do: its own securityContext over the pod's.
+// security is a container's effective securityContext: the pod's, overridden by its own.
 type security struct {
-	user, group  *int64  // the image's when nil
-	nonRoot      bool    // it may not run as user 0
-	groups       []int64 // additional ones, the group of the volumes among them
-	strictGroups bool    // and those of the image's /etc/group not
+	user, group  *int64  // nil means the image's
+	nonRoot      bool    // must not run as user 0
+	groups       []int64 // supplemental groups, including fsGroup
+	strictGroups bool    // ignore the memberships in the image's /etc/group
 	capabilities []string
-	noNewPrivs   bool // no set-user-ID, no file capabilities
+	noNewPrivs   bool // ignore set-user-ID bits and file capabilities
 	readOnlyRoot bool
 	seccomp      corev1.SeccompProfile
 }
 
-// security is that of one of the manifest's containers.
+// security returns the effective securityContext of one of the manifest's containers.
 func (m *Manifest) security(c *corev1.Container) security {
 	pod, own := m.pod.Spec.SecurityContext, c.SecurityContext
 	if pod == nil {
@@ -36,7 +36,7 @@ func (m *Manifest) security(c *corev1.Container) security {
 		nonRoot:      isTrue(first(own.RunAsNonRoot, pod.RunAsNonRoot)),
 		groups:       slices.Clone(pod.SupplementalGroups),
 		strictGroups: pod.SupplementalGroupsPolicy != nil && *pod.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict,
-		capabilities: grant(own.Capabilities),
+		capabilities: effectiveCapabilities(own.Capabilities),
 		noNewPrivs:   own.AllowPrivilegeEscalation != nil && !*own.AllowPrivilegeEscalation,
 		readOnlyRoot: isTrue(own.ReadOnlyRootFilesystem),
 		seccomp:      corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
@@ -85,16 +85,16 @@ func (e *ManifestError) validatePodSecurity(s *corev1.PodSecurityContext) {
 		field := fmt.Sprintf("%s.sysctls[%d]", at, i)
 		name := strings.ReplaceAll(sysctl.Name, "/", ".")
 		if !slices.Contains(sysctls(), name) {
-			e.add(field+".name", "%q is not supported; these are: %s", sysctl.Name, strings.Join(sysctls(), ", "))
+			e.add(field+".name", "%q is not supported; use one of: %s", sysctl.Name, strings.Join(sysctls(), ", "))
 		}
 		e.unique(field+".name", name, names)
 		if strings.ContainsAny(sysctl.Value, "\n\x00") || strings.TrimSpace(sysctl.Value) == "" {
-			e.add(field+".value", "%q can't be a value", sysctl.Value)
+			e.add(field+".value", "%q is not a valid value", sysctl.Value)
 		}
 	}
 }
 
-// validateSecurity is given the contexts of the pod and of the container at that field.
+// validateSecurity validates a container's securityContext together with the pod's.
 func (e *ManifestError) validateSecurity(at string, pod *corev1.PodSecurityContext, own *corev1.SecurityContext) {
 	if own == nil {
 		own = &corev1.SecurityContext{}
@@ -114,7 +114,7 @@ func (e *ManifestError) validateSecurity(at string, pod *corev1.PodSecurityConte
 	for i, name := range own.Capabilities.Add {
 		field := fmt.Sprintf("%s.capabilities.add[%d]", at, i)
 		if capability(name) == allCapabilities {
-			e.add(field, "ALL is not supported: what it means differs from node to node; name those that are needed")
+			e.add(field, "ALL is not supported: its meaning differs between nodes; list the capabilities that are needed")
 			continue
 		}
 		e.validateCapability(field, name)
@@ -124,7 +124,7 @@ func (e *ManifestError) validateSecurity(at string, pod *corev1.PodSecurityConte
 			e.validateCapability(fmt.Sprintf("%s.capabilities.drop[%d]", at, i), name)
 		}
 	}
-	if own.AllowPrivilegeEscalation != nil && !*own.AllowPrivilegeEscalation && slices.Contains(grant(own.Capabilities), "CAP_SYS_ADMIN") {
+	if own.AllowPrivilegeEscalation != nil && !*own.AllowPrivilegeEscalation && slices.Contains(effectiveCapabilities(own.Capabilities), "CAP_SYS_ADMIN") {
 		e.add(at+".allowPrivilegeEscalation", "false contradicts the capability SYS_ADMIN")
 	}
 }
@@ -154,7 +154,7 @@ func (e *ManifestError) validateSeccomp(at string, p *corev1.SeccompProfile) {
 	}
 }
 
-// localPath tells whether a path stays below where it begins, links aside.
+// localPath reports whether a path is relative and has no "..". It does not consider symbolic links.
 func localPath(name string) bool {
 	return name != "" && !path.IsAbs(name) && !slices.Contains(strings.Split(name, "/"), "..")
 }

@@ -19,17 +19,17 @@ func TestContainersSecurityOverThePods(t *testing.T) {
 		noNewPrivs: true, readOnlyRoot: true, seccomp: corev1.SeccompProfile{Type: "Unconfined"},
 	}, m.security(m.container("redis")))
 	require.Equal(t, security{
-		user: id(1000), group: id(1001), nonRoot: true, groups: []int64{2000, 3000}, strictGroups: true, capabilities: usualCapabilities(),
+		user: id(1000), group: id(1001), nonRoot: true, groups: []int64{2000, 3000}, strictGroups: true, capabilities: defaultCapabilities(),
 		seccomp: corev1.SeccompProfile{Type: "RuntimeDefault"},
 	}, m.security(m.container("side")))
 	m = parse(t, minimal)
-	require.Equal(t, security{capabilities: usualCapabilities(), seccomp: corev1.SeccompProfile{Type: "RuntimeDefault"}}, m.security(m.container("redis")),
+	require.Equal(t, security{capabilities: defaultCapabilities(), seccomp: corev1.SeccompProfile{Type: "RuntimeDefault"}}, m.security(m.container("redis")),
 		"the default seccomp profile needs no asking for")
 }
 
 func TestCapabilities(t *testing.T) {
 	usual := func(less, more string) []string {
-		all := slices.DeleteFunc(usualCapabilities(), func(c string) bool { return c == less })
+		all := slices.DeleteFunc(defaultCapabilities(), func(c string) bool { return c == less })
 		if more != "" {
 			all = append(all, more)
 		}
@@ -48,10 +48,10 @@ func TestCapabilities(t *testing.T) {
 		{caps{"CHOWN"}, caps{"all", "CHOWN"}, []string{}},
 		{caps{"CHOWN", "CHOWN"}, nil, usual("", "")},
 	} {
-		require.Equal(t, test.want, grant(&corev1.Capabilities{Add: test.add, Drop: test.drop}), "%v", test)
+		require.Equal(t, test.want, effectiveCapabilities(&corev1.Capabilities{Add: test.add, Drop: test.drop}), "%v", test)
 	}
-	require.True(t, slices.IsSorted(usualCapabilities()))
-	require.Len(t, append(usualCapabilities(), otherCapabilities()...), 41, "CAP_LAST_CAP is 40")
+	require.True(t, slices.IsSorted(defaultCapabilities()))
+	require.Len(t, append(defaultCapabilities(), otherCapabilities()...), 41, "CAP_LAST_CAP is 40")
 }
 
 func TestSeccompProfiles(t *testing.T) {
@@ -104,5 +104,5 @@ func TestSeccompProfiles(t *testing.T) {
 	_, err = profile(local("link.json"))
 	require.ErrorContains(t, err, "escapes")
 	m := parse(t, with("  securityContext: {seccompProfile: {type: Localhost, localhostProfile: a.json}}\n", ""))
-	require.Equal(t, "the seccomp profile of container redis is the node's own", m.Needs().Pinned)
+	require.Equal(t, "container redis uses a Localhost seccomp profile", m.Needs().Pinned)
 }

@@ -10,26 +10,26 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// Phase is what a container, or a pod as a whole, does at the moment.
+// Phase is the current state of a container or a pod.
 type Phase string
 
-// The phases of a container. A pod is Running or Frozen as soon as one of its containers has a process, and Exited when all
-// of them have ended but those that never began; otherwise it is Created.
+// The phases of a container. A pod is Running if any container is; otherwise it is Frozen if any is, then Exited if any
+// is, and else Created.
 const (
-	Created Phase = "Created" // it has a bundle and was never started, or its host has been rebooted since
+	Created Phase = "Created" // it has a bundle, but has not been started since the host booted
 	Running Phase = "Running"
 	Frozen  Phase = "Frozen"
 	Exited  Phase = "Exited"
 )
 
-// Status is what a pod does at the moment.
+// Status is the current state of a pod.
 type Status struct {
 	UID, Name  string
 	Phase      Phase
-	Containers []ContainerStatus // in the order of its Spec
+	Containers []ContainerStatus // in Spec order
 }
 
-// Live are the containers that have a process.
+// Live returns the containers that have a process.
 func (s Status) Live() []ContainerStatus {
 	var live []ContainerStatus
 	for _, c := range s.Containers {
@@ -40,19 +40,19 @@ func (s Status) Live() []ContainerStatus {
 	return live
 }
 
-// ContainerStatus is what a container does at the moment.
+// ContainerStatus is the current state of a container.
 type ContainerStatus struct {
 	Name     string
 	Init     bool
 	Phase    Phase
-	Pid      int       // of its first process, as the host sees it; 0 unless it runs or is frozen, and while it is just ending
-	ExitCode int       // when Exited; 128 + n after signal n; -1 if nobody saw it end
+	Pid      int       // host PID of its init process; 0 unless it is running or frozen, and 0 while it is exiting
+	ExitCode int       // when Exited; 128 + n after signal n; -1 if the exit was not observed
 	Exited   time.Time // when Exited
-	Starts   int       // how often it was started, at every site
+	Starts   int       // how many times it was started, on all nodes
 }
 
-// containerState is the part of runc's state.json that is read here: libcontainer/container.go and container_linux.go in
-// opencontainers/runc, the same from 1.0 to 1.3.
+// containerState is the part of runc's state.json that this package reads. It is the same from runc 1.0 to 1.3
+// (libcontainer/container.go and container_linux.go).
 type containerState struct {
 	Pid         int      `json:"init_process_pid"`
 	Start       uint64   `json:"init_process_start"`
@@ -67,7 +67,7 @@ func (r *Runtime) state(p containerPaths) (containerState, error) {
 	return state, nil
 }
 
-// Status tells what a pod does, ErrNotFound if it isn't here. It starts no process.
+// Status returns the state of a pod, or ErrNotFound if it is not on this node. It starts no process.
 func (r *Runtime) Status(uid string) (Status, error) {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -85,7 +85,7 @@ func (r *Runtime) Status(uid string) (Status, error) {
 	return status, nil
 }
 
-// phase is that of the pod.
+// phase derives the pod's phase from those of its containers.
 func phase(containers []ContainerStatus) Phase {
 	count := map[Phase]int{}
 	for _, c := range containers {
@@ -111,7 +111,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	}
 	p := r.container(s.UID, name)
 	if data, err := os.ReadFile(p.starts()); err == nil {
-		_, _ = fmt.Sscan(string(data), &status.Starts) // a broken file counts as none
+		_, _ = fmt.Sscan(string(data), &status.Starts) // a corrupt file counts as 0
 	}
 	state, err := r.state(p)
 	if err == nil {
@@ -137,16 +137,16 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 		if info, err := os.Stat(p.exit); err == nil {
 			status.Exited = info.ModTime()
 		}
-	} else if monitor, _ := readPid(p.conmonPid()); state.Pid > 0 && ours(monitor, containerID(s.UID, name)) {
-		status.Phase = Running // its monitor is about to say how it ended
+	} else if monitor, _ := readPid(p.conmonPid()); state.Pid > 0 && isMonitor(monitor, containerID(s.UID, name)) {
+		status.Phase = Running // the monitor is about to write the exit code
 	} else if state.Pid > 0 {
 		status.Phase, status.ExitCode = Exited, -1
 	}
 	return status, nil
 }
 
-// List tells of every pod that has been created here and not removed, in the order of their UIDs: what a restarted agent
-// finds.
+// List returns the status of every pod that was created on this node and not removed, sorted by UID. A restarted agent
+// finds its pods this way.
 func (r *Runtime) List() ([]Status, error) {
 	uids, err := r.UIDs()
 	if err != nil {
@@ -155,7 +155,7 @@ func (r *Runtime) List() ([]Status, error) {
 	var all []Status
 	for _, uid := range uids {
 		status, err := r.Status(uid)
-		if errors.Is(err, ErrNotFound) { // killed while it was created or removed
+		if errors.Is(err, ErrNotFound) { // the agent was killed while creating or removing it
 			continue
 		}
 		if err != nil {
@@ -166,7 +166,7 @@ func (r *Runtime) List() ([]Status, error) {
 	return all, nil
 }
 
-// UIDs are those of all pods of which there is anything here, also of what was half created or half removed, in order.
+// UIDs returns the sorted UIDs of all pods that have files on this node, including half-created and half-removed ones.
 func (r *Runtime) UIDs() ([]string, error) {
 	entries, err := os.ReadDir(r.bundles())
 	if err != nil {
@@ -179,5 +179,5 @@ func (r *Runtime) UIDs() ([]string, error) {
 	return uids, nil
 }
 
-// Spec is what the pod was created from.
+// Spec returns the Spec that the pod was created from.
 func (r *Runtime) Spec(uid string) (Spec, error) { return r.spec(uid) }

@@ -10,9 +10,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// OwnStreams gives the standard streams of the pod's restored containers to their users, as runc does when it starts one: a
-// program that isn't root opens /dev/stderr again and again, and the pipes of a new monitor are root's. The containers need
-// not run yet. Done again it does nothing.
+// OwnStreams makes each restored container's user the owner of its standard streams, as runc does at a start. The pipes
+// of a new monitor belong to root, and a non-root program may reopen /dev/stderr at any time. The containers need not
+// be running yet. OwnStreams is idempotent.
 func (r *Runtime) OwnStreams(uid string) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -20,7 +20,7 @@ func (r *Runtime) OwnStreams(uid string) error {
 	}
 	for _, c := range s.Containers {
 		if err := r.ownStreams(s, c); err != nil {
-			return fmt.Errorf("giving container %s of pod %s its streams: %w", c.Name, s.Name, err)
+			return fmt.Errorf("setting the owner of the standard streams of container %s in pod %s: %w", c.Name, s.Name, err)
 		}
 	}
 	return nil
@@ -31,16 +31,16 @@ func (r *Runtime) ownStreams(s Spec, c Container) error {
 	if err != nil || len(pids) == 0 {
 		return err
 	}
-	wanted, err := s.wanted(c)
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return err
 	}
-	user, err := s.Manifest.security(wanted).identity(c.Root, c.Image.User)
+	user, err := s.Manifest.security(containerSpec).identity(c.Root, c.Image.User)
 	if err != nil || user.UID == 0 {
 		return err
 	}
 	for _, pid := range pids {
-		if !isFirst(pid) {
+		if !isInit(pid) {
 			continue
 		}
 		for stream := range 3 {
@@ -60,8 +60,8 @@ func (r *Runtime) ownStreams(s Spec, c Container) error {
 	return nil
 }
 
-// isFirst tells whether a process is number 1 of a PID namespace below ours: proc_pid_status(5), NSpid.
-func isFirst(pid int) bool {
+// isInit reports whether a process is PID 1 of a PID namespace below the agent's; see NSpid in proc_pid_status(5).
+func isInit(pid int) bool {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return false

@@ -2,14 +2,14 @@ package pod
 
 import "maps"
 
-// Reasons that are given for more than one field.
+// Reasons shared by several fields.
 const (
-	noCluster  = "there is no API server here to take it from; use env, a file of the image or a named volume"
-	noAccounts = "there are no service accounts here"
-	noPlacing  = "where a pod runs is said by nodeSelector or nodeName"
-	noClasses  = "there are no classes of pods here"
-	nodesOwn   = "it changes with the node, and the environment of a process that moves can't"
-	noLSM      = "AppArmor and SELinux are not set up for pods here"
+	noCluster    = "there is no Kubernetes API server to read it from; use env, a file in the image or a named volume"
+	noAccounts   = "there are no service accounts here"
+	noScheduling = "use nodeSelector or nodeName to place a pod"
+	noClasses    = "there are no priority or runtime classes here"
+	perNode      = "it changes when the pod moves, but the environment of a running process can't change"
+	noLSM        = "AppArmor and SELinux are not set up for pods here"
 )
 
 type members = map[string]*field
@@ -27,14 +27,14 @@ func (f *field) and(more members) *field {
 	return f
 }
 
-// object is a mapping with members that may hold anything of their type.
+// object returns a mapping whose named members may hold any value of their type.
 func object(names ...string) *field         { return &field{members: named(names...)} }
 func list(item *field) *field               { return &field{items: item} }
 func refused(why string) *field             { return &field{why: why} }
 func only(why string, values ...any) *field { return &field{only: values, why: why} }
 
-// supported is all that is honoured of a v1 Pod: k8s.io/api/core/v1, types.go. The reasons are for fields that people bring
-// along from a cluster.
+// supported returns the fields of a v1 Pod (k8s.io/api/core/v1, types.go) that drover honours. Fields that are common
+// in manifests from a cluster are listed with the reason why they are not supported.
 func supported() *field {
 	return object("apiVersion", "kind").and(members{
 		"metadata": object("name", "labels", "annotations").and(members{
@@ -58,31 +58,31 @@ func supportedSpec() *field {
 		"hostAliases": list(object("ip", "hostnames")),
 		"os":          object().and(members{"name": only("", "linux")}),
 
-		"schedulerName":                only(noPlacing, "default-scheduler"),
-		"affinity":                     refused(noPlacing),
-		"tolerations":                  refused("nodes have no taints here; " + noPlacing),
-		"topologySpreadConstraints":    refused(noPlacing),
+		"schedulerName":                only(noScheduling, "default-scheduler"),
+		"affinity":                     refused(noScheduling),
+		"tolerations":                  refused("nodes have no taints here; " + noScheduling),
+		"topologySpreadConstraints":    refused(noScheduling),
 		"priorityClassName":            refused(noClasses),
 		"runtimeClassName":             refused(noClasses),
 		"serviceAccountName":           refused(noAccounts),
 		"serviceAccount":               refused(noAccounts),
 		"automountServiceAccountToken": only(noAccounts, false),
-		"enableServiceLinks":           {only: []any{true, false}}, // there are no services to tell of
-		"imagePullSecrets":             refused("credentials are taken from the files of the node that pulls"),
-		"subdomain":                    refused("no DNS would know it; see hostAliases"),
+		"enableServiceLinks":           {only: []any{true, false}}, // has no effect: there are no services
+		"imagePullSecrets":             refused("each node reads registry credentials from its own files"),
+		"subdomain":                    refused("no DNS server would resolve it; use hostAliases"),
 		"setHostnameAsFQDN":            only("a pod's host name has no domain", false),
 		"hostNetwork":                  only("a pod has an address of its own, the same at every site", false),
 		"hostPID":                      only("processes of the node can't be moved", false),
 		"hostIPC":                      only("shared memory of the node can't be moved", false),
 		"hostUsers":                    only("user namespaces are not set up for pods here", true),
 		"shareProcessNamespace":        only("each container is dumped and restored with its own processes", false),
-		"resources":                    refused("limits and requests are those of its containers"),
+		"resources":                    refused("set limits and requests on the containers"),
 	})
 }
 
 func supportedContainer() *field {
 	resources := object("cpu", "memory").and(members{
-		"ephemeral-storage": refused("what is written to a disk is not limited here"),
+		"ephemeral-storage": refused("disk usage is not limited here"),
 	})
 	return object("name", "image", "command", "args", "workingDir", "imagePullPolicy").and(members{
 		"env": list(object("name", "value").and(members{"valueFrom": object().and(members{
@@ -91,27 +91,27 @@ func supportedContainer() *field {
 			"configMapKeyRef":  refused(noCluster), "secretKeyRef": refused(noCluster),
 		})})),
 		"envFrom": refused(noCluster),
-		// In Kubernetes too a containerPort opens nothing.
+		// As in Kubernetes, a containerPort opens nothing.
 		"ports": list(object("name", "containerPort", "protocol", "hostPort").and(members{
-			"hostIP": refused("a host port is open at all addresses of all nodes, so that it follows the pod"),
+			"hostIP": refused("a host port listens on all addresses of all nodes, so that it follows the pod"),
 		})),
 		"resources":       object().and(members{"limits": resources, "requests": resources}),
 		"securityContext": supportedSecurity(),
 		"volumeMounts": list(object("name", "mountPath", "readOnly", "subPath").and(members{
-			"mountPropagation":  only("what is mounted later can't be moved", "None"),
+			"mountPropagation":  only("propagated mounts can't be moved", "None"),
 			"recursiveReadOnly": only("", "Disabled"),
 		})),
 		"volumeDevices":  refused("a device can't be moved to another node"),
 		"startupProbe":   supportedProbe("terminationGracePeriodSeconds"),
 		"livenessProbe":  supportedProbe("terminationGracePeriodSeconds"),
 		"readinessProbe": supportedProbe(),
-		"restartPolicy":  refused("all containers follow the pod's restartPolicy; what would be a sidecar stands among the containers"),
+		"restartPolicy":  refused("all containers follow the pod's restartPolicy; list a sidecar under containers"),
 		"stdin":          only("", false), "tty": only("", false), "stdinOnce": only("", false),
 	})
 }
 
 func supportedInit() *field {
-	init, why := supportedContainer(), "an init container is over before anyone could ask"
+	init, why := supportedContainer(), "init containers run to completion and are not probed"
 	return init.and(members{"ports": list(object("name", "containerPort", "protocol")), "startupProbe": refused(why), "livenessProbe": refused(why), "readinessProbe": refused(why)})
 }
 
@@ -119,7 +119,7 @@ func supportedSecurity() *field {
 	return object("runAsUser", "runAsGroup", "runAsNonRoot", "readOnlyRootFilesystem", "allowPrivilegeEscalation").and(members{
 		"capabilities":    object("add", "drop"),
 		"seccompProfile":  object("type", "localhostProfile"),
-		"privileged":      only("it would hold on to its node, and could not be moved", false),
+		"privileged":      only("a privileged container is tied to its node and can't be moved", false),
 		"procMount":       only("", "Default"),
 		"appArmorProfile": refused(noLSM), "seLinuxOptions": refused(noLSM),
 	})

@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sysctls are those that a pod may set: those that Kubernetes calls safe, and what a pod has to itself of System V IPC. What
-// the mesh itself sets in a pod's network is not among them.
+// sysctls returns the sysctls that a pod may set: those that Kubernetes calls safe, and the namespaced System V IPC
+// settings. Those that drover itself sets in a pod's network namespace are excluded.
 func sysctls() []string {
 	return []string{
-		removesDetached, "kernel.shmmax", "kernel.shmall", "kernel.shmmni", "kernel.sem", "kernel.msgmax", "kernel.msgmnb", "kernel.msgmni",
+		shmRmidForced, "kernel.shmmax", "kernel.shmall", "kernel.shmmni", "kernel.sem", "kernel.msgmax", "kernel.msgmnb", "kernel.msgmni",
 		"net.ipv4.ip_local_port_range", "net.ipv4.ip_local_reserved_ports", "net.ipv4.ip_unprivileged_port_start", "net.ipv4.ping_group_range",
 		"net.ipv4.tcp_fin_timeout", "net.ipv4.tcp_keepalive_intvl", "net.ipv4.tcp_keepalive_probes", "net.ipv4.tcp_keepalive_time",
 		"net.ipv4.tcp_rmem", "net.ipv4.tcp_syncookies", "net.ipv4.tcp_wmem",
 	}
 }
 
-// sysctls are those of the manifest, by their names with dots.
+// sysctls returns the manifest's sysctls, by their dotted names.
 func (m *Manifest) sysctls() map[string]string {
 	values := map[string]string{}
 	if s := m.pod.Spec.SecurityContext; s != nil {
@@ -34,27 +34,29 @@ func (m *Manifest) sysctls() map[string]string {
 	return values
 }
 
-// removesDetached ends a System V segment with its last detach: that of who fills it for a restore, before the pod is attached again.
-const removesDetached = "kernel.shm_rmid_forced"
+// shmRmidForced destroys a System V segment at its last detach. During a restore that would happen when the process
+// that fills the segment detaches, before the pod has attached again.
+const shmRmidForced = "kernel.shm_rmid_forced"
 
-// applySysctls sets the manifest's sysctls in the pod's namespaces, which are made at each site anew. One waits until the pod is settled.
+// applySysctls sets the manifest's sysctls in the pod's namespaces, which each node creates anew. shmRmidForced is set
+// only once the restore is over.
 func (r *Runtime) applySysctls(s Spec, settled bool) error {
 	values := s.Manifest.sysctls()
 	if !settled {
-		delete(values, removesDetached)
+		delete(values, shmRmidForced)
 	}
 	if len(values) == 0 {
 		return nil
 	}
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its namespaces
+		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
 		done <- setSysctls(values, map[string]int{s.NetNS: unix.CLONE_NEWNET, r.IPC(s.UID): unix.CLONE_NEWIPC})
 	}()
 	return <-done
 }
 
-// setSysctls moves the calling thread into those namespaces: /proc/sys shows those of whoever opens it.
+// setSysctls moves the calling thread into the namespaces, because /proc/sys shows those of the thread that opens it.
 func setSysctls(values map[string]string, namespaces map[string]int) error {
 	for path, kind := range namespaces {
 		if err := enter(path, kind); err != nil {

@@ -10,13 +10,13 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// The cgroup of a pod has no limit of its own, so a throttle is one there: it holds for all containers together, and what was
-// there before is known without asking. On cgroup v1 no cgroup may have more than the one above it, though: there the limits of
-// containers come down with it, and the manifest says what they were (Documentation/scheduler/sched-bwc.rst in the kernel's
-// source).
+// A throttle is a CPU quota on the pod's cgroup. It covers all containers together, and since that cgroup has no limit
+// of its own, there is no earlier value to save. On cgroup v1 the containers' quotas are lowered too, and later
+// restored from the manifest.
 
-// Throttle lets all processes of a pod together have the time of so many cores, and none of them more than its container's own
-// limit, until Unthrottle. Done again it changes that. It outlives this process; Settle lifts it if nobody else does.
+// Throttle limits the pod's total CPU time to the given number of cores until Unthrottle. Each container's own limit
+// still applies. Calling it again changes the limit. The throttle outlives this process; Settle removes it if nothing
+// else does.
 func (r *Runtime) Throttle(uid string, cores float64) error {
 	s, err := r.spec(uid)
 	if err == nil {
@@ -31,7 +31,7 @@ func (r *Runtime) Throttle(uid string, cores float64) error {
 	return nil
 }
 
-// Unthrottle gives a pod's containers what their own limits say. Done again it does nothing.
+// Unthrottle restores the containers' own CPU limits. It is idempotent.
 func (r *Runtime) Unthrottle(uid string) error {
 	if !r.throttled(uid) {
 		return nil
@@ -54,19 +54,19 @@ func (r *Runtime) throttled(uid string) bool { return exists(r.pod(uid).throttle
 // throttle sets the pod's CPU quota, or removes it for cgroup.NoQuota.
 func (r *Runtime) throttle(s Spec, quota int64) error {
 	limits := map[cgroup.Group]int64{}
-	if !exists(r.pod(s.UID).unsettled()) { // otherwise the containers have no limits yet; Settle applies them
+	if !exists(r.pod(s.UID).limitsLifted()) { // otherwise the containers have no limits yet; Settle applies them
 		for _, c := range s.Containers {
-			wanted, err := s.wanted(c)
+			containerSpec, err := s.containerSpec(c)
 			if err != nil {
 				return fmt.Errorf("container %s: %w", c.Name, err)
 			}
-			limits[cgroup.At(r.cgroups.container(s.UID, c.Name))] = cpuQuota(wanted)
+			limits[cgroup.At(r.cgroups.container(s.UID, c.Name))] = cpuQuota(containerSpec)
 		}
 	}
 	return cgroup.At(r.cgroups.pod(s.UID)).Throttle(quota, limits)
 }
 
-// cpuQuota is what a container may have of each period by its own limit, in microseconds; -1 is no limit.
+// cpuQuota returns a container's CPU limit in microseconds per period, or cgroup.NoQuota.
 func cpuQuota(c *corev1.Container) int64 {
 	if limit, ok := c.Resources.Limits[corev1.ResourceCPU]; ok {
 		return max(limit.MilliValue()*cgroup.Period/1000, cgroup.MinQuota)
@@ -74,11 +74,11 @@ func cpuQuota(c *corev1.Container) int64 {
 	return cgroup.NoQuota
 }
 
-// CPUTime is the processor time that the pod's processes have used since its cgroup was made.
+// CPUTime returns the CPU time that the pod has used since its cgroup was created.
 func (r *Runtime) CPUTime(uid string) (time.Duration, error) {
 	used, err := cgroup.At(r.cgroups.pod(uid)).CPUTime()
 	if err != nil {
-		return 0, fmt.Errorf("reading what processor time pod %s has used: %w", uid, err)
+		return 0, fmt.Errorf("reading the CPU time of pod %s: %w", uid, err)
 	}
 	return used, nil
 }

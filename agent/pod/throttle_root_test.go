@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// busy is a container with that limit, all of whose processes would use four cores.
+// busy returns a container with that limit, whose processes would use four cores.
 func busy(t *testing.T, r *Runtime, root, limits string) Spec {
 	t.Helper()
 	s := specOf(t, root, "", "resources: {limits: "+limits+"}", "for i in 1 2 3 4; do while :; do :; done & done; wait", ImageConfig{})
@@ -23,7 +23,8 @@ func busy(t *testing.T, r *Runtime, root, limits string) Spec {
 	return s
 }
 
-// quotas are those of the pod and of its container, as the kernel has them: "quota period" without the usual period, or -1 for none.
+// quotas returns the kernel's quotas for the pod and its container: "quota period" with the default period omitted, or
+// -1 for none.
 func quotas(t *testing.T, r *Runtime) [2]string {
 	t.Helper()
 	var all [2]string
@@ -36,7 +37,7 @@ func quotas(t *testing.T, r *Runtime) [2]string {
 	return all
 }
 
-// quotasOn are quotas where a container can have more than its pod, and where it can't.
+// quotasOn picks the expected quotas for this host: on v2 a container's may exceed its pod's, on v1 it can't.
 func quotasOn(pod, containerV1, containerV2 string) [2]string {
 	if cgroup.Unified(cgroup.Root) {
 		return [2]string{pod, containerV2}
@@ -44,7 +45,7 @@ func quotasOn(pod, containerV1, containerV2 string) [2]string {
 	return [2]string{pod, containerV1}
 }
 
-// uses measures over some periods what the pod's processes have.
+// uses measures the pod's CPU usage over several periods.
 func uses(t *testing.T, r *Runtime) float64 {
 	t.Helper()
 	at := time.Now()
@@ -61,7 +62,7 @@ func TestThrottleBoundsAllContainersTogether(t *testing.T) {
 	busy(t, r, s.Containers[0].Root, "{cpu: 700m}")
 	require.Equal(t, [2]string{"-1", "70000"}, quotas(t, r))
 
-	for range 2 { // again it is the same
+	for range 2 { // idempotent
 		require.NoError(t, r.Throttle(uid, 0.2))
 		require.Equal(t, quotasOn("2000 10000", "20000", "70000"), quotas(t, r))
 	}
@@ -99,7 +100,7 @@ func TestAThrottleIsLiftedByWhoFindsIt(t *testing.T) {
 	require.NoError(t, overtaken())
 	require.NotEqual(t, usual, weight())
 
-	next, err := Open(testConfig()) // of an agent that has been killed only this is left
+	next, err := Open(testConfig()) // what a killed agent leaves behind
 	require.NoError(t, err)
 	require.Equal(t, usual, weight())
 	require.False(t, next.Settled(uid))
@@ -107,7 +108,7 @@ func TestAThrottleIsLiftedByWhoFindsIt(t *testing.T) {
 	require.Equal(t, [2]string{"-1", "-1"}, quotas(t, next))
 	require.True(t, next.Settled(uid))
 
-	// Killed between two writes: the note is there, and the limits are halfway.
+	// The agent was killed between two writes: the marker exists, and the limits are half changed.
 	require.NoError(t, os.WriteFile(next.pod(uid).throttled(), nil, 0o600))
 	require.NoError(t, cgroup.At(next.cgroups.container(uid, main)).SetQuota(30000))
 	require.NoError(t, next.Unthrottle(uid))
@@ -141,7 +142,7 @@ func TestAThrottleEndsWithThePod(t *testing.T) {
 	require.NoFileExists(t, filepath.Join(r.bundles(), uid, "throttled"))
 }
 
-// Its processes have to run to come to stand still.
+// A process needs CPU time to reach the frozen state.
 func TestAPodThatHasUsedUpItsTimeFreezesWhenItIsHurried(t *testing.T) {
 	r, s := newRuntime(t, "")
 	busy(t, r, s.Containers[0].Root, "{cpu: 700m}")

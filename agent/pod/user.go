@@ -13,39 +13,39 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 )
 
-// identity is the user, and his groups, as whom a container's first process runs. What the manifest leaves open the image's
-// USER says, as "name", "id", "name:group" or "id:gid"; names are those of the /etc/passwd and /etc/group in the root file
-// system. As in Kubernetes a runAsUser without a runAsGroup gets the group of his entry there, 0 without one.
+// identity returns the user and groups of a container's init process. The image's USER ("name", "id", "name:group" or
+// "id:gid") supplies what the manifest leaves unset. Names are looked up in the container's /etc/passwd and /etc/group.
+// As in Kubernetes, runAsUser without runAsGroup gets that user's primary group, or 0 if the user has no entry.
 func (s security) identity(root, imageUser string) (specs.User, error) {
 	passwd, err := readInRoot(root, "/etc/passwd", maxAccounts)
 	if err != nil {
-		return specs.User{}, fmt.Errorf("looking for the container's user: %w", err)
+		return specs.User{}, fmt.Errorf("looking up the container's user: %w", err)
 	}
 	group, err := readInRoot(root, "/etc/group", maxAccounts)
 	if err != nil {
-		return specs.User{}, fmt.Errorf("looking for the container's groups: %w", err)
+		return specs.User{}, fmt.Errorf("looking up the container's groups: %w", err)
 	}
-	asked := imageUser
+	requested := imageUser
 	if s.user != nil {
-		asked = strconv.FormatInt(*s.user, 10)
+		requested = strconv.FormatInt(*s.user, 10)
 	}
-	found, err := user.GetExecUser(asked, nil, bytes.NewReader(passwd), bytes.NewReader(group))
+	found, err := user.GetExecUser(requested, nil, bytes.NewReader(passwd), bytes.NewReader(group))
 	if err != nil {
 		return specs.User{}, fmt.Errorf("the image's user %q: %w", imageUser, err)
 	}
 	if s.nonRoot && found.Uid == 0 {
-		return specs.User{}, errors.New("runAsNonRoot forbids that it runs as root, and neither runAsUser nor the image's USER says otherwise")
+		return specs.User{}, errors.New("runAsNonRoot is set, but the container would run as root: set runAsUser, or a USER in the image")
 	}
 	u := specs.User{UID: uint32(found.Uid), GID: uint32(found.Gid)}
 	if s.group != nil {
 		u.GID = uint32(*s.group)
 	}
-	groups := []uint32{u.GID} // else a process that can set its groups could get rid of one that is denied something
+	groups := []uint32{u.GID} // otherwise a process could shed a group that is denied access to something
 	for _, id := range s.groups {
 		groups = append(groups, uint32(id))
 	}
 	if !s.strictGroups {
-		more, err := memberships(found.Uid, asked, passwd, group)
+		more, err := memberships(found.Uid, requested, passwd, group)
 		if err != nil {
 			return specs.User{}, err
 		}
@@ -56,9 +56,9 @@ func (s security) identity(root, imageUser string) (specs.User, error) {
 	return u, nil
 }
 
-// memberships are the groups whose members in /etc/group name the user.
-func memberships(uid int, asked string, passwd, group []byte) ([]uint32, error) {
-	name, _, _ := strings.Cut(asked, ":")
+// memberships returns the groups in /etc/group that list the user as a member.
+func memberships(uid int, requested string, passwd, group []byte) ([]uint32, error) {
+	name, _, _ := strings.Cut(requested, ":")
 	if _, err := strconv.Atoi(name); err == nil || name == "" {
 		users, err := user.ParsePasswdFilter(bytes.NewReader(passwd), func(u user.User) bool { return u.Uid == uid })
 		if err != nil || len(users) == 0 {

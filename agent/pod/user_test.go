@@ -16,7 +16,7 @@ const (
 	groups = "root:x:0:\ndisk:x:6:web,redis\nssl:x:110:redis\nredis:x:102:\nstaff:x:50:root\n"
 )
 
-// rootWith makes a root file system of those files.
+// rootWith creates a root file system with those files.
 func rootWith(t *testing.T, files map[string]string) string {
 	t.Helper()
 	root := t.TempDir()
@@ -56,8 +56,8 @@ func TestUserOfManifestAndImage(t *testing.T) {
 		{image: "redis", security: security{groups: []int64{2000, 110, 3000}}, want: user(101, 102, 6, 102, 110, 2000, 3000)},
 		{image: "redis", security: security{groups: []int64{2000}, strictGroups: true}, want: user(101, 102, 102, 2000)},
 		{image: "redis", security: security{nonRoot: true}, want: user(101, 102, 6, 102, 110)},
-		{security: security{nonRoot: true}, err: "runAsNonRoot forbids that it runs as root"},
-		{image: "0:33", security: security{nonRoot: true}, err: "runAsNonRoot forbids"},
+		{security: security{nonRoot: true}, err: "runAsNonRoot is set, but the container would run as root"},
+		{image: "0:33", security: security{nonRoot: true}, err: "runAsNonRoot is set"},
 	} {
 		got, err := test.security.identity(root, test.image)
 		if test.err != "" {
@@ -88,17 +88,17 @@ func TestUsersAreLookedUpWithinTheRootAlone(t *testing.T) {
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, unix.Mkfifo(link, 0o644))
 	_, err := security{}.identity(root, "redis")
-	require.ErrorContains(t, err, "/etc/passwd is no regular file")
+	require.ErrorContains(t, err, "/etc/passwd is not a regular file")
 	require.NoError(t, os.Remove(link))
 	require.NoError(t, os.WriteFile(link, []byte(strings.Repeat("#", maxAccounts+1)), 0o644))
 	_, err = security{}.identity(root, "redis")
 	require.ErrorContains(t, err, "/etc/passwd has more than 4194304 bytes")
 }
 
-// Opening a device can do things to the host. A socket stands for one here: an error of its own would tell that it was opened.
+// Opening a device can affect the host. A socket stands in for one here: opening it would give a different error.
 func TestWhatIsNoFileIsNotOpened(t *testing.T) {
 	root := rootWith(t, map[string]string{"etc/group": ""})
 	require.NoError(t, unix.Mknod(filepath.Join(root, "etc/passwd"), unix.S_IFSOCK|0o600, 0))
 	_, err := readInRoot(root, "/etc/passwd", maxAccounts)
-	require.ErrorContains(t, err, "/etc/passwd is no regular file")
+	require.ErrorContains(t, err, "/etc/passwd is not a regular file")
 }

@@ -12,17 +12,17 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// ownPrefix begins the keys of what the mesh itself is told by annotations and labels.
-const ownPrefix = "drover.dev/"
+// keyPrefix is the prefix of the annotations and labels that are reserved for drover.
+const keyPrefix = "drover.dev/"
 
-// Bounds of a resolver's configuration: resolv.conf(5) and Kubernetes' validation of a PodDNSConfig.
+// Limits of a DNS configuration, from resolv.conf(5) and Kubernetes' validation of PodDNSConfig.
 const (
 	maxNameservers   = 3
 	maxSearches      = 32
 	maxSearchesChars = 2048
 )
 
-// validate reports values that are understood and can't work.
+// validate reports invalid values in supported fields.
 func (e *ManifestError) validate(m *Manifest) {
 	pod, spec := &m.pod, &m.pod.Spec
 	e.check("metadata.name", validation.IsDNS1123Subdomain(pod.Name))
@@ -46,7 +46,7 @@ func (e *ManifestError) validate(m *Manifest) {
 	e.validatePodSecurity(spec.SecurityContext)
 	volumes := e.validateVolumes(spec.Volumes)
 	e.validateContainers(m, volumes)
-	e.validateOwn(m)
+	e.validateAnnotations(m)
 }
 
 func (e *ManifestError) validateKeys(at string, keys map[string]string) {
@@ -79,7 +79,7 @@ func (e *ManifestError) validateContainers(m *Manifest, volumes map[string]bool)
 func (e *ManifestError) validateDNS(spec *corev1.PodSpec) {
 	switch spec.DNSPolicy {
 	case corev1.DNSClusterFirst, corev1.DNSClusterFirstWithHostNet:
-		e.add("spec.dnsPolicy", "%s is not supported: there is no cluster's DNS here; Default takes the node's resolver, None that of dnsConfig", spec.DNSPolicy)
+		e.add("spec.dnsPolicy", "%s is not supported: there is no cluster DNS here; use Default for the node's resolver, or None with dnsConfig", spec.DNSPolicy)
 	default:
 		oneOf(e, "spec.dnsPolicy", spec.DNSPolicy, corev1.DNSDefault, corev1.DNSNone)
 	}
@@ -91,7 +91,7 @@ func (e *ManifestError) validateDNS(spec *corev1.PodSpec) {
 		e.add("spec.dnsConfig.nameservers", "required with dnsPolicy None")
 	}
 	if len(dns.Nameservers) > maxNameservers {
-		e.add("spec.dnsConfig.nameservers", "%d are too many: a resolver asks the first %d", len(dns.Nameservers), maxNameservers)
+		e.add("spec.dnsConfig.nameservers", "%d are too many: a resolver uses only the first %d", len(dns.Nameservers), maxNameservers)
 	}
 	for i, address := range dns.Nameservers {
 		e.address(fmt.Sprintf("spec.dnsConfig.nameservers[%d]", i), address)
@@ -118,7 +118,7 @@ func (e *ManifestError) validateDNS(spec *corev1.PodSpec) {
 	}
 }
 
-// oneWord is for what goes into a line of a file.
+// oneWord checks a value that will be written into a line of a file.
 func (e *ManifestError) oneWord(field, value string) {
 	if value == "" || strings.ContainsFunc(value, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		e.add(field, "%q is not one word", value)
@@ -137,7 +137,7 @@ func (e *ManifestError) check(field string, wrong []string) {
 	}
 }
 
-// unique reports a name that has been seen before; an empty one has been reported already.
+// unique reports a duplicate name. An empty name has already been reported.
 func (e *ManifestError) unique(field, name string, seen map[string]bool) {
 	if seen[name] && name != "" {
 		e.add(field, "%q is used twice", name)
@@ -145,13 +145,13 @@ func (e *ManifestError) unique(field, name string, seen map[string]bool) {
 	seen[name] = true
 }
 
-// oneOf reports a value that is set and none of those.
+// oneOf reports a value that is set but is not among the allowed values.
 func oneOf[T ~string](e *ManifestError, field string, value T, values ...T) {
 	if value != "" && !slices.Contains(values, value) {
 		names := make([]string, len(values))
 		for i, v := range values {
 			names[i] = string(v)
 		}
-		e.add(field, "%q is none of %s", value, strings.Join(names, ", "))
+		e.add(field, "%q is not one of %s", value, strings.Join(names, ", "))
 	}
 }

@@ -44,7 +44,7 @@ func (e *ManifestError) validatePorts(at string, ports []corev1.ContainerPort) {
 	}
 }
 
-// validateHostPorts is for all containers together: their host ports lead to the one address of the pod.
+// validateHostPorts checks all containers together, because their host ports all forward to the pod's address.
 func (e *ManifestError) validateHostPorts(containers []corev1.Container) {
 	taken := map[string]bool{}
 	for i := range containers {
@@ -56,7 +56,7 @@ func (e *ManifestError) validateHostPorts(containers []corev1.Container) {
 			e.check(field+".hostPort", validation.IsValidPortNum(int(p.HostPort)))
 			e.unique(field+".hostPort", fmt.Sprintf("%d/%s", p.HostPort, cmp.Or(p.Protocol, corev1.ProtocolTCP)), taken)
 			if p.Protocol == corev1.ProtocolSCTP {
-				e.add(field+".protocol", "a host port has TCP or UDP")
+				e.add(field+".protocol", "a host port must use TCP or UDP")
 			}
 		}
 	}
@@ -68,24 +68,24 @@ func (e *ManifestError) validateResources(at string, r corev1.ResourceRequiremen
 		if limit.Sign() <= 0 {
 			e.add(field, "%s is not positive", limit.String())
 		}
-		e.bound(field, name, limit)
+		e.checkMax(field, name, limit)
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Requests)) {
 		field, request := fmt.Sprintf("%s.requests.%s", at, name), r.Requests[name]
 		if request.Sign() < 0 {
 			e.add(field, "%s is negative", request.String())
 		}
-		e.bound(field, name, request)
+		e.checkMax(field, name, request)
 		if limit, ok := r.Limits[name]; ok && request.Cmp(limit) > 0 {
 			e.add(field, "%s exceeds the limit %s", request.String(), limit.String())
 		}
 	}
 	if memory, ok := r.Limits[corev1.ResourceMemory]; ok && memory.Sign() > 0 && memory.Value() < minMemory {
-		e.add(at+".limits.memory", "%s is less than the %d MiB that the start of a container takes", memory.String(), minMemory>>20)
+		e.add(at+".limits.memory", "%s is less than the %d MiB needed to start a container", memory.String(), minMemory>>20)
 	}
 }
 
-// validateMounts is given the names of the pod's volumes.
+// validateMounts checks a container's mounts against the names of the pod's volumes.
 func (e *ManifestError) validateMounts(at string, mounts []corev1.VolumeMount, volumes map[string]bool) {
 	paths := map[string]bool{}
 	for i, m := range mounts {
@@ -98,9 +98,9 @@ func (e *ManifestError) validateMounts(at string, mounts []corev1.VolumeMount, v
 		case !path.IsAbs(m.MountPath):
 			e.add(field+".mountPath", "%q is not an absolute path", m.MountPath)
 		case where == "/" || where == "/dev" || where == "/dev/pts" || beneath(where, "/proc") || beneath(where, "/sys"):
-			e.add(field+".mountPath", "%s is the container's own", where)
+			e.add(field+".mountPath", "%s is reserved for the container runtime", where)
 		case strings.Contains(where, ":"):
-			e.add(field+".mountPath", "%q holds a colon", m.MountPath)
+			e.add(field+".mountPath", "%q contains a colon", m.MountPath)
 		}
 		e.unique(field+".mountPath", where, paths)
 		if path.IsAbs(m.SubPath) || slices.Contains(strings.Split(m.SubPath, "/"), "..") {

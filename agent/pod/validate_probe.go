@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// validateProbe is given how many good answers in a row may be asked for at most, 0 for any number.
+// validateProbe checks a probe. maxSuccess is the largest successThreshold allowed, or 0 for no limit.
 func (e *ManifestError) validateProbe(at string, p *corev1.Probe, ports []corev1.ContainerPort, maxSuccess int32) {
 	if p == nil {
 		return
@@ -23,7 +23,7 @@ func (e *ManifestError) validateProbe(at string, p *corev1.Probe, ports []corev1
 		}
 	}
 	if maxSuccess > 0 && p.SuccessThreshold > maxSuccess {
-		e.add(at+".successThreshold", "%d is not possible: it is %d for startup and liveness", p.SuccessThreshold, maxSuccess)
+		e.add(at+".successThreshold", "%d is not allowed: it must be %d for startup and liveness probes", p.SuccessThreshold, maxSuccess)
 	}
 	if grace := p.TerminationGracePeriodSeconds; grace != nil && *grace <= 0 {
 		e.add(at+".terminationGracePeriodSeconds", "%d is not positive", *grace)
@@ -44,7 +44,7 @@ func (e *ManifestError) validateProbe(at string, p *corev1.Probe, ports []corev1
 		e.validatePort(at+".httpGet.port", get.Port, ports)
 		oneOf(e, at+".httpGet.scheme", get.Scheme, corev1.URISchemeHTTP, corev1.URISchemeHTTPS)
 		if strings.ContainsFunc(get.Path, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-			e.add(at+".httpGet.path", "%q is no path of a URL", get.Path)
+			e.add(at+".httpGet.path", "%q is not a valid URL path", get.Path)
 		}
 		for i, h := range get.HTTPHeaders {
 			field := fmt.Sprintf("%s.httpGet.httpHeaders[%d]", at, i)

@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// validateVolumes returns the names of the volumes.
+// validateVolumes checks the volumes and returns their names.
 func (e *ManifestError) validateVolumes(volumes []corev1.Volume) map[string]bool {
 	names := map[string]bool{}
 	for i := range volumes {
@@ -28,14 +28,14 @@ func (e *ManifestError) validateVolume(at string, v *corev1.Volume) {
 		kinds++
 		oneOf(e, at+".emptyDir.medium", dir.Medium, corev1.StorageMediumMemory)
 		if dir.SizeLimit != nil {
-			e.bound(at+".emptyDir.sizeLimit", corev1.ResourceMemory, *dir.SizeLimit)
+			e.checkMax(at+".emptyDir.sizeLimit", corev1.ResourceMemory, *dir.SizeLimit)
 		}
 		switch limit := dir.SizeLimit; {
 		case limit == nil:
 		case limit.Sign() < 0:
 			e.add(at+".emptyDir.sizeLimit", "%s is negative", limit.String())
 		case limit.Sign() > 0 && dir.Medium != corev1.StorageMediumMemory:
-			e.add(at+".emptyDir.sizeLimit", "not supported: what is written to a disk is not limited here; with medium Memory it is")
+			e.add(at+".emptyDir.sizeLimit", "not supported: disk usage is not limited here; sizeLimit works with medium Memory")
 		}
 	}
 	if host := v.HostPath; host != nil {
@@ -53,6 +53,6 @@ func (e *ManifestError) validateVolume(at string, v *corev1.Volume) {
 		e.check(at+".persistentVolumeClaim.claimName", validation.IsDNS1123Subdomain(claim.ClaimName))
 	}
 	if kinds > 1 {
-		e.add(at, "it is of more than one kind")
+		e.add(at, "it has more than one volume type")
 	}
 }

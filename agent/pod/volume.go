@@ -7,25 +7,25 @@ type VolumeKind string
 
 // The kinds of volumes.
 const (
-	DiskVolume   VolumeKind = "disk"     // an emptyDir on disk: made with the pod, moves with it and ends with it
-	MemoryVolume VolumeKind = "memory"   // an emptyDir in memory: the same
+	DiskVolume   VolumeKind = "disk"     // an emptyDir on disk: created, moved and deleted with the pod
+	MemoryVolume VolumeKind = "memory"   // the same, in memory
 	NamedVolume  VolumeKind = "named"    // outlives the pod, and moves with it
-	HostVolume   VolumeKind = "hostPath" // the node's own files
+	HostVolume   VolumeKind = "hostPath" // a path on the node
 )
 
 // Volume is one of a pod's volumes.
 type Volume struct {
 	Name  string // within the pod
 	Kind  VolumeKind
-	Size  int64  // most that a MemoryVolume takes, in bytes; 0 is unlimited
-	Claim string // the NamedVolume's own name
-	Path  string // on the host, of a HostVolume
-	Type  string // what the Path of a HostVolume has to be, as in Kubernetes
+	Size  int64  // size limit of a MemoryVolume in bytes; 0 is unlimited
+	Claim string // the name of a NamedVolume
+	Path  string // the host path of a HostVolume
+	Type  string // the required type of Path, as in Kubernetes' hostPath.type
 
 	ReadOnly bool // for every container
 }
 
-// Volumes are the pod's volumes, in the manifest's order.
+// Volumes returns the pod's volumes, in manifest order.
 func (m *Manifest) Volumes() []Volume {
 	var all []Volume
 	for _, v := range m.pod.Spec.Volumes {
@@ -50,7 +50,7 @@ func (m *Manifest) Volumes() []Volume {
 	return all
 }
 
-// volume is that of a name.
+// volume returns the volume with that name.
 func (m *Manifest) volume(name string) (Volume, bool) {
 	for _, v := range m.Volumes() {
 		if v.Name == name {
@@ -60,7 +60,7 @@ func (m *Manifest) volume(name string) (Volume, bool) {
 	return Volume{}, false
 }
 
-// volumeDir is where a volume's files are on this host.
+// volumeDir returns the directory of a volume on this host.
 func (r *Runtime) volumeDir(s Spec, v Volume) string {
 	switch v.Kind {
 	case MemoryVolume:

@@ -231,7 +231,7 @@ func TestDrainNamesWhatStays(t *testing.T) {
 	m.run(t, "ams", pinned)
 	stdout, stderr, code := m.drover(t, "ams", "node", "drain", "ams")
 	require.Equal(t, 6, code, "%s%s", stdout, stderr)
-	require.Contains(t, stdout, "redis stays on ams: no node fits\n  fra: the pod can't leave ams: its volume data is the node's own directory /tmp")
+	require.Contains(t, stdout, "redis stays on ams: no node fits\n  fra: the pod can't leave ams: its volume data is the hostPath /tmp")
 	require.Contains(t, stderr, "not moved: 1 of 2 pods")
 	require.Equal(t, []string{"redis"}, m.at(t, "ams"))
 	m.awaitSettled(t, "free")

@@ -15,7 +15,7 @@ import (
 func TestFilesAreParsedOnceUntilTheyAreReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "file")
 	write := func(text string) { require.NoError(t, durable.WriteFile(path, []byte(text), 0o600)) }
-	var x parsed[*int]
+	var x jsonCache[*int]
 	write("1")
 	first, err := x.read(path)
 	require.NoError(t, err)
@@ -37,7 +37,7 @@ func TestFilesAreParsedOnceUntilTheyAreReplaced(t *testing.T) {
 	require.Empty(t, x.files)
 }
 
-// An idle pod is looked at each second.
+// The agent polls an idle pod every second.
 func BenchmarkStatus(b *testing.B) {
 	r := &Runtime{config: Config{StateDir: b.TempDir(), RunDir: b.TempDir()}}
 	m, err := ParseManifest([]byte(`{apiVersion: v1, kind: Pod, metadata: {name: idle}, spec: {containers: [{name: main, image: busybox}]}}`))

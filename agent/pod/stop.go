@@ -17,25 +17,26 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// Freezer is the cgroup of a container.
+// Freezer returns the freezer of a container's cgroup.
 func (r *Runtime) Freezer(uid, container string) Freezer {
 	return newFreezer(r.cgroups.container(uid, container))
 }
 
-// Freeze stops every container of the pod that has a process. See Freezer.Freeze.
+// Freeze freezes every container of the pod that has a process. See Freezer.Freeze.
 //
-// Each has its own order to stand still, not their common parent: CRIU lifts that of the container that it dumps for a moment,
-// and couldn't lift another's.
+// It freezes each container's cgroup, not their common parent. CRIU briefly thaws the container that it dumps, which
+// would have no effect under a frozen parent.
 func (r *Runtime) Freeze(ctx context.Context, uid string) error {
 	return r.eachLive(uid, func(f Freezer) error { return f.Freeze(ctx) })
 }
 
-// BeginFreeze has the pod's processes run no further, and doesn't wait until they stand still, as Freeze does. For that they need the processor.
+// BeginFreeze requests a freeze, so that the pod runs no more of its own code. Unlike Freeze it does not wait: the
+// processes need CPU time to reach the frozen state.
 func (r *Runtime) BeginFreeze(uid string) error {
 	return r.eachLive(uid, func(f Freezer) error { return f.cgroup.BeginFreeze() })
 }
 
-// Thaw lets the pod go on. See Freezer.Thaw.
+// Thaw resumes the pod. See Freezer.Thaw.
 func (r *Runtime) Thaw(_ context.Context, uid string) error {
 	return r.eachLive(uid, Freezer.Thaw)
 }
@@ -54,8 +55,9 @@ func (r *Runtime) eachLive(uid string, do func(Freezer) error) error {
 	return errors.Join(errs...)
 }
 
-// Stop ends the pod as Kubernetes does: its stop signal to the first process of each container, its grace period, then Kill.
-// A frozen pod can't hear the signal and is killed at once. grace below 0 means the manifest's.
+// Stop stops the pod as Kubernetes does: it sends each container's stop signal to its init process, waits for the grace
+// period, then calls Kill. A frozen pod can't handle the signal and is killed at once. A negative grace means the
+// manifest's grace period.
 func (r *Runtime) Stop(ctx context.Context, uid string, grace time.Duration) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -66,14 +68,15 @@ func (r *Runtime) Stop(ctx context.Context, uid string, grace time.Duration) err
 		return err
 	}
 	if status.Phase == Running {
-		if err := s.ask(ctx, status.Live(), grace); err != nil {
+		if err := s.terminate(ctx, status.Live(), grace); err != nil {
 			return fmt.Errorf("stopping pod %s: %w", s.Name, err)
 		}
 	}
 	return r.Kill(ctx, uid)
 }
 
-// StopContainer ends one container: its stop signal, then after grace (below 0: the manifest's) by force.
+// StopContainer sends one container its stop signal, and kills it after grace. A negative grace means the manifest's
+// grace period.
 func (r *Runtime) StopContainer(ctx context.Context, uid, container string, grace time.Duration) error {
 	s, err := r.spec(uid)
 	if err != nil {
@@ -84,16 +87,16 @@ func (r *Runtime) StopContainer(ctx context.Context, uid, container string, grac
 		return err
 	}
 	if status.Phase == Running && status.Pid != 0 {
-		if err := s.ask(ctx, []ContainerStatus{status}, grace); err != nil {
+		if err := s.terminate(ctx, []ContainerStatus{status}, grace); err != nil {
 			return fmt.Errorf("stopping container %s: %w", container, err)
 		}
 	}
 	return r.discard(ctx, uid, container)
 }
 
-// ask sends containers that run their stop signals, and waits for their end as long as grace lasts, below 0 the manifest's. That
-// some go on is no error.
-func (s Spec) ask(ctx context.Context, live []ContainerStatus, grace time.Duration) error {
+// terminate sends running containers their stop signals and waits up to grace for them to exit. A negative grace means
+// the manifest's grace period. It is not an error if some keep running.
+func (s Spec) terminate(ctx context.Context, live []ContainerStatus, grace time.Duration) error {
 	if grace < 0 {
 		grace = s.Manifest.GracePeriod()
 	}
@@ -115,7 +118,7 @@ func (s Spec) ask(ctx context.Context, live []ContainerStatus, grace time.Durati
 	return nil
 }
 
-// container is that of a name, the zero Container if there is none.
+// container returns the container with that name, or the zero Container.
 func (s Spec) container(name string) Container {
 	for _, c := range s.Containers {
 		if c.Name == name {
@@ -125,7 +128,7 @@ func (s Spec) container(name string) Container {
 	return Container{}
 }
 
-// stopSignal is what asks the container to end: its image's, else SIGTERM.
+// stopSignal returns the image's stop signal, or SIGTERM.
 func (c Container) stopSignal() unix.Signal {
 	name := strings.ToUpper(c.Image.StopSignal)
 	if n, err := strconv.Atoi(name); err == nil && n > 0 && n <= 64 {
@@ -140,8 +143,9 @@ func (c Container) stopSignal() unix.Signal {
 	return unix.SIGTERM
 }
 
-// known are the containers that the pod may have anything of: a pod that was half created has no spec.
-func (r *Runtime) known(uid string) ([]string, error) {
+// containerDirs lists the containers that may have something on this node. It does not use the spec, because a
+// half-created pod has none.
+func (r *Runtime) containerDirs(uid string) ([]string, error) {
 	entries, err := os.ReadDir(r.pod(uid).bundles)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
@@ -155,8 +159,8 @@ func (r *Runtime) known(uid string) ([]string, error) {
 	return names, nil
 }
 
-// Remove kills the pod and deletes all of it that is here: bundles, logs, exit codes, shared memory, namespaces. Its root file
-// systems, its volumes on disk and its network namespace are the caller's. Done again it does nothing.
+// Remove kills the pod and deletes its bundles, logs, exit codes, shared memory and namespaces. The caller removes its
+// root file systems, disk volumes and network namespace. Remove is idempotent.
 func (r *Runtime) Remove(ctx context.Context, uid string) error {
 	if err := r.remove(ctx, uid); err != nil {
 		return fmt.Errorf("removing pod %s: %w", uid, err)
@@ -164,7 +168,8 @@ func (r *Runtime) Remove(ctx context.Context, uid string) error {
 	return nil
 }
 
-// RemoveShared removes what the containers of a pod that has no process share in memory: namespaces and files. Restore makes them anew.
+// RemoveShared removes the namespaces and in-memory files that a pod's containers share. The pod must have no process.
+// Restore creates them again.
 func (r *Runtime) RemoveShared(uid string) error {
 	p := r.pod(uid)
 	if err := removeNamespaces(p); err != nil {
@@ -178,7 +183,7 @@ func (r *Runtime) RemoveShared(uid string) error {
 	if err != nil {
 		return err
 	}
-	for _, at := range append(append(mounts, parts...), p.shm()) { // a removal would go into them
+	for _, at := range append(append(mounts, parts...), p.shm()) { // otherwise a removal would descend into them
 		if err := unmount(at); err != nil {
 			return err
 		}
@@ -191,7 +196,7 @@ func (r *Runtime) remove(ctx context.Context, uid string) error {
 		return err
 	}
 	p := r.pod(uid)
-	containers, err := r.known(uid)
+	containers, err := r.containerDirs(uid)
 	if err != nil {
 		return err
 	}
@@ -205,7 +210,7 @@ func (r *Runtime) remove(ctx context.Context, uid string) error {
 	for _, name := range containers {
 		paths = append(paths, r.container(uid, name).exit)
 	}
-	for _, path := range append(paths, p.bundles) { // last: by them the containers are known
+	for _, path := range append(paths, p.bundles) { // bundles go last: containerDirs reads them
 		if err := os.RemoveAll(path); err != nil {
 			return err
 		}
@@ -214,8 +219,8 @@ func (r *Runtime) remove(ctx context.Context, uid string) error {
 	return nil
 }
 
-// RemoveAll removes every pod that is here, also what was only half created. It goes on after a failure. Done again it does
-// nothing.
+// RemoveAll removes every pod on this node, including half-created ones. It continues after a failure, and is
+// idempotent.
 func (r *Runtime) RemoveAll(ctx context.Context) error {
 	entries, err := os.ReadDir(r.bundles())
 	if err != nil {
@@ -228,33 +233,34 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// discard makes sure that no process, mount, cgroup or runc state of a container is left.
+// discard removes every process, mount, cgroup and runc state of a container.
 func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	p, id := r.container(uid, container), containerID(uid, container)
 	conmon, _ := readPid(p.conmonPid())
 	if err := r.Freezer(uid, container).cgroup.KillAndWait(ctx); err != nil {
 		return err
 	}
-	if ours(conmon, id) { // it ends by itself once the container has, and writes the exit code
+	if isMonitor(conmon, id) { // conmon writes the exit code and exits after the container does
 		limit, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := detached.Wait(limit, conmon)
 		cancel()
-		if err != nil && ctx.Err() == nil && ours(conmon, id) {
+		if err != nil && ctx.Err() == nil && isMonitor(conmon, id) {
 			_ = unix.Kill(conmon, unix.SIGKILL)
 			err = detached.Wait(ctx, conmon)
 		}
 		if err != nil {
-			return fmt.Errorf("waiting for its monitor to end: %w", err)
+			return fmt.Errorf("waiting for its monitor to exit: %w", err)
 		}
 	}
 	if _, err := os.Stat(p.runcState()); err == nil {
-		if _, err := os.Stat(p.exit); errors.Is(err, os.ErrNotExist) { // its monitor had died before it: nobody else will say
+		if _, err := os.Stat(p.exit); errors.Is(err, os.ErrNotExist) { // the monitor died first, so nobody else will write the exit code
 			if err := os.WriteFile(p.exit, []byte(fmt.Sprint(128+int(unix.SIGKILL))), 0o600); err != nil {
 				return err
 			}
 		}
 	}
-	// A restore that failed leaves the root file system mounted in runc's own directory, and runc would delete through it.
+	// A failed restore leaves the root file system mounted in runc's directory, and runc would delete files through
+	// that mount.
 	if err := unmount(p.criuRoot()); err != nil {
 		return err
 	}
@@ -264,7 +270,7 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 				return err
 			}
 		}
-		if err := os.RemoveAll(p.runc); err != nil { // a restore that failed early leaves a directory without a state
+		if err := os.RemoveAll(p.runc); err != nil { // a restore that failed early leaves a directory without a state file
 			return err
 		}
 	}
@@ -280,8 +286,8 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	return nil
 }
 
-// ours tells whether that process is the container's monitor, and not another that has got its id since.
-func ours(pid int, id string) bool {
+// isMonitor reports whether a process is the container's monitor, and not another process that has reused its PID.
+func isMonitor(pid int, id string) bool {
 	if !alive(pid) {
 		return false
 	}
@@ -289,7 +295,7 @@ func ours(pid int, id string) bool {
 	return err == nil && strings.Contains(string(line), "\x00--cid\x00"+id+"\x00")
 }
 
-// unmount takes away whatever is mounted there, and does nothing where nothing is.
+// unmount removes every mount at a path. It does nothing if there is none.
 func unmount(path string) error {
 	for range 16 {
 		err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
@@ -300,5 +306,5 @@ func unmount(path string) error {
 			return fmt.Errorf("unmounting %s: %w", path, err)
 		}
 	}
-	return fmt.Errorf("unmounting %s: there is always one more", path)
+	return fmt.Errorf("unmounting %s: too many stacked mounts", path)
 }

@@ -10,21 +10,21 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// A restore happens in the containers' cgroups: under a limit of a twentieth of a processor it takes four times as long, and it
-// needs memory of its own. So limits come after it. A dump runs some code in the containers' processes, which has to wait for
-// its turn when the pod has little weight on a busy node: so it gets more before.
+// A restore runs in the containers' cgroups. Under a limit of 50 millicores it takes four times as long, and it needs
+// memory of its own. So limits are applied after the restore. A dump runs some code inside the containers' processes,
+// which is slow if the pod has a low CPU weight on a busy node. So the pod's CPU limits are lifted before the dump.
 
-// Settled tells whether the pod's containers have their limits: not from Hurry or Restore on until Settle, nor while it is
-// throttled.
+// Settled reports whether the pod's normal limits are in force. They are not between Hurry or Restore and Settle, nor
+// while the pod is throttled.
 func (r *Runtime) Settled(uid string) bool {
-	return !exists(r.pod(uid).unsettled()) && !r.throttled(uid)
+	return !exists(r.pod(uid).limitsLifted()) && !r.throttled(uid)
 }
 
-// Hurry frees a pod that is being frozen for a dump from what limits its processor time.
+// Hurry lifts the CPU limits of a pod that is being frozen for a dump.
 func (r *Runtime) Hurry(uid string) error {
 	status, err := r.Status(uid)
 	if err == nil {
-		err = os.WriteFile(r.pod(uid).unsettled(), nil, 0o600)
+		err = os.WriteFile(r.pod(uid).limitsLifted(), nil, 0o600)
 	}
 	if err == nil {
 		err = liftCPULimits(r.cgroups.pod(uid))
@@ -33,7 +33,7 @@ func (r *Runtime) Hurry(uid string) error {
 		err = errors.Join(err, liftCPULimits(r.cgroups.container(uid, c.Name)))
 	}
 	if err != nil {
-		return fmt.Errorf("hurrying pod %s: %w", uid, err)
+		return fmt.Errorf("lifting the CPU limits of pod %s: %w", uid, err)
 	}
 	return nil
 }
@@ -43,8 +43,8 @@ func liftCPULimits(path string) error {
 	return errors.Join(g.SetShares(cgroup.MaxShares), g.SetQuota(cgroup.NoQuota))
 }
 
-// Settle gives a pod's containers their limits after a Hurry, or a restore once they run; it waits for that. It also
-// lifts a throttle. Done again it does nothing.
+// Settle applies the containers' limits after Hurry or a restore; it waits until restored containers are running. It
+// also removes a throttle. Settle is idempotent.
 func (r *Runtime) Settle(ctx context.Context, uid string) error {
 	if err := r.Unthrottle(uid); err != nil {
 		return err
@@ -54,20 +54,20 @@ func (r *Runtime) Settle(ctx context.Context, uid string) error {
 	}
 	s, err := r.spec(uid)
 	if err == nil {
-		err = r.settle(ctx, s)
+		err = r.applyLimits(ctx, s)
 	}
 	if err != nil {
-		return fmt.Errorf("limiting pod %s: %w", uid, err)
+		return fmt.Errorf("applying the limits of pod %s: %w", uid, err)
 	}
 	return nil
 }
 
-func (r *Runtime) settle(ctx context.Context, s Spec) error {
+func (r *Runtime) applyLimits(ctx context.Context, s Spec) error {
 	if err := r.writeBundles(s, true); err != nil {
 		return err
 	}
 	for _, c := range s.Containers {
-		runs, err := r.restored(ctx, s, c.Name)
+		runs, err := r.awaitRestored(ctx, s, c.Name)
 		if err == nil && runs {
 			err = r.limit(ctx, s, c)
 		}
@@ -75,19 +75,20 @@ func (r *Runtime) settle(ctx context.Context, s Spec) error {
 			return fmt.Errorf("container %s: %w", c.Name, err)
 		}
 	}
-	if _, has := s.Manifest.sysctls()[removesDetached]; has {
+	if _, has := s.Manifest.sysctls()[shmRmidForced]; has {
 		if err := r.applySysctls(s, true); err != nil {
 			return err
 		}
 	}
-	if err := r.weigh(ctx, s); err != nil {
+	if err := r.setPodWeight(ctx, s); err != nil {
 		return err
 	}
-	return os.Remove(r.pod(s.UID).unsettled())
+	return os.Remove(r.pod(s.UID).limitsLifted())
 }
 
-// restored waits until runc has noted the container that it restores, and tells whether it runs.
-func (r *Runtime) restored(ctx context.Context, s Spec, container string) (bool, error) {
+// awaitRestored waits until runc has recorded a container that it is restoring, and reports whether the container is
+// running.
+func (r *Runtime) awaitRestored(ctx context.Context, s Spec, container string) (bool, error) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -106,13 +107,13 @@ func (r *Runtime) restored(ctx context.Context, s Spec, container string) (bool,
 	}
 }
 
-// limit sets the limits of a container that runs.
+// limit sets the limits of a running container.
 func (r *Runtime) limit(ctx context.Context, s Spec, c Container) error {
-	wanted, err := s.wanted(c)
+	containerSpec, err := s.containerSpec(c)
 	if err != nil {
 		return err
 	}
-	limits := resources(wanted, limitsSwap(cgroup.Root))
+	limits := resources(containerSpec, limitsSwap(cgroup.Root))
 	limits.Devices = nil
 	file := r.container(s.UID, c.Name).limits()
 	if err := writeJSON(file, limits); err != nil {

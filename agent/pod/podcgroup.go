@@ -11,26 +11,27 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// Whole is the freezer of the pod's own cgroup, above those of its containers. Its cgroup is made if it isn't there, so that it
-// can be frozen, or be frozen already, before the first container is started.
+// Whole returns the freezer of the pod-level cgroup, the parent of the containers' cgroups. It creates the cgroup if
+// needed, so that the pod can be fenced before its first container starts.
 func (r *Runtime) Whole(ctx context.Context, uid string) (Freezer, error) {
 	f := newFreezer(r.cgroups.pod(uid))
 	if exists(f.Path()) {
 		return f, nil
 	}
-	if r.cgroups.driver == Systemd && cgroup.Unified(cgroup.Root) { // whoever makes a slice's cgroup behind systemd's back sees it vanish
+	if r.cgroups.driver == Systemd && cgroup.Unified(cgroup.Root) { // systemd deletes a slice's cgroup that it did not create
 		slice := r.cgroups.slice(uid)
 		if out, err := exec.CommandContext(ctx, "systemctl", "start", slice).CombinedOutput(); err != nil {
-			return f, fmt.Errorf("making the cgroup of pod %s: systemctl start %s: %w: %s", uid, slice, err, lastLine(string(out)))
+			return f, fmt.Errorf("creating the cgroup of pod %s: systemctl start %s: %w: %s", uid, slice, err, lastLine(string(out)))
 		}
 	}
 	if err := os.MkdirAll(f.Path(), 0o755); err != nil {
-		return f, fmt.Errorf("making the cgroup of pod %s: %w", uid, err)
+		return f, fmt.Errorf("creating the cgroup of pod %s: %w", uid, err)
 	}
 	return f, nil
 }
 
-// WholeFrozen says whether the pod stands still as a whole, whatever was asked of its containers. A pod without a cgroup doesn't.
+// WholeFrozen reports whether the pod-level cgroup is frozen, regardless of the containers' own freezers. It returns
+// false for a pod without a cgroup.
 func (r *Runtime) WholeFrozen(uid string) (bool, error) {
 	frozen, err := newFreezer(r.cgroups.pod(uid)).Frozen()
 	if errors.Is(err, os.ErrNotExist) {
@@ -39,10 +40,10 @@ func (r *Runtime) WholeFrozen(uid string) (bool, error) {
 	return frozen, err
 }
 
-// Apart is a command that starts the one behind it where it outlives the agent, by exec. properties are those of its unit,
-// where it becomes one of systemd's: systemd.directives(7).
+// Apart returns a command prefix that execs the rest of the command line detached from the agent, so that it outlives
+// the agent. With the systemd driver, properties are set on its unit; see systemd.directives(7).
 func (r *Runtime) Apart(properties ...string) []string {
-	command := r.cgroups.apart()
+	command := r.cgroups.detachPrefix()
 	if r.cgroups.driver != Systemd {
 		return command
 	}
