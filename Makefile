@@ -87,7 +87,7 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 	@echo "compat: comparing this tree with each baseline in test/compat/testdata"
 	@$(GO) run ./test/compat $(wildcard test/compat/testdata/*/)
 
-lint: tools ## vet and golangci-lint (import rules included) on all build tags; go.mod is tidy
+lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
 	@$(GO) vet -tags root,hosts,matrix ./...

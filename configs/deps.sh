@@ -420,7 +420,7 @@ host) install_host ;;
 test-hosts) install_test_hosts ;;
 mirror) debian_mirror ;;
 go) install_go ;;
-golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it enforces the import rules and finds mistakes" ;;
+golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it knows the published vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests have it read exported checkpoints" ;;
 protoc) install_protoc ;;

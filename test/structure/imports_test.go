@@ -15,11 +15,11 @@ var anything = []string{""}
 type importRule struct {
 	dir        string
 	only       bool     // the rule is for dir itself, not for what lies below it
-	module     []string // packages of this module, each with all below it; a trailing "$" leaves out those below
+	module     []string // packages of this module, each with all below it; a trailing "$" leaves out those below, a trailing "/" the package itself
 	thirdParty []string // prefixes
 }
 
-// importRules is the table of docs/ARCHITECTURE.md. The first rule that fits a directory holds.
+// importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "durable"},
@@ -33,6 +33,7 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", module: []string{"durable", "state$"}},
+	{dir: "agent/internal", module: []string{"agent/", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/detached$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", module: []string{"agent/api"}, thirdParty: anything},
@@ -66,7 +67,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	case isLocal:
 		return local == own || !r.only && strings.HasPrefix(local, own+"/") || slices.ContainsFunc(r.module, func(m string) bool {
 			exact, only := strings.CutSuffix(m, "$")
-			return local == exact || !only && strings.HasPrefix(local, m+"/")
+			return local == exact || !only && strings.HasPrefix(local, strings.TrimSuffix(m, "/")+"/")
 		})
 	case !strings.Contains(strings.Split(path, "/")[0], "."):
 		return true // standard library
@@ -104,8 +105,8 @@ func checkImports(tr tree) []string {
 	return problems
 }
 
-// importViolations has, for each row of the table, imports that it forbids. The linter's rules are proven with them too.
-var importViolations = []imports{
+// importViolations has, for each row of the table, imports that it forbids.
+var importViolations = []struct{ dir, path string }{
 	{"durable", module + "/state"},
 	{"durable", "github.com/hashicorp/raft"},
 	{"state", module + "/transport/wire"},
@@ -134,6 +135,9 @@ var importViolations = []imports{
 	{"agent/migrate/decide", "golang.org/x/sync/errgroup"},
 	{"agent", module + "/cmd/drover"},
 	{"agent", module + "/test/lab"},
+	{"agent/internal/source", module + "/agent"},
+	{"agent/internal/source", module + "/test/lab"},
+	{"agent/pod", module + "/agent/internal/driver"},
 	{"agent/api", module + "/agent/pod"},
 	{"agent/checkpoint", module + "/agent/pod"},
 	{"agent/criu", module + "/agent/pod"},

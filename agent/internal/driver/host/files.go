@@ -1,0 +1,156 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// RootID names a container's root file system in the layer store. It also identifies the container on this node.
+func RootID(uid, container string) string { return uid + "." + container }
+
+// Dirs implements [driver.Files].
+func (d *Driver) Dirs(p state.Pod) ([]driver.Dir, error) {
+	var all []driver.Dir
+	for _, c := range p.Containers {
+		upper, err := d.layers.Upper(RootID(p.UID, c.Name))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, driver.Dir{Name: driver.RootPrefix + c.Name, Path: upper})
+	}
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	return append(all, d.volumes(p.UID, m)...), nil
+}
+
+// MakeDirs implements [driver.Files].
+func (d *Driver) MakeDirs(p state.Pod) ([]driver.Dir, error) {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	all, err := d.makeVolumes(p.UID, m)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range p.Containers {
+		root, err := d.layers.Prepare(context.Background(), RootID(p.UID, c.Name), c.Layers)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, driver.Dir{Name: driver.RootPrefix + c.Name, Path: root.Upper})
+	}
+	slices.SortFunc(all, func(a, b driver.Dir) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+// LogFile implements [driver.Files].
+func (d *Driver) LogFile(uid, container string) string { return d.runtime.LogFile(uid, container) }
+
+// Unmount implements [driver.Remover].
+func (d *Driver) Unmount(p state.Pod) error {
+	for _, c := range p.Containers {
+		if err := d.layers.Unmount(RootID(p.UID, c.Name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RemoveDirs implements [driver.Remover].
+func (d *Driver) RemoveDirs(p state.Pod) error {
+	for _, c := range p.Containers {
+		if err := d.layers.RemoveRoot(RootID(p.UID, c.Name)); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(d.node.StatePath(node.EmptyDirs, p.UID))
+}
+
+// volumes returns the pod's volumes that drover keeps on disk: neither in-memory volumes nor host paths.
+func (d *Driver) volumes(uid string, m *pod.Manifest) (all []driver.Dir) {
+	for _, v := range m.Volumes() {
+		switch name := driver.VolumePrefix + v.Name; v.Kind {
+		case pod.DiskVolume:
+			all = append(all, driver.Dir{Name: name, Path: d.node.StatePath(node.EmptyDirs, uid, v.Name, "data")})
+		case pod.NamedVolume:
+			all = append(all, driver.Dir{Name: name, Path: d.node.VolumeDir(v.Claim), Claim: v.Claim})
+		case pod.MemoryVolume, pod.HostVolume:
+		}
+	}
+	return all
+}
+
+// makeVolumes is volumes, but creates the missing directories.
+func (d *Driver) makeVolumes(uid string, m *pod.Manifest) ([]driver.Dir, error) {
+	all := d.volumes(uid, m)
+	for _, dir := range all {
+		mode := os.FileMode(0o777) // the mode that the kubelet gives an emptyDir
+		if dir.Claim != "" {
+			mode = 0o755
+		}
+		if err := makeDir(dir.Path, mode); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// makeDir creates a directory with exactly that mode, whatever the umask. An existing directory stays as it is.
+func makeDir(dir string, mode os.FileMode) error {
+	if _, err := os.Stat(dir); err == nil {
+		return nil
+	}
+	if err := os.MkdirAll(filepath.Dir(dir), 0o700); err != nil {
+		return err
+	}
+	draft := dir + durable.Draft // so that a killed agent can't leave it with the wrong mode
+	if err := errors.Join(os.MkdirAll(draft, mode), os.Chmod(draft, mode)); err != nil {
+		return err
+	}
+	return os.Rename(draft, dir)
+}
+
+// rootFunc provides a container's root file system: [volumes.Store.Mount], or [volumes.Store.Prepare], which doesn't mount it.
+type rootFunc func(ctx context.Context, id string, layers []state.Digest) (volumes.Root, error)
+
+// spec creates the pod's directories and describes the pod to the runtime.
+func (d *Driver) spec(ctx context.Context, p state.Pod, netns string, rootOf rootFunc) (pod.Spec, error) {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return pod.Spec{}, err
+	}
+	s := pod.Spec{UID: p.UID, Name: p.Name, Epoch: p.Epoch, Manifest: m, NetNS: netns, Address: p.Addr, Address6: p.Addr6, Volumes: map[string]string{}}
+	dirs, err := d.makeVolumes(p.UID, m)
+	if err != nil {
+		return s, err
+	}
+	for _, dir := range dirs {
+		s.Volumes[strings.TrimPrefix(dir.Name, driver.VolumePrefix)] = dir.Path
+	}
+	for _, c := range p.Containers {
+		root, err := rootOf(ctx, RootID(p.UID, c.Name), c.Layers)
+		if err != nil {
+			return s, err
+		}
+		image, err := pod.ParseImageConfig(c.Config)
+		if err != nil {
+			return s, err
+		}
+		s.Containers = append(s.Containers, pod.Container{Name: c.Name, Init: c.Init, Root: root.Path, Image: image})
+	}
+	return s, nil
+}

@@ -1,0 +1,178 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+// RuntimeVersion implements [driver.Checker].
+func (d *Driver) RuntimeVersion(ctx context.Context) (string, error) { return d.runtime.Version(ctx) }
+
+// Check implements [driver.Checker].
+func (d *Driver) Check(p state.Pod) ([]driver.Refusal, error) {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	missing := d.runtime.MissingControllers(m)
+	if len(missing) == 0 {
+		return nil, nil
+	}
+	return []driver.Refusal{{
+		Reason: fmt.Sprintf("its cgroups have no controller for %s, which the pod's resources need", strings.Join(missing, " and ")),
+		Fix:    "boot it with the controllers (on the kernel's command line: cgroup_enable=" + strings.Join(missing, ",") + ")",
+	}}, nil
+}
+
+// Stage implements [driver.Restorer].
+func (d *Driver) Stage(ctx context.Context, p state.Pod, netns string, h driver.History) (driver.Restore, error) {
+	spec, err := d.spec(ctx, p, netns, d.layers.Mount)
+	if err != nil {
+		return nil, err
+	}
+	staged, err := d.runtime.Restore(ctx, spec, recordOf(h))
+	if err != nil {
+		return nil, err
+	}
+	return restore{d, staged}, nil
+}
+
+// StageEarly implements [driver.Restorer]. It leaves the root file systems unmounted, because overlayfs forbids changes
+// under a mounted overlay.
+func (d *Driver) StageEarly(ctx context.Context, p state.Pod, netns string) (driver.EarlyRestore, error) {
+	spec, err := d.spec(ctx, p, netns, d.layers.Prepare)
+	if err != nil {
+		return nil, err
+	}
+	staged, possible, err := d.runtime.RestoreAhead(ctx, spec)
+	if err != nil || !possible {
+		return nil, err
+	}
+	return earlyRestore{restore{d, staged}, p}, nil
+}
+
+// Finish implements [driver.Restorer].
+func (d *Driver) Finish(uid string) error { return d.runtime.OwnStreams(uid) }
+
+// SetEpoch implements [driver.Restorer].
+func (d *Driver) SetEpoch(uid string, epoch uint64) error {
+	return translate(d.runtime.Renew(uid, epoch))
+}
+
+// Reset implements [driver.Restorer]. Left in place, System V objects would keep their ids, tmpfs files their space, and
+// CRIU's ghost files their names.
+func (d *Driver) Reset(ctx context.Context, p state.Pod) error {
+	return errors.Join(d.runtime.RemoveShared(p.UID), d.removeGhostFiles(ctx, p))
+}
+
+func (d *Driver) removeGhostFiles(ctx context.Context, p state.Pod) error {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return err
+	}
+	dirs, err := d.makeVolumes(p.UID, m)
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		if err := disk.RemoveGhostFiles(dir.Path, dir.Path); err != nil {
+			return err
+		}
+	}
+	for _, c := range p.Containers {
+		root, err := d.layers.Mount(ctx, RootID(p.UID, c.Name), c.Layers)
+		if err == nil {
+			err = disk.RemoveGhostFiles(root.Upper, root.Path) // through the overlay, which forbids changes under it
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func recordOf(h driver.History) pod.Record {
+	r := pod.Record{IPC: h.IPC}
+	for _, c := range h.Containers {
+		r.Containers = append(r.Containers, pod.ContainerRecord(c))
+	}
+	return r
+}
+
+// restore implements [driver.Restore].
+type restore struct {
+	driver *Driver
+	staged pod.Restore
+}
+
+func (r restore) Bundles() (all []driver.Bundle) {
+	for _, c := range r.staged.Containers {
+		all = append(all, driver.Bundle{
+			Name: c.Name, Command: c.Command, Env: c.Env, MonitorPid: c.MonitorPid, CRIUConfig: c.CRIUConfig, Gate: c.Gate,
+			Cgroup: c.Freezer.Path(), RuntimeLog: c.RuntimeLog, ReadOnly: c.ReadOnly, Mounts: c.Mounts,
+		})
+	}
+	return all
+}
+
+func (r restore) Tmpfs() map[string]string { return r.staged.Memory }
+
+func (r restore) Bind() error { return r.driver.runtime.BindSubPaths(r.staged) }
+
+// earlyRestore implements [driver.EarlyRestore].
+type earlyRestore struct {
+	restore
+	pod state.Pod
+}
+
+// Launch gives runc an empty tmpfs as the container's root, in which it creates the mount points. Bind puts the real
+// root in its place.
+func (r earlyRestore) Launch(b driver.Bundle, start func() error) (err error) {
+	i := slices.IndexFunc(r.staged.Containers, func(c pod.ContainerRestore) bool { return c.Name == b.Name })
+	if i < 0 {
+		return fmt.Errorf("pod %s has no container %s", r.pod.Name, b.Name)
+	}
+	c := r.staged.Containers[i]
+	if err := unix.Mount("tmpfs", c.Root, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV, "mode=0755"); err != nil {
+		return fmt.Errorf("mounting a tmpfs at %s: %w", c.Root, err)
+	}
+	defer func() { err = errors.Join(err, r.driver.layers.Unmount(RootID(r.pod.UID, c.Name))) }()
+	if err := start(); err != nil {
+		return err
+	}
+	if err := unix.Unmount(c.Bound, unix.UMOUNT_NOFOLLOW); err != nil {
+		return fmt.Errorf("unmounting %s: %w", c.Bound, err)
+	}
+	return nil
+}
+
+func (r earlyRestore) Complete(ctx context.Context, h driver.History) error {
+	if err := r.driver.runtime.Recall(r.pod.UID, recordOf(h)); err != nil {
+		return err
+	}
+	for _, c := range r.pod.Containers {
+		if _, err := r.driver.layers.Mount(ctx, RootID(r.pod.UID, c.Name), c.Layers); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r earlyRestore) Bind() error {
+	for _, c := range r.staged.Containers {
+		if err := unix.Mount(c.Root, c.Bound, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
+			return fmt.Errorf("container %s: binding its root file system: %w", c.Name, err)
+		}
+	}
+	return nil
+}
