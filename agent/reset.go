@@ -12,6 +12,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/fence"
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
@@ -34,7 +36,7 @@ func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 		return fmt.Errorf("resetting the host: %w", err)
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
-	errs := []error{endFences(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), tunnel.Sweep(), fence.NewMute(0).Sweep()}
+	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), tunnel.Sweep(), fence.NewMute(0).Sweep()}
 	runtime, err := openBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)
@@ -115,5 +117,5 @@ func clearOut(dir string) error {
 	if err := volumes.UnmountBelow(path); err != nil {
 		return err
 	}
-	return removeTree(path)
+	return disk.RemoveTree(path)
 }

@@ -3,206 +3,177 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
-	"io"
-	"log/slog"
 	"net"
+	"net/http"
 	"sync"
 
+	"github.com/coreos/go-systemd/v22/daemon"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/drill"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/enroll"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/agent/internal/recovery"
+	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/migrate"
-	"github.com/drover-mesh/drover/agent/route"
-	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
-	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// moveServer answers the calls of moves that come to this node, and of nodes that lack layers.
-type moveServer struct {
-	arrivals *migrate.Arrivals
-	layers   layerSource
-	lender   pageLender
-	holder   packetHolder
-	standbys standbyKeeper
-	incoming *incoming
-	prepared func(context.Context) // called when this node has prepared for a pod, and has said so; may be nil
-	log      *slog.Logger
+// serve runs the agent until ctx ends. Everything that it starts has ended when it returns.
+func (a *agent) serve(ctx context.Context) error {
+	drills, err := drill.Open(a.config.Drill, a.log)
+	if err != nil {
+		return err
+	}
+	life, end := context.WithCancel(ctx)
+	defer end()
+	tasks, moveTasks := task.NewGroup(life), task.NewGroup(life)
+	pipeline := migrate.Config{
+		Node: a.node.Name, Journals: a.node.StatePath(node.JournalsDir), Ledger: a.quorum, Leases: cluster.Leases{Quorum: a.quorum},
+		Log: a.logFor("migrate"), Reach: drills.Reach,
+	}
+	p, err := a.wire(pipeline, tasks, moveTasks)
+	if err != nil {
+		return err
+	}
+	arrivals := migrate.NewArrivals(life, pipeline, p.target)
+	defer func() {
+		end()
+		moveTasks.Wait()
+		arrivals.Close()
+		tasks.Wait()
+	}()
+
+	// Take over from the previous agent.
+	if err := p.fence.Resume(life); err != nil { // it is retried, and pods without a failover policy need no fence
+		a.log.Error("taking over the fence of an earlier agent", "err", err)
+	}
+	if err := arrivals.Recover(); err != nil { // those pods stay as they are, but must not hold up the others
+		a.log.Error("reading the journals of moves", "err", err)
+	}
+	finishMoves := p.moves.Recover()
+
+	socket, err := api.ListenUnix(a.config.Socket)
+	if err != nil {
+		return err
+	}
+	g, running := errgroup.WithContext(life)
+	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
+	a.serveAPI(running, g, socket, p.backend)
+	a.servePeers(running, g, arrivals, p)
+	run(func(ctx context.Context) { a.runEnrolment(ctx, p.reader.CaughtUp()) })
+	run(drills.Tell)
+	run(func(ctx context.Context) {
+		p.fence.Run(ctx, func(uid string) bool { return p.restorer.Gated(arrivals.Of(uid)) || p.resumer.Gated(uid) })
+	})
+	run(func(ctx context.Context) {
+		p.pagers.Run(ctx, func(ctx context.Context, uid string, why error) error {
+			return p.recovery.FailMemoryLost(ctx, uid, why, arrivals.Held)
+		})
+	})
+	run(func(ctx context.Context) { a.join(ctx, p, finishMoves, arrivals.Held) })
+	run((&recovery.Failovers{Leader: a.quorum, Readiness: a.members.Readiness, Log: a.logFor("failover")}).Run)
+	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.members.Readiness) })
+
+	a.notify(daemon.SdNotifyReady)
+	a.log.Info("the agent is ready", "node", a.config.Node, "site", a.config.Site, "version", a.version, "socket", a.config.Socket)
+	err = g.Wait()
+	a.notify(daemon.SdNotifyStopping)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		return nil
+	}
+	return err
 }
 
-// layerSource has layers that other nodes may want.
-type layerSource interface {
-	Has(layer state.Digest) bool
-	Export(ctx context.Context, layer state.Digest, w io.Writer) error
+// serveAPI serves the control API on the local socket and to other nodes.
+func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.Listener, backend api.Backend) {
+	handler := api.NewHandler(backend, api.HandlerConfig{Node: a.node.Name, Peers: a.peers, Log: a.logFor("api")})
+	mesh := http.NewServeMux()
+	mesh.Handle("/", handler)
+	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
+	g.Go(func() error { return api.Serve(ctx, socket, handler, a.log) })
+	g.Go(func() error { return api.Serve(ctx, a.transport.Listener(transport.API), mesh, a.log) })
 }
 
-// standbyKeeper takes standbys of pods that run on another node.
-type standbyKeeper interface {
-	Receive(ctx context.Context, from string, r io.ReadCloser) error
-	// Describe writes what has arrived of one. What is still on its way of it is given up.
-	Describe(ctx context.Context, from, standby string, w io.Writer) error
+// servePeers serves the requests of other nodes for moves, standbys and layers.
+func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *migrate.Arrivals, p *parts) {
+	server := peer.Server{
+		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(),
+		Packets:  peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack},
+		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.transport.RTT, Log: a.logFor("quorum")}.Request,
+		Log:      a.logFor("migrate"),
+	}
+	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
+		g.Go(func() error { return server.Serve(ctx, a.transport.Listener(kind)) })
+	}
 }
 
-// pageLender has memory of pods that run elsewhere already.
-type pageLender interface {
-	// Lend begins to read pages of a move's frozen copy for its target, which lacks left pages. The error is errGone if there is
-	// no copy any more, or not all of it.
-	Lend(ctx context.Context, peer string, c call) (write func(io.Writer) error, err error)
-}
-
-// packetHolder has packets of pods that were to come.
-type packetHolder interface {
-	// HandBack returns those that are held here for the pod of a move that is undone, whose source asks for them. With an error some are lost.
-	HandBack(ctx context.Context, peer, move string) (route.Packets, error)
-}
-
-// serve answers the streams of a listener until ctx ends, and waits for them.
-func (s moveServer) serve(ctx context.Context, ln net.Listener) error {
-	return serveStreams(ctx, ln, func(c *transport.Conn) {
-		if err := s.answer(ctx, c); err != nil {
-			s.log.Debug("answering a call of a move", "peer", c.Peer(), "err", err)
+// runEnrolment admits new nodes, renews this node's certificate, and keeps removed nodes out, until ctx ends.
+func (a *agent) runEnrolment(ctx context.Context, caughtUp <-chan struct{}) {
+	log := a.logFor("enrol")
+	settings := func() transport.Settings { return enroll.Settings(a.config, a.quorum.View()) }
+	enroller := &enroll.Enroller{Node: a.node.Name, Identity: a.transport.Identity, State: a.quorum, Settings: settings, Log: log}
+	renewer := &enroll.Renewer{Dir: a.config.Identity, Transport: a.transport, View: a.quorum.View, Log: log}
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() {
+		if err := enroller.Serve(ctx, a.transport.Listener(transport.Enrol)); err != nil {
+			log.Error("enrolling nodes has ended", "err", err)
 		}
 	})
-}
-
-// answer answers one call. The error is that of the stream.
-func (s moveServer) answer(ctx context.Context, conn *transport.Conn) error {
-	msg, err := wire.ReadMessage(conn, maxCall)
-	if err != nil {
-		return err
-	}
-	var c call
-	if err := msg.Decode(&c); err != nil {
-		return err
-	}
-	switch msg.Type {
-	case frameFetch:
-		return s.sendLayer(ctx, conn, c.Digest)
-	case frameGet:
-		return s.give(ctx, conn, answer{Packed: c.Packed}, func() (func(io.Writer) error, error) { return s.lender.Lend(ctx, conn.Peer(), c) })
-	case frameFiles:
-		return s.give(ctx, conn, answer{}, func() (func(io.Writer) error, error) { return s.arrivals.Files(ctx, conn.Peer(), c.Move) })
-	case frameArrived:
-		describe := func(w io.Writer) error { return s.standbys.Describe(ctx, conn.Peer(), c.Standby, w) }
-		return s.give(ctx, conn, answer{}, func() (func(io.Writer) error, error) { return describe, nil })
-	case frameHeld:
-		return s.sendHeld(ctx, conn, c.Move)
-	case frameLayer, frameUpper, framePages, frameStandby:
-		return s.receive(ctx, conn, msg.Type, c)
-	}
-	var a answer
-	if err := s.do(ctx, conn, msg.Type, c, &a); err != nil {
-		s.log.Warn("a call of a move failed", "peer", conn.Peer(), "move", c.Move, "err", err)
-		a = failure(ctx, err)
-	}
-	err = wire.WriteMessage(conn, frameAnswer, a)
-	if msg.Type == framePrepare && a.Error == "" && s.prepared != nil {
-		s.prepared(ctx)
-	}
-	return err
-}
-
-// sendLayer sends a layer to a node that lacks it. What breaks in the middle of it breaks the stream.
-func (s moveServer) sendLayer(ctx context.Context, conn *transport.Conn, layer state.Digest) error {
-	if !s.layers.Has(layer) {
-		return wire.WriteMessage(conn, frameAnswer, answer{Error: fmt.Sprintf("there is no layer %.80s", string(layer))})
-	}
-	if err := wire.WriteMessage(conn, frameAnswer, answer{}); err != nil {
-		return err
-	}
-	err := writeBody(conn, func(w io.Writer) error { return s.layers.Export(ctx, layer, w) })
-	if err != nil {
-		conn.Reset(transport.FirstUserCode)
-	}
-	return err
-}
-
-// give answers, and then sends what find finds. What breaks in the middle of it breaks the stream.
-func (s moveServer) give(ctx context.Context, conn *transport.Conn, found answer, find func() (write func(io.Writer) error, err error)) error {
-	write, err := find()
-	if err != nil {
-		return wire.WriteMessage(conn, frameAnswer, failure(ctx, err))
-	}
-	if err := wire.WriteMessage(conn, frameAnswer, found); err != nil {
-		return err
-	}
-	if err := writeBody(conn, write); err != nil {
-		conn.Reset(transport.FirstUserCode)
-		return err
-	}
-	return nil
-}
-
-func (s moveServer) do(ctx context.Context, conn *transport.Conn, t wire.Type, c call, a *answer) error {
-	peer := conn.Peer()
-	switch t {
-	case framePreflight:
-		if c.Plan == nil || c.Facts == nil {
-			return errors.New("a preflight without plan or facts")
-		}
-		offer, err := s.arrivals.Preflight(ctx, peer, *c.Plan, *c.Facts)
-		a.Offer = &offer
-		return err
-	case framePrepare:
-		if c.Plan == nil {
-			return errors.New("a call without a plan")
-		}
-		return s.arrivals.Prepare(ctx, peer, *c.Plan)
-	case frameImages:
-		return s.images(ctx, conn, c.Move)
-	case frameReady:
-		return s.arrivals.Ready(ctx, peer, c.Move)
-	case frameTakeOver:
-		if c.Manifest == nil {
-			return errors.New("a take-over without a manifest")
-		}
-		return s.takeOver(conn, c)
-	}
-	return fmt.Errorf("a call of type %d is not known here", t)
-}
-
-// images receives the images of one stream.
-func (s moveServer) images(ctx context.Context, conn *transport.Conn, move string) error {
-	for {
-		more, err := s.image(ctx, conn, move)
-		if err != nil {
-			s.arrivals.Lost(conn.Peer(), move, err)
-		}
-		if err != nil || !more {
-			return err
-		}
-	}
-}
-
-// image receives an image, or the end of the stream.
-func (s moveServer) image(ctx context.Context, conn *transport.Conn, move string) (more bool, err error) {
-	t, payload, err := wire.ReadFrame(conn, maxData)
-	if err != nil {
-		return false, err
-	}
-	if t == frameEnd {
-		return false, nil
-	}
-	if t != frameImage {
-		return false, fmt.Errorf("frame of type %d where an image should begin", t)
-	}
-	var i image
-	if err := (wire.Message{Type: t, Body: payload}).Decode(&i); err != nil {
-		return false, err
-	}
-	return true, s.arrivals.Image(ctx, conn.Peer(), move, i.Name, newBody(conn))
-}
-
-// takeOver tells the source of each milestone. A source that can't be reached must not hold up its pod.
-func (s moveServer) takeOver(conn *transport.Conn, c call) error {
-	news := make(chan migrate.Milestone, 8) // more than there are
-	var telling sync.WaitGroup
-	telling.Go(func() {
-		for m := range news {
-			if err := wire.WriteMessage(conn, frameMilestone, m); err != nil {
-				s.log.Debug("telling a source how its move goes on", "peer", conn.Peer(), "err", err)
+	loops.Go(func() {
+		if a.transport.Identity().Authority == nil { // only a current view says which node can sign
+			select {
+			case <-caughtUp:
+			case <-ctx.Done():
 			}
 		}
+		renewer.Run(ctx)
 	})
-	defer telling.Wait()
-	defer close(news)
-	return s.arrivals.TakeOver(conn.Peer(), c.Move, *c.Manifest, func(m migrate.Milestone) { news <- m })
+	loops.Go(func() { a.revocations.Enforce(ctx, a.quorum, a.transport) })
+	loops.Go(func() { a.revocations.Persist(ctx, a.quorum, caughtUp) })
+	loops.Go(func() { a.knownPeers.Run(ctx, a.quorum) })
+}
+
+// join registers this node, then runs everything that needs a current view of the mesh, until ctx ends. finishMoves starts
+// to finish the moves of the previous agent; arriving reports whether a pod is moving here.
+func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) {
+	self := a.node.Describe(ctx, a.config, a.version, a.log)
+	self.Enrols = a.transport.Identity().Authority != nil
+	if a.router.Tunnels != nil {
+		self.Tunnels = a.router.Tunnels.Ends()
+	}
+	if !p.proposer.Register(ctx, a.config, self) {
+		return
+	}
+	p.reader.SetCaughtUp()
+	if err := a.router.Apply(ctx, self.Name, a.quorum.View()); err != nil {
+		a.log.Error("setting routes", "err", err)
+	}
+	finishMoves() // in the background: a move whose target is lost stays open, and must not hold up other pods
+
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { p.recovery.Run(ctx, arriving) })
+	loops.Go(func() { p.recovery.RunStartOver(ctx, arriving) })
+	loops.Go(func() { p.supervisor.Run(ctx, arriving) })
+	loops.Go(func() { p.stale.Run(ctx, arriving) })
+	loops.Go(func() { p.probes.Run(ctx) })
+	loops.Go(func() { p.standbys.Run(ctx) })
+	loops.Go(func() { p.standbys.RunReplicas(ctx) })
+	loops.Go(func() { a.stores.Cache.Run(ctx, a.quorum) }) // with an older view it would evict the files of pods that exist
+	loops.Go(func() { a.stores.Quota.Run(ctx) })
+	if a.router.Tunnels != nil {
+		loops.Go(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
+	}
+	a.router.Run(ctx, self.Name, a.quorum, a.log)
+}
+
+func (a *agent) notify(state string) {
+	if _, err := daemon.SdNotify(false, state); err != nil {
+		a.log.Warn("notifying systemd", "err", err)
+	}
 }

@@ -1,0 +1,2 @@
+// Package agenttest has fakes and fixtures for the tests of the agent's packages.
+package agenttest

@@ -1,0 +1,2 @@
+// Package checkpointer takes full and incremental checkpoints of running pods.
+package checkpointer

@@ -1,0 +1,23 @@
+package cluster
+
+import (
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/migrate"
+)
+
+func APIRefusals(refusals []migrate.Refusal) []api.Refusal {
+	var all []api.Refusal
+	for _, r := range refusals {
+		all = append(all, api.Refusal(r))
+	}
+	return all
+}
+
+// Unchanged adds to the refusal of a move that it has changed nothing.
+func Unchanged(err error) error {
+	e := api.AsError(err)
+	if e.Cure == "" {
+		return e.WithCure("nothing was changed")
+	}
+	return e.WithCure("nothing was changed; " + e.Cure)
+}

@@ -1,0 +1,63 @@
+package cluster
+
+import (
+	"context"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
+)
+
+// retryDelay is how long an agent waits before it tells the mesh again what it could not.
+const retryDelay = time.Second
+
+// proposeAttempt is how long an agent tries to reach the mesh before it says why it could not, and goes on trying.
+const proposeAttempt = 5 * time.Second
+
+// introduction is what a node tells the mesh first: how it understands it, and itself.
+func introduction(c configs.Config, self state.Node) []state.Command {
+	return []state.Command{
+		state.SetMesh{PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, ID: node.NewID(), Backend: c.Overlay.Backend},
+		state.RegisterNode{Node: self},
+	}
+}
+
+// Insist proposes a command until it is committed. It returns false if ctx ends first.
+func (p *Proposer) Insist(ctx context.Context, c state.Command) bool {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, proposeAttempt)
+		r, err := p.State.Propose(attempt, c)
+		cancel()
+		switch {
+		case err == nil && r.OK:
+			return true
+		case err == nil:
+			p.Log.Error("the mesh refuses this node", "command", c.Kind(), "reason", r.Reason)
+		case ctx.Err() == nil:
+			p.Log.Warn("the mesh can't be told yet", "command", c.Kind(), "err", err)
+		}
+		if !task.Sleep(ctx, retryDelay) {
+			return false
+		}
+	}
+}
+
+// Register adds this node to the mesh and waits until its view is current. It returns false if ctx ends first.
+func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.Node) bool {
+	for _, command := range introduction(c, self) {
+		if !p.Insist(ctx, command) {
+			return false
+		}
+	}
+	if err := markBootstrapped(c); err != nil {
+		p.Log.Warn("a loss of this node's log could go unnoticed", "err", err)
+	}
+	for p.State.Sync(ctx) != nil {
+		if !task.Sleep(ctx, retryDelay) {
+			return false
+		}
+	}
+	return true
+}

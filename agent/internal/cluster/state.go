@@ -1,0 +1,16 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// State is the mesh's committed state, as a node reads and changes it.
+type State interface {
+	Propose(ctx context.Context, c state.Command) (state.Result, error)
+	View() state.View
+	Watch(ctx context.Context) <-chan struct{}
+	// Sync returns when View has everything that was committed before the call.
+	Sync(ctx context.Context) error
+}

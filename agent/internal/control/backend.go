@@ -1,0 +1,24 @@
+package control
+
+import (
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/drain"
+	"github.com/drover-mesh/drover/agent/internal/scrub"
+)
+
+// Backend is the control API of one node, put together from one handler for each service.
+type Backend struct {
+	*Mesh
+	*Enrolment
+	*Nodes
+	*Pods
+	*Containers
+	*Migrations
+	*Checkpoints
+	*Images
+	*Volumes
+	*drain.Drainer
+	*scrub.Scrubber
+}
+
+var _ api.Backend = Backend{}

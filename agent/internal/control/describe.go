@@ -1,0 +1,117 @@
+package control
+
+import (
+	"errors"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/supervisor"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+// describe says what this node knows of a pod.
+func (h *Pods) describe(p state.Pod) api.Pod {
+	out := api.Pod{
+		Name: p.Name, UID: p.UID, Address: p.Addr.String(), Addresses: addressesOf(p), Node: p.Node,
+		Epoch: p.Epoch, Migration: p.Migration, Created: p.Created, Phase: api.PodUnknown,
+		Failover: string(p.Failover), Origin: originOf(p.Origin), Standby: standbyOf(p.Standby),
+	}
+	if n, ok := h.Quorum.View().Node(p.Node); ok {
+		out.Site = n.Site
+	}
+	here := p.Node == h.Node.Name
+	if here && p.Standby != nil {
+		out.Standby.Problem = h.Standbys.Problem(p.UID)
+		if p.CommitsOutput() && !p.Stopped {
+			out.Standby.OutputWaitsMS = api.Milliseconds(h.Standbys.OutputDelay(p.UID))
+		}
+	}
+	var status pod.Status
+	var err error
+	if here {
+		status, err = h.Runtime.Status(p.UID)
+	}
+	known := map[string]pod.ContainerStatus{}
+	for _, c := range status.Containers {
+		known[c.Name] = c
+	}
+	for _, c := range p.Containers {
+		out.Containers = append(out.Containers, describeContainer(c, known[c.Name]))
+	}
+	if !here {
+		out.Reason = h.outlook(p)
+		return out
+	}
+	if why, ok := h.Recovery.Pending(p); ok && !p.Deleting && !p.Stopped {
+		out.Phase, out.Reason = api.PodPending, why
+		return out
+	}
+	m, broken := pod.ParseManifest(p.Manifest)
+	for i := range out.Containers {
+		c := &out.Containers[i]
+		c.Ready = broken == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
+	}
+	switch {
+	case p.Deleting:
+		out.Phase = api.PodTerminating
+	case p.Migration != "":
+		out.Phase = api.PodMigrating
+	case p.Stopped:
+		out.Phase = api.PodStopped
+	case errors.Is(err, pod.ErrNotFound) && h.Owner.Busy(p.UID):
+		out.Phase = api.PodPending
+	case h.Teardown.Failure(p.UID) != "":
+		out.Phase, out.Reason = api.PodFailed, h.Teardown.Failure(p.UID)
+	case err != nil || broken != nil:
+		out.Phase, out.Reason = api.PodFailed, errors.Join(err, broken).Error()
+	default:
+		out.Phase, out.Reason = podPhase(m, status)
+		if since, fenced := h.Fence.FrozenSince(p.UID); fenced && out.Phase == api.PodFrozen {
+			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") + ": this node doesn't reach a majority of the servers, and another may have taken the pod over"
+		}
+	}
+	return out
+}
+
+func addressesOf(p state.Pod) (all []string) {
+	for _, addr := range p.Addrs() {
+		all = append(all, addr.String())
+	}
+	return all
+}
+
+func describeContainer(c state.Container, s pod.ContainerStatus) api.Container {
+	out := api.Container{Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1)}
+	for _, d := range c.Layers {
+		out.Layers = append(out.Layers, string(d))
+	}
+	return out
+}
+
+// podPhase is what people are told of a pod that this node owns.
+func podPhase(m *pod.Manifest, s pod.Status) (api.PodPhase, string) {
+	if over, reason := supervisor.Finished(m, s); over {
+		if reason != "" {
+			return api.PodFailed, reason
+		}
+		return api.PodSucceeded, "all of its containers have ended"
+	}
+	reason, initialized, live := "", true, false
+	for _, c := range s.Containers {
+		initialized = initialized && (!c.Init || supervisor.Succeeded(c))
+		live = live || !c.Init && c.Pid != 0
+		switch {
+		case c.Phase == pod.Exited && supervisor.WantsRestart(m, c) && reason == "":
+			reason = supervisor.DescribeExit(c) + " and is started again, after a back-off"
+		case c.Init && c.Pid != 0 && reason == "":
+			reason = "init container " + c.Name + " runs"
+		}
+	}
+	switch {
+	case s.Phase == pod.Frozen:
+		return api.PodFrozen, reason
+	case initialized && live:
+		return api.PodRunning, reason
+	}
+	return api.PodPending, reason
+}

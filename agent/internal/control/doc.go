@@ -1,0 +1,2 @@
+// Package control implements the control API on top of the agent's other packages.
+package control

@@ -1,0 +1,120 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state/quorum"
+)
+
+// Mesh serves the API for the status of the mesh, and key rotation.
+type Mesh struct {
+	Config     configs.Config
+	Migrations *Migrations
+	Nodes      *Nodes
+	Pods       *Pods
+	Quorum     *quorum.Quorum
+	Router     *network.Router
+	Started    time.Time
+	Version    string
+}
+
+// GetStatus implements [api.Mesh].
+func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
+	v := h.Quorum.View()
+	nodes, err := h.Nodes.ListNodes(ctx)
+	if err != nil {
+		return api.Status{}, err
+	}
+	q := h.Quorum.Status()
+	s := api.Status{
+		Node: h.Config.Node, Site: h.Config.Site, Version: h.Version, Started: h.Started,
+		Leader: q.Leader, Role: q.Role, Servers: q.Voters, AppliedIndex: v.Index(), NodesKnown: len(nodes),
+	}
+	if v.PodCIDR().IsValid() {
+		s.PodCIDR, s.Overlay = v.PodCIDR().String(), string(v.Backend())
+	}
+	if v.PodCIDR6().IsValid() {
+		s.PodCIDR6 = v.PodCIDR6().String()
+	}
+	for _, n := range nodes {
+		if n.State == api.NodeAlive {
+			s.NodesAlive++
+		} else {
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s is %s", n.Name, n.State))
+		}
+	}
+	for _, p := range v.Pods() {
+		s.PodsTotal++
+		if p.Node == h.Config.Node {
+			s.PodsHere++
+			switch d := h.Pods.describe(p); {
+			case d.Phase == api.PodFailed:
+				s.Problems = append(s.Problems, fmt.Sprintf("pod %s failed: %s", p.Name, d.Reason))
+			case d.Phase == api.PodFrozen && d.Reason != "":
+				s.Problems = append(s.Problems, fmt.Sprintf("pod %s is frozen: %s", p.Name, d.Reason))
+			}
+		}
+	}
+	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
+	if s.Leader == "" {
+		s.Problems = append(s.Problems, "the mesh has no leader: pods run on, but nothing can be started, moved or removed until a majority of the servers is reached")
+	}
+	if q.Waiting != "" {
+		s.Problems = append(s.Problems, q.Waiting)
+	}
+	for _, m := range v.OpenMigrations() {
+		s.Migrations = append(s.Migrations, h.Migrations.migration(m))
+	}
+	return s, nil
+}
+
+// brokenTunnels says, in words, which nodes that are alive can't be reached by their tunnels.
+func (h *Mesh) brokenTunnels(nodes []api.Node) (problems []string) {
+	tunnels := h.Router.Tunnels
+	if tunnels == nil {
+		return nil
+	}
+	silent := tunnels.Silent()
+	for _, n := range nodes {
+		if n.State == api.NodeAlive && slices.Contains(silent, n.Name) {
+			problems = append(problems, fmt.Sprintf("nothing comes by the tunnel from node %s, so pods here and there don't reach each other: let UDP %d and %d pass between the hosts",
+				n.Name, h.Config.Overlay.Port, h.Config.Overlay.Port+1))
+		}
+	}
+	return problems
+}
+
+// rotateWithin bounds how long a change of keys is waited for: some seconds if all nodes are there.
+const rotateWithin = 5 * time.Minute
+
+// RotateKeys implements [api.Mesh].
+func (h *Mesh) RotateKeys(ctx context.Context) error {
+	const what = "changing the keys of tunnels"
+	tunnels := h.Router.Tunnels
+	if tunnels == nil {
+		return api.Errorf(api.FailedPrecondition, what, "the packets of pods are not encrypted in this mesh: its overlay is %s", h.Config.Overlay.Backend)
+	}
+	if err := tunnels.Rotate(); err != nil {
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("see drover node ls. It goes on by itself when all of them are alive; drover node rm removes one that never will be")
+	}
+	ctx, cancel := context.WithTimeout(ctx, rotateWithin)
+	defer cancel()
+	for {
+		changing, behind := tunnels.Changing()
+		if !changing && len(behind) == 0 {
+			return nil
+		}
+		if !task.Sleep(ctx, 100*time.Millisecond) {
+			return api.Errorf(api.Unavailable, what, "it has begun, and waits for %s", strings.Join(behind, ", ")).
+				WithCure("nothing: it goes on by itself when all of them are alive. Until then old keys and new ones are good")
+		}
+	}
+}

@@ -1,0 +1,245 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/gossip"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/drain"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
+	"github.com/drover-mesh/drover/transport"
+)
+
+// Nodes serves the API for nodes and placement.
+type Nodes struct {
+	Drainer    *drain.Drainer
+	Node       *node.Node
+	Gossip     *gossip.Mesh
+	Migrations *Migrations
+	Pods       *Pods
+	Proposer   *cluster.Proposer
+	Quorum     *quorum.Quorum
+	Reader     *cluster.Reader
+	Readiness  func() cluster.Readiness
+	Transport  *transport.Transport
+}
+
+// ListNodes implements [api.Nodes].
+func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
+	v := h.Quorum.View()
+	taken, states := v.Allocations(), h.nodeStates()
+	var out []api.Node
+	for _, n := range v.Nodes() {
+		out = append(out, h.node(n, taken[n.Name], states))
+	}
+	return out, nil
+}
+
+// nodeStates is what gossip has heard last.
+func (h *Nodes) nodeStates() map[string]api.NodeState {
+	states := map[string]api.NodeState{}
+	for _, m := range h.Gossip.Members() {
+		states[m.Node] = api.NodeState(m.State)
+	}
+	return states
+}
+
+func (h *Nodes) node(n state.Node, taken state.Allocation, states map[string]api.NodeState) api.Node {
+	x := api.Node{
+		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
+		Role: role(h.Quorum.Status(), n), Version: n.Version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU, RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
+		Capacity: resources(n.Capacity), Requested: resources(taken.Requested), Labels: n.Labels(), Pods: taken.Owned,
+	}
+	if s, ok := states[n.Name]; ok {
+		x.State = s
+	}
+	return x
+}
+
+func resources(r state.Resources) api.Resources {
+	return api.Resources{CPUMilli: r.CPU, MemoryBytes: r.Memory}
+}
+
+func role(q quorum.Status, n state.Node) string {
+	switch {
+	case n.Name == q.Leader:
+		return "leader"
+	case slices.Contains(q.Voters, n.Name):
+		return "voter"
+	case n.Server:
+		return "joining"
+	}
+	return "plain"
+}
+
+// GetNode implements [api.Nodes].
+func (h *Nodes) GetNode(ctx context.Context, name string) (api.NodeDetails, error) {
+	v, err := h.Reader.ViewWithNode(ctx, "looking for node "+name, name)
+	if err != nil {
+		return api.NodeDetails{}, err
+	}
+	n, _ := v.Node(name)
+	d := api.NodeDetails{
+		Node: h.node(n, v.Allocations()[name], h.nodeStates()), Draining: name == h.Node.Name && h.Drainer.Running(),
+		CPUFlags: slices.Clone(n.CPUFlags), PodList: []api.NodePod{}, Drained: []string{}, Moves: []api.Migration{},
+	}
+	for _, p := range v.Pods() {
+		if p.Node == name {
+			d.PodList = append(d.PodList, api.NodePod{
+				Name: p.Name, Phase: h.Pods.describe(p).Phase, Requested: api.Resources{CPUMilli: p.Needs.CPU, MemoryBytes: p.Needs.Memory},
+				Pinned: p.Needs.Pinned,
+			})
+		} else if p.DrainedFrom == name {
+			d.Drained = append(d.Drained, p.Name)
+		}
+	}
+	for _, m := range v.OpenMigrations() {
+		if m.Source == name || m.Target == name {
+			d.Moves = append(d.Moves, h.Migrations.migration(m))
+		}
+	}
+	return d, nil
+}
+
+// LabelNode implements [api.Nodes].
+func (h *Nodes) LabelNode(ctx context.Context, name string, c api.LabelChange) (api.Node, error) {
+	what := "labelling node " + name
+	if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
+		return api.Node{}, err
+	}
+	return h.changed(ctx, what, name, state.LabelNode{Name: name, Set: c.Set, Remove: c.Remove, Overwrite: c.Overwrite})
+}
+
+// CordonNode implements [api.Nodes].
+func (h *Nodes) CordonNode(ctx context.Context, name string, cordoned bool) (api.Node, error) {
+	what := "cordoning node " + name
+	if !cordoned {
+		what = "uncordoning node " + name
+	}
+	if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
+		return api.Node{}, err
+	}
+	return h.changed(ctx, what, name, state.CordonNode{Name: name, Cordoned: cordoned})
+}
+
+// changed proposes a change of a node and returns the node as it is once this node has heard of it.
+func (h *Nodes) changed(ctx context.Context, what, name string, c state.Command) (api.Node, error) {
+	if err := h.Proposer.Change(ctx, what, c); err != nil {
+		return api.Node{}, err
+	}
+	v := h.Quorum.View()
+	n, _ := v.Node(name)
+	return h.node(n, v.Allocations()[name], h.nodeStates()), nil
+}
+
+// RemoveNode implements [api.Nodes].
+func (h *Nodes) RemoveNode(ctx context.Context, name string, o api.RemoveNodeOptions) (api.Removal, error) {
+	what := "removing node " + name
+	v, err := h.Reader.View(ctx, what)
+	if err != nil {
+		return api.Removal{}, err
+	}
+	if e, enrolled := v.Enrolment(name); !enrolled || e.Removed { // one that has joined may never have been seen
+		if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
+			return api.Removal{}, err
+		}
+	}
+	lost := api.Removal{Node: name, Pods: []string{}, Volumes: []string{}}
+	for _, p := range v.Pods() {
+		if p.Node == name {
+			lost.Pods = append(lost.Pods, p.Name)
+		}
+	}
+	for _, x := range v.VolumesAt(name) {
+		lost.Volumes = append(lost.Volumes, x.Name)
+	}
+	if e := removalRefused(what, h.Readiness()(name), lost, o); e != nil {
+		return api.Removal{}, e
+	}
+	r, err := h.Proposer.Propose(ctx, what, state.ForgetNode{Name: name, DeletePods: len(lost.Pods)+len(lost.Volumes) > 0, At: time.Now()})
+	if err != nil {
+		return api.Removal{}, err
+	}
+	if !r.OK {
+		return api.Removal{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
+	}
+	return lost, nil
+}
+
+// removalRefused says why a node that has this must not be forgotten yet, or nil. gone is why it can't be asked, "" if it
+// is alive. Pods that are known to run are never forgotten: they would run on, and nobody would know.
+func removalRefused(what, gone string, has api.Removal, o api.RemoveNodeOptions) *api.Error {
+	alive := gone == ""
+	all := slices.Clone(has.Pods)
+	for _, volume := range has.Volumes {
+		all = append(all, "volume "+volume)
+	}
+	list := strings.Join(all, ", ")
+	giveUp := fmt.Sprintf("drover node rm %s --delete-pods gives up %s", has.Node, list)
+	switch {
+	case alive && len(has.Pods) > 0:
+		return api.Errorf(api.FailedPrecondition, what, "it runs %s", strings.Join(has.Pods, ", ")).
+			WithCure("move them away first: drover node drain " + has.Node)
+	case len(all) > 0 && !o.DeletePods && alive:
+		return api.Errorf(api.FailedPrecondition, what, "it has %s, which no other node has", list).
+			WithCure("remove what nobody needs, or run the pods that use it; " + giveUp)
+	case len(all) > 0 && !o.DeletePods:
+		return api.Errorf(api.FailedPrecondition, what, "%s, and it has %s: the memory and the files of those are there and nowhere else", gone, list).
+			WithCure("if the host or its agent can be started again, do that, and drain it.\nIf never: switch it off, then " + giveUp + ". All that they had is lost")
+	case alive && !o.Force:
+		return api.Errorf(api.FailedPrecondition, what, "its agent is alive").
+			WithCure("stop it there first: systemctl disable --now drover-agent; or remove it all the same with --force")
+	}
+	return nil
+}
+
+// Explain implements [api.Nodes].
+func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to string) (api.Explanation, error) {
+	if len(manifest) == 0 {
+		p, err := h.Reader.Pod(ctx, name)
+		if err != nil {
+			return api.Explanation{}, err
+		}
+		return h.explain(ctx, p, state.Request{Pod: &p, To: to})
+	}
+	m, err := parse(manifest)
+	if err != nil {
+		return api.Explanation{}, err
+	}
+	if to == "" {
+		to = m.NodeName()
+	}
+	return h.explain(ctx, state.Pod{Name: m.Name()}, state.Request{Needs: m.Needs(), To: to})
+}
+
+func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.Explanation, error) {
+	what := "explaining where pod " + p.Name + " may run"
+	v, err := h.Reader.View(ctx, what)
+	if err != nil {
+		return api.Explanation{}, err
+	}
+	r.Ready = h.Readiness()
+	d := state.Schedule(v, r)
+	if len(d.Nodes) == 0 {
+		return api.Explanation{}, cluster.Unschedulable(what, v, r, d)
+	}
+	x := explanation(p, d)
+	x.Lost = h.Pods.outlook(p)
+	return x, nil
+}
+
+// explanation is a decision as it is told.
+func explanation(p state.Pod, d state.Decision) api.Explanation {
+	x := api.Explanation{Pod: p.Name, Node: p.Node, Target: d.Node, Nodes: []api.Candidate{}}
+	for _, f := range d.Nodes {
+		x.Nodes = append(x.Nodes, api.Candidate{Node: f.Node, Site: f.Site, Fits: f.Fits, Score: f.Score, Reasons: slices.Clone(f.Reasons)})
+	}
+	return x
+}

@@ -1,0 +1,175 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/probe"
+	"github.com/drover-mesh/drover/agent/internal/recovery"
+	"github.com/drover-mesh/drover/agent/internal/standby"
+	"github.com/drover-mesh/drover/agent/internal/supervisor"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
+)
+
+// Pods serves the API for pods.
+type Pods struct {
+	Runtime    *pod.Runtime
+	Node       *node.Node
+	Fence      *fencing.Enforcer
+	Owner      *ownership.Owner
+	Probes     *probe.Manager
+	Proposer   *cluster.Proposer
+	Quorum     *quorum.Quorum
+	Reader     *cluster.Reader
+	Readiness  func() cluster.Readiness
+	Recovery   *recovery.Recovery
+	Standbys   *standby.Manager
+	Supervisor *supervisor.Supervisor
+	Teardown   *teardown.Teardown
+}
+
+// PlacePod implements [api.Backend].
+func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (string, error) {
+	m, err := parse(manifest)
+	if err != nil {
+		return "", err
+	}
+	what := "running pod " + m.Name()
+	if err := h.Proposer.Sync(ctx, what); err != nil {
+		return "", err
+	}
+	v, err := h.Reader.View(ctx, what)
+	if err != nil {
+		return "", err
+	}
+	if now, ok := v.Pod(m.Name()); ok {
+		return "", api.Errorf(api.AlreadyExists, what, "there is a pod %s already, at %s: remove it first or choose another name", now.Name, now.Node)
+	}
+	r := state.Request{Needs: m.Needs(), To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
+	d := state.Schedule(v, r)
+	if d.Node == "" {
+		return "", cluster.Unschedulable(what, v, r, d)
+	}
+	return d.Node, nil
+}
+
+// parse reads a manifest; the fields that it can't take are named.
+func parse(manifest []byte) (*pod.Manifest, error) {
+	m, err := pod.ParseManifest(manifest)
+	var wrong *pod.ManifestError
+	if errors.As(err, &wrong) {
+		e := api.Errorf(api.InvalidArgument, "reading the manifest", "%d of its fields can't be accepted", len(wrong.Problems)).WithCure("nothing was changed")
+		for _, p := range wrong.Problems {
+			e.Violations = append(e.Violations, api.Violation{Field: p.Field, Why: p.Reason})
+		}
+		return nil, e
+	}
+	if err != nil {
+		return nil, api.Errorf(api.InvalidArgument, "reading the manifest", "%v", err)
+	}
+	return m, nil
+}
+
+// RunPod implements [api.Pods].
+func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, error) {
+	m, err := parse(manifest)
+	if err != nil {
+		return api.Pod{}, err
+	}
+	p, err := h.Supervisor.Create(ctx, m)
+	if err != nil {
+		return api.Pod{}, err
+	}
+	return h.describe(p), nil
+}
+
+// ListPods implements [api.Pods].
+func (h *Pods) ListPods(ctx context.Context, local bool) ([]api.Pod, error) {
+	v, err := h.Reader.View(ctx, "listing pods")
+	if err != nil {
+		return nil, err
+	}
+	var all []api.Pod
+	for _, p := range v.Pods() {
+		if !local || p.Node == h.Node.Name {
+			all = append(all, h.describe(p))
+		}
+	}
+	return all, nil
+}
+
+// GetPod implements [api.Pods].
+func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
+	p, err := h.Reader.Pod(ctx, name)
+	if err != nil {
+		return api.Pod{}, err
+	}
+	out := h.describe(p)
+	out.Manifest = p.Manifest
+	if p.Node != h.Node.Name { // it is asked next; gossip may not have noticed yet that it won't answer
+		out.Reason = fate(h.Quorum.View(), p, h.Readiness())
+	}
+	return out, nil
+}
+
+// ReplicatePod implements [api.Pods].
+func (h *Pods) ReplicatePod(ctx context.Context, name string, s *api.Standby) (api.Pod, error) {
+	p, err := h.Reader.Pod(ctx, name)
+	if err != nil {
+		return api.Pod{}, err
+	}
+	what := "keeping a standby of pod " + name
+	c := state.Replicate{UID: p.UID}
+	if s != nil {
+		c.Standby = &state.Standby{To: s.To, Every: cmp.Or(time.Duration(s.EveryS)*time.Second, state.DefaultStandby)}
+		p.Standby = c.Standby
+		if err := h.Standbys.CheckTarget(p); err != nil {
+			return api.Pod{}, cluster.Unchanged(err)
+		}
+	}
+	r, err := h.Proposer.ProposeAndSync(ctx, what, c)
+	if err != nil {
+		return api.Pod{}, err
+	}
+	if !r.OK {
+		return api.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason)
+	}
+	return h.describe(*r.Pod), nil
+}
+
+// RemovePod implements [api.Pods].
+func (h *Pods) RemovePod(ctx context.Context, name string) error {
+	p, err := h.Reader.Pod(ctx, name)
+	if err != nil {
+		return err
+	}
+	return h.Supervisor.Remove(ctx, p)
+}
+
+// StopPod implements [api.Pods].
+func (h *Pods) StopPod(ctx context.Context, name string, grace time.Duration) error {
+	p, err := h.Reader.Pod(ctx, name)
+	if err != nil {
+		return err
+	}
+	return h.Supervisor.Stop(ctx, p, grace)
+}
+
+// StartPod implements [api.Pods].
+func (h *Pods) StartPod(ctx context.Context, name string) error {
+	p, err := h.Reader.Pod(ctx, name)
+	if err != nil {
+		return err
+	}
+	return h.Supervisor.StartStopped(ctx, p, h.Recovery.StartOver)
+}

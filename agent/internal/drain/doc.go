@@ -1,0 +1,2 @@
+// Package drain moves all pods off a node, and back.
+package drain

@@ -1,0 +1,2 @@
+// Package enroll issues, renews and revokes the certificates of nodes.
+package enroll

@@ -1,0 +1,214 @@
+package enroll
+
+import (
+	"context"
+	"crypto/ed25519"
+	"log/slog"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
+)
+
+// requestTimeout bounds an answer to one who asks for a certificate.
+const requestTimeout = 15 * time.Second
+
+// Enroller gives out certificates, if this node has the key of the mesh's authority: first ones to hosts that have a
+// token, new ones to nodes whose old one runs out. Without the key it says who has it.
+type Enroller struct {
+	Node     string
+	Identity func() *transport.Identity
+	State    cluster.State
+	Settings func() transport.Settings // of the mesh, as new nodes need them
+	Log      *slog.Logger
+}
+
+// requester is who wants a certificate.
+type requester struct {
+	node       string // as proven; "" is a stranger
+	generation uint64 // of its certificate
+	from       net.Addr
+}
+
+// Serve answers the streams of a listener until ctx ends, and waits for them.
+func (e *Enroller) Serve(ctx context.Context, ln net.Listener) error {
+	return peer.ServeStreams(ctx, ln, func(c *transport.Conn) { e.handle(ctx, c) })
+}
+
+// handle reads a request and answers it.
+func (e *Enroller) handle(ctx context.Context, c *transport.Conn) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // its error is that of the first read
+	who := requester{node: c.Peer(), generation: c.Generation(), from: c.RemoteAddr()}
+	var answer transport.EnrolAnswer
+	r, err := transport.ReadEnrolRequest(c)
+	if err == nil {
+		answer, err = e.answer(ctx, who, r)
+	}
+	if err != nil {
+		refused := api.AsError(err)
+		e.Log.Warn("refused to enrol a node", "from", who.from, "node", r.Node, "token", tokenID(r), "reason", refused.Error())
+		answer = transport.EnrolAnswer{Refusal: &transport.Refusal{Code: string(refused.Code), Why: refused.Why, Cure: refused.Cure}}
+	}
+	if err := answer.Write(c); err != nil {
+		e.Log.Warn("who wanted to enrol did not wait for the answer", "from", who.from, "node", r.Node, "err", err)
+	}
+}
+
+func tokenID(r transport.EnrolRequest) string {
+	id, _, err := r.Token()
+	if err != nil {
+		return "none"
+	}
+	return id
+}
+
+// answer decides about a request. Its errors are of type [api.Error].
+func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolRequest) (transport.EnrolAnswer, error) {
+	key, err := r.PublicKey()
+	if err == nil {
+		err = transport.CheckNode(r.Node)
+	}
+	if err != nil {
+		return transport.EnrolAnswer{}, api.Errorf(api.InvalidArgument, "", "%w", err)
+	}
+	if e.Identity().Authority == nil {
+		return e.refer()
+	}
+	if who.node != "" {
+		return e.renew(who, r, key)
+	}
+	return e.admit(ctx, who, r, key)
+}
+
+// refer says who can enrol.
+func (e *Enroller) refer() (transport.EnrolAnswer, error) {
+	a := transport.EnrolAnswer{Elsewhere: Signers(e.State.View(), e.Node)}
+	if len(a.Elsewhere) == 0 {
+		return a, ErrNoAuthority(e.Node)
+	}
+	return a, nil
+}
+
+// Signers are the nodes that can enrol others, but for one.
+func Signers(v state.View, but string) (places []transport.Place) {
+	for _, n := range v.Nodes() {
+		if n.Enrols && n.Name != but {
+			places = append(places, transport.Place{Node: n.Name, Addr: n.Addr})
+		}
+	}
+	return places
+}
+
+func ErrNoAuthority(node string) *api.Error {
+	return api.Errorf(api.FailedPrecondition, "", "no node that %s knows has the key of the mesh's authority, so none can enrol another", node).
+		WithCure("copy ca.key, from where drover mesh init made it, into the identity directory of a server (mode 600), and restart its agent")
+}
+
+// admit lets a host into the mesh that has a token.
+func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRequest, key ed25519.PublicKey) (transport.EnrolAnswer, error) {
+	now := time.Now()
+	if why := r.ClockTooFar(now); why != "" {
+		return transport.EnrolAnswer{}, api.Errorf(api.FailedPrecondition, "", "%s", why).WithCure("set the clock there: timedatectl shows and sets it")
+	}
+	id, hash, err := r.Token()
+	if err != nil {
+		return transport.EnrolAnswer{}, api.Errorf(api.InvalidArgument, "", "%w", err)
+	}
+	digest, err := transport.KeyDigest(key)
+	if err != nil {
+		return transport.EnrolAnswer{}, err
+	}
+	result, err := e.State.Propose(ctx, state.UseToken{ID: id, Hash: hash, Node: r.Node, Key: digest, At: now})
+	switch {
+	case err != nil:
+		return transport.EnrolAnswer{}, api.Errorf(api.Unavailable, "", "node %s can't tell the mesh: %w", e.Node, err)
+	case !result.OK:
+		return transport.EnrolAnswer{}, e.refused(id, result)
+	case result.Enrolment == nil || result.Enrolment.Key != digest:
+		return transport.EnrolAnswer{}, api.Errorf(api.Internal, "", "token %s was used by another host at the same moment", id)
+	}
+	a, err := e.credentials(*result.Enrolment, key)
+	if err != nil {
+		return transport.EnrolAnswer{}, err
+	}
+	e.Log.Info("enrolled a node", "node", r.Node, "server", result.Enrolment.Server, "generation", result.Enrolment.Generation, "token", id, "from", who.from)
+	return a, nil
+}
+
+// refused is the mesh's answer to a token that admits nobody.
+func (e *Enroller) refused(token string, r state.Result) error {
+	code := api.FailedPrecondition
+	if _, known := e.State.View().Token(token); !known {
+		code = api.NotFound
+	}
+	return api.Errorf(code, "", "%s", r.Reason).WithCure(r.Cure)
+}
+
+// credentials is all that an admitted node needs. A server can admit others in its turn, so that the mesh can grow when the
+// node that it began with is gone.
+func (e *Enroller) credentials(en state.Enrolment, key ed25519.PublicKey) (a transport.EnrolAnswer, err error) {
+	id := e.Identity()
+	if a.Certificate, err = id.Authority.Certify(en.Node, en.Generation, key); err != nil {
+		return a, err
+	}
+	if en.Server {
+		if a.AuthorityKey, err = id.Authority.Key(); err != nil {
+			return a, err
+		}
+	}
+	a.Authority, a.GossipKey = id.AuthorityCertificate(), id.GossipKey
+	a.Settings = e.Settings()
+	a.Settings.Server = en.Server
+	return a, nil
+}
+
+// renew gives a node a new certificate that is like its old one.
+func (e *Enroller) renew(who requester, r transport.EnrolRequest, key ed25519.PublicKey) (a transport.EnrolAnswer, err error) {
+	if r.Node != who.node {
+		return a, api.Errorf(api.InvalidArgument, "", "node %s asks for a certificate of node %s", who.node, r.Node)
+	}
+	v := e.State.View()
+	if reason := v.Revoked(who.node, who.generation); reason != "" {
+		return a, api.Errorf(api.FailedPrecondition, "", "%s", reason)
+	}
+	digest, err := transport.KeyDigest(key)
+	if err != nil {
+		return a, err
+	}
+	if en, ok := v.Enrolment(who.node); ok && en.Generation == who.generation && en.Key != "" && en.Key != digest {
+		return a, api.Errorf(api.FailedPrecondition, "", "node %s enrolled with another key", who.node)
+	}
+	if a.Certificate, err = e.Identity().Authority.Certify(who.node, who.generation, key); err != nil {
+		return a, err
+	}
+	e.Log.Info("renewed a certificate", "node", who.node, "generation", who.generation)
+	return a, nil
+}
+
+// maxContacts is how many gossip addresses a new node is given to find the others through.
+const maxContacts = 8
+
+// Settings returns the mesh's settings that a joining node needs.
+func Settings(c configs.Config, v state.View) transport.Settings {
+	s := transport.Settings{
+		PodCIDR: c.PodCIDR, PodCIDR6: v.PodCIDR6(), Backend: c.Overlay.Backend, OverlayVNI: c.Overlay.VNI, OverlayPort: c.Overlay.Port,
+		Gossip: []netip.AddrPort{c.Gossip},
+	}
+	if v.PodCIDR().IsValid() {
+		s.PodCIDR = v.PodCIDR()
+	}
+	for _, n := range v.Nodes() {
+		if n.Name != c.Node && n.Gossip.IsValid() && len(s.Gossip) < maxContacts {
+			s.Gossip = append(s.Gossip, n.Gossip)
+		}
+	}
+	return s
+}

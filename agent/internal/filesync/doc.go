@@ -1,0 +1,2 @@
+// Package filesync sends the changes in a pod's files, and applies them on another node.
+package filesync

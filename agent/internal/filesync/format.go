@@ -1,0 +1,86 @@
+package filesync
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/frame"
+	"github.com/drover-mesh/drover/transport/wire"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// PackToFile writes a generation of files to a file.
+func PackToFile(ctx context.Context, path string, pack func(context.Context, io.Writer) error) error {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	if err != nil {
+		return err
+	}
+	w := bufio.NewWriterSize(&disk.Writer{File: f, Reserve: checkpoint.Spare}, 256<<10)
+	return errors.Join(pack(ctx, w), w.Flush(), f.Close())
+}
+
+// A generation of a pod's files is a body, compressed with zstd, of sections, each for a directory or a log, and a frame that ends it:
+//
+//	tree{name}          snapshot, as package volumes writes it
+//	log{name, offset}   body
+//	end
+
+// section announces what follows.
+type section struct {
+	Name   string `json:"name"`             // of a tree, or the container of a log
+	Offset int64  `json:"offset,omitempty"` // in the log, in bytes; what is there from it on is replaced
+}
+
+// filesWindow is how far back the compression of files looks, in bytes. Both ends have that much in memory.
+const filesWindow = 1 << 20
+
+func compressed(w io.Writer, write func(*zstd.Encoder) error) error {
+	z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(filesWindow))
+	if err != nil {
+		return err
+	}
+	if err := write(z); err != nil {
+		return err
+	}
+	return z.Close()
+}
+
+// uncompressed has read read what compressed has written, and comes to the end of r.
+func uncompressed(r io.Reader, read func(io.Reader) error) error {
+	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(filesWindow))
+	if err != nil {
+		return err
+	}
+	defer z.Close()
+	if err := read(z); err != nil {
+		return err
+	}
+	for _, r := range []io.Reader{z, r} {
+		if _, err := io.Copy(io.Discard, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// WriteDescription writes a description of trees, by their names.
+func WriteDescription(w io.Writer, trees map[string]volumes.Manifest) error {
+	return compressed(w, func(z *zstd.Encoder) error {
+		for name, m := range trees {
+			if err := wire.WriteMessage(z, frame.Tree, section{Name: name}); err != nil {
+				return err
+			}
+			if err := m.Write(z); err != nil {
+				return err
+			}
+		}
+		return wire.WriteFrame(z, frame.End, nil)
+	})
+}

@@ -1,0 +1,2 @@
+// Package freeze freezes, pauses and throttles pods.
+package freeze

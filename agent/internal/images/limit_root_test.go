@@ -1,0 +1,53 @@
+//go:build root
+
+package images
+
+import (
+	"archive/tar"
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/nodetest"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+func TestImagesKeepTheLimit(t *testing.T) {
+	var root bytes.Buffer
+	w := tar.NewWriter(&root)
+	require.NoError(t, w.WriteHeader(&tar.Header{Name: "model", Size: 12 * agenttest.MiB, Mode: 0o600}))
+	_, err := io.CopyN(w, rand.NewChaCha8([32]byte{}), 12*agenttest.MiB)
+	require.NoError(t, errors.Join(err, w.Close()))
+	ams, fra, registry := agenttest.NewLayerStore(t), nodetest.WithLimit(t, 4*agenttest.MiB), agenttest.NewRegistry(t)
+	loaded, err := ams.Load(t.Context(), volumes.LoadOptions{Name: "localhost/large"}, bytes.NewReader(root.Bytes()))
+	require.NoError(t, err)
+	peers := &agenttest.Peers{Names: []string{"ams", "nyc"}, Stores: map[string]*volumes.Store{"ams": ams, "nyc": ams}}
+	i := imagesOf(t, registry, peers)
+	i.Store = fra.Layers
+
+	_, err = fra.Layers.Load(t.Context(), volumes.LoadOptions{Name: "large"}, &root)
+	agenttest.RequireOverLimit(t, APIError("loading", err), "no room is left for the image")
+	_, err = i.Ensure(t.Context(), "localhost/large", pullIfNotPresent, nil)
+	agenttest.RequireOverLimit(t, err, "no room is left for the image")
+	require.ErrorIs(t, i.ensureLayers(t.Context(), state.Container{Layers: loaded[0].Layers}), volumes.ErrFull)
+	require.Len(t, peers.Asked, 2, "it would be as large from another node")
+	u, err := fra.Quota.Usage(t.Context())
+	require.NoError(t, err)
+	require.Zero(t, u.Used, "nothing stays of it")
+
+	registry.Push(t, "tool:1", runtime.GOARCH, 1)
+	agenttest.Occupy(t, fra.Node.VolumeDir("running"), 4*agenttest.MiB)
+	_, err = i.Ensure(t.Context(), registry.Host()+"/tool:1", pullAlways, nil)
+	agenttest.RequireOverLimit(t, err, "no room for the 1 MiB of the image")
+	require.NoError(t, os.RemoveAll(fra.Node.VolumeDir("running")))
+	_, err = i.Ensure(t.Context(), registry.Host()+"/tool:1", pullAlways, nil)
+	require.NoError(t, err)
+}

@@ -1,0 +1,77 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// Peers are other nodes, which may have images.
+type Peers interface {
+	// Nodes lists the nodes that are there, the nearest first.
+	Nodes() []string
+	// Image asks a node for an image by its name; volumes.ErrNotFound if it has none.
+	Image(ctx context.Context, node, name string) (volumes.Image, error)
+	// Exporter has the layers of a node.
+	Exporter(node string) volumes.Exporter
+}
+
+// MeshPeers implements [Peers] with the nodes of the mesh.
+type MeshPeers struct {
+	Members   cluster.Members
+	Transport *transport.Transport
+	Client    *http.Client
+}
+
+// Nodes implements [imagePeers].
+func (m MeshPeers) Nodes() []string {
+	nodes := m.Members.Alive()
+	slices.SortStableFunc(nodes, func(a, b string) int { return int(m.Transport.RTT(a) - m.Transport.RTT(b)) })
+	return nodes
+}
+
+// Image implements [imagePeers].
+func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	client := api.NewPeerClient(m.Client, m.Members.Self, node)
+	i, err := client.InspectImage(ctx, name, "")
+	if err != nil {
+		if api.AsError(err).Code == api.NotFound {
+			return volumes.Image{}, volumes.ErrNotFound
+		}
+		return volumes.Image{}, err
+	}
+	image := volumes.Image{
+		Name: i.Name, Digest: state.Digest(i.Digest), Manifest: state.Digest(i.Manifest), Document: i.Document,
+		Platform: i.Platform, Created: i.Created, Tagged: i.Tagged,
+	}
+	for _, layer := range i.Layers {
+		image.Layers = append(image.Layers, state.Digest(layer))
+	}
+	return image, nil
+}
+
+// Exporter implements [imagePeers].
+func (m MeshPeers) Exporter(node string) volumes.Exporter {
+	return func(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
+		r, err := peer.Client{Node: node, Transport: m.Transport}.FetchLayer(ctx, layer)
+		if err != nil {
+			return nil, fmt.Errorf("from %s: %w", node, err)
+		}
+		return r, nil
+	}
+}
+
+// queryTimeout is how long a node may take to say whether it has an image.
+const queryTimeout = 5 * time.Second

@@ -1,0 +1,61 @@
+package images
+
+import (
+	"context"
+
+	"github.com/drover-mesh/drover/volumes"
+	"github.com/drover-mesh/drover/volumes/oci"
+	"github.com/drover-mesh/drover/volumes/registry"
+)
+
+// PullRequest is a request to a registry.
+type PullRequest struct {
+	Name        oci.Name
+	Platform    string // "" is this node's
+	Insecure    bool
+	Credentials *registry.Credentials // nil are this node's
+	Progress    func(volumes.Progress)
+}
+
+// Pull fetches an image from its registry, or what is missing of it.
+func (f *Fetcher) Pull(ctx context.Context, what string, p PullRequest) (volumes.Image, error) {
+	image, err := f.tryPull(ctx, p)
+	if err != nil {
+		return volumes.Image{}, APIError(what, err)
+	}
+	return image, nil
+}
+
+func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, error) {
+	platform, err := oci.ParsePlatform(p.Platform)
+	if err != nil {
+		return volumes.Image{}, err
+	}
+	options := registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(p.Name.Registry)}
+	if p.Credentials != nil {
+		options.Credentials = *p.Credentials
+	} else if options.Credentials, err = registry.FindCredentials(p.Name, f.registries.AuthFile); err != nil {
+		return volumes.Image{}, err
+	}
+	remote, err := registry.Open(ctx, p.Name, options)
+	if err != nil {
+		return volumes.Image{}, err
+	}
+	defer remote.Close()
+	if image, err := f.Store.Image(p.Name.String()); err == nil && image.Manifest != "" {
+		digest, err := remote.Digest(ctx) // costs next to nothing; if it fails the next request says why
+		if has, _ := oci.ParsePlatform(image.Platform); err == nil && digest == image.Manifest && oci.Fits(has, platform) {
+			return image, nil
+		}
+	}
+	found, err := remote.Image(ctx, platform)
+	if err != nil {
+		return volumes.Image{}, err
+	}
+	added, err := f.Store.Add(ctx, []*oci.Image{found}, p.Progress)
+	if err != nil {
+		return volumes.Image{}, err
+	}
+	f.log.Info("an image was pulled", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest)
+	return added[0], nil
+}

@@ -1,0 +1,68 @@
+package memsync
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/process"
+	"github.com/drover-mesh/drover/agent/pager/sysv"
+	"github.com/drover-mesh/drover/state"
+)
+
+// SysVUser is the container that is attached to System V shared memory, "" if none is. Two can't move: CRIU brings
+// a segment back together with the processes that are attached to it, and knows those of one container only.
+func (s *Syncer) SysVUser(p state.Pod) (string, error) {
+	user := ""
+	for _, c := range p.Containers {
+		uses, err := attachesSharedMemory(s.Driver.Cgroup(p.UID, c.Name))
+		switch {
+		case err != nil:
+			return "", err
+		case uses && user != "":
+			return "", fmt.Errorf("containers %s and %s of pod %s are both attached to System V shared memory: let them share files in /dev/shm instead",
+				user, c.Name, p.Name)
+		case uses:
+			user = c.Name
+		}
+	}
+	return user, nil
+}
+
+// attachesSharedMemory looks for segments among what the processes of a cgroup map; the kernel names those /SYSV and their key
+// (ipc/shm.c).
+func attachesSharedMemory(dir string) (bool, error) {
+	pids, err := cgroup.Processes(dir)
+	if err != nil {
+		if errors.Is(err, os.ErrNotExist) {
+			return false, nil
+		}
+		return false, err
+	}
+	for _, pid := range pids {
+		all, err := process.Mappings(pid)
+		if err == nil && slices.ContainsFunc(all, func(m process.Mapping) bool { return strings.HasPrefix(m.Path, "/SYSV") }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// DetachedBytes is what the segments of an IPC namespace hold that no process maps, so that preflight doesn't find them.
+func DetachedBytes(ipc string) (bytes int64, err error) {
+	in, err := sysv.Open(ipc)
+	if err != nil {
+		return 0, err
+	}
+	defer in.Close()
+	all, err := in.List()
+	for _, s := range all {
+		if s.Mappings == 0 {
+			bytes += s.Held
+		}
+	}
+	return bytes, err
+}

@@ -1,0 +1,80 @@
+package network
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/state"
+)
+
+// countedPlane counts how often all of a data plane is gone through.
+type countedPlane struct {
+	sets atomic.Int64
+	busy atomic.Bool
+}
+
+func (p *countedPlane) apply(context.Context, plan) error {
+	p.sets.Add(1)
+	if p.busy.Load() {
+		return errors.New("the kernel is busy")
+	}
+	return nil
+}
+
+func (p *countedPlane) Flushed(ctx context.Context, _ chan<- struct{}) error {
+	<-ctx.Done()
+	return nil
+}
+
+func (p *countedPlane) due() <-chan struct{} { return nil }
+
+func (p *countedPlane) every() time.Duration { return reconcileInterval }
+
+func TestOnlyWhatChangesRoutesHasThemSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, p := &agenttest.Instant{Machine: state.New()}, &countedPlane{}
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan struct{})
+		go func() { defer close(ended); reconcile(ctx, "ams", l, p, slog.New(slog.DiscardHandler)) }()
+		sets := func(c state.Command) int64 {
+			synctest.Wait()
+			before := p.sets.Load()
+			if c != nil {
+				_, _ = l.Propose(ctx, c)
+			}
+			synctest.Wait()
+			return p.sets.Load() - before
+		}
+		sets(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")})
+		fra := state.Node{Name: "fra", Site: "fra", Addr: netip.MustParseAddrPort("10.77.2.1:7400")}
+		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}))
+		fra.Version = "2"
+		require.Zero(t, sets(state.RegisterNode{Node: fra}), "as most commits do, it changes no route")
+
+		p.busy.Store(true)
+		fra.Addr = netip.MustParseAddrPort("10.77.3.1:7400")
+		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}))
+		p.busy.Store(false)
+		fra.Version = "3"
+		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}), "it failed before")
+
+		before := p.sets.Load()
+		for i := range 25 { // commits don't put the repair off
+			<-time.After(time.Second)
+			fra.Version = string(rune('a' + i))
+			sets(state.RegisterNode{Node: fra})
+		}
+		require.EqualValues(t, 2, p.sets.Load()-before)
+		cancel()
+		<-ended
+	})
+}

@@ -1,0 +1,2 @@
+// Package nodetest gives tests a node with real stores in a temporary directory.
+package nodetest

@@ -1,0 +1,2 @@
+// Package process lists the processes of a pod and what they map.
+package process

@@ -1,0 +1,44 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Cgroups locates the cgroups of containers; see [driver.Inspector].
+type Cgroups interface {
+	Cgroup(uid, container string) string
+}
+
+func Each(cgroups Cgroups, p state.Pod, look func(container string, pid int) error) error {
+	for _, c := range p.Containers {
+		pids, err := cgroup.Processes(cgroups.Cgroup(p.UID, c.Name))
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return err
+		}
+		for _, pid := range pids {
+			if err := look(c.Name, pid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, os.ErrPermission) { // as it ends
+				return fmt.Errorf("looking for the files that a pod uses: %w", err)
+			}
+		}
+	}
+	return nil
+}
+
+// IDs are the processes of a pod.
+func IDs(cgroups Cgroups, p state.Pod) (pids []int) {
+	for _, c := range p.Containers {
+		all, err := cgroup.Processes(cgroups.Cgroup(p.UID, c.Name))
+		if err != nil {
+			continue // it has ended
+		}
+		pids = append(pids, all...)
+	}
+	return pids
+}

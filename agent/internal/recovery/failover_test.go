@@ -1,0 +1,72 @@
+package recovery
+
+import (
+	"bytes"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/state"
+)
+
+func leading(l *agenttest.Leader, silent ...string) (*Failovers, *bytes.Buffer) {
+	log := new(bytes.Buffer)
+	return &Failovers{Leader: l, Readiness: func() cluster.Readiness { return agenttest.Away(silent...) }, Log: slog.New(slog.NewTextHandler(log, nil))}, log
+}
+
+func where(t *testing.T, l *agenttest.Leader, pod string) (node string, epoch uint64) {
+	t.Helper()
+	p, ok := l.Machine.View().Pod(pod)
+	require.True(t, ok)
+	return p.Node, p.Epoch
+}
+
+func TestPodsOfALostNodeAreStartedElsewhere(t *testing.T) {
+	l := agenttest.ThreeNodes(t, "redis", "shop")
+	f, log := leading(l, "ams")
+	f.check()
+	node, _ := where(t, l, "redis")
+	require.Equal(t, "fra", node, "nobody is lost")
+
+	l.Lost = []string{"fra"}
+	f.check()
+	for _, name := range []string{"redis", "shop"} {
+		node, epoch := where(t, l, name)
+		require.Equal(t, "nyc", node, "the only one that answers")
+		require.Equal(t, uint64(2), epoch)
+	}
+	node, epoch := where(t, l, "plain")
+	require.Equal(t, "fra", node, "without a policy it waits")
+	require.Equal(t, uint64(1), epoch)
+	p, _ := l.Machine.View().Pod("redis")
+	require.Equal(t, state.OriginImage, p.Origin.Kind)
+	require.Equal(t, "fra", p.Origin.From)
+	require.Equal(t, 2, strings.Count(log.String(), "a pod is started elsewhere"))
+	f.check()
+	require.Equal(t, 2, strings.Count(log.String(), "\n"), "nothing more happens")
+}
+
+// Where no node has room a pod waits, and why is told once. With room it is started.
+func TestAPodThatFitsNowhereWaits(t *testing.T) {
+	l := agenttest.ThreeNodes(t, "redis")
+	for _, name := range []string{"ams", "nyc"} {
+		l.Machine.Apply(state.CordonNode{Name: name, Cordoned: true})
+	}
+	l.Lost = []string{"fra"}
+	f, log := leading(l)
+	f.check()
+	f.check()
+	node, _ := where(t, l, "redis")
+	require.Equal(t, "fra", node)
+	require.Equal(t, 1, strings.Count(log.String(), "nyc: it is cordoned"), log.String())
+
+	l.Machine.Apply(state.CordonNode{Name: "nyc"})
+	f.check()
+	node, _ = where(t, l, "redis")
+	require.Equal(t, "nyc", node)
+	require.Empty(t, f.lastStranded)
+}

@@ -1,0 +1,68 @@
+package recovery
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/pager/fill"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
+)
+
+// bereaved is a node whose pod redis, u1, has lost its pager. Nothing on it can be ended, so that a try is a crash.
+func bereaved(t *testing.T) *Recovery {
+	here, _ := agenttest.Placed(t)
+	root, err := os.MkdirTemp("", "pagers") // short enough for a socket's path
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(root) })
+	n, log := &node.Node{Name: "ams1", StateDir: t.TempDir()}, slog.New(slog.DiscardHandler)
+	pods, mesh := host.New(n, &pod.Runtime{}, nil), &agenttest.Lagging{Views: agenttest.Views{Next: []state.View{here, here}}}
+	pagers, err := paging.NewPagers(paging.Config{Store: configs.PageStore{Dir: root}})
+	require.NoError(t, err)
+	p := &Recovery{
+		Node: n, Driver: pods, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}, Pagers: pagers,
+		Teardown: &teardown.Teardown{Node: n, Driver: pods, Pagers: pagers}, Log: log,
+	}
+	agenttest.DeadPager(t, p.Pagers.Dir("u1"))
+	return p
+}
+
+// A move is undone because the pager was killed, and the next one brings the pod again. What was to end the first copy must not end
+// the second.
+func TestAPodIsNotEndedForWhatAnEarlierCopyLacked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := bereaved(t)
+		arrives := true
+		require.NoError(t, p.FailMemoryLost(t.Context(), "u1", fill.ErrLost, func(uid string) bool {
+			was := arrives
+			arrives = false
+			require.NoError(t, os.RemoveAll(p.Pagers.Dir(uid)))
+			return was
+		}))
+		require.Empty(t, p.Teardown.Failure("u1"))
+		require.False(t, p.Owner.Busy("u1"))
+	})
+}
+
+// An agent may be killed while it ends such a pod: the next one goes on with that.
+func TestTheEndOfAPodThatLacksMemoryIsGoneOnWith(t *testing.T) {
+	p := bereaved(t)
+	for range 2 {
+		require.Panics(t, func() {
+			_ = p.FailMemoryLost(t.Context(), "u1", errors.New("killed"), func(string) bool { return false })
+		})
+		require.Contains(t, p.Teardown.Failure("u1"), "killed")
+	}
+}

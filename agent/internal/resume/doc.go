@@ -1,0 +1,2 @@
+// Package resume starts a pod from a checkpoint or a standby.
+package resume

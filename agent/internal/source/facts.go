@@ -1,0 +1,146 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/preflight"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Facts implements [migrate.Source].
+func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	status, err := s.Driver.Status(p.UID)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	if status.Phase != driver.Running {
+		return migrate.Facts{}, fmt.Errorf("pod %s is %s: only a running pod can move", p.Name, status.Phase)
+	}
+	c, err := s.Driver.Layout(p.UID)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	found, err := s.scan(ctx, c, true)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	detached, err := memsync.DetachedBytes(c.IPC)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	facts := migrate.Facts{
+		Cgroups:   c.SeesCgroups,
+		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge, ImageBytes: found.Images, SpaceBytes: found.Space,
+		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
+		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
+	}
+	features, err := s.Node.Features(ctx)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	facts.Omissions = migrate.Omissions{LockedPages: features.LazyLocked, HugePages: features.SharedHuge, SegmentPages: features.Segments, ForkedPages: features.Forked}
+	if facts.Unshares, err = s.unshares(p, found.Private); err != nil {
+		return migrate.Facts{}, err
+	}
+	if p.Needs.Pinned != "" {
+		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: p.Needs.Pinned, Cure: "run it anew on the other node, or give it another kind of volume"})
+	}
+	facts.Refusals = append(facts.Refusals, s.refusals(found)...)
+	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
+		return migrate.Facts{}, err
+	}
+	facts.Warnings = append(facts.Warnings, withheld(p)...)
+	if facts.Host, err = s.Node.Facts(ctx, s.Driver); err != nil {
+		return migrate.Facts{}, err
+	}
+	if !found.ShadowStacks {
+		facts.Host.CPUFlags = criu.WithoutShadowStacks(facts.Host.CPUFlags)
+	}
+	if err := s.measure(p, &facts); err != nil {
+		return migrate.Facts{}, err
+	}
+	for _, d := range p.Layers() {
+		if facts.Layers[d], err = s.Layers.Size(d); err != nil {
+			return migrate.Facts{}, err
+		}
+	}
+	return facts, nil
+}
+
+// unshares looks for a container whose processes would need more than its limit if each had its memory for itself, as after a lazy restore.
+func (s *Source) unshares(p state.Pod, private map[string]int64) (string, error) {
+	settings, err := s.Driver.Settings(p)
+	if err != nil {
+		return "", err
+	}
+	for _, c := range p.Containers {
+		if limit, has := settings.MemoryLimits[c.Name]; has && private[c.Name] > limit {
+			return fmt.Sprintf("the processes of container %s share memory since they were forked; each for itself they would need %d MiB, and its limit is %d",
+				c.Name, private[c.Name]>>20, limit>>20), nil
+		}
+	}
+	return "", nil
+}
+
+// withheld warns of answers that wait for a standby. None is made during a move: both need the pod's freezer, and to know which pages it writes.
+func withheld(p state.Pod) []string {
+	if !p.CommitsOutput() {
+		return nil
+	}
+	return []string{"the pod has drover.dev/output-commit: its clients get no answer during all of the move, and until its new node has sent a whole standby"}
+}
+
+// scan lets preflight look at a pod, also at what it has reserved, which only matters before a move begins.
+func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (preflight.Report, error) {
+	features, err := s.Node.Features(ctx)
+	if err != nil {
+		return preflight.Report{}, err
+	}
+	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations}
+	for _, one := range c.Containers {
+		t.Containers = append(t.Containers, preflight.Container{
+			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),
+		})
+	}
+	return preflight.Scan(ctx, t)
+}
+
+func (s *Source) refusals(found preflight.Report) []migrate.Refusal {
+	var all []migrate.Refusal
+	for _, r := range found.Refusals {
+		all = append(all, migrate.Refusal{
+			Node: s.Node.Name, Container: r.Container, Process: r.Process, PID: r.PID, HostPID: r.HostPID, Others: r.Others, Reason: r.Reason, Cure: r.Cure,
+		})
+	}
+	return all
+}
+
+// measure adds up a pod's own files, which may change meanwhile.
+func (s *Source) measure(p state.Pod, f *migrate.Facts) error {
+	trees, err := s.Driver.MakeDirs(p)
+	if err != nil {
+		return err
+	}
+	f.Volumes = map[string]migrate.Usage{}
+	for _, t := range trees {
+		bytes, files, err := disk.Usage(t.Path)
+		if err != nil {
+			return err
+		}
+		f.UpperBytes, f.UpperFiles = f.UpperBytes+bytes, f.UpperFiles+files
+		for _, name := range p.Needs.Volumes {
+			if t.Path == s.Node.VolumeDir(name) {
+				f.Volumes[name] = migrate.Usage{Bytes: bytes, Files: files}
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,114 @@
+package supervisor
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/images"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Supervisor runs the pods of the host driver: it creates, restarts, stops and removes them.
+type Supervisor struct {
+	Node     *node.Node
+	Runtime  *pod.Runtime
+	State    cluster.State
+	Fence    *fencing.Enforcer
+	Images   *images.Fetcher
+	Owner    *ownership.Owner
+	Proposer *cluster.Proposer
+	Router   *network.Router
+	Teardown *teardown.Teardown
+	Driver   *host.Driver
+	Log      *slog.Logger
+
+	backOffs backOffs
+}
+
+var _ driver.Supervisor = (*Supervisor)(nil)
+
+// Create creates a pod here and returns when it runs; if that fails nothing is left of it.
+func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, error) {
+	what := "running pod " + m.Name()
+	containers, err := su.containers(ctx, m)
+	if err != nil {
+		return state.Pod{}, err
+	}
+	manifest, err := json.Marshal(m)
+	if err != nil {
+		return state.Pod{}, err
+	}
+	if m.Failover() != state.FailoverNone {
+		if err := su.Fence.Supported(); err != nil {
+			return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s can't fence pods with a failover policy: %w", su.Node.Name, err).
+				WithCure("see drover doctor there; --node chooses another node; without the annotation drover.dev/failover the pod needs no fence")
+		}
+	}
+	uid := node.NewID()
+	su.Owner.TryLock(uid)
+	defer su.Owner.Unlock(uid)
+	r, err := su.Proposer.ProposeAndSync(ctx, what, state.CreatePod{
+		Name: m.Name(), UID: uid, Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(),
+		Node: su.Node.Name, Created: time.Now(),
+	})
+	if err != nil {
+		return state.Pod{}, err
+	}
+	if !r.OK {
+		code := api.FailedPrecondition
+		if r.Pod != nil {
+			code = api.AlreadyExists
+		}
+		return state.Pod{}, api.Errorf(code, what, "%s", r.Reason).WithCure(r.Cure)
+	}
+	if err := su.Start(ctx, *r.Pod); err != nil {
+		undo := context.WithoutCancel(ctx)
+		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(undo, *r.Pod))
+	}
+	return *r.Pod, nil
+}
+
+// containers makes the images of a pod's containers be on this node.
+func (su *Supervisor) containers(ctx context.Context, m *pod.Manifest) ([]state.Container, error) {
+	var all []state.Container
+	for _, c := range m.Containers() {
+		image, err := su.Images.Ensure(ctx, c.Image, c.PullPolicy, nil)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, state.Container{Name: c.Name, Init: c.Init, Image: c.Image, Layers: image.Layers, Config: image.Config})
+	}
+	return all, nil
+}
+
+// Remove stops a pod of this node and removes it.
+func (su *Supervisor) Remove(ctx context.Context, s state.Pod) error {
+	what := "removing pod " + s.Name
+	s, err := su.Owner.LockOwned(what, s)
+	if err != nil {
+		return err
+	}
+	defer su.Owner.Unlock(s.UID)
+	if err := su.Proposer.Commit(ctx, what, state.MarkDeleting{Name: s.Name, UID: s.UID}); err != nil {
+		return err
+	}
+	su.releaseOutput(s)
+	if err := su.Runtime.Stop(ctx, s.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
+		return err
+	}
+	return su.Teardown.Delete(context.WithoutCancel(ctx), s)
+}

@@ -1,0 +1,179 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/admission"
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/filesync"
+	"github.com/drover-mesh/drover/agent/internal/freeze"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/process"
+	"github.com/drover-mesh/drover/agent/internal/replica"
+	"github.com/drover-mesh/drover/agent/internal/restore"
+	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/pager/fill"
+	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// podDriver is what this package needs of the pod driver.
+type podDriver interface {
+	driver.Inspector
+	driver.Files
+}
+
+// Target is this node as the target of a move. It implements [migrate.Destination].
+type Target struct {
+	Driver       podDriver
+	Node         *node.Node
+	Cache        *storage.Cache
+	Departures   departures
+	Fence        *fencing.Enforcer
+	FileSync     *filesync.Syncer
+	Freezer      *freeze.Freezer
+	Layers       *volumes.Store
+	Packets      *network.Buffer
+	PageReceiver *paging.Receiver
+	Pagers       *paging.Pagers
+	Replicas     *replica.Store
+	Restorer     *restore.Restorer
+	Router       *network.Router
+	Tasks        *task.Group
+	Teardown     *teardown.Teardown
+	Admission    *admission.Checker
+}
+
+// Prepare implements [migrate.Destination].
+func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
+	if p.Source != p.Target { // who restores it here from a checkpoint has claimed it
+		if err := tr.Departures.AwaitDeparture(ctx, p.Pod); err != nil {
+			return err
+		}
+	}
+	if err := tr.Restorer.CancelEarly(ctx, p.ID); err != nil { // of an earlier attempt
+		return err
+	}
+	images := filepath.Join(tr.Node.MoveDir(p.ID), "images")
+	dirs := []string{images}
+	for _, c := range p.Pod.Containers {
+		dirs = append(dirs, filepath.Join(images, c.Name))
+	}
+	if err := disk.EmptyDirs(dirs...); err != nil {
+		return err
+	}
+	if err := errors.Join(tr.PageReceiver.Discard(ctx, p), tr.preloadPages(ctx, p)); err != nil { // of an earlier visit; for this one
+		return err
+	}
+	if _, err := tr.Router.Prepare(ctx, p.Pod, true); err != nil {
+		return fmt.Errorf("preparing the pod's network: %w", err)
+	}
+	if err := tr.Fence.Expect(ctx, p.Pod); err != nil {
+		return fmt.Errorf("preparing the pod's fence: %w", err)
+	}
+	return nil
+}
+
+// Release implements [migrate.Destination].
+func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
+	err := tr.Packets.Release(ctx, p.Pod, func() { tr.Packets.DeliverUnread(p) })
+	if errors.Is(err, route.ErrNoPod) { // the host was rebooted since, or the pod has left: nothing is held
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := tr.Pagers.Begin(ctx, p.Pod.UID); errors.Is(err, fill.ErrLost) {
+		return fmt.Errorf("%w: %w", migrate.ErrBereft, err)
+	} else if err != nil {
+		return err
+	}
+	tr.Pagers.Wake() // now: should the pager be lost, the pod must not run on until the mesh has recorded its move
+	tr.Tasks.Go(func(ctx context.Context) { process.FaultInArguments(ctx, tr.Driver, p.Pod) })
+	select {
+	case <-time.After(fill.WorkOff): // its limits, its files and the end of its copy at the source don't matter so soon
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	tr.Freezer.ApplyLimits(ctx, p.Pod)
+	return tr.FileSync.Sync(p.Pod)
+}
+
+// Discard implements [migrate.Destination].
+func (tr *Target) Discard(ctx context.Context, p migrate.Plan) error {
+	if err := tr.Restorer.Cancel(ctx, p); err != nil {
+		return err
+	}
+	tr.Packets.AwaitRecall(ctx, p)
+	if err := tr.Teardown.RemovePod(ctx, p.Pod, true); err != nil {
+		return err
+	}
+	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
+		return err
+	}
+	return os.RemoveAll(tr.Node.MoveDir(p.ID))
+}
+
+// Destroy implements [migrate.Destination].
+func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
+	if err := tr.Restorer.Destroy(ctx, p); err != nil {
+		return err
+	}
+	if err := tr.Teardown.RemovePod(ctx, p.Pod, true); err != nil {
+		return err
+	}
+	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
+		return err
+	}
+	return os.RemoveAll(tr.Node.MoveDir(p.ID))
+}
+
+// Forget implements [migrate.Destination]. The pages go when the pod has all of them.
+func (tr *Target) Forget(_ context.Context, p migrate.Plan) error {
+	tr.Pagers.Wake()
+	return errors.Join(tr.PageReceiver.Close(p.ID), os.RemoveAll(tr.Node.MoveDir(p.ID)))
+}
+
+// departures are the moves away from this node.
+type departures interface {
+	// AwaitDeparture returns when no earlier copy of the pod is being removed here.
+	AwaitDeparture(ctx context.Context, p state.Pod) error
+}
+
+var _ migrate.Destination = (*Target)(nil)
+
+// Check implements [migrate.Destination].
+func (tr *Target) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
+	return tr.Admission.Check(ctx, p, f)
+}
+
+// Ready implements [migrate.Destination].
+func (tr *Target) Ready(ctx context.Context, p migrate.Plan) { tr.Restorer.Ready(ctx, p) }
+
+// Restore implements [migrate.Destination].
+func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
+	return tr.Restorer.Restore(ctx, p)
+}
+
+// Cancel implements [migrate.Destination].
+func (tr *Target) Cancel(ctx context.Context, p migrate.Plan) error {
+	return tr.Restorer.Cancel(ctx, p)
+}
+
+// Fail implements [migrate.Destination]. The move's files stay until Forget: they tell a restarted agent that the pod has run.
+func (tr *Target) Fail(ctx context.Context, p migrate.Plan, why string) error {
+	return tr.Teardown.Fail(ctx, p.Pod, why)
+}

@@ -1,0 +1,102 @@
+package teardown
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/replica"
+	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/state"
+)
+
+// podDriver is what this package needs of the pod driver.
+type podDriver interface {
+	driver.Files
+	driver.Remover
+}
+
+// Teardown removes pods from this node in an order that lets no packet of theirs escape.
+type Teardown struct {
+	Driver   podDriver
+	Node     *node.Node
+	State    cluster.State
+	Cache    *storage.Cache
+	Fence    *fencing.Enforcer
+	Pagers   *paging.Pagers
+	Replicas *replica.Store
+	Router   *network.Router
+}
+
+// removeCheckpointWork removes what captures and restores of a pod have left, which is gone.
+func (t *Teardown) removeCheckpointWork(uid string) error {
+	dirs, err := filepath.Glob(t.Node.MoveDir("resume-" + uid + "-*"))
+	for _, dir := range append(dirs, t.Node.MoveDir(node.CaptureID(uid))) {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
+	return err
+}
+
+// RemovePod removes a pod and everything of it, without a packet of its connections leaving. If it has left, its named volumes are
+// removed too, and its files are kept for its return. Idempotent.
+func (t *Teardown) RemovePod(ctx context.Context, p state.Pod, left bool) error {
+	return t.Fence.Without(ctx, p.UID, func() error { return t.removeAll(ctx, p, left) })
+}
+
+func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error {
+	// The network goes first, or the kernel would reset the pod's connections as its processes die.
+	if err := t.Router.RemovePod(ctx, p.UID); err != nil {
+		return err
+	}
+	if err := t.Driver.Remove(ctx, p.UID); err != nil {
+		return err
+	}
+	if err := t.Pagers.End(ctx, p.UID); err != nil {
+		return err
+	}
+	if err := t.Driver.Unmount(p); err != nil {
+		return err
+	}
+	if left {
+		if err := t.Replicas.Demote(p); err != nil {
+			return err
+		}
+		t.Cache.Add(t.Driver, p)
+	} else if err := t.Cache.Remove(p.UID); err != nil {
+		return err
+	}
+	if err := t.Driver.RemoveDirs(p); err != nil {
+		return err
+	}
+	if left {
+		for _, name := range p.Needs.Volumes {
+			if err := disk.RemoveTree(t.Node.StatePath(node.NamedVolumes, name)); err != nil {
+				return err
+			}
+		}
+	}
+	return errors.Join(t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
+}
+
+// Delete removes a pod from this host and then from the mesh.
+func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
+	if err := t.RemovePod(ctx, s, false); err != nil {
+		return err
+	}
+	r, err := t.State.Propose(ctx, state.DeletePod{Name: s.Name, UID: s.UID})
+	if err != nil {
+		return err
+	}
+	if !r.OK {
+		return errors.New(r.Reason)
+	}
+	return nil
+}

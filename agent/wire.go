@@ -1,0 +1,174 @@
+package agent
+
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/admission"
+	"github.com/drover-mesh/drover/agent/internal/checkpointer"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/control"
+	"github.com/drover-mesh/drover/agent/internal/drain"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/filesync"
+	"github.com/drover-mesh/drover/agent/internal/freeze"
+	"github.com/drover-mesh/drover/agent/internal/images"
+	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/migration"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/probe"
+	"github.com/drover-mesh/drover/agent/internal/recovery"
+	"github.com/drover-mesh/drover/agent/internal/replica"
+	"github.com/drover-mesh/drover/agent/internal/restore"
+	"github.com/drover-mesh/drover/agent/internal/resume"
+	"github.com/drover-mesh/drover/agent/internal/scrub"
+	"github.com/drover-mesh/drover/agent/internal/source"
+	"github.com/drover-mesh/drover/agent/internal/standby"
+	"github.com/drover-mesh/drover/agent/internal/supervisor"
+	"github.com/drover-mesh/drover/agent/internal/target"
+	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/migrate"
+)
+
+// parts are the components that serve runs.
+type parts struct {
+	reader     *cluster.Reader
+	proposer   *cluster.Proposer
+	images     *images.Fetcher
+	fence      *fencing.Enforcer
+	pagers     *paging.Pagers
+	restorer   *restore.Restorer
+	target     *target.Target
+	moves      *migration.Manager
+	pageServer *memsync.PageServer
+	standbys   *standby.Manager
+	supervisor *supervisor.Supervisor
+	probes     *probe.Manager
+	resumer    *resume.Resumer
+	recovery   *recovery.Recovery
+	stale      *recovery.StaleCopies
+	backend    control.Backend
+}
+
+// wire builds the components, each from those before it. It starts nothing. Moves run in moveTasks, and all other
+// background work in tasks.
+func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*parts, error) {
+	n, mesh, log, ready, started := a.node, a.quorum, a.log, a.members.Readiness, time.Now()
+	layers, checkpoints, cache, quota := a.stores.Layers, a.stores.Checkpoints, a.stores.Cache, a.stores.Quota
+	detach := a.runtime.Apart("KillSignal=SIGKILL")
+
+	// What all work on pods builds on.
+	pods := host.New(n, a.runtime, layers)
+	reader := cluster.NewReader(mesh)
+	proposer := &cluster.Proposer{State: mesh, Log: log}
+	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
+	imagePeers := images.MeshPeers{Members: a.members, Transport: a.transport, Client: a.peers}
+	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
+	fence, err := fencing.New(fencing.Config{
+		Node: n, Driver: pods, Owner: owner, Leases: mesh, Version: a.version, Detach: detach, Log: a.logFor("fence"),
+	})
+	if err != nil {
+		return nil, err
+	}
+	pagers, err := paging.NewPagers(paging.Config{
+		Store: a.config.PageStore, Detach: detach, State: mesh, Transport: a.transport, Tasks: tasks, Log: a.logFor("pager"),
+	})
+	if err != nil {
+		return nil, err
+	}
+	pageReceiver := paging.NewReceiver(n, pods, pagers)
+	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.transport, Log: log}
+	freezer := &freeze.Freezer{Driver: pods, Log: log}
+	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}
+	memSync := &memsync.Syncer{Node: n, Driver: pods, Freezer: freezer, Pagers: pagers, Log: log}
+	frozenCopies := new(memsync.FrozenCopies)
+	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota}
+	remover := &teardown.Teardown{
+		Node: n, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
+	}
+
+	// The life cycle of host pods.
+	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Log: log}
+	podSupervisor := &supervisor.Supervisor{
+		Node: n, Driver: pods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
+		Router: a.router, Teardown: remover, Log: log,
+	}
+
+	// Pods that leave, as a move, a checkpoint or a standby.
+	from := &source.Source{
+		Node: n, Driver: pods, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
+		MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
+	}
+	taker := &checkpointer.Checkpointer{
+		Node: n, Driver: pods, State: mesh, Checkpoints: checkpoints, FileSync: fileSync, Freezer: freezer, MemSync: memSync,
+		Owner: owner, Probes: probes, Quota: quota, Reach: pipeline.Reach, Router: a.router, Source: from, Log: log,
+	}
+	standbys := &standby.Manager{
+		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Owner: owner,
+		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.transport, Log: a.logFor("standby"),
+	}
+	moves := &migration.Manager{
+		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
+		Standbys: standbys, Tasks: moveTasks, Transport: a.transport,
+	}
+	pageServer := &memsync.PageServer{
+		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.transport.Rate, Log: log,
+	}
+
+	// Pods that arrive, by a move, from a checkpoint, or after a failover.
+	checker := &admission.Checker{
+		Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, Fence: fence, Layers: layers, PageReceiver: pageReceiver, Quota: quota,
+	}
+	restorer := &restore.Restorer{Node: n, Driver: pods, Fence: fence, PageReceiver: pageReceiver, Pagers: pagers, Router: a.router, Log: log}
+	to := &target.Target{
+		Node: n, Driver: pods, Admission: checker, Cache: cache, Departures: moves, Fence: fence, FileSync: fileSync, Freezer: freezer,
+		Layers: layers, Packets: packets, PageReceiver: pageReceiver, Pagers: pagers, Replicas: replicas, Restorer: restorer,
+		Router: a.router, Tasks: tasks, Teardown: remover,
+	}
+	resumer := &resume.Resumer{
+		Node: n, Driver: pods, State: mesh, Cache: cache, Checkpoints: checkpoints, FileSync: fileSync, Images: fetcher, Owner: owner,
+		Packets: packets, Proposer: proposer, Reach: pipeline.Reach, Replicas: replicas, Restorer: restorer, Router: a.router,
+		Target: to, Teardown: remover, Log: log,
+	}
+	recoverer := &recovery.Recovery{
+		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
+		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
+	}
+	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.peers, Router: a.router, Teardown: remover, Log: log}
+
+	// The control API.
+	var b control.Backend
+	b.Drainer = &drain.Drainer{Node: n, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready}
+	b.Scrubber = &scrub.Scrubber{
+		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
+	}
+	b.Pods = &control.Pods{
+		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, Quorum: mesh, Reader: reader,
+		Readiness: ready, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
+	}
+	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
+	b.Migrations = &control.Migrations{Node: n, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}
+	b.Checkpoints = &control.Checkpoints{
+		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.peers, Pods: b.Pods, Quota: quota,
+		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,
+	}
+	b.Images = &control.Images{Node: n, Images: fetcher, Quorum: mesh}
+	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
+	b.Nodes = &control.Nodes{
+		Node: n, Drainer: b.Drainer, Gossip: a.gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,
+		Reader: reader, Readiness: ready, Transport: a.transport,
+	}
+	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.transport}
+	b.Mesh = &control.Mesh{
+		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
+	}
+
+	return &parts{
+		reader: reader, proposer: proposer, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
+		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
+		stale: stale, backend: b,
+	}, nil
+}
