@@ -15,6 +15,10 @@ var guards = []struct {
 	broken []breach
 }{
 	{"imports", checkImports, importBreaches},
+	{"agent layers", checkAgentLayers, layerBreaches},
+	{"agent size", checkAgentSize, sizeBreaches},
+	{"embedded components", checkEmbeddedComponents, embeddingBreaches},
+	{"public packages", checkPublicPackages, publicBreaches},
 	{"top level", checkTopLevel, []breach{
 		{"util.go:", map[string]string{"util.go": "package drover\n"}},
 		{"scripts:", map[string]string{"scripts/x.sh": "true\n", "README.md": ""}},
