@@ -90,10 +90,10 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 	switch {
 	case !p.begun:
 		p.begun, p.best, p.settling = true, l.dirty, r.Cut
-		d.Why = "every page has been sent once"
+		d.Why = "first full copy"
 		return
 	case fits && l.dirty <= little:
-		d.Do, d.Why = Freeze, "hardly anything is left"
+		d.Do, d.Why = Freeze, "converged"
 		return
 	case r.Cut && p.cuts < excuses:
 		p.cuts, p.settling = p.cuts+1, true
@@ -101,29 +101,29 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 		return
 	case p.settling:
 		p.settle(l)
-		d.Why = "this was written before that"
+		d.Why = "catching up on earlier writes"
 		return
 	}
 	last := p.best
 	p.count(r, l)
 	switch {
 	case p.noting(r) && p.reads(r):
-		d.Do, d.Why, p.settling = Watch, "to read all of its memory takes longer than to send what it writes", true
+		d.Do, d.Why, p.settling = Watch, "scanning all memory takes longer than sending the dirty pages", true
 	case fits && float64(l.dirty) > worthwhile*float64(last):
-		d.Do, d.Why = Freeze, "another round would hardly make it shorter"
+		d.Do, d.Why = Freeze, "converged; another round would gain little"
 	case fits:
-		d.Why = "it fits the budget, and gets shorter quickly"
+		d.Why = "within the budget and shrinking fast"
 	case !p.stuck():
-		d.Why = "it gets shorter"
+		d.Why = "shrinking"
 		if p.stale > 0 {
-			d.Why = "it may get shorter again"
+			d.Why = "not shrinking; trying again"
 		}
 	case l.dirty > worse*p.best && p.chances > 0:
 		p.chances--
 		p.restart(l.dirty)
-		d.Why = "the pod writes more than it did"
+		d.Why = "the dirty rate has risen"
 	case p.limits.Answer == AnswerThrottle && l.dirty <= min(l.fixed, p.limits.Budget/2):
-		d.Do, d.Why = Freeze, "most of what is left is not what the pod writes: a throttle would hardly make it shorter"
+		d.Do, d.Why = Freeze, "throttling would gain little: most of the remaining time is not spent on dirty pages"
 	default:
 		p.diverge(d, r)
 	}
@@ -162,7 +162,7 @@ func (p *Policy) reads(r Round) bool { return float64(r.Bytes)/p.est.rate < r.To
 // diverge answers to rounds that don't get shorter.
 func (p *Policy) diverge(d *Decision, r Round) {
 	d.Diverges = true
-	d.Why = "the rounds don't get shorter: the pod writes as fast as the link carries"
+	d.Why = "not converging: the pod dirties memory as fast as the link sends it"
 	switch p.limits.Answer {
 	case AnswerHybrid:
 		d.Do = Hybrid
@@ -187,13 +187,13 @@ func (p *Policy) throttle(d *Decision, r Round) bool {
 	floor := min(p.limits.Floor, max(p.used, uses)/lowest)
 	switch {
 	case uses == 0:
-		d.Why += "; nobody knows what processor time it uses, to throttle it by"
+		d.Why += "; cannot throttle it, because its CPU usage is unknown"
 		return false
 	case uses <= max(floor, least) && p.cores > 0:
-		d.Why += fmt.Sprintf(", even with the %.0f %% of a core that it is left with", 100*p.cores)
+		d.Why += fmt.Sprintf(", even when throttled to %.0f %% of a core", 100*p.cores)
 		return false
 	case uses <= least:
-		d.Why += fmt.Sprintf(", and uses no more than the %.0f %% of a core that can be left to it", 100*least)
+		d.Why += fmt.Sprintf(", and already uses no more than the minimum quota, %.0f %% of a core", 100*least)
 		return false
 	}
 	if p.cores == 0 {
