@@ -16,12 +16,12 @@ func (c *cli) agentCommand() *cobra.Command {
 	var config string
 	cmd := &cobra.Command{
 		Use:   "agent",
-		Short: "Run the agent of this host in the foreground",
-		Long: `Run the agent of this host in the foreground, until SIGTERM or SIGINT.
+		Short: "Run this host's agent in the foreground",
+		Long: `Runs this host's agent in the foreground until SIGTERM or SIGINT.
 
-Pods outlive it: stop it, kill it or replace it by a newer one, and the next agent finds them running.`,
+Pods keep running when the agent stops, crashes or is upgraded. The next agent takes them over.`,
 		Example: "  drover agent\n  drover agent --config /etc/drover/agent.yaml",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			settings, err := configs.Load(config)
 			if err != nil {

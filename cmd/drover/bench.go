@@ -22,7 +22,7 @@ import (
 func newBenchCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "Measure what drover does, on this machine",
+		Short: "Run benchmarks on this machine",
 	}
 	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover())
 	return cmd
@@ -38,12 +38,12 @@ func newBenchMigrate() *cobra.Command {
 	f := benchFlags{memory: "1GiB", writes: "1000/s", network: "150mbit/50ms"}
 	cmd := &cobra.Command{
 		Use:   "migrate",
-		Short: "Measure moves of a filled pod under load, and what its clients notice",
-		Long: `Starts a lab of its own, and in each run fills a pod with data that can't be compressed, lets clients overwrite it at a rate
-and a probe ask it every millisecond, all over open connections, and moves it. Then every key is compared with what was
-acknowledged last. The lab is taken down however it ends. Needs root.
+		Short: "Benchmark moves of a pod under write load",
+		Long: `Starts a temporary lab. Each run fills a pod with incompressible data and moves it, while clients overwrite the
+data and a probe sends a request every millisecond, all over open connections. Afterwards every key is compared
+with its last acknowledged value. The lab is always removed at the end. Needs root.
 
---against does the same by other means in the same run, over the same network.`,
+--against measures other tools in the same run, over the same network.`,
 		Example: `  drover bench migrate --memory 100MiB --runs 1
   drover bench migrate --workload redis --memory 1GiB --writes 1000/s --wan 150mbit/50ms --mode stop-copy --runs 5 -o json
   drover bench migrate --memory 100MiB --against podman,runc-rsync
@@ -51,36 +51,36 @@ acknowledged last. The lab is taken down however it ends. Needs root.
   drover bench migrate --memory 100MiB --mode post-copy --runs 10 --same-pod --cut 3s
   drover bench migrate --runs 5 --table docs/BENCHMARKS.md
   drover bench migrate --workload pod.yaml --image web=web.tar --port 80`,
-		Args: cobra.NoArgs,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := f.parse(); err != nil {
-				return usageError{err: err, command: cmd.CommandPath(), line: cmd.UseLine()}
+				return badUsage(cmd, err)
 			}
 			return runBench(cmd, f.options, f.table)
 		},
 	}
 	o := &f.options
-	cmd.Flags().StringVar(&o.Workload, "workload", "redis", "the `program` in the pod: "+strings.Join(migration.Workloads(), ", ")+", or the file of a manifest")
-	cmd.Flags().StringArrayVar(&o.Images, "image", nil, "for a manifest: the image NAME is in FILE, as `NAME=FILE`")
-	cmd.Flags().StringVar(&o.Port, "port", "", "for a manifest: the TCP `port` that the probe connects to")
-	cmd.Flags().StringVar(&f.memory, "memory", f.memory, "what it is filled with, as a `size` such as 100MiB")
-	cmd.Flags().StringVar(&f.writes, "writes", f.writes, "overwrites of a KiB each, at random places, as `N/s`")
-	cmd.Flags().StringVar(&o.Pattern, "pattern", "uniform", "which pages memtouch overwrites: `pattern`, one of "+strings.Join(migration.Patterns(), ", "))
-	cmd.Flags().StringVar(&f.network, "wan", f.network, "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar(&o.Mode, "mode", string(migrate.DefaultMode), "how the memory moves: `mode`, one of "+strings.Join(migration.Modes(), ", "))
-	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "throttle", "what to do if the pod writes memory faster than the link carries: `answer`, one of "+strings.Join(migration.Answers(), ", "))
-	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of moves, each of a new pod; the result is their median")
-	cmd.Flags().BoolVar(&o.SamePod, "same-pod", false, "move one pod to and fro, over whose connections its clients go on, and not a new one each run")
-	cmd.Flags().DurationVar(&o.Cut, "cut", 0, "cut the link for this `time` while memory follows a pod that runs at the target already: post-copy and hybrid")
-	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "what to compare with, as a `list` of "+strings.Join(migration.Rivals(), ", "))
-	cmd.Flags().StringVar(&f.table, "table", "", "measure 10 MiB to 4 GiB over three links, and write the table of them into that `page`")
+	cmd.Flags().StringVar(&o.Workload, "workload", "redis", "`program` in the pod: "+strings.Join(migration.Workloads(), ", ")+", or a manifest file")
+	cmd.Flags().StringArrayVar(&o.Images, "image", nil, "with a manifest: load an image, as `NAME=FILE`")
+	cmd.Flags().StringVar(&o.Port, "port", "", "with a manifest: TCP `port` to probe")
+	cmd.Flags().StringVar(&f.memory, "memory", f.memory, "`size` of the data in the pod")
+	cmd.Flags().StringVar(&f.writes, "writes", f.writes, "random 1 KiB writes per second, as `N/s`")
+	cmd.Flags().StringVar(&o.Pattern, "pattern", "uniform", "write `pattern` of memtouch: "+strings.Join(migration.Patterns(), ", "))
+	cmd.Flags().StringVar(&f.network, "wan", f.network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&o.Mode, "mode", string(migrate.DefaultMode), "migration `mode`: "+strings.Join(migration.Modes(), ", "))
+	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "throttle", "`action` if pre-copy does not converge: "+strings.Join(migration.Answers(), ", "))
+	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of moves; the result is the median")
+	cmd.Flags().BoolVar(&o.SamePod, "same-pod", false, "move one pod back and forth, instead of a new pod in each run")
+	cmd.Flags().DurationVar(&o.Cut, "cut", 0, "cut the link for this `duration` during post-copy")
+	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "`tools` to compare with: "+strings.Join(migration.Rivals(), ", "))
+	cmd.Flags().StringVar(&f.table, "table", "", "measure 10 MiB to 4 GiB over three links and write the table into this `page`")
 	cmd.MarkFlagsMutuallyExclusive("same-pod", "against")
 	cmd.MarkFlagsMutuallyExclusive("table", "memory")
 	cmd.MarkFlagsMutuallyExclusive("table", "wan")
-	cmd.Flags().StringVar(&o.Name, "name", "", "`name` of the lab (default: bench- and the process id)")
+	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")
 	return cmd
 }
 
@@ -106,7 +106,7 @@ func (f *benchFlags) parse() (err error) {
 	case o.Runs < 1:
 		return errors.New("--runs: want 1 or more")
 	case o.Cut < 0:
-		return errors.New("--cut: want no time below zero")
+		return errors.New("--cut must not be negative")
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	}
 	shown.Clear()
 	if err != nil && ctx.Err() != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
 		err = errInterrupted
 	}
 	measured := slices.DeleteFunc(results, func(r migration.Result) bool { return r.Median == nil })

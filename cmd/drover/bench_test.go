@@ -32,8 +32,8 @@ func TestBenchIsShown(t *testing.T) {
 	showBench(&out, measured())
 	for _, want := range []string{
 		"redis with 1.0 GiB, 1000 writes/s, moved by pre-copy over 150mbit, 50 ms round trip; median of 1",
-		"60.0 s (260 x)", "231 ms; dump and restore of 8 MiB alone take 170 ms, a round trip 50 ms", "64.0 s, 1.10 x what the link needs",
-		"1.1 GiB, 1.06 x the 1.0 GiB of pages; 2.0 MiB of it while frozen", "all 16384 keys right", "96 % during rounds",
+		"60.0 s (260 x)", "231 ms; dump and restore of 8 MiB alone take 170 ms, a round trip 50 ms", "64.0 s, 1.10 x the time to send the pages",
+		"1.1 GiB, 1.06 x the 1.0 GiB of pages; 2.0 MiB of it while paused", "all 16384 keys correct", "96 % of normal during pre-copy",
 	} {
 		require.Contains(t, out.String(), want)
 	}
@@ -50,7 +50,7 @@ func TestBenchTableIsPutIntoItsPage(t *testing.T) {
 	table := tableOf("drover bench migrate --table x.md", time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), measured().Machine, rows)
 	filled, err := fillTable(page, table)
 	require.NoError(t, err)
-	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys right |\n")
+	require.Contains(t, string(filled), "| 1.0 GiB | 150mbit/50ms | 231 ms | 170 ms | 180 ms | 64.0 s | 1.10 x | 1.06 x | 2.0 MiB | 3 | 96 % | 60.0 MiB (30.0 MiB) | all 16384 keys correct |\n")
 	require.Contains(t, string(filled), "| 10.0 MiB | 1gbit/10ms | failed: it broke in two |")
 	require.NotContains(t, string(filled), "old")
 	require.True(t, strings.HasPrefix(string(filled), "# A page\n\n") && strings.HasSuffix(string(filled), tableEnd+"\n\nThe end.\n"))

@@ -22,34 +22,34 @@ func newBenchCutover() *cobra.Command {
 	network := "200mbit/50ms"
 	cmd := &cobra.Command{
 		Use:   "cutover",
-		Short: "Measure what clients notice of the moment in which a pod moves",
-		Long: `Starts a lab of its own with a small pod that answers over TCP and UDP, and lets clients use it all the time, at each site and
-outside the mesh. The pod moves to and fro. No datagram may be lost, no connection may break or wait for a time-out.
-The lab is taken down however it ends. Needs root.`,
+		Short: "Benchmark what clients see when traffic switches to the new node",
+		Long: `Starts a temporary lab with a small pod that answers over TCP and UDP. Clients at every site and outside the mesh
+send requests while the pod moves back and forth. No datagram may be lost, and no connection may break or wait for
+a retransmission timeout. The lab is always removed at the end. Needs root.`,
 		Example: `  drover bench cutover --moves 5 --tcp 20 --udp-pps 1000
   drover bench cutover --moves 50 --tcp 200 --udp-pps 5000 --wan 200mbit/50ms -o json
   drover bench cutover --moves 10 --undo --no-hold --backend wireguard
   drover bench cutover --moves 0 --unattended 1m`,
-		Args: cobra.NoArgs,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := checkCutover(&o, network); err != nil {
-				return usageError{err: err, command: cmd.CommandPath(), line: cmd.UseLine()}
+				return badUsage(cmd, err)
 			}
 			return runCutover(cmd, o)
 		},
 	}
 	cmd.Flags().IntVar(&o.Moves, "moves", 10, "`number` of moves")
-	cmd.Flags().IntVar(&o.TCP, "tcp", 200, "`number` of connections, over which clients ask again and again")
-	cmd.Flags().IntVar(&o.UDP, "udp-pps", 5000, "datagrams a second, as a `number`; each is answered")
-	cmd.Flags().StringVar(&network, "wan", network, "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "what carries the pods' packets between sites: vxlan, `wireguard` or routed")
-	cmd.Flags().DurationVar(&o.Unattended, "unattended", 0, "after the moves, stop all agents for this `time` while clients go on")
-	cmd.Flags().BoolVar(&o.Undo, "undo", false, "do the moves once more, each cancelled while the pod is frozen")
-	cmd.Flags().BoolVar(&o.NoHold, "no-hold", false, "do the moves once more, with packets dropped instead of held while the pod is frozen")
-	cmd.Flags().StringVar(&o.Name, "name", "", "`name` of the lab (default: bench- and the process id)")
+	cmd.Flags().IntVar(&o.TCP, "tcp", 200, "`number` of busy TCP connections")
+	cmd.Flags().IntVar(&o.UDP, "udp-pps", 5000, "`number` of UDP requests per second")
+	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "pod network `backend`: vxlan, wireguard or routed")
+	cmd.Flags().DurationVar(&o.Unattended, "unattended", 0, "after the moves, stop all agents for this `duration` while clients continue")
+	cmd.Flags().BoolVar(&o.Undo, "undo", false, "repeat the moves, cancelling each while the pod is paused")
+	cmd.Flags().BoolVar(&o.NoHold, "no-hold", false, "repeat the moves, dropping packets instead of buffering them")
+	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")
 	return cmd
 }
 
@@ -67,7 +67,7 @@ func checkCutover(o *cutover.Options, network string) (err error) {
 	case !slices.Contains(state.Backends(), o.Backend):
 		return errors.New("--backend: want vxlan, wireguard or routed")
 	case o.Unattended < 0:
-		return errors.New("--unattended: want no time below zero")
+		return errors.New("--unattended must not be negative")
 	}
 	o.Conditions, err = wan.ParseConditions(network)
 	return err
@@ -85,7 +85,7 @@ func runCutover(cmd *cobra.Command, o cutover.Options) error {
 	r, err := cutover.Run(ctx, o, shown)
 	shown.Clear()
 	if err != nil && ctx.Err() != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
 		return errInterrupted
 	}
 	if err != nil {
@@ -110,13 +110,13 @@ func (s *cutoverScreen) Status(line string) { s.Overwrite(line) }
 func (s *cutoverScreen) Moved(n int, m cutover.Move) {
 	what := fmt.Sprintf("%s -> %s", m.From, m.To)
 	if m.Undone {
-		what += ", undone"
+		what += ", rolled back"
 	}
 	stalls := ""
 	if m.Stalls > 0 {
 		stalls = fmt.Sprintf(", %d connections STALLED for up to %s", m.Stalls, ui.Milliseconds(m.LatestMS))
 	}
-	s.Line("%3d  %s in %s: down for %s, a client waited %s, %d datagrams were held, routes followed in %s%s", n, what,
+	s.Line("%3d  %s in %s: downtime %s, a client waited %s, %d datagrams buffered, routes converged in %s%s", n, what,
 		ui.Duration(m.TotalMS), ui.Milliseconds(m.DowntimeMS), ui.Milliseconds(m.ClientGapMS), m.Held, ui.Milliseconds(m.ConvergedMS), stalls)
 }
 
@@ -144,17 +144,17 @@ func showCutover(out io.Writer, r cutover.Result) error {
 		{"stalled", text(func(s cutover.Series) string {
 			return fmt.Sprintf("%d, for %s at most", s.Stalls, ui.Milliseconds(s.Latest))
 		})},
-		{"sent again", number(func(s cutover.Series) int64 { return s.Retransmits })},
+		{"retransmitted", number(func(s cutover.Series) int64 { return s.Retransmits })},
 		{"clients waited", text(func(s cutover.Series) string {
 			return fmt.Sprintf("%s, 99 %% up to %s, at most %s", ui.Milliseconds(s.ClientGap.P50), ui.Milliseconds(s.ClientGap.P99), ui.Milliseconds(s.ClientGap.Max))
 		})},
 		{"downtime", text(func(s cutover.Series) string { return ui.Milliseconds(s.Downtime.P50) })},
-		{"routes followed", text(func(s cutover.Series) string {
+		{"routes converged", text(func(s cutover.Series) string {
 			return fmt.Sprintf("in %s, at most %s", ui.Milliseconds(s.Converged.P50), ui.Milliseconds(s.Converged.Max))
 		})},
-		{"most held", number(func(s cutover.Series) int64 { return int64(s.HeldMost) })},
-		{"no room: holds", number(func(s cutover.Series) int64 { return s.Overflow })},
-		{"no room: links", number(func(s cutover.Series) int64 { return s.LinkDrops })},
+		{"most buffered", number(func(s cutover.Series) int64 { return int64(s.HeldMost) })},
+		{"buffer overflows", number(func(s cutover.Series) int64 { return s.Overflow })},
+		{"link queue drops", number(func(s cutover.Series) int64 { return s.LinkDrops })},
 	}
 	if u := r.Unattended; u != nil {
 		rows = append(rows, [2]string{"without agents", fmt.Sprintf("%s: %d datagrams sent, %d lost, %d connections broken", ui.Duration(u.MS), u.Sent, u.Lost, u.Resets)})

@@ -27,8 +27,8 @@ func TestCutoverIsShown(t *testing.T) {
 	s := &cutoverScreen{ui.Screen{Out: &out}}
 	s.Moved(3, cutover.Move{From: "ams", To: "fra", DowntimeMS: 100, TotalMS: 1500, ClientGapMS: 130, Held: 500, ConvergedMS: 31, Stalls: 2, LatestMS: 40})
 	s.Moved(4, cutover.Move{From: "fra", To: "ams", Undone: true})
-	require.Contains(t, out.String(), "  3  ams -> fra in 1.5 s: down for 100 ms, a client waited 130 ms, 500 datagrams were held, routes followed in 31 ms, 2 connections STALLED for up to 40 ms\n")
-	require.Contains(t, out.String(), "  4  fra -> ams, undone in")
+	require.Contains(t, out.String(), "  3  ams -> fra in 1.5 s: downtime 100 ms, a client waited 130 ms, 500 datagrams buffered, routes converged in 31 ms, 2 connections STALLED for up to 40 ms\n")
+	require.Contains(t, out.String(), "  4  fra -> ams, rolled back in")
 }
 
 func TestBenchCutoverRefusesWrongFlags(t *testing.T) {

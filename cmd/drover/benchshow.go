@@ -40,9 +40,9 @@ func (s *benchScreen) Ran(n int, t migration.Trial) {
 func correctness(t migration.Trial) string {
 	switch {
 	case t.TCPSurvived && t.CheckedKeys == 0:
-		return "the connection lives"
+		return "the connection survived"
 	case t.TCPSurvived && t.Lost == 0 && t.WrongKeys == 0:
-		return fmt.Sprintf("all %d keys right", t.CheckedKeys)
+		return fmt.Sprintf("all %d keys correct", t.CheckedKeys)
 	}
 	return fmt.Sprintf("%d of %d KEYS WRONG, %d acknowledged writes LOST", t.WrongKeys, t.CheckedKeys, t.Lost)
 }
@@ -52,7 +52,7 @@ func showBench(out io.Writer, r migration.Result) {
 	m := r.Median
 	cut := ""
 	if r.CutMS > 0 {
-		cut = fmt.Sprintf(" that was cut for %s meanwhile", ui.Duration(r.CutMS))
+		cut = fmt.Sprintf(", link cut for %s", ui.Duration(r.CutMS))
 	}
 	fmt.Fprintf(out, "\n%s with %s, %.0f writes/s, moved by %s over %s, %s round trip%s; median of %d\n\n",
 		r.Workload, units.Size(r.Memory), r.Writes, r.Mode, wan.Rate(r.RateBit), ui.Milliseconds(r.RTTms), cut, len(r.Runs))
@@ -67,11 +67,11 @@ func showBench(out io.Writer, r migration.Result) {
 	fmt.Fprintln(out)
 	fast := "-"
 	if r.RateBit > 0 {
-		fast = fmt.Sprintf("%.2f x what the link needs for the pages", linkShare(r))
+		fast = fmt.Sprintf("%.2f x the time to send the pages at link speed", linkShare(r))
 	}
 	throughput := "" // no rounds
 	if m.Throughput != nil {
-		throughput = fmt.Sprintf("%.0f %% during rounds, when saturated", *m.Throughput)
+		throughput = fmt.Sprintf("%.0f %% of normal during pre-copy, under full load", *m.Throughput)
 	}
 	undone := ""
 	if len(r.Runs) > 0 {
@@ -79,18 +79,18 @@ func showBench(out io.Writer, r migration.Result) {
 	}
 	slowdown := ""
 	if m.SlowdownMS > 0 {
-		slowdown = fmt.Sprintf("for %s, to %.0f %% of its processor time", ui.Duration(m.SlowdownMS), m.LowestCPU)
+		slowdown = fmt.Sprintf("for %s, to %.0f %% of its CPU time", ui.Duration(m.SlowdownMS), m.LowestCPU)
 	}
 	_ = ui.Fields(out,
 		[2]string{"client gap", gap(m.ClientGapMS, m.FloorMS, r.RTTms)},
 		[2]string{"downtime", ui.Milliseconds(m.DowntimeMS)},
 		[2]string{"total", fmt.Sprintf("%s, %s", ui.Duration(m.TotalMS), fast)},
-		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while frozen", units.Size(m.BytesSent), sentShare(m), units.Size(m.UniqueBytes), units.Size(m.FrozenBytes))},
+		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while paused", units.Size(m.BytesSent), sentShare(m), units.Size(m.UniqueBytes), units.Size(m.FrozenBytes))},
 		[2]string{"undone", undone},
 		[2]string{"rounds", positive(m.Rounds)},
 		[2]string{"throughput", throughput},
 		[2]string{"throttled", slowdown},
-		[2]string{"agent", units.Size(m.AgentPeakRSS) + " of memory at most, " + units.Size(m.AgentPeakOwn) + " without its program"},
+		[2]string{"agent", units.Size(m.AgentPeakRSS) + " peak memory, " + units.Size(m.AgentPeakOwn) + " without the executable"},
 		[2]string{"data", correctness(*m)},
 		[2]string{"machine", fmt.Sprintf("%d x %s, %s, Linux %s", r.Machine.Cores, r.Machine.CPU, units.Size(r.Machine.Memory), r.Machine.Kernel)},
 	)

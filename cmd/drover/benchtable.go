@@ -79,7 +79,7 @@ func fillTable(page []byte, table string) ([]byte, error) {
 	head, rest, begun := bytes.Cut(page, []byte(tableBegin))
 	_, tail, ended := bytes.Cut(rest, []byte(tableEnd))
 	if !begun || !ended {
-		return nil, fmt.Errorf("there is no place for the table: want the lines %q and %q", tableBegin, tableEnd)
+		return nil, fmt.Errorf("the page has no table markers: add the lines %q and %q", tableBegin, tableEnd)
 	}
 	return slices.Concat(head, []byte(tableBegin+"\n"+table+tableEnd), tail), nil
 }

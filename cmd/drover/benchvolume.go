@@ -28,34 +28,36 @@ func newBenchVolume() *cobra.Command {
 	f := benchVolumeFlags{size: "200MiB", churn: "1%/s", network: "200mbit/50ms"}
 	cmd := &cobra.Command{
 		Use:   "volume",
-		Short: "Measure moves of a pod that writes the files of its volume all the time",
-		Long: `Starts a lab of its own. In each run a pod fills a volume with files that can't be compressed, overwrites pages of them at random,
-moves to the other site, and back. After each move it compares all files with what it has written. The lab is taken down however it ends.
-Needs root.
+		Short: "Benchmark moves of a pod that keeps writing to its volume",
+		Long: `Starts a temporary lab. In each run a pod fills a volume with incompressible files, overwrites random pages of
+them, and moves to another site and back. After each move it checks all files against what it wrote. The lab is
+always removed at the end. Needs root.
 
---against does the same by other means: "rsync" copies the volume while the pod writes and once more when it has stopped, and then
-both it and drover bring over the very same changes; "files-last" is drover, when it sends no file before the freeze.`,
+--against adds comparisons:
+  rsync        copies the volume once while the pod writes and once after it stops; then rsync and drover
+               each send the same set of changes
+  files-last   drover, sending no file before the pause`,
 		Example: `  drover bench volume --files 2000 --size 200MiB --runs 1
   drover bench volume --files 20000 --size 2GiB --churn 1%/s --wan 200mbit/50ms --runs 3 --against rsync,files-last -o json`,
-		Args: cobra.NoArgs,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if err := f.parse(); err != nil {
-				return usageError{err: err, command: cmd.CommandPath(), line: cmd.UseLine()}
+				return badUsage(cmd, err)
 			}
 			return runBenchVolume(cmd, f.options)
 		},
 	}
 	o := &f.options
 	cmd.Flags().IntVar(&o.Files, "files", 2000, "`number` of files")
-	cmd.Flags().StringVar(&f.size, "size", f.size, "`size` of all of them")
-	cmd.Flags().StringVar(&f.churn, "churn", f.churn, "how much of it the pod overwrites, as `N%/s`")
-	cmd.Flags().StringVar(&f.network, "wan", f.network, "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of moves there and back; the result is their median")
-	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "what to compare with, as a `list` of "+strings.Join(migration.VolumeRivals(), ", "))
-	cmd.Flags().StringVar(&o.Name, "name", "", "`name` of the lab (default: bench- and the process id)")
+	cmd.Flags().StringVar(&f.size, "size", f.size, "total `size` of the files")
+	cmd.Flags().StringVar(&f.churn, "churn", f.churn, "share of the data overwritten per second, as `N%/s`")
+	cmd.Flags().StringVar(&f.network, "wan", f.network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of round trips; the result is the median")
+	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "`tools` to compare with: "+strings.Join(migration.VolumeRivals(), ", "))
+	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")
 	return cmd
 }
 
@@ -98,7 +100,7 @@ func runBenchVolume(cmd *cobra.Command, o migration.VolumeOptions) error {
 	r, err := migration.RunVolume(ctx, o, shown)
 	shown.Clear()
 	if err != nil && ctx.Err() != nil {
-		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab is gone")
+		fmt.Fprintln(cmd.ErrOrStderr(), "drover: interrupted; the lab was removed")
 		err = errInterrupted
 	}
 	switch {
@@ -113,13 +115,13 @@ func runBenchVolume(cmd *cobra.Command, o migration.VolumeOptions) error {
 
 // RanVolume implements [migration.VolumeScreen].
 func (s *benchScreen) RanVolume(n int, t migration.VolumeTrial) {
-	s.Line("run %d: %s before the freeze, %s in %s under it; a client waited %s; %s on the way back; %s", n, units.Size(t.PresyncBytes),
+	s.Line("run %d: %s before the pause, %s in %s during it; a client waited %s; %s on the way back; %s", n, units.Size(t.PresyncBytes),
 		units.Size(t.FrozenBytes), ui.Milliseconds(t.FrozenMS), ui.Milliseconds(t.ClientGapMS), units.Size(t.ReturnBytes), sameFiles(t))
 }
 
 func sameFiles(t migration.VolumeTrial) string {
 	if t.TreesEqual {
-		return "all files right"
+		return "all files correct"
 	}
 	return "FILES DIFFER"
 }
@@ -127,10 +129,10 @@ func sameFiles(t migration.VolumeTrial) string {
 // showBenchVolume is the result for people.
 func showBenchVolume(out io.Writer, r migration.VolumeResult) {
 	m := r.Median
-	fmt.Fprintf(out, "\n%s in %d files, %.3g %% overwritten a second, moved over %s, %s round trip; median of %d\n\n",
+	fmt.Fprintf(out, "\n%s in %d files, %.3g %% overwritten per second, moved over %s, %s round trip; median of %d\n\n",
 		units.Size(r.Size), r.Files, r.Churn, wan.Rate(r.RateBit), ui.Milliseconds(r.RTTms), len(r.Runs))
 	t := tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "\tWHILE IT RAN\tFILES WHEN IT STOOD\tSENT\t")
+	fmt.Fprintln(t, "\tWHILE RUNNING\tWHILE PAUSED\tSENT\t")
 	fmt.Fprintf(t, "drover\t%s\t%s\t%s\t\n", ui.Duration(m.PresyncMS), ui.Milliseconds(m.FrozenMS), units.Size(m.PresyncBytes+m.FrozenBytes))
 	for _, a := range m.Against {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t\n", a.Name, ui.Duration(a.PresyncMS), ui.Milliseconds(a.FinalMS), units.Size(a.Bytes))
@@ -138,7 +140,7 @@ func showBenchVolume(out io.Writer, r migration.VolumeResult) {
 	_ = t.Flush()
 	for _, a := range m.Against {
 		if s := a.SameChanges; s != nil {
-			fmt.Fprintf(out, "\nthe same changes, of 10 s: %s by drover, %s by %s\n", units.Size(s.DroverBytes), units.Size(s.RsyncBytes), a.Name)
+			fmt.Fprintf(out, "\nthe same 10 s of changes: %s by drover, %s by %s\n", units.Size(s.DroverBytes), units.Size(s.RsyncBytes), a.Name)
 		}
 	}
 	fmt.Fprintln(out)

@@ -17,9 +17,9 @@ import (
 func (c *cli) checkpointCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "checkpoint",
-		Short: "Keep what a running pod is at a moment, and go back to it",
-		Long: `A checkpoint is what a pod had in memory and in its files at one moment. The pod goes on after it. It is kept on the
-node that made it, until you remove it.`,
+		Short: "Save the state of a running pod, and restore it later",
+		Long: `A checkpoint holds a pod's memory and files at one moment. The pod keeps running after it is taken. The checkpoint
+stays on the node that took it until you remove it.`,
 	}
 	cmd.AddCommand(c.checkpointCreate(), c.checkpointList(), c.checkpointRestore(), c.checkpointRemove(), c.checkpointExport(), c.checkpointImport())
 	return cmd
@@ -28,12 +28,12 @@ node that made it, until you remove it.`,
 func (c *cli) checkpointCreate() *cobra.Command {
 	var name string
 	cmd := &cobra.Command{
-		Use: "create POD", Short: "Make a checkpoint of a pod, which goes on",
+		Use: "create POD", Short: "Take a checkpoint of a pod, which keeps running",
 		Example: "  drover checkpoint create redis\n  drover checkpoint create redis --name before-upgrade",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			var made api.Checkpoint
-			err := c.waiting(func() string { return "making a checkpoint of " + args[0] }, func() (err error) {
+			err := c.waiting(func() string { return "taking a checkpoint of " + args[0] }, func() (err error) {
 				made, err = client.CreateCheckpoint(ctx, args[0], name)
 				return err
 			})
@@ -41,12 +41,12 @@ func (c *cli) checkpointCreate() *cobra.Command {
 				return err
 			}
 			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s stood still for %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, stoodStill(made))
+				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s was paused for %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, stoodStill(made))
 				return err
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&name, "name", "", "`name` of the checkpoint (default: the pod's, and the time)")
+	cmd.Flags().StringVar(&name, "name", "", "checkpoint `name` (default: the pod's name and the time)")
 	return cmd
 }
 
@@ -56,7 +56,7 @@ func stoodStill(c api.Checkpoint) time.Duration {
 
 func (c *cli) checkpointList() *cobra.Command {
 	return &cobra.Command{
-		Use: "ls", Short: "List the checkpoints of the mesh", Example: "  drover checkpoint ls", Args: cobra.NoArgs,
+		Use: "ls", Short: "List checkpoints", Example: "  drover checkpoint ls", Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			all, err := client.ListCheckpoints(ctx, false)
 			if err != nil {
@@ -76,12 +76,13 @@ func (c *cli) checkpointList() *cobra.Command {
 func (c *cli) checkpointRestore() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
-		Use: "restore CHECKPOINT", Short: "Replace a pod by what it was at a checkpoint",
-		Long: `Replaces a pod by what it was at a checkpoint, in memory and in its files, its named volumes too, or makes it if it is gone. What it
-did since is lost. It runs on the node that keeps the checkpoint, or on the one that you name, with its address. Its TCP
-connections are closed: who was connected connects anew.`,
+		Use: "restore CHECKPOINT", Short: "Roll a pod back to a checkpoint",
+		Long: `Rolls a pod's memory, files and named volumes back to a checkpoint. Later changes are lost. If the pod no longer
+exists, it is created again.
+
+The pod keeps its address, but its TCP connections are closed: clients must reconnect.`,
 		Example: "  drover checkpoint restore before-upgrade\n  drover checkpoint restore before-upgrade --to fra",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			var pod api.Pod
 			err := c.waiting(func() string { return "restoring " + args[0] }, func() (err error) {
@@ -97,13 +98,13 @@ connections are closed: who was connected connects anew.`,
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&node, "to", "", "`node` to run it on (default: the one that keeps the checkpoint)")
+	cmd.Flags().StringVar(&node, "to", "", "`node` to run the pod on (default: the node that has the checkpoint)")
 	return cmd
 }
 
 func (c *cli) checkpointRemove() *cobra.Command {
 	return &cobra.Command{
-		Use: "rm CHECKPOINT...", Short: "Remove checkpoints", Example: "  drover checkpoint rm before-upgrade", Args: cobra.MinimumNArgs(1),
+		Use: "rm CHECKPOINT...", Short: "Remove checkpoints", Example: "  drover checkpoint rm before-upgrade", Args: argCount(1, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			for _, name := range args {
 				if err := client.RemoveCheckpoint(ctx, name); err != nil {
@@ -123,11 +124,11 @@ func (c *cli) checkpointRemove() *cobra.Command {
 func (c *cli) checkpointExport() *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
-		Use: "export CHECKPOINT -o FILE", Short: "Write a checkpoint to a file, which checkpointctl reads too",
-		Long: `Writes a checkpoint to a file, packed with zstd, in the form that Podman, CRI-O and containerd use: checkpointctl shows and inspects
-it. The file has all that the pod had in memory, its secrets too.`,
+		Use: "export CHECKPOINT -o FILE", Short: "Write a checkpoint to a file",
+		Long: `Writes a checkpoint to a zstd-compressed archive in the format of Podman, CRI-O and containerd. checkpointctl can
+inspect it. The file contains all of the pod's memory, including secrets.`,
 		Example: "  drover checkpoint export before-upgrade -o redis.tar.zst\n  checkpointctl show redis.tar.zst",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			// Somebody else's file of that name stays what it was until all has come.
 			f, err := os.OpenFile(path+".part", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
@@ -149,7 +150,7 @@ it. The file has all that the pod had in memory, its secrets too.`,
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprintf(c.out, "%s has %s\n", path, units.Size(info.Size()))
+			_, err = fmt.Fprintf(c.out, "wrote %s (%s)\n", path, units.Size(info.Size()))
 			return err
 		}),
 	}
@@ -161,11 +162,13 @@ it. The file has all that the pod had in memory, its secrets too.`,
 func (c *cli) checkpointImport() *cobra.Command {
 	var name, node string
 	cmd := &cobra.Command{
-		Use: "import FILE|-", Short: "Take a checkpoint from a file that drover has exported",
-		Long: `Takes a checkpoint from a file that drover checkpoint export has written, on this mesh or another; "-" is the standard input. Each of its
-files is verified. Import only what you trust: a checkpoint is programs that are running, and restoring it runs them as root.`,
+		Use: "import FILE|-", Short: "Import a checkpoint that drover exported",
+		Long: `Imports a file written by drover checkpoint export, in this mesh or another one. "-" reads standard input. Every
+file in the archive is verified.
+
+Import only checkpoints that you trust: restoring one runs its programs as root.`,
 		Example: "  drover checkpoint import redis.tar.zst\n  drover checkpoint import redis.tar.zst --name copy --node fra",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			in := c.in
 			if args[0] != "-" {
@@ -190,7 +193,7 @@ files is verified. Import only what you trust: a checkpoint is programs that are
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&name, "name", "", "`name` for it (default: the one that it had)")
-	cmd.Flags().StringVar(&node, "node", "", "`node` to keep it on (default: the asked one)")
+	cmd.Flags().StringVar(&name, "name", "", "checkpoint `name` (default: its original name)")
+	cmd.Flags().StringVar(&node, "node", "", "`node` to store it on (default: this node)")
 	return cmd
 }

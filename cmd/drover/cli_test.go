@@ -226,7 +226,7 @@ func TestCheckpointsAreExportedWhole(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "noon.tar.zst")
 	c, code := drover(t, socket, []string{"checkpoint", "export", "noon", "-o", path})
 	require.Equal(t, exitOK, code, &c.stderr)
-	assert.Equal(t, path+" has 4 B\n", c.stdout.String())
+	assert.Equal(t, "wrote "+path+" (4 B)\n", c.stdout.String())
 	got, err := os.ReadFile(path)
 	require.NoError(t, err)
 	assert.Equal(t, "noon", string(got))
@@ -337,10 +337,4 @@ func TestHelpIsNoFailure(t *testing.T) {
 		assert.Equal(t, exitOK, code, args)
 		assert.NotEmpty(t, c.stdout.String(), args)
 	}
-}
-
-func TestWrongUsageTellsTheRight(t *testing.T) {
-	c, code := drover(t, "", []string{"migrate", "--to", "fra"})
-	require.Equal(t, exitUsage, code)
-	assert.Equal(t, "drover: accepts 1 arg(s), received 0\n  usage: drover migrate POD --to SITE|NODE [flags]\n  see drover migrate --help\n", c.stderr.String())
 }

@@ -17,12 +17,17 @@ func newDoctorCommand() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:     "doctor",
-		Short:   "Say what this host lacks, and the command that mends it",
+		Short:   "Check that this host can run and move pods",
 		Example: "  drover doctor\n  drover doctor --config /etc/drover/agent.yaml --output json",
-		Long: `Looks at this host's kernel, CRIU, container runtime, control groups, settings and space: whether pods
-can run here and move here. Each finding has a level: ok; warn, a move works but something is slower
-or missing; fail, no pod can move here. It changes nothing. The exit code is 0 only if nothing fails.`,
-		Args: cobra.NoArgs,
+		Long: `Checks this host's kernel, CRIU, container runtime, cgroups, settings and free space, and prints a fix for each
+problem. It changes nothing. Each check has a level:
+
+  ok     nothing to do
+  warn   moves work, but something is slower or unavailable
+  fail   no pod can move to this host
+
+The exit code is 6 if a check fails.`,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			output := outputOf(cmd)
 			// A wish for an unknown format is refused before the host is looked at.
@@ -37,7 +42,7 @@ or missing; fail, no pod can move here. It changes nothing. The exit code is 0 o
 			return presentReport(cmd.OutOrStdout(), report, output)
 		},
 	}
-	cmd.Flags().StringVar(&file, "config", "", "the agent's configuration `file`, for its directories and its address (default: "+unitConfig+", if it is there)")
+	cmd.Flags().StringVar(&file, "config", "", "agent configuration `file` (default: "+unitConfig+", if it exists)")
 	return cmd
 }
 
@@ -91,7 +96,7 @@ func presentReport(w io.Writer, report doctor.Report, output string) error {
 		return &api.Error{
 			Code: api.FailedPrecondition,
 			Why:  fmt.Sprintf("no pod can move to this host: %d of %d checks fail", report.Count(doctor.Fail), len(report.Findings)),
-			Cure: "run the cures that the report gives, then drover doctor again",
+			Cure: "apply the fixes in the report, then run drover doctor again",
 		}
 	}
 	return nil

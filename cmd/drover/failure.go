@@ -23,17 +23,6 @@ const (
 // errInterrupted is an interrupt by the user, who need not be told.
 var errInterrupted = errors.New("interrupted")
 
-// usageError is a command line that can't be understood.
-type usageError struct {
-	err     error
-	command string
-	line    string // how it is to be called
-}
-
-func (e usageError) Error() string { return e.err.Error() }
-
-func (e usageError) Unwrap() error { return e.err }
-
 func exitCode(err error) int {
 	if _, ok := errors.AsType[usageError](err); ok {
 		return exitUsage
@@ -87,7 +76,7 @@ func (c *cli) report(err error) {
 func describe(err error) api.Error {
 	e := *api.AsError(err)
 	if u, ok := errors.AsType[usageError](err); ok {
-		e = api.Error{Code: api.InvalidArgument, Why: u.Error(), Cure: "usage: " + u.line + "\nsee " + u.command + " --help"}
+		e = api.Error{Code: api.InvalidArgument, Why: u.Error(), Cure: u.hint}
 	}
 	if _, ok := errors.AsType[*configs.Error](err); ok {
 		e.Code = api.InvalidArgument
@@ -96,7 +85,7 @@ func describe(err error) api.Error {
 		e.Violations = []api.Violation{}
 	}
 	if e.Why == "" && len(e.Violations) > 0 {
-		e.Why = "some fields can't be accepted"
+		e.Why = "some fields are invalid"
 	}
 	return e
 }

@@ -11,13 +11,13 @@ func (c *cli) fenceCommand() *cobra.Command {
 	opts := fence.Options{Version: version}
 	cmd := &cobra.Command{
 		Use:     "fence",
-		Short:   "Freeze pods when the lease of this node ends; agents start it",
+		Short:   "Freeze pods when this node's lease expires (started by the agent)",
 		Example: "  drover fence --dir /run/drover/fence",
 		Hidden:  true,
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE:    func(*cobra.Command, []string) error { return fence.Run(opts) },
 	}
-	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` of its socket")
+	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` for its socket")
 	_ = cmd.MarkFlagRequired("dir") // the flag is there
 	return cmd
 }

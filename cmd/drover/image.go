@@ -19,12 +19,11 @@ func (c *cli) imageCommand() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
 		Use:   "image",
-		Short: "Load, pull, list and remove the images of a node",
-		Long: `Images are kept by each node for itself, and their layers are shared. A node that lacks an image for a pod
-copies it from another one; so it has to be loaded or pulled at one node only. Where an image that is
-there is meant, its name will do, or the first digits of its ID.`,
+		Short: "Manage a node's images",
+		Long: `Each node has its own images, and images share layers. Load or pull an image on one node only: a node that needs
+it for a pod copies it from another node. IMAGE is a name, or the first digits of an ID.`,
 	}
-	cmd.PersistentFlags().StringVar(&node, "node", "", "`node` whose images are meant (default: the agent's own)")
+	cmd.PersistentFlags().StringVar(&node, "node", "", "`node` whose images to use (default: this node)")
 	cmd.AddCommand(c.imageLoadCommand(&node), c.imagePullCommand(&node), c.imageListCommand(&node), c.imageInspectCommand(&node),
 		c.imageTagCommand(&node), c.imageRemoveCommand(&node))
 	return cmd
@@ -33,10 +32,9 @@ there is meant, its name will do, or the first digits of its ID.`,
 func (c *cli) imageListCommand(node *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Aliases: []string{"list"},
 		Short:   "List images",
 		Example: "  drover image ls\n  drover image ls --node fra -o wide",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			images, err := client.ListImages(ctx, *node)
 			if err != nil {
@@ -50,9 +48,9 @@ func (c *cli) imageListCommand(node *string) *cobra.Command {
 func (c *cli) imageInspectCommand(node *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "inspect IMAGE",
-		Short:   "Show all that is known of an image, as JSON, or as YAML with -o yaml",
+		Short:   "Show an image's details as JSON or YAML",
 		Example: "  drover image inspect redis:7\n  drover image inspect 3c18efd3ff40 --node fra",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			image, err := client.InspectImage(ctx, args[0], *node)
 			if err != nil {
@@ -69,9 +67,9 @@ func (c *cli) imageInspectCommand(node *string) *cobra.Command {
 func (c *cli) imageTagCommand(node *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "tag IMAGE NAME",
-		Short:   "Give an image one more name",
+		Short:   "Add a name to an image",
 		Example: "  drover image tag redis:7.2.4 redis:7",
-		Args:    cobra.ExactArgs(2),
+		Args:    argCount(2, 2),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			image, err := client.TagImage(ctx, args[0], args[1], *node)
 			if err != nil {
@@ -85,11 +83,10 @@ func (c *cli) imageTagCommand(node *string) *cobra.Command {
 func (c *cli) imageRemoveCommand(node *string) *cobra.Command {
 	return &cobra.Command{
 		Use:     "rm IMAGE...",
-		Aliases: []string{"remove"},
-		Short:   "Remove images that no pod of the node uses",
-		Long:    "Removes names of images, and with the last name of an image those of its layers that no other image and no pod needs.",
+		Short:   "Remove images that no pod on the node uses",
+		Long:    "Removes image names. Removing an image's last name also deletes the layers that no other image or pod needs.",
 		Example: "  drover image rm redis:6",
-		Args:    cobra.MinimumNArgs(1),
+		Args:    argCount(1, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			removed := []api.RemovedImage{}
 			for _, name := range args {

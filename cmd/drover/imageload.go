@@ -20,14 +20,16 @@ func (c *cli) imageLoadCommand(node *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "load [NAME] FILE|DIR|-",
 		Short: "Load images from an archive, a directory or a root file system",
-		Long: `Loads images from an OCI layout (a directory or a tar of it), from what "docker save" or "podman save" write, or
-from the tar of a root file system, which is then an image of one layer. Tars may be packed with gzip or zstd. "-"
-is the standard input. Without NAME images get the names in the archive; a root file system needs one.`,
+		Long: `Loads images from an OCI layout (a directory or a tar archive), from the output of "docker save" or "podman save",
+or from a tar archive of a root file system, which becomes a one-layer image. Archives may be compressed with gzip
+or zstd. "-" reads standard input.
+
+Without NAME, images keep the names in the archive. A root file system needs a NAME.`,
 		Example: `  docker save redis:7 | drover image load -
   drover image load app.tar
   drover image load registry.example.org/app:1.4 build/oci-layout
   tar -C rootfs -c . | drover image load app:test -`,
-		Args: cobra.RangeArgs(1, 2),
+		Args: argCount(1, 2),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			o := api.LoadImage{Node: *node, Platform: platform}
 			if len(args) == 2 {
@@ -36,7 +38,7 @@ is the standard input. Without NAME images get the names in the archive; a root 
 			return c.loadImages(ctx, client, o, args[len(args)-1])
 		}),
 	}
-	cmd.Flags().StringVar(&platform, "platform", "", "take the image for `os/arch` (default: the node's)")
+	cmd.Flags().StringVar(&platform, "platform", "", "image platform, as `os/arch` (default: the node's)")
 	return cmd
 }
 
@@ -78,7 +80,7 @@ func (c *cli) openImages(ctx context.Context, path string) (*upload, error) {
 		return &upload{ReadCloser: f, total: info.Size()}, err
 	}
 	if _, err := os.Stat(filepath.Join(path, "oci-layout")); err != nil {
-		return nil, fmt.Errorf("%s is no OCI layout: it has no oci-layout; for a root file system: tar -C %s -c . | drover image load NAME -", path, path)
+		return nil, fmt.Errorf("%s is not an OCI layout: it has no oci-layout file. To load a root file system: tar -C %s -c . | drover image load NAME -", path, path)
 	}
 	r, w := io.Pipe()
 	stop := context.AfterFunc(ctx, func() { _ = w.CloseWithError(context.Cause(ctx)) })
@@ -106,7 +108,7 @@ func writeLayout(w io.Writer, layout fs.FS) error {
 			return err
 		}
 		if !info.Mode().IsRegular() {
-			return fmt.Errorf("%s is no file", name)
+			return fmt.Errorf("%s is not a regular file", name)
 		}
 		if err := t.WriteHeader(&tar.Header{Name: name, Mode: 0o644, Size: info.Size()}); err != nil {
 			return err

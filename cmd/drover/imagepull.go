@@ -22,25 +22,26 @@ func (c *cli) imagePullCommand(node *string) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "pull IMAGE",
 		Short: "Pull an image from its registry",
-		Long: `Lets a node fetch an image from its registry. Layers that the node has are not fetched again; so what was
-interrupted goes on when it is tried again.
+		Long: `Pulls an image from its registry to a node. Layers that the node already has are skipped, so an interrupted pull
+resumes when you run it again.
 
-Names are read as docker does: redis is docker.io/library/redis:latest. Credentials are yours, not the
-node's: from --authfile, else from REGISTRY_AUTH_FILE, ~/.docker/config.json or
-${XDG_RUNTIME_DIR}/containers/auth.json, with the credential helpers named there. If none of these knows
-the registry, the node uses its own.`,
+Names work as in docker: redis means docker.io/library/redis:latest.
+
+drover uses your credentials: from --authfile, or else from REGISTRY_AUTH_FILE, ~/.docker/config.json or
+${XDG_RUNTIME_DIR}/containers/auth.json, including their credential helpers. If you have none for the registry,
+the node uses its own.`,
 		Example: `  drover image pull redis:7
   drover image pull registry.example.org/app:1.4 --node fra
   drover image pull --insecure 10.0.0.5:5000/app`,
-		Args: cobra.ExactArgs(1),
+		Args: argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			o.Reference, o.Node = args[0], *node
 			return c.pullImage(ctx, client, o, authFile)
 		}),
 	}
-	cmd.Flags().StringVar(&o.Platform, "platform", "", "take the image for `os/arch` (default: the node's)")
-	cmd.Flags().BoolVar(&o.Insecure, "insecure", false, "accept plain HTTP, and a certificate that nobody vouches for")
-	cmd.Flags().StringVar(&authFile, "authfile", "", "`file` with credentials, as docker login writes it")
+	cmd.Flags().StringVar(&o.Platform, "platform", "", "image platform, as `os/arch` (default: the node's)")
+	cmd.Flags().BoolVar(&o.Insecure, "insecure", false, "allow plain HTTP and unverified certificates")
+	cmd.Flags().StringVar(&authFile, "authfile", "", "credentials `file`, as written by docker login")
 	return cmd
 }
 

@@ -31,7 +31,7 @@ func (c *cli) interruptible(ctx context.Context, run longRun) error {
 		select {
 		case err := <-over:
 			if err != nil && ctx.Err() != nil {
-				fmt.Fprintln(c.err, "drover: left; "+run.left)
+				fmt.Fprintln(c.err, "drover: stopped waiting; "+run.left)
 				return errInterrupted
 			}
 			return err
@@ -42,7 +42,7 @@ func (c *cli) interruptible(ctx context.Context, run longRun) error {
 				continue
 			}
 			interrupted = true
-			fmt.Fprintln(c.err, "drover: cancelling; Ctrl-C again leaves without waiting")
+			fmt.Fprintln(c.err, "drover: cancelling; press Ctrl-C again to exit without waiting")
 			undoing.Go(func() { run.undo(ctx) })
 		}
 	}

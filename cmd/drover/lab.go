@@ -25,7 +25,7 @@ type labFlags struct{ name string }
 // labFailure tells that there is no such lab apart from other failures, by its exit code.
 func labFailure(err error) error {
 	if errors.Is(err, lab.ErrNotUp) {
-		return &api.Error{Code: api.NotFound, Why: err.Error(), Cure: "drover lab ls shows the labs of this machine; drover lab up starts one"}
+		return &api.Error{Code: api.NotFound, Why: err.Error(), Cure: "list labs with drover lab ls, or start one with drover lab up"}
 	}
 	return err
 }
@@ -34,15 +34,15 @@ func newLabCommand() *cobra.Command {
 	var flags labFlags
 	cmd := &cobra.Command{
 		Use:   "lab",
-		Short: "A whole mesh on this machine, with an emulated WAN",
-		Long: `Runs a mesh of emulated hosts on this machine: each site has its own network, mounts, processes,
-/run and state directory, and a real agent; an emulated WAN joins them, and an outside host
-called client stands beside them. Needs root. Nothing stays after drover lab down.`,
+		Short: "Run a whole mesh on this machine, over an emulated WAN",
+		Long: `Runs a mesh of emulated hosts on this machine. Each site has its own network, mounts, processes, /run and state
+directory, and runs a real agent. An emulated WAN connects the sites and one host outside the mesh, called client.
+drover lab down removes everything. Needs root.`,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			return ui.CheckFormat(outputOf(cmd))
 		},
 	}
-	cmd.PersistentFlags().StringVar(&flags.name, "name", "lab", "`name` of the lab; several can run at once")
+	cmd.PersistentFlags().StringVar(&flags.name, "name", "lab", "lab `name`; several labs can run at once")
 	cmd.AddCommand(newLabUp(&flags), newLabDown(&flags), newLabList(&flags), newLabExec(&flags), newLabWAN(&flags), newLabDemo(&flags))
 	cmd.AddCommand(newLabAgents(&flags)...)
 	cmd.AddCommand(newLabProcesses()...)
@@ -55,12 +55,12 @@ func newLabUp(flags *labFlags) *cobra.Command {
 	var hosts labHosts
 	cmd := &cobra.Command{
 		Use:   "up",
-		Short: "Start a lab; one that is up already stays as it is",
+		Short: "Start a lab, unless it is already running",
 		Example: `  drover lab up --sites 3 --wan 200mbit/50ms
   drover lab up --wan 200mbit/50ms,jitter=5ms,reorder=1%,loss=0.1%
   drover lab up --clock fra=+100000s --cpu-mask fra=avx2,bmi2 --disk ams=512mb
-  drover lab up --sites 5 --bare             # hosts without a mesh, to be made with drover mesh init and join`,
-		Args: cobra.NoArgs,
+  drover lab up --sites 5 --bare             # then set up the mesh with drover mesh init and join`,
+		Args: noArgs,
 		PreRunE: func(*cobra.Command, []string) (err error) {
 			options.Name = flags.name
 			if options.Hosts, err = hosts.parse(options.Sites); err != nil {
@@ -106,22 +106,22 @@ func newLabUp(flags *labFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().IntVar(&options.Sites, "sites", 3, "`number` of sites")
-	cmd.Flags().StringVar(&network, "wan", "200mbit/50ms", "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar((*string)(&options.Overlay), "overlay", string(state.VXLAN), "what carries the pods' packets between sites: vxlan, `wireguard` or routed")
-	cmd.Flags().TextVar(&options.PodCIDR6, "pod-cidr6", netip.Prefix{}, "`network` of IPv6 addresses that pods get too, such as fd00:10:88::/64")
-	cmd.Flags().Uint64Var(&options.Seed, "seed", 1, "`seed` of all that is random in the WAN")
+	cmd.Flags().StringVar(&network, "wan", "200mbit/50ms", "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar((*string)(&options.Overlay), "overlay", string(state.VXLAN), "pod network `backend`: vxlan, wireguard or routed")
+	cmd.Flags().TextVar(&options.PodCIDR6, "pod-cidr6", netip.Prefix{}, "IPv6 pod `network`, such as fd00:10:88::/64")
+	cmd.Flags().Uint64Var(&options.Seed, "seed", 1, "random `seed` of the WAN")
 	hosts.addFlags(cmd)
-	cmd.Flags().BoolVar(&options.Bare, "bare", false, "give the sites no identity and no configuration, and start no agent")
-	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `time`")
+	cmd.Flags().BoolVar(&options.Bare, "bare", false, "start only the hosts: no identities, configuration or agents")
+	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`")
 	return cmd
 }
 
 func newLabDown(flags *labFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "down",
-		Short:   "Remove a lab and everything of it, whatever has crashed",
+		Short:   "Remove a lab completely, even after a crash",
 		Example: "  drover lab down\n  drover lab down --name demo",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 30*time.Second)
 			defer cancel()
@@ -140,9 +140,9 @@ func newLabDown(flags *labFlags) *cobra.Command {
 func newLabExec(flags *labFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "exec SITE -- COMMAND [ARG...]",
-		Short:   "Run a command in a site, or in the outside host client",
+		Short:   "Run a command in a site, or on the outside host \"client\"",
 		Example: "  drover lab exec ams -- drover status\n  drover lab exec client -- ip route",
-		Args:    cobra.MinimumNArgs(2),
+		Args:    argCount(2, unlimited),
 		RunE: func(_ *cobra.Command, args []string) error {
 			l, err := lab.Open(flags.name)
 			if err != nil {
@@ -162,13 +162,13 @@ func newLabExec(flags *labFlags) *cobra.Command {
 func newLabProcesses() []*cobra.Command {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	var dir, site string
-	router := &cobra.Command{Use: "wan-router", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+	router := &cobra.Command{Use: "wan-router", Hidden: true, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		return lab.RunRouter(cmd.Context(), dir, log)
 	}}
-	siteInit := &cobra.Command{Use: "site-init", Hidden: true, Args: cobra.NoArgs, RunE: func(cmd *cobra.Command, _ []string) error {
+	siteInit := &cobra.Command{Use: "site-init", Hidden: true, Args: noArgs, RunE: func(cmd *cobra.Command, _ []string) error {
 		return lab.SiteInit(cmd.Context(), dir, site, log)
 	}}
-	siteExec := &cobra.Command{Use: "site-exec", Hidden: true, Args: cobra.MinimumNArgs(1), RunE: func(_ *cobra.Command, args []string) error {
+	siteExec := &cobra.Command{Use: "site-exec", Hidden: true, Args: argCount(1, unlimited), RunE: func(_ *cobra.Command, args []string) error {
 		code, err := lab.SiteExec(dir, site, args)
 		if err != nil {
 			return err

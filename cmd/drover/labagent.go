@@ -25,17 +25,17 @@ func newLabAgents(flags *labFlags) []*cobra.Command {
 	verbs := []agentVerb{
 		{
 			name: "start", short: "Start the agents of sites",
-			long: `Starts the agents of sites with the configuration that each finds in its own /etc/drover/agent.yaml, and returns when they
-answer. From then on an agent that ends is started again after a second, as systemd would.`,
-			done: "the agent of %s runs\n", do: (*lab.Lab).StartAgent,
+			long: `Starts the agents of the given sites, each with its own /etc/drover/agent.yaml, and waits until they answer. From
+then on, an agent that exits is restarted after a second, as under systemd.`,
+			done: "the agent of %s is running\n", do: (*lab.Lab).StartAgent,
 		},
 		{
-			name: "stop", short: "Stop the agents of sites; their pods run on",
+			name: "stop", short: "Stop the agents of sites; pods keep running",
 			done: "the agent of %s is stopped\n", do: (*lab.Lab).StopAgent,
 		},
 		{
-			name: "restart", short: "Stop the agents of sites and start them again; their pods run on",
-			done: "the agent of %s runs\n", do: func(l *lab.Lab, ctx context.Context, site string) error {
+			name: "restart", short: "Restart the agents of sites; pods keep running",
+			done: "the agent of %s is running\n", do: func(l *lab.Lab, ctx context.Context, site string) error {
 				if err := l.StopAgent(ctx, site); err != nil {
 					return err
 				}
@@ -43,8 +43,8 @@ answer. From then on an agent that ends is started again after a second, as syst
 			},
 		},
 		{
-			name: "kill", short: "Kill the agents of sites as a crash would; they start again after a second",
-			done: "the agent of %s is killed\n", do: func(l *lab.Lab, ctx context.Context, site string) error {
+			name: "kill", short: "Kill the agents of sites, as in a crash; they restart after a second",
+			done: "the agent of %s was killed\n", do: func(l *lab.Lab, ctx context.Context, site string) error {
 				return l.SignalAgent(ctx, site, unix.SIGKILL)
 			},
 		},
@@ -60,7 +60,7 @@ func newLabAgent(flags *labFlags, v agentVerb) *cobra.Command {
 	return &cobra.Command{
 		Use: v.name + " SITE...", Short: v.short, Long: v.long,
 		Example: fmt.Sprintf("  drover lab %s ams\n  drover lab %[1]s fra nyc --output json", v.name),
-		Args:    cobra.MinimumNArgs(1),
+		Args:    argCount(1, unlimited),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 			defer stop()

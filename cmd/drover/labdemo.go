@@ -22,14 +22,14 @@ func newLabDemo(flags *labFlags) *cobra.Command {
 	network, fill := "200mbit/50ms", "8MiB"
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Start a lab, move a live Redis around its sites, and show what its client noticed",
-		Long: `Starts a lab of its own, runs a Redis in it, and lets a client outside the mesh count in it over one connection, as
-fast as it gets answers, while the pod moves from site to site. Then the lab is taken down.
+		Short: "Move a live Redis between the sites of a temporary lab",
+		Long: `Starts a temporary lab and runs Redis in it. A client outside the mesh increments a counter over one connection,
+as fast as it can, while the pod moves from site to site. Then the lab is removed.
 
-Succeeds only if every move did, the one connection lived, no increment was lost or done twice, and nothing is left of
-the lab. Needs root.`,
+The demo succeeds only if every move succeeds, the connection survives, no increment is lost or duplicated, and
+the lab leaves nothing behind. Needs root.`,
 		Example: "  drover lab demo\n  drover lab demo --sites 5 --moves 10 --wan 50mbit/120ms,loss=0.5% --fill 64MiB\n  drover lab demo -o json > demo.json",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
 			if o.Conditions, err = wan.ParseConditions(network); err != nil {
@@ -63,9 +63,9 @@ the lab. Needs root.`,
 		},
 	}
 	cmd.Flags().IntVar(&o.Sites, "sites", 3, "`number` of sites")
-	cmd.Flags().IntVar(&o.Moves, "moves", 6, "`number` of moves, round and round")
-	cmd.Flags().StringVar(&network, "wan", network, "rate and round-trip time between any two sites, and more, as `RATE/RTT[,KEY=VALUE...]` with the keys of drover lab wan set")
-	cmd.Flags().StringVar(&fill, "fill", fill, "random data in the Redis, as a `size` such as 8MiB")
+	cmd.Flags().IntVar(&o.Moves, "moves", 6, "`number` of moves")
+	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&fill, "fill", fill, "`size` of the random data in Redis")
 	return cmd
 }
 
@@ -89,16 +89,16 @@ func showDemo(out io.Writer, r demo.Result) {
 	}
 	fmt.Fprintln(out)
 	t := tabwriter.NewWriter(out, 0, 0, 3, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(t, "MOVE\tDOWNTIME\tCLIENT WAITED\tTOTAL\tSENT\tSENT FROZEN\t")
+	fmt.Fprintln(t, "MOVE\tDOWNTIME\tCLIENT WAITED\tTOTAL\tSENT\tSENT PAUSED\t")
 	for _, m := range r.Moves {
 		fmt.Fprintf(t, "%s -> %s\t%s\t%s\t%s\t%s\t%s\t\n", m.From, m.To, ui.Milliseconds(m.DowntimeMS), ui.Milliseconds(m.ClientGapMS),
 			ui.Duration(m.TotalMS), units.Size(m.BytesSent), units.Size(m.FrozenBytes))
 	}
 	_ = t.Flush()
 	c := r.Client
-	fmt.Fprintf(out, "\nThe client's %d connection lived through all of it (%d resets). Of %d acknowledged increments %d were lost and %d done twice.\n",
+	fmt.Fprintf(out, "\nThe client used %d connection and saw %d resets. Of %d acknowledged increments, %d were lost and %d duplicated.\n",
 		c.Connections, c.Resets, c.Acknowledged, c.Lost, c.Duplicated)
 	if len(r.Leaks) == 0 {
-		fmt.Fprintln(out, "Nothing is left of the lab.")
+		fmt.Fprintln(out, "The lab left nothing behind.")
 	}
 }

@@ -24,10 +24,10 @@ const (
 )
 
 func (h *labHosts) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringSliceVar(&h.clocks, "clock", nil, "own monotonic and boot clocks of sites, as `SITE=OFFSET,...` such as ams=+100000s,fra=-1000s; "+
-		"or spread, each 100,000 s ahead of the site before")
-	cmd.Flags().StringArrayVar(&h.masks, "cpu-mask", nil, "features that a site's /proc/cpuinfo lacks, as `SITE=FLAG,...` such as fra=avx2,bmi2; may be repeated")
-	cmd.Flags().StringSliceVar(&h.disks, "disk", nil, "sizes of the sites' state directories, as `SITE=SIZE,...` such as fra=512mb")
+	cmd.Flags().StringSliceVar(&h.clocks, "clock", nil, "monotonic and boot clock offsets, as `SITE=OFFSET,...`, "+
+		"or \"spread\" for 100,000 s between sites")
+	cmd.Flags().StringArrayVar(&h.masks, "cpu-mask", nil, "CPU features to hide from a site, as `SITE=FLAG,...`; repeatable")
+	cmd.Flags().StringSliceVar(&h.disks, "disk", nil, "sizes of the state directories, as `SITE=SIZE,...`")
 }
 
 // parse returns what the flags say of each site.

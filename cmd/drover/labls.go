@@ -20,9 +20,9 @@ func newLabList(flags *labFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"status"},
-		Short:   "Show the labs of this machine, their sites and links",
+		Short:   "List labs with their sites and links",
 		Example: "  drover lab ls\n  drover lab ls --name demo -o yaml",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
 			defer cancel()
@@ -37,7 +37,7 @@ func newLabList(flags *labFlags) *cobra.Command {
 				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), labs)
 			}
 			if len(labs) == 0 {
-				fmt.Fprintln(cmd.OutOrStdout(), "no lab: start one with drover lab up")
+				fmt.Fprintln(cmd.OutOrStdout(), "no lab is running: start one with drover lab up")
 			}
 			for _, l := range labs {
 				if err := printLab(cmd.OutOrStdout(), l); err != nil {
@@ -69,7 +69,7 @@ func printLab(w io.Writer, l lab.Status) error {
 	}
 	fmt.Fprintln(w)
 	if len(l.Links) > manyLinks {
-		fmt.Fprintf(w, "%d links: drover lab wan --name %s [SITE-A SITE-B] shows them\n\n", len(l.Links), l.Name)
+		fmt.Fprintf(w, "%d links; to list them: drover lab wan --name %s [SITE-A SITE-B]\n\n", len(l.Links), l.Name)
 		return nil
 	}
 	if err := printLinks(w, l.Links); err != nil {
@@ -91,7 +91,7 @@ func printSites(w io.Writer, sites []lab.SiteStatus) error {
 	t.column("AGENT", func(s lab.SiteStatus) string { return number(s.AgentPID) })
 	t.column("RESTARTS", func(s lab.SiteStatus) string { return fmt.Sprint(s.Restarts) })
 	t.columnIfAny("CLOCK", func(s lab.SiteStatus) string { return unlessZero("%+gs", s.ClockS) })
-	t.columnIfAny("CPU WITHOUT", func(s lab.SiteStatus) string { return strings.Join(s.CPUMask, ",") })
+	t.columnIfAny("CPU MASK", func(s lab.SiteStatus) string { return strings.Join(s.CPUMask, ",") })
 	t.columnIfAny("DISK", func(s lab.SiteStatus) string {
 		if s.Disk == 0 {
 			return ""

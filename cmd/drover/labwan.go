@@ -15,11 +15,11 @@ import (
 func newLabWAN(flags *labFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "wan [SITE-A SITE-B]",
-		Short:   "Show the links between the sites of a running lab, or change them",
+		Short:   "Show or change the links between a lab's sites",
 		Example: "  drover lab wan\n  drover lab wan ams fra",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 0 && len(args) != 2 {
-				return errors.New("want two sites, or none for all links")
+				return errors.New("give two sites, or none to show all links")
 			}
 			return nil
 		},
@@ -31,29 +31,29 @@ func newLabWAN(flags *labFlags) *cobra.Command {
 	return cmd
 }
 
-const oneWayUsage = "change only the direction from SITE-A to SITE-B"
+const oneWayUsage = "only from SITE-A to SITE-B"
 
 func newLabWANSet(flags *labFlags) *cobra.Command {
 	var oneWay bool
 	var change wan.Change
 	cmd := &cobra.Command{
 		Use:   "set SITE-A SITE-B KEY=VALUE...",
-		Short: "Set what the link between two sites does to packets",
-		Long: `Sets what the link between two sites does to packets, and leaves the rest as it is:
+		Short: "Set the delay, loss and rate of a link",
+		Long: `Changes the link between two sites. Settings that you don't name stay as they are.
 
-  delay=40ms         one way; a round trip takes it twice
-  jitter=5ms         standard deviation of the delay: normally distributed, cut off at three of them.
-                     Packets keep their order, as in a queue
-  unordered=yes      let jitter reorder packets all the same
-  reorder=1%/10ms    share of packets that are held back, and for how long (10ms if not given)
-  loss=0.5%          share of packets that are lost
+  delay=40ms         one-way delay; a round trip takes twice as long
+  jitter=5ms         standard deviation of the delay (normal distribution, cut off at three deviations);
+                     packets stay in order
+  unordered=yes      let jitter reorder packets
+  reorder=1%/10ms    share of packets that are held back, and for how long (default 10ms)
+  loss=0.5%          share of packets that are dropped
   duplicate=0.1%     share of packets that arrive twice
-  corrupt=0.1%       share of packets of which a bit is turned
+  corrupt=0.1%       share of packets with a flipped bit
   rate=50mbit        or unlimited
-  queue=65536        bound of the queue in bytes; 0 is one bandwidth-delay product, at least 65536`,
+  queue=65536        queue size in bytes; 0 means one bandwidth-delay product, at least 65536`,
 		Example: `  drover lab wan set ams fra delay=80ms jitter=5ms loss=0.5% rate=50mbit
   drover lab wan set ams fra reorder=1% --one-way     # only what ams sends to fra`,
-		Args: cobra.MinimumNArgs(3),
+		Args: argCount(3, unlimited),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {
 			change, err = wan.ParseChange(args[2:])
 			return err
@@ -68,15 +68,15 @@ func newLabWANSet(flags *labFlags) *cobra.Command {
 
 func newLabWANCut(flags *labFlags, verb string, cut bool) *cobra.Command {
 	var oneWay bool
-	short := "Let nothing through between two sites; what is on its way is lost"
+	short := "Drop all packets between two sites"
 	if !cut {
-		short = "Undo a cut between two sites"
+		short = "Restore a link that was cut"
 	}
 	cmd := &cobra.Command{
 		Use:     verb + " SITE-A SITE-B",
 		Short:   short,
 		Example: "  drover lab wan " + verb + " ams fra\n  drover lab wan " + verb + " ams fra --one-way",
-		Args:    cobra.ExactArgs(2),
+		Args:    argCount(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return changeLink(cmd, flags, args, wan.Change{Cut: &cut}, oneWay)
 		},

@@ -31,7 +31,7 @@ type machine interface {
 }
 
 // errNoSupervisor says that nothing on the host could start the agent.
-var errNoSupervisor = errors.New("systemd doesn't run here, or doesn't know the unit " + agentUnit)
+var errNoSupervisor = errors.New("systemd is not running, or does not have the unit " + agentUnit)
 
 // agentUnit is configs/systemd's, which reads unitConfig.
 const (
@@ -56,7 +56,7 @@ func (realMachine) AddressTo(to netip.Addr) (netip.Addr, error) {
 	defer conn.Close()
 	local, ok := conn.LocalAddr().(*net.UDPAddr)
 	if !ok {
-		return netip.Addr{}, fmt.Errorf("a local address of type %T", conn.LocalAddr())
+		return netip.Addr{}, fmt.Errorf("unexpected local address type %T", conn.LocalAddr())
 	}
 	return local.AddrPort().Addr().Unmap(), nil
 }

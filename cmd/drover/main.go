@@ -5,15 +5,15 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"runtime/debug"
 	"time"
 
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// version is set by the linker: go build -ldflags "-X main.version=...".
-var version = "unknown"
-
 func main() {
+	info, _ := debug.ReadBuildInfo()
+	version = buildVersion(version, info)
 	c := &cli{
 		in:    os.Stdin,
 		out:   os.Stdout,

@@ -14,7 +14,7 @@ func newManCommand() *cobra.Command {
 		Use:     "man DIR",
 		Short:   "Write the manual pages of all commands to a directory",
 		Example: "  drover man /usr/local/share/man/man1",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		Hidden:  true, // for who packages drover
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {

@@ -11,17 +11,17 @@ import (
 )
 
 func (c *cli) meshCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "mesh", Short: "Make a mesh, and let hosts join and leave it"}
+	cmd := &cobra.Command{Use: "mesh", Short: "Create a mesh, and add and remove hosts"}
 	cmd.AddCommand(c.meshInit(), c.meshToken(), c.meshJoin(), c.meshLeave(), c.meshRecover(), c.meshRotateKeys(),
 		c.meshNode(meshVerb{
-			name: "add", doing: "making the identity", do: transport.AddNode, file: ".",
-			short: "Make the identity of one more node, in the directory of a mesh, to be carried there",
+			name: "add", doing: "creating the identity", do: transport.AddNode, file: ".",
+			short: "Create an identity in a mesh directory, to copy to a new node",
 			done:  "The identity of %s is in %s, valid for 90 days. Copy it to the node.\n",
 		}),
 		c.meshNode(meshVerb{
 			name: "renew", doing: "renewing the certificate", do: transport.RenewNode, file: "node.crt",
-			short: "Give a node a new certificate, in the directory of a mesh; carry node.crt to it",
-			done:  "The new certificate of %s is %s, valid for 90 days. Copy it to the node and restart the agent; pods run on.\n",
+			short: "Renew a node's certificate in a mesh directory",
+			done:  "The new certificate of %s is %s, valid for 90 days. Copy it to the node and restart the agent. Pods keep running.\n",
 		}))
 	return cmd
 }
@@ -33,9 +33,9 @@ func meshError(what string, err error) error {
 	}
 	switch {
 	case errors.Is(err, fs.ErrExist):
-		return api.Errorf(api.AlreadyExists, what, "%w", err).WithCure("to add a node to a mesh that is there: drover mesh add NODE; to make another mesh choose another --dir")
+		return api.Errorf(api.AlreadyExists, what, "%w", err).WithCure("to add a node to this mesh, run drover mesh add NODE; to create another mesh, choose another --dir")
 	case errors.Is(err, fs.ErrNotExist):
-		return api.Errorf(api.NotFound, what, "%w", err).WithCure("name the directory of the mesh with --dir. drover mesh init --nodes makes a mesh, drover mesh add a node of it")
+		return api.Errorf(api.NotFound, what, "%w", err).WithCure("set --dir to the mesh directory; drover mesh init --nodes creates one, and drover mesh add adds a node to it")
 	case errors.Is(err, fs.ErrPermission):
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("run it as root")
 	}

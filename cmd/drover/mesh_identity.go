@@ -20,7 +20,7 @@ type identity struct {
 // initDirectory makes a mesh in a directory, with the identities of several nodes that are carried to them by hand.
 func (c *cli) initDirectory(name, dir string, nodes []string) error {
 	if err := transport.InitMesh(dir, name, nodes); err != nil {
-		return meshError("making the mesh "+name, err)
+		return meshError("creating the mesh "+name, err)
 	}
 	made := struct {
 		Mesh  string     `json:"mesh"`
@@ -39,13 +39,13 @@ func explainMesh(w io.Writer, name, dir string, nodes []string) error {
 		dirs = append(dirs, n+"/")
 		copies = append(copies, fmt.Sprintf("  scp -pr %s root@%s:/etc/drover/identity", filepath.Join(dir, n), n))
 	}
-	_, err := fmt.Fprintf(w, `Made the mesh %s in %s:
-  ca.key                the authority's key: whoever has it can admit nodes. A server that has it in its
-                        identity directory can enrol hosts with drover mesh join
-  ca.crt, gossip.key    the authority's certificate, and the key that gossip is encrypted with
-  %-20s  identities, each valid for 90 days
+	_, err := fmt.Fprintf(w, `Created the mesh %s in %s:
+  ca.key                the CA key: anyone who has it can admit nodes. A server needs it in its
+                        identity directory to admit hosts that run drover mesh join
+  ca.crt, gossip.key    the CA certificate and the gossip encryption key
+  %-20s  node identities, each valid for 90 days
 
-Copy each identity to its node, to the directory that identity names in the agent's configuration:
+Copy each identity to its node, into the directory set as "identity" in the agent's configuration:
 %s
 `, name, dir, strings.Join(dirs, " "), strings.Join(copies, "\n"))
 	return err
@@ -67,7 +67,7 @@ func (c *cli) meshNode(v meshVerb) *cobra.Command {
 		Use:     v.name + " NODE",
 		Short:   v.short,
 		Example: "  drover mesh " + v.name + " --dir mesh sin",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -82,6 +82,6 @@ func (c *cli) meshNode(v meshVerb) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&dir, "dir", "mesh", "`directory` of the mesh, with its ca.key")
+	cmd.Flags().StringVar(&dir, "dir", "mesh", "mesh `directory`, which holds ca.key")
 	return cmd
 }

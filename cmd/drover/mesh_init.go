@@ -38,17 +38,16 @@ func (c *cli) meshInit() *cobra.Command {
 	var nodes []string
 	cmd := &cobra.Command{
 		Use:   "init [NAME]",
-		Short: "Make a mesh, with this host as its first node",
-		Long: `Make a mesh called NAME (default: drover), with this host as its first node and server: its configuration,
-its identity, and the authority that admits other hosts. Then start its agent, if systemd is there.
+		Short: "Create a mesh with this host as its first node",
+		Long: `Creates a mesh called NAME (default: drover) with this host as its first server. Writes the host's configuration,
+its identity, and the certificate authority that admits other hosts. Starts the agent if systemd is available.
 
-With --nodes it makes instead, in a directory, the identities of several nodes that are to begin a mesh
-together; they are carried to the nodes by hand.`,
+With --nodes, it only writes the identities of several initial nodes to a directory. You copy them to the nodes.`,
 		Example: `  drover mesh init prod --node ams --site amsterdam --address 192.0.2.10:7400
-  drover mesh init                         # the host's own name and address
-  drover mesh init --pod-cidr6 fd00:10:88::/64 # pods have IPv6 too
+  drover mesh init                               # use the host's name and address
+  drover mesh init --pod-cidr6 fd00:10:88::/64   # also give pods IPv6 addresses
   drover mesh init prod --nodes ams,fra,nyc --dir mesh`,
-		Args: cobra.MaximumNArgs(1),
+		Args: argCount(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -61,23 +60,23 @@ together; they are carried to the nodes by hand.`,
 				return c.initDirectory(name, dir, nodes)
 			}
 			if cmd.Flags().Changed("dir") {
-				return api.Errorf(api.InvalidArgument, "making the mesh "+name, "--dir is for --nodes, which names the nodes whose identities are made there")
+				return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--dir works only together with --nodes")
 			}
 			return c.initHost(cmd, &n, name, podCIDR, podCIDR6, state.Backend(overlay))
 		},
 	}
 	n.flags(cmd)
-	cmd.Flags().StringVar(&podCIDR, "pod-cidr", configs.Default().PodCIDR.String(), "`network` of the pods' addresses, /8 to /28; it can't be changed later")
-	cmd.Flags().StringVar(&podCIDR6, "pod-cidr6", "", "IPv6 `network` out of which pods get a second address, /64 or larger, such as fd00:10:88::/64; without it they have IPv4 alone")
-	cmd.Flags().StringVar(&overlay, "overlay", string(configs.Default().Overlay.Backend), "what carries the pods' packets between nodes: vxlan, encrypted `wireguard`, or routed on a shared Ethernet; it can't be changed later")
-	cmd.Flags().StringVar(&dir, "dir", "mesh", "with --nodes: `directory` to make the mesh in")
-	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "`names` of nodes, with commas, whose identities are carried to them by hand")
+	cmd.Flags().StringVar(&podCIDR, "pod-cidr", configs.Default().PodCIDR.String(), "pod `network`, /8 to /28; cannot be changed later")
+	cmd.Flags().StringVar(&podCIDR6, "pod-cidr6", "", "optional IPv6 pod `network`, /64 or larger")
+	cmd.Flags().StringVar(&overlay, "overlay", string(configs.Default().Overlay.Backend), "pod network `backend`: vxlan, wireguard (encrypted) or routed (shared Ethernet); cannot be changed later")
+	cmd.Flags().StringVar(&dir, "dir", "mesh", "with --nodes: `directory` to write the identities to")
+	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "only write identities for these comma-separated `names`")
 	return cmd
 }
 
 // initHost makes this host the first node of a mesh.
 func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 string, overlay state.Backend) error {
-	what := "making the mesh " + name
+	what := "creating the mesh " + name
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	config, err := n.describe(c.machine, what, anywhere)
@@ -86,13 +85,13 @@ func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 
 	}
 	config.Servers = []string{config.Node}
 	if config.PodCIDR, err = netip.ParsePrefix(podCIDR); err != nil {
-		return api.Errorf(api.InvalidArgument, what, "--pod-cidr %q is no network such as 10.88.0.0/16", podCIDR)
+		return api.Errorf(api.InvalidArgument, what, "--pod-cidr %q is not a network such as 10.88.0.0/16", podCIDR)
 	}
 	if err := config.PodCIDR6.UnmarshalText([]byte(podCIDR6)); err != nil {
-		return api.Errorf(api.InvalidArgument, what, "--pod-cidr6 %q is no network such as fd00:10:88::/64", podCIDR6)
+		return api.Errorf(api.InvalidArgument, what, "--pod-cidr6 %q is not a network such as fd00:10:88::/64", podCIDR6)
 	}
 	if config.Overlay.Backend = overlay; !slices.Contains(state.Backends(), overlay) {
-		return api.Errorf(api.InvalidArgument, what, "--overlay %q is none of %v", overlay, state.Backends())
+		return api.Errorf(api.InvalidArgument, what, "--overlay %q must be one of %v", overlay, state.Backends())
 	}
 	config, file, err := n.complete(what, config)
 	if err != nil {
@@ -131,18 +130,18 @@ func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 
 var inWords = map[state.Backend]string{state.VXLAN: "not encrypted (vxlan)", state.WireGuard: "encrypted (wireguard)", state.Routed: "not encrypted (routed)"}
 
 func (f founded) explain(w io.Writer, n *newcomer) error {
-	next := "The agent runs: drover status"
+	next := "The agent is running. Check it with drover status"
 	if !f.Started {
-		next = "Start its agent:\n  " + n.howToStart()
+		next = "Start the agent:\n  " + n.howToStart()
 	}
-	_, err := fmt.Fprintf(w, `Made the mesh %s. This host is its first node, %s, at %s, and a server.
-Between nodes the packets of pods are %s.
-  %-24s  its configuration
-  %-24s  its keys. ca.key among them admits nodes: keep a copy in a safe place
+	_, err := fmt.Fprintf(w, `Created the mesh %s. This host is its first server, %s, at %s.
+Pod traffic between nodes is %s.
+  %-24s  configuration
+  %-24s  keys; back up ca.key, which admits new nodes
 
 %s
 
-Let other hosts join: this prints what to run there
+To add a host, create a token. This prints the command to run on the new host:
   drover mesh token create             for a plain node
   drover mesh token create --server    for a server; a mesh should have three, at three sites
 `, f.Mesh, f.Node, f.Address, inWords[state.Backend(f.Overlay)], f.Config, f.Identity, next)

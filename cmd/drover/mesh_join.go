@@ -44,20 +44,20 @@ func (c *cli) meshJoin() *cobra.Command {
 	var tokenFile string
 	cmd := &cobra.Command{
 		Use:   "join HOST[:PORT] --token-file FILE | TOKEN@HOST[:PORT]",
-		Short: "Make this host a node of a mesh that is there",
-		Long: `Make this host a node of a mesh, with a token that "drover mesh token create" has made on a node of it, and the
-address of any node: looks whether the host can run pods, has itself admitted, makes configuration and
-identity, starts the agent if systemd is there, and waits until the mesh sees it.
+		Short: "Join this host to an existing mesh",
+		Long: `Joins this host to a mesh. It needs a token from "drover mesh token create" and the address of any node. It checks
+that the host can run pods, asks the mesh to admit it, and writes the configuration and identity. If systemd is
+available, it starts the agent and waits until the mesh sees it.
 
-The host proves the mesh by the token before it says anything, and its own key never leaves it. If joining
-fails nothing is left; only if it is not known whether the token was used, a file is, and the same command
-goes on from there.
+The host verifies the mesh against the token before it sends anything. Its private key never leaves the host.
+A failed join leaves nothing behind, unless the mesh may have used the token. In that case, run the same command
+again to resume.
 
-The token is a secret, and every user of the host can read the arguments of commands: TOKEN@HOST is only for
-hosts that have no other users.`,
+The token is a secret, and every user of a host can read command arguments. Use TOKEN@HOST only on a host that has
+no other users.`,
 		Example: `  echo drover1-... | drover mesh join 192.0.2.10:7400 --token-file - --site frankfurt
   drover mesh join 192.0.2.10:7400 --token-file /root/token`,
-		Args: cobra.ExactArgs(1),
+		Args: argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -77,8 +77,8 @@ hosts that have no other users.`,
 		},
 	}
 	n.flags(cmd)
-	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` with the token; - is the standard input")
-	cmd.Flags().DurationVar(&patience, "timeout", time.Minute, "how long to try to reach the mesh")
+	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` that holds the token; - reads stdin")
+	cmd.Flags().DurationVar(&patience, "timeout", time.Minute, "how long to keep trying to reach the mesh")
 	return cmd
 }
 
@@ -138,11 +138,11 @@ func (c *cli) invitation(argument, file string) (transport.Token, string, error)
 	text, host, ok := strings.Cut(argument, "@")
 	form := "TOKEN@HOST:PORT"
 	if file != "" {
-		form, host, ok = "HOST:PORT, as it is with --token-file", argument, !ok
+		form, host, ok = "HOST:PORT, which --token-file requires", argument, !ok
 	}
 	if !ok || host == "" {
 		return transport.Token{}, "", api.Errorf(api.InvalidArgument, what, "the argument is not %s", form).
-			WithCure("drover mesh token create, on a node of the mesh, prints the whole command")
+			WithCure("run drover mesh token create on a node of the mesh: it prints the whole command")
 	}
 	if file != "" {
 		var err error
@@ -152,8 +152,8 @@ func (c *cli) invitation(argument, file string) (transport.Token, string, error)
 	}
 	token, err := transport.ParseToken(text)
 	if err != nil {
-		return transport.Token{}, "", api.Errorf(api.InvalidArgument, what, "the token can't be read: %w", err).
-			WithCure("copy it once more from where drover mesh token create printed it")
+		return transport.Token{}, "", api.Errorf(api.InvalidArgument, what, "the token is invalid: %w", err).
+			WithCure("copy it again from the output of drover mesh token create")
 	}
 	if _, _, err := net.SplitHostPort(host); err != nil {
 		host = net.JoinHostPort(strings.Trim(host, "[]"), strconv.Itoa(defaultPort))
@@ -187,11 +187,11 @@ func resolve(ctx context.Context, what, host string) (netip.AddrPort, error) {
 	}
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || number == 0 {
-		return netip.AddrPort{}, api.Errorf(api.InvalidArgument, what, "%q is no port", port)
+		return netip.AddrPort{}, api.Errorf(api.InvalidArgument, what, "%q is not a port number", port)
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
 	if err != nil {
-		return netip.AddrPort{}, api.Errorf(api.Unavailable, what, "finding its IPv4 address: %w", err).WithCure("give the IP address of a node of the mesh")
+		return netip.AddrPort{}, api.Errorf(api.Unavailable, what, "resolving its IPv4 address: %w", err).WithCure("give the IP address of a node of the mesh")
 	}
 	return netip.AddrPortFrom(ips[0].Unmap(), uint16(number)), nil
 }
@@ -217,8 +217,8 @@ func (c *cli) apply(ctx context.Context, p place, config transport.JoinConfig, w
 		p.abandon()
 		return nil, api.Errorf(api.Internal, what, "%w", err)
 	case failed.Unknown:
-		return nil, api.Errorf(api.Unavailable, what, "whether the mesh has admitted this host is not known: %w", failed).
-			WithCure("run the same command again: it goes on from there")
+		return nil, api.Errorf(api.Unavailable, what, "the mesh may or may not have admitted this host: %w", failed).
+			WithCure("run the same command again to resume")
 	}
 	p.abandon()
 	return nil, api.Errorf(api.Code(failed.Code), what, "%s", failed.Why).WithCure(failed.Cure)
@@ -233,8 +233,8 @@ func (n *newcomer) settle(ctx context.Context, m machine, p place, c configs.Con
 	c.Join, c.PodCIDR, c.PodCIDR6 = a.Settings.Gossip, a.Settings.PodCIDR, a.Settings.PodCIDR6
 	c.Overlay = configs.Overlay{Backend: cmp.Or(a.Settings.Backend, state.VXLAN), VNI: a.Settings.OverlayVNI, Port: a.Settings.OverlayPort}
 	again := func(err error) error {
-		return api.Errorf(api.FailedPrecondition, what, "the mesh has admitted this host, but that can't be written down: %w", err).
-			WithCure("mend that and run the same command again: it goes on from there")
+		return api.Errorf(api.FailedPrecondition, what, "the mesh has admitted this host, but saving its configuration failed: %w", err).
+			WithCure("fix that, then run the same command again to resume")
 	}
 	c, file, err := n.complete(what, c)
 	if err != nil {
@@ -243,7 +243,7 @@ func (n *newcomer) settle(ctx context.Context, m machine, p place, c configs.Con
 	if err := n.checkHost(context.WithoutCancel(ctx), m, what, c); err != nil {
 		e := api.AsError(err)
 		e.Why = "the mesh has admitted this host, but " + e.Why
-		e.Cure = "mend that and run the same command again: it goes on from there. --no-check makes a node of the host all the same"
+		e.Cure = "fix that, then run the same command again to resume; --no-check skips the host checks"
 		return c, e
 	}
 	if err := p.fill(file, a.Write); err != nil {
@@ -257,13 +257,13 @@ func (j joined) explain(w io.Writer, n *newcomer) error {
 	if j.Server {
 		role = "a server"
 	}
-	next := fmt.Sprintf("The agent runs, and sees %d nodes alive: drover node ls", j.NodesAlive)
+	next := fmt.Sprintf("The agent is running and sees %d live nodes. List them with drover node ls", j.NodesAlive)
 	if !j.Started {
-		next = "Start its agent:\n  " + n.howToStart()
+		next = "Start the agent:\n  " + n.howToStart()
 	}
 	_, err := fmt.Fprintf(w, `This host is node %s of the mesh %s, %s, at %s. Node %s admitted it.
-  %-24s  its configuration
-  %-24s  its keys
+  %-24s  configuration
+  %-24s  keys
 
 %s
 `, j.Node, j.Mesh, role, j.Address, j.AdmittedBy, j.Config, j.Identity, next)

@@ -122,7 +122,7 @@ func TestMeshInitMakesANode(t *testing.T) {
 	for _, again := range [][]string{{"mesh", "init", "other"}, {"mesh", "join", aToken() + "@127.0.0.1"}} {
 		c, code = h.drover(again...)
 		assert.Equal(t, exitRefused, code)
-		assert.Contains(t, c.stderr.String(), "this host is node fra of a mesh already")
+		assert.Contains(t, c.stderr.String(), "this host is already node fra of a mesh")
 		assert.Contains(t, c.stderr.String(), "drover mesh leave")
 	}
 	assert.Equal(t, before, h.files())
@@ -147,19 +147,19 @@ func TestMeshInitRefuses(t *testing.T) {
 		"bad mesh name":      {[]string{"Prod"}, bareHost{}, exitUsage, `mesh name "Prod"`},
 		"bad node name":      {[]string{"--node", "a_b"}, bareHost{}, exitUsage, `node name "a_b"`},
 		"bad site":           {[]string{"--site", "a b"}, bareHost{}, exitUsage, "--site"},
-		"no address":         {[]string{"--address", "fra.example.org:7400"}, bareHost{}, exitUsage, "is no IP address and port"},
+		"no address":         {[]string{"--address", "fra.example.org:7400"}, bareHost{}, exitUsage, "is not an IP address"},
 		"port 0":             {[]string{"--address", "10.0.0.1:0"}, bareHost{}, exitUsage, "address: 10.0.0.1:0 has the port 0"},
 		"IPv6":               {[]string{"--address", "[2001:db8::1]:7400"}, bareHost{}, exitUsage, "address: 2001:db8::1 is IPv6"},
 		"any address":        {[]string{"--address", "0.0.0.0:7400"}, bareHost{}, exitUsage, "peers can't reach 0.0.0.0"},
-		"no network":         {[]string{"--pod-cidr", "10.88"}, bareHost{}, exitUsage, "is no network"},
+		"no network":         {[]string{"--pod-cidr", "10.88"}, bareHost{}, exitUsage, "is not a network"},
 		"small network":      {[]string{"--pod-cidr", "10.88.0.0/30"}, bareHost{}, exitUsage, "podCIDR: 10.88.0.0/30 is not valid"},
-		"no IPv6 network":    {[]string{"--pod-cidr6", "yes"}, bareHost{}, exitUsage, `--pod-cidr6 "yes" is no network`},
+		"no IPv6 network":    {[]string{"--pod-cidr6", "yes"}, bareHost{}, exitUsage, `--pod-cidr6 "yes" is not a network`},
 		"small IPv6 network": {[]string{"--pod-cidr6", "fd00::/96"}, bareHost{}, exitUsage, "podCIDR6: fd00::/96 is not valid"},
 		"network of hosts":   {[]string{"--pod-cidr", "10.77.0.0/16"}, bareHost{}, exitUsage, "contains 10.77.2.1"},
 		"bad label":          {[]string{"--label", "-x=y"}, bareHost{}, exitUsage, `labels[-x]: the name "-x" is not valid`},
 		"label without text": {[]string{"--label", "x"}, bareHost{}, exitUsage, "must be formatted as key=value"},
-		"port in use":        {nil, bareHost{busy: errors.New("address already in use")}, exitRefused, "could not listen on this host: address already in use"},
-		"no CRIU":            {nil, bareHost{lacks: []doctor.Finding{{Check: "criu", Level: doctor.Fail, Found: "not found", Cure: "apt-get install criu"}}}, exitRefused, "criu: not found; cure: apt-get install criu"},
+		"port in use":        {nil, bareHost{busy: errors.New("address already in use")}, exitRefused, "cannot listen on this host: address already in use"},
+		"no CRIU":            {nil, bareHost{lacks: []doctor.Finding{{Check: "criu", Level: doctor.Fail, Found: "not found", Cure: "apt-get install criu"}}}, exitRefused, "criu: not found; fix: apt-get install criu"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHost(t)
@@ -322,7 +322,7 @@ func TestMeshJoinStartsTheAgent(t *testing.T) {
 	c, code := h.drover("mesh", "join", m.invitation())
 	require.Equal(t, exitOK, code, &c.stderr)
 	assert.Equal(t, h.config(), h.started)
-	assert.Contains(t, c.stdout.String(), "The agent runs, and sees 2 nodes alive")
+	assert.Contains(t, c.stdout.String(), "The agent is running and sees 2 live nodes")
 }
 
 func TestMeshJoinWithoutAnAgent(t *testing.T) {
@@ -330,7 +330,7 @@ func TestMeshJoinWithoutAnAgent(t *testing.T) {
 	h.start = func(string) error { return errors.New("unit is masked") }
 	c, code := h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitRefused, code)
-	assert.Contains(t, c.stderr.String(), "its agent doesn't start: unit is masked")
+	assert.Contains(t, c.stderr.String(), "its agent failed to start: unit is masked")
 	assert.Contains(t, h.files(), "agent.yaml") // the token is used: the node stays
 	h = newHost(t)
 	_, code = h.drover("mesh", "join", m.invitation(), "--no-start")
@@ -375,23 +375,23 @@ func TestMeshJoinRefuses(t *testing.T) {
 		"no host":       {[]string{good}, nil, nil, exitUsage, "the argument is not TOKEN@HOST:PORT"},
 		"empty host":    {[]string{good + "@"}, nil, nil, exitUsage, "the argument is not TOKEN@HOST:PORT"},
 		"no file":       {[]string{addr, "--token-file", "/none"}, nil, nil, exitUsage, "reading the token: open /none"},
-		"empty input":   {[]string{addr, "--token-file", "-"}, nil, nil, exitUsage, "the token can't be read"},
+		"empty input":   {[]string{addr, "--token-file", "-"}, nil, nil, exitUsage, "the token is invalid"},
 		"two tokens":    {[]string{good + "@" + addr, "--token-file", "-"}, nil, nil, exitUsage, "the argument is not HOST:PORT"},
-		"no token":      {[]string{"@" + addr}, nil, nil, exitUsage, "the token can't be read"},
+		"no token":      {[]string{"@" + addr}, nil, nil, exitUsage, "the token is invalid"},
 		"cut token":     {[]string{good[:50] + "@" + addr}, nil, nil, exitUsage, "a part is missing"},
 		"typing error":  {[]string{good[:30] + flip(good[30]) + good[31:] + "@" + addr}, nil, nil, exitUsage, "its checksum doesn't fit"},
 		"later version": {[]string{"drover9" + good[7:] + "@" + addr}, nil, nil, exitUsage, "a token of another version"},
-		"bad port":      {[]string{good + "@127.0.0.1:http"}, nil, nil, exitUsage, `"http" is no port`},
-		"port 0":        {[]string{good + "@127.0.0.1:0"}, nil, nil, exitUsage, `"0" is no port`},
-		"unknown host":  {[]string{good + "@no-such-host.invalid"}, nil, nil, exitUnavailable, "finding its IPv4 address"},
+		"bad port":      {[]string{good + "@127.0.0.1:http"}, nil, nil, exitUsage, `"http" is not a port number`},
+		"port 0":        {[]string{good + "@127.0.0.1:0"}, nil, nil, exitUsage, `"0" is not a port number`},
+		"unknown host":  {[]string{good + "@no..such.invalid"}, nil, nil, exitUnavailable, "resolving its IPv4 address"}, // malformed, so no DNS query is sent
 		"nobody there":  {[]string{good + "@127.0.0.1:9", "--timeout", "1s"}, nil, nil, exitUnavailable, "127.0.0.1:9 does not answer"},
 		"another mesh":  {[]string{aToken() + "@" + addr}, nil, nil, exitRefused, "not of the mesh that made the token, or somebody stands in between"},
 		"bad node":      {[]string{good + "@" + addr, "--node", "Fra"}, nil, nil, exitUsage, `node name "Fra"`},
 		"IPv6 address":  {[]string{good + "@" + addr, "--address", "[::1]:7400"}, nil, nil, exitUsage, "is IPv6"},
-		"port in use":   {[]string{good + "@" + addr}, nil, errors.New("address already in use"), exitRefused, "could not listen"},
+		"port in use":   {[]string{good + "@" + addr}, nil, errors.New("address already in use"), exitRefused, "cannot listen"},
 		"unknown token": {[]string{good + "@" + addr}, refuse(api.NotFound, "token x is not known"), nil, exitNotFound, "token x is not known\n  do something"},
 		"expired":       {[]string{good + "@" + addr}, refuse(api.FailedPrecondition, "token x expired"), nil, exitRefused, "token x expired"},
-		"no leader":     {[]string{good + "@" + addr, "--timeout", "1s"}, refuse(api.Unavailable, "no leader"), nil, exitUnavailable, "whether the mesh has admitted this host is not known: no leader"},
+		"no leader":     {[]string{good + "@" + addr, "--timeout", "1s"}, refuse(api.Unavailable, "no leader"), nil, exitUnavailable, "the mesh may or may not have admitted this host: no leader"},
 		"bad pod CIDR": {[]string{good + "@" + addr}, func(r transport.EnrolRequest) transport.EnrolAnswer {
 			a := m.admit(r)
 			a.Settings.PodCIDR = netip.MustParsePrefix("10.77.0.0/16")
@@ -422,7 +422,7 @@ func TestMeshJoinWhereTheNetworkOfPodsIsTaken(t *testing.T) {
 	h.taken = netip.MustParsePrefix("10.99.0.0/16")
 	c, code := h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitRefused, code)
-	assert.Contains(t, c.stderr.String(), "the mesh has admitted this host, but pods can't run on this host yet\n  pod network: podman0\n  mend that and run the same command again")
+	assert.Contains(t, c.stderr.String(), "the mesh has admitted this host, but pods can't run on this host yet\n  pod network: podman0\n  fix that, then run the same command again")
 	assert.Equal(t, []string{".joining-fra/node.key"}, h.files())
 	h.taken = configs.Default().PodCIDR // which the mesh doesn't have
 	c, code = h.drover("mesh", "join", m.invitation())
@@ -463,7 +463,7 @@ func TestMeshJoinTwiceAtOnce(t *testing.T) {
 	require.NoError(t, err)
 	c, code := h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitRefused, code)
-	assert.Contains(t, c.stderr.String(), "another drover mesh init or join is at work")
+	assert.Contains(t, c.stderr.String(), "another drover mesh init or join is running")
 	done()
 	_, code = h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitOK, code)
@@ -498,8 +498,8 @@ func TestWhatMakesAHostTaken(t *testing.T) {
 		want string
 	}{
 		"broken configuration": {func(h *host) error { return os.WriteFile(h.config(), []byte("node: ["), 0o600) }, "not YAML"},
-		"identity":             {func(h *host) error { return os.Mkdir(filepath.Join(h.dir, "etc", "identity"), 0o700) }, "an identity is there"},
-		"log":                  {func(h *host) error { return os.MkdirAll(filepath.Join(h.stateDir(), "raft", "snapshots"), 0o700) }, "the log of a mesh is there"},
+		"identity":             {func(h *host) error { return os.Mkdir(filepath.Join(h.dir, "etc", "identity"), 0o700) }, "an identity already exists"},
+		"log":                  {func(h *host) error { return os.MkdirAll(filepath.Join(h.stateDir(), "raft", "snapshots"), 0o700) }, "a Raft log already exists"},
 	} {
 		h := newHost(t)
 		require.NoError(t, os.MkdirAll(filepath.Join(h.dir, "etc"), 0o755))
@@ -526,7 +526,7 @@ func TestMeshLeave(t *testing.T) {
 	require.NoError(t, os.WriteFile(revoked, []byte("[]"), 0o600))
 	c, code := h.drover("mesh", "leave")
 	assert.Equal(t, exitRefused, code)
-	assert.Contains(t, c.stderr.String(), "pods of this node are on the host: uid-1")
+	assert.Contains(t, c.stderr.String(), "this host still has pods: uid-1")
 	assert.NotEmpty(t, h.files())
 
 	c, code = h.drover("mesh", "leave", "--force")
@@ -551,6 +551,6 @@ func TestMeshLeaveWithAnAgent(t *testing.T) {
 	before := h.files()
 	c, code := h.drover("mesh", "leave", "--force")
 	assert.Equal(t, exitRefused, code)
-	assert.Contains(t, c.stderr.String(), "the agent of this host runs")
+	assert.Contains(t, c.stderr.String(), "the agent on this host is running")
 	assert.Equal(t, before, h.files())
 }

@@ -29,55 +29,56 @@ func (c *cli) meshLeave() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "leave",
-		Short: "Take from this host what makes it a node",
-		Long: `Take from this host what makes it a node: its configuration, its identity and its copy of the mesh's log.
-Images stay. Its agent must be stopped, and the mesh should be told, on another node, by "drover node rm":
-it would wait for the host otherwise.`,
-		Example: `  drover node drain fra                      # its pods move away
-  systemctl disable --now drover-agent       # here
+		Short: "Remove this host's configuration, identity and Raft log",
+		Long: `Removes this host's configuration, its identity and its copy of the Raft log. Images are kept.
+
+Stop the agent first. Also run "drover node rm" on another node, or the mesh will keep waiting for this host.`,
+		Example: `  drover node drain fra                      # move its pods away
+  systemctl disable --now drover-agent       # on this host
   drover node rm fra                         # on another node
-  drover mesh leave                          # here`,
-		Args: cobra.NoArgs,
+  drover mesh leave                          # on this host`,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
 			}
-			gone, err := leave(cmd.Context(), config, force)
+			gone, err := leave(cmd.Context(), config, c.socket, force)
 			if err != nil {
 				return err
 			}
 			return c.print(gone, gone.explain)
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", unitConfig, "the agent's configuration `file`")
-	cmd.Flags().BoolVar(&force, "force", false, "also if pods of this node are still on the host: they are left to themselves")
+	cmd.Flags().StringVar(&config, "config", unitConfig, "agent configuration `file`")
+	cmd.Flags().BoolVar(&force, "force", false, "leave even if pods remain on this host, unmanaged")
 	return cmd
 }
 
-func leave(ctx context.Context, file string, force bool) (left, error) {
+// leave removes the node's files. socket is where to look for a running agent if the configuration can't be read.
+func leave(ctx context.Context, file, socket string, force bool) (left, error) {
 	const what = "leaving the mesh"
 	file, err := filepath.Abs(file)
 	if err != nil {
 		return left{}, api.Errorf(api.FailedPrecondition, what, "%w", err)
 	}
 	c := configs.Default()
-	c.Identity, c.Socket = filepath.Join(filepath.Dir(file), "identity"), defaultSocket
+	c.Identity, c.Socket = filepath.Join(filepath.Dir(file), "identity"), socket
 	loaded, err := configs.Load(file)
 	switch {
 	case err == nil:
 		c = loaded
 	case !errors.Is(err, fs.ErrNotExist) && !force:
-		return left{}, api.Errorf(api.FailedPrecondition, what, "the configuration, which says where all else is, can't be read: %w", err).
-			WithCure("mend it; --force goes by the default directories")
+		return left{}, api.Errorf(api.FailedPrecondition, what, "cannot read the configuration: %w", err).
+			WithCure("fix the file, or pass --force to use the default directories")
 	}
 	if answers(ctx, c.Socket) {
-		return left{}, api.Errorf(api.FailedPrecondition, what, "the agent of this host runs").
+		return left{}, api.Errorf(api.FailedPrecondition, what, "the agent on this host is running").
 			WithCure("stop it: systemctl disable --now drover-agent\nthen on another node: drover node rm " + c.Node)
 	}
 	gone := left{Node: c.Node, Removed: []string{}, Pods: podsIn(c.StateDir)}
 	if len(gone.Pods) > 0 && !force {
-		return left{}, api.Errorf(api.FailedPrecondition, what, "pods of this node are on the host: %s", strings.Join(gone.Pods, ", ")).
-			WithCure("start the agent again and move them away: drover node drain " + c.Node + "; --force leaves them to themselves")
+		return left{}, api.Errorf(api.FailedPrecondition, what, "this host still has pods: %s", strings.Join(gone.Pods, ", ")).
+			WithCure("start the agent again and move them away: drover node drain " + c.Node + "\nor pass --force to leave them unmanaged")
 	}
 	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is well formed
 	for _, path := range append(drafts, file, c.Identity, placeOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
@@ -91,7 +92,7 @@ func leave(ctx context.Context, file string, force bool) (left, error) {
 		gone.Removed = append(gone.Removed, path)
 	}
 	if len(gone.Removed) == 0 {
-		return left{}, api.Errorf(api.NotFound, what, "this host is no node: neither %s nor %s is there", file, c.Identity)
+		return left{}, api.Errorf(api.NotFound, what, "this host is not a node: neither %s nor %s exists", file, c.Identity)
 	}
 	return gone, nil
 }
@@ -117,10 +118,10 @@ func podsIn(stateDir string) []string {
 }
 
 func (l left) explain(w io.Writer) error {
-	fmt.Fprintln(w, "This host is no node any more. Removed:")
+	fmt.Fprintln(w, "This host has left the mesh. Removed:")
 	for _, path := range l.Removed {
 		fmt.Fprintln(w, "  "+path)
 	}
-	_, err := fmt.Fprintln(w, "If the mesh still knows it, on a node of the mesh: drover node rm "+l.Node)
+	_, err := fmt.Fprintln(w, "If the mesh still lists it, run on another node: drover node rm "+l.Node)
 	return err
 }

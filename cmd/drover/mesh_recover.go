@@ -37,22 +37,22 @@ func (c *cli) meshRecover() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "recover",
-		Short: "Make this server the mesh's only one, when most of the servers are lost for good",
-		Long: `Make this server the mesh's only one, when most of the servers are lost for good. Without --yes it shows what
-this server has of the mesh, and changes nothing.
+		Short: "Rebuild the mesh from this server after the quorum is lost for good",
+		Long: `Makes this server the only server of the mesh. Use it when a majority of the servers is permanently lost. Without
+--yes, it shows this server's copy of the state and changes nothing.
 
-Run it on one server that is left, with its agent stopped: on the one with the newest entry (the greatest term, then the
-greatest index). It counts all that this server has, also what was not agreed yet. What the lost servers had agreed on
-without it is lost. Pods run on meanwhile.
+Run it on one surviving server, with its agent stopped. Choose the server with the newest log entry: the highest
+term, then the highest index. All entries in its log are applied, including uncommitted ones. Changes that the lost
+servers committed without it are lost. Pods keep running.
 
-Never run it while a majority of the servers can be started again. Should lost servers come back after all, they must
-reach the recovered mesh: they then give up what they have, and join it anew.`,
+Never run it while a majority of the servers can still be restarted. If lost servers do come back, they must be
+able to reach the recovered mesh. They then discard their state and rejoin.`,
 		Example: `  systemctl stop drover-agent
-  drover mesh recover                        # look
+  drover mesh recover                        # only shows the state
   drover mesh recover --yes
   systemctl start drover-agent
-  drover node rm ams                         # each server that is lost, and then new ones in their place`,
-		Args: cobra.NoArgs,
+  drover node rm ams                         # for each lost server; then add new servers`,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -64,12 +64,12 @@ reach the recovered mesh: they then give up what they have, and join it anew.`,
 			if err := c.print(r, r.explain); err != nil || yes {
 				return err
 			}
-			return api.Errorf(api.FailedPrecondition, recovering, "nothing was changed: it was not confirmed").
-				WithCure("if no majority of " + strings.Join(r.Servers, ", ") + " can be started again, and no other server that is left has a newer entry: drover mesh recover --yes")
+			return api.Errorf(api.FailedPrecondition, recovering, "nothing was changed: --yes is missing").
+				WithCure("if no majority of " + strings.Join(r.Servers, ", ") + " can be restarted, and no surviving server has a newer entry, run drover mesh recover --yes")
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", unitConfig, "the agent's configuration `file`")
-	cmd.Flags().BoolVar(&yes, "yes", false, "do it")
+	cmd.Flags().StringVar(&config, "config", unitConfig, "agent configuration `file`")
+	cmd.Flags().BoolVar(&yes, "yes", false, "recover; without this flag nothing is changed")
 	return cmd
 }
 
@@ -85,8 +85,8 @@ func (c *cli) recoverMesh(ctx context.Context, file string, yes bool) (recovery,
 		return recovery{}, err
 	}
 	if answers(ctx, settings.Socket) {
-		return recovery{}, api.Errorf(api.FailedPrecondition, recovering, "the agent of this host runs").
-			WithCure("is the majority of the servers really lost? (drover status) Then: systemctl stop drover-agent")
+		return recovery{}, api.Errorf(api.FailedPrecondition, recovering, "the agent on this host is running").
+			WithCure("check with drover status that a majority of the servers is lost, then run systemctl stop drover-agent")
 	}
 	dir, log := placeOf(file, settings).quorumDir(), settings.Log.Logger(os.Stderr)
 	remnant, err := quorum.Inspect(dir, log)
@@ -95,9 +95,9 @@ func (c *cli) recoverMesh(ctx context.Context, file string, yes bool) (recovery,
 	}
 	switch {
 	case errors.Is(err, quorum.ErrNoLog):
-		return recovery{}, api.Errorf(api.NotFound, recovering, "%w", err).WithCure("run it on a server of the mesh: drover node ls on any node names them")
+		return recovery{}, api.Errorf(api.NotFound, recovering, "%w", err).WithCure("run it on a server; drover node ls on any node lists the servers")
 	case err != nil:
-		return recovery{}, api.Errorf(api.FailedPrecondition, recovering, "%w", err).WithCure("mend that, or recover the mesh from another server that is left")
+		return recovery{}, api.Errorf(api.FailedPrecondition, recovering, "%w", err).WithCure("fix that, or recover the mesh from another surviving server")
 	}
 	return c.recoveryOf(settings.Node, remnant, yes), nil
 }
@@ -130,17 +130,17 @@ func (r recovery) explain(w io.Writer) error {
 		written = fmt.Sprintf("%s (%v ago)", r.Written.Format("2006-01-02 15:04:05 UTC"), r.ago.Round(time.Second))
 	}
 	if !r.Recovered {
-		fmt.Fprintf(w, "What %s has of the mesh:\n", r.Node)
+		fmt.Fprintf(w, "State of the mesh on %s:\n", r.Node)
 	} else {
-		fmt.Fprintf(w, "%s is the only server of the mesh now. What it had:\n", r.Node)
+		fmt.Fprintf(w, "%s is now the only server of the mesh. Recovered state:\n", r.Node)
 	}
 	fmt.Fprintf(w, "  newest entry:  term %d, index %d\n", r.Term, r.Entry)
-	fmt.Fprintf(w, "  written:       %s; what was agreed later, without %s, is lost\n", written, r.Node)
+	fmt.Fprintf(w, "  written:       %s; later changes, committed without %s, are lost\n", written, r.Node)
 	fmt.Fprintf(w, "  servers:       %s\n", strings.Join(r.Servers, ", "))
 	fmt.Fprintf(w, "  nodes:         %s\n", strings.Join(r.Nodes, ", "))
 	_, err := fmt.Fprintf(w, "  pods:          %s\n", strings.Join(r.Pods, ", "))
 	if err == nil && r.Recovered {
-		_, err = fmt.Fprintln(w, "Start its agent: systemctl start drover-agent. Then remove the servers that are lost, and join others:\ndrover node rm NODE, drover mesh token create --server")
+		_, err = fmt.Fprintln(w, "Start the agent: systemctl start drover-agent. Then remove the lost servers and add new ones:\ndrover node rm NODE, drover mesh token create --server")
 	}
 	return err
 }

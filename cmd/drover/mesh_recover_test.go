@@ -57,8 +57,8 @@ func TestMeshRecover(t *testing.T) {
 	}
 	c, code := run()
 	require.Equal(t, exitCode(api.Errorf(api.FailedPrecondition, "", "")), code, c.stderr.String())
-	assert.Contains(t, c.stdout.String(), "What nyc has of the mesh:\n  newest entry:  term 2, index ")
-	assert.Contains(t, c.stdout.String(), "s ago); what was agreed later, without nyc, is lost\n  servers:       nyc\n  nodes:         nyc\n")
+	assert.Contains(t, c.stdout.String(), "State of the mesh on nyc:\n  newest entry:  term 2, index ")
+	assert.Contains(t, c.stdout.String(), "s ago); later changes, committed without nyc, are lost\n  servers:       nyc\n  nodes:         nyc\n")
 	assert.Contains(t, c.stderr.String(), "nothing was changed")
 	assert.Contains(t, c.stderr.String(), "drover mesh recover --yes")
 
@@ -74,7 +74,7 @@ func TestMeshRecover(t *testing.T) {
 	}
 	c, code = run("--yes")
 	require.Equal(t, exitOK, code)
-	assert.Contains(t, c.stdout.String(), "nyc is the only server of the mesh now")
+	assert.Contains(t, c.stdout.String(), "nyc is now the only server of the mesh")
 }
 
 func TestMeshRecoverRefuses(t *testing.T) {

@@ -13,11 +13,11 @@ import (
 func (c *cli) meshRotateKeys() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rotate-keys",
-		Short: "Give all nodes new keys for the packets of pods",
-		Long: `Gives all nodes new keys for the packets of pods, in a mesh whose overlay is wireguard. No packet is lost: the old keys
-are good until all nodes use the new ones. It returns then, after some seconds. A node that is away is waited for.`,
+		Short: "Rotate the WireGuard keys of all nodes",
+		Long: `Gives every node new WireGuard keys, in a mesh whose overlay is wireguard. No packet is lost: the old keys stay
+valid until all nodes use the new ones. This takes a few seconds. If a node is unreachable, the command waits for it.`,
 		Example: "  drover mesh rotate-keys",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			if err := client.RotateKeys(ctx); err != nil {
 				return err

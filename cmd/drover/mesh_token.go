@@ -14,7 +14,7 @@ import (
 )
 
 func (c *cli) meshToken() *cobra.Command {
-	cmd := &cobra.Command{Use: "token", Short: "Make, list and revoke the tokens with which hosts join"}
+	cmd := &cobra.Command{Use: "token", Short: "Manage join tokens"}
 	cmd.AddCommand(c.tokenCreate(), c.tokenList(), c.tokenRevoke())
 	return cmd
 }
@@ -35,17 +35,16 @@ func (c *cli) tokenCreate() *cobra.Command {
 	var o api.TokenOptions
 	cmd := &cobra.Command{
 		Use:   "create",
-		Short: "Make a token, and print the command with which a host joins by it",
-		Long: `Make a token, and print the command with which a host joins by it. The token is a secret: whoever has it
-can make a host a node, until it expires or its uses are used up. The mesh keeps only its hash: it can't be
-shown again.
+		Short: "Create a join token and print the join command",
+		Long: `Creates a token and prints the command that joins a host with it. The token is a secret: anyone who has it can add
+a node until it expires or is used up. The mesh stores only its hash, so it cannot be shown again.
 
-A server holds the mesh's log and votes, and gets the key of the mesh's authority, so that it can admit hosts
-itself. Everything else does as well on a plain node.`,
+A server stores the Raft log, votes, and gets the CA key so that it can admit hosts. A plain node does everything
+else that a server does.`,
 		Example: `  drover mesh token create
   drover mesh token create --server --node fra --expires 10m
   drover mesh token create --uses 20 --expires 24h`,
-		Args: cobra.NoArgs,
+		Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			made, err := client.CreateToken(ctx, o)
 			if err != nil {
@@ -62,10 +61,10 @@ itself. Everything else does as well on a plain node.`,
 			return c.print(t, t.explain)
 		}),
 	}
-	cmd.Flags().BoolVar(&o.Server, "server", false, "for servers; otherwise for plain nodes")
-	cmd.Flags().StringVar(&o.Node, "node", "", "the only `name` that it admits (default: any)")
-	cmd.Flags().IntVar(&o.Uses, "uses", 1, "`number` of hosts that may join with it")
-	cmd.Flags().DurationVar(&o.Lifetime, "expires", time.Hour, "how long it is good, from 1m to 720h")
+	cmd.Flags().BoolVar(&o.Server, "server", false, "admit servers instead of plain nodes")
+	cmd.Flags().StringVar(&o.Node, "node", "", "admit only the node with this `name`")
+	cmd.Flags().IntVar(&o.Uses, "uses", 1, "`number` of hosts that may join")
+	cmd.Flags().DurationVar(&o.Lifetime, "expires", time.Hour, "lifetime, from 1m to 720h")
 	return cmd
 }
 
@@ -92,9 +91,9 @@ func whom(server bool, node string, uses int) string {
 func (c *cli) tokenList() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Short:   "List the tokens, without their secrets",
+		Short:   "List tokens, without their secrets",
 		Example: "  drover mesh token ls",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			tokens, err := client.ListTokens(ctx)
 			if err != nil {
@@ -131,9 +130,9 @@ func (c *cli) tokenTable(w io.Writer, tokens []api.Token) error {
 func (c *cli) tokenRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use:     "revoke ID",
-		Short:   "End a token before its time; nodes that joined with it stay",
+		Short:   "Revoke a token; nodes that joined with it stay",
 		Example: "  drover mesh token revoke k3v7qd2a",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			token, err := client.RevokeToken(ctx, args[0])
 			if err != nil {

@@ -23,27 +23,27 @@ func (c *cli) migrateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "migrate POD --to SITE|NODE",
 		Aliases: []string{"move"},
-		Short:   "Move a pod to another site, running",
-		Long: `Moves a pod to a node, or to a node of a site, and shows each step as it happens.
+		Short:   "Live-migrate a pod to another site or node",
+		Long: `Moves a running pod to a node, or to any node of a site, and shows each step.
 
-Ctrl-C cancels: it waits until the move is undone and the pod goes on where it was. A move that is past its
-point of no return is finished instead. A second Ctrl-C leaves at once; the agents go on undoing.
-If a move fails it is undone too, and the exit code is 5.
+First, both nodes check that the move is possible. If it is not, drover lists every obstacle, the process that
+causes it and the fix, and exits with code 6. --dry-run runs only these checks, and estimates the duration and the
+downtime.
 
-An agent may be stopped and started again meanwhile: as long as the pod runs where it was the move waits for that, and begins again
-with what has arrived.
+A move that fails is rolled back: the pod keeps running on its old node, and the exit code is 5. Ctrl-C cancels the
+move and waits for the rollback, unless the move is past its point of no return; then it finishes. A second Ctrl-C
+exits at once, and the agents complete the rollback.
 
-Before anything is touched both nodes look at the pod and at themselves. Everything that is against the move is
-told, with the process that is to blame and what to do, and the exit code is 6. --dry-run does only this, and says
-how long the move would take and the pod stand still.
+If an agent restarts while the pod is still running on its old node, the move waits for the agent and resumes with
+the data that was already sent.
 
---mode, --on-divergence and --downtime-budget go before what the pod's annotations say (drover.dev/migration-mode,
-drover.dev/on-divergence, drover.dev/downtime-budget), and those before the defaults.`,
+--mode, --on-divergence and --downtime-budget override the pod's annotations drover.dev/migration-mode,
+drover.dev/on-divergence and drover.dev/downtime-budget, which override the defaults.`,
 		Example: `  drover migrate redis --to fra
   drover migrate redis --to fra --dry-run
   drover migrate redis --to fra --downtime-budget 20ms --on-divergence fail
   drover migrate redis --to fra --mode hybrid --bandwidth 50mbit --timeout 10m`,
-		Args: cobra.ExactArgs(1),
+		Args: argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -65,14 +65,14 @@ drover.dev/on-divergence, drover.dev/downtime-budget), and those before the defa
 			return c.migrate(cmd.Context(), client, args[0], to, o)
 		},
 	}
-	cmd.Flags().StringVar(&to, "to", "", "the `site or node` to move to")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only look whether the pod can move, and what it would take")
-	cmd.Flags().StringVar(&o.Mode, "mode", "", "`how` its memory crosses: stop-copy, pre-copy, post-copy or hybrid (default: as the pod says, or "+string(migrate.DefaultMode)+")")
-	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "", "what to do if it writes memory faster than the link carries: `throttle`, freeze, hybrid or fail (default: as the pod says, or throttle)")
-	cmd.Flags().DurationVar(&o.Budget, "downtime-budget", 0, "`time` that the last of its memory may take while it stands still (default: as the pod says, or 100ms)")
-	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "send at this `rate` at most, such as 50mbit, also while it stands still (default: no limit)")
-	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "undo the move after this `time`, such as 10m, unless it is past its point of no return (default: never)")
-	cmd.Flags().DurationVar(&o.Stall, "stall-timeout", 0, "the same after this `time` in which nothing of it could be sent (default: 2m if the link is down, or else never)")
+	cmd.Flags().StringVar(&to, "to", "", "`name` of the target site or node")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the move and estimate its cost")
+	cmd.Flags().StringVar(&o.Mode, "mode", "", "migration `mode`: stop-copy, pre-copy, post-copy or hybrid (default: the pod's annotation, or "+string(migrate.DefaultMode)+")")
+	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "", "`action` if the pod dirties memory faster than the link sends it: throttle, freeze, hybrid or fail (default: the pod's annotation, or throttle)")
+	cmd.Flags().DurationVar(&o.Budget, "downtime-budget", 0, "target `duration` of the final memory transfer, while the pod is paused (default: the pod's annotation, or 100ms)")
+	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "`rate` limit, such as 50mbit; also applies while the pod is paused")
+	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "roll back after this `duration`, unless past the point of no return")
+	cmd.Flags().DurationVar(&o.Stall, "stall-timeout", 0, "roll back if nothing could be sent for this `duration` (default: 2m if the link is down, otherwise never)")
 	_ = cmd.MarkFlagRequired("to") // the flag is there
 	return cmd
 }
@@ -92,7 +92,7 @@ func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o
 			return err
 		},
 		undo: func(ctx context.Context) { c.cancel(ctx, client, pod) },
-		left: "drover pod get " + pod + " shows where it runs",
+		left: "check where the pod is with drover pod get " + pod + " shows where it runs",
 	})
 	if err != nil {
 		return err

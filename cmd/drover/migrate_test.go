@@ -100,7 +100,7 @@ func TestInterruptUndoesTheMove(t *testing.T) {
 	c, code := m.run(t, 1)
 	assert.Equal(t, exitAborted, code)
 	assert.Equal(t, "redis: ams -> fra (stop-copy)\n  reserve      undone\n", c.stdout.String())
-	assert.Equal(t, "drover: cancelling; Ctrl-C again leaves without waiting\n"+
+	assert.Equal(t, "drover: cancelling; press Ctrl-C again to exit without waiting\n"+
 		"drover: moving redis to fra: it was cancelled\n  redis runs on ams as before\n", c.stderr.String())
 }
 

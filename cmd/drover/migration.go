@@ -13,13 +13,13 @@ import (
 )
 
 func (c *cli) migrationCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "migration", Short: "Show or cancel the moves of pods"}
+	cmd := &cobra.Command{Use: "migration", Short: "Show and cancel moves"}
 	cmd.AddCommand(
 		&cobra.Command{
 			Use:     "ls",
-			Short:   "List the moves that go on, and the last finished ones",
+			Short:   "List running and recent moves",
 			Example: "  drover migration ls\n  drover migration ls -o wide",
-			Args:    cobra.NoArgs,
+			Args:    noArgs,
 			RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 				migrations, err := client.ListMigrations(ctx)
 				if err != nil {
@@ -31,10 +31,10 @@ func (c *cli) migrationCommand() *cobra.Command {
 		&cobra.Command{
 			Use:   "get ID",
 			Short: "Show a move",
-			Long: `Shows a move: where it stands, and when it is done how long its pod stood still, what was sent and how long each
-step took. The times are known to the source's agent until it restarts.`,
+			Long: `Shows a move's phase. For a finished move it also shows the downtime, the bytes sent and the duration of each step.
+The source node's agent keeps these figures until it restarts.`,
 			Example: "  drover migration get m-ouxdypglk4gc\n  drover migration get m-ouxdypglk4gc -o yaml",
-			Args:    cobra.ExactArgs(1),
+			Args:    argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				m, err := client.GetMigration(ctx, args[0])
 				if err != nil {
@@ -45,11 +45,11 @@ step took. The times are known to the source's agent until it restarts.`,
 		},
 		&cobra.Command{
 			Use:   "cancel ID|POD",
-			Short: "Cancel a move and wait until it is undone",
-			Long: `Cancels a move and waits until it is undone and the pod goes on where it was. A move that is past its point of no
-return can't be cancelled: the exit code is 6, and it is finished.`,
+			Short: "Cancel a move and wait for the rollback",
+			Long: `Cancels a move and waits until the pod is running on its old node again. A move that is past its point of no
+return cannot be cancelled: it finishes, and the exit code is 6.`,
 			Example: "  drover migration cancel redis",
-			Args:    cobra.ExactArgs(1),
+			Args:    argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				m, err := client.CancelMigration(ctx, args[0])
 				if err != nil {
@@ -88,15 +88,15 @@ func describeMigration(w io.Writer, m api.Migration) error {
 	}
 	if r := m.Report; r != nil {
 		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
-			[2]string{"Sent", fmt.Sprintf("%s, %s of it under the freeze", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
+			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
 		if r.Rounds > 0 {
 			pairs = append(pairs, [2]string{"Memory", fmt.Sprintf("%s in %s, %s saved", units.Size(r.MemoryBytes), ui.Count(r.Rounds, "round"), units.Size(r.SavedBytes))})
 		}
 		if r.FilesBytes > 0 {
-			pairs = append(pairs, [2]string{"Files", fmt.Sprintf("%s, and %s in %s under the freeze", units.Size(r.FilesBytes), units.Size(r.FilesFrozenBytes), ui.Milliseconds(r.FilesFrozenMS))})
+			pairs = append(pairs, [2]string{"Files", fmt.Sprintf("%s, and %s in %s while paused", units.Size(r.FilesBytes), units.Size(r.FilesFrozenBytes), ui.Milliseconds(r.FilesFrozenMS))})
 		}
 		if r.ThrottledMS > 0 {
-			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its processor time", ui.Duration(r.ThrottledMS), r.LowestCPUPct)})
+			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its CPU time", ui.Duration(r.ThrottledMS), r.LowestCPUPct)})
 		}
 		for _, s := range r.Steps {
 			pairs = append(pairs, [2]string{"  " + s.Name, ui.Milliseconds(s.MS)})

@@ -38,15 +38,15 @@ type newcomer struct {
 
 func (n *newcomer) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&n.node, "node", "", "`name` of this node, unique in the mesh (default: the host's name)")
-	f.StringVar(&n.site, "site", "", "`name` of where it stands; nodes may share a site (default: the node's name)")
-	f.StringVar(&n.address, "address", "", "`IP:PORT` that peers reach, UDP (default: the IP of the way there, port 7400)")
-	f.StringToStringVar(&n.labels, "label", nil, "`NAME=TEXT` that manifests may ask for in nodeSelector; may be repeated")
-	f.StringVar(&n.config, "config", unitConfig, "configuration `file` to make; the identity goes beside it")
-	f.StringVar(&n.state, "state-dir", configs.Default().StateDir, "`directory` for images and the pods' files, on a disk with room")
-	f.StringVar(&n.run, "run-dir", configs.Default().RunDir, "`directory` for sockets and moving pods' memory, a tmpfs")
+	f.StringVar(&n.node, "node", "", "unique node `name` (default: the host name)")
+	f.StringVar(&n.site, "site", "", "site `name`; nodes may share a site (default: the node name)")
+	f.StringVar(&n.address, "address", "", "UDP `IP:PORT` that peers connect to (default: the outgoing IP, port 7400)")
+	f.StringToStringVar(&n.labels, "label", nil, "node label, as `KEY=VALUE`; repeatable")
+	f.StringVar(&n.config, "config", unitConfig, "configuration `file` to write; the identity goes next to it")
+	f.StringVar(&n.state, "state-dir", configs.Default().StateDir, "`directory` for images and pod files")
+	f.StringVar(&n.run, "run-dir", configs.Default().RunDir, "tmpfs `directory` for sockets and memory in transit")
 	f.BoolVar(&n.noStart, "no-start", false, "don't start the agent")
-	f.BoolVar(&n.noCheck, "no-check", false, "don't look first whether pods can run on this host")
+	f.BoolVar(&n.noCheck, "no-check", false, "skip the host checks")
 }
 
 // describe returns the configuration, complete but for what the mesh decides. towards is where the other nodes are.
@@ -55,12 +55,12 @@ func (n *newcomer) describe(m machine, what string, towards netip.Addr) (configs
 	if n.node == "" {
 		name, err := m.Hostname()
 		if err != nil {
-			return c, api.Errorf(api.FailedPrecondition, what, "this host has no name: %w", err).WithCure("name the node with --node")
+			return c, api.Errorf(api.FailedPrecondition, what, "cannot read the host name: %w", err).WithCure("set the node name with --node")
 		}
 		n.node, _, _ = strings.Cut(strings.ToLower(name), ".")
 	}
 	if err := transport.CheckNode(n.node); err != nil {
-		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("name the node with --node")
+		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("set the node name with --node")
 	}
 	c.Node, c.Site, c.Labels, c.StateDir, c.RunDir = n.node, n.site, n.labels, n.state, n.run
 	if c.Site == "" {
@@ -71,7 +71,7 @@ func (n *newcomer) describe(m machine, what string, towards netip.Addr) (configs
 	}
 	var err error
 	if c.Address, err = n.reachable(m, towards); err != nil {
-		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("give the address that other nodes reach with --address, such as --address 192.0.2.10:7400")
+		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("set the address that other nodes connect to, such as --address 192.0.2.10:7400")
 	}
 	if n.config, err = filepath.Abs(n.config); err != nil {
 		return c, api.Errorf(api.FailedPrecondition, what, "%w", err)
@@ -84,7 +84,7 @@ func (n *newcomer) reachable(m machine, towards netip.Addr) (netip.AddrPort, err
 	if n.address == "" {
 		ip, err := m.AddressTo(towards)
 		if err != nil {
-			return netip.AddrPort{}, fmt.Errorf("which address of this host others reach can't be told: %w", err)
+			return netip.AddrPort{}, fmt.Errorf("cannot determine this host's address: %w", err)
 		}
 		return netip.AddrPortFrom(ip, defaultPort), nil
 	}
@@ -93,7 +93,7 @@ func (n *newcomer) reachable(m machine, towards netip.Addr) (netip.AddrPort, err
 	}
 	addr, err := netip.ParseAddrPort(n.address)
 	if err != nil {
-		return addr, fmt.Errorf("--address %q is no IP address and port", n.address)
+		return addr, fmt.Errorf("--address %q is not an IP address with an optional port", n.address)
 	}
 	return addr, nil
 }
@@ -113,15 +113,15 @@ func (n *newcomer) complete(what string, c configs.Config) (configs.Config, []by
 	if err != nil {
 		return c, nil, api.Errorf(api.InvalidArgument, what, "%w", err)
 	}
-	header := "# Made by drover. Every field: docs/configuration.md\n"
+	header := "# Written by drover. All fields are described in docs/configuration.md\n"
 	return read, append([]byte(header), file...), nil
 }
 
 // checkHost makes sure that the agent will be able to run, before anything is changed.
 func (n *newcomer) checkHost(ctx context.Context, m machine, what string, c configs.Config) error {
 	if err := m.Listen(c); err != nil {
-		return api.Errorf(api.FailedPrecondition, what, "the agent could not listen on this host: %w", err).
-			WithCure("--address names an IP address of this host and a free UDP port; see also: ss -lnup")
+		return api.Errorf(api.FailedPrecondition, what, "the agent cannot listen on this host: %w", err).
+			WithCure("set --address to an IP address of this host and a free UDP port; ss -lnup lists the ports in use")
 	}
 	if n.noCheck {
 		return nil
@@ -132,13 +132,13 @@ func (n *newcomer) checkHost(ctx context.Context, m machine, what string, c conf
 	}
 	e := &api.Error{
 		Code: api.FailedPrecondition, What: what, Why: "pods can't run on this host yet",
-		Cure: "drover doctor says more; --no-check makes a node of the host all the same",
+		Cure: "run drover doctor for details; --no-check skips these checks",
 	}
 	for _, f := range report.Findings {
 		if f.Level == doctor.Fail {
 			why := f.Found
 			if f.Cure != "" {
-				why += "; cure: " + f.Cure
+				why += "; fix: " + f.Cure
 			}
 			e.Violations = append(e.Violations, api.Violation{Field: f.Check, Why: why})
 		}
@@ -157,12 +157,12 @@ func (n *newcomer) start(ctx context.Context, m machine, what string, c configs.
 	case errors.Is(err, errNoSupervisor):
 		return false, 0, nil
 	case err != nil:
-		return false, 0, api.Errorf(api.FailedPrecondition, what, "the host is a node, but its agent doesn't start: %w", err).WithCure("journalctl -u drover-agent says why")
+		return false, 0, api.Errorf(api.FailedPrecondition, what, "the host is now a node, but its agent failed to start: %w", err).WithCure("see journalctl -u drover-agent")
 	}
 	alive, err = awaitMesh(ctx, c)
 	if err != nil {
-		return true, 0, api.Errorf(api.Unavailable, what, "the host is a node and its agent runs, but it doesn't find the mesh: %w", err).
-			WithCure("drover status and journalctl -u drover-agent say more. Every node must reach every other on the ports that docs/install.md names")
+		return true, 0, api.Errorf(api.Unavailable, what, "the host is now a node and its agent is running, but it cannot reach the mesh: %w", err).
+			WithCure("see drover status and journalctl -u drover-agent; all nodes must reach each other on the ports listed in docs/install.md")
 	}
 	return true, alive, nil
 }
@@ -178,7 +178,7 @@ func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 		status, err = client.GetStatus(ctx)
 		switch {
 		case err == nil && status.Leader == "":
-			err = errors.New("it knows no leader")
+			err = errors.New("the agent sees no leader")
 		case err == nil:
 			var known bool
 			if known, err = registered(ctx, client, c.Node); known {

@@ -15,7 +15,7 @@ import (
 )
 
 func (c *cli) nodeCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "Show, label, drain and remove the nodes of the mesh"}
+	cmd := &cobra.Command{Use: "node", Short: "Manage nodes"}
 	cmd.AddCommand(
 		c.nodeList(), c.nodeDescribe(), c.nodeLabel(), c.nodeCordon(true), c.nodeCordon(false),
 		c.nodeDrain(), c.nodeUndrain(), c.nodeRemove(),
@@ -27,11 +27,11 @@ func (c *cli) nodeList() *cobra.Command {
 	var labels bool
 	cmd := &cobra.Command{
 		Use:   "ls",
-		Short: "List the nodes, as the asked agent sees them",
-		Long: `Lists the nodes, as the asked agent sees them. CPU and MEMORY are what the pods of a node request,
-of what it has. SchedulingDisabled is a node that is cordoned.`,
+		Short: "List nodes",
+		Long: `Lists the nodes as this agent sees them. CPU and MEMORY show the share of a node's capacity that its pods request.
+SchedulingDisabled means that the node is cordoned.`,
 		Example: "  drover node ls\n  drover node ls -o wide --show-labels",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			nodes, err := client.ListNodes(ctx)
 			if err != nil {
@@ -40,7 +40,7 @@ of what it has. SchedulingDisabled is a node that is cordoned.`,
 			return c.print(map[string]any{"nodes": nodes}, func(w io.Writer) error { return c.nodeTable(w, nodes, labels) })
 		}),
 	}
-	cmd.Flags().BoolVar(&labels, "show-labels", false, "show the labels too")
+	cmd.Flags().BoolVar(&labels, "show-labels", false, "add a column with the labels")
 	return cmd
 }
 

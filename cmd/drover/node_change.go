@@ -16,11 +16,12 @@ func (c *cli) nodeLabel() *cobra.Command {
 	var overwrite bool
 	cmd := &cobra.Command{
 		Use:   "label NODE KEY=VALUE... KEY-...",
-		Short: "Set and remove labels of a node, for the nodeSelector of pods",
-		Long: `Sets labels, and removes those whose key ends with '-'. What is set here goes before the labels of the
-node's configuration file; removed here, such a label has the file's value again.`,
+		Short: "Set or remove node labels",
+		Long: `Sets labels for pods to select with nodeSelector. KEY- removes a label.
+
+These labels override the ones in the node's configuration file. Removing an override restores the file's value.`,
 		Example: "  drover node label fra disk=ssd rack=r1\n  drover node label fra disk=nvme --overwrite\n  drover node label fra rack-",
-		Args:    cobra.MinimumNArgs(2),
+		Args:    argCount(2, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			change := api.LabelChange{Set: map[string]string{}, Overwrite: overwrite}
 			for _, arg := range args[1:] {
@@ -44,21 +45,21 @@ node's configuration file; removed here, such a label has the file's value again
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "change the value of a label that is set already")
+	cmd.Flags().BoolVar(&overwrite, "overwrite", false, "allow changing an existing label")
 	return cmd
 }
 
 func (c *cli) nodeCordon(cordon bool) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "cordon NODE",
-		Short:   "Keep new pods and moves away from a node; its pods stay",
+		Short:   "Stop scheduling pods onto a node; its pods stay",
 		Example: "  drover node cordon fra",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 	}
-	done := "is cordoned: no pod is started on it or moved to it"
+	done := "is cordoned: no pod will be started on it or moved to it"
 	if !cordon {
-		cmd.Use, cmd.Short, cmd.Example = "uncordon NODE", "Let new pods and moves come to a node again", "  drover node uncordon fra"
-		done = "is open to pods"
+		cmd.Use, cmd.Short, cmd.Example = "uncordon NODE", "Allow scheduling pods onto a node again", "  drover node uncordon fra"
+		done = "is uncordoned"
 	}
 	cmd.RunE = c.query(func(ctx context.Context, client *api.Client, args []string) error {
 		node, err := client.CordonNode(ctx, args[0], cordon)
@@ -78,15 +79,14 @@ func (c *cli) nodeRemove() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rm NODE",
 		Short: "Remove a node from the mesh",
-		Long: `Makes the mesh forget a node. Its certificates are void from then on: it can come back only by joining anew.
+		Long: `Removes a node from the mesh and revokes its certificates. To come back, the host must join again.
 
-A node that runs pods is not removed: drain it first. One whose agent is alive is removed only with --force.
+Drain the node first: a node that has pods is not removed. A node whose agent is alive needs --force.
 
-The pods and volumes of a host that is lost are on no other node; to give them up takes --delete-pods. Make sure
-that the host is off: if it was only cut off, its pods run on there, while the mesh gives their names and
-addresses to others.`,
-		Example: "  drover node drain fra && drover node rm fra --force\n  drover node rm fra --delete-pods    # the host is lost for ever",
-		Args:    cobra.ExactArgs(1),
+If the host is lost, --delete-pods deletes its pods and volumes, which no other node has. Make sure that the host is
+powered off. If it is only partitioned, its pods keep running while the mesh reuses their names and addresses.`,
+		Example: "  drover node drain fra && drover node rm fra --force\n  drover node rm fra --delete-pods    # the host is lost for good",
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			lost, err := client.RemoveNode(ctx, args[0], o)
 			if err != nil {
@@ -98,7 +98,7 @@ addresses to others.`,
 			})
 		}),
 	}
-	cmd.Flags().BoolVar(&o.Force, "force", false, "remove it although its agent is alive")
-	cmd.Flags().BoolVar(&o.DeletePods, "delete-pods", false, "give up the pods and volumes of a host that is lost")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "remove it even if its agent is alive")
+	cmd.Flags().BoolVar(&o.DeletePods, "delete-pods", false, "delete the pods and volumes of a lost host")
 	return cmd
 }

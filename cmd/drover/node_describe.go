@@ -17,9 +17,9 @@ func (c *cli) nodeDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:     "describe NODE",
 		Aliases: []string{"get"},
-		Short:   "Show a node: conditions, labels, what it has, what is requested, its pods",
+		Short:   "Show a node's conditions, labels, resources and pods",
 		Example: "  drover node describe fra\n  drover node describe fra -o json",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			node, err := client.GetNode(ctx, args[0])
 			if err != nil {
@@ -91,16 +91,16 @@ func nodePods(n api.NodeDetails) (rows [][]string) {
 }
 
 func nodeConditions(n api.NodeDetails) [][]string {
-	ready := []string{"Ready", "False", "gossip says that it is " + string(n.State)}
+	ready := []string{"Ready", "False", "gossip reports it as " + string(n.State)}
 	if n.State == api.NodeAlive {
 		ready[1] = "True"
 	}
-	schedulable := []string{"Schedulable", "True", "it takes new pods and moves"}
+	schedulable := []string{"Schedulable", "True", "accepts new pods and moves"}
 	switch {
 	case n.Cordoned && n.Draining:
-		schedulable = []string{"Schedulable", "False", "it is cordoned, and being drained"}
+		schedulable = []string{"Schedulable", "False", "cordoned and being drained"}
 	case n.Cordoned:
-		schedulable = []string{"Schedulable", "False", "it is cordoned: drover node uncordon " + n.Name}
+		schedulable = []string{"Schedulable", "False", "cordoned; to undo: drover node uncordon " + n.Name}
 	}
 	return [][]string{ready, schedulable}
 }

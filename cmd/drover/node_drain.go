@@ -18,23 +18,23 @@ func (c *cli) nodeDrain() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "drain NODE",
-		Short: "Move every pod of a node away, running, and keep others from coming",
-		Long: `Cordons a node and moves its pods away, one after the other or some at a time, each to the node that suits it
-best at that moment. A pod that can't be moved is named, with the reason, and doesn't stop the others.
+		Short: "Cordon a node and live-migrate all its pods away",
+		Long: `Cordons a node and moves each of its pods to the best node available at that moment. If a pod cannot move, drover
+reports why and continues with the others.
 
-Ctrl-C undoes the moves that have begun, and begins no more; a second Ctrl-C, or a lost terminal, leaves at once,
-and the moves that have begun come to their end. The node stays cordoned. drover node undrain opens it again.
+Ctrl-C rolls back the running moves and starts no new ones. A second Ctrl-C, or a lost terminal, exits at once and
+lets the running moves finish. The node stays cordoned until drover node undrain.
 
-Exit codes: 0 no pod is left on it; 5 it was cancelled or took too long; 6 some pods stay.`,
+Exit codes: 0 the node is empty; 5 cancelled or timed out; 6 some pods could not move.`,
 		Example: "  drover node drain fra\n  drover node drain fra --dry-run\n  drover node drain fra --parallel 4 --to ams --timeout 30m",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.TimeoutMS = timeout.Milliseconds()
 			return c.drain(cmd.Context(), args[0], o, (*api.Client).DrainNode)
 		},
 	}
 	c.drainFlags(cmd, &o, &timeout)
-	cmd.Flags().StringVar(&o.To, "to", "", "the `site or node` that the pods go to (default: any)")
+	cmd.Flags().StringVar(&o.To, "to", "", "`name` of the target site or node (default: any)")
 	return cmd
 }
 
@@ -43,24 +43,24 @@ func (c *cli) nodeUndrain() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "undrain NODE",
-		Short: "Open a drained node again, and with --return move its pods back",
-		Long: `Uncordons a node. With --return it also moves back the pods that left it while it was cordoned, except those that
-somebody has moved on purpose since.`,
+		Short: "Uncordon a drained node, and optionally move its pods back",
+		Long: `Uncordons a node. --return also moves back the pods that left while it was cordoned, except those that someone
+has moved explicitly since.`,
 		Example: "  drover node undrain fra\n  drover node undrain fra --return --parallel 2",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.TimeoutMS = timeout.Milliseconds()
 			return c.drain(cmd.Context(), args[0], o, (*api.Client).UndrainNode)
 		},
 	}
 	c.drainFlags(cmd, &o, &timeout)
-	cmd.Flags().BoolVar(&o.Return, "return", false, "move back the pods that were moved away")
+	cmd.Flags().BoolVar(&o.Return, "return", false, "move the drained pods back")
 	return cmd
 }
 
 func (c *cli) drainFlags(cmd *cobra.Command, o *api.DrainOptions, timeout *time.Duration) {
-	cmd.Flags().IntVar(&o.Parallel, "parallel", 1, "`number` of pods that move at a time")
-	cmd.Flags().DurationVar(timeout, "timeout", 0, "cancel after this `duration`, such as 30m (default: never)")
+	cmd.Flags().IntVar(&o.Parallel, "parallel", 1, "`number` of pods to move at once")
+	cmd.Flags().DurationVar(timeout, "timeout", 0, "cancel after this `duration`")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be done")
 }
 
@@ -85,7 +85,7 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 			return err
 		},
 		undo: func(ctx context.Context) { c.cancelDrain(ctx, client, node) },
-		left: "moves that have begun come to their end; drover node undrain " + node + " --return undoes a drain",
+		left: "running moves will finish; to undo the drain, run drover node undrain " + node + " --return",
 	})
 	if report.Node == "" {
 		return err
@@ -116,11 +116,11 @@ func (c *cli) drained(ctx context.Context, w io.Writer, client *api.Client, r ap
 	case r.Cordoned && len(r.Pods) == 0:
 		_, err = fmt.Fprintf(w, "%s is drained: it has no pods.\n", r.Node)
 	case r.Cordoned:
-		_, err = fmt.Fprintf(w, "%s is drained. drover node undrain %s --return undoes it.\n", r.Node, r.Node)
+		_, err = fmt.Fprintf(w, "%s is drained. To undo it: drover node undrain %s --return\n", r.Node, r.Node)
 	default:
-		_, err = fmt.Fprintf(w, "%s is open to pods.\n", r.Node)
+		_, err = fmt.Fprintf(w, "%s is uncordoned.\n", r.Node)
 		if n, e := client.GetNode(ctx, r.Node); e == nil && len(n.Drained) > 0 {
-			_, err = fmt.Fprintf(w, "Moved away before, and still elsewhere: %s\n  drover node undrain %s --return moves them back\n", strings.Join(n.Drained, ", "), r.Node)
+			_, err = fmt.Fprintf(w, "Drained pods that are still on other nodes: %s\n  to move them back: drover node undrain %s --return\n", strings.Join(n.Drained, ", "), r.Node)
 		}
 	}
 	return err
@@ -159,7 +159,7 @@ func (p *drainProgress) Event(pod string, e api.Event) {
 	case api.StepFailed:
 		p.Line("%s: %s failed on %s: %s", to, e.Step, e.Node, e.Note)
 	case api.StepUndone:
-		p.Line("%s: undone: %s", to, e.Note)
+		p.Line("%s: rolled back: %s", to, e.Note)
 	}
 	p.show()
 }

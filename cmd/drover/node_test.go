@@ -127,7 +127,7 @@ func TestWhatDrainedPodsAreLeftToDo(t *testing.T) {
 	report.Cordoned = false
 	c, code = drover(t, socket, []string{"node", "undrain", "ams"})
 	require.Equal(t, exitOK, code)
-	assert.Equal(t, "ams is open to pods.\nMoved away before, and still elsewhere: web\n  drover node undrain ams --return moves them back\n", c.stdout.String())
+	assert.Equal(t, "ams is uncordoned.\nDrained pods that are still on other nodes: web\n  to move them back: drover node undrain ams --return\n", c.stdout.String())
 }
 
 func TestDrainOnATerminal(t *testing.T) {
@@ -190,7 +190,7 @@ func TestInterruptUndoesTheDrain(t *testing.T) {
 func TestSecondInterruptLeavesTheDrain(t *testing.T) {
 	c, code := drainInterrupted(t, 2, func(chan struct{}) error { return nil })
 	assert.Equal(t, exitInterrupted, code)
-	assert.Contains(t, c.stderr.String(), "moves that have begun come to their end")
+	assert.Contains(t, c.stderr.String(), "running moves will finish")
 }
 
 func TestWrongUsageOfNodes(t *testing.T) {

@@ -53,6 +53,6 @@ func TestUnknownFormatNamesAll(t *testing.T) {
 	for _, args := range [][]string{{"pod", "ls"}, {"version"}, {"lab", "ls"}, {"doctor"}, {"migrate", "redis", "--to", "fra"}} {
 		c, code := drover(t, "/no/such/socket", append(args, "-o", "xml"))
 		assert.Equal(t, exitUsage, code, args)
-		assert.Contains(t, c.stderr.String(), `--output "xml" is none of table, wide, json, yaml`, args)
+		assert.Contains(t, c.stderr.String(), `--output "xml" must be one of table, wide, json, yaml`, args)
 	}
 }

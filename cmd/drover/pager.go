@@ -20,10 +20,10 @@ func (c *cli) pagerCommand() *cobra.Command {
 	var wait bool
 	cmd := &cobra.Command{
 		Use:     "pager",
-		Short:   "Give a restored pod its memory while it runs; agents start it",
+		Short:   "Serve a restored pod's page faults (started by the agent)",
 		Example: "  drover pager --dir /run/drover/moves/UID/pages --container app=/run/drover/moves/UID/app/work",
 		Hidden:  true,
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			for _, s := range containers {
 				one, err := fill.ParseContainer(s)
@@ -47,9 +47,9 @@ func (c *cli) pagerCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` of the page store")
-	cmd.Flags().StringArrayVar(&containers, "container", nil, "a container and the work directory of its restore, as `NAME=DIRECTORY`")
-	cmd.Flags().BoolVar(&wait, "wait", false, "read the containers from the standard input, a line each, and end if there are none")
-	cmd.Flags().IntVar(&opts.State, "state", -1, "`descriptor` of what a pager that was killed has left")
+	cmd.Flags().StringArrayVar(&containers, "container", nil, "a container and its restore work directory, as `NAME=DIRECTORY`")
+	cmd.Flags().BoolVar(&wait, "wait", false, "read the containers from stdin, one per line; exit if there are none")
+	cmd.Flags().IntVar(&opts.State, "state", -1, "file `descriptor` with the state of a pager that was killed")
 	_ = cmd.MarkFlagRequired("dir") // the flag is there
 	return cmd
 }

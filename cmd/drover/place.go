@@ -37,18 +37,18 @@ func (p place) quorumDir() string { return filepath.Join(p.stateDir, "raft") }
 // vacant returns an error if the host is, or was, a node.
 func (p place) vacant(what string) error {
 	taken := func(why string) error {
-		return api.Errorf(api.AlreadyExists, what, "%s", why).WithCure("drover mesh leave makes a bare host of it again; its help says what goes before")
+		return api.Errorf(api.AlreadyExists, what, "%s", why).WithCure("to reset this host, see drover mesh leave --help")
 	}
 	if c, err := configs.Load(p.config); err == nil {
-		return taken(fmt.Sprintf("this host is node %s of a mesh already: %s is there", c.Node, p.config))
+		return taken(fmt.Sprintf("this host is already node %s of a mesh: %s exists", c.Node, p.config))
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return taken(fmt.Sprintf("%s is there: %v", p.config, err))
+		return taken(fmt.Sprintf("%s already exists: %v", p.config, err))
 	}
 	if _, err := os.Lstat(p.identity); err == nil && !p.cutOff() {
-		return taken("an identity is there, in " + p.identity)
+		return taken("an identity already exists in " + p.identity)
 	}
 	if left, _ := os.ReadDir(p.quorumDir()); len(left) > 0 {
-		return taken("the log of a mesh is there, in " + p.quorumDir())
+		return taken("a Raft log already exists in " + p.quorumDir())
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func (p place) begin(what string) (done func(), err error) {
 	}
 	if err := unix.Flock(int(d.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = d.Close()
-		return nil, api.Errorf(api.FailedPrecondition, what, "another drover mesh init or join is at work on this host")
+		return nil, api.Errorf(api.FailedPrecondition, what, "another drover mesh init or join is running on this host")
 	}
 	return func() { _ = d.Close() }, nil // closing unlocks
 }

@@ -23,7 +23,7 @@ import (
 const maxManifest = 1 << 20
 
 func (c *cli) podCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "pod", Short: "Run, show, enter, stop and remove pods"}
+	cmd := &cobra.Command{Use: "pod", Short: "Manage pods"}
 	cmd.AddCommand(c.podRun(), c.podList(), c.podGet(), c.podDescribe(), c.podLogs(), c.podExec(), c.podCopy(),
 		c.podStop(), c.podStart(), c.podReplicate(), c.podRemove(), c.podExplain())
 	return cmd
@@ -33,11 +33,11 @@ func (c *cli) podRun() *cobra.Command {
 	var file, node string
 	cmd := &cobra.Command{
 		Use:     "run FILE|-",
-		Short:   "Run a pod from a Kubernetes v1 Pod",
-		Example: "  drover pod run redis.yaml\n  drover pod run --node fra - < redis.yaml\n  drover pod run -f redis.yaml               # as kubectl has it",
+		Short:   "Run a pod from a Kubernetes v1 Pod manifest",
+		Example: "  drover pod run redis.yaml\n  drover pod run -f redis.yaml\n  drover pod run --node fra - < redis.yaml",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 || (len(args) == 1) == (file != "") {
-				return errors.New("it takes one manifest: a FILE, or - for stdin")
+				return errors.New("give exactly one manifest: a FILE, or - for stdin")
 			}
 			return nil
 		},
@@ -47,7 +47,7 @@ func (c *cli) podRun() *cobra.Command {
 				return err
 			}
 			var pod api.Pod
-			err = c.waiting(func() string { return "starting the pod, with what it lacks of its images" }, func() (err error) {
+			err = c.waiting(func() string { return "fetching images and starting the pod" }, func() (err error) {
 				pod, err = client.RunPod(ctx, manifest, node)
 				return err
 			})
@@ -60,8 +60,8 @@ func (c *cli) podRun() *cobra.Command {
 			})
 		}),
 	}
-	cmd.Flags().StringVarP(&file, "file", "f", "", "`manifest`, YAML or JSON; - reads stdin")
-	cmd.Flags().StringVar(&node, "node", "", "`node` to run it on (default: the manifest's nodeName, or the one that suits it best)")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON manifest `file`; - reads stdin")
+	cmd.Flags().StringVar(&node, "node", "", "`node` to run it on (default: the manifest's nodeName, or the best fit)")
 	return cmd
 }
 
@@ -93,9 +93,10 @@ func inputError(what string, err error) error {
 func (c *cli) podList() *cobra.Command {
 	return &cobra.Command{
 		Use:     "ls",
-		Short:   "List the pods of the mesh",
+		Aliases: []string{"ps"},
+		Short:   "List pods",
 		Example: "  drover pod ls\n  drover pod ls -o wide",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			pods, err := client.ListPods(ctx, false)
 			if err != nil {
@@ -167,9 +168,9 @@ func imagesOf(p api.Pod) []string {
 func (c *cli) podGet() *cobra.Command {
 	return &cobra.Command{
 		Use:     "get POD",
-		Short:   "Show a pod; with -o json or yaml its manifest too",
+		Short:   "Show a pod; -o json and -o yaml include its manifest",
 		Example: "  drover pod get redis\n  drover pod get redis -o yaml",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			pod, err := client.GetPod(ctx, args[0])
 			if err != nil {
@@ -226,11 +227,11 @@ func (c *cli) when(t time.Time) string {
 func (c *cli) podRemove() *cobra.Command {
 	return &cobra.Command{
 		Use:   "rm POD",
-		Short: "Stop a pod and remove it with all that it wrote",
-		Long: `Stops a pod, wherever it runs, and removes it with its address and all that it wrote. Named volumes and
-images stay. drover pod stop keeps what it wrote.`,
+		Short: "Stop a pod and delete its files",
+		Long: `Stops a pod on whichever node it runs, releases its address and deletes the files that it wrote. Named volumes and
+images are kept. To keep the pod's files, use drover pod stop.`,
 		Example: "  drover pod rm redis",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			if err := client.RemovePod(ctx, args[0]); err != nil {
 				return err

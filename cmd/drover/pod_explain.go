@@ -16,14 +16,13 @@ func (c *cli) podExplain() *cobra.Command {
 	var file, to string
 	cmd := &cobra.Command{
 		Use:   "explain POD | -f FILE|-",
-		Short: "Show for each node whether a pod could run there, and why",
-		Long: `Shows for each node whether a pod could run there, why, and where it would go: one that runs if it had to
-leave, or one that is not started yet. A score is what would be free of the node, in percent.
+		Short: "Show which nodes a pod fits on, and why",
+		Long: `Shows for each node whether a pod fits and why, and which node the scheduler would choose. It works for a running
+pod, or for a manifest that is not started yet. The score is the percentage of the node that would remain free.
 
-This is what the mesh has recorded. Whether a node can really take a pod that runs, drover migrate finds out
-before it changes anything.`,
+This uses only the state that the mesh has recorded. drover migrate --dry-run checks the nodes themselves.`,
 		Example: "  drover pod explain redis\n  drover pod explain redis --to fra\n  drover pod explain -f redis.yaml",
-		Args:    cobra.MaximumNArgs(1),
+		Args:    argCount(0, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			var name string
 			var manifest []byte
@@ -36,7 +35,7 @@ before it changes anything.`,
 					return err
 				}
 			default:
-				return &api.Error{Code: api.InvalidArgument, Why: "name either a pod or, with -f, a manifest"}
+				return &api.Error{Code: api.InvalidArgument, Why: "give either a pod name or -f with a manifest"}
 			}
 			x, err := client.Explain(ctx, name, manifest, to)
 			if err != nil {
@@ -45,8 +44,8 @@ before it changes anything.`,
 			return c.print(x, func(w io.Writer) error { return explain(w, x) })
 		}),
 	}
-	cmd.Flags().StringVarP(&file, "file", "f", "", "`manifest` of a pod that is not started yet; - reads stdin")
-	cmd.Flags().StringVar(&to, "to", "", "only the nodes of this `site, or this node`")
+	cmd.Flags().StringVarP(&file, "file", "f", "", "manifest `file` of a new pod; - reads stdin")
+	cmd.Flags().StringVar(&to, "to", "", "consider only the site or node with this `name`")
 	return cmd
 }
 
@@ -62,7 +61,7 @@ func explain(w io.Writer, x api.Explanation) error {
 		fmt.Fprintf(w, "%s is on %s. If it had to leave, it would go to %s.\n\n", x.Pod, x.Node, x.Target)
 	}
 	if x.Lost != "" {
-		fmt.Fprintf(w, "%s does not answer: %s.\n\n", x.Node, x.Lost)
+		fmt.Fprintf(w, "%s is not responding: %s.\n\n", x.Node, x.Lost)
 	}
 	var rows [][]string
 	for _, n := range x.Nodes {

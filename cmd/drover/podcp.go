@@ -21,12 +21,13 @@ func (c *cli) podCopy() *cobra.Command {
 	container := ""
 	cmd := &cobra.Command{
 		Use:   "cp SOURCE TARGET",
-		Short: "Copy files and directories into and out of a pod",
-		Long: `Copies a file or a directory between this host and a container of a running pod; one of the two is POD:PATH. A target that
-is a directory takes the source under its own name, as cp does. What comes into a pod is root's there; what comes out is the
-caller's. The container needs no tar.`,
+		Short: "Copy files into or out of a pod",
+		Long: `Copies a file or directory between this host and a container of a running pod. Exactly one argument is POD:PATH.
+If the target is a directory, the source is copied into it, as with cp.
+
+Files copied into a pod belong to root. Files copied out belong to you. The container does not need tar.`,
 		Example: "  drover pod cp redis:/etc/redis/redis.conf .\n  drover pod cp ./site shop:/srv -c web",
-		Args:    cobra.ExactArgs(2),
+		Args:    argCount(2, 2),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			from, out := podPath(args[0], container)
 			to, in := podPath(args[1], container)
@@ -36,10 +37,10 @@ caller's. The container needs no tar.`,
 			case in && !out:
 				return copyToPod(ctx, client, args[0], to)
 			}
-			return &api.Error{Code: api.InvalidArgument, Why: "one of the two must be POD:PATH, the other a path on this host", Cure: "see drover pod cp --help"}
+			return &api.Error{Code: api.InvalidArgument, Why: "exactly one argument must be POD:PATH, and the other a local path", Cure: "see drover pod cp --help"}
 		}),
 	}
-	cmd.Flags().StringVarP(&container, "container", "c", "", "`name` of the container (default: the first)")
+	cmd.Flags().StringVarP(&container, "container", "c", "", "container `name` (default: the first)")
 	return cmd
 }
 
@@ -66,7 +67,7 @@ func copyFromPod(ctx context.Context, client *api.Client, from api.Path, target 
 	in, out := io.Pipe()
 	go func() { out.CloseWithError(client.CopyFrom(ctx, from, out)) }()
 	err = unpackInto(root, name, tar.NewReader(in))
-	in.CloseWithError(errors.New("nobody reads it any more"))
+	in.CloseWithError(errors.New("the reader has stopped"))
 	return err
 }
 
@@ -117,7 +118,7 @@ func copyToPod(ctx context.Context, client *api.Client, source string, to api.Pa
 	into := func(dir, name string) error {
 		in, out := io.Pipe()
 		go func() { out.CloseWithError(packFrom(resolved, name, out)) }()
-		defer in.CloseWithError(errors.New("nobody reads it any more"))
+		defer in.CloseWithError(errors.New("the reader has stopped"))
 		at := to
 		at.Path = dir
 		return client.CopyTo(ctx, at, in)

@@ -20,9 +20,9 @@ import (
 func (c *cli) podDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:     "describe POD",
-		Short:   "Show a pod, what its manifest asks for, and its latest moves",
+		Short:   "Show a pod with its spec and recent moves",
 		Example: "  drover pod describe redis",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			pod, err := client.GetPod(ctx, args[0])
 			if err != nil {
@@ -74,7 +74,7 @@ func describeManifest(w io.Writer, manifest []byte) error {
 		for _, port := range container.Ports {
 			text := fmt.Sprintf("%d/%s", port.ContainerPort, strings.ToLower(string(cmp.Or(port.Protocol, corev1.ProtocolTCP))))
 			if port.HostPort != 0 {
-				text += fmt.Sprintf(", port %d of every node", port.HostPort)
+				text += fmt.Sprintf(", port %d on every node", port.HostPort)
 			}
 			ports = append(ports, text)
 		}

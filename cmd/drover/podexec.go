@@ -17,7 +17,7 @@ import (
 // commandEnded is the exit code of a command that was run in a pod; it becomes drover's own.
 type commandEnded int
 
-func (e commandEnded) Error() string { return fmt.Sprintf("the command ended with code %d", int(e)) }
+func (e commandEnded) Error() string { return fmt.Sprintf("the command exited with code %d", int(e)) }
 
 func (c *cli) podExec() *cobra.Command {
 	e := api.Exec{}
@@ -25,13 +25,13 @@ func (c *cli) podExec() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "exec POD [-it] [-c CONTAINER] -- COMMAND [ARG...]",
 		Short: "Run a command in a pod",
-		Long: `Runs a command in a container of a running pod, wherever that is, as its user and with its environment.
-drover ends with the command's exit code.
+		Long: `Runs a command in a container of a running pod, on any node, with the container's user and environment. drover
+exits with the command's exit code.
 
-A pod can't move while something that was started so runs in it: CRIU can't take along what doesn't descend from the
-container's first process. drover migrate says so and names it.`,
+The pod cannot move while the command runs: CRIU checkpoints only descendants of the container's first process.
+drover migrate reports such a command by name.`,
 		Example: "  drover pod exec redis -- redis-cli info memory\n  drover pod exec -it shop -c web -- sh",
-		Args:    cobra.MinimumNArgs(2),
+		Args:    argCount(2, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			e.Pod, e.Command = args[0], args[1:]
 			e.Stdout, e.Stderr = c.out, c.err
@@ -55,9 +55,9 @@ container's first process. drover migrate says so and names it.`,
 			return nil
 		}),
 	}
-	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "pass the standard input on")
-	cmd.Flags().BoolVarP(&e.TTY, "tty", "t", false, "give the command a terminal; needs one here")
-	cmd.Flags().StringVarP(&e.Container, "container", "c", "", "`name` of the container (default: the first)")
+	cmd.Flags().BoolVarP(&stdin, "stdin", "i", false, "pass stdin to the command")
+	cmd.Flags().BoolVarP(&e.TTY, "tty", "t", false, "allocate a terminal")
+	cmd.Flags().StringVarP(&e.Container, "container", "c", "", "container `name` (default: the first)")
 	cmd.Flags().SetInterspersed(true)
 	return cmd
 }
@@ -66,12 +66,12 @@ container's first process. drover migrate says so and names it.`,
 func (c *cli) takeTerminal(ctx context.Context, e *api.Exec) (restore func(), err error) {
 	in, ok := c.in.(*os.File)
 	if !ok || !ui.IsTerminal(in) {
-		return nil, &api.Error{Code: api.InvalidArgument, Why: "--tty needs a terminal, and the standard input is none", Cure: "leave out -t"}
+		return nil, &api.Error{Code: api.InvalidArgument, Why: "--tty needs a terminal, but stdin is not one", Cure: "run it without -t"}
 	}
 	fd := int(in.Fd())
 	before, err := term.MakeRaw(fd)
 	if err != nil {
-		return nil, fmt.Errorf("taking the terminal: %w", err)
+		return nil, fmt.Errorf("switching the terminal to raw mode: %w", err)
 	}
 	changes := make(chan os.Signal, 1)
 	changes <- unix.SIGWINCH // the first size

@@ -19,11 +19,11 @@ func (c *cli) podLogs() *cobra.Command {
 	since, tail := "", -1
 	cmd := &cobra.Command{
 		Use:   "logs POD",
-		Short: "Show what a pod has written, at every site; with -o json one object a line, with -o yaml one document",
-		Long: `Shows what a container has written to its standard output and error. The log moves with the pod: it has the
-lines of all sites where the pod has been, and --follow goes along when it moves.`,
+		Short: "Print a container's log",
+		Long: `Prints a container's standard output and standard error. The log moves with the pod, so it includes the lines from
+every site where the pod has run. -o json prints one object per line, and -o yaml one document per line.`,
 		Example: "  drover pod logs redis\n  drover pod logs -f --tail 20 shop -c web\n  drover pod logs --since 10m shop",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			var err error
 			if o.Since, err = sinceWhen(since, c.now()); err != nil {
@@ -40,11 +40,11 @@ lines of all sites where the pod has been, and --follow goes along when it moves
 			return errors.Join(err, lines.flush())
 		}),
 	}
-	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "go on until the pod has ended or is removed, also when it moves")
-	cmd.Flags().StringVarP(&o.Container, "container", "c", "", "`name` of the container (default: the first)")
-	cmd.Flags().StringVar(&since, "since", "", "only lines after that `time`, such as 10m or 2026-03-01T12:00:00Z")
-	cmd.Flags().IntVar(&tail, "tail", -1, "only the last `n` lines of those that are there")
-	cmd.Flags().BoolVarP(&o.Timestamps, "timestamps", "t", false, "put before each line when it was written")
+	cmd.Flags().BoolVarP(&o.Follow, "follow", "f", false, "stream the log, across moves, until the pod exits or is removed")
+	cmd.Flags().StringVarP(&o.Container, "container", "c", "", "container `name` (default: the first)")
+	cmd.Flags().StringVar(&since, "since", "", "only lines after this `time`, such as 10m or 2026-03-01T12:00:00Z")
+	cmd.Flags().IntVar(&tail, "tail", -1, "only the last `n` lines")
+	cmd.Flags().BoolVarP(&o.Timestamps, "timestamps", "t", false, "prefix each line with its time")
 	return cmd
 }
 

@@ -12,9 +12,9 @@ func ifLost(p api.Pod) string {
 		return ""
 	}
 	if p.Failover == "standby" {
-		return fmt.Sprintf("If %s is lost it goes on elsewhere from its standby (drover.dev/failover: %s)\n", p.Node, p.Failover)
+		return fmt.Sprintf("If %s is lost, the pod resumes from its standby on another node (drover.dev/failover: %s)\n", p.Node, p.Failover)
 	}
-	return fmt.Sprintf("If %s is lost it is started elsewhere, and begins anew (drover.dev/failover: %s)\n", p.Node, p.Failover)
+	return fmt.Sprintf("If %s is lost, the pod restarts from its image on another node (drover.dev/failover: %s)\n", p.Node, p.Failover)
 }
 
 // originInShort says where a pod was failed over from, and from which state it went on.
@@ -30,12 +30,12 @@ func (c *cli) originFields(o *api.Origin) [][2]string {
 	if o == nil {
 		return nil
 	}
-	state := "its image: it began anew"
+	state := "its image (a fresh start)"
 	if o.Kind == "standby" {
 		state = "its standby, as it was at " + c.when(o.Taken)
 	}
 	if o.Kind == "frozen" {
-		state = "the frozen copy that move " + o.Move + " had left; its TCP connections were closed"
+		state = "the frozen copy left by move " + o.Move + "; its TCP connections were closed"
 	}
 	if o.Kind == "checkpoint" {
 		return [][2]string{
@@ -45,6 +45,6 @@ func (c *cli) originFields(o *api.Origin) [][2]string {
 	}
 	return [][2]string{
 		{"Failed over", fmt.Sprintf("from %s at %s, epoch %d", o.From, c.when(o.At), o.Epoch)}, {"Why", o.Reason},
-		{"Went on from", state}, {"Lost", o.Lost},
+		{"Recovered from", state}, {"Lost", o.Lost},
 	}
 }

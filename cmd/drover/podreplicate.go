@@ -18,12 +18,13 @@ func (c *cli) podReplicate() *cobra.Command {
 	var stop bool
 	cmd := &cobra.Command{
 		Use:   "replicate POD [--to SITE|NODE] [--every 30s] | --stop",
-		Short: "Keep a copy of a running pod on another node, to go on from",
-		Long: `Keeps what a running pod has in memory and in its files on another node, and renews it again and again. The pod stands still for a
-moment each time. If its host is lost, a pod with the annotation drover.dev/failover: standby goes on from there. drover pod get shows
-how old the copy is.`,
+		Short: "Keep a standby copy of a pod on another node",
+		Long: `Copies a running pod's memory and files to another node at a regular interval. The pod is paused briefly for each
+update. If its host is lost, a pod with the annotation "drover.dev/failover: standby" resumes from that copy.
+
+drover pod get shows the age of the standby.`,
 		Example: "  drover pod replicate redis --to fra --every 30s\n  drover pod replicate redis --stop",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			s := &api.Standby{To: to, EveryS: int64(every.Round(time.Second) / time.Second)}
 			if stop {
@@ -35,20 +36,20 @@ how old the copy is.`,
 			}
 			return c.print(pod, func(w io.Writer) error {
 				if pod.Standby == nil {
-					_, err := fmt.Fprintf(w, "no standby of %s is kept any more\n", pod.Name)
+					_, err := fmt.Fprintf(w, "%s no longer has a standby\n", pod.Name)
 					return err
 				}
-				_, err := fmt.Fprintf(w, "a standby of %s is renewed every %s; drover pod get %s shows how old it is\n", pod.Name, seconds(pod.Standby.EveryS), pod.Name)
+				_, err := fmt.Fprintf(w, "the standby of %s is updated every %s; drover pod get %s shows its age\n", pod.Name, seconds(pod.Standby.EveryS), pod.Name)
 				if err == nil && pod.Failover == "" {
-					_, err = fmt.Fprintf(w, "If %s is lost the pod waits for it all the same: its manifest has no drover.dev/failover: standby\n", pod.Node)
+					_, err = fmt.Fprintf(w, "Warning: the pod will not fail over if %s is lost: its manifest lacks the annotation drover.dev/failover: standby\n", pod.Node)
 				}
 				return err
 			})
 		}),
 	}
-	cmd.Flags().StringVar(&to, "to", "", "`site or node` that keeps it (default: the one that suits the pod best)")
-	cmd.Flags().DurationVar(&every, "every", 30*time.Second, "how `often` it is renewed, from 1s to 24h")
-	cmd.Flags().BoolVar(&stop, "stop", false, "keep none any more")
+	cmd.Flags().StringVar(&to, "to", "", "`name` of the standby's site or node (default: the best fit)")
+	cmd.Flags().DurationVar(&every, "every", 30*time.Second, "update `interval`, from 1s to 24h")
+	cmd.Flags().BoolVar(&stop, "stop", false, "stop replicating")
 	cmd.MarkFlagsMutuallyExclusive("stop", "to")
 	cmd.MarkFlagsMutuallyExclusive("stop", "every")
 	return cmd
@@ -61,14 +62,14 @@ func (c *cli) standby(s *api.Standby) string {
 	if s == nil {
 		return ""
 	}
-	text := "there is none yet"
+	text := "none yet"
 	if s.Node != "" {
 		pause := time.Duration(s.PausedMS * float64(time.Millisecond)).Round(time.Millisecond)
-		text = fmt.Sprintf("on %s, as it was %s ago; it stood still for %s", s.Node, c.now().Sub(s.Taken).Round(time.Second), pause)
+		text = fmt.Sprintf("on %s, as it was %s ago; the pod was paused for %s", s.Node, c.now().Sub(s.Taken).Round(time.Second), pause)
 	}
-	text += fmt.Sprintf("; renewed every %s", seconds(s.EveryS))
+	text += fmt.Sprintf("; updated every %s", seconds(s.EveryS))
 	if s.Problem != "" {
-		text += "; the last try: " + s.Problem
+		text += "; last attempt: " + s.Problem
 	}
 	return text
 }
@@ -78,9 +79,9 @@ func output(s *api.Standby) string {
 	if s == nil || !s.CommitsOutput {
 		return ""
 	}
-	text := "waits until the standby has sent it as well"
+	text := "held until the standby has stored the state that produced it"
 	if s.OutputWaitsMS > 0 {
-		text += ", " + ui.Milliseconds(s.OutputWaitsMS) + " at most lately"
+		text += ", " + ui.Milliseconds(s.OutputWaitsMS) + " at most in recent updates"
 	}
 	return text
 }

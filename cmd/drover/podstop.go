@@ -15,11 +15,11 @@ func (c *cli) podStop() *cobra.Command {
 	grace := -time.Second
 	cmd := &cobra.Command{
 		Use:   "stop POD",
-		Short: "End a pod's processes and keep everything else",
-		Long: `Ends a pod's processes: a stop signal, the grace period, then SIGKILL. Its address, its files and its log stay, and
-it is not started again before drover pod start, whatever its restartPolicy.`,
+		Short: "Stop a pod, keeping its address, files and log",
+		Long: `Sends the stop signal, waits for the grace period, then sends SIGKILL. The pod keeps its address, files and log.
+It stays stopped until drover pod start, regardless of its restartPolicy.`,
 		Example: "  drover pod stop redis\n  drover pod stop redis --time 5s",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			if err := client.StopPod(ctx, args[0], grace); err != nil {
 				return err
@@ -30,16 +30,16 @@ it is not started again before drover pod start, whatever its restartPolicy.`,
 			})
 		}),
 	}
-	cmd.Flags().DurationVarP(&grace, "time", "t", -time.Second, "`time` from the stop signal to SIGKILL (default: the manifest's)")
+	cmd.Flags().DurationVarP(&grace, "time", "t", -time.Second, "grace `period` before SIGKILL; if negative, the manifest's")
 	return cmd
 }
 
 func (c *cli) podStart() *cobra.Command {
 	return &cobra.Command{
 		Use:     "start POD",
-		Short:   "Start a stopped pod from its beginning, with the files that it had",
+		Short:   "Start a stopped pod with its existing files",
 		Example: "  drover pod start redis",
-		Args:    cobra.ExactArgs(1),
+		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			if err := client.StartPod(ctx, args[0]); err != nil {
 				return err

@@ -82,12 +82,12 @@ func ended(ctx context.Context, client *api.Client, id string, lost error) (api.
 	if m, err := client.GetMigration(ctx, last.ID); err == nil && m.Report != nil {
 		return *m.Report, nil
 	}
-	what, cure := "moving "+last.Pod+" to "+last.To, "drover pod get "+last.Pod+" shows where it runs"
+	what, cure := "moving "+last.Pod+" to "+last.To, "check where the pod is with drover pod get "+last.Pod+" shows where it runs"
 	switch last.Phase {
 	case "":
 		return api.Report{}, lost
 	case api.MigrationAborted:
 		return api.Report{}, api.Errorf(api.Aborted, what, "%s", last.Reason).WithCure(cure)
 	}
-	return api.Report{}, api.Errorf(api.Unavailable, what, "the move is %s, and the agent that knew more of it has started again", last.Phase).WithCure(cure)
+	return api.Report{}, api.Errorf(api.Unavailable, what, "the move is %s, but its agent restarted and no longer has the details", last.Phase).WithCure(cure)
 }

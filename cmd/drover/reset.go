@@ -21,14 +21,14 @@ func (c *cli) agentReset() *cobra.Command {
 	var force bool
 	cmd := &cobra.Command{
 		Use:   "reset",
-		Short: "End all pods of this host and remove all that agents have left on it",
-		Long: `End all pods of this host and remove all that agents have left on it: the pods' files and volumes, the
-images, what the agent knew of the mesh, network devices, routes, mounts and control groups.
+		Short: "Delete all pods and all agent state on this host",
+		Long: `Stops all pods on this host and deletes everything that agents created on it: pod files, volumes, images, the local
+copy of the mesh state, network devices, routes, mounts and cgroups.
 
-The agent must be stopped. Its configuration and its identity stay. The mesh still knows the node and
-its pods: drover node rm on another node.`,
+Stop the agent first. Its configuration and identity are kept. The mesh still lists the node and its pods until
+you run drover node rm on another node.`,
 		Example: "  systemctl stop drover-agent\n  drover agent reset --force",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -47,21 +47,21 @@ its pods: drover node rm on another node.`,
 				return api.Errorf(api.Internal, what, "%w", err)
 			}
 			if len(left) > 0 && !force {
-				return api.Errorf(api.FailedPrecondition, what, "it would end and delete the pods %s", strings.Join(left, ", ")).
-					WithCure("move them away first (drover node drain on this node, with its agent running), or say --force")
+				return api.Errorf(api.FailedPrecondition, what, "this would stop and delete the pods %s", strings.Join(left, ", ")).
+					WithCure("start the agent and move them away with drover node drain, or pass --force")
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 			defer stop()
 			if err := agent.Reset(ctx, settings, log); err != nil {
-				return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("mend that and run it again; it goes on where it stopped")
+				return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("fix that, then run the command again to resume")
 			}
 			return c.print(map[string]any{"reset": true, "pods": left}, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "This host is as it was before it had an agent; %d pods are gone.\n", len(left))
+				_, err := fmt.Fprintf(w, "This host is reset; %d pods were deleted.\n", len(left))
 				return err
 			})
 		},
 	}
-	cmd.Flags().StringVar(&config, "config", "/etc/drover/agent.yaml", "the agent's configuration `file`, for its directories")
-	cmd.Flags().BoolVar(&force, "force", false, "also if there are pods")
+	cmd.Flags().StringVar(&config, "config", "/etc/drover/agent.yaml", "agent configuration `file`")
+	cmd.Flags().BoolVar(&force, "force", false, "reset even if the host has pods")
 	return cmd
 }

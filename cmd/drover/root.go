@@ -43,7 +43,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 		return exitOK
 	}
 	if !c.ran {
-		err = usageError{err: err, command: cmd.CommandPath(), line: cmd.UseLine()}
+		err = parseError(cmd, err)
 	}
 	c.report(err)
 	return exitCode(err)
@@ -52,23 +52,34 @@ func (c *cli) run(ctx context.Context, args []string) int {
 func (c *cli) command() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "drover",
-		Short: "Move running pods between sites",
-		Long: `drover moves running, stateful pods between the sites of a mesh: with their address, their memory,
-their files and their open TCP connections.
+		Short: "Live-migrate pods between sites",
+		Long: `drover moves running, stateful pods between the sites of a mesh. A pod keeps its address, its memory, its files and
+its open TCP connections.
 
-Exit codes: 0 done; 1 failed; 2 wrong usage or input; 3 not found; 4 an agent, node or the quorum can't be
-reached; 5 undone: a move failed or was cancelled, and the pod runs where it ran; 6 refused as things
-stand; 130 interrupted. drover pod exec ends with the code of its command.`,
+Exit codes:
+  0    success
+  1    failure
+  2    invalid usage or input
+  3    not found
+  4    an agent, a node or the quorum is unreachable
+  5    a move failed or was cancelled, and was rolled back
+  6    refused in the current state
+  130  interrupted
+
+drover pod exec exits with the code of its command.`,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}
-	root.PersistentFlags().StringVar(&c.socket, "socket", cmp.Or(os.Getenv("DROVER_SOCKET"), defaultSocket), "`path` of the agent's socket; default also from DROVER_SOCKET")
-	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "`format` of the output: table, wide, json or yaml")
+	root.PersistentFlags().StringVar(&c.socket, "socket", cmp.Or(os.Getenv("DROVER_SOCKET"), defaultSocket), "`path` of the agent's socket; also set by DROVER_SOCKET")
+	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json or yaml")
 	root.AddCommand(
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.fenceCommand(), c.pagerCommand(), c.smallPagesCommand(), c.tunnelCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
-	c.noteRuns(root)
+	root.AddCommand(c.shortcuts()...)
+	c.addVersionFlag(root)
+	walk(root, addAliases)
+	walk(root, c.noteRuns)
 	c.complete(root)
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(ui.Formats(), cobra.ShellCompDirectiveNoFileComp)) // the flag is there
 	return root
@@ -76,11 +87,8 @@ stand; 130 interrupted. drover pod exec ends with the code of its command.`,
 
 // noteRuns lets every command say that it has begun, and makes those that only have subcommands refuse unknown ones.
 func (c *cli) noteRuns(cmd *cobra.Command) {
-	for _, sub := range cmd.Commands() {
-		c.noteRuns(sub)
-	}
 	if cmd.RunE == nil {
-		cmd.Args = cobra.NoArgs
+		cmd.Args = noArgs
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
 	run := cmd.RunE

@@ -10,10 +10,10 @@ import (
 func (c *cli) smallPagesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "small-pages COMMAND [ARG...]",
-		Short:              "Become a command that gets no huge pages; agents use it",
+		Short:              "Run a command without transparent huge pages (used by the agent)",
 		Example:            "  drover small-pages conmon --version",
 		Hidden:             true,
-		Args:               cobra.MinimumNArgs(1),
+		Args:               argCount(1, unlimited),
 		DisableFlagParsing: true,
 		RunE:               func(_ *cobra.Command, args []string) error { return criu.WithoutHugePages(args) },
 	}

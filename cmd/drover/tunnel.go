@@ -11,10 +11,10 @@ func (c *cli) tunnelCommand() *cobra.Command {
 	var device string
 	cmd := &cobra.Command{
 		Use:     "tunnel",
-		Short:   "Be a WireGuard device, where the kernel has none; agents start it",
+		Short:   "Run WireGuard in user space if the kernel lacks it (started by the agent)",
 		Example: "  drover tunnel --device drover-wg0",
 		Hidden:  true,
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE:    func(*cobra.Command, []string) error { return tunnel.Run(device) },
 	}
 	cmd.Flags().StringVar(&device, "device", "", "`name` of the device")

@@ -16,16 +16,16 @@ import (
 func (c *cli) volumeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "volume",
-		Short: "Show and remove named volumes, and look after what nodes keep",
-		Long: `A named volume is a directory that outlives the pods that use it. A pod asks for it by a persistentVolumeClaim in its
-manifest; the first one that does makes it, on its node. It moves with its pod.`,
+		Short: "Manage named volumes and disk space",
+		Long: `A named volume is a directory that outlives the pods that use it. A pod requests one with a persistentVolumeClaim in
+its manifest. The first such pod creates the volume on its node. The volume moves with its pod.`,
 	}
 	cmd.AddCommand(
 		&cobra.Command{
-			Use: "ls", Short: "List the named volumes of the mesh, and what nodes keep of pods that have left",
-			Long: `Lists the named volumes, and below them the pods of which a node keeps the files for their return: then only what differs has to cross.
-The files of all volumes of such a pod are among them.`,
-			Example: "  drover volume ls\n  drover volume ls -o yaml", Args: cobra.NoArgs,
+			Use: "ls", Short: "List named volumes and cached pod files",
+			Long: `Lists the named volumes. A second table lists the files that nodes have cached for pods that moved away, including
+the files of their volumes. If such a pod returns, only the differences are sent.`,
+			Example: "  drover volume ls\n  drover volume ls -o yaml", Args: noArgs,
 			RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 				volumes, err := client.ListVolumes(ctx)
 				if err != nil {
@@ -39,10 +39,10 @@ The files of all volumes of such a pod are among them.`,
 			}),
 		},
 		&cobra.Command{
-			Use: "get VOLUME", Short: "Show where a volume's files are, and how much that is",
-			Long: `Shows where a volume's files are. A node that the volume has left with its pod keeps its files for a day, if the disk has room: when it
-comes back, only what differs has to cross.`,
-			Example: "  drover volume get data\n  drover volume get data -o json", Args: cobra.ExactArgs(1),
+			Use: "get VOLUME", Short: "Show a volume's location and size",
+			Long: `Shows where a volume's files are. After a volume moves with its pod, the old node caches its files for a day, if it
+has space. If the volume returns, only the differences are sent.`,
+			Example: "  drover volume get data\n  drover volume get data -o json", Args: argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				v, err := client.GetVolume(ctx, args[0])
 				if err != nil {
@@ -52,7 +52,7 @@ comes back, only what differs has to cross.`,
 			}),
 		},
 		&cobra.Command{
-			Use: "rm VOLUME", Short: "Delete a volume that no pod uses, with its files", Example: "  drover volume rm data", Args: cobra.ExactArgs(1),
+			Use: "rm VOLUME", Short: "Delete an unused volume and its files", Example: "  drover volume rm data", Args: argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				if err := client.RemoveVolume(ctx, args[0]); err != nil {
 					return err
@@ -82,7 +82,7 @@ func (c *cli) volumeTable(w io.Writer, volumes []api.Volume, kept []api.KeptPod)
 		return err
 	}
 	fmt.Fprintln(w)
-	return ui.Table(w, []string{"KEPT FOR", "NODE", "SIZE", "AGE"}, left)
+	return ui.Table(w, []string{"CACHED FOR", "NODE", "SIZE", "AGE"}, left)
 }
 
 func (c *cli) describeVolume(w io.Writer, v api.VolumeDetails) error {
@@ -92,8 +92,8 @@ func (c *cli) describeVolume(w io.Writer, v api.VolumeDetails) error {
 		if has.KeptSince.IsZero() {
 			pairs = append(pairs, [2]string{"Size", text})
 		} else {
-			pairs = append(pairs, [2]string{"Kept at " + has.Node, fmt.Sprintf("%s, since %s", text, c.when(has.KeptSince))})
+			pairs = append(pairs, [2]string{"Cached on " + has.Node, fmt.Sprintf("%s, since %s", text, c.when(has.KeptSince))})
 		}
 	}
-	return ui.Fields(w, append(pairs, [2]string{"No answer", strings.Join(v.Silent, ", ")})...)
+	return ui.Fields(w, append(pairs, [2]string{"Unreachable", strings.Join(v.Silent, ", ")})...)
 }

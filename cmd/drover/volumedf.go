@@ -15,10 +15,11 @@ import (
 func (c *cli) volumeDF() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
-		Use: "df", Short: "Show what takes the room on a node's disk, and its limit",
-		Long: `Counts what is in the state directory of a node. diskLimit in its agent's configuration bounds that: what is kept only to make later moves
-cheaper goes first, then moves, standbys, checkpoints and images that don't fit are refused. Pods that run there go on, and may write more.`,
-		Example: "  drover volume df\n  drover volume df --node fra -o json", Args: cobra.NoArgs,
+		Use: "df", Short: "Show a node's disk usage and limit",
+		Long: `Shows what uses the space in a node's state directory. diskLimit in the agent's configuration limits the total.
+At the limit, the node first evicts cached data. Then it refuses moves, standbys, checkpoints and images that don't
+fit. Running pods are not stopped, and may write past the limit.`,
+		Example: "  drover volume df\n  drover volume df --node fra -o json", Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			u, err := client.DiskUsage(ctx, node)
 			if err != nil {
@@ -27,7 +28,7 @@ cheaper goes first, then moves, standbys, checkpoints and images that don't fit 
 			return c.print(u, func(w io.Writer) error { return tellDiskUsage(w, u) })
 		}),
 	}
-	cmd.Flags().StringVar(&node, "node", "", "`node` that is meant (default: the agent's own)")
+	cmd.Flags().StringVar(&node, "node", "", "`node` to show (default: this node)")
 	return cmd
 }
 
@@ -35,7 +36,7 @@ func tellDiskUsage(w io.Writer, u api.DiskUsage) error {
 	err := ui.Table(w, []string{"WHAT", "SIZE", "SEE"}, [][]string{
 		{"images", units.Size(u.Images), "drover image ls"},
 		{"pods and volumes", units.Size(u.Pods), "drover pod ls, drover volume ls"},
-		{"kept of pods that have left", units.Size(u.Kept), "drover volume ls"},
+		{"cached pod files", units.Size(u.Kept), "drover volume ls"},
 		{"standbys", units.Size(u.Standbys), "drover pod get"},
 		{"checkpoints", units.Size(u.Checkpoints), "drover checkpoint ls"},
 		{"other", units.Size(u.Other), ""},

@@ -19,13 +19,15 @@ var errDamaged = errors.New("damaged")
 func (c *cli) volumeScrub() *cobra.Command {
 	var node string
 	cmd := &cobra.Command{
-		Use: "scrub", Short: "Read all that a node keeps, and mend or remove what is damaged",
-		Long: `Reads from the disk all that a node keeps: the layers of images, the files of pods that have left, checkpoints and standbys. It compares
-them with their digests; the files of pods that have left have none, since only what differs crosses when the pod comes back.
+		Use: "scrub", Short: "Verify a node's stored data, and repair or remove what is damaged",
+		Long: `Reads a node's image layers, cached pod files, checkpoints and standbys from disk, and checks their digests. Cached
+pod files have no digests: they are compared with the pod's files when the pod returns.
 
-What is damaged is mended, of what this node or another one has, or removed if nothing needs it or if it comes anew by itself. What stays is
-named, with what can be done. The exit code is 1 if anything was damaged. Pods run on meanwhile.`,
-		Example: "  drover volume scrub\n  drover volume scrub --node fra -o json", Args: cobra.NoArgs,
+Damaged data is repaired from this node or another one. It is removed if nothing needs it, or if it will be
+recreated automatically. Any remaining damage is reported with a fix. Pods keep running.
+
+The exit code is 1 if anything was damaged.`,
+		Example: "  drover volume scrub\n  drover volume scrub --node fra -o json", Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			shown := &ui.Screen{Out: c.out, Width: c.width}
 			progress := func(p api.ScrubProgress) {
@@ -48,14 +50,17 @@ named, with what can be done. The exit code is 1 if anything was damaged. Pods r
 			return err
 		}),
 	}
-	cmd.Flags().StringVar(&node, "node", "", "`node` that is meant (default: the agent's own)")
+	cmd.Flags().StringVar(&node, "node", "", "`node` to scrub (default: this node)")
 	return cmd
 }
 
 // keptAs names something that a node keeps.
 func keptAs(kind, name string) string {
-	if kind == "layer" {
+	switch kind {
+	case "layer":
 		name = shortID(name)
+	case "kept pod":
+		kind = "cached pod"
 	}
 	return kind + " " + name
 }
@@ -63,8 +68,11 @@ func keptAs(kind, name string) string {
 func tellScrub(w io.Writer, r api.ScrubReport) error {
 	for _, d := range r.Damaged {
 		outcome := string(d.Outcome)
-		if d.Outcome == api.Stays {
+		switch d.Outcome {
+		case api.Stays:
 			outcome = "damaged"
+		case api.Mended:
+			outcome = "repaired"
 		}
 		fmt.Fprintf(w, "%s is %s: %s\n", keptAs(d.Kind, d.Name), outcome, d.Reason)
 		if d.Cure != "" {
@@ -76,6 +84,6 @@ func tellScrub(w io.Writer, r api.ScrubReport) error {
 		damaged = fmt.Sprintf("%d damaged", n)
 	}
 	_, err := fmt.Fprintf(w, "scrubbed %s, %s, %s, %s: %s\n",
-		ui.Count(r.Layers, "layer"), ui.Count(r.KeptPods, "kept pod"), ui.Count(r.Checkpoints, "checkpoint"), units.Size(r.Bytes), damaged)
+		ui.Count(r.Layers, "layer"), ui.Count(r.KeptPods, "cached pod"), ui.Count(r.Checkpoints, "checkpoint"), units.Size(r.Bytes), damaged)
 	return err
 }

@@ -74,7 +74,7 @@ func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
 	err = show(ctx, o, l, image, s, &r)
 	// The lab goes down however it went.
 	clean := context.WithoutCancel(ctx)
-	s.Say("taking the lab down")
+	s.Say("removing the lab")
 	err = errors.Join(err, l.Down(clean))
 	leaks, leakErr := before.Leaks(clean)
 	r.Leaks = leaks
@@ -106,7 +106,7 @@ func show(ctx context.Context, o Options, l *lab.Lab, image string, s Screen, r 
 	if err := counter.Fill(ctx, o.Fill); err != nil {
 		return err
 	}
-	s.Say(fmt.Sprintf("a client outside the mesh holds one connection to it, has stored %d KiB, and counts", o.Fill>>10))
+	s.Say(fmt.Sprintf("a client outside the mesh stored %d KiB and is incrementing a counter over one connection", o.Fill>>10))
 	counter.Start()
 	moved := moves(ctx, o, l, client, counter, s, r)
 	r.Client, err = counter.Stop(context.WithoutCancel(ctx))
@@ -114,7 +114,7 @@ func show(ctx context.Context, o Options, l *lab.Lab, image string, s Screen, r 
 		return errors.Join(moved, err)
 	}
 	if c := r.Client; c.Lost > 0 || c.Duplicated > 0 || c.Resets > 0 {
-		return fmt.Errorf("the client lost %d increments, has %d twice and %d resets", c.Lost, c.Duplicated, c.Resets)
+		return fmt.Errorf("the client saw %d lost increments, %d duplicated increments and %d resets", c.Lost, c.Duplicated, c.Resets)
 	}
 	return nil
 }

@@ -109,7 +109,7 @@ func TestDrainUnderLoad(t *testing.T) {
 	stdout, stderr, code := m.drover(t, "nyc", "node", "undrain", "ams", "--return")
 	require.Zero(t, code, "%s%s", stdout, stderr)
 	require.Contains(t, stdout, "[4/4]")
-	require.Contains(t, stdout, "ams is open to pods.")
+	require.Contains(t, stdout, "ams is uncordoned.")
 	require.ElementsMatch(t, names, m.at(t, "ams"))
 	for _, name := range names {
 		m.awaitSettled(t, name)
@@ -204,7 +204,7 @@ func TestNodeCommands(t *testing.T) {
 	require.Contains(t, run(0, "node", "ls", "-o", "wide"), "Ready")
 	out := run(0, "node", "describe", "fra")
 	require.Contains(t, out, "drover.dev/site=fra")
-	require.Contains(t, out, "gossip says that it is alive")
+	require.Contains(t, out, "gossip reports it as alive")
 
 	run(0, "node", "label", "nyc", "disk=ssd")
 	require.Contains(t, run(6, "node", "label", "nyc", "disk=hdd"), "--overwrite")

@@ -136,7 +136,7 @@ func TestFiveHostsJoinLeaveAndAreReplaced(t *testing.T) {
 	first, second, third, fourth, fifth := sites[0], sites[1], sites[2], sites[3], sites[4]
 	m.do(t, first, "mesh", "init", "prod")
 	m.startNode(t, first)
-	m.refused(t, "of a mesh already", first, "mesh", "init", "prod")
+	m.refused(t, "this host is already node", first, "mesh", "init", "prod")
 
 	require.True(t, m.settle(t, second, first, "--server").Server)
 	require.True(t, m.settle(t, third, first, "--server", "--node", third).Server)
@@ -162,7 +162,7 @@ func TestFiveHostsJoinLeaveAndAreReplaced(t *testing.T) {
 	m.awaitWhole(t)
 	require.NoError(t, m.SignalAgent(t.Context(), fifth, unix.SIGKILL)) // and is started again
 	m.awaitLog(t, first, "refused a connection", "node "+fifth+" is revoked", "removed from the mesh")
-	m.refused(t, "of a mesh already", fifth, twice...)
+	m.refused(t, "this host is already node", fifth, twice...)
 	require.NoError(t, m.StopAgent(t.Context(), fifth))
 	m.do(t, fifth, "mesh", "leave")
 	m.refused(t, "was revoked: node "+fifth+", which joined with it, was removed", fifth, twice...)

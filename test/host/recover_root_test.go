@@ -27,7 +27,7 @@ func TestMeshIsRecoveredFromTheServerThatIsLeft(t *testing.T) {
 	}
 	_, stderr, exit := m.drover(t, "nyc", "mesh", "recover")
 	require.Equal(t, 6, exit, stderr)
-	require.Contains(t, stderr, "the agent of this host runs")
+	require.Contains(t, stderr, "the agent on this host is running")
 	require.NoError(t, m.StopAgent(t.Context(), "nyc"))
 	m.healLinks(t)
 

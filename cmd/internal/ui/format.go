@@ -34,8 +34,8 @@ func CheckFormat(format string) error {
 		return nil
 	}
 	return &api.Error{
-		Code: api.InvalidArgument, Why: fmt.Sprintf("--output %q is none of %s", format, strings.Join(all, ", ")),
-		Cure: "leave it out for a table, or take json or yaml for a program",
+		Code: api.InvalidArgument, Why: fmt.Sprintf("--output %q must be one of %s", format, strings.Join(all, ", ")),
+		Cure: "omit it for a table; use json or yaml in scripts",
 	}
 }
 

@@ -12,14 +12,14 @@ import (
 // WritePreflight writes the result of a dry run.
 func WritePreflight(w io.Writer, p api.Preflight) error {
 	fmt.Fprintf(w, "%s: %s -> %s, dry run\n", p.Pod, p.From, p.To)
-	image := "is there"
+	image := "already on the target"
 	if n := len(p.MissingLayers); n > 0 {
 		image = fmt.Sprintf("%s to send, %s", Count(n, "layer"), units.Size(p.MissingBytes))
 	}
 	for _, line := range [][2]string{
-		{"processes", fmt.Sprintf("%d with %s, looked at in %s", p.Processes, Count(p.Descriptors, "open file"), Milliseconds(p.MS))},
+		{"processes", fmt.Sprintf("%d with %s, checked in %s", p.Processes, Count(p.Descriptors, "open file"), Milliseconds(p.MS))},
 		{"memory", units.Size(p.MemoryBytes) + " at most"},
-		{"files", fmt.Sprintf("%s of its own, %s", Count(int(p.Files), "file"), units.Size(p.FilesBytes))},
+		{"files", fmt.Sprintf("%s written by the pod, %s", Count(int(p.Files), "file"), units.Size(p.FilesBytes))},
 		{"image", image},
 	} {
 		fmt.Fprintf(w, "  %-9s  %s\n", line[0], line[1])
@@ -46,8 +46,8 @@ func tellForecast(w io.Writer, f api.Forecast) {
 	if f.Rounds > 0 {
 		rounds = " and " + Count(f.Rounds, "round")
 	}
-	fmt.Fprintf(w, "  %-9s  %s in some %s%s; downtime some %s\n", f.Mode, units.Size(f.Bytes), Duration(f.TotalMS), rounds, Duration(f.DowntimeMS))
-	fmt.Fprintf(w, "  %-9s  the pod writes %s/s, the link carries %s/s: %s\n", "", units.Size(int64(f.DirtyRate)), units.Size(int64(f.LinkRate)), f.Why)
+	fmt.Fprintf(w, "  %-9s  %s in about %s%s; downtime about %s\n", f.Mode, units.Size(f.Bytes), Duration(f.TotalMS), rounds, Duration(f.DowntimeMS))
+	fmt.Fprintf(w, "  %-9s  dirty rate %s/s, link %s/s: %s\n", "", units.Size(int64(f.DirtyRate)), units.Size(int64(f.LinkRate)), f.Why)
 }
 
 // WriteRefusals writes each reason on a line, and below it what can be done.

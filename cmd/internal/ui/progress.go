@@ -49,7 +49,7 @@ func (p *Progress) Event(e api.Event) {
 // Transferred is how far a step's transfer is.
 func Transferred(e api.Event) string {
 	if e.Remaining > 0 {
-		return units.Size(e.Remaining*pageSize) + " to come; until then the loss of either node is that of the pod"
+		return units.Size(e.Remaining*pageSize) + " remaining; the pod needs both nodes until then"
 	}
 	if e.State == api.StepProgress && e.Note != "" && e.Round == nil { // what holds it up
 		return e.Note

@@ -15,11 +15,11 @@ const longRoundMS = 1000
 
 // round shows a round of memory.
 func (p *Progress) round(r api.Round) {
-	text := fmt.Sprintf("  %-9s  %8s  %s", fmt.Sprintf("round %d", r.Number), Milliseconds(r.MS), units.Size(r.Bytes))
+	text := fmt.Sprintf("  %-9s  %8s  sent %s", fmt.Sprintf("round %d", r.Number), Milliseconds(r.MS), units.Size(r.Bytes))
 	if r.DirtyRate > 0 || r.Number > 1 {
-		text += fmt.Sprintf("; the pod writes %s/s, the link carries %s/s", units.Size(int64(r.DirtyRate)), units.Size(int64(r.LinkRate)))
+		text += fmt.Sprintf(", dirty rate %s/s, link %s/s", units.Size(int64(r.DirtyRate)), units.Size(int64(r.LinkRate)))
 	}
-	text += fmt.Sprintf("; %s left: %s", Duration(r.EstimateMS), r.Why)
+	text += fmt.Sprintf(", %s remaining: %s", Duration(r.EstimateMS), r.Why)
 	if r.MS >= longRoundMS || r.Next != "again" {
 		p.Line("%s", text)
 		return
@@ -33,5 +33,5 @@ func (p *Progress) throttled(pct float64) {
 		p.Line("  %-9s  %8s", "throttle", "lifted")
 		return
 	}
-	p.Line("  %-9s  %6.0f %%  of the processor time that the pod used", "throttle", pct)
+	p.Line("  %-9s  %6.0f %%  of the pod's previous CPU time", "throttle", pct)
 }

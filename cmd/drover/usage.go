@@ -1,0 +1,89 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// usageError is an invalid command line.
+type usageError struct {
+	err  error
+	hint string
+}
+
+func (e usageError) Error() string { return e.err.Error() }
+
+func (e usageError) Unwrap() error { return e.err }
+
+// badUsage adds the usage line of cmd to err.
+func badUsage(cmd *cobra.Command, err error) error {
+	return usageError{err, "usage: " + cmd.UseLine() + "\nsee " + cmd.CommandPath() + " --help"}
+}
+
+// parseError explains why cobra rejected a command line. A mistyped subcommand takes precedence over err: cobra would
+// complain about the subcommand's flags instead.
+func parseError(cmd *cobra.Command, err error) error {
+	args := cmd.Flags().Args()
+	if !cmd.HasSubCommands() || len(args) == 0 {
+		return badUsage(cmd, err)
+	}
+	word, _, _ := strings.Cut(args[0], "/")
+	similar := suggestions(cmd, word)
+	if takesArgs := len(arguments(cmd.Use)) > 0; subcommand(cmd, word) != nil || takesArgs && len(similar) == 0 {
+		return badUsage(cmd, err)
+	}
+	hint := "see " + cmd.CommandPath() + " --help"
+	if len(similar) > 0 {
+		hint = "did you mean " + strings.Join(similar, " or ") + "?\n" + hint
+	}
+	return usageError{fmt.Errorf("unknown command %q for %q", word, cmd.CommandPath()), hint}
+}
+
+// suggestions returns the commands that the user may have meant: those called word further down the tree ("drain" for
+// "node drain"), or else the subcommands with the most similar names.
+func suggestions(cmd *cobra.Command, word string) []string {
+	var found []string
+	walk(cmd, func(sub *cobra.Command) {
+		visible := sub.IsAvailableCommand()
+		sub.VisitParents(func(parent *cobra.Command) { visible = visible && !parent.Hidden })
+		if visible && sub != cmd && sub.Name() == word {
+			found = append(found, sub.CommandPath())
+		}
+	})
+	for distance := 1; len(found) == 0 && distance <= min(2, len(word)-1); distance++ {
+		cmd.SuggestionsMinimumDistance = distance
+		for _, name := range cmd.SuggestionsFor(word) {
+			found = append(found, cmd.CommandPath()+" "+name)
+		}
+	}
+	return found
+}
+
+// walk calls visit for cmd and every command below it.
+func walk(cmd *cobra.Command, visit func(*cobra.Command)) {
+	visit(cmd)
+	for _, sub := range cmd.Commands() {
+		walk(sub, visit)
+	}
+}
+
+// unlimited is the maximum of a command that takes any number of arguments.
+const unlimited = -1
+
+// argCount accepts from least to most positional arguments.
+func argCount(least, most int) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) < least:
+			return errors.New("an argument is missing")
+		case most != unlimited && len(args) > most:
+			return fmt.Errorf("unexpected argument %q", args[most])
+		}
+		return nil
+	}
+}
+
+func noArgs(cmd *cobra.Command, args []string) error { return argCount(0, 0)(cmd, args) }

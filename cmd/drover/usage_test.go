@@ -1,0 +1,43 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func TestMistypedCommandsGetSuggestions(t *testing.T) {
+	for line, want := range map[string]string{
+		"stauts":                 "drover status",
+		"migrat redis --to fra":  "drover migrate or drover migration",
+		"pod lz":                 "drover pod ls",
+		"pod descirbe redis":     "drover pod describe",
+		"pods loggs redis -f":    "drover pods logs",
+		"mesh token craete":      "drover mesh token create",
+		"get nodse":              "drover get node",
+		"get nodee/ams":          "drover get node",
+		"agent rest":             "drover agent reset",
+		"lab wan hael ams fra":   "drover lab wan heal",
+		"drain fra --parallel 2": "drover node drain",
+		"run -f pod.yaml":        "drover pod run",
+	} {
+		c, code := drover(t, "/no/such/socket", strings.Fields(line))
+		assert.Equal(t, exitUsage, code, line)
+		assert.Contains(t, c.stderr.String(), "drover: unknown command", line)
+		assert.Contains(t, c.stderr.String(), "\n  did you mean "+want+"?\n", line)
+	}
+}
+
+func TestUsageErrors(t *testing.T) {
+	for line, want := range map[string]string{
+		"xylophone":        "drover: unknown command \"xylophone\" for \"drover\"\n  see drover --help\n",
+		"migrate --to fra": "drover: an argument is missing\n  usage: drover migrate POD --to SITE|NODE [flags]\n  see drover migrate --help\n",
+		"pod get a b":      "drover: unexpected argument \"b\"\n  usage: drover pod get POD [flags]\n  see drover pod get --help\n",
+		"lab wan ams":      "drover: give two sites, or none to show all links\n  usage: drover lab wan [SITE-A SITE-B] [flags]\n  see drover lab wan --help\n",
+	} {
+		c, code := drover(t, "/no/such/socket", strings.Fields(line))
+		assert.Equal(t, exitUsage, code, line)
+		assert.Equal(t, want, c.stderr.String())
+	}
+}
