@@ -40,7 +40,7 @@ func (l *Lab) configure() error {
 		}
 		for _, sub := range subs {
 			if err := os.MkdirAll(l.sitePath(s.Name, sub), 0o755); err != nil {
-				return fmt.Errorf("making the directories of site %s: %w", s.Name, err)
+				return fmt.Errorf("creating the directories of site %s: %w", s.Name, err)
 			}
 		}
 		if s.Agent {
@@ -52,11 +52,11 @@ func (l *Lab) configure() error {
 	}
 	mesh := filepath.Join(l.dir, "mesh")
 	if err := transport.InitMesh(mesh, l.plan.Name, names); err != nil {
-		return fmt.Errorf("making the mesh's identities: %w", err)
+		return fmt.Errorf("creating the mesh's identities: %w", err)
 	}
 	for i, name := range names {
 		if err := os.Rename(filepath.Join(mesh, name), l.sitePath(name, "etc", "identity")); err != nil {
-			return fmt.Errorf("giving site %s its identity: %w", name, err)
+			return fmt.Errorf("installing the identity of site %s: %w", name, err)
 		}
 		config := l.agentYAML(i)
 		if err := os.WriteFile(l.sitePath(name, "etc", "agent.yaml"), []byte(config), 0o600); err != nil {
@@ -168,7 +168,7 @@ func agentReady(ctx context.Context, l *Lab, site string) error {
 func agentRuns(ctx context.Context, l *Lab, site string) error {
 	status, err := l.Agent(ctx, site)
 	if err == nil && !status.Running {
-		err = errors.New("it doesn't run")
+		err = errors.New("it is not running")
 	}
 	return err
 }

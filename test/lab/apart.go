@@ -28,7 +28,7 @@ func (l *Lab) setApart(me Site) error {
 		}
 	}
 	err := unix.Exec("/proc/self/exe", os.Args, append(os.Environ(), apartKey+"=1"))
-	return fmt.Errorf("starting site %s anew: %w", me.Name, err)
+	return fmt.Errorf("re-executing site %s: %w", me.Name, err)
 }
 
 // ownCgroups makes the site's cgroup the root of all that it sees (cgroup_namespaces(7)): the root of a new namespace is

@@ -20,7 +20,7 @@ func checkClock(offset time.Duration) error {
 			return fmt.Errorf("reading the machine's %s clock: %w", name, err)
 		}
 		if uptime := time.Duration(now.Nano()); uptime+offset < 0 {
-			return fmt.Errorf("clock %v: this machine has been up for %v, and the kernel refuses a %s clock below zero: want more than -%[2]v",
+			return fmt.Errorf("clock %v: this machine has been up for %v, and the kernel refuses a negative %s clock: use an offset above -%[2]v",
 				offset, uptime.Truncate(time.Second), name)
 		}
 	}
@@ -64,7 +64,7 @@ func checkOwnClocks() error {
 	}
 	made, err := os.Readlink("/proc/thread-self/ns/time_for_children")
 	if err == nil && own != made {
-		err = errors.New("this kernel doesn't enter a time namespace by exec: clocks of sites need Linux 6.2")
+		err = errors.New("this kernel does not enter a time namespace on exec: site clocks need Linux 6.2 or newer")
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func checkMask(mask []string) error {
 	}
 	for _, flag := range mask {
 		if !slices.Contains(all, flag) {
-			return fmt.Errorf("CPU mask: %q is no flag of this machine's CPU; %s lists them", flag, cpuInfo)
+			return fmt.Errorf("CPU mask: this machine's CPU has no flag %q; %s lists its flags", flag, cpuInfo)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ func TestCPUFlagsAreMasked(t *testing.T) {
 	require.Equal(t, "Features\t: fp asimd\n", maskCPU("Features\t: fp asimd sve\n", []string{"sve"}))
 
 	require.NoError(t, checkMask(nil))
-	require.ErrorContains(t, checkMask([]string{"avx9000"}), `"avx9000" is no flag of this machine's CPU`)
+	require.ErrorContains(t, checkMask([]string{"avx9000"}), `this machine's CPU has no flag "avx9000"`)
 }
 
 func TestDisksAreNotTooSmall(t *testing.T) {

@@ -101,7 +101,7 @@ func attachFree(control, image *os.File) (*os.File, error) {
 			return device, err
 		}
 	}
-	return nil, errors.New("no loop device stays free")
+	return nil, errors.New("no free loop device")
 }
 
 // attach makes a free loop device (loop(4)) of the image.

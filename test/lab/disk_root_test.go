@@ -111,5 +111,5 @@ func TestCPUsAreMasked(t *testing.T) {
 	o = testOptions("t-cpu2")
 	o.Hosts = map[string]Host{"fra": {CPUMask: []string{"avx9000"}}}
 	_, err = Up(t.Context(), o, func(string) {})
-	require.ErrorContains(t, err, "is no flag of this machine's CPU")
+	require.ErrorContains(t, err, "this machine's CPU has no flag")
 }

@@ -35,7 +35,7 @@ func Down(ctx context.Context, name string) error {
 
 func down(ctx context.Context, name string, children []*exec.Cmd) error {
 	if os.Geteuid() != 0 {
-		return errors.New("a lab is root's: run this as root")
+		return errors.New("managing a lab needs root: run this with sudo")
 	}
 	lock, err := lockDir(ctx, filepath.Join(stateRoot, name), false)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -70,23 +70,23 @@ func destroy(ctx context.Context, name string, children []*exec.Cmd) error {
 		err = errors.Join(err, awaitEnd(ctx, pidfd))
 	}
 	if err != nil {
-		return fmt.Errorf("taking lab %q down: %w", name, err)
+		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
 	for _, cmd := range children {
 		_ = cmd.Wait() // it was killed
 	}
 	if err := unmountBelow(dir); err != nil {
-		return fmt.Errorf("taking lab %q down: %w", name, err)
+		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
 	if err := awaitLoops(ctx, dir); err != nil {
-		return fmt.Errorf("taking lab %q down: %w", name, err)
+		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
 	if err := os.RemoveAll(dir); err != nil {
-		return fmt.Errorf("taking lab %q down: %w", name, err)
+		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
 	// It stays if there are other labs, or if somebody has mounted a disk there.
 	if err := os.Remove(stateRoot); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) && !errors.Is(err, unix.EBUSY) {
-		return fmt.Errorf("taking lab %q down: %w", name, err)
+		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
 	return nil
 }
@@ -147,7 +147,7 @@ func lockDir(ctx context.Context, dir string, create bool) (*os.File, error) {
 			}
 		}
 		if err := pause(ctx, 50*time.Millisecond); err != nil {
-			return nil, fmt.Errorf("another drover lab up or down is at work on it: %w", err)
+			return nil, fmt.Errorf("another drover lab up or down is using it: %w", err)
 		}
 	}
 }

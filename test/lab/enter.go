@@ -41,7 +41,7 @@ func SiteExec(dir, site string, argv []string) (exit int, err error) {
 // this process's environment, signals and open files: it is meant to be the last thing that a process does.
 func (l *Lab) Run(site string, argv []string) (exit int, err error) {
 	if len(argv) == 0 {
-		return 0, errors.New("no command: want drover lab exec SITE -- COMMAND")
+		return 0, errors.New("no command given: use drover lab exec SITE -- COMMAND")
 	}
 	init, err := l.init(site)
 	if err != nil {
@@ -146,7 +146,7 @@ func enter(init int) error {
 		flag int
 	}{{"cgroup", unix.CLONE_NEWCGROUP}, {"uts", unix.CLONE_NEWUTS}, {"net", unix.CLONE_NEWNET}, {"pid", unix.CLONE_NEWPID}, {"mnt", unix.CLONE_NEWNS}}
 	if err := unix.Unshare(unix.CLONE_FS); err != nil {
-		return fmt.Errorf("leaving the threads' common directory: %w", err)
+		return fmt.Errorf("unsharing the thread's working directory: %w", err)
 	}
 	for _, kind := range kinds {
 		if err := enterOne(fmt.Sprintf("/proc/%d/ns/%s", init, kind.name), kind.flag); err != nil {

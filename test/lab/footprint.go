@@ -33,7 +33,7 @@ func (l *Lab) Footprint(ctx context.Context, site string) (Footprint, error) {
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {
-		return f, fmt.Errorf("looking at site %s: %w: %s", site, err, errs.String())
+		return f, fmt.Errorf("inspecting site %s: %w: %s", site, err, errs.String())
 	}
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSpace(line)

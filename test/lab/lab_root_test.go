@@ -182,7 +182,7 @@ func TestAgentIsSupervised(t *testing.T) {
 		return err == nil && !status.Running
 	})
 	_, err = l.AgentPID(t.Context(), "ams")
-	require.ErrorContains(t, err, "doesn't run (killed by SIGKILL)")
+	require.ErrorContains(t, err, "is not running (killed by SIGKILL)")
 	require.NoError(t, l.KeepAgent(t.Context(), "ams", true))
 	eventually(t, "it runs again", func() bool {
 		status, err := l.Agent(t.Context(), "ams")

@@ -57,7 +57,7 @@ func snapshot(labs []string, looks ...func(add func(kind, name string)) error) (
 		}))
 	}
 	if err != nil {
-		return s, fmt.Errorf("looking for leaks: %w", err)
+		return s, fmt.Errorf("checking for leaks: %w", err)
 	}
 	return s, nil
 }

@@ -115,12 +115,12 @@ func (l *Lab) plugSite(ctx context.Context, site string, on bool) error {
 	}
 	resp, err := client.Do(req)
 	if err != nil {
-		return fmt.Errorf("plugging site %s in or out: %w", site, err)
+		return fmt.Errorf("connecting or disconnecting site %s: %w", site, err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		why, _ := io.ReadAll(io.LimitReader(resp.Body, 1<<10))
-		return fmt.Errorf("plugging site %s in or out: %s", site, strings.TrimSpace(string(why)))
+		return fmt.Errorf("connecting or disconnecting site %s: %s", site, strings.TrimSpace(string(why)))
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (l *Lab) StartAgent(ctx context.Context, site string) error {
 			return err
 		case now.Ended > before.Ended:
 			return errors.Join(
-				api.Errorf(api.FailedPrecondition, "starting the agent of "+site, "it ended at once (%s); the end of its log:\n%s", now.LastExit, tail(l.AgentLog(site))),
+				api.Errorf(api.FailedPrecondition, "starting the agent of "+site, "it exited at once (%s); the end of its log:\n%s", now.LastExit, tail(l.AgentLog(site))),
 				l.StopAgent(ctx, site))
 		case now.Running && l.answers(ctx, site):
 			return nil
@@ -65,7 +65,7 @@ func (l *Lab) checkConfigured(site string) error {
 	}
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		return api.Errorf(api.FailedPrecondition, "starting the agent of "+site, "the site has no %s", agentConfig).
-			WithCure(fmt.Sprintf("make it within the site, for example: drover lab exec %s -- drover mesh join TOKEN@HOST:PORT", site))
+			WithCure(fmt.Sprintf("create it inside the site, for example: drover lab exec %s -- drover mesh join TOKEN@HOST:PORT", site))
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ func (l *Lab) StopAgent(ctx context.Context, site string) error {
 		}
 		if late := pause(ctx, 20*time.Millisecond); late != nil {
 			return errors.Join(
-				fmt.Errorf("the agent of site %s did not end by SIGTERM and was killed: %w", site, late),
+				fmt.Errorf("the agent of site %s did not exit on SIGTERM and was killed: %w", site, late),
 				l.SignalAgent(context.WithoutCancel(ctx), site, unix.SIGKILL))
 		}
 	}
@@ -129,7 +129,7 @@ func (l *Lab) AgentPID(ctx context.Context, site string) (int, error) {
 		return 0, err
 	}
 	if !status.Running {
-		return 0, fmt.Errorf("the agent of site %s doesn't run (%s)", site, status.LastExit)
+		return 0, fmt.Errorf("the agent of site %s is not running (%s)", site, status.LastExit)
 	}
 	init, err := l.init(site)
 	if err != nil {

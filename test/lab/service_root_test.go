@@ -58,11 +58,11 @@ func TestAgentWithoutConfigurationIsNotStarted(t *testing.T) {
 
 	// What stands for drover here is no agent: see TestMain.
 	inSite(t, l, "ams", "sh", "-c", "echo nonsense > /etc/drover/agent.yaml")
-	require.ErrorContains(t, l.StartAgent(t.Context(), "ams"), "it ended at once (exit code 3); the end of its log:\nthis is no agent")
+	require.ErrorContains(t, l.StartAgent(t.Context(), "ams"), "it exited at once (exit code 3); the end of its log:\nthis is no agent")
 	status, err := l.Agent(t.Context(), "ams")
 	require.NoError(t, err)
 	require.False(t, status.Keep)
-	require.ErrorContains(t, l.SignalAgent(t.Context(), "ams", unix.SIGKILL), "doesn't run")
+	require.ErrorContains(t, l.SignalAgent(t.Context(), "ams", unix.SIGKILL), "is not running")
 	require.ErrorContains(t, l.StartAgent(t.Context(), "oslo"), `no site "oslo"`)
 }
 
@@ -83,7 +83,7 @@ func TestAgentIsStoppedGently(t *testing.T) {
 	impatient, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	err = l.StopAgent(impatient, "fra")
-	require.ErrorContains(t, err, "did not end by SIGTERM and was killed")
+	require.ErrorContains(t, err, "did not exit on SIGTERM and was killed")
 	eventually(t, "it is dead", func() bool {
 		status, err := l.Agent(t.Context(), "fra")
 		return err == nil && !status.Running && strings.Contains(status.LastExit, "SIGKILL")

@@ -21,7 +21,7 @@ import (
 // supervises the site's agent until SIGTERM. dir is the lab's directory.
 func SiteInit(ctx context.Context, dir, site string, log *slog.Logger) error {
 	if os.Getpid() != 1 {
-		return fmt.Errorf("site %s: must be process 1 of a PID namespace; drover lab up starts it so", site)
+		return fmt.Errorf("site %s: must be process 1 of a PID namespace; use drover lab up to start it", site)
 	}
 	if err := closeInherited(); err != nil {
 		return err

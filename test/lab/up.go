@@ -18,7 +18,7 @@ import (
 // When Up fails or ctx ends, it leaves nothing.
 func Up(ctx context.Context, o Options, progress func(string)) (*Lab, error) {
 	if os.Geteuid() != 0 {
-		return nil, errors.New("a lab makes namespaces and devices: run this as root")
+		return nil, errors.New("a lab needs root to create namespaces and devices: run this with sudo")
 	}
 	if err := o.complete(); err != nil {
 		return nil, err
@@ -37,7 +37,7 @@ func Up(ctx context.Context, o Options, progress func(string)) (*Lab, error) {
 		if err := l.whole(); err != nil {
 			return nil, fmt.Errorf("%w; run drover lab down --name %s first", err, o.Name)
 		}
-		progress(fmt.Sprintf("lab %s is up already", o.Name))
+		progress(fmt.Sprintf("lab %s is already up", o.Name))
 		return l, nil
 	case err == nil || !errors.Is(err, ErrNotUp):
 		progress("cleaning up after an interrupted drover lab up")
@@ -56,7 +56,7 @@ func Up(ctx context.Context, o Options, progress func(string)) (*Lab, error) {
 		if cause := context.Cause(ctx); cause != nil && errors.Is(err, ctx.Err()) {
 			err = fmt.Errorf("%w (%w)", err, cause)
 		}
-		progress("taking down what was started")
+		progress("removing what was started")
 		down, cancel := context.WithTimeout(context.WithoutCancel(ctx), downTimeout)
 		defer cancel()
 		return nil, errors.Join(fmt.Errorf("lab %q didn't come up: %w", o.Name, err), destroy(down, o.Name, l.children))
@@ -94,7 +94,7 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 		if err := await(ctx, inits[i], l.sitePath(s.Name, "init.sock"), l.sitePath(s.Name, "init.log")); err != nil {
 			return fmt.Errorf("site %s: %w", s.Name, err)
 		}
-		progress(fmt.Sprintf("site %s is there: %s", s.Name, s.Address))
+		progress(fmt.Sprintf("site %s is up: %s", s.Name, s.Address))
 	}
 	router, err := l.startRouter()
 	if err != nil {
@@ -103,7 +103,7 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 	if err := await(ctx, router, filepath.Join(l.dir, "wan.sock"), filepath.Join(l.dir, "wan.log")); err != nil {
 		return fmt.Errorf("WAN router: %w", err)
 	}
-	progress(fmt.Sprintf("the WAN is there: %v, %v one way", l.plan.Conditions.Rate, l.plan.Conditions.Delay))
+	progress(fmt.Sprintf("the WAN is up: %v, %v one way", l.plan.Conditions.Rate, l.plan.Conditions.Delay))
 	if !l.plan.Bare {
 		if err := l.startAgents(ctx, o, progress); err != nil {
 			return err
@@ -163,7 +163,7 @@ func await(ctx context.Context, process *exec.Cmd, socket, log string) error {
 		var info unix.Siginfo
 		err := unix.Waitid(unix.P_PID, process.Process.Pid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil)
 		if err != nil && !errors.Is(err, unix.EINTR) {
-			return fmt.Errorf("looking after its process: %w", err)
+			return fmt.Errorf("watching its process: %w", err)
 		}
 		if info.Signo != 0 {
 			return fmt.Errorf("its process died:\n%s", tail(log))
