@@ -13,7 +13,7 @@ func checkFirewall(_ context.Context, host Host, cfg Config) []Finding {
 	cure := fmt.Sprintf("iptables -I DOCKER-USER -s %[1]s -j ACCEPT; iptables -I DOCKER-USER -d %[1]s -j ACCEPT # Docker; others: docs/network.md", cfg.PodCIDR)
 	chain, err := host.Refuses(cfg.PodCIDR)
 	if err == nil && chain != "" {
-		err = fmt.Errorf("%s drops what is forwarded, and accepts nothing of %s", chain, cfg.PodCIDR)
+		err = fmt.Errorf("%s drops forwarded packets, and has no rule that accepts %s", chain, cfg.PodCIDR)
 	}
-	return []Finding{judge("firewall", "what goes to pods and comes from them is forwarded", "lets pods pass", err, Warn, cure)}
+	return []Finding{judge("firewall", "the host must forward packets to and from pods", "allows pod traffic", err, Warn, cure)}
 }

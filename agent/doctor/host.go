@@ -23,7 +23,7 @@ var capabilities = []struct {
 }
 
 func checkPrivileges(_ context.Context, host Host, _ Config) []Finding {
-	const why = "mounts, namespaces, routes and dumps are the superuser's"
+	const why = "mounts, namespaces, routes and dumps need root"
 	f := Finding{Check: "privileges", Level: OK, Found: "root", Why: why}
 	status, err := host.Read("/proc/self/status")
 	if err != nil {
@@ -53,18 +53,18 @@ func checkPrivileges(_ context.Context, host Host, _ Config) []Finding {
 	}
 	if missing != nil {
 		f.Found = "root without " + strings.Join(missing, ", ")
-		f.Cure = "run drover outside of the container, or give it these capabilities"
+		f.Cure = "run drover outside the container, or grant it these capabilities"
 	}
 	return []Finding{f}
 }
 
 func checkConfiguration(_ context.Context, _ Host, cfg Config) []Finding {
-	f := Finding{Check: "configuration", Level: OK, Found: cfg.File, Why: "the agent doesn't start with a wrong one"}
+	f := Finding{Check: "configuration", Level: OK, Found: cfg.File, Why: "the agent does not start with an invalid configuration"}
 	switch {
 	case cfg.Wrong != nil:
 		first, _, _ := strings.Cut(cfg.Wrong.Error(), "\n")
 		f.Level, f.Found = Fail, first
-		f.Cure = "drover agent --config " + cfg.File + " # says all that is wrong with it"
+		f.Cure = "drover agent --config " + cfg.File + " # lists all errors in the file"
 	case cfg.File == "":
 		f.Found = "none yet"
 	}
@@ -72,7 +72,7 @@ func checkConfiguration(_ context.Context, _ Host, cfg Config) []Finding {
 }
 
 func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
-	const why = "a pod is held by the freezer while it moves, and kept to its resources"
+	const why = "cgroups pause a pod during a move and enforce its resource limits"
 	groups, err := host.Cgroups()
 	if err != nil {
 		return []Finding{judge("cgroups", why, "", err, Fail, "mount -t cgroup2 cgroup2 /sys/fs/cgroup")}
@@ -87,10 +87,10 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 		f.Level, f.Found = Fail, found+"; no freezer"
 		f.Cure = "boot with systemd.unified_cgroup_hierarchy=1, or mount -t cgroup -o freezer freezer /sys/fs/cgroup/freezer"
 	case !slices.Contains(groups.Controllers, "memory") || !slices.Contains(groups.Controllers, "cpu"):
-		f.Level, f.Found = Warn, found+"; without memory and cpu limits of pods have no effect"
+		f.Level, f.Found = Warn, found+"; pod limits have no effect without the memory and cpu controllers"
 		f.Cure = "boot with cgroup_enable=memory"
 	case len(groups.Withheld) > 0:
-		f.Level, f.Found = Warn, fmt.Sprintf("%s; but groups get no %s while processes are in the root", found, strings.Join(groups.Withheld, " "))
+		f.Level, f.Found = Warn, fmt.Sprintf("%s; but child cgroups cannot use %s while the root cgroup has processes", found, strings.Join(groups.Withheld, " "))
 		f.Cure = "cd /sys/fs/cgroup && mkdir init && for p in $(cat cgroup.procs); do echo $p > init/cgroup.procs; done && echo '+" +
 			strings.Join(groups.Withheld, " +") + "' > cgroup.subtree_control"
 	}
@@ -98,11 +98,11 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 }
 
 func checkClock(_ context.Context, host Host, _ Config) []Finding {
-	const why = "a clock that jumps ends leases; certificates have dates"
+	const why = "a clock jump can expire leases and invalidate certificates"
 	const cure = "apt-get install chrony"
 	bound, synced, err := host.ClockError()
 	if err == nil && !synced {
-		err = errors.New("nothing synchronises it")
+		err = errors.New("not synchronised")
 	}
 	return []Finding{judge("clock", why, fmt.Sprintf("synchronised, off by at most %s", bound.Round(time.Millisecond)), err, Warn, cure)}
 }

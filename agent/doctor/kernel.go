@@ -30,18 +30,18 @@ var needs = []struct {
 	option, why string
 	module      string // to load, if the option may be a module
 }{
-	{CheckpointRestore, Fail, "CONFIG_CHECKPOINT_RESTORE", "the kernel shows and restores what CRIU dumps", ""},
-	{TimeNamespace, Fail, "CONFIG_TIME_NS", "a pod's clocks go on from where they were, however long this host has been up", ""},
-	{Overlay, Fail, "CONFIG_OVERLAY_FS", "a pod's root file system is its image below its own changes", "overlay"},
-	{Veth, Fail, "CONFIG_VETH", "it connects a pod's network with the host's", "veth"},
-	{VXLAN, Fail, "CONFIG_VXLAN", "it carries the pods' packets between nodes", "vxlan"},
-	{PolicyRouting, Fail, "CONFIG_IP_MULTIPLE_TABLES", "routes to pods have tables of their own", ""},
-	{NFTables, Warn, "CONFIG_NF_TABLES", "CRIU locks the network with it where packets can't be held", "nf_tables"},
-	{NFTablesNetdev, Warn, "CONFIG_NF_TABLES_NETDEV", "what pods with a failover policy send ends with the lease of their node; without it they are refused", "nf_tables"},
-	{SocketDestroy, Warn, "CONFIG_INET_DIAG_DESTROY", "a pod that goes on after the target of its move was lost must not answer its old TCP connections; without it it stays frozen", "tcp_diag"},
-	{TUN, Warn, "CONFIG_TUN", "drover lab emulates its WAN with it", "tun"},
-	{Userfaultfd, Warn, "CONFIG_USERFAULTFD", "memory may follow a pod after it has resumed", ""},
-	{PagemapScan, Warn, "CONFIG_PROC_PAGE_MONITOR, kernel 6.7", "the kernel tells which memory was written, so that less is read", ""},
+	{CheckpointRestore, Fail, "CONFIG_CHECKPOINT_RESTORE", "CRIU needs it to read and restore process state", ""},
+	{TimeNamespace, Fail, "CONFIG_TIME_NS", "they keep a pod's monotonic clocks continuous across hosts with different uptimes", ""},
+	{Overlay, Fail, "CONFIG_OVERLAY_FS", "a pod's root file system is an overlay of its image and its changes", "overlay"},
+	{Veth, Fail, "CONFIG_VETH", "it connects a pod's network namespace to the host", "veth"},
+	{VXLAN, Fail, "CONFIG_VXLAN", "it carries pod traffic between nodes", "vxlan"},
+	{PolicyRouting, Fail, "CONFIG_IP_MULTIPLE_TABLES", "routes to pods are in separate routing tables", ""},
+	{NFTables, Warn, "CONFIG_NF_TABLES", "CRIU uses it to block a pod's traffic when packets can't be buffered", "nf_tables"},
+	{NFTablesNetdev, Warn, "CONFIG_NF_TABLES_NETDEV", "it blocks a pod's traffic when its node's lease expires; without it, pods with a failover policy are refused", "nf_tables"},
+	{SocketDestroy, Warn, "CONFIG_INET_DIAG_DESTROY", "a pod that resumes after its move's target was lost must close its old TCP connections; without this, it stays frozen", "tcp_diag"},
+	{TUN, Warn, "CONFIG_TUN", "drover lab uses it to emulate a WAN", "tun"},
+	{Userfaultfd, Warn, "CONFIG_USERFAULTFD", "it lets a pod load its memory after it resumes", ""},
+	{PagemapScan, Warn, "CONFIG_PROC_PAGE_MONITOR, kernel 6.7", "it reports which pages are dirty, so that a move reads less memory", ""},
 }
 
 func checkKernel(_ context.Context, host Host, cfg Config) []Finding {

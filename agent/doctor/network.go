@@ -23,37 +23,37 @@ func checkNetwork(_ context.Context, host Host, cfg Config) []Finding {
 	if cfg.PodCIDR6.IsValid() {
 		_, err := host.Read("/proc/sys/net/ipv6/conf/all/forwarding")
 		if err != nil {
-			err = errors.New("this kernel has none")
+			err = errors.New("this kernel has no IPv6")
 		}
-		findings = append(findings, judge("ipv6", "pods have IPv6 addresses (podCIDR6), and can't come here without", "there", err, Fail,
-			"take ipv6.disable=1 from the kernel's command line and reboot # or boot a kernel with CONFIG_IPV6"))
+		findings = append(findings, judge("ipv6", "pods have IPv6 addresses (podCIDR6), so they can't run on a host without IPv6", "there", err, Fail,
+			"remove ipv6.disable=1 from the kernel command line and reboot # or boot a kernel with CONFIG_IPV6"))
 	}
 	return findings
 }
 
 func checkWireGuard(host Host, cfg Config) Finding {
-	const why = "it encrypts the packets of pods between nodes"
+	const why = "it encrypts pod traffic between nodes"
 	if err := host.Try(NFTables, cfg); err != nil { // it keeps off what isn't encrypted
 		return judge("wireguard", why, "", fmt.Errorf("it needs nf_tables: %w", err), Fail, "modprobe nf_tables # or boot a kernel with CONFIG_NF_TABLES")
 	}
 	const cure = "modprobe wireguard # or boot a kernel with CONFIG_WIREGUARD"
 	missing := host.Try(WireGuard, cfg)
 	if missing == nil {
-		return judge("wireguard", why, "the kernel's", nil, OK, "")
+		return judge("wireguard", why, "in the kernel", nil, OK, "")
 	}
 	if err := host.Try(TUN, cfg); err != nil {
-		return judge("wireguard", why, "", fmt.Errorf("neither the kernel's (%w) nor, without tun, a process can do it", missing), Fail, cure)
+		return judge("wireguard", why, "", fmt.Errorf("not in the kernel (%w), and the user-space fallback needs tun", missing), Fail, cure)
 	}
-	return judge("wireguard", why, "", fmt.Errorf("a process does it, which is slower: %w", missing), Warn, cure)
+	return judge("wireguard", why, "", fmt.Errorf("runs in user space, which is slower: %w", missing), Warn, cure)
 }
 
 func checkMTU(host Host, cfg Config) []Finding {
-	const why = "the pods' packets travel inside of this network's; nodes should have the same, since a connection keeps its packet size when its pod moves"
+	const why = "pod traffic is encapsulated in this network; nodes should have the same MTU, because a connection keeps its packet size across a move"
 	device, err := host.Device(cfg.Address)
 	if err != nil {
-		cure := "ip addr # then correct address in the agent's configuration"
+		cure := "ip addr # then correct \"address\" in the agent's configuration"
 		if !cfg.Address.IsValid() {
-			cure = "name the agent's configuration with --config"
+			cure = "pass the agent's configuration with --config"
 		}
 		return []Finding{judge("mtu", why, "", err, Warn, cure)}
 	}
@@ -67,7 +67,7 @@ func checkMTU(host Host, cfg Config) []Finding {
 	f := Finding{Check: "mtu", Level: OK, Found: fmt.Sprintf("%d on %s, %d for pods", device.MTU, device.Name, inner), Why: why}
 	if inner < leastMTU {
 		f.Level = Warn
-		f.Cure = fmt.Sprintf("ip link set %s mtu 1500 # if the network below carries it", device.Name)
+		f.Cure = fmt.Sprintf("ip link set %s mtu 1500 # if the underlying network supports it", device.Name)
 	}
 	return []Finding{f}
 }

@@ -8,9 +8,9 @@ import (
 
 // checkPodNetwork finds networks of the host that are the pods' too: drover's routes come first, and would cut them off.
 func checkPodNetwork(_ context.Context, host Host, cfg Config) []Finding {
-	const why = "what the host has in the network of pods, such as its own containers, can't be reached from it any more"
-	const cure = "give the host's own containers another network: default_subnet in /etc/containers/containers.conf (Podman), /etc/cni/net.d (containerd) " +
-		"# or make the mesh with another: drover mesh init --pod-cidr 10.90.0.0/16"
+	const why = "the host could no longer reach its own addresses in the pod network, such as its other containers"
+	const cure = "move the host's other containers to another network: default_subnet in /etc/containers/containers.conf (Podman), /etc/cni/net.d (containerd) " +
+		"# or create the mesh with another one: drover mesh init --pod-cidr 10.90.0.0/16"
 	var findings []Finding
 	for _, pods := range []netip.Prefix{cfg.PodCIDR, cfg.PodCIDR6} {
 		if !pods.IsValid() {

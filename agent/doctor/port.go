@@ -16,6 +16,6 @@ func checkPort(_ context.Context, host Host, cfg Config) []Finding {
 	if cfg.Overlay == state.WireGuard {
 		ports += fmt.Sprintf(" and %d", cfg.OverlayPort+1)
 	}
-	const cure = "ss -lnup; ip -d link # show what has it: give that another port, or the mesh, on all nodes alike: overlay.port in /etc/drover/agent.yaml"
-	return []Finding{judge(string(OverlayPort), "without it no pod can start here or come here", ports, host.Try(OverlayPort, cfg), cfg.decided(), cure)}
+	const cure = "ss -lnup; ip -d link # find what uses the port and move it, or change overlay.port in /etc/drover/agent.yaml on all nodes"
+	return []Finding{judge(string(OverlayPort), "no pod can start on or move to this host without the port", ports, host.Try(OverlayPort, cfg), cfg.decided(), cure)}
 }

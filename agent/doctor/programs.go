@@ -33,18 +33,18 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 	if out, err := host.Run(ctx, "criu", "check"); err != nil {
 		return []Finding{{
 			Check: "criu", Level: Fail, Found: version + ", but criu check fails: " + brief(out, err), Why: why,
-			Cure: "criu check --all # shows what this kernel lacks; boot one that has it",
+			Cure: "criu check --all # lists what this kernel lacks; boot a kernel that has it",
 		}}
 	}
 	out, _ = host.Run(ctx, "criu", "--help")
 	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // by the options that they bring, see configs/criu
 	if slices.ContainsFunc(patches, func(option string) bool { return !strings.Contains(out, option) }) {
 		return []Finding{{
-			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches by which pods stand still for a shorter time, and more programs move",
-			Why: why + "; without them a move's downtime grows by 0.1 ms a MiB, or is some 30 ms longer", Cure: cfg.PatchedCRIU,
+			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches that shorten downtime and let more programs move",
+			Why: why + "; without the patches, downtime grows by 0.1 ms per MiB, or by about 30 ms", Cure: cfg.PatchedCRIU,
 		}}
 	}
-	return []Finding{{Check: "criu", Level: OK, Found: version + ", criu check passes, leaves a pod's memory where it is", Why: why}}
+	return []Finding{{Check: "criu", Level: OK, Found: version + ", criu check passes, has drover's patches", Why: why}}
 }
 
 // partners are the other programs that the agent starts.
@@ -53,9 +53,9 @@ var partners = []struct {
 	oldest    [2]int // that pods were run with
 	missing   Level  // what it means if there is none
 }{
-	{"runc", "it makes, restores and kills the containers", [2]int{1, 1}, Fail},
+	{"runc", "it creates, restores and kills containers", [2]int{1, 1}, Fail},
 	{"conmon", "it holds the containers' stdio and exit codes while the agent restarts", [2]int{2, 1}, Fail},
-	{"nsenter", "a command that is run in a moved pod enters the pod's clocks by it", [2]int{2, 36}, Warn},
+	{"nsenter", "drover pod exec uses it to enter a moved pod's time namespace", [2]int{2, 36}, Warn},
 }
 
 func checkRuntime(ctx context.Context, host Host, cfg Config) []Finding {
@@ -84,7 +84,7 @@ func checkRuntime(ctx context.Context, host Host, cfg Config) []Finding {
 
 // checkSeccomp looks at what runc says it was built with.
 func checkSeccomp(runc string) Finding {
-	f := Finding{Check: "seccomp", Level: OK, Why: "pods may use only the system calls that a container needs"}
+	f := Finding{Check: "seccomp", Level: OK, Why: "it limits the system calls that pods can use"}
 	_, after, ok := strings.Cut(runc, "libseccomp:")
 	if version := versionNumber.FindString(after); ok && version != "" {
 		f.Found = "libseccomp " + version
@@ -97,7 +97,7 @@ func checkSeccomp(runc string) Finding {
 
 // checkSystemd matters only if systemd is to make control groups; else it may be any version, or none.
 func checkSystemd(ctx context.Context, host Host, cfg Config) []Finding {
-	f := Finding{Check: "systemd", Level: OK, Why: "it starts the agent; the configuration may let it make the control groups of pods"}
+	f := Finding{Check: "systemd", Level: OK, Why: "it starts the agent and, with cgroupDriver: systemd, creates pod cgroups"}
 	out, err := host.Run(ctx, "systemctl", "--version")
 	first, initErr := host.Read("/proc/1/comm")
 	version, _, _ := strings.Cut(out, "\n")

@@ -50,7 +50,7 @@ func (Real) Run(ctx context.Context, program string, args ...string) (string, er
 	cmd.WaitDelay = time.Second
 	out, err := cmd.CombinedOutput()
 	if ctx.Err() != nil {
-		err = fmt.Errorf("%s gave no answer: %w", program, ctx.Err())
+		err = fmt.Errorf("%s did not finish: %w", program, ctx.Err())
 	}
 	return string(out), err
 }
@@ -65,7 +65,7 @@ var fileSystems = map[int64]string{
 func (Real) Storage(path string) (Storage, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(existing(path), &st); err != nil {
-		return Storage{}, fmt.Errorf("looking at the file system of %s: %w", path, err)
+		return Storage{}, fmt.Errorf("inspecting the file system of %s: %w", path, err)
 	}
 	name := fileSystems[int64(st.Type)]
 	if name == "" {
@@ -90,7 +90,7 @@ func (Real) ClockError() (time.Duration, bool, error) {
 	var tx unix.Timex
 	state, err := unix.Adjtimex(&tx)
 	if err != nil {
-		return 0, false, fmt.Errorf("asking the kernel about its clock: %w", err)
+		return 0, false, fmt.Errorf("reading the clock status: %w", err)
 	}
 	synced := state != unix.TIME_ERROR && tx.Status&unix.STA_UNSYNC == 0
 	return time.Duration(tx.Maxerror) * time.Microsecond, synced, nil

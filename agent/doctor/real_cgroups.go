@@ -19,7 +19,7 @@ const cgroupRoot = "/sys/fs/cgroup"
 func (Real) Cgroups() (Cgroups, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(cgroupRoot, &st); err != nil {
-		return Cgroups{}, fmt.Errorf("looking at %s: %w", cgroupRoot, err)
+		return Cgroups{}, fmt.Errorf("inspecting %s: %w", cgroupRoot, err)
 	}
 	if st.Type == unix.CGROUP2_SUPER_MAGIC {
 		return unified()
@@ -67,7 +67,7 @@ func legacy() (Cgroups, error) {
 		}
 	}
 	if len(groups.Controllers) == 0 {
-		return Cgroups{}, errors.New("no control groups are mounted on " + cgroupRoot)
+		return Cgroups{}, errors.New("no cgroups are mounted on " + cgroupRoot)
 	}
 	if slices.Contains(groups.Controllers, "freezer") {
 		groups.Refusal = tryFreezer(filepath.Join(cgroupRoot, "freezer"), "freezer.state", "FROZEN", "THAWED")
@@ -79,25 +79,25 @@ func legacy() (Cgroups, error) {
 func tryFreezer(parent, file, frozen, thawed string) (err error) {
 	dir, err := os.MkdirTemp(parent, "drover-doctor-")
 	if err != nil {
-		return fmt.Errorf("making a control group: %w", err)
+		return fmt.Errorf("creating a cgroup: %w", err)
 	}
 	defer func() {
 		// A group is removed as a directory; its files are the kernel's.
 		if e := unix.Rmdir(dir); e != nil && err == nil {
-			err = fmt.Errorf("removing the control group %s: %w", dir, e)
+			err = fmt.Errorf("removing the cgroup %s: %w", dir, e)
 		}
 	}()
 	path := filepath.Join(dir, file)
 	for _, want := range []string{frozen, thawed} {
 		if err := os.WriteFile(path, []byte(want), 0); err != nil {
-			return fmt.Errorf("writing %s to a control group's freezer: %w", want, err)
+			return fmt.Errorf("writing %s to a cgroup's freezer: %w", want, err)
 		}
 		got, err := os.ReadFile(path)
 		if err != nil {
-			return fmt.Errorf("reading a control group's freezer: %w", err)
+			return fmt.Errorf("reading a cgroup's freezer: %w", err)
 		}
 		if got := string(bytes.TrimSpace(got)); got != want {
-			return fmt.Errorf("the freezer says %s after %s was written", got, want)
+			return fmt.Errorf("the freezer reports %s after %s was written", got, want)
 		}
 	}
 	return nil

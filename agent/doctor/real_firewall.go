@@ -15,11 +15,11 @@ import (
 func (Real) Refuses(pods netip.Prefix) (string, error) {
 	conn, err := nftables.New()
 	if err != nil {
-		return "", fmt.Errorf("asking for the packet filter: %w", err)
+		return "", fmt.Errorf("connecting to nftables: %w", err)
 	}
 	chains, err := conn.ListChains()
 	if err != nil {
-		return "", fmt.Errorf("listing the chains of the packet filter: %w", explain(err))
+		return "", fmt.Errorf("listing the nftables chains: %w", explain(err))
 	}
 	f := firewall{conn: conn, chains: chains, pods: pods}
 	for _, c := range chains {

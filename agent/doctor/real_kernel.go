@@ -54,7 +54,7 @@ func (Real) Try(feature Feature, cfg Config) error {
 	case NFTablesNetdev:
 		return apart(unix.CLONE_NEWNET, tryNFTablesNetdev)
 	}
-	return fmt.Errorf("%s: no probe knows it", feature)
+	return fmt.Errorf("%s: unknown feature", feature)
 }
 
 // apart runs f on a thread of its own in new namespaces, which end with it: the thread is never given back.
@@ -70,7 +70,7 @@ func apart(namespaces int, f func() error) error {
 			return
 		}
 		if err := unix.Unshare(namespaces); err != nil {
-			done <- explain(fmt.Errorf("making namespaces to try it in: %w", err))
+			done <- explain(fmt.Errorf("creating namespaces for the test: %w", err))
 			return
 		}
 		done <- f()
@@ -84,7 +84,7 @@ func explain(err error) error {
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EAFNOSUPPORT), errors.Is(err, unix.EPROTONOSUPPORT), errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENOSYS):
 		return fmt.Errorf("this kernel lacks it: %w", err)
 	case errors.Is(err, unix.EPERM), errors.Is(err, unix.EACCES):
-		return fmt.Errorf("not permitted to try: %w", err)
+		return fmt.Errorf("not permitted to test it: %w", err)
 	}
 	return err
 }
@@ -126,18 +126,18 @@ func tryNFTablesNetdev() error {
 func tryOverlay(stateDir string) (err error) {
 	dir, err := os.MkdirTemp(existing(stateDir), ".drover-doctor-")
 	if err != nil {
-		return fmt.Errorf("making a directory for layers: %w", err)
+		return fmt.Errorf("creating a directory for layers: %w", err)
 	}
 	// The kernel makes a directory without permissions in the working directory, which only RemoveAll as root removes.
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	for _, sub := range []string{"lower", "upper", "work", "merged"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o700); err != nil {
-			return fmt.Errorf("making a directory for layers: %w", err)
+			return fmt.Errorf("creating a directory for layers: %w", err)
 		}
 	}
 	return apart(unix.CLONE_NEWNS|unix.CLONE_FS, func() (err error) {
 		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
-			return fmt.Errorf("keeping the mount to itself: %w", err)
+			return fmt.Errorf("making the test's mounts private: %w", err)
 		}
 		merged := filepath.Join(dir, "merged")
 		options := fmt.Sprintf("lowerdir=%[1]s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", dir)

@@ -44,7 +44,7 @@ func deviceOf(address netip.Addr) (index int, err error) {
 			return r.LinkIndex, nil
 		}
 	}
-	return 0, errors.New("there is no default route, and no configuration names an address")
+	return 0, errors.New("there is no default route, and no address is configured")
 }
 
 // isOurs says whether a device is drover's, by the names that agent/route and agent/tunnel give.

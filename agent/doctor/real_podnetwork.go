@@ -41,7 +41,7 @@ func (Real) Uses(pods netip.Prefix) (string, error) {
 	}
 	for _, r := range routes {
 		if device := devices[r.LinkIndex]; r.Protocol != protocol && !isOurs(device) && elsewhere(r, pods) {
-			return fmt.Sprintf("the route to %v by %s", r.Dst, device), nil
+			return fmt.Sprintf("the route to %v via %s", r.Dst, device), nil
 		}
 	}
 	return "", nil

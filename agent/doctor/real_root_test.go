@@ -103,7 +103,7 @@ func traces(t *testing.T, state string) string {
 
 // A probe that says "works" of everything would be no probe: where the kernel refuses, it says so.
 func TestProbesReportRefusal(t *testing.T) {
-	require.ErrorContains(t, Real{}.Try("time travel", Config{}), "no probe")
+	require.ErrorContains(t, Real{}.Try("time travel", Config{}), "unknown feature")
 
 	// An overlay can't have its upper layer on a file system like proc; there not even the directory can be made.
 	require.Error(t, Real{}.Try(Overlay, Config{StateDir: "/proc/self"}))

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 const (
@@ -13,10 +15,10 @@ const (
 )
 
 func checkStorage(ctx context.Context, host Host, cfg Config) []Finding {
-	state := space(host, "state directory", cfg.StateDir, "images and root file systems of pods are kept there", 256*mebibyte, 2*gibibyte)
+	state := space(host, "state directory", cfg.StateDir, "it stores images and the root file systems of pods", 256*mebibyte, 2*gibibyte)
 	return []Finding{
 		programsRun(ctx, layersFit(state, host, cfg.StateDir), host, cfg.StateDir),
-		space(host, "run directory", cfg.RunDir, "the memory image of a moving pod passes through it", 16*mebibyte, 256*mebibyte),
+		space(host, "run directory", cfg.RunDir, "it holds a pod's memory image during a move", 16*mebibyte, 256*mebibyte),
 		runIsMemory(host),
 	}
 }
@@ -27,9 +29,9 @@ func space(host Host, check, path, why string, hopeless, tight uint64) Finding {
 	if err != nil {
 		return judge(check, why, "", err, Fail, "mkdir -p "+path)
 	}
-	f := Finding{Check: check, Level: OK, Found: fmt.Sprintf("%s: %s free on %s", path, size(s.Free), s.Type), Why: why}
+	f := Finding{Check: check, Level: OK, Found: fmt.Sprintf("%s: %s free on %s", path, units.Size(int64(s.Free)), s.Type), Why: why}
 	if s.Free < tight {
-		f.Level, f.Cure = Warn, "df -h "+path+" # then make room"
+		f.Level, f.Cure = Warn, "df -h "+path+" # then free some space"
 	}
 	if s.Free < hopeless {
 		f.Level = Fail
@@ -60,23 +62,16 @@ func programsRun(ctx context.Context, f Finding, host Host, path string) Finding
 		return f
 	}
 	f.Level, f.Cure = Warn, "mount -o remount,exec $(findmnt -n -o TARGET -T "+path+") # and in /etc/fstab"
-	f.Found += ", mounted with noexec: pods can't execute what is in their volumes"
+	f.Found += ", mounted with noexec: pods can't run programs from their volumes"
 	if out, _ := host.Run(ctx, "criu", "--help"); !strings.Contains(out, "--gate") {
 		f.Level = Fail
-		f.Found += ", nor can this CRIU restore any"
+		f.Found += ", and this CRIU can't restore pods"
 	}
 	return f
 }
 
-func size(bytes uint64) string {
-	if bytes >= 10*gibibyte {
-		return fmt.Sprintf("%d GiB", bytes/gibibyte)
-	}
-	return fmt.Sprintf("%d MiB", bytes/mebibyte)
-}
-
 func runIsMemory(host Host) Finding {
-	const why = "CRIU remembers there what the kernel can do; if it outlives a boot, CRIU asks the kernel anew at each start"
+	const why = "CRIU caches the kernel's features there; if /run is not tmpfs, CRIU probes the kernel again at every start"
 	const cure = "echo 'tmpfs /run tmpfs mode=755,nosuid,nodev 0 0' >> /etc/fstab # then reboot"
 	s, err := host.Storage("/run")
 	if err == nil && s.Type != "tmpfs" {
@@ -87,7 +82,7 @@ func runIsMemory(host Host) Finding {
 
 // checkSwap finds memory that is on a disk: what of a pod is there has to be read back while the pod stands still.
 func checkSwap(_ context.Context, host Host, _ Config) []Finding {
-	const why = "what of a pod is swapped out is read back while it stands still"
+	const why = "swapped-out pod memory must be read back while the pod is paused"
 	f := Finding{Check: "swap", Level: OK, Found: "none in use", Why: why}
 	text, err := host.Read("/proc/meminfo")
 	if err != nil {
@@ -102,8 +97,8 @@ func checkSwap(_ context.Context, host Host, _ Config) []Finding {
 	}
 	const little = 64 << 10
 	if used := kib["SwapTotal"] - min(kib["SwapTotal"], kib["SwapFree"]); used > little {
-		f.Level, f.Found = Warn, fmt.Sprintf("%s in use", size(used<<10))
-		f.Cure = "sysctl -w vm.swappiness=1 # or more memory, or fewer pods"
+		f.Level, f.Found = Warn, fmt.Sprintf("%s in use", units.Size(int64(used<<10)))
+		f.Cure = "sysctl -w vm.swappiness=1 # or add memory, or run fewer pods"
 	}
 	return []Finding{f}
 }

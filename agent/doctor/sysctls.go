@@ -19,12 +19,12 @@ type setting struct {
 var settings = []setting{
 	{
 		"net.ipv4.ip_forward", func(v int) bool { return v == 1 }, Warn, 1,
-		"hosts outside of the mesh reach pods through this node; between nodes the agent's own devices forward anyway",
+		"hosts outside the mesh need it to reach pods through this node; traffic between nodes does not",
 	},
 	{
 		// The kernel sends redirects if this or the device's says so (IN_DEV_TX_REDIRECTS).
 		"net.ipv4.conf.all.send_redirects", func(v int) bool { return v == 0 }, Warn, 0,
-		"the old node forwards what still comes for a moved pod; a redirect would teach hosts a wrong way",
+		"the old node forwards late packets for a moved pod; an ICMP redirect would give hosts a wrong route",
 	},
 	{
 		"fs.pipe-max-size", func(v int) bool { return v >= 4<<20 }, Warn, 4 << 20,
@@ -32,11 +32,11 @@ var settings = []setting{
 	},
 	{
 		"fs.inotify.max_user_instances", func(v int) bool { return v >= 1024 }, Warn, 8192,
-		"each container takes one of root's, and each dump: without any left no pod can leave",
+		"each container and each dump uses one of root's inotify instances; when they run out, no pod can move away",
 	},
 	{
 		"vm.overcommit_memory", func(v int) bool { return v != 2 }, Warn, 0,
-		"by 2 the kernel promises no more memory than it has, and restoring a pod takes all address space that it has only reserved, as Java and Go do",
+		"with 2 (strict accounting), a restore is charged for all address space that the pod has only reserved, as Java and Go programs do",
 	},
 }
 

@@ -9,7 +9,7 @@ import (
 
 const (
 	reasonRing = "it uses io_uring"
-	cureRing   = "switch io_uring off in the program's configuration (Node.js: UV_USE_IO_URING=0; PostgreSQL: io_method=worker; MariaDB: innodb_use_native_aio=0)"
+	cureRing   = "disable io_uring in the program's configuration (Node.js: UV_USE_IO_URING=0; PostgreSQL: io_method=worker; MariaDB: innodb_use_native_aio=0)"
 )
 
 // dumped are the anonymous inodes that CRIU dumps as they are (criu/files.c, dump_one_file).
@@ -20,16 +20,16 @@ func dumped(name string) bool {
 // undumped says what other anonymous inodes are, by the beginning of the kernel's name for them, and what to do.
 var undumped = []struct{ name, reason, cure string }{
 	{"io_uring", reasonRing, cureRing},
-	{"userfaultfd", "it handles page faults by userfaultfd", "switch that off in the program"},
+	{"userfaultfd", "it handles page faults with userfaultfd", "disable userfaultfd in the program"},
 	{"perf_event", "it counts performance events", "stop the profiler"},
 	{"bpf", "it has BPF programs or maps open", "run it without BPF"},
 	{"btf", "it has BPF programs or maps open", "run it without BPF"},
-	{"seccomp notify", "it decides on system calls of other processes (seccomp user notification)", "run it without that supervisor"},
-	{"landlock-ruleset", "it has a Landlock ruleset open", "let it close the ruleset when it has enforced it"},
-	{"kvm", "it runs a virtual machine", "move the machine by its own means"},
-	{"fscontext", "it is about to mount a file system", "let it finish, or close what it has begun"},
-	{"vfio", "it drives a device of the host", "run it without the device"},
-	{"iommufd", "it drives a device of the host", "run it without the device"},
+	{"seccomp notify", "it supervises the system calls of other processes (seccomp user notification)", "run it without that supervisor"},
+	{"landlock-ruleset", "it has a Landlock ruleset open", "close the ruleset after enforcing it"},
+	{"kvm", "it runs a virtual machine", "use the hypervisor's own migration"},
+	{"fscontext", "it is about to mount a file system", "wait until the mount is complete, or close the fscontext descriptor"},
+	{"vfio", "it controls a host device", "run it without the device"},
+	{"iommufd", "it controls a host device", "run it without the device"},
 	{"sync_file", "it uses a GPU", "run it without the GPU"},
 	{"dmabuf", "it uses a GPU", "run it without the GPU"},
 }
@@ -57,7 +57,7 @@ func (l *look) checkAnonymous(p *process, d descriptor, name string) error {
 			return nil
 		}
 	}
-	l.refuse(p, "let it close the descriptor", "it has a descriptor of the kind %q, which CRIU doesn't know", name)
+	l.refuse(p, "close the descriptor", "it has a descriptor of type %q, which CRIU does not support", name)
 	return nil
 }
 
@@ -69,7 +69,7 @@ func (l *look) checkPidfd(p *process, d descriptor) error {
 	}
 	const pidfdThread = unix.O_EXCL // PIDFD_THREAD in linux/pidfd.h
 	if flags(info)&pidfdThread != 0 {
-		l.refuse(p, "let it use descriptors of processes, not of threads", "it has a descriptor of a thread (PIDFD_THREAD)")
+		l.refuse(p, "use pidfds of processes instead of threads", "it has a descriptor of a thread (PIDFD_THREAD)")
 	}
 	pid, err := strconv.Atoi(field(info, "Pid"))
 	if err != nil || pid == -1 { // it has ended
@@ -78,7 +78,7 @@ func (l *look) checkPidfd(p *process, d descriptor) error {
 	if p.container.has(pid) {
 		return nil
 	}
-	l.suspect(p, "let it close the descriptor", "it has a descriptor of a process outside of its container: %s", l.nameOf(pid))
+	l.suspect(p, "close the descriptor", "it has a descriptor of a process outside of its container: %s", l.nameOf(pid))
 	return nil
 }
 
@@ -90,7 +90,7 @@ func (l *look) checkTimer(p *process, d descriptor) error {
 	}
 	clock, err := strconv.Atoi(field(info, "clockid"))
 	if err == nil && clock != unix.CLOCK_REALTIME && clock != unix.CLOCK_MONOTONIC && clock != unix.CLOCK_BOOTTIME {
-		l.refuse(p, "let it use timers that don't wake the host", "it has a timer of an alarm clock")
+		l.refuse(p, "use timers that don't wake the host", "it has a timer on an alarm clock")
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ type process struct {
 func (l *look) open(c Container) (*container, error) {
 	first, err := readStatus(c.Init)
 	if err != nil {
-		return nil, fmt.Errorf("its first process, %d: %w", c.Init, err)
+		return nil, fmt.Errorf("its init process, %d: %w", c.Init, err)
 	}
 	opened := &container{Container: c, level: len(first.pids("NSpid")) - 1, pipes: map[uint64]bool{}, looked: map[mapped]bool{}}
 	if strings.HasPrefix(first["State"], "Z") && first.number("Threads") > 1 { // nothing more can be asked of it
@@ -73,13 +73,13 @@ func (l *look) open(c Container) (*container, error) {
 	}
 	i := slices.IndexFunc(all, func(p *process) bool { return p.pid == c.Init })
 	if i < 0 {
-		return nil, fmt.Errorf("its first process, %d, is in none of its cgroups", c.Init)
+		return nil, fmt.Errorf("its init process, %d, is in none of its cgroups", c.Init)
 	}
 	opened.climb(all[i], children)
 	for _, p := range all {
 		if !slices.Contains(opened.processes, p) {
-			l.suspect(p, "end it, or wait until it has ended",
-				"it was started in the container from outside, as by exec: it is no descendant of the container's first process, and would be lost")
+			l.suspect(p, "stop it, or wait until it exits",
+				"it was started in the container from outside, for example by exec: it does not descend from the container's init process, and would be lost")
 		}
 	}
 	l.report.Processes += len(all)

@@ -65,7 +65,7 @@ func (l *look) checkDescriptor(p *process, d descriptor) error {
 	case strings.HasPrefix(rest, "["):
 		l.checkNamespaceFile(p, d.link)
 	default:
-		l.refuse(p, "let it close "+d.link, "it has %q open, of a kind that CRIU doesn't know", d.link)
+		l.refuse(p, "close "+d.link, "it has %q open, which CRIU does not support", d.link)
 	}
 	return nil
 }
@@ -108,13 +108,13 @@ func (l *look) checkPipe(p *process, d descriptor, ino uint64) error {
 		return err
 	}
 	if flags(info)&unix.O_DIRECT != 0 { // criu/pipes.c, dump_one_pipe
-		l.refuse(p, "let it make its pipes without O_DIRECT", "it has a pipe in packet mode")
+		l.refuse(p, "create pipes without O_DIRECT", "it has a pipe in packet mode")
 	}
 	return nil
 }
 
 func (l *look) checkPipes(c *container) {
 	if n := len(c.pipes); n > maxPipes {
-		l.blame(c, "use fewer pipes, or split the container", "its processes have %d pipes, and CRIU can dump %d", n, maxPipes)
+		l.blame(c, "use fewer pipes, or split the container", "its processes have %d pipes, and CRIU can dump at most %d", n, maxPipes)
 	}
 }

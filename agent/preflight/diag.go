@@ -84,7 +84,7 @@ func askSockets(ns netns.NsHandle) (sockets, error) {
 	all := sockets{map[uint64]socket{}, map[uint16][]socket{}}
 	conn, err := nl.GetNetlinkSocketAt(ns, netns.None(), unix.NETLINK_INET_DIAG)
 	if err != nil {
-		return all, fmt.Errorf("asking for the pod's sockets: %w", err)
+		return all, fmt.Errorf("listing the pod's sockets: %w", err)
 	}
 	defer conn.Close()
 	const everyState = 0xffffffff
@@ -128,7 +128,7 @@ func ask(conn *nl.NetlinkSocket, request []byte, parse func([]byte) (socket, err
 		err = nil
 	}
 	if err = errors.Join(err, bad); err != nil {
-		return fmt.Errorf("asking for the pod's sockets of family %d: %w", request[0], err)
+		return fmt.Errorf("listing the pod's sockets of family %d: %w", request[0], err)
 	}
 	return nil
 }

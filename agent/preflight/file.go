@@ -39,7 +39,7 @@ func (l *look) checkFile(p *process, f file, path, link string) error {
 			return nil // its mount doesn't matter any more
 		}
 	case strings.HasPrefix(path, "/secretmem"):
-		l.refuse(p, "switch secret memory off in the program", "it has secret memory (memfd_secret), which nobody else can read")
+		l.refuse(p, "disable secret memory in the program", "it has secret memory (memfd_secret), which CRIU can't read")
 		return nil
 	case strings.HasPrefix(path, "/dmabuf:"):
 		l.refuse(p, "run it without the GPU", "it uses a GPU")
@@ -53,8 +53,8 @@ func (l *look) checkFile(p *process, f file, path, link string) error {
 	}
 	deleted := strings.HasSuffix(path, " (deleted)")
 	if deleted && f.nlink == 0 && f.size > maxGhost { // criu/files-reg.c, dump_ghost_remap
-		l.refuse(p, "let it close the file, or restart the container",
-			"it has a deleted file of %d MiB open (%s), and %d MiB can be taken along", f.size>>20, strings.TrimSuffix(path, " (deleted)"), maxGhost>>20)
+		l.refuse(p, "close the file, or restart the container",
+			"it has a deleted file of %d MiB open (%s); the limit is %d MiB", f.size>>20, strings.TrimSuffix(path, " (deleted)"), maxGhost>>20)
 	}
 	if deleted && f.is(unix.S_IFREG) && f.nlink == 0 {
 		l.report.Memory += f.size // it travels with the memory
@@ -72,10 +72,10 @@ func (l *look) checkOutside(p *process, path, link string) {
 	const mqueueMagic = 0x19800202 // MQUEUE_MAGIC in linux/magic.h
 	var st unix.Statfs_t
 	if err := unix.Statfs(link, &st); err == nil && st.Type == mqueueMagic {
-		l.refuse(p, "let it use another kind of queue", "it has the POSIX message queue %s open", path)
+		l.refuse(p, "use another kind of queue", "it has the POSIX message queue %s open", path)
 		return
 	}
-	l.refuse(p, "let it close the file", "it has a file open that is not in its container: %s", path)
+	l.refuse(p, "close the file", "it has a file open that is not in its container: %s", path)
 }
 
 // checkDevice refuses devices that CRIU can't dump (criu/files.c, dump_chrdev; criu/tty.c, get_tty_driver), or that a move
@@ -90,7 +90,7 @@ func (l *look) checkDevice(p *process, f file, path string) bool {
 		return false
 	case major == majorMisc && minor == minorTUN:
 		// criu/tun.c restores the device with the network namespace, but a pod's is made anew at the target.
-		l.refuse(p, "run the tunnel outside of the pod", "it has a tunnel open (%s): its device would stay behind", path)
+		l.refuse(p, "run the tunnel outside the pod", "it has a tunnel open (%s), whose device would be lost", path)
 		return true
 	case strings.HasPrefix(path, "/dev/nvidia"), strings.HasPrefix(path, "/dev/dri/"), path == "/dev/kfd":
 		l.refuse(p, "run it without the GPU", "it uses a GPU (%s)", path)

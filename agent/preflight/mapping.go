@@ -57,8 +57,8 @@ func (l *look) checkMappings(p *process) error {
 	reserved := private - p.status.bytes("RssAnon")
 	l.report.Reserved = max(l.report.Reserved, reserved)
 	if reserved > MostReserved && !l.scans {
-		l.refuse(p, "let it run on Linux 6.7 or newer, or have it reserve less (MariaDB: innodb_buffer_pool_size_max; .NET: limits.memory, or DOTNET_GCRegionRange)",
-			"it has reserved %d GiB of address space, and this kernel tells what of it is used only page by page", reserved>>30)
+		l.refuse(p, "use Linux 6.7 or newer, or reserve less (MariaDB: innodb_buffer_pool_size_max; .NET: limits.memory, or DOTNET_GCRegionRange)",
+			"it has reserved %d GiB of address space, which this kernel can scan only page by page", reserved>>30)
 	}
 	return lines.Err()
 }
@@ -80,7 +80,7 @@ func (l *look) checkMapping(p *process, addresses string, m mapped) error {
 	case isInternal(m.path) && m.dev != fmt.Sprintf("%02x:%02x", unix.Major(l.shmem), unix.Minor(l.shmem)):
 		return l.countHuge(p, m, link, length(addresses))
 	case m.path == "[uprobes]":
-		l.refuse(p, "stop the tracer that put probes into the program", "it has breakpoints of a tracer (uprobes)")
+		l.refuse(p, "stop the tracer", "it contains a tracer's breakpoints (uprobes)")
 		return nil
 	case strings.HasPrefix(m.path, "/[aio]"):
 		return l.checkAsynchronous(p)
@@ -134,7 +134,7 @@ func (l *look) checkAnonymousMapping(p *process, name string) {
 			return
 		}
 	}
-	l.refuse(p, "let it unmap the object", "it maps an object of the kind %q, which CRIU doesn't know", name)
+	l.refuse(p, "unmap the object", "it maps an object of type %q, which CRIU does not support", name)
 }
 
 // checkAsynchronous looks at a process with a ring of io_setup(2). CRIU makes it anew without what is under way (criu/pie/parasite.c,
@@ -151,8 +151,8 @@ func (l *look) checkAsynchronous(p *process) error {
 			continue // or closed just now
 		}
 		if info, err := p.fdinfo(fd); err == nil && flags(info)&unix.O_DIRECT != 0 {
-			l.refuse(p, "switch asynchronous I/O off in the program's configuration (MySQL, MariaDB: innodb_use_native_aio=0)",
-				"it reads and writes %s by asynchronous I/O, and what is under way would be lost", link)
+			l.refuse(p, "disable asynchronous I/O in the program's configuration (MySQL, MariaDB: innodb_use_native_aio=0)",
+				"it uses asynchronous I/O on %s, and pending requests would be lost", link)
 			return nil
 		}
 	}

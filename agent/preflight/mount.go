@@ -70,14 +70,14 @@ func (l *look) checkMounts(c *container) {
 		switch {
 		case c.carried(m):
 		case !remade(m.kind):
-			l.blame(c, cure, "somebody has mounted %s (%s) in it", m.point, m.kind)
+			l.blame(c, cure, "it has an extra mount, %s (%s), that is not a volume of the pod", m.point, m.kind)
 		case m.root != "/" && !c.any(func(o mount) bool { return o.dev == m.dev && o.root == "/" }):
-			l.blame(c, cure, "somebody has mounted %s in it, which is a part of a file system outside", m.point)
+			l.blame(c, cure, "it has a bind mount of an outside file system on %s", m.point)
 		default:
 			l.countMemory(c, m)
 		}
 		if m.master != "" && !c.any(func(o mount) bool { return o.shared == m.master }) && !c.carried(m) {
-			l.blame(c, "mount it private (mount --make-private)", "what is mounted on the host below %s appears in it too", m.point)
+			l.blame(c, "make the mount private (mount --make-private)", "it receives the host's mounts under %s", m.point)
 		}
 	}
 }

@@ -37,7 +37,7 @@ func (l *look) checkNamespaces(p *process) error {
 			continue
 		}
 		p.apart = p.apart || kind == "mnt"
-		cure := "run it without containers or a sandbox of its own"
+		cure := "run it without nested containers or sandboxes"
 		if kind == "user" {
 			cure += " (Chromium: --no-sandbox; Podman: not in a pod)"
 		}
@@ -55,5 +55,5 @@ func (l *look) checkNamespaceFile(p *process, link string) {
 		}
 	}
 	kind, _, _ := strings.Cut(link, ":")
-	l.refuse(p, "let it close the namespace when it has used it", "it has a %s namespace open that is not the container's", namespaceName(kind))
+	l.refuse(p, "close the namespace after use", "it has a %s namespace open that is not the container's", namespaceName(kind))
 }

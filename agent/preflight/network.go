@@ -38,18 +38,18 @@ func (l *look) checkNetwork() error {
 	}
 	handle, err := netlink.NewHandleAt(ns, unix.NETLINK_ROUTE)
 	if err != nil {
-		return fmt.Errorf("asking for the pod's network devices: %w", err)
+		return fmt.Errorf("listing the pod's network devices: %w", err)
 	}
 	defer handle.Close()
 	links, err := handle.LinkList()
 	if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
-		return fmt.Errorf("asking for the pod's network devices: %w", err)
+		return fmt.Errorf("listing the pod's network devices: %w", err)
 	}
 	first := l.containers[0]
 	for _, link := range links {
 		a := link.Attrs()
 		if !slices.Contains(given(), a.Name) && !slices.Contains(fallback(), a.Name) {
-			l.blame(first, "remove it, or make it outside of the pod", "the pod's network has the device %s (%s), which would be lost", a.Name, link.Type())
+			l.blame(first, "remove it, or create it outside the pod", "the pod's network has the device %s (%s), which would be lost", a.Name, link.Type())
 		}
 	}
 	return l.checkRules(first, ns)
@@ -57,14 +57,14 @@ func (l *look) checkNetwork() error {
 
 // checkRules finds packet filters of the pod's own.
 func (l *look) checkRules(c *container, ns netns.NsHandle) error {
-	const cure, reason = "remove them, or filter outside of the pod", "the pod's network has rules of %s, which would be lost"
+	const cure, reason = "remove them, or filter outside the pod", "the pod's network has %s rules, which would be lost"
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {
-		return fmt.Errorf("asking for the pod's packet filters: %w", err)
+		return fmt.Errorf("listing the pod's packet filters: %w", err)
 	}
 	tables, err := conn.ListTables()
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EPROTONOSUPPORT) { // nf_tables is not there
-		return fmt.Errorf("asking for the pod's packet filters: %w", err)
+		return fmt.Errorf("listing the pod's packet filters: %w", err)
 	}
 	if len(tables) > 0 {
 		l.blame(c, cure, reason, "nftables")

@@ -24,7 +24,7 @@ func (l *look) checkPoll(p *process, d descriptor) error {
 		nth := seen[fd]
 		seen[fd]++
 		if !polls(p.pid, d.fd, fd, nth, fd) && !p.pollsAnother(d.fd, fd, nth) && !p.inherited(d) {
-			l.suspect(p, "restart the container; let the program remove a file from its epoll set before it closes it",
+			l.suspect(p, "restart the container; the program should remove a file from its epoll set before closing it",
 				"it polls a file (descriptor %d) that it has closed and another process has open", fd)
 		}
 	}

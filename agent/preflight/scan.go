@@ -26,7 +26,7 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 	for attempt := range attempts {
 		next, err := take(ctx, t)
 		if err != nil {
-			return Report{}, fmt.Errorf("looking at the pod's processes: %w", err)
+			return Report{}, fmt.Errorf("inspecting the pod's processes: %w", err)
 		}
 		if l != nil {
 			next.age(l.findings)
@@ -167,7 +167,7 @@ func take(ctx context.Context, t Target) (*look, error) {
 func shmemDevice() (uint64, error) {
 	fd, err := unix.MemfdCreate("preflight", unix.MFD_CLOEXEC)
 	if err != nil {
-		return 0, fmt.Errorf("making a file in memory: %w", err)
+		return 0, fmt.Errorf("creating a memfd: %w", err)
 	}
 	defer unix.Close(fd)
 	var st unix.Stat_t
@@ -215,7 +215,7 @@ func (l *look) checkSharing() {
 			continue
 		}
 		other := holders[i]
-		l.refuse(other, "let containers talk over TCP or files of a volume",
+		l.refuse(other, "use TCP or files in a volume between containers",
 			"it shares %s with %s (pid %d) of container %s", what, first.name, first.inside, first.container.Name)
 	}
 }
@@ -230,7 +230,7 @@ func (l *look) checkAttached() {
 		case first == nil:
 			first = c.attached
 		default:
-			l.refuse(c.attached, "let containers share files in /dev/shm instead",
+			l.refuse(c.attached, "share files in /dev/shm instead",
 				"it is attached to System V shared memory, as is %s (pid %d) of container %s", first.name, first.inside, first.container.Name)
 		}
 	}

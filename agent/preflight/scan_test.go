@@ -44,12 +44,12 @@ func TestARefusalSpeaksOfAllProcesses(t *testing.T) {
 		l.refuse(p, "cure", "it uses io_uring") // a second ring
 	}
 	l.refuse(&process{container: db, pid: 200, inside: 7, name: "redis-server"}, "cure", "it uses io_uring")
-	l.blame(app, "cure", "somebody has mounted /mnt in it")
+	l.blame(app, "cure", "it has an extra mount")
 	got := refusals(l.findings)
 	assert.Equal(t, []Refusal{
 		{Container: "app", Process: "nginx", PID: 1, HostPID: 100, Others: []int{2, 3}, Reason: "it uses io_uring", Cure: "cure"},
 		{Container: "db", Process: "redis-server", PID: 7, HostPID: 200, Reason: "it uses io_uring", Cure: "cure"},
-		{Container: "app", Reason: "somebody has mounted /mnt in it", Cure: "cure"},
+		{Container: "app", Reason: "it has an extra mount", Cure: "cure"},
 	}, got)
 	assert.Equal(t, "nginx (pid 1 and 2 more)", got[0].Who())
 	assert.Equal(t, "redis-server (pid 7)", got[1].Who())
@@ -59,7 +59,7 @@ func TestARefusalSpeaksOfAllProcesses(t *testing.T) {
 // A pod whose first process is gone can't be looked at; one whose cgroup is can't either.
 func TestScanOfNothing(t *testing.T) {
 	_, err := Scan(t.Context(), Target{Containers: []Container{{Name: "app", Init: 1 << 22, Cgroups: []string{t.TempDir()}}}})
-	require.ErrorContains(t, err, "container app: its first process")
+	require.ErrorContains(t, err, "container app: its init process")
 	_, err = Scan(t.Context(), Target{Containers: []Container{{Name: "app", Init: os.Getpid(), Cgroups: []string{"/no/such/cgroup"}}}})
 	require.ErrorContains(t, err, "/no/such/cgroup")
 	report, err := Scan(t.Context(), Target{})

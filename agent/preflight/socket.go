@@ -66,12 +66,12 @@ func (l *look) checkProtocol(p *process, protocol string, listed bool) bool {
 	case protocol == "":
 		return false
 	case strings.HasPrefix(protocol, "MPTCP"):
-		l.refuse(p, "restart it with MPTCP off: in a pod, sysctl net.mptcp.enabled is 0 unless somebody has changed it (Go programs: GODEBUG=multipathtcp=0)",
+		l.refuse(p, "restart it with MPTCP disabled: sysctl net.mptcp.enabled=0, which is the default in a pod (Go programs: GODEBUG=multipathtcp=0)",
 			"it has an MPTCP socket")
 	case strings.HasPrefix(protocol, "UNIX") && !listed:
-		l.suspect(p, "let it close the socket", "it has a unix socket of another network namespace")
+		l.suspect(p, "close the socket", "it has a unix socket from another network namespace")
 	case !slices.Contains(protocols(), protocol):
-		l.refuse(p, "use TCP, UDP or unix sockets", "it has a socket of the kind %s", strings.TrimPrefix(protocol, "AF_"))
+		l.refuse(p, "use TCP, UDP or unix sockets", "it has a socket of type %s", strings.TrimPrefix(protocol, "AF_"))
 	default:
 		return true
 	}
@@ -82,17 +82,17 @@ func (l *look) checkProtocol(p *process, protocol string, listed bool) bool {
 func (l *look) checkTCP(p *process, s socket, known sockets) {
 	switch {
 	case s.ulp == "tls": // libsoccr doesn't know of it: the restored connection would go on in the clear
-		l.refuse(p, "switch kernel TLS off in the program (nginx: ssl_conf_command Options -KTLS)", "it has left the encryption of a connection to the kernel (kTLS)")
+		l.refuse(p, "disable kernel TLS in the program (nginx: ssl_conf_command Options -KTLS)", "it has a connection that uses kernel TLS (kTLS)")
 	case s.ulp != "":
-		l.refuse(p, "switch "+s.ulp+" off in the program", "it has a TCP connection with %s upon it", s.ulp)
+		l.refuse(p, "disable "+s.ulp+" in the program", "it has a TCP connection with the upper-layer protocol %s", s.ulp)
 	case s.md5:
-		l.refuse(p, "close the connection, or run the program outside of a pod", "it has a TCP connection with MD5 signatures")
+		l.refuse(p, "close the connection, or run the program outside a pod", "it has a TCP connection with MD5 signatures")
 	case s.state == tcpSynReceived:
-		l.suspect(p, "switch TCP Fast Open off", "it has a connection that is only half open")
+		l.suspect(p, "disable TCP Fast Open", "it has a half-open connection")
 	case s.state == tcpListen && s.waiting > 0:
 		// A busy server always has some; but are they the same each time?
 		for _, waiting := range known.waiting[s.port] {
-			l.suspectOf(p, waiting.ends, "let the program accept them", "connections wait at a listener of it (port %d), and nobody accepts them", s.port)
+			l.suspectOf(p, waiting.ends, "wait until the program accepts them", "it does not accept the connections that are waiting on port %d", s.port)
 		}
 	}
 }
@@ -101,15 +101,15 @@ func (l *look) checkTCP(p *process, s socket, known sockets) {
 func (l *look) checkNetlink(p *process, s socket) {
 	switch {
 	case s.groups > 1:
-		l.refuse(p, "restart the container; let the program listen to fewer kinds of events", "it listens to netlink groups above 32")
+		l.refuse(p, "restart the container; the program must subscribe to fewer netlink groups", "it listens to netlink groups above 32")
 	case s.groups > 0 && s.address == 0:
 		l.refuse(p, "restart the container", "it has a netlink socket with groups and no address")
 	case s.routes:
 		// A move shuts the pod's way out by a route: the event waits at the socket when CRIU looks at it.
 		if !l.events {
-			l.refuse(p, "configure it not to watch the network, if it can: a pod's never changes", "it listens to changes of routes, and a move makes one")
+			l.refuse(p, "configure it not to watch the network: a pod's network never changes", "it listens for route changes, and a move causes one")
 		}
 	case s.waiting > 0:
-		l.suspect(p, "let the program read its events", "events wait at a netlink socket of it, and nobody reads them")
+		l.suspect(p, "wait until the program reads them", "it has unread events on a netlink socket")
 	}
 }

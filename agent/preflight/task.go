@@ -32,7 +32,7 @@ func (l *look) checkTask(p *process) error {
 	}
 	if p.ended() {
 		if s.number("Threads") > 1 { // criu/seize.c, collect_threads
-			l.suspect(p, "restart the container", "its first thread has ended and others go on")
+			l.suspect(p, "restart the container", "its main thread has exited while other threads are running")
 		}
 		return nil
 	}
@@ -62,12 +62,12 @@ func (l *look) checkThread(p *process, tid int) error {
 	case s.flags&ioWorker != 0: // criu/seize.c: it takes them for threads of the process, and can't stop them
 		l.refuse(p, cureRing, reasonRing)
 	case s.state == 'D': // what no freezer stops, the dump waits for in vain; it is the same wait if it hasn't run meanwhile
-		l.suspectOf(p, switches(p.pid, tid), "find out what it waits for: a disk or a server of files that doesn't answer",
-			"it waits in the kernel and can't be stopped")
+		l.suspectOf(p, switches(p.pid, tid), "find out what it is waiting for, such as an unresponsive disk or file server",
+			"it is in uninterruptible sleep and can't be frozen")
 	case s.policy == schedDeadline:
-		l.refuse(p, "let it run without SCHED_DEADLINE", "it has the scheduling policy SCHED_DEADLINE, which can't be restored")
+		l.refuse(p, "run it without SCHED_DEADLINE", "it has the scheduling policy SCHED_DEADLINE, which can't be restored")
 	case s.policy == schedExt:
-		l.refuse(p, "let it run without SCHED_EXT", "it has the scheduling policy SCHED_EXT, which can't be restored")
+		l.refuse(p, "run it without SCHED_EXT", "it has the scheduling policy SCHED_EXT, which can't be restored")
 	}
 	if tid == p.pid {
 		return nil
@@ -83,7 +83,7 @@ func (l *look) checkThread(p *process, tid int) error {
 	}
 	for _, kind := range []string{"ipc", "mnt", "net", "uts"} {
 		if own[kind] != "" && leader[kind] != "" && own[kind] != leader[kind] {
-			l.refuse(p, "let no thread leave the namespaces of its process", "a thread of it is in a %s namespace of its own", namespaceName(kind))
+			l.refuse(p, "keep all threads in the namespaces of their process", "one of its threads is in a %s namespace of its own", namespaceName(kind))
 		}
 	}
 	return nil
@@ -126,7 +126,7 @@ var tables = []struct {
 func (l *look) checkTables(p *process) {
 	for _, t := range tables {
 		if same, err := compare(t.kind, p.parent.pid, p.pid); err == nil && same {
-			l.suspect(p, "let it be a thread or a process of its own", "it shares its %s with its parent without being a thread of it", t.name)
+			l.suspect(p, "use a thread or a separate process instead", "it shares its %s with its parent without being a thread of it", t.name)
 			return // vfork shares all of them
 		}
 	}
@@ -145,7 +145,7 @@ func compare(kind, a, b int) (same bool, err error) {
 func (l *look) nameOf(pid int) string {
 	s, err := readStatus(pid)
 	if err != nil {
-		return fmt.Sprintf("a process of the host (pid %d)", pid)
+		return fmt.Sprintf("a host process (pid %d)", pid)
 	}
 	pid = s.number("Tgid") // a tracer is given as its thread
 	for _, c := range l.containers {
@@ -155,5 +155,5 @@ func (l *look) nameOf(pid int) string {
 			}
 		}
 	}
-	return fmt.Sprintf("%s (pid %d of the host)", s["Name"], pid)
+	return fmt.Sprintf("%s (pid %d on the host)", s["Name"], pid)
 }

@@ -16,11 +16,11 @@ func (l *look) checkUnix(p *process, s socket, known sockets) {
 	case s.state == tcpEstablished && s.kind != unix.SOCK_DGRAM:
 		l.checkWaiting(p, s, known)
 	case s.state == tcpListen && slices.Contains(s.pending, 0):
-		l.suspect(p, "let the program accept its connections", "a client of its unix socket %s has gone before it was accepted", s.name)
+		l.suspect(p, "wait until the program accepts its connections", "a client of its unix socket %s disconnected before it was accepted", s.name)
 	}
 }
 
-const cureUnix = "let them talk over TCP, or close the connection"
+const cureUnix = "use TCP instead, or close the connection"
 
 func (l *look) checkPeer(p *process, s socket, known sockets) {
 	holders := l.objects[object{"socket", uint64(s.peer)}]
@@ -31,14 +31,14 @@ func (l *look) checkPeer(p *process, s socket, known sockets) {
 	name := cmp.Or(peer.name, s.name)
 	if len(holders) > 0 {
 		q := holders[0]
-		l.suspect(p, cureUnix, "it has a unix socket%s that is connected with %s (pid %d) of container %s, which is dumped by itself",
+		l.suspect(p, cureUnix, "it has a unix socket%s connected to %s (pid %d) of container %s, which is dumped separately",
 			named(name), q.name, q.inside, q.container.Name)
 		return
 	}
 	if !here {
 		name = cmp.Or(l.outsideName(s.peer), name)
 	}
-	l.suspect(p, cureUnix, "it has a unix socket%s that is connected with a process outside of the pod", named(name))
+	l.suspect(p, cureUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
 }
 
 // checkWaiting looks at a connection that nobody has accepted, or whose peer is gone.
@@ -51,12 +51,12 @@ func (l *look) checkWaiting(p *process, s socket, known sockets) {
 		if slices.Contains(listener.pending, s.ino) {
 			holders := l.objects[object{"socket", ino}]
 			if !slices.ContainsFunc(holders, func(q *process) bool { return q.container == p.container }) {
-				l.suspect(p, cureUnix, "it waits to be accepted at the unix socket %s outside of its container", listener.name)
+				l.suspect(p, cureUnix, "it is waiting to be accepted on the unix socket %s outside its container", listener.name)
 			}
 			return
 		}
 	}
-	l.suspect(p, "let it close the socket", "it has a unix connection whose other end is gone")
+	l.suspect(p, "close the socket", "it has a unix connection whose other end is gone")
 }
 
 // outsideName finds the name of a socket among those of the network namespace that this process is in.

@@ -69,7 +69,7 @@ func (l *look) checkFanotify(p *process, d descriptor) error {
 		case strings.HasPrefix(line, "fanotify ino:"):
 			l.noteWatch(p, line, "fanotify")
 		case strings.HasPrefix(line, "fanotify sdev:"):
-			l.refuse(p, "let it watch directories or mounts", "it watches a whole file system by fanotify")
+			l.refuse(p, "watch directories or mounts instead", "it watches a whole file system with fanotify")
 		}
 	}
 	return nil
@@ -79,7 +79,7 @@ func (l *look) noteWatch(p *process, line, by string) {
 	w := parseWatch(line)
 	w.process, w.by = p, by
 	if w.handle == nil {
-		l.refuse(p, "boot a newer kernel (6.6 knows handles of files on overlayfs), or watch a volume", "it watches a file by %s, and this kernel doesn't tell which", by)
+		l.refuse(p, "use Linux 6.6 or newer, which has file handles on overlayfs, or watch a volume", "it watches a file with %s, and this kernel does not report which file", by)
 		return
 	}
 	l.watches = append(l.watches, w)
@@ -101,8 +101,8 @@ func (l *look) checkWatches() {
 			switch {
 			case found[w.node]:
 			case !ok:
-				l.refuse(w.process, "let it stop watching what has been deleted or moved away, or restart the container",
-					"it watches by %s a file whose path can't be found (inode %d)", w.by, w.node.ino)
+				l.refuse(w.process, "remove watches on deleted or moved files, or restart the container",
+					"it uses %s to watch a file whose path can't be found (inode %d)", w.by, w.node.ino)
 			case !hinted(path) && !slices.Contains(paths[c.Name], path):
 				paths[c.Name] = append(paths[c.Name], path)
 			}

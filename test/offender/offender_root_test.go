@@ -42,15 +42,15 @@ func offenders() []offender {
 	return []offender{
 		{name: "io_uring", reason: "it uses io_uring", criu: "Can't retrieve FDs"}, // the kernel lets no one have another's
 		{name: "io_uring mapped", reason: "it uses io_uring", criu: "io_uring"},
-		{name: "asynchronous I/O", reason: "it reads and writes /data by asynchronous I/O", criu: lost},
+		{name: "asynchronous I/O", reason: "it uses asynchronous I/O on /data", criu: lost},
 		{name: "MPTCP", reason: "it has an MPTCP socket", criu: "Unsupported proto 262"},
-		{name: "vsock", reason: "a socket of the kind VSOCK", criu: "family 40"},
-		{name: "XDP", reason: "a socket of the kind XDP", criu: "family 44"},
+		{name: "vsock", reason: "a socket of type VSOCK", criu: "family 40"},
+		{name: "XDP", reason: "a socket of type XDP", criu: "family 44"},
 		{name: "MD5", reason: "MD5 signatures", criu: lost},
-		{name: "accept queue", reason: "wait at a listener of it (port 7000)", criu: "In-flight connection"},
+		{name: "accept queue", reason: "connections that are waiting on port 7000", criu: "In-flight connection"},
 		{name: "netlink groups", reason: "netlink groups above 32", criu: "netlink"},
-		{name: "netlink events", reason: "nobody reads them", criu: "The socket has data to read"},
-		{name: "peer outside", role: "client", options: options{before: accepts}, reason: "that is connected with a process outside of the pod", criu: "External socket is used"},
+		{name: "netlink events", reason: "unread events on a netlink socket", criu: "The socket has data to read"},
+		{name: "peer outside", role: "client", options: options{before: accepts}, reason: "connected to a process outside the pod", criu: "External socket is used"},
 
 		{name: "device", options: mighty(), reason: "the device /dev/fuse open (10:229)", criu: "chr 10:229"},
 		{name: "block device", options: mighty(), reason: "the device /dev/loop7 open (7:7)", criu: "/dev/loop7"},
@@ -63,18 +63,18 @@ func offenders() []offender {
 		{name: "traced from outside", role: "idle", after: traces, reason: "it is traced by exe (pid ", slow: true},
 		{name: "vfork", after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
 		{name: "shared directories", reason: "it shares its directories", criu: "Can't make FS id"},
-		{name: "first thread ended", reason: "its first thread has ended", criu: "Zombies with threads"},
+		{name: "first thread ended", reason: "its main thread has exited", criu: "Zombies with threads"},
 		{name: "deadline", options: mighty(), reason: "SCHED_DEADLINE", criu: lost},
 
 		{name: "user namespace", options: mighty(), reason: "in a user namespace of its own", criu: "nested user namespace"},
 		{name: "PID namespace", options: mighty(), reason: "in a PID namespace of its own", criu: "nested pid namespace"},
 		{name: "network namespace", options: mighty(), reason: "in a network namespace of its own"},
 		{name: "mount namespace", options: mighty(), reason: "in a mount namespace of its own"},
-		{name: "thread's namespace", options: mighty(), reason: "a thread of it is in a network namespace of its own", criu: lost},
+		{name: "thread's namespace", options: mighty(), reason: "one of its threads is in a network namespace of its own", criu: lost},
 		{name: "namespace of another", role: "receiver", options: given(func() (int, error) { return unix.Open("/proc/self/ns/net", unix.O_RDONLY, 0) }),
 			reason: "a network namespace open that is not the container's", criu: lost},
 
-		{name: "foreign mount", role: "idle", after: mounts, reason: "somebody has mounted /mnt in it", nobody: true, criu: "proper root mount"},
+		{name: "foreign mount", role: "idle", after: mounts, reason: "a bind mount of an outside file system on /mnt", nobody: true, criu: "proper root mount"},
 		{name: "file outside", role: "receiver", options: given(func() (int, error) { return unix.Open("/etc/hostname", unix.O_RDONLY, 0) }),
 			reason: "a file open that is not in its container: /etc/hostname", criu: "Can't lookup mount"},
 		{name: "process outside", role: "receiver", options: given(func() (int, error) { return unix.PidfdOpen(os.Getpid(), 0) }),
@@ -82,13 +82,13 @@ func offenders() []offender {
 		{name: "large deleted file", reason: "a deleted file of 1100 MiB open (/large)", criu: "Can't dump ghost file"},
 		{name: "message queue", reason: "the POSIX message queue /queue", criu: "Can't lookup mount"},
 		{name: "watch of the deleted", reason: "a file whose path can't be found", criu: "Can't dump that handle"},
-		{name: "fanotify system", options: mighty(), reason: "a whole file system by fanotify", criu: lost},
+		{name: "fanotify system", options: mighty(), reason: "a whole file system with fanotify", criu: lost},
 		{name: "packet pipe", reason: "a pipe in packet mode", criu: "packetized mode"},
 		{name: "pipes", reason: "pipes, and CRIU can dump 1024", nobody: true, criu: "OOM storing pipe"},
 		{name: "closed but polled", reason: "it polls a file (descriptor ", criu: "Dump eventpoll"},
-		{name: "alarm clock", options: mighty(), reason: "a timer of an alarm clock", criu: "Unknown clock type 9"},
+		{name: "alarm clock", options: mighty(), reason: "a timer on an alarm clock", criu: "Unknown clock type 9"},
 
-		{name: "userfaultfd", reason: "page faults by userfaultfd", criu: "userfaultfd"},
+		{name: "userfaultfd", reason: "page faults with userfaultfd", criu: "userfaultfd"},
 		{name: "BPF", options: mighty(), reason: "BPF programs or maps", criu: "bpf-map"},
 		{name: "perf", options: mighty(), reason: "performance events", criu: "perf_event"},
 		{name: "secret memory", reason: "secret memory", criu: "secretmem"},
@@ -96,7 +96,7 @@ func offenders() []offender {
 		{name: "seccomp supervisor", reason: "seccomp user notification", criu: "seccomp notify"},
 
 		{name: "network device", role: "idle", after: addsDevice, reason: "the device extra0 (veth)", nobody: true, more: 1, criu: lost},
-		{name: "packet filter", role: "idle", after: addsRules, reason: "rules of nftables", nobody: true, criu: lost},
+		{name: "packet filter", role: "idle", after: addsRules, reason: "has nftables rules", nobody: true, criu: lost},
 	}
 }
 
@@ -179,7 +179,7 @@ func TestClean(t *testing.T) {
 // Containers are dumped apart from each other.
 func TestBetweenContainers(t *testing.T) {
 	for _, x := range []struct{ first, second, reason, from string }{
-		{"abstract listener", "abstract client", "a unix socket (@offender) that is connected with offender (pid 1) of container", "both"},
+		{"abstract listener", "abstract client", "a unix socket (@offender) connected to offender (pid 1) of container", "both"},
 		{"memory giver", "memory taker", "it shares memory with offender (pid 1) of container a", "b"},
 		{"segment", "segment", "it is attached to System V shared memory, as is offender (pid 1) of container a", "b"},
 	} {
