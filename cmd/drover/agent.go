@@ -28,7 +28,7 @@ Pods keep running when the agent stops, crashes or is upgraded. The next agent t
 				return err
 			}
 			if os.Getenv("GOGC") == "" {
-				boundGarbage(cmd.Context(), 100)
+				tuneGC(cmd.Context(), 100)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()

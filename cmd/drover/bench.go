@@ -28,7 +28,7 @@ func newBenchCommand() *cobra.Command {
 	return cmd
 }
 
-// benchFlags are the flags of drover bench migrate as they are typed.
+// benchFlags holds the unparsed flags of drover bench migrate.
 type benchFlags struct {
 	memory, writes, network, table string
 	options                        migration.Options
@@ -84,7 +84,7 @@ with its last acknowledged value. The lab is always removed at the end. Needs ro
 	return cmd
 }
 
-// parse reads what is typed with units.
+// parse converts the flags that have units, and validates them.
 func (f *benchFlags) parse() (err error) {
 	o := &f.options
 	if o.Name == "" {
@@ -111,13 +111,13 @@ func (f *benchFlags) parse() (err error) {
 	return nil
 }
 
-// runBench measures, and shows it.
+// runBench runs the benchmark and prints the result.
 func runBench(cmd *cobra.Command, o migration.Options, table string) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
 	width := ui.TerminalWidth(os.Stdout)
-	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+	if ui.Structured(outputOf(cmd)) { // stdout holds only the result
 		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
 	shown := &benchScreen{ui.Progress{Screen: ui.Screen{Out: out, Width: width}}}

@@ -32,16 +32,16 @@ func (c *cli) checkpointCreate() *cobra.Command {
 		Example: "  drover checkpoint create redis\n  drover checkpoint create redis --name before-upgrade",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-			var made api.Checkpoint
+			var result api.Checkpoint
 			err := c.waiting(func() string { return "taking a checkpoint of " + args[0] }, func() (err error) {
-				made, err = client.CreateCheckpoint(ctx, args[0], name)
+				result, err = client.CreateCheckpoint(ctx, args[0], name)
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s was paused for %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, stoodStill(made))
+			return c.print(result, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s was paused for %s\n", result.Name, result.Node, units.Size(result.Size), result.Pod, pauseOf(result))
 				return err
 			})
 		}),
@@ -50,7 +50,7 @@ func (c *cli) checkpointCreate() *cobra.Command {
 	return cmd
 }
 
-func stoodStill(c api.Checkpoint) time.Duration {
+func pauseOf(c api.Checkpoint) time.Duration {
 	return time.Duration(c.PausedMS * float64(time.Millisecond)).Round(time.Millisecond)
 }
 
@@ -65,7 +65,7 @@ func (c *cli) checkpointList() *cobra.Command {
 			return c.print(map[string]any{"checkpoints": all}, func(w io.Writer) error {
 				var rows [][]string
 				for _, one := range all {
-					rows = append(rows, []string{one.Name, one.Pod, one.Node, ui.Age(c.now(), one.Taken), units.Size(one.Size), stoodStill(one).String()})
+					rows = append(rows, []string{one.Name, one.Pod, one.Node, ui.Age(c.now(), one.Taken), units.Size(one.Size), pauseOf(one).String()})
 				}
 				return ui.Table(w, []string{"NAME", "POD", "NODE", "AGE", "SIZE", "PAUSED"}, rows)
 			})
@@ -93,7 +93,7 @@ The pod keeps its address, but its TCP connections are closed: clients must reco
 				return err
 			}
 			return c.print(pod, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s runs on %s with the %s, as it was at %s\n", pod.Name, pod.Node, addressed(pod), c.when(pod.Origin.Taken))
+				_, err := fmt.Fprintf(w, "%s runs on %s with the %s, as it was at %s\n", pod.Name, pod.Node, addressPhrase(pod), c.when(pod.Origin.Taken))
 				return err
 			})
 		}),
@@ -130,12 +130,12 @@ inspect it. The file contains all of the pod's memory, including secrets.`,
 		Example: "  drover checkpoint export before-upgrade -o redis.tar.zst\n  checkpointctl show redis.tar.zst",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-			// Somebody else's file of that name stays what it was until all has come.
+			// Write to a temporary name, so that a failed export does not replace an existing file.
 			f, err := os.OpenFile(path+".part", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 			if err != nil {
 				return inputError("exporting checkpoint "+args[0], err)
 			}
-			defer func() { _ = os.Remove(path + ".part") }() // it is there only if something has failed
+			defer func() { _ = os.Remove(path + ".part") }() // it exists only after a failure
 			err = c.waiting(func() string { return "exporting " + args[0] }, func() error { return client.ExportCheckpoint(ctx, args[0], f) })
 			if closed := f.Close(); err == nil {
 				err = closed
@@ -155,7 +155,7 @@ inspect it. The file contains all of the pod's memory, including secrets.`,
 		}),
 	}
 	cmd.Flags().StringVarP(&path, "output", "o", "", "`file` to write")
-	_ = cmd.MarkFlagRequired("output") // the flag is there
+	_ = cmd.MarkFlagRequired("output") // fails only if the flag is undefined
 	return cmd
 }
 
@@ -179,16 +179,16 @@ Import only checkpoints that you trust: restoring one runs its programs as root.
 				defer f.Close()
 				in = f
 			}
-			var made api.Checkpoint
+			var result api.Checkpoint
 			err := c.waiting(func() string { return "importing " + args[0] }, func() (err error) {
-				made, err = client.ImportCheckpoint(ctx, name, node, in)
+				result, err = client.ImportCheckpoint(ctx, name, node, in)
 				return err
 			})
 			if err != nil {
 				return err
 			}
-			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s is on %s, %s: pod %s as it was at %s\n", made.Name, made.Node, units.Size(made.Size), made.Pod, c.when(made.Taken))
+			return c.print(result, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, "%s is on %s, %s: pod %s as it was at %s\n", result.Name, result.Node, units.Size(result.Size), result.Pod, c.when(result.Taken))
 				return err
 			})
 		}),

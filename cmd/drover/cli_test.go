@@ -21,10 +21,10 @@ import (
 	"github.com/drover-mesh/drover/agent/api/apitest"
 )
 
-// updateGolden makes the golden files anew: go test ./cmd/drover -update.
+// updateGolden rewrites the golden files and docs/commands.md: go test ./cmd/drover -update.
 var updateGolden = flag.Bool("update", false, "write the golden files")
 
-// call is one call of drover in a test, with what it wrote.
+// call is one invocation of drover in a test, with its output.
 type call struct {
 	cli
 	stdout, stderr bytes.Buffer
@@ -220,7 +220,7 @@ func TestOutput(t *testing.T) {
 	}
 }
 
-func TestCheckpointsAreExportedWhole(t *testing.T) {
+func TestCheckpointExportIsAtomic(t *testing.T) {
 	b := fake()
 	socket := apitest.Serve(t, b, nil)
 	path := filepath.Join(t.TempDir(), "noon.tar.zst")
@@ -298,7 +298,7 @@ func TestFailures(t *testing.T) {
 	}
 }
 
-func TestWrongUsage(t *testing.T) {
+func TestInvalidUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{"foo"}, {"pod", "foo"}, {"--foo"}, {"pod", "ls", "x"}, {"pod", "get"}, {"pod", "run"}, {"pod", "ls", "-o", "xml"}, {"migrate", "redis"},
 		{"migrate", "--to", "fra"}, {"mesh", "init", "a", "b"}, {"mesh", "init", "--dir", "x"}, {"mesh", "init", "A B", "--nodes", "ams", "--dir", "/dev/null/x"},

@@ -11,40 +11,40 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 )
 
-// completionPatience is how long a shell waits for the agent's answer.
-const completionPatience = 2 * time.Second
+// completionTimeout is how long a shell waits for the agent.
+const completionTimeout = 2 * time.Second
 
-// candidates asks an agent for what may stand in a place, each with a tab and a description behind it.
+// candidates asks an agent for the possible values of an argument. Each is a value, a tab and a description.
 type candidates func(context.Context, *api.Client) ([]string, error)
 
-// places are the words by which the usage of commands names arguments that an agent can list.
-var places = map[string]candidates{"POD": listPods, "NODE": listNodes, "ID": listMoves, "ID|POD": listMoves, "SITE|NODE": listTargets, "IMAGE": listImages, "CHECKPOINT": listCheckpoints}
+// completers maps the placeholders in usage lines to the functions that list their values.
+var completers = map[string]candidates{"POD": listPods, "NODE": listNodes, "ID": listMoves, "ID|POD": listMoves, "SITE|NODE": listTargets, "IMAGE": listImages, "CHECKPOINT": listCheckpoints}
 
-// complete lets the shell complete arguments by the words that the usage of a command has for them, and flags by their names.
+// complete sets up shell completion: arguments by their placeholder in the usage line, and flags by their name.
 func (c *cli) complete(cmd *cobra.Command) {
 	for _, sub := range cmd.Commands() {
 		c.complete(sub)
 	}
 	if words := arguments(cmd.Use); cmd.ValidArgsFunction == nil && slices.ContainsFunc(words, listed) {
-		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) >= len(words) {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return c.candidates(cmd, places[words[len(args)]], begun)
+			return c.candidates(cmd, completers[words[len(args)]], prefix)
 		}
 	}
 	for flag, list := range map[string]candidates{"to": listTargets, "node": listNodes} {
 		if cmd.Flags().Lookup(flag) != nil || cmd.PersistentFlags().Lookup(flag) != nil {
-			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, begun string) ([]string, cobra.ShellCompDirective) {
-				return c.candidates(cmd, list, begun) // it fails only for a flag that isn't there
+			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+				return c.candidates(cmd, list, prefix) // an unreachable agent yields no candidates
 			})
 		}
 	}
 }
 
-func listed(word string) bool { return places[word] != nil }
+func listed(word string) bool { return completers[word] != nil }
 
-// arguments are the words for the positional arguments of a usage line such as "cp POD FILE --flag VALUE".
+// arguments returns the positional placeholders of a usage line such as "cp POD FILE --flag VALUE".
 func arguments(usage string) []string {
 	var words []string
 	for _, word := range strings.Fields(usage)[1:] {
@@ -56,12 +56,12 @@ func arguments(usage string) []string {
 	return words
 }
 
-// candidates are those that go on as the user has begun. Without an agent there is nothing to offer: a shell can't show errors.
-func (c *cli) candidates(cmd *cobra.Command, list candidates, begun string) ([]string, cobra.ShellCompDirective) {
+// candidates returns the values that start with prefix. It returns none on an error, because a shell can't show errors.
+func (c *cli) candidates(cmd *cobra.Command, list candidates, prefix string) ([]string, cobra.ShellCompDirective) {
 	if list == nil {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
-	ctx, cancel := context.WithTimeout(cmd.Context(), completionPatience)
+	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
 	client := api.NewClient(c.socket)
 	defer client.Close()
@@ -69,7 +69,7 @@ func (c *cli) candidates(cmd *cobra.Command, list candidates, begun string) ([]s
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	other := func(candidate string) bool { return !strings.HasPrefix(candidate, begun) }
+	other := func(candidate string) bool { return !strings.HasPrefix(candidate, prefix) }
 	return slices.DeleteFunc(found, other), cobra.ShellCompDirectiveNoFileComp
 }
 
@@ -91,7 +91,7 @@ func listNodes(ctx context.Context, client *api.Client) ([]string, error) {
 	return found, err
 }
 
-// targets are where a pod may go to: nodes, and sites that are named otherwise.
+// listTargets lists the nodes, and the sites whose names differ from every node's.
 func listTargets(ctx context.Context, client *api.Client) ([]string, error) {
 	all, err := client.ListNodes(ctx)
 	var found, sites []string

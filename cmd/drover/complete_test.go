@@ -10,16 +10,16 @@ import (
 	"github.com/drover-mesh/drover/agent/api/apitest"
 )
 
-// completions are what a shell is offered for the last of these words.
+// completions returns the shell completions for the last of the words.
 func completions(t *testing.T, socket string, words ...string) []string {
 	t.Helper()
 	c, code := drover(t, socket, append([]string{"__complete"}, words...))
 	require.Zero(t, code, c.stderr.String())
 	lines := strings.Split(strings.TrimSpace(c.stdout.String()), "\n")
-	return lines[:len(lines)-1] // the last tells the shell what else to do
+	return lines[:len(lines)-1] // the last line is cobra's directive to the shell
 }
 
-func TestShellsAreOfferedWhatTheAgentKnows(t *testing.T) {
+func TestCompletionListsTheAgentsResources(t *testing.T) {
 	socket := apitest.Serve(t, fake(), nil)
 	for line, want := range map[string][]string{
 		"pod get ":            {"job\tFailed on ams", "redis\tRunning on ams"},
@@ -35,7 +35,7 @@ func TestShellsAreOfferedWhatTheAgentKnows(t *testing.T) {
 	} {
 		var names []string
 		for _, got := range completions(t, socket, strings.Split(line, " ")...) {
-			if line == "pod " { // their descriptions are their help
+			if line == "pod " { // ignore the descriptions, which are the help texts
 				got, _, _ = strings.Cut(got, "\t")
 			}
 			names = append(names, got)
@@ -48,7 +48,7 @@ func TestShellsAreOfferedWhatTheAgentKnows(t *testing.T) {
 	}
 }
 
-func TestShellsAreOfferedNothingWithoutAnAgent(t *testing.T) {
+func TestCompletionIsEmptyWithoutAnAgent(t *testing.T) {
 	assert.Empty(t, completions(t, "/no/such/socket", "pod", "get", ""))
 	assert.Empty(t, completions(t, "/no/such/socket", "migrate", "redis", "--to", ""))
 }

@@ -30,15 +30,15 @@ The exit code is 6 if a check fails.`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			output := outputOf(cmd)
-			// A wish for an unknown format is refused before the host is looked at.
+			// Reject an unknown format before running the checks.
 			if err := ui.CheckFormat(output); err != nil {
 				return err
 			}
-			wish, err := doctorConfig(file)
+			settings, err := doctorConfig(file)
 			if err != nil {
 				return err
 			}
-			report := doctor.Examine(cmd.Context(), doctor.Real{}, wish)
+			report := doctor.Examine(cmd.Context(), doctor.Real{}, settings)
 			return presentReport(cmd.OutOrStdout(), report, output)
 		},
 	}
@@ -46,36 +46,36 @@ The exit code is 6 if a check fails.`,
 	return cmd
 }
 
-// doctorConfig is what the agent would use with that configuration. The usual one need not be there, and what is wrong with it
-// is a finding.
+// doctorConfig returns the settings that the agent would use with file. The default file may be missing. If it is invalid, that
+// becomes a finding instead of an error.
 func doctorConfig(file string) (doctor.Config, error) {
 	const packaged = "/usr/lib/drover/deps.sh"
-	config, err, wrong := configs.Default(), error(nil), error(nil)
+	config, err, invalid := configs.Default(), error(nil), error(nil)
 	if file != "" {
 		if config, err = configs.Load(file); err != nil {
 			return doctor.Config{}, err
 		}
 	} else if _, err := os.Stat(unitConfig); err == nil {
 		file = unitConfig
-		if config, wrong = configs.Load(unitConfig); wrong != nil {
+		if config, invalid = configs.Load(unitConfig); invalid != nil {
 			config = configs.Default()
 		}
 	}
-	wish := examined(config)
-	wish.File, wish.Wrong = file, wrong
-	wish.Installer, wish.PatchedCRIU = installer(packaged, "pods"), installer(packaged, "criu")
-	return wish, nil
+	settings := hostSettings(config)
+	settings.File, settings.Wrong = file, invalid
+	settings.Installer, settings.PatchedCRIU = installer(packaged, "pods"), installer(packaged, "criu")
+	return settings, nil
 }
 
-// examined is what of a configuration matters to a host.
-func examined(c configs.Config) doctor.Config {
+// hostSettings extracts the settings that the host checks depend on.
+func hostSettings(c configs.Config) doctor.Config {
 	return doctor.Config{
 		StateDir: c.StateDir, RunDir: c.RunDir, Address: c.Address.Addr(), Overlay: c.Overlay.Backend, OverlayPort: c.Overlay.Port,
 		PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, Systemd: c.CgroupDriver == configs.Systemd,
 	}
 }
 
-// installer is the command that installs a part of what pods need: the script that the package brings, or the clone's.
+// installer returns the command that installs a dependency: the package's script if it exists, or else the Makefile's.
 func installer(packaged, part string) string {
 	if _, err := os.Stat(packaged); err == nil {
 		return packaged + " " + part
@@ -83,7 +83,7 @@ func installer(packaged, part string) string {
 	return "make deps"
 }
 
-// presentReport writes the report, and returns an error that sums it up if no pod can move here.
+// presentReport writes the report, and returns an error if no pod can move to this host.
 func presentReport(w io.Writer, report doctor.Report, output string) error {
 	write := writeReport
 	if ui.Structured(output) {
@@ -102,7 +102,7 @@ func presentReport(w io.Writer, report doctor.Report, output string) error {
 	return nil
 }
 
-// writeReport writes a table of all findings, and below it why each bad one matters and its cure.
+// writeReport writes a table of all findings, then the explanation and fix of each failure and warning.
 func writeReport(w io.Writer, report doctor.Report) error {
 	rows := make([][]string, len(report.Findings))
 	for i, f := range report.Findings {

@@ -40,7 +40,7 @@ warn clock: leases compare clocks
 `, out.String())
 }
 
-func TestDoctorNamesTheInstallerThatIsThere(t *testing.T) {
+func TestDoctorNamesTheAvailableInstaller(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "deps.sh")
 	require.Equal(t, "make deps", installer(script, "pods"))
 	require.NoError(t, os.WriteFile(script, nil, 0o755))
@@ -48,7 +48,7 @@ func TestDoctorNamesTheInstallerThatIsThere(t *testing.T) {
 	require.Equal(t, script+" criu", installer(script, "criu"))
 }
 
-func TestDoctorReportsJSONAlone(t *testing.T) {
+func TestDoctorWritesOnlyJSON(t *testing.T) {
 	var out bytes.Buffer
 	require.Error(t, presentReport(&out, sickHost, "json"))
 	var report doctor.Report

@@ -6,7 +6,7 @@ import (
 	"github.com/drover-mesh/drover/agent/fence"
 )
 
-// fenceCommand is the process that freezes pods when the node's lease ends. Agents start it.
+// fenceCommand runs the process that freezes pods when the node's lease expires. The agent starts it.
 func (c *cli) fenceCommand() *cobra.Command {
 	opts := fence.Options{Version: version}
 	cmd := &cobra.Command{
@@ -18,6 +18,6 @@ func (c *cli) fenceCommand() *cobra.Command {
 		RunE:    func(*cobra.Command, []string) error { return fence.Run(opts) },
 	}
 	cmd.Flags().StringVar(&opts.Dir, "dir", "", "`directory` for its socket")
-	_ = cmd.MarkFlagRequired("dir") // the flag is there
+	_ = cmd.MarkFlagRequired("dir") // fails only if the flag is undefined
 	return cmd
 }

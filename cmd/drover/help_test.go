@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// leaves are the commands that people call, except those that cobra brings.
+// leaves returns the visible commands that have no subcommands, except cobra's built-in ones.
 func leaves(cmd *cobra.Command) []*cobra.Command {
 	if !cmd.HasSubCommands() {
 		return []*cobra.Command{cmd}
@@ -38,7 +38,7 @@ func TestEveryCommandHasAnExample(t *testing.T) {
 	}
 }
 
-// Examples are tried: the command and its flags exist, and the number of arguments is right.
+// Each example names an existing command and flags, and has the right number of arguments.
 func TestExamplesParse(t *testing.T) {
 	for _, cmd := range leaves((&cli{}).command()) {
 		for line := range strings.Lines(cmd.Example) {

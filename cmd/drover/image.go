@@ -75,7 +75,7 @@ func (c *cli) imageTagCommand(node *string) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.print(image, func(w io.Writer) error { return told(w, image) })
+			return c.print(image, func(w io.Writer) error { return writeImage(w, image) })
 		}),
 	}
 }
@@ -105,8 +105,8 @@ func (c *cli) imageRemoveCommand(node *string) *cobra.Command {
 	}
 }
 
-// told says what an image is and where.
-func told(w io.Writer, i api.Image) error {
+// writeImage prints an image's name, node, digest and size.
+func writeImage(w io.Writer, i api.Image) error {
 	_, err := fmt.Fprintf(w, "%s is on %s: %s, %s\n", i.Name, i.Node, i.Digest, units.Size(i.Size))
 	return err
 }
@@ -118,7 +118,7 @@ func (c *cli) imageTable(w io.Writer, images []api.Image) error {
 		headings = append(headings, "PLATFORM", "NODE", "DIGEST")
 	}
 	for _, i := range images {
-		repository, tag := split(i.Name)
+		repository, tag := splitImageName(i.Name)
 		created := ui.Age(c.now(), i.Created)
 		if created != "" {
 			created += " ago"
@@ -132,8 +132,8 @@ func (c *cli) imageTable(w io.Writer, images []api.Image) error {
 	return ui.Table(w, headings, rows)
 }
 
-// split takes a complete name apart. One that was pulled by its digest has no tag.
-func split(name string) (repository, tag string) {
+// splitImageName splits a full image name. An image pulled by digest has no tag.
+func splitImageName(name string) (repository, tag string) {
 	if repository, _, ok := strings.Cut(name, "@"); ok {
 		return repository, "<none>"
 	}
@@ -144,7 +144,7 @@ func split(name string) (repository, tag string) {
 	return name[:i], name[i+1:]
 }
 
-// shortID is a digest as Docker and Podman show it.
+// shortID shortens a digest as Docker and Podman do.
 func shortID(digest string) string {
 	hex := strings.TrimPrefix(digest, "sha256:")
 	return hex[:min(12, len(hex))]

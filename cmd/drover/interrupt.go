@@ -7,15 +7,15 @@ import (
 	"sync"
 )
 
-// longRun is something long that an agent does for a command.
-type longRun struct {
-	do   func(ctx context.Context) error // returns when it is over, or at once when ctx ends
-	undo func(ctx context.Context)       // asks for it to be undone, after which do returns; ends with ctx
-	left string                          // what one who leaves should know
+// operation is a long-running request to an agent that can be rolled back.
+type operation struct {
+	do       func(ctx context.Context) error // returns when the operation ends, or at once when ctx ends
+	undo     func(ctx context.Context)       // requests a rollback, after which do returns; stops when ctx ends
+	exitHint string                          // printed if the user stops waiting
 }
 
-// interruptible runs it. The first interrupt asks for it to be undone, and the second leaves without waiting.
-func (c *cli) interruptible(ctx context.Context, run longRun) error {
+// interruptible runs an operation. The first interrupt requests a rollback. The second exits without waiting.
+func (c *cli) interruptible(ctx context.Context, run operation) error {
 	ctx, leave := context.WithCancel(ctx)
 	var undoing sync.WaitGroup
 	defer func() {
@@ -31,7 +31,7 @@ func (c *cli) interruptible(ctx context.Context, run longRun) error {
 		select {
 		case err := <-over:
 			if err != nil && ctx.Err() != nil {
-				fmt.Fprintln(c.err, "drover: stopped waiting; "+run.left)
+				fmt.Fprintln(c.err, "drover: stopped waiting; "+run.exitHint)
 				return errInterrupted
 			}
 			return err

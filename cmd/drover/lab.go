@@ -19,10 +19,10 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-// labFlags are common to all commands of a lab.
+// labFlags holds the flags that all lab commands share.
 type labFlags struct{ name string }
 
-// labFailure tells that there is no such lab apart from other failures, by its exit code.
+// labFailure gives a missing lab the "not found" exit code.
 func labFailure(err error) error {
 	if errors.Is(err, lab.ErrNotUp) {
 		return &api.Error{Code: api.NotFound, Why: err.Error(), Cure: "list labs with drover lab ls, or start one with drover lab up"}
@@ -158,7 +158,7 @@ func newLabExec(flags *labFlags) *cobra.Command {
 	}
 }
 
-// newLabProcesses are the commands that a lab itself starts.
+// newLabProcesses returns the hidden commands that a lab starts itself.
 func newLabProcesses() []*cobra.Command {
 	log := slog.New(slog.NewTextHandler(os.Stderr, nil))
 	var dir, site string

@@ -16,24 +16,24 @@ import (
 	"github.com/drover-mesh/drover/configs"
 )
 
-// machine is what making a node of a host asks of the host.
+// machine is the host as mesh init and mesh join see it.
 type machine interface {
 	Hostname() (string, error)
-	// AddressTo returns the address from which the host would send to another, or the only one that it has.
+	// AddressTo returns the host's source address for a destination, or its only address if there is no route.
 	AddressTo(netip.Addr) (netip.Addr, error)
-	// Listen tries whether the agent can listen where c says.
+	// Listen checks that the agent can listen on the addresses in c.
 	Listen(c configs.Config) error
-	// Examine looks for what the host lacks, also for the network of pods if c has that.
+	// Examine runs the host checks, including those of the pod network if c has one.
 	Examine(ctx context.Context, c configs.Config) doctor.Report
-	// StartAgent starts the agent of that configuration, now and at each boot, if the host has a supervisor that knows
-	// it; errNoSupervisor otherwise.
+	// StartAgent starts the agent with that configuration file and enables it at boot. It returns errNoSupervisor if the host has
+	// no service for it.
 	StartAgent(ctx context.Context, config string) error
 }
 
-// errNoSupervisor says that nothing on the host could start the agent.
+// errNoSupervisor means that the host has no service manager that can start the agent.
 var errNoSupervisor = errors.New("systemd is not running, or does not have the unit " + agentUnit)
 
-// agentUnit is configs/systemd's, which reads unitConfig.
+// agentUnit is the unit in configs/systemd. It reads unitConfig.
 const (
 	agentUnit  = "drover-agent.service"
 	unitConfig = "/etc/drover/agent.yaml"
@@ -45,7 +45,7 @@ type realMachine struct{}
 func (realMachine) Hostname() (string, error) { return os.Hostname() }
 
 func (realMachine) AddressTo(to netip.Addr) (netip.Addr, error) {
-	// To connect a UDP socket sends nothing: the kernel looks for a route and picks the source.
+	// Connecting a UDP socket sends nothing: the kernel only looks up the route and picks the source address.
 	conn, err := net.Dial("udp4", netip.AddrPortFrom(to, 9).String())
 	if errors.Is(err, syscall.ENETUNREACH) {
 		return onlyAddress()
@@ -61,7 +61,7 @@ func (realMachine) AddressTo(to netip.Addr) (netip.Addr, error) {
 	return local.AddrPort().Addr().Unmap(), nil
 }
 
-// onlyAddress is the IPv4 address of a host that has one, on a network without a way out.
+// onlyAddress returns the host's IPv4 address if it has exactly one. It is used when there is no default route.
 func onlyAddress() (netip.Addr, error) {
 	all, err := net.InterfaceAddrs()
 	if err != nil {
@@ -95,13 +95,13 @@ func (realMachine) Listen(c configs.Config) error {
 }
 
 func (realMachine) Examine(ctx context.Context, c configs.Config) doctor.Report {
-	wish := examined(c)
-	wish.File = unitConfig // or wherever it is being made: what it says is decided
-	return doctor.Examine(ctx, doctor.Real{}, wish)
+	settings := hostSettings(c)
+	settings.File = unitConfig // any file name marks the settings as final, so conflicts fail instead of warn
+	return doctor.Examine(ctx, doctor.Real{}, settings)
 }
 
 func (realMachine) StartAgent(ctx context.Context, config string) error {
-	// sd_booted(3): this directory is there if systemd is the init system.
+	// sd_booted(3): this directory exists if systemd is the init system.
 	if info, err := os.Lstat("/run/systemd/system"); err != nil || !info.IsDir() || config != unitConfig {
 		return errNoSupervisor
 	}

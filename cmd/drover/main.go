@@ -1,4 +1,4 @@
-// Command drover moves running, stateful pods between sites. It is the agent of a host, and the tool that asks an agent.
+// Command drover live-migrates stateful pods between sites. It is both a host's agent and the client that talks to agents.
 package main
 
 import (

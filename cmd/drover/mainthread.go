@@ -2,7 +2,7 @@ package main
 
 import "runtime"
 
-// Goroutines that enter a pod's namespaces lock their threads and end with them. The main thread can't end: it would stay where it
-// was taken, keep those namespaces alive, and have /proc/self show the pod's mounts and network from then on. So no goroutine but the main one
-// gets it, which only an init function can see to (runtime.LockOSThread).
+// A goroutine that enters a pod's namespaces locks its thread, and the thread exits with the goroutine. The main thread can't
+// exit: it would keep those namespaces alive, and /proc/self would show the pod's mounts and network from then on. Locking it
+// to the main goroutine prevents that, and works only in an init function (see runtime.LockOSThread).
 func init() { runtime.LockOSThread() }

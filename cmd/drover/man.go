@@ -8,14 +8,14 @@ import (
 	"github.com/spf13/cobra/doc"
 )
 
-// newManCommand writes the manual pages of all commands. Its date, like all of a reproducible build, is SOURCE_DATE_EPOCH's.
+// newManCommand writes the manual pages of all commands. SOURCE_DATE_EPOCH sets their date, for reproducible builds.
 func newManCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "man DIR",
 		Short:   "Write the manual pages of all commands to a directory",
 		Example: "  drover man /usr/local/share/man/man1",
 		Args:    argCount(1, 1),
-		Hidden:  true, // for who packages drover
+		Hidden:  true, // for packagers
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("writing the manual pages: %w", err)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Every command that a user can see has a page of its own, with its one line.
+// Every visible command has its own page, with its short description.
 func TestManHasAPageForEachCommand(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "man1")
 	c, code := drover(t, "", []string{"man", dir})

@@ -26,7 +26,7 @@ func (c *cli) meshCommand() *cobra.Command {
 	return cmd
 }
 
-// meshError gives a failure of something that was done to the files of a mesh its class and its cure.
+// meshError adds an error code and a fix to the error of a file operation on a mesh directory.
 func meshError(what string, err error) error {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e

@@ -11,26 +11,26 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// identity is where the identity of a node lies.
+// identity is the location of a node's identity.
 type identity struct {
 	Name string `json:"name"`
 	Dir  string `json:"dir"`
 }
 
-// initDirectory makes a mesh in a directory, with the identities of several nodes that are carried to them by hand.
+// initDirectory creates a mesh in a directory, with identities that the operator copies to the nodes.
 func (c *cli) initDirectory(name, dir string, nodes []string) error {
 	if err := transport.InitMesh(dir, name, nodes); err != nil {
 		return meshError("creating the mesh "+name, err)
 	}
-	made := struct {
+	result := struct {
 		Mesh  string     `json:"mesh"`
 		Dir   string     `json:"dir"`
 		Nodes []identity `json:"nodes"`
 	}{Mesh: name, Dir: dir}
 	for _, n := range nodes {
-		made.Nodes = append(made.Nodes, identity{n, filepath.Join(dir, n)})
+		result.Nodes = append(result.Nodes, identity{n, filepath.Join(dir, n)})
 	}
-	return c.print(made, func(w io.Writer) error { return explainMesh(w, name, dir, nodes) })
+	return c.print(result, func(w io.Writer) error { return explainMesh(w, name, dir, nodes) })
 }
 
 func explainMesh(w io.Writer, name, dir string, nodes []string) error {
@@ -51,16 +51,16 @@ Copy each identity to its node, into the directory set as "identity" in the agen
 	return err
 }
 
-// meshVerb is something that is done to the identity of one node in the directory of a mesh.
+// meshVerb is an action on one node's identity in a mesh directory.
 type meshVerb struct {
 	name, short string
-	doing       string // for errors
-	done        string // format, with the node and the file
-	file        string // of the identity's directory, that is made
+	doing       string // names the action in errors
+	done        string // message format; its arguments are the node and the file
+	file        string // the file that is written, relative to the identity directory
 	do          func(dir, node string) error
 }
 
-// meshNode is the command of a verb.
+// meshNode returns the command for a verb.
 func (c *cli) meshNode(v meshVerb) *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
@@ -75,9 +75,9 @@ func (c *cli) meshNode(v meshVerb) *cobra.Command {
 			if err := v.do(dir, args[0]); err != nil {
 				return meshError(v.doing+" of "+args[0], err)
 			}
-			made := identity{args[0], filepath.Join(dir, args[0])}
-			return c.print(made, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, v.done, made.Name, filepath.Join(made.Dir, v.file))
+			result := identity{args[0], filepath.Join(dir, args[0])}
+			return c.print(result, func(w io.Writer) error {
+				_, err := fmt.Fprintf(w, v.done, result.Name, filepath.Join(result.Dir, v.file))
 				return err
 			})
 		},

@@ -15,11 +15,11 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// anywhere is an address that no network has (RFC 5737): the way there is the default route.
-var anywhere = netip.AddrFrom4([4]byte{192, 0, 2, 1})
+// externalAddress belongs to no real network (RFC 5737), so the route to it is the default route.
+var externalAddress = netip.AddrFrom4([4]byte{192, 0, 2, 1})
 
-// founded is what drover mesh init has made on a host.
-type founded struct {
+// initResult is the output of drover mesh init.
+type initResult struct {
 	Mesh     string `json:"mesh"`
 	Node     string `json:"node"`
 	Site     string `json:"site"`
@@ -33,7 +33,7 @@ type founded struct {
 }
 
 func (c *cli) meshInit() *cobra.Command {
-	var n newcomer
+	var n joiningNode
 	var dir, podCIDR, podCIDR6, overlay string
 	var nodes []string
 	cmd := &cobra.Command{
@@ -75,11 +75,11 @@ With --nodes, it only writes the identities of several initial nodes to a direct
 }
 
 // initHost makes this host the first node of a mesh.
-func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 string, overlay state.Backend) error {
+func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCIDR6 string, overlay state.Backend) error {
 	what := "creating the mesh " + name
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
-	config, err := n.describe(c.machine, what, anywhere)
+	config, err := n.describe(c.machine, what, externalAddress)
 	if err != nil {
 		return err
 	}
@@ -97,8 +97,8 @@ func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 
 	if err != nil {
 		return err
 	}
-	p := placeOf(n.config, config)
-	if err := p.vacant(what); err != nil {
+	p := nodeFilesOf(n.config, config)
+	if err := p.checkUnused(what); err != nil {
 		return err
 	}
 	if err := n.checkHost(ctx, c.machine, what, config); err != nil {
@@ -109,27 +109,27 @@ func (c *cli) initHost(cmd *cobra.Command, n *newcomer, name, podCIDR, podCIDR6 
 		return err
 	}
 	defer done()
-	if err := p.fill(file, func(dir string) error { return transport.Found(dir, name, config.Node) }); err != nil {
-		p.abandon()
+	if err := p.commit(file, func(dir string) error { return transport.Found(dir, name, config.Node) }); err != nil {
+		p.discard()
 		return meshError(what, err)
 	}
-	made := founded{
+	result := initResult{
 		Mesh: name, Node: config.Node, Site: config.Site, Address: config.Address.String(), PodCIDR: config.PodCIDR.String(), Overlay: string(overlay),
 		Config: n.config, Identity: config.Identity,
 	}
 	if config.PodCIDR6.IsValid() {
-		made.PodCIDR6 = config.PodCIDR6.String()
+		result.PodCIDR6 = config.PodCIDR6.String()
 	}
-	if made.Started, _, err = n.start(ctx, c.machine, what, config); err != nil {
+	if result.Started, _, err = n.start(ctx, c.machine, what, config); err != nil {
 		return err
 	}
-	return c.print(made, func(w io.Writer) error { return made.explain(w, n) })
+	return c.print(result, func(w io.Writer) error { return result.write(w, n) })
 }
 
-// inWords is what a backend does to the packets of pods.
-var inWords = map[state.Backend]string{state.VXLAN: "not encrypted (vxlan)", state.WireGuard: "encrypted (wireguard)", state.Routed: "not encrypted (routed)"}
+// encryptionOf says whether a backend encrypts pod traffic.
+var encryptionOf = map[state.Backend]string{state.VXLAN: "not encrypted (vxlan)", state.WireGuard: "encrypted (wireguard)", state.Routed: "not encrypted (routed)"}
 
-func (f founded) explain(w io.Writer, n *newcomer) error {
+func (f initResult) write(w io.Writer, n *joiningNode) error {
 	next := "The agent is running. Check it with drover status"
 	if !f.Started {
 		next = "Start the agent:\n  " + n.howToStart()
@@ -144,6 +144,6 @@ Pod traffic between nodes is %s.
 To add a host, create a token. This prints the command to run on the new host:
   drover mesh token create             for a plain node
   drover mesh token create --server    for a server; a mesh should have three, at three sites
-`, f.Mesh, f.Node, f.Address, inWords[state.Backend(f.Overlay)], f.Config, f.Identity, next)
+`, f.Mesh, f.Node, f.Address, encryptionOf[state.Backend(f.Overlay)], f.Config, f.Identity, next)
 	return err
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// joined is what drover mesh join has made of a host.
-type joined struct {
+// joinResult is the output of drover mesh join.
+type joinResult struct {
 	Mesh       string    `json:"mesh"`
 	Node       string    `json:"node"`
 	Site       string    `json:"site"`
@@ -35,12 +35,12 @@ type joined struct {
 	Config     string    `json:"config"`
 	Identity   string    `json:"identity"`
 	Started    bool      `json:"started"`
-	NodesAlive int       `json:"nodes_alive"` // 0 if it was not started
+	NodesAlive int       `json:"nodes_alive"` // 0 if the agent was not started
 }
 
 func (c *cli) meshJoin() *cobra.Command {
-	var n newcomer
-	var patience time.Duration
+	var n joiningNode
+	var timeout time.Duration
 	var tokenFile string
 	cmd := &cobra.Command{
 		Use:   "join HOST[:PORT] --token-file FILE | TOKEN@HOST[:PORT]",
@@ -62,13 +62,13 @@ no other users.`,
 			if err := c.checkOutput(); err != nil {
 				return err
 			}
-			token, host, err := c.invitation(args[0], tokenFile) // an interrupt may end that at once
+			token, host, err := c.parseJoinArgs(args[0], tokenFile) // before signals are caught, so that Ctrl-C ends a blocked read
 			if err != nil {
 				return err
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 			defer stop()
-			err = c.join(ctx, &n, token, host, patience)
+			err = c.join(ctx, &n, token, host, timeout)
 			var failed *transport.JoinError
 			if err != nil && ctx.Err() != nil && !(errors.As(err, &failed) && failed.Unknown) {
 				return errInterrupted
@@ -78,11 +78,11 @@ no other users.`,
 	}
 	n.flags(cmd)
 	cmd.Flags().StringVar(&tokenFile, "token-file", "", "`file` that holds the token; - reads stdin")
-	cmd.Flags().DurationVar(&patience, "timeout", time.Minute, "how long to keep trying to reach the mesh")
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long to keep trying to reach the mesh")
 	return cmd
 }
 
-func (c *cli) join(ctx context.Context, n *newcomer, token transport.Token, host string, patience time.Duration) error {
+func (c *cli) join(ctx context.Context, n *joiningNode, token transport.Token, host string, timeout time.Duration) error {
 	what := "joining the mesh at " + host
 	addr, err := resolve(ctx, what, host)
 	if err != nil {
@@ -92,14 +92,14 @@ func (c *cli) join(ctx context.Context, n *newcomer, token transport.Token, host
 	if err != nil {
 		return err
 	}
-	// What the mesh will say is in the place of it, so that all else is checked first.
+	// Use placeholders for the settings that the mesh decides, so that all others are validated first.
 	config.Role, config.Join = configs.Plain, []netip.AddrPort{addr}
 	provisional, _, err := n.complete(what, config)
 	if err != nil {
 		return err
 	}
-	p := placeOf(n.config, config)
-	if err := p.vacant(what); err != nil {
+	p := nodeFilesOf(n.config, config)
+	if err := p.checkUnused(what); err != nil {
 		return err
 	}
 	provisional.PodCIDR, provisional.PodCIDR6, provisional.Overlay = netip.Prefix{}, netip.Prefix{}, configs.Overlay{}
@@ -111,29 +111,29 @@ func (c *cli) join(ctx context.Context, n *newcomer, token transport.Token, host
 		return err
 	}
 	defer done()
-	admission, err := c.apply(ctx, p, transport.JoinConfig{Token: token, Addr: addr, Node: config.Node}, what, patience)
+	admission, err := c.requestAdmission(ctx, p, transport.JoinConfig{Token: token, Addr: addr, Node: config.Node}, what, timeout)
 	if err != nil {
 		return err
 	}
-	config, err = n.settle(ctx, c.machine, p, config, admission, what)
+	config, err = n.saveAdmission(ctx, c.machine, p, config, admission, what)
 	if err != nil {
 		return err
 	}
-	made := joined{
+	result := joinResult{
 		Mesh: admission.Mesh, Node: config.Node, Site: config.Site, Address: config.Address.String(), Server: config.Role == configs.Server,
 		AdmittedBy: admission.By, Expires: admission.Expires, Config: n.config, Identity: config.Identity,
 	}
-	if made.Started, made.NodesAlive, err = n.start(ctx, c.machine, what, config); err != nil {
+	if result.Started, result.NodesAlive, err = n.start(ctx, c.machine, what, config); err != nil {
 		return err
 	}
-	return c.print(made, func(w io.Writer) error { return made.explain(w, n) })
+	return c.print(result, func(w io.Writer) error { return result.write(w, n) })
 }
 
-// maxTokenLine bounds the line with the token.
+// maxTokenLine limits the length of the line that holds the token.
 const maxTokenLine = 4096 // bytes
 
-// invitation reads HOST[:PORT] and the token in a file, or TOKEN@HOST[:PORT] if there is no file.
-func (c *cli) invitation(argument, file string) (transport.Token, string, error) {
+// parseJoinArgs reads HOST[:PORT] and the token in file, or TOKEN@HOST[:PORT] if file is empty.
+func (c *cli) parseJoinArgs(argument, file string) (transport.Token, string, error) {
 	const what = "joining a mesh"
 	text, host, ok := strings.Cut(argument, "@")
 	form := "TOKEN@HOST:PORT"
@@ -161,7 +161,7 @@ func (c *cli) invitation(argument, file string) (transport.Token, string, error)
 	return token, host, nil
 }
 
-// firstLine reads the first line of a file, or of the standard input, which may be a terminal: more may never come.
+// firstLine reads only the first line of a file or of stdin, which may be a terminal that never sends EOF.
 func (c *cli) firstLine(file string) (string, error) {
 	in := c.in
 	if file != "-" {
@@ -196,17 +196,17 @@ func resolve(ctx context.Context, what, host string) (netip.AddrPort, error) {
 	return netip.AddrPortFrom(ips[0].Unmap(), uint16(number)), nil
 }
 
-// apply has the host admitted. The draft, with the key, is kept if the mesh may have admitted it unheard.
-func (c *cli) apply(ctx context.Context, p place, config transport.JoinConfig, what string, patience time.Duration) (*transport.Admission, error) {
+// requestAdmission asks the mesh to admit the host. If the outcome is unknown, it keeps the draft and its key for a retry.
+func (c *cli) requestAdmission(ctx context.Context, p nodeFiles, config transport.JoinConfig, what string, timeout time.Duration) (*transport.Admission, error) {
 	var err error
 	if config.Key, err = p.key(); err != nil {
-		p.abandon()
+		p.discard()
 		return nil, meshError(what, err)
 	}
 	if !c.structured() {
 		config.Waiting = func(why string) { fmt.Fprintln(c.err, "waiting: "+why) }
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	admission, err := transport.Join(ctx, config)
 	var failed *transport.JoinError
@@ -214,31 +214,31 @@ func (c *cli) apply(ctx context.Context, p place, config transport.JoinConfig, w
 	case err == nil:
 		return admission, nil
 	case !errors.As(err, &failed):
-		p.abandon()
+		p.discard()
 		return nil, api.Errorf(api.Internal, what, "%w", err)
 	case failed.Unknown:
 		return nil, api.Errorf(api.Unavailable, what, "the mesh may or may not have admitted this host: %w", failed).
 			WithCure("run the same command again to resume")
 	}
-	p.abandon()
+	p.discard()
 	return nil, api.Errorf(api.Code(failed.Code), what, "%s", failed.Why).WithCure(failed.Cure)
 }
 
-// settle writes configuration and identity, if the host suits what the mesh has said.
-func (n *newcomer) settle(ctx context.Context, m machine, p place, c configs.Config, a *transport.Admission, what string) (configs.Config, error) {
+// saveAdmission checks the host against the mesh's settings, then writes the configuration and identity.
+func (n *joiningNode) saveAdmission(ctx context.Context, m machine, p nodeFiles, c configs.Config, a *transport.Admission, what string) (configs.Config, error) {
 	c.Role = configs.Plain
 	if a.Settings.Server {
 		c.Role = configs.Server
 	}
 	c.Join, c.PodCIDR, c.PodCIDR6 = a.Settings.Gossip, a.Settings.PodCIDR, a.Settings.PodCIDR6
 	c.Overlay = configs.Overlay{Backend: cmp.Or(a.Settings.Backend, state.VXLAN), VNI: a.Settings.OverlayVNI, Port: a.Settings.OverlayPort}
-	again := func(err error) error {
+	saveFailed := func(err error) error {
 		return api.Errorf(api.FailedPrecondition, what, "the mesh has admitted this host, but saving its configuration failed: %w", err).
 			WithCure("fix that, then run the same command again to resume")
 	}
 	c, file, err := n.complete(what, c)
 	if err != nil {
-		return c, again(err)
+		return c, saveFailed(err)
 	}
 	if err := n.checkHost(context.WithoutCancel(ctx), m, what, c); err != nil {
 		e := api.AsError(err)
@@ -246,13 +246,13 @@ func (n *newcomer) settle(ctx context.Context, m machine, p place, c configs.Con
 		e.Cure = "fix that, then run the same command again to resume; --no-check skips the host checks"
 		return c, e
 	}
-	if err := p.fill(file, a.Write); err != nil {
-		return c, again(err)
+	if err := p.commit(file, a.Write); err != nil {
+		return c, saveFailed(err)
 	}
 	return c, nil
 }
 
-func (j joined) explain(w io.Writer, n *newcomer) error {
+func (j joinResult) write(w io.Writer, n *joiningNode) error {
 	role := "a plain node"
 	if j.Server {
 		role = "a server"

@@ -24,11 +24,11 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// bareHost is a machine on which anything goes, unless a test says otherwise.
+// bareHost is a machine that passes every check, unless a test says otherwise.
 type bareHost struct {
 	busy    error
 	lacks   []doctor.Finding
-	taken   netip.Prefix // a network that the host has
+	taken   netip.Prefix // a network that the host already uses
 	start   func(config string) error
 	started string
 }
@@ -53,7 +53,7 @@ func (h *bareHost) StartAgent(_ context.Context, config string) error {
 	return h.start(config)
 }
 
-// host is a directory in which drover makes nodes.
+// host is a directory in which drover sets up a node.
 type host struct {
 	t *testing.T
 	bareHost
@@ -83,7 +83,7 @@ func (h *host) drover(args ...string) (*call, int) {
 	})
 }
 
-// files are the paths below the host's directory, of files and empty directories.
+// files lists the files and empty directories under the host's directory.
 func (h *host) files() (paths []string) {
 	h.t.Helper()
 	require.NoError(h.t, filepath.WalkDir(filepath.Join(h.dir, "etc"), func(path string, d os.DirEntry, err error) error {
@@ -136,7 +136,7 @@ func TestMeshInitAsJSON(t *testing.T) {
 		"config":"DIR/etc/agent.yaml","identity":"DIR/etc/identity","started":false}`, "DIR", h.dir), c.stdout.String())
 }
 
-// Each row is a host of which no node can be made, and nothing is left of the attempt.
+// In each case init fails, and leaves nothing behind.
 func TestMeshInitRefuses(t *testing.T) {
 	for name, r := range map[string]struct {
 		args []string
@@ -180,14 +180,14 @@ func TestMeshInitRefuses(t *testing.T) {
 	assert.Equal(t, exitOK, code)
 }
 
-// aMesh answers hosts that join as a test says.
+// aMesh answers join requests as the test specifies.
 type aMesh struct {
 	*transport.Transport
 	token  transport.Token
 	id     *transport.Identity
 	mu     sync.Mutex
 	asked  []transport.EnrolRequest
-	answer func(transport.EnrolRequest) transport.EnrolAnswer // nil: admits as a plain node
+	answer func(transport.EnrolRequest) transport.EnrolAnswer // if nil, it admits the host as a plain node
 }
 
 func newMesh(t *testing.T) *aMesh {
@@ -234,7 +234,7 @@ func newMesh(t *testing.T) *aMesh {
 	return m
 }
 
-// answers sets how hosts are answered from now on. One that was asked before may still be on its way.
+// answers sets the response to later requests. An earlier request may still be in flight.
 func (m *aMesh) answers(with func(transport.EnrolRequest) transport.EnrolAnswer) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -308,7 +308,7 @@ func TestMeshJoinStartsTheAgent(t *testing.T) {
 	m, h := newMesh(t), newHost(t)
 	b := fake()
 	b.Node = "fra"
-	// What stands in for the agent listens where the configuration says.
+	// A fake agent listens on the configured socket.
 	h.start = func(config string) error {
 		c, err := configs.Load(config)
 		if err == nil {
@@ -331,7 +331,7 @@ func TestMeshJoinWithoutAnAgent(t *testing.T) {
 	c, code := h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitRefused, code)
 	assert.Contains(t, c.stderr.String(), "its agent failed to start: unit is masked")
-	assert.Contains(t, h.files(), "agent.yaml") // the token is used: the node stays
+	assert.Contains(t, h.files(), "agent.yaml") // the token is used up, so the node's files stay
 	h = newHost(t)
 	_, code = h.drover("mesh", "join", m.invitation(), "--no-start")
 	assert.Equal(t, exitOK, code)
@@ -346,7 +346,7 @@ func TestMeshJoinReadsTheTokenFromAFile(t *testing.T) {
 	c, code := h.drover("mesh", "join", m.Addr().String(), "--token-file", file)
 	require.Equal(t, exitOK, code, &c.stderr)
 
-	// A terminal doesn't end after the line.
+	// A terminal sends no EOF after the line.
 	terminal, keyboard := io.Pipe()
 	defer keyboard.Close()
 	go func() { _, _ = io.WriteString(keyboard, m.token.String()+"\n") }()
@@ -356,7 +356,7 @@ func TestMeshJoinReadsTheTokenFromAFile(t *testing.T) {
 	require.Equal(t, exitOK, code, &c.stderr)
 }
 
-// Each row is an invitation, or a host, with which joining fails; nothing is left of it.
+// In each case join fails, and leaves nothing behind.
 func TestMeshJoinRefuses(t *testing.T) {
 	m := newMesh(t)
 	refuse := func(code api.Code, why string) func(transport.EnrolRequest) transport.EnrolAnswer {
@@ -407,7 +407,7 @@ func TestMeshJoinRefuses(t *testing.T) {
 			assert.Contains(t, c.stderr.String(), r.want)
 			assert.Empty(t, c.stdout.String())
 			assert.NotContains(t, c.stderr.String(), good[8:40])
-			if name == "no leader" || name == "bad pod CIDR" { // the token may be used, or is
+			if name == "no leader" || name == "bad pod CIDR" { // the token was used, or may have been
 				assert.Equal(t, []string{".joining-fra/node.key"}, h.files())
 			} else {
 				assert.Empty(t, h.files())
@@ -416,15 +416,15 @@ func TestMeshJoinRefuses(t *testing.T) {
 	}
 }
 
-// Only the mesh says which network its pods have, and then the host is asked for it.
-func TestMeshJoinWhereTheNetworkOfPodsIsTaken(t *testing.T) {
+// The pod network is known only after admission, so the host is checked against it then.
+func TestMeshJoinWithAConflictingPodNetwork(t *testing.T) {
 	m, h := newMesh(t), newHost(t)
 	h.taken = netip.MustParsePrefix("10.99.0.0/16")
 	c, code := h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitRefused, code)
 	assert.Contains(t, c.stderr.String(), "the mesh has admitted this host, but pods can't run on this host yet\n  pod network: podman0\n  fix that, then run the same command again")
 	assert.Equal(t, []string{".joining-fra/node.key"}, h.files())
-	h.taken = configs.Default().PodCIDR // which the mesh doesn't have
+	h.taken = configs.Default().PodCIDR // the mesh uses a different network
 	c, code = h.drover("mesh", "join", m.invitation())
 	assert.Equal(t, exitOK, code, &c.stderr)
 }
@@ -436,7 +436,7 @@ func flip(letter byte) string {
 	return "a"
 }
 
-func TestMeshJoinGoesOnWhereItWasCutOff(t *testing.T) {
+func TestMeshJoinResumesAfterAnInterruption(t *testing.T) {
 	m, h := newMesh(t), newHost(t)
 	m.answers(func(transport.EnrolRequest) transport.EnrolAnswer {
 		return transport.EnrolAnswer{Refusal: &transport.Refusal{Code: "silent"}}
@@ -458,7 +458,7 @@ func TestMeshJoinGoesOnWhereItWasCutOff(t *testing.T) {
 
 func TestMeshJoinTwiceAtOnce(t *testing.T) {
 	m, h := newMesh(t), newHost(t)
-	p := placeOf(h.config(), configs.Config{Node: "fra", Identity: filepath.Join(h.dir, "etc", "identity")})
+	p := nodeFilesOf(h.config(), configs.Config{Node: "fra", Identity: filepath.Join(h.dir, "etc", "identity")})
 	done, err := p.begin("test")
 	require.NoError(t, err)
 	c, code := h.drover("mesh", "join", m.invitation())
@@ -469,29 +469,29 @@ func TestMeshJoinTwiceAtOnce(t *testing.T) {
 	assert.Equal(t, exitOK, code)
 }
 
-func TestAPlaceIsFilledWholeOrNotAtAll(t *testing.T) {
+func TestNodeFilesAreWrittenAllOrNothing(t *testing.T) {
 	m, h := newMesh(t), newHost(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(h.dir, "etc"), 0o755))
-	p := placeOf(h.config(), configs.Config{Node: "fra", Identity: filepath.Join(h.dir, "etc", "identity"), StateDir: h.stateDir()})
+	p := nodeFilesOf(h.config(), configs.Config{Node: "fra", Identity: filepath.Join(h.dir, "etc", "identity"), StateDir: h.stateDir()})
 	done, err := p.begin("test")
 	require.NoError(t, err)
 	key, err := p.key()
 	require.NoError(t, err)
 	noRoom := errors.New("no space left on device")
-	require.ErrorIs(t, p.fill(nil, func(string) error { return noRoom }), noRoom)
+	require.ErrorIs(t, p.commit(nil, func(string) error { return noRoom }), noRoom)
 	assert.Equal(t, []string{".joining-fra/node.key"}, h.files())
 
-	// Cut off between the two renames: the identity is there, the configuration is not.
+	// Interrupted between the two renames: the identity exists, but the configuration does not.
 	a, err := transport.Join(t.Context(), transport.JoinConfig{Token: m.token, Addr: m.Addr(), Node: "fra", Key: key})
 	require.NoError(t, err)
 	require.NoError(t, a.Write(p.identity))
 	done()
-	require.NoError(t, p.vacant("test"))
+	require.NoError(t, p.checkUnused("test"))
 	c, code := h.drover("mesh", "join", m.invitation())
 	require.Equal(t, exitOK, code, &c.stderr)
 }
 
-func TestWhatMakesAHostTaken(t *testing.T) {
+func TestMeshJoinRefusesAUsedHost(t *testing.T) {
 	m := newMesh(t)
 	for what, c := range map[string]struct {
 		make func(h *host) error
@@ -522,7 +522,7 @@ func TestMeshLeave(t *testing.T) {
 	for _, path := range []string{"raft/log", "moves", "runtime/pods/uid-1", "volumes/layers"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(h.stateDir(), path), 0o700))
 	}
-	revoked := filepath.Join(h.stateDir(), "revoked.json") // in another mesh the names are those of others
+	revoked := filepath.Join(h.stateDir(), "revoked.json") // in another mesh, the same names could belong to other nodes
 	require.NoError(t, os.WriteFile(revoked, []byte("[]"), 0o600))
 	c, code := h.drover("mesh", "leave")
 	assert.Equal(t, exitRefused, code)

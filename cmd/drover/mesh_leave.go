@@ -17,11 +17,11 @@ import (
 	"github.com/drover-mesh/drover/configs"
 )
 
-// left is what drover mesh leave has taken from a host.
-type left struct {
-	Node    string   `json:"node"` // "" if there was no configuration that could be read
+// leaveResult is the output of drover mesh leave.
+type leaveResult struct {
+	Node    string   `json:"node"` // "" if the configuration could not be read
 	Removed []string `json:"removed"`
-	Pods    []string `json:"pods"` // UIDs of pods of which something is still there
+	Pods    []string `json:"pods"` // UIDs of the pods that still have files on the host
 }
 
 func (c *cli) meshLeave() *cobra.Command {
@@ -42,11 +42,11 @@ Stop the agent first. Also run "drover node rm" on another node, or the mesh wil
 			if err := c.checkOutput(); err != nil {
 				return err
 			}
-			gone, err := leave(cmd.Context(), config, c.socket, force)
+			result, err := leave(cmd.Context(), config, c.socket, force)
 			if err != nil {
 				return err
 			}
-			return c.print(gone, gone.explain)
+			return c.print(result, result.write)
 		},
 	}
 	cmd.Flags().StringVar(&config, "config", unitConfig, "agent configuration `file`")
@@ -55,11 +55,11 @@ Stop the agent first. Also run "drover node rm" on another node, or the mesh wil
 }
 
 // leave removes the node's files. socket is where to look for a running agent if the configuration can't be read.
-func leave(ctx context.Context, file, socket string, force bool) (left, error) {
+func leave(ctx context.Context, file, socket string, force bool) (leaveResult, error) {
 	const what = "leaving the mesh"
 	file, err := filepath.Abs(file)
 	if err != nil {
-		return left{}, api.Errorf(api.FailedPrecondition, what, "%w", err)
+		return leaveResult{}, api.Errorf(api.FailedPrecondition, what, "%w", err)
 	}
 	c := configs.Default()
 	c.Identity, c.Socket = filepath.Join(filepath.Dir(file), "identity"), socket
@@ -68,37 +68,37 @@ func leave(ctx context.Context, file, socket string, force bool) (left, error) {
 	case err == nil:
 		c = loaded
 	case !errors.Is(err, fs.ErrNotExist) && !force:
-		return left{}, api.Errorf(api.FailedPrecondition, what, "cannot read the configuration: %w", err).
+		return leaveResult{}, api.Errorf(api.FailedPrecondition, what, "cannot read the configuration: %w", err).
 			WithCure("fix the file, or pass --force to use the default directories")
 	}
-	if answers(ctx, c.Socket) {
-		return left{}, api.Errorf(api.FailedPrecondition, what, "the agent on this host is running").
+	if agentRunning(ctx, c.Socket) {
+		return leaveResult{}, api.Errorf(api.FailedPrecondition, what, "the agent on this host is running").
 			WithCure("stop it: systemctl disable --now drover-agent\nthen on another node: drover node rm " + c.Node)
 	}
-	gone := left{Node: c.Node, Removed: []string{}, Pods: podsIn(c.StateDir)}
-	if len(gone.Pods) > 0 && !force {
-		return left{}, api.Errorf(api.FailedPrecondition, what, "this host still has pods: %s", strings.Join(gone.Pods, ", ")).
+	result := leaveResult{Node: c.Node, Removed: []string{}, Pods: podsIn(c.StateDir)}
+	if len(result.Pods) > 0 && !force {
+		return leaveResult{}, api.Errorf(api.FailedPrecondition, what, "this host still has pods: %s", strings.Join(result.Pods, ", ")).
 			WithCure("start the agent again and move them away: drover node drain " + c.Node + "\nor pass --force to leave them unmanaged")
 	}
-	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is well formed
-	for _, path := range append(drafts, file, c.Identity, placeOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
+	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is valid
+	for _, path := range append(drafts, file, c.Identity, nodeFilesOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
 		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "revoked.json")) {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err := os.RemoveAll(path); err != nil {
-			return left{}, meshError(what, err)
+			return leaveResult{}, meshError(what, err)
 		}
-		gone.Removed = append(gone.Removed, path)
+		result.Removed = append(result.Removed, path)
 	}
-	if len(gone.Removed) == 0 {
-		return left{}, api.Errorf(api.NotFound, what, "this host is not a node: neither %s nor %s exists", file, c.Identity)
+	if len(result.Removed) == 0 {
+		return leaveResult{}, api.Errorf(api.NotFound, what, "this host is not a node: neither %s nor %s exists", file, c.Identity)
 	}
-	return gone, nil
+	return result, nil
 }
 
-// answers says whether an agent listens at a socket.
-func answers(ctx context.Context, socket string) bool {
+// agentRunning reports whether an agent listens on the socket.
+func agentRunning(ctx context.Context, socket string) bool {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	client := api.NewClient(socket)
@@ -107,17 +107,17 @@ func answers(ctx context.Context, socket string) bool {
 	return err == nil || api.AsError(err).Code != api.Unavailable
 }
 
-// podsIn returns the UIDs of the pods that an agent has something of.
+// podsIn returns the UIDs of the pods that have files in the state directory.
 func podsIn(stateDir string) []string {
 	uids := []string{}
-	entries, _ := os.ReadDir(filepath.Join(stateDir, "runtime", "pods")) // absent if there never was one
+	entries, _ := os.ReadDir(filepath.Join(stateDir, "runtime", "pods")) // missing if the host never ran a pod
 	for _, e := range entries {
 		uids = append(uids, e.Name())
 	}
 	return uids
 }
 
-func (l left) explain(w io.Writer) error {
+func (l leaveResult) write(w io.Writer) error {
 	fmt.Fprintln(w, "This host has left the mesh. Removed:")
 	for _, path := range l.Removed {
 		fmt.Fprintln(w, "  "+path)

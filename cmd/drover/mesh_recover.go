@@ -17,14 +17,14 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// recovery is what drover mesh recover has found on a server, and whether it has made it the mesh's.
+// recovery is the output of drover mesh recover: a server's state, and whether the mesh was recovered from it.
 type recovery struct {
 	Node      string     `json:"node"`
 	Recovered bool       `json:"recovered"`
-	Term      uint64     `json:"term"`  // of the newest entry
-	Entry     uint64     `json:"entry"` // its index
+	Term      uint64     `json:"term"`  // term of the newest log entry
+	Entry     uint64     `json:"entry"` // index of the newest log entry
 	Written   *time.Time `json:"written,omitempty"`
-	Servers   []string   `json:"servers"` // that vote
+	Servers   []string   `json:"servers"` // the voters
 	Nodes     []string   `json:"nodes"`
 	Pods      []string   `json:"pods"`
 	Earlier   uint64     `json:"earlier_recoveries"`
@@ -61,7 +61,7 @@ able to reach the recovered mesh. They then discard their state and rejoin.`,
 			if err != nil {
 				return err
 			}
-			if err := c.print(r, r.explain); err != nil || yes {
+			if err := c.print(r, r.write); err != nil || yes {
 				return err
 			}
 			return api.Errorf(api.FailedPrecondition, recovering, "nothing was changed: --yes is missing").
@@ -84,11 +84,11 @@ func (c *cli) recoverMesh(ctx context.Context, file string, yes bool) (recovery,
 	if err != nil {
 		return recovery{}, err
 	}
-	if answers(ctx, settings.Socket) {
+	if agentRunning(ctx, settings.Socket) {
 		return recovery{}, api.Errorf(api.FailedPrecondition, recovering, "the agent on this host is running").
 			WithCure("check with drover status that a majority of the servers is lost, then run systemctl stop drover-agent")
 	}
-	dir, log := placeOf(file, settings).quorumDir(), settings.Log.Logger(os.Stderr)
+	dir, log := nodeFilesOf(file, settings).quorumDir(), settings.Log.Logger(os.Stderr)
 	remnant, err := quorum.Inspect(dir, log)
 	if err == nil && yes {
 		_, err = quorum.Recover(dir, settings.Node, log)
@@ -102,7 +102,7 @@ func (c *cli) recoverMesh(ctx context.Context, file string, yes bool) (recovery,
 	return c.recoveryOf(settings.Node, remnant, yes), nil
 }
 
-// recoveryOf describes what a server had.
+// recoveryOf describes a server's state.
 func (c *cli) recoveryOf(node string, r quorum.Remnant, done bool) recovery {
 	out := recovery{
 		Node: node, Recovered: done, Term: r.LastTerm, Entry: r.Entry, Servers: r.Servers,
@@ -124,7 +124,7 @@ func (c *cli) recoveryOf(node string, r quorum.Remnant, done bool) recovery {
 	return out
 }
 
-func (r recovery) explain(w io.Writer) error {
+func (r recovery) write(w io.Writer) error {
 	written := "before the last snapshot"
 	if r.Written != nil {
 		written = fmt.Sprintf("%s (%v ago)", r.Written.Format("2006-01-02 15:04:05 UTC"), r.ago.Round(time.Second))

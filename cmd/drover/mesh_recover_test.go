@@ -20,7 +20,7 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// aServer makes the directory of a node what it is after the node was the only server of a mesh for a while.
+// aServer fills a node's directory as if it had been the only server of a mesh.
 func (h *host) aServer(t *testing.T, node string) {
 	t.Helper()
 	require.NoError(t, os.MkdirAll(filepath.Dir(h.config()), 0o755))

@@ -19,7 +19,7 @@ func (c *cli) meshToken() *cobra.Command {
 	return cmd
 }
 
-// newToken is a token as drover mesh token create prints it.
+// newToken is the output of drover mesh token create.
 type newToken struct {
 	ID      string    `json:"id"`
 	Token   string    `json:"token"`
@@ -46,19 +46,19 @@ else that a server does.`,
   drover mesh token create --uses 20 --expires 24h`,
 		Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			made, err := client.CreateToken(ctx, o)
+			result, err := client.CreateToken(ctx, o)
 			if err != nil {
 				return err
 			}
 			t := newToken{
-				ID: made.ID, Token: made.Secret, Address: made.Address, Server: made.Server, Node: made.Node, Uses: made.Uses, Expires: made.Expires,
-				// echo is a part of the shell, so no process has the token among its arguments, which every user can read.
-				Command: "echo " + made.Secret + " | drover mesh join " + made.Address + " --token-file -",
+				ID: result.ID, Token: result.Secret, Address: result.Address, Server: result.Server, Node: result.Node, Uses: result.Uses, Expires: result.Expires,
+				// echo is a shell builtin, so the token never appears in a process's arguments, which every user can read.
+				Command: "echo " + result.Secret + " | drover mesh join " + result.Address + " --token-file -",
 			}
 			if t.Node != "" {
 				t.Command += " --node " + t.Node
 			}
-			return c.print(t, t.explain)
+			return c.print(t, t.write)
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Server, "server", false, "admit servers instead of plain nodes")
@@ -68,13 +68,13 @@ else that a server does.`,
 	return cmd
 }
 
-func (t newToken) explain(w io.Writer) error {
-	_, err := fmt.Fprintf(w, "Token %s admits %s until %s. On the new host:\n\n  %s\n", t.ID, whom(t.Server, t.Node, t.Uses), t.Expires.UTC().Format(time.DateTime+" MST"), t.Command)
+func (t newToken) write(w io.Writer) error {
+	_, err := fmt.Fprintf(w, "Token %s admits %s until %s. On the new host:\n\n  %s\n", t.ID, admits(t.Server, t.Node, t.Uses), t.Expires.UTC().Format(time.DateTime+" MST"), t.Command)
 	return err
 }
 
-// whom says whom a token admits.
-func whom(server bool, node string, uses int) string {
+// admits describes the nodes that a token admits.
+func admits(server bool, node string, uses int) string {
 	kind := "plain node"
 	if server {
 		kind = "server"

@@ -73,26 +73,26 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "`rate` limit, such as 50mbit; also applies while the pod is paused")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "roll back after this `duration`, unless past the point of no return")
 	cmd.Flags().DurationVar(&o.Stall, "stall-timeout", 0, "roll back if nothing could be sent for this `duration` (default: 2m if the link is down, otherwise never)")
-	_ = cmd.MarkFlagRequired("to") // the flag is there
+	_ = cmd.MarkFlagRequired("to") // fails only if the flag is undefined
 	return cmd
 }
 
 func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o api.MoveOptions) error {
 	shown := &ui.Progress{Screen: ui.Screen{Out: c.out, Width: c.width}}
-	var told api.Progress = shown
+	var progress api.Progress = shown
 	if c.structured() {
-		told = ui.Silent{}
+		progress = ui.Silent{}
 	}
-	o.Outlast = true // whoever has it cancelled says so
+	o.Outlast = true // only an explicit cancel ends the move, not a lost connection
 	var report api.Report
-	err := c.interruptible(ctx, longRun{
+	err := c.interruptible(ctx, operation{
 		do: func(ctx context.Context) (err error) {
 			defer shown.Clear()
-			report, err = c.follow(ctx, client, pod, told, func(p api.Progress) (api.Report, error) { return client.Migrate(ctx, pod, to, o, p) })
+			report, err = c.follow(ctx, client, pod, progress, func(p api.Progress) (api.Report, error) { return client.Migrate(ctx, pod, to, o, p) })
 			return err
 		},
-		undo: func(ctx context.Context) { c.cancel(ctx, client, pod) },
-		left: "check where the pod is with drover pod get " + pod + " shows where it runs",
+		undo:     func(ctx context.Context) { c.cancel(ctx, client, pod) },
+		exitHint: "check where the pod is with drover pod get " + pod + " shows where it runs",
 	})
 	if err != nil {
 		return err
@@ -103,16 +103,15 @@ func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o
 	})
 }
 
-// cancelPatience is how long a cancellation may take: the other node may be unreachable, and the quorum slow.
-const cancelPatience = 2 * time.Minute
+// cancelTimeout limits a cancellation: the other node may be unreachable, or the quorum slow.
+const cancelTimeout = 2 * time.Minute
 
-// cancelRetry is how often a move is asked for that its source doesn't know yet.
+// cancelRetry is the retry interval while the source node does not know the move yet.
 const cancelRetry = 100 * time.Millisecond
 
-// cancel asks for a move to be undone, and says if it is too late. How it ends is for the move's own answer to say, which
-// ends ctx.
+// cancel requests a rollback, and reports if it is too late. The move's own response gives the outcome, and ends ctx.
 func (c *cli) cancel(ctx context.Context, client *api.Client, pod string) {
-	ctx, done := context.WithTimeout(ctx, cancelPatience)
+	ctx, done := context.WithTimeout(ctx, cancelTimeout)
 	defer done()
 	retry := time.NewTicker(cancelRetry)
 	defer retry.Stop()
@@ -122,7 +121,7 @@ func (c *cli) cancel(ctx context.Context, client *api.Client, pod string) {
 			return
 		}
 		switch api.AsError(err).Code {
-		case api.NotFound, api.Unavailable: // it is only about to begin, or its agent to start again
+		case api.NotFound, api.Unavailable: // the move has not started yet, or its agent is restarting
 		case api.FailedPrecondition:
 			fmt.Fprintln(c.err, "drover: too late to cancel:", err)
 			return

@@ -19,7 +19,7 @@ func TestMigrateOnATerminal(t *testing.T) {
 	socket := apitest.Serve(t, fake(), nil)
 	c, code := drover(t, socket, []string{"migrate", "redis", "--to", "fra"}, func(c *cli) { c.width = columns(80) })
 	require.Equal(t, exitOK, code, &c.stderr)
-	// What was shown in place may have been skipped, but a person ends up with the same lines.
+	// Status lines may be skipped, but the permanent lines are the same.
 	plain, code := drover(t, socket, []string{"migrate", "redis", "--to", "fra"})
 	require.Equal(t, exitOK, code)
 	var left []string
@@ -41,7 +41,7 @@ func TestProgressInPlace(t *testing.T) {
 	golden(t, "migrate.terminal", strings.NewReplacer("\r", "<CR>", "\x1b", "<ESC>").Replace(b.String()))
 }
 
-// interruptible is a move that goes on until it is cancelled or finished.
+// interruptible is a move that runs until it is cancelled or finished.
 type interruptible struct {
 	onCancel            func(*interruptible) (api.Migration, error)
 	begun, undo, finish chan struct{}
@@ -92,7 +92,7 @@ type writeFunc func([]byte) (int, error)
 
 func (f writeFunc) Write(p []byte) (int, error) { return f(p) }
 
-func TestInterruptUndoesTheMove(t *testing.T) {
+func TestInterruptRollsBackTheMove(t *testing.T) {
 	m := interruptible{onCancel: func(m *interruptible) (api.Migration, error) {
 		close(m.undo)
 		return api.Migration{Phase: api.MigrationAborted}, nil
@@ -104,7 +104,7 @@ func TestInterruptUndoesTheMove(t *testing.T) {
 		"drover: moving redis to fra: it was cancelled\n  redis runs on ams as before\n", c.stderr.String())
 }
 
-func TestSecondInterruptLeaves(t *testing.T) {
+func TestSecondInterruptExits(t *testing.T) {
 	m := interruptible{onCancel: func(*interruptible) (api.Migration, error) { return api.Migration{}, nil }}
 	c, code := m.run(t, 2)
 	assert.Equal(t, exitInterrupted, code)
@@ -144,8 +144,8 @@ func TestFailedCancelDecidesNothing(t *testing.T) {
 	assert.Equal(t, exitAborted, code, "how the move ends decides")
 }
 
-// What keeps a connection alive is no transfer of the step that runs meanwhile.
-func TestFewBytesAreNotTold(t *testing.T) {
+// Keep-alive traffic is not shown as a step's transfer.
+func TestTinyTransfersAreNotShown(t *testing.T) {
 	var b strings.Builder
 	p := &ui.Progress{Screen: ui.Screen{Out: &b}}
 	p.Event(api.Event{Step: "activate", State: api.StepDone, MS: 14, BytesDone: 132})
@@ -183,7 +183,7 @@ func TestMoveIsFollowedWhenItsAgentIsBack(t *testing.T) {
 	assert.Contains(t, c.stdout.String(), "redis runs on fra.")
 }
 
-// TestMoveEndedWhileItsAgentWasAway has nobody tell of it but the mesh.
+// TestMoveEndedWhileItsAgentWasAway gets the outcome from the mesh's records only.
 func TestMoveEndedWhileItsAgentWasAway(t *testing.T) {
 	for phase, exit := range map[api.MigrationPhase]int{api.MigrationAborted: exitAborted, api.MigrationDone: exitUnavailable} {
 		b := fake()

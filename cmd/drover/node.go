@@ -73,7 +73,7 @@ func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
 	return ui.Table(w, headings, rows)
 }
 
-// nodeStatus is in kubectl's words.
+// nodeStatus returns a node's status in kubectl's terms.
 func nodeStatus(n api.Node) string {
 	status := "NotReady"
 	if n.State == api.NodeAlive {
@@ -93,7 +93,7 @@ func labelList(labels map[string]string) []string {
 	return all
 }
 
-// percent is how much of whole that is, "" if whole isn't known.
+// percent formats part as a percentage of whole, or returns "" if whole is unknown.
 func percent(part, whole int64) string {
 	if whole <= 0 {
 		return ""

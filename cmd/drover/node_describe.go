@@ -105,7 +105,7 @@ func nodeConditions(n api.NodeDetails) [][]string {
 	return [][]string{ready, schedulable}
 }
 
-// cores writes thousandths of a core as Kubernetes does: "2" or "250m".
+// cores formats millicores as Kubernetes does: "2" or "250m".
 func cores(milli int64) string {
 	if milli%1000 == 0 {
 		return fmt.Sprint(milli / 1000)

@@ -73,41 +73,41 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 	client := api.NewClient(c.socket)
 	defer client.Close()
 	shown := &drainProgress{Screen: ui.Screen{Out: c.out, Width: c.width}, steps: map[string]string{}}
-	var told api.DrainProgress = shown
+	var progress api.DrainProgress = shown
 	if c.structured() {
-		told = silentDrain{}
+		progress = silentDrain{}
 	}
 	var report api.DrainReport
-	err := c.interruptible(ctx, longRun{
+	err := c.interruptible(ctx, operation{
 		do: func(ctx context.Context) (err error) {
 			defer shown.Clear()
-			report, err = call(client, ctx, node, o, told)
+			report, err = call(client, ctx, node, o, progress)
 			return err
 		},
-		undo: func(ctx context.Context) { c.cancelDrain(ctx, client, node) },
-		left: "running moves will finish; to undo the drain, run drover node undrain " + node + " --return",
+		undo:     func(ctx context.Context) { c.cancelDrain(ctx, client, node) },
+		exitHint: "running moves will finish; to undo the drain, run drover node undrain " + node + " --return",
 	})
 	if report.Node == "" {
 		return err
 	}
-	printed := c.print(report, func(w io.Writer) error { return c.drained(ctx, w, client, report, o) })
+	printed := c.print(report, func(w io.Writer) error { return c.writeDrainResult(ctx, w, client, report, o) })
 	if err == nil {
 		err = printed
 	}
 	return err
 }
 
-// cancelDrain asks for a drain to end. How it ends is for the drain's own answer to say, which ends ctx.
+// cancelDrain requests the end of a drain. The drain's own response gives the outcome, and ends ctx.
 func (c *cli) cancelDrain(ctx context.Context, client *api.Client, node string) {
-	ctx, done := context.WithTimeout(ctx, cancelPatience)
+	ctx, done := context.WithTimeout(ctx, cancelTimeout)
 	defer done()
 	if err := client.CancelDrain(ctx, node); err != nil && ctx.Err() == nil {
 		fmt.Fprintln(c.err, "drover: could not cancel:", err)
 	}
 }
 
-// drained says how things stand. What stays has been told already, and what to do about it the error will.
-func (c *cli) drained(ctx context.Context, w io.Writer, client *api.Client, r api.DrainReport, o api.DrainOptions) error {
+// writeDrainResult prints the final state. If pods stayed, the progress lines have listed them and the error gives the fix.
+func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Client, r api.DrainReport, o api.DrainOptions) error {
 	var err error
 	switch {
 	case o.DryRun:
@@ -126,15 +126,15 @@ func (c *cli) drained(ctx context.Context, w io.Writer, client *api.Client, r ap
 	return err
 }
 
-// drainProgress shows a drain: a line a pod when its turn ends and, on a terminal, what moves just now in place.
+// drainProgress prints a line for each finished pod. On a terminal it also shows the running moves in a status line.
 type drainProgress struct {
 	ui.Screen
 	pods, ended int
-	moving      []string          // pods, in the order of their begins
-	steps       map[string]string // how far each is
+	moving      []string          // pods, in the order in which their moves started
+	steps       map[string]string // status text of each pod
 }
 
-// Planned says how many there are.
+// Planned lists the pods to move.
 func (p *drainProgress) Planned(pods []string) {
 	p.pods = len(pods)
 	if p.pods > 0 {
@@ -142,7 +142,7 @@ func (p *drainProgress) Planned(pods []string) {
 	}
 }
 
-// Started shows what moves where.
+// Started adds a move to the status line.
 func (p *drainProgress) Started(m api.Move) {
 	p.forget(m.Pod)
 	p.moving = append(p.moving, m.Pod)
@@ -150,7 +150,7 @@ func (p *drainProgress) Started(m api.Move) {
 	p.show()
 }
 
-// Event shows the step of a pod's move, and keeps what failed.
+// Event updates a move's step in the status line. Failures and rollbacks get a permanent line.
 func (p *drainProgress) Event(pod string, e api.Event) {
 	to, _, _ := strings.Cut(p.steps[pod], ": ")
 	switch e.State {
@@ -164,11 +164,11 @@ func (p *drainProgress) Event(pod string, e api.Event) {
 	p.show()
 }
 
-// Ended shows what became of a pod.
+// Ended prints a pod's outcome.
 func (p *drainProgress) Ended(d api.DrainedPod) {
 	p.forget(d.Pod)
 	p.ended++
-	p.pods = max(p.pods, p.ended) // some came later
+	p.pods = max(p.pods, p.ended) // pods can arrive after the drain was planned
 	turn := fmt.Sprintf("[%d/%d] ", p.ended, p.pods)
 	switch {
 	case d.Outcome == api.DrainMoved && d.Report != nil:
@@ -202,7 +202,7 @@ func (p *drainProgress) forget(pod string) {
 	}
 }
 
-// show shows in place what moves now.
+// show updates the status line.
 func (p *drainProgress) show() {
 	var now []string
 	for _, pod := range p.moving {

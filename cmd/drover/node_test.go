@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// nodesFake is fake with what the commands about nodes need.
+// nodesFake extends fake for the node commands.
 func nodesFake() *apitest.Backend {
 	b := fake()
 	b.NodeDetails = []api.NodeDetails{{
@@ -113,7 +113,7 @@ func TestNodeOutput(t *testing.T) {
 	assert.Contains(t, b.Calls(), "label ams map[rack:r1] [disk] true")
 }
 
-func TestWhatDrainedPodsAreLeftToDo(t *testing.T) {
+func TestUndrainListsPodsThatAreStillAway(t *testing.T) {
 	b := nodesFake()
 	report := api.DrainReport{Node: "ams", Cordoned: true}
 	b.OnDrain = func(_ context.Context, _ string, _ api.DrainOptions, p api.DrainProgress) (api.DrainReport, error) {
@@ -136,7 +136,7 @@ func TestDrainOnATerminal(t *testing.T) {
 	_, err := aDrain(t.Context(), "ams", api.DrainOptions{}, p)
 	require.Error(t, err)
 	golden(t, "node-drain.terminal", strings.NewReplacer("\r", "<CR>", "\x1b", "<ESC>").Replace(b.String()))
-	// What was shown in place is gone, and a person ends up with what a pipe gets.
+	// Once the status lines are erased, a terminal shows the same as a pipe.
 	var plain strings.Builder
 	_, err = aDrain(t.Context(), "ams", api.DrainOptions{}, &drainProgress{Screen: ui.Screen{Out: &plain}, steps: map[string]string{}})
 	require.Error(t, err)
@@ -148,7 +148,7 @@ func TestDrainOnATerminal(t *testing.T) {
 	assert.Equal(t, plain.String(), strings.Join(left, ""))
 }
 
-// drainInterrupted runs drover node drain, and interrupts it that many times once it has begun.
+// drainInterrupted runs drover node drain, and interrupts it the given number of times after it has started.
 func drainInterrupted(t *testing.T, interrupts int, onCancel func(end chan struct{}) error) (*call, int) {
 	t.Helper()
 	begun, end := make(chan struct{}), make(chan struct{})
@@ -180,20 +180,20 @@ func drainInterrupted(t *testing.T, interrupts int, onCancel func(end chan struc
 	})
 }
 
-func TestInterruptUndoesTheDrain(t *testing.T) {
+func TestInterruptRollsBackTheDrain(t *testing.T) {
 	c, code := drainInterrupted(t, 1, func(end chan struct{}) error { close(end); return nil })
 	assert.Equal(t, exitAborted, code)
 	assert.Equal(t, "Pods to move: redis\n[1/1] redis stays on ams: moving redis to fra: it was cancelled\n", c.stdout.String())
 	assert.Contains(t, c.stderr.String(), "drover: draining ams: it was cancelled\n  drover node undrain ams\n")
 }
 
-func TestSecondInterruptLeavesTheDrain(t *testing.T) {
+func TestSecondInterruptExitsTheDrain(t *testing.T) {
 	c, code := drainInterrupted(t, 2, func(chan struct{}) error { return nil })
 	assert.Equal(t, exitInterrupted, code)
 	assert.Contains(t, c.stderr.String(), "running moves will finish")
 }
 
-func TestWrongUsageOfNodes(t *testing.T) {
+func TestInvalidNodeUsage(t *testing.T) {
 	for _, args := range [][]string{
 		{"node", "describe"}, {"node", "label", "ams"}, {"node", "label", "ams", "disk"}, {"node", "cordon"}, {"node", "rm"}, {"node", "drain"},
 		{"node", "drain", "ams", "--parallel", "x"}, {"node", "drain", "ams", "--timeout", "5"}, {"node", "undrain", "ams", "--to", "fra"},

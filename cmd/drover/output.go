@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// outputOf reads drover's global flag for commands that ask no agent.
+// outputOf returns the global --output flag, for commands that are not methods of cli.
 func outputOf(cmd *cobra.Command) string { return cmd.Flag("output").Value.String() }
 
 func (c *cli) checkOutput() error { return ui.CheckFormat(c.output) }
@@ -17,7 +17,7 @@ func (c *cli) structured() bool { return ui.Structured(c.output) }
 
 func (c *cli) wide() bool { return c.output == "wide" }
 
-// print writes value for programs, or calls text.
+// print encodes value if the output format is structured, and otherwise calls text.
 func (c *cli) print(value any, text func(io.Writer) error) error {
 	if c.structured() {
 		return ui.Encode(c.out, c.output, value)

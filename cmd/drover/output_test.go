@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/apitest"
 )
 
-func TestYAMLSaysWhatJSONSays(t *testing.T) {
+func TestYAMLMatchesJSON(t *testing.T) {
 	socket := apitest.Serve(t, fake(), nil)
 	for name, args := range map[string][]string{
 		"pod-ls":        {"pod", "ls"},

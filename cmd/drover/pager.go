@@ -9,13 +9,13 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/fill"
 )
 
-// filledAhead is how much memory a pod is given, in bytes, while it waits to be let run: what a tenth of a second is enough for. Should it
-// never run, that was taken twice for nothing.
-const filledAhead = 128 << 20
+// prefillBytes is how much memory the pager loads while a restored pod waits to resume. That takes about 0.1 s. The work is
+// wasted if the pod never resumes.
+const prefillBytes = 128 << 20
 
-// pagerCommand is the process that gives a restored pod its memory while it runs already. Agents start it.
+// pagerCommand runs the process that serves a restored pod's page faults. The agent starts it.
 func (c *cli) pagerCommand() *cobra.Command {
-	opts := fill.Options{Version: version, Ahead: filledAhead / pager.PageSize}
+	opts := fill.Options{Version: version, Ahead: prefillBytes / pager.PageSize}
 	var containers []string
 	var wait bool
 	cmd := &cobra.Command{
@@ -50,6 +50,6 @@ func (c *cli) pagerCommand() *cobra.Command {
 	cmd.Flags().StringArrayVar(&containers, "container", nil, "a container and its restore work directory, as `NAME=DIRECTORY`")
 	cmd.Flags().BoolVar(&wait, "wait", false, "read the containers from stdin, one per line; exit if there are none")
 	cmd.Flags().IntVar(&opts.State, "state", -1, "file `descriptor` with the state of a pager that was killed")
-	_ = cmd.MarkFlagRequired("dir") // the flag is there
+	_ = cmd.MarkFlagRequired("dir") // fails only if the flag is undefined
 	return cmd
 }

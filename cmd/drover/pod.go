@@ -19,7 +19,7 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// maxManifest is far more than any pod needs.
+// maxManifest limits a manifest's size in bytes. No real pod comes near it.
 const maxManifest = 1 << 20
 
 func (c *cli) podCommand() *cobra.Command {
@@ -55,7 +55,7 @@ func (c *cli) podRun() *cobra.Command {
 				return err
 			}
 			return c.print(pod, func(w io.Writer) error {
-				_, err := fmt.Fprintf(w, "%s runs on %s with the %s\n%s", pod.Name, pod.Node, addressed(pod), ifLost(pod))
+				_, err := fmt.Fprintf(w, "%s runs on %s with the %s\n%s", pod.Name, pod.Node, addressPhrase(pod), failoverNote(pod))
 				return err
 			})
 		}),
@@ -85,7 +85,7 @@ func (c *cli) readManifest(file string) ([]byte, error) {
 	return manifest, nil
 }
 
-// inputError is a file of the user's that can't be read.
+// inputError reports an input file that can't be read.
 func inputError(what string, err error) error {
 	return api.Errorf(api.InvalidArgument, what, "%w", err)
 }
@@ -124,22 +124,22 @@ func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
 	return ui.Table(w, headings, rows)
 }
 
-// addresses are all that a pod has. An agent that is older than this program tells of one.
+// addresses lists a pod's addresses. An older agent reports only one.
 func addresses(p api.Pod) string { return cmp.Or(strings.Join(p.Addresses, ", "), p.Address) }
 
-// addressed is the same in a sentence.
-func addressed(p api.Pod) string {
+// addressPhrase is "address A" or "addresses A and B".
+func addressPhrase(p api.Pod) string {
 	if len(p.Addresses) > 1 {
 		return "addresses " + strings.Join(p.Addresses, " and ")
 	}
 	return "address " + p.Address
 }
 
-// containerCounts are how many of a pod's containers can serve, of how many, and how often any was started again.
+// containerCounts returns the READY and RESTARTS columns of a pod.
 func containerCounts(p api.Pod) (ready, restarts string) {
-	run, all, again := 0, 0, 0
+	run, all, restartCount := 0, 0, 0
 	for _, c := range p.Containers {
-		again += c.Restarts
+		restartCount += c.Restarts
 		if c.Init {
 			continue
 		}
@@ -151,7 +151,7 @@ func containerCounts(p api.Pod) (ready, restarts string) {
 	if p.Phase == api.PodUnknown {
 		return "", ""
 	}
-	return fmt.Sprintf("%d/%d", run, all), fmt.Sprint(again)
+	return fmt.Sprintf("%d/%d", run, all), fmt.Sprint(restartCount)
 }
 
 // imagesOf names the images of a pod's containers.
@@ -196,7 +196,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 	err := ui.Fields(w, append([][2]string{
 		{"Name", p.Name}, {"UID", p.UID}, {"Status", string(p.Phase)}, {"Reason", p.Reason},
 		{"Node", fmt.Sprintf("%s (%s)", p.Node, p.Site)}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
-		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", output(p.Standby)},
+		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", outputCommit(p.Standby)},
 	}, c.originFields(p.Origin)...)...)
 	if err != nil {
 		return err
@@ -219,7 +219,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 	return ui.Table(w, []string{"CONTAINER", "STATE", "EXIT CODE", "RESTARTS", "PID", "IMAGE"}, rows)
 }
 
-// when says when something was, and how long ago.
+// when formats a time together with its age.
 func (c *cli) when(t time.Time) string {
 	return fmt.Sprintf("%s (%s ago)", t.UTC().Format("2006-01-02 15:04:05 MST"), ui.Age(c.now(), t))
 }

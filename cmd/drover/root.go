@@ -18,20 +18,20 @@ import (
 // defaultSocket is where an agent with the default configuration listens.
 const defaultSocket = "/run/drover/agent.sock"
 
-// cli is one call of drover: its streams and its global flags.
+// cli is one invocation of drover: its streams and global flags.
 type cli struct {
 	in       io.Reader
 	out, err io.Writer
 	now      func() time.Time
-	width    func() int                    // of the terminal that out is, in columns; nil if it is none
+	width    func() int                    // terminal width in columns; nil if out is not a terminal
 	notify   func(chan<- os.Signal) func() // sends interrupts to the channel until the returned function is called
 	socket   string
 	output   string
-	machine  machine // that mesh init and join make a node of
-	ran      bool    // a command has begun: what fails now is no wrong usage
+	machine  machine // the host that mesh init and mesh join set up
+	started  bool    // the command's RunE was called, so an error is not a usage error
 }
 
-// run does what args say and returns the exit code.
+// run executes a command line and returns the exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
 	root := c.command()
 	root.SetArgs(args)
@@ -42,7 +42,7 @@ func (c *cli) run(ctx context.Context, args []string) int {
 	if err == nil {
 		return exitOK
 	}
-	if !c.ran {
+	if !c.started {
 		err = parseError(cmd, err)
 	}
 	c.report(err)
@@ -79,26 +79,26 @@ drover pod exec exits with the code of its command.`,
 	root.AddCommand(c.shortcuts()...)
 	c.addVersionFlag(root)
 	walk(root, addAliases)
-	walk(root, c.noteRuns)
+	walk(root, c.markStarted)
 	c.complete(root)
-	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(ui.Formats(), cobra.ShellCompDirectiveNoFileComp)) // the flag is there
+	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(ui.Formats(), cobra.ShellCompDirectiveNoFileComp)) // fails only if the flag is undefined
 	return root
 }
 
-// noteRuns lets every command say that it has begun, and makes those that only have subcommands refuse unknown ones.
-func (c *cli) noteRuns(cmd *cobra.Command) {
+// markStarted makes cmd set c.started when it runs. A command that only groups others shows its help and rejects arguments.
+func (c *cli) markStarted(cmd *cobra.Command) {
 	if cmd.RunE == nil {
 		cmd.Args = noArgs
 		cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c.ran = true
+		c.started = true
 		return run(cmd, args)
 	}
 }
 
-// query makes the RunE of a command that asks an agent: an interrupt ends it.
+// query returns the RunE of a command that calls an agent. An interrupt cancels the call.
 func (c *cli) query(do func(ctx context.Context, client *api.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := c.checkOutput(); err != nil {
@@ -116,5 +116,5 @@ func (c *cli) query(do func(ctx context.Context, client *api.Client, args []stri
 	}
 }
 
-// interrupts are the signals by which a person or a supervisor stops a command.
+// interrupts returns the signals that stop a command.
 func interrupts() []os.Signal { return []os.Signal{os.Interrupt, syscall.SIGTERM} }

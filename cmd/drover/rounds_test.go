@@ -11,7 +11,7 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// rounds are those of a pod that has to be throttled.
+// rounds returns the pre-copy rounds of a pod that gets throttled.
 func rounds() []api.Event {
 	round := func(r api.Round) api.Event {
 		return api.Event{Step: "precopy", Node: "ams", State: api.StepProgress, Round: &r}
@@ -35,7 +35,7 @@ func rounds() []api.Event {
 	}
 }
 
-// Rounds are lines, but not those that are many and short.
+// Each round gets a line, except for short intermediate ones.
 func TestRoundsAreShown(t *testing.T) {
 	var terminal, pipe strings.Builder
 	for _, p := range []*ui.Progress{{Screen: ui.Screen{Out: &terminal, Width: columns(120)}}, {Screen: ui.Screen{Out: &pipe}}} {
@@ -48,7 +48,7 @@ func TestRoundsAreShown(t *testing.T) {
 	assert.NotContains(t, pipe.String(), "round 4")
 }
 
-func TestWhatAMoveIsAskedForReachesTheAgent(t *testing.T) {
+func TestMoveOptionsReachTheAgent(t *testing.T) {
 	b := fake()
 	var asked []api.MoveOptions
 	b.OnPreflight = func(_, _ string, o api.MoveOptions) (api.Preflight, error) {

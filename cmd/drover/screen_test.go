@@ -15,10 +15,10 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// columns is the width of a terminal that stays as it is.
+// columns returns a fixed terminal width.
 func columns(n int) func() int { return func() int { return n } }
 
-// shows are what is shown while something goes on, on a screen.
+// shows returns functions that each draw one kind of progress on a screen.
 func shows() map[string]func(*testing.T, ui.Screen) {
 	return map[string]func(*testing.T, ui.Screen){
 		"migrate": func(t *testing.T, s ui.Screen) {
@@ -33,7 +33,7 @@ func shows() map[string]func(*testing.T, ui.Screen) {
 			require.Error(t, err)
 		},
 		"image-pull": func(_ *testing.T, s ui.Screen) {
-			l := &layers{Screen: s}
+			l := &pullProgress{Screen: s}
 			for _, p := range []api.LayerProgress{
 				{Layer: "sha256:00112233445566778899", BytesTotal: 4 << 20},
 				{Layer: "sha256:44556677889900112233", BytesDone: 1 << 20},
@@ -91,7 +91,7 @@ func TestPipesGetPlainLines(t *testing.T) {
 	}
 }
 
-// Pods choose names that are told, such as those of their message queues.
+// Some printed names are chosen by pods, such as those of their message queues.
 func TestNamesOfPodsDontReachTheTerminalRaw(t *testing.T) {
 	const name = "queue\x1b[2J\u009b2J\rname"
 	refusals := []api.Refusal{{Process: name, Reason: name, Cure: name}}

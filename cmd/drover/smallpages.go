@@ -6,7 +6,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 )
 
-// smallPagesCommand starts what restores a pod whose memory comes later. Agents use it.
+// smallPagesCommand execs a command with transparent huge pages disabled. The agent uses it for lazy restores.
 func (c *cli) smallPagesCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:                "small-pages COMMAND [ARG...]",

@@ -6,7 +6,7 @@ import (
 	"github.com/drover-mesh/drover/agent/tunnel"
 )
 
-// tunnelCommand is the process that is a WireGuard device where the kernel has none. Agents start it.
+// tunnelCommand runs WireGuard in user space, for kernels that lack it. The agent starts it.
 func (c *cli) tunnelCommand() *cobra.Command {
 	var device string
 	cmd := &cobra.Command{
@@ -18,6 +18,6 @@ func (c *cli) tunnelCommand() *cobra.Command {
 		RunE:    func(*cobra.Command, []string) error { return tunnel.Run(device) },
 	}
 	cmd.Flags().StringVar(&device, "device", "", "`name` of the device")
-	_ = cmd.MarkFlagRequired("device") // the flag is there
+	_ = cmd.MarkFlagRequired("device") // fails only if the flag is undefined
 	return cmd
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// waiting makes a call that tells nothing until it ends and shows meanwhile, on a terminal, what it is at and for how long.
+// waiting runs a call that reports no progress. On a terminal it shows the status and the elapsed time meanwhile.
 func (c *cli) waiting(at func() string, call func() error) error {
 	if c.width == nil || c.structured() {
 		return call()
@@ -18,10 +18,10 @@ func (c *cli) waiting(at func() string, call func() error) error {
 	return s.Wait(at, call)
 }
 
-// upload is something that is sent, and knows how far that is.
+// upload is a reader that counts the bytes sent.
 type upload struct {
 	io.ReadCloser
-	total int64 // bytes; 0 if nobody knows
+	total int64 // in bytes; 0 if unknown
 	sent  atomic.Int64
 	whole atomic.Bool
 }
@@ -36,7 +36,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// String says how far it is.
+// String describes the progress.
 func (u *upload) String() string {
 	sent := u.sent.Load()
 	switch {

@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWaitingShowsThatItGoesOn(t *testing.T) {
+func TestWaitingShowsElapsedTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		c := &cli{out: &out, width: columns(40)}
@@ -32,7 +32,7 @@ func TestWaitingShowsThatItGoesOn(t *testing.T) {
 	})
 }
 
-func TestUploadKnowsHowFarItIs(t *testing.T) {
+func TestUploadReportsProgress(t *testing.T) {
 	u := &upload{ReadCloser: io.NopCloser(strings.NewReader("0123456789")), total: 10}
 	assert.Equal(t, "0 B of 10 B (0 %)", u.String())
 	_, err := u.Read(make([]byte, 5))

@@ -16,7 +16,7 @@ func WriteError(w io.Writer, e api.Error) {
 	}
 	fmt.Fprintln(w, Printable(line+e.Why, '\n'))
 	for _, v := range e.Violations {
-		fmt.Fprintln(w, "  "+Printable(strings.TrimPrefix(v.Field+": "+v.Why, ": "), '\n')) // of the whole when there is no field
+		fmt.Fprintln(w, "  "+Printable(strings.TrimPrefix(v.Field+": "+v.Why, ": "), '\n')) // a violation without a field applies to the whole input
 	}
 	WriteRefusals(w, e.Refusals)
 	if e.Cure != "" {

@@ -25,7 +25,7 @@ func WritePreflight(w io.Writer, p api.Preflight) error {
 		fmt.Fprintf(w, "  %-9s  %s\n", line[0], line[1])
 	}
 	if p.Forecast != nil {
-		tellForecast(w, *p.Forecast)
+		writeForecast(w, *p.Forecast)
 	}
 	for _, warning := range p.Warnings {
 		fmt.Fprintf(w, "  %-9s  %s\n", "warning", Printable(warning, '\n'))
@@ -40,8 +40,8 @@ func WritePreflight(w io.Writer, p api.Preflight) error {
 	return err
 }
 
-// tellForecast writes what the move would take.
-func tellForecast(w io.Writer, f api.Forecast) {
+// writeForecast writes the estimated cost of a move.
+func writeForecast(w io.Writer, f api.Forecast) {
 	rounds := ""
 	if f.Rounds > 0 {
 		rounds = " and " + Count(f.Rounds, "round")
@@ -50,7 +50,7 @@ func tellForecast(w io.Writer, f api.Forecast) {
 	fmt.Fprintf(w, "  %-9s  dirty rate %s/s, link %s/s: %s\n", "", units.Size(int64(f.DirtyRate)), units.Size(int64(f.LinkRate)), f.Why)
 }
 
-// WriteRefusals writes each reason on a line, and below it what can be done.
+// WriteRefusals writes each reason on one line, and its fix below.
 func WriteRefusals(w io.Writer, refusals []api.Refusal) {
 	for _, r := range refusals {
 		fmt.Fprintf(w, "  %s: %s\n", Printable(r.Who(), ' '), Printable(r.Reason, '\n'))

@@ -8,19 +8,18 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// worthTelling is from how many bytes on a step has sent something. Connections that are kept alive send some hundred a
-// second all the time.
-const worthTelling = 16 << 10
+// minShownBytes is the smallest transfer that a step reports. Keep-alives alone send a few hundred bytes per second.
+const minShownBytes = 16 << 10
 
-// Progress shows a move as it goes on: a line a step when it ends and, on a terminal, the running step in place.
+// Progress prints a line for each finished step of a move. On a terminal it also shows the running step in a status line.
 type Progress struct{ Screen }
 
-// Started shows what moves where.
+// Started prints the pod, its source and its target.
 func (p *Progress) Started(m api.Move) {
 	p.Line("%s: %s -> %s (%s)", m.Pod, m.From, m.To, m.Mode)
 }
 
-// Event shows what happened to a step.
+// Event prints a step's progress or outcome.
 func (p *Progress) Event(e api.Event) {
 	switch e.State {
 	case api.StepStarted, api.StepProgress:
@@ -35,7 +34,7 @@ func (p *Progress) Event(e api.Event) {
 		p.Overwrite(strings.TrimRight(fmt.Sprintf("  %-9s  %8s  %s", e.Step, "...", Transferred(e)), " "))
 	case api.StepDone:
 		note := e.Note
-		if note == "" && e.BytesDone >= worthTelling {
+		if note == "" && e.BytesDone >= minShownBytes {
 			note = units.Size(e.BytesDone)
 		}
 		p.Line("  %-9s  %8s  %s", e.Step, Milliseconds(e.MS), note)
@@ -46,12 +45,12 @@ func (p *Progress) Event(e api.Event) {
 	}
 }
 
-// Transferred is how far a step's transfer is.
+// Transferred describes the progress of a step's transfer.
 func Transferred(e api.Event) string {
 	if e.Remaining > 0 {
 		return units.Size(e.Remaining*pageSize) + " remaining; the pod needs both nodes until then"
 	}
-	if e.State == api.StepProgress && e.Note != "" && e.Round == nil { // what holds it up
+	if e.State == api.StepProgress && e.Note != "" && e.Round == nil { // the reason for a delay
 		return e.Note
 	}
 	if e.BytesTotal > 0 {
@@ -63,7 +62,7 @@ func Transferred(e api.Event) string {
 	return e.Note
 }
 
-// Summary is a finished move in a sentence.
+// Summary describes a finished move in one line.
 func Summary(r api.Report) string {
 	return fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
 		r.Pod, r.To, Milliseconds(r.DowntimeMS), units.Size(r.BytesSent), Duration(r.TotalMS))

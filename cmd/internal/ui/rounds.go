@@ -7,13 +7,13 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// pageSize is that of the pages that events count, in bytes.
+// pageSize is the size in bytes of the pages that events count.
 const pageSize = 4096
 
-// longRoundMS is how long a round must have taken for a line that stays. Short ones are many, and only their last one matters.
+// longRoundMS is the duration from which a round gets a permanent line. Short rounds are many, and only the last one matters.
 const longRoundMS = 1000
 
-// round shows a round of memory.
+// round shows a pre-copy round.
 func (p *Progress) round(r api.Round) {
 	text := fmt.Sprintf("  %-9s  %8s  sent %s", fmt.Sprintf("round %d", r.Number), Milliseconds(r.MS), units.Size(r.Bytes))
 	if r.DirtyRate > 0 || r.Number > 1 {
@@ -27,7 +27,7 @@ func (p *Progress) round(r api.Round) {
 	p.Overwrite(text)
 }
 
-// throttled shows what processor time the pod has.
+// throttled shows the pod's remaining share of CPU time.
 func (p *Progress) throttled(pct float64) {
 	if pct >= 100 {
 		p.Line("  %-9s  %8s", "throttle", "lifted")

@@ -10,37 +10,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// usualWidth is that of a terminal that doesn't tell.
-const usualWidth = 80
+// defaultWidth is used for a terminal that does not report its width.
+const defaultWidth = 80
 
-// Screen shows lines that stay and, on a terminal, one below them that is written over.
+// Screen prints permanent lines. On a terminal it also keeps a status line below them, which each update overwrites.
 type Screen struct {
 	Out   io.Writer
-	Width func() int // of the terminal, in columns; nil if out is none: then nothing is written over
-	live  bool       // the last line is to be written over
+	Width func() int // terminal width in columns; nil if Out is not a terminal, which disables the status line
+	live  bool       // a status line is on the screen
 }
 
-// Line writes a line that stays. A terminal wraps it as it does any text.
+// Line prints a permanent line.
 func (s *Screen) Line(format string, args ...any) {
 	s.Clear()
 	fmt.Fprintln(s.Out, Printable(strings.TrimRight(fmt.Sprintf(format, args...), " "), '\n'))
 }
 
-// Overwrite shows a line in place of the one that was shown before, if out is a terminal. It is cut to fit: of a line that
-// wraps only the last part could be written over, and one that fills the last column wraps on some terminals.
+// Overwrite replaces the status line. It truncates the text to one column less than the width: a wrapped line can't be erased
+// completely, and some terminals wrap as soon as the last column is filled.
 func (s *Screen) Overwrite(text string) {
 	if s.Width == nil {
 		return
 	}
 	s.Clear()
-	if text = cut(Printable(text, ' '), s.Width()-1); text == "" {
+	if text = truncate(Printable(text, ' '), s.Width()-1); text == "" {
 		return
 	}
 	fmt.Fprint(s.Out, text)
 	s.live = true
 }
 
-// Clear removes the line that is written over: carriage return and ECMA-48's erase in line.
+// Clear erases the status line, with a carriage return and ECMA-48's "erase in line".
 func (s *Screen) Clear() {
 	if s.live {
 		fmt.Fprint(s.Out, "\r\x1b[K")
@@ -48,8 +48,8 @@ func (s *Screen) Clear() {
 	}
 }
 
-// cut is a text of that many columns at most, with an ellipsis if it was longer.
-func cut(text string, columns int) string {
+// truncate shortens text to the given number of columns, ending with an ellipsis.
+func truncate(text string, columns int) string {
 	runes := []rune(text)
 	switch {
 	case len(runes) <= columns:
@@ -60,8 +60,8 @@ func cut(text string, columns int) string {
 	return strings.TrimRight(string(runes[:columns-1]), " ") + "…"
 }
 
-// TerminalWidth asks for the width of the terminal that f is, each time anew as it can change; nil if f is none, or one that
-// can't erase.
+// TerminalWidth returns a function that reads the current width of f. It returns nil if f is not a terminal, or can't erase
+// lines.
 func TerminalWidth(f *os.File) func() int {
 	if !IsTerminal(f) || os.Getenv("TERM") == "dumb" {
 		return nil
@@ -69,7 +69,7 @@ func TerminalWidth(f *os.File) func() int {
 	return func() int {
 		size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
 		if err != nil || size.Col == 0 {
-			return usualWidth
+			return defaultWidth
 		}
 		return int(size.Col)
 	}
@@ -92,12 +92,12 @@ func (s *Screen) Wait(status func() string, call func() error) error {
 		defer s.Clear()
 		tick := time.NewTicker(refreshEvery)
 		defer tick.Stop()
-		for begun := time.Now(); ; {
+		for start := time.Now(); ; {
 			select {
 			case <-stop:
 				return
 			case now := <-tick.C:
-				s.Overwrite(fmt.Sprintf("  %s  %.0f s", status(), now.Sub(begun).Seconds()))
+				s.Overwrite(fmt.Sprintf("  %s  %.0f s", status(), now.Sub(start).Seconds()))
 			}
 		}
 	}()

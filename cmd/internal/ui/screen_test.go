@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheWidthMayChange(t *testing.T) {
+func TestStatusLineFollowsAResize(t *testing.T) {
 	var b strings.Builder
 	width := 80
 	s := Screen{Out: &b, Width: func() int { return width }}
@@ -21,7 +21,7 @@ func TestTheWidthMayChange(t *testing.T) {
 	assert.Equal(t, "a line of some words\r\x1b[Ka line o…\r\x1b[K", b.String())
 }
 
-func TestTheTerminalTellsItsWidth(t *testing.T) {
+func TestTerminalWidth(t *testing.T) {
 	t.Setenv("TERM", "xterm")
 	controller, terminal, err := pty.Open()
 	require.NoError(t, err)
@@ -34,7 +34,7 @@ func TestTheTerminalTellsItsWidth(t *testing.T) {
 		assert.Equal(t, int(columns), width())
 	}
 	require.NoError(t, pty.Setsize(controller, &pty.Winsize{}))
-	assert.Equal(t, usualWidth, width(), "a serial line doesn't tell")
+	assert.Equal(t, defaultWidth, width(), "a serial line doesn't tell")
 
 	t.Setenv("TERM", "dumb")
 	assert.Nil(t, TerminalWidth(terminal))

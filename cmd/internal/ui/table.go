@@ -7,7 +7,7 @@ import (
 	"text/tabwriter"
 )
 
-// Table writes rows below headings, in columns; empty cells as "-".
+// Table writes aligned columns with headings. Empty cells are shown as "-".
 func Table(w io.Writer, headings []string, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 3, ' ', 0)
 	for _, row := range append([][]string{headings}, rows...) {
@@ -23,7 +23,7 @@ func Table(w io.Writer, headings []string, rows [][]string) error {
 	return t.Flush()
 }
 
-// Fields writes one thing as names and values, leaving out those without a value.
+// Fields writes aligned "name: value" pairs, and skips those with an empty value.
 func Fields(w io.Writer, pairs ...[2]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, p := range pairs {
@@ -34,7 +34,7 @@ func Fields(w io.Writer, pairs ...[2]string) error {
 	return t.Flush()
 }
 
-// IndentedTable writes a table below a title.
+// IndentedTable writes a table indented by two spaces, for use below a title.
 func IndentedTable(w io.Writer, headings []string, rows [][]string) error {
 	var b strings.Builder
 	if err := Table(&b, headings, rows); err != nil {

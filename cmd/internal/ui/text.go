@@ -7,7 +7,7 @@ import (
 	"unicode"
 )
 
-// Age is how long ago t was, in its largest unit.
+// Age formats the time since t in a single unit, or returns "" for the zero time.
 func Age(now, t time.Time) string {
 	if t.IsZero() {
 		return ""
@@ -25,7 +25,7 @@ func Age(now, t time.Time) string {
 	}
 }
 
-// Milliseconds is a time as steps of a move take them.
+// Milliseconds formats the duration of a step: in milliseconds below 10 s, and in seconds from there.
 func Milliseconds(ms float64) string {
 	switch {
 	case ms >= 10_000:
@@ -37,7 +37,7 @@ func Milliseconds(ms float64) string {
 	}
 }
 
-// Duration is a time as people say it.
+// Duration formats ms in milliseconds below 1 s, and in seconds from there.
 func Duration(ms float64) string {
 	if ms < 1000 {
 		return Milliseconds(ms)
@@ -45,7 +45,7 @@ func Duration(ms float64) string {
 	return fmt.Sprintf("%.1f s", ms/1000)
 }
 
-// Count is a number of things.
+// Count formats a number with a singular or plural noun.
 func Count(n int, thing string) string {
 	if n == 1 {
 		return "1 " + thing
@@ -53,8 +53,8 @@ func Count(n int, thing string) string {
 	return fmt.Sprintf("%d %ss", n, thing)
 }
 
-// Printable is a text whose control characters, with which a note from another host or a name that a pod chose could move the cursor, are spaces;
-// Line ends are newline.
+// Printable replaces line feeds with newline and all other control characters with spaces. Text from another host or from a pod
+// could otherwise move the cursor.
 func Printable(text string, newline rune) string {
 	return strings.Map(func(r rune) rune {
 		switch {

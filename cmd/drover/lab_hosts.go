@@ -12,12 +12,12 @@ import (
 	"github.com/drover-mesh/drover/test/lab"
 )
 
-// labHosts are the flags that set the sites of a lab apart.
+// labHosts holds the flags that make the sites of a lab differ.
 type labHosts struct {
 	clocks, masks, disks []string
 }
 
-// spreadClocks in place of offsets sets each site's clock this much ahead of that of the site before it.
+// "--clock spread" sets each site's clock ahead of the previous site's by clockSpread.
 const (
 	spreadClocks = "spread"
 	clockSpread  = 100_000 * time.Second
@@ -30,26 +30,26 @@ func (h *labHosts) addFlags(cmd *cobra.Command) {
 	cmd.Flags().StringSliceVar(&h.disks, "disk", nil, "sizes of the state directories, as `SITE=SIZE,...`")
 }
 
-// parse returns what the flags say of each site.
+// parse returns the settings of each site.
 func (h *labHosts) parse(sites int) (map[string]lab.Host, error) {
 	hosts := map[string]lab.Host{}
 	if slices.Equal(h.clocks, []string{spreadClocks}) {
 		for i, name := range lab.SiteNames(sites) {
 			hosts[name] = lab.Host{Clock: time.Duration(i) * clockSpread}
 		}
-	} else if err := each(hosts, h.clocks, func(host *lab.Host, value string) (err error) {
+	} else if err := setPerSite(hosts, h.clocks, func(host *lab.Host, value string) (err error) {
 		host.Clock, err = time.ParseDuration(value)
 		return err
 	}); err != nil {
 		return nil, fmt.Errorf("--clock %w: want SITE=OFFSET, for example ams=+100000s, or spread alone", err)
 	}
-	if err := each(hosts, h.masks, func(host *lab.Host, value string) error {
+	if err := setPerSite(hosts, h.masks, func(host *lab.Host, value string) error {
 		host.CPUMask = strings.Split(value, ",")
 		return nil
 	}); err != nil {
 		return nil, fmt.Errorf("--cpu-mask %w: want SITE=FLAG,..., for example fra=avx2,bmi2", err)
 	}
-	if err := each(hosts, h.disks, func(host *lab.Host, value string) (err error) {
+	if err := setPerSite(hosts, h.disks, func(host *lab.Host, value string) (err error) {
 		host.Disk, err = units.ParseSize(value)
 		return err
 	}); err != nil {
@@ -58,8 +58,8 @@ func (h *labHosts) parse(sites int) (map[string]lab.Host, error) {
 	return hosts, nil
 }
 
-// each sets something of the site that each text names. The error is the text that can't be read.
-func each(hosts map[string]lab.Host, texts []string, set func(host *lab.Host, value string) error) error {
+// setPerSite applies each SITE=VALUE in texts with set. The error is the first invalid text, quoted.
+func setPerSite(hosts map[string]lab.Host, texts []string, set func(host *lab.Host, value string) error) error {
 	for _, text := range texts {
 		site, value, ok := strings.Cut(text, "=")
 		host := hosts[site]

@@ -12,13 +12,13 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-// benchScreen shows a benchmark as it goes on.
+// benchScreen shows a benchmark's progress.
 type benchScreen struct{ ui.Progress }
 
 // Say implements [migration.Screen].
 func (s *benchScreen) Say(line string) { s.Line("%s", line) }
 
-// Status implements [migration.Screen]. What is no terminal, as a log, gets lines.
+// Status implements [migration.Screen]. If the output is not a terminal, each status gets its own line.
 func (s *benchScreen) Status(line string) {
 	if s.Width == nil {
 		s.Line("%s", line)
@@ -36,7 +36,7 @@ func (s *benchScreen) Ran(n int, t migration.Trial) {
 	}
 }
 
-// correctness says whether a move was without fault.
+// correctness says whether the data survived a move.
 func correctness(t migration.Trial) string {
 	switch {
 	case t.TCPSurvived && t.CheckedKeys == 0:
@@ -47,7 +47,7 @@ func correctness(t migration.Trial) string {
 	return fmt.Sprintf("%d of %d KEYS WRONG, %d acknowledged writes LOST", t.WrongKeys, t.CheckedKeys, t.Lost)
 }
 
-// showBench is the result for people.
+// showBench prints the result as text.
 func showBench(out io.Writer, r migration.Result) {
 	m := r.Median
 	cut := ""
@@ -69,7 +69,7 @@ func showBench(out io.Writer, r migration.Result) {
 	if r.RateBit > 0 {
 		fast = fmt.Sprintf("%.2f x the time to send the pages at link speed", linkShare(r))
 	}
-	throughput := "" // no rounds
+	throughput := "" // empty if there were no pre-copy rounds
 	if m.Throughput != nil {
 		throughput = fmt.Sprintf("%.0f %% of normal during pre-copy, under full load", *m.Throughput)
 	}
@@ -102,7 +102,7 @@ func showBench(out io.Writer, r migration.Result) {
 	_ = t.Flush()
 }
 
-// linkShare is how long moves took in times of what the link needs for the pages alone; 0 if it has no limit.
+// linkShare is a move's duration divided by the time that the link needs for the pages. It is 0 on an unlimited link.
 func linkShare(r migration.Result) float64 {
 	if r.RateBit == 0 || r.Median.UniqueBytes == 0 {
 		return 0
@@ -110,12 +110,12 @@ func linkShare(r migration.Result) float64 {
 	return r.Median.TotalMS / (float64(r.Median.UniqueBytes) * 8000 / float64(r.RateBit))
 }
 
-// sentShare is what a move sent, in times of the pod's pages.
+// sentShare is the bytes sent divided by the size of the pod's pages.
 func sentShare(t *migration.Trial) float64 {
 	return float64(t.BytesSent) / float64(max(t.UniqueBytes, 1))
 }
 
-// gap tells what a client noticed beside what can't be less; a floor of 0 was not measured.
+// gap formats the client's wait next to a plain dump and restore (floor, 0 if not measured) and the round-trip time.
 func gap(ms, floor, rtt float64) string {
 	text := ui.Milliseconds(ms)
 	if floor > 0 {

@@ -14,10 +14,10 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// commandEnded is the exit code of a command that was run in a pod; it becomes drover's own.
-type commandEnded int
+// exitStatus is the exit code of a command that ran in a pod. drover exits with the same code.
+type exitStatus int
 
-func (e commandEnded) Error() string { return fmt.Sprintf("the command exited with code %d", int(e)) }
+func (e exitStatus) Error() string { return fmt.Sprintf("the command exited with code %d", int(e)) }
 
 func (c *cli) podExec() *cobra.Command {
 	e := api.Exec{}
@@ -39,7 +39,7 @@ drover migrate reports such a command by name.`,
 				e.Stdin = c.in
 			}
 			if e.TTY {
-				restore, err := c.takeTerminal(ctx, &e)
+				restore, err := c.rawTerminal(ctx, &e)
 				if err != nil {
 					return err
 				}
@@ -50,7 +50,7 @@ drover migrate reports such a command by name.`,
 				return err
 			}
 			if code != 0 {
-				return commandEnded(code)
+				return exitStatus(code)
 			}
 			return nil
 		}),
@@ -62,8 +62,8 @@ drover migrate reports such a command by name.`,
 	return cmd
 }
 
-// takeTerminal passes every key of this terminal on, and its size as it changes, until restore is called.
-func (c *cli) takeTerminal(ctx context.Context, e *api.Exec) (restore func(), err error) {
+// rawTerminal switches the terminal to raw mode and forwards its size changes, until restore is called.
+func (c *cli) rawTerminal(ctx context.Context, e *api.Exec) (restore func(), err error) {
 	in, ok := c.in.(*os.File)
 	if !ok || !ui.IsTerminal(in) {
 		return nil, &api.Error{Code: api.InvalidArgument, Why: "--tty needs a terminal, but stdin is not one", Cure: "run it without -t"}
@@ -74,7 +74,7 @@ func (c *cli) takeTerminal(ctx context.Context, e *api.Exec) (restore func(), er
 		return nil, fmt.Errorf("switching the terminal to raw mode: %w", err)
 	}
 	changes := make(chan os.Signal, 1)
-	changes <- unix.SIGWINCH // the first size
+	changes <- unix.SIGWINCH // send the initial size
 	signal.Notify(changes, unix.SIGWINCH)
 	ctx, stop := context.WithCancel(ctx)
 	sizes := make(chan api.Size)
@@ -103,6 +103,6 @@ func (c *cli) takeTerminal(ctx context.Context, e *api.Exec) (restore func(), er
 		signal.Stop(changes)
 		stop()
 		<-done
-		_ = term.Restore(fd, before) // a terminal that is gone needs none
+		_ = term.Restore(fd, before) // fails only if the terminal is gone
 	}, nil
 }

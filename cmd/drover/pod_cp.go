@@ -44,7 +44,7 @@ Files copied into a pod belong to root. Files copied out belong to you. The cont
 	return cmd
 }
 
-// podPath reads POD:PATH. A local path with a colon is written ./a:b.
+// podPath parses POD:PATH. A local path that contains a colon must be written as ./a:b.
 func podPath(text, container string) (api.Path, bool) {
 	pod, path, ok := strings.Cut(text, ":")
 	if !ok || pod == "" || strings.HasPrefix(pod, ".") || strings.Contains(pod, "/") {
@@ -53,7 +53,7 @@ func podPath(text, container string) (api.Path, bool) {
 	return api.Path{Pod: pod, Container: container, Path: path}, true
 }
 
-// copyFromPod unpacks what comes out of a pod. A link in it leads nothing out of the target.
+// copyFromPod unpacks files from a pod. os.Root keeps their symlinks from escaping the target.
 func copyFromPod(ctx context.Context, client *api.Client, from api.Path, target string) error {
 	dir, name := filepath.Dir(target), filepath.Base(target)
 	if info, err := os.Stat(target); err == nil && info.IsDir() {
@@ -71,7 +71,7 @@ func copyFromPod(ctx context.Context, client *api.Client, from api.Path, target 
 	return err
 }
 
-// unpackInto unpacks a tar whose entries are all below one, which gets that name.
+// unpackInto unpacks a tar archive that has a single top-level entry, and renames that entry to name.
 func unpackInto(root *os.Root, name string, from *tar.Reader) error {
 	for {
 		h, err := from.Next()
@@ -106,7 +106,8 @@ func unpackInto(root *os.Root, name string, from *tar.Reader) error {
 	}
 }
 
-// copyToPod sends a file or directory. If the target is a directory of the pod it goes into it, else it gets the target's name.
+// copyToPod sends a file or directory. If the target is a directory, the source goes into it. Otherwise it gets the target's
+// name.
 func copyToPod(ctx context.Context, client *api.Client, source string, to api.Path) error {
 	if _, err := os.Lstat(source); err != nil {
 		return inputError("copying "+source, err)
@@ -131,12 +132,12 @@ func copyToPod(ctx context.Context, client *api.Client, source string, to api.Pa
 	err = into(target, filepath.Base(absolute))
 	missing, failed := errors.AsType[*api.Error](err)
 	if failed && (missing.Code == api.NotFound || missing.Code == api.FailedPrecondition) && !strings.HasSuffix(to.Path, "/") && target != "/" {
-		return into(path.Dir(target), path.Base(target)) // it is no directory: the source gets its name
+		return into(path.Dir(target), path.Base(target)) // the target is not a directory
 	}
 	return err
 }
 
-// packFrom writes a tar of a file or directory under a name.
+// packFrom writes a tar archive of source, whose top-level entry is called name.
 func packFrom(source, name string, w io.Writer) error {
 	t := tar.NewWriter(w)
 	err := filepath.WalkDir(source, func(at string, entry fs.DirEntry, err error) error {

@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/configs"
 )
 
-// The exit codes, as the help of drover explains them.
+// The exit codes. The root command's help explains them.
 const (
 	exitOK          = 0
 	exitFailure     = 1
@@ -17,10 +17,10 @@ const (
 	exitUnavailable = 4
 	exitAborted     = 5
 	exitRefused     = 6
-	exitInterrupted = 130 // 128 + SIGINT, as shells have it
+	exitInterrupted = 130 // 128 + SIGINT, as in shells
 )
 
-// errInterrupted is an interrupt by the user, who need not be told.
+// errInterrupted means that the user interrupted the command. It is not printed.
 var errInterrupted = errors.New("interrupted")
 
 func exitCode(err error) int {
@@ -36,7 +36,7 @@ func exitCode(err error) int {
 	if errors.Is(err, errRefused) {
 		return exitRefused
 	}
-	if code, ok := errors.AsType[commandEnded](err); ok {
+	if code, ok := errors.AsType[exitStatus](err); ok {
 		return int(code)
 	}
 	e, ok := errors.AsType[*api.Error](err)
@@ -59,20 +59,20 @@ func exitCode(err error) int {
 	}
 }
 
-// report tells a failure on stderr: "drover: what: why", the wrong fields and the cure below it; or the same for programs.
+// report writes an error to stderr, as text or in the structured output format.
 func (c *cli) report(err error) {
-	if _, told := errors.AsType[commandEnded](err); told || errors.Is(err, errInterrupted) || errors.Is(err, errRefused) || errors.Is(err, errDamaged) {
+	if _, printed := errors.AsType[exitStatus](err); printed || errors.Is(err, errInterrupted) || errors.Is(err, errRefused) || errors.Is(err, errDamaged) {
 		return
 	}
 	e := describe(err)
 	if c.structured() {
-		_ = ui.Encode(c.err, c.output, map[string]any{"error": e}) // there is nowhere left to complain
+		_ = ui.Encode(c.err, c.output, map[string]any{"error": e}) // there is nowhere to report a failure
 		return
 	}
 	ui.WriteError(c.err, e)
 }
 
-// describe is err in the shape in which failures are told.
+// describe converts err to the form that is printed.
 func describe(err error) api.Error {
 	e := *api.AsError(err)
 	if u, ok := errors.AsType[usageError](err); ok {

@@ -62,7 +62,7 @@ func checkCutover(o *cutover.Options, network string) (err error) {
 		return errors.New("--moves: want 0 or more")
 	case o.TCP < 0:
 		return errors.New("--tcp: want 0 or more")
-	case o.UDP < 100: // by them the release is found
+	case o.UDP < 100: // the datagrams are used to time the release of buffered packets
 		return errors.New("--udp-pps: want 100 or more")
 	case !slices.Contains(state.Backends(), o.Backend):
 		return errors.New("--backend: want vxlan, wireguard or routed")
@@ -78,7 +78,7 @@ func runCutover(cmd *cobra.Command, o cutover.Options) error {
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
 	width := ui.TerminalWidth(os.Stdout)
-	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+	if ui.Structured(outputOf(cmd)) { // stdout holds only the result
 		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
 	shown := &cutoverScreen{ui.Screen{Out: out, Width: width}}
@@ -97,7 +97,7 @@ func runCutover(cmd *cobra.Command, o cutover.Options) error {
 	return showCutover(out, r)
 }
 
-// cutoverScreen shows the benchmark as it goes on.
+// cutoverScreen shows the benchmark's progress.
 type cutoverScreen struct{ ui.Screen }
 
 // Say implements [cutover.Screen].
@@ -120,7 +120,7 @@ func (s *cutoverScreen) Moved(n int, m cutover.Move) {
 		ui.Duration(m.TotalMS), ui.Milliseconds(m.DowntimeMS), ui.Milliseconds(m.ClientGapMS), m.Held, ui.Milliseconds(m.ConvergedMS), stalls)
 }
 
-// showCutover is the result for people; all kinds of moves stand side by side.
+// showCutover prints the result, with one column per series of moves.
 func showCutover(out io.Writer, r cutover.Result) error {
 	all, heads := []cutover.Series{r.Series}, []string{"moved"}
 	if r.Undone != nil {
@@ -130,9 +130,9 @@ func showCutover(out io.Writer, r cutover.Result) error {
 		all, heads = append(all, *r.NoHold), append(heads, "packets dropped")
 	}
 	number := func(of func(cutover.Series) int64) string {
-		return beside(all, func(s cutover.Series) string { return fmt.Sprint(of(s)) })
+		return sideBySide(all, func(s cutover.Series) string { return fmt.Sprint(of(s)) })
 	}
-	text := func(of func(cutover.Series) string) string { return beside(all, of) }
+	text := func(of func(cutover.Series) string) string { return sideBySide(all, of) }
 	rows := [][2]string{
 		{"the pod was", strings.Join(heads, " | ")},
 		{"moves", number(func(s cutover.Series) int64 { return int64(s.Moves) })},
@@ -163,8 +163,8 @@ func showCutover(out io.Writer, r cutover.Result) error {
 	return ui.Fields(out, rows...)
 }
 
-// beside is one thing of several series side by side.
-func beside(all []cutover.Series, of func(cutover.Series) string) string {
+// sideBySide joins the same figure of several series.
+func sideBySide(all []cutover.Series, of func(cutover.Series) string) string {
 	text := of(all[0])
 	for _, s := range all[1:] {
 		text += " | " + of(s)

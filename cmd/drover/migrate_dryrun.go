@@ -9,10 +9,10 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
-// errRefused is a move that can't be, which has been told.
+// errRefused means that a dry run found obstacles. They are already printed.
 var errRefused = errors.New("refused")
 
-// dryRun shows what a move would be. Interrupted, it just ends: there is nothing to undo.
+// dryRun checks a move and prints the estimate. It changes nothing, so an interrupt needs no rollback.
 func (c *cli) dryRun(ctx context.Context, client *api.Client, pod, to string, o api.MoveOptions) error {
 	p, err := client.Preflight(ctx, pod, to, o)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-// benchVolumeFlags are the flags of drover bench volume as they are typed.
+// benchVolumeFlags holds the unparsed flags of drover bench volume.
 type benchVolumeFlags struct {
 	size, churn, network string
 	options              migration.VolumeOptions
@@ -61,7 +61,7 @@ always removed at the end. Needs root.
 	return cmd
 }
 
-// parse reads what is typed with units.
+// parse converts the flags that have units, and validates them.
 func (f *benchVolumeFlags) parse() (err error) {
 	o := &f.options
 	if o.Name == "" {
@@ -87,13 +87,13 @@ func (f *benchVolumeFlags) parse() (err error) {
 	return nil
 }
 
-// runBenchVolume measures, and shows it.
+// runBenchVolume runs the benchmark and prints the result.
 func runBenchVolume(cmd *cobra.Command, o migration.VolumeOptions) error {
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
 	var out io.Writer = cmd.OutOrStdout()
 	width := ui.TerminalWidth(os.Stdout)
-	if ui.Structured(outputOf(cmd)) { // the result stands alone on stdout
+	if ui.Structured(outputOf(cmd)) { // stdout holds only the result
 		out, width = cmd.ErrOrStderr(), ui.TerminalWidth(os.Stderr)
 	}
 	shown := &benchScreen{ui.Progress{Screen: ui.Screen{Out: out, Width: width}}}
@@ -126,7 +126,7 @@ func sameFiles(t migration.VolumeTrial) string {
 	return "FILES DIFFER"
 }
 
-// showBenchVolume is the result for people.
+// showBenchVolume prints the result as text.
 func showBenchVolume(out io.Writer, r migration.VolumeResult) {
 	m := r.Median
 	fmt.Fprintf(out, "\n%s in %d files, %.3g %% overwritten per second, moved over %s, %s round trip; median of %d\n\n",

@@ -25,14 +25,14 @@ fit. Running pods are not stopped, and may write past the limit.`,
 			if err != nil {
 				return err
 			}
-			return c.print(u, func(w io.Writer) error { return tellDiskUsage(w, u) })
+			return c.print(u, func(w io.Writer) error { return writeDiskUsage(w, u) })
 		}),
 	}
 	cmd.Flags().StringVar(&node, "node", "", "`node` to show (default: this node)")
 	return cmd
 }
 
-func tellDiskUsage(w io.Writer, u api.DiskUsage) error {
+func writeDiskUsage(w io.Writer, u api.DiskUsage) error {
 	err := ui.Table(w, []string{"WHAT", "SIZE", "SEE"}, [][]string{
 		{"images", units.Size(u.Images), "drover image ls"},
 		{"pods and volumes", units.Size(u.Pods), "drover pod ls, drover volume ls"},

@@ -35,7 +35,7 @@ you run drover node rm on another node.`,
 			}
 			const what = "resetting this host"
 			settings, err := configs.Load(config)
-			if errors.Is(err, fs.ErrNotExist) && !cmd.Flags().Changed("config") { // it never had one, or it is removed already
+			if errors.Is(err, fs.ErrNotExist) && !cmd.Flags().Changed("config") { // the host never had one, or it was removed
 				settings, err = configs.Assumed(), nil
 			}
 			if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/apitest"
 )
 
-func TestScrubTellsWhatIsDamaged(t *testing.T) {
+func TestScrubReportsDamage(t *testing.T) {
 	b := fake()
 	b.Scrubbed = api.ScrubReport{Node: "ams", Layers: 12, KeptPods: 3, Checkpoints: 1, Bytes: 4_400_000_000, Damaged: []api.Damage{}}
 	socket := apitest.Serve(t, b, nil)

@@ -26,7 +26,7 @@ every site where the pod has run. -o json prints one object per line, and -o yam
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			var err error
-			if o.Since, err = sinceWhen(since, c.now()); err != nil {
+			if o.Since, err = parseSince(since, c.now()); err != nil {
 				return err
 			}
 			if o.Tail = max(0, tail); tail == 0 {
@@ -48,8 +48,8 @@ every site where the pod has run. -o json prints one object per line, and -o yam
 	return cmd
 }
 
-// sinceWhen reads a time, or how long ago it was; "" is the zero time.
-func sinceWhen(text string, now time.Time) (time.Time, error) {
+// parseSince parses a time, or a duration before now. "" is the zero time.
+func parseSince(text string, now time.Time) (time.Time, error) {
 	if text == "" {
 		return time.Time{}, nil
 	}
@@ -62,14 +62,14 @@ func sinceWhen(text string, now time.Time) (time.Time, error) {
 	return time.Time{}, &api.Error{Code: api.InvalidArgument, Why: fmt.Sprintf("--since %q is neither a duration such as 10m nor a time such as 2026-03-01T12:00:00Z", text)}
 }
 
-// lineObjects writes each line that is written to it as {"line":"..."}, or the same in YAML.
+// lineObjects encodes each line written to it as {"line":"..."}, in JSON or YAML.
 type lineObjects struct {
 	out    io.Writer
 	format string
 	rest   []byte
 }
 
-// Write writes the lines that are whole.
+// Write encodes the complete lines and buffers the rest.
 func (l *lineObjects) Write(p []byte) (int, error) {
 	l.rest = append(l.rest, p...)
 	for {
@@ -84,7 +84,7 @@ func (l *lineObjects) Write(p []byte) (int, error) {
 	}
 }
 
-// flush writes a last line that has no end.
+// flush encodes a final line that has no newline.
 func (l *lineObjects) flush() error {
 	if len(l.rest) == 0 {
 		return nil

@@ -11,19 +11,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestGarbageGoesByWhatHasPointers(t *testing.T) {
+func TestGCHeadroomFollowsTheScannedHeap(t *testing.T) {
 	const MiB = 1 << 20
-	require.Equal(t, 100, garbagePercent(0, 0), "before the first collection")
-	require.Equal(t, 80, garbagePercent(5*MiB, 3*MiB), "an idle agent")
-	require.Equal(t, 6, garbagePercent(64*MiB, 4*MiB), "one that moves 4 GiB")
-	require.Equal(t, 40, garbagePercent(100*MiB, 80*MiB), "one of a large mesh")
+	require.Equal(t, 100, gcPercent(0, 0), "before the first collection")
+	require.Equal(t, 80, gcPercent(5*MiB, 3*MiB), "an idle agent")
+	require.Equal(t, 6, gcPercent(64*MiB, 4*MiB), "one that moves 4 GiB")
+	require.Equal(t, 40, gcPercent(100*MiB, 80*MiB), "one of a large mesh")
 }
 
-func TestGarbageIsBoundAnewAsTheHeapGrows(t *testing.T) {
+func TestGCIsRetunedAsTheHeapGrows(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	defer cancel()
-	boundGarbage(ctx, 100)
+	tuneGC(ctx, 100)
 	table := make([]byte, 256<<20)
 	require.Eventually(t, func() bool {
 		runtime.GC()

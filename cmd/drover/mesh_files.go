@@ -18,24 +18,24 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// place is where a host keeps what makes it a node. It is filled whole or not at all: what is not done yet lies in a
-// draft directory beside the configuration, and the configuration comes last.
-type place struct {
+// nodeFiles are the files that make a host a node. They are written all or nothing: they are prepared in a draft directory next
+// to the configuration, and the configuration is moved into place last.
+type nodeFiles struct {
 	config   string // file
 	identity string // directory
 	stateDir string
 	draft    string // directory
 }
 
-func placeOf(file string, c configs.Config) place {
-	return place{config: file, identity: c.Identity, stateDir: c.StateDir, draft: filepath.Join(filepath.Dir(file), ".joining-"+c.Node)}
+func nodeFilesOf(file string, c configs.Config) nodeFiles {
+	return nodeFiles{config: file, identity: c.Identity, stateDir: c.StateDir, draft: filepath.Join(filepath.Dir(file), ".joining-"+c.Node)}
 }
 
-// quorumDir is where the agent keeps the log of its mesh.
-func (p place) quorumDir() string { return filepath.Join(p.stateDir, "raft") }
+// quorumDir is the directory of the agent's Raft log.
+func (p nodeFiles) quorumDir() string { return filepath.Join(p.stateDir, "raft") }
 
-// vacant returns an error if the host is, or was, a node.
-func (p place) vacant(what string) error {
+// checkUnused returns an error if the host is or was a node.
+func (p nodeFiles) checkUnused(what string) error {
 	taken := func(why string) error {
 		return api.Errorf(api.AlreadyExists, what, "%s", why).WithCure("to reset this host, see drover mesh leave --help")
 	}
@@ -44,7 +44,7 @@ func (p place) vacant(what string) error {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return taken(fmt.Sprintf("%s already exists: %v", p.config, err))
 	}
-	if _, err := os.Lstat(p.identity); err == nil && !p.cutOff() {
+	if _, err := os.Lstat(p.identity); err == nil && !p.interrupted() {
 		return taken("an identity already exists in " + p.identity)
 	}
 	if left, _ := os.ReadDir(p.quorumDir()); len(left) > 0 {
@@ -53,8 +53,8 @@ func (p place) vacant(what string) error {
 	return nil
 }
 
-// cutOff says that the identity is that of an attempt which ended just before the configuration was there.
-func (p place) cutOff() bool {
+// interrupted reports whether the identity was left by an attempt that stopped just before it wrote the configuration.
+func (p nodeFiles) interrupted() bool {
 	draft, err := transport.ReadKey(p.draftKey())
 	if err != nil {
 		return false
@@ -67,10 +67,10 @@ func (p place) cutOff() bool {
 	return ok && public.Equal(draft.Public())
 }
 
-func (p place) draftKey() string { return filepath.Join(p.draft, "node.key") }
+func (p nodeFiles) draftKey() string { return filepath.Join(p.draft, "node.key") }
 
-// begin opens the draft, and keeps others out of it until done is called.
-func (p place) begin(what string) (done func(), err error) {
+// begin creates the draft directory and locks it until done is called.
+func (p nodeFiles) begin(what string) (done func(), err error) {
 	fail := func(err error) (func(), error) { return nil, meshError(what, err) }
 	if err := durable.MkdirAll(p.draft, 0o700); err != nil {
 		return fail(err)
@@ -86,14 +86,14 @@ func (p place) begin(what string) (done func(), err error) {
 	return func() { _ = d.Close() }, nil // closing unlocks
 }
 
-// key returns the key of the node to be: that of an earlier attempt which may have used its token, or a new one.
-func (p place) key() (crypto.Signer, error) {
+// key returns the new node's key. It reuses the key of an earlier attempt, because that attempt may have used up the token.
+func (p nodeFiles) key() (crypto.Signer, error) {
 	path := p.draftKey()
 	key, err := transport.ReadKey(path)
 	if err == nil {
 		return key, nil
 	}
-	if !errors.Is(err, fs.ErrNotExist) { // cut off as it was written
+	if !errors.Is(err, fs.ErrNotExist) { // the file was only partly written
 		if err := os.Remove(path); err != nil {
 			return nil, err
 		}
@@ -105,11 +105,11 @@ func (p place) key() (crypto.Signer, error) {
 	return key, transport.WriteKey(path, key)
 }
 
-// abandon removes the draft.
-func (p place) abandon() { _ = os.RemoveAll(p.draft) }
+// discard removes the draft directory.
+func (p nodeFiles) discard() { _ = os.RemoveAll(p.draft) }
 
-// fill makes the host a node: identity writes the identity directory that it is given.
-func (p place) fill(config []byte, identity func(dir string) error) (err error) {
+// commit writes the identity and the configuration. identity must fill the directory that it is given.
+func (p nodeFiles) commit(config []byte, identity func(dir string) error) (err error) {
 	dir, file := filepath.Join(p.draft, "identity"), filepath.Join(p.draft, "agent.yaml")
 	if err := errors.Join(os.RemoveAll(dir), os.RemoveAll(file), os.RemoveAll(p.identity)); err != nil {
 		return err
@@ -126,6 +126,6 @@ func (p place) fill(config []byte, identity func(dir string) error) (err error) 
 	if err := durable.Rename(file, p.config); err != nil {
 		return errors.Join(err, os.RemoveAll(p.identity))
 	}
-	p.abandon()
+	p.discard()
 	return nil
 }

@@ -57,7 +57,7 @@ func (c *cli) pullImage(ctx context.Context, client *api.Client, o api.PullImage
 	if found != (registry.Credentials{}) {
 		o.Credentials = &api.RegistryCredentials{Username: found.Username, Password: found.Password, IdentityToken: found.IdentityToken, RegistryToken: found.RegistryToken}
 	}
-	shown := &layers{Screen: ui.Screen{Out: c.out, Width: c.width}}
+	shown := &pullProgress{Screen: ui.Screen{Out: c.out, Width: c.width}}
 	progress := shown.progress
 	if c.structured() {
 		progress = func(api.LayerProgress) {}
@@ -70,40 +70,39 @@ func (c *cli) pullImage(ctx context.Context, client *api.Client, o api.PullImage
 	if err != nil {
 		return err
 	}
-	return c.print(image, func(w io.Writer) error { return told(w, image) })
+	return c.print(image, func(w io.Writer) error { return writeImage(w, image) })
 }
 
-// layers shows the layers of a pull: a line each when it has come and, on a terminal, all those that are coming in one
-// line that is overwritten.
-type layers struct {
+// pullProgress prints a line for each finished layer. On a terminal it also shows the running downloads in a status line.
+type pullProgress struct {
 	ui.Screen
-	coming []api.LayerProgress // in the order in which they began
+	running []api.LayerProgress // in the order in which they started
 }
 
-func (l *layers) progress(p api.LayerProgress) {
-	begun := -1
-	for i := range l.coming {
-		if l.coming[i].Layer == p.Layer {
-			begun = i
+func (l *pullProgress) progress(p api.LayerProgress) {
+	index := -1
+	for i := range l.running {
+		if l.running[i].Layer == p.Layer {
+			index = i
 		}
 	}
 	switch {
-	case p.Here && begun < 0:
+	case p.Here && index < 0:
 		l.Line("  %s  already here", shortID(p.Layer))
 	case p.Here:
-		l.coming = append(l.coming[:begun], l.coming[begun+1:]...)
+		l.running = append(l.running[:index], l.running[index+1:]...)
 		l.Line("  %s  %s", shortID(p.Layer), units.Size(p.BytesDone))
-	case begun < 0:
-		l.coming = append(l.coming, p)
+	case index < 0:
+		l.running = append(l.running, p)
 	default:
-		l.coming[begun] = p
+		l.running[index] = p
 	}
 	l.show()
 }
 
-func (l *layers) show() {
+func (l *pullProgress) show() {
 	var parts []string
-	for _, p := range l.coming {
+	for _, p := range l.running {
 		part := shortID(p.Layer) + " " + units.Size(p.BytesDone)
 		if p.BytesTotal > 0 {
 			part = fmt.Sprintf("%s %d %%", shortID(p.Layer), min(100*p.BytesDone/p.BytesTotal, 100))

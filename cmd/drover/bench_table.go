@@ -16,13 +16,13 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-// The table lies between these lines of a page.
+// These markers enclose the table in a page.
 const (
 	tableBegin = "<!-- table: written by drover bench migrate --table -->"
 	tableEnd   = "<!-- end of the table -->"
 )
 
-// benchCases are the twelve of the table.
+// benchCases returns the table's twelve combinations of memory size and link.
 func benchCases(o migration.Options) ([]migration.Options, error) {
 	var all []migration.Options
 	for _, memory := range []int64{10 << 20, 100 << 20, 1 << 30, 4 << 30} {
@@ -38,8 +38,8 @@ func benchCases(o migration.Options) ([]migration.Options, error) {
 	return all, nil
 }
 
-// benchTable measures the cases one after the other, each in a lab of its own, and writes the page anew after each, so that
-// an interruption takes back none. command is what was called. A case that fails has its reason in the table.
+// benchTable runs each case in its own lab. It rewrites the page after each one, so an interruption loses no results. command
+// is the command line to record. A failed case shows its error in the table.
 func benchTable(ctx context.Context, page, command string, o migration.Options, shown *benchScreen) (all []migration.Result, err error) {
 	text, err := os.ReadFile(page)
 	if err != nil {
@@ -74,7 +74,7 @@ func benchTable(ctx context.Context, page, command string, o migration.Options, 
 	return all, failed
 }
 
-// fillTable puts a table into a page, in the place of the one that is there.
+// fillTable replaces the table in a page.
 func fillTable(page []byte, table string) ([]byte, error) {
 	head, rest, begun := bytes.Cut(page, []byte(tableBegin))
 	_, tail, ended := bytes.Cut(rest, []byte(tableEnd))
@@ -84,7 +84,7 @@ func fillTable(page []byte, table string) ([]byte, error) {
 	return slices.Concat(head, []byte(tableBegin+"\n"+table+tableEnd), tail), nil
 }
 
-// tableOf is the table in Markdown, with where it comes from.
+// tableOf renders the table as Markdown, with the command, date and machine.
 func tableOf(command string, at time.Time, m migration.Machine, rows []string) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n`%s`, %s, %d x %s, %s, Linux %s. Medians.\n\n", command, at.Format(time.DateOnly), m.Cores, m.CPU, units.Size(m.Memory), m.Kernel)

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-// newLabDemo shows a live Redis moving around a lab.
+// newLabDemo moves a live Redis between the sites of a lab.
 func newLabDemo(flags *labFlags) *cobra.Command {
 	o := demo.Options{}
 	network, fill := "200mbit/50ms", "8MiB"
@@ -46,12 +46,12 @@ the lab leaves nothing behind. Needs root.`,
 			defer stop()
 			screen, width := cmd.OutOrStdout(), ui.TerminalWidth(os.Stdout)
 			if ui.Structured(outputOf(cmd)) {
-				screen, width = cmd.ErrOrStderr(), nil // the result stands alone on stdout
+				screen, width = cmd.ErrOrStderr(), nil // stdout holds only the result
 			}
 			r, err := demo.Run(ctx, o, newDemoScreen(screen, width))
 			if ui.Structured(outputOf(cmd)) {
-				if wrong := ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r); wrong != nil {
-					return wrong
+				if encodeErr := ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r); encodeErr != nil {
+					return encodeErr
 				}
 				return err
 			}
@@ -69,7 +69,7 @@ the lab leaves nothing behind. Needs root.`,
 	return cmd
 }
 
-// demoScreen shows a demonstration as it happens.
+// demoScreen shows the demo's progress.
 type demoScreen struct{ ui.Progress }
 
 func newDemoScreen(out io.Writer, width func() int) *demoScreen {
@@ -82,7 +82,7 @@ func (s *demoScreen) Moved(m demo.Move) {
 	s.Line("%s The client waited %s at most.", ui.Summary(m.Report), ui.Milliseconds(m.ClientGapMS))
 }
 
-// showDemo is the table at the end.
+// showDemo prints the final table.
 func showDemo(out io.Writer, r demo.Result) {
 	if len(r.Moves) == 0 {
 		return

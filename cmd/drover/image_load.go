@@ -58,7 +58,7 @@ func (c *cli) loadImages(ctx context.Context, client *api.Client, o api.LoadImag
 	}
 	return c.print(map[string]any{"images": images}, func(w io.Writer) error {
 		for _, i := range images {
-			if err := told(w, i); err != nil {
+			if err := writeImage(w, i); err != nil {
 				return err
 			}
 		}
@@ -66,7 +66,7 @@ func (c *cli) loadImages(ctx context.Context, client *api.Client, o api.LoadImag
 	})
 }
 
-// openImages opens what holds images; of a directory it makes a tar.
+// openImages opens an image archive. For a directory it streams a tar archive.
 func (c *cli) openImages(ctx context.Context, path string) (*upload, error) {
 	if path == "-" {
 		return &upload{ReadCloser: io.NopCloser(c.in)}, nil
@@ -91,7 +91,7 @@ func (c *cli) openImages(ctx context.Context, path string) (*upload, error) {
 	return &upload{ReadCloser: r}, nil
 }
 
-// writeLayout writes the files of an OCI layout as a tar, and nothing else that lies beside them.
+// writeLayout writes the files of an OCI layout as a tar archive. It skips other files in the directory.
 func writeLayout(w io.Writer, layout fs.FS) error {
 	t := tar.NewWriter(w)
 	write := func(name string, d fs.DirEntry, err error) error {

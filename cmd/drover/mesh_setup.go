@@ -17,14 +17,14 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// defaultPort is that of QUIC.
+// defaultPort is the agent's QUIC port.
 const defaultPort = 7400
 
-// startPatience is how long an agent may take to start and to be seen by its mesh.
-const startPatience = time.Minute
+// startTimeout is how long an agent may take to start and appear in the mesh.
+const startTimeout = time.Minute
 
-// newcomer is a host that is to become a node, as its operator describes it.
-type newcomer struct {
+// joiningNode holds the flags that describe a host that is about to become a node.
+type joiningNode struct {
 	config  string
 	node    string
 	site    string
@@ -36,7 +36,7 @@ type newcomer struct {
 	noCheck bool
 }
 
-func (n *newcomer) flags(cmd *cobra.Command) {
+func (n *joiningNode) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&n.node, "node", "", "unique node `name` (default: the host name)")
 	f.StringVar(&n.site, "site", "", "site `name`; nodes may share a site (default: the node name)")
@@ -49,8 +49,8 @@ func (n *newcomer) flags(cmd *cobra.Command) {
 	f.BoolVar(&n.noCheck, "no-check", false, "skip the host checks")
 }
 
-// describe returns the configuration, complete but for what the mesh decides. towards is where the other nodes are.
-func (n *newcomer) describe(m machine, what string, towards netip.Addr) (configs.Config, error) {
+// describe returns the configuration, without the settings that the mesh decides. towards is the address of another node.
+func (n *joiningNode) describe(m machine, what string, towards netip.Addr) (configs.Config, error) {
 	c := configs.Default()
 	if n.node == "" {
 		name, err := m.Hostname()
@@ -70,7 +70,7 @@ func (n *newcomer) describe(m machine, what string, towards netip.Addr) (configs
 		return c, api.Errorf(api.InvalidArgument, what, "--site: %w", err)
 	}
 	var err error
-	if c.Address, err = n.reachable(m, towards); err != nil {
+	if c.Address, err = n.peerAddress(m, towards); err != nil {
 		return c, api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("set the address that other nodes connect to, such as --address 192.0.2.10:7400")
 	}
 	if n.config, err = filepath.Abs(n.config); err != nil {
@@ -80,7 +80,7 @@ func (n *newcomer) describe(m machine, what string, towards netip.Addr) (configs
 	return c, nil
 }
 
-func (n *newcomer) reachable(m machine, towards netip.Addr) (netip.AddrPort, error) {
+func (n *joiningNode) peerAddress(m machine, towards netip.Addr) (netip.AddrPort, error) {
 	if n.address == "" {
 		ip, err := m.AddressTo(towards)
 		if err != nil {
@@ -98,14 +98,14 @@ func (n *newcomer) reachable(m machine, towards netip.Addr) (netip.AddrPort, err
 	return addr, nil
 }
 
-// complete is the configuration as the agent will read it, with what is derived; or what is wrong with it.
-func (n *newcomer) complete(what string, c configs.Config) (configs.Config, []byte, error) {
+// complete renders c and parses it as the agent will. It returns the result with its derived fields, and the file's content.
+func (n *joiningNode) complete(what string, c configs.Config) (configs.Config, []byte, error) {
 	file := c.Format()
 	read, err := configs.Parse(filepath.Base(n.config), file)
-	var wrong *configs.Error
-	if errors.As(err, &wrong) {
+	var invalid *configs.Error
+	if errors.As(err, &invalid) {
 		e := &api.Error{Code: api.InvalidArgument, What: what}
-		for _, p := range wrong.Problems {
+		for _, p := range invalid.Problems {
 			e.Violations = append(e.Violations, api.Violation{Field: p.Field, Why: strings.TrimPrefix(p.Why, p.Field+": ")})
 		}
 		return c, nil, e
@@ -117,8 +117,8 @@ func (n *newcomer) complete(what string, c configs.Config) (configs.Config, []by
 	return read, append([]byte(header), file...), nil
 }
 
-// checkHost makes sure that the agent will be able to run, before anything is changed.
-func (n *newcomer) checkHost(ctx context.Context, m machine, what string, c configs.Config) error {
+// checkHost checks that the agent can run on this host, before anything is changed.
+func (n *joiningNode) checkHost(ctx context.Context, m machine, what string, c configs.Config) error {
 	if err := m.Listen(c); err != nil {
 		return api.Errorf(api.FailedPrecondition, what, "the agent cannot listen on this host: %w", err).
 			WithCure("set --address to an IP address of this host and a free UDP port; ss -lnup lists the ports in use")
@@ -146,12 +146,12 @@ func (n *newcomer) checkHost(ctx context.Context, m machine, what string, c conf
 	return e
 }
 
-// start starts the agent and waits until the mesh sees the node. started is false if it is left to the operator.
-func (n *newcomer) start(ctx context.Context, m machine, what string, c configs.Config) (started bool, alive int, err error) {
+// start starts the agent and waits until the mesh sees the node. started is false if the operator must start it.
+func (n *joiningNode) start(ctx context.Context, m machine, what string, c configs.Config) (started bool, alive int, err error) {
 	if n.noStart {
 		return false, 0, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, startPatience)
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 	switch err := m.StartAgent(ctx, n.config); {
 	case errors.Is(err, errNoSupervisor):
@@ -167,11 +167,11 @@ func (n *newcomer) start(ctx context.Context, m machine, what string, c configs.
 	return true, alive, nil
 }
 
-// awaitMesh waits until the agent of this host is seen by a mesh that has a leader, and returns how many nodes are alive.
+// awaitMesh waits until this node is alive in a mesh that has a leader, and returns the number of live nodes.
 func awaitMesh(ctx context.Context, c configs.Config) (alive int, err error) {
 	client := api.NewClient(c.Socket)
 	defer client.Close()
-	tick := time.NewTicker(200 * time.Millisecond) // the API tells no news of this kind
+	tick := time.NewTicker(200 * time.Millisecond) // the API has no watch for this
 	defer tick.Stop()
 	for {
 		var status api.Status
@@ -206,8 +206,8 @@ func registered(ctx context.Context, client *api.Client, node string) (bool, err
 	return false, errors.New("the mesh has not registered it yet")
 }
 
-// howToStart is what the operator types where nothing starts the agent for them.
-func (n *newcomer) howToStart() string {
+// howToStart returns the command that starts the agent manually.
+func (n *joiningNode) howToStart() string {
 	if n.config == unitConfig {
 		return "systemctl enable --now drover-agent\n  or, without systemd: drover agent"
 	}

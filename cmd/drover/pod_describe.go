@@ -51,7 +51,7 @@ func (c *cli) podDescribe() *cobra.Command {
 	}
 }
 
-// describeManifest shows what is worth knowing of a manifest; a manifest of a newer agent may not be readable.
+// describeManifest prints the main fields of a manifest. It can fail on a manifest from a newer agent.
 func describeManifest(w io.Writer, manifest []byte) error {
 	var p corev1.Pod
 	if err := json.Unmarshal(manifest, &p); err != nil {
@@ -105,7 +105,7 @@ func describeMoves(w io.Writer, moves []api.Migration) error {
 	return ui.Table(w, []string{"MOVE", "FROM", "TO", "PHASE", "REASON"}, rows)
 }
 
-// pairs writes a map as k=v, in order.
+// pairs formats a map as sorted k=v pairs.
 func pairs(m map[string]string) string {
 	var all []string
 	for _, k := range slices.Sorted(maps.Keys(m)) {

@@ -6,8 +6,8 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 )
 
-// ifLost says what becomes of a pod if its node is lost; nothing of one that waits for it, as pods do.
-func ifLost(p api.Pod) string {
+// failoverNote says what happens to a pod if its node is lost. It is empty for a pod without a failover policy.
+func failoverNote(p api.Pod) string {
 	if p.Failover == "" {
 		return ""
 	}
@@ -17,7 +17,7 @@ func ifLost(p api.Pod) string {
 	return fmt.Sprintf("If %s is lost, the pod restarts from its image on another node (drover.dev/failover: %s)\n", p.Node, p.Failover)
 }
 
-// originInShort says where a pod was failed over from, and from which state it went on.
+// originInShort names the node that a pod failed over from, and the kind of state that it recovered from.
 func originInShort(o *api.Origin) string {
 	if o == nil {
 		return ""
@@ -25,7 +25,7 @@ func originInShort(o *api.Origin) string {
 	return fmt.Sprintf("%s (%s)", o.From, o.Kind)
 }
 
-// originFields say how a pod's present life began after the loss of a node.
+// originFields describes a pod's last failover or restore.
 func (c *cli) originFields(o *api.Origin) [][2]string {
 	if o == nil {
 		return nil

@@ -85,8 +85,7 @@ func newLabWANCut(flags *labFlags, verb string, cut bool) *cobra.Command {
 	return cmd
 }
 
-// changeLink makes a change to the link between two sites, if there is one to make, and shows it; all links if no sites are
-// named.
+// changeLink applies change, unless it is empty, and prints the link between the two sites. Without sites it prints all links.
 func changeLink(cmd *cobra.Command, flags *labFlags, sites []string, change wan.Change, oneWay bool) error {
 	ctx, cancel := context.WithTimeout(cmd.Context(), 10*time.Second)
 	defer cancel()

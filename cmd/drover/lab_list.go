@@ -79,10 +79,10 @@ func printLab(w io.Writer, l lab.Status) error {
 	return nil
 }
 
-// manyLinks are more than fit on a screen.
+// manyLinks is the most links that fit on a screen.
 const manyLinks = 30
 
-// printSites shows how sites differ from the machine only if some do.
+// printSites omits the clock, CPU and disk columns unless a site uses them.
 func printSites(w io.Writer, sites []lab.SiteStatus) error {
 	t := newSheet(sites)
 	t.column("SITE", func(s lab.SiteStatus) string { return s.Name })
@@ -101,7 +101,7 @@ func printSites(w io.Writer, sites []lab.SiteStatus) error {
 	return ui.Table(w, t.headings, t.rows)
 }
 
-// number is n, or empty for none.
+// number formats n, or returns "" for 0.
 func number[T int | uint64](n T) string { return unlessZero("%d", n) }
 
 func unlessZero[T comparable](format string, value T) string {
@@ -114,7 +114,7 @@ func unlessZero[T comparable](format string, value T) string {
 
 func share(s float64) string { return fmt.Sprintf("%g%%", s*100) }
 
-// printLinks shows each kind of trouble only if there is some.
+// printLinks omits the columns of impairments that no link has.
 func printLinks(w io.Writer, links []lab.LinkStatus) error {
 	t := newSheet(links)
 	packets := func(title string, count func(wan.Counters) wan.Count) {
@@ -155,7 +155,7 @@ func printLinks(w io.Writer, links []lab.LinkStatus) error {
 	return ui.Table(w, t.headings, t.rows)
 }
 
-// sheet puts a table together column by column.
+// sheet builds a table column by column.
 type sheet[T any] struct {
 	items    []T
 	headings []string
@@ -173,7 +173,7 @@ func (s *sheet[T]) column(heading string, cell func(T) string) {
 	}
 }
 
-// columnIfAny adds the column only if a cell has something to tell.
+// columnIfAny adds the column only if one of its cells is not empty.
 func (s *sheet[T]) columnIfAny(heading string, cell func(T) string) {
 	if slices.ContainsFunc(s.items, func(item T) bool { return cell(item) != "" }) {
 		s.column(heading, cell)

@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// errDamaged is that something was damaged, which has been told.
+// errDamaged means that a scrub found damage. The details are already printed.
 var errDamaged = errors.New("damaged")
 
 func (c *cli) volumeScrub() *cobra.Command {
@@ -31,7 +31,7 @@ The exit code is 1 if anything was damaged.`,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			shown := &ui.Screen{Out: c.out, Width: c.width}
 			progress := func(p api.ScrubProgress) {
-				shown.Overwrite(fmt.Sprintf("  %d of %d, %s  %s", p.Done+1, p.Total, units.Size(p.Bytes), keptAs(p.Kind, p.Name)))
+				shown.Overwrite(fmt.Sprintf("  %d of %d, %s  %s", p.Done+1, p.Total, units.Size(p.Bytes), scrubItem(p.Kind, p.Name)))
 			}
 			if c.structured() {
 				progress = func(api.ScrubProgress) {}
@@ -42,7 +42,7 @@ The exit code is 1 if anything was damaged.`,
 				return errInterrupted
 			}
 			if err == nil {
-				err = c.print(report, func(w io.Writer) error { return tellScrub(w, report) })
+				err = c.print(report, func(w io.Writer) error { return writeScrub(w, report) })
 			}
 			if err == nil && len(report.Damaged) > 0 {
 				err = errDamaged
@@ -54,8 +54,8 @@ The exit code is 1 if anything was damaged.`,
 	return cmd
 }
 
-// keptAs names something that a node keeps.
-func keptAs(kind, name string) string {
+// scrubItem names an item that a scrub checks.
+func scrubItem(kind, name string) string {
 	switch kind {
 	case "layer":
 		name = shortID(name)
@@ -65,7 +65,7 @@ func keptAs(kind, name string) string {
 	return kind + " " + name
 }
 
-func tellScrub(w io.Writer, r api.ScrubReport) error {
+func writeScrub(w io.Writer, r api.ScrubReport) error {
 	for _, d := range r.Damaged {
 		outcome := string(d.Outcome)
 		switch d.Outcome {
@@ -74,7 +74,7 @@ func tellScrub(w io.Writer, r api.ScrubReport) error {
 		case api.Mended:
 			outcome = "repaired"
 		}
-		fmt.Fprintf(w, "%s is %s: %s\n", keptAs(d.Kind, d.Name), outcome, d.Reason)
+		fmt.Fprintf(w, "%s is %s: %s\n", scrubItem(d.Kind, d.Name), outcome, d.Reason)
 		if d.Cure != "" {
 			fmt.Fprintf(w, "  %s\n", d.Cure)
 		}

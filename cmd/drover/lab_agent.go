@@ -13,14 +13,14 @@ import (
 	"github.com/drover-mesh/drover/test/lab"
 )
 
-// agentVerb is something that is done to the agent of a site.
+// agentVerb is an action on a site's agent.
 type agentVerb struct {
 	name, short, long string
-	done              string // format, with the site
+	done              string // message format; its argument is the site
 	do                func(l *lab.Lab, ctx context.Context, site string) error
 }
 
-// newLabAgents are the commands by which a lab does for its sites what systemctl does on a host.
+// newLabAgents returns the lab's equivalents of systemctl start, stop, restart and kill.
 func newLabAgents(flags *labFlags) []*cobra.Command {
 	verbs := []agentVerb{
 		{

@@ -57,7 +57,7 @@ drover pod get shows the age of the standby.`,
 
 func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
 
-// standby says where the copy of a pod is, and how old.
+// standby describes the location and age of a pod's standby.
 func (c *cli) standby(s *api.Standby) string {
 	if s == nil {
 		return ""
@@ -74,8 +74,8 @@ func (c *cli) standby(s *api.Standby) string {
 	return text
 }
 
-// output says for how long what a pod sends waits for its standby; nothing of one whose doesn't.
-func output(s *api.Standby) string {
+// outputCommit says how long a pod's outgoing packets wait for its standby. It is empty if they don't wait.
+func outputCommit(s *api.Standby) string {
 	if s == nil || !s.CommitsOutput {
 		return ""
 	}
