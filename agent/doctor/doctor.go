@@ -1,5 +1,5 @@
-// Package doctor examines a host: whether pods can run on it and move to it, and if not, what is missing, why that matters
-// and the command that mends it. It changes nothing and leaves nothing behind.
+// Package doctor checks whether pods can run on a host and move to it. For each problem it says what is missing, why that
+// matters, and how to fix it. It changes nothing and leaves nothing behind.
 package doctor
 
 import (
@@ -13,20 +13,20 @@ import (
 // Level says what a finding means for a move to this host.
 type Level string
 
-// The levels, from harmless to hopeless.
+// The levels, from best to worst.
 const (
 	OK   Level = "ok"
-	Warn Level = "warn" // a pod can move here, but something will be slower or not work
+	Warn Level = "warn" // a pod can move here, but something will be slower or unavailable
 	Fail Level = "fail" // no pod can move here
 )
 
 // Finding is the outcome of one check.
 type Finding struct {
-	Check string `json:"check"`          // what was looked at, e.g. "criu"
+	Check string `json:"check"`          // what was checked, e.g. "criu"
 	Level Level  `json:"level"`          // what it means for a move
-	Found string `json:"found"`          // what is there, e.g. "4.2.1, criu check passes"
+	Found string `json:"found"`          // the result, e.g. "4.2.1, criu check passes"
 	Why   string `json:"why"`            // what drover needs it for
-	Cure  string `json:"cure,omitempty"` // the command that mends it; empty when the level is OK or nothing can
+	Cure  string `json:"cure,omitempty"` // the fix, usually a command; empty if the level is OK or there is no fix
 }
 
 // Report is what Examine found, in a fixed order.
@@ -48,45 +48,46 @@ func (r Report) Count(level Level) int {
 
 // Config says what the agent would use. The directories need not exist.
 type Config struct {
-	File        string     // the agent's configuration; "" if there is none yet
-	Wrong       error      // why that can't be used; nil if it can
+	File        string     // the agent's configuration file; "" if there is none yet
+	Wrong       error      // why the file is invalid; nil if it is valid
 	StateDir    string     // container root file systems and images, e.g. /var/lib/drover
 	RunDir      string     // CRIU images of a running move, e.g. /run/drover
-	Address     netip.Addr // of this host, from which the pods' packets go to other nodes; invalid if it isn't known
+	Address     netip.Addr // this host's source address for pod traffic to other nodes; invalid if unknown
 	Overlay     state.Backend
 	OverlayPort uint16       // UDP; 0 if it isn't known
 	PodCIDR     netip.Prefix // IPv4 addresses of pods; invalid if they aren't known
 	PodCIDR6    netip.Prefix // IPv6 addresses of pods; invalid if they have none
-	Systemd     bool         // systemd is to make the control groups of pods
+	Systemd     bool         // systemd creates the cgroups of pods
 	Installer   string       // command that installs the programs that are missing or too old, e.g. make deps
 	PatchedCRIU string       // command that installs the CRIU with drover's patches
 }
 
-// decided is the level of what is against something that the mesh decides. Without a configuration it may still decide otherwise.
-func (c Config) decided() Level {
+// conflictLevel is the level of a conflict with a mesh-wide setting. Without a configuration the setting is only a default,
+// which the mesh may override, so the conflict is a warning.
+func (c Config) conflictLevel() Level {
 	if c.File == "" {
 		return Warn
 	}
 	return Fail
 }
 
-// Host is what the checks ask of a machine. Real answers for this machine.
+// Host is the machine that the checks inspect. Real implements it for this machine.
 type Host interface {
 	// Read returns the trimmed content of a small file under /proc, /sys or /dev.
 	Read(path string) (string, error)
 	// Run runs a program and returns its output, standard error included. The error wraps exec.ErrNotFound if there is none.
 	Run(ctx context.Context, program string, args ...string) (string, error)
-	// Storage describes the file system that holds path, or would hold it once it is made.
+	// Storage describes the file system that holds path, or that would hold it once it is created.
 	Storage(path string) (Storage, error)
-	// Try uses a feature for a moment, in namespaces of its own, and says why it doesn't work.
+	// Try tests a kernel feature in temporary namespaces, and returns an error if it doesn't work.
 	Try(feature Feature, cfg Config) error
-	// Cgroups describes the control groups that a pod would be put into.
+	// Cgroups describes the cgroups that a pod would use.
 	Cgroups() (Cgroups, error)
-	// Device finds the network device that has the address, or if that is invalid the one of the default route.
+	// Device finds the network device that has the address. If the address is invalid, it finds the device of the default route.
 	Device(address netip.Addr) (Device, error)
-	// Uses names an address or a route of the host, none of drover's, that lies in the network of pods, "" if there is none.
+	// Uses names a host address or route inside the pod network, other than drover's own. It returns "" if there is none.
 	Uses(pods netip.Prefix) (string, error)
-	// Refuses names the chain of the packet filter that drops what is forwarded for these pods, "" if there is none.
+	// Refuses names the firewall chain that drops forwarded pod traffic. It returns "" if there is none.
 	Refuses(pods netip.Prefix) (chain string, err error)
 	// ClockError is the kernel's bound on the wall clock's error, and whether anything synchronises it.
 	ClockError() (bound time.Duration, synced bool, err error)
@@ -96,15 +97,15 @@ type Host interface {
 type Storage struct {
 	Type   string // "tmpfs", "overlay", "ext4" ...; a number if the name isn't known
 	Free   uint64 // bytes that root may still write
-	NoExec bool   // no program there can be executed
+	NoExec bool   // mounted with noexec
 }
 
-// Cgroups describes the control groups of a host.
+// Cgroups describes the cgroups of a host.
 type Cgroups struct {
-	Version     int      // 1, also for a hybrid whose controllers are those of version 1, or 2
-	Controllers []string // usable ones, "freezer" among them if a group could be made and frozen
-	Refusal     error    // why no group could be made and frozen; nil if it could
-	Withheld    []string // those of Controllers that groups can't get as things stand
+	Version     int      // 1 or 2; a hybrid host with version 1 controllers counts as 1
+	Controllers []string // usable controllers; includes "freezer" if a cgroup could be created and frozen
+	Refusal     error    // why a cgroup could not be created and frozen; nil if it could
+	Withheld    []string // the Controllers that child cgroups currently can't use
 }
 
 // Device describes a network device.
@@ -127,10 +128,11 @@ func Examine(ctx context.Context, host Host, cfg Config) Report {
 	return report
 }
 
-// judge makes a finding of a probe's error: OK with found if there is none, else otherwise with the error and the cure.
-func judge(check, why, found string, err error, otherwise Level, cure string) Finding {
+// findingFor turns a probe's result into a finding: OK with found if err is nil, or else the level otherwise with err and the
+// fix.
+func findingFor(check, why, found string, err error, otherwise Level, fix string) Finding {
 	if err != nil {
-		return Finding{Check: check, Level: otherwise, Found: err.Error(), Why: why, Cure: cure}
+		return Finding{Check: check, Level: otherwise, Found: err.Error(), Why: why, Cure: fix}
 	}
 	return Finding{Check: check, Level: OK, Found: found, Why: why}
 }

@@ -18,10 +18,10 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// paperHost answers from tables, so that a test can say what a host lacks.
-type paperHost struct {
+// fakeHost answers from tables, so that a test can choose what a host lacks.
+type fakeHost struct {
 	files    map[string]string
-	programs map[string]program // by the command line
+	programs map[string]program // keyed by command line
 	storage  map[string]Storage
 	lacks    map[Feature]error
 	cgroups  Cgroups
@@ -38,47 +38,47 @@ type program struct {
 	err error
 }
 
-func (h *paperHost) Read(path string) (string, error) {
+func (h *fakeHost) Read(path string) (string, error) {
 	if content, ok := h.files[path]; ok {
 		return content, nil
 	}
 	return "", errors.New(path + ": no such file")
 }
 
-func (h *paperHost) Run(_ context.Context, name string, args ...string) (string, error) {
+func (h *fakeHost) Run(_ context.Context, name string, args ...string) (string, error) {
 	if p, ok := h.programs[name+" "+strings.Join(args, " ")]; ok {
 		return p.out, p.err
 	}
 	return "", exec.ErrNotFound
 }
 
-func (h *paperHost) Storage(path string) (Storage, error) {
+func (h *fakeHost) Storage(path string) (Storage, error) {
 	if s, ok := h.storage[path]; ok {
 		return s, nil
 	}
 	return Storage{}, errors.New(path + ": input/output error")
 }
 
-func (h *paperHost) Device(netip.Addr) (Device, error)    { return h.device, h.deviceE }
-func (h *paperHost) Refuses(netip.Prefix) (string, error) { return h.refuses, nil }
-func (h *paperHost) Uses(netip.Prefix) (string, error)    { return h.uses, nil }
-func (h *paperHost) Try(feature Feature, _ Config) error  { return h.lacks[feature] }
-func (h *paperHost) Cgroups() (Cgroups, error)            { return h.cgroups, h.cgroupsE }
-func (h *paperHost) ClockError() (time.Duration, bool, error) {
+func (h *fakeHost) Device(netip.Addr) (Device, error)    { return h.device, h.deviceE }
+func (h *fakeHost) Refuses(netip.Prefix) (string, error) { return h.refuses, nil }
+func (h *fakeHost) Uses(netip.Prefix) (string, error)    { return h.uses, nil }
+func (h *fakeHost) Try(feature Feature, _ Config) error  { return h.lacks[feature] }
+func (h *fakeHost) Cgroups() (Cgroups, error)            { return h.cgroups, h.cgroupsE }
+func (h *fakeHost) ClockError() (time.Duration, bool, error) {
 	return 3 * time.Millisecond, h.synced, nil
 }
-func (h *paperHost) set(path, value string) func() { return func() { h.files[path] = value } }
-func (h *paperHost) run(line, out string, err error) func() {
+func (h *fakeHost) set(path, value string) func() { return func() { h.files[path] = value } }
+func (h *fakeHost) run(line, out string, err error) func() {
 	return func() { h.programs[line] = program{out, err} }
 }
-func (h *paperHost) lose(line string) func() { return func() { delete(h.programs, line) } }
-func (h *paperHost) store(path, kind string, free uint64) func() {
+func (h *fakeHost) lose(line string) func() { return func() { delete(h.programs, line) } }
+func (h *fakeHost) store(path, kind string, free uint64) func() {
 	return func() { h.storage[path] = Storage{Type: kind, Free: free} }
 }
-func (h *paperHost) without(feature Feature, err error) func() {
+func (h *fakeHost) without(feature Feature, err error) func() {
 	return func() { h.lacks[feature] = err }
 }
-func (h *paperHost) group(version int, controllers ...string) func() {
+func (h *fakeHost) group(version int, controllers ...string) func() {
 	return func() { h.cgroups = Cgroups{Version: version, Controllers: controllers} }
 }
 
@@ -86,9 +86,9 @@ var config = Config{File: "/etc/drover/agent.yaml", StateDir: "/var/lib/drover",
 
 const runcVersion = "runc version 1.1.5+ds1\ncommit: 1.1.5+ds1-1\nspec: 1.0.2-dev\ngo: go1.19.8\nlibseccomp: 2.5.4\n"
 
-// perfect is a host on which there is nothing to find.
-func perfect() *paperHost {
-	return &paperHost{
+// perfect returns a host that passes every check.
+func perfect() *fakeHost {
+	return &fakeHost{
 		files: map[string]string{
 			"/proc/1/comm":                                   "systemd",
 			"/proc/meminfo":                                  "MemTotal: 16000000 kB\nSwapTotal: 2000000 kB\nSwapFree: 1990000 kB",
@@ -130,9 +130,9 @@ func TestPerfectHostIsReady(t *testing.T) {
 	}
 }
 
-// Each flaw alone is found, and only it; whether a pod can still move here follows from its level.
+// Each flaw produces exactly its own finding, and the finding's level decides whether the host is ready.
 func TestEachFlawIsFound(t *testing.T) {
-	h, wish := perfect(), config
+	h, cfg := perfect(), config
 	noPrograms := func() { h.storage["/var/lib/drover"] = Storage{Type: "ext4", Free: 100 * gibibyte, NoExec: true} }
 	for _, tc := range []struct {
 		name  string
@@ -141,8 +141,8 @@ func TestEachFlawIsFound(t *testing.T) {
 		level Level
 		found string
 	}{
-		{"no configuration", func() { wish.File = "" }, "configuration", OK, "none yet"},
-		{"wrong configuration", func() { wish.Wrong = errors.New("field \"node\" is missing\n  valid: a name") }, "configuration", Fail, "field \"node\" is missing"},
+		{"no configuration", func() { cfg.File = "" }, "configuration", OK, "none yet"},
+		{"wrong configuration", func() { cfg.Wrong = errors.New("field \"node\" is missing\n  valid: a name") }, "configuration", Fail, "field \"node\" is missing"},
 		{"no root", h.set("/proc/self/status", "Uid:\t1000\t1000\t1000\t1000\nCapEff:\t0"), "privileges", Fail, "user 1000"},
 		{"no capability", h.set("/proc/self/status", "Uid:\t0\t0\t0\t0\nCapEff:\t000001ffffdfffff"), "privileges", Fail, "CAP_SYS_ADMIN"},
 		{"no resource capability", h.set("/proc/self/status", "Uid:\t0\t0\t0\t0\nCapEff:\t000001fffeffffff"), "privileges", Warn, "CAP_SYS_RESOURCE"},
@@ -187,16 +187,16 @@ func TestEachFlawIsFound(t *testing.T) {
 		{"more free than there is", h.set("/proc/meminfo", "SwapTotal: 0 kB\nSwapFree: 7 kB"), "swap", OK, "none"},
 		{"narrow network", func() { h.device.MTU = 1300 }, "mtu", Warn, "1300 on eth0, 1250 for pods"},
 		{"jumbo frames", func() { h.device.MTU = 9000 }, "mtu", OK, "8950 for pods"},
-		{"encrypted", func() { wish.Overlay = state.WireGuard }, "wireguard", OK, "in the kernel"},
-		{"encrypted by a process", func() { wish.Overlay = state.WireGuard; h.without(WireGuard, errors.New("this kernel lacks it"))() }, "wireguard", Warn, "runs in user space"},
+		{"encrypted", func() { cfg.Overlay = state.WireGuard }, "wireguard", OK, "in the kernel"},
+		{"encrypted by a process", func() { cfg.Overlay = state.WireGuard; h.without(WireGuard, errors.New("this kernel lacks it"))() }, "wireguard", Warn, "runs in user space"},
 		{"IPv6", func() {
-			wish.PodCIDR6 = netip.MustParsePrefix("fd00:10:88::/64")
+			cfg.PodCIDR6 = netip.MustParsePrefix("fd00:10:88::/64")
 			h.set("/proc/sys/net/ipv6/conf/all/forwarding", "0")()
 		}, "ipv6", OK, "there"},
-		{"no IPv6", func() { wish.PodCIDR6 = netip.MustParsePrefix("fd00:10:88::/64") }, "ipv6", Fail, "this kernel has no IPv6"},
+		{"no IPv6", func() { cfg.PodCIDR6 = netip.MustParsePrefix("fd00:10:88::/64") }, "ipv6", Fail, "this kernel has no IPv6"},
 		{"no device", func() { h.deviceE = errors.New("no device of this host has the address 192.0.2.1") }, "mtu", Warn, "no device"},
 		{"Podman's network", func() { h.uses = "the address 10.88.0.1/16 of podman0" }, "pod network", Fail, "the host has the address 10.88.0.1/16 of podman0 in 10.88.0.0/16"},
-		{"before there is a mesh", func() { h.uses, wish.File = "the address 10.88.0.1/16 of podman0", "" }, "pod network", Warn, "podman0"},
+		{"before there is a mesh", func() { h.uses, cfg.File = "the address 10.88.0.1/16 of podman0", "" }, "pod network", Warn, "podman0"},
 		{"another at the port", h.without(OverlayPort, errors.New("address already in use")), "overlay port", Fail, "already in use"},
 		{"firewall", func() { h.refuses = "ip filter FORWARD" }, "firewall", Warn, "ip filter FORWARD drops forwarded packets, and has no rule that accepts 10.88.0.0/16"},
 		{"no space", h.store("/var/lib/drover", "ext4", mebibyte), "state directory", Fail, "1.0 MiB free"},
@@ -206,9 +206,9 @@ func TestEachFlawIsFound(t *testing.T) {
 		{"clock", func() { h.synced = false }, "clock", Warn, "not synchronised"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			*h, wish = *perfect(), config
+			*h, cfg = *perfect(), config
 			tc.flaw()
-			report := Examine(t.Context(), h, wish)
+			report := Examine(t.Context(), h, cfg)
 			require.Equal(t, tc.level != Fail, report.Ready)
 			seen := false
 			for _, f := range report.Findings {
@@ -226,8 +226,8 @@ func TestEachFlawIsFound(t *testing.T) {
 	}
 }
 
-// A CRIU with all patches brings the gate of a restore itself.
-func TestAScriptMustRunWhereCRIULacksTheGate(t *testing.T) {
+// A fully patched CRIU has the restore gate built in, and needs no script.
+func TestNoExecFailsWithAnUnpatchedCRIU(t *testing.T) {
 	h := perfect()
 	h.storage["/var/lib/drover"] = Storage{Type: "ext4", Free: 100 * gibibyte, NoExec: true}
 	h.run("criu --help", "  --lazy-pages\n", nil)()
@@ -237,29 +237,29 @@ func TestAScriptMustRunWhereCRIULacksTheGate(t *testing.T) {
 	require.Contains(t, report.Findings[i].Cure, "remount,exec")
 }
 
-func TestThePackageSetsWhatDoctorWarnsOf(t *testing.T) {
+func TestPackageSetsTheCheckedSysctls(t *testing.T) {
 	file, err := os.ReadFile("../../configs/package/sysctl.conf")
 	require.NoError(t, err)
 	for _, s := range settings {
-		if s.name != "vm.overcommit_memory" { // which is for the host's owner to decide
+		if s.name != "vm.overcommit_memory" { // the package leaves that one to the administrator
 			require.Contains(t, string(file), fmt.Sprintf("\n%s = %d\n", s.name, s.want))
 		}
 	}
 }
 
-func TestSystemdIsNeededWhereItMakesControlGroups(t *testing.T) {
+func TestSystemdCgroupDriverNeedsSystemd(t *testing.T) {
 	h := perfect()
-	wish := config
-	wish.Systemd = true
-	require.True(t, Examine(t.Context(), h, wish).Ready)
+	cfg := config
+	cfg.Systemd = true
+	require.True(t, Examine(t.Context(), h, cfg).Ready)
 	delete(h.files, "/proc/1/comm")
-	report := Examine(t.Context(), h, wish)
+	report := Examine(t.Context(), h, cfg)
 	require.False(t, report.Ready)
 	i := slices.IndexFunc(report.Findings, func(f Finding) bool { return f.Check == "systemd" })
 	require.Contains(t, report.Findings[i].Cure, "cgroupfs")
 }
 
-// Controllers are withheld only below a root that is not the root of all, and in which processes are.
+// Controllers are withheld only under a namespaced root cgroup that has processes.
 func TestWithheldControllers(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) {
@@ -277,8 +277,8 @@ func TestWithheldControllers(t *testing.T) {
 	require.Empty(t, withheld(dir, all))
 }
 
-func TestBareHostIsFoundOutWithoutPanic(t *testing.T) {
-	bare := &paperHost{cgroupsE: errors.New("none")}
+func TestBareHostFailsWithoutPanic(t *testing.T) {
+	bare := &fakeHost{cgroupsE: errors.New("none")}
 	report := Examine(t.Context(), bare, Config{})
 	require.False(t, report.Ready)
 	require.GreaterOrEqual(t, report.Count(Fail), 6)

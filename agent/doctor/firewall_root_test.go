@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Each row is a packet filter as people and programs make them, and the chain by which pods can't be reached.
+// Each case is a typical firewall, with the chain that blocks pod traffic.
 func TestFirewallThatRefusesPods(t *testing.T) {
 	const docker = `iptables-nft -P FORWARD DROP; iptables-nft -N DOCKER-USER; iptables-nft -A FORWARD -j DOCKER-USER
 		iptables-nft -A FORWARD -o docker0 -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT
@@ -47,7 +47,7 @@ END`
 		"what comes in":             {`nft 'table inet f { chain f { type filter hook input priority 0; policy drop; }; }'`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, apart(unix.CLONE_NEWNET, func() error {
+			require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
 				if out, err := exec.Command("sh", "-ec", x.setup).CombinedOutput(); err != nil {
 					return fmt.Errorf("%w: %s", err, out)
 				}

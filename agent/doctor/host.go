@@ -27,7 +27,7 @@ func checkPrivileges(_ context.Context, host Host, _ Config) []Finding {
 	f := Finding{Check: "privileges", Level: OK, Found: "root", Why: why}
 	status, err := host.Read("/proc/self/status")
 	if err != nil {
-		return []Finding{judge("privileges", why, "", err, Fail, "")}
+		return []Finding{findingFor("privileges", why, "", err, Fail, "")}
 	}
 	var effective uint64
 	for line := range strings.SplitSeq(status, "\n") {
@@ -38,7 +38,7 @@ func checkPrivileges(_ context.Context, host Host, _ Config) []Finding {
 		case key == "CapEff" && len(fields) == 1:
 			effective, err = strconv.ParseUint(fields[0], 16, 64)
 			if err != nil {
-				return []Finding{judge("privileges", why, "", fmt.Errorf("reading the capabilities: %w", err), Fail, "")}
+				return []Finding{findingFor("privileges", why, "", fmt.Errorf("reading the capabilities: %w", err), Fail, "")}
 			}
 		}
 	}
@@ -75,7 +75,7 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 	const why = "cgroups pause a pod during a move and enforce its resource limits"
 	groups, err := host.Cgroups()
 	if err != nil {
-		return []Finding{judge("cgroups", why, "", err, Fail, "mount -t cgroup2 cgroup2 /sys/fs/cgroup")}
+		return []Finding{findingFor("cgroups", why, "", err, Fail, "mount -t cgroup2 cgroup2 /sys/fs/cgroup")}
 	}
 	found := fmt.Sprintf("version %d, %s", groups.Version, strings.Join(groups.Controllers, " "))
 	f := Finding{Check: "cgroups", Level: OK, Found: found, Why: why}
@@ -99,10 +99,10 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 
 func checkClock(_ context.Context, host Host, _ Config) []Finding {
 	const why = "a clock jump can expire leases and invalidate certificates"
-	const cure = "apt-get install chrony"
+	const fix = "apt-get install chrony"
 	bound, synced, err := host.ClockError()
 	if err == nil && !synced {
 		err = errors.New("not synchronised")
 	}
-	return []Finding{judge("clock", why, fmt.Sprintf("synchronised, off by at most %s", bound.Round(time.Millisecond)), err, Warn, cure)}
+	return []Finding{findingFor("clock", why, fmt.Sprintf("synchronised, off by at most %s", bound.Round(time.Millisecond)), err, Warn, fix)}
 }

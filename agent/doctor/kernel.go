@@ -5,7 +5,7 @@ import "context"
 // Feature is something that the kernel may lack.
 type Feature string
 
-// The features that are tried. Kernels on the edge are often built without one of them.
+// The features that are tested. Kernels of edge hosts often lack some of them.
 const (
 	CheckpointRestore Feature = "checkpoint/restore"
 	Overlay           Feature = "overlayfs"
@@ -19,16 +19,16 @@ const (
 	Userfaultfd       Feature = "userfaultfd"
 	PagemapScan       Feature = "pagemap scan"
 	TimeNamespace     Feature = "time namespaces"
-	WireGuard         Feature = "wireguard" // tried only where it is used
+	WireGuard         Feature = "wireguard" // tested only if the mesh uses it
 	OverlayPort       Feature = "overlay port"
 )
 
-// needs lists the features with what they are for. option is the kernel's configuration option.
-var needs = []struct {
+// kernelFeatures lists the features and what drover needs each for. option is the kernel configuration option.
+var kernelFeatures = []struct {
 	feature     Feature
 	level       Level // when it is missing
 	option, why string
-	module      string // to load, if the option may be a module
+	module      string // the module to load, if the option can be built as one
 }{
 	{CheckpointRestore, Fail, "CONFIG_CHECKPOINT_RESTORE", "CRIU needs it to read and restore process state", ""},
 	{TimeNamespace, Fail, "CONFIG_TIME_NS", "they keep a pod's monotonic clocks continuous across hosts with different uptimes", ""},
@@ -46,12 +46,12 @@ var needs = []struct {
 
 func checkKernel(_ context.Context, host Host, cfg Config) []Finding {
 	var findings []Finding
-	for _, n := range needs {
-		cure := "boot a kernel with " + n.option
+	for _, n := range kernelFeatures {
+		fix := "boot a kernel with " + n.option
 		if n.module != "" {
-			cure = "modprobe " + n.module + " # or " + cure
+			fix = "modprobe " + n.module + " # or " + fix
 		}
-		findings = append(findings, judge(string(n.feature), n.why, "works", host.Try(n.feature, cfg), n.level, cure))
+		findings = append(findings, findingFor(string(n.feature), n.why, "works", host.Try(n.feature, cfg), n.level, fix))
 	}
 	return findings
 }

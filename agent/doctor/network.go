@@ -8,11 +8,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// What the overlay takes of each packet, in bytes.
+// The overlay's overhead per packet, in bytes.
 const (
 	vxlanBytes     = 50   // outer IP, UDP, VXLAN and inner Ethernet headers (RFC 7348, section 5)
 	wireguardBytes = 60   // IP, UDP, WireGuard's data message
-	leastMTU       = 1280 // of a pod, so that IPv6 fits (RFC 8200, section 5)
+	minMTU         = 1280 // smallest pod MTU that carries IPv6 (RFC 8200, section 5)
 )
 
 func checkNetwork(_ context.Context, host Host, cfg Config) []Finding {
@@ -25,7 +25,7 @@ func checkNetwork(_ context.Context, host Host, cfg Config) []Finding {
 		if err != nil {
 			err = errors.New("this kernel has no IPv6")
 		}
-		findings = append(findings, judge("ipv6", "pods have IPv6 addresses (podCIDR6), so they can't run on a host without IPv6", "there", err, Fail,
+		findings = append(findings, findingFor("ipv6", "pods have IPv6 addresses (podCIDR6), so they can't run on a host without IPv6", "there", err, Fail,
 			"remove ipv6.disable=1 from the kernel command line and reboot # or boot a kernel with CONFIG_IPV6"))
 	}
 	return findings
@@ -33,29 +33,29 @@ func checkNetwork(_ context.Context, host Host, cfg Config) []Finding {
 
 func checkWireGuard(host Host, cfg Config) Finding {
 	const why = "it encrypts pod traffic between nodes"
-	if err := host.Try(NFTables, cfg); err != nil { // it keeps off what isn't encrypted
-		return judge("wireguard", why, "", fmt.Errorf("it needs nf_tables: %w", err), Fail, "modprobe nf_tables # or boot a kernel with CONFIG_NF_TABLES")
+	if err := host.Try(NFTables, cfg); err != nil { // needed to drop unencrypted pod traffic
+		return findingFor("wireguard", why, "", fmt.Errorf("it needs nf_tables: %w", err), Fail, "modprobe nf_tables # or boot a kernel with CONFIG_NF_TABLES")
 	}
-	const cure = "modprobe wireguard # or boot a kernel with CONFIG_WIREGUARD"
+	const fix = "modprobe wireguard # or boot a kernel with CONFIG_WIREGUARD"
 	missing := host.Try(WireGuard, cfg)
 	if missing == nil {
-		return judge("wireguard", why, "in the kernel", nil, OK, "")
+		return findingFor("wireguard", why, "in the kernel", nil, OK, "")
 	}
 	if err := host.Try(TUN, cfg); err != nil {
-		return judge("wireguard", why, "", fmt.Errorf("not in the kernel (%w), and the user-space fallback needs tun", missing), Fail, cure)
+		return findingFor("wireguard", why, "", fmt.Errorf("not in the kernel (%w), and the user-space fallback needs tun", missing), Fail, fix)
 	}
-	return judge("wireguard", why, "", fmt.Errorf("runs in user space, which is slower: %w", missing), Warn, cure)
+	return findingFor("wireguard", why, "", fmt.Errorf("runs in user space, which is slower: %w", missing), Warn, fix)
 }
 
 func checkMTU(host Host, cfg Config) []Finding {
 	const why = "pod traffic is encapsulated in this network; nodes should have the same MTU, because a connection keeps its packet size across a move"
 	device, err := host.Device(cfg.Address)
 	if err != nil {
-		cure := "ip addr # then correct \"address\" in the agent's configuration"
+		fix := "ip addr # then correct \"address\" in the agent's configuration"
 		if !cfg.Address.IsValid() {
-			cure = "pass the agent's configuration with --config"
+			fix = "pass the agent's configuration with --config"
 		}
-		return []Finding{judge("mtu", why, "", err, Warn, cure)}
+		return []Finding{findingFor("mtu", why, "", err, Warn, fix)}
 	}
 	inner := device.MTU
 	if cfg.Overlay != state.Routed {
@@ -65,7 +65,7 @@ func checkMTU(host Host, cfg Config) []Finding {
 		inner -= wireguardBytes
 	}
 	f := Finding{Check: "mtu", Level: OK, Found: fmt.Sprintf("%d on %s, %d for pods", device.MTU, device.Name, inner), Why: why}
-	if inner < leastMTU {
+	if inner < minMTU {
 		f.Level = Warn
 		f.Cure = fmt.Sprintf("ip link set %s mtu 1500 # if the underlying network supports it", device.Name)
 	}

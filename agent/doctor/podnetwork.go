@@ -6,10 +6,10 @@ import (
 	"net/netip"
 )
 
-// checkPodNetwork finds networks of the host that are the pods' too: drover's routes come first, and would cut them off.
+// checkPodNetwork finds host networks that overlap the pod network. drover's routes take precedence and would cut them off.
 func checkPodNetwork(_ context.Context, host Host, cfg Config) []Finding {
 	const why = "the host could no longer reach its own addresses in the pod network, such as its other containers"
-	const cure = "move the host's other containers to another network: default_subnet in /etc/containers/containers.conf (Podman), /etc/cni/net.d (containerd) " +
+	const fix = "move the host's other containers to another network: default_subnet in /etc/containers/containers.conf (Podman), /etc/cni/net.d (containerd) " +
 		"# or create the mesh with another one: drover mesh init --pod-cidr 10.90.0.0/16"
 	var findings []Finding
 	for _, pods := range []netip.Prefix{cfg.PodCIDR, cfg.PodCIDR6} {
@@ -20,7 +20,7 @@ func checkPodNetwork(_ context.Context, host Host, cfg Config) []Finding {
 		if err == nil && used != "" {
 			err = fmt.Errorf("the host has %s in %s", used, pods)
 		}
-		findings = append(findings, judge("pod network", why, pods.String(), err, cfg.decided(), cure))
+		findings = append(findings, findingFor("pod network", why, pods.String(), err, cfg.conflictLevel(), fix))
 	}
 	return findings
 }

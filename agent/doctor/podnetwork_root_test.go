@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Each row is what a host has of networks, and what of it pods would take away.
-func TestNetworksThatPodsWouldTake(t *testing.T) {
+// Each case is a host's network setup, with the part that conflicts with the pod network.
+func TestPodNetworkConflicts(t *testing.T) {
 	for name, x := range map[string]struct{ setup, uses string }{
 		"its own":               {`true`, ""},
 		"Podman's":              {`ip addr add 10.88.0.1/16 dev eth7`, "the address 10.88.0.1/16 of eth7"},
@@ -28,7 +28,7 @@ func TestNetworksThatPodsWouldTake(t *testing.T) {
 		"a default, and a half": {`ip route add default via 192.0.2.9; ip route add 0.0.0.0/1 via 192.0.2.9`, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, apart(unix.CLONE_NEWNET, func() error {
+			require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
 				const device = "ip link add eth7 type veth; ip addr add 192.0.2.1/24 dev eth7; ip link set eth7 up; "
 				if out, err := exec.Command("sh", "-ec", device+x.setup).CombinedOutput(); err != nil {
 					return fmt.Errorf("%w: %s", err, out)

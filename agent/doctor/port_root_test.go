@@ -19,8 +19,8 @@ func TestOverlayPortThatIsTaken(t *testing.T) {
 	for name, x := range map[string]struct {
 		backend state.Backend
 		port    uint16
-		setup   string // of a device
-		taken   int    // by a program
+		setup   string // command that creates a device
+		taken   int    // port that a program has bound
 		refused string
 	}{
 		"free":                           {state.VXLAN, 4789, `true`, 0, ""},
@@ -34,7 +34,7 @@ func TestOverlayPortThatIsTaken(t *testing.T) {
 		"VXLAN's within WireGuard":       {state.WireGuard, 51820, `true`, 4789, "UDP port 4789, for VXLAN"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.NoError(t, apart(unix.CLONE_NEWNET, func() error {
+			require.NoError(t, inNamespaces(unix.CLONE_NEWNET, func() error {
 				if out, err := exec.Command("sh", "-ec", x.setup).CombinedOutput(); err != nil {
 					return fmt.Errorf("%w: %s", err, out)
 				}
@@ -45,7 +45,7 @@ func TestOverlayPortThatIsTaken(t *testing.T) {
 					}
 					defer other.Close()
 				}
-				for range 2 { // it leaves nothing at the port
+				for range 2 { // the check must release the port
 					err := Real{}.Try(OverlayPort, Config{Overlay: x.backend, OverlayPort: x.port})
 					if x.refused == "" {
 						assert.NoError(t, err)

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// oldestCRIU is the first CRIU that pods were moved with.
+// oldestCRIU is the oldest CRIU that drover was tested with.
 var oldestCRIU = [2]int{4, 1}
 
 var versionNumber = regexp.MustCompile(`\d+(\.\d+)+`)
@@ -24,7 +24,7 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 	}
 	version := versionNumber.FindString(out)
 	if version == "" {
-		return []Finding{{Check: "criu", Level: Fail, Found: "criu --version: " + brief(out, err), Why: why, Cure: cfg.Installer}}
+		return []Finding{{Check: "criu", Level: Fail, Found: "criu --version: " + keyLine(out, err), Why: why, Cure: cfg.Installer}}
 	}
 	if !atLeast(version, oldestCRIU) {
 		found := fmt.Sprintf("%s, older than %d.%d", version, oldestCRIU[0], oldestCRIU[1])
@@ -32,12 +32,12 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 	}
 	if out, err := host.Run(ctx, "criu", "check"); err != nil {
 		return []Finding{{
-			Check: "criu", Level: Fail, Found: version + ", but criu check fails: " + brief(out, err), Why: why,
+			Check: "criu", Level: Fail, Found: version + ", but criu check fails: " + keyLine(out, err), Why: why,
 			Cure: "criu check --all # lists what this kernel lacks; boot a kernel that has it",
 		}}
 	}
 	out, _ = host.Run(ctx, "criu", "--help")
-	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // by the options that they bring, see configs/criu
+	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // each patch adds an option; see configs/criu
 	if slices.ContainsFunc(patches, func(option string) bool { return !strings.Contains(out, option) }) {
 		return []Finding{{
 			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches that shorten downtime and let more programs move",
@@ -47,11 +47,11 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 	return []Finding{{Check: "criu", Level: OK, Found: version + ", criu check passes, has drover's patches", Why: why}}
 }
 
-// partners are the other programs that the agent starts.
-var partners = []struct {
+// requiredPrograms are the other programs that the agent starts.
+var requiredPrograms = []struct {
 	name, why string
-	oldest    [2]int // that pods were run with
-	missing   Level  // what it means if there is none
+	oldest    [2]int // oldest version tested
+	missing   Level  // level if it is not installed
 }{
 	{"runc", "it creates, restores and kills containers", [2]int{1, 1}, Fail},
 	{"conmon", "it holds the containers' stdio and exit codes while the agent restarts", [2]int{2, 1}, Fail},
@@ -60,14 +60,14 @@ var partners = []struct {
 
 func checkRuntime(ctx context.Context, host Host, cfg Config) []Finding {
 	var findings []Finding
-	for _, p := range partners {
+	for _, p := range requiredPrograms {
 		f := Finding{Check: p.name, Level: OK, Why: p.why}
 		out, err := host.Run(ctx, p.name, "--version")
 		switch version := versionNumber.FindString(out); {
 		case errors.Is(err, exec.ErrNotFound):
 			f.Level, f.Found, f.Cure = p.missing, "not installed", cfg.Installer
 		case err != nil || version == "":
-			f.Level, f.Found, f.Cure = p.missing, p.name+" --version: "+brief(out, err), cfg.Installer
+			f.Level, f.Found, f.Cure = p.missing, p.name+" --version: "+keyLine(out, err), cfg.Installer
 		case !atLeast(version, p.oldest):
 			f.Level, f.Cure = Warn, cfg.Installer
 			f.Found = fmt.Sprintf("%s, older than %d.%d", version, p.oldest[0], p.oldest[1])
@@ -82,7 +82,7 @@ func checkRuntime(ctx context.Context, host Host, cfg Config) []Finding {
 	return findings
 }
 
-// checkSeccomp looks at what runc says it was built with.
+// checkSeccomp looks for libseccomp in the output of runc --version.
 func checkSeccomp(runc string) Finding {
 	f := Finding{Check: "seccomp", Level: OK, Why: "it limits the system calls that pods can use"}
 	_, after, ok := strings.Cut(runc, "libseccomp:")
@@ -95,7 +95,7 @@ func checkSeccomp(runc string) Finding {
 	return f
 }
 
-// checkSystemd matters only if systemd is to make control groups; else it may be any version, or none.
+// checkSystemd requires systemd only if it creates the cgroups. Any version will do.
 func checkSystemd(ctx context.Context, host Host, cfg Config) []Finding {
 	f := Finding{Check: "systemd", Level: OK, Why: "it starts the agent and, with cgroupDriver: systemd, creates pod cgroups"}
 	out, err := host.Run(ctx, "systemctl", "--version")
@@ -123,8 +123,8 @@ func atLeast(version string, oldest [2]int) bool {
 	return err1 == nil && err2 == nil && (a > oldest[0] || a == oldest[0] && b >= oldest[1])
 }
 
-// brief is the line of a program's output that says most, the first with an error, or the error itself.
-func brief(out string, err error) string {
+// keyLine returns the first line of a program's output that mentions an error, or else its first line, or else err.
+func keyLine(out string, err error) string {
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	for _, line := range lines {
 		if strings.Contains(line, "Error") {

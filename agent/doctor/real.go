@@ -14,12 +14,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Real answers for the machine that the program runs on.
+// Real is the Host that this program runs on.
 type Real struct{}
 
 var _ Host = Real{}
 
-// programTimeout bounds one program; criu check takes 0.1 s, on slow flash some seconds.
+// programTimeout limits each program. criu check takes 0.1 s, or a few seconds on slow flash.
 const programTimeout = 30 * time.Second
 
 // sbin is searched after PATH: users' shells often leave it out.
@@ -61,10 +61,10 @@ var fileSystems = map[int64]string{
 	unix.OVERLAYFS_SUPER_MAGIC: "overlay", unix.NFS_SUPER_MAGIC: "nfs", unix.F2FS_SUPER_MAGIC: "f2fs",
 }
 
-// Storage implements Host. Of a path that doesn't exist yet the nearest directory above it is looked at.
+// Storage implements Host. If path doesn't exist yet, it uses the nearest existing parent.
 func (Real) Storage(path string) (Storage, error) {
 	var st unix.Statfs_t
-	if err := unix.Statfs(existing(path), &st); err != nil {
+	if err := unix.Statfs(existingAncestor(path), &st); err != nil {
 		return Storage{}, fmt.Errorf("inspecting the file system of %s: %w", path, err)
 	}
 	name := fileSystems[int64(st.Type)]
@@ -74,8 +74,8 @@ func (Real) Storage(path string) (Storage, error) {
 	return Storage{Type: name, Free: st.Bfree * uint64(st.Bsize), NoExec: st.Flags&unix.ST_NOEXEC != 0}, nil
 }
 
-// existing is path, or the nearest directory above it that exists.
-func existing(path string) string {
+// existingAncestor returns path, or its nearest parent that exists.
+func existingAncestor(path string) string {
 	for path != "/" && path != "." {
 		if _, err := os.Stat(path); err == nil {
 			break

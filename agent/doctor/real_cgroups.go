@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cgroupRoot is where every distribution mounts the control groups.
+// cgroupRoot is where every distribution mounts the cgroups.
 const cgroupRoot = "/sys/fs/cgroup"
 
-// Cgroups implements Host. It makes a group, freezes and thaws it while it is empty, and removes it.
+// Cgroups implements Host. It creates an empty cgroup, freezes and thaws it, and removes it.
 func (Real) Cgroups() (Cgroups, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(cgroupRoot, &st); err != nil {
@@ -41,8 +41,9 @@ func unified() (Cgroups, error) {
 	return groups, nil
 }
 
-// withheld returns the controllers that no group below that one can get. Only the root of all gives them to its children
-// while processes are in it (cgroups(7), "no internal processes"); it alone has no type. Others may be a container's root.
+// withheld returns the controllers that the children of root can't use. Only the real root cgroup may delegate controllers
+// while it has processes (cgroups(7), "no internal processes"); a container's root may not. The real root is the only cgroup
+// without cgroup.type.
 func withheld(root string, controllers []string) []string {
 	if _, err := os.Stat(filepath.Join(root, "cgroup.type")); err != nil {
 		return nil
@@ -57,7 +58,7 @@ func withheld(root string, controllers []string) []string {
 	})
 }
 
-// legacy looks for the version 1 controllers, each mounted in a directory of its own name.
+// legacy finds the version 1 controllers, each mounted on a directory with its name.
 func legacy() (Cgroups, error) {
 	groups := Cgroups{Version: 1}
 	for _, name := range []string{"cpu", "freezer", "memory", "pids"} {
@@ -75,14 +76,14 @@ func legacy() (Cgroups, error) {
 	return groups, nil
 }
 
-// tryFreezer makes a group below parent, writes frozen and thawed to its freezer file, and removes it.
+// tryFreezer creates a cgroup under parent, writes frozen and then thawed to its freezer file, and removes it.
 func tryFreezer(parent, file, frozen, thawed string) (err error) {
 	dir, err := os.MkdirTemp(parent, "drover-doctor-")
 	if err != nil {
 		return fmt.Errorf("creating a cgroup: %w", err)
 	}
 	defer func() {
-		// A group is removed as a directory; its files are the kernel's.
+		// A cgroup is removed with rmdir, although it contains files.
 		if e := unix.Rmdir(dir); e != nil && err == nil {
 			err = fmt.Errorf("removing the cgroup %s: %w", dir, e)
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 )
 
-// Refuses implements Host. It sees what nft and iptables-nft have set, but not iptables-legacy.
+// Refuses implements Host. It sees the rules of nft and iptables-nft, but not those of iptables-legacy.
 func (Real) Refuses(pods netip.Prefix) (string, error) {
 	conn, err := nftables.New()
 	if err != nil {
@@ -34,17 +34,17 @@ func (Real) Refuses(pods netip.Prefix) (string, error) {
 	return "", nil
 }
 
-// families are named as nft names them.
+// families has the names that nft uses.
 var families = map[nftables.TableFamily]string{nftables.TableFamilyIPv4: "ip", nftables.TableFamilyINet: "inet"}
 
-// firewall is the host's packet filter, as pods see it.
+// firewall evaluates the host's nftables rules for pod traffic.
 type firewall struct {
 	conn   *nftables.Conn
 	chains []*nftables.Chain
 	pods   netip.Prefix
 }
 
-// refuses says whether a base chain drops in the end what no rule accepts, and no rule accepts what is the pods'.
+// refuses reports whether a base chain drops by default and has no rule that accepts pod traffic.
 func (f firewall) refuses(c *nftables.Chain) (bool, error) {
 	rules, err := f.rules(c)
 	if err != nil {
@@ -62,8 +62,8 @@ func (f firewall) refuses(c *nftables.Chain) (bool, error) {
 	return !accepts, err
 }
 
-// accepts looks for a rule that accepts what is the pods', in a chain and in those that it leads to. concerned says that all that
-// pods send or get comes to this chain. In doubt it accepts: a rule for some of their packets was made by somebody who knows them.
+// accepts looks for a rule that accepts pod traffic, in a chain and the chains that it jumps to. concerned means that all pod
+// traffic reaches this chain. A rule that accepts only some pod traffic counts too: its author evidently knows about the pods.
 func (f firewall) accepts(c *nftables.Chain, concerned bool, above []string) (bool, error) {
 	if slices.Contains(above, c.Name) {
 		return false, nil
@@ -90,12 +90,12 @@ func (f firewall) accepts(c *nftables.Chain, concerned bool, above []string) (bo
 	return false, nil
 }
 
-// rule is what matters of one.
+// rule summarises an nftables rule.
 type rule struct {
-	pods             bool // it asks for addresses or devices of pods
-	all              bool // it asks for nothing
+	pods             bool // it matches pod addresses or devices
+	all              bool // it matches every packet
 	accepts, refuses bool
-	next             string // chain that it leads to
+	next             string // the chain that it jumps to
 }
 
 func (f firewall) rules(c *nftables.Chain) ([]rule, error) {
@@ -112,7 +112,7 @@ func (f firewall) rules(c *nftables.Chain) ([]rule, error) {
 
 func (f firewall) read(parts []expr.Any) rule {
 	r := rule{all: true}
-	var loaded expr.Any // that the next comparison is about
+	var loaded expr.Any // the operand of the next comparison
 	var mask []byte
 	for _, part := range parts {
 		switch e := part.(type) {
@@ -124,7 +124,7 @@ func (f firewall) read(parts []expr.Any) rule {
 		case *expr.Reject:
 			r.refuses = true
 			continue
-		case *expr.Target: // of iptables
+		case *expr.Target: // an iptables target
 			r.refuses = e.Name == "REJECT"
 			continue
 		case *expr.Match:
@@ -137,7 +137,7 @@ func (f firewall) read(parts []expr.Any) rule {
 			mask = e.Mask
 		case *expr.Cmp:
 			r.pods = r.pods || e.Op == expr.CmpOpEq && f.concerns(loaded, mask, e.Data)
-		case *expr.Lookup, *expr.Range: // pods may be among them
+		case *expr.Lookup, *expr.Range: // the set or range may include pods
 			r.pods = r.pods || isAddress(loaded)
 		}
 		r.all = false
@@ -145,7 +145,7 @@ func (f firewall) read(parts []expr.Any) rule {
 	return r
 }
 
-// concerns says whether a rule that compares what it has loaded with value is about pods.
+// concerns reports whether comparing the loaded operand with value matches pod traffic.
 func (f firewall) concerns(loaded expr.Any, mask, value []byte) bool {
 	if meta, ok := loaded.(*expr.Meta); ok {
 		device := string(value)
@@ -154,7 +154,7 @@ func (f firewall) concerns(loaded expr.Any, mask, value []byte) bool {
 	if !isAddress(loaded) || len(value) > 4 {
 		return false
 	}
-	bits := 8 * len(value) // of a network that ends at a byte only those are loaded
+	bits := 8 * len(value) // for a prefix of whole bytes, only those bytes are loaded
 	if mask != nil {
 		bits, _ = net.IPMask(mask).Size()
 	}
@@ -163,7 +163,7 @@ func (f firewall) concerns(loaded expr.Any, mask, value []byte) bool {
 	return netip.PrefixFrom(netip.AddrFrom4(network), bits).Overlaps(f.pods)
 }
 
-// isAddress says whether that is the source or the destination in a header of IPv4 (RFC 791, section 3.1).
+// isAddress reports whether the operand is the source or destination of an IPv4 header (RFC 791, section 3.1).
 func isAddress(loaded expr.Any) bool {
 	p, ok := loaded.(*expr.Payload)
 	return ok && p.Base == expr.PayloadBaseNetworkHeader && (p.Offset == 12 || p.Offset == 16)

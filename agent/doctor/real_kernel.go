@@ -20,8 +20,8 @@ func (Real) Try(feature Feature, cfg Config) error {
 	case CheckpointRestore:
 		return tryCheckpointRestore()
 	case TimeNamespace:
-		err := apart(unix.CLONE_NEWTIME, func() error { return nil })
-		if errors.Is(err, unix.EINVAL) { // unshare(2) of what it doesn't know
+		err := inNamespaces(unix.CLONE_NEWTIME, func() error { return nil })
+		if errors.Is(err, unix.EINVAL) { // unshare(2) doesn't know the flag
 			err = fmt.Errorf("this kernel lacks it: %w", err)
 		}
 		return err
@@ -42,30 +42,30 @@ func (Real) Try(feature Feature, cfg Config) error {
 	case TUN:
 		return tryLink(&netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: "probe0"}, Mode: netlink.TUNTAP_MODE_TUN})
 	case PolicyRouting:
-		return apart(unix.CLONE_NEWNET, func() error {
+		return inNamespaces(unix.CLONE_NEWNET, func() error {
 			rule := netlink.NewRule()
 			rule.Table, rule.Priority, rule.Family = 4088, 4088, netlink.FAMILY_V4
 			return explain(netlink.RuleAdd(rule))
 		})
 	case SocketDestroy:
-		return apart(unix.CLONE_NEWNET, trySocketDestroy)
+		return inNamespaces(unix.CLONE_NEWNET, trySocketDestroy)
 	case NFTables:
-		return apart(unix.CLONE_NEWNET, tryNFTables)
+		return inNamespaces(unix.CLONE_NEWNET, tryNFTables)
 	case NFTablesNetdev:
-		return apart(unix.CLONE_NEWNET, tryNFTablesNetdev)
+		return inNamespaces(unix.CLONE_NEWNET, tryNFTablesNetdev)
 	}
 	return fmt.Errorf("%s: unknown feature", feature)
 }
 
-// apart runs f on a thread of its own in new namespaces, which end with it: the thread is never given back.
-func apart(namespaces int, f func() error) error {
+// inNamespaces runs f on a dedicated thread in new namespaces. The thread is never unlocked, so it exits and takes the
+// namespaces with it.
+func inNamespaces(namespaces int, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() == unix.Getpid() {
-			// The process's first thread outlives its goroutines, and its namespaces are taken for the process's: while
-			// this one keeps it, another thread is used.
-			done <- apart(namespaces, f)
+			// The main thread never exits, and /proc/self shows its namespaces. Keep it locked, so that the retry gets another thread.
+			done <- inNamespaces(namespaces, f)
 			runtime.UnlockOSThread()
 			return
 		}
@@ -78,7 +78,7 @@ func apart(namespaces int, f func() error) error {
 	return <-done
 }
 
-// explain says in words what the kernel's usual refusals of an unknown thing mean.
+// explain adds the meaning of the errors that a kernel returns for an unsupported or forbidden feature.
 func explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.EAFNOSUPPORT), errors.Is(err, unix.EPROTONOSUPPORT), errors.Is(err, unix.ENODEV), errors.Is(err, unix.ENOSYS):
@@ -90,13 +90,13 @@ func explain(err error) error {
 }
 
 func tryLink(link netlink.Link) error {
-	return apart(unix.CLONE_NEWNET, func() error { return explain(netlink.LinkAdd(link)) })
+	return inNamespaces(unix.CLONE_NEWNET, func() error { return explain(netlink.LinkAdd(link)) })
 }
 
-// trySocketDestroy asks for the end of a connection that isn't there.
+// trySocketDestroy asks the kernel to destroy a connection that doesn't exist.
 func trySocketDestroy() error {
-	nobody := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
-	if err := netlink.SocketDestroy(nobody, nobody); !errors.Is(err, unix.ENOENT) {
+	missing := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
+	if err := netlink.SocketDestroy(missing, missing); !errors.Is(err, unix.ENOENT) {
 		return explain(err)
 	}
 	return nil
@@ -108,7 +108,7 @@ func tryNFTables() error {
 	return explain(conn.Flush())
 }
 
-// tryNFTablesNetdev filters what comes in by a device by a set whose elements time out.
+// tryNFTablesNetdev creates an ingress chain on a device, and a set whose elements time out.
 func tryNFTablesNetdev() error {
 	var conn nftables.Conn
 	table := conn.AddTable(&nftables.Table{Name: "drover-doctor", Family: nftables.TableFamilyNetdev})
@@ -122,29 +122,29 @@ func tryNFTablesNetdev() error {
 	return explain(conn.Flush())
 }
 
-// tryOverlay mounts an overlay whose layers lie where those of pods would, in a mount namespace of its own.
+// tryOverlay mounts an overlay in a private mount namespace, with its layers on the file system that pods would use.
 func tryOverlay(stateDir string) (err error) {
-	dir, err := os.MkdirTemp(existing(stateDir), ".drover-doctor-")
+	dir, err := os.MkdirTemp(existingAncestor(stateDir), ".drover-doctor-")
 	if err != nil {
 		return fmt.Errorf("creating a directory for layers: %w", err)
 	}
-	// The kernel makes a directory without permissions in the working directory, which only RemoveAll as root removes.
+	// The kernel creates a mode 000 directory in the work directory, which only root can remove.
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	for _, sub := range []string{"lower", "upper", "work", "merged"} {
 		if err := os.Mkdir(filepath.Join(dir, sub), 0o700); err != nil {
 			return fmt.Errorf("creating a directory for layers: %w", err)
 		}
 	}
-	return apart(unix.CLONE_NEWNS|unix.CLONE_FS, func() (err error) {
+	return inNamespaces(unix.CLONE_NEWNS|unix.CLONE_FS, func() (err error) {
 		if err := unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
 			return fmt.Errorf("making the test's mounts private: %w", err)
 		}
 		merged := filepath.Join(dir, "merged")
 		options := fmt.Sprintf("lowerdir=%[1]s/lower,upperdir=%[1]s/upper,workdir=%[1]s/work", dir)
 		if err := unix.Mount("overlay", merged, "overlay", 0, options); err != nil {
-			return explain(fmt.Errorf("mounting an overlay in %s: %w", existing(stateDir), err))
+			return explain(fmt.Errorf("mounting an overlay in %s: %w", existingAncestor(stateDir), err))
 		}
-		// The namespace goes when the kernel has reaped the thread; the directory must be free before.
+		// The namespace lasts until the kernel reaps the thread, but the directory must be free before that.
 		defer func() { err = errors.Join(err, unix.Unmount(merged, unix.MNT_DETACH)) }()
 		if err := os.WriteFile(filepath.Join(merged, "probe"), nil, 0o600); err != nil {
 			return fmt.Errorf("writing to an overlay: %w", err)
@@ -153,8 +153,7 @@ func tryOverlay(stateDir string) (err error) {
 	})
 }
 
-// tryCheckpointRestore asks for the size of the map that PR_SET_MM_MAP takes: kernel/sys.c answers that only with
-// CONFIG_CHECKPOINT_RESTORE.
+// tryCheckpointRestore calls PR_SET_MM_MAP_SIZE, which kernel/sys.c supports only with CONFIG_CHECKPOINT_RESTORE.
 func tryCheckpointRestore() error {
 	var size uint32
 	if err := unix.Prctl(unix.PR_SET_MM, unix.PR_SET_MM_MAP_SIZE, uintptr(unsafe.Pointer(&size)), 0, 0); err != nil {

@@ -47,7 +47,7 @@ func deviceOf(address netip.Addr) (index int, err error) {
 	return 0, errors.New("there is no default route, and no address is configured")
 }
 
-// isOurs says whether a device is drover's, by the names that agent/route and agent/tunnel give.
+// isOurs reports whether a device has one of the names that agent/route and agent/tunnel use.
 func isOurs(device string) bool {
 	return strings.HasPrefix(device, "drover-") || strings.HasPrefix(device, "drv")
 }

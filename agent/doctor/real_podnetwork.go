@@ -40,21 +40,21 @@ func (Real) Uses(pods netip.Prefix) (string, error) {
 		return "", fmt.Errorf("listing routes: %w", err)
 	}
 	for _, r := range routes {
-		if device := devices[r.LinkIndex]; r.Protocol != protocol && !isOurs(device) && elsewhere(r, pods) {
+		if device := devices[r.LinkIndex]; r.Protocol != protocol && !isOurs(device) && conflicts(r, pods) {
 			return fmt.Sprintf("the route to %v via %s", r.Dst, device), nil
 		}
 	}
 	return "", nil
 }
 
-// elsewhere says whether a route leads away what belongs to pods. One to a wider network leaves room for them, and one to all of them by
-// a gateway may well lead to a node.
-func elsewhere(r netlink.Route, pods netip.Prefix) bool {
+// conflicts reports whether a route diverts part of the pod network. A route to a wider network does not. A route to exactly
+// the pod network through a gateway probably leads to a node, so it is allowed too.
+func conflicts(r netlink.Route, pods netip.Prefix) bool {
 	to := prefixOf(r.Dst)
 	return pods.Contains(to.Addr()) && (to.Bits() > pods.Bits() || to.Bits() == pods.Bits() && r.Gw == nil)
 }
 
-// prefixOf is the zero Prefix if there is none.
+// prefixOf converts n. It returns the zero Prefix for nil.
 func prefixOf(n *net.IPNet) netip.Prefix {
 	if n == nil {
 		return netip.Prefix{}

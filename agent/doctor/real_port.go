@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// vxlanPort is that of VXLAN within tunnels.
+// vxlanPort is the VXLAN port inside WireGuard tunnels.
 const vxlanPort = 4789
 
 func tryOverlayPort(cfg Config) error {
@@ -27,7 +27,7 @@ func tryOverlayPort(cfg Config) error {
 	return tryVXLANPort(vxlanPort)
 }
 
-// tryTunnelPort tries a port, unless the device has it already for which it is.
+// tryTunnelPort checks that a port is free, unless drover's own device already uses it.
 func tryTunnelPort(device string, port int) error {
 	if link, err := netlink.LinkByName(device); err == nil && link.Attrs().RawFlags&unix.IFF_UP != 0 {
 		return nil
@@ -39,15 +39,15 @@ func tryTunnelPort(device string, port int) error {
 	return socket.Close()
 }
 
-// tryVXLANPort makes a device that takes packets from this host's network, but is in another. VXLAN devices share a port, as drover's own
-// does with Docker Swarm's, but not with all others: only the kernel can tell.
+// tryVXLANPort creates a VXLAN device whose socket is in the host's namespace and whose link is in a temporary one. Some VXLAN
+// devices can share a port (drover's and Docker Swarm's do) and others can't, so only the kernel can decide.
 func tryVXLANPort(port int) error {
 	here, err := netns.Get()
 	if err != nil {
 		return fmt.Errorf("opening the host's network namespace: %w", err)
 	}
 	defer here.Close()
-	return apart(unix.CLONE_NEWNET, func() error {
+	return inNamespaces(unix.CLONE_NEWNET, func() error {
 		host, err := netlink.NewHandleAt(here, unix.NETLINK_ROUTE)
 		if err != nil {
 			return fmt.Errorf("opening netlink: %w", err)
@@ -60,7 +60,7 @@ func tryVXLANPort(port int) error {
 		defer there.Close()
 		attrs := netlink.LinkAttrs{Name: "probe0", Namespace: netlink.NsFd(there)}
 		err = host.LinkAdd(&netlink.Vxlan{LinkAttrs: attrs, VxlanId: 1<<24 - 1, Port: port})
-		if errors.Is(err, unix.EEXIST) { // another doctor's
+		if errors.Is(err, unix.EEXIST) { // another doctor is running the same test
 			return nil
 		} else if err != nil {
 			return explain(err)
@@ -72,6 +72,6 @@ func tryVXLANPort(port int) error {
 		if err = netlink.LinkSetUp(probe); err != nil {
 			err = fmt.Errorf("UDP port %d, for VXLAN: %w", port, err)
 		}
-		return errors.Join(err, netlink.LinkDel(probe)) // its namespace would keep the port for a moment
+		return errors.Join(err, netlink.LinkDel(probe)) // otherwise the port stays bound until the namespace is gone
 	})
 }

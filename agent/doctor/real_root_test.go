@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// This host runs the tests of moves, so it must be ready, and every probe must have an answer.
+// This host runs the migration tests, so it must be ready and every probe must succeed.
 func TestRealHostIsReady(t *testing.T) {
 	report := Examine(t.Context(), Real{}, Config{StateDir: filepath.Join(t.TempDir(), "not", "yet"), RunDir: "/run/drover"})
 	for _, f := range report.Findings {
@@ -47,8 +47,8 @@ func TestRealHostIsReady(t *testing.T) {
 func TestExamineLeavesNothingBehind(t *testing.T) {
 	state := t.TempDir()
 	examine := func() { Examine(t.Context(), Real{}, Config{StateDir: state, RunDir: state, OverlayPort: 4789}) }
-	examine() // what the runtime keeps from a first run isn't ours
-	// The threads that tried things in namespaces end a moment after they have answered.
+	examine() // the Go runtime keeps some resources after the first run
+	// The probes' threads exit shortly after they return a result.
 	var before string
 	require.Eventually(t, func() bool {
 		before = traces(t, state)
@@ -63,7 +63,7 @@ func TestExamineLeavesNothingBehind(t *testing.T) {
 		"before: %s\nafter: %s", before, traces(t, state))
 }
 
-// traces is what a probe could leave: mounts, links, rules, groups, files, descriptors, foreign namespaces.
+// traces lists what a probe could leak: mounts, links, rules, cgroups, files, descriptors and namespaces.
 func traces(t *testing.T, state string) string {
 	t.Helper()
 	var all []string
@@ -76,7 +76,7 @@ func traces(t *testing.T, state string) string {
 			}
 		}
 	}
-	for _, parent := range []string{cgroupRoot, filepath.Join(cgroupRoot, "*")} { // deeper there are those of other hosts: labs
+	for _, parent := range []string{cgroupRoot, filepath.Join(cgroupRoot, "*")} { // deeper cgroups belong to labs
 		groups, err := filepath.Glob(filepath.Join(parent, "drover-doctor-*"))
 		require.NoError(t, err)
 		all = append(all, groups...)
@@ -86,7 +86,7 @@ func traces(t *testing.T, state string) string {
 	for _, e := range entries {
 		all = append(all, e.Name())
 	}
-	// Threads in namespaces that aren't the process's.
+	// Threads that are in other namespaces than the process.
 	tasks, err := filepath.Glob("/proc/self/task/*/ns/*")
 	require.NoError(t, err)
 	for _, task := range tasks {
@@ -101,14 +101,14 @@ func traces(t *testing.T, state string) string {
 	return strings.Join(all, "\n")
 }
 
-// A probe that says "works" of everything would be no probe: where the kernel refuses, it says so.
+// A probe reports a failure when the kernel refuses.
 func TestProbesReportRefusal(t *testing.T) {
 	require.ErrorContains(t, Real{}.Try("time travel", Config{}), "unknown feature")
 
-	// An overlay can't have its upper layer on a file system like proc; there not even the directory can be made.
+	// An overlay can't have its upper layer on proc, where even creating the directory fails.
 	require.Error(t, Real{}.Try(Overlay, Config{StateDir: "/proc/self"}))
 
-	// The same program as a user without rights: what needs them is reported, each on its own.
+	// Run as an unprivileged user, each check that needs privileges reports that separately.
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Env = append(os.Environ(), "DROVER_DOCTOR_AS_USER=1")
 	cmd.Dir = "/"
@@ -138,7 +138,7 @@ func TestRunBoundsPrograms(t *testing.T) {
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.Less(t, time.Since(start), 30*time.Second)
 
-	// A program whose child keeps the output open doesn't hold the doctor up either.
+	// A program whose child keeps the output open does not block the doctor either.
 	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	_, err = Real{}.Run(ctx, "sh", "-c", "sleep 60 & wait")
@@ -146,7 +146,7 @@ func TestRunBoundsPrograms(t *testing.T) {
 	require.Less(t, time.Since(start), 30*time.Second)
 }
 
-func TestStorageOfWhatIsNotThereYet(t *testing.T) {
+func TestStorageOfAMissingPath(t *testing.T) {
 	dir := t.TempDir()
 	there, err := Real{}.Storage(dir)
 	require.NoError(t, err)
@@ -169,7 +169,7 @@ func TestDeviceOfAnAddress(t *testing.T) {
 	require.ErrorContains(t, err, "no device of this host has the address 192.0.2.77")
 }
 
-func TestStorageWithoutPrograms(t *testing.T) {
+func TestStorageWithNoExec(t *testing.T) {
 	dir := t.TempDir()
 	for _, flags := range []uintptr{0, syscall.MS_NOEXEC} {
 		require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", flags, ""))

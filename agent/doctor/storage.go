@@ -17,46 +17,46 @@ const (
 func checkStorage(ctx context.Context, host Host, cfg Config) []Finding {
 	state := space(host, "state directory", cfg.StateDir, "it stores images and the root file systems of pods", 256*mebibyte, 2*gibibyte)
 	return []Finding{
-		programsRun(ctx, layersFit(state, host, cfg.StateDir), host, cfg.StateDir),
+		checkExec(ctx, checkLayerSupport(state, host, cfg.StateDir), host, cfg.StateDir),
 		space(host, "run directory", cfg.RunDir, "it holds a pod's memory image during a move", 16*mebibyte, 256*mebibyte),
-		runIsMemory(host),
+		checkRunIsTmpfs(host),
 	}
 }
 
-// space judges the free bytes below which a file system is hopeless, and below which it is tight.
-func space(host Host, check, path, why string, hopeless, tight uint64) Finding {
+// space checks the free bytes of a file system against two thresholds.
+func space(host Host, check, path, why string, failBelow, warnBelow uint64) Finding {
 	s, err := host.Storage(path)
 	if err != nil {
-		return judge(check, why, "", err, Fail, "mkdir -p "+path)
+		return findingFor(check, why, "", err, Fail, "mkdir -p "+path)
 	}
 	f := Finding{Check: check, Level: OK, Found: fmt.Sprintf("%s: %s free on %s", path, units.Size(int64(s.Free)), s.Type), Why: why}
-	if s.Free < tight {
+	if s.Free < warnBelow {
 		f.Level, f.Cure = Warn, "df -h "+path+" # then free some space"
 	}
-	if s.Free < hopeless {
+	if s.Free < failBelow {
 		f.Level = Fail
 	}
 	return f
 }
 
-// layersFit looks at what the state directory lies on besides: layers of pods must be writable there, and outlive a reboot.
-func layersFit(f Finding, host Host, path string) Finding {
-	cure := "mount a disk with ext4, xfs or btrfs on " + path
+// checkLayerSupport checks that the state directory's file system can hold writable layers and survives a reboot.
+func checkLayerSupport(f Finding, host Host, path string) Finding {
+	fix := "mount a disk with ext4, xfs or btrfs on " + path
 	switch s, err := host.Storage(path); {
 	case err != nil:
 	case s.Type == "overlay" || s.Type == "nfs":
-		f.Level, f.Cure = Fail, cure
+		f.Level, f.Cure = Fail, fix
 		f.Found += ", which can't hold the writable layers of pods"
 	case s.Type == "tmpfs" && f.Level == OK:
-		f.Level, f.Cure = Warn, cure
+		f.Level, f.Cure = Warn, fix
 		f.Found += ", which a reboot empties"
 	}
 	return f
 }
 
-// programsRun looks whether programs may be executed in the state directory. Those in volumes are, and where CRIU lacks our patches
-// a script that each restore needs.
-func programsRun(ctx context.Context, f Finding, host Host, path string) Finding {
+// checkExec checks that programs can run from the state directory. Programs in volumes need that. So does every restore with an
+// unpatched CRIU, which runs a script there.
+func checkExec(ctx context.Context, f Finding, host Host, path string) Finding {
 	s, err := host.Storage(path)
 	if err != nil || !s.NoExec || f.Level == Fail {
 		return f
@@ -70,33 +70,33 @@ func programsRun(ctx context.Context, f Finding, host Host, path string) Finding
 	return f
 }
 
-func runIsMemory(host Host) Finding {
+func checkRunIsTmpfs(host Host) Finding {
 	const why = "CRIU caches the kernel's features there; if /run is not tmpfs, CRIU probes the kernel again at every start"
-	const cure = "echo 'tmpfs /run tmpfs mode=755,nosuid,nodev 0 0' >> /etc/fstab # then reboot"
+	const fix = "echo 'tmpfs /run tmpfs mode=755,nosuid,nodev 0 0' >> /etc/fstab # then reboot"
 	s, err := host.Storage("/run")
 	if err == nil && s.Type != "tmpfs" {
 		err = fmt.Errorf("on %s, not tmpfs", s.Type)
 	}
-	return judge("/run", why, "tmpfs", err, Warn, cure)
+	return findingFor("/run", why, "tmpfs", err, Warn, fix)
 }
 
-// checkSwap finds memory that is on a disk: what of a pod is there has to be read back while the pod stands still.
+// checkSwap finds swap in use. A pod's swapped-out pages must be read back while the pod is paused.
 func checkSwap(_ context.Context, host Host, _ Config) []Finding {
 	const why = "swapped-out pod memory must be read back while the pod is paused"
 	f := Finding{Check: "swap", Level: OK, Found: "none in use", Why: why}
 	text, err := host.Read("/proc/meminfo")
 	if err != nil {
-		return []Finding{judge("swap", why, "", err, Warn, "")}
+		return []Finding{findingFor("swap", why, "", err, Warn, "")}
 	}
 	kib := map[string]uint64{}
 	for line := range strings.SplitSeq(text, "\n") {
 		name, value, _ := strings.Cut(line, ":")
 		if fields := strings.Fields(value); len(fields) > 0 {
-			kib[name], _ = strconv.ParseUint(fields[0], 10, 64) // those that matter are numbers
+			kib[name], _ = strconv.ParseUint(fields[0], 10, 64) // the swap fields are numbers
 		}
 	}
-	const little = 64 << 10
-	if used := kib["SwapTotal"] - min(kib["SwapTotal"], kib["SwapFree"]); used > little {
+	const negligible = 64 << 10
+	if used := kib["SwapTotal"] - min(kib["SwapTotal"], kib["SwapFree"]); used > negligible {
 		f.Level, f.Found = Warn, fmt.Sprintf("%s in use", units.Size(int64(used<<10)))
 		f.Cure = "sysctl -w vm.swappiness=1 # or add memory, or run fewer pods"
 	}

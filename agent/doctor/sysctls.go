@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// setting is a sysctl that matters. The agent sets those of its own devices itself; these belong to the host.
+// setting is a host-wide sysctl that affects drover. The agent sets the sysctls of its own devices itself.
 type setting struct {
 	name  string
 	good  func(value int) bool
 	level Level // when the value isn't good
-	want  int   // what the cure sets
+	want  int   // the value that the fix sets
 	why   string
 }
 
@@ -22,7 +22,7 @@ var settings = []setting{
 		"hosts outside the mesh need it to reach pods through this node; traffic between nodes does not",
 	},
 	{
-		// The kernel sends redirects if this or the device's says so (IN_DEV_TX_REDIRECTS).
+		// The kernel sends redirects if this or the device's setting is on (IN_DEV_TX_REDIRECTS).
 		"net.ipv4.conf.all.send_redirects", func(v int) bool { return v == 0 }, Warn, 0,
 		"the old node forwards late packets for a moved pod; an ICMP redirect would give hosts a wrong route",
 	},
@@ -43,15 +43,15 @@ var settings = []setting{
 func checkSysctls(_ context.Context, host Host, _ Config) []Finding {
 	var findings []Finding
 	for _, s := range settings {
-		cure := fmt.Sprintf("sysctl -w %s=%d # and in /etc/sysctl.d/90-drover.conf", s.name, s.want)
+		fix := fmt.Sprintf("sysctl -w %s=%d # and in /etc/sysctl.d/90-drover.conf", s.name, s.want)
 		text, err := host.Read("/proc/sys/" + strings.ReplaceAll(s.name, ".", "/"))
 		if err != nil {
-			findings = append(findings, judge(s.name, s.why, "", err, Warn, cure))
+			findings = append(findings, findingFor(s.name, s.why, "", err, Warn, fix))
 			continue
 		}
 		f := Finding{Check: s.name, Level: OK, Found: text, Why: s.why}
 		if value, err := strconv.Atoi(text); err != nil || !s.good(value) {
-			f.Level, f.Cure = s.level, cure
+			f.Level, f.Cure = s.level, fix
 		}
 		findings = append(findings, f)
 	}
