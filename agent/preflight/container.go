@@ -8,38 +8,38 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// container is a container whose processes are known.
+// container is a Container together with its processes.
 type container struct {
 	Container
-	level      int               // of its PID namespace: which of the ids in NSpid is its own
-	namespaces map[string]string // of its first process, by kind
+	level      int               // depth of its PID namespace: its index in NSpid
+	namespaces map[string]string // of its init process, by kind
 	mounts     map[uint64]mount
-	processes  []*process // those of its first process's tree, parents first, as CRIU goes through them
+	processes  []*process // the init process and its descendants, parents first, in CRIU's order
 	pipes      map[uint64]bool
-	attached   *process        // one that is attached to System V shared memory
-	looked     map[mapped]bool // mapped files that have been looked at
+	attached   *process        // a process that has System V shared memory attached
+	checked    map[mapped]bool // mapped files that were already checked
 }
 
 // process is one process of a container.
 type process struct {
-	container *container
-	pid       int // as this host counts
-	inside    int // as the container counts
-	name      string
-	status    status
-	parent    *process // nil for the first
-	apart     bool     // in a mount namespace of its own
+	container  *container
+	pid        int // in the host's PID namespace
+	nsPID      int // in the container's PID namespace
+	name       string
+	status     status
+	parent     *process // nil for the init process
+	ownMountNS bool     // it has its own mount namespace
 }
 
-// open finds a container's processes. Those that are not in the tree of the first are refused: CRIU wouldn't dump them
-// (criu/seize.c, collect_children), and they would be gone.
-func (l *look) open(c Container) (*container, error) {
+// openContainer finds a container's processes. It refuses those that don't descend from the init process: CRIU would not dump
+// them (criu/seize.c, collect_children), so they would be lost.
+func (sc *scanner) openContainer(c Container) (*container, error) {
 	first, err := readStatus(c.Init)
 	if err != nil {
 		return nil, fmt.Errorf("its init process, %d: %w", c.Init, err)
 	}
-	opened := &container{Container: c, level: len(first.pids("NSpid")) - 1, pipes: map[uint64]bool{}, looked: map[mapped]bool{}}
-	if strings.HasPrefix(first["State"], "Z") && first.number("Threads") > 1 { // nothing more can be asked of it
+	opened := &container{Container: c, level: len(first.pids("NSpid")) - 1, pipes: map[uint64]bool{}, checked: map[mapped]bool{}}
+	if strings.HasPrefix(first["State"], "Z") && first.number("Threads") > 1 { // /proc shows nothing more once the main thread has exited
 		p, err := opened.read(c.Init)
 		if err == nil {
 			opened.processes = append(opened.processes, p)
@@ -61,7 +61,7 @@ func (l *look) open(c Container) (*container, error) {
 		}
 		for _, pid := range pids {
 			p, err := opened.read(pid)
-			if ended(err) || err == nil && slices.ContainsFunc(all, func(q *process) bool { return q.pid == pid }) {
+			if isGone(err) || err == nil && slices.ContainsFunc(all, func(q *process) bool { return q.pid == pid }) {
 				continue
 			}
 			if err != nil {
@@ -75,40 +75,40 @@ func (l *look) open(c Container) (*container, error) {
 	if i < 0 {
 		return nil, fmt.Errorf("its init process, %d, is in none of its cgroups", c.Init)
 	}
-	opened.climb(all[i], children)
+	opened.addTree(all[i], children)
 	for _, p := range all {
 		if !slices.Contains(opened.processes, p) {
-			l.suspect(p, "stop it, or wait until it exits",
+			sc.refuseIfPersistent(p, "stop it, or wait until it exits",
 				"it was started in the container from outside, for example by exec: it does not descend from the container's init process, and would be lost")
 		}
 	}
-	l.report.Processes += len(all)
+	sc.report.Processes += len(all)
 	return opened, nil
 }
 
-// read reads what is known of a process at once.
+// read reads a process's status.
 func (c *container) read(pid int) (*process, error) {
 	s, err := readStatus(pid)
 	if err != nil {
 		return nil, err
 	}
-	p := &process{container: c, pid: pid, inside: pid, name: s["Name"], status: s}
+	p := &process{container: c, pid: pid, nsPID: pid, name: s["Name"], status: s}
 	if ids := s.pids("NSpid"); len(ids) > c.level {
-		p.inside = ids[c.level]
+		p.nsPID = ids[c.level]
 	}
 	return p, nil
 }
 
-// climb lists a process and its descendants, parents first.
-func (c *container) climb(p *process, children map[int][]*process) {
+// addTree appends a process and its descendants, parents first.
+func (c *container) addTree(p *process, children map[int][]*process) {
 	c.processes = append(c.processes, p)
 	for _, child := range children[p.pid] {
 		child.parent = p
-		c.climb(child, children)
+		c.addTree(child, children)
 	}
 }
 
-// has tells whether a process is in the container's tree. One that has ended and that nobody has waited for is in no cgroup.
+// has reports whether a process is in the container's tree. It follows the parents, because a zombie is in no cgroup.
 func (c *container) has(pid int) bool {
 	for range len(c.processes) + 1 {
 		if slices.ContainsFunc(c.processes, func(p *process) bool { return p.pid == pid }) {
@@ -123,12 +123,12 @@ func (c *container) has(pid int) bool {
 	return false
 }
 
-// namespaceKinds are the namespaces that a process has, by their names in /proc/PID/ns.
+// namespaceKinds returns the names in /proc/PID/ns.
 func namespaceKinds() []string {
 	return []string{"cgroup", "ipc", "mnt", "net", "pid", "pid_for_children", "time", "time_for_children", "user", "uts"}
 }
 
-// namespaces reads which namespaces a thread is in, those of kinds that the kernel has.
+// namespaces reads a thread's namespaces. It skips the kinds that the kernel lacks.
 func namespaces(pid, tid int, kinds ...string) (map[string]string, error) {
 	if len(kinds) == 0 {
 		kinds = namespaceKinds()
@@ -136,7 +136,7 @@ func namespaces(pid, tid int, kinds ...string) (map[string]string, error) {
 	all := map[string]string{}
 	for _, kind := range kinds {
 		link, err := readLink(fmt.Sprintf("/proc/%d/task/%d/ns/%s", pid, tid, kind))
-		if ended(err) {
+		if isGone(err) {
 			continue
 		}
 		if err != nil {

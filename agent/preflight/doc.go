@@ -1,7 +1,6 @@
-// Package preflight looks at a running pod for what would keep it from moving, before anything is stopped.
+// Package preflight inspects a running pod for anything that would prevent a move, before the pod is paused.
 //
-// It only reads what the kernel tells about the pod's processes: /proc and the socket diagnostics of its network namespace.
-// Nothing is injected, traced or frozen. What it refuses is what CRIU 4.2 refuses to dump or would lose without a word; each
-// check names the file of CRIU's source that it follows. What the kernel tells nobody (a process's landlock rules, its SysV
-// semaphore adjustments) can't be found here.
+// It only reads /proc and the socket diagnostics of the pod's network namespace. It injects, traces and freezes nothing. It
+// refuses what CRIU 4.2 can't dump or would silently lose; each check cites the CRIU source file that it follows. It can't see
+// state that the kernel does not expose, such as Landlock rules and System V semaphore adjustments.
 package preflight

@@ -8,14 +8,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkPoll looks at what an epoll set polls. The kernel keeps a file in the set that its process has closed, as long as
-// another process has it open: CRIU has nothing to restore that from (criu/eventpoll.c, flush_eventpoll_dinfo_queue).
-func (l *look) checkPoll(p *process, d descriptor) error {
+// checkPoll checks the files in an epoll set. A file that the process has closed stays in the set while another process has it
+// open, and CRIU can't restore that (criu/eventpoll.c, flush_eventpoll_dinfo_queue).
+func (sc *scanner) checkPoll(p *process, d descriptor) error {
 	info, err := p.fdinfo(d.fd)
 	if err != nil {
 		return err
 	}
-	seen := map[int]int{} // how often a number is in the set: it may have been used again
+	seen := map[int]int{} // occurrences of each descriptor number, which may have been reused
 	for line := range strings.Lines(string(info)) {
 		var fd int
 		if n, _ := fmt.Sscanf(line, "tfd: %d", &fd); n != 1 {
@@ -24,14 +24,14 @@ func (l *look) checkPoll(p *process, d descriptor) error {
 		nth := seen[fd]
 		seen[fd]++
 		if !polls(p.pid, d.fd, fd, nth, fd) && !p.pollsAnother(d.fd, fd, nth) && !p.inherited(d) {
-			l.suspect(p, "restart the container; the program should remove a file from its epoll set before closing it",
+			sc.refuseIfPersistent(p, "restart the container; the program should remove a file from its epoll set before closing it",
 				"it polls a file (descriptor %d) that it has closed and another process has open", fd)
 		}
 	}
 	return nil
 }
 
-// polls tells whether the nth file that has been put as number fd into an epoll set is the one that a process has open.
+// polls reports whether the nth file added to an epoll set as number fd is the process's descriptor open.
 func polls(pid, set, fd, nth, open int) bool {
 	const kcmpEpoll = 7 // KCMP_EPOLL_TFD of kcmp(2)
 	slot := [3]uint32{uint32(set), uint32(fd), uint32(nth)}
@@ -39,11 +39,11 @@ func polls(pid, set, fd, nth, open int) bool {
 	return errno == 0 && r == 0
 }
 
-// pollsAnother tells whether the process has that file open by another number.
+// pollsAnother reports whether the process has that file open under another number.
 func (p *process) pollsAnother(set, fd, nth int) bool {
 	fds, err := numbers(fmt.Sprintf("/proc/%d/fd", p.pid))
 	if err != nil {
-		return true // it has ended
+		return true // the process has exited
 	}
 	for _, open := range fds {
 		if polls(p.pid, set, fd, nth, open) {
@@ -53,7 +53,7 @@ func (p *process) pollsAnother(set, fd, nth int) bool {
 	return false
 }
 
-// inherited tells whether a file is that of an ancestor, from whom CRIU dumps it.
+// inherited reports whether an ancestor has the same file. CRIU then dumps it from the ancestor.
 func (p *process) inherited(d descriptor) bool {
 	const kcmpFile = 0 // KCMP_FILE of kcmp(2)
 	for a := p.parent; a != nil; a = a.parent {

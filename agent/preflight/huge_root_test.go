@@ -32,12 +32,12 @@ func TestHugePagesAreCountedAsTheyAreRestored(t *testing.T) {
 
 	shmem, err := shmemDevice()
 	require.NoError(t, err)
-	l := &look{shmem: shmem, objects: map[object][]*process{}, report: Report{HugePool: map[int64]int64{}}}
-	c := &container{looked: map[mapped]bool{}}
+	sc := &scanner{shmem: shmem, objects: map[object][]*process{}, report: Report{HugePool: map[int64]int64{}}}
+	c := &container{checked: map[mapped]bool{}}
 	for range 2 {
-		require.NoError(t, l.checkMappings(&process{pid: os.Getpid(), container: c}))
+		require.NoError(t, sc.checkMappings(&process{pid: os.Getpid(), container: c}))
 	}
-	require.Equal(t, map[int64]int64{huge: (3 + 2*2 + 1) * huge}, l.report.HugePool)
-	require.EqualValues(t, (1+2*2)*huge, l.report.Huge)
-	require.EqualValues(t, huge, l.report.SharedHuge)
+	require.Equal(t, map[int64]int64{huge: (3 + 2*2 + 1) * huge}, sc.report.HugePool)
+	require.EqualValues(t, (1+2*2)*huge, sc.report.Huge)
+	require.EqualValues(t, huge, sc.report.SharedHuge)
 }

@@ -54,35 +54,35 @@ func parseMounts(r io.Reader) (map[uint64]mount, error) {
 	return mounts, nil
 }
 
-// remade are the file systems that CRIU mounts anew and, of those in memory, fills again (criu/filesystems.c).
-func remade(kind string) bool {
+// recreatedByCRIU reports whether CRIU mounts a file system type again, and refills it if it is in memory (criu/filesystems.c).
+func recreatedByCRIU(kind string) bool {
 	return slices.Contains([]string{"proc", "sysfs", "devpts", "tmpfs", "mqueue", "cgroup", "cgroup2"}, kind)
 }
 
-// checkMounts finds mounts that a move doesn't carry (criu/mount.c, validate_mounts and resolve_shared_mounts).
-func (l *look) checkMounts(c *container) {
+// checkMounts finds mounts that a move would lose (criu/mount.c, validate_mounts and resolve_shared_mounts).
+func (sc *scanner) checkMounts(c *container) {
 	for _, m := range c.sortedMounts() {
 		if slices.Contains(c.Mounts, m.point) {
-			l.countMemory(c, m)
+			sc.countMemory(c, m)
 			continue
 		}
-		const cure = "unmount it, or make it a volume of the pod"
+		const fix = "unmount it, or make it a volume of the pod"
 		switch {
-		case c.carried(m):
-		case !remade(m.kind):
-			l.blame(c, cure, "it has an extra mount, %s (%s), that is not a volume of the pod", m.point, m.kind)
+		case c.migrates(m):
+		case !recreatedByCRIU(m.kind):
+			sc.refuseContainer(c, fix, "it has an extra mount, %s (%s), that is not a volume of the pod", m.point, m.kind)
 		case m.root != "/" && !c.any(func(o mount) bool { return o.dev == m.dev && o.root == "/" }):
-			l.blame(c, cure, "it has a bind mount of an outside file system on %s", m.point)
+			sc.refuseContainer(c, fix, "it has a bind mount of an outside file system on %s", m.point)
 		default:
-			l.countMemory(c, m)
+			sc.countMemory(c, m)
 		}
-		if m.master != "" && !c.any(func(o mount) bool { return o.shared == m.master }) && !c.carried(m) {
-			l.blame(c, "make the mount private (mount --make-private)", "it receives the host's mounts under %s", m.point)
+		if m.master != "" && !c.any(func(o mount) bool { return o.shared == m.master }) && !c.migrates(m) {
+			sc.refuseContainer(c, "make the mount private (mount --make-private)", "it receives the host's mounts under %s", m.point)
 		}
 	}
 }
 
-// sortedMounts lists mounts in the order in which they were made.
+// sortedMounts lists mounts in the order of their creation.
 func (c *container) sortedMounts() []mount {
 	var all []mount
 	for _, m := range c.mounts {
@@ -92,14 +92,14 @@ func (c *container) sortedMounts() []mount {
 	return all
 }
 
-// carried tells whether a mount is the root, or shows a part of the root or of what is carried.
-func (c *container) carried(m mount) bool {
+// migrates reports whether a mount is the root, or shows a part of the root or of a mount that the move recreates.
+func (c *container) migrates(m mount) bool {
 	return m.point == "/" || c.any(func(o mount) bool {
 		return o.dev == m.dev && within(m.root, o.root) && (o.point == "/" || slices.Contains(c.Mounts, o.point))
 	})
 }
 
-// within tells whether a path is another one, or lies below it.
+// within reports whether path is dir or is under it.
 func within(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
@@ -113,14 +113,14 @@ func (c *container) any(is func(mount) bool) bool {
 	return false
 }
 
-// countMemory counts what the files of a file system in memory take, which travels with the memory. Containers may share it.
-func (l *look) countMemory(c *container, m mount) {
-	if m.kind != "tmpfs" || l.counted[m.dev] {
+// countMemory counts the files of a tmpfs, which are sent with the memory. A tmpfs that containers share counts once.
+func (sc *scanner) countMemory(c *container, m mount) {
+	if m.kind != "tmpfs" || sc.counted[m.dev] {
 		return
 	}
-	l.counted[m.dev] = true
+	sc.counted[m.dev] = true
 	var st unix.Statfs_t
 	if err := unix.Statfs(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point), &st); err == nil {
-		l.report.Memory += int64(st.Blocks-st.Bfree) * st.Bsize
+		sc.report.Memory += int64(st.Blocks-st.Bfree) * st.Bsize
 	}
 }

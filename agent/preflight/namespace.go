@@ -2,7 +2,7 @@ package preflight
 
 import "strings"
 
-// namespaceName is for people.
+// namespaceName returns the name of a namespace kind for messages.
 func namespaceName(kind string) string {
 	switch kind {
 	case "mnt":
@@ -17,11 +17,11 @@ func namespaceName(kind string) string {
 	return kind
 }
 
-// checkNamespaces finds containers within the container. CRIU dumps the namespaces of the first process and, of the others,
-// only what has to be the same (criu/namespaces.c, generate_ns_id); of nested network and mount namespaces it takes what
-// this pod's network, which is not dumped, can't have.
-func (l *look) checkNamespaces(p *process) error {
-	if p.parent == nil || p.ended() {
+// checkNamespaces finds nested containers. CRIU dumps the namespaces of the init process, and requires most namespaces of the
+// other processes to be the same (criu/namespaces.c, generate_ns_id). Its support for nested network and mount namespaces does
+// not apply here, because the pod's network is not dumped.
+func (sc *scanner) checkNamespaces(p *process) error {
+	if p.parent == nil || p.exited() {
 		return nil
 	}
 	own, err := namespaces(p.pid, p.pid)
@@ -31,29 +31,29 @@ func (l *look) checkNamespaces(p *process) error {
 	for _, kind := range namespaceKinds() {
 		base, children := strings.CutSuffix(kind, "_for_children")
 		if children && own[base] != p.container.namespaces[base] {
-			continue // has been said
+			continue // already reported
 		}
 		if own[kind] == "" || p.container.namespaces[kind] == "" || own[kind] == p.container.namespaces[kind] {
 			continue
 		}
-		p.apart = p.apart || kind == "mnt"
-		cure := "run it without nested containers or sandboxes"
+		p.ownMountNS = p.ownMountNS || kind == "mnt"
+		fix := "run it without nested containers or sandboxes"
 		if kind == "user" {
-			cure += " (Chromium: --no-sandbox; Podman: not in a pod)"
+			fix += " (Chromium: --no-sandbox; Podman: not in a pod)"
 		}
-		l.refuse(p, cure, "it is in a %s namespace of its own", namespaceName(base))
+		sc.refuse(p, fix, "it is in a %s namespace of its own", namespaceName(base))
 	}
 	return nil
 }
 
-// checkNamespaceFile looks at a descriptor of a namespace, "net:[4026531840]". Those of the container can be opened anew
-// (criu/namespaces.c, dump_one_ns_file).
-func (l *look) checkNamespaceFile(p *process, link string) {
+// checkNamespaceFile checks a namespace descriptor such as "net:[4026531840]". CRIU can reopen only the container's own
+// namespaces (criu/namespaces.c, dump_one_ns_file).
+func (sc *scanner) checkNamespaceFile(p *process, link string) {
 	for _, known := range p.container.namespaces {
 		if known == link {
 			return
 		}
 	}
 	kind, _, _ := strings.Cut(link, ":")
-	l.refuse(p, "close the namespace after use", "it has a %s namespace open that is not the container's", namespaceName(kind))
+	sc.refuse(p, "close the namespace after use", "it has a %s namespace open that is not the container's", namespaceName(kind))
 }

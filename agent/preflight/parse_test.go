@@ -47,15 +47,15 @@ func TestReservedSpace(t *testing.T) {
 	assert.Zero(t, length("ffffffffff600000-ffffffffff601000"), "the kernel's")
 }
 
-// What is private counts, also if it is only reserved; what is shared doesn't.
+// Private mappings count, even if they are only reserved. Shared mappings don't.
 func TestSpaceOfAProcess(t *testing.T) {
-	c := &container{looked: map[mapped]bool{}, mounts: map[uint64]mount{}}
+	c := &container{checked: map[mapped]bool{}, mounts: map[uint64]mount{}}
 	s, err := readStatus(os.Getpid())
 	require.NoError(t, err)
 	space := func() int64 {
-		l := &look{scans: true, reservations: true, objects: map[object][]*process{}}
-		require.NoError(t, l.checkMappings(&process{pid: os.Getpid(), container: c, status: s}))
-		return l.report.Space
+		sc := &scanner{scans: true, reservations: true, objects: map[object][]*process{}}
+		require.NoError(t, sc.checkMappings(&process{pid: os.Getpid(), container: c, status: s}))
+		return sc.report.Space
 	}
 	before := space()
 	for _, kind := range []int{unix.MAP_PRIVATE, unix.MAP_SHARED} {
@@ -66,7 +66,7 @@ func TestSpaceOfAProcess(t *testing.T) {
 	assert.InDelta(t, 64<<30, space()-before, 4<<30)
 }
 
-// A server on [::] has a socket of IPv6, whoever its clients are.
+// A server on [::] has an IPv6 socket, even if its clients use IPv4.
 func TestSocketsOfIPv6(t *testing.T) {
 	for address, six := range map[string]bool{"127.0.0.1:0": false, "[::]:0": true} {
 		listener, err := net.Listen("tcp", address)
@@ -77,14 +77,14 @@ func TestSocketsOfIPv6(t *testing.T) {
 		link, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", fd))
 		require.NoError(t, err)
 		p := &process{pid: os.Getpid(), container: &container{}}
-		l := &look{ends: map[uint64]end{1: {p, descriptor{fd, link}}}}
-		require.NoError(t, l.checkSockets(netns.None()))
-		assert.Equal(t, six, l.report.IPv6, address)
+		sc := &scanner{ends: map[uint64]socketRef{1: {p, descriptor{fd, link}}}}
+		require.NoError(t, sc.checkSockets(netns.None()))
+		assert.Equal(t, six, sc.report.IPv6, address)
 		require.NoError(t, errors.Join(file.Close(), listener.Close()))
 	}
 }
 
-// What the kernel never counts is no matter, as Java's heap, nor is what it has counted.
+// Mappings that the kernel never charges (Java's heap) or has already charged are ignored.
 func TestReservations(t *testing.T) {
 	for _, x := range []struct {
 		protection, flags  int
@@ -98,22 +98,22 @@ func TestReservations(t *testing.T) {
 		require.NoError(t, err)
 		s, err := readStatus(os.Getpid())
 		require.NoError(t, err)
-		l := &look{scans: true, reservations: true, objects: map[object][]*process{}}
-		require.NoError(t, l.checkMappings(&process{pid: os.Getpid(), container: &container{looked: map[mapped]bool{}, mounts: map[uint64]mount{}}, status: s}))
-		assert.GreaterOrEqual(t, l.report.Reserved, x.reserved, "%+v", x)
-		assert.InDelta(t, x.in1Piece, l.report.Reservation, 1<<30, "%+v", x)
+		sc := &scanner{scans: true, reservations: true, objects: map[object][]*process{}}
+		require.NoError(t, sc.checkMappings(&process{pid: os.Getpid(), container: &container{checked: map[mapped]bool{}, mounts: map[uint64]mount{}}, status: s}))
+		assert.GreaterOrEqual(t, sc.report.Reserved, x.reserved, "%+v", x)
+		assert.InDelta(t, x.in1Piece, sc.report.Reservation, 1<<30, "%+v", x)
 		require.NoError(t, unix.Munmap(mapping))
 	}
 }
 
 func TestShadowStacks(t *testing.T) {
 	for features, has := range map[string]bool{"": false, "shstk": true, "shstk wrss": true} {
-		l := &look{report: Report{Private: map[string]int64{}}}
+		sc := &scanner{report: Report{Private: map[string]int64{}}}
 		s, err := readStatus(os.Getpid())
 		require.NoError(t, err)
 		s["x86_Thread_features"] = features
-		require.NoError(t, l.checkTask(&process{pid: os.Getpid(), container: &container{}, status: s}))
-		assert.Equal(t, has, l.report.ShadowStacks, features)
+		require.NoError(t, sc.checkTask(&process{pid: os.Getpid(), container: &container{}, status: s}))
+		assert.Equal(t, has, sc.report.ShadowStacks, features)
 	}
 }
 
@@ -130,11 +130,11 @@ func TestReadStatusAndStat(t *testing.T) {
 	assert.Equal(t, s["Name"], thread.name)
 	assert.Contains(t, "RSD", string(thread.state))
 	_, err = readStatus(1 << 22)
-	assert.True(t, ended(err), "%v", err)
+	assert.True(t, isGone(err), "%v", err)
 }
 
-// A process that ends while it is looked at is gone, and nothing else.
-func TestLinksOfProcessesThatEnd(t *testing.T) {
+// A process that exits during the scan counts as gone, not as an error.
+func TestLinksOfExitingProcesses(t *testing.T) {
 	for range 300 {
 		cmd := exec.Command("true")
 		require.NoError(t, cmd.Start())
@@ -145,12 +145,12 @@ func TestLinksOfProcessesThatEnd(t *testing.T) {
 		for err == nil {
 			_, err = readLink(path)
 		}
-		require.True(t, ended(err), "%v", err)
+		require.True(t, isGone(err), "%v", err)
 		require.NoError(t, waited.Wait())
 	}
 }
 
-// The kernel's answers are taken as they come, also if they are not what they should be.
+// Malformed responses from the kernel are handled.
 func TestParseSockets(t *testing.T) {
 	for name, parse := range map[string]func([]byte) (socket, error){"inet": parseInet, "unix": parseUnix, "netlink": parseNetlink} {
 		t.Run(name, func(t *testing.T) {

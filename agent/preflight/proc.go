@@ -12,24 +12,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ended tells whether an error of reading /proc only says that the process or the descriptor is gone.
-func ended(err error) bool {
+// isGone reports whether an error from /proc only means that the process or descriptor no longer exists.
+func isGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH)
 }
 
-// readLink reads a link of a process in /proc. One of a process that ends in that moment is "permission denied" to the kernel
-// (proc_pid_readlink and proc_ns_readlink, fs/proc); here it is gone, like any other.
+// readLink reads a link in /proc. The kernel returns "permission denied" for a process that is just exiting (proc_pid_readlink
+// and proc_ns_readlink, fs/proc); readLink reports it as gone.
 func readLink(path string) (string, error) {
 	link, err := os.Readlink(path)
 	if errors.Is(err, fs.ErrPermission) {
-		if _, gone := os.Lstat(path); ended(gone) {
+		if _, gone := os.Lstat(path); isGone(gone) {
 			return "", gone
 		}
 	}
 	return link, err
 }
 
-// status is what /proc/PID/status says, by field (proc_pid_status(5)).
+// status holds the fields of /proc/PID/status (proc_pid_status(5)).
 type status map[string]string
 
 func readStatus(pid int) (status, error) {
@@ -49,7 +49,7 @@ func readStatusOf(pid, tid int) (status, error) {
 		}
 	}
 	if len(s) == 0 {
-		return nil, unix.ESRCH // a process that ends shows an empty file
+		return nil, unix.ESRCH // the file is empty while a process exits
 	}
 	return s, nil
 }
@@ -65,7 +65,7 @@ func (s status) bytes(name string) int64 {
 	return n << 10
 }
 
-// pids reads a field such as NSpid: the process's id in each PID namespace, from that of /proc inwards.
+// pids reads a field such as NSpid: the process's ID in each PID namespace, outermost first.
 func (s status) pids(name string) []int {
 	var pids []int
 	for _, word := range strings.Fields(s[name]) {
@@ -75,7 +75,7 @@ func (s status) pids(name string) []int {
 	return pids
 }
 
-// stat is what /proc/PID/task/TID/stat says of a thread (proc_pid_stat(5)).
+// stat holds fields of /proc/PID/task/TID/stat (proc_pid_stat(5)).
 type stat struct {
 	name   string
 	state  byte
@@ -83,7 +83,7 @@ type stat struct {
 	policy int
 }
 
-// Places of fields in stat, counted behind the name.
+// Indexes of fields in stat, counted from the field after the name.
 const (
 	statState  = 0
 	statFlags  = 6
@@ -129,21 +129,21 @@ func numbers(dir string) ([]int, error) {
 	return all, nil
 }
 
-// file is what statx tells of an open or mapped file.
+// file is the statx result for an open or mapped file.
 type file struct {
 	mode       uint16
 	nlink      uint32
-	size       int64 // on the disk, in bytes
-	length     int64 // with its holes
-	block      int64 // bytes; of huge pages their size
+	size       int64 // bytes allocated on disk
+	length     int64 // apparent size, including holes
+	block      int64 // block size in bytes; for huge pages, the page size
 	dev, rdev  uint64
 	ino, mount uint64
 }
 
-// statFile follows a link of /proc to what it stands for.
+// statFile stats the target of a link in /proc.
 func statFile(link string) (file, error) { return statAt(link, 0) }
 
-// statAt asks no server, so that a file system that hangs can't hang it.
+// statAt uses cached attributes, so that an unresponsive file server can't block it.
 func statAt(link string, flags int) (file, error) {
 	var st unix.Statx_t
 	if err := unix.Statx(unix.AT_FDCWD, link, flags|unix.AT_STATX_DONT_SYNC, unix.STATX_BASIC_STATS|unix.STATX_MNT_ID, &st); err != nil {

@@ -8,20 +8,20 @@ import (
 	"strings"
 )
 
-// MostReserved is how much address space without memory a process may have, in bytes, where the page map has to be read: 8 bytes a page, while
-// the pod stands still (criu/pagemap-cache.c).
+// MostReserved is the most unused address space, in bytes, that a process may have on a kernel without PAGEMAP_SCAN. CRIU then
+// reads 8 bytes of page map per page while the pod is paused (criu/pagemap-cache.c).
 const MostReserved = 256 << 30
 
-// leastReserved is what each host has memory for, in bytes.
-const leastReserved = 1 << 30
+// minReservation is the size in bytes up to which a reservation is ignored: every host has that much memory.
+const minReservation = 1 << 30
 
-// isReservation tells whether a mapping is large, private, and can't be written. line is its own in /proc/PID/maps.
+// isReservation reports whether a line of /proc/PID/maps is a large, private, unwritable mapping.
 func isReservation(line []string) bool {
-	return length(line[0]) > leastReserved && line[1][1] != 'w' && line[1][3] == 'p'
+	return length(line[0]) > minReservation && line[1][1] != 'w' && line[1][3] == 'p'
 }
 
-// largestReservation is the largest of a process's reservations that the kernel would count if they were made writable, in bytes: not those of
-// MAP_NORESERVE, as Java's and V8's are. There are so many to look at.
+// largestReservation returns the size in bytes of the largest reservation that the kernel would charge if it became writable.
+// That excludes MAP_NORESERVE mappings, such as Java's and V8's. It stops reading after many reservations.
 func largestReservation(pid, many int) (int64, error) {
 	smaps, err := os.Open(fmt.Sprintf("/proc/%d/smaps", pid))
 	if err != nil {

@@ -11,28 +11,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What may pass by itself (a process that is just being made, a connection that is just being accepted) is refused only if
-// it is there that often, one time after the other. Meanwhile something else may come up: so often it is looked at most.
+// A transient obstacle, such as a process that is being created or a connection that is being accepted, is refused only if
+// consecutive scans find it confirmations times. New obstacles can appear meanwhile, so attempts limits the number of scans.
 const (
-	enough   = 3
-	attempts = 6
-	pause    = 100 * time.Millisecond
+	confirmations = 3
+	attempts      = 6
+	pause         = 100 * time.Millisecond
 )
 
-// Scan looks at a pod. The error says that it could not be looked at.
+// Scan inspects a pod. An error means that the inspection itself failed.
 func Scan(ctx context.Context, t Target) (Report, error) {
-	begun := time.Now()
-	var l *look
+	start := time.Now()
+	var sc *scanner
 	for attempt := range attempts {
-		next, err := take(ctx, t)
+		next, err := scanOnce(ctx, t)
 		if err != nil {
 			return Report{}, fmt.Errorf("inspecting the pod's processes: %w", err)
 		}
-		if l != nil {
-			next.age(l.findings)
+		if sc != nil {
+			next.carryCounts(sc.findings)
 		}
-		l = next
-		if attempt == attempts-1 || !slices.ContainsFunc(l.findings, finding.open) {
+		sc = next
+		if attempt == attempts-1 || !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
 			break
 		}
 		select {
@@ -41,20 +41,20 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 			return Report{}, ctx.Err()
 		}
 	}
-	l.report.Refusals = refusals(slices.DeleteFunc(l.findings, finding.open))
-	l.report.Took = time.Since(begun)
-	return l.report, nil
+	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))
+	sc.report.Took = time.Since(start)
+	return sc.report, nil
 }
 
-// finding is something that keeps a process from moving.
+// finding is an obstacle to a move.
 type finding struct {
 	container *container
-	process   *process // nil if none is to blame
+	process   *process // nil if no single process is the cause
 	reason    string
-	cure      string
-	passing   bool   // it may be over in a moment
-	of        string // what may be over, where the reason doesn't tell it from others of the process
-	seen      int    // how often, one time after the other
+	fix       string
+	transient bool   // it may go away by itself
+	of        string // identifies the instance, if a process can have several with the same reason
+	seen      int    // number of consecutive scans that found it
 }
 
 func (f finding) same(other finding) bool {
@@ -64,19 +64,19 @@ func (f finding) same(other finding) bool {
 	return f.process == nil || f.process.pid == other.process.pid
 }
 
-// open tells whether it may be over in a moment.
-func (f finding) open() bool { return f.passing && f.seen < enough }
+// unconfirmed reports whether the finding may still go away by itself.
+func (f finding) unconfirmed() bool { return f.transient && f.seen < confirmations }
 
-// age counts how often what was found now has been found, one time after the other.
-func (l *look) age(before []finding) {
-	for i, f := range l.findings {
+// carryCounts adds the previous scan's counts to the findings that persist.
+func (sc *scanner) carryCounts(before []finding) {
+	for i, f := range sc.findings {
 		if at := slices.IndexFunc(before, f.same); at >= 0 {
-			l.findings[i].seen += before[at].seen
+			sc.findings[i].seen += before[at].seen
 		}
 	}
 }
 
-// refusals says once what is true of several processes of a container.
+// refusals merges the findings that several processes of a container share.
 func refusals(findings []finding) []Refusal {
 	var all []Refusal
 	for _, f := range findings {
@@ -85,85 +85,85 @@ func refusals(findings []finding) []Refusal {
 		})
 		switch {
 		case i < 0 && f.process == nil:
-			all = append(all, Refusal{Container: f.container.Name, Reason: f.reason, Cure: f.cure})
+			all = append(all, Refusal{Container: f.container.Name, Reason: f.reason, Cure: f.fix})
 		case i < 0:
 			p := f.process
-			all = append(all, Refusal{Container: f.container.Name, Process: p.name, PID: p.inside, HostPID: p.pid, Reason: f.reason, Cure: f.cure})
-		case f.process != nil && all[i].PID != f.process.inside && !slices.Contains(all[i].Others, f.process.inside):
-			all[i].Others = append(all[i].Others, f.process.inside)
+			all = append(all, Refusal{Container: f.container.Name, Process: p.name, PID: p.nsPID, HostPID: p.pid, Reason: f.reason, Cure: f.fix})
+		case f.process != nil && all[i].PID != f.process.nsPID && !slices.Contains(all[i].Others, f.process.nsPID):
+			all[i].Others = append(all[i].Others, f.process.nsPID)
 		}
 	}
 	return all
 }
 
-// look is one look at a pod, and what it found.
-type look struct {
+// scanner holds the state and the findings of one scan of a pod.
+type scanner struct {
 	containers   []*container
-	shmem        uint64                // device of what the kernel keeps in memory: memfd, shared anonymous mappings
-	objects      map[object][]*process // who has what can be shared
-	ends         map[uint64]end        // sockets, by inode
+	shmem        uint64                // device of the kernel's internal tmpfs: memfds and shared anonymous mappings
+	objects      map[object][]*process // the processes that hold each shareable object
+	ends         map[uint64]socketRef  // sockets, by inode
 	watches      []watch
-	counted      map[uint64]bool // file systems in memory, by device
+	counted      map[uint64]bool // tmpfs file systems already counted, by device
 	netns        string
-	events       bool // of changed routes may wait
+	events       bool // see Target.RouteEvents
 	scans        bool // the kernel has PAGEMAP_SCAN
-	reservations bool // are asked for
+	reservations bool // see Target.Reservations
 	findings     []finding
 	report       Report
 }
 
-// object is something that processes share, by its kind and inode.
+// object identifies something that processes can share.
 type object struct {
 	kind string // "socket", "pipe", "memory", "segment", "huge", "huge segment"
 	ino  uint64
 }
 
-// take looks once.
-func take(ctx context.Context, t Target) (*look, error) {
+// scanOnce scans the pod once.
+func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	shmem, err := shmemDevice()
 	if err != nil {
 		return nil, err
 	}
-	l := &look{
-		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]end{}, counted: map[uint64]bool{},
+	sc := &scanner{
+		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
-		opened, err := l.open(c)
+		opened, err := sc.openContainer(c)
 		if err != nil {
 			return nil, fmt.Errorf("container %s: %w", c.Name, err)
 		}
-		l.containers = append(l.containers, opened)
+		sc.containers = append(sc.containers, opened)
 	}
-	if len(l.containers) == 0 {
-		return l, nil
+	if len(sc.containers) == 0 {
+		return sc, nil
 	}
-	for _, c := range l.containers {
-		l.checkMounts(c)
+	for _, c := range sc.containers {
+		sc.checkMounts(c)
 		for _, p := range c.processes {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			for _, check := range []func(*process) error{l.checkTask, l.checkNamespaces, l.checkDescriptors, l.checkMappings} {
-				if err := check(p); err != nil && !ended(err) {
+			for _, check := range []func(*process) error{sc.checkTask, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
+				if err := check(p); err != nil && !isGone(err) {
 					return nil, fmt.Errorf("container %s: %s: %w", c.Name, p.name, err)
 				}
 			}
 		}
-		l.checkPipes(c)
+		sc.checkPipes(c)
 	}
-	l.checkSharing()
-	l.checkAttached()
-	l.checkWatches()
-	if err := l.checkNetwork(); err != nil {
+	sc.checkSharing()
+	sc.checkAttached()
+	sc.checkWatches()
+	if err := sc.checkNetwork(); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(l.findings, l.order)
-	return l, nil
+	slices.SortStableFunc(sc.findings, sc.order)
+	return sc, nil
 }
 
-// shmemDevice asks the kernel for the device number of its internal tmpfs, by a file there.
+// shmemDevice returns the device number of the kernel's internal tmpfs.
 func shmemDevice() (uint64, error) {
 	fd, err := unix.MemfdCreate("preflight", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -177,74 +177,74 @@ func shmemDevice() (uint64, error) {
 	return st.Dev, nil
 }
 
-// refuse notes that a process can't move.
-func (l *look) refuse(p *process, cure, reason string, args ...any) {
-	l.findings = append(l.findings, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), cure: cure, seen: 1})
+// refuse records that a process can't move.
+func (sc *scanner) refuse(p *process, fix, reason string, args ...any) {
+	sc.findings = append(sc.findings, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix, seen: 1})
 }
 
-// suspect notes what keeps a process from moving if it stays. The reason must not change from look to look.
-func (l *look) suspect(p *process, cure, reason string, args ...any) {
-	l.suspectOf(p, "", cure, reason, args...)
+// refuseIfPersistent records an obstacle that counts only if it persists. The reason must be the same in every scan.
+func (sc *scanner) refuseIfPersistent(p *process, fix, reason string, args ...any) {
+	sc.refuseIfSame(p, "", fix, reason, args...)
 }
 
-// suspectOf is suspect, where the reason is the same for things that come and go.
-func (l *look) suspectOf(p *process, of, cure, reason string, args ...any) {
-	l.findings = append(l.findings, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), cure: cure, passing: true, of: of, seen: 1})
+// refuseIfSame is refuseIfPersistent for obstacles that share a reason. of tells them apart.
+func (sc *scanner) refuseIfSame(p *process, of, fix, reason string, args ...any) {
+	sc.findings = append(sc.findings, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix, transient: true, of: of, seen: 1})
 }
 
-// blame notes that a container can't move, whoever made it so.
-func (l *look) blame(c *container, cure, reason string, args ...any) {
-	l.findings = append(l.findings, finding{container: c, reason: fmt.Sprintf(reason, args...), cure: cure, seen: 1})
+// refuseContainer records that a container can't move, without naming a process.
+func (sc *scanner) refuseContainer(c *container, fix, reason string, args ...any) {
+	sc.findings = append(sc.findings, finding{container: c, reason: fmt.Sprintf(reason, args...), fix: fix, seen: 1})
 }
 
-// note remembers who has an object.
-func (l *look) note(kind string, ino uint64, p *process) {
+// addHolder records that a process holds an object.
+func (sc *scanner) addHolder(kind string, ino uint64, p *process) {
 	key := object{kind, ino}
-	if !slices.Contains(l.objects[key], p) {
-		l.objects[key] = append(l.objects[key], p)
+	if !slices.Contains(sc.objects[key], p) {
+		sc.objects[key] = append(sc.objects[key], p)
 	}
 }
 
-// checkSharing finds what containers have in common: CRIU dumps each by itself, so that each would get one of its own.
-func (l *look) checkSharing() {
-	for key, holders := range l.objects {
+// checkSharing finds objects that containers share. CRIU dumps each container separately, so each would get its own copy.
+func (sc *scanner) checkSharing() {
+	for key, holders := range sc.objects {
 		first := holders[0]
 		i := slices.IndexFunc(holders, func(p *process) bool { return p.container != first.container })
 		what, ok := map[string]string{"socket": "a socket", "pipe": "a pipe", "memory": "memory", "huge": "huge pages"}[key.kind]
-		if i < 0 || !ok { // of segments, none can be shared
+		if i < 0 || !ok { // checkAttached handles System V segments
 			continue
 		}
 		other := holders[i]
-		l.refuse(other, "use TCP or files in a volume between containers",
-			"it shares %s with %s (pid %d) of container %s", what, first.name, first.inside, first.container.Name)
+		sc.refuse(other, "use TCP or files in a volume between containers",
+			"it shares %s with %s (pid %d) of container %s", what, first.name, first.nsPID, first.container.Name)
 	}
 }
 
-// checkAttached finds a second container that is attached to System V shared memory. CRIU brings segments back together with
-// the processes that are attached to them, and knows those of one container only (criu/ipc_ns.c, criu/shmem.c).
-func (l *look) checkAttached() {
+// checkAttached refuses a second container that has System V shared memory attached. CRIU restores segments together with their
+// attached processes, and sees only one container at a time (criu/ipc_ns.c, criu/shmem.c).
+func (sc *scanner) checkAttached() {
 	var first *process
-	for _, c := range l.containers {
+	for _, c := range sc.containers {
 		switch {
 		case c.attached == nil:
 		case first == nil:
 			first = c.attached
 		default:
-			l.refuse(c.attached, "share files in /dev/shm instead",
-				"it is attached to System V shared memory, as is %s (pid %d) of container %s", first.name, first.inside, first.container.Name)
+			sc.refuse(c.attached, "share files in /dev/shm instead",
+				"it is attached to System V shared memory, as is %s (pid %d) of container %s", first.name, first.nsPID, first.container.Name)
 		}
 	}
 }
 
 // order sorts findings by container, process and reason.
-func (l *look) order(a, b finding) int {
+func (sc *scanner) order(a, b finding) int {
 	pid := func(f finding) int {
 		if f.process == nil {
 			return 0
 		}
-		return f.process.inside
+		return f.process.nsPID
 	}
 	return cmp.Or(
-		slices.Index(l.containers, a.container)-slices.Index(l.containers, b.container), pid(a)-pid(b), strings.Compare(a.reason, b.reason),
+		slices.Index(sc.containers, a.container)-slices.Index(sc.containers, b.container), pid(a)-pid(b), strings.Compare(a.reason, b.reason),
 	)
 }

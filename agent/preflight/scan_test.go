@@ -8,55 +8,55 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWhatPassesIsNoRefusal(t *testing.T) {
+func TestTransientFindingsAreNotRefusals(t *testing.T) {
 	c := &container{Container: Container{Name: "app"}}
-	p, q := &process{container: c, pid: 100, inside: 1, name: "a"}, &process{container: c, pid: 101, inside: 2, name: "b"}
-	l := &look{}
-	see := func(what func(*look)) {
-		next := &look{}
+	p, q := &process{container: c, pid: 100, nsPID: 1, name: "a"}, &process{container: c, pid: 101, nsPID: 2, name: "b"}
+	sc := &scanner{}
+	see := func(what func(*scanner)) {
+		next := &scanner{}
 		what(next)
-		next.age(l.findings)
-		l = next
+		next.carryCounts(sc.findings)
+		sc = next
 	}
-	stays := func(l *look) { l.suspect(p, "cure", "it stays") }
-	see(func(l *look) { stays(l); l.suspectOf(q, "first", "cure", "it changes") })
-	see(func(l *look) { stays(l); l.suspectOf(q, "second", "cure", "it changes") })
-	require.True(t, l.findings[0].open(), "seen twice")
-	see(func(l *look) {
-		l.suspectOf(q, "third", "cure", "it changes")
-		stays(l)
-		l.refuse(q, "cure", "it is so")
+	stays := func(sc *scanner) { sc.refuseIfPersistent(p, "fix", "it stays") }
+	see(func(sc *scanner) { stays(sc); sc.refuseIfSame(q, "first", "fix", "it changes") })
+	see(func(sc *scanner) { stays(sc); sc.refuseIfSame(q, "second", "fix", "it changes") })
+	require.True(t, sc.findings[0].unconfirmed(), "seen twice")
+	see(func(sc *scanner) {
+		sc.refuseIfSame(q, "third", "fix", "it changes")
+		stays(sc)
+		sc.refuse(q, "fix", "it is so")
 	})
-	assert.True(t, l.findings[0].open(), "another one each time")
-	assert.False(t, l.findings[1].open(), "seen three times")
-	assert.False(t, l.findings[2].open(), "it can't pass")
-	see(func(*look) {})
+	assert.True(t, sc.findings[0].unconfirmed(), "another one each time")
+	assert.False(t, sc.findings[1].unconfirmed(), "seen three times")
+	assert.False(t, sc.findings[2].unconfirmed(), "it can't pass")
+	see(func(*scanner) {})
 	see(stays)
-	assert.True(t, l.findings[0].open(), "it was away meanwhile")
+	assert.True(t, sc.findings[0].unconfirmed(), "it was away meanwhile")
 }
 
-func TestARefusalSpeaksOfAllProcesses(t *testing.T) {
+func TestRefusalsMergeProcesses(t *testing.T) {
 	app, db := &container{Container: Container{Name: "app"}}, &container{Container: Container{Name: "db"}}
-	l := &look{}
+	sc := &scanner{}
 	for i := range 3 {
-		p := &process{container: app, pid: 100 + i, inside: 1 + i, name: "nginx"}
-		l.refuse(p, "cure", "it uses io_uring")
-		l.refuse(p, "cure", "it uses io_uring") // a second ring
+		p := &process{container: app, pid: 100 + i, nsPID: 1 + i, name: "nginx"}
+		sc.refuse(p, "fix", "it uses io_uring")
+		sc.refuse(p, "fix", "it uses io_uring") // a second ring
 	}
-	l.refuse(&process{container: db, pid: 200, inside: 7, name: "redis-server"}, "cure", "it uses io_uring")
-	l.blame(app, "cure", "it has an extra mount")
-	got := refusals(l.findings)
+	sc.refuse(&process{container: db, pid: 200, nsPID: 7, name: "redis-server"}, "fix", "it uses io_uring")
+	sc.refuseContainer(app, "fix", "it has an extra mount")
+	got := refusals(sc.findings)
 	assert.Equal(t, []Refusal{
-		{Container: "app", Process: "nginx", PID: 1, HostPID: 100, Others: []int{2, 3}, Reason: "it uses io_uring", Cure: "cure"},
-		{Container: "db", Process: "redis-server", PID: 7, HostPID: 200, Reason: "it uses io_uring", Cure: "cure"},
-		{Container: "app", Reason: "it has an extra mount", Cure: "cure"},
+		{Container: "app", Process: "nginx", PID: 1, HostPID: 100, Others: []int{2, 3}, Reason: "it uses io_uring", Cure: "fix"},
+		{Container: "db", Process: "redis-server", PID: 7, HostPID: 200, Reason: "it uses io_uring", Cure: "fix"},
+		{Container: "app", Reason: "it has an extra mount", Cure: "fix"},
 	}, got)
 	assert.Equal(t, "nginx (pid 1 and 2 more)", got[0].Who())
 	assert.Equal(t, "redis-server (pid 7)", got[1].Who())
 	assert.Equal(t, "app", got[2].Who())
 }
 
-// A pod whose first process is gone can't be looked at; one whose cgroup is can't either.
+// A scan fails if the pod's init process or its cgroup is gone.
 func TestScanOfNothing(t *testing.T) {
 	_, err := Scan(t.Context(), Target{Containers: []Container{{Name: "app", Init: 1 << 22, Cgroups: []string{t.TempDir()}}}})
 	require.ErrorContains(t, err, "container app: its init process")

@@ -16,7 +16,7 @@ import (
 const (
 	diagRequest = 20 // SOCK_DIAG_BY_FAMILY
 
-	inetInfo    = 1 << (2 - 1) // INET_DIAG_INFO, without which nothing is said of signatures and TLS
+	inetInfo    = 1 << (2 - 1) // INET_DIAG_INFO; needed to get the MD5 and TLS attributes
 	inetULP     = 19           // INET_DIAG_ULP_INFO
 	inetULPName = 1            // INET_ULP_INFO_NAME
 	inetMD5     = 18           // INET_DIAG_MD5SIG
@@ -42,31 +42,31 @@ const (
 	tcpListen      = 10
 )
 
-// socket is what the kernel says of a socket.
+// socket is the kernel's description of a socket.
 type socket struct {
 	family, state, kind uint8
 	ino                 uint32
-	waiting             uint32 // connections that nobody has accepted, of a listener; bytes unread, of a netlink socket
+	waiting             uint32 // for a listener, connections not yet accepted; for a netlink socket, unread bytes
 
-	ulp  string // what was put upon TCP, "tls"
-	md5  bool   // TCP with signatures
-	port uint16 // its own, as in the packets
-	ends string // ports and addresses of both, to tell connections apart
+	ulp  string // TCP upper-layer protocol, such as "tls"
+	md5  bool   // TCP MD5 signatures are on
+	port uint16 // local port
+	ends string // both ports and addresses, to identify a connection
 
 	name    string // of a unix socket
 	peer    uint32
 	pending []uint32
 	shut    uint8
 
-	groups  int  // words of 32 netlink groups
-	routes  bool // it listens to changes of routes
+	groups  int  // number of 32-bit words in its netlink group mask
+	routes  bool // it listens for route changes
 	address uint32
 }
 
-// sockets are those of a network namespace that CRIU knows to handle.
+// sockets are the TCP, UDP, unix and netlink sockets of a network namespace.
 type sockets struct {
 	byInode map[uint64]socket
-	waiting map[uint16][]socket // TCP connections that nobody has accepted, by the port of their listener
+	waiting map[uint16][]socket // TCP connections not yet accepted, by their listener's port
 }
 
 func (s sockets) add(x socket) {
@@ -79,8 +79,8 @@ func (s sockets) add(x socket) {
 	}
 }
 
-// askSockets asks the kernel for all sockets of a network namespace.
-func askSockets(ns netns.NsHandle) (sockets, error) {
+// listSockets lists the sockets of a network namespace.
+func listSockets(ns netns.NsHandle) (sockets, error) {
 	all := sockets{map[uint64]socket{}, map[uint16][]socket{}}
 	conn, err := nl.GetNetlinkSocketAt(ns, netns.None(), unix.NETLINK_INET_DIAG)
 	if err != nil {
@@ -93,7 +93,7 @@ func askSockets(ns netns.NsHandle) (sockets, error) {
 			request := make([]byte, 56) // struct inet_diag_req_v2
 			request[0], request[1], request[2] = family, protocol, inetInfo
 			nl.NativeEndian().PutUint32(request[4:], everyState)
-			if err := ask(conn, request, parseInet, all.add); err != nil {
+			if err := diagDump(conn, request, parseInet, all.add); err != nil {
 				return all, err
 			}
 		}
@@ -102,17 +102,17 @@ func askSockets(ns netns.NsHandle) (sockets, error) {
 	request[0] = unix.AF_UNIX
 	nl.NativeEndian().PutUint32(request[4:], everyState)
 	nl.NativeEndian().PutUint32(request[12:], unixShow)
-	if err := ask(conn, request, parseUnix, all.add); err != nil {
+	if err := diagDump(conn, request, parseUnix, all.add); err != nil {
 		return all, err
 	}
 	request = make([]byte, 20) // struct netlink_diag_req
 	request[0], request[1] = unix.AF_NETLINK, netlinkAll
 	nl.NativeEndian().PutUint32(request[8:], netlinkShow)
-	return all, ask(conn, request, parseNetlink, all.add)
+	return all, diagDump(conn, request, parseNetlink, all.add)
 }
 
-// ask makes one request. A kernel without the module for it knows no such sockets.
-func ask(conn *nl.NetlinkSocket, request []byte, parse func([]byte) (socket, error), add func(socket)) error {
+// diagDump sends one dump request. If the kernel lacks the diag module, the result is empty.
+func diagDump(conn *nl.NetlinkSocket, request []byte, parse func([]byte) (socket, error), add func(socket)) error {
 	req := nl.NewNetlinkRequest(diagRequest, unix.NLM_F_DUMP)
 	req.Sockets = map[int]*nl.SocketHandle{unix.NETLINK_INET_DIAG: {Socket: conn}}
 	req.AddRawData(request)
@@ -160,7 +160,7 @@ func parseInet(msg []byte) (socket, error) {
 	return s, nil
 }
 
-// nested reads a text within an attribute.
+// nested reads a string from a nested attribute.
 func nested(a syscall.NetlinkRouteAttr, kind uint16) string {
 	inner, err := nl.ParseRouteAttr(a.Value)
 	if err != nil {
@@ -189,7 +189,7 @@ func parseUnix(msg []byte) (socket, error) {
 		switch {
 		case a.Attr.Type == unixName && len(a.Value) > 0:
 			s.name = strings.TrimRight(string(a.Value), "\x00")
-			if a.Value[0] == 0 { // in the abstract name space
+			if a.Value[0] == 0 { // in the abstract namespace
 				s.name = "@" + s.name[min(1, len(s.name)):]
 			}
 		case a.Attr.Type == unixPeer && len(a.Value) >= 4:
@@ -203,7 +203,7 @@ func parseUnix(msg []byte) (socket, error) {
 	return s, nil
 }
 
-// routeGroups tell of changes of routes, IPv4 and IPv6, as a mask (linux/rtnetlink.h).
+// routeGroups is the mask of the IPv4 and IPv6 route change groups (linux/rtnetlink.h).
 const routeGroups = 1<<(unix.RTNLGRP_IPV4_ROUTE-1) | 1<<(unix.RTNLGRP_IPV6_ROUTE-1)
 
 func parseNetlink(msg []byte) (socket, error) {

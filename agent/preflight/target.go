@@ -5,38 +5,38 @@ import (
 	"time"
 )
 
-// Target is a pod that is to be looked at.
+// Target is the pod to inspect.
 type Target struct {
 	Containers []Container
 	NetNS      string // path of its network namespace
-	// RouteEvents says that a dump can take sockets at which events of changed routes wait.
+	// RouteEvents means that CRIU can dump sockets with queued route events.
 	RouteEvents bool
-	// PagemapScan says that the kernel tells at once which pages of a process there are.
+	// PagemapScan means that the kernel has PAGEMAP_SCAN, which finds a process's present pages quickly.
 	PagemapScan bool
-	// Reservations asks for [Report.Reservation], which takes the kernel some 10 ms for each GiB that a process uses that has any.
+	// Reservations requests [Report.Reservation]. For a process with reservations, that costs about 10 ms per GiB in use.
 	Reservations bool
 }
 
-// Container is one container of a pod. CRIU dumps each by itself.
+// Container is one container of a pod. CRIU dumps each container separately.
 type Container struct {
 	Name    string
-	Init    int      // its first process, as this host counts
-	Cgroups []string // directories of the cgroups that hold its processes; those below them count too
-	Mounts  []string // mount points that a move makes anew at the target, besides the root and the kernel's file systems
+	Init    int      // its init process, in the host's PID namespace
+	Cgroups []string // directories of the cgroups that hold its processes, including their descendants
+	Mounts  []string // mount points that a move recreates on the target, besides the root and the kernel's file systems
 }
 
-// Refusal is one reason why a pod can't move, and what can be done about it.
+// Refusal is one reason why a pod can't move, with its fix (Cure).
 type Refusal struct {
 	Container string
-	Process   string // its name; "" when no process is to blame
-	PID       int    // as the container counts
-	HostPID   int    // as this host counts
-	Others    []int  // more processes of the container of which the same is true, as it counts
-	Reason    string // says of the process what it has or does
+	Process   string // its name; "" if no single process is the cause
+	PID       int    // in the container's PID namespace
+	HostPID   int    // in the host's PID namespace
+	Others    []int  // container PIDs of other processes with the same reason
+	Reason    string // what the process has or does
 	Cure      string
 }
 
-// Who is the process, as people are told.
+// Who names the process, or else the container, for messages.
 func (r Refusal) Who() string {
 	switch {
 	case r.Process == "":
@@ -47,30 +47,29 @@ func (r Refusal) Who() string {
 	return fmt.Sprintf("%s (pid %d and %d more)", r.Process, r.PID, len(r.Others))
 }
 
-// Report is what was found.
+// Report is the result of a scan.
 type Report struct {
 	Refusals    []Refusal
 	Processes   int
 	Descriptors int
-	Memory      int64 // bytes that a dump would hold at most
-	Huge        int64 // bytes of them in huge pages
-	SharedHuge  int64 // bytes of those that are shared, but not in System V segments
-	Images      int64 // bytes of them that a lazy dump holds too, at most
-	Space       int64 // bytes of private address space, used or only reserved, of all processes
-	Reserved    int64 // bytes of private address space without memory, of the process that has most
-	Reservation int64 // bytes of the largest mapping that nobody can write, and that the kernel would count if somebody could
-	// HugePool is how many bytes of huge pages are used or only reserved, by the size of those.
+	Memory      int64 // upper bound on the size of a dump, in bytes
+	Huge        int64 // bytes of Memory in huge pages
+	SharedHuge  int64 // bytes of Huge that are shared, excluding System V segments
+	Images      int64 // upper bound on the bytes of Memory that even a lazy dump contains
+	Space       int64 // bytes of private address space of all processes, used or reserved
+	Reserved    int64 // most bytes of unused private address space in one process
+	Reservation int64 // bytes of the largest unwritable mapping that the kernel would charge if it became writable
+	// HugePool is the bytes of huge pages that are used or reserved, by page size.
 	HugePool map[int64]int64
-	// Private is how many bytes the processes of each container have of their own, or share only since one has forked the other: that counts
-	// for each.
+	// Private is the bytes of private memory of each container. Pages shared copy-on-write after a fork count once per process.
 	Private     map[string]int64
-	MaxPID      int // the highest process or thread id, as the containers count
+	MaxPID      int // the highest process or thread ID in the containers' PID namespaces
 	MaxMappings int // the most mappings that one process has
-	Watches     int // of inotify
-	// ShadowStacks says that a process has its return addresses checked by the processor.
+	Watches     int // number of inotify watches
+	// ShadowStacks means that a process uses the CPU's shadow stack.
 	ShadowStacks bool
-	IPv6         bool // there are sockets of IPv6, as of a server that listens on [::]
-	// Watched are the watched files that CRIU finds only if it is told their paths, by container.
+	IPv6         bool // the pod has IPv6 sockets, such as a listener on [::]
+	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.
 	Watched map[string][]string
 	Took    time.Duration
 }

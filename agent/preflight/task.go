@@ -8,36 +8,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ioWorker marks the kernel's threads of an io_uring within a process (PF_IO_WORKER in linux/sched.h).
+// ioWorker marks the io_uring kernel threads of a process (PF_IO_WORKER in linux/sched.h).
 const ioWorker = 0x10
 
-// Scheduling policies (sched(7)) that CRIU can't give back: it restores priority and niceness (criu/cr-dump.c, dump_sched_info).
+// Scheduling policies (sched(7)) that CRIU can't restore: it saves only priority and niceness (criu/cr-dump.c,
+// dump_sched_info).
 const (
 	schedDeadline = 6
 	schedExt      = 7
 )
 
-// checkTask looks at a process and its threads.
-func (l *look) checkTask(p *process) error {
+// checkTask checks a process and its threads.
+func (sc *scanner) checkTask(p *process) error {
 	s := p.status
-	// Private memory is dumped for each process, also what a child still has in common with its parent.
+	// CRIU dumps private memory for each process, even pages that a child still shares with its parent.
 	private := s.bytes("RssAnon") + s.bytes("VmSwap")
-	l.report.Memory += private
-	l.report.Private[p.container.Name] += private
-	l.report.Images += s.bytes("VmLck") // criu/mem.c, vma_entry_can_be_lazy
-	l.report.ShadowStacks = l.report.ShadowStacks || slices.Contains(strings.Fields(s["x86_Thread_features"]), "shstk")
+	sc.report.Memory += private
+	sc.report.Private[p.container.Name] += private
+	sc.report.Images += s.bytes("VmLck") // criu/mem.c, vma_entry_can_be_lazy
+	sc.report.ShadowStacks = sc.report.ShadowStacks || slices.Contains(strings.Fields(s["x86_Thread_features"]), "shstk")
 	if tracer := s.number("TracerPid"); tracer != 0 {
-		// compel/src/lib/infect.c, compel_wait_task: a process has one tracer, and CRIU must be it.
-		l.refuse(p, "detach the debugger", "it is traced by %s", l.nameOf(tracer))
+		// compel/src/lib/infect.c, compel_wait_task: a process can have only one tracer, and CRIU must be that tracer.
+		sc.refuse(p, "detach the debugger", "it is traced by %s", sc.nameOf(tracer))
 	}
-	if p.ended() {
+	if p.exited() {
 		if s.number("Threads") > 1 { // criu/seize.c, collect_threads
-			l.suspect(p, "restart the container", "its main thread has exited while other threads are running")
+			sc.refuseIfPersistent(p, "restart the container", "its main thread has exited while other threads are running")
 		}
 		return nil
 	}
 	if p.parent != nil {
-		l.checkTables(p)
+		sc.checkSharedResources(p)
 	}
 	threads, err := numbers(fmt.Sprintf("/proc/%d/task", p.pid))
 	if err != nil {
@@ -45,34 +46,34 @@ func (l *look) checkTask(p *process) error {
 	}
 	slices.Sort(threads)
 	for _, tid := range threads {
-		if err := l.checkThread(p, tid); err != nil && !ended(err) {
+		if err := sc.checkThread(p, tid); err != nil && !isGone(err) {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *look) checkThread(p *process, tid int) error {
+func (sc *scanner) checkThread(p *process, tid int) error {
 	s, err := readStat(p.pid, tid)
 	if err != nil {
 		return err
 	}
-	l.countPID(p, tid)
+	sc.countPID(p, tid)
 	switch {
-	case s.flags&ioWorker != 0: // criu/seize.c: it takes them for threads of the process, and can't stop them
-		l.refuse(p, cureRing, reasonRing)
-	case s.state == 'D': // what no freezer stops, the dump waits for in vain; it is the same wait if it hasn't run meanwhile
-		l.suspectOf(p, switches(p.pid, tid), "find out what it is waiting for, such as an unresponsive disk or file server",
+	case s.flags&ioWorker != 0: // criu/seize.c treats them as threads of the process, and can't stop them
+		sc.refuse(p, fixIOURing, reasonIOURing)
+	case s.state == 'D': // the freezer can't stop it; an unchanged switch count means that it is still the same wait
+		sc.refuseIfSame(p, switches(p.pid, tid), "find out what it is waiting for, such as an unresponsive disk or file server",
 			"it is in uninterruptible sleep and can't be frozen")
 	case s.policy == schedDeadline:
-		l.refuse(p, "run it without SCHED_DEADLINE", "it has the scheduling policy SCHED_DEADLINE, which can't be restored")
+		sc.refuse(p, "run it without SCHED_DEADLINE", "it has the scheduling policy SCHED_DEADLINE, which can't be restored")
 	case s.policy == schedExt:
-		l.refuse(p, "run it without SCHED_EXT", "it has the scheduling policy SCHED_EXT, which can't be restored")
+		sc.refuse(p, "run it without SCHED_EXT", "it has the scheduling policy SCHED_EXT, which can't be restored")
 	}
 	if tid == p.pid {
 		return nil
 	}
-	// CRIU asks for the namespaces of a process's first thread only (criu/namespaces.c, dump_task_ns_ids).
+	// CRIU reads the namespaces of the main thread only (criu/namespaces.c, dump_task_ns_ids).
 	leader, err := namespaces(p.pid, p.pid, "net", "mnt", "ipc", "uts")
 	if err != nil {
 		return err
@@ -83,13 +84,13 @@ func (l *look) checkThread(p *process, tid int) error {
 	}
 	for _, kind := range []string{"ipc", "mnt", "net", "uts"} {
 		if own[kind] != "" && leader[kind] != "" && own[kind] != leader[kind] {
-			l.refuse(p, "keep all threads in the namespaces of their process", "one of its threads is in a %s namespace of its own", namespaceName(kind))
+			sc.refuse(p, "keep all threads in the namespaces of their process", "one of its threads is in a %s namespace of its own", namespaceName(kind))
 		}
 	}
 	return nil
 }
 
-// switches is how often a thread has waited for something.
+// switches returns a thread's ID and its number of voluntary context switches.
 func switches(pid, tid int) string {
 	s, err := readStatusOf(pid, tid)
 	if err != nil {
@@ -98,41 +99,41 @@ func switches(pid, tid int) string {
 	return fmt.Sprint(tid, " ", s["voluntary_ctxt_switches"])
 }
 
-// countPID notes how high the ids of the container are: the target must allow them.
-func (l *look) countPID(p *process, tid int) {
-	inside := p.inside
+// countPID records the container's highest ID, which the target must allow.
+func (sc *scanner) countPID(p *process, tid int) {
+	nsPID := p.nsPID
 	if tid != p.pid {
 		s, err := readStatusOf(p.pid, tid)
 		if err != nil {
 			return
 		}
 		if ids := s.pids("NSpid"); len(ids) > p.container.level {
-			inside = ids[p.container.level]
+			nsPID = ids[p.container.level]
 		}
 	}
-	l.report.MaxPID = max(l.report.MaxPID, inside)
+	sc.report.MaxPID = max(sc.report.MaxPID, nsPID)
 }
 
-// ended tells whether a process has ended and nobody has waited for it, or its first thread has.
-func (p *process) ended() bool { return strings.HasPrefix(p.status["State"], "Z") }
+// exited reports whether the process, or its main thread, is a zombie.
+func (p *process) exited() bool { return strings.HasPrefix(p.status["State"], "Z") }
 
-// tables are what processes may share besides files, by the numbers of kcmp(2). CRIU restores only whole threads and tables of
-// descriptors that a child has from its parent (criu/cr-dump.c, dump_task_kobj_ids).
-var tables = []struct {
+// sharedResources lists what processes can share besides files, with the kcmp(2) types. CRIU restores only real threads, and
+// descriptor tables shared between parent and child (criu/cr-dump.c, dump_task_kobj_ids).
+var sharedResources = []struct {
 	kind int
 	name string
 }{{1, "memory"}, {3, "directories (CLONE_FS)"}, {4, "signal handlers (CLONE_SIGHAND)"}}
 
-func (l *look) checkTables(p *process) {
-	for _, t := range tables {
+func (sc *scanner) checkSharedResources(p *process) {
+	for _, t := range sharedResources {
 		if same, err := compare(t.kind, p.parent.pid, p.pid); err == nil && same {
-			l.suspect(p, "use a thread or a separate process instead", "it shares its %s with its parent without being a thread of it", t.name)
+			sc.refuseIfPersistent(p, "use a thread or a separate process instead", "it shares its %s with its parent without being a thread of it", t.name)
 			return // vfork shares all of them
 		}
 	}
 }
 
-// compare tells whether two processes have the same of something (kcmp(2)).
+// compare reports whether two processes share a resource (kcmp(2)).
 func compare(kind, a, b int) (same bool, err error) {
 	r, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(a), uintptr(b), uintptr(kind), 0, 0, 0)
 	if errno != 0 {
@@ -142,16 +143,16 @@ func compare(kind, a, b int) (same bool, err error) {
 }
 
 // nameOf names a process of the pod or of the host.
-func (l *look) nameOf(pid int) string {
+func (sc *scanner) nameOf(pid int) string {
 	s, err := readStatus(pid)
 	if err != nil {
 		return fmt.Sprintf("a host process (pid %d)", pid)
 	}
-	pid = s.number("Tgid") // a tracer is given as its thread
-	for _, c := range l.containers {
+	pid = s.number("Tgid") // TracerPid is a thread ID
+	for _, c := range sc.containers {
 		for _, p := range c.processes {
 			if p.pid == pid {
-				return fmt.Sprintf("%s (pid %d)", p.name, p.inside)
+				return fmt.Sprintf("%s (pid %d)", p.name, p.nsPID)
 			}
 		}
 	}

@@ -8,22 +8,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkUnix looks at a unix socket: its peer has to be one of its own container (criu/sk-unix.c, dump_one_unix_fd).
-func (l *look) checkUnix(p *process, s socket, known sockets) {
+// checkUnix checks that a unix socket's peer is in the same container (criu/sk-unix.c, dump_one_unix_fd).
+func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
 	switch {
 	case s.peer != 0:
-		l.checkPeer(p, s, known)
+		sc.checkPeer(p, s, known)
 	case s.state == tcpEstablished && s.kind != unix.SOCK_DGRAM:
-		l.checkWaiting(p, s, known)
+		sc.checkWaiting(p, s, known)
 	case s.state == tcpListen && slices.Contains(s.pending, 0):
-		l.suspect(p, "wait until the program accepts its connections", "a client of its unix socket %s disconnected before it was accepted", s.name)
+		sc.refuseIfPersistent(p, "wait until the program accepts its connections", "a client of its unix socket %s disconnected before it was accepted", s.name)
 	}
 }
 
-const cureUnix = "use TCP instead, or close the connection"
+const fixUnix = "use TCP instead, or close the connection"
 
-func (l *look) checkPeer(p *process, s socket, known sockets) {
-	holders := l.objects[object{"socket", uint64(s.peer)}]
+func (sc *scanner) checkPeer(p *process, s socket, known sockets) {
+	holders := sc.objects[object{"socket", uint64(s.peer)}]
 	if slices.ContainsFunc(holders, func(q *process) bool { return q.container == p.container }) {
 		return
 	}
@@ -31,42 +31,42 @@ func (l *look) checkPeer(p *process, s socket, known sockets) {
 	name := cmp.Or(peer.name, s.name)
 	if len(holders) > 0 {
 		q := holders[0]
-		l.suspect(p, cureUnix, "it has a unix socket%s connected to %s (pid %d) of container %s, which is dumped separately",
-			named(name), q.name, q.inside, q.container.Name)
+		sc.refuseIfPersistent(p, fixUnix, "it has a unix socket%s connected to %s (pid %d) of container %s, which is dumped separately",
+			named(name), q.name, q.nsPID, q.container.Name)
 		return
 	}
 	if !here {
-		name = cmp.Or(l.outsideName(s.peer), name)
+		name = cmp.Or(sc.outsideName(s.peer), name)
 	}
-	l.suspect(p, cureUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
+	sc.refuseIfPersistent(p, fixUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
 }
 
-// checkWaiting looks at a connection that nobody has accepted, or whose peer is gone.
-func (l *look) checkWaiting(p *process, s socket, known sockets) {
+// checkWaiting checks a connection that was not accepted yet, or whose peer is gone.
+func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
 	const both = 3 // RCV_SHUTDOWN and SEND_SHUTDOWN
 	if s.shut == both {
 		return
 	}
 	for ino, listener := range known.byInode {
 		if slices.Contains(listener.pending, s.ino) {
-			holders := l.objects[object{"socket", ino}]
+			holders := sc.objects[object{"socket", ino}]
 			if !slices.ContainsFunc(holders, func(q *process) bool { return q.container == p.container }) {
-				l.suspect(p, cureUnix, "it is waiting to be accepted on the unix socket %s outside its container", listener.name)
+				sc.refuseIfPersistent(p, fixUnix, "it is waiting to be accepted on the unix socket %s outside its container", listener.name)
 			}
 			return
 		}
 	}
-	l.suspect(p, "close the socket", "it has a unix connection whose other end is gone")
+	sc.refuseIfPersistent(p, "close the socket", "it has a unix connection whose other end is gone")
 }
 
-// outsideName finds the name of a socket among those of the network namespace that this process is in.
-func (l *look) outsideName(ino uint32) string {
+// outsideName looks up a socket's name in this process's network namespace.
+func (sc *scanner) outsideName(ino uint32) string {
 	ns, err := netns.Get()
 	if err != nil {
 		return ""
 	}
 	defer ns.Close()
-	all, err := askSockets(ns)
+	all, err := listSockets(ns)
 	if err != nil {
 		return ""
 	}

@@ -10,24 +10,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// searchFor bounds how long a container's files are looked through for those that are watched.
-const searchFor = 2 * time.Second
+// searchTimeout limits the search for watched files in a container.
+const searchTimeout = 2 * time.Second
 
-// hinted tells whether CRIU itself looks there for a watched file that the kernel doesn't open by its handle (criu/irmap.c).
-func hinted(path string) bool {
+// inCRIUSearchPath reports whether CRIU itself searches path for a watched file that it can't open by handle (criu/irmap.c).
+func inCRIUSearchPath(path string) bool {
 	return slices.ContainsFunc([]string{
 		"/etc", "/var/spool", "/var/log", "/usr/share/dbus-1/services", "/usr/share/dbus-1/system-services",
 		"/var/lib/polkit-1/localauthority", "/usr/share/polkit-1/actions", "/lib/udev", "/no-such-path",
 	}, func(dir string) bool { return within(path, dir) }) || path == "/"
 }
 
-// openAll opens watched files by their handles, as CRIU does at first. It returns those that have a path so, and those that
-// have to be searched for.
+// openAll opens watched files by their handles, which CRIU tries first. It returns the files whose path it found, and those
+// that need a search.
 func (c *container) openAll(watches []watch) (found, wanted map[node]bool) {
 	found, wanted = map[node]bool{}, map[node]bool{}
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", c.Init), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return found, wanted // it has ended
+		return found, wanted // the process has exited
 	}
 	defer unix.Close(root)
 	for _, w := range watches {
@@ -43,7 +43,7 @@ func (c *container) openAll(watches []watch) (found, wanted map[node]bool) {
 				break
 			}
 		}
-		// A file in memory has another inode at the target, and CRIU searches for none that it could open.
+		// A tmpfs file gets another inode on the target, and CRIU does not search for a file that it could open.
 		if !found[w.node] && !(opened && c.any(func(m mount) bool { return m.dev == w.node.dev && m.kind == "tmpfs" })) {
 			wanted[w.node] = true
 		}
@@ -51,7 +51,7 @@ func (c *container) openAll(watches []watch) (found, wanted map[node]bool) {
 	return found, wanted
 }
 
-// pathByHandle opens a file by its handle. ok says that this is possible; path is "" if none leads there.
+// pathByHandle opens a file by its handle. ok reports whether that worked. path is "" if no path leads to the file.
 func pathByHandle(root int, m mount, w watch) (path string, ok bool) {
 	how := unix.OpenHow{Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NONBLOCK | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT}
 	at, err := unix.Openat2(root, m.point, &how)
@@ -80,11 +80,11 @@ func pathByHandle(root int, m mount, w watch) (path string, ok bool) {
 	return path, true
 }
 
-// search looks for files in all of the container's root file system: among the directories at first, from the top, since
-// they are few and mostly what is watched.
+// search looks for files in the container's root file system. It checks the directories first, from the top, because they are
+// few and most watches are on directories.
 func (c *container) search(wanted map[node]bool) map[node]string {
 	found := map[node]string{}
-	s := search{root: fmt.Sprintf("/proc/%d/root/", c.Init), deadline: time.Now().Add(searchFor), wanted: wanted, found: found}
+	s := search{root: fmt.Sprintf("/proc/%d/root/", c.Init), deadline: time.Now().Add(searchTimeout), wanted: wanted, found: found}
 	if len(wanted) == 0 {
 		return found
 	}
@@ -96,7 +96,7 @@ func (c *container) search(wanted map[node]bool) map[node]string {
 		entries, _ := os.ReadDir(s.root + dir)
 		for _, e := range entries {
 			if !e.IsDir() {
-				_, _ = s.look(filepath.Join(dir, e.Name()))
+				_, _ = s.visit(filepath.Join(dir, e.Name()))
 			}
 		}
 	}
@@ -113,8 +113,8 @@ type search struct {
 
 func (s *search) over() bool { return len(s.found) == len(s.wanted) || time.Now().After(s.deadline) }
 
-// look compares a file with what is wanted.
-func (s *search) look(path string) (file, error) {
+// visit records path if it is one of the wanted files.
+func (s *search) visit(path string) (file, error) {
 	f, err := statAt(s.root+path, unix.AT_SYMLINK_NOFOLLOW)
 	if n := (node{f.dev, f.ino}); err == nil && s.wanted[n] {
 		if _, ok := s.found[n]; !ok {
@@ -124,7 +124,7 @@ func (s *search) look(path string) (file, error) {
 	return f, err
 }
 
-// directories looks at all directories of the file systems that something is wanted of, and lists them.
+// directories visits and lists all directories on the file systems that hold wanted files.
 func (s *search) directories() []string {
 	devices := map[uint64]bool{}
 	for n := range s.wanted {
@@ -133,8 +133,8 @@ func (s *search) directories() []string {
 	var dirs []string
 	for next := []string{"."}; len(next) > 0 && !s.over(); next = next[1:] {
 		dir := next[0]
-		f, err := s.look(dir)
-		if err != nil || !devices[f.dev] && dir != "." { // removed; or another file system, and what is mounted below it is rare
+		f, err := s.visit(dir)
+		if err != nil || !devices[f.dev] && dir != "." { // removed, or on another file system; wanted mounts below that are rare
 			continue
 		}
 		dirs = append(dirs, dir)
