@@ -6,43 +6,44 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// An Action is something that a machine wants carried out.
+// An Action is something that a state machine asks its driver to do.
 type Action interface{ action() }
 
 type (
-	// Record writes a step to the journal and syncs it. The first one of a move begins the journal.
+	// Record writes a step to the journal and syncs it. The first Record of a move creates the journal.
 	Record struct{ Step Step }
-	// Do begins a step.
+	// Do starts a step.
 	Do struct{ Step Step }
-	// Stop asks the step that goes on to end soon. It still ends with [Done] or [Failed].
+	// Stop asks the running step to end soon. The step still ends with [Done] or [Failed].
 	Stop struct{}
-	// Propose proposes a command to the mesh. The machine has no clock: into a Return of a pod that may have run the driver
-	// writes the time.
+	// Propose proposes a command to the mesh. The machine has no clock, so the driver adds the time to the Return of a
+	// pod that may have run.
 	Propose struct {
-		Ask     uint64 // grows with every one of a machine
+		Ask     uint64 // increases with each proposal of a machine
 		Command state.Command
 	}
-	// Tell tells the source of a milestone, if it listens.
+	// Tell reports a milestone to the source, if the source is listening.
 	Tell struct {
 		Milestone Milestone
-		Why       string // with [GaveUp]
+		Why       string // set with [GaveUp]
 	}
-	// SetTimer has [Fired] come after a while. One that was set before under that name is forgotten.
+	// SetTimer requests a [Fired] after a delay. It replaces an earlier timer of the same name.
 	SetTimer struct {
 		Timer Timer
 		After time.Duration
 	}
-	// RemoveJournal ends the journal: nothing of the move is left to do. A target is not over before it is gone.
+	// RemoveJournal deletes the journal, because the move has no work left. A target is not finished until it is
+	// deleted.
 	RemoveJournal struct{}
-	// SetAside ends it too, but keeps what the move was: it is begun again, by this agent or the next.
+	// SetAside closes the journal but keeps the plan, so that this agent or the next can retry the move.
 	SetAside struct{}
 	// Finish is the last action of a machine.
 	Finish struct {
 		Outcome Outcome
-		Step    Step   // at which a source gave up, "" if it did not
-		Why     string // it gave up
-		Refusal string // why the target gave the pod back, "" if it did not
-		Again   bool   // the move is to be begun again, as another one: see [SetAside]
+		Step    Step   // the step at which a source gave up, or ""
+		Why     string // why it gave up
+		Refusal string // why the target gave the pod back, or ""
+		Again   bool   // the move is to be retried as a new move; see [SetAside]
 	}
 )
 
@@ -56,47 +57,49 @@ func (RemoveJournal) action() {}
 func (SetAside) action()      {}
 func (Finish) action()        {}
 
-// A Timer is one of those that a machine sets.
+// A Timer names one of the timers that a machine sets.
 type Timer string
 
 // The timers.
 const (
-	AskAgain Timer = "ask again" // after a proposal whose outcome is unknown
-	TryAgain Timer = "try again" // after something that failed and can't be given up
-	LookOver Timer = "look over" // whether a move is over of whose end this node should have heard
-	Patience Timer = "patience"  // of a source with a target that does not activate
-	Silence  Timer = "silence"   // of a source, as its target hears it
+	AskAgain Timer = "ask again" // repeat a proposal whose outcome is unknown
+	TryAgain Timer = "try again" // retry a failed step that must succeed
+	LookOver Timer = "look over" // check whether the move ended without this node noticing
+	Patience Timer = "patience"  // how long a source waits for the target to activate
+	Silence  Timer = "silence"   // how long a target waits to hear from the source
 )
 
-// How long they are.
+// Timer durations.
 const (
-	firstAgain = 50 * time.Millisecond // of AskAgain and TryAgain; doubled from then on
-	lastAgain  = 2 * time.Second
-	// lookOverAfter is how long a node trusts that it would hear of a move's end: it may be forgotten before.
-	lookOverAfter = time.Minute
-	// patience is how long the pod stays frozen for a target that does not say that it has activated the move.
-	patience = time.Minute
-	// Abandoned is after how much silence of a source its move is aborted.
+	minBackOff = 50 * time.Millisecond // first back-off of AskAgain and TryAgain; it doubles each time
+	maxBackOff = 2 * time.Second
+	// recheckAfter is how long a node relies on its view to show the end of a move. The mesh may forget the move before
+	// the view has shown it.
+	recheckAfter = time.Minute
+	// activateTimeout is how long the pod stays frozen while the target has not reported that it activated the move.
+	activateTimeout = time.Minute
+	// Abandoned is how long a source may be silent before the target aborts the move.
 	Abandoned = 10 * time.Minute
 )
 
-// An Outcome is how a move has ended for one of its nodes.
+// An Outcome is how a move ended for one of its nodes.
 type Outcome string
 
 // The outcomes.
 const (
-	// Untouched: nothing was asked of the mesh, and nothing has changed.
+	// Untouched: nothing was proposed to the mesh, and nothing changed.
 	Untouched Outcome = "untouched"
 	// Moved: the pod runs at the target.
 	Moved Outcome = "moved"
-	// Stayed: the pod goes on at the source as if nothing had been.
+	// Stayed: the pod continues at the source, unchanged.
 	Stayed Outcome = "stayed"
-	// Returned: the target owned the pod and gave it back without having run it.
+	// Returned: the target owned the pod and gave it back without running it.
 	Returned Outcome = "returned"
-	// Revived: the target was given up; the source's frozen copy goes on without what happened since.
+	// Revived: the target was declared lost. The source's frozen copy resumes, without anything that happened since the
+	// freeze.
 	Revived Outcome = "revived"
-	// Gone: the pod belongs elsewhere by now. Nothing of it is left here.
+	// Gone: another node now owns the pod. Nothing of it is left here.
 	Gone Outcome = "gone"
-	// Left: what is here of the pod is of a later time, and was left alone.
+	// Left: the local copy belongs to a later epoch, and was left alone.
 	Left Outcome = "left"
 )

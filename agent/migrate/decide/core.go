@@ -7,29 +7,29 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// core is what both machines are made of: what was recorded, the proposal and the step under way, the lease.
+// core is the state that both machines share: the journal, the pending proposal, the running step and the lease.
 type core struct {
 	move    Move
 	begun   bool
-	journal []Step // that stand there
+	journal []Step // the steps recorded so far
 	out     []Action
 
-	writing Step // is being recorded, "" if none
-	busy    Step // is being done, "" if none
-	again   Step // failed and is done, or recorded, again when TryAgain fires; "" if none
-	failed  int  // how often in a row
+	writing   Step // the step being recorded, or ""
+	busy      Step // the step that is running, or ""
+	retryStep Step // the step to run or record again when TryAgain fires, or ""
+	failed    int  // consecutive failures
 
-	asks   uint64
-	asked  state.Command // nil if no answer is expected
-	unsure int           // how often in a row it came to nothing that is known
+	asks     uint64
+	asked    state.Command // the pending proposal, or nil
+	unknowns int           // consecutive unknown outcomes
 
 	leased bool
 }
 
 func (c *core) emit(a Action) { c.out = append(c.out, a) }
 
-// take returns what has been emitted.
-func (c *core) take() []Action {
+// drain returns the emitted actions and clears the list.
+func (c *core) drain() []Action {
 	out := c.out
 	c.out = nil
 	return out
@@ -37,14 +37,14 @@ func (c *core) take() []Action {
 
 func (c *core) has(s Step) bool { return slices.Contains(c.journal, s) }
 
-// record begins a step: it stands in the journal before anything of it is done, so that an agent that comes after
-// knows what it may find.
+// record starts a step by writing it to the journal. Nothing of the step is done before that, so the next agent knows
+// what it may find.
 func (c *core) record(s Step) {
-	c.writing, c.again = s, ""
+	c.writing, c.retryStep = s, ""
 	c.emit(Record{s})
 }
 
-// recorded says whether s is what was to be recorded.
+// recorded notes that s is in the journal. It returns false if s was not being recorded.
 func (c *core) recorded(s Step) bool {
 	if s == "" || c.writing != s {
 		return false
@@ -56,8 +56,8 @@ func (c *core) recorded(s Step) bool {
 	return true
 }
 
-// unwritten says whether s is what was to be recorded and can't be.
-func (c *core) unwritten(s Step) bool {
+// recordFailed notes that s could not be recorded. It returns false if s was not being recorded.
+func (c *core) recordFailed(s Step) bool {
 	if s == "" || c.writing != s {
 		return false
 	}
@@ -66,11 +66,11 @@ func (c *core) unwritten(s Step) bool {
 }
 
 func (c *core) do(s Step) {
-	c.busy, c.again = s, ""
+	c.busy, c.retryStep = s, ""
 	c.emit(Do{s})
 }
 
-// ended says whether s was being done.
+// ended notes that s has ended. It returns false if s was not running.
 func (c *core) ended(s Step) bool {
 	if s == "" || c.busy != s {
 		return false
@@ -79,49 +79,51 @@ func (c *core) ended(s Step) bool {
 	return true
 }
 
-// tryAgain does a step again, or records it again, after a while: it can't be given up.
+// tryAgain schedules another attempt to run or record a step that must succeed.
 func (c *core) tryAgain(s Step) {
-	c.again = s
+	c.retryStep = s
 	c.emit(SetTimer{TryAgain, backOff(c.failed)})
 	c.failed++
 }
 
-// ask proposes a command. What was asked before is of no interest any more, nor is its answer.
+// ask proposes a command. The previous proposal and its answer are ignored from now on.
 func (c *core) ask(command state.Command) {
 	c.asks++
 	c.asked = command
 	c.emit(Propose{c.asks, command})
 }
 
-// answer returns what an answer is to, nil if it is not to what was asked last. Twice is once.
+// answer returns the command that an answer belongs to. It returns nil for a duplicate, and for an answer to an earlier
+// proposal.
 func (c *core) answer(ask uint64) state.Command {
 	if ask != c.asks {
 		return nil
 	}
 	command := c.asked
-	c.asked, c.unsure = nil, 0
+	c.asked, c.unknowns = nil, 0
 	return command
 }
 
-// unknown is not no: the command may have been applied, or may be later. So it is proposed again until it is answered.
+// unknown handles a proposal with an unknown outcome. The command may have been applied, or may be applied later, so it
+// is proposed again until there is an answer.
 func (c *core) unknown(ask uint64) {
 	if c.asked == nil || ask != c.asks {
 		return
 	}
-	c.emit(SetTimer{AskAgain, backOff(c.unsure)})
-	c.unsure++
+	c.emit(SetTimer{AskAgain, backOff(c.unknowns)})
+	c.unknowns++
 }
 
-// askAgain proposes again what came to nothing that is known.
+// askAgain repeats a proposal whose outcome was unknown.
 func (c *core) askAgain() {
-	if c.asked != nil && c.unsure > 0 {
+	if c.asked != nil && c.unknowns > 0 {
 		c.ask(c.asked)
 	}
 }
 
-// mayRun says whether this node may let the pod run, as far as leases go.
+// mayRun reports whether the lease rules allow this node to run the pod.
 func (c *core) mayRun() bool { return !c.move.Leased || c.leased }
 
 func backOff(n int) time.Duration {
-	return min(firstAgain<<min(n, 10), lastAgain)
+	return min(minBackOff<<min(n, 10), maxBackOff)
 }

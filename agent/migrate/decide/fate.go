@@ -2,31 +2,31 @@ package decide
 
 import "github.com/drover-mesh/drover/state"
 
-// fate is what becomes of what a node has of the pod, as the mesh has committed it.
-type fate int
+// disposition is what a node must do with its copy of the pod, according to the committed state.
+type disposition int
 
 const (
-	undecided fate = iota // the move is open: nobody may touch it yet; or the target owns it
-	left                  // it is of a later life
+	undecided disposition = iota // the move is still open, so nobody may touch the copy; or the target owns the pod
+	left                         // the copy belongs to a later epoch
 
-	untouched // the source never had the pod stand still, not for a moment either, nor slowed it down
-	thawed    // the source owns the pod, and nothing has run since the freeze
-	revived   // the source owns the pod, which may have run elsewhere since
-	retired   // the pod is another's
+	untouched // the source never froze the pod, even briefly, and never throttled it
+	thawed    // the source owns the pod, and it has not run anywhere since the freeze
+	revived   // the source owns the pod, but it may have run elsewhere since
+	retired   // another node owns the pod
 
 	discarded // the target does not own the pod, and never ran it
-	destroyed // the pod is another's, and may have run at the target
+	destroyed // another node owns the pod, and it may have run at the target
 )
 
-// atSource reads from a committed answer what becomes of the source's copy. With undecided it names the later move that
-// has to end first, "" if it is this one.
-func (m Move) atSource(r state.Result, touched bool) (f fate, later string) {
+// atSource derives the disposition of the source's copy from a committed answer. With undecided it also returns the
+// later move that must end first, or "" if that is this move.
+func (m Move) atSource(r state.Result, touched bool) (f disposition, later string) {
 	switch pod := m.pod(r); {
 	case phase(r).Open():
 		return undecided, ""
 	case phase(r) == state.Aborted && !touched:
 		return untouched, ""
-	case pod.Migration != "" && pod.Migration != m.ID: // what is here may be that one's
+	case pod.Migration != "" && pod.Migration != m.ID: // the local copy may belong to that move
 		return undecided, pod.Migration
 	case m.mayThaw(r):
 		return thawed, ""
@@ -38,37 +38,40 @@ func (m Move) atSource(r state.Result, touched bool) (f fate, later string) {
 	return left, ""
 }
 
-// mayThaw: the Abort has won, or the target's Return, and the pod is still in the life that this has left it.
+// mayThaw reports whether the source's Abort or the target's Return has won, and the pod is still in the resulting
+// epoch.
 func (m Move) mayThaw(r state.Result) bool {
 	pod := m.pod(r)
 	switch phase(r) {
 	case state.Aborted:
 		return pod.Node == m.Source && pod.Epoch == m.Epoch-1
-	case state.Returned, "": // forgotten: no copy can have come to the frozen one but by its return
+	case state.Returned, "": // "" is a forgotten move: only a Return gives the frozen copy this epoch
 		return pod.Node == m.Source && pod.Epoch == m.Epoch+1 && !m.mayRevive(r)
 	}
 	return false
 }
 
-// mayGoOn: nothing but the stop of an agent has ended the move, and the pod is where it was. So the move can be begun again.
-func (m Move) mayGoOn(r state.Result) bool {
+// mayRetry reports whether the move can be retried: it ended only because an agent stopped, and the pod has not moved.
+func (m Move) mayRetry(r state.Result) bool {
 	return !m.Last && phase(r) == state.Aborted && m.mayThaw(r) &&
 		(r.Migration.Reason == Stopped(m.Source) || r.Migration.Reason == Stopped(m.Target))
 }
 
-// mayRevive: the target was given up, and the pod's present life begins from the copy that the source has kept frozen.
+// mayRevive reports whether the target was declared lost, and the pod's current epoch starts from the source's frozen
+// copy.
 func (m Move) mayRevive(r state.Result) bool {
 	pod := m.pod(r)
 	o := pod.Origin
 	return pod.Node == m.Source && o != nil && o.Kind == state.OriginFrozen && o.Move == m.ID && o.Epoch == pod.Epoch
 }
 
-// mayRetire: the move is over, and the pod another's. While it is open the frozen copy may be needed again.
+// mayRetire reports whether the move is over and another node owns the pod. While the move is open, the frozen copy may
+// still be needed.
 func (m Move) mayRetire(r state.Result) bool { return !phase(r).Open() && m.pod(r).Node != m.Source }
 
-// atTarget reads from a committed answer what becomes of what the target has. mayRan says that the pod may have run
-// there: who gives it back knows that it has not, who was given up may not.
-func (m Move) atTarget(r state.Result, mayRan bool) fate {
+// atTarget derives the disposition of the target's copy from a committed answer. mayRan says that the pod may have run
+// there. A target that gives the pod back knows that it has not; one that was declared lost may not know.
+func (m Move) atTarget(r state.Result, mayRan bool) disposition {
 	switch at := phase(r); {
 	case at.Open():
 		return undecided

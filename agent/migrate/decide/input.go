@@ -2,73 +2,73 @@ package decide
 
 import "github.com/drover-mesh/drover/state"
 
-// An Input is something that a machine hears of.
+// An Input is an event that a machine handles.
 type Input interface{ input() }
 
 type (
-	// Begin is the first input. A target hears it again when the source asks again.
+	// Begin is the first input. A target gets it again when the source repeats its request.
 	Begin struct{}
 
-	// Chosen says how the memory will cross, if it is otherwise than the source was told at first. It comes before the
-	// end of [Preflight], which has found that out.
+	// Chosen changes how memory is transferred from what the source was first told. It comes before the end of
+	// [Preflight], which makes that choice.
 	Chosen struct{ Memory Memory }
 
-	// Recorded says that a step stands in the journal, on the disk.
+	// Recorded says that a step is in the journal, on disk.
 	Recorded struct{ Step Step }
-	// RecordFailed says that it does not.
+	// RecordFailed says that a step could not be recorded.
 	RecordFailed struct {
 		Step Step
 		Why  string
 	}
 
-	// Done says that a step was done.
+	// Done says that a step succeeded.
 	Done struct{ Step Step }
-	// Failed says that it was not, or not to its end. Done once more, it may be.
+	// Failed says that a step did not complete. It may succeed if it is repeated.
 	Failed struct {
 		Step Step
 		Why  string
 	}
-	// Bereft answers [Release] or [Paging]: what the pod still lacks is gone for good.
+	// Bereft ends [Release] or [Paging]: memory that the pod still needs is permanently lost.
 	Bereft struct {
 		Step Step
 		Why  string
 	}
-	// Ran answers [Cancel] or [Discard]: the pod has run here, and was left alone.
+	// Ran ends [Cancel] or [Discard]: the pod has run on this node, and was left alone.
 	Ran struct{ Step Step }
 
-	// Answered is what a proposal came to. OK or not, it was committed.
+	// Answered is the result of a proposal. It was committed, whether or not it is OK.
 	Answered struct {
-		Ask    uint64 // of the [Propose]
+		Ask    uint64 // from the [Propose]
 		Result state.Result
 	}
-	// Unknown says that nobody knows what a proposal came to: it may be applied later, or never.
+	// Unknown says that the outcome of a proposal is unknown: it may be applied later, or never.
 	Unknown struct{ Ask uint64 }
 
-	// Seen is what this node's view of the committed state has of the move and its pod, nil if nothing. It is old, by
-	// how much nobody knows. It is fed when it has changed.
+	// Seen holds the move and its pod from this node's view of the committed state; either is nil if absent. The view
+	// may be arbitrarily stale. The driver sends Seen when it changes.
 	Seen struct {
 		Migration *state.Migration
 		Pod       *state.Pod
 	}
 
-	// Lease says whether this node has a lease, under a fence that has this pod. Each one that begins is told of, also
-	// if the end of the one before was not. It must be told of before its pod is seen to move otherwise. Machines of
-	// moves that are not Leased need not hear of it.
+	// Lease says whether this node holds a lease, with a fence that covers this pod. The driver must report every new
+	// lease, even if it did not report the end of the previous one, and must do so before the machine sees any other
+	// change of the pod. A move that is not Leased does not need this input.
 	Lease struct{ Valid bool }
 
-	// Fired says that the time of a [SetTimer] is up.
+	// Fired says that a timer from [SetTimer] has expired.
 	Fired struct{ Timer Timer }
 
-	// Cancelled asks a source to give the move up, if it still can.
+	// Cancelled asks a source to abort the move, if it still can.
 	Cancelled struct{ Why string }
-	// Reached is a milestone that a source hears of.
+	// Reached tells a source that the target has reached a milestone.
 	Reached struct{ Milestone Milestone }
-	// Lost says that a source won't hear of more milestones: the target gave up, or can't be reached.
+	// Lost tells a source that no more milestones will come: the target gave up, or can't be reached.
 	Lost struct{ Why string }
 
-	// Heard says that the source of an arrival has shown itself.
+	// Heard tells a target that the source is alive.
 	Heard struct{}
-	// Arrived says that everything of the pod is at the target, and its digests are those that the source has sent.
+	// Arrived says that the target has all of the pod's data, with the digests that the source sent.
 	Arrived struct{}
 )
 
@@ -91,8 +91,8 @@ func (Lost) input()         {}
 func (Heard) input()        {}
 func (Arrived) input()      {}
 
-// result has what was seen in the form of an answer.
+// result converts the view to the form of an answer.
 func (s Seen) result() state.Result { return state.Result{Migration: s.Migration, Pod: s.Pod} }
 
-// over says that the move was seen to be.
+// over reports whether the view shows that the move has ended.
 func (s Seen) over() bool { return s.Migration != nil && !s.Migration.Phase.Open() }

@@ -2,54 +2,54 @@ package decide
 
 import "github.com/drover-mesh/drover/state"
 
-// see hears what this node's view has. It is old, but a move that is over stays so. What is proposed will be answered; a node
-// that was given up need not wait for that.
+// see handles a change in this node's view. The view may be stale, but a move that has ended stays ended. A pending
+// proposal will get its own answer; only a node that was declared lost need not wait for it.
 func (t *Target) see(in Seen) {
 	switch {
-	case !in.over() || t.verdict != nil:
-	case t.part == arriving, t.part == abandoned, t.part == taking && t.asked == nil:
-		t.settle(in.result())
-	case in.Migration.Phase == state.FailedOver && (t.part == taking || t.part == returning || t.part == running):
-		t.settle(in.result())
+	case !in.over() || t.deferred != nil:
+	case t.part == receiving, t.part == aborting, t.part == takingOver && t.asked == nil:
+		t.resolve(in.result())
+	case in.Migration.Phase == state.FailedOver && (t.part == takingOver || t.part == returning || t.part == running):
+		t.resolve(in.result())
 	}
 }
 
-// settle goes by a committed answer: what is here is taken up or removed, as soon as nothing goes on any more.
-func (t *Target) settle(r state.Result) {
-	if t.verdict == nil && (t.part == taking || t.part == returning) {
+// resolve acts on a committed answer: it takes the pod over or removes it, as soon as no step is running.
+func (t *Target) resolve(r state.Result) {
+	if t.deferred == nil && (t.part == takingOver || t.part == returning) {
 		t.emit(Tell{GaveUp, t.reason(r)})
 	}
 	switch {
 	case t.busy == "" && t.writing == "":
-		t.verdict = nil
-		t.judge(r)
-	case t.verdict == nil && (t.busy == Restore || t.busy == Paging):
+		t.deferred = nil
+		t.applyResult(r)
+	case t.deferred == nil && (t.busy == Restore || t.busy == Paging):
 		t.emit(Stop{})
 		fallthrough
 	default:
-		t.verdict = &r
+		t.deferred = &r
 	}
 }
 
-// reason says why the pod does not run here.
+// reason returns why the pod will not run on this node.
 func (t *Target) reason(r state.Result) string {
 	switch {
 	case t.part == returning:
 		return t.why
-	case r.Reason == "" && r.Migration != nil: // it was seen
-		return "the move was ended before: " + r.Migration.Reason
+	case r.Reason == "" && r.Migration != nil: // from the view, not from an answer
+		return "the move had already ended: " + r.Migration.Reason
 	}
-	return "the move was ended before: " + r.Reason
+	return "the move had already ended: " + r.Reason
 }
 
-func (t *Target) judge(r state.Result) {
+func (t *Target) applyResult(r state.Result) {
 	switch t.move.atTarget(r, t.has(Resume)) {
 	case undecided:
-		t.own()
+		t.recoverOwned()
 	case left:
 		t.leave(Forget, leftAs(r))
 	case discarded:
-		t.leave(Discard, t.move.goneTo(r))
+		t.leave(Discard, t.move.outcomeIfNeverRan(r))
 	case destroyed:
 		t.leave(Destroy, Gone)
 	}
@@ -62,8 +62,8 @@ func leftAs(r state.Result) Outcome {
 	return Left
 }
 
-// goneTo is how a move has ended for a target that never ran the pod.
-func (m Move) goneTo(r state.Result) Outcome {
+// outcomeIfNeverRan returns the outcome for a target that never ran the pod.
+func (m Move) outcomeIfNeverRan(r state.Result) Outcome {
 	switch {
 	case phase(r) == state.Returned:
 		return Returned
@@ -73,7 +73,7 @@ func (m Move) goneTo(r state.Result) Outcome {
 	return Gone
 }
 
-// leave removes what is not needed, and ends with it.
+// leave runs the last step, which removes what is no longer needed.
 func (t *Target) leave(s Step, o Outcome) {
 	t.part, t.outcome, t.asked = leaving, o, nil
 	t.do(s)
@@ -83,14 +83,14 @@ func (t *Target) fired(timer Timer) {
 	switch {
 	case timer == AskAgain:
 		t.askAgain()
-	case timer == TryAgain && t.again == "":
-	case timer == TryAgain && (t.again == Resume || t.again == Return): // could not be recorded
-		t.record(t.again)
+	case timer == TryAgain && t.retryStep == "":
+	case timer == TryAgain && (t.retryStep == Resume || t.retryStep == Return): // the record had failed
+		t.record(t.retryStep)
 	case timer == TryAgain:
-		t.do(t.again)
-	case timer == Silence && t.part == arriving && t.writing == "":
-		t.part = abandoned
-		t.ask(t.move.abort(t.move.Target + " has heard nothing of " + t.move.Source + " for " + Abandoned.String()))
+		t.do(t.retryStep)
+	case timer == Silence && t.part == receiving && t.writing == "":
+		t.part = aborting
+		t.ask(t.move.abort(t.move.Target + " has not heard from " + t.move.Source + " for " + Abandoned.String()))
 	}
 }
 

@@ -2,36 +2,38 @@ package decide
 
 import "github.com/drover-mesh/drover/state"
 
-// A Move is what both machines know of it from its start.
+// A Move is what both machines know about a move from its start.
 type Move struct {
 	ID  string
-	Pod string // its name
+	Pod string // the pod's name
 	UID string
-	// Epoch is the one that Activate gives to the pod: its last one and one more.
+	// Epoch is the epoch that Activate gives the pod: its current epoch plus one.
 	Epoch  uint64
 	Source string
 	Target string
-	// Leased says that others may take the pod over: it is let run only under a lease of the node's own, see [Lease].
+	// Leased says that other nodes may take the pod over, so a node may run it only while it holds a lease; see
+	// [Lease].
 	Leased bool
 	Memory Memory
-	// Last says that the move is not begun again should an agent stop: it was often enough.
+	// Last says that the move has used up its retries: it is not retried if an agent stops.
 	Last bool
 }
 
-// Stopped is why a move ends of which an agent has stopped, or was killed, at that node.
+// Stopped returns the abort reason for a move whose agent on that node stopped or was killed. Agents of different
+// versions compare this text, so it must not change.
 func Stopped(node string) string { return "the agent of " + node + " stopped" }
 
-// Memory says how the memory of a pod crosses. What is neither sent ahead nor left behind is sent while the pod is frozen.
+// Memory says when a pod's memory is transferred. With neither field set, all of it is sent while the pod is frozen.
 type Memory struct {
-	Ahead  bool // in rounds, while the pod runs at the source
-	Behind bool // while it runs at the target: until then the frozen copy is needed
+	Ahead  bool // pre-copy: in rounds, while the pod runs at the source
+	Behind bool // post-copy: while the pod runs at the target; the frozen copy is needed until that ends
 }
 
 func (m Move) reserve() state.Command {
 	return state.Reserve{Migration: m.ID, Pod: m.Pod, Source: m.Source, Target: m.Target, Epoch: m.Epoch - 1}
 }
 
-// abort ends the move, even if its Reserve has not come yet.
+// abort ends the move, even if its Reserve has not been applied yet.
 func (m Move) abort(why string) state.Command {
 	return state.Abort{Migration: m.ID, UID: m.UID, Epoch: m.Epoch, Reason: why}
 }
@@ -44,13 +46,13 @@ func (m Move) complete() state.Command {
 	return state.Complete{Migration: m.ID, Node: m.Target}
 }
 
-// giveBack returns the pod, which may have run at the target. Who proposes it says when that was.
+// giveBack returns the pod to the source. If it may have run at the target, the driver adds the time.
 func (m Move) giveBack(why string, ran bool) state.Command {
 	return state.Return{Migration: m.ID, Node: m.Target, Reason: why, Ran: ran}
 }
 
-// phase reads the phase of the move from an answer, "" if the mesh has forgotten it. Then it is over, and was not
-// aborted while its pod was where it began: such an Abort wins.
+// phase returns the move's phase from an answer, or "" if the mesh has forgotten the move. A forgotten move is over. It
+// was not aborted with the pod still where it started, because in that case an Abort wins.
 func phase(r state.Result) state.MigrationPhase {
 	if r.Migration == nil {
 		return ""
@@ -58,7 +60,7 @@ func phase(r state.Result) state.MigrationPhase {
 	return r.Migration.Phase
 }
 
-// pod is the pod of an answer, if it is the move's; the zero Pod if that is gone.
+// pod returns the pod from an answer, or the zero Pod if the move's pod no longer exists.
 func (m Move) pod(r state.Result) state.Pod {
 	if r.Pod == nil || r.Pod.UID != m.UID {
 		return state.Pod{}

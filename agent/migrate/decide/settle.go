@@ -6,7 +6,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// abort asks for the end of the move. Whether it comes before the target's Activate the answer tells, and nothing else.
+// abort proposes to end the move. Only the answer tells whether the Abort came before the target's Activate.
 func (s *Source) abort() {
 	if !s.has(Reserve) {
 		s.finish(Untouched)
@@ -16,9 +16,9 @@ func (s *Source) abort() {
 	s.ask(s.move.abort(s.why))
 }
 
-// judge acts on the answer to an Abort.
-func (s *Source) judge(r state.Result) {
-	s.goesOn = !s.has(Freeze) && s.move.mayGoOn(r)
+// applyResult acts on the answer to an Abort.
+func (s *Source) applyResult(r state.Result) {
+	s.retry = !s.has(Freeze) && s.move.mayRetry(r)
 	if phase(r) == state.Returned {
 		s.refusal = r.Migration.Reason
 	}
@@ -38,7 +38,7 @@ func (s *Source) judge(r state.Result) {
 	}
 }
 
-// moved is how a move has ended whose pod is another's now.
+// moved returns the outcome of a move whose pod now belongs to another node.
 func moved(at state.MigrationPhase) Outcome {
 	if at == state.Done || at == "" {
 		return Moved
@@ -46,18 +46,18 @@ func moved(at state.MigrationPhase) Outcome {
 	return Gone
 }
 
-// wait waits until the move is over, or the later one that has the pod now.
+// wait waits for the end of this move, or of the later move that now has the pod.
 func (s *Source) wait(later string) {
 	s.part, s.later = waiting, later
-	if later == "" && s.seen.over() { // by what was seen since
+	if later == "" && s.seen.over() { // the view has already shown the end
 		s.abort()
 		return
 	}
-	s.emit(SetTimer{LookOver, lookOverAfter})
+	s.emit(SetTimer{LookOver, recheckAfter})
 }
 
-// end does the last step. What lets the pod run waits for a lease, and is decided upon anew then: without one, others may
-// have taken the pod over.
+// end runs the last step. A step that lets the pod run needs a lease. Without one, another node may have taken the pod
+// over, so the source waits for a lease and then decides again.
 func (s *Source) end(step Step, outcome Outcome) {
 	if step != Retire && !s.mayRun() {
 		s.part = unleased
@@ -67,19 +67,21 @@ func (s *Source) end(step Step, outcome Outcome) {
 	s.do(step)
 }
 
-// see hears what this node's view has. It is old: it only makes the source ask.
+// see handles a change in this node's view. The view may be stale, so it never lets the pod run: it only makes the
+// source ask.
 func (s *Source) see(in Seen) {
 	s.seen = in
 	switch {
 	case s.part == forward:
-		s.goOn()
+		s.advance()
 	case s.part != waiting:
 	case s.later == "" && in.over(), s.later != "" && (in.Pod == nil || in.Pod.Migration != s.later):
 		s.abort()
 	}
 }
 
-// lease hears of a lease. An answer that was given under an earlier one, or under none, lets nothing run.
+// lease handles a change of the lease. An answer obtained under an earlier lease, or without one, does not allow the
+// pod to run.
 func (s *Source) lease(valid bool) {
 	s.leased = valid
 	if valid && s.move.Leased && (s.part == unleased || s.part == asking) {
@@ -91,20 +93,20 @@ func (s *Source) fired(t Timer) {
 	switch {
 	case t == AskAgain:
 		s.askAgain()
-	case t == TryAgain && s.part == ending && s.again != "":
-		if s.move.Leased && s.again != Retire { // the lease may not have lasted
+	case t == TryAgain && s.part == ending && s.retryStep != "":
+		if s.move.Leased && s.retryStep != Retire { // the lease may have expired
 			s.abort()
 			return
 		}
-		s.do(s.again)
+		s.do(s.retryStep)
 	case t == LookOver && s.part == waiting:
 		s.abort()
 	case t == LookOver && s.part == forward && s.step() == Paging && phase(s.seen.result()).Open():
-		s.emit(SetTimer{LookOver, lookOverAfter})
+		s.emit(SetTimer{LookOver, recheckAfter})
 	case t == LookOver && s.part == forward && !s.stopped && (s.step() == Paging || s.step() == Retire) && s.idle():
-		s.stop("nothing was heard of its end for " + lookOverAfter.String())
+		s.stop("the end of the move was not reported within " + recheckAfter.String())
 	case t == Patience && s.part == forward && !s.stopped && !slices.Contains(s.reached, Activated):
-		s.stop("the target has not activated the move within " + patience.String())
+		s.stop("the target has not activated the move within " + activateTimeout.String())
 	}
 }
 
@@ -112,10 +114,10 @@ func (s *Source) fired(t Timer) {
 func (s *Source) finish(o Outcome) {
 	s.part, s.asked = finished, nil
 	switch {
-	case s.goesOn:
+	case s.retry:
 		s.emit(SetAside{})
 	case s.has(Reserve):
 		s.emit(RemoveJournal{})
 	}
-	s.emit(Finish{o, s.at, s.why, s.refusal, s.goesOn})
+	s.emit(Finish{o, s.at, s.why, s.refusal, s.retry})
 }

@@ -6,42 +6,42 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Source decides for the node that the pod leaves. It goes through the [Pipeline] as long as nothing fails; when
-// something does, its Abort and the target's Activate decide whose the pod is.
+// A Source decides for the node that the pod leaves. It follows the [Pipeline] until something fails. Then its Abort
+// races with the target's Activate, and the winner determines who owns the pod.
 type Source struct {
 	core
 	part    part
-	stage   int // of the pipeline
+	stage   int // index into the pipeline
 	reached []Milestone
 	seen    Seen
 
-	stopped bool // the move shall end before it is done
-	at      Step // with stopped: where it was
+	stopped bool // the move must end early
+	at      Step // with stopped: the step it had reached
 	why     string
 
 	refusal string // why the target gave the pod back
-	later   string // with waiting: another open move of the pod, which has to end first
+	later   string // with waiting: another open move of the pod, which must end first
 	outcome Outcome
-	goesOn  bool // as another move
+	retry   bool // the move will be retried as a new move
 }
 
-// part is what a source is at.
+// sourceState is the state of a Source.
 type part int
 
 const (
-	forward  part = iota // along the pipeline
-	asking               // its Abort is on the way
-	waiting              // the target's word counts: for the end of the move
-	unleased             // it may let the pod go on, once it has a lease
-	ending               // the frozen copy is thawed, revived or retired
+	forward  part = iota // following the pipeline
+	asking               // its Abort is pending
+	waiting              // the target decides now: waiting for the end of the move
+	unleased             // it may resume the pod once it has a lease
+	ending               // the frozen copy is being thawed, revived or retired
 	finished
 )
 
-// NewSource begins a move.
+// NewSource starts a move.
 func NewSource(m Move) *Source { return &Source{core: core{move: m}} }
 
-// RecoverSource takes up a move of an earlier agent, which has left a journal with these steps. The caller keeps the
-// slice. Nothing of the mesh was asked before there was a journal.
+// RecoverSource resumes a move from the steps in an earlier agent's journal. It does not keep the slice. That agent
+// proposed nothing to the mesh before the journal existed.
 func RecoverSource(m Move, journal []Step) *Source {
 	s := NewSource(m)
 	s.journal = append([]Step{Reserve}, journal...)
@@ -61,7 +61,7 @@ func (s *Source) Handle(in Input) []Action {
 	case Recorded:
 		s.recordedStep(in.Step)
 	case RecordFailed:
-		if s.unwritten(in.Step) {
+		if s.recordFailed(in.Step) {
 			s.fail(in.Why)
 		}
 	case Done:
@@ -72,7 +72,7 @@ func (s *Source) Handle(in Input) []Action {
 		s.giveUp(in.Why)
 	case Reached:
 		s.reached = append(s.reached, in.Milestone)
-		s.goOn()
+		s.advance()
 	case Lost:
 		s.giveUp(in.Why)
 	case Seen:
@@ -86,13 +86,13 @@ func (s *Source) Handle(in Input) []Action {
 	case Fired:
 		s.fired(in.Timer)
 	}
-	return s.take()
+	return s.drain()
 }
 
 func (s *Source) begin() {
 	switch {
 	case s.begun:
-	case s.stopped: // taken up
+	case s.stopped: // recovered
 		s.abort()
 	default:
 		s.do(Preflight)
@@ -103,16 +103,16 @@ func (s *Source) begin() {
 func (s *Source) step() Step       { return Pipeline()[s.stage].Step }
 func (s *Source) until() Milestone { return Pipeline()[s.stage].Until }
 
-// idle says that nothing goes on that ends by itself.
+// idle reports whether no record, step or proposal is pending.
 func (s *Source) idle() bool { return s.writing == "" && s.busy == "" && s.asked == nil }
 
-// enter begins the next step of the pipeline that is one of this move.
+// enter starts the next step of the pipeline that applies to this move.
 func (s *Source) enter() {
-	for s.stage++; !Pipeline()[s.stage].of(s.move.Memory); s.stage++ {
+	for s.stage++; !Pipeline()[s.stage].appliesTo(s.move.Memory); s.stage++ {
 	}
 	s.record(s.step())
 	if s.step() == Restore {
-		s.emit(SetTimer{Patience, patience})
+		s.emit(SetTimer{Patience, activateTimeout})
 	}
 }
 
@@ -124,10 +124,10 @@ func (s *Source) recordedStep(step Step) {
 	case step == Reserve:
 		s.ask(s.move.reserve())
 	case step == Retire:
-		s.emit(SetTimer{LookOver, lookOverAfter})
-		s.goOn()
+		s.emit(SetTimer{LookOver, recheckAfter})
+		s.advance()
 	case s.until() != "":
-		s.goOn()
+		s.advance()
 	default:
 		s.do(step)
 	}
@@ -155,14 +155,15 @@ func (s *Source) failedStep(step Step, why string) {
 	}
 }
 
-// goOn goes on behind a step that the target does as soon as it has, and retires the frozen copy once the pod runs.
-func (s *Source) goOn() {
+// advance moves past a step of the target's once the target has reported it, and retires the frozen copy once the pod
+// runs.
+func (s *Source) advance() {
 	r := s.seen.result()
 	switch {
 	case s.part != forward || s.stopped:
 	case s.step() == Retire && s.idle() && phase(r) == state.Done && s.move.mayRetire(r):
 		s.end(Retire, Moved)
-	case s.step() == Paging && s.idle() && phase(r) == state.Done: // of which the target couldn't tell
+	case s.step() == Paging && s.idle() && phase(r) == state.Done: // the target's report was lost
 		s.enter()
 	case s.seen.over() && phase(r) != state.Done:
 		s.stop("the move was ended: " + s.seen.Migration.Reason)
@@ -171,7 +172,7 @@ func (s *Source) goOn() {
 	}
 }
 
-// answered goes on with what the mesh has committed.
+// answered handles the committed result of a proposal.
 func (s *Source) answered(in Answered) {
 	switch s.answer(in.Ask).(type) {
 	case state.Reserve:
@@ -181,11 +182,11 @@ func (s *Source) answered(in Answered) {
 		}
 		s.do(Reserve)
 	case state.Abort:
-		s.judge(in.Result)
+		s.applyResult(in.Result)
 	}
 }
 
-// fail ends the move, if it still can be, because of something that was not done.
+// fail aborts the move, if that is still possible, because a step failed.
 func (s *Source) fail(why string) {
 	if !s.stopped {
 		s.stopped, s.at, s.why = true, s.step(), why
@@ -193,7 +194,7 @@ func (s *Source) fail(why string) {
 	s.abort()
 }
 
-// stop ends the move, if it still can be, as soon as what goes on has ended.
+// stop aborts the move, if that is still possible, as soon as the running step has ended.
 func (s *Source) stop(why string) {
 	s.stopped, s.at, s.why = true, s.step(), why
 	switch {
@@ -204,13 +205,14 @@ func (s *Source) stop(why string) {
 	}
 }
 
-// giveUp ends the move because somebody wishes it, or the target is not heard of. At its last step there is nothing to go back to;
-// nor while the pod runs and gets its pages: then the link may come back, and the mesh says when the copy isn't needed any more.
+// giveUp aborts the move because it was cancelled or the target is unreachable. The last step can't be undone. Neither
+// can Paging, since the pod already runs: the link may come back, and the mesh says when the frozen copy is no longer
+// needed.
 func (s *Source) giveUp(why string) {
 	switch {
 	case s.part != forward || s.stopped || s.step() == Retire:
 	case s.step() == Paging:
-		s.emit(SetTimer{LookOver, lookOverAfter})
+		s.emit(SetTimer{LookOver, recheckAfter})
 	default:
 		s.stop(why)
 	}

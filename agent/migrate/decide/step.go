@@ -1,43 +1,43 @@
 package decide
 
-// A Step is something that a driver does for a machine, or records.
+// A Step is something that a driver runs or records for a machine.
 type Step string
 
-// The steps of the pipeline. The source goes through all of them; of those that the target does, the source waits for
-// word.
+// The steps of the pipeline. The source goes through all of them; for those that the target runs, it waits for a
+// milestone.
 const (
 	Preflight Step = "preflight"
 	Reserve   Step = "reserve"
 	Presync   Step = "presync"
-	Precopy   Step = "precopy" // memory, in rounds, while the pod runs
+	Precopy   Step = "precopy" // send memory in rounds while the pod runs
 	Freeze    Step = "freeze"
 	Final     Step = "final"
-	Restore   Step = "restore" // at the target: up to CRIU's post-restore hook, running nothing
+	Restore   Step = "restore" // at the target: restore up to CRIU's post-restore hook; the pod does not run yet
 	Activate  Step = "activate"
-	Release   Step = "release" // at the target: the held packets go to the pod, which runs
-	Paging    Step = "paging"  // at the target: the pages that the pod, which runs, still lacks
-	Retire    Step = "retire"  // the frozen copy is destroyed
+	Release   Step = "release" // at the target: deliver the buffered packets to the running pod
+	Paging    Step = "paging"  // at the target: fetch the pages that the running pod still lacks
+	Retire    Step = "retire"  // destroy the frozen copy
 )
 
-// How a move ends at its source when it does not end with Retire.
+// The last step at the source, when it is not Retire.
 const (
-	Thaw   Step = "thaw"   // the frozen copy goes on as if nothing had been
-	Revive Step = "revive" // it goes on though another copy has run since: without its TCP connections
+	Thaw   Step = "thaw"   // resume the frozen copy, unchanged
+	Revive Step = "revive" // resume it after another copy has run, and close its TCP connections
 )
 
-// What else a target does.
+// The target's other steps.
 const (
-	Prepare Step = "prepare" // room for what will arrive, the pod's packets held
-	Resume  Step = "resume"  // lets the restored pod run
-	Return  Step = "return"  // is recorded only: from then on the target never resumes the pod
-	Fail    Step = "fail"    // ends the pod, which can neither go on nor go back; it says why
-	Cancel  Step = "cancel"  // kills what was restored, unless it has run, see [Ran]
-	Discard Step = "discard" // removes all that has arrived, and hands held packets back
-	Destroy Step = "destroy" // removes the pod, even if it has run: another node owns it
-	Forget  Step = "forget"  // removes what only the move needed
+	Prepare Step = "prepare" // make space for the pod's data, and buffer its packets
+	Resume  Step = "resume"  // let the restored pod run
+	Return  Step = "return"  // only recorded, never run: after it the target never resumes the pod
+	Fail    Step = "fail"    // stop a pod that can neither continue nor go back, and record why
+	Cancel  Step = "cancel"  // kill what was restored, unless it has run; see [Ran]
+	Discard Step = "discard" // remove the received data, and send the buffered packets back
+	Destroy Step = "destroy" // remove the pod even if it has run, because another node owns it
+	Forget  Step = "forget"  // remove what only the move needed
 )
 
-// A Milestone is what the target tells the source.
+// A Milestone is progress that the target reports to the source.
 type Milestone string
 
 // The milestones of a take-over. Restored and Activated come in either order.
@@ -46,24 +46,24 @@ const (
 	Activated Milestone = "activated"
 	Resumed   Milestone = "resumed"
 	Released  Milestone = "released"
-	Paged     Milestone = "paged" // it has all its memory
+	Paged     Milestone = "paged" // the pod has all its memory
 	GaveUp    Milestone = "failed"
 )
 
-// A Stage is a row of the pipeline as its source goes through it.
+// A Stage is one row of the pipeline, as the source sees it.
 type Stage struct {
 	Step Step
-	// Until is the milestone that ends a step of the target's, "" if the source does it.
+	// Until is the milestone that ends a step run by the target, or "" if the source runs the step.
 	Until Milestone
-	// Only says of which moves it is a step, nil of all.
+	// Only selects the moves that have this step. nil means all.
 	Only func(Memory) bool
 }
 
-// of says whether it is a step of a move whose memory crosses like that.
-func (s Stage) of(m Memory) bool { return s.Only == nil || s.Only(m) }
+// appliesTo reports whether a move that transfers memory in this way has the step.
+func (s Stage) appliesTo(m Memory) bool { return s.Only == nil || s.Only(m) }
 
-// Pipeline is the way of a move, from top to bottom. Preflight changes nothing and is not recorded; up to Restore
-// everything can be undone. Rows of other moves are passed by.
+// Pipeline returns the stages of a move in order. Preflight changes nothing and is not recorded. Everything up to
+// Restore can be undone. Stages that don't apply to a move are skipped.
 func Pipeline() []Stage {
 	return []Stage{
 		{Step: Preflight},

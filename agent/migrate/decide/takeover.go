@@ -1,14 +1,15 @@
 package decide
 
-// activate asks the mesh for the pod, while it is restored. Under no lease it doesn't: the pod could not run here.
+// activate proposes Activate, in parallel with the restore. It does nothing without a lease, because the pod could not
+// run here.
 func (t *Target) activate() {
 	if t.mayRun() {
 		t.ask(t.move.activate())
 	}
 }
 
-// agreed hears that Activate has won.
-func (t *Target) agreed() {
+// activateWon handles a successful Activate.
+func (t *Target) activateWon() {
 	if !t.activated {
 		t.emit(Tell{Milestone: Activated})
 	}
@@ -16,51 +17,52 @@ func (t *Target) agreed() {
 	t.join()
 }
 
-// join is where the restore and the mesh's agreement meet.
+// join continues once both the restore and the Activate have ended.
 func (t *Target) join() {
 	switch {
-	case t.part != taking || t.busy != "" || t.writing != "":
-	case t.broken != "" && t.activated:
-		t.giveBack(t.broken)
-	case t.broken != "" && t.asked == nil:
-		t.giveUp(t.broken)
+	case t.part != takingOver || t.busy != "" || t.writing != "":
+	case t.restoreErr != "" && t.activated:
+		t.giveBack(t.restoreErr)
+	case t.restoreErr != "" && t.asked == nil:
+		t.giveUp(t.restoreErr)
 	case !t.mayResume():
-	case !t.has(Resume): // an agent that finds this after the host was down knows that the pod may have run
+	case !t.has(Resume): // after a host crash, this record tells the next agent that the pod may have run
 		t.record(Resume)
 	default:
 		t.do(Resume)
 	}
 }
 
-// mayResume: everything is restored, and this node owns the pod: its Activate has won, under the lease that lasts, and no
-// Return of its own may be on the way.
+// mayResume reports whether everything is restored and this node owns the pod: its Activate has won under the current
+// lease, and no Return of its own can be pending.
 func (t *Target) mayResume() bool {
 	return t.restored && t.won && t.mayRun() && !t.has(Return)
 }
 
-// lease hears of a lease. An Activate that won under an earlier one, or under none, lets nothing run: others may have taken
-// the pod over since.
+// lease handles a change of the lease. An Activate that won under an earlier lease, or without one, does not allow the
+// pod to run: another node may have taken it over since.
 func (t *Target) lease(valid bool) {
 	if !t.move.Leased {
 		return
 	}
 	t.leased, t.won = valid, false
-	if valid && t.part == taking {
+	if valid && t.part == takingOver {
 		t.activate()
 	}
 }
 
-// giveUp ends a move that this node has not tried to activate.
+// giveUp aborts a move that this node has not tried to activate.
 func (t *Target) giveUp(why string) {
-	t.part = abandoned
+	t.part = aborting
 	t.emit(Tell{GaveUp, why})
 	t.ask(t.move.abort(why))
 }
 
-// giveBack returns a pod that this node owns and never ran to the source, whose frozen copy is as good as it was: it is
-// the newest state of the pod, since nothing has run anywhere since the freeze. If it may have run, the Return says so. Once a Return may be on its way nobody
-// may resume the pod here, whichever agent lives; and nothing that was restored may live when the source is allowed to
-// run it. So first it is recorded, then all is cancelled, then the mesh is asked.
+// giveBack returns a pod that this node owns but never ran to the source. The source's frozen copy is still the newest
+// state, since the pod has not run anywhere since the freeze. If it may have run, the Return says so.
+//
+// Once a Return may be pending, no agent may resume the pod here. And nothing that was restored may be alive when the
+// source is allowed to run the pod. So the order is: record the Return, cancel the restore, propose the Return.
 func (t *Target) giveBack(why string) {
 	t.part, t.why = returning, why
 	if t.has(Return) {
@@ -70,14 +72,15 @@ func (t *Target) giveBack(why string) {
 	t.record(Return)
 }
 
-// own takes up a pod that this node owns: it is restored again from the images, which are all here, unless it has run.
-func (t *Target) own() {
+// recoverOwned recovers a pod that this node owns. Unless it has run, it is restored again from the images, which are
+// all here.
+func (t *Target) recoverOwned() {
 	t.activated = true
 	if t.has(Return) {
 		t.giveBack("taking the pod over had failed")
 		return
 	}
-	t.part = taking
+	t.part = takingOver
 	t.do(Cancel)
 	t.activate()
 }

@@ -2,58 +2,58 @@ package decide
 
 import "github.com/drover-mesh/drover/state"
 
-// A Target decides for the node that the pod goes to. It takes what arrives, has the pod restored while the mesh agrees,
-// and resumes it when both are there; or it gives the pod back, or removes what has arrived.
+// A Target decides for the node that the pod moves to. It accepts the pod's data, restores the pod while the mesh
+// commits Activate, and resumes it when both are done. Otherwise it gives the pod back, or removes what it has
+// received.
 type Target struct {
 	core
-	part     place
-	earlier  bool // an earlier agent has begun it
-	mayRan   bool // with earlier: the pod may have run, by the journal. If the host went down, only that can tell
-	prepared bool
+	part      targetState
+	recovered bool // an earlier agent started this move
+	mayRan    bool // with recovered: the journal says that the pod may have run. After a host crash nothing else can tell
+	prepared  bool
 
-	restored  bool
-	broken    string // why it can't be restored, "" if nothing is wrong
-	activated bool   // this node owns the pod, or did
-	won       bool   // so said the answer to an Activate that was proposed under the lease that lasts
+	restored   bool
+	restoreErr string // why the restore failed, or ""
+	activated  bool   // this node owns the pod, or did
+	won        bool   // an Activate proposed under the current lease has confirmed that
 
-	verdict *state.Result // what is here is not, or not yet, to be taken over: acted upon when nothing goes on
-	outcome Outcome
-	why     string
+	deferred *state.Result // an answer that interrupts the take-over; acted on when no step is running
+	outcome  Outcome
+	why      string
 }
 
-// place is what a target is at.
-type place int
+// targetState is the state of a Target.
+type targetState int
 
 const (
-	arriving  place = iota // what the source sends is taken
-	abandoned              // its Abort is on the way
-	takingUp               // so it is, by an agent that starts
-	taking                 // restored and activated, side by side
-	returning              // given back
-	running                // the pod runs here
-	leaving                // what is not needed is removed
+	receiving  targetState = iota // accepting data from the source
+	aborting                      // its Abort is pending
+	recovering                    // the Abort of a restarted agent is pending
+	takingOver                    // restoring and activating, in parallel
+	returning                     // giving the pod back
+	running                       // the pod runs here
+	leaving                       // removing what is no longer needed
 	over
 )
 
-// NewTarget begins an arrival for which the source has asked and that the mesh has reserved.
+// NewTarget starts an incoming move that the source has requested and the mesh has reserved.
 func NewTarget(m Move) *Target { return &Target{core: core{move: m}} }
 
-// RecoverTarget takes up an arrival of an earlier agent, which has left a journal with these steps. The caller keeps the
-// slice.
+// RecoverTarget resumes an incoming move from the steps in an earlier agent's journal. It does not keep the slice.
 func RecoverTarget(m Move, journal []Step) *Target {
 	t := NewTarget(m)
 	t.journal = append([]Step{Prepare}, journal...)
-	t.part, t.earlier, t.mayRan = takingUp, true, t.has(Resume)
+	t.part, t.recovered, t.mayRan = recovering, true, t.has(Resume)
 	return t
 }
 
-// Takes says whether what the source sends is still taken: it is prepared for, and nothing is restored or ended yet.
+// Takes reports whether data from the source is accepted: Prepare is done, and the move is neither restoring nor ended.
 func (t *Target) Takes() bool {
-	return t.part == arriving && t.prepared && t.writing == "" && t.verdict == nil
+	return t.part == receiving && t.prepared && t.writing == "" && t.deferred == nil
 }
 
-// Ended says that nothing more is taken: it is taken over, or ended.
-func (t *Target) Ended() bool { return t.part != arriving || t.verdict != nil }
+// Ended reports whether no more data will be accepted, because the take-over has started or the move has ended.
+func (t *Target) Ended() bool { return t.part != receiving || t.deferred != nil }
 
 // Handle takes the next input and returns what to do. The caller owns the slice.
 func (t *Target) Handle(in Input) []Action {
@@ -63,13 +63,13 @@ func (t *Target) Handle(in Input) []Action {
 	case Recorded:
 		t.recordedStep(in.Step)
 	case RecordFailed:
-		t.unwrittenStep(in.Step, in.Why)
+		t.recordFailedStep(in.Step, in.Why)
 	case Done:
 		t.done(in.Step)
 	case Failed:
 		t.failedStep(in.Step, in.Why)
 	case Bereft:
-		t.bereft(in.Step, in.Why)
+		t.memoryLost(in.Step, in.Why)
 	case Ran:
 		t.ran(in.Step)
 	case Heard:
@@ -89,15 +89,15 @@ func (t *Target) Handle(in Input) []Action {
 	case Fired:
 		t.fired(in.Timer)
 	}
-	return t.take()
+	return t.drain()
 }
 
 func (t *Target) begin() {
 	switch {
-	case t.begun && t.part == arriving && t.has(Prepare) && !t.prepared && t.busy == "":
-		t.do(Prepare) // again: it had failed
+	case t.begun && t.part == receiving && t.has(Prepare) && !t.prepared && t.busy == "":
+		t.do(Prepare) // the first attempt failed
 	case t.begun:
-	case t.earlier: // an Abort asks and answers at once: it wins if the move was not activated yet
+	case t.recovered: // the Abort doubles as a query: it wins if the move is not activated yet
 		t.ask(t.move.abort(Stopped(t.move.Target)))
 	default:
 		t.record(Prepare)
@@ -105,9 +105,9 @@ func (t *Target) begin() {
 	t.begun = true
 }
 
-// heard notes that the source is there.
+// heard notes that the source is alive.
 func (t *Target) heard() {
-	if t.part == arriving {
+	if t.part == receiving {
 		t.emit(SetTimer{Silence, Abandoned})
 	}
 }
@@ -117,13 +117,13 @@ func (t *Target) recordedStep(s Step) {
 		return
 	}
 	switch {
-	case t.verdict != nil:
-		t.settle(*t.verdict)
+	case t.deferred != nil:
+		t.resolve(*t.deferred)
 	case s == Prepare:
 		t.do(Prepare)
 		t.heard()
 	case s == Restore:
-		t.part = taking
+		t.part = takingOver
 		t.do(Restore)
 		t.activate()
 	case s == Resume:
@@ -133,14 +133,14 @@ func (t *Target) recordedStep(s Step) {
 	}
 }
 
-func (t *Target) unwrittenStep(s Step, why string) {
+func (t *Target) recordFailedStep(s Step, why string) {
 	switch {
-	case !t.unwritten(s):
+	case !t.recordFailed(s):
 	case s == Prepare:
 		t.part = over
 		t.emit(Finish{Outcome: Untouched, Why: why})
-	case t.verdict != nil:
-		t.settle(*t.verdict)
+	case t.deferred != nil:
+		t.resolve(*t.deferred)
 	case s == Restore:
 		t.giveUp(why)
 	default:
@@ -169,7 +169,7 @@ func (t *Target) done(s Step) {
 		t.finish()
 		return
 	}
-	t.goOn(s)
+	t.advance(s)
 }
 
 func (t *Target) failedStep(s Step, why string) {
@@ -178,70 +178,70 @@ func (t *Target) failedStep(s Step, why string) {
 	}
 	switch {
 	case s == Restore:
-		t.broken = why
+		t.restoreErr = why
 		if t.mayRan {
-			t.broken = "it may have run at " + t.move.Target + " before the host went down, and what it did there is lost: " + why
+			t.restoreErr = "it may have run at " + t.move.Target + " before the host went down, and its changes there are lost: " + why
 		}
-		t.goOn(s)
-	case t.verdict != nil && t.part != leaving:
-		t.settle(*t.verdict)
-	case s == Resume: // whether it runs is open
+		t.advance(s)
+	case t.deferred != nil && t.part != leaving:
+		t.resolve(*t.deferred)
+	case s == Resume: // it is unknown whether the pod runs
 		t.giveBack(why)
-	case s != Prepare: // that one the source may ask for again
+	case s != Prepare: // the source may request Prepare again
 		t.tryAgain(s)
 	}
 }
 
-// goOn does what comes after a step.
-func (t *Target) goOn(s Step) {
+// advance starts what follows a step.
+func (t *Target) advance(s Step) {
 	switch {
-	case t.verdict != nil && t.part != leaving:
-		t.settle(*t.verdict)
+	case t.deferred != nil && t.part != leaving:
+		t.resolve(*t.deferred)
 	case s == Restore:
 		t.join()
 	case s == Cancel && t.part == returning:
 		t.ask(t.move.giveBack(t.why, t.mayRan))
 	case s == Cancel:
-		t.do(Restore) // which the journal has, since Activate came after it
+		t.do(Restore) // already in the journal, since Activate came after it
 	case s == Resume:
 		t.do(Release)
-	case s == Release && t.move.Memory.Behind: // Complete would let the source destroy what the pod still needs
+	case s == Release && t.move.Memory.Behind: // Complete would let the source destroy memory that the pod still needs
 		t.do(Paging)
 	case s == Release, s == Paging, s == Fail:
 		t.ask(t.move.complete())
 	}
 }
 
-// bereft hears that the pod can't go on: what was still to come of its memory is gone. It runs here, so nobody may go back to what it
-// was before; nor does it begin anew.
-func (t *Target) bereft(s Step, why string) {
+// memoryLost handles the loss of memory that the pod had not received yet. The pod has run here, so it can't go back to
+// an earlier state, and it is not restarted from scratch.
+func (t *Target) memoryLost(s Step, why string) {
 	switch {
 	case s != Paging && s != Release:
 		t.failedStep(s, why)
 	case !t.ended(s):
-	case t.verdict != nil:
-		t.settle(*t.verdict)
+	case t.deferred != nil:
+		t.resolve(*t.deferred)
 	default:
 		t.fail(why)
 	}
 }
 
-// fail ends a pod that this node owns, and that neither can go on here nor go back.
+// fail stops a pod that this node owns and that can neither continue nor go back.
 func (t *Target) fail(why string) {
 	t.why = why
 	t.emit(Tell{GaveUp, why})
 	t.do(Fail)
 }
 
-// ran hears that the pod has run, of a step that would have destroyed it.
+// ran handles a step that found that the pod has run, and so did not destroy it.
 func (t *Target) ran(s Step) {
 	switch {
 	case !t.ended(s):
-	case s == Discard: // by the record it is another's
+	case s == Discard: // the committed state says that another node owns it
 		t.do(Destroy)
 	default:
 		t.run()
-		t.goOn(Resume)
+		t.advance(Resume)
 	}
 }
 
@@ -250,7 +250,7 @@ func (t *Target) run() {
 	t.emit(Tell{Milestone: Resumed})
 }
 
-// answered goes on with what the mesh has committed.
+// answered handles the committed result of a proposal.
 func (t *Target) answered(in Answered) {
 	command := t.answer(in.Ask)
 	if command == nil {
@@ -261,15 +261,15 @@ func (t *Target) answered(in Answered) {
 	_, giveBack := command.(state.Return)
 	_, complete := command.(state.Complete)
 	switch r := in.Result; {
-	case !abort && !r.OK && r.Migration == nil: // the mesh has forgotten the move: the answer to an Abort tells the rest
+	case !abort && !r.OK && r.Migration == nil: // the mesh has forgotten the move; the answer to an Abort tells the rest
 		t.ask(t.move.abort("asked by " + t.move.Target))
 	case activate && r.OK:
-		t.agreed()
+		t.activateWon()
 	case complete && r.OK:
 		t.leave(Forget, Moved)
-	case giveBack && !r.OK && phase(r) == state.Activated: // the source was removed from the mesh meanwhile
+	case giveBack && !r.OK && phase(r) == state.Activated: // the source has since been removed from the mesh
 		t.fail(t.why + "; " + r.Reason)
 	default:
-		t.settle(r)
+		t.resolve(r)
 	}
 }
