@@ -31,7 +31,7 @@ func (p peer) outlast(to *agent) error {
 		p.world.mu.Lock()
 		next := p.to.agent
 		p.world.mu.Unlock()
-		if next != to || p.life.Err() != nil {
+		if next != to || p.lifetime.Err() != nil {
 			return ErrStopped
 		}
 	}
@@ -97,14 +97,14 @@ func TestMoveThatStopsAgentsEnds(t *testing.T) {
 			return errFault
 		})
 		go func() { _ = w.move(context.Background(), func(Progress) {}) }()
-		for range 2 * mostAgain {
+		for range 2 * maxRetries {
 			time.Sleep(time.Minute) // virtual
 			w.revive(t)
 		}
 		time.Sleep(5 * time.Minute) // virtual
 		w.settled(t, "a move that stops agents")
 		require.Equal(t, "ams", w.plan().Pod.Node)
-		require.Equal(t, 1+mostAgain, deaths)
+		require.Equal(t, 1+maxRetries, deaths)
 	})
 }
 

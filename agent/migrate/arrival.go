@@ -13,54 +13,54 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Arrivals serves the moves that come to this node. It takes a checkpoint, which is code that will run as root,
-// only from the node that the committed state names as the source of a move to this one.
+// Arrivals serves the incoming moves of this node. A checkpoint is code that will run as root, so Arrivals accepts one
+// only from the node that the committed state names as the source of a move to this node.
 type Arrivals struct {
 	Config
 	dest Destination
 
 	mu   sync.Mutex
-	open map[string]*arrival // by move
-	// What arrivals do goes on after the request that began it. What has begun gets a moment longer than life.
-	life, work context.Context //nolint:containedctx // see above
-	stop       context.CancelFunc
-	jobs       sync.WaitGroup
+	open map[string]*arrival // by move ID
+	// An incoming move outlives the request that started it. work ends a grace period after lifetime.
+	lifetime, work context.Context //nolint:containedctx // see above
+	stop           context.CancelFunc
+	jobs           sync.WaitGroup
 }
 
-// arrival is one move to this node. What is done with it when, its decide.Target decides.
+// arrival is one incoming move. Its decide.Target makes all decisions.
 type arrival struct {
 	Config
-	dest   Destination
-	plan   Plan
-	life   context.Context //nolint:containedctx // the agent's; work lasts a moment longer
-	work   context.Context //nolint:containedctx // see above
-	driver *driver
-	target *decide.Target
-	leave  func() // nothing is left of it to do
+	dest     Destination
+	plan     Plan
+	lifetime context.Context //nolint:containedctx // the agent's; work ends a grace period later
+	work     context.Context //nolint:containedctx // see above
+	driver   *driver
+	target   *decide.Target
+	leave    func() // removes it from the open moves
 
-	mu      lock // shared: something is received; alone: a step is done
-	restore Restore
-	cargo   cargo
-	over    context.Context //nolint:containedctx // ends when nothing needs to be received any more
-	cut     context.CancelFunc
-	ended   chan struct{} // closed when nothing is left of it to do
-	earlier bool          // an earlier agent has begun it
-	readied atomic.Bool   // the source was told that it may freeze the pod
+	mu            lock // shared while receiving, exclusive while a step runs
+	restore       Restore
+	inbound       inbound
+	over          context.Context //nolint:containedctx // ends when no more data is needed
+	stopReceiving context.CancelFunc
+	ended         chan struct{} // closed when the move has no work left
+	earlier       bool          // an earlier agent started it
+	readied       atomic.Bool   // the source was told that it may freeze the pod
 
-	news  sync.Mutex
-	takes bool            // what the source sends is taken
-	taken bool            // it has asked for the take-over
-	asks  []chan error    // that wait to hear whether it is prepared for
-	tell  func(Milestone) // to the source; nil if it doesn't listen
-	why   string          // the pod does not run here, as was told last
+	stateMu   sync.Mutex
+	accepting bool            // data from the source is accepted
+	taken     bool            // the source has requested the take-over
+	waiters   []chan error    // requests that wait for Prepare to end
+	report    func(Milestone) // reports to the source; does nothing until the source listens
+	why       string          // the last reported reason why the pod does not run here
 }
 
 func (a *Arrivals) newArrival(p Plan, t *decide.Target) *arrival {
 	x := &arrival{
-		Config: a.Config, dest: a.dest, plan: p, life: a.life, work: a.work, target: t,
-		mu: newLock(), cargo: newCargo(), ended: make(chan struct{}), tell: func(Milestone) {},
+		Config: a.Config, dest: a.dest, plan: p, lifetime: a.lifetime, work: a.work, target: t,
+		mu: newLock(), inbound: newInbound(), ended: make(chan struct{}), report: func(Milestone) {},
 	}
-	x.over, x.cut = context.WithCancel(a.life)
+	x.over, x.stopReceiving = context.WithCancel(a.lifetime)
 	x.driver = newDriver(a.Config, p, AsTarget, t, x)
 	x.leave = func() {
 		a.mu.Lock()
@@ -70,23 +70,24 @@ func (a *Arrivals) newArrival(p Plan, t *decide.Target) *arrival {
 	return x
 }
 
-// NewArrivals readies this node to take pods. Close must be called before the node's ledger ends.
-func NewArrivals(life context.Context, c Config, d Destination) *Arrivals {
-	a := &Arrivals{Config: c, dest: d, open: map[string]*arrival{}, life: life}
-	a.work, a.stop = outlive(life)
+// NewArrivals prepares this node to receive pods. Call Close before the node's Ledger shuts down.
+func NewArrivals(lifetime context.Context, c Config, d Destination) *Arrivals {
+	a := &Arrivals{Config: c, dest: d, open: map[string]*arrival{}, lifetime: lifetime}
+	a.work, a.stop = outlive(lifetime)
 	return a
 }
 
-// Close waits for what is under way. life must have ended.
+// Close waits for the work in progress. The lifetime context must have ended.
 func (a *Arrivals) Close() {
 	a.jobs.Wait()
 	a.stop()
 }
 
-// Held says whether a move of the pod to here is open: nobody else may touch what is here of it. It may run already.
+// Held reports whether an incoming move of the pod is open. If so, nothing else may touch the local copy, which may
+// already be running.
 func (a *Arrivals) Held(podUID string) bool { return a.Of(podUID) != "" }
 
-// Of is the move by which a pod comes to here, "" if none is open.
+// Of returns the ID of the pod's open incoming move, or "".
 func (a *Arrivals) Of(podUID string) string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -98,9 +99,9 @@ func (a *Arrivals) Of(podUID string) string {
 	return ""
 }
 
-// Preflight compares what the pod needs with what this node has. Nothing changes. peer is the node that asks.
+// Preflight compares what the pod needs with what this node has. It changes nothing. peer is the requesting node.
 func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) (Offer, error) {
-	p, err := a.hear(ctx, p, func(v state.View) (Plan, bool, error) {
+	p, err := a.awaitCommitted(ctx, p, func(v state.View) (Plan, bool, error) {
 		pod, ok := v.Pod(p.Pod.Name)
 		switch {
 		case p.Target != a.Node:
@@ -108,7 +109,7 @@ func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) 
 		case !ok || pod.UID != p.Pod.UID || pod.Epoch < p.Pod.Epoch:
 			return p, false, nil
 		case p.Source != peer || pod.Node != peer || pod.Epoch != p.Pod.Epoch:
-			return p, false, fmt.Errorf("the mesh knows pod %s at %s in epoch %d", pod.Name, pod.Node, pod.Epoch)
+			return p, false, fmt.Errorf("the mesh has pod %s at %s in epoch %d", pod.Name, pod.Node, pod.Epoch)
 		}
 		p.Pod = pod
 		return p, true, nil
@@ -123,7 +124,7 @@ func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) 
 	return a.dest.Check(ctx, p, f)
 }
 
-// Prepare begins an arrival. peer is the node that asks.
+// Prepare starts an incoming move. peer is the requesting node.
 func (a *Arrivals) Prepare(ctx context.Context, peer string, p Plan) error {
 	p, err := a.authorise(ctx, peer, p)
 	if err != nil {
@@ -136,7 +137,7 @@ func (a *Arrivals) Prepare(ctx context.Context, peer string, p Plan) error {
 	return x.prepare(ctx)
 }
 
-// begin finds or makes the arrival of a move, when nothing is left of an earlier one of the same pod.
+// begin finds or creates the arrival of a move, once any earlier move of the same pod is cleaned up.
 func (a *Arrivals) begin(ctx context.Context, p Plan) (*arrival, error) {
 	for {
 		if err := a.awaitEarlier(ctx, p); err != nil {
@@ -148,10 +149,10 @@ func (a *Arrivals) begin(ctx context.Context, p Plan) (*arrival, error) {
 	}
 }
 
-// awaitEarlier returns when nothing is left of an earlier move of the same pod.
+// awaitEarlier waits until any earlier move of the same pod is cleaned up.
 func (a *Arrivals) awaitEarlier(ctx context.Context, p Plan) error {
-	patience := time.NewTimer(p.hearsay())
-	defer patience.Stop()
+	timeout := time.NewTimer(p.commitWait())
+	defer timeout.Stop()
 	for {
 		a.mu.Lock()
 		earlier := a.earlier(p)
@@ -159,10 +160,10 @@ func (a *Arrivals) awaitEarlier(ctx context.Context, p Plan) error {
 		if earlier == nil {
 			return nil
 		}
-		err := fmt.Errorf("what move %s left of pod %s is still being removed", earlier.plan.ID, p.Pod.Name)
+		err := fmt.Errorf("the earlier move %s of pod %s is still being cleaned up", earlier.plan.ID, p.Pod.Name)
 		select {
 		case <-earlier.ended:
-		case <-patience.C:
+		case <-timeout.C:
 			return err
 		case <-ctx.Done():
 			return errors.Join(err, ctx.Err())
@@ -170,7 +171,7 @@ func (a *Arrivals) awaitEarlier(ctx context.Context, p Plan) error {
 	}
 }
 
-// earlier is an open arrival of the same pod by another move, nil if there is none. a.mu is held.
+// earlier returns an open arrival of the same pod from another move, or nil. The caller holds a.mu.
 func (a *Arrivals) earlier(p Plan) *arrival {
 	for _, x := range a.open {
 		if x.plan.Pod.UID == p.Pod.UID && x.plan.ID != p.ID {
@@ -180,7 +181,7 @@ func (a *Arrivals) earlier(p Plan) *arrival {
 	return nil
 }
 
-// tryBegin is begin that returns nil if something is left.
+// tryBegin is like begin, but returns nil instead of waiting.
 func (a *Arrivals) tryBegin(p Plan) *arrival {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -196,10 +197,10 @@ func (a *Arrivals) tryBegin(p Plan) *arrival {
 	return x
 }
 
-// authorise returns the plan of a move as the mesh has committed it. Of what the peer says only the id counts, and
-// that the rest agrees: whose program runs here, at which address, is not for the peer to say.
+// authorise returns the plan of a move as the mesh has committed it. It trusts only the ID from the peer, and checks
+// the rest against the committed state: a peer must not choose which program runs here, or at which address.
 func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, error) {
-	return a.hear(ctx, p, func(v state.View) (Plan, bool, error) {
+	return a.awaitCommitted(ctx, p, func(v state.View) (Plan, bool, error) {
 		m, ok := v.Migration(p.ID)
 		if !ok {
 			return p, false, nil
@@ -210,10 +211,10 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 			return p, false, fmt.Errorf("move %s is %s", p.ID, m.Phase)
 		case m.Source != peer || m.Source != p.Source || m.Target != a.Node || m.Target != p.Target ||
 			m.Epoch != p.Epoch() || m.UID != p.Pod.UID || !known || pod.UID != m.UID:
-			return p, false, fmt.Errorf("the mesh knows move %s otherwise: pod %s from %s to %s", p.ID, m.Pod, m.Source, m.Target)
+			return p, false, fmt.Errorf("move %s does not match the mesh's record: pod %s from %s to %s", p.ID, m.Pod, m.Source, m.Target)
 		}
 		if s := pod.Standby; p.Standby != "" && (s == nil || s.Checkpoint != p.Standby) {
-			return p, false, fmt.Errorf("the mesh knows no standby %s of pod %s", p.Standby, m.Pod)
+			return p, false, fmt.Errorf("the mesh has no standby %s of pod %s", p.Standby, m.Pod)
 		}
 		return Plan{
 			ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby, Chunks: p.Chunks,
@@ -221,12 +222,12 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 	})
 }
 
-// hear waits until this node has heard of what a peer speaks of.
-func (a *Arrivals) hear(ctx context.Context, p Plan, of func(state.View) (Plan, bool, error)) (Plan, error) {
+// awaitCommitted waits until this node's view has caught up with what a peer refers to.
+func (a *Arrivals) awaitCommitted(ctx context.Context, p Plan, of func(state.View) (Plan, bool, error)) (Plan, error) {
 	if !slices.Contains(Modes(), p.Mode) {
 		return Plan{}, fmt.Errorf("the mode %q is not known to %s, whose drover may be older", p.Mode, a.Node)
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.hearsay())
+	ctx, cancel := context.WithTimeout(ctx, p.commitWait())
 	defer cancel()
 	changes := a.Ledger.Watch(ctx)
 	for {
@@ -247,7 +248,7 @@ func (a *Arrivals) find(peer, id string) (*arrival, error) {
 	defer a.mu.Unlock()
 	x, ok := a.open[id]
 	if !ok || x.plan.Source != peer {
-		return nil, fmt.Errorf("no move %s from %s arrives here", id, peer)
+		return nil, fmt.Errorf("no move %s from %s is in progress on this node", id, peer)
 	}
 	return x, nil
 }

@@ -17,7 +17,7 @@ func (w *world) behind(mode Mode, answer converge.Answer, watch func(Progress)) 
 	p := w.plan()
 	p.Mode, p.Terms.OnDivergence = mode, answer
 	a := w.hosts["ams"].agent
-	return NewDeparture(a.config(), p, source{a}, peer{a, w.hosts["fra"]}, watch).Run(a.life, context.Background())
+	return NewDeparture(a.config(), p, source{a}, peer{a, w.hosts["fra"]}, watch).Run(a.lifetime, context.Background())
 }
 
 func TestMemoryFollowsThePod(t *testing.T) {
@@ -123,7 +123,7 @@ func TestPodIsEndedThatNeverHasItsMemory(t *testing.T) {
 		var failed *Error
 		require.True(t, errors.As(err, &failed), "%v", err)
 		require.Equal(t, []string{"paging", "fra"}, []string{failed.Step, failed.Node})
-		require.Contains(t, failed.Settled, "has failed at fra for good")
+		require.Contains(t, failed.Settled, "has failed at fra permanently")
 		synctest.Wait()
 		require.NotEmpty(t, w.hosts["fra"].failed)
 		require.False(t, w.hosts["fra"].running)

@@ -9,9 +9,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// carryOut does what was decided, or starts it. What is known at once is returned.
+// carryOut performs or starts an action. If its result is known immediately, carryOut returns it.
 func (d *driver) carryOut(a decide.Action) (known event, ok bool) {
-	d.hands.decided(a)
+	d.handler.decided(a)
 	switch a := a.(type) {
 	case decide.Record:
 		return d.record(a.Step)
@@ -19,18 +19,18 @@ func (d *driver) carryOut(a decide.Action) (known event, ok bool) {
 		d.do(a.Step)
 	case decide.Stop:
 		d.stop()
-		d.steps, d.stop = context.WithCancel(d.work) // for those that undo
+		d.steps, d.stop = context.WithCancel(d.work) // a fresh context for the steps that undo the move
 	case decide.Propose:
 		d.propose(a)
 	case decide.SetTimer:
 		d.setTimer(a.Timer, a.After)
 	case decide.RemoveJournal:
-		_ = again(d.work, d.journal.Remove, func(err error) {
-			d.Log.Error("removing a journal", "move", d.plan.ID, "err", err)
+		_ = retry(d.work, d.journal.Remove, func(err error) {
+			d.Log.Error("could not remove the journal of a move", "move", d.plan.ID, "err", err)
 		})
 	case decide.SetAside:
-		_ = again(d.work, d.journal.SetAside, func(err error) {
-			d.Log.Error("setting a journal aside", "move", d.plan.ID, "err", err)
+		_ = retry(d.work, d.journal.SetAside, func(err error) {
+			d.Log.Error("could not keep the journal of a move for a retry", "move", d.plan.ID, "err", err)
 		})
 	case decide.Finish:
 		d.end = &a
@@ -44,16 +44,16 @@ func (d *driver) setTimer(name decide.Timer, after time.Duration) {
 	}
 	d.set++
 	e := event{in: decide.Fired{Timer: name}, of: d.set}
-	d.timers[name] = timer{time.AfterFunc(after, func() { d.tell(e) }), d.set}
+	d.timers[name] = timer{time.AfterFunc(after, func() { d.post(e) }), d.set}
 }
 
-// start has something done, whose end is an input.
+// start runs f in the background and passes its result to the machine.
 func (d *driver) start(f func() event) {
-	d.going++
+	d.pending++
 	d.jobs.Go(func() {
 		e := f()
 		e.job = true
-		d.tell(e)
+		d.post(e)
 	})
 }
 
@@ -66,25 +66,25 @@ func (d *driver) record(s decide.Step) (known event, ok bool) {
 		return recorded, true
 	}
 	d.start(func() event {
-		d.hands.recorded(d.work, s)
+		d.handler.recorded(d.work, s)
 		return recorded
 	})
 	return event{}, false
 }
 
-// recordAhead writes a step to the journal beside what is waited for, so that its Record need not wait for the disk. Should it
-// fail, that does it again.
+// recordAhead writes a step to the journal in the background, so that its Record need not wait for the disk. If this
+// write fails, the Record repeats it.
 func (d *driver) recordAhead(s decide.Step) {
 	if j := d.journal; j != nil {
 		d.jobs.Go(func() { _ = j.Begin(string(s)) })
 	}
 }
 
-// write begins the journal, or writes to it.
+// write records a step, and creates the journal if needed.
 func (d *driver) write(s decide.Step) (err error) {
 	if d.journal == nil {
 		if d.journal, err = createJournal(d.Journals, d.role, d.plan); err == nil {
-			d.forgetLast()
+			d.removeRetried()
 		}
 		return err
 	}
@@ -94,14 +94,14 @@ func (d *driver) write(s decide.Step) (err error) {
 func (d *driver) do(s decide.Step) {
 	ctx := d.steps
 	d.start(func() event {
-		err := d.hands.do(ctx, s)
+		err := d.handler.do(ctx, s)
 		switch {
 		case err == nil:
 			return event{in: decide.Done{Step: s}}
 		case errors.Is(err, ErrRan):
 			return event{in: decide.Ran{Step: s}}
 		case errors.Is(err, ErrBereft):
-			d.Log.Error("a pod can't go on", "move", d.plan.ID, "pod", d.plan.Pod.Name, "err", err)
+			d.Log.Error("a pod has lost memory and can't continue", "move", d.plan.ID, "pod", d.plan.Pod.Name, "err", err)
 			return event{in: decide.Bereft{Step: s, Why: err.Error()}, err: err}
 		}
 		d.Log.Warn("a step of a move failed", "move", d.plan.ID, "pod", d.plan.Pod.Name, "step", s, "err", err)
@@ -110,12 +110,12 @@ func (d *driver) do(s decide.Step) {
 }
 
 func (d *driver) propose(p decide.Propose) {
-	d.unask()
-	ctx, unask := context.WithCancel(d.work)
-	d.unask = unask
+	d.cancelProposal()
+	ctx, cancelProposal := context.WithCancel(d.work)
+	d.cancelProposal = cancelProposal
 	d.start(func() event {
-		defer unask()
-		d.hands.proposing(ctx, p.Command)
+		defer cancelProposal()
+		d.handler.proposing(ctx, p.Command)
 		r, err := d.Ledger.Propose(ctx, stamped(p.Command))
 		if err != nil {
 			return event{in: decide.Unknown{Ask: p.Ask}}
@@ -124,7 +124,7 @@ func (d *driver) propose(p decide.Propose) {
 	})
 }
 
-// stamped writes the time into a command that takes one.
+// stamped adds the current time to a command that needs it.
 func stamped(c state.Command) state.Command {
 	if r, ok := c.(state.Return); ok && r.Ran {
 		r.At = time.Now()

@@ -14,20 +14,20 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Config is what departures and arrivals of a node work with.
+// Config is shared by a node's outgoing and incoming moves.
 type Config struct {
 	Node     string // this node
 	Journals string // directory of its journals
 	Ledger   Ledger
-	Leases   Leases // nil: this node never has one, and lets no pod run that needs it
+	Leases   Leases // nil means that the node never has a lease, and runs no pod that needs one
 	Log      *slog.Logger
-	Reach    func(ctx context.Context, point string) // see points.go; may be nil
+	Reach    func(ctx context.Context, point string) // called at each drill point (points.go); may be nil
 }
 
-// tellEvery is how often those who watch hear of a step that goes on.
-const tellEvery = 250 * time.Millisecond
+// progressInterval is how often the progress of a running step is reported.
+const progressInterval = 250 * time.Millisecond
 
-// Departure is a move seen from the node that the pod leaves, which drives it. What it does when, decide.Source decides.
+// Departure is an outgoing move. The source node drives it, and decide.Source makes all decisions.
 type Departure struct {
 	Config
 	plan     Plan
@@ -38,86 +38,88 @@ type Departure struct {
 	pace     *Pace
 	watching sync.Mutex // held while watch is called
 
-	// What a step leaves for those after it.
-	offer      Offer
-	warming    *task[any] // the path finds its speed while both ends prepare
-	upper      Upper
-	uppers     int
-	files      FilesSent
-	cutFiles   context.CancelFunc // ends the call that has sent the last of them
-	cutTrail   context.CancelFunc // those of the trail
-	pages      io.WriteCloser
-	cutPages   context.CancelFunc
-	memory     Memory        // nil in stop-copy
-	rest       *task[*Sum]   // what is left of the memory at the freeze is sent
-	looked     chan struct{} // closed when CRIU may change the memory of the frozen pod
-	images     *task[[]File] // each is sent as soon as it is whole
-	readying   *task[any]    // the target starts CRIU by the first of them
-	behind     bool          // it follows the pod
-	cutover    Cutover
-	dump       Dump
-	milestones Milestones
-	dumping    sync.WaitGroup
-	listening  sync.WaitGroup
+	// State that a step leaves for later steps.
+	offer       Offer
+	warming     *task[any] // ramps up the congestion window while both ends prepare
+	upper       Upper
+	uppers      int
+	files       FilesSent
+	cancelFiles context.CancelFunc // cancels the call that sent the last files
+	cancelTrail context.CancelFunc // cancels the calls of the trailing rounds
+	pages       io.WriteCloser
+	cancelPages context.CancelFunc
+	memory      Memory        // nil in stop-copy
+	rest        *task[*Sum]   // sends the memory that is left at the freeze
+	scanned     chan struct{} // closed when CRIU may change the memory of the frozen pod
+	images      *task[[]File] // sends each image as soon as it is complete
+	readying    *task[any]    // waits for the target to start CRIU from the first images
+	postCopy    bool          // the remaining memory is sent after the pod resumes
+	cutover     Cutover
+	dump        Dump
+	milestones  Milestones
+	dumping     sync.WaitGroup
+	listening   sync.WaitGroup
 
 	unsentFiles, unsentMemory unsent
 
-	throttles atomic.Bool // the memory is there, and has throttled the pod
-	cut       atomic.Bool // the link has been down since the last round was judged
+	throttles   atomic.Bool // memory is open, and has throttled the pod
+	linkWasDown atomic.Bool // the link has been down since the last round was evaluated
 
-	life   context.Context //nolint:containedctx // the agent's
-	asked  context.Context //nolint:containedctx // ends when the move is cancelled, for who waits at a point of a drill
-	now    going
-	steps  []StepTime // those that are done
-	notes  string     // of the step that goes on
-	failed *Error     // nil as long as nothing has
+	lifetime context.Context //nolint:containedctx // the agent's
+	moveCtx  context.Context //nolint:containedctx // ends when the move is cancelled, which ends a pause at a drill point
+	now      runningStep
+	steps    []StepTime // the completed steps
+	notes    string     // for the running step
+	failed   *Error     // nil until something fails
 
-	begun       time.Time
-	sentBefore  int64
-	sentFrozen  int64 // sent when the pod was frozen
-	frozen      time.Time
-	downtime    time.Duration
-	frozenBytes int64
-	rounds      int
-	slowed      time.Time // since when the pod was throttled
-	throttled   time.Duration
-	lowestShare float64
-	memoryBytes int64
-	savedBytes  int64
-	left        atomic.Int64           // pages that the pod runs without
-	bereft      atomic.Pointer[string] // why it can't go on at the target
+	begun          time.Time
+	sentBefore     int64
+	sentFrozen     int64 // bytes sent before the freeze
+	frozen         time.Time
+	downtime       time.Duration
+	frozenBytes    int64
+	rounds         int
+	throttledSince time.Time // when the pod was first throttled
+	throttled      time.Duration
+	lowestShare    float64
+	memoryBytes    int64
+	savedBytes     int64
+	left           atomic.Int64           // pages that the running pod still lacks
+	memoryLost     atomic.Pointer[string] // why the pod can't continue at the target
 }
 
-// NewDeparture readies the move of a pod from this node. watch is called for each thing that happens, one at a
-// time; it must not block.
+// NewDeparture prepares to move a pod from this node. watch is called for each event, one at a time, and must not
+// block.
 func NewDeparture(c Config, p Plan, s Source, t Target, watch func(Progress)) *Departure {
 	return &Departure{Config: c, plan: p, source: s, target: t, watch: watch, pace: NewPace(p.Terms.Bandwidth)}
 }
 
-// Run moves the pod. When ctx is cancelled before the mesh has activated the move, it is rolled back; after that
-// it goes on. life ends with the agent: then Run rolls back what it can within a grace, and leaves the rest to [Leftover.Settle].
+// Run moves the pod. If ctx is cancelled before the mesh has activated the move, the move is rolled back; after that it
+// continues. lifetime ends when the agent stops. Run then rolls back what it can within a grace period, and leaves the
+// rest to [Leftover.Settle].
 //
-// The error is an *Error, unless the move was refused before anything had changed (a *RefusedError, or why it
-// could not begin). Whoever cancels gives ErrCancelled as the cause, or else the move may go on after a restart of the agent.
-func (d *Departure) Run(life, ctx context.Context) (Report, error) {
-	work, stop := outlive(life)
+// The error is an *Error, unless the move ended before anything changed: then it is a *RefusedError, or the reason why
+// the move could not start. Cancel ctx with ErrCancelled as the cause; otherwise the move may be retried after the
+// agent restarts.
+func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
+	work, stop := outlive(lifetime)
 	defer stop()
 	ctx, end := d.bounded(ctx)
 	defer end()
-	d.life, d.asked = life, ctx
+	d.lifetime, d.moveCtx = lifetime, ctx
 	d.begun = time.Now()
 	d.sentBefore = d.target.Sent()
 	d.driver = newDriver(d.Config, d.plan, AsSource, decide.NewSource(d.plan.move()), d)
 	cancel := func() {
 		why := d.whyEnded()
-		d.driver.tell(event{in: decide.Cancelled{Why: why.Error()}, err: why})
+		d.driver.post(event{in: decide.Cancelled{Why: why.Error()}, err: why})
 	}
 	defer context.AfterFunc(ctx, cancel)()
-	defer context.AfterFunc(life, cancel)()
+	defer context.AfterFunc(lifetime, cancel)()
 	ended, err := d.driver.run(work, work)
 	d.close()
-	if d.driver.journal == nil && life.Err() == nil { // the next agent won't go on with it either
-		d.driver.forgetLast()
+	if d.driver.journal == nil && lifetime.Err() == nil { // the next agent must not retry it either
+		d.driver.removeRetried()
 	}
 	if err := d.outcome(ended, err); err != nil {
 		return Report{}, err
@@ -137,7 +139,7 @@ func (d *Departure) Run(life, ctx context.Context) (Report, error) {
 	}, nil
 }
 
-// do implements hands.
+// do implements handler.
 func (d *Departure) do(ctx context.Context, s decide.Step) error {
 	switch s {
 	case decide.Thaw:
@@ -145,11 +147,11 @@ func (d *Departure) do(ctx context.Context, s decide.Step) error {
 	case decide.Revive:
 		return d.source.Revive(ctx, d.plan)
 	}
-	if s != decide.Retire && d.asked.Err() != nil { // of which the machine may hear later than it has this done
+	if s != decide.Retire && d.moveCtx.Err() != nil { // the machine may learn of the cancellation only after it started this step
 		return d.whyEnded()
 	}
 	if s == decide.Preflight {
-		d.pass(ctx, string(s))
+		d.drillPoint(ctx, string(s))
 	}
 	for _, row := range pipeline() {
 		if row.Step != s {
@@ -158,44 +160,44 @@ func (d *Departure) do(ctx context.Context, s decide.Step) error {
 		err := row.do(d, ctx)
 		if errors.Is(err, ErrStopped) {
 			d.Log.Warn("the target's agent has stopped", "move", d.plan.ID, "pod", d.plan.Pod.Name, "err", err)
-			return errors.New(decide.Stopped(d.plan.Target)) // as that one says when it is back, whoever is first
+			return errors.New(decide.Stopped(d.plan.Target)) // the reason that the restarted target gives, so it doesn't matter who aborts first
 		}
 		return err
 	}
-	return fmt.Errorf("a source does not %s", s)
+	return fmt.Errorf("a source can't run step %s", s)
 }
 
-// recorded implements hands.
-func (d *Departure) recorded(ctx context.Context, s decide.Step) { d.pass(ctx, string(s)) }
+// recorded implements handler.
+func (d *Departure) recorded(ctx context.Context, s decide.Step) { d.drillPoint(ctx, string(s)) }
 
-// pass comes to a point at which a drill may stop the move, until somebody cancels that.
-func (d *Departure) pass(ctx context.Context, point string) {
+// drillPoint passes a point at which a drill may pause the move. Cancelling the move ends the pause.
+func (d *Departure) drillPoint(ctx context.Context, point string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(d.asked, cancel)()
+	defer context.AfterFunc(d.moveCtx, cancel)()
 	d.reach(ctx, AsSource, point)
 }
 
-// proposing implements hands: what of the move is in the pod, and not wanted any more, ends before the mesh is asked.
+// proposing implements handler. Before an Abort it stops the dump and the memory tracking in the pod.
 func (d *Departure) proposing(_ context.Context, c state.Command) {
 	if _, abort := c.(state.Abort); !abort {
 		return
 	}
 	if d.dump != nil {
 		if err := d.dump.Cancel(); err != nil {
-			d.Log.Warn("ending CRIU's dump", "move", d.plan.ID, "err", err)
+			d.Log.Warn("could not cancel CRIU's dump", "move", d.plan.ID, "err", err)
 		}
 	}
 	d.closeMemory()
 }
 
-// handled implements hands.
+// handled implements handler.
 func (d *Departure) handled(decide.Input) {}
 
-// fired implements hands.
+// fired implements handler.
 func (d *Departure) fired(t decide.Timer) decide.Input { return decide.Fired{Timer: t} }
 
-// prepare is what a reservation has to be followed by.
+// prepare has the target prepare, once the move is reserved.
 func (d *Departure) prepare(ctx context.Context) error {
 	d.notes = fmt.Sprintf("epoch %d", d.plan.Epoch())
 	return d.target.Prepare(ctx, d.plan)
@@ -223,10 +225,11 @@ func (d *Departure) presync(ctx context.Context) error {
 	if _, err := d.warming.wait(ctx); err != nil {
 		return err
 	}
-	return d.warm(ctx) // again: what was sent meanwhile may have met losses
+	return d.warm(ctx) // again: packet loss in the meantime may have slowed the path
 }
 
-// warm lets the path find its speed, unless the move has a limit: the padding would not keep to it.
+// warm ramps up the path's congestion window. It is skipped if the move has a bandwidth limit, which the padding would
+// exceed.
 func (d *Departure) warm(ctx context.Context) error {
 	if d.pace.rate > 0 {
 		return nil
@@ -234,47 +237,47 @@ func (d *Departure) warm(ctx context.Context) error {
 	return d.target.Warm(ctx)
 }
 
-// retire destroys the frozen copy, which nobody holds any more.
+// retire destroys the frozen copy, once CRIU has detached from it.
 func (d *Departure) retire(ctx context.Context) error {
 	d.dumping.Wait()
-	defer d.closeMemory() // to end the tracking of processes that are gone costs nothing
+	defer d.closeMemory() // last, because it costs nothing to stop tracking processes that are gone
 	return d.source.Retire(ctx, d.plan)
 }
 
-// listen tells the machine what the target reaches, until there is nothing more to hear.
+// listen passes the target's milestones to the machine, until there are no more.
 func (d *Departure) listen() {
 	for runs := false; ; {
 		m, err := d.milestones.Next()
 		switch {
 		case err != nil:
-			err = fmt.Errorf("waiting to hear of %s: %w", d.plan.Target, err)
-			d.driver.tell(event{in: decide.Lost{Why: err.Error()}, err: err})
+			err = fmt.Errorf("waiting for a report from %s: %w", d.plan.Target, err)
+			d.driver.post(event{in: decide.Lost{Why: err.Error()}, err: err})
 			return
 		case m.Name == Failed && runs:
-			d.bereft.Store(&m.Error)
+			d.memoryLost.Store(&m.Error)
 			fallthrough
 		case m.Name == Failed:
-			d.driver.tell(event{in: decide.Lost{Why: m.Error}})
+			d.driver.post(event{in: decide.Lost{Why: m.Error}})
 			return
 		case m.Name == Resumed:
 			runs, d.downtime = true, time.Since(d.frozen)-d.target.RTT()/2
 		}
-		d.driver.tell(event{in: decide.Reached{Milestone: decide.Milestone(m.Name)}})
-		if m.Name == d.last() {
+		d.driver.post(event{in: decide.Reached{Milestone: decide.Milestone(m.Name)}})
+		if m.Name == d.lastMilestone() {
 			return
 		}
 	}
 }
 
-// last is the last milestone of which the target tells.
-func (d *Departure) last() string {
+// lastMilestone returns the last milestone that the target will report.
+func (d *Departure) lastMilestone() string {
 	if d.plan.memory().Behind {
 		return Paged
 	}
 	return Released
 }
 
-// close frees what the steps left open. A move that ended has nothing else left.
+// close releases what the steps left open. A finished move holds nothing else.
 func (d *Departure) close() {
 	if d.warming != nil {
 		d.warming.end()
@@ -285,11 +288,11 @@ func (d *Departure) close() {
 	if d.milestones != nil {
 		_ = d.milestones.Close()
 	}
-	if d.cutFiles != nil {
-		d.cutFiles()
+	if d.cancelFiles != nil {
+		d.cancelFiles()
 	}
-	if d.cutTrail != nil {
-		d.cutTrail()
+	if d.cancelTrail != nil {
+		d.cancelTrail()
 	}
 	d.listening.Wait()
 	d.dumping.Wait()
@@ -299,7 +302,7 @@ func (d *Departure) close() {
 	d.closeMemory()
 	if d.upper != nil {
 		if err := d.upper.Close(); err != nil {
-			d.Log.Warn("ending the watch over a pod's files", "move", d.plan.ID, "err", err)
+			d.Log.Warn("could not stop watching a pod's files", "move", d.plan.ID, "err", err)
 		}
 	}
 }

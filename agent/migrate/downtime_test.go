@@ -31,7 +31,7 @@ func TestAgreementCostsNothingBesideTheRestore(t *testing.T) {
 					return nil
 				})
 				d := NewDeparture(a.config(), w.plan(), source{a}, peer{a, w.hosts["fra"]}, func(Progress) {})
-				report, err := d.Run(a.life, context.Background())
+				report, err := d.Run(a.lifetime, context.Background())
 				require.NoError(t, err)
 				require.Equal(t, max(took.commit, took.restore)-d.target.RTT()/2, report.Downtime)
 				synctest.Wait()

@@ -10,30 +10,30 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A driver carries out what a machine of package decide has decided, and tells it what came of that. It decides nothing.
-// The goroutine of run alone has the machine.
+// A driver carries out the actions of a state machine from package decide, and feeds the results back to it. It makes
+// no decisions. Only the goroutine of run touches the machine.
 type driver struct {
 	Config
 	plan    Plan
 	role    Role
 	machine machine
-	hands   hands
+	handler handler
 	journal *Journal // nil until the first Record
 
-	work   context.Context //nolint:containedctx // that of run, for what it starts
-	steps  context.Context //nolint:containedctx // of the steps; what one of them opens may last until they are stopped
-	stop   context.CancelFunc
-	inbox  chan event
-	over   chan struct{} // closed when nobody takes from the inbox any more
-	jobs   sync.WaitGroup
-	going  int                    // jobs of which the machine has not heard yet
-	timers map[decide.Timer]timer // that have not fired
-	set    uint64                 // how many were
-	errs   map[string]error       // what the machine knows by their words
-	unask  context.CancelFunc     // ends the proposal before
-	seen   decide.Seen
-	tenure tenure
-	end    *decide.Finish
+	work           context.Context //nolint:containedctx // from run, for the jobs that it starts
+	steps          context.Context //nolint:containedctx // for the steps; what a step opens may live until they are stopped
+	stop           context.CancelFunc
+	inbox          chan event
+	over           chan struct{} // closed when nothing reads the inbox any more
+	jobs           sync.WaitGroup
+	pending        int                    // jobs whose result the machine has not seen yet
+	timers         map[decide.Timer]timer // pending timers
+	set            uint64                 // how many timers have been set
+	errs           map[string]error       // errors by their text, which is all that the machine keeps
+	cancelProposal context.CancelFunc     // cancels the previous proposal
+	seen           decide.Seen
+	leaseState     leaseState
+	end            *decide.Finish
 }
 
 // machine is decide.Source or decide.Target.
@@ -41,53 +41,54 @@ type machine interface {
 	Handle(decide.Input) []decide.Action
 }
 
-// hands is what the two ends do differently. Each context ends with the agent.
-type hands interface {
-	// decided hears of each action before it is carried out. It must not block.
+// handler is the part of a driver that differs between source and target. Each context ends with the agent.
+type handler interface {
+	// decided is called before each action is carried out. It must not block.
 	decided(decide.Action)
-	// recorded comes between the record of a step and the step itself.
+	// recorded is called after a step is recorded and before it runs.
 	recorded(context.Context, decide.Step)
-	// do does a step.
+	// do runs a step.
 	do(context.Context, decide.Step) error
-	// proposing comes before a command is proposed.
+	// proposing is called before a command is proposed.
 	proposing(context.Context, state.Command)
-	// handled hears of each input when the machine has handled it. It must not block.
+	// handled is called after the machine has handled an input. It must not block.
 	handled(decide.Input)
-	// fired says what the machine is told when a timer fires.
+	// fired returns the input for a timer that has expired.
 	fired(decide.Timer) decide.Input
 }
 
-// maxErrors bounds how many errors a driver remembers.
+// maxErrors limits how many errors a driver remembers.
 const maxErrors = 64
 
-// event is an input for the machine, with the error that it speaks of.
+// event is an input for the machine, with the error behind it.
 type event struct {
 	in  decide.Input
 	err error
-	job bool   // it ends one
-	of  uint64 // with Fired, the timer's number
+	job bool   // it is the result of a job
+	of  uint64 // with Fired: the timer's number
 
 	mode Mode // with Chosen
 
-	ahead decide.Step // no input, but a step that will be recorded soon
+	ahead decide.Step // not an input: a step that will be recorded soon
 }
 
-// timer is one that was set, and has not fired.
+// timer is a pending timer.
 type timer struct {
 	*time.Timer
 	number uint64
 }
 
-func newDriver(c Config, p Plan, role Role, m machine, h hands) *driver {
+func newDriver(c Config, p Plan, role Role, m machine, h handler) *driver {
 	return &driver{
-		Config: c, plan: p, role: role, machine: m, hands: h, inbox: make(chan event), over: make(chan struct{}),
-		timers: map[decide.Timer]timer{}, errs: map[string]error{}, tenure: newTenure(), unask: func() {},
+		Config: c, plan: p, role: role, machine: m, handler: h, inbox: make(chan event), over: make(chan struct{}),
+		timers: map[decide.Timer]timer{}, errs: map[string]error{}, leaseState: newLeaseState(), cancelProposal: func() {},
 	}
 }
 
-// run drives the machine to its end. The error is that work has ended before, or life, and nothing was under way any more:
-// then the next agent goes on by the journal. When run returns nothing that it has started goes on.
-func (d *driver) run(life, work context.Context) (*decide.Finish, error) {
+// run drives the machine until it finishes. It returns an error if work ends first, or if lifetime has ended and
+// nothing is in progress; the next agent then continues from the journal. Nothing that run started is still running
+// when it returns.
+func (d *driver) run(lifetime, work context.Context) (*decide.Finish, error) {
 	work, cancel := context.WithCancel(work)
 	d.work = work
 	d.steps, d.stop = context.WithCancel(work)
@@ -95,17 +96,17 @@ func (d *driver) run(life, work context.Context) (*decide.Finish, error) {
 	defer close(d.over)
 	defer d.stopTimers()
 	defer cancel()
-	defer func() { d.stop(); d.unask() }()
-	changes, leases, ending := d.Ledger.Watch(work), d.watchLease(work), life.Done()
-	d.hear(event{in: decide.Begin{}})
-	d.lookAtLease()
-	d.look()
+	defer func() { d.stop(); d.cancelProposal() }()
+	changes, leases, ending := d.Ledger.Watch(work), d.watchLease(work), lifetime.Done()
+	d.feed(event{in: decide.Begin{}})
+	d.observeLease()
+	d.observeView()
 	for d.end == nil {
-		if work.Err() != nil { // what fails from now on fails because of that
+		if work.Err() != nil { // any failure from now on is caused by the cancellation
 			return nil, work.Err()
 		}
-		if life.Err() != nil && d.idle() {
-			return nil, life.Err()
+		if lifetime.Err() != nil && d.idle() {
+			return nil, lifetime.Err()
 		}
 		select {
 		case e := <-d.inbox:
@@ -117,11 +118,11 @@ func (d *driver) run(life, work context.Context) (*decide.Finish, error) {
 				d.handle(e)
 			}
 		case <-changes:
-			d.look()
+			d.observeView()
 		case <-leases:
-			d.lookAtLease()
-		case <-d.tenure.over.C:
-			d.lookAtLease()
+			d.observeLease()
+		case <-d.leaseState.over.C:
+			d.observeLease()
 		case <-ending:
 			ending = nil
 		case <-work.Done():
@@ -130,30 +131,30 @@ func (d *driver) run(life, work context.Context) (*decide.Finish, error) {
 	return d.end, nil
 }
 
-// idle says that nothing is under way, and nothing waits to be tried again.
+// idle reports whether nothing is running or waiting for a retry.
 func (d *driver) idle() bool {
 	_, asking := d.timers[decide.AskAgain]
 	_, trying := d.timers[decide.TryAgain]
-	return d.going == 0 && !asking && !trying
+	return d.pending == 0 && !asking && !trying
 }
 
 func (d *driver) stopTimers() {
-	d.tenure.over.Stop()
+	d.leaseState.over.Stop()
 	for _, t := range d.timers {
 		t.Stop()
 	}
 }
 
-// tell tells the machine of something, unless it is over.
-func (d *driver) tell(e event) {
+// post sends an event to the machine, unless it has finished.
+func (d *driver) post(e event) {
 	select {
 	case d.inbox <- e:
 	case <-d.over:
 	}
 }
 
-// look tells the machine what this node's view has of the move, if that has changed.
-func (d *driver) look() {
+// observeView passes this node's view of the move to the machine, if it has changed.
+func (d *driver) observeView() {
 	var now decide.Seen
 	v := d.Ledger.View()
 	if m, ok := v.Migration(d.plan.ID); ok {
@@ -162,14 +163,14 @@ func (d *driver) look() {
 	if p, ok := v.Pod(d.plan.Pod.Name); ok && p.UID == d.plan.Pod.UID {
 		now.Pod = &p
 	}
-	if !alike(now, d.seen) {
+	if !sameView(now, d.seen) {
 		d.seen = now
 		d.handle(event{in: now})
 	}
 }
 
-// alike compares what a machine looks at.
-func alike(a, b decide.Seen) bool {
+// sameView compares the fields that a machine uses.
+func sameView(a, b decide.Seen) bool {
 	if (a.Migration == nil) != (b.Migration == nil) || (a.Pod == nil) != (b.Pod == nil) {
 		return false
 	}
@@ -177,21 +178,21 @@ func alike(a, b decide.Seen) bool {
 		(a.Pod == nil || a.Pod.Node == b.Pod.Node && a.Pod.Epoch == b.Pod.Epoch && a.Pod.Migration == b.Pod.Migration)
 }
 
-// handle gives the machine an input, after what is to be known of the lease.
+// handle passes an input to the machine, after any change of the lease.
 func (d *driver) handle(e event) {
-	d.lookAtLease()
-	d.hear(e)
+	d.observeLease()
+	d.feed(e)
 }
 
-// hear gives the machine an input, and all that follows from it at once.
-func (d *driver) hear(e event) {
+// feed passes an input to the machine, followed by the immediate results of its actions.
+func (d *driver) feed(e event) {
 	for queue := []event{e}; len(queue) > 0; queue = queue[1:] {
 		e := queue[0]
 		if e.job {
-			d.going--
+			d.pending--
 		}
 		if e.err != nil {
-			if len(d.errs) == maxErrors { // of what fails again and again, nobody asks for the first ones
+			if len(d.errs) == maxErrors { // with repeated failures, only the recent errors are needed
 				clear(d.errs)
 			}
 			d.errs[e.err.Error()] = e.err
@@ -201,22 +202,22 @@ func (d *driver) hear(e event) {
 			d.plan.Mode = e.mode
 		}
 		if f, ok := in.(decide.Fired); ok {
-			if d.timers[f.Timer].number != e.of { // it was set anew just then
+			if d.timers[f.Timer].number != e.of { // the timer was reset just as it fired
 				continue
 			}
 			delete(d.timers, f.Timer)
-			in = d.hands.fired(f.Timer)
+			in = d.handler.fired(f.Timer)
 		}
 		for _, a := range d.machine.Handle(in) {
 			if next, ok := d.carryOut(a); ok {
 				queue = append(queue, next)
 			}
 		}
-		d.hands.handled(in)
+		d.handler.handled(in)
 	}
 }
 
-// failure is the error of which a machine knows the words.
+// failure returns the error that has this text.
 func (d *driver) failure(why string) error {
 	if err, ok := d.errs[why]; ok {
 		return err

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// sendFiles sends what has changed in the pod's files while it runs, and returns when the target has it.
+// sendFiles sends the changes to the running pod's files, and waits until the target has applied them.
 func (d *Departure) sendFiles(ctx context.Context) error {
 	applied, err := d.postFiles(ctx)
 	if err != nil {
@@ -16,7 +16,7 @@ func (d *Departure) sendFiles(ctx context.Context) error {
 	return during("applying the pod's files", applied())
 }
 
-// postFiles is sendFiles that leaves the waiting to its caller.
+// postFiles is like sendFiles, but leaves the waiting to the caller.
 func (d *Departure) postFiles(ctx context.Context) (applied func() error, err error) {
 	var lift func() func()
 	if d.memory != nil {
@@ -28,19 +28,20 @@ func (d *Departure) postFiles(ctx context.Context) (applied func() error, err er
 	})
 }
 
-// lastFiles are those that cross under the freeze.
+// lastFiles is the file transfer that runs while the pod is frozen.
 type lastFiles struct {
 	*task[func() error]
 	dumped chan struct{}
 }
 
-// beginLastFiles sends them beside the dump, as far as that can be, and tells at once if that fails. The call lasts as long as life, what is
-// written into it as long as ctx. The caller ends it by finishLastFiles or dropLastFiles.
-func (d *Departure) beginLastFiles(life, ctx context.Context, failed func(error)) lastFiles {
-	life, d.cutFiles = context.WithCancel(life)
+// beginLastFiles starts sending the last file changes, in parallel with the dump where possible, and calls failed at
+// once on an error. lifetime bounds the call, and ctx the writing of its data. The caller must end it with
+// finishLastFiles or dropLastFiles.
+func (d *Departure) beginLastFiles(lifetime, ctx context.Context, failed func(error)) lastFiles {
+	lifetime, d.cancelFiles = context.WithCancel(lifetime)
 	dumped := make(chan struct{})
 	return lastFiles{dumped: dumped, task: begin(ctx, func(ctx context.Context) (func() error, error) {
-		applied, err := d.sendUpper(life, func(w io.Writer) error {
+		applied, err := d.sendUpper(lifetime, func(w io.Writer) error {
 			return d.upper.PackLast(ctx, &counted{d.pace.Over(ctx, w), &d.files.FrozenBytes}, dumped)
 		})
 		if err != nil {
@@ -50,13 +51,14 @@ func (d *Departure) beginLastFiles(life, ctx context.Context, failed func(error)
 	})}
 }
 
-// dropLastFiles gives them up, also if the target takes nothing just now.
+// dropLastFiles cancels the transfer, even if the target is not reading.
 func (d *Departure) dropLastFiles(last lastFiles) {
-	d.cutFiles()
+	d.cancelFiles()
 	last.end()
 }
 
-// finishLastFiles sends the rest when all is dumped. It doesn't wait for the target to have applied it: Restore names it.
+// finishLastFiles sends the rest once the dump is complete. It doesn't wait for the target to apply it, because the
+// manifest passed to Restore counts this generation.
 func (d *Departure) finishLastFiles(ctx context.Context, last lastFiles) error {
 	dumped := time.Now()
 	close(last.dumped)
@@ -65,14 +67,14 @@ func (d *Departure) finishLastFiles(ctx context.Context, last lastFiles) error {
 		return err
 	}
 	d.listening.Go(func() {
-		if applied() == nil { // or else it is the target's restore that fails
+		if applied() == nil { // on an error the target's restore fails
 			d.files.FrozenTime = time.Since(dumped) - d.target.RTT()/2
 		}
 	})
 	return nil
 }
 
-// sendUpper sends a generation.
+// sendUpper sends one generation of the writable layer.
 func (d *Departure) sendUpper(ctx context.Context, pack func(io.Writer) error) (applied func() error, err error) {
 	if applied, err = d.target.SendUpper(ctx, d.plan, d.uppers, pack); err != nil {
 		return nil, fmt.Errorf("sending the pod's files: %w", err)
@@ -81,7 +83,7 @@ func (d *Departure) sendUpper(ctx context.Context, pack func(io.Writer) error) (
 	return applied, nil
 }
 
-// counted adds what is written to a sum.
+// counted adds the number of bytes written to a total.
 type counted struct {
 	w   io.Writer
 	sum *int64

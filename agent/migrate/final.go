@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// freeze begins the downtime. The order of what follows, up to ShutEgress in final, is the one in which no
-// connection was ever reset: the hold stands before a socket is read, sockets are drained before the freeze,
-// and the kernel of the frozen pod can't answer from then on.
+// freeze starts the downtime. The order of its calls, up to ShutEgress in final, is the one that has never reset a
+// connection: packets are buffered before any socket is dumped, sockets are drained before the freeze, and after that
+// the frozen pod's kernel can't answer.
 func (d *Departure) freeze(ctx context.Context) error {
 	var err error
 	if d.plan.Mode == PostCopy {
-		d.behind = true
+		d.postCopy = true
 		if err := d.openMemory(ctx); err != nil {
 			return err
 		}
@@ -23,7 +23,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.target.Hurry(ctx); err != nil {
 		return err
 	}
-	if d.throttles.Swap(false) { // from here on nothing waits for the link
+	if d.throttles.Swap(false) { // from here on nothing waits for the link to recover
 		d.memory.Ease(false)
 	}
 	if d.cutover, err = d.source.Cutover(ctx, d.plan.Pod, d.plan.Target); err != nil {
@@ -32,7 +32,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if d.dump, err = d.source.Dump(ctx, d.plan); err != nil {
 		return err
 	}
-	d.images = begin(ctx, d.sendImages) // the first are there while the pod still runs: by them the target starts CRIU
+	d.images = begin(ctx, d.sendImages) // the first images exist while the pod still runs; the target starts CRIU from them
 	if err := d.awaitReady(ctx); err != nil {
 		return err
 	}
@@ -53,49 +53,51 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.source.Freeze(ctx, d.plan.Pod); err != nil {
 		return err
 	}
-	if !d.slowed.IsZero() {
-		d.throttled = time.Since(d.slowed)
+	if !d.throttledSince.IsZero() {
+		d.throttled = time.Since(d.throttledSince)
 	}
-	d.looked = make(chan struct{})
+	d.scanned = make(chan struct{})
 	d.rest = begin(ctx, d.sendRest)
 	return nil
 }
 
-// awaitReady lets the pod run on until CRIU has started at the target. Not one whose memory follows it: no round would catch up with what it writes meanwhile.
+// awaitReady lets the pod keep running until CRIU has started at the target. It doesn't wait in post-copy, where no
+// round would catch up with what the pod writes meanwhile.
 func (d *Departure) awaitReady(ctx context.Context) error {
 	d.readying = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.target.Ready(ctx, d.plan) })
-	if d.behind {
+	if d.postCopy {
 		return nil
 	}
 	_, err := d.readying.wait(ctx)
 	return err
 }
 
-// sendRest sends what is left of the memory when the pod is frozen, beside the dump. d.looked is closed when CRIU may change that memory.
+// sendRest sends the memory that is left at the freeze, in parallel with the dump. It closes d.scanned when CRIU may
+// change that memory.
 func (d *Departure) sendRest(ctx context.Context) (*Sum, error) {
 	if d.memory == nil {
-		close(d.looked)
+		close(d.scanned)
 		return nil, nil
 	}
-	sum, err := d.sendLast(ctx, func() { close(d.looked) })
+	sum, err := d.sendLast(ctx, func() { close(d.scanned) })
 	if err == nil {
 		err = d.pages.Close()
 	}
 	return &sum, during("sending the rest of the memory", err)
 }
 
-// sendLast sends what is left when the pod is frozen, or a list of that. See Memory for looked.
-func (d *Departure) sendLast(ctx context.Context, looked func()) (Sum, error) {
-	if !d.behind {
-		return d.memory.Final(ctx, looked)
+// sendLast sends the pages that are left at the freeze or, in post-copy, a list of them. See Memory.Final for scanned.
+func (d *Departure) sendLast(ctx context.Context, scanned func()) (Sum, error) {
+	if !d.postCopy {
+		return d.memory.Final(ctx, scanned)
 	}
-	sum, left, err := d.memory.Absent(ctx, looked)
+	sum, left, err := d.memory.Absent(ctx, scanned)
 	d.left.Store(left)
 	return sum, err
 }
 
-// final sends the rest of the memory, each image as soon as it is whole, and what changed in the pod's
-// files. It doesn't wait until CRIU has let go of the pod, which stays frozen: who thaws or retires it does.
+// final sends the remaining memory, each image as soon as it is complete, and the last file changes. It doesn't wait
+// for CRIU to detach from the pod, which stays frozen; thawing or retiring the pod waits for that.
 func (d *Departure) final(ctx context.Context) error {
 	manifest, err := d.dumpAndSend(ctx)
 	if err != nil {
@@ -103,7 +105,7 @@ func (d *Departure) final(ctx context.Context) error {
 	}
 	d.frozenBytes = d.target.Sent() - d.sentFrozen
 	manifest.Uppers = d.uppers
-	if d.asked.Err() != nil { // from here on the target goes on by itself
+	if d.moveCtx.Err() != nil { // last chance: after this the target continues by itself
 		return d.whyEnded()
 	}
 	d.milestones, err = d.target.Restore(ctx, d.plan, manifest)
@@ -113,8 +115,8 @@ func (d *Departure) final(ctx context.Context) error {
 	return err
 }
 
-func (d *Departure) dumpAndSend(life context.Context) (m Manifest, err error) {
-	ctx, cancel := context.WithCancelCause(life)
+func (d *Departure) dumpAndSend(lifetime context.Context) (m Manifest, err error) {
+	ctx, cancel := context.WithCancelCause(lifetime)
 	defer cancel(nil)
 	sent := make(chan struct{})
 	go func() {
@@ -135,45 +137,46 @@ func (d *Departure) dumpAndSend(life context.Context) (m Manifest, err error) {
 	packed := make(chan struct{})
 	d.dumping.Go(func() {
 		done := sync.OnceFunc(func() { close(packed) })
-		if err := d.runDump(life, ctx, cancel, done); err != nil {
+		if err := d.runDump(lifetime, ctx, cancel, done); err != nil {
 			cancel(err)
-			d.Log.Warn("dumping a pod", "move", d.plan.ID, "err", err)
+			d.Log.Warn("could not dump a pod", "move", d.plan.ID, "err", err)
 		}
 		done()
 	})
 	<-packed
 	<-paged
 	if <-sent; ctx.Err() != nil {
-		return Manifest{}, context.Cause(ctx) // of the three the one that failed first
+		return Manifest{}, context.Cause(ctx) // the first of the three to fail
 	}
 	return m, nil
 }
 
-// runDump has CRIU dump the pod: it seizes the processes beside the last look at their memory, and waits for that before it changes any. packed is called when all of it was sent that isn't an
-// image. ctx ends when final does, or by fail; life later.
-func (d *Departure) runDump(life, ctx context.Context, fail func(error), packed func()) error {
-	run, stop := context.WithCancel(life)
+// runDump has CRIU dump the pod. CRIU seizes the processes during the last scan of their memory, and waits for that
+// scan before it changes any. packed is called when everything but the images has been sent. ctx ends when final
+// returns or fail is called; lifetime ends later.
+func (d *Departure) runDump(lifetime, ctx context.Context, fail func(error), packed func()) error {
+	run, stop := context.WithCancel(lifetime)
 	defer stop()
 	var all atomic.Bool
 	defer context.AfterFunc(ctx, func() {
-		if !all.Load() { // something else has failed
+		if !all.Load() { // something else failed
 			stop()
 		}
 	})()
-	files := d.beginLastFiles(life, ctx, fail)
+	files := d.beginLastFiles(lifetime, ctx, fail)
 	err := d.dump.Run(run, func() error {
-		d.pass(ctx, seized)
+		d.drillPoint(ctx, seized)
 		if err := d.cutover.ShutEgress(); err != nil {
 			return err
 		}
 		select {
-		case <-d.looked:
+		case <-d.scanned:
 			return nil
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}, func() error {
-		d.pass(ctx, dumped)
+		d.drillPoint(ctx, dumped)
 		if err := d.finishLastFiles(ctx, files); err != nil {
 			return err
 		}
@@ -182,7 +185,7 @@ func (d *Departure) runDump(life, ctx context.Context, fail func(error), packed 
 		return nil
 	})
 	if !all.Load() {
-		fail(err) // the cause, before the end of the files can pass for it
+		fail(err) // record the cause before the cancelled file transfer reports its own error
 		d.dropLastFiles(files)
 	}
 	return err

@@ -7,11 +7,11 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// copyRate is how many bytes a second CRIU writes to images and reads from them again, as measured: docs/BENCHMARKS.md.
+// copyRate is the measured rate, in bytes per second, at which CRIU writes images and reads them back (docs/memory.md).
 const copyRate = 700 << 20
 
-// Forecast says what the move would take, by what a look at the pod has found. Files and layers count with their size: less crosses of
-// those that can be packed, or that the target has from an earlier visit.
+// Forecast estimates the move from a sample of the pod. Files and layers count at their full size, although less is
+// sent if they compress or the target has them from an earlier move.
 func (p Preflight) Forecast(look converge.Look) converge.Outlook {
 	if s := p.Plan.Pod.Standby; s != nil && s.Node == p.Plan.Target && p.Offer.Chunks {
 		return p.forecastToStandby(look, p.Plan.Asked.Sub(s.Taken))
@@ -22,13 +22,13 @@ func (p Preflight) Forecast(look converge.Look) converge.Outlook {
 	return out
 }
 
-// forecastToStandby is for a target that has the pod as it was some time ago.
+// forecastToStandby estimates a move to a target that has an older copy of the pod.
 func (p Preflight) forecastToStandby(look converge.Look, age time.Duration) converge.Outlook {
 	if p.Plan.memory().Ahead {
-		look.Behind = max(age, time.Second) // whatever the clocks say
+		look.Behind = max(age, time.Second) // at least a second, since clocks may differ
 	}
 	out := p.forecastMemory(look)
-	out.Then.Why += "; its standby is there, and what has changed of its files since is not counted"
+	out.Then.Why += "; the target has its standby, and file changes since then are not counted"
 	return out
 }
 
@@ -42,13 +42,13 @@ func (p Preflight) forecastMemory(look converge.Look) converge.Outlook {
 	once.Took = look.Takes(once.Bytes)
 	switch {
 	case p.Plan.Mode == StopCopy:
-		once.Left, once.Then.Why = once.Took, "it stands still until all of its memory has arrived"
+		once.Left, once.Then.Why = once.Took, "it is frozen until all of its memory has arrived"
 		return once
 	case p.Plan.Mode == PostCopy:
 		first := min(memory, int64(look.Shared)*pageSize+imaged)
-		once.Left, once.Then.Why = look.Takes(look.Images+first), "its memory follows when it runs at the target"
+		once.Left, once.Then.Why = look.Takes(look.Images+first), "its memory is sent after it resumes at the target"
 		if first >= 1<<20 {
-			once.Then.Why += fmt.Sprintf(", but for %d MiB that it can't be restored without", first>>20)
+			once.Then.Why += fmt.Sprintf(", except for %d MiB that the restore needs", first>>20)
 		}
 		return once
 	case p.Plan.Mode == Hybrid, out.Then.Do == converge.Hybrid:
@@ -56,7 +56,7 @@ func (p Preflight) forecastMemory(look converge.Look) converge.Outlook {
 		shared := int64(float64(dirty) * float64(look.Shared) / float64(max(look.Present, 1)))
 		out.Took, out.Left = out.Took+out.Left, look.Takes(look.Images+shared)
 		out.Converges = out.Converges || p.Plan.Mode == Hybrid
-		out.Then.Why = fmt.Sprintf("what it has written by then, some %d MiB, follows when it runs at the target", (dirty-shared)>>20)
+		out.Then.Why = fmt.Sprintf("the memory still dirty by then, about %d MiB, is sent after it resumes at the target", (dirty-shared)>>20)
 	default:
 		if out.Took += out.Left; out.Converges {
 			out.Then.Why = "it converges"

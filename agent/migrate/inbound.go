@@ -9,36 +9,36 @@ import (
 )
 
 const (
-	// maxImages bounds the files of a checkpoint; a pod of a thousand processes has some five thousand.
+	// maxImages limits the number of files in a checkpoint. A pod with a thousand processes has about five thousand.
 	maxImages = 1 << 16
-	// stalled is how long nothing may arrive before a take-over gives up.
+	// stalled is how long a take-over waits without receiving anything before it gives up.
 	stalled = 30 * time.Second
 )
 
-// cargo is what has arrived of a pod. Images, the writable layer and the word that all was sent come on
+// inbound tracks the data that has arrived for a pod. The images, the writable layer and the final manifest come on
 // different streams, in any order.
-type cargo struct {
-	mu     sync.Mutex
-	images map[string]File
-	uppers int
-	pages  bool // all of them
-	err    error
-	news   chan struct{} // closed, and made anew, when something has arrived or broken
+type inbound struct {
+	mu      sync.Mutex
+	images  map[string]File
+	uppers  int
+	pages   bool // all pages have arrived
+	err     error
+	changed chan struct{} // closed and replaced when something arrives or fails
 }
 
-func newCargo() cargo {
-	return cargo{images: map[string]File{}, news: make(chan struct{})}
+func newInbound() inbound {
+	return inbound{images: map[string]File{}, changed: make(chan struct{})}
 }
 
-func (c *cargo) addImage(f File) {
+func (c *inbound) addImage(f File) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.images[f.Name] = f
-	c.tell()
+	c.notify()
 }
 
-// room refuses what would be one image too many, or comes after something that did not arrive.
-func (c *cargo) room() error {
+// checkImage refuses another image if there would be too many, or if an earlier transfer failed.
+func (c *inbound) checkImage() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.images) >= maxImages {
@@ -47,18 +47,18 @@ func (c *cargo) room() error {
 	return c.err
 }
 
-func (c *cargo) addUpper() {
+func (c *inbound) addUpper() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.uppers++
-	c.tell()
+	c.notify()
 }
 
-// awaitUppers returns when n generations of the writable layer have been applied, or why something has not arrived.
-func (c *cargo) awaitUppers(ctx context.Context, n int) error {
+// awaitUppers waits until n generations of the writable layer have been applied, or a transfer fails.
+func (c *inbound) awaitUppers(ctx context.Context, n int) error {
 	for {
 		c.mu.Lock()
-		applied, news, err := c.uppers, c.news, c.err
+		applied, changed, err := c.uppers, c.changed, c.err
 		c.mu.Unlock()
 		if applied >= n || err != nil {
 			return err
@@ -66,76 +66,76 @@ func (c *cargo) awaitUppers(ctx context.Context, n int) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-news:
+		case <-changed:
 		}
 	}
 }
 
-func (c *cargo) addPages() {
+func (c *inbound) addPages() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.pages = true
-	c.tell()
+	c.notify()
 }
 
-// broke records that something did not arrive, and returns err.
-func (c *cargo) broke(err error) error {
+// abort records that a transfer failed, and returns err.
+func (c *inbound) abort(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.err == nil { // the first is the cause of those that follow
+	if c.err == nil { // the first error causes the later ones
 		c.err = err
 	}
-	c.tell()
+	c.notify()
 	return err
 }
 
-func (c *cargo) tell() {
-	close(c.news)
-	c.news = make(chan struct{})
+func (c *inbound) notify() {
+	close(c.changed)
+	c.changed = make(chan struct{})
 }
 
-// wait returns when all that m lists has arrived, with the digests it had when it was sent.
-func (c *cargo) wait(ctx context.Context, m Manifest) error {
+// wait waits until everything that m lists has arrived, with the digests that the source computed.
+func (c *inbound) wait(ctx context.Context, m Manifest) error {
 	for {
-		whole, news, err := c.whole(m)
-		if whole || err != nil {
+		isComplete, changed, err := c.isComplete(m)
+		if isComplete || err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-news:
+		case <-changed:
 		case <-time.After(stalled):
-			return fmt.Errorf("nothing has arrived for %s, and the checkpoint is not whole: %s", stalled, c.missing(m))
+			return fmt.Errorf("nothing has arrived for %s, and the checkpoint is incomplete; missing: %s", stalled, c.missing(m))
 		}
 	}
 }
 
-// whole says whether all has arrived, and if not, what tells of more.
-func (c *cargo) whole(m Manifest) (bool, <-chan struct{}, error) {
+// isComplete reports whether everything has arrived. If not, the channel signals the next change.
+func (c *inbound) isComplete(m Manifest) (bool, <-chan struct{}, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.err != nil {
 		return false, nil, c.err
 	}
 	if len(m.Images) == 0 {
-		return false, nil, errors.New("a checkpoint has images, and none was sent")
+		return false, nil, errors.New("the checkpoint has no images")
 	}
 	for _, want := range m.Images {
 		got, ok := c.images[want.Name]
 		if !ok {
-			return false, c.news, nil
+			return false, c.changed, nil
 		}
 		if got != want {
 			return false, nil, fmt.Errorf("image %s arrived with %d bytes and digest %s, and was sent with %d and %s",
 				want.Name, got.Size, got.Digest, want.Size, want.Digest)
 		}
 	}
-	return c.uppers >= m.Uppers && (c.pages || m.Pages == nil), c.news, nil
+	return c.uppers >= m.Uppers && (c.pages || m.Pages == nil), c.changed, nil
 }
 
-// missing says what has not arrived, for people.
-func (c *cargo) missing(m Manifest) string {
+// missing describes what has not arrived, for an error message.
+func (c *inbound) missing(m Manifest) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var names []string

@@ -29,9 +29,9 @@ func TestAlteredImageIsRefused(t *testing.T) {
 		x := a.arrivals.newArrival(Plan{}, decide.NewTarget(decide.Move{}))
 		f, err := a.arrivals.image(t.Context(), x, "redis/pages-1.img", bytes.NewReader(arrived))
 		require.NoError(t, err)
-		x.cargo.addImage(f)
+		x.inbound.addImage(f)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		err = x.cargo.wait(ctx, manifest)
+		err = x.inbound.wait(ctx, manifest)
 		cancel()
 		if name == "" {
 			require.NoError(t, err)

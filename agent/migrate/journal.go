@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// Role is which end of a move a node is.
+// Role is a node's end of a move.
 type Role string
 
 // The two ends of a move.
@@ -24,34 +24,34 @@ const (
 	AsTarget Role = "target"
 )
 
-// Entry is a step that was about to run.
+// Entry records that a step was about to run.
 type Entry struct {
 	Step string    `json:"step"`
-	At   time.Time `json:"at"` // for people only: no decision looks at it
+	At   time.Time `json:"at"` // informational: no decision uses it
 }
 
-// Journal is one node's record of one move: a step is in it, and on the disk, before it runs. An agent that finds one
-// when it starts settles the move with the mesh and then goes on or undoes; it is removed when nothing of the
-// move is left to do. Its methods may be called at once.
+// Journal is one node's write-ahead log of one move: each step is synced to it before the step runs. An agent that
+// finds a journal at startup asks the mesh how the move stands, then finishes or undoes it. The journal is removed when
+// the move has no work left. Its methods are safe for concurrent use.
 //
-// Its file is made whole, with room for the steps to come. So a step overwrites what is there: that changes nothing but
-// data, which is the least that a disk can be asked to sync, and it succeeds on a full one.
+// The file is preallocated, with space for all later steps. Recording a step overwrites existing blocks, so it needs
+// only a data sync, the cheapest kind, and it succeeds on a full disk.
 type Journal struct {
 	Role Role
 	Plan Plan
 
 	mu      sync.Mutex
 	file    *os.File
-	sum     uint32  // of the header
-	at      int64   // where in the file the next record goes
-	entries []Entry // what was recorded, the first first
+	sum     uint32  // checksum of the header
+	at      int64   // offset of the next record
+	entries []Entry // oldest first
 }
 
-// MakeJournals makes the directory of a node's journals, and clears it of what a crash left half made. No move of the
-// node may have begun yet.
+// MakeJournals creates the directory of a node's journals, and removes half-written files left by a crash. Call it
+// before the node starts any move.
 func MakeJournals(dir string) error {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
-		return fmt.Errorf("making the directory of journals: %w", err)
+		return fmt.Errorf("creating the journal directory: %w", err)
 	}
 	drafts, err := filepath.Glob(filepath.Join(dir, "*"+durable.Draft))
 	if err != nil {
@@ -59,13 +59,13 @@ func MakeJournals(dir string) error {
 	}
 	for _, draft := range drafts {
 		if err := os.Remove(draft); err != nil {
-			return fmt.Errorf("clearing the directory of journals: %w", err)
+			return fmt.Errorf("cleaning up the journal directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// createJournal begins the journal of a move in dir, which must exist. It is on the disk when createJournal returns.
+// createJournal creates the journal of a move in dir, which must exist. The journal is on disk when it returns.
 func createJournal(dir string, role Role, p Plan) (*Journal, error) {
 	name := filepath.Join(dir, p.ID+"."+string(role))
 	j := &Journal{Role: role, Plan: p}
@@ -79,12 +79,12 @@ func createJournal(dir string, role Role, p Plan) (*Journal, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("beginning the journal of move %s: %w", p.ID, err)
+		return nil, fmt.Errorf("creating the journal of move %s: %w", p.ID, err)
 	}
 	return j, nil
 }
 
-// create writes the journal, with what was recorded of it, in the place of what has that name.
+// create writes the journal, with its entries so far, and replaces any file of that name.
 func (j *Journal) create(name string) error {
 	content, err := j.encode()
 	if err != nil {
@@ -114,15 +114,15 @@ func removeIfThere(name string) error {
 	return nil
 }
 
-// Begin records that a step is about to run, and returns when that is on the disk. A step that was recorded before costs
-// nothing. After an error the step must not run, and may be begun again.
+// Begin records that a step is about to run, and returns once that is on disk. It does nothing for a step that is
+// already recorded. After an error the step must not run, but Begin may be called again.
 func (j *Journal) Begin(step string) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.begun(step) {
 		return nil
 	}
-	steps, at := append([]string{step}, together(j.Role, step)...), time.Now()
+	steps, at := append([]string{step}, recordedWith(j.Role, step)...), time.Now()
 	block, err := j.record(len(j.entries), steps, at)
 	if err == nil {
 		_, err = j.file.WriteAt(block, j.at)
@@ -140,16 +140,16 @@ func (j *Journal) Begin(step string) error {
 	return nil
 }
 
-// together are the steps that are recorded with one, so that the pod doesn't stand still for the disk: what a source does
-// about a move is the same from the freeze to its end, whichever step it died in.
-func together(role Role, step string) []string {
+// recordedWith returns the steps that are recorded together with a step, so that the frozen pod doesn't wait for the
+// disk. That is safe because a source recovers in the same way from every step between the freeze and the end.
+func recordedWith(role Role, step string) []string {
 	if role == AsSource && step == "freeze" {
 		return []string{"final", "restore", "activate", "release"}
 	}
 	return nil
 }
 
-// syncData returns when what was written is on the disk.
+// syncData waits until the written data is on disk.
 func syncData(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {
@@ -166,7 +166,7 @@ func syncData(f *os.File) error {
 	return errors.Join(err, os.NewSyscallError("fdatasync", failed))
 }
 
-// Begun says whether step was recorded.
+// Begun reports whether step was recorded.
 func (j *Journal) Begun(step string) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -177,14 +177,14 @@ func (j *Journal) begun(step string) bool {
 	return slices.ContainsFunc(j.entries, func(e Entry) bool { return e.Step == step })
 }
 
-// Entries are the steps that were recorded, the first first. The slice is the caller's.
+// Entries returns the recorded steps, oldest first. The caller owns the slice.
 func (j *Journal) Entries() []Entry {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Clone(j.entries)
 }
 
-// steps are what was recorded, as the machines know it.
+// steps returns the recorded steps in the form that the machines take.
 func (j *Journal) steps() []decide.Step {
 	var all []decide.Step
 	for _, e := range j.Entries() {
@@ -193,15 +193,15 @@ func (j *Journal) steps() []decide.Step {
 	return all
 }
 
-// Remove ends the journal. It may be back after a loss of power, and is then found to be that of a move that is over.
+// Remove deletes the journal. It may reappear after a power loss; recovery then finds that its move is over.
 func (j *Journal) Remove() error {
 	err := removeIfThere(j.file.Name())
-	_ = j.file.Close() // nothing of it is needed any more
+	_ = j.file.Close() // its content is no longer needed
 	return err
 }
 
-// openJournals reads the journals that an earlier agent left in dir for one end of moves. The error names those that
-// can't be read; the others are returned all the same.
+// openJournals reads the journals that an earlier agent left in dir for one role. The error names those that can't be
+// read; the others are still returned.
 func openJournals(dir string, role Role) ([]*Journal, error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -226,7 +226,7 @@ func openJournals(dir string, role Role) ([]*Journal, error) {
 	return all, errors.Join(errs...)
 }
 
-// openJournal reads a journal; nil if it is that of a move that had not begun, and removed.
+// openJournal reads a journal. If its move had not started, openJournal removes the file and returns nil.
 func openJournal(name string) (*Journal, error) {
 	content, err := os.ReadFile(name)
 	if err != nil {

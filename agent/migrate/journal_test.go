@@ -110,14 +110,14 @@ func TestStepsTakeNoSpace(t *testing.T) {
 	var before, after syscall.Stat_t
 	require.NoError(t, syscall.Stat(name, &before))
 	j := reopened(t, dir, AsTarget)
-	for i := range journalRoom {
+	for i := range preallocated {
 		require.NoError(t, j.Begin(fmt.Sprint("step ", i)))
 	}
 	require.NoError(t, syscall.Stat(name, &after))
 	require.Equal(t, before.Size, after.Size)
 	require.Equal(t, before.Blocks, after.Blocks)
 	require.NoError(t, j.Begin("one more"))
-	require.Len(t, reopened(t, dir, AsTarget).Entries(), journalRoom+1)
+	require.Len(t, reopened(t, dir, AsTarget).Entries(), preallocated+1)
 }
 
 // Whatever part of the last record a loss of power lets through, it counts wholly or not at all, and the next agent
@@ -220,7 +220,7 @@ func TestJournalOfALaterVersionIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(name, bytes.Replace(content, []byte("journal 2"), []byte("journal 3"), 1), 0o600))
 	_, err = openJournals(dir, AsTarget)
-	require.ErrorContains(t, err, "it is of version 3, and this agent knows 2")
+	require.ErrorContains(t, err, "it has version 3, but this agent reads version 2")
 }
 
 func TestStepsBegunAtOnce(t *testing.T) {

@@ -9,31 +9,31 @@ import (
 	"time"
 )
 
-// The file of a journal is text in blocks of blockSize bytes, each padded with blanks and ended by a newline:
+// A journal file is text in blocks of blockSize bytes. Each block is padded with spaces and ends with a newline:
 //
-//	drover journal 2 <bytes of the header> <its sum>
-//	{"role":...,"plan":...}                           in as many blocks as it takes
-//	<sum> {"n":0,"steps":["freeze",...],"at":...}     a block for each record
-//	zeros                                             room for more records
+//	drover journal 2 <bytes of the header> <its checksum>
+//	{"role":...,"plan":...}                             as many blocks as needed
+//	<checksum> {"n":0,"steps":["freeze",...],"at":...}  one block per record
+//	zeros                                               space for more records
 //
-// Sums are CRC-32C, in hexadecimal. That of a record is over the header's sum too, so that none passes in another journal.
-// All but the records is synced before the file gets its name, and each record before the next is written. So of all
-// blocks only the last record can be torn by a loss of power: it is of a step that did not run, and counts for nothing.
+// Checksums are CRC-32C, in hexadecimal. A record's checksum also covers the header's, so a record is not valid in
+// another journal. Everything but the records is synced before the file gets its name, and each record is synced before
+// the next is written. So a power loss can tear only the last record. Its step did not run, and it is ignored.
 const (
 	journalVersion = 2
-	// blockSize is the least that disks write at once, in bytes.
+	// blockSize is the smallest unit that disks write, in bytes.
 	blockSize = 512
-	// journalRoom is for so many records; more of them make the file grow.
-	journalRoom = 64
+	// preallocated is the number of records that a new journal has space for. More make the file grow.
+	preallocated = 64
 )
 
 const journalTitle = "drover journal %d %d %08x"
 
-// errDamaged says that a journal is not what was synced to the disk.
+// errDamaged means that a journal differs from what was synced to disk.
 var errDamaged = errors.New("the journal is damaged: the disk has lost or changed what it had confirmed; " +
-	"its move stays as it is until the file is put right or removed, see docs/troubleshooting.md")
+	"its move stays as it is until the file is repaired or removed, see docs/troubleshooting.md")
 
-// header is what a journal is about.
+// header identifies the move that a journal belongs to.
 type header struct {
 	Role Role `json:"role"`
 	Plan Plan `json:"plan"`
@@ -50,10 +50,10 @@ func castagnoli(sum uint32, data []byte) uint32 {
 	return crc32.Update(sum, crc32.MakeTable(crc32.Castagnoli), data)
 }
 
-// blocks is how many of them hold n bytes and the newline.
+// blocks returns how many blocks hold n bytes and a newline.
 func blocks(n int) int { return n/blockSize + 1 }
 
-// pad makes whole blocks of a text.
+// pad pads a text to whole blocks.
 func pad(text []byte) []byte {
 	padded := bytes.Repeat([]byte{' '}, blocks(len(text))*blockSize)
 	copy(padded, text)
@@ -61,7 +61,7 @@ func pad(text []byte) []byte {
 	return padded
 }
 
-// encode returns the file, and notes where the next record goes.
+// encode returns the content of the file, and sets the offset of the next record.
 func (j *Journal) encode() ([]byte, error) {
 	head, err := json.Marshal(header{j.Role, j.Plan})
 	if err != nil {
@@ -77,10 +77,10 @@ func (j *Journal) encode() ([]byte, error) {
 		content = append(content, block...)
 	}
 	j.at = int64(len(content))
-	return append(content, make([]byte, journalRoom*blockSize)...), nil
+	return append(content, make([]byte, preallocated*blockSize)...), nil
 }
 
-// record returns the block of a record.
+// record encodes a record as a block.
 func (j *Journal) record(n int, steps []string, at time.Time) ([]byte, error) {
 	text, err := json.Marshal(record{n, steps, at})
 	if err != nil {
@@ -88,30 +88,30 @@ func (j *Journal) record(n int, steps []string, at time.Time) ([]byte, error) {
 	}
 	block := pad(fmt.Appendf(nil, "%08x %s", castagnoli(j.sum, text), text))
 	if len(block) != blockSize {
-		return nil, fmt.Errorf("a record of %d bytes has no room in a block", len(text))
+		return nil, fmt.Errorf("a record of %d bytes does not fit in a block", len(text))
 	}
 	return block, nil
 }
 
-// decode reads a file.
+// decode parses the content of a file.
 func (j *Journal) decode(content []byte) error {
 	var version, size int
 	title := content[:min(len(content), blockSize)]
 	if _, err := fmt.Sscanf(string(title), journalTitle, &version, &size, &j.sum); err != nil {
-		return fmt.Errorf("%w: it doesn't begin as a journal does", errDamaged)
+		return fmt.Errorf("%w: it has no journal title", errDamaged)
 	}
 	if version != journalVersion {
-		return fmt.Errorf("it is of version %d, and this agent knows %d: run the agent that wrote it until the move is over", version, journalVersion)
+		return fmt.Errorf("it has version %d, but this agent reads version %d: run the agent that wrote it until the move is over", version, journalVersion)
 	}
 	at := blockSize
 	if !bytes.Equal(title, pad(fmt.Appendf(nil, journalTitle, version, size, j.sum))) || size < 0 || size > len(content) ||
 		at+blocks(size)*blockSize > len(content) {
-		return fmt.Errorf("%w: its beginning is not whole", errDamaged)
+		return fmt.Errorf("%w: its title is corrupt", errDamaged)
 	}
 	head := content[at : at+size]
 	var h header
 	if castagnoli(0, head) != j.sum || !bytes.Equal(content[at:at+blocks(size)*blockSize], pad(head)) || json.Unmarshal(head, &h) != nil {
-		return fmt.Errorf("%w: its plan is not whole", errDamaged)
+		return fmt.Errorf("%w: its plan is corrupt", errDamaged)
 	}
 	j.Role, j.Plan = h.Role, h.Plan
 	at += blocks(size) * blockSize
@@ -119,7 +119,7 @@ func (j *Journal) decode(content []byte) error {
 		block := content[at:min(at+blockSize, len(content))]
 		if !j.add(block) {
 			if rest := content[at+len(block):]; !blank(rest) {
-				return fmt.Errorf("%w: record %d is not whole, and others are behind it", errDamaged, n+1)
+				return fmt.Errorf("%w: record %d is corrupt, and is not the last", errDamaged, n+1)
 			}
 			break
 		}
@@ -129,7 +129,7 @@ func (j *Journal) decode(content []byte) error {
 	return nil
 }
 
-// add takes a record over from its block, if that is whole.
+// add appends the record in a block, and reports whether the block was intact.
 func (j *Journal) add(block []byte) bool {
 	sum, text, ok := bytes.Cut(bytes.TrimRight(block, " \n"), []byte(" "))
 	var r record

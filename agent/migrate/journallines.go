@@ -6,14 +6,14 @@ import (
 	"fmt"
 )
 
-// Journals of version 1 are JSON lines, the header first, then an Entry a line. They are read, so that an agent of a new
-// version takes up the moves of one before it, and written anew as journals of today.
+// A version 1 journal is JSON lines: the header, then one Entry per line. An agent reads this format to recover the
+// moves of an older agent, and rewrites the file in the current format.
 
-// isLines tells a journal of version 1. Of a later one no file is ever empty.
+// isLines reports whether a journal has version 1. A file of a later version is never empty.
 func isLines(content []byte) bool { return len(content) == 0 || content[0] == '{' }
 
-// decodeLines reads a journal of version 1. A last line that is not whole is a step that had not begun; without a whole
-// first line the move had not.
+// decodeLines reads a version 1 journal. An incomplete last line is a step that had not started. If even the first line
+// is incomplete, the move had not started.
 func (j *Journal) decodeLines(content []byte) (whole bool, err error) {
 	for n := 1; ; n++ {
 		line, rest, ended := bytes.Cut(content, []byte("\n"))

@@ -8,30 +8,30 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Leases is what this node has of a lease. Only under one it lets pods run that others may take over.
+// Leases gives access to this node's lease. The node needs one to run pods that other nodes may take over.
 type Leases interface {
-	// Lease is the one that was granted last, the zero Lease if none was.
+	// Lease returns the most recently granted lease, or the zero Lease.
 	Lease() state.Lease
-	// WatchLease signals that Lease may have changed, and falls silent with ctx.
+	// WatchLease signals that Lease may have changed, until ctx ends.
 	WatchLease(ctx context.Context) <-chan struct{}
-	// Clock reads the two clocks by which leases end.
+	// Clock reads the two clocks by which leases expire.
 	Clock() (boot time.Duration, wall time.Time)
 }
 
-// tenure is what a driver has told its machine of the lease.
-type tenure struct {
+// leaseState is what a driver has told its machine about the lease.
+type leaseState struct {
 	valid bool
-	lease state.Lease // that was
-	over  *time.Timer // when it ends
+	lease state.Lease // the lease last seen
+	over  *time.Timer // fires when it expires
 }
 
-func newTenure() tenure {
-	t := tenure{over: time.NewTimer(time.Hour)}
+func newLeaseState() leaseState {
+	t := leaseState{over: time.NewTimer(time.Hour)}
 	t.over.Stop()
 	return t
 }
 
-// watchLease returns what signals that the lease may have changed, nil if the pod needs none.
+// watchLease returns a channel that signals possible changes of the lease, or nil if the pod needs none.
 func (d *driver) watchLease(ctx context.Context) <-chan struct{} {
 	if !d.leased() {
 		return nil
@@ -41,22 +41,23 @@ func (d *driver) watchLease(ctx context.Context) <-chan struct{} {
 
 func (d *driver) leased() bool { return d.Leases != nil && d.plan.Pod.NeedsLease() }
 
-// lookAtLease tells the machine whether there is a lease, if that has changed; also that there is another one, if the one
-// before had ended when it was asked for. It comes before all else that the machine hears: this host may have stood still.
-func (d *driver) lookAtLease() {
+// observeLease tells the machine when a lease is gained or lost. It also reports a new lease if the previous one had
+// expired before the renewal was requested. It runs before every other input, because this host may have been
+// suspended.
+func (d *driver) observeLease() {
 	if !d.leased() {
 		return
 	}
 	l := d.Leases.Lease()
 	boot, wall := d.Leases.Clock()
 	valid := l.Valid(boot, wall, d.Ledger.View().Index())
-	unbroken := valid && d.tenure.valid && d.tenure.lease.Left(l.Boot, l.Wall) > 0
-	told := d.tenure.valid
-	d.tenure.valid, d.tenure.lease = valid, l
+	unbroken := valid && d.leaseState.valid && d.leaseState.lease.Left(l.Boot, l.Wall) > 0
+	told := d.leaseState.valid
+	d.leaseState.valid, d.leaseState.lease = valid, l
 	if valid {
-		d.tenure.over.Reset(l.Left(boot, wall))
+		d.leaseState.over.Reset(l.Left(boot, wall))
 	}
 	if valid != told || valid && !unbroken {
-		d.hear(event{in: decide.Lease{Valid: valid}})
+		d.feed(event{in: decide.Lease{Valid: valid}})
 	}
 }

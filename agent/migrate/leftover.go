@@ -13,11 +13,11 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 )
 
-// aside is how the journal of a move ends that is to be begun again, until the next one has a journal. Its time is when that was
-// decided.
+// retrySuffix marks the journal of a move that is to be retried, until the retry has its own journal. The file's
+// modification time is when the retry was decided.
 const aside = ".again"
 
-// SetAside ends the journal, and keeps what its move was.
+// SetAside closes the journal and keeps its plan for a retry.
 func (j *Journal) SetAside() error {
 	name, now := j.file.Name(), time.Now()
 	if err := os.Chtimes(name, now, now); err != nil {
@@ -30,24 +30,24 @@ func (j *Journal) SetAside() error {
 	return nil
 }
 
-// forgetLast removes what was set aside of the move that this one begins again.
-func (d *driver) forgetLast() {
+// removeRetried removes the set-aside journal of the move that this one retries.
+func (d *driver) removeRetried() {
 	if d.plan.After == "" || d.role != AsSource {
 		return
 	}
 	if err := removeIfThere(filepath.Join(d.Journals, d.plan.After+aside)); err != nil {
-		d.Log.Error("removing the journal of a move that was begun again", "move", d.plan.After, "err", err)
+		d.Log.Error("could not remove the journal of a retried move", "move", d.plan.After, "err", err)
 	}
 }
 
-// Leftover is a departure that an earlier agent of this node has left: unfinished, or to be begun again.
+// Leftover is an outgoing move that an earlier agent of this node left unfinished, or set aside for a retry.
 type Leftover struct {
 	Plan    Plan
 	journal *Journal
 	aside   time.Time // when it was set aside; zero if it is unfinished
 }
 
-// Leftovers are all of them. The error names journals that can't be read: their moves stay as they are.
+// Leftovers returns all such moves. The error names the journals that can't be read; their moves stay as they are.
 func Leftovers(c Config) ([]Leftover, error) {
 	unfinished, err := openJournals(c.Journals, AsSource)
 	var all []Leftover
@@ -61,7 +61,7 @@ func Leftovers(c Config) ([]Leftover, error) {
 		switch {
 		case err != nil:
 			errs = append(errs, fmt.Errorf("reading journal %s: %w", name, err))
-		case slices.ContainsFunc(unfinished, func(j *Journal) bool { return j.Plan.After == l.Plan.ID }): // it has been begun again
+		case slices.ContainsFunc(unfinished, func(j *Journal) bool { return j.Plan.After == l.Plan.ID }): // the retry has already started
 			errs = append(errs, l.journal.Remove())
 		default:
 			all = append(all, l)
@@ -82,16 +82,17 @@ func openAside(name string) (Leftover, error) {
 	return Leftover{Plan: j.Plan, journal: j, aside: info.ModTime()}, nil
 }
 
-// Settle ends the departure: a pod whose move can be aborted goes on here, one that the target has is retired. That may take as long as
-// the target is lost. If nothing but the stop of an agent has ended it, next begins it again; nobody expects that of one that was away
-// for longer than a target waits for it.
-func (l Leftover) Settle(life context.Context, c Config, s Source) (next *Plan, err error) {
+// Settle finishes the outgoing move. If the move can be aborted, the pod resumes here; if the target has it, the local
+// copy is retired. This may block for as long as the target is lost. If the move ended only because an agent stopped,
+// next is the plan for a retry. There is no retry of a move that was set aside for longer than a target waits, since
+// nobody expects it any more.
+func (l Leftover) Settle(lifetime context.Context, c Config, s Source) (next *Plan, err error) {
 	outcome, again := decide.Stayed, !l.aside.IsZero() && time.Since(l.aside) < decide.Abandoned
 	switch {
 	case l.aside.IsZero():
-		d := newDriver(c, l.Plan, AsSource, decide.RecoverSource(l.Plan.move(), l.journal.steps()), settling{s, l.Plan})
+		d := newDriver(c, l.Plan, AsSource, decide.RecoverSource(l.Plan.move(), l.journal.steps()), recovery{s, l.Plan})
 		d.journal = l.journal
-		end, err := d.run(life, life)
+		end, err := d.run(lifetime, lifetime)
 		if err != nil {
 			return nil, err
 		}
@@ -99,7 +100,7 @@ func (l Leftover) Settle(life context.Context, c Config, s Source) (next *Plan, 
 	case !again:
 		err = l.journal.Remove()
 	}
-	c.Log.Info("settled a move that an earlier agent had begun", "move", l.Plan.ID, "pod", l.Plan.Pod.Name, "outcome", outcome, "again", again, "err", err)
+	c.Log.Info("recovered a move that an earlier agent had started", "move", l.Plan.ID, "pod", l.Plan.Pod.Name, "outcome", outcome, "again", again, "err", err)
 	if again {
 		p := l.Plan.next()
 		next = &p

@@ -11,19 +11,19 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 )
 
-// ErrTimeout is why a move failed that was not past its point of no return in time.
-var ErrTimeout = errors.New("it took longer than it was allowed to")
+// ErrTimeout means that a move did not pass its point of no return in time.
+var ErrTimeout = errors.New("it took longer than its timeout")
 
-// ErrStalled is why a move failed of which nothing came through.
+// ErrStalled means that a move could not send any data for too long.
 var ErrStalled = errors.New("nothing more could be sent")
 
-// bounded ends with ctx, or when the move has met a limit that was asked for: to the move that is the same. end waits for what
-// watches.
+// bounded returns a context that ends with ctx, or when the move exceeds one of its limits; the move treats both alike.
+// end waits for the watcher to exit.
 func (d *Departure) bounded(ctx context.Context) (_ context.Context, end func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watching sync.WaitGroup
 	if limit := d.plan.Terms.Timeout; limit > 0 {
-		timer := time.AfterFunc(time.Until(cmp.Or(d.plan.Asked, time.Now()).Add(limit)), func() { cancel(fmt.Errorf("%w, which is %s", ErrTimeout, limit)) })
+		timer := time.AfterFunc(time.Until(cmp.Or(d.plan.Asked, time.Now()).Add(limit)), func() { cancel(fmt.Errorf("%w of %s", ErrTimeout, limit)) })
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	}
 	if limit := d.plan.Terms.Stall; limit > 0 {
@@ -35,7 +35,8 @@ func (d *Departure) bounded(ctx context.Context) (_ context.Context, end func())
 	}
 }
 
-// watchStall cancels a move that has had something to send for so long, of which nothing got through, until ctx ends.
+// watchStall cancels the move if it has had data to send for longer than limit and none got through. It returns when
+// ctx ends.
 func (d *Departure) watchStall(ctx context.Context, limit time.Duration, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(max(limit/4, time.Millisecond))
 	defer tick.Stop()
@@ -52,12 +53,12 @@ func (d *Departure) watchStall(ctx context.Context, limit time.Duration, cancel 
 	}
 }
 
-// whyEnded says why the move is to end: the context of bounded has ended, or the agent's life.
+// whyEnded returns why the move must end, after the bounded context or the agent's lifetime has ended.
 func (d *Departure) whyEnded() error {
-	switch why := context.Cause(d.asked); {
+	switch why := context.Cause(d.moveCtx); {
 	case errors.Is(why, ErrTimeout), errors.Is(why, ErrStalled), errors.Is(why, ErrCancelled):
 		return why
-	case d.life.Err() != nil:
+	case d.lifetime.Err() != nil:
 		return errors.New(decide.Stopped(d.Node))
 	}
 	return ErrCancelled

@@ -30,7 +30,7 @@ func TestTimeLimitHoldsAtEachStep(t *testing.T) {
 				p := w.plan()
 				p.Terms.Timeout = 10 * time.Second
 				begun := time.Now()
-				_, err := NewDeparture(c, p, source{a}, peer{a, w.hosts["fra"]}, func(Progress) {}).Run(a.life, context.Background())
+				_, err := NewDeparture(c, p, source{a}, peer{a, w.hosts["fra"]}, func(Progress) {}).Run(a.lifetime, context.Background())
 				require.ErrorIs(t, err, ErrTimeout)
 				require.InDelta(t, 10.5, time.Since(begun).Seconds(), 0.5)
 				time.Sleep(time.Minute) // virtual
@@ -72,7 +72,7 @@ func TestStallEndsAMoveInMidRound(t *testing.T) {
 		begun := time.Now()
 		told := map[string]bool{}
 		watch := func(p Progress) { told[p.Step+": "+p.Note] = true }
-		_, err := NewDeparture(a.config(), p, source{a}, clogged{peer{a, w.hosts["fra"]}}, watch).Run(a.life, context.Background())
+		_, err := NewDeparture(a.config(), p, source{a}, clogged{peer{a, w.hosts["fra"]}}, watch).Run(a.lifetime, context.Background())
 		require.ErrorIs(t, err, ErrStalled)
 		require.Contains(t, told, "precopy: waiting for the link to fra, 12 s")
 		require.InDelta(t, 11.5, time.Since(begun).Seconds(), 1.5)

@@ -1,12 +1,12 @@
 package migrate
 
-// maxReceived bounds the streams that are received at once for one arrival.
+// maxReceived limits how many streams one incoming move receives at once.
 const maxReceived = 32
 
-// lock is held by many who receive, or by one who changes what is received. It is made of channels, so that a test
-// in virtual time sees who waits for it.
+// lock is a read-write lock: streams share it while they receive, and a step that changes the received data holds it
+// exclusively. It is built from channels, so that a test in virtual time can see who is waiting.
 type lock struct {
-	turn  chan struct{} // of who wants it alone
+	turn  chan struct{} // held by the writer
 	share chan struct{}
 }
 

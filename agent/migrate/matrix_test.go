@@ -57,7 +57,7 @@ func (w *world) suffer(f fault) {
 func (w *world) revive(t *testing.T) {
 	for _, name := range []string{"ams", "fra"} {
 		a := w.hosts[name].agent
-		if a.life.Err() == nil {
+		if a.lifetime.Err() == nil {
 			continue
 		}
 		a.arrivals.Close()

@@ -28,9 +28,9 @@ func (w *world) move(ctx context.Context, watch func(Progress)) error {
 // move moves a pod, and again as long as agents stop.
 func (a *agent) move(ctx context.Context, p Plan, watch func(Progress)) error {
 	for {
-		_, err := NewDeparture(a.config(), p, source{a}, peer{a, a.world.hosts["fra"]}, watch).Run(a.life, ctx)
+		_, err := NewDeparture(a.config(), p, source{a}, peer{a, a.world.hosts["fra"]}, watch).Run(a.lifetime, ctx)
 		failed, ok := errors.AsType[*Error](err)
-		if !ok || failed.Next == nil || a.life.Err() != nil {
+		if !ok || failed.Next == nil || a.lifetime.Err() != nil {
 			return err
 		}
 		p = *failed.Next
@@ -45,8 +45,8 @@ func (a *agent) recover(t *testing.T) {
 	}
 	for _, l := range left {
 		go func() {
-			next, err := l.Settle(a.life, a.config(), source{a})
-			if err != nil && a.life.Err() == nil {
+			next, err := l.Settle(a.lifetime, a.config(), source{a})
+			if err != nil && a.lifetime.Err() == nil {
 				t.Errorf("recovering %s: %v", a.host.name, err)
 			}
 			if next != nil {

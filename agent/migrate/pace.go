@@ -9,23 +9,24 @@ import (
 	"time"
 )
 
-// atOnce is how many bytes are written at a time at most, so that a slow link is seen to get on.
-const atOnce = 64 << 10
+// maxWrite limits the size of one write, so that progress is visible on a slow link.
+const maxWrite = 64 << 10
 
-// Pace keeps what a move sends below a rate, and knows since when nothing gets through. All streams of the move share it.
+// Pace limits the rate at which a move sends, and tracks how long it has been stalled. All streams of the move share
+// it.
 type Pace struct {
-	rate int64 // bytes a second; 0 is no limit
+	rate int64 // bytes per second; 0 is no limit
 
 	mu      sync.Mutex
-	next    time.Time // when the next byte may go
-	writing int       // writes under way
-	through time.Time // with writing: when the last of them got on, or the first began
+	next    time.Time // when the next byte may be sent
+	writing int       // writes in progress
+	through time.Time // while writing: when a write last completed, or the first one started
 }
 
-// NewPace returns one of so many bytes a second; 0 is no limit.
+// NewPace returns a Pace with a limit in bytes per second; 0 is no limit.
 func NewPace(rate int64) *Pace { return &Pace{rate: max(rate, 0)} }
 
-// piece is how much of n bytes is sent at a time: what takes a fiftieth of a second, and not less than a few packets.
+// piece returns how many of n bytes to send at once: a fiftieth of a second's worth, but at least a few packets.
 func (p *Pace) piece(n int) int {
 	if p.rate == 0 {
 		return n
@@ -56,7 +57,7 @@ func (p *Pace) wait(ctx context.Context, n int) error {
 	}
 }
 
-// began and ended enclose a write that waits for the link alone.
+// began and ended bracket a write that can block only on the link.
 func (p *Pace) began() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -72,7 +73,7 @@ func (p *Pace) ended() {
 	p.through = time.Now()
 }
 
-// stalled is for how long something has been waiting for the link while nothing got through.
+// stalled returns how long writes have been waiting for the link without progress.
 func (p *Pace) stalled() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -82,11 +83,11 @@ func (p *Pace) stalled() time.Duration {
 	return time.Since(p.through)
 }
 
-// Over is w at that pace, until ctx ends.
+// Over returns a writer that writes to w at this pace, until ctx ends.
 func (p *Pace) Over(ctx context.Context, w io.Writer) io.Writer { return paced{ctx, p, w} }
 
 type paced struct {
-	ctx  context.Context //nolint:containedctx // writers have none of their own
+	ctx  context.Context //nolint:containedctx // io.Writer takes no context
 	pace *Pace
 	w    io.Writer
 }
@@ -97,7 +98,7 @@ func (p paced) Write(b []byte) (n int, err error) {
 		if err := p.pace.wait(p.ctx, len(part)); err != nil {
 			return n, err
 		}
-		for some := range slices.Chunk(part, atOnce) {
+		for some := range slices.Chunk(part, maxWrite) {
 			p.pace.began()
 			wrote, err := p.w.Write(some)
 			p.pace.ended()
@@ -109,7 +110,7 @@ func (p paced) Write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// Untaken is that of the writer below, if it tells: how many bytes are on their way.
+// Untaken returns how many bytes are in flight, if the underlying writer reports that.
 func (p paced) Untaken() int {
 	if w, ok := p.w.(interface{ Untaken() int }); ok {
 		return w.Untaken()
@@ -117,7 +118,7 @@ func (p paced) Untaken() int {
 	return 0
 }
 
-// SetWriteDeadline is that of the writer below, if it has one.
+// SetWriteDeadline sets the deadline of the underlying writer, if it supports one.
 func (p paced) SetWriteDeadline(t time.Time) error {
 	if w, ok := p.w.(interface{ SetWriteDeadline(t time.Time) error }); ok {
 		return w.SetWriteDeadline(t)

@@ -49,7 +49,7 @@ func (u *underWay) Untaken() int                { return u.writes }
 
 func TestPaceWritesInPiecesAndTellsWhatIsUnderWay(t *testing.T) {
 	w := NewPace(0).Over(t.Context(), &underWay{})
-	_, err := w.Write(make([]byte, 4*atOnce))
+	_, err := w.Write(make([]byte, 4*maxWrite))
 	require.NoError(t, err)
 	require.Equal(t, 4, w.(interface{ Untaken() int }).Untaken())
 }

@@ -9,25 +9,25 @@ import (
 // step is a row of the pipeline.
 type step struct {
 	decide.Step
-	// do must be idempotent, and leave what it made to undo when it fails. nil: the target does it, and the source waits for
-	// its word.
+	// do must be idempotent. When it fails, what it created must remain for the undo to remove. It is nil if the target
+	// runs the step and the source waits for its milestone.
 	do func(*Departure, context.Context) error
 }
 
-// pipeline is the way of a move, from top to bottom, as its source does it when decide.Source says so. A failure before the
-// mesh has activated the move ends in an Abort; the step after which it can't is activate.
+// pipeline lists the steps of a move in order. The source runs each when decide.Source says so. A failure before the
+// mesh has activated the move ends in an Abort; after activate that is no longer possible.
 //
-// All that a won Abort has to undo at the source is one idempotent operation, Source.Thaw, and at the target
-// another, Destination.Discard: so a restarted agent need not know how far the steps had come.
+// A winning Abort is undone by one idempotent operation at each end: Source.Thaw and Destination.Discard. So a
+// restarted agent need not know how far the steps had got.
 func pipeline() []step {
 	return []step{
 		{decide.Preflight, (*Departure).preflight},
-		{decide.Reserve, (*Departure).prepare}, // undone: the record is aborted; the target discards
-		{decide.Presync, (*Departure).presync}, // undone: the target discards
-		{decide.Precopy, (*Departure).precopy}, // undone: the source thaws, which frees the pod of all that watches it or slows it down
-		{decide.Freeze, (*Departure).freeze},   // undone: the source thaws
-		{decide.Final, (*Departure).final},     // undone: the source thaws, the target discards
-		{decide.Restore, nil},                  // undone: the target kills what it restored
+		{decide.Reserve, (*Departure).prepare}, // undo: the record is aborted; the target discards
+		{decide.Presync, (*Departure).presync}, // undo: the target discards
+		{decide.Precopy, (*Departure).precopy}, // undo: the source thaws, which also ends tracking and throttling
+		{decide.Freeze, (*Departure).freeze},   // undo: the source thaws
+		{decide.Final, (*Departure).final},     // undo: the source thaws, the target discards
+		{decide.Restore, nil},                  // undo: the target kills what it restored
 		{decide.Activate, nil},                 // the point of no return
 		{decide.Release, nil},
 		{decide.Paging, nil},

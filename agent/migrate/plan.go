@@ -10,105 +10,108 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Mode says how a pod's memory crosses.
+// Mode says how a pod's memory is transferred.
 type Mode string
 
 // The modes.
 const (
 	StopCopy Mode = "stop-copy" // all of it while the pod is frozen
-	PreCopy  Mode = "pre-copy"  // in rounds while it runs, and what it has written since the last while it is frozen
-	PostCopy Mode = "post-copy" // after it has been resumed at the target, which asks for what it lacks
-	Hybrid   Mode = "hybrid"    // rounds first; what has been written since the last as PostCopy
+	PreCopy  Mode = "pre-copy"  // in rounds while it runs, then the remaining dirty pages while it is frozen
+	PostCopy Mode = "post-copy" // after it has resumed at the target, which fetches missing pages on demand
+	Hybrid   Mode = "hybrid"    // rounds first, then the remaining dirty pages as in PostCopy
 )
 
-// DefaultMode is that of a move for which nobody has named one.
+// DefaultMode is used when a move names no mode.
 const DefaultMode = PreCopy
 
-// Modes are all modes.
+// Modes returns all modes.
 func Modes() []Mode { return []Mode{StopCopy, PreCopy, PostCopy, Hybrid} }
 
-// Terms are what was asked for of a move besides its mode. Zero values are defaults, or no limit.
+// Terms are the options of a move, other than its mode. A zero value means the default, or no limit.
 type Terms struct {
 	OnDivergence converge.Answer `json:"on_divergence,omitempty"`
-	Budget       time.Duration   `json:"downtime_budget,omitzero"` // for the transfer under the freeze
-	Bandwidth    int64           `json:"bandwidth,omitzero"`       // bytes a second that it sends at most, also under the freeze
+	Budget       time.Duration   `json:"downtime_budget,omitzero"` // for the transfer while the pod is frozen
+	Bandwidth    int64           `json:"bandwidth,omitzero"`       // limit in bytes per second, which also applies while the pod is frozen
 	Timeout      time.Duration   `json:"timeout,omitzero"`         // from the start of the move to its point of no return
-	Stall        time.Duration   `json:"stall_timeout,omitzero"`   // in which something was to be sent and nothing got through, until then
-	FilesLast    bool            `json:"files_last,omitempty"`     // the pod's own files are sent under the freeze alone
-	// Insists says that a mode or a bound of the downtime was named: the move is refused rather than made by stop-copy instead.
+	Stall        time.Duration   `json:"stall_timeout,omitzero"`   // how long sending may make no progress, before the point of no return
+	FilesLast    bool            `json:"files_last,omitempty"`     // send the pod's files only while it is frozen
+	// Insists says that a mode or a downtime budget was requested explicitly. The move is then refused instead of
+	// falling back to stop-copy.
 	Insists bool `json:"insists,omitempty"`
 }
 
-// Limits are what the rounds go by.
+// Limits returns the limits for the pre-copy rounds.
 func (t Terms) Limits() converge.Limits {
 	return converge.Limits{Budget: t.Budget, Answer: t.OnDivergence}
 }
 
-// Plan is what both ends know of a move from its start.
+// Plan is what both ends know about a move from its start.
 type Plan struct {
 	ID     string    `json:"id"`
-	Pod    state.Pod `json:"pod"` // as committed when the move was asked for
+	Pod    state.Pod `json:"pod"` // as committed when the move was requested
 	Source string    `json:"source"`
 	Target string    `json:"target"`
 	Mode   Mode      `json:"mode"`
 	Terms  Terms     `json:"terms,omitzero"`
-	Asked  time.Time `json:"asked,omitzero"` // for; now if it is zero
-	// After is the move that this one begins again, and Again how often that was done before.
+	Asked  time.Time `json:"asked,omitzero"` // when the move was requested; zero means now
+	// After is the move that this one retries. Again counts the retries so far.
 	After string `json:"after,omitempty"`
 	Again int    `json:"again,omitempty"`
-	// Omissions and Chunks are those of the target's [Offer].
+	// Omissions and Chunks are copied from the target's [Offer].
 	Omissions
 	Chunks bool `json:"chunks,omitempty"`
-	// Standby is the one at the target that the pod's memory continues, "" if all of it crosses.
+	// Standby names the standby at the target that the memory transfer builds on, or is "" if all memory is sent.
 	Standby string `json:"standby,omitempty"`
 }
 
-// Omissions say what images may lack beside private memory, when memory crosses as pages. Each takes a CRIU that can do it, at both ends.
+// Omissions say which kinds of memory, besides private memory, are left out of the images when memory is sent as pages.
+// Each needs support from CRIU at both ends.
 type Omissions struct {
-	SharedPages  bool `json:"shared_pages,omitempty"`  // memory that processes share, and files in memory
-	HugePages    bool `json:"huge_pages,omitempty"`    // with SharedPages: also if it has huge pages
-	SegmentPages bool `json:"segment_pages,omitempty"` // with SharedPages: also System V segments
+	SharedPages  bool `json:"shared_pages,omitempty"`  // shared memory, and files in memory
+	HugePages    bool `json:"huge_pages,omitempty"`    // with SharedPages: including shared huge pages
+	SegmentPages bool `json:"segment_pages,omitempty"` // with SharedPages: including System V segments
 	LockedPages  bool `json:"locked_pages,omitempty"`
-	ForkedPages  bool `json:"forked_pages,omitempty"` // what a process shares with its parent is in the images of that alone
+	ForkedPages  bool `json:"forked_pages,omitempty"` // pages shared with the parent since a fork are only in the parent's images
 }
 
-// mostAgain bounds how often a move is begun again whose agents stop: it may be what stops them.
-const mostAgain = 5
+// maxRetries limits how often a move is retried after an agent stops, because the move itself may be what stops it.
+const maxRetries = 5
 
-// next is the move that begins this one again.
+// next returns the plan for a retry of this move.
 func (p Plan) next() Plan {
 	p.After, p.Again = p.ID, p.Again+1
 	p.ID = fmt.Sprintf("%s.%d", first(p.ID), p.Again+1)
 	return p
 }
 
-// first is the move that another one begins again, maybe not for the first time, or is.
+// first returns the ID of the original move, given its own ID or that of any retry.
 func first(id string) string {
 	id, _, _ = strings.Cut(id, ".")
 	return id
 }
 
-// Begins says whether the move is that one, or begins it again.
+// Begins reports whether this is the move with that ID, or a retry of it.
 func (p Plan) Begins(id string) bool { return first(p.ID) == first(id) }
 
-// Epoch is the pod's epoch once the move is activated.
+// Epoch returns the pod's epoch after the move is activated.
 func (p Plan) Epoch() uint64 { return p.Pod.Epoch + 1 }
 
-// move is what the machines know of it.
+// move converts the plan for the state machines.
 func (p Plan) move() decide.Move {
 	return decide.Move{
 		ID: p.ID, Pod: p.Pod.Name, UID: p.Pod.UID, Epoch: p.Epoch(), Source: p.Source, Target: p.Target, Leased: p.Pod.NeedsLease(),
-		Memory: p.memory(), Last: p.Again == mostAgain,
+		Memory: p.memory(), Last: p.Again == maxRetries,
 	}
 }
 
-// memory is what the machines know of how it crosses. Whether any is left behind by a pre-copy that may do so is seen at its freeze.
+// memory tells the state machines how memory is transferred. A pre-copy that may switch to hybrid counts as post-copy
+// too; whether it does switch is known only at the freeze.
 func (p Plan) memory() decide.Memory {
 	may := p.Mode == PreCopy && p.Terms.OnDivergence == converge.AnswerHybrid
 	return decide.Memory{Ahead: p.Mode == PreCopy || p.Mode == Hybrid, Behind: p.Mode == PostCopy || p.Mode == Hybrid || may}
 }
 
-// limits are what the rounds go by.
+// limits returns the limits for the pre-copy rounds.
 func (p Plan) limits() converge.Limits {
 	l := p.Terms.Limits()
 	if p.Mode == Hybrid {
@@ -124,7 +127,7 @@ type Manifest struct {
 	Pages  *Sum   `json:"pages,omitempty"` // nil if memory is in the images
 }
 
-// Sum says which pages the pod has, and what they hold: their number, and a digest of all of them that has no order.
+// Sum identifies the pod's pages and their content by a count and an order-independent digest.
 type Sum struct {
 	Entries uint64    `json:"entries"`
 	Digest  [2]uint64 `json:"digest"` // high, low
@@ -137,8 +140,8 @@ type File struct {
 	Digest state.Digest `json:"digest"`
 }
 
-// Milestone is something that the target reached while it took over. Restored and Activated come in either
-// order, since the mesh agrees while CRIU restores.
+// Milestone is progress that the target reports during a take-over. Restored and Activated come in either order, since
+// the mesh commits while CRIU restores.
 type Milestone struct {
 	Name  string `json:"name"`
 	Error string `json:"error,omitempty"` // with Failed: what went wrong
@@ -147,9 +150,9 @@ type Milestone struct {
 // The milestones of a take-over.
 const (
 	Restored  = "restored"  // the processes exist and wait in CRIU's post-restore hook
-	Activated = "activated" // the mesh has agreed: the target owns the pod
+	Activated = "activated" // Activate has won: the target owns the pod
 	Resumed   = "resumed"   // the pod runs; downtime is over
-	Released  = "released"  // held packets have been let go to it
-	Paged     = "paged"     // it has all its memory: told of moves that leave some behind
+	Released  = "released"  // the buffered packets have been delivered
+	Paged     = "paged"     // the pod has all its memory; reported only for post-copy
 	Failed    = "failed"    // the target has given up, and undone what it could
 )

@@ -2,17 +2,17 @@ package migrate
 
 import "context"
 
-// The points at which faults can be made to strike are named ROLE.STEP: the source's by the steps of the pipeline, and
-// the target's by the same, each before what that end does at the step; and these in between.
+// Drill points are where faults can be injected. They are named ROLE.STEP. Both ends have a point before each step of
+// the pipeline that they take part in, and these points between steps.
 const (
-	seized   = "seized"   // at the source: CRIU holds the processes, no socket is read
-	dumped   = "dumped"   // at the source: all is in the images
-	gate     = "gate"     // at the target: all is restored and waits
-	resume   = "resume"   // at the target: the mesh has agreed, the pod does not run yet
-	complete = "complete" // at the target: the pod runs, and the mesh has not recorded it
+	seized   = "seized"   // at the source: CRIU has seized the processes, but dumped no socket
+	dumped   = "dumped"   // at the source: the images are complete
+	gate     = "gate"     // at the target: everything is restored and waiting
+	resume   = "resume"   // at the target: Activate has won, but the pod does not run yet
+	complete = "complete" // at the target: the pod runs, but the mesh has not recorded that
 )
 
-// reach tells who wants to know that a move has come to a point, and goes on when that returns.
+// reach calls the Reach hook for a drill point, and returns when the hook does.
 func (c Config) reach(ctx context.Context, role Role, step string) {
 	if c.Reach != nil {
 		c.Reach(ctx, string(role)+"."+step)

@@ -11,53 +11,54 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Facts is what the pod needs of its next host, and what keeps it from leaving this one.
+// Facts is what the pod needs of its next host, and what prevents it from leaving this one.
 type Facts struct {
-	Host     HostFacts `json:"host"` // that it runs on now: its processes may have found all of this
+	Host     HostFacts `json:"host"` // the current host; the pod's processes may rely on any of its features
 	Refusals []Refusal `json:"refusals,omitempty"`
-	Warnings []string  `json:"warnings,omitempty"` // what won't be as before
+	Warnings []string  `json:"warnings,omitempty"` // what the move will not preserve
 
 	Processes   int   `json:"processes"`
 	Descriptors int   `json:"descriptors"`
-	MemoryBytes int64 `json:"memory_bytes"` // that a dump would hold, at most
-	HugeBytes   int64 `json:"huge_bytes"`   // of them in huge pages
-	ImageBytes  int64 `json:"image_bytes"`  // of them in huge or locked pages: see Imaged
-	SpaceBytes  int64 `json:"space_bytes"`  // of private address space, used or only reserved
-	// ReservedBytes are those of them that the process with most of them has only reserved, and LargestBytes are in one piece, which the kernel
-	// would count if it were made writable. A node with an older release says neither.
+	MemoryBytes int64 `json:"memory_bytes"` // upper bound on the memory in a dump
+	HugeBytes   int64 `json:"huge_bytes"`   // the part in huge pages
+	ImageBytes  int64 `json:"image_bytes"`  // the part in huge or locked pages; see Imaged
+	SpaceBytes  int64 `json:"space_bytes"`  // private address space, used or only reserved
+	// ReservedBytes is the most address space that one process has reserved but not used. LargestBytes is the largest
+	// single reservation that the kernel would account if it were made writable. Older releases report neither.
 	ReservedBytes int64 `json:"reserved_bytes,omitempty"`
 	LargestBytes  int64 `json:"largest_bytes,omitempty"`
-	UpperBytes    int64 `json:"upper_bytes"` // in its writable layers and volumes now
+	UpperBytes    int64 `json:"upper_bytes"` // current size of its writable layers and volumes
 	UpperFiles    int64 `json:"upper_files"`
-	// Volumes is how much of those is in each named volume, by its name in the mesh. A node with an older release doesn't say.
+	// Volumes is the part of that in each named volume, by its name in the mesh. Older releases don't report it.
 	Volumes map[string]Usage `json:"volumes,omitempty"`
-	// Layers are the sizes of the layers that it stands on, packed, in bytes.
+	// Layers holds the compressed size in bytes of each of the pod's image layers.
 	Layers map[state.Digest]int64 `json:"layers"`
 
-	// Unshares is why the pod's memory has to be restored at once, "" if it needn't be: what processes share since a fork they have each for
-	// themselves if they get it later, and then there is too little.
+	// Unshares is why the pod's memory must be restored eagerly, or "". A lazy restore gives each process its own copy
+	// of the pages shared since a fork, and there would not be enough memory for that.
 	Unshares string `json:"unshares,omitempty"`
-	// Omissions are those that its dump could make. SharedPages isn't said, but asked of CRIU when it is due.
+	// Omissions are those that the pod's dump could make. SharedPages is not reported here; CRIU is asked when it is
+	// needed.
 	Omissions
-	// SharedHugeBytes are those of HugeBytes that are shared.
+	// SharedHugeBytes is the shared part of HugeBytes.
 	SharedHugeBytes int64 `json:"shared_huge_bytes,omitempty"`
-	// HugePool is how many bytes of huge pages it uses or has only reserved, by the size of those. A node with an older release doesn't say.
+	// HugePool maps each huge page size to the bytes that the pod uses or has reserved. Older releases don't report it.
 	HugePool map[int64]int64 `json:"huge_pool,omitempty"`
-	// Standby is the pod's at the target, whose memory that of the move could continue; "" if there is none.
+	// Standby names the pod's standby at the target that the memory transfer could build on, or is "".
 	Standby string `json:"standby,omitempty"`
 
-	// Cgroups says that the pod's containers see their control groups.
+	// Cgroups says that the pod's containers see their cgroups.
 	Cgroups bool `json:"cgroups,omitempty"`
 
-	MaxPID      int `json:"max_pid"`      // the highest id of a process or a thread
-	MaxMappings int `json:"max_mappings"` // the most mappings of one process
-	Watches     int `json:"watches"`      // of inotify
+	MaxPID      int `json:"max_pid"`      // the highest process or thread ID
+	MaxMappings int `json:"max_mappings"` // the most mappings in one process
+	Watches     int `json:"watches"`      // inotify watches
 
-	// IPv6 says that the pod has sockets of IPv6. A node with an older release doesn't say.
+	// IPv6 says that the pod has IPv6 sockets. Older releases don't report it.
 	IPv6 bool `json:"ipv6,omitempty"`
 }
 
-// Imaged is how many bytes of the memory are in images even if it crosses as pages, at most.
+// Imaged returns an upper bound on the bytes of memory that stay in the images even if memory is sent as pages.
 func (f Facts) Imaged(o Omissions) int64 {
 	bytes := min(f.ImageBytes, f.MemoryBytes)
 	if o.LockedPages {
@@ -69,17 +70,17 @@ func (f Facts) Imaged(o Omissions) int64 {
 	return bytes
 }
 
-// Usage is what files take of a disk.
+// Usage is the disk usage of some files.
 type Usage struct {
 	Bytes int64 `json:"bytes"`
 	Files int64 `json:"files"`
 }
 
-// HostFacts is what programs, and CRIU, find at a host.
+// HostFacts describes a host as programs and CRIU see it.
 type HostFacts struct {
 	Arch     string   `json:"arch"`      // as in GOARCH
-	CPU      []byte   `json:"cpu"`       // its features, as CRIU notes them
-	CPUFlags []string `json:"cpu_flags"` // those that programs look for, as the kernel names them
+	CPU      []byte   `json:"cpu"`       // CPU features, in CRIU's format
+	CPUFlags []string `json:"cpu_flags"` // the features that programs check for, by their kernel names
 	Kernel   string   `json:"kernel"`    // release
 	PageSize int      `json:"page_size"` // bytes
 	CRIU     [3]int   `json:"criu"`      // version: major, minor, patch
@@ -92,34 +93,35 @@ type Offer struct {
 	Refusals []Refusal      `json:"refusals,omitempty"`
 	Warnings []string       `json:"warnings,omitempty"` // what may go wrong later
 	Missing  []state.Digest `json:"missing,omitempty"`  // layers that the target lacks
-	Note     string         `json:"note,omitempty"`     // for people: why it can take the pod
-	// NoPages is why memory can't be sent as pages: all of it goes while the pod is frozen. "" if it can.
+	Note     string         `json:"note,omitempty"`     // for the user: why the target can take the pod
+	// NoPages is why memory can't be sent as pages, or "". All of it is then sent while the pod is frozen.
 	NoPages string `json:"no_pages,omitempty"`
-	// Omissions are those of the facts that the target can restore with.
+	// Omissions are those from the Facts that the target can restore.
 	Omissions
-	// PagedStandbys says that standbys may have their memory as pages, and bring of it what has changed.
+	// PagedStandbys says that the target can keep a standby's memory as pages, and update it incrementally.
 	PagedStandbys bool `json:"paged_standbys,omitempty"`
-	// Chunks says that it knows files by the digests of this release, and takes what it has of one under another name from there.
+	// Chunks says that the target identifies files by this release's digests, and can reuse data that it has under
+	// another name.
 	Chunks bool `json:"chunks,omitempty"`
-	// Cgroups says that containers can see their control groups at the target.
+	// Cgroups says that containers can see their cgroups at the target.
 	Cgroups bool `json:"cgroups,omitempty"`
-	// Standby is that of the facts if the target has its memory, and takes what has changed since.
+	// Standby repeats the one from the Facts if the target has its memory and accepts the changes since then.
 	Standby string `json:"standby,omitempty"`
 }
 
 // Refusal is one reason why a pod can't move, and what an operator can do about it.
 type Refusal struct {
-	Node      string `json:"node"`                // that says so
-	Container string `json:"container,omitempty"` // "" if it is of the whole pod or of the node
-	Process   string `json:"process,omitempty"`   // its name
-	PID       int    `json:"pid,omitempty"`       // as the container counts
-	HostPID   int    `json:"host_pid,omitempty"`  // as the node counts
-	Others    []int  `json:"others,omitempty"`    // more processes of the container of which the same is true, as it counts
+	Node      string `json:"node"`                // the node that refuses
+	Container string `json:"container,omitempty"` // "" if it concerns the whole pod or the node
+	Process   string `json:"process,omitempty"`   // the process's name
+	PID       int    `json:"pid,omitempty"`       // inside the container
+	HostPID   int    `json:"host_pid,omitempty"`  // on the node
+	Others    []int  `json:"others,omitempty"`    // PIDs, inside the container, of more processes with the same problem
 	Reason    string `json:"reason"`
 	Cure      string `json:"cure"`
 }
 
-// String is the refusal in a line.
+// String formats the refusal as one line.
 func (r Refusal) String() string {
 	line := r.Reason
 	if r.Process != "" {
@@ -134,7 +136,7 @@ func (r Refusal) String() string {
 	return line
 }
 
-// RefusedError says that a pod can't move. Nothing was changed.
+// RefusedError means that a pod can't move. Nothing was changed.
 type RefusedError struct {
 	Target   string
 	Refusals []Refusal
@@ -148,28 +150,28 @@ func (e *RefusedError) Error() string {
 	return fmt.Sprintf("the pod can't move to %s: %s", e.Target, strings.Join(lines, "; "))
 }
 
-// ByTarget says that nothing of the pod itself keeps it: another target may take it.
+// ByTarget reports whether all refusals come from the target, so that another target might take the pod.
 func (e *RefusedError) ByTarget() bool {
 	return !slices.ContainsFunc(e.Refusals, func(r Refusal) bool { return r.Node != e.Target })
 }
 
-// Summary says how much there is against the move.
+// Summary says how many refusals there are.
 func (e *RefusedError) Summary() string {
 	if len(e.Refusals) == 1 {
-		return "one thing keeps it from moving"
+		return "one problem prevents the move"
 	}
-	return fmt.Sprintf("%d things keep it from moving", len(e.Refusals))
+	return fmt.Sprintf("%d problems prevent the move", len(e.Refusals))
 }
 
-// Preflight is what a move would be.
+// Preflight is the result of a dry run of a move.
 type Preflight struct {
-	Plan  Plan // with the mode that it would have
+	Plan  Plan // with the mode that the move would use
 	Facts Facts
 	Offer Offer
 	Took  time.Duration
 }
 
-// LookAhead asks both ends whether a move can be, and changes nothing. That it can't is no error.
+// LookAhead asks both ends whether a move is possible, and changes nothing. A refusal is not an error.
 func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, error) {
 	begun := time.Now()
 	facts, err := s.Facts(ctx, p.Pod)
@@ -182,7 +184,7 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 	}
 	if facts.Cgroups && !offer.Cgroups {
 		offer.Refusals = append(offer.Refusals, Refusal{
-			Node: p.Target, Reason: "its drover is older, and can't show the pod its control group", Cure: "upgrade it first",
+			Node: p.Target, Reason: "its drover is older, and can't mount the pod's cgroup in its containers", Cure: "upgrade it first",
 		})
 	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
@@ -192,7 +194,8 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 	return ahead, nil
 }
 
-// withoutPages has the pod stand still for all of its memory, unless somebody has asked for what that would not keep.
+// withoutPages falls back to stop-copy, or refuses the move if the user asked for something that stop-copy would not
+// honour.
 func (p *Preflight) withoutPages() {
 	if !p.Plan.Terms.Insists {
 		p.Plan.Mode = StopCopy
@@ -204,17 +207,17 @@ func (p *Preflight) withoutPages() {
 	}
 	p.Offer.Refusals = append(p.Offer.Refusals, Refusal{
 		Node: node, Reason: fmt.Sprintf("it can't move by %s: %s", p.Plan.Mode, p.Offer.NoPages),
-		Cure: "mend that, or let it stand still until all of its memory has crossed: --mode stop-copy",
+		Cure: "fix that, or keep the pod frozen until all of its memory is sent: --mode stop-copy",
 	})
 }
 
-// Refusals are all reasons against the move, of both ends. The slice is the caller's.
+// Refusals returns the refusals of both ends. The caller owns the slice.
 func (p Preflight) Refusals() []Refusal { return slices.Concat(p.Facts.Refusals, p.Offer.Refusals) }
 
-// Warnings is what may go wrong after the move, as both ends say. The slice is the caller's.
+// Warnings returns the warnings of both ends. The caller owns the slice.
 func (p Preflight) Warnings() []string { return slices.Concat(p.Facts.Warnings, p.Offer.Warnings) }
 
-// MissingBytes is the packed size of the layers that the target lacks.
+// MissingBytes returns the compressed size of the layers that the target lacks.
 func (p Preflight) MissingBytes() int64 {
 	var n int64
 	for _, d := range p.Offer.Missing {
@@ -244,14 +247,14 @@ func (d *Departure) preflight(ctx context.Context) error {
 	}
 	d.plan.Chunks = d.offer.Chunks
 	d.plan.Standby = ""
-	if d.plan.memory().Ahead { // else the pod would stand still while its memory is compared
+	if d.plan.memory().Ahead { // otherwise the pod would be frozen while its memory is compared
 		d.plan.Standby = d.offer.Standby
 	}
 	return nil
 }
 
-// choose has memory cross otherwise than was asked for.
+// choose switches to another mode than the one requested.
 func (d *Departure) choose(m Mode) {
 	d.plan.Mode = m
-	d.driver.tell(event{in: decide.Chosen{Memory: d.plan.memory()}, mode: m})
+	d.driver.post(event{in: decide.Chosen{Memory: d.plan.memory()}, mode: m})
 }

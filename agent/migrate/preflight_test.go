@@ -33,7 +33,7 @@ func TestRefusalsOfBothEndsAreCollected(t *testing.T) {
 		require.Equal(t, []Refusal{ring, cgroup, full}, refused.Refusals)
 		require.False(t, refused.ByTarget(), "another target wouldn't take it either")
 		require.True(t, (&RefusedError{Target: "fra", Refusals: []Refusal{full}}).ByTarget())
-		require.Equal(t, "3 things keep it from moving", note)
+		require.Equal(t, "3 problems prevent the move", note)
 		require.EqualError(t, err, "the pod can't move to fra: ams: container app: node (pid 7): it uses io_uring (switch it off); "+
 			"ams: container app: somebody has mounted /mnt in it; fra: it has 3 MiB free in /run (free some space there)")
 		synctest.Wait()

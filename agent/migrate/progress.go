@@ -8,10 +8,10 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// Status is how a step stands.
+// Status is the state of a step.
 type Status string
 
-// A step starts, goes on (with bytes), and ends in one of three ways.
+// A step starts, reports progress, and ends in one of three ways.
 const (
 	Started Status = "started"
 	Going   Status = "going"
@@ -20,24 +20,25 @@ const (
 	Undone  Status = "undone"
 )
 
-// Progress is one thing that happened in a move, for those who watch it.
+// Progress is one event of a move, for those who watch it.
 type Progress struct {
 	Step    string
-	Node    string // where
+	Node    string // where the step runs
 	Status  Status
 	Elapsed time.Duration // since the step started
 	Bytes   int64         // sent by this step so far
-	Note    string        // for people
+	Note    string        // for the user
 
-	Round *Round // one has ended
-	// Share is what the pod has from now on of the processor time that it used: it was throttled, or with 1 let go. 0: no news.
+	Round *Round // set when a round has ended
+	// Share is the fraction of its former CPU usage that the pod is allowed from now on. 1 means that the throttle was
+	// removed, and 0 that nothing changed.
 	Share float64
-	Left  int64 // pages that the pod runs without, since they have not arrived
+	Left  int64 // pages that the running pod has not received yet
 }
 
-// Round is a round of memory that has ended, and what was decided after it.
+// Round is a completed pre-copy round, and the decision taken after it.
 type Round struct {
-	Number int // from 1 on
+	Number int // starts at 1
 	Went   converge.Round
 	Then   converge.Decision
 }
@@ -48,43 +49,43 @@ type StepTime struct {
 	Took time.Duration
 }
 
-// Report is what a successful move took.
+// Report holds the measurements of a successful move.
 type Report struct {
 	Plan        Plan
 	Steps       []StepTime
-	Downtime    time.Duration // from the freeze to the resume, on the source's clock: the way of the news is taken off
+	Downtime    time.Duration // from freeze to resume, on the source's clock, minus half a round trip
 	Total       time.Duration
 	BytesSent   int64 // to the target, on the wire
-	FrozenBytes int64 // of it between freeze and resume
+	FrozenBytes int64 // the part sent between freeze and resume
 
-	Rounds      int           // of memory
+	Rounds      int           // pre-copy rounds
 	Throttled   time.Duration // how long the pod was throttled
-	LowestShare float64       // that it had meanwhile of the processor time that it used; 0 if it wasn't throttled
-	MemoryBytes int64         // of its pages at the freeze, those of zeros left out; 0 if they weren't counted
-	SavedBytes  int64         // that would have crossed besides in the rounds if each page had been sent as it is
+	LowestShare float64       // the smallest Progress.Share; 0 if the pod wasn't throttled
+	MemoryBytes int64         // size of its non-zero pages at the freeze; 0 if they weren't counted
+	SavedBytes  int64         // what the rounds saved compared with sending each page raw
 	Files       FilesSent
 }
 
-// FilesSent is what the pod's own files have cost.
+// FilesSent is the cost of transferring the pod's own files.
 type FilesSent struct {
 	Bytes       int64         // sent while it ran
 	FrozenBytes int64         // sent while it was frozen
-	FrozenTime  time.Duration // from the end of the dump until the target had them; 0 if it never said so
+	FrozenTime  time.Duration // from the end of the dump until the target had them; 0 if it never confirmed
 }
 
-// ErrCancelled is why a move failed that somebody has cancelled.
+// ErrCancelled means that a move was cancelled.
 var ErrCancelled = errors.New("it was cancelled")
 
-// ErrStopped is why a step failed whose other end has stopped, or has started again since.
+// ErrStopped means that the agent at the other end has stopped or restarted.
 var ErrStopped = errors.New("the agent there stopped")
 
-// Error says at which step a move failed and how the pod is now.
+// Error says at which step a move failed, and what state the pod is in now.
 type Error struct {
 	Pod, Step, Node string
 	Cause           error
-	// Settled is what became of the pod: for people.
+	// Settled tells the user what happened to the pod.
 	Settled string
-	// Next begins the move again, which only the stop of an agent has ended; nil if that isn't to be.
+	// Next is the plan for a retry, if the move ended only because an agent stopped. Otherwise it is nil.
 	Next *Plan
 }
 

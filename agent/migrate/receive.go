@@ -13,18 +13,19 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// hearsay is how long a node waits to hear of a move that a peer speaks of, or for the end of an earlier one.
-const hearsay = 5 * time.Second
+// commitWait is how long a node waits for its view to show a move that a peer refers to, or for an earlier move to end.
+const commitWait = 5 * time.Second
 
-// hearsay is that time for a move. An agent that has just started has to find the mesh first.
-func (p Plan) hearsay() time.Duration {
+// commitWait returns that time for this move. It is longer for a retry, because an agent that has just started must
+// find the mesh first.
+func (p Plan) commitWait() time.Duration {
 	if p.After != "" {
 		return time.Minute
 	}
-	return hearsay
+	return commitWait
 }
 
-// receive finds an arrival that may still receive. The caller calls done; r is closed if the move ends before.
+// receive finds an arrival that still accepts data. The caller must call done. r is closed if the move ends first.
 func (a *Arrivals) receive(peer, id string, r io.Closer) (x *arrival, done func(), err error) {
 	if x, err = a.find(peer, id); err != nil {
 		return nil, nil, err
@@ -32,17 +33,17 @@ func (a *Arrivals) receive(peer, id string, r io.Closer) (x *arrival, done func(
 	x.mu.RLock()
 	if !x.receives() {
 		x.mu.RUnlock()
-		return nil, nil, x.refusal("receives nothing now")
+		return nil, nil, x.refusal("is not accepting data")
 	}
 	stop := context.AfterFunc(x.over, func() { _ = r.Close() })
 	return x, func() {
 		stop()
-		x.driver.tell(event{in: decide.Heard{}})
+		x.driver.post(event{in: decide.Heard{}})
 		x.mu.RUnlock()
 	}, nil
 }
 
-// refusal says that something came that isn't taken.
+// refusal returns the error for a request that the move does not accept.
 func (x *arrival) refusal(why string) error {
 	if x.earlier {
 		return fmt.Errorf("%w: move %s %s", ErrStopped, x.plan.ID, why)
@@ -50,14 +51,14 @@ func (x *arrival) refusal(why string) error {
 	return fmt.Errorf("move %s %s", x.plan.ID, why)
 }
 
-// receives says whether what the source sends is taken.
+// receives reports whether data from the source is accepted.
 func (x *arrival) receives() bool {
-	x.news.Lock()
-	defer x.news.Unlock()
-	return x.takes && !x.taken
+	x.stateMu.Lock()
+	defer x.stateMu.Unlock()
+	return x.accepting && !x.taken
 }
 
-// Layer receives the blob of a read-only layer. Here and below r is closed if the move ends meanwhile.
+// Layer receives the blob of a read-only layer. Like the methods below, it closes r if the move ends meanwhile.
 func (a *Arrivals) Layer(ctx context.Context, peer, id string, d state.Digest, r io.ReadCloser) error {
 	x, done, err := a.receive(peer, id, r)
 	if err != nil {
@@ -67,7 +68,7 @@ func (a *Arrivals) Layer(ctx context.Context, peer, id string, d state.Digest, r
 	return a.dest.ImportLayer(ctx, x.plan, d, r)
 }
 
-// Files returns what describes those files of the pod that are here from an earlier visit.
+// Files returns a function that lists the pod's files which this node has from an earlier move.
 func (a *Arrivals) Files(ctx context.Context, peer, id string) (write func(io.Writer) error, err error) {
 	x, done, err := a.receive(peer, id, io.NopCloser(nil))
 	if err != nil {
@@ -77,10 +78,11 @@ func (a *Arrivals) Files(ctx context.Context, peer, id string) (write func(io.Wr
 	return a.dest.Files(ctx, x.plan)
 }
 
-// Upper receives a generation of the pod's writable layer, after so many others. Those may still be on their way.
+// Upper receives a generation of the pod's writable layer. It first waits for the given number of earlier generations,
+// which may still be in transit.
 func (a *Arrivals) Upper(ctx context.Context, peer, id string, after int, r io.ReadCloser) error {
 	if x, err := a.find(peer, id); err == nil && x.receives() {
-		if err := x.cargo.awaitUppers(x.over, after); err != nil {
+		if err := x.inbound.awaitUppers(x.over, after); err != nil {
 			return err
 		}
 	}
@@ -91,9 +93,9 @@ func (a *Arrivals) Upper(ctx context.Context, peer, id string, after int, r io.R
 	defer done()
 	a.reach(x.over, AsTarget, "presync")
 	if err := a.dest.ApplyUpper(ctx, x.plan, r); err != nil {
-		return x.cargo.broke(fmt.Errorf("receiving the writable layer: %w", err))
+		return x.inbound.abort(fmt.Errorf("receiving the writable layer: %w", err))
 	}
-	x.cargo.addUpper()
+	x.inbound.addUpper()
 	return nil
 }
 
@@ -106,9 +108,9 @@ func (a *Arrivals) Pages(ctx context.Context, peer, id string, r io.ReadCloser) 
 	defer done()
 	a.reach(x.over, AsTarget, "precopy")
 	if err := a.dest.Pages(ctx, x.plan, r); err != nil {
-		return x.cargo.broke(fmt.Errorf("receiving the pod's memory: %w", err))
+		return x.inbound.abort(fmt.Errorf("receiving the pod's memory: %w", err))
 	}
-	x.cargo.addPages()
+	x.inbound.addPages()
 	return nil
 }
 
@@ -119,14 +121,14 @@ func (a *Arrivals) Image(ctx context.Context, peer, id, name string, r io.ReadCl
 		return err
 	}
 	defer done()
-	if x.readied.Load() { // those before come while the pod runs
+	if x.readied.Load() { // earlier images arrive while the pod still runs
 		a.reach(x.over, AsTarget, "final")
 	}
 	f, err := a.image(ctx, x, name, r)
 	if err != nil {
-		return x.cargo.broke(fmt.Errorf("receiving image %q: %w", name, err))
+		return x.inbound.abort(fmt.Errorf("receiving image %q: %w", name, err))
 	}
-	x.cargo.addImage(f)
+	x.inbound.addImage(f)
 	return nil
 }
 
@@ -140,19 +142,18 @@ func (a *Arrivals) Ready(ctx context.Context, peer, id string) error {
 	return err
 }
 
-// Lost says that a stream to an arrival has broken, between what it brought: a take-over that waits for more of it
-// need not wait longer.
+// Lost reports that a stream of an incoming move broke between two items, so that a take-over stops waiting for more.
 func (a *Arrivals) Lost(peer, id string, why error) {
 	if x, err := a.find(peer, id); err == nil {
-		_ = x.cargo.broke(fmt.Errorf("the stream from %s broke: %w", peer, why))
+		_ = x.inbound.abort(fmt.Errorf("the stream from %s broke: %w", peer, why))
 	}
 }
 
 func (a *Arrivals) image(ctx context.Context, x *arrival, name string, r io.Reader) (File, error) {
 	if !fs.ValidPath(name) || name == "." || strings.Count(name, "/") > 1 || strings.ContainsRune(name, 0) {
-		return File{}, errors.New("this can't be the name of an image")
+		return File{}, errors.New("invalid image name")
 	}
-	if err := x.cargo.room(); err != nil {
+	if err := x.inbound.checkImage(); err != nil {
 		return File{}, err
 	}
 	return a.dest.Image(ctx, x.plan, name, r)

@@ -8,13 +8,13 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// settling does what is left to do of a departure of an earlier agent.
-type settling struct {
+// recovery is the handler that finishes an earlier agent's outgoing move.
+type recovery struct {
 	source Source
 	plan   Plan
 }
 
-func (s settling) do(ctx context.Context, step decide.Step) error {
+func (s recovery) do(ctx context.Context, step decide.Step) error {
 	switch step {
 	case decide.Thaw:
 		return s.source.Thaw(ctx, s.plan)
@@ -23,18 +23,18 @@ func (s settling) do(ctx context.Context, step decide.Step) error {
 	case decide.Retire:
 		return s.source.Retire(ctx, s.plan)
 	}
-	return fmt.Errorf("a departure of an earlier agent does not go on with %s", step)
+	return fmt.Errorf("a recovered move can't run step %s", step)
 }
 
-func (settling) decided(decide.Action)                    {}
-func (settling) handled(decide.Input)                     {}
-func (settling) recorded(context.Context, decide.Step)    {}
-func (settling) proposing(context.Context, state.Command) {}
-func (settling) fired(t decide.Timer) decide.Input        { return decide.Fired{Timer: t} }
+func (recovery) decided(decide.Action)                    {}
+func (recovery) handled(decide.Input)                     {}
+func (recovery) recorded(context.Context, decide.Step)    {}
+func (recovery) proposing(context.Context, state.Command) {}
+func (recovery) fired(t decide.Timer) decide.Input        { return decide.Fired{Timer: t} }
 
-// Recover takes up the arrivals that an earlier agent of this node left unfinished. It returns when each is
-// known, so that Held is right; they are settled in the background. The error names journals that can't be read:
-// their moves stay as they are.
+// Recover resumes the incoming moves that an earlier agent of this node left unfinished. It returns once all are
+// registered, so that Held is accurate, and finishes them in the background. The error names the journals that can't be
+// read; their moves stay as they are.
 func (a *Arrivals) Recover() error {
 	journals, err := openJournals(a.Journals, AsTarget)
 	for _, j := range journals {

@@ -243,7 +243,7 @@ func TestTooManyImages(t *testing.T) {
 		x, err := fra.arrivals.find("ams", p.ID)
 		require.NoError(t, err)
 		for i := range maxImages {
-			x.cargo.images[fmt.Sprint(i)] = File{}
+			x.inbound.images[fmt.Sprint(i)] = File{}
 		}
 		send := func() error {
 			return fra.arrivals.Image(context.Background(), "ams", p.ID, "one-more.img", io.NopCloser(bytes.NewReader(nil)))

@@ -10,15 +10,15 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// going is the step of a departure that goes on, as those who watch see it.
-type going struct {
+// runningStep is the current step of an outgoing move, for progress reports.
+type runningStep struct {
 	step
-	begun time.Time
-	sent  int64  // when it began
-	still func() // ends the telling of how it goes
+	begun       time.Time
+	sent        int64  // bytes sent when it started
+	stopReports func() // stops its progress reports
 }
 
-// decided implements hands: it tells those who watch which step begins, and how the one before has ended.
+// decided implements handler. It reports which step starts, and how the previous one ended.
 func (d *Departure) decided(a decide.Action) {
 	switch a := a.(type) {
 	case decide.Do:
@@ -44,42 +44,42 @@ func (d *Departure) decided(a decide.Action) {
 	}
 }
 
-// enter begins a step of the pipeline.
+// enter starts a step of the pipeline.
 func (d *Departure) enter(s decide.Step) {
 	for _, row := range pipeline() {
 		if row.Step == s {
-			d.now = going{step: row, begun: time.Now(), sent: d.target.Sent()}
+			d.now = runningStep{step: row, begun: time.Now(), sent: d.target.Sent()}
 		}
 	}
 	d.notes = ""
 	started := Progress{Step: string(s), Node: d.where(d.now.step), Status: Started}
-	if s == decide.Paging && d.behind {
-		started.Left, started.Note = d.left.Load(), d.stake()
+	if s == decide.Paging && d.postCopy {
+		started.Left, started.Note = d.left.Load(), d.postCopyWarning()
 	}
-	d.tell(started)
-	d.now.still = d.tellGoing(d.now)
+	d.report(started)
+	d.now.stopReports = d.reportProgress(d.now)
 }
 
-// leave ends the step that goes on. err is why it was not done.
+// leave ends the current step. err is why it failed, or nil.
 func (d *Departure) leave(err error) {
-	d.now.still()
+	d.now.stopReports()
 	p := Progress{
 		Step: string(d.now.Step), Node: d.where(d.now.step), Status: Done,
 		Elapsed: time.Since(d.now.begun), Bytes: d.target.Sent() - d.now.sent, Note: d.notes,
 	}
 	if err == nil {
 		d.steps = append(d.steps, StepTime{p.Step, p.Elapsed})
-		d.tell(p)
+		d.report(p)
 		return
 	}
 	p.Status, p.Note = Broken, err.Error()
-	if refused, ok := errors.AsType[*RefusedError](err); ok { // the whole of it follows
+	if refused, ok := errors.AsType[*RefusedError](err); ok { // the details follow in the error
 		p.Note = refused.Summary()
 	}
-	d.tell(p)
+	d.report(p)
 }
 
-// outcome is what Run says of the end of a move, nil if the pod runs at the target. Without an end it is not settled yet.
+// outcome returns the error for Run, or nil if the pod runs at the target. A nil end means that the move is unresolved.
 func (d *Departure) outcome(end *decide.Finish, unsettled error) error {
 	switch {
 	case end == nil && d.driver.journal == nil: // nothing was reserved, so nothing has changed
@@ -90,36 +90,36 @@ func (d *Departure) outcome(end *decide.Finish, unsettled error) error {
 		d.failed = &Error{Pod: d.plan.Pod.Name, Step: string(d.now.Step), Node: d.where(d.now.step), Cause: unsettled}
 		fallthrough
 	case end == nil:
-		d.failed.Settled = fmt.Sprintf("it is not settled yet what becomes of the pod: %v; the agent will go on when it starts", unsettled)
+		d.failed.Settled = fmt.Sprintf("the pod's location is not decided yet: %v; the agent will continue when it restarts", unsettled)
 		return d.failed
-	case end.Outcome == decide.Moved && d.bereft.Load() != nil:
+	case end.Outcome == decide.Moved && d.memoryLost.Load() != nil:
 		return &Error{
-			Pod: d.plan.Pod.Name, Step: string(decide.Paging), Node: d.plan.Target, Cause: errors.New(*d.bereft.Load()),
-			Settled: "the pod has failed at " + d.plan.Target + " for good: its state is lost; see drover pod get",
+			Pod: d.plan.Pod.Name, Step: string(decide.Paging), Node: d.plan.Target, Cause: errors.New(*d.memoryLost.Load()),
+			Settled: "the pod has failed at " + d.plan.Target + " permanently: its state is lost; see drover pod get",
 		}
 	case end.Outcome == decide.Moved:
 		return nil
 	case end.Outcome == decide.Untouched:
 		return d.driver.failure(end.Why)
 	}
-	if !strings.HasPrefix(end.Why, end.Refusal) { // the target couldn't tell of it; the mesh keeps only the start of a long one
+	if !strings.HasPrefix(end.Why, end.Refusal) { // the target could not report it; the mesh keeps only the start of a long reason
 		d.failed.Cause = fmt.Errorf("%w; then %s gave the pod back: %s", d.failed.Cause, d.plan.Target, end.Refusal)
 	}
-	source, note := d.plan.Source, "the pod goes on at "+d.plan.Source
+	source, note := d.plan.Source, "the pod continues at "+d.plan.Source
 	switch {
 	case end.Again:
 		next := d.plan.next()
-		d.failed.Next, d.failed.Settled = &next, fmt.Sprintf("the pod goes on at %s, and the move begins again when that agent is back", source)
-		note += "; the move begins again, and what has arrived is not sent again"
+		d.failed.Next, d.failed.Settled = &next, fmt.Sprintf("the pod continues at %s, and the move is retried when that agent is back", source)
+		note += "; the move will be retried, and data that has arrived is not sent again"
 	case end.Outcome == decide.Revived:
-		d.failed.Settled = fmt.Sprintf("%s was lost: the pod goes on at %s from its state at the freeze, without its connections", d.plan.Target, source)
+		d.failed.Settled = fmt.Sprintf("%s was lost: the pod continues at %s from its state at the freeze, without its connections", d.plan.Target, source)
 	case end.Outcome == decide.Gone:
-		note = "the pod is another node's"
-		d.failed.Settled = source + " was given up meanwhile, and another node has the pod: see drover pod get"
+		note = "another node owns the pod"
+		d.failed.Settled = source + " was declared lost meanwhile, and another node has the pod: see drover pod get"
 	default:
-		d.failed.Settled = fmt.Sprintf("the pod goes on at %s as if nothing had been", source)
+		d.failed.Settled = fmt.Sprintf("the pod continues at %s, unchanged", source)
 	}
-	d.tell(Progress{Step: string(d.now.Step), Node: source, Status: Undone, Note: note})
+	d.report(Progress{Step: string(d.now.Step), Node: source, Status: Undone, Note: note})
 	return d.failed
 }
 
@@ -130,12 +130,12 @@ func (d *Departure) where(s step) string {
 	return d.plan.Source
 }
 
-// tellGoing tells now and then how much a step has sent, until the returned function is called.
-func (d *Departure) tellGoing(g going) (end func()) {
+// reportProgress periodically reports how much a step has sent, until the returned function is called.
+func (d *Departure) reportProgress(g runningStep) (end func()) {
 	stop, ended := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(ended)
-		tick := time.NewTicker(tellEvery)
+		tick := time.NewTicker(progressInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -153,7 +153,7 @@ func (d *Departure) tellGoing(g going) (end func()) {
 					p.Note = fmt.Sprintf("waiting for the link to %s, %d s", d.plan.Target, int(away.Seconds()))
 				}
 				if g.Step == decide.Precopy || g.Step == decide.Freeze {
-					d.heedLink(away > 0)
+					d.observeLink(away > 0)
 				}
 				d.show(p)
 			}
@@ -165,25 +165,26 @@ func (d *Departure) tellGoing(g going) (end func()) {
 	}
 }
 
-// Left hears from the target how many pages the pod still lacks there.
+// Left records how many pages the pod still lacks at the target.
 func (d *Departure) Left(pages int64) { d.left.Store(pages) }
 
-// Bereft hears that pages which the pod lacks there are gone. The target says so too, but may not be heard any more.
+// Bereft records that pages which the pod lacks at the target are lost. The target reports that too, but may be
+// unreachable.
 func (d *Departure) Bereft(why error) {
-	d.bereft.CompareAndSwap(nil, new(fmt.Errorf("%w: %w", ErrBereft, why).Error()))
+	d.memoryLost.CompareAndSwap(nil, new(fmt.Errorf("%w: %w", ErrBereft, why).Error()))
 }
 
-// stake is what people are told when the pod runs and not all of its memory is there.
-func (d *Departure) stake() string {
+// postCopyWarning tells the user what is at risk while the pod runs without all of its memory.
+func (d *Departure) postCopyWarning() string {
 	return fmt.Sprintf("until the last page has arrived the pod needs both %s and %s", d.plan.Source, d.plan.Target)
 }
 
-func (d *Departure) tell(p Progress) {
+func (d *Departure) report(p Progress) {
 	d.Log.Info("move", "id", d.plan.ID, "pod", d.plan.Pod.Name, "step", p.Step, "node", p.Node, "status", p.Status, "ms", p.Elapsed.Milliseconds(), "note", p.Note)
 	d.show(p)
 }
 
-// show tells those who watch, one thing at a time.
+// show passes an event to the watcher, one at a time.
 func (d *Departure) show(p Progress) {
 	d.watching.Lock()
 	defer d.watching.Unlock()

@@ -7,18 +7,18 @@ import (
 )
 
 const (
-	// againAfter is after how long something that failed is tried again, at first; doubled each time, up to againAtMost.
-	againAfter  = 50 * time.Millisecond
-	againAtMost = 2 * time.Second
-	// grace is how much longer than the agent's life a move may take that has begun: enough to abort it and thaw
-	// the pod, or to let it run at the target, so that it doesn't stay frozen while no agent runs.
+	// firstRetry is the delay before the first retry. It doubles each time, up to maxRetry.
+	firstRetry = 50 * time.Millisecond
+	maxRetry   = 2 * time.Second
+	// grace is how long a move in progress may continue after the agent is told to stop. That is enough to abort it and
+	// thaw the pod, or to resume the pod at the target, so that the pod doesn't stay frozen while no agent runs.
 	grace = 5 * time.Second
 )
 
-// outlive returns a context that ends a grace after life.
-func outlive(life context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(context.WithoutCancel(life))
-	stop := context.AfterFunc(life, func() {
+// outlive returns a context that ends a grace period after lifetime.
+func outlive(lifetime context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(lifetime))
+	stop := context.AfterFunc(lifetime, func() {
 		wait, done := context.WithTimeout(ctx, grace)
 		defer done()
 		<-wait.Done()
@@ -27,9 +27,9 @@ func outlive(life context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() { stop(); cancel() }
 }
 
-// again repeats f until it succeeds: what must be undone or finished can't be given up.
-func again(ctx context.Context, f func() error, failed func(error)) error {
-	for wait := againAfter; ; wait = min(2*wait, againAtMost) {
+// retry repeats f until it succeeds or ctx ends. It is for work that must be finished or undone.
+func retry(ctx context.Context, f func() error, failed func(error)) error {
+	for wait := firstRetry; ; wait = min(2*wait, maxRetry) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

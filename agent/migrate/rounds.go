@@ -10,10 +10,10 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// ErrDiverges is why a move failed whose pod writes its memory, or its files, faster than the link carries it.
+// ErrDiverges means that a pod writes its memory or files faster than the link can carry them.
 var ErrDiverges = errors.New("the pod writes faster than the link carries")
 
-// precopy sends the memory of the pod while it runs, in rounds: as many as bring the downtime down.
+// precopy sends the running pod's memory in rounds, for as long as another round reduces the downtime.
 func (d *Departure) precopy(ctx context.Context) error {
 	if err := d.openMemory(ctx); err != nil {
 		return err
@@ -24,30 +24,30 @@ func (d *Departure) precopy(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.Cut = d.cut.Swap(false)
+		r.Cut = d.linkWasDown.Swap(false)
 		next := policy.Next(r)
-		d.tellRound(r, next)
-		last, err := d.heed(next)
+		d.reportRound(r, next)
+		last, err := d.applyDecision(next)
 		if err != nil {
 			return err
 		}
 		if last {
 			d.unsentMemory.learn(next)
-			d.behind = d.plan.Mode == Hybrid || next.Do == converge.Hybrid
+			d.postCopy = d.plan.Mode == Hybrid || next.Do == converge.Hybrid
 			return d.catchUp(ctx, next, policy.Anew())
 		}
 	}
 }
 
-// round sends what was written of the memory since the one before.
+// round sends the memory that was written since the previous round.
 func (d *Departure) round(ctx context.Context) (converge.Round, error) {
 	d.unsentMemory.since = time.Now()
 	r, err := d.memory.Round(ctx)
 	return r, during("sending memory", err)
 }
 
-// heed does what was decided after a round, and says whether that was the last.
-func (d *Departure) heed(next converge.Decision) (last bool, err error) {
+// applyDecision carries out the decision taken after a round, and reports whether that round was the last.
+func (d *Departure) applyDecision(next converge.Decision) (last bool, err error) {
 	switch next.Do {
 	case converge.Watch:
 		d.memory.Watch()
@@ -64,25 +64,27 @@ func (d *Departure) heed(next converge.Decision) (last bool, err error) {
 	return false, nil
 }
 
-// outage is how long nothing must get through for the link to count as down. Its connections end only some seconds later.
+// outage is how long nothing must get through before the link counts as down. Its connections time out only some
+// seconds later.
 const outage = 1500 * time.Millisecond
 
-// heedLink is called now and then beside the rounds, and the wait for the link after them: the pod isn't blamed, or slowed, for a link that is down. away says that it has no connection.
-func (d *Departure) heedLink(away bool) {
+// observeLink is called periodically during the rounds, and during the wait for the link after them. It keeps the pod
+// from being blamed or throttled for a link that is down. away says that there is no connection.
+func (d *Departure) observeLink(away bool) {
 	if away || d.pace.stalled() >= outage {
-		d.cut.Store(true)
+		d.linkWasDown.Store(true)
 	}
 	if d.throttles.Load() {
 		d.memory.Ease(away)
 	}
 }
 
-// stale is from which age on a generation of the writable layer is renewed before the freeze.
+// stale is the age at which a generation of the writable layer is refreshed before the freeze.
 const stale = time.Second
 
-// catchUp sends what has become of the pod's files while its memory was sent, and then what was written of the memory in that time. Files
-// that are written all the time are sent again, as memory is, until what is left fits the budget or won't get less. Of the memory of a pod
-// that diverges it would only be as much again.
+// catchUp sends the file changes made while memory was being sent, and then the memory written during that. Files that
+// are written continuously are sent in rounds, like memory, until the rest fits the budget or stops shrinking. The
+// memory of a pod that diverges is skipped, because it would be just as dirty again.
 func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, policy *converge.Policy) error {
 	if time.Since(d.unsentFiles.since) < stale || d.plan.Terms.FilesLast {
 		return nil
@@ -103,11 +105,11 @@ func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, polic
 			r.Cores = pages.Cores
 		}
 		r.Took = time.Since(d.unsentFiles.since)
-		rate = max(rate, float64(r.Bytes)/r.Took.Seconds()) // little memory tells little of the link
-		r.Rate, r.Cut = rate, d.cut.Swap(false)
+		rate = max(rate, float64(r.Bytes)/r.Took.Seconds()) // a small memory transfer says little about the link's rate
+		r.Rate, r.Cut = rate, d.linkWasDown.Swap(false)
 		next := policy.Next(r)
 		next.Why = "its files: " + next.Why
-		if last, err := d.heed(next); last || err != nil {
+		if last, err := d.applyDecision(next); last || err != nil {
 			if !memory.Diverges {
 				d.unsentFiles.learn(next)
 			}
@@ -116,9 +118,9 @@ func (d *Departure) catchUp(ctx context.Context, memory converge.Decision, polic
 	}
 }
 
-// openMemory opens the pod's memory and the stream on which it crosses. They stay open until the move's end, or its abort.
+// openMemory opens the pod's memory and the stream that carries it. Both stay open until the move ends or aborts.
 func (d *Departure) openMemory(ctx context.Context) (err error) {
-	ctx, d.cutPages = context.WithCancel(ctx)
+	ctx, d.cancelPages = context.WithCancel(ctx)
 	if d.pages, err = d.target.SendPages(ctx, d.plan); err != nil {
 		return fmt.Errorf("opening the stream of memory: %w", err)
 	}
@@ -126,46 +128,46 @@ func (d *Departure) openMemory(ctx context.Context) (err error) {
 	return during("opening the pod's memory", err)
 }
 
-// closeMemory leaves nothing of the move in the pod's memory.
+// closeMemory removes the move's tracking from the pod's memory.
 func (d *Departure) closeMemory() {
 	if d.rest != nil {
 		d.rest.end()
 	}
 	if d.memory != nil {
 		if err := d.memory.Close(); err != nil {
-			d.Log.Warn("closing a pod's memory", "move", d.plan.ID, "err", err)
+			d.Log.Warn("could not stop tracking a pod's memory", "move", d.plan.ID, "err", err)
 		}
 	}
-	if d.cutPages != nil {
-		d.cutPages()
+	if d.cancelPages != nil {
+		d.cancelPages()
 	}
 }
 
-// tellRound notes a round, and tells those who watch.
-func (d *Departure) tellRound(r converge.Round, then converge.Decision) {
+// reportRound adds a round to the totals and reports it.
+func (d *Departure) reportRound(r converge.Round, then converge.Decision) {
 	d.rounds++
 	d.memoryBytes = int64(r.Present) << 12
 	d.savedBytes += max(0, int64(r.Sent)<<12-r.Bytes)
 	d.notes = fmt.Sprintf("%d rounds: %s", d.rounds, then.Why)
-	d.tell(Progress{
+	d.report(Progress{
 		Step: string(d.now.Step), Node: d.plan.Source, Status: Going, Elapsed: time.Since(d.now.begun), Bytes: d.target.Sent() - d.now.sent,
 		Note: then.Why, Round: &Round{Number: d.rounds, Went: r, Then: then},
 	})
 }
 
-// throttle takes processor time from the pod, until it is frozen.
+// throttle limits the pod's CPU time until it is frozen.
 func (d *Departure) throttle(then converge.Decision) error {
 	if err := d.memory.Throttle(then.Cores); err != nil {
 		return err
 	}
 	d.throttles.Store(true)
-	if d.slowed.IsZero() {
-		d.slowed, d.lowestShare = time.Now(), 1
+	if d.throttledSince.IsZero() {
+		d.throttledSince, d.lowestShare = time.Now(), 1
 	}
 	d.lowestShare = min(d.lowestShare, then.Share)
-	d.tell(Progress{
+	d.report(Progress{
 		Step: string(d.now.Step), Node: d.plan.Source, Status: Going, Elapsed: time.Since(d.now.begun), Bytes: d.target.Sent() - d.now.sent,
-		Note: fmt.Sprintf("the pod has %.2f cores from now on", then.Cores), Share: then.Share,
+		Note: fmt.Sprintf("the pod is throttled to %.2f cores", then.Cores), Share: then.Share,
 	})
 	return nil
 }

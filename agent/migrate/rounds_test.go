@@ -64,7 +64,7 @@ func TestFilesCatchUpBeforeTheFreeze(t *testing.T) {
 				from = slow{source: source{a}}
 			}
 			var uppers int
-			_, err := NewDeparture(a.config(), w.plan(), from, counting{peer{a, w.hosts["fra"]}, &uppers}, func(Progress) {}).Run(a.life, context.Background())
+			_, err := NewDeparture(a.config(), w.plan(), from, counting{peer{a, w.hosts["fra"]}, &uppers}, func(Progress) {}).Run(a.lifetime, context.Background())
 			require.NoError(t, err)
 			require.Equal(t, c.want, uppers)
 		})
@@ -86,7 +86,7 @@ func TestNoRoundIsSentInVain(t *testing.T) {
 			if p.Round != nil {
 				told++
 			}
-		}).Run(a.life, t.Context())
+		}).Run(a.lifetime, t.Context())
 		require.NoError(t, err)
 		require.Greater(t, told, 1)
 		require.Equal(t, told, sent, "rounds after the last decision")
@@ -153,7 +153,7 @@ func TestThrottleIsLiftedWhileTheLinkIsDown(t *testing.T) {
 				cuts++
 			}
 		}
-		_, err := NewDeparture(a.config(), w.plan(), cutOnce{source{a}, &away, &slows}, flaky{peer{a, w.hosts["fra"]}, &away}, watch).Run(a.life, t.Context())
+		_, err := NewDeparture(a.config(), w.plan(), cutOnce{source{a}, &away, &slows}, flaky{peer{a, w.hosts["fra"]}, &away}, watch).Run(a.lifetime, t.Context())
 		require.NoError(t, err)
 		require.Equal(t, []bool{false, true}, slows)
 		require.Equal(t, 1, cuts, "rounds that aren't held against the pod")
@@ -186,7 +186,7 @@ func TestThrottleIsLiftedWhileTheFreezeWaitsForTheLink(t *testing.T) {
 		slows := []bool{true} // so that no round is cut
 		s := cutOnce{source{a}, &away, &slows}
 		target := cutLate{flaky{peer{a, w.hosts["fra"]}, &away}, func() { slows = append(slows, cutOnceMemory{cutOnce: s}.throttled()) }}
-		report, err := NewDeparture(a.config(), w.plan(), s, target, func(Progress) {}).Run(a.life, t.Context())
+		report, err := NewDeparture(a.config(), w.plan(), s, target, func(Progress) {}).Run(a.lifetime, t.Context())
 		require.NoError(t, err)
 		require.Positive(t, report.Throttled)
 		require.Equal(t, []bool{true, false}, slows)

@@ -10,79 +10,79 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// restoring bounds a restore: one that hangs must not hold the pod for ever. A hundred gigabytes take two minutes.
-const restoring = 10 * time.Minute
+// restoreTimeout limits a restore, so that one that hangs doesn't hold the pod forever. 100 GB take two minutes.
+const restoreTimeout = 10 * time.Minute
 
-// TakeOver restores the pod from what has arrived and, once the mesh has agreed, lets it run. tell hears of each
-// milestone; it must not block. It goes on when the request that began it ends.
-func (a *Arrivals) TakeOver(peer, id string, m Manifest, tell func(Milestone)) error {
+// TakeOver restores the pod from the received data and resumes it once Activate has won. It calls report for each
+// milestone; report must not block. The take-over continues even if the request that started it ends.
+func (a *Arrivals) TakeOver(peer, id string, m Manifest, report func(Milestone)) error {
 	x, err := a.find(peer, id)
 	if err != nil {
 		return err
 	}
-	x.driver.tell(event{ahead: decide.Restore}) // the pod stands still, and the last of it is on its way
-	if err := x.cargo.wait(a.life, m); err != nil {
+	x.driver.post(event{ahead: decide.Restore}) // the pod is frozen, and the last of its data is in transit
+	if err := x.inbound.wait(a.lifetime, m); err != nil {
 		return err // the source aborts
 	}
 	if m.Pages != nil {
-		if err := x.seal(a.life, *m.Pages); err != nil {
+		if err := x.seal(a.lifetime, *m.Pages); err != nil {
 			return err
 		}
 	}
-	if !x.take(tell) {
-		return fmt.Errorf("move %s was ended before", id)
+	if !x.take(report) {
+		return fmt.Errorf("move %s has already ended", id)
 	}
-	x.driver.tell(event{in: decide.Arrived{}})
+	x.driver.post(event{in: decide.Arrived{}})
 	select {
 	case <-x.ended:
-	case <-x.driver.over: // the agent ends
+	case <-x.driver.over: // the agent is stopping
 	}
 	return nil
 }
 
-// seal closes what has come of the pod's memory.
+// seal finishes receiving the pod's memory, and verifies it.
 func (x *arrival) seal(ctx context.Context, s Sum) error {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if !x.receives() {
-		return fmt.Errorf("move %s was ended before", x.plan.ID)
+		return fmt.Errorf("move %s has already ended", x.plan.ID)
 	}
 	return during("sealing the pod's memory", x.dest.Seal(ctx, x.plan, s))
 }
 
-// take notes that all has arrived, and who wants to hear what comes of it.
-func (x *arrival) take(tell func(Milestone)) bool {
-	x.news.Lock()
-	defer x.news.Unlock()
-	if !x.takes || x.taken {
+// take notes that everything has arrived, and where to report milestones.
+func (x *arrival) take(report func(Milestone)) bool {
+	x.stateMu.Lock()
+	defer x.stateMu.Unlock()
+	if !x.accepting || x.taken {
 		return false
 	}
-	x.taken, x.tell = true, tell
+	x.taken, x.report = true, report
 	return true
 }
 
-// prepare waits until the arrival is prepared for.
+// prepare waits until the Prepare step has ended.
 func (x *arrival) prepare(ctx context.Context) error {
 	answer := make(chan error, 1)
-	x.news.Lock()
-	x.asks = append(x.asks, answer)
-	x.news.Unlock()
-	x.driver.tell(event{in: decide.Begin{}})
+	x.stateMu.Lock()
+	x.waiters = append(x.waiters, answer)
+	x.stateMu.Unlock()
+	x.driver.post(event{in: decide.Begin{}})
 	select {
 	case err := <-answer:
 		return err
 	case <-x.driver.over:
-		return x.refusal("was ended before")
+		return x.refusal("has already ended")
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// handled implements hands: it says who may send, and answers who has asked for the move to be prepared for.
+// handled implements handler. It updates whether data is accepted, and answers the requests that wait for Prepare.
 func (x *arrival) handled(in decide.Input) {
-	x.news.Lock()
-	defer x.news.Unlock()
-	x.takes = x.target.Takes()
+	x.stateMu.Lock()
+	defer x.stateMu.Unlock()
+	x.accepting = x.target.Takes()
 	var err error
 	switch in := in.(type) {
 	case decide.Failed:
@@ -91,54 +91,54 @@ func (x *arrival) handled(in decide.Input) {
 		err = x.driver.failure(in.Why)
 	default:
 		if x.target.Ended() {
-			err = x.refusal("was ended before")
+			err = x.refusal("has already ended")
 		}
 	}
-	if !x.takes && err == nil { // not yet
+	if !x.accepting && err == nil { // Prepare is still running
 		return
 	}
-	for _, answer := range x.asks {
+	for _, answer := range x.waiters {
 		answer <- err
 	}
-	x.asks = nil
+	x.waiters = nil
 }
 
-// run drives the arrival until nothing is left of it to do, or the agent ends.
+// run drives the incoming move until it has no work left, or the agent stops.
 func (x *arrival) run() {
-	_, err := x.driver.run(x.life, x.work)
-	x.cut()
+	_, err := x.driver.run(x.lifetime, x.work)
+	x.stopReceiving()
 	if err == nil {
 		x.leave()
 		close(x.ended)
 	}
 }
 
-// decided implements hands.
+// decided implements handler.
 func (x *arrival) decided(a decide.Action) {
 	t, ok := a.(decide.Tell)
 	if !ok {
 		return
 	}
 	if t.Milestone == decide.GaveUp {
-		x.Log.Error("taking a pod over", "move", x.plan.ID, "pod", x.plan.Pod.Name, "err", t.Why)
+		x.Log.Error("could not take a pod over", "move", x.plan.ID, "pod", x.plan.Pod.Name, "err", t.Why)
 	}
-	x.news.Lock()
-	tell := x.tell
+	x.stateMu.Lock()
+	report := x.report
 	if t.Milestone == decide.GaveUp {
 		x.why = t.Why
 	}
-	x.news.Unlock()
-	tell(Milestone{Name: string(t.Milestone), Error: t.Why})
+	x.stateMu.Unlock()
+	report(Milestone{Name: string(t.Milestone), Error: t.Why})
 }
 
-// recorded implements hands.
+// recorded implements handler.
 func (x *arrival) recorded(ctx context.Context, s decide.Step) {
 	if s == decide.Restore {
 		x.reach(ctx, AsTarget, string(s))
 	}
 }
 
-// proposing implements hands.
+// proposing implements handler.
 func (x *arrival) proposing(ctx context.Context, c state.Command) {
 	switch c.(type) {
 	case state.Activate:
@@ -148,7 +148,7 @@ func (x *arrival) proposing(ctx context.Context, c state.Command) {
 	}
 }
 
-// fired implements hands: a source is not silent as long as something is received.
+// fired implements handler. A source does not count as silent while a stream from it is being received.
 func (x *arrival) fired(t decide.Timer) decide.Input {
 	if t == decide.Silence {
 		if !x.mu.TryLock() {
@@ -159,12 +159,13 @@ func (x *arrival) fired(t decide.Timer) decide.Input {
 	return decide.Fired{Timer: t}
 }
 
-// do implements hands. It waits for what is received; when nothing of it is needed any more, that is ended first.
+// do implements handler. It waits for the streams being received; if their data is no longer needed, it closes them
+// first.
 func (x *arrival) do(ctx context.Context, s decide.Step) error {
 	switch s {
 	case decide.Discard, decide.Destroy, decide.Forget:
-		x.cut()
-		_ = x.cargo.broke(errors.New("the move was ended"))
+		x.stopReceiving()
+		_ = x.inbound.abort(errors.New("the move was ended"))
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -194,19 +195,19 @@ func (x *arrival) do(ctx context.Context, s decide.Step) error {
 		x.reach(ctx, AsTarget, "retire")
 		return x.dest.Forget(ctx, x.plan)
 	}
-	return fmt.Errorf("a target does not %s", s)
+	return fmt.Errorf("a target can't run step %s", s)
 }
 
-// gaveUp is why the pod does not run here, as the machine has told last.
+// gaveUp returns the machine's last reported reason why the pod does not run here.
 func (x *arrival) gaveUp() string {
-	x.news.Lock()
-	defer x.news.Unlock()
+	x.stateMu.Lock()
+	defer x.stateMu.Unlock()
 	return x.why
 }
 
-// doRestore has CRIU restore the pod, up to its post-restore hook. x.mu is held.
+// doRestore has CRIU restore the pod up to its post-restore hook. The caller holds x.mu.
 func (x *arrival) doRestore(ctx context.Context) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, restoring)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	if x.restore, err = x.dest.Restore(ctx, x.plan); err != nil {
 		return fmt.Errorf("starting the restore: %w", err)

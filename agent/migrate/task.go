@@ -2,7 +2,7 @@ package migrate
 
 import "context"
 
-// task is something that one step of a move begins and a later one waits for.
+// task is background work that one step of a move starts and a later one waits for.
 type task[T any] struct {
 	done   chan struct{} // closed when result and err are set
 	result T
@@ -20,14 +20,14 @@ func begin[T any](ctx context.Context, do func(context.Context) (T, error)) *tas
 	return t
 }
 
-// wait waits for its end. When ctx ends before, it is ended.
+// wait waits for the task, and cancels it if ctx ends first.
 func (t *task[T]) wait(ctx context.Context) (T, error) {
 	defer context.AfterFunc(ctx, t.cancel)()
 	<-t.done
 	return t.result, t.err
 }
 
-// end ends what still goes on of it.
+// end cancels the task and waits for it.
 func (t *task[T]) end() {
 	t.cancel()
 	<-t.done

@@ -9,43 +9,45 @@ import (
 )
 
 const (
-	// negligible is what crosses beside the dump without making it longer.
+	// negligible is how much transfer time can overlap with the dump without lengthening it.
 	negligible = 10 * time.Millisecond
-	// shrunk is what a round must have brought the rest down to, for another one to be worth it.
-	shrunk = 0.9
-	// trailFor is how long they are begun at most. Meanwhile the move doesn't outlast a cut link, and the pod may do what CRIU was not readied for.
-	trailFor = 500 * time.Millisecond
+	// minShrink is the fraction to which a round must reduce the rest for another round to be worthwhile.
+	minShrink = 0.9
+	// maxTrail is how long trailing rounds may keep starting. During them the move can't survive a broken link, and the
+	// pod may do something that CRIU was not prepared for.
+	maxTrail = 500 * time.Millisecond
 )
 
-// unsent is what a pod writes of its memory, or of its files, and the target hasn't got yet.
+// unsent estimates the memory, or the files, that a pod has written and the target has not received.
 type unsent struct {
-	since time.Time // when the last round began
-	share float64   // of what the link carries, it writes; 0 if that isn't known, or a round would not make it less
+	since time.Time // when the last round started
+	share float64   // write rate divided by link rate; 0 if unknown, or if a round would not reduce the rest
 }
 
-// learn takes in what the last round has found.
+// learn updates the estimate from the last round.
 func (u *unsent) learn(last converge.Decision) {
 	if !last.Diverges && last.LinkRate > 0 {
 		u.share = last.DirtyRate / last.LinkRate
 	}
 }
 
-// takes is for how long it would cross if the pod were frozen now.
+// takes returns how long the transfer would take if the pod were frozen now.
 func (u *unsent) takes() time.Duration {
 	return time.Duration(u.share * float64(time.Since(u.since)))
 }
 
-// trail follows the pod up to its freeze. Since its last round began it has written on, during that round, a round trip and the start of CRIU.
-// These rounds wait for nothing but the link, so each is shorter than the one before by as much as the link is faster than the pod.
+// trail runs short rounds up to the freeze. The pod has kept writing since its last round started: during that round, a
+// round trip and the start of CRIU. These rounds wait only for the link, so each is shorter than the previous one by
+// the ratio of the link rate to the write rate.
 func (d *Departure) trail(ctx context.Context) error {
-	if d.memory == nil || d.behind {
+	if d.memory == nil || d.postCopy {
 		return nil
 	}
-	ctx, d.cutTrail = context.WithCancel(ctx)
+	ctx, d.cancelTrail = context.WithCancel(ctx)
 	left := func() time.Duration { return d.unsentFiles.takes() + d.unsentMemory.takes() }
 	var refused atomic.Pointer[error]
 	begun, first := time.Now(), left()
-	for least := first; least > negligible && time.Since(begun) < trailFor; {
+	for least := first; least > negligible && time.Since(begun) < maxTrail; {
 		if d.unsentFiles.takes() > negligible/2 {
 			applied, err := d.postFiles(ctx)
 			if err != nil {
@@ -61,13 +63,14 @@ func (d *Departure) trail(ctx context.Context) error {
 			return err
 		}
 		now := left()
-		// After a round that took longer than one before, the rest is larger than it need be. Unless the pod has got faster than the link.
-		if settled := now <= least && float64(now) > shrunk*float64(least); settled || now > 2*first {
+		// Don't stop after a round that was slower than an earlier one, since it leaves more than necessary. Do stop if
+		// the pod now writes faster than the link carries.
+		if settled := now <= least && float64(now) > minShrink*float64(least); settled || now > 2*first {
 			break
 		}
 		least = min(least, now)
 	}
-	if err := refused.Load(); err != nil { // of a later answer the last generation fails, when the pod is frozen
+	if err := refused.Load(); err != nil { // a later error makes the last generation fail, when the pod is frozen
 		return during("applying the pod's files", *err)
 	}
 	return nil

@@ -84,7 +84,7 @@ func TestRoundsTrailThePodUpToItsFreeze(t *testing.T) {
 				w.start("fra")
 				defer w.drain()
 				from := &steady{source: source{a}, share: c.share, after: c.after}
-				_, err := NewDeparture(a.config(), w.plan(), from, peer{a, w.hosts["fra"]}, func(Progress) {}).Run(a.life, t.Context())
+				_, err := NewDeparture(a.config(), w.plan(), from, peer{a, w.hosts["fra"]}, func(Progress) {}).Run(a.lifetime, t.Context())
 				require.NoError(t, err)
 				require.Equal(t, c.rounds, from.trail)
 				require.LessOrEqual(t, from.left, c.left)

@@ -11,21 +11,21 @@ import (
 )
 
 func (s source) Memory(ctx context.Context, _ Plan, pages io.Writer) (Memory, error) {
-	return &pagesOut{source: s, life: ctx, pages: pages}, s.at("memory", func() error { s.host.watcher = s.agent; return nil })
+	return &pagesOut{source: s, lifetime: ctx, pages: pages}, s.at("memory", func() error { s.host.watcher = s.agent; return nil })
 }
 
 // pagesOut is the memory of a pod. It is sent as a page a round.
 type pagesOut struct {
 	source
 
-	life  context.Context
-	pages io.Writer
-	sent  uint64
-	eased bool // guarded by world.mu, as what it has of the host
+	lifetime context.Context
+	pages    io.Writer
+	sent     uint64
+	eased    bool // guarded by world.mu, as what it has of the host
 }
 
 func (m *pagesOut) send(ctx context.Context, page string) error {
-	if err := errors.Join(ctx.Err(), m.life.Err()); err != nil {
+	if err := errors.Join(ctx.Err(), m.lifetime.Err()); err != nil {
 		return err
 	}
 	m.sent++
@@ -117,7 +117,7 @@ type pagesTo struct {
 
 func (w pagesTo) Write(b []byte) (int, error) {
 	n, err := w.PipeWriter.Write(b)
-	if err != nil && w.agent.life.Err() != nil && !w.hurries.Load() {
+	if err != nil && w.agent.lifetime.Err() != nil && !w.hurries.Load() {
 		err = w.outlast(w.agent)
 	}
 	return n, err

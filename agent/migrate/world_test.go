@@ -71,13 +71,13 @@ type host struct {
 }
 
 // watched says that somebody watches the pod's memory. That ends with who does.
-func (h *host) watched() bool { return h.watcher != nil && h.watcher.life.Err() == nil }
+func (h *host) watched() bool { return h.watcher != nil && h.watcher.lifetime.Err() == nil }
 
 // agent is one life of a host's agent.
 type agent struct {
 	world    *world
 	host     *host
-	life     context.Context
+	lifetime context.Context
 	stop     context.CancelFunc // cleanly
 	killed   atomic.Bool
 	arrivals *Arrivals
@@ -126,8 +126,8 @@ func emptyWorld(t *testing.T) *world {
 func (w *world) start(name string) *agent {
 	h := w.hosts[name]
 	a := &agent{world: w, host: h}
-	a.life, a.stop = context.WithCancel(context.Background())
-	a.arrivals = NewArrivals(a.life, a.config(), destination{a})
+	a.lifetime, a.stop = context.WithCancel(context.Background())
+	a.arrivals = NewArrivals(a.lifetime, a.config(), destination{a})
 	require.NoError(w.t, a.arrivals.Recover())
 	w.mu.Lock()
 	h.agent = a // others reach it
@@ -288,19 +288,19 @@ func (c cutover) ShutEgress() error {
 }
 
 func (s source) Dump(ctx context.Context, _ Plan) (Dump, error) {
-	return &dump{agent: s.agent, life: ctx, images: make(chan Image, 2)}, s.at("dump", func() error { return nil })
+	return &dump{agent: s.agent, lifetime: ctx, images: make(chan Image, 2)}, s.at("dump", func() error { return nil })
 }
 
 type dump struct {
 	*agent
-	life   context.Context // CRIU's
-	images chan Image
-	once   sync.Once
+	lifetime context.Context // CRIU's
+	images   chan Image
+	once     sync.Once
 }
 
 func (d *dump) Run(_ context.Context, onLock, onDumped func() error) error {
 	defer d.Cancel()
-	if err := d.life.Err(); err != nil {
+	if err := d.lifetime.Err(); err != nil {
 		return err
 	}
 	if err := onLock(); err != nil {
@@ -372,10 +372,10 @@ func (p peer) serve(point string, f func(a *Arrivals) error) error {
 		p.world.mu.Unlock()
 		defer p.world.mu.Lock()
 		err := errFault
-		if to.life.Err() == nil { // one that stops serves nobody
+		if to.lifetime.Err() == nil { // one that stops serves nobody
 			err = f(to.arrivals)
 		}
-		if to.life.Err() != nil && !p.hurries.Load() {
+		if to.lifetime.Err() != nil && !p.hurries.Load() {
 			return p.outlast(to)
 		}
 		return err
@@ -388,7 +388,7 @@ func (p peer) Preflight(ctx context.Context, plan Plan, f Facts) (o Offer, err e
 	ask := func() error {
 		return p.serve("preflight", func(a *Arrivals) error { o, err = a.Preflight(ctx, plan.Source, plan, f); return err })
 	}
-	for err = ask(); errors.Is(err, ErrStopped) && p.life.Err() == nil; err = ask() {
+	for err = ask(); errors.Is(err, ErrStopped) && p.lifetime.Err() == nil; err = ask() {
 	}
 	return o, err
 }
@@ -470,7 +470,7 @@ func (p peer) Restore(ctx context.Context, plan Plan, m Manifest) (Milestones, e
 				s.ch <- Milestone{Name: Failed, Error: err.Error()}
 			}
 		}()
-		context.AfterFunc(to.life, func() { s.Close() })
+		context.AfterFunc(to.lifetime, func() { s.Close() })
 		return nil
 	})
 }

@@ -76,7 +76,7 @@ func TestInterruptedMigrateCommand(t *testing.T) {
 	require.Equal(t, 5, exit.ExitCode())
 	require.Contains(t, out.String(), "undone")
 	require.Contains(t, errs.String(), "cancelling")
-	require.Contains(t, errs.String(), "the pod goes on at ams as if nothing had been")
+	require.Contains(t, errs.String(), "the pod continues at ams, unchanged")
 	require.Equal(t, "ams", m.awaitSettled(t, "redis").Node)
 	m.requireMovesOn(t, counter, "nyc")
 }

@@ -76,7 +76,7 @@ func TestExecutedProcessIsRefused(t *testing.T) {
 	require.Positive(t, refused.PID)
 	require.Contains(t, refused.Reason, "started in the container from outside")
 	m.requireRefused(t, "ams", []string{"migrate", "redis", "--to", "fra"}, 6,
-		"one thing keeps it from moving", fmt.Sprintf("redis-cli (pid %d, %d on ams)", refused.PID, refused.HostPID), "stop it", "nothing was changed")
+		"one problem prevents the move", fmt.Sprintf("redis-cli (pid %d, %d on ams)", refused.PID, refused.HostPID), "stop it", "nothing was changed")
 	m.inSite(t, "ams", fmt.Sprintf("kill -9 %d", refused.HostPID))
 	eventually(t, "the process has ended", func() error {
 		if p := m.preflight(t, "ams", "redis", "fra"); len(p.Refusals) > 0 {

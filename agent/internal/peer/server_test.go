@@ -310,7 +310,7 @@ func TestCallsOutOfOrder(t *testing.T) {
 	news, err = p.Restore(t.Context(), s.plan, migrate.Manifest{})
 	require.NoError(t, err)
 	_, err = news.Next()
-	require.ErrorContains(t, err, "has images, and none was sent")
+	require.ErrorContains(t, err, "the checkpoint has no images")
 	for _, kind := range []wire.Type{frame.Response, frame.Data, 99} {
 		_, err := p.call(t.Context(), kind, Request{})
 		require.ErrorContains(t, err, "not known")
@@ -334,7 +334,7 @@ func TestNamesOfImages(t *testing.T) {
 			require.NoError(t, wire.WriteMessage(stream, frame.Image, image{name}))
 			_ = frame.WriteBody(stream, func(w io.Writer) error { _, err := w.Write([]byte("x")); return err })
 			_, err = readResponse(stream)
-			require.ErrorContains(t, err, "can't be the name of an image")
+			require.ErrorContains(t, err, "invalid image name")
 			require.Equal(t, []string{"prepare"}, s.calls)
 		})
 	}
