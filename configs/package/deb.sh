@@ -66,8 +66,8 @@ gzip -9n "$root"/usr/share/man/man1/*.1
 
 doc=usr/share/doc/drover
 place $package/copyright $doc/copyright
-place README.md $doc/README.md
-for page in docs/*.md; do place "$page" "$doc/${page#docs/}"; done
+# The pages keep the repository's layout, so that their links work.
+for page in README.md CHANGELOG.md docs/*.md; do place "$page" "$doc/$page"; done
 place configs/agent.example.yaml $doc/examples/agent.yaml
 place test/workload/redis.yaml $doc/examples/redis.yaml
 pack $doc/changelog.gz <CHANGELOG.md
