@@ -54,7 +54,7 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, joinName, tunnelName, routedName}, meshNames...)
+	labs := append([]string{demoName, tourName, joinName, tunnelName, routedName}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -107,6 +107,7 @@ var meshNames = []string{"hosttest-1", "hosttest-2", "hosttest-3"}
 
 const (
 	demoName   = "hostdemo"
+	tourName   = "hosttour"
 	joinName   = "hostjoin"
 	tunnelName = "hosttunnel"
 	routedName = "hostrouted"
