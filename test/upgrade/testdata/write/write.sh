@@ -1,0 +1,52 @@
+#!/bin/bash
+# Writes the fixtures in test/upgrade/testdata/COMMIT with the code of that commit. Needs root and `make deps`.
+#
+# usage: write.sh COMMIT            all formats
+#        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
+set -euo pipefail
+commit=${1:?usage: write.sh COMMIT [journal]}
+here=$(cd "$(dirname "$0")" && pwd)
+out=$(dirname "$here")/$commit
+release=$("$here/../../release.sh" "$commit")
+scratch=$(mktemp -d)
+trap 'rm -rf "$scratch"' EXIT
+export CGO_ENABLED=0
+mkdir -p "$out"
+
+# pack NAME DIR keeps owners, modes, times and extended attributes, which Git would lose.
+pack() { tar --create --format=posix --xattrs --xattrs-include='*' --numeric-owner --sort=name -C "$2" . | gzip -9n >"$out/$1.tar.gz"; }
+
+# The writers of the journal and the Raft log use unexported code, so they are added to a copy of their packages.
+cp -a "$release" "$scratch/tree"
+cp -r "$here/journal" "$here/stores" "$scratch/tree/cmd/"
+cp "$here/migrate.go" "$scratch/tree/agent/migrate/fixture.go"
+mkdir "$scratch/journal"
+go -C "$scratch/tree" run -trimpath ./cmd/journal "$scratch/journal"
+pack journal "$scratch/journal"
+[ "${2-}" != journal ] || exit 0
+
+cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
+unshare --mount --propagation private go -C "$scratch/tree" run -trimpath ./cmd/stores "$scratch"
+for name in raft volumes identities; do pack $name "$scratch/$name"; done
+cp "$scratch/state.json" "$scratch/commands.jsonl" "$out"
+
+# The checkpoint is of a real pod, taken by the release's agent and CRIU in a lab.
+make -C "$release" build VERSION="$commit"
+drover=$release/bin/drover
+mkdir "$scratch/rootfs"
+gcc -static -Os -s -o "$scratch/rootfs/sleeper" "$here/sleeper.c"
+trap '"$drover" lab down --name fixtures; rm -rf "$scratch"' EXIT
+"$drover" lab up --name fixtures --sites 1
+site() { "$drover" lab exec --name fixtures ams -- "$@"; }
+tar -c -C "$scratch/rootfs" . | site drover image load sleeper -
+site drover pod run -f - <"$here/sleeper.yaml"
+for _ in $(seq 100); do
+	[ "$(site drover pod logs sleeper)" != ready ] || break
+	sleep 0.1
+done
+site drover checkpoint create sleeper --name noon
+site drover checkpoint export noon -o /run/noon.tar.zst
+site cat /run/noon.tar.zst >"$out/checkpoint-archive.tar.zst"
+mkdir "$scratch/checkpoints"
+site tar -c -C /var/lib/drover/checkpoints . | tar -x -C "$scratch/checkpoints"
+pack checkpoints "$scratch/checkpoints"
