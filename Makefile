@@ -19,6 +19,8 @@ CASES   ?= 0
 MINUTES ?= 60
 # For `make power`: how often.
 CUTS    ?= 1000
+# For `make test-upgrade`: the commit of the release to upgrade from.
+RELEASE ?= 786edb9
 
 # An older Go fetches the toolchain that go.mod names, through the module proxy.
 export GOTOOLCHAIN ?= auto
@@ -36,7 +38,7 @@ SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
-.PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat
+.PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -65,7 +67,7 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 	@echo "check: tests with the race detector, and few seeds where they are random"
 	@$(GO) test -race -short -timeout 20m ./...
 
-test: ## every test but matrix and test-hosts: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+test: ## every test but matrix, test-hosts and test-upgrade: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps tools
 	@configs/deps.sh checkpointctl
@@ -83,6 +85,13 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 	@$(MAKE) build
 	@CGO_ENABLED=0 $(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
 
+test-upgrade: ## make a mesh with RELEASE=786edb9, upgrade it node by node under a client, move a pod both ways, take a node back
+	@$(ROOT_ONLY)
+	@old=$$(test/upgrade/release.sh $(RELEASE)); \
+	$(MAKE) deps build; \
+	$(MAKE) -C "$$old" build VERSION=$(RELEASE); \
+	$(GO) test -tags upgrade -count 1 -timeout 15m -v -run '^TestRollingUpgrade$$' ./test/upgrade -old "$$old/bin/drover" -new "$(CURDIR)/bin/drover"
+
 compat: ## fail if a released Go name, command, flag, JSON field, exit code, config field or API method is gone or changed
 	@echo "compat: comparing this tree with each baseline in test/compat/testdata"
 	@$(GO) run ./test/compat $(wildcard test/compat/testdata/*/)
@@ -90,8 +99,8 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
-	@$(GO) vet -tags root,hosts,matrix ./...
-	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix ./...
+	@$(GO) vet -tags root,hosts,matrix,upgrade ./...
+	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade ./...
 
 sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/drills.md)
 	@mkdir -p bin
