@@ -49,6 +49,10 @@ var guards = []struct {
 		{"README.md: docs/a.md#there leads to no heading", map[string]string{"README.md": "[a](docs/a.md#there)", "docs/a.md": "## Here\n"}},
 		{"docs/a.md: #if leads to no heading", map[string]string{"docs/a.md": "[x](#if)\n```\n# if\n```\n"}},
 	}},
+	{"named pages", checkNamedPages, []breach{
+		{"state/x.go: names docs/gone.md", map[string]string{"state/x.go": "package state // see docs/gone.md\n"}},
+		{"Makefile: names docs/a.md#there", map[string]string{"Makefile": "sim: ## (docs/a.md#there)\n", "docs/a.md": "## Here\n"}},
+	}},
 	{"global loggers", checkGlobalLoggers, []breach{
 		{"slog.Info", map[string]string{"agent/x.go": "package agent\nimport \"log/slog\"\nfunc f() { slog.Info(\"x\") }\n"}},
 		{"slog.Default", map[string]string{"agent/x.go": "package agent\nimport l \"log/slog\"\nvar x = l.Default()\n"}},
