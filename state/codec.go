@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -111,6 +112,9 @@ func (e envelope) command() (Command, error) {
 		return strict[KeepStandby](e.Body)
 	case KindDropStandby:
 		return strict[DropStandby](e.Body)
+	case KindRaiseFeatureLevel:
+		c, err := strict[RaiseFeatureLevel](e.Body)
+		return c, cmp.Or(err, c.Level.checkKnown())
 	default:
 		return nil, fmt.Errorf("unknown kind %.40q", string(e.Kind))
 	}

@@ -42,6 +42,8 @@ const (
 	KindReplicate        Kind = "Replicate"
 	KindKeepStandby      Kind = "KeepStandby"
 	KindDropStandby      Kind = "DropStandby"
+
+	KindRaiseFeatureLevel Kind = "RaiseFeatureLevel"
 )
 
 // A Result is the machine's answer. A refusal is an answer, not an error: it is committed, and final.

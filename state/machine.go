@@ -22,6 +22,7 @@ type tables struct {
 	podCIDR6     netip.Prefix // the zero Prefix: pods have no IPv6
 	backend      Backend      // "" is VXLAN, as in snapshots of the time when there was no other
 	meshID       string
+	level        FeatureLevel
 	reign        Reign
 	longestLease time.Duration
 	nodes        table[string, Node]
@@ -41,6 +42,9 @@ func New() *Machine { return &Machine{seen: map[string]outcome{}} }
 // Apply carries a command out, or refuses it and changes nothing.
 func (m *Machine) Apply(c Command) Result {
 	m.t.index++
+	if r := m.View().Gate(c); !r.OK {
+		return r
+	}
 	return c.apply(m)
 }
 

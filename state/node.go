@@ -19,7 +19,7 @@ type Node struct {
 	Gossip netip.AddrPort `json:"gossip"`
 	// Arch is Go's name of the CPU architecture, such as "amd64".
 	Arch string `json:"arch"`
-	// Version is that of the agent.
+	// Version is the agent's version, followed by its feature level: see [VersionWithLevel] and [Node.Agent].
 	Version string `json:"version"`
 	// Enrols says that it has the key of the mesh's authority, and can admit nodes.
 	Enrols bool `json:"enrols,omitempty"`
@@ -96,6 +96,10 @@ func (c RegisterNode) apply(m *Machine) Result {
 	}
 	n.Arch, n.Version = clip(n.Arch, maxNodeText), clip(n.Version, maxNodeText)
 	n.CRIU, n.Kernel = clip(n.CRIU, maxNodeText), clip(n.Kernel, maxNodeText)
+	_, level := n.Agent()
+	if r := m.View().admitLevel(n.Name, level); !r.OK {
+		return r
+	}
 	before := m.t.nodes.at(n.Name)
 	n.Set, n.Cordoned = before.Set, before.Cordoned
 	m.putNode(n)

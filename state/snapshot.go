@@ -21,6 +21,7 @@ type snapshot struct {
 	PodCIDR6     netip.Prefix  `json:"podCIDR6,omitzero"`
 	Backend      Backend       `json:"backend,omitempty"`
 	MeshID       string        `json:"meshID,omitempty"`
+	FeatureLevel FeatureLevel  `json:"featureLevel,omitempty"`
 	Reign        Reign         `json:"reign,omitzero"`
 	LongestLease time.Duration `json:"longestLease,omitempty"`
 	Nodes        []Node        `json:"nodes"`
@@ -43,7 +44,7 @@ func (v View) Snapshot(w io.Writer) error {
 	e.SetEscapeHTML(false)
 	err := e.Encode(snapshot{
 		Version: snapshotVersion, Index: v.t.index, PodCIDR: v.t.podCIDR, PodCIDR6: v.t.podCIDR6, Backend: v.t.backend, MeshID: v.t.meshID,
-		Reign: v.t.reign, LongestLease: v.t.longestLease,
+		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
 		Volumes: v.Volumes(), Tokens: v.Tokens(), Enrolments: v.Enrolments(),
 		Finished: v.t.finished, Outcomes: v.t.outcomes,
@@ -71,7 +72,11 @@ func (m *Machine) Restore(r io.Reader) error {
 	if _, err := d.Token(); err != io.EOF {
 		return errors.New("reading a snapshot of the state: something follows it")
 	}
+	if err := s.FeatureLevel.checkKnown(); err != nil {
+		return fmt.Errorf("reading a snapshot of the state: %w: upgrade drover on this node", err)
+	}
 	fresh := New()
+	fresh.t.level = s.FeatureLevel
 	fresh.t.index, fresh.t.meshID, fresh.t.podCIDR, fresh.t.finished = s.Index, s.MeshID, s.PodCIDR, s.Finished
 	fresh.t.podCIDR6, fresh.t.backend, fresh.t.reign, fresh.t.longestLease = s.PodCIDR6, s.Backend, s.Reign, s.LongestLease
 	for _, n := range s.Nodes {

@@ -138,10 +138,19 @@ type UseToken struct {
 	Key Digest `json:"key"`
 	// At is the time of the server that answers the node.
 	At time.Time `json:"at"`
+	// FeatureLevel is the highest level that the joining host supports. It must be 0 while the mesh is below [LevelUpgrades].
+	FeatureLevel FeatureLevel `json:"featureLevel,omitempty"`
 }
 
 // Kind implements [Command].
 func (UseToken) Kind() Kind { return KindUseToken }
+
+func (c UseToken) requires() (FeatureLevel, string) {
+	if c.FeatureLevel != 0 {
+		return LevelUpgrades, "checking the feature level of a joining host"
+	}
+	return LevelBase, ""
+}
 
 // newTokenCure is what to do about a token that admits nobody.
 const newTokenCure = "make a new token on a node of the mesh: drover mesh token create"
@@ -162,6 +171,9 @@ func (c UseToken) apply(m *Machine) Result {
 	}
 	if t.Revoked != "" {
 		return refused("token %s was revoked: %s", c.ID, t.Revoked).withCure(newTokenCure)
+	}
+	if r := m.View().admitLevel(c.Node, c.FeatureLevel); !r.OK {
+		return r.withCure("join again after the upgrade, with the same token")
 	}
 	e, enrolled := m.t.enrolments.get(c.Node)
 	if enrolled && !e.Removed && e.Key == c.Key && t.usedBy(c.Node, c.Key) {

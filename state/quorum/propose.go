@@ -14,6 +14,8 @@ import (
 // Propose has a command committed and returns the machine's answer to it; a refusal is an answer. It tries
 // until ctx ends, by way of other servers too, always under one ID, so that the command is applied once.
 //
+// A command that needs a higher feature level than the mesh has is refused without entering the log, see [state.View.Gate].
+//
 // An error means that the outcome is unknown: the command may have been applied, or may yet be. Only if the
 // error Is ErrNotProposed it surely was not and will not be.
 //
@@ -26,6 +28,11 @@ func (q *Quorum) Propose(ctx context.Context, c state.Command) (state.Result, er
 	}
 	if err != nil {
 		return state.Result{}, fmt.Errorf("proposing: %w", notProposed(err))
+	}
+	if r, err := q.gate(ctx, c); err != nil {
+		return state.Result{}, fmt.Errorf("proposing %s: %w", c.Kind(), notProposed(err))
+	} else if !r.OK {
+		return r, nil
 	}
 	a, err := q.ask(ctx, request{Command: data})
 	if err != nil {
@@ -182,10 +189,25 @@ func (s *seat) serve(ctx context.Context, r request) (answer, error) {
 		g, err := s.regent.grant(ctx, *r.Renew)
 		return answer{Grant: g}, err
 	}
-	future := s.raft.Apply(r.Command, s.timing.rpc)
-	if err := s.await(ctx, future); err != nil {
+	done, err := s.propose(ctx, r.Command)
+	if err != nil {
 		return answer{}, err
 	}
-	done := future.Response().(applied)
 	return answer{Result: &done.result, Index: done.index}, nil
+}
+
+// propose commits an encoded command on the leader, and waits for its result.
+func (s *seat) propose(ctx context.Context, data []byte) (applied, error) {
+	_, c, err := state.Decode(data)
+	if err != nil {
+		return applied{}, notProposed(err)
+	}
+	future, refusal, err := s.submit(ctx, c, data)
+	if future == nil {
+		return applied{refusal, s.machine.view().Index()}, err
+	}
+	if err := s.await(ctx, future); err != nil {
+		return applied{}, err
+	}
+	return future.Response().(applied), nil
 }

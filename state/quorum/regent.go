@@ -130,11 +130,8 @@ func (r *regent) apply(c state.Command) (state.Result, error) {
 	if err != nil {
 		return state.Result{}, notProposed(err)
 	}
-	future := r.raft.Apply(data, r.timing.rpc)
-	if err := r.await(r.ctx, future); err != nil {
-		return state.Result{}, err
-	}
-	return future.Response().(applied).result, nil
+	done, err := r.propose(r.ctx, data)
+	return done.result, err
 }
 
 // grant grants a lease to a node. It answers when it has made sure that this server led after the request had come: a later leader

@@ -30,6 +30,8 @@ type seat struct {
 	regent  *regent
 	held    atomic.Pointer[string] // who should leave and can't be spared, while this server leads
 
+	membership chan struct{} // a lock, held while a command that adds a node or raises the level is submitted
+
 	ctx     context.Context // ends when close begins to tear down
 	cancel  context.CancelFunc
 	tasks   tasks
@@ -45,6 +47,7 @@ func (q *Quorum) sit(d *disk) (s *seat, err error) {
 	s = &seat{
 		node: q.cfg.Node, timing: q.cfg.timing, log: q.log, deadAfter: q.cfg.DeadAfter,
 		disk: d, machine: newMachine(q.board), streams: q.listen(Raft), follows: q.listen(Follow), roster: newRoster(),
+		membership: make(chan struct{}, 1),
 	}
 	s.era, s.streams.era = era, era
 	s.ctx, s.cancel = context.WithCancel(q.ctx)
