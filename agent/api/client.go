@@ -28,6 +28,7 @@ type Client struct {
 	volumes     droverv1connect.VolumesClient
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
+	upgrades    droverv1connect.UpgradesClient
 }
 
 var _ API = (*Client)(nil)
@@ -66,6 +67,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		volumes:     droverv1connect.NewVolumesClient(client, url, options...),
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
+		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 	}
 }
 

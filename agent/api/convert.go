@@ -84,6 +84,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		Role: s.Role, Servers: s.Servers, AppliedIndex: s.AppliedIndex, NodesAlive: int32(s.NodesAlive),
 		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal),
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
+		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
 	}
 }
 
@@ -94,6 +95,8 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		AppliedIndex: s.GetAppliedIndex(), NodesAlive: int(s.GetNodesAlive()), NodesKnown: int(s.GetNodesKnown()),
 		PodsHere: int(s.GetPodsHere()), PodsTotal: int(s.GetPodsTotal()),
 		Migrations: each(s.GetMigrations(), migrationFromProto), Problems: each(s.GetProblems(), same),
+		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(),
+		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
 	}
 }
 

@@ -52,6 +52,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	mux.Handle(droverv1connect.NewVolumesHandler(volumesHandler{h}, options...))
 	mux.Handle(droverv1connect.NewCheckpointsHandler(checkpointsHandler{h}, options...))
 	mux.Handle(droverv1connect.NewEnrolmentHandler(enrolmentHandler{h}, options...))
+	if u, ok := backend.(Upgrader); ok {
+		mux.Handle(droverv1connect.NewUpgradesHandler(upgradesHandler{u}, options...))
+	}
 	return mux
 }
 

@@ -96,6 +96,11 @@ type Status struct {
 	PodsTotal    int         `json:"pods_total"`
 	Migrations   []Migration `json:"migrations"` // the open ones
 	Problems     []string    `json:"problems"`   // what is wrong, in words
+
+	FeatureLevel       uint32   `json:"feature_level"`        // of the mesh
+	LatestFeatureLevel uint32   `json:"latest_feature_level"` // the highest that any node supports; 0 from an agent that predates levels
+	UpgradeAvailable   bool     `json:"upgrade_available"`    // see [Upgrader]
+	NodesToUpgrade     []string `json:"nodes_to_upgrade"`     // those that keep the mesh from rising to LatestFeatureLevel
 }
 
 // Migration is a migration as committed, with what its source and target know besides.

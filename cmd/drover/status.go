@@ -16,8 +16,8 @@ func (c *cli) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the state of the mesh in short, as the asked agent sees it",
-		Long: `Shows the node that is asked, how many nodes are alive, who leads the consensus and who votes in it, how many pods
-there are, what moves just now, and what is wrong.`,
+		Long: `Shows the node that answers, how many nodes are alive, the Raft leader and the voting servers, the number of pods,
+the mesh's feature level and whether it can be raised, the moves in progress, and any problems.`,
 		Example: "  drover status\n  drover status -o json | jq -r '.problems[]'",
 		Args:    cobra.NoArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
@@ -52,6 +52,7 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 		{"Mesh", fmt.Sprintf("%d of %d nodes alive", s.NodesAlive, s.NodesKnown)},
 		{"Consensus", fmt.Sprintf("%s; servers %s; applied %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
 		{"Pods", pods},
+		{"Features", describeFeatureLevel(s)},
 	}...)
 	if err != nil {
 		return err
@@ -67,6 +68,21 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 		fmt.Fprintln(w, "Problem:", p)
 	}
 	return nil
+}
+
+// describeFeatureLevel gives the mesh's feature level and, if it is not the latest, the next step.
+func describeFeatureLevel(s api.Status) string {
+	switch {
+	case s.LatestFeatureLevel == 0:
+		return "level not reported: this node's agent predates feature levels"
+	case s.AppliedIndex == 0:
+		return "level not known yet"
+	case s.UpgradeAvailable:
+		return fmt.Sprintf("level %d; all nodes support level %d: run drover mesh upgrade", s.FeatureLevel, s.LatestFeatureLevel)
+	case len(s.NodesToUpgrade) > 0:
+		return fmt.Sprintf("level %d; for level %d, upgrade drover on %s", s.FeatureLevel, s.LatestFeatureLevel, strings.Join(s.NodesToUpgrade, ", "))
+	}
+	return fmt.Sprintf("level %d, the latest", s.FeatureLevel)
 }
 
 // withArticle makes a role of a node a part of a sentence.

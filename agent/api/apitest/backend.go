@@ -46,6 +46,7 @@ type Backend struct {
 	OnRemoveNode  func(name string, o api.RemoveNodeOptions) (api.Removal, error)
 	OnDrain       func(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error)
 	OnCancelDrain func(node string) error
+	OnUpgrade     func() (api.MeshUpgrade, error) // if nil, [Serve] acts as an agent that predates feature levels
 	OnExplain     func(pod string, manifest []byte, to string) (api.Explanation, error)
 
 	mu    sync.Mutex
@@ -347,7 +348,11 @@ func Serve(t testing.TB, b *Backend, peers *http.Client) (socket string) {
 	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	log := slog.New(slog.DiscardHandler)
-	handler := api.NewHandler(b, api.HandlerConfig{Node: b.Node, Peers: peers, Log: log})
+	var backend api.Backend = b
+	if b.OnUpgrade != nil {
+		backend = upgrader{b}
+	}
+	handler := api.NewHandler(backend, api.HandlerConfig{Node: b.Node, Peers: peers, Log: log})
 	go func() { served <- api.Serve(ctx, ln, handler, log) }()
 	t.Cleanup(func() {
 		cancel()
@@ -357,3 +362,7 @@ func Serve(t testing.TB, b *Backend, peers *http.Client) (socket string) {
 	})
 	return socket
 }
+
+type upgrader struct{ *Backend }
+
+func (u upgrader) UpgradeMesh(context.Context) (api.MeshUpgrade, error) { return u.OnUpgrade() }

@@ -154,9 +154,17 @@ type StatusResponse struct {
 	// What carries the packets of pods between nodes: vxlan, wireguard or routed.
 	Overlay string `protobuf:"bytes,16,opt,name=overlay,proto3" json:"overlay,omitempty"`
 	// The network of the pods' IPv6 addresses; empty if they have none.
-	PodCidr6      string `protobuf:"bytes,17,opt,name=pod_cidr6,json=podCidr6,proto3" json:"pod_cidr6,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PodCidr6 string `protobuf:"bytes,17,opt,name=pod_cidr6,json=podCidr6,proto3" json:"pod_cidr6,omitempty"`
+	// The mesh's feature level.
+	FeatureLevel uint32 `protobuf:"varint,18,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
+	// The highest level that any node supports; 0 from an agent that predates feature levels.
+	LatestFeatureLevel uint32 `protobuf:"varint,19,opt,name=latest_feature_level,json=latestFeatureLevel,proto3" json:"latest_feature_level,omitempty"`
+	// The mesh is below latest_feature_level, and every node supports that.
+	UpgradeAvailable bool `protobuf:"varint,20,opt,name=upgrade_available,json=upgradeAvailable,proto3" json:"upgrade_available,omitempty"`
+	// The nodes that keep the mesh from rising to latest_feature_level.
+	NodesToUpgrade []string `protobuf:"bytes,21,rep,name=nodes_to_upgrade,json=nodesToUpgrade,proto3" json:"nodes_to_upgrade,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -308,6 +316,34 @@ func (x *StatusResponse) GetPodCidr6() string {
 	return ""
 }
 
+func (x *StatusResponse) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetLatestFeatureLevel() uint32 {
+	if x != nil {
+		return x.LatestFeatureLevel
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetUpgradeAvailable() bool {
+	if x != nil {
+		return x.UpgradeAvailable
+	}
+	return false
+}
+
+func (x *StatusResponse) GetNodesToUpgrade() []string {
+	if x != nil {
+		return x.NodesToUpgrade
+	}
+	return nil
+}
+
 var File_mesh_proto protoreflect.FileDescriptor
 
 const file_mesh_proto_rawDesc = "" +
@@ -316,7 +352,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\x95\x04\n" +
+	"\x12RotateKeysResponse\"\xc3\x05\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -340,7 +376,11 @@ const file_mesh_proto_rawDesc = "" +
 	"migrations\x12\x1a\n" +
 	"\bproblems\x18\x0f \x03(\tR\bproblems\x12\x18\n" +
 	"\aoverlay\x18\x10 \x01(\tR\aoverlay\x12\x1b\n" +
-	"\tpod_cidr6\x18\x11 \x01(\tR\bpodCidr62\x90\x01\n" +
+	"\tpod_cidr6\x18\x11 \x01(\tR\bpodCidr6\x12#\n" +
+	"\rfeature_level\x18\x12 \x01(\rR\ffeatureLevel\x120\n" +
+	"\x14latest_feature_level\x18\x13 \x01(\rR\x12latestFeatureLevel\x12+\n" +
+	"\x11upgrade_available\x18\x14 \x01(\bR\x10upgradeAvailable\x12(\n" +
+	"\x10nodes_to_upgrade\x18\x15 \x03(\tR\x0enodesToUpgrade2\x90\x01\n" +
 	"\x04Mesh\x12=\n" +
 	"\x06Status\x12\x18.drover.v1.StatusRequest\x1a\x19.drover.v1.StatusResponse\x12I\n" +
 	"\n" +
