@@ -1,16 +1,15 @@
 package state
 
-// Activate makes the target the owner of the pod: the point of no return. The target proposes it when it
-// has all of the pod, verified, and resumes the pod only once it sees it won. The first of Activate and
-// Abort wins; the other is refused for ever.
+// Activate makes the target the pod's owner. It is the point of no return. The target proposes it when it has received and
+// verified all of the pod, and resumes the pod only after it has succeeded. The first of Activate and Abort in the log wins, and
+// the other is always refused.
 //
-// A repeated Activate wins again while its node still owns the pod at its epoch. A target that wakes up
-// after the pod has moved on is refused.
+// A repeated Activate succeeds while its node still owns the pod at that epoch. It is refused once the pod has moved again.
 type Activate struct {
 	Migration string `json:"migration"`
-	// Node proposes; it must be the migration's target.
+	// Node is the proposer. It must be the migration's target.
 	Node string `json:"node"`
-	// Epoch is that of the migration's record.
+	// Epoch must match the migration's.
 	Epoch uint64 `json:"epoch"`
 }
 
@@ -23,7 +22,7 @@ func (c Activate) apply(m *Machine) Result {
 		return refused("%s", reason)
 	}
 	if g.Epoch != c.Epoch {
-		return m.lost(g.Pod, g.ID, "%s is for epoch %d, not %d", g, g.Epoch, c.Epoch)
+		return m.refuse(g.Pod, g.ID, "%s is for epoch %d, not %d", g, g.Epoch, c.Epoch)
 	}
 	switch g.Phase {
 	case Reserved:
@@ -33,13 +32,13 @@ func (c Activate) apply(m *Machine) Result {
 		m.placeVolumes(pod)
 		g.Phase = Activated
 		m.putMigration(g)
-		return m.won(g.Pod, g.ID)
+		return m.succeed(g.Pod, g.ID)
 	case Activated, Done:
 		if m.View().Owns(c.Node, g.UID, c.Epoch) {
-			return m.won(g.Pod, g.ID)
+			return m.succeed(g.Pod, g.ID)
 		}
-		return m.lost(g.Pod, g.ID, "%s is over, and pod %s is no longer at %s in epoch %d", g, g.Pod, c.Node, c.Epoch)
+		return m.refuse(g.Pod, g.ID, "%s is over, and pod %s is no longer at %s in epoch %d", g, g.Pod, c.Node, c.Epoch)
 	default:
-		return m.lost(g.Pod, g.ID, "%s is over: %s: %s", g, g.Phase, g.Reason)
+		return m.refuse(g.Pod, g.ID, "%s is over: %s: %s", g, g.Phase, g.Reason)
 	}
 }

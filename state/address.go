@@ -7,7 +7,7 @@ import (
 	"sort"
 )
 
-// An IPFamily restricts a pod to addresses of one family; "" is all that the mesh has.
+// An IPFamily restricts a pod to one address family. "" means every family that the mesh has.
 type IPFamily string
 
 // The families, as Kubernetes spells them.
@@ -16,10 +16,10 @@ const (
 	IPv6 IPFamily = "IPv6"
 )
 
-// addresses chooses those of a new pod, or says why it can't have them.
+// addresses allocates the addresses of a new pod, or returns why it can't.
 func (m *Machine) addresses(c CreatePod) (addr, addr6 netip.Addr, reason string) {
 	if c.Checkpoint != "" {
-		addr, reason = inIPv4(c.Addr), m.taken(c)
+		addr, reason = inIPv4(c.Addr), m.checkAddress(c)
 	} else if free, ok := m.freeAddress(); ok {
 		addr = free
 	} else {
@@ -36,8 +36,8 @@ func (m *Machine) addresses(c CreatePod) (addr, addr6 netip.Addr, reason string)
 	return addr, m.inIPv6(addr), ""
 }
 
-// taken says why a pod can't have the address that it had at its checkpoint, or returns "".
-func (m *Machine) taken(c CreatePod) (reason string) {
+// checkAddress returns why a pod can't get back the address that it had at its checkpoint, or "".
+func (m *Machine) checkAddress(c CreatePod) (reason string) {
 	cidr := m.t.podCIDR
 	if c.Addr.Is6() {
 		cidr = m.t.podCIDR6
@@ -51,8 +51,8 @@ func (m *Machine) taken(c CreatePod) (reason string) {
 	return ""
 }
 
-// freeAddress returns the lowest address of the pod CIDR that no pod has. The network's own address, the
-// one after it (by custom a router's) and the broadcast address are never given.
+// freeAddress returns the lowest unused address of the pod CIDR. It never returns the network address, the next one (by
+// convention a router's) or the broadcast address.
 func (m *Machine) freeAddress() (netip.Addr, bool) {
 	used, first := m.t.podByAddr, addrKey(m.t.podCIDR.Addr())+2
 	// The keys are sorted and distinct, so binary search finds the end of the unbroken run that starts at first.
@@ -65,7 +65,7 @@ func (m *Machine) freeAddress() (netip.Addr, bool) {
 	return addr, m.t.podCIDR.Contains(addr) && m.t.podCIDR.Contains(addr.Next())
 }
 
-// inIPv6 is the address of the IPv6 pod CIDR that ends by one of the pod CIDR: so either both are free or neither.
+// inIPv6 embeds an IPv4 pod address in the IPv6 pod CIDR, so the two are always allocated together.
 func (m *Machine) inIPv6(addr netip.Addr) netip.Addr {
 	six, four := m.t.podCIDR6.Addr().As16(), addr.As4()
 	copy(six[12:], four[:])

@@ -12,7 +12,7 @@ import (
 // MaxCommand is the largest encoded command, in bytes.
 const MaxCommand = 1 << 20
 
-// envelope is a command as it travels and as it lies in the log.
+// envelope is the form of a command on the wire and in the log.
 type envelope struct {
 	ID   string          `json:"id"`
 	Kind Kind            `json:"kind"`

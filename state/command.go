@@ -2,8 +2,7 @@ package state
 
 import "fmt"
 
-// A Command asks the machine for one change. The commands are the structs of this package that have a
-// Kind; each file named after one says what it does and when it is refused.
+// A Command asks the machine for one change. Each command's documentation says what it does and when it is refused.
 type Command interface {
 	// Kind names the command in an encoded envelope.
 	Kind() Kind
@@ -46,23 +45,23 @@ const (
 	KindRaiseFeatureLevel Kind = "RaiseFeatureLevel"
 )
 
-// A Result is the machine's answer. A refusal is an answer, not an error: it is committed, and final.
+// A Result is the machine's answer to a command. A refusal is a final answer, not an error.
 type Result struct {
-	// OK says that the command won: what it asked for is so.
+	// OK means that the command succeeded.
 	OK bool `json:"ok"`
-	// Reason says, for people, why the command was refused.
+	// Reason tells the user why the command was refused.
 	Reason string `json:"reason,omitempty"`
-	// Cure says, for people, what to do about a refusal; it may be empty.
+	// Cure is a hint on how to fix a refusal. It may be empty.
 	Cure string `json:"cure,omitempty"`
-	// Pod and Migration are those that the command was about, as they are after it; nil if there are none.
+	// Pod and Migration are the records that the command concerned, as they are after it, or nil.
 	Pod       *Pod       `json:"pod,omitempty"`
 	Migration *Migration `json:"migration,omitempty"`
-	// Enrolment is that of the node that [UseToken] admitted, as it is after it; nil of other commands.
+	// Enrolment is the record of the node that [UseToken] admitted. It is nil for other commands.
 	Enrolment *Enrolment `json:"enrolment,omitempty"`
 }
 
-func (r Result) withCure(cure string) Result {
-	r.Cure = cure
+func (r Result) withHint(hint string) Result {
+	r.Cure = hint
 	return r
 }
 

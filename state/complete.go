@@ -1,10 +1,9 @@
 package state
 
-// Complete says that the pod runs at the target. Only then does the source destroy its frozen copy. Twice
-// is once.
+// Complete records that the pod runs on the target. Only then does the source destroy its frozen copy. It is idempotent.
 type Complete struct {
 	Migration string `json:"migration"`
-	// Node proposes; it must be the migration's target.
+	// Node is the proposer. It must be the migration's target.
 	Node string `json:"node"`
 }
 
@@ -22,16 +21,16 @@ func (c Complete) apply(m *Machine) Result {
 		pod.Migration, pod.DrainedFrom = "", drainedFrom(pod, g)
 		m.putPod(pod)
 		m.finish(g, Done, "")
-		return m.won(g.Pod, g.ID)
+		return m.succeed(g.Pod, g.ID)
 	case Done:
-		return m.won(g.Pod, g.ID)
+		return m.succeed(g.Pod, g.ID)
 	default:
-		return m.lost(g.Pod, g.ID, "%s can't be completed: it is %s", g, g.Phase)
+		return m.refuse(g.Pod, g.ID, "%s can't be completed: it is %s", g, g.Phase)
 	}
 }
 
-// drainedFrom is what a pod remembers once it has moved: the first node that it had to leave, until somebody moves it
-// for another reason, or it is back.
+// drainedFrom returns Pod.DrainedFrom after a migration: the first node that the pod was drained from. It is cleared when the pod
+// returns there, or moves for another reason.
 func drainedFrom(pod Pod, g Migration) string {
 	switch {
 	case !g.Drain || pod.DrainedFrom == g.Target:

@@ -6,44 +6,44 @@ import (
 	"slices"
 )
 
-// A Container is one of a pod's, with what its image was when the pod was made: the same at every site, whatever the
-// image's name stands for there.
+// A Container is a pod's container, with its image as resolved when the pod was created. It is the same at every site, even where
+// the image name now refers to something else.
 type Container struct {
 	Name string `json:"name"`
-	// Init says that it runs once, to its end, before the containers that aren't.
+	// Init marks an init container, which runs to completion before the others start.
 	Init bool `json:"init,omitempty"`
-	// Image is its image's name, as the manifest gives it.
+	// Image is the image name from the manifest.
 	Image string `json:"image"`
 	// Layers are the read-only layers of its root file system, the lowest first.
 	Layers []Digest `json:"layers"`
-	// Config is the config object of the OCI image: Entrypoint, Cmd, Env, User and so on; null if it has none.
+	// Config is the OCI image's config object (Entrypoint, Cmd, Env, User and so on), or nil.
 	Config json.RawMessage `json:"config,omitempty"`
 }
 
-// Needs is what a pod asks of the node that runs it.
+// Needs is what a pod requires of its node.
 type Needs struct {
-	// CPU is what it requests, in thousandths of a core.
+	// CPU is the CPU request, in millicores.
 	CPU int64 `json:"cpu,omitempty"`
-	// Memory is what it requests, in bytes.
+	// Memory is the memory request, in bytes.
 	Memory int64 `json:"memory,omitempty"`
-	// Selector names the labels that the node must have.
+	// Selector lists the labels that the node must have.
 	Selector map[string]string `json:"selector,omitempty"`
-	// Pinned is why the pod can't leave its node, for people; "" if it can.
+	// Pinned tells the user why the pod can't leave its node. It is "" if the pod can move.
 	Pinned string `json:"pinned,omitempty"`
-	// Volumes are the named volumes that it uses, sorted.
+	// Volumes are the pod's named volumes, sorted.
 	Volumes []string `json:"volumes,omitempty"`
-	// HostPorts are those at which all nodes pass on to it.
+	// HostPorts are the ports that every node forwards to the pod.
 	HostPorts []HostPort `json:"hostPorts,omitempty"`
 }
 
-// Bounds of what a command may carry: the log keeps it.
+// Limits on the size of a command, which the log has to store.
 const (
 	maxContainers  = 64
 	maxLayers      = 128
 	maxImageConfig = 64 << 10
 )
 
-// Layers returns the layers that the pod's containers stand on, each once, sorted. The slice is the caller's.
+// Layers returns the distinct layers of the pod's containers, sorted. The caller owns the slice.
 func (p Pod) Layers() []Digest {
 	var all []Digest
 	for _, c := range p.Containers {
@@ -53,7 +53,7 @@ func (p Pod) Layers() []Digest {
 	return slices.Compact(all)
 }
 
-// checkContainers says what is wrong with the containers of a pod.
+// checkContainers returns why a pod's containers are invalid, or "".
 func checkContainers(pod string, containers []Container) (reason string) {
 	if len(containers) == 0 || len(containers) > maxContainers {
 		return fmt.Sprintf("pod %s has %d containers: want 1 to %d", pod, len(containers), maxContainers)
@@ -89,7 +89,7 @@ func (c Container) refusal() string {
 	return ""
 }
 
-// compactContainers returns containers whose configurations are in the one form in which they are kept.
+// compactContainers returns a copy of containers with each image config in compact JSON.
 func compactContainers(containers []Container) ([]Container, error) {
 	out := slices.Clone(containers)
 	for i, c := range out {

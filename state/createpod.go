@@ -17,12 +17,12 @@ func (c CreatePod) apply(m *Machine) Result {
 	}
 	if pod, ok := m.t.pods.get(c.Name); ok {
 		if pod.UID == c.UID {
-			return m.won(c.Name, "")
+			return m.succeed(c.Name, "")
 		}
-		return m.lost(c.Name, "", "there is a pod %s already, at %s: remove it first or choose another name", c.Name, pod.Node)
+		return m.refuse(c.Name, "", "there is a pod %s already, at %s: remove it first or choose another name", c.Name, pod.Node)
 	}
 	if pod, ok := m.View().PodByUID(c.UID); ok {
-		return m.lost(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
+		return m.refuse(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
 	}
 	if reason := m.View().Closed(c.Node, c.UID, c.Needs); reason != "" {
 		return refused("%s", reason)
@@ -42,25 +42,25 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.checkVolumes(c.Name, c.Needs, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
-	if reasons := m.View().takenPorts(c.Needs); len(reasons) > 0 {
+	if reasons := m.View().portConflicts(c.Needs); len(reasons) > 0 {
 		return refused("%s", strings.Join(reasons, "; "))
 	}
 	pod := Pod{
 		Name: c.Name, UID: c.UID, Manifest: manifest, Containers: containers, Needs: c.Needs, Addr: addr, Addr6: addr6,
-		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.asked(),
+		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.settings(),
 	}
 	if c.Checkpoint != "" {
-		m.beginAnew(pod, c.Node, 1, Origin{
-			From: c.Node, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: instant(c.Taken), At: c.Created, Reason: "somebody has asked for it",
+		m.restart(pod, c.Node, 1, Origin{
+			From: c.Node, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.Created, Reason: "somebody has asked for it",
 		})
-		return m.won(c.Name, "")
+		return m.succeed(c.Name, "")
 	}
 	m.putPod(pod)
 	m.placeVolumes(pod)
-	return m.won(c.Name, "")
+	return m.succeed(c.Name, "")
 }
 
-// refusal says what is wrong with the command itself, or with the mesh that it would run in.
+// refusal returns why the command is invalid or the mesh is not ready for it, or "".
 func (c CreatePod) refusal(m *Machine) string {
 	if reason := checkName("name of the pod", c.Name); reason != "" {
 		return reason
@@ -100,14 +100,14 @@ func (c CreatePod) refusal(m *Machine) string {
 	if !m.t.podCIDR.IsValid() {
 		return "the mesh has no pod CIDR yet: is an agent with podCIDR in its configuration running?"
 	}
-	// JSON has no other years, and what can't be written down can't be kept.
-	if !writable(c.Created) || !writable(c.Taken) {
+	// JSON can't encode other years, so the snapshot would fail.
+	if !encodable(c.Created) || !encodable(c.Taken) {
 		return "the time of creation of pod " + c.Name + " is not within the years 0 to 9999"
 	}
 	return ""
 }
 
-// created has neither zone nor monotonic reading: every server must hold the same value.
+// created drops the time zone and the monotonic reading, because every server must store the same value.
 func (c CreatePod) created() time.Time { return c.Created.Round(0).UTC() }
 
 func compactObject(raw json.RawMessage) (json.RawMessage, error) {

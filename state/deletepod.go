@@ -1,10 +1,10 @@
 package state
 
-// MarkDeleting records the wish that a pod be removed. Its owner acts on it, also if that owner is off the
-// mesh just now; an open migration goes on to its end first.
+// MarkDeleting asks for a pod to be removed. The owner removes it as soon as it learns of this, after any open migration has
+// ended.
 type MarkDeleting struct {
 	Name string `json:"name"`
-	// UID may be empty: whichever pod has the name. With it, a pod made later under the same name is safe.
+	// UID is optional. If set, it protects a newer pod of the same name.
 	UID string `json:"uid,omitempty"`
 }
 
@@ -18,11 +18,11 @@ func (c MarkDeleting) apply(m *Machine) Result {
 	}
 	pod.Deleting = true
 	m.putPod(pod)
-	return m.won(pod.Name, "")
+	return m.succeed(pod.Name, "")
 }
 
-// DeletePod removes the record of a pod and frees its address. The owner's agent proposes it once nothing
-// of the pod is left on its node. A pod that isn't known is removed already.
+// DeletePod removes a pod's record and frees its address. The owner proposes it once nothing of the pod is left on its node. It
+// succeeds for an unknown pod.
 type DeletePod struct {
 	Name string `json:"name"`
 	UID  string `json:"uid"`
@@ -37,7 +37,7 @@ func (c DeletePod) apply(m *Machine) Result {
 		return Result{OK: true}
 	}
 	if pod.Migration != "" {
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	}
 	m.freeVolumes(pod)
 	m.dropPod(pod)

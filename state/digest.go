@@ -24,7 +24,7 @@ func (d Digest) Validate() error {
 	return nil
 }
 
-// Short returns the first twelve digits, for people.
+// Short returns the first twelve digits, for display.
 func (d Digest) Short() string {
 	return fmt.Sprintf("%.12s", strings.TrimPrefix(string(d), digestPrefix))
 }

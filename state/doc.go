@@ -1,19 +1,19 @@
-// Package state is the vocabulary of the mesh and the one machine that decides placement: which node
-// owns a pod, at which epoch, and which migration may change that.
+// Package state defines the mesh's records and the state machine that decides placement: which node owns a pod, at which epoch,
+// and which migration may change that.
 //
-// Everything here is pure. A [Machine] takes a [Command] and answers with a [Result]; it has no clock,
-// goroutine or I/O, so every server that applies the same commands in the same order holds the same
-// state. Package state/quorum supplies that order.
+// The package is pure. A [Machine] applies a [Command] and returns a [Result]. It has no clock, goroutine or I/O, so servers that
+// apply the same commands in the same order hold the same state. Package state/quorum supplies that order. The tables are
+// copy-on-write B-trees with indexes, so a command's cost depends on what it changes, and a [View] is free.
 //
-// Three rules hold whatever commands arrive, however often and in whichever order:
+// These invariants hold for any commands, in any order and with any duplicates:
 //
-//   - a pod has exactly one owner, and an epoch of it never has two;
-//   - epochs only grow;
-//   - of Activate, Abort and AbortAndFailover of one migration, the first wins and the others are refused for ever;
-//   - a pod is taken from its node, without that node's word, only by the leader whose reign is the latest in the log.
+//   - A pod has exactly one owner, and no epoch ever has two.
+//   - Epochs only grow.
+//   - The first Activate, Abort or AbortAndFailover of a migration wins, and the others are always refused.
+//   - Only the leader of the latest term in the log can take a pod from its node without that node's consent.
 //
-// A node runs a pod only while the committed state names it the owner at the epoch it knows, see
-// [View.Owns]; a pod that others may take over only under a [Lease], too.
+// A node runs a pod only while the committed state names it the owner at the epoch it knows, see [View.Owns]. A pod that can be
+// failed over also needs a [Lease].
 //
 // # Feature levels
 //

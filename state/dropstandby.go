@@ -1,10 +1,10 @@
 package state
 
-// DropStandby is the word of a node that it doesn't have the standby any more from which a pod would go on, say because its disk had damaged that.
-// Until there is another the pod waits for its host if that is lost. Of any other standby it changes nothing.
+// DropStandby reports that a node has lost a pod's current standby, for example to disk corruption. Until there is a new standby,
+// the pod can't fail over. The command changes nothing if it names any other standby.
 type DropStandby struct {
 	UID string `json:"uid"`
-	// Node had it, by that name.
+	// Node and Checkpoint identify the lost standby.
 	Node       string `json:"node"`
 	Checkpoint string `json:"checkpoint"`
 }
@@ -18,8 +18,8 @@ func (c DropStandby) apply(m *Machine) Result {
 		return refused("there is no pod with the UID %s", c.UID)
 	}
 	if s := pod.Standby; s != nil && s.Node == c.Node && s.Checkpoint == c.Checkpoint {
-		pod.Standby = s.asked()
+		pod.Standby = s.settings()
 		m.putPod(pod)
 	}
-	return m.won(pod.Name, pod.Migration)
+	return m.succeed(pod.Name, pod.Migration)
 }

@@ -1,36 +1,36 @@
 package state
 
-// A Role is what a node has to do with a pod.
+// A Role is a node's responsibility for a pod.
 type Role string
 
 // The roles of a node.
 const (
-	// Run: the node owns the pod and nothing else is going on. What it has of the pod counts only if [Pod.Continues] says so; a
-	// pod whose origin is a frozen copy that is still frozen goes on from it.
+	// Run: the node owns the pod, and no migration is open. Its local data is valid only if [Pod.Continues] says so. If the pod's
+	// origin is a frozen copy that is still frozen, the node resumes that copy.
 	Run Role = "run"
-	// MoveOut: the node owns the pod and is the source of an open migration. If the pod is frozen here it
-	// stays so until the migration's end is known.
+	// MoveOut: the node owns the pod and is the source of an open migration. A frozen pod stays frozen until the migration's
+	// outcome is known.
 	MoveOut Role = "move-out"
-	// MoveIn: the node is the target of a migration that is not activated; it must not run the pod.
+	// MoveIn: the node is the target of a migration that is not activated. It must not run the pod.
 	MoveIn Role = "move-in"
-	// Resume: the node owns the pod through Activate and has not completed the move: it resumes the pod, or
-	// returns it if it never did.
+	// Resume: the node owns the pod through Activate and has not completed the move. It resumes the pod, or returns it if it
+	// never ran.
 	Resume Role = "resume"
-	// Keep: the node was the source of a migration that was activated. Its frozen copy is stale, and stays
-	// frozen until the target has completed the move or returned the pod.
+	// Keep: the node is the source of an activated migration. Its copy is stale, and stays frozen until the target has completed
+	// the move or returned the pod.
 	Keep Role = "keep"
 )
 
-// A Duty is one pod that a node has to do with.
+// A Duty is a pod that a node is responsible for, and the node's role.
 type Duty struct {
 	Role Role
 	Pod  Pod
-	// Migration is the open one, nil for Run.
+	// Migration is the pod's open migration, or nil for Run.
 	Migration *Migration
 }
 
-// Duties returns all that a node has to do with, by the pods' names: what an agent that starts compares
-// with what it finds on its host. Whatever it finds beyond this is not its own any more.
+// Duties returns a node's duties, sorted by pod name. A starting agent compares them with what is on its host: any other pod that
+// it finds is no longer its own.
 func (v View) Duties(node string) []Duty {
 	var duties []Duty
 	for name := range v.t.podsByNode.names(node) {

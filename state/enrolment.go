@@ -2,31 +2,29 @@ package state
 
 import "time"
 
-// RevokedFor is how long the mesh remembers that a removed node's certificates are void: longer than any
-// certificate lives.
+// RevokedFor is how long the mesh remembers that a removed node's certificates are revoked. No certificate is valid for that
+// long.
 const RevokedFor = 100 * 24 * time.Hour
 
-// An Enrolment says which certificates of a node are good: those of its generation. A host that joins gets
-// the next generation of its name, so that the certificates of a host that was removed, or replaced under
-// its name, are void wherever they turn up, without anybody having listed them.
+// An Enrolment records which generation of a node's certificates is valid. Each host that joins gets the next generation of its
+// name. That revokes all certificates of a removed or replaced host without a revocation list.
 //
-// Identities that were made beside the mesh, not by joining it, are of generation 0 and have no enrolment
-// until they are removed.
+// Identities that were issued offline, without joining, have generation 0. They get an enrolment only when they are removed.
 type Enrolment struct {
 	Node       string `json:"node"`
 	Generation uint64 `json:"generation"`
 	// Key is the SHA-256 of the node's public key, empty in generation 0.
 	Key Digest `json:"key,omitempty"`
-	// Server says that it was admitted as a server.
+	// Server means that the node was admitted as a server.
 	Server bool `json:"server,omitempty"`
 	// Token is the ID of the token that admitted it.
 	Token string `json:"token,omitempty"`
-	// Removed says that the node was removed from the mesh, at that time by the proposer's clock.
+	// Removed means that the node was removed from the mesh. RemovedAt is the proposer's time.
 	Removed   bool      `json:"removed,omitempty"`
 	RemovedAt time.Time `json:"removedAt,omitzero"`
 }
 
-// Revoked says why the node's certificates of this generation are void, or returns "".
+// Revoked returns why the node's certificates of this generation are revoked, or "".
 func (e Enrolment) Revoked(generation uint64) (reason string) {
 	switch {
 	case generation > e.Generation:
@@ -39,12 +37,12 @@ func (e Enrolment) Revoked(generation uint64) (reason string) {
 	return ""
 }
 
-// forgettable says that no certificate of the enrolment can be valid any more.
-func (e Enrolment) forgettable(now time.Time) bool {
+// prunable reports whether all certificates of a removed node have expired.
+func (e Enrolment) prunable(now time.Time) bool {
 	return e.Removed && !e.RemovedAt.IsZero() && e.RemovedAt.Add(RevokedFor).Before(now)
 }
 
-// enrolled answers with the enrolment of a node.
+// enrolled returns a successful result with the node's enrolment.
 func (m *Machine) enrolled(node string) Result {
 	r := Result{OK: true}
 	if e, ok := m.t.enrolments.get(node); ok {
@@ -53,13 +51,13 @@ func (m *Machine) enrolled(node string) Result {
 	return r
 }
 
-// expel voids the certificates of a node that is removed, and the tokens with which it could come back.
-func (m *Machine) expel(node string, at time.Time) {
+// revokeNode revokes a removed node's certificates, and the tokens that it could rejoin with.
+func (m *Machine) revokeNode(node string, at time.Time) {
 	e, enrolled := m.t.enrolments.get(node)
 	if !m.t.nodes.has(node) && !enrolled || e.Removed {
 		return
 	}
-	e.Node, e.Removed, e.RemovedAt = node, true, instant(at)
+	e.Node, e.Removed, e.RemovedAt = node, true, canonicalTime(at)
 	m.putEnrolment(e)
 	for _, t := range m.t.tokens.all() {
 		if t.Left() > 0 && t.usedBy(node, e.Key) {
@@ -68,11 +66,11 @@ func (m *Machine) expel(node string, at time.Time) {
 	}
 }
 
-// instant has neither zone nor monotonic reading: every server must hold the same value.
-func instant(t time.Time) time.Time { return t.Round(0).UTC() }
+// canonicalTime drops the time zone and the monotonic reading, because every server must store the same value.
+func canonicalTime(t time.Time) time.Time { return t.Round(0).UTC() }
 
-// writable says whether t can be written down: JSON has no other years.
-func writable(t time.Time) bool {
+// encodable reports whether JSON can encode t.
+func encodable(t time.Time) bool {
 	year := t.UTC().Year()
 	return year >= 0 && year <= 9999
 }

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// A HostPort is a port at which every node passes on to a pod what hosts outside the mesh send there, wherever the pod is.
+// A HostPort is a port on which every node forwards outside traffic to a pod, wherever the pod runs.
 type HostPort struct {
-	Port     uint16     `json:"port"` // the nodes'
+	Port     uint16     `json:"port"` // on the nodes
 	Protocol IPProtocol `json:"protocol"`
-	To       uint16     `json:"to"` // the pod's
+	To       uint16     `json:"to"` // in the pod
 }
 
-// IPProtocol is one that has ports, by its name in Kubernetes.
+// IPProtocol is a transport protocol, by its Kubernetes name.
 type IPProtocol string
 
 // The protocols that host ports may have.
@@ -21,18 +21,18 @@ const (
 	UDP IPProtocol = "UDP"
 )
 
-// maxHostPorts bounds those of one pod.
+// maxHostPorts is the limit per pod.
 const maxHostPorts = 256
 
-// same tells whether nodes can't tell the two apart.
-func (p HostPort) same(other HostPort) bool {
+// conflicts reports whether both use the same port and protocol on the nodes.
+func (p HostPort) conflicts(other HostPort) bool {
 	return p.Port == other.Port && p.Protocol == other.Protocol
 }
 
 func (p HostPort) String() string { return fmt.Sprintf("%d/%s", p.Port, p.Protocol) }
 
-// refuseHostPorts says what is wrong with the host ports of one pod.
-func refuseHostPorts(ports []HostPort) (reason string) {
+// checkHostPorts returns why a pod's host ports are invalid, or "".
+func checkHostPorts(ports []HostPort) (reason string) {
 	if len(ports) > maxHostPorts {
 		return fmt.Sprintf("it has %d host ports: at most %d are kept", len(ports), maxHostPorts)
 	}
@@ -40,17 +40,18 @@ func refuseHostPorts(ports []HostPort) (reason string) {
 		if p.Port == 0 || p.To == 0 || p.Protocol != TCP && p.Protocol != UDP {
 			return fmt.Sprintf("host port %.40s, which leads to %d: want ports from 1 to 65535, and %s or %s", p, p.To, TCP, UDP)
 		}
-		if slices.ContainsFunc(ports[:i], p.same) {
+		if slices.ContainsFunc(ports[:i], p.conflicts) {
 			return fmt.Sprintf("it has host port %s twice", p)
 		}
 	}
 	return ""
 }
 
-// takenPorts says which host ports a new pod can't have: each is one pod's in the whole mesh, since every node passes it on.
-func (v View) takenPorts(needs Needs) (reasons []string) {
+// portConflicts returns why a new pod can't have its host ports. A host port is unique in the mesh, because every node forwards
+// it.
+func (v View) portConflicts(needs Needs) (reasons []string) {
 	for _, p := range needs.HostPorts {
-		if v.ownPort(p.Port) {
+		if v.usedByMesh(p.Port) {
 			reasons = append(reasons, fmt.Sprintf("port %d is the mesh's own", p.Port))
 		}
 		if pod, ok := v.t.podByHostPort.get(p.String()); ok {
@@ -60,8 +61,8 @@ func (v View) takenPorts(needs Needs) (reasons []string) {
 	return reasons
 }
 
-// ownPort tells whether nodes speak to each other by a port.
-func (v View) ownPort(port uint16) bool {
+// usedByMesh reports whether any node uses the port for mesh traffic.
+func (v View) usedByMesh(port uint16) bool {
 	for _, n := range v.t.nodes.all() {
 		if port == n.Addr.Port() || port == n.Gossip.Port() || slices.ContainsFunc(n.Tunnels, func(t Tunnel) bool { return t.Port == port }) {
 			return true

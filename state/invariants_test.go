@@ -125,7 +125,7 @@ func (w *watcher) checkPod(v View, p Pod) error {
 	return nil
 }
 
-// checkOrigin: a life begins with an epoch of its own, later than the one before; who has no policy never begins from its image again.
+// checkOrigin: each incarnation starts at a new, higher epoch, and a pod without a policy never restarts from its image.
 func (w *watcher) checkOrigin(p Pod) error {
 	before, _ := w.before.Pod(p.Name)
 	switch o := p.Origin; {

@@ -2,19 +2,19 @@ package state
 
 import "time"
 
-// KeepStandby is the word of a pod's owner that a node has a newer standby of it, whole and on its disk: from then on the pod would go
-// on from that. One that is older than what is known, or of an earlier epoch, is refused. Twice is once.
+// KeepStandby is the owner's report that a node has stored a newer, complete standby of a pod. A failover then resumes from that
+// standby. One that is older than the recorded one, or from an earlier epoch, is refused. It is idempotent.
 type KeepStandby struct {
 	UID string `json:"uid"`
-	// Epoch is the pod's, and Owner its node, when the checkpoint was taken.
+	// Epoch and Owner are the pod's epoch and node when the checkpoint was taken.
 	Epoch uint64 `json:"epoch"`
 	Owner string `json:"owner"`
-	// Node has it, by that name.
+	// Node stores the standby, under the name Checkpoint.
 	Node       string        `json:"node"`
 	Checkpoint string        `json:"checkpoint"`
 	Taken      time.Time     `json:"taken"`
 	Paused     time.Duration `json:"paused"`
-	// Run is that of the pod's Standby when it was taken.
+	// Run is [Standby.Run] when the checkpoint was taken.
 	Run int `json:"run,omitempty"`
 }
 
@@ -27,29 +27,29 @@ func (c KeepStandby) apply(m *Machine) Result {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
 	case pod.Standby == nil:
-		return m.lost(pod.Name, pod.Migration, "no standby of pod %s is asked for any more", pod.Name)
+		return m.refuse(pod.Name, pod.Migration, "no standby of pod %s is asked for any more", pod.Name)
 	case pod.Node != c.Owner || pod.Epoch != c.Epoch:
-		return m.lost(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.Owner, c.Epoch)
+		return m.refuse(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.Owner, c.Epoch)
 	case pod.Standby.Run != c.Run:
-		return m.lost(pod.Name, pod.Migration, "pod %s was stopped since", pod.Name)
+		return m.refuse(pod.Name, pod.Migration, "pod %s was stopped since", pod.Name)
 	case pod.Standby.Checkpoint == c.Checkpoint && pod.Standby.Node == c.Node:
-		return m.won(pod.Name, pod.Migration)
+		return m.succeed(pod.Name, pod.Migration)
 	case c.Node == c.Owner:
-		return m.lost(pod.Name, pod.Migration, "a standby of pod %s on %s would be lost with the pod", pod.Name, c.Node)
-	case !writable(c.Taken):
-		return m.lost(pod.Name, pod.Migration, "the time of the standby of pod %s is not within the years 0 to 9999", pod.Name)
-	case c.Epoch == pod.Standby.Epoch && !instant(c.Taken).After(pod.Standby.Taken): // by the clock of one node
-		return m.lost(pod.Name, pod.Migration, "there is a newer standby of pod %s", pod.Name)
+		return m.refuse(pod.Name, pod.Migration, "a standby of pod %s on %s would be lost with the pod", pod.Name, c.Node)
+	case !encodable(c.Taken):
+		return m.refuse(pod.Name, pod.Migration, "the time of the standby of pod %s is not within the years 0 to 9999", pod.Name)
+	case c.Epoch == pod.Standby.Epoch && !canonicalTime(c.Taken).After(pod.Standby.Taken): // same epoch, so the same node's clock
+		return m.refuse(pod.Name, pod.Migration, "there is a newer standby of pod %s", pod.Name)
 	}
 	if !m.t.nodes.has(c.Node) {
-		return m.lost(pod.Name, pod.Migration, "%s", unknownNode(c.Node))
+		return m.refuse(pod.Name, pod.Migration, "%s", unknownNode(c.Node))
 	}
 	if reason := checkName("name of the checkpoint", c.Checkpoint); reason != "" {
-		return m.lost(pod.Name, pod.Migration, "%s", reason)
+		return m.refuse(pod.Name, pod.Migration, "%s", reason)
 	}
 	next := *pod.Standby
-	next.Node, next.Checkpoint, next.Epoch, next.Taken, next.Paused = c.Node, c.Checkpoint, c.Epoch, instant(c.Taken), c.Paused
+	next.Node, next.Checkpoint, next.Epoch, next.Taken, next.Paused = c.Node, c.Checkpoint, c.Epoch, canonicalTime(c.Taken), c.Paused
 	pod.Standby = &next
 	m.putPod(pod)
-	return m.won(pod.Name, pod.Migration)
+	return m.succeed(pod.Name, pod.Migration)
 }

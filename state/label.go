@@ -9,20 +9,20 @@ import (
 	"strings"
 )
 
-// The labels that every node has by itself. Nobody can set them, nor others with the prefix drover.dev/.
+// The built-in labels of every node. Nobody can set them, or any other label with the prefix drover.dev/.
 const (
 	LabelNodeName = "drover.dev/node"
 	LabelSite     = "drover.dev/site"
-	// The two of Kubernetes that mean the same everywhere (k8s.io/api, core/v1, well_known_labels.go).
+	// Well-known Kubernetes labels (k8s.io/api, core/v1, well_known_labels.go).
 	LabelArch     = "kubernetes.io/arch"
 	LabelHostname = "kubernetes.io/hostname"
 )
 
-// maxLabels is how many labels a node may have of its configuration, and as many again of operators.
+// maxLabels limits a node's configured labels, and separately those that operators set.
 const maxLabels = 64
 
-// Labels returns all labels of the node: those that it has by itself, then those that operators set, then those of its
-// configuration file; of two with the same key the first counts. The map is the caller's.
+// Labels returns all labels of the node. Built-in labels override those that operators set, which override those in the
+// configuration file. The caller owns the map.
 func (n Node) Labels() map[string]string {
 	all := map[string]string{}
 	maps.Copy(all, n.Configured)
@@ -31,14 +31,14 @@ func (n Node) Labels() map[string]string {
 	return all
 }
 
-// The form of labels is that of Kubernetes (k8s.io/apimachinery, pkg/util/validation).
+// Label syntax follows Kubernetes (k8s.io/apimachinery, pkg/util/validation).
 var (
 	labelName   = regexp.MustCompile(`^[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?$`)
 	labelPrefix = regexp.MustCompile(`^[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*$`)
 )
 
-// CheckLabel returns an error that says why nobody may give a node the label key=value. Names and values have at most 63
-// letters, digits, and between them '-', '_' and '.'; before a name there may be a DNS subdomain and '/'.
+// CheckLabel returns an error if key=value can't be set on a node. A name or value has at most 63 letters and digits, with '-',
+// '_' and '.' allowed inside. A name may have a DNS subdomain and '/' as its prefix.
 func CheckLabel(key, value string) error {
 	prefix, name, prefixed := strings.Cut(key, "/")
 	if !prefixed {
@@ -69,14 +69,13 @@ func checkLabels(labels map[string]string) (reason string) {
 	return ""
 }
 
-// LabelNode changes the labels that operators give to a node: it removes those of Remove, then sets those of Set. A
-// label of the node's configuration file can be given another value, and has its own again once that is removed; only
-// the file removes it. Twice is once.
+// LabelNode changes a node's operator-set labels: it applies Remove, then Set. A label from the configuration file can be
+// overridden, but only the file can remove it. It is idempotent.
 type LabelNode struct {
 	Name   string            `json:"name"`
 	Set    map[string]string `json:"set,omitempty"`
 	Remove []string          `json:"remove,omitempty"`
-	// Overwrite allows to change the value of a label that operators have set.
+	// Overwrite allows changing the value of a label that an operator has set.
 	Overwrite bool `json:"overwrite,omitempty"`
 }
 
@@ -94,7 +93,7 @@ func (c LabelNode) apply(m *Machine) Result {
 		if _, ours := set[key]; !ours {
 			if _, theirs := n.Configured[key]; theirs {
 				return refused("label %s of node %s is of its configuration file", key, c.Name).
-					withCure("remove it there and restart the agent, or give it another value here")
+					withHint("remove it there and restart the agent, or give it another value here")
 			}
 			if err := CheckLabel(key, ""); err != nil {
 				return refused("label %.80s: %s", key, err)
@@ -108,7 +107,7 @@ func (c LabelNode) apply(m *Machine) Result {
 			return refused("label %.80s: %s", key, err)
 		}
 		if before, ok := set[key]; ok && before != value && !c.Overwrite {
-			return refused("node %s has the label %s=%s already", c.Name, key, before).withCure("to change it add --overwrite")
+			return refused("node %s has the label %s=%s already", c.Name, key, before).withHint("to change it add --overwrite")
 		}
 		set[key] = value
 	}
@@ -116,7 +115,7 @@ func (c LabelNode) apply(m *Machine) Result {
 		return refused("node %s: %s", c.Name, reason)
 	}
 	if len(set) == 0 {
-		set = nil // as after a snapshot
+		set = nil // as it would be after a restore
 	}
 	n.Set = set
 	m.putNode(n)

@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// How long leases are. Half of the time from a host's loss to its pods' start elsewhere is the lease; a longer one lets a pod run
-// on through longer cuts.
+// Lease durations. The lease is about half of the time from the loss of a host to the restart of its pods. A longer lease lets
+// pods run through longer partitions.
 const (
 	DefaultLease = 6 * time.Second
 	MinLease     = 2 * time.Second
 	MaxLease     = time.Minute
 )
 
-// CheckLease returns an error unless leases may be that long.
+// CheckLease returns an error unless d is a valid lease duration.
 func CheckLease(d time.Duration) error {
 	if d < MinLease || d > MaxLease {
 		return fmt.Errorf("a lease of %s is not between %s and %s", d, MinLease, MaxLease)
@@ -21,38 +21,37 @@ func CheckLease(d time.Duration) error {
 	return nil
 }
 
-// FenceBound is how long after the end of a lease something of a pod may still run: the fence has frozen it by then.
+// FenceBound is the longest that the fence may take to freeze a pod after its lease has expired.
 const FenceBound = time.Second
 
-// drift is what the clocks of two hosts may come apart by while a lease lasts: a tenth of it.
+// drift is how far the clocks of two hosts may diverge during one lease.
 func drift(lease time.Duration) time.Duration { return lease / 10 }
 
-// TakeOverAfter is how long after a node last renewed a lease nothing that the lease allowed runs any more, on any clock.
+// TakeOverAfter is how long after a node's last renewal its pods are certain to be fenced, allowing for clock drift.
 func TakeOverAfter(lease time.Duration) time.Duration { return lease + drift(lease) + FenceBound }
 
-// RenewEvery is how often a node renews its lease: twice more than it has to.
+// RenewEvery is how often a node renews its lease, so that it has three attempts per lease.
 func RenewEvery(lease time.Duration) time.Duration { return lease / 3 }
 
-// A Lease lets a node run the pods of which it is the owner and which others may take over (see [Pod.Failover]). The leader
-// grants it, and no log has it. It begins when the node sent its request, before the leader thought of it, so its end is never
-// later than the leader expects. The zero Lease is over.
+// A Lease lets a node run those of its pods that could be failed over (see [Pod.Failover]). The leader grants it, outside the
+// log. It starts when the node sent the request, so it never ends later than the leader assumes. The zero Lease has expired.
 type Lease struct {
-	// Term is that of the leader's reign.
+	// Term is the leader's term, see [Reign].
 	Term uint64
-	// Index is what the node's view must have reached: it knows of every failover before this lease then.
+	// Index is the index that the node's view must reach, so that it has seen every failover before this lease.
 	Index uint64
-	// Duration is from when the request was sent.
+	// Duration counts from when the request was sent.
 	Duration time.Duration
-	// Boot and Wall are when the request was sent, by two clocks of the node: that which counts suspend (CLOCK_BOOTTIME), and
-	// the time of day, which an operator or a hypervisor sets when neither of the other clocks has noticed a pause.
+	// Boot and Wall are when the request was sent, on two of the node's clocks. Boot is CLOCK_BOOTTIME, which counts suspend.
+	// Wall is the time of day, which a hypervisor or operator corrects after a pause that no other clock noticed.
 	Boot time.Duration
 	Wall time.Time
 }
 
-// Left is how long the lease lasts by both clocks, 0 once it is over. Whether it counts yet, [Lease.Valid] says.
+// Left returns the shorter remaining time on the two clocks, or 0 if the lease has expired. [Lease.Valid] also checks the index.
 //
-// A time of day that has fallen behind the other clock since then, by more than the drift, ends it too: a clock that was set back
-// can't tell of a pause.
+// The lease also expires if the wall clock falls behind the boot clock by more than the drift, because a clock that was set back
+// can't reveal a pause.
 func (l Lease) Left(boot time.Duration, wall time.Time) time.Duration {
 	byBoot := boot - l.Boot
 	byWall := wall.Round(0).Sub(l.Wall.Round(0)) // without the monotonic reading
@@ -62,21 +61,21 @@ func (l Lease) Left(boot time.Duration, wall time.Time) time.Duration {
 	return max(0, l.Duration-max(byBoot, byWall))
 }
 
-// End is when the lease ends, by the one clock and by the other.
+// End returns when the lease expires on each of the two clocks.
 func (l Lease) End() (boot time.Duration, wall time.Time) {
 	return l.Boot + l.Duration, l.Wall.Round(0).Add(l.Duration)
 }
 
-// Valid says whether the node may run its pods at that moment, by both clocks, when its view has that index.
+// Valid reports whether the node may run its pods at that time, given the index of its view.
 func (l Lease) Valid(boot time.Duration, wall time.Time, index uint64) bool {
 	return index >= l.Index && l.Left(boot, wall) > 0
 }
 
-// NeedsLease says whether the pod may run only under a lease of its node.
+// NeedsLease reports whether the pod may run only while its node holds a lease.
 func (p Pod) NeedsLease() bool { return p.Failover != FailoverNone }
 
-// LeaseHolders returns, by name, the nodes that have to hold a lease: those that own a pod which needs one, and both ends of its
-// move: the target before it resumes the pod, the source to be ready for its return.
+// LeaseHolders returns the sorted names of the nodes that must hold a lease: the owner of each pod that needs one, and both ends
+// of such a pod's migration. The target needs it to resume the pod, and the source to take it back.
 func (v View) LeaseHolders() []string {
 	var nodes []string
 	for node, u := range v.t.usage.all() {

@@ -67,7 +67,7 @@ func TestGrants(t *testing.T) {
 	require.Equal(t, []string{"fra"}, g.Late(all, at(109)))
 }
 
-func TestGrantsOfWhoHasToHoldOneOnlyNow(t *testing.T) {
+func TestGrantsGiveANewHolderTime(t *testing.T) {
 	var g Grants
 	start := time.Now()
 	g.Begin(Reign{Term: 1, Lease: 2 * time.Second}, 0, start)
@@ -79,7 +79,7 @@ func TestGrantsOfWhoHasToHoldOneOnlyNow(t *testing.T) {
 	require.Equal(t, []string{"ams"}, g.GiveUp([]string{"ams"}, later.Add(2*time.Minute)))
 }
 
-func TestGrantsWaitForLongerLeasesOfEarlierReigns(t *testing.T) {
+func TestGrantsWaitForLongerLeasesOfEarlierTerms(t *testing.T) {
 	var g Grants
 	start := time.Now()
 	g.Begin(Reign{Term: 1, Lease: 2 * time.Second}, time.Minute, start)

@@ -94,7 +94,7 @@ func (v View) Require(level FeatureLevel, feature string) Result {
 	if old := v.NodesBelow(level); len(old) > 0 {
 		fix = "upgrade drover on " + strings.Join(old, ", ") + ", then " + fix
 	}
-	return refused("%s needs feature level %d, and the mesh is at level %d", feature, level, v.t.level).withCure(fix)
+	return refused("%s needs feature level %d, and the mesh is at level %d", feature, level, v.t.level).withHint(fix)
 }
 
 // admitLevel refuses a node whose agent is too old for the mesh. The fix is part of the reason, because agents of the first release
@@ -138,7 +138,7 @@ func (c RaiseFeatureLevel) check(v View, servers []string) Result {
 		}
 	}
 	return refused("not all nodes support feature level %d: %s", c.Level, strings.Join(described, ", ")).
-		withCure("upgrade drover on " + strings.Join(old, ", ") + " and restart the agent there; if a host is gone for good: drover node rm NODE")
+		withHint("upgrade drover on " + strings.Join(old, ", ") + " and restart the agent there; if a host is gone for good: drover node rm NODE")
 }
 
 // checkKnown returns an error for a level that this build doesn't understand.

@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// A Machine decides placement. It is deterministic, and not safe for concurrent use; the views that it
-// gives are.
+// A Machine is the deterministic state machine that decides placement. It is not safe for concurrent use, but its views are.
 type Machine struct {
 	t tables
-	// seen finds the outcomes in t by the ID of their proposal.
+	// seen indexes t.outcomes by proposal ID.
 	seen map[string]outcome
 }
 
@@ -19,8 +18,8 @@ type Machine struct {
 type tables struct {
 	index        uint64
 	podCIDR      netip.Prefix
-	podCIDR6     netip.Prefix // the zero Prefix: pods have no IPv6
-	backend      Backend      // "" is VXLAN, as in snapshots of the time when there was no other
+	podCIDR6     netip.Prefix // zero if pods have no IPv6
+	backend      Backend      // "" means VXLAN, as in older snapshots
 	meshID       string
 	level        FeatureLevel
 	reign        Reign
@@ -36,10 +35,10 @@ type tables struct {
 	indexes
 }
 
-// New returns a machine that knows nothing.
+// New returns an empty machine.
 func New() *Machine { return &Machine{seen: map[string]outcome{}} }
 
-// Apply carries a command out, or refuses it and changes nothing.
+// Apply executes a command, or refuses it and changes no record.
 func (m *Machine) Apply(c Command) Result {
 	m.t.index++
 	if r := m.View().Gate(c); !r.OK {
@@ -51,8 +50,8 @@ func (m *Machine) Apply(c Command) Result {
 // View returns the current state, in constant time. Later commands don't change it.
 func (m *Machine) View() View { return View{t: m.t} }
 
-// won answers a command about a pod and a migration, either of which may be "".
-func (m *Machine) won(pod, migration string) Result {
+// succeed returns a successful result with the named pod and migration. Either name may be "".
+func (m *Machine) succeed(pod, migration string) Result {
 	r := Result{OK: true}
 	if p, ok := m.t.pods.get(pod); ok {
 		r.Pod = &p
@@ -63,14 +62,14 @@ func (m *Machine) won(pod, migration string) Result {
 	return r
 }
 
-// lost refuses a command about a pod and a migration, either of which may be "".
-func (m *Machine) lost(pod, migration, format string, args ...any) Result {
-	r := m.won(pod, migration)
+// refuse returns a refusal with the named pod and migration. Either name may be "".
+func (m *Machine) refuse(pod, migration, format string, args ...any) Result {
+	r := m.succeed(pod, migration)
 	r.OK, r.Reason = false, fmt.Sprintf(format, args...)
 	return r
 }
 
-// migrationTo returns the migration if node is its target, else why not.
+// migrationTo returns the migration if node is its target, or else a reason.
 func (m *Machine) migrationTo(id, node string) (g Migration, reason string) {
 	g, ok := m.t.migrations.get(id)
 	if !ok {

@@ -6,31 +6,31 @@ import (
 	"slices"
 )
 
-// SetMesh fixes what every node must agree on. Each node proposes its configuration; the first wins, and
-// a later one that differs is refused.
+// SetMesh records the settings that all nodes must share. Each node proposes its own configuration. The first one wins, and a
+// later one that differs is refused.
 type SetMesh struct {
-	// PodCIDR is the IPv4 prefix out of which every pod gets its address.
+	// PodCIDR is the IPv4 prefix that pod addresses come from.
 	PodCIDR netip.Prefix `json:"podCIDR"`
-	// PodCIDR6 is the IPv6 prefix out of which every new pod gets another; the zero Prefix has nothing to say about it. A mesh that has
-	// none takes the first that it is told.
+	// PodCIDR6 is the IPv6 prefix that new pods also get an address from. It is ignored if zero. A mesh without one adopts the
+	// first that is proposed.
 	PodCIDR6 netip.Prefix `json:"podCIDR6,omitzero"`
-	// ID is a new random name for the mesh, or "". The first is the mesh's for ever, whatever others propose.
+	// ID is a random identifier for the mesh, or "". The first one is kept, and later ones are ignored.
 	ID string `json:"id,omitempty"`
-	// Backend carries the pods' packets between nodes; "" is VXLAN, which is all that there was at first.
+	// Backend is the pod overlay. "" means VXLAN.
 	Backend Backend `json:"backend,omitempty"`
 }
 
-// A Backend is what carries the packets of pods between nodes.
+// A Backend is the overlay that carries pod traffic between nodes.
 type Backend string
 
 // The backends.
 const (
-	VXLAN     Backend = "vxlan"     // in the clear, over any network
-	WireGuard Backend = "wireguard" // VXLAN too, encrypted
-	Routed    Backend = "routed"    // as they are, between nodes that share an Ethernet
+	VXLAN     Backend = "vxlan"     // unencrypted, over any network
+	WireGuard Backend = "wireguard" // VXLAN inside WireGuard
+	Routed    Backend = "routed"    // no encapsulation, for nodes on one Ethernet segment
 )
 
-// Backends returns all of them.
+// Backends returns all backends.
 func Backends() []Backend { return []Backend{VXLAN, WireGuard, Routed} }
 
 // Kind implements [Command].

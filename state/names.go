@@ -5,12 +5,11 @@ import (
 	"unicode/utf8"
 )
 
-// Longest name of anything, in bytes: a DNS subdomain, as Kubernetes has it for the names of pods.
+// maxName is the longest name in bytes: a DNS subdomain, as for Kubernetes pod names.
 const maxName = 253
 
-// checkName says why name can't name the thing called what, or returns "". Names become parts of paths,
-// cgroups and links on every node, so they have the letters of a DNS subdomain and begin and end with a
-// letter or digit: no slash, no leading dot, nothing to quote.
+// checkName returns why name is invalid, or "". what describes it in the message. Names become parts of paths, cgroups and link
+// names on every node, so they are limited to the characters of a DNS subdomain, and begin and end with a letter or digit.
 func checkName(what, name string) (reason string) {
 	if name == "" {
 		return "the " + what + " is empty"
@@ -31,7 +30,7 @@ func checkName(what, name string) (reason string) {
 	return ""
 }
 
-// clip makes free text fit to be kept: valid UTF-8 of at most limit bytes.
+// clip truncates free text to limit bytes, and makes it valid UTF-8.
 func clip(text string, limit int) string {
 	if len(text) > limit {
 		for limit > 0 && !utf8.RuneStart(text[limit]) {

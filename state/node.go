@@ -7,59 +7,59 @@ import (
 	"slices"
 )
 
-// A Node is a host of the mesh: what it said of itself when its agent last started, and what operators have set
-// since. Nobody may modify its maps and slices.
+// A Node is a host of the mesh: what its agent reported at its last start, and what operators have set. Its maps and slices must
+// not be modified.
 type Node struct {
 	Name string `json:"name"`
-	// Site is where the node stands; several nodes may share one.
+	// Site is the node's location. Several nodes may share one.
 	Site string `json:"site"`
-	// Addr takes QUIC (UDP): control, bulk data and Raft.
+	// Addr is the QUIC (UDP) address for control, bulk data and Raft.
 	Addr netip.AddrPort `json:"addr"`
-	// Gossip takes memberlist's UDP and TCP.
+	// Gossip is memberlist's UDP and TCP address.
 	Gossip netip.AddrPort `json:"gossip"`
 	// Arch is Go's name of the CPU architecture, such as "amd64".
 	Arch string `json:"arch"`
 	// Version is the agent's version, followed by its feature level: see [VersionWithLevel] and [Node.Agent].
 	Version string `json:"version"`
-	// Enrols says that it has the key of the mesh's authority, and can admit nodes.
+	// Enrols means that the node has the mesh's CA key, and can admit nodes.
 	Enrols bool `json:"enrols,omitempty"`
-	// Server says that it holds Raft's log and votes.
+	// Server means that the node stores the Raft log and votes.
 	Server bool `json:"server,omitempty"`
-	// Capacity is what pods may request of it.
+	// Capacity is how much pods may request in total.
 	Capacity Resources `json:"capacity,omitzero"`
-	// CRIU is the version of its CRIU, such as "4.2.1"; "" if it has none.
+	// CRIU is the CRIU version, such as "4.2.1", or "" if it is not installed.
 	CRIU string `json:"criu,omitempty"`
-	// Kernel is the release of its kernel.
+	// Kernel is the kernel release.
 	Kernel string `json:"kernel,omitempty"`
-	// CPUFlags name the features of its CPU that programs may use, sorted.
+	// CPUFlags are the CPU features that programs may use, sorted.
 	CPUFlags []string `json:"cpuFlags,omitempty"`
-	// Tunnels are the ends of its encrypted tunnels, the older first: none without encryption, two while keys are changed.
+	// Tunnels are the node's WireGuard endpoints, oldest first: none without encryption, and two during a key rotation.
 	Tunnels []Tunnel `json:"tunnels,omitempty"`
-	// Configured are the labels of its configuration file.
+	// Configured are the labels from the node's configuration file.
 	Configured map[string]string `json:"configured,omitempty"`
 
-	// Set are the labels that operators gave it. See [Node.Labels].
+	// Set are the labels that operators set, see [Node.Labels].
 	Set map[string]string `json:"set,omitempty"`
-	// Cordoned says that no pod may be started on it or moved to it.
+	// Cordoned means that no pod may be started on the node or moved to it.
 	Cordoned bool `json:"cordoned,omitempty"`
 }
 
-// A Tunnel is a node's end of the tunnels (WireGuard) that carry the packets of pods to it. Ends of the same generation speak to
-// each other.
+// A Tunnel is a node's WireGuard endpoint for pod traffic. Endpoints of the same generation are peers.
 type Tunnel struct {
 	Generation uint64 `json:"generation"` // 1 or more
-	Key        string `json:"key"`        // the public one, in base64
+	Key        string `json:"key"`        // public key, in base64
 	Port       uint16 `json:"port"`       // UDP, at the node's address
 }
 
-// Bounds of a node's description: the log keeps it.
+// Limits on the size of a node's record, which the log has to store.
 const (
 	maxNodeText = 128 // longest free text, in bytes
 	maxCPUFlags = 256
 	maxCPUFlag  = 32 // longest name of a flag, in bytes
 )
 
-// RegisterNode makes a node known, or replaces what it said of itself before. What operators set stays.
+// RegisterNode adds a node, or replaces what it reported before. What operators have set is kept. An agent below the mesh's
+// feature level is refused.
 type RegisterNode struct {
 	Node Node `json:"node"`
 }
@@ -77,10 +77,10 @@ func (c RegisterNode) apply(m *Machine) Result {
 	}
 	switch e := m.t.enrolments.at(n.Name); {
 	case e.Removed:
-		return refused("node %s was removed from the mesh", n.Name).withCure("join it again, with a new token")
+		return refused("node %s was removed from the mesh", n.Name).withHint("join it again, with a new token")
 	case n.Server && e.Generation > 0 && !e.Server:
 		return refused("node %s is configured as a server, and was admitted as a plain node", n.Name).
-			withCure("take role: server out of its configuration, or remove it and join it again with a token for servers")
+			withHint("take role: server out of its configuration, or remove it and join it again with a token for servers")
 	}
 	if reason := checkLabels(n.Configured); reason != "" {
 		return refused("node %s: %s", n.Name, reason)
@@ -138,8 +138,8 @@ func checkFlags(flags []string) (reason string) {
 	return ""
 }
 
-// CordonNode keeps new pods and moves away from a node, or lets them come again. The pods that it has stay, and moves
-// that are reserved already come to their end. Twice is once.
+// CordonNode cordons or uncordons a node. A cordoned node gets no new pods or migrations. Its pods stay, and reserved migrations
+// finish. It is idempotent.
 type CordonNode struct {
 	Name     string `json:"name"`
 	Cordoned bool   `json:"cordoned"`
@@ -158,8 +158,8 @@ func (c CordonNode) apply(m *Machine) Result {
 	return Result{OK: true}
 }
 
-// Closed says why a pod may not come to a node, or returns "". Since commands come one after the other, pods never request
-// more of a node than it has, however many are placed at the same time, unless the node comes back with less.
+// Closed returns why a node can't take a pod, or "". Commands are applied in order, so concurrent placements never overcommit a
+// node. Only a node that registers again with less capacity can be overcommitted.
 func (v View) Closed(node, uid string, needs Needs) (reason string) {
 	n, ok := v.t.nodes.get(node)
 	switch {
@@ -168,7 +168,7 @@ func (v View) Closed(node, uid string, needs Needs) (reason string) {
 	case n.Cordoned:
 		return fmt.Sprintf("node %s is cordoned", node)
 	}
-	if lack := n.lacks(v.allocation(node, uid).Requested, needs); lack != "" {
+	if lack := n.shortage(v.allocation(node, uid).Requested, needs); lack != "" {
 		return fmt.Sprintf("node %s has no room: %s", node, lack)
 	}
 	return ""

@@ -2,69 +2,68 @@ package state
 
 import "time"
 
-// A FailoverPolicy says what becomes of a pod whose node is lost.
+// A FailoverPolicy says what happens to a pod when its node is lost.
 type FailoverPolicy string
 
 // The policies.
 const (
-	// FailoverNone: the pod waits for its node, and runs on when that is cut off.
+	// FailoverNone: the pod waits for its node, and keeps running during a partition.
 	FailoverNone FailoverPolicy = ""
-	// FailoverRestart: the pod is started on another node, from the newest complete state that the mesh has, else from its
-	// image. It runs only under a lease of its node.
+	// FailoverRestart: the pod starts on another node, from the newest complete state in the mesh, or else from its image. It
+	// runs only while its node holds a lease.
 	FailoverRestart FailoverPolicy = "restart"
-	// FailoverStandby: the pod goes on from its standby, on the node that has that, and never begins anew from its image.
+	// FailoverStandby: the pod resumes from its standby, on the node that stores it. It never restarts from its image.
 	FailoverStandby FailoverPolicy = "standby"
 )
 
-// An Origin says how the present life of a pod began, if that was not its creation: with less than it had before. Nobody may
-// modify one.
+// An Origin records how a pod's current incarnation began, if the pod was restarted with a loss of state. It must not be
+// modified.
 //
-// What a node has of the pod belongs to this life only if [Pod.Continues] says so. Anything else is left of an earlier one: it
-// must never run, and is removed before this one begins.
+// A node's copy of the pod belongs to this incarnation only if [Pod.Continues] says so. Any other copy must never run, and is
+// removed before this incarnation starts.
 type Origin struct {
-	// Epoch is the first of this life. No other life has one that is as great.
+	// Epoch is this incarnation's first epoch. All epochs of earlier incarnations are lower.
 	Epoch uint64 `json:"epoch"`
-	// From is the node that was given up, or that had lost what it had of the pod.
+	// From is the node that was lost, or that lost the pod's data.
 	From string     `json:"from"`
 	Kind OriginKind `json:"kind"`
-	// Move is the migration whose frozen copy it began from, of the kind frozen.
+	// Move is the migration whose frozen copy the pod resumed from, for OriginFrozen.
 	Move string `json:"move,omitempty"`
-	// Checkpoint names the one that it began from, of the kinds checkpoint and standby, and Taken says of when that is.
+	// Checkpoint is the checkpoint that the pod resumed from, for OriginCheckpoint and OriginStandby. Taken is its time.
 	Checkpoint string    `json:"checkpoint,omitempty"`
 	Taken      time.Time `json:"taken,omitzero"`
-	// At is when that was decided, by the clock of who did.
+	// At is when the restart was decided, on the proposer's clock.
 	At time.Time `json:"at"`
-	// Reason says, for people, why the node was given up.
+	// Reason tells the user why the pod was restarted.
 	Reason string `json:"reason,omitempty"`
-	// Lost says, for people, what of the pod was lost.
+	// Lost tells the user what the pod lost.
 	Lost string `json:"lost"`
 }
 
-// An OriginKind says from what a life of a pod begins.
+// An OriginKind says what an incarnation started from.
 type OriginKind string
 
 // The kinds of origins.
 const (
 	// OriginImage: from the pod's images, with empty volumes.
 	OriginImage OriginKind = "image"
-	// OriginFrozen: from the copy that its node, the source of a move, has kept frozen. Its TCP connections are closed: their peers have
-	// been told more than it remembers.
+	// OriginFrozen: from the frozen copy on the source of a migration. Its TCP connections are closed, because their peers have
+	// seen data that the copy doesn't remember.
 	OriginFrozen OriginKind = "frozen"
-	// OriginCheckpoint: from a checkpoint that its node has, with the memory and the files of that moment. Its TCP connections are
-	// closed, as above.
+	// OriginCheckpoint: from the memory and files in a checkpoint on its node. Its TCP connections are closed too.
 	OriginCheckpoint OriginKind = "checkpoint"
-	// OriginStandby: the same after the loss of its node, from the standby that another had.
+	// OriginStandby: like OriginCheckpoint, but from the standby on another node, after its own node was lost.
 	OriginStandby OriginKind = "standby"
 )
 
-// Continues says whether what a node has of the pod is of its present life. epoch is the one in which the node last owned the
-// pod: that of the copy which it ran, or froze.
+// Continues reports whether a node's copy of the pod belongs to the current incarnation. epoch is the epoch in which the node
+// last ran or froze that copy.
 func (p Pod) Continues(epoch uint64) bool {
 	switch {
 	case p.Origin == nil || epoch >= p.Origin.Epoch:
 		return true
 	case p.Origin.Kind == OriginFrozen:
-		return epoch+2 == p.Origin.Epoch // the source had it before Activate, see [AbortAndFailover]; that of the target is lost
+		return epoch+2 == p.Origin.Epoch // the source's copy from before Activate, see [AbortAndFailover]
 	}
 	return false
 }

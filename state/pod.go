@@ -6,43 +6,42 @@ import (
 	"time"
 )
 
-// A Pod is a placed workload and, in Node and Epoch, the answer to the one question that matters: who may
-// run it.
+// A Pod is a placed workload. Its Node and Epoch say who may run it.
 type Pod struct {
 	Name string `json:"name"`
-	// UID is unique for ever; a pod that is removed and made again under its name has another.
+	// UID is never reused. A new pod with the same name gets a different one.
 	UID string `json:"uid"`
-	// Manifest is the Kubernetes v1 Pod as its owner gave it, in compact JSON. Nobody may modify the bytes.
+	// Manifest is the Kubernetes v1 Pod as the user submitted it, in compact JSON. The bytes must not be modified.
 	Manifest json.RawMessage `json:"manifest"`
-	// Containers are the manifest's: first those that run once before the others, in its order, then the others.
+	// Containers are the init containers in manifest order, followed by the others.
 	Containers []Container `json:"containers"`
 	Needs      Needs       `json:"needs"`
-	// Addr is the pod's address at every site, for its whole life: IPv4, unless it is to have IPv6 alone.
+	// Addr is the pod's permanent address at every site. It is IPv4, unless the pod is IPv6-only.
 	Addr netip.Addr `json:"addr"`
-	// Addr6 is the IPv6 address that it has beside Addr, the zero Addr if it has none.
+	// Addr6 is the IPv6 address of a dual-stack pod, or the zero Addr.
 	Addr6 netip.Addr `json:"addr6,omitzero"`
-	// Node owns the pod: it alone may run it, and only at Epoch.
+	// Node is the owner. Only it may run the pod, and only at Epoch.
 	Node string `json:"node"`
 	// Epoch begins at 1 and grows with every change of owner.
 	Epoch uint64 `json:"epoch"`
 	// Migration is the ID of the open migration, or "".
 	Migration string `json:"migration,omitempty"`
-	// DrainedFrom is the node that it left because that was cordoned, "" if none.
+	// DrainedFrom is the cordoned node that the pod was moved away from, or "".
 	DrainedFrom string `json:"drainedFrom,omitempty"`
-	// Deleting says that the pod shall be removed; its owner does that, then proposes DeletePod.
+	// Deleting means that the pod is to be removed. The owner removes it, and then proposes DeletePod.
 	Deleting bool `json:"deleting,omitempty"`
-	// Stopped says that none of its containers shall run until it is started again.
+	// Stopped means that no container may run until the pod is started again.
 	Stopped bool `json:"stopped,omitempty"`
-	// Failover says what becomes of it when its node is lost.
+	// Failover says what happens to the pod when its node is lost.
 	Failover FailoverPolicy `json:"failover,omitempty"`
-	// Standby is a copy of it elsewhere, nil if none is kept.
+	// Standby describes the pod's copy on another node, or is nil.
 	Standby *Standby `json:"standby,omitempty"`
-	// Origin says how its present life began, nil if with its creation.
+	// Origin says how the current incarnation began. It is nil for the first one.
 	Origin  *Origin   `json:"origin,omitempty"`
 	Created time.Time `json:"created"`
 }
 
-// Addrs are all addresses of the pod, Addr first.
+// Addrs returns all addresses of the pod, Addr first.
 func (p Pod) Addrs() []netip.Addr {
 	if !p.Addr6.IsValid() {
 		return []netip.Addr{p.Addr}
@@ -50,7 +49,7 @@ func (p Pod) Addrs() []netip.Addr {
 	return []netip.Addr{p.Addr, p.Addr6}
 }
 
-// Family is what its addresses are restricted to.
+// Family returns the pod's only address family, or "" if it has both.
 func (p Pod) Family() IPFamily {
 	switch {
 	case p.Addr.Is6():
@@ -61,27 +60,27 @@ func (p Pod) Family() IPFamily {
 	return ""
 }
 
-// A CreatePod places a new pod on a node, at epoch 1, and gives it the lowest free address of the pod
-// CIDR, and the one of the IPv6 pod CIDR that ends by it. A node that is cordoned or has no room for what the pod requests is refused. Twice with the same name and UID is
-// once.
+// A CreatePod places a new pod on a node, at epoch 1. The pod gets the lowest free address of the pod CIDR, and the matching
+// address of the IPv6 pod CIDR. It is refused if the node is cordoned or lacks capacity. It is idempotent for the same name and
+// UID.
 type CreatePod struct {
 	Name     string          `json:"name"`
 	UID      string          `json:"uid"`
 	Manifest json.RawMessage `json:"manifest"`
-	// Containers and Needs say what Manifest comes to: this package doesn't read it.
+	// Containers and Needs are derived from Manifest, which this package doesn't interpret.
 	Containers []Container `json:"containers"`
 	Needs      Needs       `json:"needs"`
 	Node       string      `json:"node"`
 	// Created is the proposer's time: the machine has no clock.
 	Created time.Time `json:"created"`
-	// Failover says what becomes of the pod when its node is lost. A pod that can't leave its node has no policy.
+	// Failover says what happens to the pod when its node is lost. A pinned pod can't have a policy.
 	Failover FailoverPolicy `json:"failover,omitempty"`
-	// Standby says where and how often a copy of it is kept, nil if none. With the policy standby there has to be one.
+	// Standby says where and how often the pod is replicated, or is nil. FailoverStandby requires it.
 	Standby *Standby `json:"standby,omitempty"`
-	// Family says of which family its addresses are, if not of all that the mesh has.
+	// Family restricts the pod to one address family.
 	Family IPFamily `json:"family,omitempty"`
-	// Checkpoint names the one that the pod begins from, instead of its images: Node has it. "" is none. Taken says of when it is, and
-	// Addr the address that it had, which the pod must get.
+	// Checkpoint, if set, names a checkpoint on Node to start from instead of the images. Taken is its time. Addr is the address
+	// that the pod had then, and must get again.
 	Checkpoint string     `json:"checkpoint,omitempty"`
 	Taken      time.Time  `json:"taken,omitzero"`
 	Addr       netip.Addr `json:"addr,omitzero"`

@@ -31,7 +31,7 @@ func contenders() []contender {
 	}
 }
 
-// TestFirstDecides lets all that compete for a migration come in every order, each twice, and what the leader of an earlier reign had
+// TestFirstDecides lets all that compete for a migration come in every order, each twice, and what the leader of an earlier term had
 // decided. Of those that decide the phase that the migration is in, the first does, and all others are refused for ever.
 func TestFirstDecides(t *testing.T) {
 	ends := map[MigrationPhase]int{}
@@ -44,7 +44,7 @@ func TestFirstDecides(t *testing.T) {
 		for _, c := range slices.Concat([]contender{deposed}, order, []contender{deposed}, order) {
 			next, ok := decides(phase, c.name)
 			r := m.Apply(c.command)
-			if want := ok || again(phase, c.name, won[c.name]); r.OK != want {
+			if want := ok || repeat(phase, c.name, won[c.name]); r.OK != want {
 				t.Fatalf("%s in %s, of %v: %+v", c.name, phase, names(order), r)
 			}
 			if ok {
@@ -73,9 +73,9 @@ func decides(phase MigrationPhase, name string) (MigrationPhase, bool) {
 	return next, ok
 }
 
-// again says whether a command that decides nothing is told that what it asks for is so: one that won is, but for an Activate of
+// repeat says whether a command that decides nothing is told that what it asks for is so: one that won is, but for an Activate of
 // a target that has lost the pod, and an Abort is whenever the migration is aborted.
-func again(phase MigrationPhase, name string, won bool) bool {
+func repeat(phase MigrationPhase, name string, won bool) bool {
 	switch name {
 	case "Activate":
 		return won && (phase == Activated || phase == Done)

@@ -81,7 +81,7 @@ func deliverAtRandom(seed uint64) (*Machine, error) {
 		if m.View().Index() != before.Index()+1 {
 			return nil, fmt.Errorf("the index went from %d to %d", before.Index(), m.View().Index())
 		}
-		if err := checkTerm(before, m.View(), p.command); err != nil {
+		if err := checkStaleLeader(before, m.View(), p.command); err != nil {
 			return nil, err
 		}
 		if !r.OK && !sameRecords(before, m.View()) {
@@ -91,8 +91,8 @@ func deliverAtRandom(seed uint64) (*Machine, error) {
 	return m, nil
 }
 
-// checkTerm: a leader whose reign is over takes no pod from its node.
-func checkTerm(before, after View, c Command) error {
+// checkStaleLeader: a leader whose term is over takes no pod from its node.
+func checkStaleLeader(before, after View, c Command) error {
 	var term uint64
 	switch c := c.(type) {
 	case Failover:
@@ -209,7 +209,7 @@ func (g *generator) command(v View) Command {
 	}
 }
 
-// term is mostly that of the reign.
+// term is usually the current term.
 func (g *generator) term(v View) uint64 {
 	if g.IntN(6) == 0 {
 		return uint64(g.IntN(8))
@@ -218,7 +218,7 @@ func (g *generator) term(v View) uint64 {
 }
 
 func (g *generator) failover(v View, pod Pod, from, to string) Command {
-	return Failover{pod.UID, pod.Epoch - uint64(g.IntN(8)/7), from, g.heir(pod, to), g.standby(pod), g.term(v), time.Unix(int64(g.count), 0), "it is lost"}
+	return Failover{pod.UID, pod.Epoch - uint64(g.IntN(8)/7), from, g.standbyNode(pod, to), g.standby(pod), g.term(v), time.Unix(int64(g.count), 0), "it is lost"}
 }
 
 // standby is mostly the one that the pod has.
@@ -229,8 +229,8 @@ func (g *generator) standby(pod Pod) string {
 	return pod.Standby.Checkpoint
 }
 
-// heir is mostly the node that has a pod's standby, if there is one.
-func (g *generator) heir(pod Pod, other string) string {
+// standbyNode is mostly the node that has a pod's standby, if there is one.
+func (g *generator) standbyNode(pod Pod, other string) string {
 	if g.standby(pod) == "" {
 		return other
 	}
@@ -238,7 +238,7 @@ func (g *generator) heir(pod Pod, other string) string {
 }
 
 func (g *generator) abortAndFailover(v View, pod Pod, record Migration, from, to string) Command {
-	if to = g.heir(pod, to); g.IntN(2) == 0 {
+	if to = g.standbyNode(pod, to); g.IntN(2) == 0 {
 		to = record.Source
 	}
 	return AbortAndFailover{

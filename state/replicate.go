@@ -1,9 +1,9 @@
 package state
 
-// Replicate has a standby of a pod kept on another node, or none any more. Twice is once.
+// Replicate turns a pod's standby on or off, or changes its settings. It is idempotent.
 type Replicate struct {
 	UID string `json:"uid"`
-	// Standby says where and how often, nil that none shall be kept. What it says of a copy doesn't count.
+	// Standby is nil to turn replication off. Only To and Every are used.
 	Standby *Standby `json:"standby,omitempty"`
 }
 
@@ -18,21 +18,21 @@ func (c Replicate) apply(m *Machine) Result {
 	var next *Standby
 	if c.Standby != nil {
 		next = new(Standby)
-		if pod.Standby != nil { // the copy is as good as it was, until there is another
+		if pod.Standby != nil { // the existing copy stays valid until it is replaced
 			*next = *pod.Standby
 		}
 		next.To, next.Every = c.Standby.To, c.Standby.Every
 	}
 	if reason := next.refusal(); reason != "" {
-		return m.lost(pod.Name, pod.Migration, "%s", reason)
+		return m.refuse(pod.Name, pod.Migration, "%s", reason)
 	}
 	switch {
 	case c.Standby == nil && pod.Failover == FailoverStandby:
-		return m.lost(pod.Name, pod.Migration, "pod %s has the failover policy %s: it can't do without one", pod.Name, pod.Failover)
+		return m.refuse(pod.Name, pod.Migration, "pod %s has the failover policy %s: it can't do without one", pod.Name, pod.Failover)
 	case pod.Needs.Pinned != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
+		return m.refuse(pod.Name, pod.Migration, "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
 	pod.Standby = next
 	m.putPod(pod)
-	return m.won(pod.Name, pod.Migration)
+	return m.succeed(pod.Name, pod.Migration)
 }

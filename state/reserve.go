@@ -1,15 +1,14 @@
 package state
 
-// Reserve opens a migration. It binds the pod, so that no other migration of it can begin, and changes
-// nothing about who owns it. A target that is cordoned or has no room for what the pod requests is refused. Twice is once.
+// Reserve opens a migration. It locks the pod against other migrations, and doesn't change the owner. It is refused if the target
+// is cordoned or lacks capacity. It is idempotent.
 type Reserve struct {
-	// Migration is the new migration's ID, unique for ever.
+	// Migration is the new migration's ID, which must never be reused.
 	Migration string `json:"migration"`
 	Pod       string `json:"pod"`
 	Source    string `json:"source"`
 	Target    string `json:"target"`
-	// Epoch is the pod's when that was decided, 0 if whichever: with it a Reserve that comes late, when the pod has been elsewhere and is
-	// back, binds nothing.
+	// Epoch is the pod's expected epoch, or 0 for any. It stops a delayed Reserve from locking a pod that has left and come back.
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
@@ -21,7 +20,7 @@ func (c Reserve) apply(m *Machine) Result {
 		return refused("%s", reason)
 	}
 	if g, ok := m.t.migrations.get(c.Migration); ok {
-		return c.again(m, g)
+		return c.repeat(m, g)
 	}
 	pod, ok := m.t.pods.get(c.Pod)
 	if !ok {
@@ -29,22 +28,22 @@ func (c Reserve) apply(m *Machine) Result {
 	}
 	switch {
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
-		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
+		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	case pod.Stopped:
-		return m.lost(pod.Name, "", "pod %s is stopped: start it first", pod.Name)
+		return m.refuse(pod.Name, "", "pod %s is stopped: start it first", pod.Name)
 	case pod.Node != c.Source:
-		return m.lost(pod.Name, "", "pod %s is at %s, not at %s", pod.Name, pod.Node, c.Source)
+		return m.refuse(pod.Name, "", "pod %s is at %s, not at %s", pod.Name, pod.Node, c.Source)
 	case c.Epoch != 0 && pod.Epoch != c.Epoch:
-		return m.lost(pod.Name, "", "pod %s is at %s in epoch %d, not %d", pod.Name, pod.Node, pod.Epoch, c.Epoch)
+		return m.refuse(pod.Name, "", "pod %s is at %s in epoch %d, not %d", pod.Name, pod.Node, pod.Epoch, c.Epoch)
 	case c.Target == c.Source:
-		return m.lost(pod.Name, "", "pod %s is at %s already", pod.Name, c.Target)
+		return m.refuse(pod.Name, "", "pod %s is at %s already", pod.Name, c.Target)
 	case pod.Needs.Pinned != "":
-		return m.lost(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
+		return m.refuse(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
 	if reason := m.View().Closed(c.Target, pod.UID, pod.Needs); reason != "" {
-		return m.lost(pod.Name, "", "%s", reason)
+		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	m.putMigration(Migration{
 		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target,
@@ -52,18 +51,18 @@ func (c Reserve) apply(m *Machine) Result {
 	})
 	pod.Migration = c.Migration
 	m.putPod(pod)
-	return m.won(pod.Name, c.Migration)
+	return m.succeed(pod.Name, c.Migration)
 }
 
-// again answers a Reserve whose ID is known: a duplicate, or one that an Abort has overtaken.
-func (c Reserve) again(m *Machine, g Migration) Result {
+// repeat answers a Reserve whose ID is known: a duplicate, or one that arrived after its Abort.
+func (c Reserve) repeat(m *Machine, g Migration) Result {
 	switch {
 	case g.Phase == Aborted:
-		return m.lost(g.Pod, g.ID, "migration %s was aborted: %s", g.ID, g.Reason)
+		return m.refuse(g.Pod, g.ID, "migration %s was aborted: %s", g.ID, g.Reason)
 	case g.Pod != c.Pod || g.Source != c.Source || g.Target != c.Target:
-		return m.lost(g.Pod, g.ID, "there is another migration with this ID: %s, of pod %s", g, g.Pod)
+		return m.refuse(g.Pod, g.ID, "there is another migration with this ID: %s, of pod %s", g, g.Pod)
 	case !g.Phase.Open():
-		return m.lost(g.Pod, g.ID, "%s is over: %s", g, g.Phase)
+		return m.refuse(g.Pod, g.ID, "%s is over: %s", g, g.Phase)
 	}
-	return m.won(g.Pod, g.ID)
+	return m.succeed(g.Pod, g.ID)
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// Resources are an amount of what pods request and nodes have.
+// Resources are amounts of CPU and memory.
 type Resources struct {
-	// CPU is in thousandths of a core.
+	// CPU is in millicores.
 	CPU int64 `json:"cpu"`
 	// Memory is in bytes.
 	Memory int64 `json:"memory"`
@@ -20,14 +20,14 @@ func (r Resources) plus(other Resources, times int) Resources {
 	return Resources{CPU: r.CPU + int64(times)*other.CPU, Memory: r.Memory + int64(times)*other.Memory}
 }
 
-// Bounds of what a pod may ask for: sums of many of them must not overflow, and the log keeps them.
+// Limits on a pod's needs, so that sums don't overflow and the log stays small.
 const (
 	maxRequest  = 1 << 50
 	maxSelector = 64
 	maxVolumes  = 64
 )
 
-// refusal says what is wrong with the needs of a new pod.
+// refusal returns why the needs of a new pod are invalid, or "".
 func (n Needs) refusal() string {
 	switch {
 	case n.CPU < 0 || n.CPU > maxRequest, n.Memory < 0 || n.Memory > maxRequest:
@@ -44,33 +44,32 @@ func (n Needs) refusal() string {
 			return "its selector has a label that no node can have"
 		}
 	}
-	return refuseHostPorts(n.HostPorts)
+	return checkHostPorts(n.HostPorts)
 }
 
-// requests is what the pod asks for.
+// requests returns the pod's resource requests.
 func (n Needs) requests() Resources { return Resources{CPU: n.CPU, Memory: n.Memory} }
 
-// What a pod that requests nothing is taken to use, where nodes are compared: else one with a hundred such pods would be
-// as good as an empty one. The amounts are kube-scheduler's (pkg/scheduler/util, DefaultMilliCPURequest and
-// DefaultMemoryRequest).
+// Scoring assumes these amounts for a pod without requests. Otherwise a node with a hundred such pods would score like an empty
+// one. The amounts are kube-scheduler's (pkg/scheduler/util, DefaultMilliCPURequest and DefaultMemoryRequest).
 const (
-	usualCPU    = 100
-	usualMemory = 200 << 20
+	defaultCPU    = 100
+	defaultMemory = 200 << 20
 )
 
-func (n Needs) usual() Resources {
-	return Resources{CPU: cmp.Or(n.CPU, usualCPU), Memory: cmp.Or(n.Memory, usualMemory)}
+func (n Needs) scored() Resources {
+	return Resources{CPU: cmp.Or(n.CPU, defaultCPU), Memory: cmp.Or(n.Memory, defaultMemory)}
 }
 
-// Allocation is what pods take of a node.
+// Allocation sums up the pods that occupy a node.
 type Allocation struct {
 	Pods int
-	// Owned are those of them that the node owns.
+	// Owned is how many of those pods the node owns.
 	Owned int
-	// Requested is what these pods request.
+	// Requested is the sum of their requests.
 	Requested Resources
 
-	usual Resources
+	scored Resources
 }
 
 // add counts a pod that the node doesn't own yet.
@@ -83,11 +82,11 @@ func (a *Allocation) count(n Needs, owned bool, sign int) {
 		a.Owned += sign
 	}
 	a.Requested = a.Requested.plus(n.requests(), sign)
-	a.usual = a.usual.plus(n.usual(), sign)
+	a.scored = a.scored.plus(n.scored(), sign)
 }
 
-// Allocations say what is taken of each node: by the pods that it owns, by those that an open migration brings there, and
-// by those that one takes away, whose frozen copy is there to the end. Nodes of which nothing is taken are not in it.
+// Allocations returns the allocation of each node that has one. A migrating pod counts on both nodes, because its frozen copy
+// stays on the source until the end.
 func (v View) Allocations() map[string]Allocation { return v.allocations("", nil) }
 
 // allocations is [View.Allocations] without the pod with that UID, and with each pod in planned also counted at its planned node.
@@ -120,9 +119,9 @@ func (v View) allocation(node, uid string) Allocation {
 	return a
 }
 
-// lacks says what a node of which that much is taken lacks for a pod, or returns "". A node that has not said what it
-// has lacks nothing.
-func (n Node) lacks(taken Resources, needs Needs) (reason string) {
+// shortage returns which resources the node lacks for a pod, given what is already requested, or "". A node that has not reported
+// its capacity lacks nothing.
+func (n Node) shortage(taken Resources, needs Needs) (reason string) {
 	want, has := taken.plus(needs.requests(), 1), n.Capacity
 	var lack []string
 	if has.CPU > 0 && needs.CPU > 0 && want.CPU > has.CPU {
@@ -135,7 +134,7 @@ func (n Node) lacks(taken Resources, needs Needs) (reason string) {
 	return strings.Join(lack, "; ")
 }
 
-// cores writes thousandths of a core as Kubernetes does: "2" or "250m".
+// cores formats millicores as Kubernetes does: "2" or "250m".
 func cores(milli int64) string {
 	if milli%1000 == 0 {
 		return fmt.Sprint(milli / 1000)
@@ -143,7 +142,7 @@ func cores(milli int64) string {
 	return fmt.Sprintf("%dm", milli)
 }
 
-// formatBytes writes an amount of memory with a binary unit, rounded.
+// formatBytes formats an amount of memory with a binary unit, rounded.
 func formatBytes(n int64) string {
 	switch {
 	case n == 0:

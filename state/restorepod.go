@@ -2,18 +2,19 @@ package state
 
 import "time"
 
-// RestorePod has a stopped pod begin anew from a checkpoint, at a node that has that, at the next epoch: what it did since is
-// given up. It is proposed once the pod has been stopped, and all that the node needs for it is there. Twice is once.
+// RestorePod restarts a stopped pod from a checkpoint, at the next epoch, on a node that stores the checkpoint. Everything that
+// the pod did after the checkpoint is lost. Propose it once the pod has stopped and the node has all the data it needs. It is
+// idempotent.
 //
-// The pod's named volumes are that node's from then on, with what they held at the checkpoint.
+// The pod's named volumes move to that node, with their contents from the checkpoint.
 type RestorePod struct {
 	UID string `json:"uid"`
-	// Epoch is the pod's when that was decided, and From its node.
+	// Epoch and From are the pod's expected epoch and node.
 	Epoch uint64 `json:"epoch"`
 	From  string `json:"from"`
-	// To is the node that has the checkpoint; it may be From.
+	// To is the node that stores the checkpoint. It may be From.
 	To string `json:"to"`
-	// Checkpoint is its name at To, and Taken when it was made.
+	// Checkpoint is the checkpoint's name on To, and Taken its time.
 	Checkpoint string    `json:"checkpoint"`
 	Taken      time.Time `json:"taken"`
 	// At is the proposer's time.
@@ -28,30 +29,30 @@ func (c RestorePod) apply(m *Machine) Result {
 	switch {
 	case !ok:
 		return refused("there is no pod with the UID %s", c.UID)
-	case pod.beganAt(c.Epoch+1, c.From, c.To, c.Checkpoint):
-		return m.won(pod.Name, "")
+	case pod.restartedFrom(c.Epoch+1, c.From, c.To, c.Checkpoint):
+		return m.succeed(pod.Name, "")
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
-		return m.lost(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
+		return m.refuse(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
-		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
+		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	case !pod.Stopped:
-		return m.lost(pod.Name, "", "pod %s runs: it has to be stopped first", pod.Name)
-	case !writable(c.At) || !writable(c.Taken):
-		return m.lost(pod.Name, "", "the times of the checkpoint of pod %s are not within the years 0 to 9999", pod.Name)
+		return m.refuse(pod.Name, "", "pod %s runs: it has to be stopped first", pod.Name)
+	case !encodable(c.At) || !encodable(c.Taken):
+		return m.refuse(pod.Name, "", "the times of the checkpoint of pod %s are not within the years 0 to 9999", pod.Name)
 	}
 	if reason := checkName("name of the checkpoint", c.Checkpoint); reason != "" {
-		return m.lost(pod.Name, "", "%s", reason)
+		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	if c.To != c.From {
-		if reason := m.closedTo(pod, c.From, c.To); reason != "" {
-			return m.lost(pod.Name, "", "%s", reason)
+		if reason := m.checkNewOwner(pod, c.From, c.To); reason != "" {
+			return m.refuse(pod.Name, "", "%s", reason)
 		}
 	}
 	pod.Stopped = false
-	m.beginAnew(pod, c.To, c.Epoch+1, Origin{
-		From: c.From, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: instant(c.Taken), At: c.At, Reason: "somebody has asked for it",
+	m.restart(pod, c.To, c.Epoch+1, Origin{
+		From: c.From, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.At, Reason: "somebody has asked for it",
 	})
-	return m.won(pod.Name, "")
+	return m.succeed(pod.Name, "")
 }

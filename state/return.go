@@ -2,20 +2,20 @@ package state
 
 import "time"
 
-// Return gives a pod back after Activate: the target proposes it when it owns the pod, has not resumed it
-// and never will. The source owns the pod again, one epoch later, and thaws its frozen copy, which has
-// everything. Twice is once. It is refused if the source was removed from the mesh: then there is nothing to go back to.
+// Return gives a pod back after Activate. The target proposes it when it owns the pod, has not resumed it and never will. The
+// source becomes the owner at the next epoch, and thaws its frozen copy without any loss. It is refused if the source was removed
+// from the mesh. It is idempotent.
 //
-// A node that has lost what it had of the pod can't tell whether it has resumed it: then Ran is set, and the pod goes on from the
-// frozen copy without what it may have done since, as its [Origin] tells.
+// A target that has lost its data can't tell whether it resumed the pod, and sets Ran. The pod then resumes from the frozen copy,
+// and its [Origin] records the possible loss.
 type Return struct {
 	Migration string `json:"migration"`
-	// Node proposes; it must be the migration's target.
+	// Node is the proposer. It must be the migration's target.
 	Node   string `json:"node"`
 	Reason string `json:"reason"`
-	// Ran says that the pod may have run at the node.
+	// Ran means that the pod may have run on the target.
 	Ran bool `json:"ran,omitempty"`
-	// At is the proposer's time, with Ran.
+	// At is the proposer's time, if Ran is set.
 	At time.Time `json:"at,omitzero"`
 }
 
@@ -27,33 +27,33 @@ func (c Return) apply(m *Machine) Result {
 	if reason != "" {
 		return refused("%s", reason)
 	}
-	if !writable(c.At) {
-		return m.lost(g.Pod, g.ID, "the time at which pod %s is returned is not within the years 0 to 9999", g.Pod)
+	if !encodable(c.At) {
+		return m.refuse(g.Pod, g.ID, "the time at which pod %s is returned is not within the years 0 to 9999", g.Pod)
 	}
 	switch g.Phase {
 	case Activated:
 		if reason := m.copyLost(g); reason != "" {
-			return m.lost(g.Pod, g.ID, "%s", reason)
+			return m.refuse(g.Pod, g.ID, "%s", reason)
 		}
 		pod := m.t.pods.at(g.Pod)
 		if c.Ran {
 			m.finish(g, Returned, c.Reason)
-			m.beginAnew(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
-			return m.won(g.Pod, g.ID)
+			m.restart(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
+			return m.succeed(g.Pod, g.ID)
 		}
 		pod.Node, pod.Epoch, pod.Migration = g.Source, g.Epoch+1, ""
 		m.putPod(pod)
 		m.placeVolumes(pod)
 		m.finish(g, Returned, c.Reason)
-		return m.won(g.Pod, g.ID)
+		return m.succeed(g.Pod, g.ID)
 	case Returned:
-		return m.won(g.Pod, g.ID)
+		return m.succeed(g.Pod, g.ID)
 	default:
-		return m.lost(g.Pod, g.ID, "%s can't be returned: it is %s", g, g.Phase)
+		return m.refuse(g.Pod, g.ID, "%s can't be returned: it is %s", g, g.Phase)
 	}
 }
 
-// copyLost says why a pod can't go on from the copy that the source of its move has kept frozen, or returns "".
+// copyLost returns why the source's frozen copy is no longer available, or "".
 func (m *Machine) copyLost(g Migration) (reason string) {
 	if !m.t.nodes.has(g.Source) {
 		return "the frozen copy of pod " + g.Pod + " is lost: node " + g.Source + " was removed from the mesh"

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// filter says, for people, why a pod can't run on a node of which that much is taken; nothing if it can.
+// A filter tells the user why a pod can't run on a node with that allocation. It returns nil if the pod can.
 type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 
-// filters are all that a node has to pass, in the order in which a person would ask.
+// filters returns all filters, in the order in which their reasons are shown.
 func filters() []filter {
-	return []filter{away, ready, uncordoned, selected, unpinned, besideVolumes, freePorts, roomy, sameArch, sameFlags, sameCRIU}
+	return []filter{notExcluded, ready, uncordoned, selected, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
 }
 
-func away(s scheduler, n Node, _ Allocation) []string {
+func notExcluded(s scheduler, n Node, _ Allocation) []string {
 	if n.Name == s.from.Name {
 		return []string{"the pod is there"}
 	}
@@ -64,7 +64,7 @@ func unpinned(s scheduler, n Node, _ Allocation) []string {
 	return nil
 }
 
-// besideVolumes keeps a new pod where its volumes are. Those of a pod that moves go with it.
+// besideVolumes keeps a new pod on the node that has its volumes. A moving pod takes its volumes along.
 func besideVolumes(s scheduler, n Node, _ Allocation) (reasons []string) {
 	for _, name := range s.Needs.Volumes {
 		volume, ok := s.view.Volume(name)
@@ -81,14 +81,14 @@ func besideVolumes(s scheduler, n Node, _ Allocation) (reasons []string) {
 
 func freePorts(s scheduler, _ Node, _ Allocation) []string { return s.portConflicts }
 
-func roomy(s scheduler, n Node, taken Allocation) []string {
-	if lack := n.lacks(taken.Requested, s.Needs); lack != "" {
+func enoughCapacity(s scheduler, n Node, taken Allocation) []string {
+	if lack := n.shortage(taken.Requested, s.Needs); lack != "" {
 		return []string{lack}
 	}
 	return nil
 }
 
-// Processes of a pod that runs have found the features of their CPU at their start, and go on using them.
+// A running process detected its CPU's features at start and keeps using them, so the target must be compatible.
 
 func sameArch(s scheduler, n Node, _ Allocation) []string {
 	if n.Name != s.from.Name && s.from.Arch != "" && n.Arch != s.from.Arch {
@@ -101,7 +101,7 @@ func sameArch(s scheduler, n Node, _ Allocation) []string {
 const shownFlags = 6
 
 func sameFlags(s scheduler, n Node, _ Allocation) []string {
-	if s.Fresh || len(n.CPUFlags) == 0 || n.Arch != s.from.Arch { // unknown, or beside the point
+	if s.Fresh || len(n.CPUFlags) == 0 || n.Arch != s.from.Arch { // unknown or irrelevant
 		return nil
 	}
 	missing := slices.DeleteFunc(slices.Clone(s.from.CPUFlags), func(f string) bool { return slices.Contains(n.CPUFlags, f) })
@@ -122,12 +122,12 @@ func sameCRIU(s scheduler, n Node, _ Allocation) []string {
 	return nil
 }
 
-// olderVersion compares versions of numbers between dots.
+// olderVersion compares dotted version numbers.
 func olderVersion(a, b string) bool { return slices.Compare(numbers(a), numbers(b)) < 0 }
 
 func numbers(version string) (parts []int) {
 	for part := range strings.SplitSeq(version, ".") {
-		n, _ := strconv.Atoi(part) // what isn't a number counts as 0
+		n, _ := strconv.Atoi(part) // anything else counts as 0
 		parts = append(parts, n)
 	}
 	return parts

@@ -360,7 +360,7 @@ func volumes(v View) string {
 	return b.String()
 }
 
-// decide shows what the leader of the reign would do if those nodes were lost.
+// decide shows what the current leader would do if those nodes were lost.
 func decide(v View, lost []string) string {
 	var b strings.Builder
 	commands, stranded := Failovers(v, Loss{Nodes: lost, Term: v.Reign().Term})

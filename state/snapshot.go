@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// Version of the snapshot format; a reader refuses any other.
+// snapshotVersion is the version of the snapshot format. A reader refuses any other.
 const snapshotVersion = 1
 
-// snapshot is the whole state as it is written, sorted so that equal states are equal bytes.
+// snapshot is the stored form of the state. It is sorted, so equal states have equal bytes.
 type snapshot struct {
 	Version      int           `json:"version"`
 	Index        uint64        `json:"index"`
@@ -37,7 +37,7 @@ type snapshot struct {
 // Snapshot writes the whole state, see [Machine.Restore].
 func (m *Machine) Snapshot(w io.Writer) error { return m.View().Snapshot(w) }
 
-// Snapshot writes the whole state of the moment, for [Machine.Restore]. Equal states are equal bytes.
+// Snapshot writes the view's whole state, for [Machine.Restore]. Equal states have equal bytes.
 func (v View) Snapshot(w io.Writer) error {
 	b := bufio.NewWriter(w)
 	e := json.NewEncoder(b)
@@ -58,7 +58,7 @@ func (v View) Snapshot(w io.Writer) error {
 	return nil
 }
 
-// Restore replaces the whole state by a snapshot. On an error nothing has changed.
+// Restore replaces the whole state with a snapshot. After an error, the state is unchanged.
 func (m *Machine) Restore(r io.Reader) error {
 	var s snapshot
 	d := json.NewDecoder(r)

@@ -5,22 +5,22 @@ import (
 	"time"
 )
 
-// A Standby is what a running pod was a while ago, kept on another node and renewed again and again. Nobody may modify one.
+// A Standby is a periodically refreshed checkpoint of a running pod, stored on another node. It must not be modified.
 type Standby struct {
-	// To is the node or site that was asked for, "" is any. On the pod's own node it is of no use: then another has it.
+	// To is the requested node or site, or "" for any. If the pod runs on that node, another node stores the standby.
 	To string `json:"to,omitempty"`
-	// Every says how often it is renewed.
+	// Every is the refresh interval.
 	Every time.Duration `json:"every"`
-	// CommitsOutput says that nothing leaves the pod before there is a copy that has sent it as well.
+	// CommitsOutput means that the pod's output is held back until a standby includes it.
 	CommitsOutput bool `json:"commitsOutput,omitempty"`
-	// Run counts how often such a pod was stopped: a copy of an earlier run doesn't know what it has sent at its end.
+	// Run counts how often such a pod was stopped. A standby of an earlier run lacks that run's last output.
 	Run int `json:"run,omitempty"`
-	// Checkpoint is the latest that is whole, by its name on Node. Both are "" while there is none.
+	// Checkpoint names the latest complete standby, which Node stores. Both are "" while there is none.
 	Checkpoint string `json:"checkpoint,omitempty"`
 	Node       string `json:"node,omitempty"`
-	// Epoch is that of the pod when it was taken.
+	// Epoch is the pod's epoch when the checkpoint was taken.
 	Epoch uint64 `json:"epoch,omitempty"`
-	// Taken is when that was, and Paused for how long the pod stood still.
+	// Taken is the checkpoint's time, and Paused how long the pod was frozen for it.
 	Taken  time.Time     `json:"taken,omitzero"`
 	Paused time.Duration `json:"paused,omitempty"`
 }
@@ -30,14 +30,14 @@ const (
 	MinStandby     = time.Second
 	MaxStandby     = 24 * time.Hour
 	DefaultStandby = 30 * time.Second
-	// MaxCommit is the longest that what a pod sends may wait for the next copy: people are waiting, and TCP.
+	// MaxCommit is the longest interval with CommitsOutput. Users and TCP peers wait that long for output.
 	MaxCommit = 10 * time.Second
 )
 
-// CommitsOutput says that what the pod sends waits until a copy of it elsewhere has sent it as well.
+// CommitsOutput reports whether the pod's output is held back until a standby includes it.
 func (p Pod) CommitsOutput() bool { return p.Standby != nil && p.Standby.CommitsOutput }
 
-// refusal says why nobody can keep such a standby, or returns "".
+// refusal returns why the standby settings are invalid, or "".
 func (s *Standby) refusal() string {
 	switch {
 	case s == nil:
@@ -52,16 +52,16 @@ func (s *Standby) refusal() string {
 	return ""
 }
 
-// asked is the same without a copy.
-func (s *Standby) asked() *Standby {
+// settings returns a copy with the settings only, and no checkpoint.
+func (s *Standby) settings() *Standby {
 	if s == nil {
 		return nil
 	}
 	return &Standby{To: s.To, Every: s.Every, CommitsOutput: s.CommitsOutput, Run: s.Run}
 }
 
-// loss is how a pod goes on of which nothing is left where it was: from its standby if its policy says so, else from its image.
-func (p Pod) loss(to, checkpoint string) (o Origin, reason string) {
+// recoveryOrigin returns what a pod restarts from when its state is lost: its standby if its policy says so, or else its image.
+func (p Pod) recoveryOrigin(to, checkpoint string) (o Origin, reason string) {
 	if p.Failover != FailoverStandby {
 		if checkpoint != "" {
 			return o, "pod " + p.Name + " begins anew from its image: its policy is " + string(p.Failover)

@@ -1,7 +1,7 @@
 package state
 
-// StopPod records whether a pod shall stand still: its owner ends its processes, or starts it again. A pod that moves can't be
-// stopped. Twice is once.
+// StopPod records whether a pod should be stopped. The owner then stops or starts its containers. It is refused while the pod is
+// migrating. It is idempotent.
 type StopPod struct {
 	Name    string `json:"name"`
 	UID     string `json:"uid"`
@@ -17,15 +17,15 @@ func (c StopPod) apply(m *Machine) Result {
 	case !ok || pod.UID != c.UID:
 		return refused("%s", unknownPod(c.Name))
 	case pod.Migration != "":
-		return m.lost(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
 	case pod.Deleting:
-		return m.lost(pod.Name, "", "pod %s is being removed", pod.Name)
+		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	}
-	if c.Stopped && !pod.Stopped && pod.CommitsOutput() { // its last words leave: no copy has them
-		pod.Standby = pod.Standby.asked()
+	if c.Stopped && !pod.Stopped && pod.CommitsOutput() { // its final output is released, and no standby has it
+		pod.Standby = pod.Standby.settings()
 		pod.Standby.Run++
 	}
 	pod.Stopped = c.Stopped
 	m.putPod(pod)
-	return m.won(pod.Name, "")
+	return m.succeed(pod.Name, "")
 }

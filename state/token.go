@@ -11,26 +11,25 @@ const (
 	MaxTokenUses = 1000
 	// maxTokens is how many tokens the mesh keeps.
 	maxTokens = 1000
-	// expiredTokens are kept for a week, so that who comes too late is told so.
+	// expiredTokens is how long expired tokens are kept, so that a late host is told that its token has expired.
 	expiredTokens = 7 * 24 * time.Hour
 )
 
-// A Token lets hosts become nodes of the mesh, a limited number of them for a limited time. Its secret is
-// known to those who carry it; the mesh knows only its hash.
+// A Token lets a limited number of hosts join the mesh for a limited time. The mesh stores only the hash of its secret.
 type Token struct {
 	ID string `json:"id"`
 	// Hash is the SHA-256 of the secret.
 	Hash Digest `json:"hash"`
-	// Server says that it admits servers; otherwise it admits plain nodes.
+	// Server means that the token admits servers. Otherwise it admits plain nodes.
 	Server bool `json:"server,omitempty"`
-	// Node is the only name that it admits, or "" for any.
+	// Node is the only node name that the token admits, or "" for any.
 	Node string `json:"node,omitempty"`
-	// Uses is how many nodes it admits in all, and Used those that it has admitted. Nobody may modify Used.
+	// Uses is how many nodes the token admits in total. Used lists those that it has admitted, and must not be modified.
 	Uses    int        `json:"uses"`
 	Used    []TokenUse `json:"used,omitempty"`
 	Created time.Time  `json:"created"`
 	Expires time.Time  `json:"expires"`
-	// Revoked says why it admits nobody any more; "" if it was not revoked.
+	// Revoked is why the token was revoked, or "".
 	Revoked string `json:"revoked,omitempty"`
 }
 
@@ -44,12 +43,12 @@ type TokenUse struct {
 // Left is how many nodes the token may still admit, if it is not expired or revoked.
 func (t Token) Left() int { return t.Uses - len(t.Used) }
 
-// usedBy says whether the token has admitted this node with this key.
+// usedBy reports whether the token has admitted this node with this key.
 func (t Token) usedBy(node string, key Digest) bool {
 	return slices.ContainsFunc(t.Used, func(u TokenUse) bool { return u.Node == node && u.Key == key })
 }
 
-// CreateToken makes a token. All times are the proposer's.
+// CreateToken creates a token. All times are the proposer's.
 type CreateToken struct {
 	ID      string    `json:"id"`
 	Hash    Digest    `json:"hash"`
@@ -67,9 +66,9 @@ func (c CreateToken) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
 		return refused("%s", reason)
 	}
-	m.tidyTokens(c.Created)
+	m.pruneTokens(c.Created)
 	m.putToken(Token{
-		ID: c.ID, Hash: c.Hash, Server: c.Server, Node: c.Node, Uses: c.Uses, Created: instant(c.Created), Expires: instant(c.Expires),
+		ID: c.ID, Hash: c.Hash, Server: c.Server, Node: c.Node, Uses: c.Uses, Created: canonicalTime(c.Created), Expires: canonicalTime(c.Expires),
 	})
 	return Result{OK: true}
 }
@@ -91,7 +90,7 @@ func (c CreateToken) refusal(m *Machine) string {
 		return fmt.Sprintf("token %s would admit %d nodes: it may be 1 to %d", c.ID, c.Uses, MaxTokenUses)
 	case c.Node != "" && c.Uses != 1:
 		return fmt.Sprintf("token %s would admit %d nodes of the one name %s", c.ID, c.Uses, c.Node)
-	case !writable(c.Created) || !writable(c.Expires):
+	case !encodable(c.Created) || !encodable(c.Expires):
 		return "the times of token " + c.ID + " are not within the years 0 to 9999"
 	case !c.Expires.After(c.Created):
 		return fmt.Sprintf("token %s would expire before it is made", c.ID)
@@ -101,7 +100,7 @@ func (c CreateToken) refusal(m *Machine) string {
 		if t.ID == c.ID {
 			return "there is a token " + c.ID + " already"
 		}
-		if !t.forgettable(c.Created) {
+		if !t.prunable(c.Created) {
 			kept++
 		}
 	}
@@ -111,32 +110,31 @@ func (c CreateToken) refusal(m *Machine) string {
 	return ""
 }
 
-func (t Token) forgettable(now time.Time) bool { return t.Expires.Add(expiredTokens).Before(now) }
+func (t Token) prunable(now time.Time) bool { return t.Expires.Add(expiredTokens).Before(now) }
 
-// tidyTokens forgets what nobody needs any more: long expired tokens, and revocations that outlived every
-// certificate.
-func (m *Machine) tidyTokens(now time.Time) {
+// pruneTokens removes tokens that expired long ago, and revocations whose certificates have all expired.
+func (m *Machine) pruneTokens(now time.Time) {
 	for _, t := range m.t.tokens.all() {
-		if t.forgettable(now) {
+		if t.prunable(now) {
 			m.t.tokens.remove(t.ID)
 		}
 	}
 	for _, e := range m.t.enrolments.all() {
-		if e.forgettable(now) {
+		if e.prunable(now) {
 			m.t.enrolments.remove(e.Node)
 		}
 	}
 }
 
-// UseToken admits a node: the first proposal that finds a use left has it. The same node with the same key
-// may come again, since the answer to it may have been lost; it doesn't use the token twice.
+// UseToken admits a node if the token has a use left and the host is not too old for the mesh. The same node may repeat it with
+// the same key, in case the answer was lost. That doesn't count as another use.
 type UseToken struct {
 	ID   string `json:"id"`
 	Hash Digest `json:"hash"`
 	Node string `json:"node"`
 	// Key is the SHA-256 of the node's public key.
 	Key Digest `json:"key"`
-	// At is the time of the server that answers the node.
+	// At is the time on the server that handles the join.
 	At time.Time `json:"at"`
 	// FeatureLevel is the highest level that the joining host supports. It must be 0 while the mesh is below [LevelUpgrades].
 	FeatureLevel FeatureLevel `json:"featureLevel,omitempty"`
@@ -152,8 +150,8 @@ func (c UseToken) requires() (FeatureLevel, string) {
 	return LevelBase, ""
 }
 
-// newTokenCure is what to do about a token that admits nobody.
-const newTokenCure = "make a new token on a node of the mesh: drover mesh token create"
+// newTokenHint is the fix for an unusable token.
+const newTokenHint = "make a new token on a node of the mesh: drover mesh token create"
 
 func (c UseToken) apply(m *Machine) Result {
 	if reason := checkName("name of the node", c.Node); reason != "" {
@@ -162,42 +160,42 @@ func (c UseToken) apply(m *Machine) Result {
 	if err := c.Key.Validate(); err != nil {
 		return refused("the key of node %s: %v", c.Node, err)
 	}
-	if !writable(c.At) {
+	if !encodable(c.At) {
 		return refused("the time at which token %s is used is not within the years 0 to 9999", c.ID)
 	}
 	t, ok := m.t.tokens.get(c.ID)
 	if !ok || t.Hash != c.Hash {
-		return refused("token %s is not known to this mesh", c.ID).withCure(newTokenCure)
+		return refused("token %s is not known to this mesh", c.ID).withHint(newTokenHint)
 	}
 	if t.Revoked != "" {
-		return refused("token %s was revoked: %s", c.ID, t.Revoked).withCure(newTokenCure)
+		return refused("token %s was revoked: %s", c.ID, t.Revoked).withHint(newTokenHint)
 	}
 	if r := m.View().admitLevel(c.Node, c.FeatureLevel); !r.OK {
-		return r.withCure("join again after the upgrade, with the same token")
+		return r.withHint("join again after the upgrade, with the same token")
 	}
 	e, enrolled := m.t.enrolments.get(c.Node)
 	if enrolled && !e.Removed && e.Key == c.Key && t.usedBy(c.Node, c.Key) {
 		return m.enrolled(c.Node)
 	}
-	if reason := c.spent(t); reason != "" {
-		return refused("%s", reason).withCure(newTokenCure)
+	if reason := c.checkUsable(t); reason != "" {
+		return refused("%s", reason).withHint(newTokenHint)
 	}
 	if t.Node != "" && t.Node != c.Node {
 		return refused("token %s admits only a node of the name %s, not %s", c.ID, t.Node, c.Node).
-			withCure("join with --node " + t.Node)
+			withHint("join with --node " + t.Node)
 	}
 	if m.t.nodes.has(c.Node) || enrolled && !e.Removed {
 		return refused("the mesh has a node %s already", c.Node).
-			withCure("choose another name with --node; or, if that host is gone for good: drover node rm " + c.Node)
+			withHint("choose another name with --node; or, if that host is gone for good: drover node rm " + c.Node)
 	}
-	t.Used = append(slices.Clone(t.Used), TokenUse{Node: c.Node, Key: c.Key, At: instant(c.At)})
+	t.Used = append(slices.Clone(t.Used), TokenUse{Node: c.Node, Key: c.Key, At: canonicalTime(c.At)})
 	m.putToken(t)
 	m.putEnrolment(Enrolment{Node: c.Node, Generation: e.Generation + 1, Key: c.Key, Server: t.Server, Token: t.ID})
 	return m.enrolled(c.Node)
 }
 
-// spent says why the token admits no more nodes, or "".
-func (c UseToken) spent(t Token) string {
+// checkUsable returns why the token admits no more nodes, or "".
+func (c UseToken) checkUsable(t Token) string {
 	switch {
 	case !c.At.Before(t.Expires):
 		return fmt.Sprintf("token %s expired at %s", t.ID, t.Expires.Format(time.RFC3339))
@@ -209,7 +207,7 @@ func (c UseToken) spent(t Token) string {
 	return ""
 }
 
-// RevokeToken ends a token before its time. Nodes that joined with it stay. Twice is once.
+// RevokeToken invalidates a token before it expires. Nodes that joined with it stay. It is idempotent.
 type RevokeToken struct {
 	ID     string `json:"id"`
 	Reason string `json:"reason"`

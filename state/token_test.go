@@ -111,7 +111,7 @@ func TestCreateTokenRefuses(t *testing.T) {
 	}
 }
 
-func TestAPlainNodeMakesItselfNoServer(t *testing.T) {
+func TestAPlainNodeCannotRegisterAsAServer(t *testing.T) {
 	m := small(t)
 	must(t, m, token("t-1", 1))
 	must(t, m, use("t-1", "gru"))
@@ -130,7 +130,7 @@ func TestAPlainNodeMakesItselfNoServer(t *testing.T) {
 	must(t, m, RegisterNode{Node{Name: "gru", Site: "br", Server: true}})
 }
 
-func TestARemovedNodeComesBackOnlyAnew(t *testing.T) {
+func TestARemovedNodeMustJoinAgain(t *testing.T) {
 	m := small(t)
 	must(t, m, token("t-1", 3))
 	must(t, m, use("t-1", "gru"))
@@ -170,7 +170,7 @@ func TestRemovalOfNodesThatNeverJoined(t *testing.T) {
 	require.NotEmpty(t, m.View().Revoked("nyc", 1))
 }
 
-func TestWhatIsLongOverIsForgotten(t *testing.T) {
+func TestExpiredTokensAndRevocationsArePruned(t *testing.T) {
 	m := small(t)
 	must(t, m, token("t-1", 1))
 	must(t, m, use("t-1", "gru"))

@@ -6,16 +6,16 @@ import (
 	"slices"
 )
 
-// A View is the state at one moment. It never changes, so any number of goroutines may read it; the slices
-// that it returns are the caller's. The zero View knows nothing.
+// A View is an immutable snapshot of the state, so it is safe for concurrent use. The caller owns the slices that it returns. The
+// zero View is empty.
 type View struct{ t tables }
 
-// Index is the number of commands applied so far, refused ones and duplicates among them: the same on
-// every server for the same state.
+// Index returns the number of commands applied so far, including refused ones and duplicates. It is the same on every server for
+// the same state.
 func (v View) Index() uint64 { return v.t.index }
 
-// Latest is the ID of the latest proposal that was applied and is no duplicate, "" if there was none. Two states with
-// the same Index and different Latest have different histories.
+// Latest returns the ID of the last applied proposal that was not a duplicate, or "". Two states with the same Index and a
+// different Latest have different histories.
 func (v View) Latest() string {
 	if len(v.t.outcomes) == 0 {
 		return ""
@@ -23,19 +23,19 @@ func (v View) Latest() string {
 	return v.t.outcomes[len(v.t.outcomes)-1].ID
 }
 
-// MeshID tells this mesh from any other, whatever they are called; "" as long as it is not set.
+// MeshID returns the mesh's unique ID, or "" until it is set.
 func (v View) MeshID() string { return v.t.meshID }
 
-// PodCIDR returns the prefix of all pods, invalid as long as it is not set.
+// PodCIDR returns the IPv4 pod prefix. It is invalid until it is set.
 func (v View) PodCIDR() netip.Prefix { return v.t.podCIDR }
 
 // PodCIDR6 returns the prefix of the pods' IPv6 addresses, invalid if they have none.
 func (v View) PodCIDR6() netip.Prefix { return v.t.podCIDR6 }
 
-// Backend returns what carries the packets of pods between nodes, VXLAN as long as nothing is set.
+// Backend returns the pod overlay. The default is VXLAN.
 func (v View) Backend() Backend { return cmp.Or(v.t.backend, VXLAN) }
 
-// Pods returns all pods by name.
+// Pods returns all pods, sorted by name. [View.PodsAt] and [View.PodByUID] are cheaper.
 func (v View) Pods() []Pod {
 	return v.t.pods.values()
 }
@@ -59,7 +59,7 @@ func (v View) PodsAt(node string) []Pod {
 	return pods
 }
 
-// Nodes returns all nodes by name.
+// Nodes returns all nodes, sorted by name.
 func (v View) Nodes() []Node {
 	return v.t.nodes.values()
 }
@@ -69,7 +69,7 @@ func (v View) Node(name string) (Node, bool) {
 	return v.t.nodes.get(name)
 }
 
-// NodesAt returns the nodes of a site by name.
+// NodesAt returns the nodes of a site, sorted by name.
 func (v View) NodesAt(site string) []Node {
 	return slices.DeleteFunc(v.Nodes(), func(n Node) bool { return n.Site != site })
 }
@@ -83,7 +83,7 @@ func (v View) Migrations() []Migration {
 	return append(all, v.OpenMigrations()...)
 }
 
-// OpenMigrations returns those that go on, by ID.
+// OpenMigrations returns the migrations in progress, sorted by ID.
 func (v View) OpenMigrations() []Migration {
 	open := make([]Migration, 0, v.t.open.len())
 	for id := range v.t.open.all() {
@@ -97,7 +97,7 @@ func (v View) Migration(id string) (Migration, bool) {
 	return v.t.migrations.get(id)
 }
 
-// Tokens returns all tokens by ID, the expired ones of the last week among them.
+// Tokens returns all tokens, sorted by ID, including those that expired in the last week.
 func (v View) Tokens() []Token { return v.t.tokens.values() }
 
 // Token returns the token of that ID.
@@ -105,7 +105,7 @@ func (v View) Token(id string) (Token, bool) {
 	return v.t.tokens.get(id)
 }
 
-// Enrolments returns the latest enrolment of each node that has one, by name.
+// Enrolments returns each node's latest enrolment, sorted by node name.
 func (v View) Enrolments() []Enrolment { return v.t.enrolments.values() }
 
 // Enrolment returns the latest enrolment of a node.
@@ -113,7 +113,7 @@ func (v View) Enrolment(node string) (Enrolment, bool) {
 	return v.t.enrolments.get(node)
 }
 
-// Revoked says why certificates of this generation of a node are void, or returns "".
+// Revoked returns why a node's certificates of this generation are revoked, or "".
 func (v View) Revoked(node string, generation uint64) (reason string) {
 	if e, ok := v.t.enrolments.get(node); ok {
 		return e.Revoked(generation)
@@ -121,7 +121,7 @@ func (v View) Revoked(node string, generation uint64) (reason string) {
 	return ""
 }
 
-// Owns says whether node may run the pod with this UID at this epoch.
+// Owns reports whether node may run the pod with this UID at this epoch.
 func (v View) Owns(node, uid string, epoch uint64) bool {
 	pod, ok := v.PodByUID(uid)
 	return ok && pod.Node == node && pod.Epoch == epoch

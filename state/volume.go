@@ -1,19 +1,19 @@
 package state
 
-// A Volume is a named directory that outlives the pods that use it. It lies on one node and moves with its pod.
+// A Volume is a named directory that outlives its pods. It is stored on one node, and moves with its pod.
 type Volume struct {
 	Name string `json:"name"`
-	// Node has its files.
+	// Node stores the files.
 	Node string `json:"node"`
 	// Pod is the UID of the one pod that uses it, "" if none does.
 	Pod string `json:"pod,omitempty"`
 }
 
-// DeleteVolume removes the record of a volume that no pod uses. The agent of its node proposes it and then deletes the files:
-// what is left of them after a crash belongs to no volume. One that isn't known is removed already.
+// DeleteVolume removes the record of an unused volume. The volume's node proposes it and then deletes the files, so files left by
+// a crash belong to no volume. It succeeds for an unknown volume.
 type DeleteVolume struct {
 	Name string `json:"name"`
-	// Node proposes.
+	// Node is the proposer.
 	Node string `json:"node"`
 }
 
@@ -35,7 +35,7 @@ func (c DeleteVolume) apply(m *Machine) Result {
 	return Result{OK: true}
 }
 
-// checkVolumes says why a new pod can't have its volumes at that node.
+// checkVolumes returns why a new pod can't use its volumes on that node, or "".
 func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason string) {
 	for _, name := range needs.Volumes {
 		if reason := checkName("name of a volume of pod "+pod, name); reason != "" {
@@ -55,14 +55,14 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 	return ""
 }
 
-// placeVolumes records that a pod's volumes are where the pod is.
+// placeVolumes records that a pod's volumes are on the pod's node.
 func (m *Machine) placeVolumes(pod Pod) {
 	for _, name := range pod.Needs.Volumes {
 		m.putVolume(Volume{Name: name, Node: pod.Node, Pod: pod.UID})
 	}
 }
 
-// freeVolumes records that the pod uses its volumes no more; they stay where they are.
+// freeVolumes marks a pod's volumes as unused. They stay on their node.
 func (m *Machine) freeVolumes(pod Pod) {
 	for _, name := range pod.Needs.Volumes {
 		if v, ok := m.t.volumes.get(name); ok && v.Pod == pod.UID {
@@ -72,7 +72,7 @@ func (m *Machine) freeVolumes(pod Pod) {
 	}
 }
 
-// Volumes returns all named volumes by name.
+// Volumes returns all named volumes, sorted by name.
 func (v View) Volumes() []Volume { return v.t.volumes.values() }
 
 // Volume returns the volume of that name.
@@ -80,7 +80,7 @@ func (v View) Volume(name string) (Volume, bool) {
 	return v.t.volumes.get(name)
 }
 
-// VolumesAt returns the volumes of a node by name.
+// VolumesAt returns the volumes of a node, sorted by name.
 func (v View) VolumesAt(node string) []Volume {
 	volumes := []Volume{}
 	for name := range v.t.volumesByNode.names(node) {

@@ -5,14 +5,16 @@ import (
 	"time"
 )
 
-// ForgetNode removes a node that takes part in no open migration and has no pods and volumes, and voids its
-// certificates: it can come back only by joining anew. A node that isn't known is forgotten already. With DeletePods it may be
-// the source of a migration whose pod is the target's already, and still lacks memory: the target finds that it never comes.
+// ForgetNode removes a node and revokes its certificates, so the host can only come back by joining again. The node must have no
+// pods, volumes or open migrations. It succeeds for an unknown node.
+//
+// With DeletePods, the node may be the source of an Activated migration. A target that is still fetching memory from it then
+// learns that the pages will never arrive.
 type ForgetNode struct {
 	Name string `json:"name"`
-	// DeletePods removes its pods and volumes too: of a host that is lost, with all that they had.
+	// DeletePods also removes the node's pods and volumes, for a host that is lost with its data.
 	DeletePods bool `json:"deletePods,omitempty"`
-	// At is the proposer's time. Without it the node's certificates are remembered as void for ever.
+	// At is the proposer's time. Without it, the revocation is never pruned.
 	At time.Time `json:"at,omitzero"`
 }
 
@@ -38,7 +40,7 @@ func (c ForgetNode) apply(m *Machine) Result {
 	case len(volumes) > 0 && !c.DeletePods:
 		return refused("node %s still has volume %s: remove it first, or move it with its pod", c.Name, volumes[0].Name)
 	}
-	if !writable(c.At) {
+	if !encodable(c.At) {
 		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
 	}
 	for _, name := range owned {
@@ -52,7 +54,7 @@ func (c ForgetNode) apply(m *Machine) Result {
 		pod.DrainedFrom = ""
 		m.putPod(pod)
 	}
-	m.expel(c.Name, c.At)
+	m.revokeNode(c.Name, c.At)
 	m.t.nodes.remove(c.Name)
 	return Result{OK: true}
 }

@@ -6,28 +6,27 @@ import (
 	"time"
 )
 
-// A Loss is what a leader knows when it fails pods over.
+// A Loss is the leader's input to a failover decision.
 type Loss struct {
-	// Nodes are those that it has given up.
+	// Nodes are the nodes that the leader has declared lost.
 	Nodes []string
-	// Term is that of its reign.
+	// Term is the leader's term, see [Reign].
 	Term uint64
 	At   time.Time
-	// Ready says why a node can't take a pod just now, or "", as in [Request]. It may be nil.
+	// Ready is as in [Request]. It may be nil.
 	Ready func(node string) (why string)
 }
 
-// Stranded is a pod that nothing can be done for yet, and why, for people.
+// Stranded is a pod that can't be failed over yet, with the reason for the user.
 type Stranded struct {
 	Pod    string
 	Reason string
 }
 
-// Failovers decides what becomes of the pods of the nodes that were given up: one command a pod, [Failover] or
-// [AbortAndFailover], in the order of the pods' names. Pods that no node can take are stranded; they, and pods that aren't to be
-// failed over yet, are decided on again when something has changed.
+// Failovers plans the failover of the lost nodes' pods. It returns one [Failover] or [AbortAndFailover] per pod, sorted by pod
+// name. Pods that no node can take are stranded. Call it again after a change to reconsider the pods that got no command.
 func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
-	d := failing{Loss: l, view: v, planned: map[string]string{}, exclude: map[string]string{}}
+	d := failoverPlanner{Loss: l, view: v, planned: map[string]string{}, exclude: map[string]string{}}
 	var pods []Pod
 	for _, node := range slices.Compact(slices.Sorted(slices.Values(l.Nodes))) {
 		d.exclude[node] = "it was given up: it does not renew its lease"
@@ -48,15 +47,15 @@ func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 	return commands, stranded
 }
 
-// failing makes the decisions on one loss.
-type failing struct {
+// failoverPlanner plans the failovers of one Loss.
+type failoverPlanner struct {
 	Loss
 	view    View
 	planned map[string]string
 	exclude map[string]string
 }
 
-func (d failing) decide(pod Pod) (c Command, why string) {
+func (d failoverPlanner) decide(pod Pod) (c Command, why string) {
 	reason := "node " + pod.Node + " is lost: it has not renewed its lease"
 	g, moving := d.view.Migration(pod.Migration)
 	if moving && g.Phase == Activated && !d.lost(g.Source) {
@@ -81,14 +80,14 @@ func (d failing) decide(pod Pod) (c Command, why string) {
 	return Failover{UID: pod.UID, Epoch: pod.Epoch, From: pod.Node, To: to, Checkpoint: checkpoint, Term: d.Term, At: d.At, Reason: reason}, ""
 }
 
-// lost says whether a node was given up, or removed from the mesh.
-func (d failing) lost(node string) bool {
+// lost reports whether a node is lost or was removed from the mesh.
+func (d failoverPlanner) lost(node string) bool {
 	_, known := d.view.Node(node)
 	return !known || slices.Contains(d.Nodes, node)
 }
 
-// place chooses where the pod begins anew, and from which standby, "" being from its image.
-func (d failing) place(pod Pod) (node, checkpoint, why string) {
+// place chooses the pod's new node, and the standby to resume from ("" to restart from the image).
+func (d failoverPlanner) place(pod Pod) (node, checkpoint, why string) {
 	r := Request{Pod: &pod, Fresh: true, Ready: d.Ready, Planned: d.planned, Exclude: d.exclude}
 	if pod.Failover == FailoverStandby {
 		if pod.Standby == nil || pod.Standby.Checkpoint == "" {
@@ -104,7 +103,7 @@ func (d failing) place(pod Pod) (node, checkpoint, why string) {
 	return decision.Node, checkpoint, ""
 }
 
-// reasons lists why each node is out of the question.
+// reasons lists why each node was rejected.
 func (d Decision) reasons() (text string) {
 	for i, fit := range d.Nodes {
 		separator := "; "

@@ -5,19 +5,19 @@ import (
 	"time"
 )
 
-// A Reign is committed by each new leader of the servers before it grants the first lease or gives the first node up. Commands of
-// an earlier reign that decide over a node that was given up are refused from then on: see [Failover]. Twice is once.
+// A Reign records a leader term. Each new leader commits one before it grants a lease or declares a node lost. From then on,
+// failover commands of earlier terms are refused, see [Failover]. It is idempotent.
 //
-// Terms only grow. A leader takes Raft's term, or the next after the latest reign's if that is greater: a mesh that was restored
-// from a snapshot may count Raft's terms anew.
+// Terms only grow. A leader uses the Raft term, or the latest recorded term plus one if that is higher, because Raft terms may
+// restart in a mesh that was recovered from a snapshot.
 type Reign struct {
-	// Server leads.
+	// Server is the leader.
 	Server string `json:"server"`
-	// Term numbers the reign.
+	// Term is the number of the leader term.
 	Term uint64 `json:"term"`
-	// Lease is how long the leases are that it grants. 0 is [DefaultLease].
+	// Lease is the duration of the leases that the leader grants. 0 means [DefaultLease].
 	Lease time.Duration `json:"lease,omitempty"`
-	// Settled says, of the reign that is on already, that no lease of an earlier one is left.
+	// Settled reports, for the current term, that all leases of earlier terms have expired.
 	Settled bool `json:"settled,omitempty"`
 }
 
@@ -50,17 +50,16 @@ func (c Reign) apply(m *Machine) Result {
 	return Result{OK: true}
 }
 
-// reigns says why a command of that term comes too late, or too early, or returns "".
-func (m *Machine) reigns(term uint64) (reason string) {
+// checkTerm returns why a command of that term is not from the current leader, or "".
+func (m *Machine) checkTerm(term uint64) (reason string) {
 	if now := m.t.reign; term == 0 || term != now.Term {
 		return fmt.Sprintf("it was decided in term %d, and the mesh is led in term %d", term, now.Term)
 	}
 	return ""
 }
 
-// Reign returns the latest reign, the zero Reign if there was none.
+// Reign returns the latest leader term, or the zero Reign.
 func (v View) Reign() Reign { return v.t.reign }
 
-// LongestLease is the longest that a lease may be that somebody holds: that of the latest reign, or of an earlier one that is
-// not known to be over.
+// LongestLease returns the longest lease that any node may still hold, from the current term or an earlier one.
 func (v View) LongestLease() time.Duration { return v.t.longestLease }

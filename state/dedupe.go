@@ -1,31 +1,30 @@
 package state
 
-// Outcomes is how many proposals the machine remembers, the latest ones.
+// Outcomes is how many of the latest proposals the machine remembers.
 const Outcomes = 1024
 
-// outcome is what a proposal came to.
+// outcome is the stored result of a proposal.
 type outcome struct {
 	ID        string `json:"id"`
 	OK        bool   `json:"ok"`
 	Reason    string `json:"reason,omitempty"`
-	UID       string `json:"uid,omitempty"` // of the pod: by then another may have its name
+	UID       string `json:"uid,omitempty"` // of the pod, whose name may be reused
 	Migration string `json:"migration,omitempty"`
 	Cure      string `json:"cure,omitempty"`
 	Node      string `json:"node,omitempty"` // of the enrolment
 }
 
-// ApplyOnce carries out a proposal that may be delivered several times: whoever proposes and hears nothing
-// proposes again under the same ID, and a delayed first copy may come after the second. Among the latest
-// [Outcomes] proposals each is applied once, and a duplicate gets the same OK and Reason, with the records
-// as they are by then.
+// ApplyOnce applies a proposal that may be delivered more than once: a proposer that gets no answer retries with the same ID.
+// Each of the latest [Outcomes] proposals is applied only once. A duplicate gets the same OK and Reason, with the current
+// records.
 //
-// Commands about one migration stand a duplicate by themselves, at any distance; this also keeps a late
-// CreatePod from bringing back a pod that was removed meanwhile, and the like.
+// Migration commands are idempotent anyway, however late they arrive. This also stops, for example, a late CreatePod from
+// recreating a removed pod.
 func (m *Machine) ApplyOnce(id string, c Command) Result {
 	if o, ok := m.seen[id]; ok {
 		m.t.index++
 		pod, _ := m.View().PodByUID(o.UID)
-		r := m.won(pod.Name, o.Migration)
+		r := m.succeed(pod.Name, o.Migration)
 		r.OK, r.Reason, r.Cure = o.OK, o.Reason, o.Cure
 		r.Enrolment = m.enrolled(o.Node).Enrolment
 		return r
