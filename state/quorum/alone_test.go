@@ -14,7 +14,7 @@ import (
 func TestWhatWasProposedAloneIsAnsweredOnceOthersAreBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 25*time.Millisecond, steady(), servers...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		m.agree(servers...)
 		for _, node := range servers {
 			m.kill(node)

@@ -73,7 +73,7 @@ func TestASnapshotThatArrivesIsNotBegunAnew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.grow(leader)
 		got := m.openNarrow(plain, 500)
 		require.NoError(t, m.nodes[plain].Sync(m.ctx())) // which doubts the server long before the end

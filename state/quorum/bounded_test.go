@@ -70,7 +70,7 @@ func TestMemoryAndDiskAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		ctx, cancel := context.WithCancel(context.Background())
 		defer cancel()
 		for range 100 {
@@ -104,7 +104,7 @@ func TestMemoryAndDiskAreBounded(t *testing.T) {
 		m.open(node)
 		require.Eventually(t, func() bool { return m.nodes[node].Status().Role == "follower" }, time.Minute, 5*time.Millisecond)
 		m.agree(append([]string{plain}, servers...)...)
-		first, err := m.nodes[node].seat.Load().disk.FirstIndex()
+		first, err := m.nodes[node].raftNode.Load().disk.FirstIndex()
 		require.NoError(t, err)
 		require.Greater(t, first, uint64(800), "it was given the whole log")
 	})
@@ -115,7 +115,7 @@ func TestMemoryAndDiskAreBounded(t *testing.T) {
 func TestAPlainNodeSurvivesTheLossOfAnyServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 25*time.Millisecond, wan(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		all := append([]string{plain}, servers...)
 		for _, how := range []string{"dies", "is cut off", "stops"} {
 			for _, node := range servers {

@@ -197,7 +197,7 @@ func TestADamagedServerDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		spoilt, behind := others(leader)[0], others(leader)[1]
 		m.agree(servers...)
 		m.net.isolate(behind, servers, true)
@@ -227,7 +227,7 @@ func TestADamagedServerDoesNotVote(t *testing.T) {
 func TestDamagedServersBeginNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), servers...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		m.agree(servers...)
 		for _, s := range servers {
 			m.kill(s)
@@ -239,12 +239,12 @@ func TestDamagedServersBeginNothing(t *testing.T) {
 			}
 			for _, s := range servers {
 				require.Eventually(t, func() bool { return m.nodes[s].Status().Waiting != "" }, 20*time.Second, 5*time.Millisecond)
-				require.Nil(t, m.nodes[s].seat.Load())
+				require.Nil(t, m.nodes[s].raftNode.Load())
 				require.DirExists(t, filepath.Join(m.dirs[s], damagedDir, logDir))
 			}
 			<-time.After(time.Minute)
 			for _, s := range servers {
-				require.Nil(t, m.nodes[s].seat.Load())
+				require.Nil(t, m.nodes[s].raftNode.Load())
 				m.stop(s)
 			}
 		}

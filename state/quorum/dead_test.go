@@ -121,7 +121,7 @@ func TestANewcomerProvesItself(t *testing.T) {
 		m.join("f", true)
 		for range 5 {
 			require.Eventually(t, func() bool {
-				s := m.nodes["f"].seat.Load()
+				s := m.nodes["f"].raftNode.Load()
 				return s != nil && s.machine.view().Index() > 0
 			}, time.Minute, time.Millisecond)
 			m.net.isolate("f", all, true)

@@ -13,23 +13,23 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 )
 
-// Names in the directory of a server.
+// Entries of a server's directory.
 const (
 	logDir       = "log"
 	snapshotsDir = "snapshots" // raft.FileSnapshotStore's
-	wipedDir     = "wiped"     // a log that is on its way out
-	damagedDir   = "damaged"   // what was found damaged, until this server votes again
+	wipedDir     = "wiped"     // a log that is being deleted
+	damagedDir   = "damaged"   // corrupt data, kept until this server votes again
 )
 
-// disk is what a server remembers: log, votes and snapshots.
+// disk is a server's persistent state: log, votes and snapshots.
 type disk struct {
 	*store
 	snapshots *snapshotStore
 }
 
-// openDisk opens or makes what a server remembers. The error Is errDamaged if that isn't all that it has remembered.
+// openDisk opens or creates a server's persistent state. The error wraps errDamaged if any of it was lost.
 func openDisk(dir string, logger hclog.Logger) (*disk, error) {
-	if _, err := os.Stat(filepath.Join(dir, wipedDir)); err == nil { // the agent died amidst
+	if _, err := os.Stat(filepath.Join(dir, wipedDir)); err == nil { // the agent crashed during a wipe
 		if err := wipe(dir); err != nil {
 			return nil, err
 		}
@@ -40,7 +40,7 @@ func openDisk(dir string, logger hclog.Logger) (*disk, error) {
 	}
 	store, err := openLog(logs, logger)
 	if err != nil {
-		if errors.Is(err, wal.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) { // of a segment
+		if errors.Is(err, wal.ErrCorrupt) || errors.Is(err, fs.ErrNotExist) { // a segment is corrupt or missing
 			err = fmt.Errorf("%w: %w", errDamaged, err)
 		}
 		return nil, fmt.Errorf("opening the log: %w", err)
@@ -66,7 +66,7 @@ func openDisk(dir string, logger hclog.Logger) (*disk, error) {
 	return d, nil
 }
 
-// check reads all of the log, some thousand entries at most, and compares it with what is known of it.
+// check reads the whole log, a few thousand entries at most, and compares it with the metadata.
 func (s *store) check(newest raft.SnapshotMeta) error {
 	known := s.meta.record()
 	term, err := s.GetUint64([]byte("CurrentTerm"))
@@ -94,7 +94,7 @@ func (s *store) check(newest raft.SnapshotMeta) error {
 	for i := max(first, 1); i <= last; i++ {
 		var l raft.Log
 		switch err := s.GetLog(i, &l); {
-		case errors.As(err, new(syscall.Errno)): // the disk's word: another try may succeed
+		case errors.As(err, new(syscall.Errno)): // an I/O error, so a retry may succeed
 			return fmt.Errorf("entry %d of the log can't be read: %w", i, err)
 		case err != nil:
 			return fmt.Errorf("%w: entry %d can't be read: %w", errDamaged, i, err)
@@ -105,8 +105,8 @@ func (s *store) check(newest raft.SnapshotMeta) error {
 	return nil
 }
 
-// unfinished says that a server died while it began a mesh (raft.BootstrapCluster): it is in the first term and has
-// no configuration. It has never voted either.
+// unfinished reports whether the server crashed during raft.BootstrapCluster: it is in term 1, has no configuration, and has
+// never voted.
 func (d *disk) unfinished() bool {
 	term, err := d.GetUint64([]byte("CurrentTerm"))
 	last, lastErr := d.LastIndex()
@@ -114,7 +114,7 @@ func (d *disk) unfinished() bool {
 	return err == nil && lastErr == nil && listErr == nil && term == 1 && last == 0 && len(list) == 0 && d.meta.record().End == mark{}
 }
 
-// blank says that there is nothing on it.
+// blank reports whether the disk holds no Raft state.
 func (d *disk) blank() (bool, error) {
 	known, err := raft.HasExistingState(d.store, d.store, d.snapshots)
 	if err != nil {
@@ -123,7 +123,7 @@ func (d *disk) blank() (bool, error) {
 	return !known, nil
 }
 
-// wipe makes a directory forget that it was a server's, log and votes first and at once. Nobody has it open.
+// wipe deletes a server's state, which must not be open. The log and votes go first, atomically.
 func wipe(dir string) error {
 	logs, wiped := filepath.Join(dir, logDir), filepath.Join(dir, wipedDir)
 	err := os.Rename(logs, wiped)
@@ -139,8 +139,8 @@ func wipe(dir string) error {
 	return os.RemoveAll(wiped)
 }
 
-// setAside takes what is damaged out of the way, the log last: as long as that is there it's found damaged. What was set
-// aside before goes.
+// setAside moves corrupt state to damagedDir, replacing what is there. The log moves last, so that after an interruption the
+// corruption is detected again.
 func setAside(dir string) error {
 	aside := filepath.Join(dir, damagedDir)
 	if _, err := os.Lstat(filepath.Join(aside, logDir)); err == nil {
@@ -170,14 +170,14 @@ func syncDir(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// damaged says that a server's log was set aside, and that it has had no vote since.
+// damaged reports whether the server's log was set aside and it has not voted since.
 func damaged(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, damagedDir))
 	return err == nil
 }
 
-// remembers says whether a directory is, or was, a server's.
-func remembers(dir string) bool {
+// hasState reports whether a directory holds a server's state, or remains of it.
+func hasState(dir string) bool {
 	for _, name := range []string{logDir, snapshotsDir, wipedDir, damagedDir} {
 		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
 			return true

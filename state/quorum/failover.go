@@ -9,38 +9,37 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// An Outcome is what one command of a failover came to.
+// An Outcome is the result of one failover command.
 type Outcome struct {
 	Command state.Command
 	Result  state.Result
-	// Err says that there is no answer: this server leads no more. The command may have been applied.
+	// Err means that the result is unknown, because this server lost leadership. The command may have been applied.
 	Err error
 }
 
-// Lost returns, by name, the nodes that have to hold a lease and have not renewed theirs for so long that nothing which it allowed
-// can run. Only the leader knows of any. To ask costs no call.
+// Lost returns the sorted names of the nodes that need a lease and whose pods are certain to be fenced. It is empty except on the
+// leader, and makes no network call.
 func (q *Quorum) Lost() []string {
-	if s := q.seat.Load(); s != nil {
-		return s.regent.lost()
+	if s := q.raftNode.Load(); s != nil {
+		return s.leaseManager.lost()
 	}
 	return nil
 }
 
-// FailOver gives up the nodes that are lost, has decide say what becomes of their pods (see state.Failovers), and commits that. It
-// does nothing, and doesn't call decide, on a node that doesn't lead, or if no node is lost: whoever leads calls it every now
-// and then, say twice a second.
+// FailOver declares the overdue nodes lost, asks decide what to do with their pods (see state.Failovers), and commits the
+// commands. It does nothing unless this node leads and a node is lost. Call it periodically, for example twice a second.
 //
-// A node that was given up gets no lease before all commands have been answered. If one isn't, because this server was deposed,
-// it gets none of this server's, and the command changes nothing once the next leader reigns. All that decide returns must be
-// Failover and AbortAndFailover of the term that it was given: the mesh takes these from no one but the leader, by this way.
+// A lost node gets no lease until every command has a result. If this server loses leadership first, it never grants that node a
+// lease, and the command is refused in the next term. decide must return only Failover and AbortAndFailover commands of the given
+// term. This is the only way to commit them.
 func (q *Quorum) FailOver(decide func(state.View, state.Loss) []state.Command) []Outcome {
-	if s := q.seat.Load(); s != nil {
-		return s.regent.failOver(decide)
+	if s := q.raftNode.Load(); s != nil {
+		return s.leaseManager.failOver(decide)
 	}
 	return nil
 }
 
-func (r *regent) failOver(decide func(state.View, state.Loss) []state.Command) []Outcome {
+func (r *leaseManager) failOver(decide func(state.View, state.Loss) []state.Command) []Outcome {
 	r.failing.Lock()
 	defer r.failing.Unlock()
 	v := r.machine.view()
@@ -56,7 +55,7 @@ func (r *regent) failOver(decide func(state.View, state.Loss) []state.Command) [
 	for i, c := range commands {
 		all.Go(func() {
 			outcomes[i] = Outcome{Command: c}
-			if outcomes[i].Err = ofReign(c, loss.Term); outcomes[i].Err == nil {
+			if outcomes[i].Err = checkFailoverTerm(c, loss.Term); outcomes[i].Err == nil {
 				outcomes[i].Result, outcomes[i].Err = r.apply(c)
 			}
 		})
@@ -64,7 +63,7 @@ func (r *regent) failOver(decide func(state.View, state.Loss) []state.Command) [
 	all.Wait()
 	for _, o := range outcomes {
 		if o.Err != nil && !errors.Is(o.Err, ErrNotProposed) {
-			return outcomes // it may be applied yet: no lease before the next reign
+			return outcomes // it may still be applied, so grant no lease in this term
 		}
 	}
 	r.mu.Lock()
@@ -73,8 +72,8 @@ func (r *regent) failOver(decide func(state.View, state.Loss) []state.Command) [
 	return outcomes
 }
 
-// ofReign makes sure that a command is one of a failover, and of that term.
-func ofReign(c state.Command, term uint64) error {
+// checkFailoverTerm returns an error unless c is a failover command of that term.
+func checkFailoverTerm(c state.Command, term uint64) error {
 	var has uint64
 	switch c := c.(type) {
 	case state.Failover:
@@ -90,8 +89,8 @@ func ofReign(c state.Command, term uint64) error {
 	return nil
 }
 
-// leadersOwn says why a command may not be proposed: only the leader itself commits it, as one of its reign.
-func leadersOwn(c state.Command) error {
+// checkProposable returns an error for the commands that only the leader itself may commit.
+func checkProposable(c state.Command) error {
 	switch c.Kind() {
 	case state.KindReign, state.KindFailover, state.KindAbortAndFailover:
 		return fmt.Errorf("%s is the leader's alone, see FailOver", c.Kind())

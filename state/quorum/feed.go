@@ -10,20 +10,19 @@ import (
 	"time"
 )
 
-// Snapshots that a server sends at a time: each takes as much memory as the state has bytes.
+// snapshotsAtOnce limits concurrent snapshot transfers. Each needs as much memory as the encoded state.
 const snapshotsAtOnce = 4
 
-// feed serves the nodes that follow a server: a snapshot if they need one, then each command as it is applied. All
-// read the one tail of the server's machine, so that one that is slow holds no memory of its own but a batch: it
-// falls off the tail, and gets a snapshot.
+// feed streams the state to followers: a snapshot if they need one, and then each command as it is applied. All followers read
+// the machine's one tail, so a slow one holds at most a batch in memory. If it falls off the tail, it gets a snapshot.
 type feed struct {
-	*seat
+	*raftNode
 	snapshots chan struct{}
 }
 
-func newFeed(s *seat) *feed { return &feed{s, make(chan struct{}, snapshotsAtOnce)} }
+func newFeed(s *raftNode) *feed { return &feed{s, make(chan struct{}, snapshotsAtOnce)} }
 
-// run serves until the streams are shut.
+// run serves until the listener is closed.
 func (f *feed) run() {
 	for {
 		c, err := f.follows.Accept()
@@ -36,10 +35,10 @@ func (f *feed) run() {
 	}
 }
 
-// serve feeds one follower until it goes, or takes too long.
+// serve feeds one follower until it disconnects or is too slow.
 func (f *feed) serve(c net.Conn) {
 	defer c.Close()
-	conn := patient{c, f.timing.rpc, f.timing.stall()}
+	conn := deadlineConn{c, f.timing.rpc, f.timing.stall()}
 	var h hello
 	if err := readMessage(conn, frameHello, &h); err != nil {
 		f.log.Debug("a stream of a follower began badly", "from", c.RemoteAddr(), "error", err)
@@ -51,12 +50,12 @@ func (f *feed) serve(c net.Conn) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	if !f.tasks.spawn(func() {
-		_, _ = c.Read(make([]byte, 1)) // followers say nothing more: it has hung up
+		_, _ = c.Read(make([]byte, 1)) // a follower sends nothing more, so it has disconnected
 		cancel()
 	}) {
 		return
 	}
-	t := telling{feed: f, w: bufio.NewWriterSize(conn, maxPart), at: h.At, deflate: h.Deflate}
+	t := feedSession{feed: f, w: bufio.NewWriterSize(conn, maxPart), at: h.At, deflate: h.Deflate}
 	switch err := t.run(ctx); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		f.log.Warn("a node that follows this server is too slow, and was dropped", "follower", h.Node)
@@ -65,22 +64,22 @@ func (f *feed) serve(c net.Conn) {
 	}
 }
 
-// telling is what one follower is told.
-type telling struct {
+// A feedSession is the stream to one follower.
+type feedSession struct {
 	*feed
 	w       *bufio.Writer
-	at      position // how far it has come
-	deflate bool     // it understands that
-	leader  string   // as it was told
+	at      position // the follower's position
+	deflate bool     // the follower accepts compressed snapshots
+	leader  string   // as last sent
 	beat    *time.Ticker
 }
 
-// run writes news, and what the follower has not got yet, until ctx ends.
-func (t *telling) run(ctx context.Context) error {
-	changed := t.machine.board.watch(ctx)
+// run sends server info and everything that the follower lacks, until ctx ends.
+func (t *feedSession) run(ctx context.Context) error {
+	changed := t.machine.viewCache.watch(ctx)
 	t.beat = time.NewTicker(t.timing.beat())
 	defer t.beat.Stop()
-	if err := t.news(); err != nil {
+	if err := t.sendInfo(); err != nil {
 		return err
 	}
 	for ctx.Err() == nil {
@@ -91,8 +90,8 @@ func (t *telling) run(ctx context.Context) error {
 		if more {
 			continue
 		}
-		if t.seat.leader() != t.leader {
-			err = t.news()
+		if t.raftNode.leader() != t.leader {
+			err = t.sendInfo()
 		}
 		if err = errors.Join(err, t.w.Flush()); err != nil {
 			return err
@@ -100,7 +99,7 @@ func (t *telling) run(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-t.beat.C:
-			if err := t.news(); err != nil {
+			if err := t.sendInfo(); err != nil {
 				return err
 			}
 			if t.replaced(ctx) {
@@ -115,8 +114,8 @@ func (t *telling) run(ctx context.Context) error {
 	return nil
 }
 
-// advance writes what comes next, or some of it, and returns whether there may be more.
-func (t *telling) advance(ctx context.Context) (more bool, err error) {
+// advance sends the next batch of entries, or a snapshot, and reports whether there may be more.
+func (t *feedSession) advance(ctx context.Context) (more bool, err error) {
 	entries, err := t.machine.after(t.at)
 	if err != nil {
 		return true, t.snapshot(ctx, errors.Is(err, errDiverged))
@@ -130,17 +129,17 @@ func (t *telling) advance(ctx context.Context) (more bool, err error) {
 	return len(entries) == batch, nil
 }
 
-// news says how this server sees the mesh.
-func (t *telling) news() error {
+// sendInfo sends this server's view of the mesh.
+func (t *feedSession) sendInfo() error {
 	m := t.members()
-	n := news{Mesh: t.machine.view().MeshID(), Era: t.era, Leader: t.seat.leader(), Term: t.raft.CurrentTerm(), Voters: m.voters, Joining: m.joining}
+	n := serverInfo{Mesh: t.machine.view().MeshID(), Era: t.generation, Leader: t.raftNode.leader(), Term: t.raft.CurrentTerm(), Voters: m.voters, Joining: m.joining}
 	t.leader = n.Leader
-	return errors.Join(writeMessage(t.w, frameNews, n), t.w.Flush())
+	return errors.Join(writeMessage(t.w, frameInfo, n), t.w.Flush())
 }
 
 // snapshot writes the whole state.
-func (t *telling) snapshot(ctx context.Context, replaced bool) error {
-	if replaced && t.seat.leader() == "" {
+func (t *feedSession) snapshot(ctx context.Context, replaced bool) error {
+	if replaced && t.raftNode.leader() == "" {
 		return errors.New("it has another history, and this server has no leader that could say whose is right")
 	}
 	for waiting := true; waiting; {
@@ -149,7 +148,7 @@ func (t *telling) snapshot(ctx context.Context, replaced bool) error {
 			defer func() { <-t.snapshots }()
 			waiting = false
 		case <-t.beat.C:
-			if err := t.news(); err != nil {
+			if err := t.sendInfo(); err != nil {
 				return err
 			}
 		case <-ctx.Done():
@@ -164,9 +163,9 @@ func (t *telling) snapshot(ctx context.Context, replaced bool) error {
 	return nil
 }
 
-// replaced says whether the follower has surely come farther than the mesh: then what it has isn't in the mesh's
-// history any more. Only the leader can know.
-func (t *telling) replaced(ctx context.Context) bool {
+// replaced reports whether the follower is certainly ahead of the mesh, which means that its history was discarded by a recovery.
+// Only the leader can tell.
+func (t *feedSession) replaced(ctx context.Context) bool {
 	ahead := func() bool { return t.at.Index > t.machine.view().Index() }
 	return ahead() && t.leads() && t.barrier(ctx) == nil && ahead()
 }

@@ -13,33 +13,32 @@ import (
 )
 
 const (
-	// seekAtMost is the longest time between attempts to follow a better server than the one that is followed.
+	// seekAtMost is the longest interval between attempts to switch to a better server.
 	seekAtMost = 30 * time.Second
-	// askPeersAfter is the time between questions to all peers while no server that is known answers.
+	// askPeersAfter is the interval between queries of all peers while no known server responds.
 	askPeersAfter = 5 * time.Second
 )
 
-// A follower keeps this node's state like that of the servers by following one of them: the leader if it can, since
-// that one is the first to know, else any.
+// A follower replicates the state from one server. It prefers the leader, which learns of commits first.
 type follower struct {
 	*Quorum
-	machine  *machine
-	inquired time.Time
-	doubted  chan struct{} // the server that is followed
-	arriving atomic.Bool   // a snapshot
+	machine   *machine
+	queried   time.Time
+	suspected chan struct{} // signals that the current server may be unreachable
+	arriving  atomic.Bool   // a snapshot is being received
 
 	mu      sync.Mutex
-	from    string // whom it follows
-	news    news
+	from    string // the current server
+	info    serverInfo
 	heard   time.Time
-	problem string // with what it hears, for people
+	problem string // what is wrong with the stream, for the user
 }
 
 func newFollower(q *Quorum, m *machine) *follower {
-	return &follower{Quorum: q, machine: m, doubted: make(chan struct{}, 1)}
+	return &follower{Quorum: q, machine: m, suspected: make(chan struct{}, 1)}
 }
 
-// session is a server being followed.
+// session is a connection to the server that is followed.
 type session struct {
 	node string
 	conn net.Conn
@@ -54,7 +53,7 @@ func (f *follower) run(ctx context.Context) {
 	wait := f.cfg.timing.retry
 	for ctx.Err() == nil {
 		if s == nil {
-			s = f.first(ctx)
+			s = f.connect(ctx)
 		}
 		if s != nil {
 			f.log.Info("following a server", "server", s.node)
@@ -79,8 +78,8 @@ func (f *follower) run(ctx context.Context) {
 	}
 }
 
-// first finds a server to follow, one with a leader if there is any.
-func (f *follower) first(ctx context.Context) *session {
+// connect finds a server to follow, preferably one that knows a leader.
+func (f *follower) connect(ctx context.Context) *session {
 	known := f.servers()
 	for _, led := range []bool{true, false} {
 		if s, ok := f.dialAny(ctx, known, led); ok {
@@ -88,29 +87,29 @@ func (f *follower) first(ctx context.Context) *session {
 		}
 	}
 	switch {
-	case len(known) == 0: // whoever answers first will do: one that is down would be waited for
-		f.inquireUntil(ctx, f.everybody(), standing.namesServers)
-	case time.Since(f.inquired) > askPeersAfter:
-		f.inquire(ctx, f.everybody()) // they may know other servers
-		f.inquired = time.Now()
+	case len(known) == 0: // take the first answer, so as not to wait for a node that is down
+		f.queryNodesUntil(ctx, f.knownNodes(), nodeInfo.namesServers)
+	case time.Since(f.queried) > askPeersAfter:
+		f.queryNodes(ctx, f.knownNodes()) // they may know other servers
+		f.queried = time.Now()
 	}
 	return nil
 }
 
-// dialAny follows the first of the servers that can be had.
+// dialAny connects to the first of the servers that responds.
 func (f *follower) dialAny(ctx context.Context, servers []string, led bool) (*session, bool) {
-	var ways []func(context.Context) (*session, error)
+	var routes []func(context.Context) (*session, error)
 	for _, node := range servers {
-		ways = append(ways, func(ctx context.Context) (*session, error) { return f.dial(ctx, node, led) })
+		routes = append(routes, func(ctx context.Context) (*session, error) { return f.dial(ctx, node, led) })
 	}
-	s, ok, errs := hedge(ctx, &f.tasks, f.cfg.timing.hedge, ways, (*session).close)
+	s, ok, errs := hedge(ctx, &f.tasks, f.cfg.timing.hedge, routes, (*session).close)
 	if !ok && len(errs) > 0 {
 		f.log.Debug("no server can be followed", "error", errors.Join(errs...))
 	}
 	return s, ok
 }
 
-// dial begins to follow a server. If led, it must have a leader.
+// dial connects to a server. If led is set, the server must know a leader.
 func (f *follower) dial(ctx context.Context, node string, led bool) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.timing.rpc)
 	defer cancel()
@@ -119,7 +118,7 @@ func (f *follower) dial(ctx context.Context, node string, led bool) (*session, e
 		return nil, fmt.Errorf("following %s: %w", node, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	s, err := f.greet(c, node, led)
+	s, err := f.handshake(c, node, led)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -130,23 +129,23 @@ func (f *follower) dial(ctx context.Context, node string, led bool) (*session, e
 	return s, nil
 }
 
-func (f *follower) greet(c net.Conn, node string, led bool) (*session, error) {
+func (f *follower) handshake(c net.Conn, node string, led bool) (*session, error) {
 	t := f.cfg.timing
-	s := &session{node: node, conn: c, r: bufio.NewReaderSize(patient{c, t.silence(), t.rpc}, maxPart)}
-	if err := writeMessage(patient{c, t.silence(), t.rpc}, frameHello, hello{f.cfg.Node, positionOf(f.machine.view()), true}); err != nil {
+	s := &session{node: node, conn: c, r: bufio.NewReaderSize(deadlineConn{c, t.silence(), t.rpc}, maxPart)}
+	if err := writeMessage(deadlineConn{c, t.silence(), t.rpc}, frameHello, hello{f.cfg.Node, positionOf(f.machine.view()), true}); err != nil {
 		return nil, err
 	}
-	var n news
-	if err := readMessage(s.r, frameNews, &n); err != nil {
+	var n serverInfo
+	if err := readMessage(s.r, frameInfo, &n); err != nil {
 		return nil, err
 	}
 	if led && n.Leader == "" {
 		return nil, errors.New("it knows no leader")
 	}
-	return s, f.tell(n)
+	return s, f.observe(n)
 }
 
-// follow takes what a server sends until it is lost, or a better one is found, which it returns.
+// follow applies a server's stream until it breaks, or until a better server is found. It returns that server's session.
 func (f *follower) follow(ctx context.Context, s *session) *session {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -161,7 +160,7 @@ func (f *follower) follow(ctx context.Context, s *session) *session {
 	}) {
 		close(better)
 	}
-	err := f.take(s)
+	err := f.receive(s)
 	s.close()
 	if ctx.Err() == nil {
 		f.log.Info("a server is not followed any more", "server", s.node, "cause", err)
@@ -170,10 +169,10 @@ func (f *follower) follow(ctx context.Context, s *session) *session {
 	return <-better
 }
 
-// doubt has another server looked for at once: this one should have said more by now.
-func (f *follower) doubt() {
+// suspect starts the search for another server at once, because the current one is overdue.
+func (f *follower) suspect() {
 	select {
-	case f.doubted <- struct{}{}:
+	case f.suspected <- struct{}{}:
 	default:
 	}
 }
@@ -181,7 +180,7 @@ func (f *follower) doubt() {
 // seek returns a server that is better than node, or nil when ctx ends.
 func (f *follower) seek(ctx context.Context, node string) *session {
 	select {
-	case <-f.doubted: // another one
+	case <-f.suspected: // that was about the previous server
 	default:
 	}
 	wait := f.cfg.timing.beat()
@@ -190,12 +189,13 @@ func (f *follower) seek(ctx context.Context, node string) *session {
 		select {
 		case <-time.After(wait):
 			targets = f.better(node)
-		case <-f.doubted:
+		case <-f.suspected:
 			targets = f.others(node)
 		case <-ctx.Done():
 			return nil
 		}
-		// Another server would have to begin the snapshot anew, and no news come before its end. One that stops arriving ends the session.
+		// Another server would restart the snapshot, and no server info arrives during one. A stalled snapshot ends the session
+		// anyway.
 		if len(targets) == 0 || f.arriving.Load() {
 			wait = f.cfg.timing.beat()
 			continue
@@ -207,7 +207,7 @@ func (f *follower) seek(ctx context.Context, node string) *session {
 	}
 }
 
-// better are the servers that would be better to follow than node.
+// better returns the servers that are preferable to node.
 func (f *follower) better(node string) []string {
 	switch leader := f.leader(); leader {
 	case node:
@@ -219,37 +219,37 @@ func (f *follower) better(node string) []string {
 	}
 }
 
-// others are the servers but for node.
+// others returns all servers except node.
 func (f *follower) others(node string) []string {
 	return slices.DeleteFunc(f.servers(), func(s string) bool { return s == node })
 }
 
-// follows notes whom this node follows.
+// follows records the current server.
 func (f *follower) follows(node string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.from = node
 }
 
-// told returns the latest news, how long ago it came, which is negative if there were none, and whom this node follows.
-func (f *follower) told() (n news, ago time.Duration, from string) {
+// lastInfo returns the latest server info, its age (negative if there is none), and the current server.
+func (f *follower) lastInfo() (n serverInfo, ago time.Duration, from string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.heard.IsZero() {
-		return f.news, -1, f.from
+		return f.info, -1, f.from
 	}
-	return f.news, time.Since(f.heard), f.from
+	return f.info, time.Since(f.heard), f.from
 }
 
-func (f *follower) wrong() string {
+func (f *follower) currentProblem() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.problem
 }
 
-// leader returns the leader as a server has told it lately, or "".
+// leader returns the leader that a server reported recently, or "".
 func (f *follower) leader() string {
-	n, ago, _ := f.told()
+	n, ago, _ := f.lastInfo()
 	if ago > 2*f.cfg.timing.silence() {
 		return ""
 	}

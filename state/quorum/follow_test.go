@@ -66,7 +66,7 @@ func snapshotted(q *Quorum, index uint64) bool {
 func TestAPlainNodeFollows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		syd := m.nodes[plain]
 		require.NoError(t, syd.Sync(m.ctx()))
 		require.Len(t, syd.View().Pods(), 1)
@@ -106,7 +106,7 @@ func TestAPlainNodeOutlivesServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		for range 4 { // each leader in turn
 			leader := m.leader(servers...)
@@ -133,7 +133,7 @@ func TestAPlainNodeThatIsCutFromTheLeaderHearsOfAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.follows(plain, leader)
 		m.net.set(plain, leader, true)
 		m.fill(leader, 3, 10)
@@ -154,14 +154,14 @@ func TestOneThatWasAwayForLongGetsASnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		before := m.nodes[plain].View().Index()
 		m.net.isolate(plain, servers, true)
 		m.fill(leader, 6, 900_000)
 		require.Equal(t, before, m.nodes[plain].View().Index())
 		for _, s := range servers {
-			machine := m.nodes[s].seat.Load().machine
+			machine := m.nodes[s].raftNode.Load().machine
 			machine.mu.Lock()
 			kept := machine.tail.bytes
 			machine.mu.Unlock()
@@ -179,7 +179,7 @@ func TestAFollowerThatDoesNotReadIsDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		c, err := m.net.dial("slow")(m.ctx(), leader, Follow)
 		require.NoError(t, err)
 		require.NoError(t, writeMessage(c, frameHello, hello{Node: "slow"}))
@@ -197,7 +197,7 @@ func TestSnapshotsWhileCommandsAreApplied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.fill(leader, 6, 900_000) // whoever comes now can't begin with the first command
 		stop, ended := make(chan struct{}), make(chan error, 1)
 		q := m.nodes[leader]
@@ -231,7 +231,7 @@ func TestSnapshotsWhileCommandsAreApplied(t *testing.T) {
 func TestAllServersRestartUnderAPlainNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		for _, s := range servers {
 			m.kill(s)

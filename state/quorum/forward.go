@@ -10,61 +10,61 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// MaxForward is the largest message that Forward has to carry, in bytes, in either direction: an answer may
-// hold a pod's manifest, and a command in JSON grows by a third.
+// MaxForward is the largest message that Forward must carry in either direction, in bytes. An answer may hold a pod's manifest,
+// and base64 makes a command a third larger.
 const MaxForward = 2 * state.MaxCommand
 
-// request asks for one of some things: the leader, if nothing else is said.
+// A request asks for exactly one operation. It is for the leader, unless the field says otherwise.
 type request struct {
 	// Command is an encoded command to commit.
 	Command []byte `json:"command,omitempty"`
-	// Barrier asks which index has all that is committed.
+	// Barrier asks for an index that includes everything committed so far.
 	Barrier bool `json:"barrier,omitempty"`
-	// Join is about a server that wants a vote, or wants to know whether it still has one.
+	// Join comes from a server that wants a vote, or checks that it still has one.
 	Join *joining `json:"join,omitempty"`
-	// Leave is a plain node that was a server.
+	// Leave names a former server that is now a plain node.
 	Leave string `json:"leave,omitempty"`
-	// Lead is a server that wishes to lead.
+	// Lead names a server that asks for leadership.
 	Lead string `json:"lead,omitempty"`
-	// Renew is a node that wants a lease.
+	// Renew requests a lease.
 	Renew *renewal `json:"renew,omitempty"`
-	// Confirm asks a server for Raft's term, as the server that gets it knows it.
+	// Confirm asks any server for its Raft term.
 	Confirm bool `json:"confirm,omitempty"`
-	// Who asks whoever gets the request for its standing.
+	// Who asks any node for its nodeInfo.
 	Who bool `json:"who,omitempty"`
-	// Mesh is the ID of the mesh that the asking node is in, as far as it knows.
+	// Mesh is the sender's mesh ID, if it knows one.
 	Mesh string `json:"mesh,omitempty"`
-	// Era is the latest of its eras that it has heard of.
+	// Era is the latest recovery generation that the sender knows.
 	Era uint64 `json:"era,omitempty"`
-	// Relay allows a node that doesn't lead to pass the request on, once.
+	// Relay allows a node that doesn't lead to forward the request once.
 	Relay bool `json:"relay,omitempty"`
 }
 
-// answer is the leader's, or the relay's if it failed.
+// An answer comes from the leader, or from a relay that failed.
 type answer struct {
 	Result *state.Result `json:"result,omitempty"`
 	Index  uint64        `json:"index,omitempty"`
-	// Member is what the one who joins or leaves has in Raft's configuration: "voter", "nonvoter" or "". Server says
-	// that the committed state knows it as a server.
+	// Member is the joining or leaving node's place in the Raft configuration: "voter", "nonvoter" or "". Server means that it is
+	// registered as a server.
 	Member string `json:"member,omitempty"`
 	Server bool   `json:"server,omitempty"`
 	// Grant answers Renew.
 	Grant *grant `json:"grant,omitempty"`
 	// Term answers Confirm.
 	Term uint64 `json:"term,omitempty"`
-	// Era is that of the mesh which the one who joins will be in.
+	// Era is the recovery generation that the joining server will be in.
 	Era uint64 `json:"era,omitempty"`
 	// Standing answers Who.
-	Standing *standing `json:"standing,omitempty"`
+	Standing *nodeInfo `json:"standing,omitempty"`
 
 	Error string `json:"error,omitempty"`
-	// NotProposed goes with an Error that Is ErrNotProposed.
+	// NotProposed means that Error wraps ErrNotProposed.
 	NotProposed bool `json:"notProposed,omitempty"`
 }
 
 // forward sends a request to a node and returns its answer.
 func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, error) {
-	r.Mesh, r.Era = q.View().MeshID(), q.era.Load()
+	r.Mesh, r.Era = q.View().MeshID(), q.generation.Load()
 	data, err := encode(r)
 	if err != nil {
 		return answer{}, fmt.Errorf("encoding a request: %w", notProposed(err))
@@ -88,9 +88,8 @@ func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, e
 	return a, nil
 }
 
-// HandleForward serves the other side of Config.Forward: data is what Forward was given on another node of
-// the mesh, which the caller has authenticated. An error means that data is no request; all else that may
-// go wrong is in the answer.
+// HandleForward is the receiving side of Config.Forward. The caller must have authenticated the sending node. An error means that
+// data is not a valid request. All other failures are reported in the answer.
 func (q *Quorum) HandleForward(ctx context.Context, data []byte) ([]byte, error) {
 	var r request
 	if err := strict(data, &r); err != nil {
@@ -106,7 +105,7 @@ func (q *Quorum) HandleForward(ctx context.Context, data []byte) ([]byte, error)
 	return encode(a)
 }
 
-// validate keeps out of the log what the machine could not decode.
+// validate rejects malformed requests, and commands that the machine could not decode.
 func (r request) validate() error {
 	asked := 0
 	for _, is := range []bool{r.Command != nil, r.Barrier, r.Join != nil, r.Leave != "", r.Lead != "", r.Renew != nil, r.Confirm, r.Who} {
@@ -120,7 +119,7 @@ func (r request) validate() error {
 	if r.Command != nil {
 		_, c, err := state.Decode(r.Command)
 		if err == nil {
-			err = leadersOwn(c)
+			err = checkProposable(c)
 		}
 		return err
 	}
@@ -132,15 +131,15 @@ func (q *Quorum) handle(ctx context.Context, r request) (answer, error) {
 		return answer{}, notProposed(errClosed)
 	}
 	if r.Mesh != "" {
-		q.learn(r.Mesh, r.Era)
+		q.observeGeneration(r.Mesh, r.Era)
 	}
 	if r.Who {
-		return answer{Standing: q.standing()}, nil
+		return answer{Standing: q.nodeInfo()}, nil
 	}
-	if err := q.ofToday(r); err != nil {
+	if err := q.checkGeneration(r); err != nil {
 		return answer{}, err
 	}
-	leader, s := q.Leader(), q.seat.Load()
+	leader, s := q.Leader(), q.raftNode.Load()
 	leads, mesh := s != nil && s.leads(), q.View().MeshID()
 	switch {
 	case !sameMesh(r.Mesh, mesh) || leads && r.Mesh != "" && r.Mesh != mesh:
@@ -160,7 +159,7 @@ func (q *Quorum) handle(ctx context.Context, r request) (answer, error) {
 	return answer{}, fmt.Errorf("%w: %s knows no leader", ErrNotProposed, q.cfg.Node)
 }
 
-// encode leaves a manifest's bytes as they are: no escapes for HTML.
+// encode doesn't escape HTML, so a manifest's bytes stay unchanged.
 func encode(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)

@@ -12,13 +12,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// What is said on the stream from a server to a node that follows it: the follower's hello, then the server's news,
-// again and again, and between them snapshots and entries. A frame is its type (one byte), the length of its payload
-// (four, big-endian) and the payload.
+// The protocol between a server and a follower. The follower sends a hello. The server then sends server info periodically, with
+// snapshots and entries in between. A frame is its type (one byte), the payload length (four bytes, big-endian) and the payload.
 const (
-	frameHello    = 1 // JSON: who follows, and how far it has come
-	frameNews     = 2 // JSON: how the server sees the mesh
-	frameSnapshot = 3 // JSON: a snapshot begins
+	frameHello    = 1 // JSON: hello
+	frameInfo     = 2 // JSON: serverInfo
+	frameSnapshot = 3 // JSON: snapshotHead
 	framePart     = 4 // of the snapshot; an empty one ends it
 	frameEntry    = 5 // the index (eight bytes, big-endian) and the encoded command
 )
@@ -26,25 +25,25 @@ const (
 const (
 	// maxFrame bounds a payload.
 	maxFrame = 8 + state.MaxCommand
-	// maxPart bounds what is sent of a snapshot, or of anything, at a time.
+	// maxPart is the size of a snapshot part, and of any single write.
 	maxPart = 32 << 10
 	// maxSnapshot bounds a whole snapshot, in bytes.
 	maxSnapshot = 512 << 20
 )
 
-// hello is what a follower begins with.
+// hello is a follower's first message.
 type hello struct {
 	Node string   `json:"node"`
 	At   position `json:"at"`
-	// Deflate says that it understands snapshots that are compressed. Older versions don't.
+	// Deflate means that the follower accepts compressed snapshots. Older versions don't.
 	Deflate bool `json:"deflate,omitempty"`
 }
 
-// news is how a server sees the mesh.
-type news struct {
+// serverInfo is a server's view of the mesh. It doubles as a heartbeat.
+type serverInfo struct {
 	// Mesh is the ID of its mesh, empty until that is set.
 	Mesh string `json:"mesh"`
-	// Era is the server's.
+	// Era is the server's recovery generation.
 	Era uint64 `json:"era,omitempty"`
 	// Leader is empty while the server knows none.
 	Leader string `json:"leader"`
@@ -57,9 +56,9 @@ type news struct {
 // snapshotHead begins a snapshot.
 type snapshotHead struct {
 	At position `json:"at"`
-	// Replaced says that what the follower has isn't in the history of the mesh, which was recovered without it.
+	// Replaced means that the follower's state is not part of the mesh's history, because of a recovery.
 	Replaced bool `json:"replaced"`
-	// Deflated says that the parts are compressed (RFC 1951).
+	// Deflated means that the parts are compressed (RFC 1951).
 	Deflated bool `json:"deflated,omitempty"`
 }
 
@@ -102,7 +101,7 @@ func readFrame(r io.Reader) (kind byte, payload []byte, err error) {
 	return head[0], payload, err
 }
 
-// readMessage reads the frame that must come next.
+// readMessage reads a JSON frame, which must be of the wanted type.
 func readMessage(r io.Reader, want byte, v any) error {
 	kind, payload, err := readFrame(r)
 	if err != nil {
@@ -119,7 +118,7 @@ func writeEntry(w io.Writer, e entry) error {
 	return writeFrame(w, frameEntry, binary.BigEndian.AppendUint64(nil, e.at.Index), e.data)
 }
 
-// readEntry takes the payload of an entry apart.
+// readEntry parses the payload of an entry.
 func readEntry(payload []byte) (index uint64, data []byte, err error) {
 	if len(payload) < 8 {
 		return 0, nil, fmt.Errorf("an entry of %d bytes", len(payload))
@@ -127,7 +126,7 @@ func readEntry(payload []byte) (index uint64, data []byte, err error) {
 	return binary.BigEndian.Uint64(payload), payload[8:], nil
 }
 
-// partWriter cuts what is written into parts.
+// partWriter splits a snapshot into parts.
 type partWriter struct{ w io.Writer }
 
 func (p partWriter) Write(data []byte) (n int, err error) {
@@ -173,20 +172,20 @@ func (p *partReader) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// patient is a connection each part of whose reads and writes may take as long as given.
-type patient struct {
+// deadlineConn sets a fresh deadline for each read, and for each part of a write.
+type deadlineConn struct {
 	net.Conn
 	read, write time.Duration
 }
 
-func (p patient) Read(b []byte) (int, error) {
+func (p deadlineConn) Read(b []byte) (int, error) {
 	if err := p.SetReadDeadline(time.Now().Add(p.read)); err != nil {
 		return 0, err
 	}
 	return p.Conn.Read(b)
 }
 
-func (p patient) Write(b []byte) (n int, err error) {
+func (p deadlineConn) Write(b []byte) (n int, err error) {
 	for err == nil && n < len(b) {
 		if err := p.SetWriteDeadline(time.Now().Add(p.write)); err != nil {
 			return n, err

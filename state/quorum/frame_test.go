@@ -17,15 +17,15 @@ func TestFrames(t *testing.T) {
 	var sizes []int
 	for _, deflate := range []bool{false, true} { // older versions understand no other than the first
 		var b bytes.Buffer
-		require.NoError(t, writeMessage(&b, frameNews, news{Leader: "ams", Voters: []string{"ams"}}))
+		require.NoError(t, writeMessage(&b, frameInfo, serverInfo{Leader: "ams", Voters: []string{"ams"}}))
 		w := bufio.NewWriter(&b)
 		require.NoError(t, writeSnapshot(w, v, false, deflate))
 		require.NoError(t, writeEntry(w, entry{position{51, "p-51"}, []byte("command")}))
 		require.NoError(t, w.Flush())
 		sizes = append(sizes, b.Len())
 
-		var n news
-		require.NoError(t, readMessage(&b, frameNews, &n))
+		var n serverInfo
+		require.NoError(t, readMessage(&b, frameInfo, &n))
 		require.Equal(t, "ams", n.Leader)
 		var h snapshotHead
 		require.NoError(t, readMessage(&b, frameSnapshot, &h))
@@ -48,7 +48,7 @@ func TestFrames(t *testing.T) {
 
 // filled is a machine that has applied so many commands.
 func filled(t testing.TB, commands int) *machine {
-	m := newMachine(&board{})
+	m := newMachine(&viewCache{})
 	for range commands {
 		data, err := state.Encode(newID(), register("ams", true))
 		require.NoError(t, err)
@@ -100,7 +100,7 @@ func FuzzFollow(f *testing.F) {
 	for _, e := range entries {
 		require.NoError(f, writeEntry(w, e))
 	}
-	require.NoError(f, writeMessage(w, frameNews, news{Leader: "ams"}))
+	require.NoError(f, writeMessage(w, frameInfo, serverInfo{Leader: "ams"}))
 	require.NoError(f, writeSnapshot(w, m.view(), true, false))
 	require.NoError(f, writeSnapshot(w, m.view(), true, true))
 	require.NoError(f, w.Flush())
@@ -108,11 +108,11 @@ func FuzzFollow(f *testing.F) {
 	f.Add([]byte{frameEntry, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1})
 	f.Add([]byte{framePart, 0xff, 0xff, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		q := &Quorum{cfg: Config{Node: "syd", Log: testLog("syd"), timing: quick()}, log: testLog("syd"), board: &board{}}
+		q := &Quorum{cfg: Config{Node: "syd", Log: testLog("syd"), timing: quick()}, log: testLog("syd"), viewCache: &viewCache{}}
 		q.ctx, q.cancel = context.WithCancel(context.Background())
 		defer q.cancel()
-		follower := newFollower(q, newMachine(q.board))
-		err := follower.take(&session{node: "ams", r: bufio.NewReader(bytes.NewReader(data))})
+		follower := newFollower(q, newMachine(q.viewCache))
+		err := follower.receive(&session{node: "ams", r: bufio.NewReader(bytes.NewReader(data))})
 		require.Error(t, err, "it ends with the stream at the latest")
 		require.Equal(t, follower.machine.view().Index(), q.View().Index())
 	})

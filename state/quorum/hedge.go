@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// hedge tries ways to one end, one after the other as long as each fails at once; one that only hangs, as a cut link
-// does, is overtaken by the next after delay. It returns the first success, and ends the others. Otherwise it returns
-// false with the errors of all, or of those that failed before ctx ended. What is won too late is given to drop.
-func hedge[T any](ctx context.Context, t *tasks, delay time.Duration, ways []func(context.Context) (T, error), drop func(T)) (won T, ok bool, errs []error) {
+// hedge tries several routes to the same result. It starts the next one when one fails, or has not finished after delay. It
+// returns the first success and cancels the rest, passing late successes to drop. Otherwise it returns false, with the errors
+// collected until all had failed or ctx ended.
+func hedge[T any](ctx context.Context, t *tasks, delay time.Duration, routes []func(context.Context) (T, error), drop func(T)) (won T, ok bool, errs []error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	wins := make(chan T)
-	failures := make(chan error, len(ways))
-	start := func(way func(context.Context) (T, error)) {
+	failures := make(chan error, len(routes))
+	start := func(route func(context.Context) (T, error)) {
 		if !t.spawn(func() {
-			v, err := way(ctx)
+			v, err := route(ctx)
 			if err != nil {
 				failures <- err
 				return
@@ -32,13 +32,13 @@ func hedge[T any](ctx context.Context, t *tasks, delay time.Duration, ways []fun
 	started := 0
 	var next <-chan time.Time
 	advance := func() {
-		if started < len(ways) {
-			start(ways[started])
+		if started < len(routes) {
+			start(routes[started])
 			started++
 			next = time.After(delay)
 		}
 	}
-	for advance(); len(errs) < len(ways); {
+	for advance(); len(errs) < len(routes); {
 		select {
 		case v := <-wins:
 			return v, true, nil

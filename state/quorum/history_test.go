@@ -20,7 +20,7 @@ import (
 func TestSyncIsLinear(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, steady(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		var done atomic.Int64
 		more := make(chan struct{}, 1) // bounds how much is written
 		ended := make(chan error, 1)
@@ -78,7 +78,7 @@ func TestAnotherHistory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMesh(t, 0, quick(), append([]string{plain}, servers...)...)
-				m.found(m.leader(servers...))
+				m.bootstrap(m.leader(servers...))
 				m.agree(append([]string{plain}, servers...)...)
 				older := t.TempDir()
 				for _, s := range servers {
@@ -118,7 +118,7 @@ func TestAnotherHistory(t *testing.T) {
 func TestAnotherMesh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		m.net.isolate(plain, servers, true) // else it would tell that there is a mesh
 		for _, s := range servers {

@@ -18,7 +18,7 @@ func TestProposalsTakeNoLongerThanLight(t *testing.T) {
 		const rtt = 50 * time.Millisecond
 		m := newMesh(t, rtt/2, wan(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.follows(plain, leader)
 		for node, trips := range map[string]time.Duration{leader: 1, others(leader)[0]: 2, plain: 2} {
 			var longest time.Duration
@@ -43,7 +43,7 @@ func TestACutCostsLittle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 25*time.Millisecond, wan(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.follows(plain, leader)
 		m.net.set(plain, leader, true)
 		start := time.Now()
@@ -69,7 +69,7 @@ func BenchmarkPropose(b *testing.B) {
 			b.Run(fmt.Sprintf("rtt=%v/%s", rtt, at), func(b *testing.B) {
 				m := newMesh(b, rtt/2, wan(), append([]string{plain}, servers...)...)
 				node := m.leader(servers...)
-				m.found(node)
+				m.bootstrap(node)
 				switch at {
 				case "follower":
 					node = others(node)[0]

@@ -11,14 +11,14 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// leadFor is how long a server leads at least before it gives leadership to one that wishes for it: else many moves would pull it to
-// and fro.
+// leadFor is the minimum time that a server leads before it hands over on request, so that a series of moves can't make
+// leadership flap.
 const leadFor = 5 * time.Second
 
-// Lead has the leader hand leadership to this server, if that harms nobody: then what this one proposes takes one round trip, and not
-// two. It is a wish of the target of a move, well before the pod is frozen. An error says why it is not granted, and is no failure.
+// Lead asks the leader to hand leadership to this server, if that is harmless. This server's proposals then take one round trip
+// instead of two. The target of a move calls it well before the freeze. An error only says why the request was declined.
 func (q *Quorum) Lead(ctx context.Context) error {
-	s := q.seat.Load()
+	s := q.raftNode.Load()
 	if s == nil {
 		return errors.New("wishing to lead: this node is no server")
 	}
@@ -35,9 +35,9 @@ func (q *Quorum) Lead(ctx context.Context) error {
 	return nil
 }
 
-// yield hands leadership to a server that wishes for it. While it is on its way nothing can be committed, for some round trips; and who
-// leads next waits anew before it gives up a node.
-func (s *seat) yield(ctx context.Context, node string) error {
+// yield transfers leadership to a server that asked for it. Nothing can be committed for a few round trips, and the new leader
+// restarts the wait before it declares a node lost.
+func (s *raftNode) yield(ctx context.Context, node string) error {
 	v := s.machine.view()
 	if s.members().suffrage(node) != voter {
 		return fmt.Errorf("%w: %s has no vote", ErrNotProposed, node)
@@ -45,7 +45,7 @@ func (s *seat) yield(ctx context.Context, node string) error {
 	if open := len(v.OpenMigrations()); open > 1 {
 		return fmt.Errorf("%w: %d moves are under way, and all but one would wait", ErrNotProposed, open)
 	}
-	if !s.regent.mayYield(v) {
+	if !s.leaseManager.mayYield(v) {
 		return fmt.Errorf("%w: %s leads for less than %s, or a node hasn't renewed its lease", ErrNotProposed, s.node, leadFor)
 	}
 	if err := s.await(ctx, s.raft.LeadershipTransferToServer(raft.ServerID(node), raft.ServerAddress(node))); err != nil {
@@ -55,8 +55,9 @@ func (s *seat) yield(ctx context.Context, node string) error {
 	return nil
 }
 
-// mayYield says that this server has led for a while, and that no node is silent whose pods another leader would leave alone for longer.
-func (r *regent) mayYield(v state.View) bool {
+// mayYield reports whether this server has led long enough, and no lease holder is overdue. A new leader would delay its
+// failover.
+func (r *leaseManager) mayYield(v state.View) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()

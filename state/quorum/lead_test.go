@@ -15,7 +15,7 @@ func TestAServerLeadsWhenItWishes(t *testing.T) {
 		const rtt = 50 * time.Millisecond
 		m := newMesh(t, rtt/2, wan(), append([]string{plain}, servers...)...)
 		first := m.leader(servers...)
-		m.found(first)
+		m.bootstrap(first)
 		next, last := others(first)[0], others(first)[1]
 		require.ErrorContains(t, m.nodes[plain].Lead(m.ctx()), "no server")
 		require.ErrorContains(t, m.nodes[next].Lead(m.ctx()), "leads for less")

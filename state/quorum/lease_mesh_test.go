@@ -176,7 +176,7 @@ func leasedMesh(t *testing.T) (m *mesh, leader string) {
 
 func (m *mesh) populate() (leader string) {
 	leader = m.leader(servers...)
-	m.found(leader)
+	m.bootstrap(leader)
 	for _, node := range []string{"syd", "tok"} {
 		m.join(node, false)
 	}

@@ -39,7 +39,7 @@ func TestLeasesUnderFaults(t *testing.T) {
 					f.strike()
 					sleep(time.Duration(f.IntN(8000)) * time.Millisecond)
 				}
-				f.mend()
+				f.heal()
 				require.Eventually(t, func() bool { return time.Since(w.lastOf(f.owner())) <= lookEvery }, 2*time.Minute, 10*time.Millisecond)
 				moved += len(w.runners()) - 1
 			})
@@ -92,7 +92,7 @@ func (f *faults) strike() {
 		f.m.clock(node).jump(0, time.Duration(f.IntN(20)-10)*time.Second)
 	case 6:
 		if leader := f.leader(); leader != "" {
-			_ = f.m.nodes[leader].seat.Load().raft.LeadershipTransfer().Error() // it may fail: another fault
+			_ = f.m.nodes[leader].raftNode.Load().raft.LeadershipTransfer().Error() // it may fail: another fault
 		}
 	case 7:
 		if len(f.m.nodes) == len(all) {
@@ -100,12 +100,12 @@ func (f *faults) strike() {
 			f.m.stop(node)
 		}
 	default:
-		f.mend()
+		f.heal()
 	}
 }
 
 // mend heals all links and starts whoever is down.
-func (f *faults) mend() {
+func (f *faults) heal() {
 	f.m.net.heal()
 	for _, node := range f.m.names() {
 		if f.m.nodes[node] == nil {

@@ -47,7 +47,7 @@ func TestWhatLeasesCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 2*time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.join("syd", false)
 		m.join("tok", false)
 		minute := func() (calls map[string]int) {
@@ -169,13 +169,13 @@ func TestClocksThatJump(t *testing.T) {
 func TestANodeOfAnotherHistoryGetsNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
-		r := m.nodes[leader].seat.Load().regent
+		r := m.nodes[leader].raftNode.Load().leaseManager
 		at := positionOf(m.nodes[leader].View())
 		_, err := r.grant(m.ctx(), renewal{"syd", at})
 		require.NoError(t, err)
-		for _, strange := range []position{{at.Index, "p-other"}, {at.Index - 1, "p-other"}, {at.Index + 1, "p-later"}} {
-			_, err := r.grant(m.ctx(), renewal{"syd", strange})
-			require.ErrorContains(t, err, "is not what "+leader+" knows", "%v", strange)
+		for _, diverged := range []position{{at.Index, "p-other"}, {at.Index - 1, "p-other"}, {at.Index + 1, "p-later"}} {
+			_, err := r.grant(m.ctx(), renewal{"syd", diverged})
+			require.ErrorContains(t, err, "is not what "+leader+" knows", "%v", diverged)
 		}
 	})
 }
@@ -184,7 +184,7 @@ func TestANodeThatWasRemovedGetsNoLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
 		require.True(t, m.propose(leader, state.ForgetNode{Name: "syd", DeletePods: true}).OK)
-		_, err := m.nodes[leader].seat.Load().regent.grant(m.ctx(), renewal{Node: "syd"})
+		_, err := m.nodes[leader].raftNode.Load().leaseManager.grant(m.ctx(), renewal{Node: "syd"})
 		require.ErrorContains(t, err, "not in the mesh")
 	})
 }

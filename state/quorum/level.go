@@ -99,7 +99,7 @@ func (q *Quorum) gate(ctx context.Context, c state.Command) (state.Result, error
 }
 
 // submit hands a command to Raft on the leader, or returns a nil future and the gate's refusal. Nothing else appends commands.
-func (s *seat) submit(ctx context.Context, c state.Command, data []byte) (raft.ApplyFuture, state.Result, error) {
+func (s *raftNode) submit(ctx context.Context, c state.Command, data []byte) (raft.ApplyFuture, state.Result, error) {
 	raise := c.Kind() == state.KindRaiseFeatureLevel
 	if raise || c.Kind() == state.KindRegisterNode || c.Kind() == state.KindUseToken {
 		// The state machine would refuse a raise that follows the arrival of an old node, but the entry would stop that node.

@@ -24,7 +24,7 @@ func registerNew(node string) state.RegisterNode {
 
 // loggedKinds returns the kinds of the commands in a server's log, refused ones included.
 func loggedKinds(t *testing.T, q *Quorum) (kinds []state.Kind) {
-	s := q.seat.Load()
+	s := q.raftNode.Load()
 	for i := uint64(1); i <= s.raft.LastIndex(); i++ {
 		var entry raft.Log
 		require.NoError(t, s.disk.store.GetLog(i, &entry))

@@ -14,28 +14,28 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logger writes what Raft logs (hclog) to slog. Raft takes every change of its own mind for news, and every
-// peer that doesn't answer for an error of its own: each level but trace goes one down, so that at "info"
-// it says only what an operator may have to act on.
+// logger adapts Raft's hclog output to slog. Raft logs every state change as info and every unreachable peer as an error, so each
+// level is lowered by one. At "info", only what an operator may need to act on remains.
 type logger struct {
 	log     *slog.Logger
 	name    string
 	implied []any
-	errors  *errorsSaid
+	errors  *errorLimiter
 }
 
 func newLogger(l *slog.Logger) *logger {
-	return &logger{log: l.With("part", "raft"), name: "raft", errors: &errorsSaid{at: map[string]time.Time{}}}
+	return &logger{log: l.With("part", "raft"), name: "raft", errors: &errorLimiter{at: map[string]time.Time{}}}
 }
 
-// errorsSaid are those of the last minute: Raft says several times a second that a peer is away, and that may be so for days.
-type errorsSaid struct {
+// errorLimiter remembers the errors of the last minute. Raft reports an unreachable peer several times a second, possibly for
+// days.
+type errorLimiter struct {
 	mu sync.Mutex
 	at map[string]time.Time
 }
 
-// again says whether an error was said within the last minute of the same peer, which its first argument names.
-func (e *errorsSaid) again(msg string, args []any) bool {
+// again reports whether the same error was logged in the last minute for the same peer, which the first argument names.
+func (e *errorLimiter) again(msg string, args []any) bool {
 	now, what := time.Now(), fmt.Sprint(append([]any{msg}, args[:min(len(args), 2)]...)...)
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -112,7 +112,7 @@ func (l *logger) ResetNamed(name string) hclog.Logger {
 	return &logger{log: l.log, name: name, implied: l.implied, errors: l.errors}
 }
 
-// SetLevel implements hclog.Logger; the level is slog's matter.
+// SetLevel implements hclog.Logger. The slog handler decides the level.
 func (l *logger) SetLevel(hclog.Level) {}
 
 // GetLevel implements hclog.Logger.
@@ -133,7 +133,7 @@ func (l *logger) StandardLogger(o *hclog.StandardLoggerOptions) *log.Logger {
 // StandardWriter implements hclog.Logger.
 func (l *logger) StandardWriter(*hclog.StandardLoggerOptions) io.Writer { return lines{l} }
 
-// lines logs what is written as information.
+// lines logs each write at info level.
 type lines struct{ log *logger }
 
 func (w lines) Write(p []byte) (int, error) {

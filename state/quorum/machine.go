@@ -10,17 +10,16 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// machine is the state machine as Raft (raft.FSM), or the stream of a server, feeds it. What it does is shown on
-// the board.
+// machine wraps the state machine for Raft (raft.FSM) and for a server's stream. It publishes each new view.
 type machine struct {
-	board *board
+	viewCache *viewCache
 
 	mu    sync.Mutex
 	state *state.Machine
 	tail  tail
 }
 
-func newMachine(b *board) *machine { return &machine{board: b, state: state.New()} }
+func newMachine(b *viewCache) *machine { return &machine{viewCache: b, state: state.New()} }
 
 func (m *machine) view() state.View {
 	m.mu.Lock()
@@ -43,7 +42,7 @@ type applied struct {
 	index  uint64 // of the view that has it
 }
 
-// apply carries an encoded command out. An error means that this agent doesn't know it.
+// apply decodes and applies a command. An error means that this agent is too old for it.
 func (m *machine) apply(data []byte) (applied, error) {
 	id, command, err := state.Decode(data)
 	if err != nil {
@@ -54,11 +53,11 @@ func (m *machine) apply(data []byte) (applied, error) {
 	result := m.state.ApplyOnce(id, command)
 	v := m.state.View()
 	m.tail.add(entry{positionOf(v), data})
-	m.board.show(v)
+	m.viewCache.publish(v)
 	return applied{result, v.Index()}, nil
 }
 
-// set goes on with another state.
+// set replaces the state.
 func (m *machine) set(s *state.Machine) state.View {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -68,9 +67,8 @@ func (m *machine) set(s *state.Machine) state.View {
 	return v
 }
 
-// Apply implements raft.FSM. Leaders let nothing into the log that they can't decode, so an entry that this
-// node can't decode is a newer node's. To skip it would be to disagree with the others about who owns what,
-// and that is worse than to stop: pods go on without an agent.
+// Apply implements raft.FSM. A leader only appends what it can decode, so an entry that this node can't decode comes from a newer
+// version. Skipping it would make nodes disagree about ownership. Stopping is safer, because pods keep running without an agent.
 func (m *machine) Apply(log *raft.Log) any {
 	a, err := m.apply(log.Data)
 	if err != nil {
@@ -91,17 +89,17 @@ func (m *machine) Restore(r io.ReadCloser) error {
 	if err := fresh.Restore(r); err != nil {
 		return err
 	}
-	m.board.show(m.set(fresh))
+	m.viewCache.publish(m.set(fresh))
 	return nil
 }
 
-// snapshot is a view that Raft writes down while commands go on being applied.
+// snapshot is a view that Raft persists while further commands are applied.
 type snapshot struct{ view state.View }
 
 // Persist implements raft.FSMSnapshot.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := s.view.Snapshot(sink); err != nil {
-		_ = sink.Cancel() // the error that counts is the first
+		_ = sink.Cancel() // the first error matters more
 		return err
 	}
 	return sink.Close()

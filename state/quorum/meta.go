@@ -16,10 +16,9 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// meta is what a server keeps besides the entries of its log (types.MetaStore): Raft's term and vote, which segments
-// the log has, and what tells an intact log from one that has lost something. It's small, and always written whole, to
-// two files one after the other. So one of them is intact whenever the power fails, and a file that is damaged later
-// costs nothing, not even the latest vote.
+// meta stores a server's metadata (types.MetaStore): the Raft term and vote, the list of segments, and what is needed to detect a
+// truncated log. It is small, and is written in full to two files in turn. One of them is therefore intact after any power
+// failure, and later corruption of one file loses nothing, not even the latest vote.
 type meta struct {
 	vfs types.VFS
 	dir string
@@ -35,15 +34,15 @@ type record struct {
 	Serial uint64                `json:"serial"`
 	Log    types.PersistentState `json:"log"`
 	Stable map[string][]byte     `json:"stable"`
-	// End is an entry that the log had, and has as long as nobody cuts its end off.
+	// End is an entry that the log must contain, unless Raft has truncated it.
 	End mark `json:"end"`
 	// Snapshot is the newest snapshot.
-	Snapshot noted `json:"snapshot"`
+	Snapshot snapshotRecord `json:"snapshot"`
 	// Sums is the index of the first entry that must have a checksum.
 	Sums uint64 `json:"sums"`
 }
 
-// mark is an entry of the log.
+// mark identifies a log entry.
 type mark struct {
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
@@ -53,7 +52,7 @@ type mark struct {
 const (
 	metaMagic = "drM1"
 	metaHead  = 12
-	metaSpace = 16 << 10 // allocated at once, so that no vote fails because the disk is full
+	metaSpace = 16 << 10 // preallocated, so that a full disk can't make a vote fail
 	maxMeta   = 1 << 20
 )
 
@@ -61,10 +60,10 @@ var metaNames = [2]string{"meta.0", "meta.1"}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errDamaged says that a server's disk has lost or changed something that the server had on it.
+// errDamaged means that a server's stored data was lost or altered.
 var errDamaged = errors.New("the log of this server is damaged")
 
-// Load implements types.MetaStore. Twice is once.
+// Load implements types.MetaStore. It is idempotent.
 func (m *meta) Load(dir string) (types.PersistentState, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,10 +100,10 @@ func (m *meta) Load(dir string) (types.PersistentState, error) {
 			}
 		}
 		return m.known.Log, nil
-	case present == len(metaNames): // the second is made once the first is safe
+	case present == len(metaNames): // the second file is only created after the first is synced
 		return types.PersistentState{}, fmt.Errorf("%w: neither %s nor %s can be read", errDamaged, metaNames[0], metaNames[1])
 	}
-	first, err := beforeMeta(dir)
+	first, err := initialRecord(dir)
 	if err != nil {
 		return types.PersistentState{}, err
 	}
@@ -114,8 +113,8 @@ func (m *meta) Load(dir string) (types.PersistentState, error) {
 	return m.known.Log, os.RemoveAll(filepath.Join(dir, metadb.FileName))
 }
 
-// beforeMeta is the record with which a server begins: what it kept in raft-wal's own database, if it did.
-func beforeMeta(dir string) (record, error) {
+// initialRecord returns the first record of a log. It imports raft-wal's own database if an earlier version left one.
+func initialRecord(dir string) (record, error) {
 	r := record{Stable: map[string][]byte{}}
 	if _, err := os.Stat(filepath.Join(dir, metadb.FileName)); err != nil {
 		return r, nil //nolint:nilerr // there is none
@@ -134,7 +133,7 @@ func beforeMeta(dir string) (record, error) {
 	return r, old.Close()
 }
 
-// readRecord returns the record in a file, nil if it isn't whole.
+// readRecord returns the record in a file, or nil if it is incomplete.
 func readRecord(f io.ReaderAt) (*record, error) {
 	data, err := io.ReadAll(io.NewSectionReader(f, 0, metaHead+maxMeta))
 	if err != nil {
@@ -151,7 +150,7 @@ func readRecord(f io.ReaderAt) (*record, error) {
 	return r, json.Unmarshal(data[metaHead:metaHead+size], r)
 }
 
-// write makes r what is known, for good.
+// write stores r durably in both files.
 func (m *meta) write(r record) error {
 	r.Serial = m.known.Serial + 1
 	for i := range metaNames {
@@ -188,7 +187,7 @@ func (m *meta) put(i int, r record) error {
 	return nil
 }
 
-// change writes the record as edit leaves it.
+// change applies edit to the record and stores it.
 func (m *meta) change(edit func(*record)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

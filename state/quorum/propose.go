@@ -11,20 +11,20 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Propose has a command committed and returns the machine's answer to it; a refusal is an answer. It tries
-// until ctx ends, by way of other servers too, always under one ID, so that the command is applied once.
+// Propose commits a command and returns the machine's result. A refusal is a result, not an error. Propose retries until ctx
+// ends, also through other servers. It always uses the same ID, so the command is applied once.
 //
 // A command that needs a higher feature level than the mesh has is refused without entering the log, see [state.View.Gate].
 //
-// An error means that the outcome is unknown: the command may have been applied, or may yet be. Only if the
-// error Is ErrNotProposed it surely was not and will not be.
+// After an error the outcome is unknown: the command may have been applied, or may still be. Only an error that wraps
+// ErrNotProposed guarantees that it never will be.
 //
-// The View of a plain node has the command when Propose returns, unless ctx has ended by then. A server's may have
-// it some tens of milliseconds later: see Sync and Await.
+// On a plain node, the View includes the command when Propose returns, unless ctx has ended. On a server it may follow some tens
+// of milliseconds later, see Sync and Await.
 func (q *Quorum) Propose(ctx context.Context, c state.Command) (state.Result, error) {
 	data, err := state.Encode(newID(), c)
 	if err == nil {
-		err = leadersOwn(c)
+		err = checkProposable(c)
 	}
 	if err != nil {
 		return state.Result{}, fmt.Errorf("proposing: %w", notProposed(err))
@@ -38,13 +38,13 @@ func (q *Quorum) Propose(ctx context.Context, c state.Command) (state.Result, er
 	if err != nil {
 		return state.Result{}, fmt.Errorf("proposing %s: %w", c.Kind(), err)
 	}
-	if q.seat.Load() == nil {
-		_ = q.reached(ctx, a.Index) // what was committed is so, whether or not this node has heard of it
+	if q.raftNode.Load() == nil {
+		_ = q.reached(ctx, a.Index) // the command is committed even if this node has not seen it yet
 	}
 	return *a.Result, nil
 }
 
-// Sync returns when the View of this node has all that was committed anywhere before Sync was called.
+// Sync returns when this node's View includes everything that was committed before the call.
 func (q *Quorum) Sync(ctx context.Context) error {
 	a, err := q.ask(ctx, request{Barrier: true})
 	if err == nil {
@@ -64,10 +64,10 @@ func newID() string {
 	return fmt.Sprintf("p-%x", id)
 }
 
-// mostPatience bounds an attempt to reach the leader. Attempts may fail at once, and be many.
-const mostPatience = time.Minute
+// maxAttemptTimeout caps the timeout of an attempt, which doubles even when attempts fail at once.
+const maxAttemptTimeout = time.Minute
 
-// ask has the leader serve a request, whoever that is by then, and tries again until ctx ends.
+// ask sends a request to the current leader, and retries until ctx ends.
 func (q *Quorum) ask(ctx context.Context, r request) (answer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -77,13 +77,13 @@ func (q *Quorum) ask(ctx context.Context, r request) (answer, error) {
 	}
 	unknown := false
 	var last error
-	for patience := q.cfg.timing.rpc; ; patience = min(2*patience, mostPatience) {
-		a, err := q.attempt(ctx, r, patience)
+	for timeout := q.cfg.timing.rpc; ; timeout = min(2*timeout, maxAttemptTimeout) {
+		a, err := q.attempt(ctx, r, timeout)
 		if err == nil {
 			return a, nil
 		}
 		unknown = unknown || !errors.Is(err, ErrNotProposed)
-		if last == nil || ctx.Err() == nil { // one that was cut short has less to tell than one before it
+		if last == nil || ctx.Err() == nil { // an earlier error says more than that of a cancelled attempt
 			last = err
 		}
 		select {
@@ -93,7 +93,7 @@ func (q *Quorum) ask(ctx context.Context, r request) (answer, error) {
 		}
 		cause := errors.Join(ctx.Err(), q.whyClosed())
 		if unknown {
-			// What the last attempt came to says nothing about those before it: its error is only told.
+			// Don't wrap the last error: it says nothing about the earlier attempts.
 			return answer{}, fmt.Errorf("the outcome is unknown: %w: %s", cause, last.Error())
 		}
 		return answer{}, fmt.Errorf("%w: %w", cause, last)
@@ -107,18 +107,18 @@ func (q *Quorum) whyClosed() error {
 	return nil
 }
 
-// attempt tries every way to the leader once: itself, the direct link, and each other server as a relay. All may hang,
-// if the leader that everybody knows is cut off; so it ends when patience does, or when this node hears of another
-// leader. To ask twice is harmless, since a request is idempotent.
-func (q *Quorum) attempt(ctx context.Context, r request, patience time.Duration) (answer, error) {
-	ways := q.ways(r)
-	if len(ways) == 0 {
+// attempt tries each route to the leader once: locally, directly, and through each other server. All may hang if the known leader
+// is partitioned, so it gives up after timeout, or when this node learns of a new leader. Requests are idempotent, so asking
+// twice is harmless.
+func (q *Quorum) attempt(ctx context.Context, r request, timeout time.Duration) (answer, error) {
+	routes := q.routes(r)
+	if len(routes) == 0 {
 		return answer{}, fmt.Errorf("no server is known: %w", ErrNotProposed)
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q.onNewLeader(ctx, cancel)
-	a, ok, errs := hedge(ctx, &q.tasks, q.cfg.timing.hedge, ways, func(answer) {})
+	a, ok, errs := hedge(ctx, &q.tasks, q.cfg.timing.hedge, routes, func(answer) {})
 	if ok {
 		return a, nil
 	}
@@ -131,13 +131,13 @@ func (q *Quorum) attempt(ctx context.Context, r request, patience time.Duration)
 	}
 	for _, err := range errs {
 		if !errors.Is(err, ErrNotProposed) {
-			return answer{}, errors.New(why.Error()) // not Is ErrNotProposed, though a part may be
+			return answer{}, errors.New(why.Error()) // must not wrap ErrNotProposed, although some of the errors do
 		}
 	}
 	return answer{}, why
 }
 
-// onNewLeader calls f when this node hears of another leader than it knows now, unless ctx ends before.
+// onNewLeader calls f when this node learns of a different leader, unless ctx ends first.
 func (q *Quorum) onNewLeader(ctx context.Context, f func()) {
 	known, changed := q.Leader(), q.Watch(ctx)
 	q.tasks.spawn(func() {
@@ -155,10 +155,10 @@ func (q *Quorum) onNewLeader(ctx context.Context, f func()) {
 	})
 }
 
-// ways are the ways to the leader, the likeliest first.
-func (q *Quorum) ways(r request) (ways []func(context.Context) (answer, error)) {
-	if s := q.seat.Load(); s != nil && s.leads() {
-		return append(ways, func(ctx context.Context) (answer, error) { return s.serve(ctx, r) })
+// routes returns the routes to the leader, the most promising first.
+func (q *Quorum) routes(r request) (routes []func(context.Context) (answer, error)) {
+	if s := q.raftNode.Load(); s != nil && s.leads() {
+		return append(routes, func(ctx context.Context) (answer, error) { return s.serve(ctx, r) })
 	}
 	st := q.Status()
 	nodes := q.servers()
@@ -168,13 +168,13 @@ func (q *Quorum) ways(r request) (ways []func(context.Context) (answer, error)) 
 	for _, node := range nodes {
 		r := r
 		r.Relay = node != st.Leader
-		ways = append(ways, func(ctx context.Context) (answer, error) { return q.forward(ctx, node, r) })
+		routes = append(routes, func(ctx context.Context) (answer, error) { return q.forward(ctx, node, r) })
 	}
-	return ways
+	return routes
 }
 
-// serve carries a request out on the leader.
-func (s *seat) serve(ctx context.Context, r request) (answer, error) {
+// serve executes a request on the leader.
+func (s *raftNode) serve(ctx context.Context, r request) (answer, error) {
 	switch {
 	case r.Barrier:
 		err := s.barrier(ctx)
@@ -186,7 +186,7 @@ func (s *seat) serve(ctx context.Context, r request) (answer, error) {
 	case r.Lead != "":
 		return answer{}, s.yield(ctx, r.Lead)
 	case r.Renew != nil:
-		g, err := s.regent.grant(ctx, *r.Renew)
+		g, err := s.leaseManager.grant(ctx, *r.Renew)
 		return answer{Grant: g}, err
 	}
 	done, err := s.propose(ctx, r.Command)
@@ -197,7 +197,7 @@ func (s *seat) serve(ctx context.Context, r request) (answer, error) {
 }
 
 // propose commits an encoded command on the leader, and waits for its result.
-func (s *seat) propose(ctx context.Context, data []byte) (applied, error) {
+func (s *raftNode) propose(ctx context.Context, data []byte) (applied, error) {
 	_, c, err := state.Decode(data)
 	if err != nil {
 		return applied{}, notProposed(err)

@@ -1,24 +1,21 @@
-// Package quorum keeps the placement state of package state the same on every node of the mesh, with Raft.
+// Package quorum replicates the state machine of package state to every node of the mesh, with Raft.
 //
-// The servers hold Raft's log and vote: three or five nodes, spread over the sites. Every other node is plain: it
-// follows a server over a stream, which gives it a snapshot and then each command, so that View and Watch are local
-// everywhere, and keeps nothing on its disk. Commands may be proposed anywhere; they find the leader, through another
-// node if the direct link is cut.
+// Servers store the Raft log and vote. A mesh has three or five, spread over its sites. All other nodes are plain: they store
+// nothing, and follow a server that streams a snapshot and then each command. View and Watch are therefore local on every node.
+// Any node can propose a command. It is forwarded to the leader, through another node if the direct link is down.
 //
 // # Servers
 //
-// A mesh begins with the servers that Config.Bootstrap lists, once all of them are there and none has heard of a
-// mesh. From then on the leader makes Raft's configuration follow the committed state, one change at a time: nodes
-// that are registered as servers (state.Node.Server) get in, first without a vote until they have caught up; those
-// that were removed (state.ForgetNode), have become plain, or have not answered for long (Config.DeadAfter) get out,
-// unless the mesh would lose its majority.
+// The servers in Config.Bootstrap create the mesh, once all of them respond and none knows of an existing one. After that, the
+// leader reconciles the Raft configuration with the committed state, one change at a time. It adds the nodes that are registered
+// as servers (state.Node.Server), without a vote until they have caught up. It removes those that were removed from the mesh
+// (state.ForgetNode), have become plain, or are dead (Config.DeadAfter), unless that would cost the majority.
 //
-// A server that has lost its disk must not go on under its name: it would vote again where it has voted before, and
-// its word that it has an entry, which commits that entry, would be void. So a server whose directory is empty runs
-// no Raft. It follows another server as a plain node does, and asks the leader, who takes it out of Raft's
-// configuration, if it is in there, and says when it is out. Only then does it start Raft and get in anew. A server
-// that was taken out while it was away is told so by the leader, forgets its log, and begins anew likewise. What no
-// protocol can tell is a directory that was set back to an older state of its own: never restore one from a backup.
+// A server that has lost its disk must not simply continue: it could vote twice in a term, and it lacks entries that it has
+// acknowledged. So a server with an empty directory doesn't start Raft. It follows another server like a plain node, and asks the
+// leader to remove it from the Raft configuration. Only then does it start Raft and join as a new member. A server that was
+// removed while it was away deletes its log and rejoins in the same way. No protocol can detect a directory that was rolled back,
+// so never restore one from a backup.
 package quorum
 
 import (
@@ -35,35 +32,33 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Config says what Open needs. Raft's server IDs and addresses are the names of nodes.
+// Config configures Open. Raft's server IDs and addresses are node names.
 type Config struct {
 	// Node is this node's name.
 	Node string
-	// Dir holds the log, the votes and the snapshots of a server. A plain node keeps nothing there, and removes what
-	// it kept as a server once it is none any more.
+	// Dir holds a server's log, votes and snapshots. A plain node stores nothing there, and deletes what it stored as a server.
 	Dir string
-	// Server says that this node shall hold the log and vote.
+	// Server makes this node store the log and vote.
 	Server bool
-	// Bootstrap names the servers that begin a new mesh, the same list on each of them. A mesh begins once: later,
-	// and on other nodes, it only says whom to ask for the servers of the day.
+	// Bootstrap lists the servers that create a new mesh, and must be the same on each of them. Once the mesh exists, and on
+	// other nodes, it only says whom to ask for the current servers.
 	Bootstrap []Server
-	// Peers names nodes that can be reached just now, any of the mesh. They are asked when no server is known that
-	// answers. It may be nil.
+	// Peers returns the nodes that are reachable now. They are asked when no known server responds. It may be nil.
 	Peers func() []string
-	// DeadAfter is for how long a server doesn't answer the leader before it loses its vote, if three others are left to
-	// vote and a majority of them answers. One that comes back gets in anew, by itself. 0 is never.
+	// DeadAfter is how long a server may be unreachable before it loses its vote, provided that three voters remain and a
+	// majority of them responds. It rejoins automatically when it returns. 0 means never.
 	DeadAfter time.Duration
-	// Dial opens a stream to another node. Listen claims those that others open to this one, until it is closed.
+	// Dial opens a stream to another node. Listen accepts the streams that other nodes open, until the listener is closed.
 	Dial   func(ctx context.Context, node string, k Kind) (net.Conn, error)
 	Listen func(k Kind) net.Listener
-	// Forward hands data to HandleForward on another node and returns its answer. If it surely was not
-	// handed over, say because no connection could be made, the error Is ErrNotProposed.
+	// Forward passes data to HandleForward on another node and returns the answer. If the data was certainly not delivered, for
+	// example because no connection could be made, the error must wrap ErrNotProposed.
 	Forward func(ctx context.Context, node string, data []byte) ([]byte, error)
 	Log     *slog.Logger
-	// Lease is how long the leases are that this server grants while it leads, 0 is state.DefaultLease.
+	// Lease is the duration of the leases that this server grants as leader. 0 means state.DefaultLease.
 	Lease time.Duration
-	// Clock reads two clocks of this node, by which its leases end: one that counts suspend (CLOCK_BOOTTIME), and the time of day.
-	// A node without one never holds a lease.
+	// Clock reads the two clocks that end this node's leases: CLOCK_BOOTTIME, which counts suspend, and the wall clock. A node
+	// without a Clock never holds a lease.
 	Clock func() (boot time.Duration, wall time.Time)
 
 	timing timing // zero means wan()
@@ -74,36 +69,35 @@ type Server struct {
 	Name string
 }
 
-// ErrNotProposed is in the chain of an error of Propose if the command surely never entered a log.
+// ErrNotProposed is wrapped by an error of Propose if the command certainly never entered a log.
 var ErrNotProposed = errors.New("the command was not proposed")
 
 var errClosed = errors.New("the quorum is closed")
 
-// A Quorum is one node's part in the agreement. Its methods may be called concurrently.
+// A Quorum is one node's part in the consensus. It is safe for concurrent use.
 type Quorum struct {
-	cfg     Config
-	log     *slog.Logger
-	board   *board
-	tenancy tenancy
+	cfg       Config
+	log       *slog.Logger
+	viewCache *viewCache
+	heldLease heldLease
 
-	seat     atomic.Pointer[seat]     // nil as long as this node isn't in Raft
-	follower atomic.Pointer[follower] // nil while this node need not follow a server
-	hint     atomic.Pointer[[]string] // servers that peers have named
-	waiting  atomic.Pointer[string]   // see Status.Waiting
-	era      atomic.Uint64            // the latest that this node has heard of
-	newEra   chan struct{}            // there is a later one
+	raftNode      atomic.Pointer[raftNode] // nil while this node doesn't run Raft
+	follower      atomic.Pointer[follower] // nil while this node doesn't follow a server
+	hint          atomic.Pointer[[]string] // servers that peers have reported
+	waiting       atomic.Pointer[string]   // see Status.Waiting
+	generation    atomic.Uint64            // the latest recovery generation seen
+	newGeneration chan struct{}            // signals a later one
 
 	ctx    context.Context // ends when Close begins to tear down
 	cancel context.CancelFunc
 	tasks  tasks
 	close  sync.Once
-	closed error // of Close
+	closed error // the result of Close
 }
 
-// Open begins to take part in the agreement, a server with what Dir remembers. ctx bounds only the opening.
+// Open joins the consensus. A server continues from the state in Dir. ctx bounds only the call itself.
 //
-// After Open the View may be behind, even empty, until the leader has been heard: call Sync before acting on
-// what is not in it.
+// The View may be stale or empty until this node has heard from the leader. Call Sync before acting on something's absence.
 func Open(ctx context.Context, cfg Config) (*Quorum, error) {
 	if cfg.timing == (timing{}) {
 		cfg.timing = wan()
@@ -111,7 +105,7 @@ func Open(ctx context.Context, cfg Config) (*Quorum, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, fmt.Errorf("opening the quorum: %w", err)
 	}
-	q := &Quorum{cfg: cfg, log: cfg.Log, board: &board{}, newEra: make(chan struct{}, 1)}
+	q := &Quorum{cfg: cfg, log: cfg.Log, viewCache: &viewCache{}, newGeneration: make(chan struct{}, 1)}
 	q.ctx, q.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	if cfg.Server {
 		s, d, err := q.resume()
@@ -121,11 +115,11 @@ func Open(ctx context.Context, cfg Config) (*Quorum, error) {
 		}
 		q.tasks.spawn(func() { q.closed = q.serve(s, d) })
 	} else {
-		q.startFollowing(newMachine(q.board))
-		q.tasks.spawn(q.retire)
+		q.startFollowing(newMachine(q.viewCache))
+		q.tasks.spawn(q.leaveRaft)
 	}
 	if cfg.Clock != nil {
-		q.tasks.spawn(q.rent)
+		q.tasks.spawn(q.runLease)
 	}
 	return q, nil
 }
@@ -154,11 +148,11 @@ func (c Config) validate() error {
 
 func (c Config) lease() time.Duration { return cmp.Or(c.Lease, state.DefaultLease) }
 
-// Close hands leadership over if this node leads, then stops and waits for everything that Open started.
-// Whoever waits in Propose gets an error. The streams are closed too.
+// Close hands over leadership if this node leads, then closes all streams and waits for everything that Open started. Pending
+// calls of Propose return an error.
 func (q *Quorum) Close() error {
 	q.close.Do(func() {
-		if s := q.seat.Load(); s != nil {
+		if s := q.raftNode.Load(); s != nil {
 			s.handOver()
 		}
 		q.cancel()
@@ -171,7 +165,7 @@ func (q *Quorum) Close() error {
 	return q.closed
 }
 
-// startFollowing makes this node follow a server, from where a machine has come, until stop is called or the quorum is closed.
+// startFollowing follows a server from m's position, until stop is called or the quorum is closed.
 func (q *Quorum) startFollowing(m *machine) (stop func()) {
 	f := newFollower(q, m)
 	ctx, cancel := context.WithCancel(q.ctx)

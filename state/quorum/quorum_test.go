@@ -17,7 +17,7 @@ import (
 func TestEveryNodeProposesAndLearns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 2*time.Millisecond, quick(), servers...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		for i, node := range servers {
 			id := fmt.Sprintf("m-%d", i)
 			r := m.propose(node, state.Reserve{Migration: id, Pod: "redis", Source: "ams", Target: "fra"})
@@ -52,7 +52,7 @@ func TestTheLeaderIsKilled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.kill(leader)
 		left := others(leader)
 		// Proposed while nobody leads: it waits for the election.
@@ -72,7 +72,7 @@ func TestALeaderWithoutMajorityCommitsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		require.True(t, m.propose(leader, state.Reserve{Migration: "m-1", Pod: "redis", Source: "ams", Target: "fra"}).OK)
 
 		m.net.isolate(leader, servers, true)
@@ -101,7 +101,7 @@ func TestAProposalTravelsByWayOfAThirdServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, steady(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		source := others(leader)[0]
 		relay := others(leader, source)[0]
 
@@ -125,9 +125,9 @@ func TestAProposalTravelsByWayOfAThirdServer(t *testing.T) {
 
 func TestSurelyNotProposed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		patient := quick()
-		patient.retry = time.Hour          // so that the context ends between two attempts
-		m := newMesh(t, 0, patient, "ams") // one of three: there will never be a leader
+		deadlineConn := quick()
+		deadlineConn.retry = time.Hour          // so that the context ends between two attempts
+		m := newMesh(t, 0, deadlineConn, "ams") // one of three: there will never be a leader
 		ctx, cancel := context.WithTimeout(m.ctx(), 200*time.Millisecond)
 		defer cancel()
 		_, err := m.nodes["ams"].Propose(ctx, state.ForgetNode{Name: "syd"})
@@ -148,7 +148,7 @@ func TestCloseHandsLeadershipOver(t *testing.T) {
 		slow.heartbeat, slow.election, slow.lease = 2*time.Second, 2*time.Second, time.Second
 		m := newMesh(t, time.Millisecond, slow, servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.stop(leader)
 		start := time.Now()
 		left := others(leader)
@@ -189,10 +189,10 @@ func TestCloseEndsProposals(t *testing.T) {
 func TestAllRestartFromDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), servers...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		// Enough for snapshots of their own accord would take a thousand commands: ask for one.
 		require.NoError(t, m.nodes["fra"].Sync(m.ctx()))
-		require.Eventually(t, func() bool { return m.nodes["fra"].seat.Load().raft.Snapshot().Error() == nil }, 10*time.Second, 10*time.Millisecond,
+		require.Eventually(t, func() bool { return m.nodes["fra"].raftNode.Load().raft.Snapshot().Error() == nil }, 10*time.Second, 10*time.Millisecond,
 			"fra has applied what it has heard")
 		require.True(t, m.propose("ams", state.Reserve{Migration: "m-1", Pod: "redis", Source: "ams", Target: "fra"}).OK)
 		for _, node := range servers {
@@ -218,7 +218,7 @@ func TestWatchIsCoalesced(t *testing.T) {
 		require.NoError(t, m.nodes[leader].Sync(m.ctx()))
 		ctx, cancel := context.WithCancel(m.ctx())
 		changed := m.nodes[leader].Watch(ctx)
-		m.found(leader)
+		m.bootstrap(leader)
 		require.NoError(t, m.nodes[leader].Sync(m.ctx()))
 		<-changed // the first and five changes
 		select {
@@ -231,9 +231,9 @@ func TestWatchIsCoalesced(t *testing.T) {
 		cancel()
 		require.Eventually(t, func() bool {
 			q := m.nodes[leader]
-			q.board.bell.mu.Lock()
-			defer q.board.bell.mu.Unlock()
-			for w := range q.board.watchers {
+			q.viewCache.notifier.mu.Lock()
+			defer q.viewCache.notifier.mu.Unlock()
+			for w := range q.viewCache.watchers {
 				if w == changed {
 					return false
 				}

@@ -7,17 +7,17 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// reconcile makes Raft's configuration follow the committed state as long as this server leads, one step at a time.
-func (s *seat) reconcile() {
+// reconcile makes the Raft configuration match the committed state, one step at a time, while this server leads.
+func (s *raftNode) reconcile() {
 	defer s.watchHeartbeats()()
-	changed := s.machine.board.watch(s.ctx)
+	changed := s.machine.viewCache.watch(s.ctx)
 	tick := time.NewTicker(s.timing.heartbeat)
 	defer tick.Stop()
 	var leads time.Time // since when
 	for {
 		select {
 		case <-changed:
-		case <-s.roster.news:
+		case <-s.memberTracker.changed:
 		case <-tick.C:
 		case <-s.ctx.Done():
 			return
@@ -28,30 +28,30 @@ func (s *seat) reconcile() {
 			s.held.Store(nil)
 			continue
 		case leads.IsZero():
-			s.roster.lead()
-			if s.barrier(s.ctx) != nil { // else the state may be of before this server led
+			s.memberTracker.lead()
+			if s.barrier(s.ctx) != nil { // otherwise the state may predate this term
 				continue
 			}
 			leads = time.Now()
 		}
 		for s.ctx.Err() == nil {
-			a := s.roster.agenda(s.node, s.machine.view(), s.members(), terms{s.timing.intent(), s.timing.settle(), s.deadAfter})
-			if time.Since(leads) < s.timing.settle() { // nobody who must go goes before it is known who answers
+			a := s.memberTracker.membershipPlan(s.node, s.machine.view(), s.members(), thresholds{s.timing.intent(), s.timing.settle(), s.deadAfter})
+			if time.Since(leads) < s.timing.settle() { // remove nobody until it is known which servers respond
 				a.out, a.dead = nil, nil
 			}
 			next, held := a.next()
 			if before := s.held.Swap(&held); held != "" && (before == nil || *before != held) {
 				s.log.Warn("a server can't be spared", "cause", held)
 			}
-			if next.do == "" || !s.take(next) {
+			if next.do == "" || !s.execute(next) {
 				break
 			}
 		}
 	}
 }
 
-// take takes a step and returns whether it succeeded.
-func (s *seat) take(n step) bool {
+// execute performs a step and reports whether it succeeded.
+func (s *raftNode) execute(n step) bool {
 	id, address := raft.ServerID(n.node), raft.ServerAddress(n.node)
 	var future raft.Future
 	switch n.do {
@@ -72,8 +72,8 @@ func (s *seat) take(n step) bool {
 	return n.do != yield
 }
 
-// watchHeartbeats notes who answers this server while it leads.
-func (s *seat) watchHeartbeats() (stop func()) {
+// watchHeartbeats tracks which servers respond to this leader.
+func (s *raftNode) watchHeartbeats() (stop func()) {
 	beats := make(chan raft.Observation, 64)
 	observer := raft.NewObserver(beats, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -89,9 +89,9 @@ func (s *seat) watchHeartbeats() (stop func()) {
 			case o := <-beats:
 				switch b := o.Data.(type) {
 				case raft.FailedHeartbeatObservation:
-					s.roster.answers(string(b.PeerID), false)
+					s.memberTracker.answers(string(b.PeerID), false)
 				case raft.ResumedHeartbeatObservation:
-					s.roster.answers(string(b.PeerID), true)
+					s.memberTracker.answers(string(b.PeerID), true)
 				}
 			case <-s.ctx.Done():
 				return
@@ -101,38 +101,38 @@ func (s *seat) watchHeartbeats() (stop func()) {
 	return func() { s.raft.DeregisterObserver(observer) }
 }
 
-// join answers a server that wants a vote, and notes that it does.
-func (s *seat) join(ctx context.Context, j joining) (answer, error) {
+// join records a server's request for a vote, and returns its membership.
+func (s *raftNode) join(ctx context.Context, j joining) (answer, error) {
 	a, err := s.member(ctx, j.Node)
 	switch {
 	case err != nil:
 	case j.Blank:
 		if a.Member != "" {
-			s.roster.hear(j.Node, restart)
+			s.memberTracker.observe(j.Node, restart)
 		}
 	case j.Term == s.raft.CurrentTerm() && j.Applied+trailing >= s.raft.CommitIndex():
-		s.roster.hear(j.Node, vote)
+		s.memberTracker.observe(j.Node, vote)
 	default:
-		s.roster.hear(j.Node, enter)
+		s.memberTracker.observe(j.Node, enter)
 	}
 	return a, err
 }
 
-// leave answers a node that is no server any more, and notes that.
-func (s *seat) leave(ctx context.Context, node string) (answer, error) {
+// leave records a former server's request to be removed, and returns its membership.
+func (s *raftNode) leave(ctx context.Context, node string) (answer, error) {
 	a, err := s.member(ctx, node)
 	if err == nil && a.Member != "" {
-		s.roster.hear(node, leave)
+		s.memberTracker.observe(node, leave)
 	}
 	return a, err
 }
 
-// member returns what the mesh knows of a server, surely committed and nothing older than the question.
-func (s *seat) member(ctx context.Context, node string) (answer, error) {
+// member returns a server's committed membership, no older than the call.
+func (s *raftNode) member(ctx context.Context, node string) (answer, error) {
 	m := s.members()
 	if err := s.barrier(ctx); err != nil {
 		return answer{}, err
 	}
 	n, _ := s.machine.view().Node(node)
-	return answer{Member: m.suffrage(node), Server: n.Server, Era: s.era}, nil
+	return answer{Member: m.suffrage(node), Server: n.Server, Era: s.generation}, nil
 }

@@ -15,29 +15,28 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Remnant is what one server has of its mesh.
+// A Remnant is one server's stored state, as input to a recovery.
 type Remnant struct {
 	View state.View
-	// Servers voted last, by name.
+	// Servers are the voters of the last configuration, sorted.
 	Servers []string
-	// Term is Raft's, Entry the last of its log. Of several servers the one with the greatest Term of LastTerm, then Entry,
-	// has the most.
+	// Term is the Raft term. Entry and LastTerm are the index and term of the last log entry. Among several servers, the one with
+	// the highest LastTerm, and then Entry, is the most up to date.
 	Term, LastTerm, Entry uint64
-	// Newest is when that entry was written, by the clock of the leader of the time; zero if that isn't known.
+	// Newest is when the leader appended that entry, or zero if that is unknown.
 	Newest time.Time
 	// Era is how many times the mesh was recovered.
 	Era uint64
 }
 
-// newEraTerms is by how much Raft's term grows when an era begins, beyond any that the servers that are lost can have come to:
-// it takes an election for each, of a second and more.
-const newEraTerms = 1 << 20
+// recoveryTermJump is added to the Raft term in a recovery. The lost servers can't have reached that term, because each election
+// takes more than a second.
+const recoveryTermJump = 1 << 20
 
-// ErrNoLog says that a directory has no log of a mesh.
+// ErrNoLog means that a directory holds no Raft log.
 var ErrNoLog = errors.New("there is no log of a mesh")
 
-// Inspect reads what a server has in its directory. It changes nothing but what a crash has left undone. No agent may run
-// with it.
+// Inspect reads a server's directory. It changes nothing, except to finish repairs after a crash. The agent must be stopped.
 func Inspect(dir string, log *slog.Logger) (Remnant, error) {
 	d, err := openRemnant(dir, log)
 	if err != nil {
@@ -47,9 +46,9 @@ func Inspect(dir string, log *slog.Logger) (Remnant, error) {
 	return r, errors.Join(err, d.Close())
 }
 
-// Recover makes node, whose directory that is, the only server of its mesh that votes, with all that it has, agreed or not.
-// It's for when the majority is lost for good. The others join it anew, from nothing. No agent may run with the directory.
-// Should it be interrupted, no agent starts before it's done again.
+// Recover makes node, the owner of the directory, the mesh's only voter. All entries of its log count, committed or not. Use it
+// when the majority is lost for good. Other servers then rejoin with empty logs. The agent must be stopped. If Recover is
+// interrupted, the agent doesn't start until it has been repeated.
 func Recover(dir, node string, log *slog.Logger) (Remnant, error) {
 	d, err := openRemnant(dir, log)
 	if err != nil {
@@ -57,7 +56,7 @@ func Recover(dir, node string, log *slog.Logger) (Remnant, error) {
 	}
 	r, err := d.remnant()
 	if err == nil {
-		err = d.beginEra(node, &r, newLogger(log))
+		err = d.beginGeneration(node, &r, newLogger(log))
 	}
 	if err := errors.Join(err, d.Close()); err != nil {
 		return Remnant{}, fmt.Errorf("recovering the mesh from %s: %w", dir, err)
@@ -83,11 +82,11 @@ func openRemnant(dir string, log *slog.Logger) (*disk, error) {
 	return d, nil
 }
 
-// remnant reads all of a disk.
+// remnant replays the snapshot and the log.
 func (d *disk) remnant() (r Remnant, err error) {
-	m := newMachine(&board{})
+	m := newMachine(&viewCache{})
 	defer func() {
-		if what := recover(); what != nil { // raft.FSM has no errors
+		if what := recover(); what != nil { // machine.Apply panics, since raft.FSM can't return errors
 			err = fmt.Errorf("%v", what)
 		}
 	}()
@@ -108,7 +107,7 @@ func (d *disk) remnant() (r Remnant, err error) {
 	if r.Term, err = d.GetUint64([]byte("CurrentTerm")); err != nil {
 		return r, err
 	}
-	if r.Era, err = d.GetUint64([]byte(eraKey)); err != nil {
+	if r.Era, err = d.GetUint64([]byte(generationKey)); err != nil {
 		return r, err
 	}
 	last, err := d.LastIndex()
@@ -143,26 +142,26 @@ func (r *Remnant) servers(c raft.Configuration) {
 	slices.Sort(r.Servers)
 }
 
-// beginEra makes a node the only one that votes.
-func (d *disk) beginEra(node string, r *Remnant, log *logger) error {
-	r.Era, r.Term = r.Era+1, r.Term+newEraTerms
-	number := func(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) } // as wal.WAL has it
+// beginGeneration starts a recovery generation with node as the only voter.
+func (d *disk) beginGeneration(node string, r *Remnant, log *logger) error {
+	r.Era, r.Term = r.Era+1, r.Term+recoveryTermJump
+	number := func(n uint64) []byte { return binary.LittleEndian.AppendUint64(nil, n) } // wal.WAL's encoding
 	err := d.meta.change(func(k *record) {
-		k.Stable[eraKey], k.Stable["CurrentTerm"], k.Stable[recoveringKey] = number(r.Era), number(r.Term), []byte{1}
+		k.Stable[generationKey], k.Stable["CurrentTerm"], k.Stable[recoveringKey] = number(r.Era), number(r.Term), []byte{1}
 	})
 	if err != nil {
 		return err
 	}
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(node))
 	only := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(node), Address: raft.ServerAddress(node), Suffrage: raft.Voter}}}
-	if err := raft.RecoverCluster(wan().raft(node, log), newMachine(&board{}), d.store, d.store, d.snapshots, transport, only); err != nil {
+	if err := raft.RecoverCluster(wan().raft(node, log), newMachine(&viewCache{}), d.store, d.store, d.snapshots, transport, only); err != nil {
 		return err
 	}
 	r.Servers = []string{node}
 	return d.meta.change(func(k *record) { delete(k.Stable, recoveringKey) })
 }
 
-// recovering says that Recover was interrupted.
+// recovering returns an error if Recover was interrupted.
 func (d *disk) recovering() error {
 	if mark, err := d.Get([]byte(recoveringKey)); err != nil || len(mark) == 0 {
 		return err

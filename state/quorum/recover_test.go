@@ -24,7 +24,7 @@ func (m *mesh) knows(node, other string) bool {
 func disaster(t *testing.T) (m *mesh, survivor string, lost []string) {
 	m = newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
 	leader := m.leader(servers...)
-	m.found(leader)
+	m.bootstrap(leader)
 	lost, survivor = []string{leader, others(leader)[0]}, others(leader)[1]
 	m.agree(append([]string{plain}, servers...)...)
 	m.net.isolate(survivor, append(lost, plain), true)
@@ -72,7 +72,7 @@ func TestTheMeshIsRecovered(t *testing.T) {
 		m.agree(survivor, plain)
 		require.Len(t, m.nodes[plain].View().Pods(), 1)
 		require.False(t, m.knows(plain, "unheard"), "it was lost, and who had heard of it knows that")
-		require.Greater(t, m.nodes[plain].View().Reign().Term, old+newEraTerms/2)
+		require.Greater(t, m.nodes[plain].View().Reign().Term, old+recoveryTermJump/2)
 
 		// The lost ones come back, with all that they had. Together they would be a majority of the servers that they know.
 		for _, node := range lost {
@@ -97,7 +97,7 @@ func TestTheMeshIsRecovered(t *testing.T) {
 			m.open(node)
 			m.agree(append([]string{plain}, servers...)...)
 		}
-		require.Equal(t, uint64(1), m.nodes[lost[0]].seat.Load().era)
+		require.Equal(t, uint64(1), m.nodes[lost[0]].raftNode.Load().generation)
 	})
 }
 
@@ -186,10 +186,10 @@ func TestAnEarlierEraDecidesNothing(t *testing.T) {
 			require.ErrorIs(t, err, ErrNotProposed)
 		}
 		for _, node := range lost {
-			require.Eventually(t, func() bool { return m.nodes[node].seat.Load() == nil }, time.Minute, time.Millisecond)
+			require.Eventually(t, func() bool { return m.nodes[node].raftNode.Load() == nil }, time.Minute, time.Millisecond)
 		}
-		s := m.nodes[survivor].seat.Load()
-		result, err := s.regent.apply(state.Failover{UID: "u-1", Epoch: 1, From: "ams", To: "fra", Term: old.Term, At: time.Unix(2, 0)})
+		s := m.nodes[survivor].raftNode.Load()
+		result, err := s.leaseManager.apply(state.Failover{UID: "u-1", Epoch: 1, From: "ams", To: "fra", Term: old.Term, At: time.Unix(2, 0)})
 		require.NoError(t, err)
 		require.False(t, result.OK)
 		require.Contains(t, result.Reason, "it was decided in term")
@@ -220,7 +220,7 @@ func TestAnInterruptedRecovery(t *testing.T) {
 func TestWhatCanNotBeRecovered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), servers...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		_, err := Recover(m.dirs["ams"], "ams", testLog("ams"))
 		require.ErrorContains(t, err, "another agent")
 		_, err = Recover(t.TempDir(), "ams", testLog("ams"))
@@ -239,7 +239,7 @@ func TestRecoveryKeepsWhatWasNotAgreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.agree(servers...)
 		m.net.isolate(leader, servers, true)
 		ctx, cancel := contextWithTimeout(m, 100*time.Millisecond)

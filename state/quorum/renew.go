@@ -12,49 +12,51 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A tenancy is what this node has of a lease.
-type tenancy struct {
-	bell bell // rings when the rest may have changed
+// heldLease is this node's lease.
+type heldLease struct {
+	notifier notifier // signals that the fields below may have changed
 
 	mu      sync.Mutex
 	lease   state.Lease
-	problem error // of the last attempt to renew it
+	problem error // from the last renewal attempt
 }
 
-// Lease returns the lease that this node was granted last. Whether it counts, its Valid says: with the clocks that Config.Clock
-// reads, and the Index of the View. It is the zero Lease if there was none.
+// Lease returns the last lease that this node was granted, or the zero Lease. Check it with its Valid method, using Config.Clock
+// and the View's Index.
 func (q *Quorum) Lease() state.Lease {
-	q.tenancy.mu.Lock()
-	defer q.tenancy.mu.Unlock()
-	return q.tenancy.lease
+	q.heldLease.mu.Lock()
+	defer q.heldLease.mu.Unlock()
+	return q.heldLease.lease
 }
 
-// LeaseProblem says why the lease could not be renewed at the last attempt, nil if it was.
+// LeaseProblem returns why the last renewal failed, or nil.
 func (q *Quorum) LeaseProblem() error {
-	q.tenancy.mu.Lock()
-	defer q.tenancy.mu.Unlock()
-	return q.tenancy.problem
+	q.heldLease.mu.Lock()
+	defer q.heldLease.mu.Unlock()
+	return q.heldLease.problem
 }
 
-// WatchLease returns a channel as [Quorum.Watch] does. It says that Lease may have changed: with each renewal. That a lease ends
-// nobody says, nor that the View has come to its index, which Watch tells.
-func (q *Quorum) WatchLease(ctx context.Context) <-chan struct{} { return q.tenancy.bell.watch(ctx) }
+// WatchLease is like [Quorum.Watch], and signals after each renewal. It doesn't signal when a lease expires, or when the View
+// reaches the lease's index. Watch covers the latter.
+func (q *Quorum) WatchLease(ctx context.Context) <-chan struct{} {
+	return q.heldLease.notifier.watch(ctx)
+}
 
-// signsFor is for how long after its start a node that has not heard yet what it owns keeps the leader from giving it up.
-const signsFor = 30 * time.Second
+// keepaliveFor is how long after its start a node without any state keeps the leader from declaring it lost.
+const keepaliveFor = 30 * time.Second
 
-// rent renews the lease as long as the committed state has this node among those that need one, until the quorum is closed.
-func (q *Quorum) rent() {
+// runLease renews the lease whenever the committed state says that this node needs one, until the quorum is closed.
+func (q *Quorum) runLease() {
 	changed, began := q.Watch(q.ctx), time.Now()
 	for {
 		holds, wait := q.needsLease(), time.Duration(-1)
 		switch {
 		case holds:
 			wait = q.renew()
-		case q.View().Index() == 0 && time.Since(began) < signsFor:
-			// Not at once: an agent that crashes as soon as it has started must lose its pods to other nodes in the end.
+		case q.View().Index() == 0 && time.Since(began) < keepaliveFor:
+			// Not at once: an agent in a crash loop must eventually lose its pods to other nodes.
 			if wait = state.RenewEvery(q.cfg.lease()) - time.Since(began); wait <= 0 {
-				wait = q.sign()
+				wait = q.sendKeepalive()
 			}
 		}
 		if !q.idle(changed, holds, wait) {
@@ -63,11 +65,11 @@ func (q *Quorum) rent() {
 	}
 }
 
-// needsLease says whether this node has to hold a lease, as far as it knows.
+// needsLease reports whether this node must hold a lease, according to its View.
 func (q *Quorum) needsLease() bool { return slices.Contains(q.View().LeaseHolders(), q.cfg.Node) }
 
-// idle waits until the next attempt, unless wait is negative, and if this node didn't have to hold a lease, until it has to. It returns
-// false when the quorum is closed.
+// idle waits until wait has passed (never, if it is negative), or until this node starts to need a lease. It returns false when
+// the quorum is closed.
 func (q *Quorum) idle(changed <-chan struct{}, holds bool, wait time.Duration) bool {
 	var due <-chan time.Time
 	if wait >= 0 {
@@ -89,11 +91,10 @@ func (q *Quorum) idle(changed <-chan struct{}, holds bool, wait time.Duration) b
 	}
 }
 
-// sign tells the leader that this node lives, and returns when to do so again. The answer is no lease: a pod that this node has run
-// may be another's by now, and it could not tell whether the state that it hears of next is of the same history. So nothing runs by
-// it, but what the fence has frozen is not lost while the state is on its way. For the leader it is a renewal, which can only make it
-// wait for longer.
-func (q *Quorum) sign() (wait time.Duration) {
+// sendKeepalive tells the leader that this node is alive, and returns when to do so again. The answer is not used as a lease,
+// because this node can't yet tell whether its pods are still its own. Nothing runs on the strength of it, but fenced pods are
+// not failed over while the state is still arriving. The leader treats it as a renewal, which only makes it wait longer.
+func (q *Quorum) sendKeepalive() (wait time.Duration) {
 	every := state.RenewEvery(q.cfg.lease())
 	if _, err := q.attempt(q.ctx, request{Renew: &renewal{Node: q.cfg.Node}}, every); err != nil {
 		return every / 16
@@ -101,8 +102,8 @@ func (q *Quorum) sign() (wait time.Duration) {
 	return every
 }
 
-// renew asks the leader once, and returns when to ask it again. The lease is counted from before the request was sent,
-// whichever way it went and however long that took.
+// renew makes one renewal attempt, and returns when to make the next. The lease counts from before the request was sent, however
+// long the request took.
 func (q *Quorum) renew() (wait time.Duration) {
 	usual := cmp.Or(q.Lease().Duration, q.cfg.lease())
 	started := time.Now()
@@ -112,23 +113,23 @@ func (q *Quorum) renew() (wait time.Duration) {
 		err = fmt.Errorf("the leader's answer is no lease: %+v", a.Grant)
 	}
 	if err != nil {
-		q.hold(nil, err)
+		q.setLease(nil, err)
 		return state.RenewEvery(usual) / 16
 	}
-	q.hold(&state.Lease{Term: a.Grant.Term, Index: a.Grant.Index, Duration: a.Grant.Duration, Boot: boot, Wall: wall}, nil)
+	q.setLease(&state.Lease{Term: a.Grant.Term, Index: a.Grant.Index, Duration: a.Grant.Duration, Boot: boot, Wall: wall}, nil)
 	return max(0, state.RenewEvery(a.Grant.Duration)-time.Since(started))
 }
 
-// hold notes what an attempt to renew the lease came to, and tells, once each time, that it can't be renewed, and can again.
-func (q *Quorum) hold(l *state.Lease, problem error) {
-	t := &q.tenancy
+// setLease records the result of a renewal. It logs when renewals start to fail, and when they recover.
+func (q *Quorum) setLease(l *state.Lease, problem error) {
+	t := &q.heldLease
 	t.mu.Lock()
 	before := t.problem
 	if t.problem = problem; l != nil {
 		t.lease = *l
 	}
 	t.mu.Unlock()
-	t.bell.ring()
+	t.notifier.notify()
 	switch {
 	case q.ctx.Err() != nil:
 	case problem != nil && before == nil:
@@ -138,7 +139,7 @@ func (q *Quorum) hold(l *state.Lease, problem error) {
 	}
 }
 
-// dropLease forgets the lease: it was of a history that isn't the mesh's any more.
+// dropLease discards the lease, because a recovery has discarded the history that it belongs to.
 func (q *Quorum) dropLease() {
-	q.hold(&state.Lease{}, errors.New("the mesh was recovered without what this node had heard of it"))
+	q.setLease(&state.Lease{}, errors.New("the mesh was recovered without what this node had heard of it"))
 }

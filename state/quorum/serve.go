@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// resume opens what a server remembers and starts Raft on it. If that is nothing it returns the disk instead. One that is
-// damaged is set aside: to go on with it might be to vote again, or to lack an entry that this server said it had.
-func (q *Quorum) resume() (*seat, *disk, error) {
+// resume opens the server's state and starts Raft on it. If the state is empty, it returns the disk instead. Corrupt state is set
+// aside, because using it could mean voting twice, or lacking an acknowledged entry.
+func (q *Quorum) resume() (*raftNode, *disk, error) {
 	d, err := openDisk(q.cfg.Dir, newLogger(q.log))
 	if errors.Is(err, errDamaged) {
 		q.log.Error("what this server remembers is damaged: it is set aside, and the server joins the others anew",
@@ -27,12 +27,12 @@ func (q *Quorum) resume() (*seat, *disk, error) {
 	if blank {
 		return nil, d, nil
 	}
-	var s *seat
+	var s *raftNode
 	if err == nil {
 		err = d.recovering()
 	}
 	if err == nil {
-		s, err = q.sit(d)
+		s, err = q.startRaft(d)
 	}
 	if err != nil {
 		return nil, nil, errors.Join(err, d.Close())
@@ -40,10 +40,10 @@ func (q *Quorum) resume() (*seat, *disk, error) {
 	return s, nil, nil
 }
 
-// serve is the life of a server. It has a seat, or a blank disk on which to get one. When the seat is taken away it
-// begins anew; it ends with the quorum.
-func (q *Quorum) serve(s *seat, d *disk) error {
-	m := newMachine(q.board)
+// serve is a server's main loop, until the quorum is closed. It starts with either a running Raft instance or a blank disk. When
+// the mesh removes the server, it deletes its log and joins again.
+func (q *Quorum) serve(s *raftNode, d *disk) error {
+	m := newMachine(q.viewCache)
 	for {
 		stop, was := func() {}, s != nil
 		if !was {
@@ -54,13 +54,13 @@ func (q *Quorum) serve(s *seat, d *disk) error {
 			return d.Close()
 		}
 		ctx, cancel := context.WithCancel(q.ctx)
-		if !q.tasks.spawn(func() { q.lookForLaterEras(ctx) }) {
+		if !q.tasks.spawn(func() { q.watchGenerations(ctx) }) {
 			cancel()
 		}
-		out := q.keep(s, was, stop)
+		out := q.runRaft(s, was, stop)
 		cancel()
 		stop()
-		q.seat.Store(nil)
+		q.raftNode.Store(nil)
 		err := s.close()
 		switch {
 		case !out:
@@ -70,16 +70,16 @@ func (q *Quorum) serve(s *seat, d *disk) error {
 		default:
 			q.log.Warn("the mesh has taken this server out; its log is removed", "dir", q.cfg.Dir, "error", err)
 		}
-		m = s.machine // from where it has come it follows the others
-		if d = q.forget(); d == nil {
+		m = s.machine // follow another server from this position
+		if d = q.resetDisk(); d == nil {
 			return nil
 		}
 		s = nil
 	}
 }
 
-// join waits until a server with a blank disk may start Raft, and does so. It returns nil when the quorum is closed.
-func (q *Quorum) join(d *disk) *seat {
+// join waits until a server with a blank disk may start Raft, and starts it. It returns nil when the quorum is closed.
+func (q *Quorum) join(d *disk) *raftNode {
 	for {
 		s, why, err := q.tryJoin(d)
 		if s != nil {
@@ -96,13 +96,13 @@ func (q *Quorum) join(d *disk) *seat {
 	}
 }
 
-func (q *Quorum) tryJoin(d *disk) (s *seat, why string, err error) {
-	switch ok, why := q.mayFound(q.ctx); {
+func (q *Quorum) tryJoin(d *disk) (s *raftNode, why string, err error) {
+	switch ok, why := q.mayBootstrap(q.ctx); {
 	case ok:
-		if err := q.found(d); err != nil {
+		if err := q.bootstrap(d); err != nil {
 			return nil, "", err
 		}
-		s, err := q.sit(d)
+		s, err := q.startRaft(d)
 		return s, "", err
 	case why != "":
 		return nil, why, nil
@@ -118,17 +118,17 @@ func (q *Quorum) tryJoin(d *disk) (s *seat, why string, err error) {
 		return nil, notRegistered, nil
 	}
 	if a.Era > 0 {
-		if err := d.SetUint64([]byte(eraKey), a.Era); err != nil {
+		if err := d.SetUint64([]byte(generationKey), a.Era); err != nil {
 			return nil, "", err
 		}
 	}
-	s, err = q.sit(d)
+	s, err = q.startRaft(d)
 	return s, "", err
 }
 
-// keep holds the seat until the quorum is closed, or the mesh has taken it away: then it returns true. was says that
-// the seat was taken before. settled is called when it has a vote.
-func (q *Quorum) keep(s *seat, was bool, settled func()) (out bool) {
+// runRaft keeps this server in the Raft configuration until the quorum is closed. It returns true if the mesh removes the server.
+// was means that it has been a member before. settled is called while it has a vote.
+func (q *Quorum) runRaft(s *raftNode, was bool, settled func()) (out bool) {
 	for q.sleep(q.cfg.timing.heartbeat) {
 		if q.outdated(s) {
 			return true
@@ -138,7 +138,7 @@ func (q *Quorum) keep(s *seat, was bool, settled func()) (out bool) {
 		votes := m.suffrage(q.cfg.Node) == voter
 		if votes {
 			settled()
-			_ = os.RemoveAll(filepath.Join(q.cfg.Dir, damagedDir)) // of use to nobody now
+			_ = os.RemoveAll(filepath.Join(q.cfg.Dir, damagedDir)) // no longer needed
 			q.waitFor("")
 			if s.leader() != "" {
 				continue
@@ -159,9 +159,8 @@ func (q *Quorum) keep(s *seat, was bool, settled func()) (out bool) {
 	return false
 }
 
-// forget wipes the directory and opens it again, blank, however often that fails. It returns nil when the quorum is
-// closed.
-func (q *Quorum) forget() *disk {
+// resetDisk wipes the directory and reopens it, retrying until that succeeds. It returns nil when the quorum is closed.
+func (q *Quorum) resetDisk() *disk {
 	for {
 		err := wipe(q.cfg.Dir)
 		if err == nil {
@@ -177,17 +176,17 @@ func (q *Quorum) forget() *disk {
 	}
 }
 
-// retire takes a plain node that was a server out of Raft's configuration. Until the leader says that it is out, what
-// it remembers stays: it may have to be a server again if the mesh can't spare it.
-func (q *Quorum) retire() {
+// leaveRaft removes a former server from the Raft configuration. Its state is kept until the leader confirms the removal, because
+// it may have to be a server again if the mesh needs its vote.
+func (q *Quorum) leaveRaft() {
 	for {
-		n, ago, _ := q.follower.Load().told()
+		n, ago, _ := q.follower.Load().lastInfo()
 		if ago >= 0 {
 			m := members{n.Voters, n.Joining}
-			if !remembers(q.cfg.Dir) && m.suffrage(q.cfg.Node) == "" {
+			if !hasState(q.cfg.Dir) && m.suffrage(q.cfg.Node) == "" {
 				return
 			}
-			if q.tryRetire() {
+			if q.tryLeaveRaft() {
 				return
 			}
 		}
@@ -197,11 +196,11 @@ func (q *Quorum) retire() {
 	}
 }
 
-func (q *Quorum) tryRetire() bool {
+func (q *Quorum) tryLeaveRaft() bool {
 	a, err := q.askMembership(request{Leave: q.cfg.Node})
 	if err == nil && a.Member == "" {
 		if err = wipe(q.cfg.Dir); err == nil {
-			_ = os.Remove(q.cfg.Dir) // unless something else is in it
+			_ = os.Remove(q.cfg.Dir) // fails if it holds anything else
 			q.waitFor("")
 			return true
 		}
@@ -222,19 +221,19 @@ func (q *Quorum) askMembership(r request) (answer, error) {
 	return q.ask(ctx, r)
 }
 
-// sleep returns false when the quorum is closed, and true sooner when there is news of a later era.
+// sleep waits for d, or until a later recovery generation is seen. It returns false when the quorum is closed.
 func (q *Quorum) sleep(d time.Duration) bool {
 	select {
 	case <-time.After(d):
 		return true
-	case <-q.newEra:
+	case <-q.newGeneration:
 		return true
 	case <-q.ctx.Done():
 		return false
 	}
 }
 
-// waitFor says what this node waits for, for people; "" is nothing.
+// waitFor sets Status.Waiting. "" clears it.
 func (q *Quorum) waitFor(what string) {
 	if before := q.waiting.Swap(&what); what != "" && (before == nil || *before != what) {
 		q.log.Info("waiting for a place in the mesh's agreement", "cause", what)

@@ -36,7 +36,7 @@ func (m *mesh) votes(want []string, at ...string) {
 }
 
 // forget removes a node from the mesh, and its pod.
-func (m *mesh) forget(node, by string) {
+func (m *mesh) resetDisk(node, by string) {
 	m.t.Helper()
 	require.NoError(m.t, m.nodes[by].Sync(m.ctx()))
 	if pod, ok := m.nodes[by].View().Pod("redis"); ok && pod.Node == node {
@@ -81,7 +81,7 @@ func TestServersJoinLeaveAndAreReplaced(t *testing.T) {
 
 		// One is removed, while it is away.
 		m.kill("b")
-		m.forget("b", "p")
+		m.resetDisk("b", "p")
 		left := []string{"a", "c", "d", "e"}
 		m.votes(left, append(left, "p")...)
 
@@ -108,13 +108,13 @@ func TestServersJoinLeaveAndAreReplaced(t *testing.T) {
 
 		// Another as an operator would: removed, and joined anew on another host.
 		m.kill("d")
-		m.forget("d", "p")
+		m.resetDisk("d", "p")
 		m.admit("d", "p")
 		m.lose("d")
 		m.join("d", true)
 		m.votes(all, append(all, "p")...)
 		m.agree("p", "a", "b", "c", "d", "e")
-		require.Equal(t, m.nodes["a"].seat.Load().raft.LastIndex(), m.nodes["c"].seat.Load().raft.LastIndex())
+		require.Equal(t, m.nodes["a"].raftNode.Load().raft.LastIndex(), m.nodes["c"].raftNode.Load().raft.LastIndex())
 	})
 }
 
@@ -122,13 +122,13 @@ func TestAServerThatIsRemovedWhileItRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		gone := others(leader)[0]
-		m.forget(gone, leader)
+		m.resetDisk(gone, leader)
 		left := others(gone)
 		m.votes(left, left...)
 		require.Eventually(t, func() bool { return m.nodes[gone].Status().Waiting == notRegistered }, 20*time.Second, 5*time.Millisecond)
-		require.Nil(t, m.nodes[gone].seat.Load())
+		require.Nil(t, m.nodes[gone].raftNode.Load())
 		m.propose(leader, state.MarkDeleting{Name: "redis"})
 		m.agree(servers...)
 		m.admit(gone, leader)
@@ -141,15 +141,15 @@ func TestTheLeaderIsRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
 		leader := m.leader(servers...)
-		m.found(leader)
-		m.forget(leader, plain)
+		m.bootstrap(leader)
+		m.resetDisk(leader, plain)
 		left := others(leader)
 		m.votes(left, left...)
 		require.Contains(t, left, m.leader(left...))
 		require.True(t, m.propose(plain, register(plain, false)).OK)
 		m.votes(left, plain)
 		m.agree(append(left, plain, leader)...)
-		require.Nil(t, m.nodes[leader].seat.Load())
+		require.Nil(t, m.nodes[leader].raftNode.Load())
 	})
 }
 
@@ -157,12 +157,12 @@ func TestTheLastServersStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		dead, last := others(leader)[0], others(leader)[1]
 		m.kill(dead)
 		m.leader(leader, last)
 		// Without last nobody but the leader is left to answer, of two: the mesh would stand still.
-		m.forget(last, leader)
+		m.resetDisk(last, leader)
 		held := func(node string) func() bool {
 			why := fmt.Sprintf("server %s should leave (it was removed from the mesh), but without it too few would answer", node)
 			return func() bool { return m.nodes[leader].Status().Waiting == why }
@@ -173,9 +173,9 @@ func TestTheLastServersStay(t *testing.T) {
 		m.votes([]string{leader, dead}, leader, dead)
 
 		// Nor does the very last go.
-		m.forget(dead, leader)
+		m.resetDisk(dead, leader)
 		m.votes([]string{leader}, leader)
-		m.forget(leader, leader)
+		m.resetDisk(leader, leader)
 		require.Eventually(t, held(leader), 20*time.Second, 5*time.Millisecond)
 		require.Equal(t, []string{leader}, m.nodes[leader].Status().Voters)
 		require.Equal(t, "leader", m.nodes[leader].Status().Role)
@@ -188,7 +188,7 @@ func TestLostMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		forgetful, behind := others(leader)[0], others(leader)[1]
 		m.agree(servers...)
 		m.net.isolate(behind, servers, true)
@@ -218,12 +218,12 @@ func TestAServerBecomesPlainAndAgainAServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		node := others(leader)[0]
 		m.stop(node)
 		m.roles[node] = false
 		m.open(node)
-		require.True(t, remembers(m.dirs[node]), "what it remembers stays until the mesh can do without it")
+		require.True(t, hasState(m.dirs[node]), "what it remembers stays until the mesh can do without it")
 		require.True(t, m.propose(node, register(node, false)).OK)
 		m.votes(others(node), servers...)
 		require.Eventually(t, func() bool { _, err := os.Stat(m.dirs[node]); return os.IsNotExist(err) }, 20*time.Second, 5*time.Millisecond)
@@ -241,15 +241,15 @@ func TestLearnersOfOlderVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), servers...)
 		leader := m.leader(servers...)
-		m.found(leader)
+		m.bootstrap(leader)
 		m.config(plain)
 		require.NoError(t, os.MkdirAll(filepath.Join(m.dirs[plain], logDir), 0o700))
 		require.NoError(t, os.MkdirAll(filepath.Join(m.dirs[plain], snapshotsDir), 0o700))
-		require.NoError(t, m.nodes[leader].seat.Load().raft.AddNonvoter(plain, plain, 0, time.Second).Error())
+		require.NoError(t, m.nodes[leader].raftNode.Load().raft.AddNonvoter(plain, plain, 0, time.Second).Error())
 		require.Equal(t, []string{plain}, m.nodes[leader].Status().Joining)
 		m.join(plain, false)
 		m.votes(servers, append([]string{plain}, servers...)...)
-		require.Eventually(t, func() bool { return !remembers(m.dirs[plain]) }, 20*time.Second, 5*time.Millisecond)
+		require.Eventually(t, func() bool { return !hasState(m.dirs[plain]) }, 20*time.Second, 5*time.Millisecond)
 		m.agree(append([]string{plain}, servers...)...)
 	})
 }

@@ -10,22 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Snapshots that are kept.
+// snapshots is how many snapshots are kept.
 const snapshots = 2
 
-// snapshotStore notes what the newest snapshot is, beside the log: Raft takes an older one, or none, for one that it
-// can't read, and believes what the file says that describes it, which has no checksum.
+// snapshotStore records the newest snapshot in the log's metadata. Raft silently falls back to an older snapshot, or none, if it
+// can't read one. It also trusts a snapshot's meta.json, which has no checksum.
 type snapshotStore struct {
 	raft.SnapshotStore
 	dir  string
 	meta *meta
 }
 
-// noted is a snapshot.
-type noted struct {
+// snapshotRecord identifies a snapshot.
+type snapshotRecord struct {
 	ID    string `json:"id"`
 	Index uint64 `json:"index"` // of the last entry in it
-	Sum   uint32 `json:"sum"`   // CRC-32C of the file that describes it
+	Sum   uint32 `json:"sum"`   // CRC-32C of its meta.json
 }
 
 func openSnapshots(dir string, m *meta, logger hclog.Logger) (*snapshotStore, error) {
@@ -42,20 +42,20 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{SnapshotSink: files, store: s, index: index}, nil
 }
 
-// sum is the checksum of the file that describes a snapshot.
+// sum returns the checksum of a snapshot's meta.json.
 func (s *snapshotStore) sum(id string) (uint32, error) {
 	data, err := os.ReadFile(filepath.Join(s.dir, id, "meta.json"))
 	return crc32.Checksum(data, castagnoli), err
 }
 
-// newest is what the newest snapshot that is intact says of itself, nothing if there is none.
+// newest returns the metadata of the newest intact snapshot, or the zero value.
 func (s *snapshotStore) newest() (raft.SnapshotMeta, error) {
 	list, err := s.List() // newest first
 	if err != nil {
 		return raft.SnapshotMeta{}, err
 	}
 	for _, m := range list {
-		_, r, err := s.Open(m.ID) // it compares the checksum
+		_, r, err := s.Open(m.ID) // verifies the content's checksum
 		if err != nil {
 			continue
 		}
@@ -79,7 +79,7 @@ type snapshotSink struct {
 	over  bool
 }
 
-// Close implements raft.SnapshotSink: from then on the log may be without what the snapshot has.
+// Close implements raft.SnapshotSink. Afterwards, the log may drop the entries that the snapshot covers.
 func (s *snapshotSink) Close() error {
 	if s.over {
 		return nil
@@ -92,7 +92,7 @@ func (s *snapshotSink) Close() error {
 	if err != nil {
 		return fmt.Errorf("reading what describes the snapshot: %w", err)
 	}
-	return s.store.meta.change(func(r *record) { r.Snapshot = noted{s.ID(), s.index, sum} })
+	return s.store.meta.change(func(r *record) { r.Snapshot = snapshotRecord{s.ID(), s.index, sum} })
 }
 
 // Cancel implements raft.SnapshotSink.

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A Status says how this node sees the quorum, for people and monitors.
+// A Status describes the quorum as this node sees it.
 type Status struct {
 	Node string `json:"node"`
 	// Role is "leader", "follower" or "candidate" on a server, "joining" on one that has no vote yet, "plain" on
@@ -16,25 +16,23 @@ type Status struct {
 	// Leader is empty while none is known.
 	Leader string `json:"leader"`
 	Term   uint64 `json:"term"`
-	// Applied is how many commands the View has.
+	// Applied is the View's index.
 	Applied uint64 `json:"applied"`
-	// LastContact is how long ago the leader was heard, or the server that a plain node follows; 0 on the leader,
-	// negative if never.
+	// LastContact is the time since this node heard from the leader, or from the server that it follows. It is 0 on the leader,
+	// and negative if there was no contact yet.
 	LastContact time.Duration `json:"lastContact"`
-	// Follows is the server that a node follows which has no log, or none with a vote yet.
+	// Follows is the server that this node follows, if it is plain or has no vote yet.
 	Follows string `json:"follows,omitempty"`
-	// Voters and Joining are the servers, with and without a vote, of Raft's configuration as far as this node has
-	// heard, by name.
+	// Voters and Joining are the sorted servers with and without a vote, as far as this node knows.
 	Voters  []string `json:"voters"`
 	Joining []string `json:"joining"`
-	// Waiting says what a server waits for that has no vote yet, or a plain node that still has one, or the leader
-	// that can't take a server out yet; or what is wrong with what this node hears.
+	// Waiting tells the user about a pending membership change, or a problem with the stream from a server.
 	Waiting string `json:"waiting,omitempty"`
 }
 
 // Leader returns the name of the leader as far as this node knows, or "".
 func (q *Quorum) Leader() string {
-	if s := q.seat.Load(); s != nil {
+	if s := q.raftNode.Load(); s != nil {
 		if leader := s.leader(); leader != "" {
 			return leader
 		}
@@ -45,19 +43,19 @@ func (q *Quorum) Leader() string {
 	return ""
 }
 
-// Status returns how things stand.
+// Status returns the current status.
 func (q *Quorum) Status() Status {
 	st := Status{Node: q.cfg.Node, Role: "plain", Leader: q.Leader(), Applied: q.View().Index(), LastContact: -1}
 	if q.cfg.Server {
 		st.Role = "joining"
 	}
 	if f := q.follower.Load(); f != nil {
-		var n news
-		n, st.LastContact, st.Follows = f.told()
-		st.Waiting = f.wrong()
+		var n serverInfo
+		n, st.LastContact, st.Follows = f.lastInfo()
+		st.Waiting = f.currentProblem()
 		st.Term, st.Voters, st.Joining = n.Term, n.Voters, n.Joining
 	}
-	if s := q.seat.Load(); s != nil {
+	if s := q.raftNode.Load(); s != nil {
 		m := s.members()
 		if len(m.voters) > 0 {
 			st.Term, st.Voters, st.Joining = s.raft.CurrentTerm(), m.voters, m.joining
@@ -74,7 +72,7 @@ func (q *Quorum) Status() Status {
 	if why := q.waiting.Load(); why != nil && st.Waiting == "" && (st.Role == "joining" || st.Role == "plain") {
 		st.Waiting = *why
 	}
-	if s := q.seat.Load(); s != nil {
+	if s := q.raftNode.Load(); s != nil {
 		if held := s.held.Load(); held != nil && *held != "" {
 			st.Waiting = *held
 		}
@@ -96,8 +94,8 @@ func role(s raft.RaftState) string {
 	}
 }
 
-// servers are the names of the servers as far as this node knows, but for itself: those of Raft's configuration
-// first, the leader at their head, then those that it was told of when it was set up, and by peers.
+// servers returns the other servers that this node knows: the leader, the rest of the Raft configuration, the bootstrap servers,
+// and those that peers have reported.
 func (q *Quorum) servers() []string {
 	st := q.Status()
 	known := slices.Concat(st.Voters, st.Joining)

@@ -22,29 +22,28 @@ import (
 )
 
 const (
-	// Segments of the log are allocated in full: small ones suit a state of some hundred commands a day.
+	// Segments are preallocated, so small ones suit a mesh with a few hundred commands a day.
 	segmentSize = 4 << 20
-	// markAfter is how long after an entry it is noted that the log had it.
+	// markAfter is the delay before the end of the log is recorded in the metadata.
 	markAfter = 200 * time.Millisecond
-	// sumsUnknown says that the entries of a log are older than checksums.
+	// sumsUnknown means that the log's entries predate checksums.
 	sumsUnknown = math.MaxUint64
 )
 
-// store is the log on disk with Raft's term and vote. raft-wal alone takes a segment that is damaged in its middle for
-// one that ends there, and gives entries as it finds them. So each entry has a checksum, and the end of the log is noted
-// beside it: a moment later, since to wait for that would cost each entry a sync more, and a disk forgets by and by.
+// store is the on-disk log, with the Raft term and vote. raft-wal treats corruption in the middle of a segment as its end, and
+// doesn't verify the entries that it reads. So store adds a checksum to each entry, and records the end of the log in the
+// metadata. It does that after a short delay, to save a sync per entry: the aim is to detect later corruption.
 type store struct {
 	*wal.WAL
 	meta *meta
 	lock *os.File
 
-	next  atomic.Pointer[mark] // to be noted
-	note  sync.Mutex           // held to note
+	next  atomic.Pointer[mark] // the end of the log, if not yet recorded
+	note  sync.Mutex           // held while the end is recorded
 	timer *time.Timer
 }
 
-// openLog opens or makes the log in a directory that only this process uses: two servers with one log would be two
-// voters with one vote.
+// openLog opens or creates the log, and locks its directory. Two servers with one log would be two voters sharing one vote.
 func openLog(dir string, logger hclog.Logger) (*store, error) {
 	lock, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -61,10 +60,10 @@ func openLog(dir string, logger hclog.Logger) (*store, error) {
 	return s, nil
 }
 
-// openStore opens or makes a log on a file system.
+// openStore opens or creates a log on a file system.
 func openStore(dir string, vfs types.VFS, size int, logger hclog.Logger) (*store, error) {
 	s := &store{meta: &meta{vfs: vfs}}
-	if err := mend(dir, vfs, s.meta, size); err != nil {
+	if err := repairLog(dir, vfs, s.meta, size); err != nil {
 		return nil, errors.Join(err, s.meta.Close())
 	}
 	var err error
@@ -78,7 +77,7 @@ func openStore(dir string, vfs types.VFS, size int, logger hclog.Logger) (*store
 	if err != nil {
 		return nil, errors.Join(err, s.meta.Close())
 	}
-	s.timer = time.AfterFunc(time.Hour, func() { _ = s.mark() }) // what isn't noted now is with the next entry
+	s.timer = time.AfterFunc(time.Hour, func() { _ = s.mark() }) // after a failure, the next entry triggers another try
 	s.timer.Stop()
 	return s, nil
 }
@@ -86,7 +85,7 @@ func openStore(dir string, vfs types.VFS, size int, logger hclog.Logger) (*store
 // StoreLog implements raft.LogStore.
 func (s *store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. The entries stay as they are.
+// StoreLogs implements raft.LogStore. It doesn't modify the entries.
 func (s *store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
@@ -110,7 +109,7 @@ func (s *store) StoreLogs(logs []*raft.Log) error {
 // GetLog implements raft.LogStore.
 func (s *store) GetLog(index uint64, l *raft.Log) (err error) {
 	defer func() {
-		if r := recover(); r != nil { // raft-wal's decoder, over an entry that is none
+		if r := recover(); r != nil { // raft-wal's decoder panics on garbage
 			err = fmt.Errorf("%w: entry %d: %v", errDamaged, index, r)
 		}
 	}()
@@ -134,7 +133,7 @@ func (s *store) GetLog(index uint64, l *raft.Log) (err error) {
 	return nil
 }
 
-// sumOf is the checksum of all of an entry.
+// sumOf returns the checksum of a whole entry.
 func sumOf(l *raft.Log) uint32 {
 	head := binary.BigEndian.AppendUint64(nil, l.Index)
 	head = binary.BigEndian.AppendUint64(head, l.Term)
@@ -144,7 +143,7 @@ func sumOf(l *raft.Log) uint32 {
 	return crc32.Update(crc32.Update(sum, castagnoli, l.Data), castagnoli, l.Extensions)
 }
 
-// DeleteRange implements raft.LogStore. Raft doesn't append while it cuts the end off.
+// DeleteRange implements raft.LogStore. Raft doesn't append while it truncates.
 func (s *store) DeleteRange(from, to uint64) error {
 	first, err := s.FirstIndex()
 	if err != nil {
@@ -157,7 +156,7 @@ func (s *store) DeleteRange(from, to uint64) error {
 	if to < last || from > last {
 		return s.WAL.DeleteRange(from, to)
 	}
-	var end mark // of what is left, unless that is nothing
+	var end mark // the new last entry; zero if none is left
 	if from > first {
 		var l raft.Log
 		if err := s.GetLog(from-1, &l); err != nil {
@@ -174,7 +173,7 @@ func (s *store) DeleteRange(from, to uint64) error {
 	return s.WAL.DeleteRange(from, to)
 }
 
-// mark notes how far the log has come.
+// mark records the end of the log in the metadata.
 func (s *store) mark() error {
 	s.note.Lock()
 	defer s.note.Unlock()
@@ -188,7 +187,7 @@ func (s *store) mark() error {
 // Close implements io.Closer.
 func (s *store) Close() error {
 	s.timer.Stop()
-	errs := []error{s.mark(), s.WAL.Close()} // with the meta
+	errs := []error{s.mark(), s.WAL.Close()} // WAL.Close also closes meta
 	if s.lock != nil {
 		errs = append(errs, s.lock.Close())
 	}

@@ -27,7 +27,7 @@ func TestWipe(t *testing.T) {
 		require.NoError(t, d.Close())
 		prepare(d)
 		require.NoError(t, wipe(dir))
-		require.False(t, remembers(dir))
+		require.False(t, hasState(dir))
 		d, err = openDisk(dir, log)
 		require.NoError(t, err)
 		blank, err := d.blank()

@@ -15,29 +15,28 @@ type Kind int
 
 // The kinds of streams.
 const (
-	// Raft is what servers speak with each other.
+	// Raft is the protocol between servers.
 	Raft Kind = iota
-	// Follow is what a server tells the nodes that follow it.
+	// Follow is the stream from a server to its followers.
 	Follow
 )
 
-// streams are the streams of one kind that a server accepts and, as Raft sees them (raft.StreamLayer), dials. Its
-// address is the node's name, and every connection is known, so that close can end them: Raft's transport itself
-// leaves those that it accepted to their peers.
+// streams accepts and dials a server's streams of one kind (raft.StreamLayer). Its address is the node's name. It tracks every
+// connection so that it can close them, because Raft's transport never closes those that it accepted.
 type streams struct {
 	net.Listener
-	name name
-	kind Kind
-	era  uint64 // of the server that has a seat, for streams of Raft
-	dial func(ctx context.Context, node string) (net.Conn, error)
+	name       name
+	kind       Kind
+	generation uint64 // this server's recovery generation, for Raft streams
+	dial       func(ctx context.Context, node string) (net.Conn, error)
 
 	mu     sync.Mutex
 	open   map[*conn]struct{}
 	closed bool
-	served sync.WaitGroup // accepted connections that nobody has let go of
+	served sync.WaitGroup // accepted connections that are still in use
 }
 
-// listen claims the streams of a kind.
+// listen starts accepting the streams of one kind.
 func (q *Quorum) listen(kind Kind) *streams {
 	return &streams{
 		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{},
@@ -71,14 +70,14 @@ func (s *streams) Dial(address raft.ServerAddress, timeout time.Duration) (net.C
 	if err != nil {
 		return nil, fmt.Errorf("dialling %s: %w", address, err)
 	}
-	if err := sayEra(c, s.era); err != nil {
+	if err := writeGeneration(c, s.generation); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("dialling %s: %w", address, err)
 	}
 	return s.track(c, nil)
 }
 
-// track notes the connection, in a group too if somebody has to wait for it.
+// track registers a connection, and adds it to group if that is not nil.
 func (s *streams) track(c net.Conn, group *sync.WaitGroup) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,7 +85,7 @@ func (s *streams) track(c net.Conn, group *sync.WaitGroup) (net.Conn, error) {
 		_ = c.Close()
 		return nil, net.ErrClosed
 	}
-	tracked := &conn{Conn: c, owner: s, group: group, unheard: group != nil && s.kind == Raft}
+	tracked := &conn{Conn: c, owner: s, group: group, needHeader: group != nil && s.kind == Raft}
 	s.open[tracked] = struct{}{}
 	if group != nil {
 		group.Add(1)
@@ -94,7 +93,7 @@ func (s *streams) track(c net.Conn, group *sync.WaitGroup) (net.Conn, error) {
 	return tracked, nil
 }
 
-// shut closes the listener and every connection under their users' feet.
+// shut closes the listener and all connections, including those in use.
 func (s *streams) shut() {
 	s.mu.Lock()
 	s.closed = true
@@ -107,28 +106,27 @@ func (s *streams) shut() {
 	}
 }
 
-// wait returns when nobody serves a connection any more. Those that were dialled may lie in a pool, where
-// nobody uses them.
+// wait returns when no accepted connection is in use. Dialled ones may sit idle in Raft's pool.
 func (s *streams) wait() { s.served.Wait() }
 
-// conn is a connection that tells streams when its user is through with it.
+// conn is a connection that deregisters itself when it is closed.
 type conn struct {
 	net.Conn
 	owner *streams
 	group *sync.WaitGroup
 	once  sync.Once
 
-	unheard bool   // of which era it is
-	rest    []byte // of what was read to know that
+	needHeader bool   // the generation header has not been read yet
+	rest       []byte // read while looking for the header
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (n int, err error) {
-	if c.unheard {
-		if c.rest, err = hearEra(c.Conn, c.owner.era); err != nil {
+	if c.needHeader {
+		if c.rest, err = readGeneration(c.Conn, c.owner.generation); err != nil {
 			return 0, err
 		}
-		c.unheard = false
+		c.needHeader = false
 	}
 	if len(c.rest) > 0 {
 		n = copy(b, c.rest)

@@ -2,12 +2,11 @@ package quorum
 
 import "errors"
 
-// How much of the past a server keeps for those that follow it and were away, or are slow. Whoever has missed more
-// gets a snapshot.
+// How much history a server keeps for followers that are slow or were disconnected. One that has missed more gets a snapshot.
 const (
 	tailEntries = 1024
 	tailBytes   = 4 << 20
-	// batch is how many entries a follower is given at a time.
+	// batch is how many entries are sent to a follower at a time.
 	batch = 64
 )
 
@@ -17,20 +16,20 @@ type position struct {
 	Latest string `json:"latest"` // see state.View.Latest: tells apart histories of the same length
 }
 
-// entry is a command, and where its history stood when it was applied.
+// entry is a command, and the position after it was applied.
 type entry struct {
 	at   position
 	data []byte // encoded, as state.Encode does
 }
 
-// tail is the end of what a machine has applied.
+// tail holds the latest commands that a machine has applied.
 type tail struct {
 	base    position // before the first entry
 	entries []entry
 	bytes   int
 }
 
-// reset forgets all: the history goes on from at.
+// reset empties the tail, which then continues from at.
 func (t *tail) reset(at position) { *t = tail{base: at} }
 
 func (t *tail) add(e entry) {
@@ -39,7 +38,7 @@ func (t *tail) add(e entry) {
 	for len(t.entries) > tailEntries || t.bytes > tailBytes {
 		t.base = t.entries[0].at
 		t.bytes -= len(t.entries[0].data)
-		t.entries[0] = entry{} // the array may live on
+		t.entries[0] = entry{} // release the data, since the array is still in use
 		t.entries = t.entries[1:]
 	}
 }
@@ -56,8 +55,7 @@ var (
 	errDiverged = errors.New("this is another history")
 )
 
-// after returns the next entries of a history that has come to at: none if this one has not come as far. The error
-// is errGone or errDiverged.
+// after returns the next batch of entries after at, or none if at is ahead of the tail. The error is errGone or errDiverged.
 func (t *tail) after(at position) ([]entry, error) {
 	end := t.end()
 	switch {

@@ -87,14 +87,14 @@ func TestALeaderWithoutMajorityGrantsNothing(t *testing.T) {
 func TestALeaderThatBelievesToLeadGrantsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
-		s := m.nodes[leader].seat.Load()
-		_, err := s.regent.grant(m.ctx(), renewal{Node: "syd"})
+		s := m.nodes[leader].raftNode.Load()
+		_, err := s.leaseManager.grant(m.ctx(), renewal{Node: "syd"})
 		require.NoError(t, err)
 		for _, node := range others(leader) {
 			m.net.set(leader, node, true)
 		}
 		require.True(t, s.leads())
-		_, err = s.regent.grant(m.ctx(), renewal{Node: "syd"})
+		_, err = s.leaseManager.grant(m.ctx(), renewal{Node: "syd"})
 		require.ErrorContains(t, err, "does not confirm")
 	})
 }
@@ -157,14 +157,14 @@ func TestWhoWasGivenUpWaitsForTheAnswer(t *testing.T) {
 func TestAFailoverOfAnEarlierReignOfTheSameLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
-		r := m.nodes[leader].seat.Load().regent
+		r := m.nodes[leader].raftNode.Load().leaseManager
 		old := state.Failover{UID: "u-pay", Epoch: 1, From: "syd", To: "tok", Term: m.nodes[leader].View().Reign().Term}
 		m.net.isolate(leader, m.names(), true)
 		m.leader(others(leader)...)
 		m.net.isolate(leader, m.names(), false)
 		m.leader(servers...)
 		for m.leader(servers...) != leader {
-			require.NoError(t, m.nodes[m.leader(servers...)].seat.Load().raft.LeadershipTransferToServer(id(leader), address(leader)).Error())
+			require.NoError(t, m.nodes[m.leader(servers...)].raftNode.Load().raft.LeadershipTransferToServer(id(leader), address(leader)).Error())
 		}
 		require.Eventually(t, func() bool { return m.nodes[leader].View().Reign().Term > old.Term+1 }, time.Minute, time.Millisecond)
 		result, err := r.apply(old)
@@ -208,7 +208,7 @@ func TestLeasesOfDifferentLength(t *testing.T) {
 			m.open(node)
 		}
 		for leader := m.leader(servers...); leader != "ams"; leader = m.leader(servers...) {
-			require.NoError(t, m.nodes[leader].seat.Load().raft.LeadershipTransferToServer(id("ams"), address("ams")).Error())
+			require.NoError(t, m.nodes[leader].raftNode.Load().raft.LeadershipTransferToServer(id("ams"), address("ams")).Error())
 		}
 		m.populate()
 		require.Equal(t, 20*time.Second, m.nodes["syd"].Lease().Duration)

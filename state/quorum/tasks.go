@@ -2,14 +2,14 @@ package quorum
 
 import "sync"
 
-// tasks are goroutines that end before their owner does.
+// tasks is a group of goroutines that their owner waits for.
 type tasks struct {
 	mu     sync.Mutex
 	closed bool
 	group  sync.WaitGroup
 }
 
-// spawn runs a task, or returns false because none are taken any more.
+// spawn starts a task, or returns false after close.
 func (t *tasks) spawn(task func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -19,7 +19,7 @@ func (t *tasks) spawn(task func()) bool {
 	return !t.closed
 }
 
-// close takes no more tasks.
+// close rejects further tasks.
 func (t *tasks) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

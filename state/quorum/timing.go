@@ -7,20 +7,20 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// timing is what depends on the distance between servers.
+// timing holds the durations that depend on the latency between servers.
 type timing struct {
-	heartbeat time.Duration // silence after which a follower doubts its leader
-	election  time.Duration // after which a candidate tries again
-	lease     time.Duration // silence of the majority after which a leader steps down
-	commit    time.Duration // at most twice this long until a follower hears that an entry is committed
-	rpc       time.Duration // deadline of one exchange with a peer
-	hedge     time.Duration // until a proposal is also sent by way of another server
+	heartbeat time.Duration // silence after which a follower suspects its leader
+	election  time.Duration // time after which a candidate retries
+	lease     time.Duration // silence from the majority after which a leader steps down
+	commit    time.Duration // a follower learns of a commit within twice this time
+	rpc       time.Duration // deadline of one call to a peer
+	hedge     time.Duration // delay before a proposal is also sent through another server
 	retry     time.Duration // between attempts to propose
-	snapshot  time.Duration // at most twice this long until a log that has grown long is cut
+	snapshot  time.Duration // a long log is compacted within twice this time
 }
 
-// wan suits round trips of up to some 200 ms: a leader sends a heartbeat every 100 to 200 ms and waits for
-// each to be answered, so two can be lost before anybody doubts it.
+// wan suits round trips of up to about 200 ms. A leader sends a heartbeat every 100 to 200 ms and waits for each response, so two
+// can be lost before a follower suspects it.
 func wan() timing {
 	return timing{
 		heartbeat: 1200 * time.Millisecond,
@@ -34,30 +34,30 @@ func wan() timing {
 	}
 }
 
-// beat is how often a server has news for those that follow it.
+// beat is how often a server sends its info to followers.
 func (t timing) beat() time.Duration { return t.heartbeat / 4 }
 
-// repeat is how often a leader says again what its followers know, beside its heartbeats: as often as those.
+// repeat is how often a leader repeats an unchanged commit index: as often as it sends heartbeats.
 func (t timing) repeat() time.Duration { return t.heartbeat / 8 }
 
-// silence is after how long without a word a server is given up by those that follow it.
+// silence is how long a follower waits for any data before it drops a server.
 func (t timing) silence() time.Duration { return 2 * t.heartbeat }
 
-// stall is how long a follower may take to take what a server sends at a time.
+// stall is how long a follower may take to read one write.
 func (t timing) stall() time.Duration { return 5 * t.rpc }
 
-// settle is how long a leader watches who answers before it takes anybody out, and a newcomer before it gives it a vote.
+// settle is how long a new leader observes before it removes a server, and how long a joining server must keep up to get a vote.
 func (t timing) settle() time.Duration { return 2 * t.rpc }
 
-// intent is for how long a leader believes that a node wants what it said, which nodes say again every heartbeat.
+// intent is how long a leader remembers a node's request. Nodes repeat it every heartbeat.
 func (t timing) intent() time.Duration { return 2 * (t.heartbeat + t.rpc) }
 
-// Exchanges under way with one follower. Raft tells a follower every commit interval how far the log is
-// committed, also if nothing happened; with its default of two, an entry would wait for the answers to such
-// calls, which is up to a round trip more. This covers 200 ms of 20 ms each, several times over.
+// inFlight limits the pending calls to one follower. Raft sends the commit index every commit interval, even when idle. With its
+// default limit of two, a new entry could wait a round trip for those calls. This covers 200 ms at 20 ms per call several times
+// over.
 const inFlight = 64
 
-// Connections kept to a peer: heartbeats, the pipeline of entries, votes.
+// pool is the number of connections kept per peer, for heartbeats, the pipeline and votes.
 const pool = 4
 
 func (t timing) raft(node string, logger hclog.Logger) *raft.Config {

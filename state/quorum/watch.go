@@ -8,25 +8,25 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A bell tells those who watch that something has changed. Its zero value is ready.
-type bell struct {
+// A notifier signals watchers that something has changed. The zero value is ready to use.
+type notifier struct {
 	mu       sync.Mutex
 	watchers map[chan struct{}]struct{}
 }
 
-func (b *bell) ring() {
+func (b *notifier) notify() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for ch := range b.watchers {
 		select {
 		case ch <- struct{}{}:
-		default: // it hasn't looked since the last message
+		default: // a signal is already pending
 		}
 	}
 }
 
-// watch returns a channel on which the first message is at once, until ctx ends.
-func (b *bell) watch(ctx context.Context) <-chan struct{} {
+// watch returns a channel that is signalled at once, and then on each change until ctx ends.
+func (b *notifier) watch(ctx context.Context) <-chan struct{} {
 	ch := make(chan struct{}, 1)
 	ch <- struct{}{}
 	b.mu.Lock()
@@ -43,48 +43,47 @@ func (b *bell) watch(ctx context.Context) <-chan struct{} {
 	return ch
 }
 
-// A board shows the newest state that this node has heard of, from whomever, and tells those who watch. It never
-// goes back, so that a node may change from following a server to being one.
-type board struct {
-	bell
+// A viewCache holds the newest view that this node has received from any source, and notifies watchers. It never goes back, so a
+// node can switch from following a server to being one.
+type viewCache struct {
+	notifier
 	mu   sync.Mutex
 	view state.View
 }
 
-// show puts a view on the board unless it is older.
-func (b *board) show(v state.View) {
+// publish stores a view, unless it is not newer.
+func (b *viewCache) publish(v state.View) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if v.Index() > b.view.Index() {
 		b.view = v
-		b.ring()
+		b.notify()
 	}
 }
 
-// replace puts a view of another history on the board.
-func (b *board) replace(v state.View) {
+// replace stores a view from a different history.
+func (b *viewCache) replace(v state.View) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.view = v
-	b.ring()
+	b.notify()
 }
 
-func (b *board) look() state.View {
+func (b *viewCache) current() state.View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.view
 }
 
-// stir tells those who watch of something that isn't in the view.
-func (b *board) stir() { b.ring() }
+// wake notifies watchers of a change outside the view, such as a new leader.
+func (b *viewCache) wake() { b.notify() }
 
-// View returns the state as far as this node has heard.
-func (q *Quorum) View() state.View { return q.board.look() }
+// View returns the latest state that this node has received.
+func (q *Quorum) View() state.View { return q.viewCache.current() }
 
-// Watch returns a channel that says "something may have changed: look at the View". Any number of changes
-// are one message until it is received, and the first comes at once. It is never closed; it falls silent
-// when ctx ends.
-func (q *Quorum) Watch(ctx context.Context) <-chan struct{} { return q.board.watch(ctx) }
+// Watch returns a channel that signals when the View may have changed. Signals are coalesced, and the first comes at once. The
+// channel is never closed, and stops signalling when ctx ends.
+func (q *Quorum) Watch(ctx context.Context) <-chan struct{} { return q.viewCache.watch(ctx) }
 
 // Await returns the first View for which ok is true, or the error of ctx.
 func (q *Quorum) Await(ctx context.Context, ok func(state.View) bool) (state.View, error) {
@@ -105,11 +104,10 @@ func (q *Quorum) Await(ctx context.Context, ok func(state.View) bool) (state.Vie
 	}
 }
 
-// reached waits until the View of this node has as many commands. If that takes long, the server that it follows may
-// be out of reach.
+// reached waits until this node's View has that index. If that takes long, the follower looks for another server.
 func (q *Quorum) reached(ctx context.Context, index uint64) error {
 	if f := q.follower.Load(); f != nil {
-		defer time.AfterFunc(q.cfg.timing.hedge, f.doubt).Stop()
+		defer time.AfterFunc(q.cfg.timing.hedge, f.suspect).Stop()
 	}
 	_, err := q.Await(ctx, func(v state.View) bool { return v.Index() >= index })
 	return err

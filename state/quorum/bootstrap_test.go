@@ -20,7 +20,7 @@ func TestAMeshBeginsOnceAndWithAll(t *testing.T) {
 			}, 20*time.Second, 5*time.Millisecond)
 		}
 		m.open("nyc")
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		m.votes(servers, servers...)
 
 		// One that has other servers in its list begins nothing.
@@ -52,7 +52,7 @@ func TestServersThatDisagreeBeginNothing(t *testing.T) {
 func TestNoMeshBeginsWhereOneIsKnown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, 0, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		for _, s := range servers {
 			m.kill(s)
@@ -66,7 +66,7 @@ func TestNoMeshBeginsWhereOneIsKnown(t *testing.T) {
 		m.net.set("ams", "fra", true)
 		for _, s := range servers {
 			require.Eventually(t, func() bool { return m.nodes[s].Status().Waiting != "" }, 20*time.Second, 5*time.Millisecond)
-			require.Nil(t, m.nodes[s].seat.Load())
+			require.Nil(t, m.nodes[s].raftNode.Load())
 		}
 	})
 }
@@ -90,7 +90,7 @@ func TestTheOnlyServerIsAPeer(t *testing.T) {
 func TestPeersKnowTheServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		for _, node := range []string{"new", "srv"} {
 			m.roles[node] = node == "srv"
@@ -107,7 +107,7 @@ func TestPeersKnowTheServers(t *testing.T) {
 func TestAPeerThatIsSilentIsNotWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, time.Millisecond, quick(), append([]string{plain}, servers...)...)
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 		require.NoError(t, m.nodes[plain].Sync(m.ctx()))
 		m.net.set("new", "dead", true)
 		cfg := m.config("new")
@@ -130,6 +130,6 @@ func TestAServerThatDiedWhileItBeganAMesh(t *testing.T) {
 		for _, s := range servers {
 			m.open(s)
 		}
-		m.found(m.leader(servers...))
+		m.bootstrap(m.leader(servers...))
 	})
 }

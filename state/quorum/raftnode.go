@@ -12,48 +12,48 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A seat is a server's part in Raft, from when it starts until it is closed.
-type seat struct {
+// A raftNode is a server's running Raft instance.
+type raftNode struct {
 	node   string
 	timing timing
 	log    *slog.Logger
 
-	deadAfter time.Duration // see Config
-	era       uint64
+	deadAfter  time.Duration // see Config
+	generation uint64
 
-	disk    *disk
-	machine *machine
-	raft    *raft.Raft
-	streams *streams // of Raft
-	follows *streams // of Follow
-	roster  *roster
-	regent  *regent
-	held    atomic.Pointer[string] // who should leave and can't be spared, while this server leads
+	disk          *disk
+	machine       *machine
+	raft          *raft.Raft
+	streams       *streams // of kind Raft
+	follows       *streams // of kind Follow
+	memberTracker *memberTracker
+	leaseManager  *leaseManager
+	held          atomic.Pointer[string] // on the leader: describes a server that should be removed but is still needed
 
 	membership chan struct{} // a lock, held while a command that adds a node or raises the level is submitted
 
 	ctx     context.Context // ends when close begins to tear down
 	cancel  context.CancelFunc
 	tasks   tasks
-	futures tasks // that wait for Raft
+	futures tasks // goroutines that wait for Raft futures
 }
 
-// sit starts Raft on what the disk remembers. The disk is the seat's from then on, unless that fails.
-func (q *Quorum) sit(d *disk) (s *seat, err error) {
-	era, err := d.GetUint64([]byte(eraKey))
+// startRaft starts Raft on the disk's state. On success, the raftNode owns the disk.
+func (q *Quorum) startRaft(d *disk) (s *raftNode, err error) {
+	generation, err := d.GetUint64([]byte(generationKey))
 	if err != nil {
 		return nil, err
 	}
-	s = &seat{
+	s = &raftNode{
 		node: q.cfg.Node, timing: q.cfg.timing, log: q.log, deadAfter: q.cfg.DeadAfter,
-		disk: d, machine: newMachine(q.board), streams: q.listen(Raft), follows: q.listen(Follow), roster: newRoster(),
+		disk: d, machine: newMachine(q.viewCache), streams: q.listen(Raft), follows: q.listen(Follow), memberTracker: newMemberTracker(),
 		membership: make(chan struct{}, 1),
 	}
-	s.era, s.streams.era = era, era
+	s.generation, s.streams.generation = generation, generation
 	s.ctx, s.cancel = context.WithCancel(q.ctx)
 	logger := newLogger(q.log)
 	transport := raft.NewNetworkTransportWithConfig(s.timing.transport(s.streams, logger))
-	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, sparing{transport, s.timing.commit, s.timing.repeat()})
+	s.raft, err = raft.NewRaft(s.timing.raft(s.node, logger), s.machine, d.store, d.store, d.snapshots, quietTransport{transport, s.timing.commit, s.timing.repeat()})
 	if err != nil {
 		s.cancel()
 		s.follows.shut()
@@ -65,21 +65,21 @@ func (q *Quorum) sit(d *disk) (s *seat, err error) {
 	s.watchLeader()
 	s.tasks.spawn(newFeed(s).run)
 	s.tasks.spawn(s.reconcile)
-	s.regent = &regent{seat: s, witness: &witness{seat: s, every: q.cfg.lease() / 60, ask: q.forward}, lease: q.cfg.lease()}
-	s.tasks.spawn(s.regent.run)
-	q.seat.Store(s)
-	q.learn("", era)
+	s.leaseManager = &leaseManager{raftNode: s, leaderCheck: &leaderCheck{raftNode: s, every: q.cfg.lease() / 60, ask: q.forward}, lease: q.cfg.lease()}
+	s.tasks.spawn(s.leaseManager.run)
+	q.raftNode.Store(s)
+	q.observeGeneration("", generation)
 	return s, nil
 }
 
-// close stops Raft and waits for everything that works with it.
-func (s *seat) close() error {
+// close stops Raft and waits for everything that uses it.
+func (s *raftNode) close() error {
 	s.cancel()
 	s.futures.close()
-	s.futures.wait() // Raft never answers those that it has not answered when it is stopped
+	s.futures.wait() // Raft never resolves the futures that are pending at shutdown
 	s.tasks.close()
 	stopped := s.raft.Shutdown()
-	s.streams.shut() // unblocks what waits for a peer
+	s.streams.shut() // unblocks calls that wait for a peer
 	s.follows.shut()
 	err := stopped.Error()
 	s.tasks.wait()
@@ -88,23 +88,23 @@ func (s *seat) close() error {
 }
 
 // leader returns the leader's name as far as this server knows, or "".
-func (s *seat) leader() string {
+func (s *raftNode) leader() string {
 	_, id := s.raft.LeaderWithID()
 	return string(id)
 }
 
-func (s *seat) leads() bool { return s.raft.State() == raft.Leader }
+func (s *raftNode) leads() bool { return s.raft.State() == raft.Leader }
 
-// members are the servers of a configuration of Raft, by name.
+// members are the sorted names of the servers in a Raft configuration.
 type members struct{ voters, joining []string }
 
-// What a member of Raft's configuration may have.
+// The kinds of members of a Raft configuration.
 const (
 	voter    = "voter"
 	nonvoter = "nonvoter" // while it catches up
 )
 
-// suffrage returns what a server has, or "".
+// suffrage returns voter, nonvoter, or "" if the node is not a member.
 func (m members) suffrage(node string) string {
 	switch {
 	case slices.Contains(m.voters, node):
@@ -115,8 +115,8 @@ func (m members) suffrage(node string) string {
 	return ""
 }
 
-// members are those of the configuration that this server knows, committed or not.
-func (s *seat) members() members {
+// members returns the latest configuration that this server knows, committed or not.
+func (s *raftNode) members() members {
 	var m members
 	future := s.raft.GetConfiguration()
 	if future.Error() != nil {
@@ -134,8 +134,8 @@ func (s *seat) members() members {
 	return m
 }
 
-// handOver saves the mesh the time that an election takes. Raft gives up after its election time-out.
-func (s *seat) handOver() {
+// handOver transfers leadership, to spare the mesh an election timeout. Raft gives up after one such timeout.
+func (s *raftNode) handOver() {
 	if !s.leads() || len(s.members().voters) == 1 {
 		return
 	}
@@ -144,8 +144,8 @@ func (s *seat) handOver() {
 	}
 }
 
-// watchLeader tells of every change of leader.
-func (s *seat) watchLeader() {
+// watchLeader logs each change of leader, and notifies watchers.
+func (s *raftNode) watchLeader() {
 	changes := make(chan raft.Observation, 8)
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)
@@ -162,7 +162,7 @@ func (s *seat) watchLeader() {
 				} else {
 					s.log.Warn("the quorum has no leader", "cause", "this node has not heard one in time")
 				}
-				s.machine.board.stir() // those who follow want to know
+				s.machine.viewCache.wake() // so that followers are told
 			case <-s.ctx.Done():
 				return
 			}
@@ -170,9 +170,8 @@ func (s *seat) watchLeader() {
 	})
 }
 
-// await waits for one of Raft's futures. A future outlives ctx by the leader's lease at most, in which Raft
-// either commits or notices that it no longer leads.
-func (s *seat) await(ctx context.Context, future raft.Future) error {
+// await waits for a Raft future. The wait outlives ctx by at most the leader lease, within which Raft commits or steps down.
+func (s *raftNode) await(ctx context.Context, future raft.Future) error {
 	done := make(chan error, 1)
 	if !s.futures.spawn(func() { done <- future.Error() }) {
 		return errClosed
@@ -188,11 +187,13 @@ func (s *seat) await(ctx context.Context, future raft.Future) error {
 	}
 }
 
-// barrier returns when the machine of this server, which leads, has all that was committed before.
-func (s *seat) barrier(ctx context.Context) error { return s.await(ctx, s.raft.Barrier(s.timing.rpc)) }
+// barrier returns when the leader's machine has applied everything that was committed before the call.
+func (s *raftNode) barrier(ctx context.Context) error {
+	return s.await(ctx, s.raft.Barrier(s.timing.rpc))
+}
 
-// refusedByRaft knows the errors with which Raft refuses an entry before it is written. With any other, as
-// ErrLeadershipLost or a full disk, the entry may be in somebody's log.
+// refusedByRaft reports whether Raft rejected an entry before writing it. After any other error, such as ErrLeadershipLost or a
+// full disk, the entry may be in some server's log.
 func refusedByRaft(err error) bool {
 	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrEnqueueTimeout) ||
 		errors.Is(err, raft.ErrLeadershipTransferInProgress)

@@ -8,28 +8,27 @@ import (
 	"time"
 )
 
-// What may be wrong with what a follower hears, as people read it.
+// Problems with a server's stream, as shown to the user.
 const (
-	// anotherMesh is what a node meets if all servers have begun anew, say on new disks. To believe them would be to
-	// forget every pod.
+	// anotherMesh occurs if all servers have started over, for example on new disks. Believing them would drop every pod.
 	anotherMesh = "the servers that answer know nothing of the mesh that this node was in; restart its agent if they are right"
-	// anotherEra is what it meets if servers come back that were lost when the mesh was recovered.
-	anotherEra = "a server that answers has not heard yet that the mesh was recovered"
-	tooOld     = "this agent does not understand a command of the mesh, and hears no more: upgrade it"
+	// staleGeneration occurs if servers return that were lost when the mesh was recovered.
+	staleGeneration = "a server that answers has not heard yet that the mesh was recovered"
+	tooOld          = "this agent does not understand a command of the mesh, and hears no more: upgrade it"
 )
 
-// take applies what a server sends, until the stream ends.
-func (f *follower) take(s *session) error {
+// receive applies a server's stream until it ends.
+func (f *follower) receive(s *session) error {
 	for {
 		kind, payload, err := readFrame(s.r)
 		if err != nil {
 			return err
 		}
 		switch kind {
-		case frameNews:
-			var n news
+		case frameInfo:
+			var n serverInfo
 			if err = json.Unmarshal(payload, &n); err == nil {
-				err = f.tell(n)
+				err = f.observe(n)
 			}
 		case frameEntry:
 			err = f.apply(payload)
@@ -44,25 +43,25 @@ func (f *follower) take(s *session) error {
 	}
 }
 
-// tell notes the news of a server, unless its mesh is another one than this node's.
-func (f *follower) tell(n news) error {
+// observe records a server's info, unless the server belongs to another mesh or an earlier recovery generation.
+func (f *follower) observe(n serverInfo) error {
 	if !sameMesh(n.Mesh, f.View().MeshID()) {
-		return f.complain(anotherMesh, nil)
+		return f.report(anotherMesh, nil)
 	}
-	if f.learn(n.Mesh, n.Era); n.Era < f.era.Load() {
-		return f.complain(anotherEra, nil)
+	if f.observeGeneration(n.Mesh, n.Era); n.Era < f.generation.Load() {
+		return f.report(staleGeneration, nil)
 	}
 	f.mu.Lock()
-	before := f.news.Leader
-	f.news, f.heard = n, time.Now()
+	before := f.info.Leader
+	f.info, f.heard = n, time.Now()
 	f.mu.Unlock()
 	if n.Leader != before {
-		f.board.stir()
+		f.viewCache.wake()
 	}
 	return nil
 }
 
-// sameMesh says whether two IDs may be of one mesh. One that isn't known yet may be any.
+// sameMesh reports whether two IDs may belong to one mesh. An empty ID matches any.
 func sameMesh(a, b string) bool { return a == b || a == "" || b == "" }
 
 func (f *follower) apply(payload []byte) error {
@@ -71,18 +70,18 @@ func (f *follower) apply(payload []byte) error {
 		return err
 	}
 	switch have := f.machine.view().Index(); {
-	case index <= have: // heard of another server while this one was being dialled
+	case index <= have: // already received from the previous server
 		return nil
 	case index > have+1:
 		return fmt.Errorf("command %d came after %d", index, have)
 	}
 	if _, err := f.machine.apply(data); err != nil {
-		return f.complain(tooOld, err)
+		return f.report(tooOld, err)
 	}
-	return f.complain("", nil)
+	return f.report("", nil)
 }
 
-// restore takes a snapshot, which the server sends only if this node can't go on from where it is.
+// restore installs a snapshot. A server sends one only if this node can't continue from its position.
 func (f *follower) restore(head []byte, r io.Reader) error {
 	f.arriving.Store(true)
 	defer f.arriving.Store(false)
@@ -99,20 +98,20 @@ func (f *follower) restore(head []byte, r io.Reader) error {
 	case positionOf(got) != h.At:
 		return fmt.Errorf("a snapshot of %v is of %v", h.At, positionOf(got))
 	case mesh != "" && got.MeshID() != mesh:
-		return f.complain(anotherMesh, nil)
+		return f.report(anotherMesh, nil)
 	case h.Replaced:
 		f.log.Error("the mesh was recovered without what this node had heard of it", "heard", have.Index(), "mesh", got.Index())
 		f.machine.set(fresh)
-		f.board.replace(got)
+		f.viewCache.replace(got)
 		f.dropLease()
-	case got.Index() > have.Index(): // else another server was faster
-		f.board.show(f.machine.set(fresh))
+	case got.Index() > have.Index(): // otherwise another server was faster
+		f.viewCache.publish(f.machine.set(fresh))
 	}
-	return f.complain("", nil)
+	return f.report("", nil)
 }
 
-// complain notes what is wrong, once, and returns it as an error. "" is nothing.
-func (f *follower) complain(problem string, why error) error {
+// report records a problem, logs it once, and returns it as an error. "" clears the problem.
+func (f *follower) report(problem string, why error) error {
 	f.mu.Lock()
 	before := f.problem
 	f.problem = problem

@@ -10,53 +10,53 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// standing is what a node says of itself to one that wants to know whether there is a mesh.
-type standing struct {
+// nodeInfo is a node's answer to a server that checks whether a mesh exists.
+type nodeInfo struct {
 	Stage stage `json:"stage"`
-	// First are the servers with which it would begin, or has begun, a mesh.
+	// First are the node's bootstrap servers.
 	First []string `json:"first,omitempty"`
-	// Servers are those of Raft's configuration as far as it knows; it may be one.
+	// Servers are the members of the Raft configuration, as far as the node knows.
 	Servers []string `json:"servers,omitempty"`
-	// Era is the latest that it has heard of, of that mesh. Neither is there in the first.
+	// Era is the latest recovery generation of Mesh that the node knows. Both are empty in generation 0.
 	Era  uint64 `json:"era,omitempty"`
 	Mesh string `json:"mesh,omitempty"`
 }
 
-// A stage is how far a node has come.
+// A stage says how far a node is in joining a mesh.
 type stage string
 
 const (
-	blank    stage = "blank"    // a server that remembers nothing and has heard of no mesh
-	founding stage = "founding" // a server that has begun a mesh, and has not heard of any vote in it
-	ignorant stage = "ignorant" // a plain node that has heard of no mesh
-	in       stage = "in"       // any node of a mesh
+	blank         stage = "blank"    // a server with no state that knows of no mesh
+	bootstrapping stage = "founding" // a server that has bootstrapped, and has seen no election yet
+	unaware       stage = "ignorant" // a plain node that knows of no mesh
+	in            stage = "in"       // any node of a mesh
 )
 
-// namesServers says whether a node knows servers of a mesh that there is.
-func (s standing) namesServers() bool { return s.Stage == in && len(s.Servers) > 0 }
+// namesServers reports whether the node knows the servers of an existing mesh.
+func (s nodeInfo) namesServers() bool { return s.Stage == in && len(s.Servers) > 0 }
 
-// standing is what this node says of itself.
-func (q *Quorum) standing() *standing {
+// nodeInfo describes this node.
+func (q *Quorum) nodeInfo() *nodeInfo {
 	now := q.Status()
-	st := &standing{Stage: in, First: q.first(), Servers: slices.Concat(now.Voters, now.Joining)}
-	if st.Era = q.era.Load(); st.Era > 0 {
+	st := &nodeInfo{Stage: in, First: q.bootstrapServers(), Servers: slices.Concat(now.Voters, now.Joining)}
+	if st.Era = q.generation.Load(); st.Era > 0 {
 		st.Mesh = q.View().MeshID()
 	}
-	s := q.seat.Load()
+	s := q.raftNode.Load()
 	switch {
 	case s != nil && s.raft.LastIndex() == 1 && s.raft.CurrentTerm() == 1:
-		st.Stage = founding
+		st.Stage = bootstrapping
 	case s != nil || q.View().Index() > 0 || now.Leader != "" || damaged(q.cfg.Dir):
 	case q.cfg.Server:
 		st.Stage = blank
 	default:
-		st.Stage = ignorant
+		st.Stage = unaware
 	}
 	return st
 }
 
-// first are the servers with which this node would begin a mesh, by name.
-func (q *Quorum) first() []string {
+// bootstrapServers returns the sorted names in Config.Bootstrap.
+func (q *Quorum) bootstrapServers() []string {
 	var names []string
 	for _, s := range q.cfg.Bootstrap {
 		names = append(names, s.Name)
@@ -65,19 +65,19 @@ func (q *Quorum) first() []string {
 	return names
 }
 
-// inquire asks nodes what they know of the mesh. Those that don't answer are missing in what it returns.
-func (q *Quorum) inquire(ctx context.Context, nodes []string) map[string]standing {
-	return q.inquireUntil(ctx, nodes, func(standing) bool { return false })
+// queryNodes asks nodes what they know of the mesh. Nodes that don't respond are missing from the result.
+func (q *Quorum) queryNodes(ctx context.Context, nodes []string) map[string]nodeInfo {
+	return q.queryNodesUntil(ctx, nodes, func(nodeInfo) bool { return false })
 }
 
-// inquireUntil is inquire that waits for no further answers once one of them is enough.
-func (q *Quorum) inquireUntil(ctx context.Context, nodes []string, enough func(standing) bool) map[string]standing {
+// queryNodesUntil is queryNodes, but returns as soon as one answer is enough.
+func (q *Quorum) queryNodesUntil(ctx context.Context, nodes []string, enough func(nodeInfo) bool) map[string]nodeInfo {
 	ctx, cancel := context.WithTimeout(ctx, q.cfg.timing.rpc)
 	defer cancel()
 	var (
 		mu   sync.Mutex
 		asks sync.WaitGroup
-		said = map[string]standing{}
+		said = map[string]nodeInfo{}
 	)
 	for _, node := range nodes {
 		if node == q.cfg.Node {
@@ -89,7 +89,7 @@ func (q *Quorum) inquireUntil(ctx context.Context, nodes []string, enough func(s
 				q.log.Debug("a node does not say what it knows of the mesh", "peer", node, "error", err)
 				return
 			}
-			q.learn(a.Standing.Mesh, a.Standing.Era)
+			q.observeGeneration(a.Standing.Mesh, a.Standing.Era)
 			mu.Lock()
 			defer mu.Unlock()
 			said[node] = *a.Standing
@@ -111,15 +111,14 @@ func (q *Quorum) inquireUntil(ctx context.Context, nodes []string, enough func(s
 	return said
 }
 
-// mayFound says whether this server may begin a mesh with the others: if all of them are there, mean to begin the same
-// one, and nobody knows of any. Then it can't have been in it and have lost its memory: a vote that it had given, or
-// an entry that it had taken, would be known to one of them. Otherwise why says what is missing; it is empty if there
-// is a mesh.
-func (q *Quorum) mayFound(ctx context.Context) (ok bool, why string) {
+// mayBootstrap reports whether this server may create a mesh: all bootstrap servers respond, have the same list, and no node
+// knows of a mesh. That rules out that this server was a member and lost its disk, because another would remember its votes or
+// entries. Otherwise why says what is missing, or is empty if a mesh exists.
+func (q *Quorum) mayBootstrap(ctx context.Context) (ok bool, why string) {
 	if q.View().Index() > 0 || q.Leader() != "" {
 		return false, ""
 	}
-	said := q.inquire(ctx, q.everybody())
+	said := q.queryNodes(ctx, q.knownNodes())
 	for _, s := range said {
 		if s.Stage == in {
 			return false, ""
@@ -128,7 +127,7 @@ func (q *Quorum) mayFound(ctx context.Context) (ok bool, why string) {
 	if damaged(q.cfg.Dir) {
 		return false, "its log is damaged, and no other server of the mesh answers"
 	}
-	first := q.first()
+	first := q.bootstrapServers()
 	if !slices.Contains(first, q.cfg.Node) {
 		return false, "no server of the mesh answers"
 	}
@@ -138,7 +137,7 @@ func (q *Quorum) mayFound(ctx context.Context) (ok bool, why string) {
 		case node == q.cfg.Node:
 		case !answered:
 			missing = append(missing, node)
-		case s.Stage == ignorant:
+		case s.Stage == unaware:
 			missing = append(missing, node+" (it is no server)")
 		case !slices.Equal(s.First, first):
 			missing = append(missing, fmt.Sprintf("%s (it would begin with %s)", node, strings.Join(s.First, ", ")))
@@ -150,15 +149,15 @@ func (q *Quorum) mayFound(ctx context.Context) (ok bool, why string) {
 	return true, ""
 }
 
-// found writes the first configuration, the same on every server that does so.
-func (q *Quorum) found(d *disk) error {
+// bootstrap writes the initial Raft configuration, which is the same on every bootstrap server.
+func (q *Quorum) bootstrap(d *disk) error {
 	var servers raft.Configuration
-	for _, name := range q.first() {
+	for _, name := range q.bootstrapServers() {
 		servers.Servers = append(servers.Servers, raft.Server{
 			ID: raft.ServerID(name), Address: raft.ServerAddress(name), Suffrage: raft.Voter,
 		})
 	}
-	q.log.Info("beginning a mesh", "servers", strings.Join(q.first(), ", "))
+	q.log.Info("beginning a mesh", "servers", strings.Join(q.bootstrapServers(), ", "))
 	conf := q.cfg.timing.raft(q.cfg.Node, newLogger(q.log))
 	if err := raft.BootstrapCluster(conf, d.store, d.store, d.snapshots, nil, servers); err != nil {
 		return fmt.Errorf("writing the first configuration: %w", err)

@@ -12,37 +12,37 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A regent is what a server does about leases while it leads: it commits its reign, grants leases to nodes that ask, and gives up
-// those that haven't for too long. See state.Grants.
-type regent struct {
-	*seat
-	witness *witness
-	lease   time.Duration
+// A leaseManager runs while its server leads. It commits the leader term, grants leases, and declares nodes lost that have not
+// renewed theirs. See state.Grants.
+type leaseManager struct {
+	*raftNode
+	leaderCheck *leaderCheck
+	lease       time.Duration
 
 	failing sync.Mutex // one failover at a time
 	mu      sync.Mutex
 	grants  state.Grants
-	term    uint64 // of Raft, in which this server leads and reigns; 0 if it doesn't
+	term    uint64 // the Raft term in which this server leads and has committed a state.Reign, or 0
 	since   time.Time
 }
 
-// renewal is the question of a node that wants a lease.
+// renewal is a node's request for a lease.
 type renewal struct {
 	Node string `json:"node"`
-	// At is where its View is.
+	// At is the position of the node's View.
 	At position `json:"at"`
 }
 
-// grant is the leader's answer to a node that asks for a lease.
+// grant is the leader's answer to a renewal.
 type grant struct {
 	Term     uint64        `json:"term"`
 	Index    uint64        `json:"index"`
 	Duration time.Duration `json:"duration"`
 }
 
-// run makes this server's reign the latest whenever it leads.
-func (r *regent) run() {
-	changed := r.machine.board.watch(r.ctx)
+// run commits a new leader term whenever this server becomes the leader.
+func (r *leaseManager) run() {
+	changed := r.machine.viewCache.watch(r.ctx)
 	tick := time.NewTicker(r.timing.heartbeat)
 	defer tick.Stop()
 	for {
@@ -55,7 +55,7 @@ func (r *regent) run() {
 		switch term, leads := r.raft.CurrentTerm(), r.leads(); {
 		case !leads:
 			r.end()
-		case !r.reigns(term):
+		case !r.inTerm(term):
 			r.end()
 			if err := r.begin(term); err != nil && r.ctx.Err() == nil {
 				r.log.Warn("beginning a reign", "error", err)
@@ -66,23 +66,23 @@ func (r *regent) run() {
 	}
 }
 
-func (r *regent) reigns(term uint64) bool {
+func (r *leaseManager) inTerm(term uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.term == term
 }
 
-func (r *regent) end() {
+func (r *leaseManager) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.term = 0
 	r.grants.End()
 }
 
-// begin commits this server's reign. Raft's term is the one in which it leads.
-func (r *regent) begin(term uint64) error {
-	elected := time.Now() // or before
-	// All that was committed before is applied with it. If there was a greater term in that, it is tried again with the next.
+// begin commits this server's leader term. term is the Raft term in which it leads.
+func (r *leaseManager) begin(term uint64) error {
+	elected := time.Now() // an upper bound
+	// Committing also applies all earlier entries. If they held a higher term, this is refused and run retries with the next.
 	reign := state.Reign{Server: r.node, Term: max(term, r.machine.view().Reign().Term+1), Lease: r.lease}
 	if err := r.commit(reign); err != nil {
 		return err
@@ -98,8 +98,8 @@ func (r *regent) begin(term uint64) error {
 	return nil
 }
 
-// settle says that leases which were longer than this server's are over.
-func (r *regent) settle() {
+// settle records that the longer leases of earlier leaders have expired.
+func (r *leaseManager) settle() {
 	r.mu.Lock()
 	settled, term := r.grants.Settled(time.Now()), r.grants.Term()
 	r.mu.Unlock()
@@ -112,8 +112,8 @@ func (r *regent) settle() {
 	}
 }
 
-// commit has a command of this leader's committed and applied, here and by nobody else: it is never passed on to another leader.
-func (r *regent) commit(c state.Command) error {
+// commit commits and applies one of the leader's own commands. It is never forwarded to another leader.
+func (r *leaseManager) commit(c state.Command) error {
 	result, err := r.apply(c)
 	switch {
 	case err != nil:
@@ -124,8 +124,8 @@ func (r *regent) commit(c state.Command) error {
 	return nil
 }
 
-// apply is commit, for which a refusal is an answer. It waits as long as the outcome is unknown and this server lives.
-func (r *regent) apply(c state.Command) (state.Result, error) {
+// apply is like commit, but returns a refusal as a result. It waits until the outcome is known or the server stops.
+func (r *leaseManager) apply(c state.Command) (state.Result, error) {
 	data, err := state.Encode(newID(), c)
 	if err != nil {
 		return state.Result{}, notProposed(err)
@@ -134,14 +134,14 @@ func (r *regent) apply(c state.Command) (state.Result, error) {
 	return done.result, err
 }
 
-// grant grants a lease to a node. It answers when it has made sure that this server led after the request had come: a later leader
-// that waits for as long as a lease lasts, from when it was elected, waits for this one too.
+// grant grants a lease to a node. It first confirms that this server still led after the request arrived. A later leader waits a
+// full lease from its election, which then covers this lease too.
 //
-// A node whose View is of another history gets none. After a mesh was recovered without its newest entries, what such a node
-// takes for its own may be another's by now, and indexes say nothing.
-func (r *regent) grant(ctx context.Context, q renewal) (*grant, error) {
+// A node whose View has a different history gets no lease. After a recovery that lost entries, its pods may belong to another
+// node, and indexes can't be compared.
+func (r *leaseManager) grant(ctx context.Context, q renewal) (*grant, error) {
 	node, received := q.Node, time.Now()
-	term, err := r.witness.confirm(ctx)
+	term, err := r.leaderCheck.confirm(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -149,11 +149,11 @@ func (r *regent) grant(ctx context.Context, q renewal) (*grant, error) {
 	defer r.mu.Unlock()
 	v := r.machine.view()
 	_, known := v.Node(node)
-	_, strange := r.machine.after(q.At)
+	_, historyErr := r.machine.after(q.At)
 	switch e, _ := v.Enrolment(node); {
 	case r.term != term || r.raft.CurrentTerm() != term:
 		return nil, fmt.Errorf("%w: the reign of %s has not begun", ErrNotProposed, r.node)
-	case q.At.Index > v.Index() || errors.Is(strange, errDiverged):
+	case q.At.Index > v.Index() || errors.Is(historyErr, errDiverged):
 		return nil, fmt.Errorf("%w: what node %s has heard of the mesh is not what %s knows", ErrNotProposed, node, r.node)
 	case !known || e.Removed:
 		return nil, fmt.Errorf("%w: node %s is not in the mesh", ErrNotProposed, node)
@@ -163,8 +163,8 @@ func (r *regent) grant(ctx context.Context, q renewal) (*grant, error) {
 	return &grant{Term: r.grants.Term(), Index: v.Index(), Duration: r.lease}, nil
 }
 
-// lost returns the nodes that may be given up.
-func (r *regent) lost() []string {
+// lost returns the nodes that may be declared lost.
+func (r *leaseManager) lost() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.grants.Late(r.machine.view().LeaseHolders(), time.Now())

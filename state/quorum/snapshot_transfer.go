@@ -9,11 +9,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// writeSnapshot writes a view to a follower. Deflated it is a fraction as long, and a node that was restarted has no lease before it
-// has all of it.
+// writeSnapshot sends a view to a follower. Compression matters, because a restarted node gets no lease until it has the whole
+// snapshot.
 func writeSnapshot(w *bufio.Writer, v state.View, replaced, deflate bool) error {
 	head := writeMessage(w, frameSnapshot, snapshotHead{positionOf(v), replaced, deflate})
-	if err := errors.Join(head, w.Flush()); err != nil { // at once, so that the follower waits for the rest, which takes time to make
+	if err := errors.Join(head, w.Flush()); err != nil { // flush now, so that the follower waits while the rest is encoded
 		return err
 	}
 	write := v.Snapshot
@@ -28,7 +28,7 @@ func writeSnapshot(w *bufio.Writer, v state.View, replaced, deflate bool) error 
 
 // deflated compresses what write writes.
 func deflated(w io.Writer, write func(io.Writer) error) error {
-	whole := bufio.NewWriterSize(w, maxPart) // flate writes some hundred bytes at a time
+	whole := bufio.NewWriterSize(w, maxPart) // flate writes only a few hundred bytes at a time
 	z, err := flate.NewWriter(whole, flate.BestSpeed)
 	if err != nil {
 		return err
@@ -39,7 +39,7 @@ func deflated(w io.Writer, write func(io.Writer) error) error {
 	return errors.Join(z.Close(), whole.Flush())
 }
 
-// readSnapshot reads what follows the head of a snapshot.
+// readSnapshot reads the parts that follow a snapshotHead.
 func readSnapshot(r io.Reader, deflated bool) (*state.Machine, error) {
 	m, parts := state.New(), &partReader{r: r}
 	if !deflated {
@@ -48,6 +48,6 @@ func readSnapshot(r io.Reader, deflated bool) (*state.Machine, error) {
 	if err := m.Restore(io.LimitReader(flate.NewReader(parts), maxSnapshot)); err != nil {
 		return nil, err
 	}
-	_, err := io.Copy(io.Discard, parts) // flate stops before the part that ends it
+	_, err := io.Copy(io.Discard, parts) // flate stops before the empty last part
 	return m, err
 }

@@ -13,18 +13,17 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// Of raft-wal's segments: a frame is its type (one byte), three bytes of nothing, the length of its payload or a
-// checksum (four, little-endian), and the payload, filled up to a multiple of its head.
+// frameHead is the header size of a frame in a raft-wal segment: the type (one byte), three unused bytes, and the payload length
+// or a checksum (four bytes, little-endian). The payload is padded to a multiple of this size.
 const frameHead = 8
 
-// mend puts the last segment of a log right after a crash, where raft-wal 0.4 doesn't:
+// repairLog repairs the last segment after a crash, in two cases that raft-wal 0.4 doesn't handle:
 //
-//   - A crash after the entry that filled a segment and before the next one was begun leaves a segment that takes no more
-//     entries, for ever. The next one is begun.
-//   - What was being written when it crashed stays behind the last entry that is whole. It may be the index that ends a
-//     segment, by half, which is then taken for all of it; or begin to make sense when something shorter is written over
-//     its beginning. It's wiped.
-func mend(dir string, vfs types.VFS, m *meta, size int) error {
+//   - A crash between filling a segment and starting the next leaves a segment that never accepts another entry.
+//     repairLog starts the next segment.
+//   - A partial write stays behind the last complete entry. It may be half an index, which is then read as a whole one,
+//     or become parseable once a shorter entry overwrites its start. repairLog zeroes it.
+func repairLog(dir string, vfs types.VFS, m *meta, size int) error {
 	log, err := m.Load(dir)
 	n := len(log.Segments)
 	if err != nil || n == 0 || !log.Segments[n-1].SealTime.IsZero() {
@@ -32,7 +31,7 @@ func mend(dir string, vfs types.VFS, m *meta, size int) error {
 	}
 	tail := log.Segments[n-1]
 	w, err := segment.NewFiler(dir, vfs).RecoverTail(tail)
-	if errors.Is(err, os.ErrNotExist) { // it's made when the log is opened
+	if errors.Is(err, os.ErrNotExist) { // it is created when the log is opened
 		return nil
 	}
 	if err != nil {
@@ -40,11 +39,11 @@ func mend(dir string, vfs types.VFS, m *meta, size int) error {
 	}
 	last := w.LastIndex()
 	_, index, err := w.Sealed()
-	if err != nil || last < m.record().End.Index { // more is wrong with it
+	if err != nil || last < m.record().End.Index { // the damage goes beyond a crash
 		return errors.Join(err, w.Close())
 	}
 	name := segment.FileName(tail)
-	end, sealed, err := wholeUpTo(dir, name, vfs, w)
+	end, sealed, err := validEnd(dir, name, vfs, w)
 	if err := errors.Join(err, w.Close()); err != nil {
 		return err
 	}
@@ -61,8 +60,8 @@ func mend(dir string, vfs types.VFS, m *meta, size int) error {
 	return m.CommitState(log)
 }
 
-// wholeUpTo returns where what is whole of a segment ends, or that the segment is whole, with its index.
-func wholeUpTo(dir, name string, vfs types.VFS, w types.SegmentWriter) (end int64, sealed bool, err error) {
+// validEnd returns the end of a segment's complete entries, or sealed if the segment is complete with its index.
+func validEnd(dir, name string, vfs types.VFS, w types.SegmentWriter) (end int64, sealed bool, err error) {
 	if w.LastIndex() == 0 {
 		return 0, false, nil
 	}
@@ -93,7 +92,7 @@ func wholeUpTo(dir, name string, vfs types.VFS, w types.SegmentWriter) (end int6
 	return 0, false, fmt.Errorf("%w: a frame of type %d follows the last entry of %s", errDamaged, next[0], name)
 }
 
-// wipeAfter makes the rest of a file zeros.
+// wipeAfter zeroes a file from end onwards.
 func wipeAfter(dir, name string, vfs types.VFS, end int64) (err error) {
 	f, err := vfs.OpenWriter(dir, name)
 	if err != nil {

@@ -17,7 +17,7 @@ func TestManyQuestionsAreOneRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
 		var calls atomic.Int64
-		w := m.witness(leader, m.asking(leader, func(a answer, err error) (answer, error) {
+		w := m.leaderCheck(leader, m.asking(leader, func(a answer, err error) (answer, error) {
 			calls.Add(1)
 			return a, err
 		}))
@@ -42,16 +42,16 @@ func TestConfirmNeedsTheMajorityOfTheVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, leader := leasedMesh(t)
 		plain := func(a answer, err error) (answer, error) { return a, err }
-		term, err := m.witness(leader, m.asking(leader, plain)).confirm(m.ctx())
+		term, err := m.leaderCheck(leader, m.asking(leader, plain)).confirm(m.ctx())
 		require.NoError(t, err)
 		require.Equal(t, m.nodes[leader].Status().Term, term)
 		m.net.set(leader, others(leader)[0], true)
-		_, err = m.witness(leader, m.asking(leader, plain)).confirm(m.ctx())
+		_, err = m.leaderCheck(leader, m.asking(leader, plain)).confirm(m.ctx())
 		require.NoError(t, err, "two of three")
 		// A voter that knows of a later term makes no majority.
-		_, err = m.witness(leader, m.asking(leader, func(a answer, err error) (answer, error) { a.Term++; return a, err })).confirm(m.ctx())
+		_, err = m.leaderCheck(leader, m.asking(leader, func(a answer, err error) (answer, error) { a.Term++; return a, err })).confirm(m.ctx())
 		require.ErrorContains(t, err, "is in term")
-		_, err = m.witness(leader, m.asking(leader, func(answer, error) (answer, error) { return answer{}, errors.New("gone") })).confirm(m.ctx())
+		_, err = m.leaderCheck(leader, m.asking(leader, func(answer, error) (answer, error) { return answer{}, errors.New("gone") })).confirm(m.ctx())
 		require.ErrorContains(t, err, "gone")
 	})
 }
@@ -66,6 +66,6 @@ func (m *mesh) asking(node string, change func(answer, error) (answer, error)) a
 }
 
 // witness is one of a server's own, besides that of its leases.
-func (m *mesh) witness(node string, ask asking) *witness {
-	return &witness{seat: m.nodes[node].seat.Load(), every: lease / 60, ask: ask}
+func (m *mesh) leaderCheck(node string, ask asking) *leaderCheck {
+	return &leaderCheck{raftNode: m.nodes[node].raftNode.Load(), every: lease / 60, ask: ask}
 }

@@ -7,17 +7,17 @@ import (
 	"slices"
 )
 
-// agenda is all that decides how Raft's configuration changes next.
-type agenda struct {
+// A membershipPlan holds the inputs that decide the next change of the Raft configuration.
+type membershipPlan struct {
 	self string // the leader
 	members
-	in   map[string]intent // registered servers that want to enter, or a vote
-	out  map[string]string // who must go, and why
-	down map[string]bool   // doesn't answer
-	dead map[string]string // has not answered for long, as people are told
+	in   map[string]intent // registered servers that want to join, or a vote
+	out  map[string]string // servers to remove, with the reason
+	down map[string]bool   // not responding
+	dead map[string]string // not responding for too long, with a message for the user
 }
 
-// A step is one change of Raft's configuration, or of its leader.
+// A step is one change of the Raft configuration or its leader.
 type step struct {
 	do   action
 	node string
@@ -31,11 +31,11 @@ const (
 	add     action = "add"
 	promote action = "promote"
 	remove  action = "remove"
-	yield   action = "yield" // the leader itself must go: another one removes it
+	yield   action = "yield" // the leader must be removed, which its successor does
 )
 
-// next returns the step to take now, the zero step if there is none, and who must go and can't be spared yet.
-func (a agenda) next() (s step, held string) {
+// next returns the step to take now, or the zero step. held describes a server that should be removed but is still needed.
+func (a membershipPlan) next() (s step, held string) {
 	for _, node := range slices.Sorted(slices.Values(slices.Concat(a.voters, a.joining))) {
 		why, out := a.out[node]
 		switch {
@@ -61,16 +61,16 @@ func (a agenda) next() (s step, held string) {
 			return step{promote, node, "it has caught up"}, held
 		}
 	}
-	s, late := a.bury()
+	s, late := a.removeDead()
 	return s, cmp.Or(held, late)
 }
 
-// keepVoters is how many servers vote at least, dead ones included. Of three with one dead the mesh can't lose another;
-// of the two that would be left it can't either, and if the dead one comes back it helps at once, as it has its vote.
+// keepVoters is the minimum number of voters, dead ones included. Removing a dead one of three gains no fault tolerance, and if
+// it keeps its vote, it helps as soon as it returns.
 const keepVoters = 3
 
-// bury takes the vote of a server that is dead: of one at a time, and only while a majority of the others answers.
-func (a agenda) bury() (s step, held string) {
+// removeDead removes one dead server, and only while a majority of the others responds.
+func (a membershipPlan) removeDead() (s step, held string) {
 	for _, node := range slices.Sorted(maps.Keys(a.dead)) {
 		switch a.suffrage(node) {
 		case nonvoter:
@@ -85,8 +85,8 @@ func (a agenda) bury() (s step, held string) {
 	return step{}, held
 }
 
-// canSpare says whether a majority of the other voters is there, so that the mesh goes on without this one.
-func (a agenda) canSpare(node string) bool {
+// canSpare reports whether a majority of the other voters responds, so that the mesh works without this one.
+func (a membershipPlan) canSpare(node string) bool {
 	rest, up := 0, 0
 	for _, v := range a.voters {
 		if v == node {
