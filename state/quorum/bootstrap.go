@@ -86,7 +86,7 @@ func (q *Quorum) queryNodesUntil(ctx context.Context, nodes []string, enough fun
 		asks.Go(func() {
 			a, err := q.forward(ctx, node, request{Who: true})
 			if err != nil || a.Standing == nil {
-				q.log.Debug("a node does not say what it knows of the mesh", "peer", node, "error", err)
+				q.log.Debug("could not query a node about the mesh", "peer", node, "error", err)
 				return
 			}
 			q.observeGeneration(a.Standing.Mesh, a.Standing.Era)
@@ -138,13 +138,13 @@ func (q *Quorum) mayBootstrap(ctx context.Context) (ok bool, why string) {
 		case !answered:
 			missing = append(missing, node)
 		case s.Stage == unaware:
-			missing = append(missing, node+" (it is no server)")
+			missing = append(missing, node+" (it is not a server)")
 		case !slices.Equal(s.First, first):
-			missing = append(missing, fmt.Sprintf("%s (it would begin with %s)", node, strings.Join(s.First, ", ")))
+			missing = append(missing, fmt.Sprintf("%s (its bootstrap servers are %s)", node, strings.Join(s.First, ", ")))
 		}
 	}
 	if len(missing) > 0 {
-		return false, fmt.Sprintf("a new mesh begins when all its servers are there (%s), and some are not yet: %s", strings.Join(first, ", "), strings.Join(missing, ", "))
+		return false, fmt.Sprintf("a new mesh needs all of its bootstrap servers (%s); still waiting for %s", strings.Join(first, ", "), strings.Join(missing, ", "))
 	}
 	return true, ""
 }
@@ -157,7 +157,7 @@ func (q *Quorum) bootstrap(d *disk) error {
 			ID: raft.ServerID(name), Address: raft.ServerAddress(name), Suffrage: raft.Voter,
 		})
 	}
-	q.log.Info("beginning a mesh", "servers", strings.Join(q.bootstrapServers(), ", "))
+	q.log.Info("bootstrapping a new mesh", "servers", strings.Join(q.bootstrapServers(), ", "))
 	conf := q.cfg.timing.raft(q.cfg.Node, newLogger(q.log))
 	if err := raft.BootstrapCluster(conf, d.store, d.store, d.snapshots, nil, servers); err != nil {
 		return fmt.Errorf("writing the first configuration: %w", err)

@@ -16,7 +16,7 @@ func TestAMeshBeginsOnceAndWithAll(t *testing.T) {
 		for _, node := range []string{"ams", "fra"} {
 			require.Eventually(t, func() bool {
 				w := m.nodes[node].Status().Waiting
-				return w == "a new mesh begins when all its servers are there (ams, fra, nyc), and some are not yet: nyc"
+				return w == "a new mesh needs all of its bootstrap servers (ams, fra, nyc); still waiting for nyc"
 			}, 20*time.Second, 5*time.Millisecond)
 		}
 		m.open("nyc")
@@ -39,12 +39,12 @@ func TestServersThatDisagreeBeginNothing(t *testing.T) {
 		m.first = []string{"ams", "fra", "nyc"}
 		m.open("fra")
 		require.Eventually(t, func() bool {
-			return m.nodes["ams"].Status().Waiting == "a new mesh begins when all its servers are there (ams, fra), and some are not yet: fra (it would begin with ams, fra, nyc)"
+			return m.nodes["ams"].Status().Waiting == "a new mesh needs all of its bootstrap servers (ams, fra); still waiting for fra (its bootstrap servers are ams, fra, nyc)"
 		}, 20*time.Second, 5*time.Millisecond)
 		m.roles["nyc"] = false
 		m.open("nyc")
 		require.Eventually(t, func() bool {
-			return m.nodes["fra"].Status().Waiting == "a new mesh begins when all its servers are there (ams, fra, nyc), and some are not yet: ams (it would begin with ams, fra), nyc (it is no server)"
+			return m.nodes["fra"].Status().Waiting == "a new mesh needs all of its bootstrap servers (ams, fra, nyc); still waiting for ams (its bootstrap servers are ams, fra), nyc (it is not a server)"
 		}, 20*time.Second, 5*time.Millisecond)
 	})
 }

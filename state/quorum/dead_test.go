@@ -56,7 +56,7 @@ func TestTheDeadLoseTheirVotes(t *testing.T) {
 		m.kill(last)
 		left := without(up, last)
 		leader := m.leader(left...)
-		want := "server " + last + " is to be started again, or replaced: it has not answered for 15s"
+		want := "restart or replace server " + last + ": it has not answered for 15s"
 		require.Eventually(t, func() bool { return m.nodes[leader].Status().Waiting == want }, 4*deadAfter, 100*time.Millisecond)
 		require.ElementsMatch(t, up, m.nodes[leader].Status().Voters, "two votes would bear no more than three of which two answer")
 		require.True(t, m.propose(left[0], state.RegisterNode{Node: state.Node{Name: "x", Site: "s"}}).OK)

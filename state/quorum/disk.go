@@ -118,7 +118,7 @@ func (d *disk) unfinished() bool {
 func (d *disk) blank() (bool, error) {
 	known, err := raft.HasExistingState(d.store, d.store, d.snapshots)
 	if err != nil {
-		return false, fmt.Errorf("looking for what this server remembers: %w", err)
+		return false, fmt.Errorf("checking for existing Raft state: %w", err)
 	}
 	return !known, nil
 }

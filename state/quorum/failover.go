@@ -81,10 +81,10 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 	case state.AbortAndFailover:
 		has = c.Term
 	default:
-		return notProposed(fmt.Errorf("%s gives no pod of a lost node away", c.Kind()))
+		return notProposed(fmt.Errorf("%s is not a failover command", c.Kind()))
 	}
 	if has != term {
-		return notProposed(fmt.Errorf("it is of term %d, and this reign of %d", has, term))
+		return notProposed(fmt.Errorf("the command is for term %d, and the current term is %d", has, term))
 	}
 	return nil
 }
@@ -93,7 +93,7 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 func checkProposable(c state.Command) error {
 	switch c.Kind() {
 	case state.KindReign, state.KindFailover, state.KindAbortAndFailover:
-		return fmt.Errorf("%s is the leader's alone, see FailOver", c.Kind())
+		return fmt.Errorf("only the leader may commit %s, see FailOver", c.Kind())
 	}
 	return nil
 }

@@ -41,7 +41,7 @@ func (f *feed) serve(c net.Conn) {
 	conn := deadlineConn{c, f.timing.rpc, f.timing.stall()}
 	var h hello
 	if err := readMessage(conn, frameHello, &h); err != nil {
-		f.log.Debug("a stream of a follower began badly", "from", c.RemoteAddr(), "error", err)
+		f.log.Debug("could not read a follower's hello", "from", c.RemoteAddr(), "error", err)
 		return
 	}
 	if err := c.SetReadDeadline(time.Time{}); err != nil {
@@ -58,9 +58,9 @@ func (f *feed) serve(c net.Conn) {
 	t := feedSession{feed: f, w: bufio.NewWriterSize(conn, maxPart), at: h.At, deflate: h.Deflate}
 	switch err := t.run(ctx); {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		f.log.Warn("a node that follows this server is too slow, and was dropped", "follower", h.Node)
+		f.log.Warn("dropped a follower that is too slow", "follower", h.Node)
 	case err != nil && ctx.Err() == nil:
-		f.log.Debug("a node does not follow this server any more", "follower", h.Node, "error", err)
+		f.log.Debug("a follower disconnected", "follower", h.Node, "error", err)
 	}
 }
 
@@ -140,7 +140,7 @@ func (t *feedSession) sendInfo() error {
 // snapshot writes the whole state.
 func (t *feedSession) snapshot(ctx context.Context, replaced bool) error {
 	if replaced && t.raftNode.leader() == "" {
-		return errors.New("it has another history, and this server has no leader that could say whose is right")
+		return errors.New("the follower has a different history, and there is no leader to decide which is right")
 	}
 	for waiting := true; waiting; {
 		select {

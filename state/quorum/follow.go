@@ -163,7 +163,7 @@ func (f *follower) follow(ctx context.Context, s *session) *session {
 	err := f.receive(s)
 	s.close()
 	if ctx.Err() == nil {
-		f.log.Info("a server is not followed any more", "server", s.node, "cause", err)
+		f.log.Info("stopped following a server", "server", s.node, "cause", err)
 	}
 	cancel()
 	return <-better

@@ -114,7 +114,7 @@ func (r request) validate() error {
 		}
 	}
 	if asked != 1 {
-		return fmt.Errorf("it asks for %d things", asked)
+		return fmt.Errorf("it has %d operations, want 1", asked)
 	}
 	if r.Command != nil {
 		_, c, err := state.Decode(r.Command)
@@ -145,7 +145,7 @@ func (q *Quorum) handle(ctx context.Context, r request) (answer, error) {
 	case !sameMesh(r.Mesh, mesh) || leads && r.Mesh != "" && r.Mesh != mesh:
 		return answer{}, fmt.Errorf("%w: %s is in another mesh", ErrNotProposed, q.cfg.Node)
 	case r.Confirm && s == nil:
-		return answer{}, fmt.Errorf("%w: %s is no server", ErrNotProposed, q.cfg.Node)
+		return answer{}, fmt.Errorf("%w: %s is not a server", ErrNotProposed, q.cfg.Node)
 	case r.Confirm:
 		return answer{Term: s.raft.CurrentTerm()}, nil
 	case leads:

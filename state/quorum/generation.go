@@ -52,7 +52,7 @@ func (q *Quorum) checkGeneration(r request) error {
 	if r.Mesh == "" || r.Era == q.generation.Load() && !q.outdated(s) {
 		return nil
 	}
-	return fmt.Errorf("%w: the mesh was recovered, and either %s has not heard of it yet or who asks", ErrNotProposed, q.cfg.Node)
+	return fmt.Errorf("%w: the mesh was recovered, and either %s or the sender doesn't know yet", ErrNotProposed, q.cfg.Node)
 }
 
 // watchGenerations asks other nodes whether the mesh was recovered while this server was away. It asks all nodes at first, before
@@ -97,7 +97,7 @@ func (q *Quorum) knownNodes() []string {
 // raft.NetworkTransport start with their type, which is less than 16.
 const generationMark = 0xd7
 
-var errGeneration = errors.New("it is of another era of the mesh")
+var errGeneration = errors.New("the peer is in another recovery generation")
 
 // writeGeneration writes the header of an outgoing Raft stream.
 func writeGeneration(c net.Conn, generation uint64) error {

@@ -20,17 +20,17 @@ const leadFor = 5 * time.Second
 func (q *Quorum) Lead(ctx context.Context) error {
 	s := q.raftNode.Load()
 	if s == nil {
-		return errors.New("wishing to lead: this node is no server")
+		return errors.New("requesting leadership: this node is not a server")
 	}
 	if s.leads() {
 		return nil
 	}
 	leader := s.leader()
 	if leader == "" {
-		return errors.New("wishing to lead: no leader is known")
+		return errors.New("requesting leadership: no leader is known")
 	}
 	if _, err := q.forward(ctx, leader, request{Lead: q.cfg.Node}); err != nil {
-		return fmt.Errorf("wishing to lead: %w", err)
+		return fmt.Errorf("requesting leadership: %w", err)
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ func (s *raftNode) yield(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %d moves are under way, and all but one would wait", ErrNotProposed, open)
 	}
 	if !s.leaseManager.mayYield(v) {
-		return fmt.Errorf("%w: %s leads for less than %s, or a node hasn't renewed its lease", ErrNotProposed, s.node, leadFor)
+		return fmt.Errorf("%w: %s has led for less than %s, or a node hasn't renewed its lease", ErrNotProposed, s.node, leadFor)
 	}
 	if err := s.await(ctx, s.raft.LeadershipTransferToServer(raft.ServerID(node), raft.ServerAddress(node))); err != nil {
 		return fmt.Errorf("handing leadership to %s: %w", node, err)

@@ -17,8 +17,8 @@ func TestAServerLeadsWhenItWishes(t *testing.T) {
 		first := m.leader(servers...)
 		m.bootstrap(first)
 		next, last := others(first)[0], others(first)[1]
-		require.ErrorContains(t, m.nodes[plain].Lead(m.ctx()), "no server")
-		require.ErrorContains(t, m.nodes[next].Lead(m.ctx()), "leads for less")
+		require.ErrorContains(t, m.nodes[plain].Lead(m.ctx()), "not a server")
+		require.ErrorContains(t, m.nodes[next].Lead(m.ctx()), "has led for less")
 		<-time.After(leadFor)
 		begun := time.Now()
 		require.NoError(t, m.nodes[next].Lead(m.ctx()))
@@ -27,7 +27,7 @@ func TestAServerLeadsWhenItWishes(t *testing.T) {
 		t.Logf("%s leads, and has committed something, after %v", next, time.Since(begun))
 		require.Less(t, time.Since(begun), 10*rtt, "no time-out was waited for")
 		require.NoError(t, m.nodes[next].Lead(m.ctx()), "it does already")
-		require.ErrorContains(t, m.nodes[last].Lead(m.ctx()), "leads for less", "so soon after")
+		require.ErrorContains(t, m.nodes[last].Lead(m.ctx()), "has led for less", "so soon after")
 
 		<-time.After(leadFor)
 		for move, pod := range map[string]string{"m-1": "redis", "m-2": "web"} {

@@ -175,7 +175,7 @@ func TestANodeOfAnotherHistoryGetsNoLease(t *testing.T) {
 		require.NoError(t, err)
 		for _, diverged := range []position{{at.Index, "p-other"}, {at.Index - 1, "p-other"}, {at.Index + 1, "p-later"}} {
 			_, err := r.grant(m.ctx(), renewal{"syd", diverged})
-			require.ErrorContains(t, err, "is not what "+leader+" knows", "%v", diverged)
+			require.ErrorContains(t, err, "has diverged from that of "+leader, "%v", diverged)
 		}
 	})
 }

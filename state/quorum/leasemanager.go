@@ -58,7 +58,7 @@ func (r *leaseManager) run() {
 		case !r.inTerm(term):
 			r.end()
 			if err := r.begin(term); err != nil && r.ctx.Err() == nil {
-				r.log.Warn("beginning a reign", "error", err)
+				r.log.Warn("could not commit the leader term", "error", err)
 			}
 		default:
 			r.settle()
@@ -108,7 +108,7 @@ func (r *leaseManager) settle() {
 		return
 	}
 	if err := r.commit(state.Reign{Server: r.node, Term: term, Lease: r.lease, Settled: true}); err != nil && r.ctx.Err() == nil {
-		r.log.Warn("saying that the leases of earlier leaders are over", "error", err)
+		r.log.Warn("could not record that the leases of earlier leaders have expired", "error", err)
 	}
 }
 
@@ -152,13 +152,13 @@ func (r *leaseManager) grant(ctx context.Context, q renewal) (*grant, error) {
 	_, historyErr := r.machine.after(q.At)
 	switch e, _ := v.Enrolment(node); {
 	case r.term != term || r.raft.CurrentTerm() != term:
-		return nil, fmt.Errorf("%w: the reign of %s has not begun", ErrNotProposed, r.node)
+		return nil, fmt.Errorf("%w: %s has not committed its leader term yet", ErrNotProposed, r.node)
 	case q.At.Index > v.Index() || errors.Is(historyErr, errDiverged):
-		return nil, fmt.Errorf("%w: what node %s has heard of the mesh is not what %s knows", ErrNotProposed, node, r.node)
+		return nil, fmt.Errorf("%w: the state of node %s has diverged from that of %s", ErrNotProposed, node, r.node)
 	case !known || e.Removed:
 		return nil, fmt.Errorf("%w: node %s is not in the mesh", ErrNotProposed, node)
 	case !r.grants.Renew(node, r.grants.Term(), received):
-		return nil, fmt.Errorf("%w: %s has given node %s up, and moves its pods", ErrNotProposed, r.node, node)
+		return nil, fmt.Errorf("%w: %s has declared node %s lost, and is failing over its pods", ErrNotProposed, r.node, node)
 	}
 	return &grant{Term: r.grants.Term(), Index: v.Index(), Duration: r.lease}, nil
 }

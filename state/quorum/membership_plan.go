@@ -41,7 +41,7 @@ func (a membershipPlan) next() (s step, held string) {
 		switch {
 		case !out:
 		case a.suffrage(node) == voter && !a.canSpare(node):
-			held = fmt.Sprintf("server %s should leave (%s), but without it too few would answer", node, why)
+			held = fmt.Sprintf("server %s should be removed (%s), but the majority would be lost", node, why)
 		case node == a.self:
 			s = step{yield, node, why}
 		default:
@@ -56,7 +56,7 @@ func (a membershipPlan) next() (s step, held string) {
 		switch has := a.suffrage(node); {
 		case out:
 		case has == "":
-			return step{add, node, "it is a server that joins"}, held
+			return step{add, node, "it asked to join"}, held
 		case has == nonvoter && a.in[node] == vote:
 			return step{promote, node, "it has caught up"}, held
 		}
@@ -79,7 +79,7 @@ func (a membershipPlan) removeDead() (s step, held string) {
 			if len(a.voters) > keepVoters && a.canSpare(node) {
 				return step{remove, node, a.dead[node]}, ""
 			}
-			held = fmt.Sprintf("server %s is to be started again, or replaced: %s", node, a.dead[node])
+			held = fmt.Sprintf("restart or replace server %s: %s", node, a.dead[node])
 		}
 	}
 	return step{}, held

@@ -129,7 +129,7 @@ func (c Config) validate() error {
 	case c.Node == "":
 		return errors.New("this node has no name")
 	case len(c.Bootstrap) == 0 && c.Peers == nil:
-		return errors.New("no servers are configured, and there is nobody to ask for them")
+		return errors.New("no servers are configured, and there are no peers to ask")
 	case c.Dial == nil, c.Listen == nil, c.Forward == nil, c.Log == nil:
 		return errors.New("it needs Dial, Listen, Forward and Log")
 	}

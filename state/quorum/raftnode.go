@@ -140,7 +140,7 @@ func (s *raftNode) handOver() {
 		return
 	}
 	if err := s.raft.LeadershipTransfer().Error(); err != nil {
-		s.log.Info("closing without having handed leadership over", "error", err)
+		s.log.Info("could not transfer leadership before closing", "error", err)
 	}
 }
 
@@ -160,7 +160,7 @@ func (s *raftNode) watchLeader() {
 				if leader := string(o.Data.(raft.LeaderObservation).LeaderID); leader != "" {
 					s.log.Info("the quorum has a leader", "leader", leader)
 				} else {
-					s.log.Warn("the quorum has no leader", "cause", "this node has not heard one in time")
+					s.log.Warn("the quorum has no leader", "cause", "no heartbeat from a leader")
 				}
 				s.machine.viewCache.wake() // so that followers are told
 			case <-s.ctx.Done():

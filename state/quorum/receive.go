@@ -11,10 +11,10 @@ import (
 // Problems with a server's stream, as shown to the user.
 const (
 	// anotherMesh occurs if all servers have started over, for example on new disks. Believing them would drop every pod.
-	anotherMesh = "the servers that answer know nothing of the mesh that this node was in; restart its agent if they are right"
+	anotherMesh = "the servers belong to a different mesh than this node; if that is intended, restart this agent"
 	// staleGeneration occurs if servers return that were lost when the mesh was recovered.
-	staleGeneration = "a server that answers has not heard yet that the mesh was recovered"
-	tooOld          = "this agent does not understand a command of the mesh, and hears no more: upgrade it"
+	staleGeneration = "a server does not know yet that the mesh was recovered"
+	tooOld          = "this agent is too old for the mesh and receives no more updates: upgrade it"
 )
 
 // receive applies a server's stream until it ends.
@@ -100,7 +100,7 @@ func (f *follower) restore(head []byte, r io.Reader) error {
 	case mesh != "" && got.MeshID() != mesh:
 		return f.report(anotherMesh, nil)
 	case h.Replaced:
-		f.log.Error("the mesh was recovered without what this node had heard of it", "heard", have.Index(), "mesh", got.Index())
+		f.log.Error("the mesh was recovered from an older state than this node had", "heard", have.Index(), "mesh", got.Index())
 		f.machine.set(fresh)
 		f.viewCache.replace(got)
 		f.dropLease()

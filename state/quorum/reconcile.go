@@ -41,7 +41,7 @@ func (s *raftNode) reconcile() {
 			}
 			next, held := a.next()
 			if before := s.held.Swap(&held); held != "" && (before == nil || *before != held) {
-				s.log.Warn("a server can't be spared", "cause", held)
+				s.log.Warn("cannot remove a server", "cause", held)
 			}
 			if next.do == "" || !s.execute(next) {
 				break
@@ -65,10 +65,10 @@ func (s *raftNode) execute(n step) bool {
 		future = s.raft.LeadershipTransfer()
 	}
 	if err := s.await(s.ctx, future); err != nil {
-		s.log.Warn("changing the servers", "change", n.do, "server", n.node, "cause", n.why, "error", err)
+		s.log.Warn("could not change the Raft configuration", "change", n.do, "server", n.node, "cause", n.why, "error", err)
 		return false
 	}
-	s.log.Info("the servers were changed", "change", n.do, "server", n.node, "cause", n.why)
+	s.log.Info("changed the Raft configuration", "change", n.do, "server", n.node, "cause", n.why)
 	return n.do != yield
 }
 

@@ -110,7 +110,7 @@ func (q *Quorum) renew() (wait time.Duration) {
 	boot, wall := q.cfg.Clock()
 	a, err := q.attempt(q.ctx, request{Renew: &renewal{q.cfg.Node, positionOf(q.View())}}, state.RenewEvery(usual))
 	if err == nil && (a.Grant == nil || state.CheckLease(a.Grant.Duration) != nil) {
-		err = fmt.Errorf("the leader's answer is no lease: %+v", a.Grant)
+		err = fmt.Errorf("the leader sent an invalid lease: %+v", a.Grant)
 	}
 	if err != nil {
 		q.setLease(nil, err)
@@ -141,5 +141,5 @@ func (q *Quorum) setLease(l *state.Lease, problem error) {
 
 // dropLease discards the lease, because a recovery has discarded the history that it belongs to.
 func (q *Quorum) dropLease() {
-	q.setLease(&state.Lease{}, errors.New("the mesh was recovered without what this node had heard of it"))
+	q.setLease(&state.Lease{}, errors.New("the mesh was recovered from an older state than this node had"))
 }

@@ -14,7 +14,7 @@ import (
 func (q *Quorum) resume() (*raftNode, *disk, error) {
 	d, err := openDisk(q.cfg.Dir, newLogger(q.log))
 	if errors.Is(err, errDamaged) {
-		q.log.Error("what this server remembers is damaged: it is set aside, and the server joins the others anew",
+		q.log.Error("this server's Raft state is damaged: setting it aside and rejoining",
 			"cause", err, "dir", filepath.Join(q.cfg.Dir, damagedDir))
 		if err = setAside(q.cfg.Dir); err == nil {
 			d, err = openDisk(q.cfg.Dir, newLogger(q.log))
@@ -66,9 +66,9 @@ func (q *Quorum) serve(s *raftNode, d *disk) error {
 		case !out:
 			return err
 		case q.outdated(s):
-			q.log.Error("the mesh was recovered without this server, which joins it anew; what it alone had heard of is lost", "dir", q.cfg.Dir, "error", err)
+			q.log.Error("the mesh was recovered without this server: rejoining; entries that only it had are lost", "dir", q.cfg.Dir, "error", err)
 		default:
-			q.log.Warn("the mesh has taken this server out; its log is removed", "dir", q.cfg.Dir, "error", err)
+			q.log.Warn("the mesh has removed this server: deleting its log", "dir", q.cfg.Dir, "error", err)
 		}
 		m = s.machine // follow another server from this position
 		if d = q.resetDisk(); d == nil {
@@ -110,10 +110,10 @@ func (q *Quorum) tryJoin(d *disk) (s *raftNode, why string, err error) {
 	a, err := q.askMembership(request{Join: &joining{Node: q.cfg.Node, Blank: true}})
 	switch {
 	case err != nil:
-		q.log.Debug("asking the leader for a place in the mesh", "error", err)
+		q.log.Debug("could not ask the leader to join as a server", "error", err)
 		return nil, "no leader of the mesh answers", nil
 	case a.Member != "":
-		return nil, "the mesh takes out the server of this name first, whose log is not in this directory", nil
+		return nil, "this server has lost its log: waiting for the leader to remove it, so that it can rejoin", nil
 	case !a.Server:
 		return nil, notRegistered, nil
 	}
@@ -147,13 +147,13 @@ func (q *Quorum) runRaft(s *raftNode, was bool, settled func()) (out bool) {
 		a, err := q.askMembership(request{Join: &joining{Node: q.cfg.Node, Term: s.raft.CurrentTerm(), Applied: s.raft.AppliedIndex()}})
 		switch {
 		case err != nil:
-			q.log.Debug("asking the leader for a place in the mesh", "error", err)
+			q.log.Debug("could not ask the leader to join as a server", "error", err)
 		case a.Member == "" && was:
 			return true
 		case a.Member == "" && !a.Server:
 			q.waitFor(notRegistered)
 		case !votes:
-			q.waitFor("it catches up with the mesh, and gets a vote then")
+			q.waitFor("this server is catching up, and gets a vote afterwards")
 		}
 	}
 	return false
@@ -206,9 +206,9 @@ func (q *Quorum) tryLeaveRaft() bool {
 		}
 	}
 	if err != nil {
-		q.log.Debug("asking the leader to be taken out of the servers", "error", err)
+		q.log.Debug("could not ask the leader to remove this former server", "error", err)
 	}
-	q.waitFor("it is to be taken out of the servers")
+	q.waitFor("waiting for the leader to remove this former server")
 	return false
 }
 
@@ -236,6 +236,6 @@ func (q *Quorum) sleep(d time.Duration) bool {
 // waitFor sets Status.Waiting. "" clears it.
 func (q *Quorum) waitFor(what string) {
 	if before := q.waiting.Swap(&what); what != "" && (before == nil || *before != what) {
-		q.log.Info("waiting for a place in the mesh's agreement", "cause", what)
+		q.log.Info("waiting for a Raft membership change", "cause", what)
 	}
 }

@@ -164,7 +164,7 @@ func TestTheLastServersStay(t *testing.T) {
 		// Without last nobody but the leader is left to answer, of two: the mesh would stand still.
 		m.resetDisk(last, leader)
 		held := func(node string) func() bool {
-			why := fmt.Sprintf("server %s should leave (it was removed from the mesh), but without it too few would answer", node)
+			why := fmt.Sprintf("server %s should be removed (it was removed from the mesh), but the majority would be lost", node)
 			return func() bool { return m.nodes[leader].Status().Waiting == why }
 		}
 		require.Eventually(t, held(last), 20*time.Second, 5*time.Millisecond)

@@ -64,7 +64,7 @@ func (s *snapshotStore) newest() (raft.SnapshotMeta, error) {
 			return *m, err
 		}
 		if known := s.meta.record().Snapshot; m.ID == known.ID && known.Sum != sum || err != nil {
-			return *m, fmt.Errorf("%w: the description of snapshot %s is not as it was written", errDamaged, m.ID)
+			return *m, fmt.Errorf("%w: the metadata of snapshot %s has a wrong checksum", errDamaged, m.ID)
 		}
 		return *m, nil
 	}
@@ -90,7 +90,7 @@ func (s *snapshotSink) Close() error {
 	}
 	sum, err := s.store.sum(s.ID())
 	if err != nil {
-		return fmt.Errorf("reading what describes the snapshot: %w", err)
+		return fmt.Errorf("reading the snapshot's metadata: %w", err)
 	}
 	return s.store.meta.change(func(r *record) { r.Snapshot = snapshotRecord{s.ID(), s.index, sum} })
 }

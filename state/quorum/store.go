@@ -128,7 +128,7 @@ func (s *store) GetLog(index uint64, l *raft.Log) (err error) {
 		l.Extensions = nil
 	}
 	if l.Index != index || sumOf(l) != sum {
-		return fmt.Errorf("%w: entry %d is not as it was written", errDamaged, index)
+		return fmt.Errorf("%w: entry %d has a wrong checksum", errDamaged, index)
 	}
 	return nil
 }

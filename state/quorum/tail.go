@@ -51,8 +51,8 @@ func (t *tail) end() position {
 }
 
 var (
-	errGone     = errors.New("what follows is not kept any more")
-	errDiverged = errors.New("this is another history")
+	errGone     = errors.New("the entries are no longer kept")
+	errDiverged = errors.New("the histories have diverged")
 )
 
 // after returns the next batch of entries after at, or none if at is ahead of the tail. The error is errGone or errDiverged.
