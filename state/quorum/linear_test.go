@@ -203,8 +203,8 @@ func recorded(t *testing.T, seed uint64, read func(context.Context, *Quorum) err
 	return h
 }
 
-// patience is how long a search for an order may take, of real time: it takes a second.
-const timeout = 5 * time.Minute
+// checkTimeout bounds the search for a linearization, in real time. It usually takes a second.
+const checkTimeout = 5 * time.Minute
 
 // TestOwnershipIsLinear records histories of the register of who owns a pod, under partitions, deaths of leaders, and calls
 // whose answers are lost or that come twice: each has an order in which every operation has its effect at once.
@@ -227,7 +227,7 @@ func TestOwnershipIsLinear(t *testing.T) {
 			}
 		}
 		t.Logf("seed %d: %d operations, %d of unknown outcome: %v", seed, len(h.ops), h.lost, done)
-		result, info := porcupine.CheckOperationsVerbose(registers("ams"), h.ops, timeout)
+		result, info := porcupine.CheckOperationsVerbose(registers("ams"), h.ops, checkTimeout)
 		if result != porcupine.Ok {
 			path := fmt.Sprintf("%s/ownership-%d.html", t.ArtifactDir(), seed)
 			require.NoError(t, porcupine.VisualizePath(registers("ams"), info, path))
@@ -240,5 +240,5 @@ func TestOwnershipIsLinear(t *testing.T) {
 func TestAStaleReadIsNotLinear(t *testing.T) {
 	look := func(context.Context, *Quorum) error { return nil }
 	h := recorded(t, 1, look)
-	require.Equal(t, porcupine.Illegal, porcupine.CheckOperationsTimeout(registers("ams"), h.ops, timeout))
+	require.Equal(t, porcupine.Illegal, porcupine.CheckOperationsTimeout(registers("ams"), h.ops, checkTimeout))
 }

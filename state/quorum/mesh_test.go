@@ -78,6 +78,7 @@ func emptyMesh(t testing.TB, delay time.Duration, timing timing, first ...string
 func (m *mesh) config(node string) Config {
 	if m.dirs[node] == "" {
 		m.dirs[node] = memoryDir(m.t)
+		m.t.Cleanup(m.close) // before the directory is removed: a server that can't write its log keeps the leader from closing
 	}
 	cfg := Config{
 		Node: node, Dir: m.dirs[node], Server: m.roles[node], Log: testLog(node), timing: m.timing, DeadAfter: m.dead,
