@@ -146,7 +146,8 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	if a.router.Tunnels != nil {
 		self.Tunnels = a.router.Tunnels.Ends()
 	}
-	if !p.proposer.Register(ctx, a.config, self) {
+	created, ok := p.proposer.Register(ctx, a.config, self)
+	if !ok {
 		return
 	}
 	p.reader.SetCaughtUp()
@@ -157,6 +158,9 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 
 	var loops sync.WaitGroup
 	defer loops.Wait()
+	if created {
+		loops.Go(func() { a.quorum.RaiseNewMesh(ctx) })
+	}
 	loops.Go(func() { p.recovery.Run(ctx, arriving) })
 	loops.Go(func() { p.recovery.RunStartOver(ctx, arriving) })
 	loops.Go(func() { p.supervisor.Run(ctx, arriving) })

@@ -40,6 +40,8 @@ type EnrolRequest struct {
 	Request []byte `json:"request"`
 	// Time is the sender's clock.
 	Time time.Time `json:"time"`
+	// FeatureLevel is the highest level that a joining host supports. The first release doesn't send it, and ignores it.
+	FeatureLevel state.FeatureLevel `json:"featureLevel,omitempty"`
 }
 
 // requestCertificate makes a certificate request for a key.

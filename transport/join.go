@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 const (
@@ -173,7 +175,8 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 		return fail(err)
 	}
 	j.sent = true
-	if err := (EnrolRequest{Secret: j.Token.Secret[:], Node: j.Node, Request: j.request, Time: time.Now()}).Write(stream); err != nil {
+	request := EnrolRequest{Secret: j.Token.Secret[:], Node: j.Node, Request: j.request, Time: time.Now(), FeatureLevel: state.MaxFeatureLevel}
+	if err := request.Write(stream); err != nil {
 		return fail(err)
 	}
 	answer, err := ReadEnrolAnswer(stream)

@@ -155,12 +155,11 @@ func agentReady(ctx context.Context, l *Lab, site string) error {
 	if status.Leader == "" {
 		return errors.New("the mesh has no leader yet")
 	}
-	nodes, err := client.ListNodes(ctx)
-	if err != nil {
-		return err
+	if status.NodesKnown < len(l.Sites()) {
+		return fmt.Errorf("it sees %d of %d nodes", status.NodesKnown, len(l.Sites()))
 	}
-	if want := len(l.Sites()); len(nodes) < want {
-		return fmt.Errorf("it sees %d of %d nodes", len(nodes), want)
+	if status.UpgradeAvailable { // a new mesh raises its level as soon as all nodes have registered
+		return errors.New("the mesh has not raised its feature level yet")
 	}
 	return nil
 }

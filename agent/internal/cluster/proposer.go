@@ -67,7 +67,7 @@ func (p *Proposer) Commit(ctx context.Context, what string, c state.Command) err
 		return err
 	}
 	if !r.OK {
-		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason)
+		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	return nil
 }

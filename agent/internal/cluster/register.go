@@ -17,9 +17,9 @@ const retryDelay = time.Second
 const proposeAttempt = 5 * time.Second
 
 // introduction is what a node tells the mesh first: how it understands it, and itself.
-func introduction(c configs.Config, self state.Node) []state.Command {
+func introduction(c configs.Config, self state.Node, meshID string) []state.Command {
 	return []state.Command{
-		state.SetMesh{PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, ID: node.NewID(), Backend: c.Overlay.Backend},
+		state.SetMesh{PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, ID: meshID, Backend: c.Overlay.Backend},
 		state.RegisterNode{Node: self},
 	}
 }
@@ -44,11 +44,13 @@ func (p *Proposer) Insist(ctx context.Context, c state.Command) bool {
 	}
 }
 
-// Register adds this node to the mesh and waits until its view is current. It returns false if ctx ends first.
-func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.Node) bool {
-	for _, command := range introduction(c, self) {
+// Register adds this node to the mesh and waits until its view is current. created reports whether this call created the mesh.
+// ok is false if ctx ends first.
+func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.Node) (created, ok bool) {
+	meshID := node.NewID() // the mesh keeps the first one that is proposed
+	for _, command := range introduction(c, self, meshID) {
 		if !p.Insist(ctx, command) {
-			return false
+			return false, false
 		}
 	}
 	if err := markBootstrapped(c); err != nil {
@@ -56,8 +58,8 @@ func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.No
 	}
 	for p.State.Sync(ctx) != nil {
 		if !task.Sleep(ctx, retryDelay) {
-			return false
+			return false, false
 		}
 	}
-	return true
+	return p.State.View().MeshID() == meshID, true
 }

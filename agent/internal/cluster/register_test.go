@@ -1,22 +1,23 @@
 package cluster
 
 import (
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestAMeshTakesWhatANodeTellsItFirst(t *testing.T) {
-	m := state.New()
-	for _, node := range []string{"ams", "fra"} {
-		for _, c := range introduction(configs.Default(), state.Node{Name: node, Site: "eu"}) {
-			r := m.Apply(c)
-			require.True(t, r.OK, r.Reason)
-		}
+// Only the agent that creates a mesh may raise its feature level: not one that joins it, and not one that restarts.
+func TestOnlyTheFirstRegistrationCreatesTheMesh(t *testing.T) {
+	p := &Proposer{State: &agenttest.Instant{Machine: state.New()}, Log: slog.New(slog.DiscardHandler)}
+	for i, node := range []string{"ams", "fra", "ams"} {
+		created, ok := p.Register(t.Context(), configs.Default(), state.Node{Name: node, Site: "eu"})
+		require.True(t, ok)
+		require.Equal(t, i == 0, created, "registration %d", i)
 	}
-	require.Len(t, m.View().Nodes(), 2)
-	require.NotEmpty(t, m.View().MeshID())
+	require.Len(t, p.State.View().Nodes(), 2)
 }

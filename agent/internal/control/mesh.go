@@ -38,6 +38,9 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		Node: h.Config.Node, Site: h.Config.Site, Version: h.Version, Started: h.Started,
 		Leader: q.Leader, Role: q.Role, Servers: q.Voters, AppliedIndex: v.Index(), NodesKnown: len(nodes),
 	}
+	levels := h.Quorum.Levels()
+	s.FeatureLevel, s.LatestFeatureLevel, s.NodesToUpgrade = uint32(levels.Mesh), uint32(levels.Latest), levels.Behind
+	s.UpgradeAvailable = len(nodes) > 0 && levels.Mesh < levels.Latest && len(levels.Behind) == 0
 	if v.PodCIDR().IsValid() {
 		s.PodCIDR, s.Overlay = v.PodCIDR().String(), string(v.Backend())
 	}

@@ -52,9 +52,10 @@ func (h *Nodes) nodeStates() map[string]api.NodeState {
 }
 
 func (h *Nodes) node(n state.Node, taken state.Allocation, states map[string]api.NodeState) api.Node {
+	version, _ := n.Agent()
 	x := api.Node{
 		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
-		Role: role(h.Quorum.Status(), n), Version: n.Version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU, RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
+		Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU, RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
 		Capacity: resources(n.Capacity), Requested: resources(taken.Requested), Labels: n.Labels(), Pods: taken.Owned,
 	}
 	if s, ok := states[n.Name]; ok {

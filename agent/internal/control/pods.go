@@ -142,7 +142,7 @@ func (h *Pods) ReplicatePod(ctx context.Context, name string, s *api.Standby) (a
 		return api.Pod{}, err
 	}
 	if !r.OK {
-		return api.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason)
+		return api.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	return h.describe(*r.Pod), nil
 }

@@ -126,7 +126,12 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	if err != nil {
 		return transport.EnrolAnswer{}, err
 	}
-	result, err := e.State.Propose(ctx, state.UseToken{ID: id, Hash: hash, Node: r.Node, Key: digest, At: now})
+	use := state.UseToken{ID: id, Hash: hash, Node: r.Node, Key: digest, At: now, FeatureLevel: r.FeatureLevel}
+	result, err := e.State.Propose(ctx, use)
+	if err == nil && !result.OK && !e.State.View().Gate(use).OK {
+		use.FeatureLevel = state.LevelBase // a mesh at level 0 can't log the level, and admits every version
+		result, err = e.State.Propose(ctx, use)
+	}
 	switch {
 	case err != nil:
 		return transport.EnrolAnswer{}, api.Errorf(api.Unavailable, "", "node %s can't tell the mesh: %w", e.Node, err)

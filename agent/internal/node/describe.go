@@ -18,8 +18,8 @@ import (
 // Describe returns this node's record for the mesh. What it can't find out is logged and left empty.
 func (n *Node) Describe(ctx context.Context, c configs.Config, version string, log *slog.Logger) state.Node {
 	self := state.Node{
-		Name: c.Node, Site: c.Site, Addr: c.Address, Gossip: c.Gossip, Arch: runtime.GOARCH, Version: version,
-		Server: c.Role == configs.Server, Configured: c.Labels,
+		Name: c.Node, Site: c.Site, Addr: c.Address, Gossip: c.Gossip, Arch: runtime.GOARCH,
+		Version: state.VersionWithLevel(version, state.MaxFeatureLevel), Server: c.Role == configs.Server, Configured: c.Labels,
 	}
 	features, err := n.Features(ctx)
 	if err != nil {

@@ -115,7 +115,7 @@ func (rs *Resumer) beginFrom(ctx context.Context, what, uid string, c state.Comm
 		return state.Pod{}, err
 	}
 	if !r.OK {
-		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason)
+		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	// It is agreed: that nobody waits any more changes nothing.
 	if err := rs.Resume(context.WithoutCancel(ctx), *r.Pod); err != nil {
