@@ -279,7 +279,7 @@ func TestFailedRestoreNamesTheCauseAndLeavesNothing(t *testing.T) {
 			}, "agic"},
 			"pages are cut": {func(t *testing.T, images string) {
 				require.NoError(t, os.Truncate(pagesOf(t, images, "pagemap-1.img"), page))
-			}, "without end"},
+			}, "stuck in a loop"},
 			"an image is missing": {func(t *testing.T, images string) {
 				require.NoError(t, os.Remove(filepath.Join(images, "core-1.img")))
 			}, "core-1.img"},

@@ -1,11 +1,12 @@
 // Package criu checkpoints and restores running pods with CRIU.
 //
-// A dump leaves the pod's processes alive: the cgroup freezer alone holds them, so that nothing has to run for the frozen
-// copy to stay frozen, and a thaw brings it back with every connection intact. A restore stops when everything has been
-// restored and nothing runs yet, and waits there for the verdict, however long that takes and whoever gives it.
+// A dump leaves the pod's processes alive, held only by the cgroup freezer. So the frozen copy stays frozen without any
+// process running, and a thaw resumes it with every connection intact. A restore stops at a gate when everything is
+// restored but nothing runs yet. It waits there, without a time limit, until some process resumes or cancels it.
 //
-// Lazy ones leave private anonymous memory out of the images: it can be read from the frozen pod meanwhile, and is brought into
-// the restored one when it asks for it. Shared memory may stay out too; whoever restores has it in memfds, which become the pod's.
+// A lazy dump leaves private anonymous memory out of the images. That memory can be read from the frozen pod, and is
+// supplied to the restored pod on demand. Shared memory can be left out too; the caller of the restore provides it in
+// memfds, which become the pod's.
 //
-// Dump and restore both go on without the process that started them. AwaitDump and OpenRestore find them again.
+// A dump or a restore outlives the process that started it. AwaitDump and OpenRestore find it again.
 package criu

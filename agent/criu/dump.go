@@ -18,49 +18,49 @@ import (
 const (
 	dumpLog    = "dump.log"
 	dumpMarker = "dump.json"
-	// externalNet is runc's name for a network namespace that it was given: libcontainer, criuNsToKey.
+	// externalNet is runc's name for a network namespace that it did not create (criuNsToKey in libcontainer).
 	externalNet = "extRootNetNS"
 )
 
-// FirstImage is the file of a checkpoint that is there before the pod is frozen. [Ready.Begin] needs it, and no other. In it runc finds
-// what the standard streams were: libcontainer, descriptorsFilename.
+// FirstImage is the one file of a checkpoint that exists before the pod is frozen, and the only one that [Ready.Begin]
+// needs. It tells runc what the standard streams were (descriptorsFilename in libcontainer).
 const FirstImage = "descriptors.json"
 
 // Freezer is the cgroup that holds all of the pod's processes.
 type Freezer interface {
 	Path() string                     // its directory
-	Freeze(ctx context.Context) error // also when frozen already
+	Freeze(ctx context.Context) error // idempotent
 	Frozen() (bool, error)
 }
 
-// DumpOptions say what is dumped, and where to. Directories are absolute and exist.
+// DumpOptions say what to dump, and where. Directories must be absolute and exist.
 type DumpOptions struct {
-	Pid           int               // the pod's first process
+	Pid           int               // the pod's init process
 	Root          string            // its root file system
 	NetNS         string            // its network namespace, which is not dumped
 	Freezer       Freezer           // its cgroup
-	External      map[string]string // mount points that are not dumped -> the names by which a restore finds their sources
-	Descriptors   []string          // what its standard streams were opened on, as runc notes it
-	Watched       []string          // watched files that CRIU finds only by their paths
-	Images        string            // directory for the images and nothing else; empty
-	Work          string            // directory for the log and the marker of this dump; another one
-	Lazy          bool              // private anonymous memory stays out of the images but for stacks; read it while the pod is frozen
-	LeaveLocked   bool              // with Lazy: also what of it is locked; only where Features.LazyLocked is, here and for the restore
-	LeaveForked   bool              // what processes share of files' pages with their parents is written once; only where Features.Forked is, here and for the restore
-	LeaveShared   bool              // shared anonymous memory and memfds stay out too; only where Features.SharedMemory is
-	LeaveHuge     bool              // with LeaveShared: also if they have huge pages; only where Features.SharedHuge is
-	LeaveSegments int64             // System V segments of so many bytes or more stay out, but for huge pages; 0 is none. Only where Features.Segments is, here and for the restore
-	Flags         Flags             `json:"-"` // spares CRIU a look at every page; may be nil
-	Program       string            // CRIU; found in PATH when empty
-	Apart         []string          // a command that starts the one behind it where it outlives the caller, by exec; may be empty
+	External      map[string]string // mount points that are not dumped -> the names under which a restore finds their sources
+	Descriptors   []string          // what its standard streams refer to, in runc's notation
+	Watched       []string          // watched files that CRIU can find only by path
+	Images        string            // an empty directory, for the images only
+	Work          string            // a separate directory for the dump's log and marker
+	Lazy          bool              // leave out private anonymous memory, except stacks; read it while the pod is frozen
+	LeaveLocked   bool              // with Lazy: leave out locked memory too; needs Features.LazyLocked at both ends
+	LeaveForked   bool              // write file pages that a process shares with its parent only once; needs Features.Forked at both ends
+	LeaveShared   bool              // leave out shared anonymous memory and memfds; needs Features.SharedMemory
+	LeaveHuge     bool              // with LeaveShared: including huge pages; needs Features.SharedHuge
+	LeaveSegments int64             // leave out System V segments of at least this many bytes, unless they use huge pages; 0 is none; needs Features.Segments at both ends
+	Flags         Flags             `json:"-"` // saves CRIU from scanning every page; may be nil
+	Program       string            // the CRIU executable; looked up in PATH when empty
+	Apart         []string          // command prefix that lets CRIU outlive the caller; may be empty
 }
 
-// Dump is a dump under way.
+// Dump is a dump in progress.
 type Dump struct {
 	options DumpOptions
 	criu    *swrk
-	taken   atomic.Bool   // by Run or by Cancel, whichever comes first
-	done    chan struct{} // closed when CRIU is gone
+	taken   atomic.Bool   // set by Run or Cancel, whichever comes first
+	done    chan struct{} // closed when CRIU has exited
 }
 
 // marker lets a restarted agent find the CRIU that its predecessor started.
@@ -70,21 +70,21 @@ type marker struct {
 	Cgroup string `json:",omitempty"` // of the pod
 }
 
-// StartDump starts CRIU and returns when it is about to stop the pod's processes, which still run. The caller stops
-// traffic, freezes the pod, and calls Run; or Cancel.
+// StartDump starts CRIU and returns when it is about to seize the pod's processes, which still run. The caller then
+// either stops traffic, freezes the pod and calls Run, or calls Cancel.
 func StartDump(ctx context.Context, o DumpOptions) (*Dump, error) {
 	opts, files, err := dumpRequest(o)
 	defer func() { closeAll(files) }()
 	if err != nil {
 		return nil, fmt.Errorf("preparing the dump: %w", err)
 	}
-	unasked, err := leaveOut(ctx, opts, o)
+	closedConn, err := leaveOut(ctx, opts, o)
 	if err != nil {
 		return nil, fmt.Errorf("preparing the dump: %w", err)
 	}
 	var inherited []*os.File
-	if unasked != nil {
-		files, inherited = append(files, unasked), []*os.File{unasked}
+	if closedConn != nil {
+		files, inherited = append(files, closedConn), []*os.File{closedConn}
 	}
 	criu, err := startSwrk(o.Program, o.Apart, inherited...)
 	if err != nil {
@@ -92,7 +92,7 @@ func StartDump(ctx context.Context, o DumpOptions) (*Dump, error) {
 	}
 	d := &Dump{options: o, criu: criu, done: make(chan struct{})}
 	if err := d.begin(ctx, opts); err != nil {
-		return nil, errors.Join(fmt.Errorf("starting the dump: %w", d.explain(err)), quiet(criu.close()))
+		return nil, errors.Join(fmt.Errorf("starting the dump: %w", d.explain(err)), ignoreExit(criu.close()))
 	}
 	return d, nil
 }
@@ -108,7 +108,7 @@ func (d *Dump) begin(ctx context.Context, opts *rpc.CriuOpts) error {
 	}
 	defer context.AfterFunc(ctx, func() { d.criu.conn.Close() })()
 	kind := rpc.CriuReqType_DUMP
-	// CRIU opens the files of the request through /proc, so they have to stay open until it has answered.
+	// CRIU opens the request's files through /proc, so they must stay open until it has answered.
 	if err := d.criu.send(&rpc.CriuReq{Type: &kind, Opts: opts}); err != nil {
 		return err
 	}
@@ -122,12 +122,12 @@ func (d *Dump) begin(ctx context.Context, opts *rpc.CriuOpts) error {
 	return nil
 }
 
-// Run dumps the pod, which has to be frozen. onLock is called when CRIU holds the processes and has not yet read their
-// sockets: no packet may leave the pod from then on. onDumped is called when everything has been dumped. If one of them
-// fails CRIU backs out. Either may be nil. It is called once.
+// Run dumps the pod, which must be frozen. It calls onLock when CRIU has seized the processes but not yet dumped their
+// sockets; no packet may leave the pod from then on. It calls onDumped when the dump is complete. Either may be nil. If
+// one of them fails, CRIU rolls back. Call Run only once.
 //
-// However Run ends, also by a crash of the caller, the pod is left alive and frozen, and its connections are whole: after
-// AwaitDump a thaw brings it back.
+// However Run ends, even by a crash of the caller, the pod stays alive and frozen with its connections intact. After
+// AwaitDump, a thaw resumes it.
 func (d *Dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	if frozen, err := d.options.Freezer.Frozen(); err != nil || !frozen {
 		return errors.Join(errors.New("dumping: the pod is not frozen"), err, d.Cancel())
@@ -143,7 +143,7 @@ func (d *Dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	if closed := d.criu.close(); err == nil && closed != nil {
 		err = fmt.Errorf("dumping: %w", closed)
 	}
-	// CRIU froze it again before it let go. Should it have been killed, it is still our promise.
+	// The pod was frozen again before CRIU detached. If CRIU was killed, it must still end up frozen.
 	if freeze := d.options.Freezer.Freeze(context.WithoutCancel(ctx)); freeze != nil {
 		err = errors.Join(err, freeze)
 	}
@@ -151,7 +151,7 @@ func (d *Dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 }
 
 func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
-	// Without an answer CRIU backs out by itself, at its next notification.
+	// Without a reply, CRIU rolls back at its next notification.
 	defer context.AfterFunc(ctx, func() { d.criu.conn.Close() })()
 	for {
 		if err := d.criu.reply(true); err != nil {
@@ -165,17 +165,18 @@ func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
 		case "":
 			return nil
 		case "network-lock":
-			err = errors.Join(d.tellFlags(), call(onLock)) // in that order: onLock may wait for work that goes on meanwhile
+			err = errors.Join(d.writeFlags(), call(onLock)) // in this order: onLock may wait for work that runs meanwhile
 		case "post-dump":
 			err = d.dumped(ctx, onDumped)
 		}
 		if err != nil {
-			return errors.Join(err, d.backOut())
+			return errors.Join(err, d.rollBack())
 		}
 	}
 }
 
-// dumped is CRIU's post-dump: the processes stand still because CRIU holds them, not by the freezer, which it has thawed.
+// dumped handles CRIU's post-dump. CRIU has thawed the freezer, and the processes are stopped only because it has
+// seized them.
 func (d *Dump) dumped(ctx context.Context, onDumped func() error) error {
 	if err := d.options.Freezer.Freeze(ctx); err != nil {
 		return err
@@ -183,25 +184,25 @@ func (d *Dump) dumped(ctx context.Context, onDumped func() error) error {
 	return call(onDumped)
 }
 
-// backOut answers a notification by no, and waits until CRIU has let go of the pod.
-func (d *Dump) backOut() error {
-	for goOn := false; ; goOn = true {
-		if err := d.criu.reply(goOn); err != nil {
+// rollBack rejects a notification, and waits until CRIU has detached from the pod.
+func (d *Dump) rollBack() error {
+	for proceed := false; ; proceed = true {
+		if err := d.criu.reply(proceed); err != nil {
 			return err
 		}
 		at, _, err := d.criu.receive()
 		if err != nil || at == "" {
-			return nil // refused, as was wished
+			return nil // the request failed, as intended
 		}
 	}
 }
 
-// Cancel ends the dump, whatever it is at, and waits until CRIU is gone; a Run that is under way returns an error. It changes
-// nothing about whether the pod is frozen. Done again it does nothing.
+// Cancel stops the dump at any stage and waits until CRIU has exited. A concurrent Run returns an error. Cancel neither
+// freezes nor thaws the pod. It is idempotent.
 func (d *Dump) Cancel() error {
 	if d.taken.CompareAndSwap(false, true) {
 		defer close(d.done)
-		return errors.Join(d.backOut(), quiet(d.criu.close()))
+		return errors.Join(d.rollBack(), ignoreExit(d.criu.close()))
 	}
 	d.criu.conn.Close()
 	<-d.done
@@ -216,9 +217,9 @@ func (d *Dump) explain(err error) error {
 	return err
 }
 
-// AwaitDump waits for the end of a dump in that work directory, also one that a process before this one has started: that lets
-// go of the pod within a moment of its starter's end. Should CRIU have been killed, what it has left of itself in the pod's
-// connections is taken back. After that the pod may be thawed. Without such a dump it returns at once.
+// AwaitDump waits for the dump in a work directory to end, even if an earlier process started it. Such a dump detaches
+// from the pod shortly after that process exits. If CRIU was killed, AwaitDump repairs what it left in the pod. The pod
+// may then be thawed. Without a dump, AwaitDump returns at once.
 func AwaitDump(ctx context.Context, work string) error {
 	data, err := os.ReadFile(filepath.Join(work, dumpMarker))
 	if errors.Is(err, os.ErrNotExist) {
@@ -234,7 +235,7 @@ func AwaitDump(ctx context.Context, work string) error {
 	if err := detached.WaitStarted(ctx, m.Pid, m.Start); err != nil || m.Cgroup == "" {
 		return err
 	}
-	return mend(m.Cgroup)
+	return repair(m.Cgroup)
 }
 
 // dumpRequest builds the request. The caller closes the files after CRIU's first answer.
@@ -264,8 +265,9 @@ func dumpRequest(o DumpOptions) (*rpc.CriuOpts, []*os.File, error) {
 		LogLevel: new(int32(2)), LogFile: new(dumpLog), NotifyScripts: new(true),
 		Pid: new(int32(o.Pid)), Root: new(o.Root), LeaveRunning: new(true), FreezeCgroup: new(o.Freezer.Path()),
 		TcpEstablished: new(true), FileLocks: new(true), OrphanPtsMaster: new(true), EvasiveDevices: new(true),
-		// A file that is open and deleted goes along; CRIU's own limit is 1 MiB. One that has other names gets another one until
-		// it is restored, as do on overlayfs those of the image. An inotify watch is found by its path.
+		// A deleted open file is included in the dump; CRIU's default limit is 1 MiB. If it still has other names, it
+		// gets a temporary link until the restore, as do image files on overlayfs. An inotify watch is found by its
+		// path.
 		GhostLimit: new(uint32(1 << 30)), LinkRemap: new(true), ForceIrmap: new(true), IrmapScanPaths: o.Watched,
 		NetworkLock: &lock, ManageCgroups: new(false), ManageCgroupsMode: &cgroups,
 		External: []string{fmt.Sprintf("net[%d]:%s", netns.Ino, externalNet)},
@@ -289,8 +291,8 @@ func closeAll(files []*os.File) {
 	}
 }
 
-// quiet drops the exit code of a CRIU that has failed already.
-func quiet(err error) error {
+// ignoreExit drops the exit status of a CRIU whose failure is already known.
+func ignoreExit(err error) error {
 	var exit interface{ ExitCode() int }
 	if errors.As(err, &exit) {
 		return nil

@@ -7,16 +7,18 @@ import (
 	"strconv"
 )
 
-// flagsDir is where in its work directory CRIU finds the flags of mappings: configs/criu/vmflags.patch.
+// flagsDir is the subdirectory of the work directory in which CRIU finds the flags of mappings
+// (configs/criu/vmflags.patch).
 const flagsDir = "vmflags"
 
-// Flags tells those of a process's mappings, as package vmflags does.
+// Flags reports the flags of a process's mappings, as package vmflags does.
 type Flags interface {
 	Of(pid int) (lines []byte, err error)
 }
 
-// tellFlags writes them down for the processes that CRIU has seized. Where they aren't known it finds them itself, more slowly.
-func (d *Dump) tellFlags() error {
+// writeFlags writes those flags for the processes that CRIU has seized. If they are missing, CRIU finds them itself,
+// more slowly.
+func (d *Dump) writeFlags() error {
 	if d.options.Flags == nil {
 		return nil
 	}
@@ -32,7 +34,7 @@ func (d *Dump) tellFlags() error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("telling CRIU the flags of mappings: %w", err)
+		return fmt.Errorf("writing the flags of mappings for CRIU: %w", err)
 	}
 	return nil
 }

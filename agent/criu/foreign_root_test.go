@@ -19,12 +19,12 @@ func TestPodFromAnotherKindOfHost(t *testing.T) {
 	from, to := newSites(t)
 	c := from.start(t)
 	o := to.prepare(t, from, from.images(t))
-	require.NoError(t, changeImage(filepath.Join(o.Images, inventory), &host.InventoryEntry{}, func(i *host.InventoryEntry) fate {
+	require.NoError(t, changeImage(filepath.Join(o.Images, inventory), &host.InventoryEntry{}, func(i *host.InventoryEntry) edit {
 		i.Lsmtype = host.Lsmtype_APPARMOR.Enum()
 		return changed
 	}))
 	threads := 0
-	require.NoError(t, changeImages(o.Images, threadPrefix, &core.CoreEntry{}, func(c *core.CoreEntry) fate {
+	require.NoError(t, changeImages(o.Images, threadPrefix, &core.CoreEntry{}, func(c *core.CoreEntry) edit {
 		c.GetThreadCore().GetCreds().LsmProfile = new("runc")
 		threads++
 		return changed
@@ -41,7 +41,7 @@ func TestReadOnlyPathsOfAnotherKernel(t *testing.T) {
 	c := from.start(t)
 	o := to.prepare(t, from, from.images(t))
 	o.ReadOnly = []string{"/proc/fs", "/proc/irq", "/proc/scsi_of_another_kernel", "/proc/sys"}
-	require.NoError(t, changeImages(o.Images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) fate {
+	require.NoError(t, changeImages(o.Images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
 		if filepath.Clean("/"+m.GetMountpoint()) != "/proc/irq" {
 			return kept
 		}

@@ -38,7 +38,7 @@ func TestClocksOfConnectionsGoOnInMilliseconds(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), image(timestamp), 0o600))
 	}
 	for range 2 {
-		require.NoError(t, mendTimestamps(dir))
+		require.NoError(t, fixTimestamps(dir))
 		for name, timestamp := range map[string]uint32{"tcp-stream-1.img": 1 << 31, "tcp-stream-2.img": 4000} {
 			data, err := os.ReadFile(filepath.Join(dir, name))
 			require.NoError(t, err)

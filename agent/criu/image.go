@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// imageHeaderSize is that of the two numbers that say of which kind an image is: criu/include/magic.h.
+// imageHeaderSize is the size of the two magic numbers that identify an image's type (criu/include/magic.h).
 const imageHeaderSize = 8
 
 // readImage reads the header and the messages of an image.
@@ -20,7 +20,7 @@ func readImage(path string) (header []byte, messages [][]byte, err error) {
 		return nil, nil, err
 	}
 	size := imageHeaderSize
-	if filepath.Base(path) == inventory { // it says for the others whether they have both numbers: criu/image.c, img_write_magic
+	if filepath.Base(path) == inventory { // the inventory has only one magic number (img_write_magic in criu/image.c)
 		size = 4
 	}
 	if len(data) < size {
@@ -36,30 +36,30 @@ func readImage(path string) (header []byte, messages [][]byte, err error) {
 	return data[:size], messages, nil
 }
 
-// writeImage puts an image in the place of another, all at once.
+// writeImage replaces an image atomically.
 func writeImage(path string, header []byte, messages [][]byte) error {
 	data := header[:len(header):len(header)]
 	for _, m := range messages {
 		data = append(binary.LittleEndian.AppendUint32(data, uint32(len(m))), m...)
 	}
-	next := filepath.Join(filepath.Dir(path), "new-"+filepath.Base(path)) // which nobody takes for an image, should this be killed
+	next := filepath.Join(filepath.Dir(path), "new-"+filepath.Base(path)) // not the name of an image, in case this process is killed
 	if err := os.WriteFile(next, data, 0o600); err != nil {
 		return err
 	}
 	return os.Rename(next, path)
 }
 
-// fate is what becomes of a message.
-type fate int
+// edit is what happens to a message.
+type edit int
 
 const (
-	kept fate = iota // as it was
+	kept edit = iota // unchanged
 	changed
 	dropped
 )
 
-// changeImage decides on each message of an image, all of which are like m, and writes what is left if that differs.
-func changeImage[M proto.Message](path string, m M, decide func(M) fate) error {
+// changeImage passes each message of an image to decide, decoded into m, and rewrites the image if anything changed.
+func changeImage[M proto.Message](path string, m M, decide func(M) edit) error {
 	header, messages, err := readImage(path)
 	if err != nil {
 		return err
@@ -70,16 +70,16 @@ func changeImage[M proto.Message](path string, m M, decide func(M) fate) error {
 		if err := proto.Unmarshal(message, m); err != nil {
 			return fmt.Errorf("reading %s: %w: %w", path, errPagemap, err)
 		}
-		fate := decide(m)
-		if fate == changed {
+		edit := decide(m)
+		if edit == changed {
 			if message, err = proto.Marshal(m); err != nil {
 				return fmt.Errorf("changing %s: %w", path, err)
 			}
 		}
-		if fate != dropped {
+		if edit != dropped {
 			next = append(next, message)
 		}
-		differs = differs || fate != kept
+		differs = differs || edit != kept
 	}
 	if !differs {
 		return nil
@@ -87,8 +87,8 @@ func changeImage[M proto.Message](path string, m M, decide func(M) fate) error {
 	return writeImage(path, header, next)
 }
 
-// changeImages is changeImage for all images whose names begin so.
-func changeImages[M proto.Message](dir, prefix string, m M, decide func(M) fate) error {
+// changeImages calls changeImage for all images whose names have the prefix.
+func changeImages[M proto.Message](dir, prefix string, m M, decide func(M) edit) error {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return err

@@ -12,8 +12,8 @@ import (
 // emptyImage is the size in bytes of an image without entries: two magic numbers (criu/include/magic.h).
 const emptyImage = 8
 
-// dropIPC takes the System V objects out of a dump. Each container of a pod has all of the namespace's in its images, and only
-// one may bring them back: CRIU fails for an object that is there already.
+// dropIPC removes the System V objects from a dump. The images of each container hold all objects of the pod's
+// namespace, but only one container may restore them: CRIU fails if an object already exists.
 func dropIPC(images string) error {
 	for _, kind := range []string{"shm", "msg", "sem"} { // criu/ipc_ns.c
 		all, err := filepath.Glob(filepath.Join(images, "ipcns-"+kind+"-*.img"))
@@ -29,9 +29,10 @@ func dropIPC(images string) error {
 	return nil
 }
 
-// keepDetached has a restore leave kernel.shm_rmid_forced off, or each segment would end when CRIU has filled it. Who restores sets it afterwards.
-func keepDetached(images string) error {
-	return changeImages(images, "ipcns-var-", &ipcvar.IpcVarEntry{}, func(v *ipcvar.IpcVarEntry) fate {
+// clearShmRmidForced makes a restore leave kernel.shm_rmid_forced off. Otherwise each segment would be destroyed once
+// CRIU has filled it. The caller sets it again after the restore.
+func clearShmRmidForced(images string) error {
+	return changeImages(images, "ipcns-var-", &ipcvar.IpcVarEntry{}, func(v *ipcvar.IpcVarEntry) edit {
 		if v.GetShmRmidForced() == 0 {
 			return kept
 		}
@@ -40,10 +41,11 @@ func keepDetached(images string) error {
 	})
 }
 
-// RemovedSegments returns the ids of the System V segments of a dump that were to end with their last detach. A restore forgets that.
+// RemovedSegments returns the IDs of the System V segments in a dump that were marked for removal at their last detach.
+// A restore loses that mark.
 func RemovedSegments(images string) (ids []int, err error) {
 	const destroy = 0o1000 // SHM_DEST of sys/shm.h
-	err = changeImages(images, "ipcns-shm-", &ipcshm.IpcShmEntry{}, func(s *ipcshm.IpcShmEntry) fate {
+	err = changeImages(images, "ipcns-shm-", &ipcshm.IpcShmEntry{}, func(s *ipcshm.IpcShmEntry) edit {
 		if s.GetDesc().GetMode()&destroy != 0 {
 			ids = append(ids, int(s.GetDesc().GetId()))
 		}

@@ -85,7 +85,7 @@ func TestPodIsWholeWhenCRIUIsKilledAsItLetsGo(t *testing.T) {
 		require.NoError(t, s.freezer().Freeze(limited(t)))
 		require.NoError(t, d.criu.reply(true))
 		require.NoError(t, d.criu.cmd.Process.Kill())
-		require.NoError(t, quiet(d.criu.close()))
+		require.NoError(t, ignoreExit(d.criu.close()))
 		require.NoError(t, AwaitDump(limited(t), o.Work))
 		require.NoError(t, s.freezer().thaw())
 		c.ask(t)

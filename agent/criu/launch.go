@@ -12,14 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adapt makes of the images, which are all there, what this host restores.
+// adapt adjusts the complete images to this host.
 func (r *Restore) adapt() error {
 	o := r.options
 	if o.Lazy && !exists(r.path(lazySocket)) {
 		return fmt.Errorf("nobody listens on %s", r.path(lazySocket))
 	}
-	for _, mend := range []func(images string) error{mendTimers, mendTimestamps, dropMounts, dropProfiles, keepDroppable, keepDetached} {
-		if err := mend(o.Images); err != nil {
+	for _, fix := range []func(images string) error{fixTimers, fixTimestamps, dropMounts, dropProfiles, fixDroppable, clearShmRmidForced} {
+		if err := fix(o.Images); err != nil {
 			return err
 		}
 	}
@@ -35,7 +35,7 @@ func (r *Restore) adapt() error {
 // launch starts the monitor, which starts the runtime, which starts CRIU.
 func (r *Restore) launch(ctx context.Context) error {
 	o := r.options
-	has := knows(ctx, "") // runc takes the one in PATH
+	has := supportedOptions(ctx, "") // runc uses the CRIU in PATH
 	config, err := r.config(has)
 	if err != nil {
 		return err
@@ -50,7 +50,7 @@ func (r *Restore) launch(ctx context.Context) error {
 	}
 	for _, fifo := range []string{gateFifo, gateBell} {
 		if err := unix.Mkfifo(r.path(fifo), 0o600); err != nil {
-			return fmt.Errorf("making %s: %w", r.path(fifo), err)
+			return fmt.Errorf("creating %s: %w", r.path(fifo), err)
 		}
 	}
 	marker, err := json.Marshal(o)
@@ -62,7 +62,7 @@ func (r *Restore) launch(ctx context.Context) error {
 	}
 	args := append([]string{}, o.Command[1:]...)
 	args = append(args, "--restore", o.Images,
-		// conmon names a work directory too; the last one counts.
+		// conmon passes a work directory too; the last one wins.
 		"--runtime-opt=--work-path", "--runtime-opt="+o.Work,
 		"--runtime-opt=--tcp-established", "--runtime-opt=--file-locks", "--runtime-opt=--no-subreaper")
 	cmd := exec.Command(o.Command[0], args...)

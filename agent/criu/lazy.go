@@ -12,56 +12,58 @@ import (
 )
 
 const (
-	dumpConfig = "dump.conf"         // what CRIU can't be told by a request
-	lazySocket = "lazy-pages.socket" // where a restore asks for memory: criu/uffd.c, LAZY_PAGES_SOCK_NAME
+	dumpConfig = "dump.conf"         // options that an RPC request can't carry
+	lazySocket = "lazy-pages.socket" // where a restore requests memory (LAZY_PAGES_SOCK_NAME in criu/uffd.c)
 )
 
-// Options that CRIU has with our patches, in configs/criu.
+// Options that our patches in configs/criu add to CRIU.
 const (
-	// lazyExternal leaves lazy pages to others. Without it, all of them are spliced into pipes first, 0.1 ms a MiB.
+	// lazyExternal leaves lazy pages to another process. Without it CRIU first splices all of them into pipes, at 0.1
+	// ms per MiB.
 	lazyExternal = "lazy-pages-external"
-	// lazyUnlisted has those of large mappings not even be looked for, and stand in no image.
+	// lazyUnlisted skips the search for the lazy pages of large mappings, and lists them in no image.
 	lazyUnlisted = "lazy-pages-unlisted"
-	// lazyLocked has locked memory be lazy too.
+	// lazyLocked makes locked memory lazy too.
 	lazyLocked = "lazy-locked"
-	// forkedPages has what a process shares with its parent written once.
+	// forkedPages writes the pages that a process shares with its parent only once.
 	forkedPages = "forked-pages"
-	// shmemExternal leaves out shared memory, and shmemDir brings it.
+	// shmemExternal leaves shared memory out of a dump, and shmemDir supplies it to a restore.
 	shmemExternal = "shmem-external"
 	shmemDir      = "shmem-dir"
-	// hugetlbExternal leaves it out also if it has huge pages.
+	// hugetlbExternal also leaves out shared memory with huge pages.
 	hugetlbExternal = "hugetlb-external"
-	// sysvExternal leaves out System V segments from a size on.
+	// sysvExternal leaves out System V segments from a given size on.
 	sysvExternal = "sysv-external"
-	// skipRouteEvents drops what tells a program that the pod's routes have changed, which the move itself does.
+	// skipRouteEvents drops pending notifications of route changes, which the move itself causes.
 	skipRouteEvents = "skip-route-events"
-	// gateOption has CRIU do itself what the gate's script does, without starting it three times and more.
+	// gateOption builds the gate into CRIU, which saves starting its script three or more times.
 	gateOption = "gate"
-	// vmflagsDir has it take the flags of mappings from files.
+	// vmflagsDir makes CRIU read the flags of mappings from files.
 	vmflagsDir = "vmflags-dir"
 )
 
-// knows says which of its options that CRIU has. It refuses a request with one that it doesn't know.
-func knows(ctx context.Context, program string) func(option string) bool {
-	out, _ := probe(ctx, named(program), "--help")
+// supportedOptions returns a test for whether that CRIU has an option. CRIU refuses a request with an unknown one.
+func supportedOptions(ctx context.Context, program string) func(option string) bool {
+	out, _ := probe(ctx, programOrDefault(program), "--help")
 	return func(option string) bool { return strings.Contains(out, "--"+option) }
 }
 
-// leaveOut has CRIU leave out of the images what a restore may bring in by other ways.
+// leaveOut makes CRIU omit from the images what a restore can get in other ways.
 //
-// Lazy is private anonymous memory, not huge, and locked only with LeaveLocked, but for the pages that stack pointers are in (criu/mem.c, is_stack
-// and vma_entry_can_be_lazy). CRIU without our patch (stack-pages.patch) takes all of it for stacks once a stack pointer is at
-// the beginning of a page: that dump is only slow.
+// Lazy memory is private, anonymous, not huge, and locked only with LeaveLocked. The pages that stack pointers point
+// into are never lazy (is_stack and vma_entry_can_be_lazy in criu/mem.c). Without our stack-pages.patch, CRIU treats
+// all memory as stack once a stack pointer is at the start of a page; such a dump is correct, but slow.
 //
-// CRIU would then serve these pages itself, once all else is dumped, and let go of the pod when whoever fetches them hangs up
-// (criu/cr-dump.c, cr_lazy_mem_dump). They are read from the frozen pod instead, so it is given a connection that has been hung
-// up. It has to be the first file that CRIU inherits; the caller closes it. It is nil if all memory is dumped.
+// After the rest of the dump, CRIU would serve the lazy pages itself, and detach from the pod when its client
+// disconnects (cr_lazy_mem_dump in criu/cr-dump.c). The agent reads them from the frozen pod instead, so CRIU is given
+// a connection that is already closed. leaveOut returns that connection, or nil if all memory is dumped. It must be the
+// first file that CRIU inherits, and the caller closes it.
 func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File, error) {
-	has := knows(ctx, o.Program)
+	has := supportedOptions(ctx, o.Program)
 	if o.LeaveShared && !has(shmemExternal) {
-		return nil, fmt.Errorf("%s can't leave out shared memory, it lacks the patches in configs/criu; run `drover doctor`", named(o.Program))
+		return nil, fmt.Errorf("%s can't leave out shared memory, it lacks the patches in configs/criu; run `drover doctor`", programOrDefault(o.Program))
 	}
-	config := "file-validation filesize\n" // files are verified by digests; else a restore reads each library for its build id
+	config := "file-validation filesize\n" // digests verify the files; by default a restore reads each library's build ID
 	if has(vmflagsDir) {
 		config += vmflagsDir + " " + flagsDir + "\n"
 	}
@@ -82,29 +84,29 @@ func leaveOut(ctx context.Context, opts *rpc.CriuOpts, o DumpOptions) (*os.File,
 			config += option.name + "\n"
 		}
 	}
-	var unasked *os.File
+	var closedConn *os.File
 	if o.Lazy || o.LeaveShared {
 		fds, err := unix.Socketpair(unix.AF_LOCAL, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
 			return nil, fmt.Errorf("leaving out memory: %w", err)
 		}
 		unix.Close(fds[1])
-		unasked = os.NewFile(uintptr(fds[0]), "pages")
-		// In the request a page server's descriptor doesn't count for a lazy dump (criu/cr-service.c, setup_opts_from_req).
+		closedConn = os.NewFile(uintptr(fds[0]), "pages")
+		// A lazy dump ignores the page server descriptor in a request (setup_opts_from_req in criu/cr-service.c).
 		config += fmt.Sprintf("ps-socket %d\n", firstFile)
 	}
 	path := filepath.Join(o.Work, dumpConfig)
 	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
-		_ = unasked.Close() // also of nil
+		_ = closedConn.Close() // also safe on nil
 		return nil, err
 	}
 	opts.LazyPages, opts.ConfigFile = new(o.Lazy), new(path)
-	return unasked, nil
+	return closedConn, nil
 }
 
-// config is what CRIU is told of a restore by a file, since not all of it can be said to every runc. How the network is locked
-// must not stand here: CRIU takes it from the images (the dump says that nothing is locked), and below 4.2.1 it crashes over that
-// word in this file. runc places CRIU, and with it all that it makes, into the pod's cgroup.
+// config returns CRIU's configuration file for a restore, since not every runc can pass all options. It must not set
+// the network lock method: CRIU takes that from the images (the dump says that nothing is locked), and before 4.2.1 it
+// crashes on that option in this file. runc puts CRIU, and so everything that it creates, into the pod's cgroup.
 func (r *Restore) config(has func(option string) bool) (string, error) {
 	o := r.options
 	config := "tcp-established\nfile-locks\nmanage-cgroups=ignore\n"
@@ -114,7 +116,7 @@ func (r *Restore) config(has func(option string) bool) (string, error) {
 		config += "action-script " + o.Gate + "\n"
 	}
 	if o.Lazy {
-		config += "lazy-pages\n" // runc has an option for it, and then starts another CRIU to ask for what this kernel can
+		config += "lazy-pages\n" // not runc's option, which starts another CRIU to probe the kernel
 	}
 	if o.Shared != "" {
 		config += shmemDir + " " + o.Shared + "\n"

@@ -12,21 +12,21 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// An image memfd.img describes shared memory: criu/include/magic.h, images/memfd.proto.
+// The image memfd.img describes shared memory; see criu/include/magic.h and images/memfd.proto.
 const (
 	memfdImage = "memfd.img"
 	memfdMagic = 0x48453499
 	sizeField  = 4 // memfd_inode_entry.size
 	shmidField = 5 // memfd_inode_entry.shmid
 	sealsField = 6 // memfd_inode_entry.seals
-	sealSeal   = 1 // F_SEAL_SEAL of linux/fcntl.h, as all memfds have it that were made without MFD_ALLOW_SEALING
+	sealSeal   = 1 // F_SEAL_SEAL from linux/fcntl.h, set on every memfd created without MFD_ALLOW_SEALING
 )
 
-// SharedMemory is memory that a dump has left out of its images: RestoreOptions.Shared has to have it.
+// SharedMemory is memory that a dump left out of its images. RestoreOptions.Shared must supply it.
 type SharedMemory struct {
-	Inode  int   // at the source: the name that it must have there, in hexadecimal
+	Inode  int   // at the source; in hexadecimal, this is its file name in RestoreOptions.Shared
 	Size   int64 // bytes
-	Sealed bool  // it takes no seals
+	Sealed bool  // no more seals can be added
 }
 
 // LeftOut lists the shared memory that a dump has left out of its images.
@@ -52,7 +52,7 @@ func leftOut(images string) ([]SharedMemory, error) {
 		digits := strings.TrimSuffix(strings.TrimPrefix(filepath.Base(path), pagemapPrefix+pagemapShared), pagemapSuffix)
 		inode, err := strconv.Atoi(digits)
 		if err != nil {
-			return nil, fmt.Errorf("image %s is of no shared memory", path)
+			return nil, fmt.Errorf("image %s has no shared memory ID in its name", path)
 		}
 		found, err := ReadPagemap(path)
 		if err != nil {
@@ -70,7 +70,7 @@ func leftOut(images string) ([]SharedMemory, error) {
 	return all, nil
 }
 
-// memfds reads what is described, by inode.
+// memfds reads the described memfds, by inode.
 func memfds(path string) (map[int]SharedMemory, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -8,15 +8,15 @@ import (
 	"strings"
 )
 
-// DecisiveError is the line of a CRIU log that says why it failed, or "". CRIU logs the cause first and then what follows
-// from it, so this is the first error that is neither harmless nor a mere consequence.
+// DecisiveError returns the line of a CRIU log that says why it failed, or "". CRIU logs the cause before its
+// consequences, so this is the first error that is neither harmless nor a consequence.
 func DecisiveError(path string) string {
 	f, err := os.Open(path)
 	if err != nil {
 		return ""
 	}
 	defer f.Close()
-	// As criu/include/log.h writes them: (00.012345)  pid: Error (criu/file.c:123): what happened
+	// The format from criu/include/log.h: (00.012345)  pid: Error (criu/file.c:123): what happened
 	line := regexp.MustCompile(`^(?:\([0-9.]+\)\s+)?(?:\d+: )?Error \(([^)]*)\): (.*)$`)
 	missing := regexp.MustCompile(`No \S+\.img image$`)
 	consequence, absent := "", ""
@@ -25,7 +25,7 @@ func DecisiveError(path string) string {
 	for scanner.Scan() {
 		match := line.FindStringSubmatch(scanner.Text())
 		if match == nil {
-			if which := missing.FindString(scanner.Text()); which != "" { // many are optional
+			if which := missing.FindString(scanner.Text()); which != "" { // many images are optional
 				absent = which
 			}
 			continue
@@ -47,13 +47,13 @@ func DecisiveError(path string) string {
 	return consequence
 }
 
-// harmless are errors that CRIU logs and then goes on. The last is of a deleted file of an overlay's lower layer, which it
-// then takes along as a whole.
+// harmless lists errors after which CRIU continues. The last concerns a deleted file in an overlay's lower layer, which
+// CRIU then dumps in full.
 func harmless() []string {
 	return []string{"Can't setup RLIMIT_NOFILE", "Can't get a lock on the kdat cache", "trim failed: @"}
 }
 
-// consequences are errors that only say that something else has failed.
+// consequences lists errors that only say that something else has failed.
 func consequences() []string {
 	return []string{
 		"Dumping FAILED", "Restoring FAILED", "Pre dump script failed", "Post dump script", "One of more action scripts failed",
@@ -62,7 +62,7 @@ func consequences() []string {
 	}
 }
 
-// lastLine is the last whole line of a text file, "" if it can't be read.
+// lastLine returns the last complete line of a text file, or "" if it can't be read.
 func lastLine(path string) string {
 	f, err := os.Open(path)
 	if err != nil {

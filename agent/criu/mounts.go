@@ -9,13 +9,13 @@ import (
 	"github.com/checkpoint-restore/go-criu/v8/crit/images/mnt"
 )
 
-// mountsPrefix begins the names of the images that have the mounts of a namespace: criu/image-desc.c.
+// mountsPrefix starts the names of the images that hold a namespace's mounts (criu/image-desc.c).
 const mountsPrefix = "mountpoints-"
 
-// dropMounts takes out of the images what was mounted over files of /proc that this kernel doesn't have: what is hidden from containers depends
-// on how a kernel was built. Ubuntu's have /proc/latency_stats, and Debian's don't. Done again it does nothing.
+// dropMounts removes from the images the mounts over /proc files that this kernel doesn't have. Which paths get masked
+// depends on the kernel's build: Ubuntu's kernels have /proc/latency_stats, and Debian's don't. It is idempotent.
 func dropMounts(images string) error {
-	return changeImages(images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) fate {
+	return changeImages(images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
 		point := filepath.Clean("/" + m.GetMountpoint())
 		if _, err := os.Lstat(point); strings.HasPrefix(point, "/proc/") && errors.Is(err, os.ErrNotExist) {
 			return dropped

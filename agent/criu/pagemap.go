@@ -12,8 +12,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// An image pagemap-PID.img says which pages of a process are in the images: criu/include/magic.h, images/pagemap.proto,
-// criu/include/pagemap.h.
+// The image pagemap-PID.img says which pages of a process are in the images; see criu/include/magic.h,
+// images/pagemap.proto and criu/include/pagemap.h.
 const (
 	pagemapMagic  = 0x56084025
 	vaddrField    = 1 // pagemap_entry.vaddr
@@ -24,16 +24,16 @@ const (
 	flagPresent   = 1 << 2
 	pagemapPrefix = "pagemap-"
 	pagemapSuffix = ".img"
-	pagemapShared = "shmem-" // pagemaps of shared memory, of which nothing is lazy
+	pagemapShared = "shmem-" // pagemaps of shared memory, which is never restored lazily
 )
 
-// Extent is a run of pages that a dump has found in a process.
+// Extent is a run of pages that a dump found in a process.
 type Extent struct {
 	Address, Pages uint64
-	Lazy           bool // left out of the images: a restore has to bring them
+	Lazy           bool // left out of the images, so they must be supplied to the restore
 }
 
-// Pagemaps calls each with the pages that a dump has found in a process, by its id in its container, in the order of their addresses.
+// Pagemaps calls each for every dumped process, with its PID inside the container and its pages in address order.
 func Pagemaps(images string, each func(pid int, found []Extent) error) error {
 	entries, err := os.ReadDir(images)
 	if err != nil {
@@ -58,7 +58,7 @@ func Pagemaps(images string, each func(pid int, found []Extent) error) error {
 	return nil
 }
 
-// PagemapOf tells whether an image of that name lists the pages of a process, and of which.
+// PagemapOf reports whether an image name is that of a process's pagemap, and returns the PID.
 func PagemapOf(name string) (pid int, is bool, err error) {
 	name, is = strings.CutPrefix(name, pagemapPrefix)
 	if !is || strings.HasPrefix(name, pagemapShared) {
@@ -66,12 +66,12 @@ func PagemapOf(name string) (pid int, is bool, err error) {
 	}
 	pid, err = strconv.Atoi(strings.TrimSuffix(name, pagemapSuffix))
 	if err != nil {
-		return 0, false, fmt.Errorf("looking for lazy pages: image %s%s is of no process", pagemapPrefix, name)
+		return 0, false, fmt.Errorf("looking for lazy pages: image %s%s has no PID in its name", pagemapPrefix, name)
 	}
 	return pid, true, nil
 }
 
-// ReadPagemap reads such an image.
+// ReadPagemap reads a pagemap image.
 func ReadPagemap(path string) ([]Extent, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -84,11 +84,11 @@ func ReadPagemap(path string) ([]Extent, error) {
 	return found, nil
 }
 
-// errPagemap says that an image is not what CRIU writes.
-var errPagemap = errors.New("not an image of what it should be of")
+// errPagemap means that an image is not in the format that CRIU writes.
+var errPagemap = errors.New("not a valid image of the expected type")
 
 func parsePagemap(data []byte) (found []Extent, err error) {
-	const entrySize = 20 // bytes, as a rule
+	const entrySize = 20 // typical size in bytes
 	head, found := true, make([]Extent, 0, len(data)/entrySize)
 	err = messages(data, pagemapMagic, func(entry []byte) error {
 		if head {
@@ -102,7 +102,7 @@ func parsePagemap(data []byte) (found []Extent, err error) {
 	return found, err
 }
 
-// messages calls each with the messages of an image of that kind.
+// messages checks an image's type and calls each for every message.
 func messages(data []byte, magic uint32, each func(message []byte) error) error {
 	if len(data) < imageHeaderSize || binary.LittleEndian.Uint32(data) != commonMagic || binary.LittleEndian.Uint32(data[4:]) != magic {
 		return errPagemap
@@ -110,7 +110,7 @@ func messages(data []byte, magic uint32, each func(message []byte) error) error 
 	return eachMessage(data[imageHeaderSize:], each)
 }
 
-// eachMessage calls each with the messages behind the header of an image, in front of each of which stands its size in four bytes.
+// eachMessage calls each for every message after an image's header. A four-byte size precedes each message.
 func eachMessage(data []byte, each func(message []byte) error) error {
 	for at := 0; at < len(data); {
 		if len(data)-at < 4 {
@@ -131,7 +131,7 @@ func eachMessage(data []byte, each func(message []byte) error) error {
 func pagemapEntry(entry []byte) (address, pages, flags uint64, err error) {
 	err = fields(entry, 0, func(field protowire.Number, start, end int) error {
 		var to *uint64
-		switch field { // there may be a hundred thousand, while the pod stands still
+		switch field { // must be fast: there may be 100,000 entries, and the pod is frozen
 		case vaddrField:
 			to = &address
 		case fewPagesField, pagesField:

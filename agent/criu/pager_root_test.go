@@ -197,7 +197,7 @@ func (p *pager) fill(s *space) error {
 			return nil
 		default:
 		}
-		if err := s.events(look); err != nil {
+		if err := s.events(pollMillis); err != nil {
 			return err
 		}
 	}

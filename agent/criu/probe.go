@@ -15,13 +15,13 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// MinVersion is the oldest CRIU that is relied on.
+// MinVersion returns the oldest supported CRIU version.
 func MinVersion() Version { return Version{4, 1, 0} }
 
 // Version of CRIU: major, minor, patch.
 type Version [3]int
 
-// ParseVersion reads what `criu --version` prints.
+// ParseVersion parses the output of `criu --version`.
 func ParseVersion(text string) (Version, error) {
 	var v Version
 	match := regexp.MustCompile(`(?m)^Version: (\d{1,6})\.(\d{1,6})(?:\.(\d{1,6}))?`).FindStringSubmatch(text)
@@ -29,12 +29,12 @@ func ParseVersion(text string) (Version, error) {
 		return v, fmt.Errorf("no version in %q", text)
 	}
 	for i, part := range match[1:] {
-		v[i], _ = strconv.Atoi(part) // digits, or "" for no patch
+		v[i], _ = strconv.Atoi(part) // digits, or "" if there is no patch level
 	}
 	return v, nil
 }
 
-// Less tells whether v is older than other.
+// Less reports whether v is older than other.
 func (v Version) Less(other Version) bool {
 	for i := range v {
 		if v[i] != other[i] {
@@ -46,27 +46,27 @@ func (v Version) Less(other Version) bool {
 
 func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v[0], v[1], v[2]) }
 
-// Features are what CRIU and the kernel can do here.
+// Features says what CRIU and the kernel support on this host.
 type Features struct {
 	Version       Version
 	Check         string // why `criu check` fails; "" if it passes
-	Userfaultfd   bool   // memory may be restored lazily
-	LazyExternal  bool   // a lazy dump leaves memory where it is, and doesn't copy it first
+	Userfaultfd   bool   // memory can be restored lazily
+	LazyExternal  bool   // a lazy dump leaves memory in place, without copying it first
 	LazyLocked    bool   // locked memory can be lazy too
-	Forked        bool   // what processes share with their parents can be in the images once
-	SharedMemory  bool   // a dump can leave out shared memory, and a restore take it from files
-	SharedHuge    bool   // also if it has huge pages
-	Segments      bool   // and the same of System V segments, which a restore finds in their namespace
-	RouteEvents   bool   // programs that listen to changes of routes can be dumped
-	Patched       bool   // it has those patches in configs/criu, too, that bring no option
-	PagemapScan   bool   // written pages can be found by write protection
-	SoftDirty     bool   // written pages can be found by CRIU itself
-	Conntrack     int    // buckets of the kernel's table of connections; a dump walks over them twice, about 20 ns each
+	Forked        bool   // pages shared with a parent can be stored once
+	SharedMemory  bool   // a dump can leave out shared memory, and a restore can take it from files
+	SharedHuge    bool   // including huge pages
+	Segments      bool   // likewise for System V segments, which a restore finds in their namespace
+	RouteEvents   bool   // programs that listen for route changes can be dumped
+	Patched       bool   // it also has the patches in configs/criu that add no option
+	PagemapScan   bool   // dirty pages can be found by write protection
+	SoftDirty     bool   // CRIU itself can find dirty pages
+	Conntrack     int    // buckets in the kernel's conntrack table; a dump walks them twice, at about 20 ns each
 	KernelRelease string
-	TimeNS        bool // clocks may go on where they were
+	TimeNS        bool // clocks can continue from where they were
 }
 
-// Usable is nil when a pod can be dumped and restored here, else it says why not.
+// Usable returns nil if a pod can be dumped and restored here, or else the reason.
 func (f Features) Usable() error {
 	if f.Version.Less(MinVersion()) {
 		return fmt.Errorf("CRIU %s is too old, at least %s is needed", f.Version, MinVersion())
@@ -77,10 +77,10 @@ func (f Features) Usable() error {
 	return nil
 }
 
-// Probe finds out what CRIU and the kernel can do here. program is CRIU, found in PATH when empty. The error says that CRIU
-// can't be run at all.
+// Probe finds out what CRIU and the kernel support. program is the CRIU executable, looked up in PATH when empty. An
+// error means that CRIU can't be run at all.
 func Probe(ctx context.Context, program string) (Features, error) {
-	program = named(program)
+	program = programOrDefault(program)
 	var f Features
 	out, err := probe(ctx, program, "--version")
 	if err == nil {
@@ -99,10 +99,10 @@ func Probe(ctx context.Context, program string) (Features, error) {
 		_, err := probe(ctx, program, "check", "--feature", feature)
 		*has = err == nil
 	}
-	has := knows(ctx, program)
+	has := supportedOptions(ctx, program)
 	f.LazyExternal, f.SharedMemory, f.RouteEvents = has(lazyExternal), has(shmemExternal) && has(shmemDir), has(skipRouteEvents)
 	f.LazyLocked, f.SharedHuge, f.Forked, f.Segments = has(lazyLocked), has(hugetlbExternal), has(forkedPages), has(sysvExternal)
-	f.Patched = has(gateOption) // it came after them
+	f.Patched = has(gateOption) // that patch is newer than those without an option
 	var name unix.Utsname
 	if unix.Uname(&name) == nil {
 		f.KernelRelease = unix.ByteSliceToString(name.Release[:])
@@ -126,7 +126,7 @@ func probe(ctx context.Context, program string, args ...string) (string, error) 
 	return string(out), err
 }
 
-// firstError is the first line of what `criu check` prints that speaks of an error, else its last line.
+// firstError returns the first error in the output of `criu check`, or else its last line.
 func firstError(out string) string {
 	lines := strings.Split(strings.TrimSpace(out), "\n")
 	for _, line := range lines {

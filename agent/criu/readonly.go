@@ -11,11 +11,12 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// addReadOnly adds read-only mounts of those paths below /proc to the images where they lack them and this kernel has the path: the runtime
-// makes such mounts only when a container starts, and the pod may come from a kernel without it. Done again it does nothing.
+// addReadOnly adds read-only mounts of those /proc paths to the images, where they are missing and this kernel has the
+// path. The runtime creates such mounts only when a container starts, and the pod may have started on a kernel without
+// the path. It is idempotent.
 func addReadOnly(images string, paths []string) error {
-	id := uint32(0) // the highest: each is there once in all images
-	err := changeImages(images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) fate {
+	id := uint32(0) // the highest mount ID; IDs must be unique across all images
+	err := changeImages(images, mountsPrefix, &mnt.MntEntry{}, func(m *mnt.MntEntry) edit {
 		id = max(id, m.GetMntId())
 		return kept
 	})

@@ -10,56 +10,58 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// inventory is the image that CRIU reads first (criu/cr-restore.c, cr_restore_tasks). It is much smaller than PIPE_BUF.
+// inventory is the image that CRIU reads first (cr_restore_tasks in criu/cr-restore.c). It is much smaller than
+// PIPE_BUF.
 const inventory = "inventory.img"
 
-// Ready is a restore whose monitor, runtime and CRIU are started before there is a checkpoint. What they do first they have done when
-// it comes.
+// Ready is a restore whose monitor, runtime and CRIU are started before the checkpoint exists, so that their startup is
+// done when it arrives.
 //
-// The last that the runtime reads before it starts CRIU is the file of descriptors (libcontainer, linuxContainer.Restore), the first
-// that CRIU reads is its inventory. In the place of either there is a FIFO of which this process alone has the other end: if that dies,
-// they have read nothing, and end.
+// The descriptors file is the last thing that the runtime reads before it starts CRIU (linuxContainer.Restore in
+// libcontainer), and the inventory is the first thing that CRIU reads. Each is replaced by a FIFO whose write end only
+// this process holds. If this process dies, the reader gets nothing and exits.
 type Ready struct {
 	restore *Restore
-	answer  int  // descriptor of the FIFO from which is read
-	begun   bool // it is CRIU that reads
+	answer  int  // write end of the FIFO that is being read
+	begun   bool // the reader is CRIU, not the runtime
 }
 
-// ReadyRestore starts what of a restore can be started while Images is empty, and returns when the runtime waits for the file of
-// descriptors. Of o, LeaveIPC is left to Start. Begin and Start come next; instead of either, Cancel.
+// ReadyRestore starts as much of a restore as is possible while Images is empty, and returns when the runtime waits for
+// the descriptors file. o.LeaveIPC is ignored; Start sets it. Next call Begin and then Start, or Cancel in place of
+// either.
 func ReadyRestore(ctx context.Context, o RestoreOptions) (*Ready, error) {
 	y := &Ready{restore: newRestore(o), answer: -1}
 	if err := y.wait(ctx, FirstImage, func() error { return y.restore.launch(ctx) }); err != nil {
-		return nil, errors.Join(fmt.Errorf("readying the restore: %w", err), y.Cancel(context.WithoutCancel(ctx)))
+		return nil, errors.Join(fmt.Errorf("preparing the restore: %w", err), y.Cancel(context.WithoutCancel(ctx)))
 	}
 	return y, nil
 }
 
-// Begin has the runtime start CRIU, and returns when that waits for its inventory. Of the images only the file of descriptors has to be
-// there, and the inventory may not come before Begin has returned.
+// Begin lets the runtime start CRIU, and returns when CRIU waits for its inventory. Only the descriptors file must
+// exist. The inventory must not arrive before Begin has returned.
 func (y *Ready) Begin(ctx context.Context) error {
-	if err := y.wait(ctx, inventory, func() error { return y.tell(FirstImage) }); err != nil {
+	if err := y.wait(ctx, inventory, func() error { return y.feed(FirstImage) }); err != nil {
 		return fmt.Errorf("starting CRIU: %w", err)
 	}
 	y.begun = true
 	return nil
 }
 
-// wait puts a FIFO in the place of a file, has those started who read it, and waits until they do.
+// wait puts a FIFO in place of a file, starts its reader, and waits until that reads.
 func (y *Ready) wait(ctx context.Context, file string, start func() error) error {
 	fifo := filepath.Join(y.restore.options.Images, file)
 	if err := unix.Mkfifo(fifo, 0o600); err != nil {
-		return fmt.Errorf("making %s: %w", fifo, err)
+		return fmt.Errorf("creating %s: %w", fifo, err)
 	}
 	err := start()
 	if err == nil {
-		y.answer, err = y.restore.asked(ctx, fifo)
+		y.answer, err = y.restore.awaitReader(ctx, fifo)
 	}
-	return errors.Join(err, os.Remove(fifo)) // the checkpoint brings a file of that name
+	return errors.Join(err, os.Remove(fifo)) // the checkpoint has a file of that name
 }
 
-// asked waits until somebody reads from the FIFO, and opens it for the answer.
-func (r *Restore) asked(ctx context.Context, fifo string) (int, error) {
+// awaitReader waits until the FIFO has a reader, and opens its write end.
+func (r *Restore) awaitReader(ctx context.Context, fifo string) (int, error) {
 	monitor, err := r.openMonitor()
 	if err != nil {
 		return -1, err
@@ -73,7 +75,7 @@ func (r *Restore) asked(ctx context.Context, fifo string) (int, error) {
 		switch {
 		case err == nil:
 			return fd, nil
-		case !errors.Is(err, unix.ENXIO) && !errors.Is(err, unix.EINTR): // ENXIO: nobody reads
+		case !errors.Is(err, unix.ENXIO) && !errors.Is(err, unix.EINTR): // ENXIO: no reader yet
 			return -1, fmt.Errorf("opening %s: %w", fifo, err)
 		case ended:
 			return -1, errors.New(r.reason())
@@ -84,7 +86,7 @@ func (r *Restore) asked(ctx context.Context, fifo string) (int, error) {
 	}
 }
 
-// Waits says whether CRIU waits for the checkpoint: it may have been killed, or never started.
+// Waits reports whether CRIU is waiting for the checkpoint. It may have been killed, or never started.
 func (y *Ready) Waits() bool {
 	if !y.begun {
 		return false
@@ -94,12 +96,12 @@ func (y *Ready) Waits() bool {
 	return err == nil && state[0].Revents&unix.POLLERR == 0 // pipe(7): the read end has been closed
 }
 
-// Start begins the restore, whose images are all there, and returns while it goes on. leaveIPC is as in RestoreOptions.
+// Start starts the restore once all images are there, and does not wait for it. leaveIPC is as in RestoreOptions.
 func (y *Ready) Start(ctx context.Context, leaveIPC bool) (*Restore, error) {
 	y.restore.options.LeaveIPC = leaveIPC
 	err := y.restore.adapt()
 	if err == nil {
-		err = y.tell(inventory)
+		err = y.feed(inventory)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("starting the restore: %w", err), y.Cancel(context.WithoutCancel(ctx)))
@@ -107,18 +109,18 @@ func (y *Ready) Start(ctx context.Context, leaveIPC bool) (*Restore, error) {
 	return y.restore, nil
 }
 
-// tell answers by that file what was asked for.
-func (y *Ready) tell(file string) error {
+// feed writes a file's content to the waiting reader.
+func (y *Ready) feed(file string) error {
 	content, err := os.ReadFile(filepath.Join(y.restore.options.Images, file))
 	if err != nil {
 		return err
 	}
-	for err = unix.EINTR; errors.Is(err, unix.EINTR); { // fewer than PIPE_BUF bytes are written at once or not at all
+	for err = unix.EINTR; errors.Is(err, unix.EINTR); { // a write of less than PIPE_BUF bytes is atomic
 		_, err = unix.Write(y.answer, content)
 	}
 	y.hangUp()
 	if err != nil {
-		return fmt.Errorf("answering by %s: %w", file, err)
+		return fmt.Errorf("passing %s to the restore: %w", file, err)
 	}
 	return nil
 }
@@ -130,7 +132,7 @@ func (y *Ready) hangUp() {
 	y.answer = -1
 }
 
-// Cancel ends it. Done again it does nothing.
+// Cancel stops the restore. It is idempotent.
 func (y *Ready) Cancel(ctx context.Context) error {
 	y.hangUp()
 	return y.restore.Cancel(ctx)

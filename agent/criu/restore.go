@@ -14,46 +14,47 @@ import (
 )
 
 const (
-	restoreLog    = "restore.log"  // runc's choice
+	restoreLog    = "restore.log"  // named by runc
 	restoreMarker = "restore.json" // the options, for OpenRestore
 	gateVariable  = "DROVER_GATE"  // tells the gate where the work directory is
-	gateFifo      = "verdict"      // FIFO: from us to the gate
-	gateBell      = "bell"         // FIFO: from the gate, when it has made one of the files below
-	gateRestored  = "restored"     // exists when everything waits for the verdict
-	gateResuming  = "resuming"     // exists when the pod may run, from before its first instruction on
+	gateFifo      = "verdict"      // FIFO: carries resume or cancel to the gate
+	gateBell      = "bell"         // FIFO: the gate signals that it created one of the files below
+	gateRestored  = "restored"     // exists when everything is restored and waiting
+	gateResuming  = "resuming"     // exists from just before the pod can run its first instruction
 	gateResumed   = "resumed"      // exists when the pod runs
 )
 
-// maxRestoreLog is the size in bytes from which a log is that of a CRIU that runs in circles, as it does when its images of
-// memory pages are too short. It would fill the disk. A log has a line of some 60 bytes for each mapping, file and socket.
+// maxRestoreLog is the log size in bytes above which CRIU is taken to be looping, as it does when its page images are
+// too short. The log would fill the disk. A normal log has a line of about 60 bytes for each mapping, file and socket.
 const maxRestoreLog = 32 << 20
 
-// RestoreOptions say what is restored, and how its monitor is started. Directories are absolute and exist.
+// RestoreOptions say what to restore, and how to start its monitor. Directories must be absolute and exist.
 type RestoreOptions struct {
 	Images     string            // directory with all images
-	Work       string            // directory for the log and the state of the gate; empty
-	Gate       string            // file for the gate's script, where programs may be executed (in /run they often may not); in Work when empty
-	Command    []string          // starts conmon; the options that make it restore are appended
-	Env        []string          // its environment
-	MonitorPid string            // file in which conmon's process id is found once Command has ended
-	CRIUConfig string            // file of CRIU options that runc passes on; it is written here
-	Cgroup     string            // directory of the cgroup in which all of the restore happens
-	RuntimeLog string            // where runc complains, a JSON object a line
-	Mounts     map[string]string // those that the runtime doesn't tell CRIU of: their names in the images -> what is mounted
-	ReadOnly   []string          // paths below /proc that the pod must not write to, wherever it comes from
-	Lazy       bool              // the images lack memory: whoever listens on lazy-pages.socket in Work brings it, from before Restored on
-	Shared     string            // directory with shared memory that was left out: each one's memfd by its inode there, in hexadecimal; may be empty
-	LeaveIPC   bool              // another restore into the same IPC namespace brings its System V objects
+	Work       string            // an empty directory for the log and the gate's state
+	Gate       string            // path for the gate's script, on a file system that allows execution (/run often doesn't); in Work when empty
+	Command    []string          // starts conmon; the restore options are appended
+	Env        []string          // environment for Command
+	MonitorPid string            // file that holds conmon's PID once Command has exited
+	CRIUConfig string            // file of CRIU options that runc passes on; the restore writes it
+	Cgroup     string            // directory of the cgroup in which the whole restore runs
+	RuntimeLog string            // runc's log, one JSON object per line
+	Mounts     map[string]string // mounts that the runtime doesn't pass to CRIU: name in the images -> source
+	ReadOnly   []string          // paths below /proc that must be read-only, wherever the pod comes from
+	Lazy       bool              // the images lack memory; a pager on lazy-pages.socket in Work supplies it, starting before Restored returns
+	Shared     string            // directory of the omitted shared memory: a memfd for each, named by its source inode in hexadecimal; may be empty
+	LeaveIPC   bool              // another restore into the same IPC namespace restores the System V objects
 }
 
-// Restore is a restore under way. All of it lies in its work directory: whoever opens that has the same restore in hand.
+// Restore is a restore in progress. All of its state is in its work directory, so any process can reopen it.
 type Restore struct {
 	options RestoreOptions
 }
 
-// gate is run by CRIU at every stage of a restore, unless it has our patch and does the same itself (configs/criu/verdict-gate.patch). It lets all pass but
-// post-restore: there everything has been restored and nothing runs, and it waits. It never decides by itself; without a live agent it waits for
-// one. CRIU below 4.2 reads its configuration twice and runs what that names as often: the second run answers as the first did.
+// gate is the script that CRIU runs at every stage of a restore, unless our patch has built it in
+// (configs/criu/verdict-gate.patch). It blocks only at post-restore, when everything is restored and nothing runs. It
+// never decides by itself: without a live agent it waits for one. CRIU before 4.2 reads its configuration twice and so
+// runs the script twice; the second run repeats the first one's answer.
 const gate = `#!/bin/sh
 cd "$DROVER_GATE" || exit 1
 case "$CRTOOLS_SCRIPT_ACTION" in
@@ -75,10 +76,10 @@ while :; do
 done
 `
 
-// ErrRan says that a restored pod runs or has run, so that its images are not its state any more.
+// ErrRan means that a restored pod is running or has run, so its images are out of date.
 var ErrRan = errors.New("the pod runs already")
 
-// StartRestore begins a restore and returns while it goes on.
+// StartRestore starts a restore and does not wait for it.
 func StartRestore(ctx context.Context, o RestoreOptions) (*Restore, error) {
 	r := newRestore(o)
 	err := r.adapt()
@@ -98,14 +99,14 @@ func newRestore(o RestoreOptions) *Restore {
 	return &Restore{options: o}
 }
 
-// OpenRestore finds the restore that a process before this one has started in that work directory. Without one the error is
+// OpenRestore finds the restore that an earlier process started in a work directory. If there is none, the error is
 // os.ErrNotExist.
 func OpenRestore(work string) (*Restore, error) {
 	data, err := os.ReadFile(filepath.Join(work, restoreMarker))
 	if err != nil {
 		return nil, fmt.Errorf("looking for a restore: %w", err)
 	}
-	if len(data) == 0 { // whoever wrote it died, and had started nothing yet
+	if len(data) == 0 { // its writer died before it started anything
 		return nil, fmt.Errorf("looking for a restore: %w", os.ErrNotExist)
 	}
 	r := &Restore{}
@@ -117,17 +118,17 @@ func OpenRestore(work string) (*Restore, error) {
 
 func (r *Restore) path(name string) string { return filepath.Join(r.options.Work, name) }
 
-// Restored returns when everything has been restored and waits for Resume or Cancel. An error other than ctx's is the reason
-// for which the restore failed; it has to be cancelled then too, for what it has left.
+// Restored waits until everything is restored and waiting for Resume or Cancel. Any error but ctx's is the reason why
+// the restore failed. A failed restore must still be cancelled, to clean up.
 func (r *Restore) Restored(ctx context.Context) error {
 	return r.await(ctx, gateRestored)
 }
 
-// Resume lets the restored pod run and returns when it does. Done again it does nothing.
+// Resume lets the restored pod run, and returns when it does. It is idempotent.
 func (r *Restore) Resume(ctx context.Context) error {
 	verdict, err := r.decide("resume")
 	if err == nil {
-		defer verdict.Close() // a FIFO forgets what was written once nobody holds it
+		defer verdict.Close() // a FIFO loses its content when the last descriptor is closed
 		err = r.await(ctx, gateResumed)
 	}
 	if err != nil {
@@ -136,9 +137,9 @@ func (r *Restore) Resume(ctx context.Context) error {
 	return nil
 }
 
-// Cancel ends a restore at whatever point it is, or cleans up after one that failed: nothing that was restored has run, and
-// no packet tells of its end. A pod that may run already is left alone, and the error is ErrRan. Done again it does nothing.
-// The runtime's own record of the pod is left for the runtime to remove.
+// Cancel stops a restore at any stage, or cleans up after a failed one. The restored processes never run, and send no
+// packet. If the pod may already be running, Cancel leaves it alone and returns ErrRan. It is idempotent. The caller
+// must have the runtime remove its own record of the pod.
 func (r *Restore) Cancel(ctx context.Context) error {
 	if err := r.cancel(ctx); err != nil {
 		return fmt.Errorf("cancelling the restore: %w", err)
@@ -150,35 +151,35 @@ func (r *Restore) cancel(ctx context.Context) error {
 	if r.Ran() {
 		return ErrRan
 	}
-	if exists(r.path(gateRestored)) { // CRIU can back out by itself, which leaves least
+	if exists(r.path(gateRestored)) { // let CRIU roll back by itself, which leaves the least behind
 		if verdict, err := r.decide("cancel"); err == nil {
 			limit, cancel := context.WithTimeout(ctx, 2*time.Second)
-			_ = r.monitorGone(limit)
+			_ = r.awaitMonitorExit(limit)
 			cancel()
 			verdict.Close()
 		}
 	}
-	if r.Ran() { // another verdict was there first
+	if r.Ran() { // a resume came first
 		return ErrRan
 	}
-	if err := r.slay(ctx); err != nil {
+	if err := r.killAll(ctx); err != nil {
 		return err
 	}
 	if err := r.sweep(); err != nil {
 		return err
 	}
-	if r.Ran() { // it began in the midst of that: it is gone, and was more than its images
+	if r.Ran() { // it started running meanwhile: it is dead now, and its images are out of date
 		return ErrRan
 	}
 	return nil
 }
 
-// Ran says whether the pod runs or has run, or may have.
+// Ran reports whether the pod is running, has run, or may have.
 func (r *Restore) Ran() bool { return exists(r.path(gateResuming)) || exists(r.path(gateResumed)) }
 
-// decide puts a verdict where the gate finds it.
+// decide sends a verdict to the gate.
 func (r *Restore) decide(verdict string) (*os.File, error) {
-	// Opened for both it neither blocks nor fails when the gate isn't there yet.
+	// Opened for reading and writing, the FIFO neither blocks nor fails if the gate isn't there yet.
 	f, err := os.OpenFile(r.path(gateFifo), os.O_RDWR, 0)
 	if err != nil {
 		return nil, err
@@ -190,9 +191,10 @@ func (r *Restore) decide(verdict string) (*os.File, error) {
 	return f, nil
 }
 
-// await waits until the gate has made that file, or the restore has failed.
+// await waits until the gate has created that file, or the restore has failed.
 func (r *Restore) await(ctx context.Context, name string) error {
-	// A FIFO, since an inotify instance takes 10 to 20 ms to close. Opened for both it never blocks and never ends.
+	// This is a FIFO because closing an inotify instance takes 10 to 20 ms. Opened for reading and writing, it never
+	// blocks and never reaches EOF.
 	bell, err := os.OpenFile(r.path(gateBell), os.O_RDWR|unix.O_NONBLOCK, 0)
 	if err != nil {
 		return err
@@ -215,12 +217,12 @@ func (r *Restore) await(ctx context.Context, name string) error {
 			return errors.New(r.reason())
 		}
 		if log, err := os.Stat(r.path(restoreLog)); err == nil && log.Size() > maxRestoreLog {
-			return fmt.Errorf("CRIU repeats itself without end: %s", lastLine(r.path(restoreLog)))
+			return fmt.Errorf("CRIU is stuck in a loop: %s", lastLine(r.path(restoreLog)))
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := bell.SetReadDeadline(time.Now().Add(look * time.Millisecond)); err != nil {
+		if err := bell.SetReadDeadline(time.Now().Add(pollMillis * time.Millisecond)); err != nil {
 			return err
 		}
 		if _, err := bell.Read(rung); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -229,7 +231,7 @@ func (r *Restore) await(ctx context.Context, name string) error {
 	}
 }
 
-// openMonitor gives a pidfd of conmon, -1 when it has ended.
+// openMonitor returns a pidfd of conmon, or -1 if it has exited.
 func (r *Restore) openMonitor() (int, error) {
 	var pid int
 	data, err := os.ReadFile(r.options.MonitorPid)
@@ -249,7 +251,7 @@ func (r *Restore) openMonitor() (int, error) {
 	if err != nil {
 		return -1, fmt.Errorf("looking for the monitor: %w", err)
 	}
-	// The id may be another process's by now.
+	// Another process may have reused the PID.
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	if err != nil || !strings.Contains(string(line), r.options.Work) {
 		unix.Close(fd)
@@ -258,8 +260,8 @@ func (r *Restore) openMonitor() (int, error) {
 	return fd, nil
 }
 
-// monitorGone waits until the monitor has ended, or the pod may run.
-func (r *Restore) monitorGone(ctx context.Context) error {
+// awaitMonitorExit waits until the monitor has exited, or the pod may be running.
+func (r *Restore) awaitMonitorExit(ctx context.Context) error {
 	monitor, err := r.openMonitor()
 	if err != nil || monitor < 0 {
 		return err
@@ -269,12 +271,12 @@ func (r *Restore) monitorGone(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		_, _ = unix.Poll([]unix.PollFd{{Fd: int32(monitor), Events: unix.POLLIN}}, look)
+		_, _ = unix.Poll([]unix.PollFd{{Fd: int32(monitor), Events: unix.POLLIN}}, pollMillis)
 	}
 	return nil
 }
 
-// reason is why the restore failed.
+// reason returns why the restore failed.
 func (r *Restore) reason() string {
 	if reason := DecisiveError(r.path(restoreLog)); reason != "" {
 		return reason
@@ -292,7 +294,7 @@ func (r *Restore) reason() string {
 	return "the pod's monitor ended, and neither CRIU nor runc says why"
 }
 
-// full tells whether a log that is empty may have found no room.
+// full reports whether the file system is too full for a log, which would explain an empty one.
 func full(dir string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(dir, &st) == nil && st.Bavail*uint64(st.Bsize) < 1<<20

@@ -14,9 +14,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
-// slay kills all of the restore: what has been restored, CRIU and the gate, which are in the pod's cgroup, and the monitor
-// with runc. The sockets of the restored processes are in repair mode, which lets them go without a packet.
-func (r *Restore) slay(ctx context.Context) error {
+// killAll kills the whole restore: the restored processes, CRIU and the gate, which are in the pod's cgroup, and the
+// monitor with runc. The restored sockets are in repair mode, so they close without sending a packet.
+func (r *Restore) killAll(ctx context.Context) error {
 	monitor, err := r.openMonitor()
 	if err != nil {
 		return err
@@ -24,7 +24,7 @@ func (r *Restore) slay(ctx context.Context) error {
 	if monitor >= 0 {
 		defer unix.Close(monitor)
 	}
-	const rounds = 2000 // of a millisecond
+	const rounds = 2000 // of a millisecond each
 	for round := range rounds {
 		left, err := cgroup.KillProcesses(r.options.Cgroup)
 		if err != nil {
@@ -34,7 +34,7 @@ func (r *Restore) slay(ctx context.Context) error {
 			if monitor < 0 || readable(monitor) {
 				return nil
 			}
-			if round > rounds/4 { // it doesn't notice; runc, its child, dies with it
+			if round > rounds/4 { // the monitor has not noticed; its child runc dies with it
 				_ = unix.PidfdSendSignal(monitor, unix.SIGKILL, nil, 0)
 			}
 		}
@@ -43,11 +43,11 @@ func (r *Restore) slay(ctx context.Context) error {
 		}
 		_, _ = unix.Poll(nil, 1)
 	}
-	return fmt.Errorf("the processes in %s don't die", r.options.Cgroup)
+	return fmt.Errorf("the processes in %s did not exit after SIGKILL", r.options.Cgroup)
 }
 
-// sweep removes what a CRIU that was killed has left: mounts in its work directory, and in /tmp an empty directory whose name
-// stands in its log.
+// sweep removes what a killed CRIU has left: mounts in its work directory, and an empty directory in /tmp that its log
+// names.
 func (r *Restore) sweep() error {
 	yards, err := filepath.Glob(r.path(".criu.*"))
 	if err != nil {
@@ -63,16 +63,16 @@ func (r *Restore) sweep() error {
 	}
 	log, err := os.Open(r.path(restoreLog))
 	if err != nil {
-		return nil // CRIU didn't come far enough to have one
+		return nil // CRIU didn't get far enough to write one
 	}
 	defer log.Close()
-	const early = 8 << 20 // bytes within which the name stands
+	const early = 8 << 20 // the name appears within this many bytes
 	head, err := io.ReadAll(io.LimitReader(log, early))
 	if err != nil {
 		return err
 	}
 	if dir := regexp.MustCompile(`/tmp/\.criu\.mntns\.[A-Za-z0-9]{6}`).Find(head); dir != nil {
-		if err := os.Remove(string(dir)); err != nil && !errors.Is(err, os.ErrNotExist) { // no more than an empty directory
+		if err := os.Remove(string(dir)); err != nil && !errors.Is(err, os.ErrNotExist) { // removes it only if it is empty
 			return err
 		}
 	}

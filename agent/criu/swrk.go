@@ -14,9 +14,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// swrk is a CRIU process that serves one request: criu/cr-service.c, cr_service_work.
+// swrk is a CRIU process that serves one request (cr_service_work in criu/cr-service.c).
 //
-// go-criu's own client can't be used, only its messages: it keeps CRIU in the caller's session, hides its process id, and
+// Only go-criu's messages are used, not its client. That client keeps CRIU in the caller's session, hides its PID, and
 // stops answering when a notification fails.
 type swrk struct {
 	cmd    *exec.Cmd
@@ -24,12 +24,12 @@ type swrk struct {
 	answer [1 << 14]byte
 }
 
-// firstFile is the descriptor after the one that CRIU talks to us by.
+// firstFile is the descriptor after CRIU's RPC socket.
 const firstFile = 4
 
-// startSwrk starts CRIU, by the command apart, in a session of its own. It neither dies with its caller nor notices, until it
-// has something to tell. It finds the files from descriptor firstFile on.
-func startSwrk(program string, apart []string, files ...*os.File) (*swrk, error) {
+// startSwrk starts CRIU in its own session, under the command prefix. CRIU survives its caller, and notices the
+// caller's death only at its next message. It inherits the files from descriptor firstFile on.
+func startSwrk(program string, prefix []string, files ...*os.File) (*swrk, error) {
 	fds, err := unix.Socketpair(unix.AF_LOCAL, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil, fmt.Errorf("starting CRIU: %w", err)
@@ -42,7 +42,7 @@ func startSwrk(program string, apart []string, files ...*os.File) (*swrk, error)
 	if err != nil {
 		return nil, fmt.Errorf("starting CRIU: %w", err)
 	}
-	args := append(append([]string{}, apart...), named(program), "swrk", "3")
+	args := append(append([]string{}, prefix...), programOrDefault(program), "swrk", "3")
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = detached.Environ()
@@ -55,7 +55,7 @@ func startSwrk(program string, apart []string, files ...*os.File) (*swrk, error)
 	return &swrk{cmd: cmd, conn: conn.(*net.UnixConn)}, nil
 }
 
-// send asks for something, or answers a notification.
+// send sends a request, or the reply to a notification.
 func (s *swrk) send(req *rpc.CriuReq) error {
 	data, err := req.MarshalVT()
 	if err == nil {
@@ -67,16 +67,16 @@ func (s *swrk) send(req *rpc.CriuReq) error {
 	return nil
 }
 
-// reply answers the notification that receive has returned. CRIU goes on, or backs out.
-func (s *swrk) reply(goOn bool) error {
+// reply answers the notification that receive returned. CRIU then continues, or rolls back.
+func (s *swrk) reply(proceed bool) error {
 	kind := rpc.CriuReqType_NOTIFY
-	return s.send(&rpc.CriuReq{Type: &kind, NotifySuccess: &goOn})
+	return s.send(&rpc.CriuReq{Type: &kind, NotifySuccess: &proceed})
 }
 
-// errRefused is CRIU's no; the reason stands in its log.
+// errRefused means that CRIU reported a failure. The reason is in its log.
 var errRefused = errors.New("CRIU failed")
 
-// receive waits for the next notification, or for the end of the request, when the notification is "".
+// receive waits for the next notification. It returns "" when the request has ended.
 func (s *swrk) receive() (notification string, resp *rpc.CriuResp, err error) {
 	n, err := s.conn.Read(s.answer[:])
 	if err != nil {
@@ -98,7 +98,7 @@ func (s *swrk) receive() (notification string, resp *rpc.CriuResp, err error) {
 	return "", resp, nil
 }
 
-// close hangs up, which makes a CRIU that is still at work back out, and waits for its end.
+// close closes the connection, which makes a working CRIU roll back, and waits for it to exit.
 func (s *swrk) close() error {
 	s.conn.Close()
 	if err := s.cmd.Wait(); err != nil {

@@ -11,7 +11,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// filesImage has an entry for each open file. Its format: criu/include/magic.h, images/fdinfo.proto and timerfd.proto.
+// filesImage has an entry for each open file. For its format see criu/include/magic.h, images/fdinfo.proto and
+// timerfd.proto.
 const (
 	filesImage  = "files.img"
 	commonMagic = 0x54564319
@@ -29,26 +30,28 @@ const (
 	intervalNanosecondsField
 )
 
-// errImage says that an image is not what CRIU writes.
+// errImage means that an image is not in the format that CRIU writes.
 var errImage = errors.New("not an image of open files")
 
-// mendTimers lets a restore arm timerfds as they were. Done again it does nothing.
+// fixTimers edits the images so that a restore arms timerfds as they were. It is idempotent.
 //
-// An image has what is left of a timer's time, and says of one that was set to an absolute time so; to restore such a one CRIU 4.2 adds
-// the clock's seconds without their fraction (timerfd_arm in pie/restorer.c). It would fire up to a second before it is due, and even if it was
-// not armed. So it is made relative. Of one that fires again and again and has done so since the pod was frozen nothing is left, and CRIU
-// would not arm it any more. A nanosecond is.
-func mendTimers(images string) error {
+// An image holds a timer's remaining time, and a flag if it was set to an absolute time. To restore an absolute timer,
+// CRIU 4.2 adds the clock's seconds without their fraction (timerfd_arm in pie/restorer.c). The timer would fire up to
+// a second early, even if it was not armed. So it is made relative.
+//
+// A periodic timer that has fired since the freeze has no time remaining, and CRIU would not arm it again. So it gets
+// one nanosecond.
+func fixTimers(images string) error {
 	path := filepath.Join(images, filesImage)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil // CRIU will complain
+		return nil // CRIU will report it
 	}
 	if err != nil {
 		return err
 	}
-	mends, err := timerMends(data)
-	if err != nil || len(mends) == 0 {
+	fixes, err := timerFixes(data)
+	if err != nil || len(fixes) == 0 {
 		return err
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -56,7 +59,7 @@ func mendTimers(images string) error {
 		return err
 	}
 	defer f.Close()
-	for at, value := range mends { // a byte each, so that an agent that is killed leaves a whole image
+	for at, value := range fixes { // one byte each, so that a killed agent leaves a valid image
 		if _, err := f.WriteAt([]byte{value}, int64(at)); err != nil {
 			return fmt.Errorf("changing %s: %w", path, err)
 		}
@@ -64,12 +67,12 @@ func mendTimers(images string) error {
 	return nil
 }
 
-// timerMends returns the bytes that have to change in an image of open files, by where they stand.
-func timerMends(data []byte) (map[int]byte, error) {
+// timerFixes returns the bytes that must change in an image of open files, by offset.
+func timerFixes(data []byte) (map[int]byte, error) {
 	if len(data) < 8 || binary.LittleEndian.Uint32(data) != commonMagic || binary.LittleEndian.Uint32(data[4:]) != filesMagic {
 		return nil, errImage
 	}
-	mends := map[int]byte{}
+	fixes := map[int]byte{}
 	for at := 8; at < len(data); {
 		if len(data)-at < 4 {
 			return nil, errImage
@@ -87,18 +90,19 @@ func timerMends(data []byte) (map[int]byte, error) {
 			if n < 0 {
 				return errImage
 			}
-			return mendTimer(timer, end-len(timer), mends)
+			return fixTimer(timer, end-len(timer), fixes)
 		})
 		if err != nil {
 			return nil, err
 		}
 		at += size
 	}
-	return mends, nil
+	return fixes, nil
 }
 
-// mendTimer adds those of a timer, which stands at an offset. One that a change of the wall clock cancels has to stay absolute.
-func mendTimer(timer []byte, offset int, mends map[int]byte) error {
+// fixTimer adds the changes for the timer at an offset. A timer that is cancelled when the wall clock is set must stay
+// absolute.
+func fixTimer(timer []byte, offset int, fixes map[int]byte) error {
 	values, places := map[protowire.Number]uint64{}, map[protowire.Number]int{}
 	err := fields(timer, offset, func(field protowire.Number, start, end int) error {
 		if field < ticksField {
@@ -114,20 +118,20 @@ func mendTimer(timer []byte, offset int, mends map[int]byte) error {
 	if err != nil || len(places) < intervalNanosecondsField-ticksField+1 {
 		return errors.Join(err, errImage)
 	}
-	mend := func(field protowire.Number, from, to byte) {
+	fix := func(field protowire.Number, from, to byte) {
 		if at := places[field]; timer[at-offset] == from {
-			mends[at] = to
+			fixes[at] = to
 		}
 	}
-	mend(settimeField, unix.TFD_TIMER_ABSTIME, 0)
+	fix(settimeField, unix.TFD_TIMER_ABSTIME, 0)
 	left, again := values[secondsField]+values[nanosecondsField], values[intervalField]+values[intervalNanosecondsField]
 	if left == 0 && again > 0 && values[ticksField] > 0 {
-		mend(nanosecondsField, 0, 1)
+		fix(nanosecondsField, 0, 1)
 	}
 	return nil
 }
 
-// fields calls visit with each field of a message that stands at an offset, and where its value does.
+// fields calls visit for each field of the message at an offset, with the range of the field's value.
 func fields(message []byte, offset int, visit func(field protowire.Number, start, end int) error) error {
 	for at := 0; at < len(message); {
 		field, kind, n := protowire.ConsumeTag(message[at:])

@@ -60,11 +60,11 @@ func TestTimersAreMended(t *testing.T) {
 		timer{ticks: 1, left: 1, periodic: true}, timer{ticks: 5, left: 1, periodic: true},
 		timer{periodic: true}, timer{ticks: 1}, timer{left: 7, ticks: 1, periodic: true})
 	dir := t.TempDir()
-	require.NoError(t, mendTimers(dir), "without an image there is nothing to do")
+	require.NoError(t, fixTimers(dir), "without an image there is nothing to do")
 	path := filepath.Join(dir, filesImage)
 	require.NoError(t, os.WriteFile(path, imageOf(before...), 0o600))
 	for range 2 {
-		require.NoError(t, mendTimers(dir))
+		require.NoError(t, fixTimers(dir))
 		changed, err := os.ReadFile(path)
 		require.NoError(t, err)
 		require.Equal(t, imageOf(after...), changed)
@@ -77,8 +77,8 @@ func TestOtherImagesAreRefused(t *testing.T) {
 	whole := imageOf(set(1, 1)...)
 	for size := range whole {
 		require.NoError(t, os.WriteFile(path, whole[:size], 0o600))
-		if err := mendTimers(dir); err == nil {
-			entry, _ := timerMends(whole[:size])
+		if err := fixTimers(dir); err == nil {
+			entry, _ := timerFixes(whole[:size])
 			require.Less(t, len(entry), 2, "cut between two entries")
 		}
 	}
@@ -89,18 +89,18 @@ func mendTimersOf(t *testing.T, image []byte) error {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, filesImage), image, 0o600))
-	return mendTimers(dir)
+	return fixTimers(dir)
 }
 
 func FuzzTimers(f *testing.F) {
 	f.Add(imageOf())
 	f.Add(imageOf(set(1, 0, 200)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		mends, err := timerMends(data)
+		fixes, err := timerFixes(data)
 		if err != nil {
-			require.Empty(t, mends)
+			require.Empty(t, fixes)
 		}
-		for at, value := range mends {
+		for at, value := range fixes {
 			require.EqualValues(t, 1-value, data[at])
 		}
 	})

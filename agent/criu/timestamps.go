@@ -12,18 +12,18 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// An image tcp-stream-ID.img says how a connection stands; what it had not sent and not read follows: criu/image-desc.c,
-// images/tcp-stream.proto.
+// The image tcp-stream-ID.img holds the state of a connection, followed by its unsent and unread data; see
+// criu/image-desc.c and images/tcp-stream.proto.
 const (
 	streamPrefix   = "tcp-stream-"
 	timestampField = 9 // tcp_stream_entry.timestamp
-	streamMost     = 512
+	maxStreamHead  = 512
 )
 
-// mendTimestamps has the clocks of connections go on in milliseconds. Since Linux 6.7 the lowest bit of the value by which one is set says that
-// it counts microseconds (net/ipv4/tcp.c, TCP_TIMESTAMP), and older kernels, which know no such clocks, give any value. A peer would take what
-// such a connection sends for old in the end, and drop it. Done again it does nothing.
-func mendTimestamps(images string) error {
+// fixTimestamps keeps the TCP timestamp clocks of connections in milliseconds. Since Linux 6.7 the lowest bit of the
+// restored value selects microseconds (TCP_TIMESTAMP in net/ipv4/tcp.c), but older kernels dump any value in that bit.
+// The peer would eventually take the connection's segments for old ones, and drop them. It is idempotent.
+func fixTimestamps(images string) error {
 	files, err := os.ReadDir(images)
 	if err != nil {
 		return err
@@ -32,20 +32,20 @@ func mendTimestamps(images string) error {
 		if !strings.HasPrefix(f.Name(), streamPrefix) {
 			continue
 		}
-		if err := mendTimestamp(filepath.Join(images, f.Name())); err != nil {
+		if err := fixTimestamp(filepath.Join(images, f.Name())); err != nil {
 			return fmt.Errorf("changing %s: %w", f.Name(), err)
 		}
 	}
 	return nil
 }
 
-func mendTimestamp(path string) error {
+func fixTimestamp(path string) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	data := make([]byte, streamMost)
+	data := make([]byte, maxStreamHead)
 	n, err := f.ReadAt(data, 0)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err

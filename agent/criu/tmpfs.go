@@ -17,27 +17,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tmpfsImage names the image of a tmpfs that is mounted there.
+// tmpfsImage returns the image name for the tmpfs at a mount point.
 func tmpfsImage(mount string) string {
 	return "tmpfs" + strings.ReplaceAll(mount, "/", "-") + ".tar"
 }
 
-// inodeRecord is what the entry of a file has whose content is left out: its inode, and lengthRecord its size. See tar(5), "pax".
+// The entry of a file whose content is left out has these PAX records, for its inode and its size; see "pax" in tar(5).
 const (
 	inodeRecord  = "DROVER.inode"
 	lengthRecord = "DROVER.size"
 )
 
-// LeftFile names a file of a tmpfs whose content was left out, by the mount point of that and its inode at the source: so
-// [UnpackTmpfs] finds it.
+// LeftFile returns the name under which [UnpackTmpfs] finds a tmpfs file whose content was left out. It consists of the
+// mount point and the file's inode at the source.
 func LeftFile(mount string, inode int) string {
 	return strings.TrimSuffix(tmpfsImage(mount), ".tar") + "." + strconv.Itoa(inode)
 }
 
-// PackTmpfs writes an image of each tmpfs that containers have mounted, none for one that is as it was mounted: CRIU would run tar and gzip for each.
-// dirs are their directories outside, by names that are the same at both ends. leave, unless nil, says of which regular files the content stays out.
+// PackTmpfs writes an image of each tmpfs that the containers have mounted, and skips untouched ones. CRIU would run
+// tar and gzip for each. dirs maps names that are the same at both ends to the directories on the host. leave, if not
+// nil, selects the regular files whose content is left out.
 //
-// It is called when all who share them are dumped, and not yet let go: some files have names then that CRIU lends them.
+// Call it when all containers that share them are dumped but CRIU has not detached yet, because CRIU's temporary links
+// to some files exist only then.
 func PackTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bool) error {
 	for mount, dir := range dirs {
 		if untouched(dir) {
@@ -50,7 +52,7 @@ func PackTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bo
 	return nil
 }
 
-// untouched tells whether a directory is empty, and ours for all to write to.
+// untouched reports whether a directory is as it was mounted: empty, owned by the agent and world-writable.
 func untouched(dir string) bool {
 	var st unix.Stat_t
 	entries, err := os.ReadDir(dir)
@@ -63,7 +65,7 @@ type packer struct {
 	*tar.Writer
 	root  *os.Root
 	leave func(fs.FileInfo) bool
-	names map[uint64]string // the first of each file that has several, by its inode: a semaphore has, while it is dumped
+	names map[uint64]string // first name of each hard-linked file, by inode; a semaphore has several while it is dumped
 }
 
 func pack(image, dir string, leave func(fs.FileInfo) bool) error {
@@ -98,13 +100,13 @@ func (p packer) entry(path string, entry fs.DirEntry, err error) error {
 			return err
 		}
 	case info.Mode()&(fs.ModeSocket|fs.ModeDevice) != 0:
-		return nil // CRIU binds sockets again by itself; the mount allows no devices
+		return nil // CRIU binds sockets again by itself, and the mount allows no devices
 	}
 	header, err := tar.FileInfoHeader(info, link)
 	if err != nil {
 		return err
 	}
-	header.Name, header.Format = path, tar.FormatPAX // nanoseconds
+	header.Name, header.Format = path, tar.FormatPAX // keeps nanoseconds
 	st := info.Sys().(*syscall.Stat_t)
 	if first, met := p.names[st.Ino]; met {
 		header.Typeflag, header.Linkname, header.Size = tar.TypeLink, first, 0
@@ -129,7 +131,8 @@ func (p packer) entry(path string, entry fs.DirEntry, err error) error {
 	return err
 }
 
-// UnpackTmpfs fills each directory from its image, if there is one, and with the files that the directory shared has: see [LeftFile]. It comes before a restore.
+// UnpackTmpfs fills each directory from its image, if it has one. Content that was left out comes from the directory
+// shared; see [LeftFile]. Call it before a restore.
 func UnpackTmpfs(images string, dirs map[string]string, shared string) error {
 	for mount, dir := range dirs {
 		f, err := os.Open(filepath.Join(images, tmpfsImage(mount)))
@@ -147,9 +150,9 @@ func UnpackTmpfs(images string, dirs map[string]string, shared string) error {
 	return nil
 }
 
-// unpack trusts the image no further than its directory: an entry whose path leads out of it, by .. or a link, is an error.
+// unpack does not trust the image: an entry whose path leaves dir, by .. or a link, is an error.
 //
-// left is where the content of a file is that was left out.
+// left returns the path of content that was left out.
 func unpack(image io.Reader, dir string, left func(inode int) string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -174,7 +177,7 @@ func unpack(image io.Reader, dir string, left func(inode int) string) error {
 	}
 }
 
-// clearFiles removes what an earlier attempt has left. Directories stay: a container may have one of them mounted.
+// clearFiles removes what an earlier attempt left. Directories stay, because a container may have one of them mounted.
 func clearFiles(root *os.Root) error {
 	return fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
@@ -233,7 +236,7 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 	return root.Chtimes(name, h.ModTime, h.ModTime)
 }
 
-// writeSparse writes so many bytes but for pages of zeros: a file may be larger than its tmpfs.
+// writeSparse writes size bytes and skips pages of zeros, because a sparse file may be larger than its tmpfs.
 func writeSparse(f *os.File, content io.Reader, size int64) error {
 	var page, zeros [4096]byte
 	for at := int64(0); at < size; at += int64(len(page)) {
@@ -249,7 +252,8 @@ func writeSparse(f *os.File, content io.Reader, size int64) error {
 	return f.Truncate(size)
 }
 
-// takeFile gives a file whose content was left out its name: it lies on the same tmpfs as a rule, or else is copied there.
+// takeFile links a file whose content was left out to its name. It is usually on the same tmpfs; otherwise it is
+// copied.
 func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) error {
 	inode, err := strconv.Atoi(h.PAXRecords[inodeRecord])
 	if err != nil {
@@ -265,11 +269,11 @@ func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) 
 	}
 	defer parent.Close()
 	err = unix.Linkat(unix.AT_FDCWD, left(inode), int(parent.Fd()), filepath.Base(name), unix.AT_SYMLINK_FOLLOW)
-	if errors.Is(err, unix.EXDEV) || errors.Is(err, unix.ENOENT) && exists(left(inode)) { // ENOENT: a memfd can't have a name
+	if errors.Is(err, unix.EXDEV) || errors.Is(err, unix.ENOENT) && exists(left(inode)) { // ENOENT: a memfd can't be linked
 		err = copyFile(root, name, left(inode))
 	}
 	if err != nil {
-		return fmt.Errorf("taking it from pages: %w", err)
+		return fmt.Errorf("taking its content from the received pages: %w", err)
 	}
 	f, err := root.OpenFile(name, os.O_WRONLY, 0)
 	if err != nil {
@@ -278,7 +282,7 @@ func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) 
 	return errors.Join(f.Truncate(size), f.Close())
 }
 
-// copyFile copies a file without its holes.
+// copyFile copies a file and preserves its holes.
 func copyFile(root *os.Root, name, from string) error {
 	in, err := os.Open(from)
 	if err != nil {

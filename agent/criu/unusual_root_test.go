@@ -66,7 +66,7 @@ func TestFilesOfADeviceThatOnlyTheOtherHostHas(t *testing.T) {
 	c.tell(t, "poll\n")
 	o := to.prepare(t, from, from.images(t))
 	missing := 0
-	require.NoError(t, changeImage(filepath.Join(o.Images, "files.img"), &fdinfo.FileEntry{}, func(f *fdinfo.FileEntry) fate {
+	require.NoError(t, changeImage(filepath.Join(o.Images, "files.img"), &fdinfo.FileEntry{}, func(f *fdinfo.FileEntry) edit {
 		if !strings.HasPrefix(f.GetReg().GetName(), deviceDir) {
 			return kept
 		}

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Watcher tells which image files are whole.
+// Watcher reports which image files are complete.
 type Watcher struct {
 	dir    string
 	events *os.File
@@ -22,7 +22,7 @@ type Watcher struct {
 	err    error
 }
 
-// Watch watches a directory of images, from before the dump on. ctx ends it early.
+// Watch watches a directory of images. Call it before the dump starts. Cancelling ctx stops it early.
 func Watch(ctx context.Context, dir string) (*Watcher, error) {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
@@ -37,20 +37,21 @@ func Watch(ctx context.Context, dir string) (*Watcher, error) {
 	return w, nil
 }
 
-// Names yields the name of each image as soon as it has been written and closed, and is closed after Finish, when all have
-// been yielded, or when ctx ends. A file that is written twice is yielded twice.
+// Names yields the name of each image as soon as it is written and closed. A file that is written twice is yielded
+// twice. The channel is closed when all names have been yielded after Finish, or when ctx ends.
 func (w *Watcher) Names() <-chan string { return w.names }
 
-// Finish says that the dump has ended: nothing will be written any more.
+// Finish signals that the dump has ended, so nothing more will be written.
 func (w *Watcher) Finish() {
-	_ = w.events.SetReadDeadline(time.Now()) // what was written until now is queued already, and read before the deadline counts
+	_ = w.events.SetReadDeadline(time.Now()) // earlier events are already queued, and are still read
 }
 
-// Err is why Names ended, nil if all images were yielded. It may be called once Names is closed.
+// Err returns why Names was closed, or nil if all images were yielded. Call it only after Names is closed.
 func (w *Watcher) Err() error { return w.err }
 
 func (w *Watcher) run(ctx context.Context) {
-	// Last: closing an inotify instance waits for a grace period of the kernel's, 10 to 20 ms, and nobody should wait for that.
+	// Close last: closing an inotify instance waits 10 to 20 ms for a kernel grace period, and the reader should not
+	// wait for that.
 	defer w.events.Close()
 	defer close(w.names)
 	defer context.AfterFunc(ctx, w.Finish)()
@@ -71,7 +72,7 @@ func (w *Watcher) run(ctx context.Context) {
 	}
 }
 
-// rest yields what is queued, and the files that no event told of: those from before the watch.
+// rest yields the queued events, and the files that had none because they predate the watch.
 func (w *Watcher) rest(ctx context.Context, buf []byte) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -109,7 +110,7 @@ func (w *Watcher) rest(ctx context.Context, buf []byte) error {
 func (w *Watcher) yield(ctx context.Context, events []byte) error {
 	for _, e := range parseEvents(events) {
 		if e.mask&unix.IN_Q_OVERFLOW != 0 {
-			clear(w.seen) // any may have been written again: all are yielded at the end
+			clear(w.seen) // any file may have been rewritten, so all are yielded at the end
 		}
 		if e.name == "" {
 			continue
@@ -138,7 +139,7 @@ type event struct {
 	name string
 }
 
-// parseEvents reads what inotify(7) calls struct inotify_event.
+// parseEvents decodes a sequence of struct inotify_event; see inotify(7).
 func parseEvents(buf []byte) []event {
 	const header = unix.SizeofInotifyEvent
 	var events []event

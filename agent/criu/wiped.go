@@ -9,12 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Mapping is a range of addresses: its first byte, and the one behind its last.
+// Mapping is an address range. End is exclusive.
 type Mapping struct{ Start, End uint64 }
 
-// WipedOnFork returns the mappings of a dumped process, by its id in its container, that are zeros in its children (MADV_WIPEONFORK).
+// WipedOnFork returns the mappings of a dumped process that its children see as zeros (MADV_WIPEONFORK). pid is the PID
+// inside the container.
 func WipedOnFork(images string, pid int) (wiped []Mapping, err error) {
-	err = changeImage(filepath.Join(images, memoryPrefix+strconv.Itoa(pid)+".img"), &mm.MmEntry{}, func(m *mm.MmEntry) fate {
+	err = changeImage(filepath.Join(images, memoryPrefix+strconv.Itoa(pid)+".img"), &mm.MmEntry{}, func(m *mm.MmEntry) edit {
 		for _, area := range m.GetVmas() {
 			if area.GetMadv()&(1<<unix.MADV_WIPEONFORK) != 0 { // criu/proc_parse.c, __parse_vmflags
 				wiped = append(wiped, Mapping{Start: area.GetStart(), End: area.GetEnd()})

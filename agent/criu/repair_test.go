@@ -24,7 +24,7 @@ func TestLentNamesAreTakenBackWhateverTheirDirectoryIsCalled(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "link_remap.8"), nil, 0o600))
 		require.NoError(t, os.Remove(f.Name()))
 
-		require.NoError(t, unlend(os.Getpid(), fmt.Sprintf("/proc/self/fd/%d", f.Fd()), f.Name()+deleted), name)
+		require.NoError(t, removeLinks(os.Getpid(), fmt.Sprintf("/proc/self/fd/%d", f.Fd()), f.Name()+deleted), name)
 		require.NoFileExists(t, filepath.Join(dir, "link_remap.7"))
 		require.FileExists(t, filepath.Join(dir, "link_remap.own"), "the pod's")
 		require.FileExists(t, filepath.Join(dir, "link_remap.8"), "of another file")

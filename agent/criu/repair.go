@@ -14,24 +14,24 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// mend takes back what a CRIU that was killed while it dumped has left in the processes of a cgroup, which stand still:
+// repair undoes what a CRIU that was killed during a dump has left in the frozen processes of a cgroup:
 //
-//   - TCP sockets in repair mode. A process that goes on so can't read from its connections (net/ipv4/tcp.c,
-//     tcp_recvmsg_locked, in the kernel's source).
-//   - Names that it lent to files which have lost theirs (criu/files-reg.c, create_link_remap).
+//   - TCP sockets in repair mode. A process can't read from such a socket (tcp_recvmsg_locked in the kernel's
+//     net/ipv4/tcp.c).
+//   - Temporary links to files that were unlinked (create_link_remap in criu/files-reg.c).
 //
-// What it can't take back is a system call that CRIU was just having a process make, by code that it had written over that of the
-// process: that one crashes (compel/src/lib/infect.c, compel_execute_syscall). Code that is there whole finds its own way out.
-func mend(cgroup string) error {
+// It can't undo a system call that CRIU was injecting by overwriting the process's code. That process crashes
+// (compel_execute_syscall in compel/src/lib/infect.c). Parasite code that was fully loaded exits by itself.
+func repair(cgroup string) error {
 	return eachProcess(cgroup, func(pid int) error {
-		if err := mendProcess(pid); err != nil {
-			return fmt.Errorf("taking back what CRIU has left in process %d: %w", pid, err)
+		if err := repairProcess(pid); err != nil {
+			return fmt.Errorf("cleaning up after CRIU in process %d: %w", pid, err)
 		}
 		return nil
 	})
 }
 
-// eachProcess does something to the processes of a cgroup, which may be gone.
+// eachProcess calls do for each process of a cgroup, which may no longer exist.
 func eachProcess(dir string, do func(pid int) error) error {
 	pids, err := cgroup.Remaining(dir)
 	if err != nil {
@@ -45,7 +45,7 @@ func eachProcess(dir string, do func(pid int) error) error {
 	return nil
 }
 
-func mendProcess(pid int) error {
+func repairProcess(pid int) error {
 	process, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
@@ -65,23 +65,23 @@ func mendProcess(pid int) error {
 	for _, e := range entries {
 		file := filepath.Join(dir, e.Name())
 		to, err := os.Readlink(file)
-		if err != nil { // closed since
+		if err != nil { // closed meanwhile
 			continue
 		}
 		if strings.HasPrefix(to, "socket:") {
-			err = unrepair(process, e.Name())
+			err = leaveRepairMode(process, e.Name())
 		} else {
-			err = unlend(pid, file, to)
+			err = removeLinks(pid, file, to)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return unlendMapped(pid)
+	return removeMappedLinks(pid)
 }
 
-// unlendMapped is unlend for the files that a process maps, as its semaphores: proc_pid_maps(5).
-func unlendMapped(pid int) error {
+// removeMappedLinks calls removeLinks for the files that a process maps, such as its semaphores; see proc_pid_maps(5).
+func removeMappedLinks(pid int) error {
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	if err != nil {
 		if _, alive, _ := detached.StartTime(pid); !alive {
@@ -95,7 +95,7 @@ func unlendMapped(pid int) error {
 			if _, err := fmt.Sscanf(line, "%x-%x", &start, &end); err != nil {
 				return fmt.Errorf("reading %q: %w", line, err)
 			}
-			if err := unlend(pid, fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, start, end), "/"+path); err != nil {
+			if err := removeLinks(pid, fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, start, end), "/"+path); err != nil {
 				return err
 			}
 		}
@@ -103,14 +103,14 @@ func unlendMapped(pid int) error {
 	return nil
 }
 
-// unrepair does nothing to a socket of another kind, or in no such mode.
-func unrepair(process int, descriptor string) error {
+// leaveRepairMode takes a TCP socket out of repair mode. It does nothing to other sockets.
+func leaveRepairMode(process int, descriptor string) error {
 	number, err := strconv.Atoi(descriptor)
 	if err != nil {
 		return err
 	}
 	socket, err := unix.PidfdGetfd(process, number, 0)
-	if errors.Is(err, unix.EBADF) || errors.Is(err, unix.ESRCH) { // closed since
+	if errors.Is(err, unix.EBADF) || errors.Is(err, unix.ESRCH) { // closed meanwhile
 		return nil
 	}
 	if err != nil {
@@ -120,24 +120,25 @@ func unrepair(process int, descriptor string) error {
 	if on, err := unix.GetsockoptInt(socket, unix.IPPROTO_TCP, unix.TCP_REPAIR); err != nil || on == 0 {
 		return nil
 	}
-	// As CRIU does when it lets go: the kernel then asks the peer for its window.
+	// As CRIU does when it detaches: the kernel then probes the peer's window.
 	return unix.SetsockoptInt(socket, unix.IPPROTO_TCP, unix.TCP_REPAIR, 0)
 }
 
-// deleted is what the kernel shows behind a name that a file has lost.
+// deleted is the suffix that the kernel shows after the name of an unlinked file.
 const deleted = " (deleted)"
 
-// unlend removes the names that CRIU gave to a file of a process, as a rule one or none. file is its link in /proc, and shown what that says.
-func unlend(pid int, file, shown string) error {
+// removeLinks removes the temporary links that CRIU made to a process's file; usually there is at most one. file is its
+// link in /proc, and shown is that link's target.
+func removeLinks(pid int, file, shown string) error {
 	if !filepath.IsAbs(shown) || !strings.HasSuffix(shown, deleted) {
 		return nil
 	}
 	open, err := os.Stat(file)
 	if err != nil {
-		return nil // closed since
+		return nil // closed meanwhile
 	}
 	dir := filepath.Join(fmt.Sprintf("/proc/%d/root", pid), filepath.Dir(shown))
-	entries, _ := os.ReadDir(dir) // it may be gone too. No Glob: its name is the pod's choice, and no pattern
+	entries, _ := os.ReadDir(dir) // it may be gone too; not Glob, because the pod chose the name and it may look like a pattern
 	for _, e := range entries {
 		if lent, _ := filepath.Match("link_remap.[0-9]*", e.Name()); !lent {
 			continue
