@@ -24,14 +24,15 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// An archive is a tar, packed with zstd, of the form that Podman, CRI-O and containerd have agreed on and checkpointctl reads
-// (github.com/checkpoint-restore/checkpointctl, lib/metadata.go). That knows one container; what else there is stands below drover/.
+// An archive is a zstd-compressed tar in the format that Podman, CRI-O and containerd share and checkpointctl reads
+// (lib/metadata.go in github.com/checkpoint-restore/checkpointctl). That format holds one container; everything else
+// goes below drover/.
 //
 //	drover/checkpoint.json   the record, with the size and digest of all files that follow
-//	spec.dump, config.dump   what checkpointctl shows of the first container
-//	stats-dump               and of its dump
+//	spec.dump, config.dump   the first container, for checkpointctl
+//	stats-dump               the statistics of its dump
 //	checkpoint/...           its images
-//	drover/...               the images of the others, and the pod's files
+//	drover/...               the other containers' images, and the pod's files
 const (
 	archiveRecord = "drover/" + record
 	archiveImages = "checkpoint/"
@@ -39,20 +40,21 @@ const (
 	imagesPrefix  = "images/"
 )
 
-// Among the images of a container may be what no restore needs, but who inspects an archive.
+// A container's images may include these files. A restore doesn't need them; they are for inspecting an archive.
 const (
-	SpecFile  = "spec.dump"  // its configuration, as the OCI runtime had it
+	SpecFile  = "spec.dump"  // its OCI configuration
 	StatsFile = "stats-dump" // CRIU's statistics
 )
 
 const (
-	// maxRecord bounds a record: a manifest has 1 MiB at most, and the names of some thousand files come to it.
+	// maxRecord limits the size of a record, which holds a manifest of up to 1 MiB and the names of a few thousand
+	// files.
 	maxRecord = 8 << 20
-	// maxFiles is far more than CRIU writes: about ten a process.
+	// maxFiles is far more than CRIU writes, which is about ten per process.
 	maxFiles = 100_000
 )
 
-// containerConfig is config.dump, as far as it says something here: lib/metadata.go, ContainerConfig.
+// containerConfig holds the fields of config.dump that apply here (ContainerConfig in lib/metadata.go).
 type containerConfig struct {
 	ID              string    `json:"id"`
 	Name            string    `json:"name"`
@@ -62,7 +64,7 @@ type containerConfig struct {
 	CheckpointedAt  time.Time `json:"checkpointedTime"`
 }
 
-// first is the container whose images a standard archive has.
+// first returns the container whose images go into the standard part of an archive.
 func (c Checkpoint) first() (state.Container, error) {
 	for _, one := range c.Pod.Containers {
 		for _, f := range c.Files {
@@ -71,10 +73,10 @@ func (c Checkpoint) first() (state.Container, error) {
 			}
 		}
 	}
-	return state.Container{}, errors.New("it has images of no container")
+	return state.Container{}, errors.New("it has no container images")
 }
 
-// inArchive is where a file of the checkpoint is in an archive, whose first container has that name.
+// inArchive returns the path of a checkpoint's file in an archive whose first container has that name.
 func inArchive(file, first string) string {
 	if rest, ok := strings.CutPrefix(file, imagesPrefix+first+"/"); ok {
 		return archiveImages + rest
@@ -124,7 +126,8 @@ func (s *Store) export(ctx context.Context, c Checkpoint, w io.Writer) error {
 	return errors.Join(err, a.tar.Close(), packed.Close())
 }
 
-// spec is the configuration of a container, with the annotations by which checkpointctl finds names. Of an older release's checkpoint it is only those.
+// spec returns a container's configuration, with the annotations in which checkpointctl finds names. For a checkpoint
+// of an older release it has only the annotations.
 func (s *Store) spec(c Checkpoint, of state.Container) (specs.Spec, error) {
 	spec := specs.Spec{Version: specs.Version}
 	f, err := os.Open(filepath.Join(s.Dir(c.Name), imagesPrefix, of.Name, SpecFile))
@@ -174,12 +177,12 @@ func (a archiver) file(ctx context.Context, name, from string, size int64) error
 	if err := a.header(name, size); err != nil {
 		return err
 	}
-	_, err = io.Copy(a.tar, &patient{ctx, f})
+	_, err = io.Copy(a.tar, &ctxReader{ctx, f})
 	return err
 }
 
-// Import makes a checkpoint of what Export has written, under another name unless name is "". It takes what the record in the archive
-// names, with its size and digest, and nothing else. It asks allow before it writes anything.
+// Import creates a checkpoint from an archive that Export wrote. A name other than "" renames it. Import takes only the
+// files that the archive's record lists, and verifies their size and digest. It calls allow before it writes anything.
 func (s *Store) Import(ctx context.Context, name string, r io.Reader, allow func(Checkpoint) error) (Checkpoint, error) {
 	c, err := s.importFrom(ctx, name, r, allow)
 	if err != nil {
@@ -189,7 +192,7 @@ func (s *Store) Import(ctx context.Context, name string, r io.Reader, allow func
 }
 
 func (s *Store) importFrom(ctx context.Context, name string, r io.Reader, allow func(Checkpoint) error) (c Checkpoint, err error) {
-	in, err := unpacked(&patient{ctx, r})
+	in, err := decompressed(&ctxReader{ctx, r})
 	if err != nil {
 		return c, err
 	}
@@ -197,10 +200,10 @@ func (s *Store) importFrom(ctx context.Context, name string, r io.Reader, allow 
 	t := tar.NewReader(in)
 	h, err := t.Next()
 	if err != nil {
-		return c, fmt.Errorf("it is no archive: %w", err)
+		return c, fmt.Errorf("it is not an archive: %w", err)
 	}
 	if h.Name != archiveRecord || h.Size > maxRecord {
-		return c, fmt.Errorf("%q is no archive of drover's: it has to begin with %s", h.Name, archiveRecord)
+		return c, fmt.Errorf("not a drover archive: its first entry is %q, not %s", h.Name, archiveRecord)
 	}
 	if err := json.NewDecoder(t).Decode(&c); err != nil {
 		return c, fmt.Errorf("reading its record: %w", err)
@@ -228,7 +231,7 @@ func (s *Store) importFrom(ctx context.Context, name string, r io.Reader, allow 
 	return c, nil
 }
 
-// check refuses a record that Export doesn't write.
+// check refuses a record that Export would not have written.
 func (c Checkpoint) check() error {
 	if len(c.Files) > maxFiles {
 		return fmt.Errorf("it has %d files, more than %d", len(c.Files), maxFiles)
@@ -246,7 +249,7 @@ func (c Checkpoint) check() error {
 	return nil
 }
 
-// fill writes the files of an archive that c names, all of them.
+// fill extracts every file that c lists.
 func (d *Draft) fill(t *tar.Reader, c Checkpoint) error {
 	first, err := c.first()
 	if err != nil {
@@ -271,7 +274,7 @@ func (d *Draft) fill(t *tar.Reader, c Checkpoint) error {
 		}
 		f, ok := left[h.Name]
 		if !ok {
-			continue // what only others need
+			continue // only other tools need it
 		}
 		delete(left, h.Name)
 		if err := writeFile(root, f, 0, t); err != nil {
@@ -281,7 +284,7 @@ func (d *Draft) fill(t *tar.Reader, c Checkpoint) error {
 	return nil
 }
 
-// writeFile writes a file that has to be as f says. So many bytes of it have arrived before, and r has the rest.
+// writeFile writes a file and verifies it against f. The first arrived bytes are already there, and r has the rest.
 func writeFile(root *os.Root, f File, arrived int64, r io.Reader) error {
 	if err := root.MkdirAll(path.Dir(f.Path), 0o700); err != nil {
 		return err
@@ -307,31 +310,31 @@ func writeFile(root *os.Root, f File, arrived int64, r io.Reader) error {
 	return nil
 }
 
-// flushed is a file whose content goes to the disk as it comes, so that little is left for the sync at the end.
+// flushed starts writeback as data is written, so that little is left for the final sync.
 type flushed struct {
 	*os.File
-	size, begun int64 // bytes that were written, and those of them whose way to the disk has begun
+	size, begun int64 // bytes written, and bytes whose writeback has started
 }
 
-// flushAfter is how many bytes go at once.
+// flushAfter is how many bytes are written back at a time.
 const flushAfter = 8 << 20
 
 func (f *flushed) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
 	f.size += int64(n)
-	if f.size-f.begun >= flushAfter { // that it fails the sync will tell
+	if f.size-f.begun >= flushAfter { // the final sync reports any error
 		_ = unix.SyncFileRange(int(f.Fd()), f.begun, f.size-f.begun, unix.SYNC_FILE_RANGE_WRITE)
 		f.begun = f.size
 	}
 	return n, err
 }
 
-// unpacked is the tar in r, which may have been unpacked by hand.
-func unpacked(r io.Reader) (io.ReadCloser, error) {
+// decompressed returns the tar in r, which a user may already have decompressed.
+func decompressed(r io.Reader) (io.ReadCloser, error) {
 	b := bufio.NewReaderSize(r, 256<<10)
 	head, err := b.Peek(4)
 	if err != nil {
-		return nil, fmt.Errorf("it is no archive: %w", err)
+		return nil, fmt.Errorf("it is not an archive: %w", err)
 	}
 	if !bytes.Equal(head, []byte{0x28, 0xb5, 0x2f, 0xfd}) { // RFC 8878
 		return io.NopCloser(b), nil

@@ -16,23 +16,23 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Checkpoint says what a checkpoint is of, and what it consists of.
+// Checkpoint describes a checkpoint: which pod it is from, and which files it has.
 type Checkpoint struct {
 	Name string    `json:"name"`
-	Pod  state.Pod `json:"pod"`  // as it was committed then
-	Node string    `json:"node"` // on which it ran
-	// Taken is when the pod stood still for it, and Paused for how long.
+	Pod  state.Pod `json:"pod"`  // as committed at that time
+	Node string    `json:"node"` // where the pod ran
+	// Taken is when the pod was frozen for it, and Paused is for how long.
 	Taken  time.Time     `json:"taken"`
 	Paused time.Duration `json:"paused"`
-	// Needs is what the pod needs of a host, in the words of who made the checkpoint.
+	// Needs is what the pod needs of a host. It is opaque to this package.
 	Needs json.RawMessage `json:"needs,omitempty"`
-	// Standby says that it was made for the loss of its node, and is replaced by the next one.
+	// Standby says that it is kept for a failover, and is replaced by the next one.
 	Standby bool `json:"standby,omitempty"`
-	// Since is the standby that these files continue, "" if they are all.
+	// Since names the standby that these files build on, or is "" if they are complete.
 	Since string `json:"since,omitempty"`
-	// Pages says what the pod's memory adds up to, in the words of who made the checkpoint. It is empty if that is in the images.
+	// Pages is an opaque checksum of the pod's memory. It is empty if the memory is in the images.
 	Pages json.RawMessage `json:"pages,omitempty"`
-	// Trees says what the pod's files add up to, in the same words. Only standbys have it, and not those of an older release.
+	// Trees is an opaque checksum of the pod's files. Only standbys have it, and not those of an older release.
 	Trees json.RawMessage `json:"fingerprints,omitempty"`
 	Files []File          `json:"files"`
 }
@@ -44,7 +44,7 @@ type File struct {
 	Digest state.Digest `json:"digest"`
 }
 
-// Size is how many bytes its files have.
+// Size returns the total size of its files in bytes.
 func (c Checkpoint) Size() (n int64) {
 	for _, f := range c.Files {
 		n += f.Size
@@ -52,10 +52,10 @@ func (c Checkpoint) Size() (n int64) {
 	return n
 }
 
-// record is the file that makes a directory a checkpoint.
+// record is the file whose presence makes a directory a checkpoint.
 const record = "checkpoint.json"
 
-// list finds the files in a directory.
+// list returns the files in a directory, with their digests.
 func list(ctx context.Context, dir string) ([]File, error) {
 	var all []File
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
@@ -70,7 +70,7 @@ func list(ctx context.Context, dir string) ([]File, error) {
 			return nil
 		}
 		if !e.Type().IsRegular() {
-			return fmt.Errorf("%s is no file", name)
+			return fmt.Errorf("%s is not a regular file", name)
 		}
 		one, err := digest(ctx, path)
 		one.Path = filepath.ToSlash(name)
@@ -80,7 +80,7 @@ func list(ctx context.Context, dir string) ([]File, error) {
 	return all, err
 }
 
-// digest reads a file to its end.
+// digest returns the size and digest of a file.
 func digest(ctx context.Context, path string) (File, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -88,17 +88,17 @@ func digest(ctx context.Context, path string) (File, error) {
 	}
 	defer f.Close()
 	sum := sha256.New()
-	n, err := io.Copy(sum, &patient{ctx, f})
+	n, err := io.Copy(sum, &ctxReader{ctx, f})
 	return File{Size: n, Digest: state.Digest("sha256:" + hex.EncodeToString(sum.Sum(nil)))}, err
 }
 
-// patient is a reader that ends with a context.
-type patient struct {
-	ctx context.Context //nolint:containedctx // it is that of one call, which reads to the end
+// ctxReader is a reader that fails once its context ends.
+type ctxReader struct {
+	ctx context.Context //nolint:containedctx // it lives for one call, which reads to the end
 	r   io.Reader
 }
 
-func (p *patient) Read(b []byte) (int, error) {
+func (p *ctxReader) Read(b []byte) (int, error) {
 	if err := p.ctx.Err(); err != nil {
 		return 0, context.Cause(p.ctx)
 	}

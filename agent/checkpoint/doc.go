@@ -1,16 +1,17 @@
-// Package checkpoint keeps checkpoints on the disk of a node: what a pod had in memory and in its files at one moment, from which
-// it can begin anew.
+// Package checkpoint stores checkpoints on a node's disk. A checkpoint holds a pod's memory and files at one moment,
+// and the pod can be restarted from it.
 //
-// A checkpoint is a directory with files and a record of them, written last:
+// A checkpoint is a directory with files and a record that lists them. The record is written last.
 //
-//	checkpoint.json   what it is of, and the size and digest of each file
-//	images/...        the images of CRIU, a directory a container
-//	memory/N          what had changed in the pod's memory since N-1, if the images lack that
-//	files/N           what had changed in the pod's files since N-1, from 0 on, to be applied in that order
+//	checkpoint.json   the pod, and the size and digest of each file
+//	images/...        CRIU's images, one directory per container
+//	memory/N          changes to the pod's memory since N-1, if it is not in the images
+//	files/N           changes to the pod's files since N-1; applied in order, starting at 0
 //
-// What isn't whole has another name, and is removed when the store is opened. A checkpoint never changes, so several share files that they
-// have in common.
+// An incomplete checkpoint has a different name, and is removed when the store is opened. A checkpoint never changes,
+// so checkpoints share the files that they have in common.
 //
-// Only what has arrived of one that another store was sending stays, until [Store.DropParts]. To go on with it, this store reads it for
-// [Store.Describe], the other one finds by [Store.Compare] how much of that is right, and leaves it out of [Store.SendRest].
+// A partly received checkpoint is the exception: it stays until [Store.DropParts], so that the transfer can resume. The
+// receiver lists what it has with [Store.Describe]. The sender checks that with [Store.Compare], and skips the matching
+// data in [Store.SendRest].
 package checkpoint

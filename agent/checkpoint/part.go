@@ -18,11 +18,12 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// partSuffix ends the directory of a checkpoint that is being received, or was until its stream broke. That is a part: the record, which came first,
-// and the beginnings of files. None of it is synced, so none of it counts before the sender has compared it.
+// partSuffix ends the directory name of a part: a checkpoint that is being received, or whose stream broke. A part
+// holds the record, which is sent first, and a prefix of each file. None of it is synced, so none of it is trusted
+// until the sender has compared it.
 const partSuffix = "+part" + draftSuffix
 
-// part is what waits for the rest of a checkpoint.
+// part is a partly received checkpoint that waits for the rest.
 type part struct {
 	of    Checkpoint
 	since time.Time
@@ -30,7 +31,7 @@ type part struct {
 
 func (s *Store) partDir(name string) string { return s.Dir(name) + partSuffix }
 
-// adopt says whether a directory that an earlier process has left is a part, which goes on waiting then.
+// adopt reports whether a directory left by an earlier process is a part. If so, it registers the part.
 func (s *Store) adopt(dir string) bool {
 	if !strings.HasSuffix(dir, partSuffix) {
 		return false
@@ -43,10 +44,10 @@ func (s *Store) adopt(dir string) bool {
 	return true
 }
 
-// Arrived is how many bytes another store has of the files of a checkpoint, from their beginnings on, by their paths.
+// Arrived maps the path of each file to the length of the prefix that another store already has.
 type Arrived map[string]int64
 
-// Size is how many there are in all.
+// Size returns the total number of bytes.
 func (a Arrived) Size() (n int64) {
 	for _, size := range a {
 		n += size
@@ -54,17 +55,17 @@ func (a Arrived) Size() (n int64) {
 	return n
 }
 
-// chunkSize is how many bytes of a file are compared at a time: up to so many of those that have arrived are sent again.
+// chunkSize is how many bytes of a file are compared at a time. Up to that many received bytes are sent again.
 const chunkSize = 1 << 20
 
-// chunk is what a file has from somewhere on. That two which differ have the same hash is noticed, as of [blocks].
+// chunk is the hash of a file's content at an offset. A hash collision is caught as described for [blocks].
 type chunk struct {
 	Path string `json:"path"`
 	At   int64  `json:"at"`
 	Hash uint64 `json:"hash"`
 }
 
-// readChunk returns one of a file in a directory, and its size. That is 0 if there is none.
+// readChunk returns a chunk of a file in dir, and its size. The size is 0 if there is no such chunk.
 func readChunk(dir, path string, at int64, buf []byte) (chunk, int64, error) {
 	f, err := os.Open(filepath.Join(dir, filepath.FromSlash(path)))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -81,8 +82,8 @@ func readChunk(dir, path string, at int64, buf []byte) (chunk, int64, error) {
 	return chunk{path, at, xxh3.Hash(buf[:n])}, int64(n), err
 }
 
-// here finds what there is of a checkpoint, be it all.
-func (s *Store) here(name string) (c Checkpoint, dir string) {
+// locate finds a checkpoint, complete or partial.
+func (s *Store) locate(name string) (c Checkpoint, dir string) {
 	if c, err := s.Get(name); err == nil {
 		return c, s.Dir(name)
 	}
@@ -91,10 +92,10 @@ func (s *Store) here(name string) (c Checkpoint, dir string) {
 	return s.parts[name].of, s.partDir(name)
 }
 
-// Lacks is how many bytes a checkpoint that is to be received takes beside those that have arrived.
+// Lacks returns how many more bytes a checkpoint needs, beyond those already received.
 func (s *Store) Lacks(c Checkpoint) int64 {
 	n := c.Size()
-	there, dir := s.here(c.Name)
+	there, dir := s.locate(c.Name)
 	for _, f := range there.Files {
 		if info, err := os.Stat(filepath.Join(dir, filepath.FromSlash(f.Path))); err == nil {
 			n -= info.Size()
@@ -103,9 +104,10 @@ func (s *Store) Lacks(c Checkpoint) int64 {
 	return max(n, 0)
 }
 
-// Describe reads what has arrived of a checkpoint that a node has made, and writes that for its Compare.
+// Describe reads what has been received of a checkpoint that a node made, and writes a description for that node's
+// Compare.
 func (s *Store) Describe(ctx context.Context, name, node string, w io.Writer) error {
-	c, dir := s.here(name)
+	c, dir := s.locate(name)
 	if c.Node != node {
 		return nil
 	}
@@ -127,8 +129,8 @@ func (s *Store) Describe(ctx context.Context, name, node string, w io.Writer) er
 	return nil
 }
 
-// Compare finds out of what another store's Describe has written how much of a checkpoint needn't be sent again: of each file what comes before the
-// first chunk that is missing there, or differs.
+// Compare reads the output of another store's Describe, and returns what need not be sent again: for each file,
+// everything before the first chunk that is missing there or differs.
 func (s *Store) Compare(name string, r io.Reader) (Arrived, error) {
 	c, err := s.Get(name)
 	if err != nil {
@@ -158,7 +160,7 @@ func (s *Store) Compare(name string, r io.Reader) (Arrived, error) {
 	}
 }
 
-// resume begins the draft of a checkpoint that is received. Of its part the files stay of which something has arrived.
+// resume starts the draft of a checkpoint that is being received. It keeps those files of its part that arrived lists.
 func (s *Store) resume(c Checkpoint, arrived Arrived) (*Draft, error) {
 	text, err := json.Marshal(c)
 	if err != nil {
@@ -169,7 +171,7 @@ func (s *Store) resume(c Checkpoint, arrived Arrived) (*Draft, error) {
 		return nil, err
 	}
 	path := filepath.Join(d.Dir, record)
-	if before, _ := os.ReadFile(path); bytes.Equal(before, text) { // a part whose record can't be read is none
+	if before, _ := os.ReadFile(path); bytes.Equal(before, text) { // a part is valid only with a matching record
 		err = filepath.WalkDir(d.Dir, func(file string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() || file == path || arrived[strings.TrimPrefix(file, d.Dir+"/")] > 0 {
 				return err
@@ -185,15 +187,16 @@ func (s *Store) resume(c Checkpoint, arrived Arrived) (*Draft, error) {
 	return d, nil
 }
 
-// leave ends the draft of a checkpoint whose stream has broken, and keeps it as a part.
-func (d *Draft) leave(c Checkpoint) {
+// keepAsPart ends the draft of a checkpoint whose stream broke, and keeps it as a part.
+func (d *Draft) keepAsPart(c Checkpoint) {
 	d.store.mu.Lock()
 	d.store.parts[d.name] = part{c, time.Now()}
 	d.store.mu.Unlock()
 	d.end()
 }
 
-// DropParts removes the parts of which useless says so. It is told for how long one has been waiting, since the store was opened at most.
+// DropParts removes the parts for which useless returns true. waits is how long a part has been waiting, but at most
+// the time since the store was opened.
 func (s *Store) DropParts(useless func(of Checkpoint, waits time.Duration) bool) error {
 	s.mu.Lock()
 	all := maps.Clone(s.parts)
@@ -203,7 +206,7 @@ func (s *Store) DropParts(useless func(of Checkpoint, waits time.Duration) bool)
 		if !useless(p.of, time.Since(p.since)) {
 			continue
 		}
-		if d := s.claim(name, s.partDir(name)); d != nil { // else it goes on just now
+		if d := s.lockName(name, s.partDir(name)); d != nil { // otherwise its transfer has just resumed
 			errs = append(errs, d.Discard())
 		}
 	}

@@ -19,29 +19,31 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// What Send writes is packed with zstd: the length of its head and the head, then for each file that none of the checkpoint before is
-// equal to the operations for what hasn't arrived of it. Numbers are as in package encoding/binary.
+// Send writes a zstd stream: the length of the head, the head, then a list of operations for each file that has no
+// identical copy in the base checkpoint. The operations cover only what has not arrived yet. Numbers are varints, as in
+// encoding/binary.
 //
-//	data n, n bytes   these
-//	copy at n         n blocks of the file of that name in the one before, from block at on
-//	end               of the file
+//	data n, n bytes   literal data
+//	copy at n         n blocks of the same file in the base, starting at block at
+//	end               end of the file
 const (
 	opEnd  = 0
 	opData = 1
 	opCopy = 2
 )
 
-// head is the record of a checkpoint that is sent, and what is left out.
+// head is the record of a checkpoint being sent, and says what is skipped.
 type head struct {
 	Checkpoint
 	Arrived Arrived `json:"arrived,omitempty"`
 }
 
-// block is what of a file is compared: a page of memory. Images of memory have them one after the other, so one that has moved is found.
+// block is the unit in which files are compared: one memory page. Memory images are a sequence of pages, so a page that
+// has moved is still found.
 const block = 4096
 
-// twin finds a file with the same content.
-func (c Checkpoint) twin(f File) (File, bool) {
+// identical finds a file with the same content.
+func (c Checkpoint) identical(f File) (File, bool) {
 	for _, other := range c.Files {
 		if other.Size == f.Size && other.Digest == f.Digest {
 			return other, true
@@ -50,12 +52,12 @@ func (c Checkpoint) twin(f File) (File, bool) {
 	return File{}, false
 }
 
-// Send writes a checkpoint for another store that has the one since which it is, as this one does.
+// Send writes a checkpoint for another store. Both stores must have its base, the checkpoint named by Since.
 func (s *Store) Send(ctx context.Context, name string, w io.Writer) error {
 	return s.SendRest(ctx, name, nil, w)
 }
 
-// SendRest is Send without what [Store.Compare] has found to have arrived.
+// SendRest is like Send, but skips what [Store.Compare] found to have arrived.
 func (s *Store) SendRest(ctx context.Context, name string, arrived Arrived, w io.Writer) error {
 	c, err := s.Get(name)
 	var old Checkpoint
@@ -71,7 +73,8 @@ func (s *Store) SendRest(ctx context.Context, name string, arrived Arrived, w io
 	return nil
 }
 
-// base is the checkpoint with which c has much in common, as far as both ends have it: of one with pages that is the images, see Spend.
+// base returns the checkpoint that c is sent as a delta of, limited to the files that both ends have. If memory is kept
+// as pages, those are only the images; see Spend.
 func (s *Store) base(c Checkpoint) (Checkpoint, error) {
 	if c.Since == "" {
 		return Checkpoint{}, nil
@@ -87,7 +90,7 @@ func (c Checkpoint) images() []File {
 	return slices.DeleteFunc(slices.Clone(c.Files), func(f File) bool { return !strings.HasPrefix(f.Path, imagesPrefix) })
 }
 
-// Spend leaves of a checkpoint with pages that was sent what the next one is compared with.
+// Spend trims a checkpoint with pages, after it was sent, to the files that the next one is compared with.
 func (s *Store) Spend(name string) error {
 	c, err := s.Get(name)
 	if err == nil {
@@ -95,7 +98,7 @@ func (s *Store) Spend(name string) error {
 		err = c.write(s.Dir(name))
 	}
 	if err != nil {
-		return fmt.Errorf("spending checkpoint %s: %w", name, err)
+		return fmt.Errorf("trimming checkpoint %s: %w", name, err)
 	}
 	all, err := os.ReadDir(s.Dir(name))
 	for _, f := range all {
@@ -117,13 +120,13 @@ func (s *Store) send(ctx context.Context, c head, base Checkpoint, w io.Writer) 
 		err = out.bytes(text)
 	}
 	for _, f := range c.Files {
-		if _, same := base.twin(f); same || err != nil {
+		if _, same := base.identical(f); same || err != nil {
 			continue
 		}
 		err = out.file(ctx, filepath.Join(s.Dir(c.Name), filepath.FromSlash(f.Path)), c.Arrived[f.Path],
 			filepath.Join(s.Dir(base.Name), filepath.FromSlash(f.Path)), base.Name != "")
 	}
-	return cmp.Or(err, out.Flush(), packed.Close()) // if w fails, all three say so
+	return cmp.Or(err, out.Flush(), packed.Close()) // if w fails, all three return that error
 }
 
 type sending struct{ *bufio.Writer }
@@ -145,7 +148,7 @@ func (s sending) bytes(p []byte) error {
 	return err
 }
 
-// file writes a file, but for so many bytes that have arrived, as what of it an older one lacks.
+// file writes a file as a delta of an older one, and skips the bytes that have arrived.
 func (s sending) file(ctx context.Context, name string, arrived int64, old string, hasOld bool) error {
 	known := map[xxh3.Uint128]uint64{}
 	if hasOld {
@@ -162,8 +165,8 @@ func (s sending) file(ctx context.Context, name string, arrived int64, old strin
 	if _, err := f.Seek(arrived, io.SeekStart); err != nil {
 		return err
 	}
-	in, buf := bufio.NewReaderSize(&patient{ctx, f}, 256<<10), make([]byte, block)
-	var from, n uint64 // what is to be copied next
+	in, buf := bufio.NewReaderSize(&ctxReader{ctx, f}, 256<<10), make([]byte, block)
+	var from, n uint64 // the pending run of blocks to copy
 	flush := func() error {
 		if n == 0 {
 			return nil
@@ -199,8 +202,8 @@ func (s sending) file(ctx context.Context, name string, arrived int64, old strin
 	}
 }
 
-// blocks are the whole blocks of a file, by their hashes. That two which differ have the same is noticed: whoever receives a file compares
-// its digest.
+// blocks indexes the full blocks of a file by their hashes. A hash collision is caught, because the receiver verifies
+// each file's digest.
 func blocks(ctx context.Context, name string) (map[xxh3.Uint128]uint64, error) {
 	all := map[xxh3.Uint128]uint64{}
 	f, err := os.Open(name)
@@ -211,7 +214,7 @@ func blocks(ctx context.Context, name string) (map[xxh3.Uint128]uint64, error) {
 		return nil, err
 	}
 	defer f.Close()
-	in, buf := bufio.NewReaderSize(&patient{ctx, f}, 256<<10), make([]byte, block)
+	in, buf := bufio.NewReaderSize(&ctxReader{ctx, f}, 256<<10), make([]byte, block)
 	for at := uint64(0); ; at++ {
 		if _, err := io.ReadFull(in, buf); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			return all, nil
@@ -222,7 +225,8 @@ func blocks(ctx context.Context, name string) (map[xxh3.Uint128]uint64, error) {
 	}
 }
 
-// Receive makes a checkpoint of what Send has written. It asks allow before it writes anything. If r breaks, what has come stays as a part.
+// Receive creates a checkpoint from the output of Send. It calls allow before it writes anything. If r fails, what was
+// received stays as a part.
 func (s *Store) Receive(ctx context.Context, r io.Reader, allow func(Checkpoint) error) (Checkpoint, error) {
 	c, err := s.receive(ctx, r, allow)
 	if err != nil {
@@ -232,7 +236,7 @@ func (s *Store) Receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 }
 
 func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint) error) (c Checkpoint, err error) {
-	stream := &breakable{r: &patient{ctx, r}}
+	stream := &breakable{r: &ctxReader{ctx, r}}
 	z, err := zstd.NewReader(stream, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
 		return c, err
@@ -255,7 +259,7 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 		return c, err
 	}
 	if there, err := s.Get(c.Name); err == nil && there.Pod.UID == c.Pod.UID && there.Taken.Equal(c.Taken) {
-		return there, nil // it came before, but its sender hasn't heard
+		return there, nil // it was received before, but the sender missed the acknowledgement
 	}
 	base, err := s.base(c)
 	if err != nil {
@@ -265,10 +269,10 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 	if err != nil {
 		return c, err
 	}
-	if err = d.take(in, h, base); err == nil {
+	if err = d.receiveFiles(in, h, base); err == nil {
 		err = d.commit(c, true)
 	} else if stream.broken {
-		d.leave(c)
+		d.keepAsPart(c)
 	}
 	if err != nil {
 		return c, errors.Join(err, d.Discard())
@@ -276,7 +280,7 @@ func (s *Store) receive(ctx context.Context, r io.Reader, allow func(Checkpoint)
 	return c, nil
 }
 
-// breakable is a reader that notes whether it has failed.
+// breakable is a reader that remembers whether it has failed.
 type breakable struct {
 	r      io.Reader
 	broken bool
@@ -288,15 +292,15 @@ func (b *breakable) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// take writes the files of a checkpoint.
-func (d *Draft) take(in receiving, c head, base Checkpoint) error {
+// receiveFiles writes the files of a checkpoint.
+func (d *Draft) receiveFiles(in receiving, c head, base Checkpoint) error {
 	root, err := os.OpenRoot(d.Dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
 	for _, f := range c.Files {
-		if same, ok := base.twin(f); ok {
+		if same, ok := base.identical(f); ok {
 			err = errors.Join(root.MkdirAll(path.Dir(f.Path), 0o700), root.RemoveAll(f.Path), d.link(base, same, f.Path))
 		} else {
 			err = d.patch(root, in, f, c.Arrived[f.Path], base)
@@ -308,7 +312,7 @@ func (d *Draft) take(in receiving, c head, base Checkpoint) error {
 	return nil
 }
 
-// link makes a file of another checkpoint one of this, too: none of them ever changes.
+// link hard-links a file of another checkpoint into this one. That is safe because the files never change.
 func (d *Draft) link(from Checkpoint, f File, as string) error {
 	return os.Link(filepath.Join(d.store.Dir(from.Name), filepath.FromSlash(f.Path)), filepath.Join(d.Dir, filepath.FromSlash(as)))
 }
@@ -330,7 +334,7 @@ func (d *Draft) patch(root *os.Root, in receiving, f File, arrived int64, base C
 		w.CloseWithError(in.file(w, old))
 	}()
 	defer func() {
-		_ = r.Close() // so that it ends
+		_ = r.Close() // unblocks the writer
 		<-done
 	}()
 	return writeFile(root, f, arrived, r)
@@ -351,7 +355,7 @@ func (r receiving) bytes(limit uint64) ([]byte, error) {
 	return p, err
 }
 
-// file writes out what comes as operations on an old file, nil if there is none.
+// file applies the incoming operations to an old file, which may be nil, and writes the result.
 func (r receiving) file(w io.Writer, old *os.File) error {
 	for {
 		op, err := binary.ReadUvarint(r)
@@ -379,10 +383,10 @@ func (r receiving) file(w io.Writer, old *os.File) error {
 				return err
 			}
 			if old == nil || at > 1<<40 || n > 1<<40 {
-				return errors.New("it copies what isn't there")
+				return errors.New("the delta refers to data that the base lacks")
 			}
 			if copied, err := io.Copy(w, io.NewSectionReader(old, int64(at)*block, int64(n)*block)); err != nil || copied != int64(n)*block {
-				return errors.Join(errors.New("it copies more than there is"), err)
+				return errors.Join(errors.New("the delta reads past the end of the base"), err)
 			}
 		default:
 			return fmt.Errorf("there is no operation %d", op)

@@ -28,25 +28,27 @@ var (
 	ErrDamaged  = errors.New("its files are not what they were")
 )
 
-// Spare is how much of the file system checkpoints leave to others, in bytes.
+// Spare is how many bytes of the file system checkpoints leave free.
 const Spare = 1 << 30
 
-// draftSuffix ends the directories of those that aren't whole yet. No name may.
+// draftSuffix ends the directory names of incomplete checkpoints. A checkpoint's own name must not end with it.
 const draftSuffix = ".draft"
 
-// nameForm is that of names of checkpoints: they are directories, and parts of commands. At most 200 letters.
+// nameForm matches valid checkpoint names, which are used as directory names and in commands. The limit is 200
+// characters.
 var nameForm = regexp.MustCompile(`^[a-z0-9]([a-z0-9.-]{0,198}[a-z0-9])?$`)
 
-// Store is a directory with checkpoints. Its methods may be called concurrently.
+// Store is a directory of checkpoints. Its methods are safe for concurrent use.
 type Store struct {
 	dir string
 
 	mu     sync.Mutex
-	making map[string]bool // by name
-	parts  map[string]part // those that wait, by name
+	making map[string]bool // drafts in progress, by name
+	parts  map[string]part // waiting parts, by name
 }
 
-// Open opens the store in a directory, which is made if need be, and removes what an earlier process has left unfinished, but for parts.
+// Open opens the store in a directory, and creates that if needed. It removes the drafts of an earlier process, but
+// keeps its parts.
 func Open(dir string) (*Store, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -67,10 +69,10 @@ func Open(dir string) (*Store, error) {
 	return s, nil
 }
 
-// Dir is where the files of a checkpoint are. Nobody may change them.
+// Dir returns the directory of a checkpoint's files, which must not be modified.
 func (s *Store) Dir(name string) string { return filepath.Join(s.dir, name) }
 
-// Names returns those of all checkpoints, sorted, also of those that are damaged.
+// Names returns the sorted names of all checkpoints, including damaged ones.
 func (s *Store) Names() ([]string, error) {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
@@ -85,7 +87,7 @@ func (s *Store) Names() ([]string, error) {
 	return names, nil
 }
 
-// List returns all checkpoints, oldest first, without those whose record is damaged: Names has them too.
+// List returns all checkpoints, oldest first. It skips those with a damaged record, which Names still lists.
 func (s *Store) List() ([]Checkpoint, error) {
 	names, err := s.Names()
 	if err != nil {
@@ -116,7 +118,7 @@ func (s *Store) Get(name string) (Checkpoint, error) {
 	return c, nil
 }
 
-// Verify reads all files of a checkpoint, and returns ErrDamaged if one isn't what it was.
+// Verify reads all files of a checkpoint, and returns ErrDamaged if one differs from the record.
 func (s *Store) Verify(ctx context.Context, name string) error {
 	c, err := s.Get(name)
 	if err != nil {
@@ -132,12 +134,12 @@ func (s *Store) Verify(ctx context.Context, name string) error {
 	return nil
 }
 
-// Remove deletes a checkpoint, also a damaged one.
+// Remove deletes a checkpoint, even a damaged one.
 func (s *Store) Remove(name string) error {
 	if _, err := s.Get(name); errors.Is(err, ErrNotFound) {
 		return err
 	}
-	// Without its record it is none, whatever happens now.
+	// After the rename it is no longer a checkpoint, even if the removal is interrupted.
 	draft := s.Dir(name) + draftSuffix
 	if err := durable.Rename(s.Dir(name), draft); err != nil {
 		return fmt.Errorf("removing checkpoint %s: %w", name, err)
@@ -145,8 +147,9 @@ func (s *Store) Remove(name string) error {
 	return os.RemoveAll(draft)
 }
 
-// Lend gives somebody a copy of a checkpoint that may be changed, but for its memory pages: those are the checkpoint's own. It lasts
-// until it is lent to the same borrower again, or Return, or until the store is opened the next time.
+// Lend makes a working copy of a checkpoint for a borrower. Its images may be modified, except the page images: those
+// and all other files are hard links to the checkpoint's own. The copy lasts until Return, the next Lend to the same
+// borrower, or the next Open.
 func (s *Store) Lend(name, borrower string) (dir string, err error) {
 	c, err := s.Get(name)
 	if err != nil {
@@ -161,7 +164,7 @@ func (s *Store) Lend(name, borrower string) (dir string, err error) {
 		}
 		switch {
 		case err != nil:
-			return "", fmt.Errorf("lending checkpoint %s: %w", name, err)
+			return "", fmt.Errorf("making a working copy of checkpoint %s: %w", name, err)
 		case strings.HasPrefix(filepath.Base(to), "pages-"), !strings.HasPrefix(f.Path, imagesPrefix):
 			err = os.Link(from, to)
 		default:
@@ -171,7 +174,7 @@ func (s *Store) Lend(name, borrower string) (dir string, err error) {
 	return dir, err
 }
 
-// Return ends what was lent to somebody.
+// Return removes a borrower's working copy.
 func (s *Store) Return(borrower string) error { return os.RemoveAll(s.Dir(borrower) + draftSuffix) }
 
 func copyFile(from, to string) error {
@@ -188,15 +191,16 @@ func copyFile(from, to string) error {
 	return errors.Join(err, out.Close())
 }
 
-// Draft is a checkpoint in the making.
+// Draft is a checkpoint that is being written.
 type Draft struct {
-	Dir   string // where its files are to be
+	Dir   string // where to write its files
 	store *Store
 	name  string
 	over  bool // guarded by store.mu
 }
 
-// Draft begins a checkpoint if there is room for that many bytes. Who writes more has to leave [Spare] free. Commit ends it, or Discard.
+// Draft starts a checkpoint if there is space for that many bytes. A caller that writes more must leave [Spare] free.
+// End the draft with Commit or Discard.
 func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	d, err := s.reserve(name, s.Dir(name)+draftSuffix, bytes)
 	if err != nil {
@@ -209,25 +213,25 @@ func (s *Store) Draft(name string, bytes int64) (*Draft, error) {
 	return d, nil
 }
 
-// reserve is Draft that leaves the directory to its caller.
+// reserve is like Draft, but the caller creates the directory.
 func (s *Store) reserve(name, dir string, bytes int64) (*Draft, error) {
 	if !nameForm.MatchString(name) {
 		return nil, fmt.Errorf("a checkpoint can't be named %q: up to 200 lower-case letters, digits, and between them '-' and '.'", name)
 	}
 	if strings.HasSuffix(name, draftSuffix) {
-		return nil, fmt.Errorf("a checkpoint can't be named %q: that is what unfinished ones are called", name)
+		return nil, fmt.Errorf("a checkpoint can't be named %q: that suffix is reserved for unfinished checkpoints", name)
 	}
 	if err := s.Room(bytes); err != nil {
 		return nil, err
 	}
-	if d := s.claim(name, dir); d != nil {
+	if d := s.lockName(name, dir); d != nil {
 		return d, nil
 	}
 	return nil, fmt.Errorf("%w: %s", ErrExists, name)
 }
 
-// claim takes a name for a draft, and the part that may be in its directory. It returns nil if the name is taken.
-func (s *Store) claim(name, dir string) *Draft {
+// lockName reserves a name for a draft, and takes over any part in its directory. It returns nil if the name is in use.
+func (s *Store) lockName(name, dir string) *Draft {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, err := os.Lstat(s.Dir(name)); s.making[name] || err == nil {
@@ -240,11 +244,11 @@ func (s *Store) claim(name, dir string) *Draft {
 	return &Draft{Dir: dir, store: s, name: name}
 }
 
-// Room returns ErrFull unless that many bytes more may be written.
+// Room returns ErrFull unless there is space for that many more bytes.
 func (s *Store) Room(bytes int64) error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(s.dir, &st); err != nil {
-		return fmt.Errorf("asking for free space in %s: %w", s.dir, err)
+		return fmt.Errorf("reading the free space of %s: %w", s.dir, err)
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+Spare {
 		return fmt.Errorf("%w: %d MiB are free in %s, and it needs up to %d MiB and a spare %d", ErrFull, free>>20, s.dir, bytes>>20, Spare>>20)
@@ -252,8 +256,8 @@ func (s *Store) Room(bytes int64) error {
 	return nil
 }
 
-// Commit makes the draft a checkpoint: when it returns, that survives a loss of power. A standby is worth nothing on the node that makes it once
-// that is lost, and survives only where it is received. Name and Files of c are set here.
+// Commit turns the draft into a checkpoint that survives a power loss. A standby is the exception: it is useless on the
+// node that makes it once that node is lost, so only its receiver syncs it. Commit sets c's Name and Files.
 func (d *Draft) Commit(ctx context.Context, c Checkpoint) (Checkpoint, error) {
 	var err error
 	if c.Files, err = list(ctx, d.Dir); err != nil {
@@ -296,7 +300,7 @@ func (c Checkpoint) write(dir string) error {
 	return durable.WriteFile(filepath.Join(dir, record), data, 0o600)
 }
 
-// Discard removes what isn't a checkpoint yet. After Commit it does nothing.
+// Discard removes the draft. After Commit it does nothing.
 func (d *Draft) Discard() error {
 	d.store.mu.Lock()
 	over := d.over
@@ -308,7 +312,7 @@ func (d *Draft) Discard() error {
 	return os.RemoveAll(d.Dir)
 }
 
-// end gives the name free.
+// end releases the name.
 func (d *Draft) end() {
 	d.store.mu.Lock()
 	defer d.store.mu.Unlock()
@@ -316,7 +320,7 @@ func (d *Draft) end() {
 	delete(d.store.making, d.name)
 }
 
-// syncFS writes out all of a directory's file system: its files are many, and some gigabytes.
+// syncFS syncs the whole file system of a directory, because a checkpoint has many files, some of them gigabytes large.
 func syncFS(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
