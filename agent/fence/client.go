@@ -13,37 +13,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answerWithin bounds how long a fence may take to answer.
-const answerWithin = 2 * time.Second
+// answerTimeout is how long a fence may take to answer.
+const answerTimeout = 2 * time.Second
 
-// Fence is a fence process as its agent sees it. Its methods may be called concurrently; when one of them returns nil, the fence
-// has done it. The process outlives its Fence.
+// Fence is the agent's client for a fence process. Its methods are safe for concurrent use. When one returns nil, the
+// fence has carried out the request. The process outlives the client.
 type Fence struct {
 	conn    *net.UnixConn
 	answers chan []byte
 	gone    chan struct{} // closed when the connection ends
-	process int           // descriptor of the process
+	process int           // pidfd of the process
 	path    string        // of its socket
 
 	mu sync.Mutex // held from a request to its answer
 }
 
-// dial connects to the fence that listens there.
+// dial connects to the fence that listens on a socket.
 func dial(path string) (*Fence, error) {
 	conn, err := net.DialUnix("unixpacket", nil, &net.UnixAddr{Name: path, Net: "unixpacket"})
 	if err != nil {
-		return nil, fmt.Errorf("reaching the fence: %w", err)
+		return nil, fmt.Errorf("connecting to the fence: %w", err)
 	}
 	process, err := processOf(conn)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("reaching the fence: %w", err), conn.Close())
+		return nil, errors.Join(fmt.Errorf("connecting to the fence: %w", err), conn.Close())
 	}
 	f := &Fence{conn: conn, answers: make(chan []byte, 1), gone: make(chan struct{}), process: process, path: path}
 	go f.receive()
 	return f, nil
 }
 
-// processOf opens the process that listens at the other end: pidfd_open(2).
+// processOf returns a pidfd of the process at the other end; see pidfd_open(2).
 func processOf(conn *net.UnixConn) (fd int, err error) {
 	raw, err := conn.SyscallConn()
 	if err != nil {
@@ -70,23 +70,24 @@ func (f *Fence) receive() {
 		}
 		select {
 		case f.answers <- append([]byte(nil), buf[:n]...):
-		default: // nobody has asked
+		default: // an answer without a request
 			return
 		}
 	}
 }
 
-// Gone is closed when the process has ended, or has been given up because it didn't answer.
+// Gone is closed when the process has exited, or was abandoned because it didn't answer.
 func (f *Fence) Gone() <-chan struct{} { return f.gone }
 
-// Close ends the connection. The process goes on. Nothing of f may be used after it.
+// Close closes the connection and leaves the process running. f must not be used afterwards.
 func (f *Fence) Close() error {
 	err := f.conn.Close()
 	<-f.gone
 	return errors.Join(err, unix.Close(f.process))
 }
 
-// Kill ends the process, whatever it does: one that doesn't answer would go on to freeze what it holds. One that has ended is fine.
+// Kill kills the process in any state. An unresponsive fence would otherwise still freeze its pods. It is not an error
+// if the process has already exited.
 func (f *Fence) Kill() error {
 	if err := unix.PidfdSendSignal(f.process, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
 		return fmt.Errorf("killing the fence: %w", err)
@@ -97,52 +98,52 @@ func (f *Fence) Kill() error {
 	return nil
 }
 
-// Hold puts a pod under the fence, or tells where its cgroups are now. cgroups are directories; freezing them must stop all of
-// the pod. Without a valid lease the pod is frozen at once.
+// Hold puts a pod under the fence, or updates its cgroups. cgroups are directories, and freezing them must stop the
+// whole pod. Without a valid lease the pod is frozen at once.
 func (f *Fence) Hold(ctx context.Context, uid string, cgroups ...string) (Status, error) {
-	return f.ask(ctx, request{Op: opHold, UID: uid, Cgroups: cgroups})
+	return f.call(ctx, request{Op: opHold, UID: uid, Cgroups: cgroups})
 }
 
-// Drop takes a pod from under the fence; a frozen one stays frozen. One that isn't under it is fine.
+// Drop removes a pod from the fence. A frozen pod stays frozen. An unknown pod is not an error.
 func (f *Fence) Drop(ctx context.Context, uid string) (Status, error) {
-	return f.ask(ctx, request{Op: opDrop, UID: uid})
+	return f.call(ctx, request{Op: opDrop, UID: uid})
 }
 
-// Lease says when the node's lease ends now. Pods that are frozen stay so.
+// Lease sets when the node's lease expires. Frozen pods stay frozen.
 func (f *Fence) Lease(ctx context.Context, end Instant) (Status, error) {
-	return f.ask(ctx, request{Op: opLease, Lease: &end})
+	return f.call(ctx, request{Op: opLease, Lease: &end})
 }
 
-// Thaw lets a pod go on that the fence has frozen. It is an error if there is no lease.
+// Thaw resumes a pod that the fence has frozen. It fails without a valid lease.
 func (f *Fence) Thaw(ctx context.Context, uid string) (Status, error) {
-	return f.ask(ctx, request{Op: opThaw, UID: uid})
+	return f.call(ctx, request{Op: opThaw, UID: uid})
 }
 
-// Status asks the fence what it holds.
+// Status returns the state of the fence and its pods.
 func (f *Fence) Status(ctx context.Context) (Status, error) {
-	return f.ask(ctx, request{Op: opStatus})
+	return f.call(ctx, request{Op: opStatus})
 }
 
-// End ends the process. One under which there are pods refuses unless force is set.
+// End asks the process to exit. A fence that has pods refuses unless force is set.
 func (f *Fence) End(ctx context.Context, force bool) error {
-	_, err := f.ask(ctx, request{Op: opEnd, Force: force})
+	_, err := f.call(ctx, request{Op: opEnd, Force: force})
 	return err
 }
 
-// ask sends a request and waits for its answer. A fence that doesn't answer is given up: what it would say later could not be
-// told from the answer to something else.
-func (f *Fence) ask(ctx context.Context, r request) (Status, error) {
+// call sends a request and waits for its answer. A fence that doesn't answer is abandoned, because a late answer would
+// be taken for that of the next request.
+func (f *Fence) call(ctx context.Context, r request) (Status, error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return Status{}, err
 	}
 	if len(text) > maxMessage {
-		return Status{}, fmt.Errorf("asking the fence to %s: %d bytes are too much", r.Op, len(text))
+		return Status{}, fmt.Errorf("asking the fence to %s: a request of %d bytes is too large", r.Op, len(text))
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	// Not sooner, whatever becomes of the caller: a fence is given up only because of itself.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerWithin)
+	// Ignore the caller's cancellation: only a slow fence is a reason to abandon it.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), answerTimeout)
 	defer cancel()
 	if _, err := f.conn.Write(text); err != nil {
 		return Status{}, fmt.Errorf("asking the fence to %s: %w", r.Op, err)
@@ -170,7 +171,7 @@ func (f *Fence) await(ctx context.Context) ([]byte, error) {
 		return nil, errors.Join(ctx.Err(), f.conn.Close())
 	}
 	select {
-	case got := <-f.answers: // its last
+	case got := <-f.answers: // its last answer
 		return got, nil
 	default:
 		return nil, errors.New("it has ended")

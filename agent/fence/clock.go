@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Instant is a moment on two clocks. Boot time goes on while the host is suspended, and nobody can set it; wall time also tells
-// what a virtual machine missed that was paused, once somebody has set it right.
+// Instant is a moment on two clocks. Boot time keeps running while the host is suspended, and can't be set. Wall time
+// also reveals that a virtual machine was paused, once it has been corrected.
 type Instant struct {
 	Boot time.Duration `json:"boot"` // CLOCK_BOOTTIME, in nanoseconds
 	Wall int64         `json:"wall"` // nanoseconds since 1970
@@ -20,14 +20,15 @@ func Now() Instant {
 
 func read(clock int32) int64 {
 	var t unix.Timespec
-	_ = unix.ClockGettime(clock, &t) // both are in every kernel since 2.6.39
+	_ = unix.ClockGettime(clock, &t) // every kernel since 2.6.39 has both clocks
 	return t.Nano()
 }
 
-// Left is how long it is from now to then by the clock by which it is shorter; not above zero when the moment has passed.
+// Left returns the time from now to then, by whichever clock gives less. It is zero or negative once the moment has
+// passed.
 func (then Instant) Left(now Instant) time.Duration {
 	return min(then.Boot-now.Boot, time.Duration(then.Wall-now.Wall))
 }
 
-// valid says that a lease that ends then has not ended.
+// valid reports whether a lease that expires then is still valid.
 func (then Instant) valid(now Instant) bool { return then.Left(now) > 0 }

@@ -94,7 +94,7 @@ func TestFenceFreezesWhenTheLeaseEnds(t *testing.T) {
 		if mayRaise(t) {
 			require.Empty(t, s.Weak)
 		} else {
-			require.Equal(t, "the kernel may end it when memory is short: write /proc/self/oom_score_adj: permission denied", s.Weak)
+			require.Equal(t, "the OOM killer may kill it: write /proc/self/oom_score_adj: permission denied", s.Weak)
 		}
 		end := in(300 * time.Millisecond)
 		_, err = f.Lease(t.Context(), end)

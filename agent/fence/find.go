@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Find connects to all fences of a node that live, and removes what is left of those that don't. A node has one; two for the
-// moment in which one takes over from another. The caller closes them.
+// Find connects to all live fences of a node, and removes the sockets of dead ones. A node has one fence, or two while
+// one takes over from the other. The caller closes them.
 func Find(dir string) ([]*Fence, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -45,11 +45,11 @@ func Find(dir string) ([]*Fence, error) {
 	return all, nil
 }
 
-// startWithin bounds how long a fence may take to start. On a host whose disk or processors are busy that is seconds.
-const startWithin = 30 * time.Second
+// startTimeout is how long a fence may take to start. That can be seconds on a host with a busy disk or CPU.
+const startTimeout = 30 * time.Second
 
-// Start starts a fence process: command, with the directory of its socket behind it, in a session of its own. It returns
-// when the fence serves. The process outlives the caller.
+// Start starts a fence process in its own session, by running command with --dir and the socket directory appended. It
+// returns when the fence is serving. The process outlives the caller.
 func Start(ctx context.Context, dir string, command ...string) (*Fence, error) {
 	f, err := start(ctx, dir, command)
 	if err != nil {
@@ -75,15 +75,15 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 	if err != nil {
 		return nil, err
 	}
-	go func() { _ = cmd.Wait() }() // how it ends is seen by its connection
-	if err := heard.SetReadDeadline(time.Now().Add(startWithin)); err != nil {
+	go func() { _ = cmd.Wait() }() // its exit shows as the end of the connection
+	if err := heard.SetReadDeadline(time.Now().Add(startTimeout)); err != nil {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
 	stop := context.AfterFunc(ctx, func() { _ = heard.SetReadDeadline(time.Now()) })
 	defer stop()
 	line, err := io.ReadAll(heard)
 	if text := strings.TrimSpace(string(line)); text != ready {
-		return nil, errors.Join(fmt.Errorf("it says %q", text), err, cmd.Process.Kill())
+		return nil, errors.Join(fmt.Errorf("unexpected output %q", text), err, cmd.Process.Kill())
 	}
 	f, err := dial(socketPath(dir, cmd.Process.Pid))
 	if err != nil {
@@ -92,7 +92,8 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 	return f, nil
 }
 
-// environment is the agent's without what is meant for the agent alone: whoever holds NOTIFY_SOCKET speaks to systemd in its name.
+// environment returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can
+// report to systemd in the agent's name.
 func environment() []string {
 	return slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")

@@ -8,55 +8,55 @@ import (
 	"time"
 )
 
-// How soon the guard looks again at pods that it has frozen.
+// How soon the guard checks a frozen pod again.
 const (
-	lookSoon  = time.Millisecond       // until they stand still
-	lookAgain = 100 * time.Millisecond // for somebody who let them go
+	recheckFreezing = time.Millisecond       // until the freeze is complete
+	recheckFrozen   = 100 * time.Millisecond // in case something thawed it
 )
 
-// A Guard decides what must stand still. Time and freezers are given to it: it reads no clock and starts nothing. Look allocates no
-// memory. It is not safe for concurrent use.
+// A Guard decides which pods must be frozen. It is given the time and the freezers: it reads no clock and starts
+// nothing. Look does not allocate. A Guard is not safe for concurrent use.
 type Guard struct {
-	lease Instant // when it ends
-	pods  map[string]*held
-	ahead time.Duration // by what wall time was ahead of boot time when that was last told
-	told  bool
+	lease     Instant // when it expires
+	pods      map[string]*held
+	offset    time.Duration // wall time minus boot time, at the last call
+	hasOffset bool
 }
 
 // held is a pod under the guard.
 type held struct {
 	freezers []Freezer
 	state    Held
-	leased   bool // it was under a valid lease before it was frozen
+	leased   bool // it had a valid lease before it was frozen
 }
 
-// NewGuard returns one that holds nothing and has no lease.
+// NewGuard returns a Guard with no pods and no lease.
 func NewGuard() *Guard { return &Guard{pods: map[string]*held{}} }
 
-// Renew sets when the lease ends.
+// Renew sets when the lease expires.
 func (g *Guard) Renew(end, now Instant) {
 	g.follow(now)
 	g.lease = end
 }
 
-// follow moves the end of the lease with a wall clock that was set back. Else that clock would not tell of a pause of the machine,
-// of which boot time knows nothing. One that was set forward may tell of a pause, and ends the lease.
+// follow moves the lease's expiry back when the wall clock is set back. Otherwise that clock would no longer reveal a
+// pause of the machine, which boot time misses. A jump forward may be such a pause, so it is allowed to end the lease.
 func (g *Guard) follow(now Instant) {
-	ahead := time.Duration(now.Wall) - now.Boot
-	if g.told && ahead < g.ahead {
-		g.lease.Wall -= int64(g.ahead - ahead)
+	offset := time.Duration(now.Wall) - now.Boot
+	if g.hasOffset && offset < g.offset {
+		g.lease.Wall -= int64(g.offset - offset)
 	}
-	g.ahead, g.told = ahead, true
+	g.offset, g.hasOffset = offset, true
 }
 
-// Left is how long the lease lasts, not above zero when it has ended.
+// Left returns the remaining time of the lease. It is zero or negative once the lease has expired.
 func (g *Guard) Left(now Instant) time.Duration {
 	g.follow(now)
 	return g.lease.Left(now)
 }
 
-// Hold puts a pod under the guard; it owns the freezers. One that is there keeps its state and gets the new freezers: a pod's
-// cgroup may have been made anew.
+// Hold puts a pod under the guard, which takes ownership of the freezers. A known pod keeps its state and gets the new
+// freezers, since its cgroup may have been recreated.
 func (g *Guard) Hold(uid string, freezers []Freezer) {
 	p := g.pods[uid]
 	if p == nil {
@@ -68,7 +68,7 @@ func (g *Guard) Hold(uid string, freezers []Freezer) {
 	p.state.Still = false
 }
 
-// Drop lets go of a pod, which stays as it is. One that is unknown is fine.
+// Drop removes a pod and leaves it frozen or running as it is. An unknown pod is ignored.
 func (g *Guard) Drop(uid string) {
 	if p := g.pods[uid]; p != nil {
 		p.close()
@@ -76,7 +76,7 @@ func (g *Guard) Drop(uid string) {
 	}
 }
 
-// Thaw lets a pod go on. Without a lease it is refused.
+// Thaw resumes a pod. It fails without a valid lease.
 func (g *Guard) Thaw(uid string, now Instant) error {
 	p := g.pods[uid]
 	switch {
@@ -94,10 +94,10 @@ func (g *Guard) Thaw(uid string, now Instant) error {
 	return nil
 }
 
-// Look freezes what must stand still and returns after how long to look again, 0 for when the lease ends. It never gives up on
-// a pod: its processes run no instruction of theirs from the moment in which they were asked, also where the kernel waits
-// long for the last of them (one that waits for a disk, or in execve for threads of its own that stand still already; to
-// thaw those for a moment would let the pod run).
+// Look freezes the pods that must be frozen, and returns how soon to call it again; 0 means when the lease expires. It
+// never gives up on a pod. The processes run none of their own code after the request, even if the kernel waits a long
+// time for the last of them. That one may be waiting for a disk, or in execve for its own frozen threads; thawing those
+// briefly would let the pod run.
 func (g *Guard) Look(now Instant) time.Duration {
 	g.follow(now)
 	valid := g.lease.valid(now)
@@ -110,9 +110,9 @@ func (g *Guard) Look(now Instant) time.Duration {
 		if !p.state.Frozen {
 			p.state.Frozen, p.state.Since = true, now.Wall
 		}
-		next := lookAgain
+		next := recheckFrozen
 		if !p.freeze(g.lease, now) {
-			next = lookSoon
+			next = recheckFreezing
 		}
 		if again == 0 || next < again {
 			again = next
@@ -121,19 +121,19 @@ func (g *Guard) Look(now Instant) time.Duration {
 	return again
 }
 
-// freeze asks for it where it is needed, and says whether the pod stands still.
+// freeze requests a freeze if needed, and reports whether the pod is frozen.
 func (p *held) freeze(lease, now Instant) bool {
 	if p.state.Still {
-		if p.still() {
+		if p.allFrozen() {
 			return true
 		}
 		p.state.Still = false
 		p.state.Undone++
 	}
 	for _, f := range p.freezers {
-		_ = f.Order(true) // it is asked again until it stands still
+		_ = f.Order(true) // repeated until the pod is frozen
 	}
-	if !p.still() {
+	if !p.allFrozen() {
 		return false
 	}
 	p.state.Still = true
@@ -143,8 +143,8 @@ func (p *held) freeze(lease, now Instant) bool {
 	return true
 }
 
-// still says whether all of the pod stands still. A cgroup that is gone has nothing in it.
-func (p *held) still() bool {
+// allFrozen reports whether the whole pod is frozen. A cgroup that is gone counts as frozen.
+func (p *held) allFrozen() bool {
 	for _, f := range p.freezers {
 		if still, err := f.Still(); !still && !errors.Is(err, ErrGone) {
 			return false
@@ -160,7 +160,7 @@ func (p *held) close() {
 	p.freezers = nil
 }
 
-// held describes all pods.
+// held returns the state of all pods.
 func (g *Guard) held() []Held {
 	all := make([]Held, 0, len(g.pods))
 	for _, p := range g.pods {

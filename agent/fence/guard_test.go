@@ -52,7 +52,7 @@ func TestGuardFreezesWhenTheLeaseEnds(t *testing.T) {
 	require.Zero(t, g.Look(at(5.999)), "nothing to do before the lease ends")
 	require.False(t, f.froze)
 
-	require.Equal(t, lookAgain, g.Look(at(6)))
+	require.Equal(t, recheckFrozen, g.Look(at(6)))
 	require.True(t, f.froze)
 	require.Equal(t, []Held{{UID: "web", Frozen: true, Still: true, Since: int64(6 * time.Second), After: 1}}, g.held())
 }
@@ -90,7 +90,7 @@ func TestGuardNeverThawsByItself(t *testing.T) {
 	g.Look(at(1))
 	g.Look(at(7))
 	g.lease = at(12)
-	require.Equal(t, lookAgain, g.Look(at(8)))
+	require.Equal(t, recheckFrozen, g.Look(at(8)))
 	require.True(t, f.froze, "a lease is no order to thaw")
 
 	require.Error(t, g.Thaw("db", at(8)), "not under the fence")
@@ -107,11 +107,11 @@ func TestGuardAsksUntilThePodStandsStill(t *testing.T) {
 	g.Hold("web", []Freezer{f})
 	g.Look(at(1))
 	for i := range 3 {
-		require.Equal(t, lookSoon, g.Look(at(6+float64(i)/1000)), "look %d", i)
+		require.Equal(t, recheckFreezing, g.Look(at(6+float64(i)/1000)), "look %d", i)
 		require.False(t, g.held()[0].Still)
 		require.True(t, g.held()[0].Frozen)
 	}
-	require.Equal(t, lookAgain, g.Look(at(6.25)))
+	require.Equal(t, recheckFrozen, g.Look(at(6.25)))
 	require.Equal(t, 4, f.asked)
 	require.Equal(t, 250*time.Millisecond, g.held()[0].After)
 }
@@ -121,7 +121,7 @@ func TestGuardUndoesTheThawOfOthers(t *testing.T) {
 	g.Hold("web", []Freezer{f})
 	g.Look(at(1))
 	f.froze = false
-	require.Equal(t, lookAgain, g.Look(at(2)))
+	require.Equal(t, recheckFrozen, g.Look(at(2)))
 	require.True(t, f.froze)
 	require.Equal(t, 1, g.held()[0].Undone)
 }
@@ -160,7 +160,7 @@ func TestGuardNoticesAPauseAfterTheClockWasSetBack(t *testing.T) {
 func TestGuardBearsThatACgroupIsGone(t *testing.T) {
 	g, f := NewGuard(), &fake{gone: true}
 	g.Hold("web", []Freezer{f})
-	require.Equal(t, lookAgain, g.Look(at(1)))
+	require.Equal(t, recheckFrozen, g.Look(at(1)))
 	require.True(t, g.held()[0].Still)
 	g.lease = at(6)
 	require.NoError(t, g.Thaw("web", at(2)))

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What the kernel's packet filter has of drover's: table netdev drover-fence. Nothing else is ever touched.
+// The fence uses only the nftables table netdev drover-fence, and touches nothing else.
 const (
 	muteTable = "drover-fence"
 	muteSet   = "leased"
@@ -22,31 +22,34 @@ const (
 // nameSize is IFNAMSIZ of linux/if.h.
 const nameSize = 16
 
-// A Mute lets what pods send leave their devices on the host's side only while the node has a lease. The kernel keeps to that by
-// itself: a device passes packets only while its name is in a set, whose elements time out. Each muted device has a chain of its own
-// at its ingress, so that no other packet of the host costs anything. It knows no suspend: for that there is the fence.
+// A Mute blocks the egress of pods, at their host-side devices, unless the node has a lease. The kernel enforces that
+// by itself: a device passes packets only while its name is in a set whose elements time out. Each device has its own
+// ingress chain, so the host's other packets cost nothing. The timeout ignores a suspend; the fence process covers
+// that.
 type Mute struct {
 	netns int
 
-	mu sync.Mutex // held by a transaction
+	mu sync.Mutex // held during a transaction
 }
 
-// NewMute is for the network namespace with that descriptor, which the caller keeps open; 0 is that of the process.
+// NewMute returns a Mute for the network namespace with that descriptor, which the caller keeps open. 0 means the
+// process's own.
 func NewMute(netns int) *Mute { return &Mute{netns: netns} }
 
-// Add mutes a device until Pass names it. pod names the rule. Done again it does nothing. The device must be there.
+// Add blocks a device until Pass names it. pod names the rule. The device must exist. Add is idempotent.
 func (m *Mute) Add(pod, device string) error {
-	// A change waits some milliseconds until no processor looks at what was before, and this is done while a pod stands still.
+	// Check first: a change waits several milliseconds for an RCU grace period, and Add is called while a pod is
+	// frozen.
 	if muted, err := m.has(pod); err != nil || muted {
 		return err
 	}
-	return m.commit("muting "+device, func(c *nftables.Conn, t *nftables.Table, s *nftables.Set) error {
+	return m.commit("blocking the egress of "+device, func(c *nftables.Conn, t *nftables.Table, s *nftables.Set) error {
 		add(c, t, s, pod, device)
 		return nil
 	})
 }
 
-// add gives a device a chain that drops what comes in by it, unless its name is in the set.
+// add gives a device a chain that drops incoming packets unless the device's name is in the set.
 func add(c *nftables.Conn, t *nftables.Table, s *nftables.Set, pod, device string) {
 	chain, drop := chainOf(t, pod), nftables.ChainPolicyDrop
 	chain.Type, chain.Hooknum, chain.Priority = nftables.ChainTypeFilter, nftables.ChainHookIngress, nftables.ChainPriorityFilter
@@ -60,25 +63,25 @@ func add(c *nftables.Conn, t *nftables.Table, s *nftables.Set, pod, device strin
 	}})
 }
 
-// Try says why pods can't be muted here. It leaves nothing behind.
+// Try returns why egress can't be blocked on this host, or nil. It leaves nothing behind.
 func (m *Mute) Try() error {
-	return m.change("trying to mute a device", muteTable+"-try", func(c *nftables.Conn, t *nftables.Table, s *nftables.Set) error {
+	return m.change("testing the egress block", muteTable+"-try", func(c *nftables.Conn, t *nftables.Table, s *nftables.Set) error {
 		add(c, t, s, "try", "lo")
-		c.DelTable(t) // in the same transaction: nobody ever sees it
+		c.DelTable(t) // in the same transaction, so the table is never visible
 		return nil
 	})
 }
 
-// Also lets one more device send for that long from now on. One that may send keeps the time that it has. It is done at once, while Pass
-// waits as Add does.
+// Also lets one more device send for the given time. A device that may already send keeps its current timeout. Also
+// returns at once, whereas Pass waits as Add does.
 func (m *Mute) Also(device string, left time.Duration) error {
 	return m.commit("letting a pod send", func(c *nftables.Conn, _ *nftables.Table, s *nftables.Set) error {
 		return c.SetAddElements(s, elements([]string{device}, left))
 	})
 }
 
-// Pass lets these devices, and no other muted one, send for that long from now on; 0 or less is not at all. There is no moment in
-// between in which one that may send may not.
+// Pass lets exactly these devices send for the given time, and blocks the other devices of the Mute. Zero or less
+// blocks all. The change is atomic, so a device that may send is never blocked in between.
 func (m *Mute) Pass(devices []string, left time.Duration) error {
 	return m.commit("letting pods send", func(c *nftables.Conn, _ *nftables.Table, s *nftables.Set) error {
 		c.FlushSet(s)
@@ -86,10 +89,10 @@ func (m *Mute) Pass(devices []string, left time.Duration) error {
 	})
 }
 
-// elements are those of the set that let devices send for that long.
+// elements returns the set elements that let devices send for the given time.
 func elements(devices []string, left time.Duration) (all []nftables.SetElement) {
 	left = left.Truncate(time.Millisecond)
-	if left <= 0 { // 0 would be for ever
+	if left <= 0 { // a timeout of 0 would never expire
 		return nil
 	}
 	for _, device := range devices {
@@ -100,12 +103,12 @@ func elements(devices []string, left time.Duration) (all []nftables.SetElement) 
 	return all
 }
 
-// Remove ends the muting of a pod's device, which passes packets from then on. One that isn't muted is fine.
+// Remove removes the block from a pod's device, which then passes all packets. An unknown pod is not an error.
 func (m *Mute) Remove(pod string) error {
-	if muted, err := m.has(pod); err != nil || !muted { // also: it went with its device
+	if muted, err := m.has(pod); err != nil || !muted { // the chain may also have gone with its device
 		return err
 	}
-	err := m.commit("ending a pod's muting", func(c *nftables.Conn, t *nftables.Table, _ *nftables.Set) error {
+	err := m.commit("removing a pod's egress block", func(c *nftables.Conn, t *nftables.Table, _ *nftables.Set) error {
 		c.FlushChain(chainOf(t, pod))
 		c.DelChain(chainOf(t, pod))
 		return nil
@@ -116,7 +119,7 @@ func (m *Mute) Remove(pod string) error {
 	return err
 }
 
-// Sweep removes all that Mutes have put into the kernel. Done again it does nothing.
+// Sweep removes everything that any Mute has put into the kernel. It is idempotent.
 func (m *Mute) Sweep() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -125,7 +128,7 @@ func (m *Mute) Sweep() error {
 		return fmt.Errorf("removing the packet filter: %w", err)
 	}
 	tables, err := conn.ListTablesOfFamily(nftables.TableFamilyNetdev)
-	if lacks(err) {
+	if unsupported(err) {
 		return nil
 	}
 	if err != nil {
@@ -142,26 +145,27 @@ func (m *Mute) Sweep() error {
 	return nil
 }
 
-// has says whether there is a rule of the pod's. With its device it goes, or since Linux 6.16 waits for another of that name.
+// has reports whether the pod has a chain. The chain is removed with its device; since Linux 6.16 it instead waits for
+// a new device of that name.
 func (m *Mute) has(pod string) (bool, error) {
 	chains, err := m.chains()
 	return slices.Contains(chains, chainOf(nil, pod).Name), err
 }
 
-// chains are the names of those in drover's table.
+// chains returns the names of the chains in drover's table.
 func (m *Mute) chains() ([]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	conn, err := m.open()
 	if err != nil {
-		return nil, fmt.Errorf("listing muted pods: %w", err)
+		return nil, fmt.Errorf("listing egress blocks: %w", err)
 	}
 	all, err := conn.ListChainsOfTableFamily(nftables.TableFamilyNetdev)
-	if lacks(err) {
+	if unsupported(err) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("listing muted pods: %w", err)
+		return nil, fmt.Errorf("listing egress blocks: %w", err)
 	}
 	var names []string
 	for _, c := range all {
@@ -181,7 +185,7 @@ func (m *Mute) commit(what string, f func(*nftables.Conn, *nftables.Table, *nfta
 	return m.change(what, muteTable, f)
 }
 
-// change makes the changes of f in one transaction: all of them at once, or none.
+// change applies the changes of f in one atomic transaction.
 func (m *Mute) change(what, name string, f func(*nftables.Conn, *nftables.Table, *nftables.Set) error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -198,8 +202,8 @@ func (m *Mute) change(what, name string, f func(*nftables.Conn, *nftables.Table,
 	if err == nil {
 		err = conn.Flush()
 	}
-	if lacks(err) {
-		err = fmt.Errorf("this kernel's nftables can't (CONFIG_NF_TABLES, CONFIG_NF_TABLES_NETDEV; modprobe nf_tables; drover doctor): %w", err)
+	if unsupported(err) {
+		err = fmt.Errorf("this kernel's nftables lacks support (CONFIG_NF_TABLES, CONFIG_NF_TABLES_NETDEV; modprobe nf_tables; drover doctor): %w", err)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", what, err)
@@ -214,7 +218,7 @@ func (m *Mute) open() (*nftables.Conn, error) {
 	return nftables.New(nftables.WithNetNSFd(m.netns))
 }
 
-// lacks says that the kernel has no nftables, or not for devices.
-func lacks(err error) bool {
+// unsupported reports whether an error means that the kernel has no nftables, or no netdev family.
+func unsupported(err error) bool {
 	return errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) || errors.Is(err, unix.EAFNOSUPPORT) || errors.Is(err, unix.EINVAL)
 }

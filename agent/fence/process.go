@@ -14,28 +14,28 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Options say what a fence process is.
+// Options configure a fence process.
 type Options struct {
-	Dir     string // of the sockets of this node's fences; nobody but root may enter it
+	Dir     string // holds the sockets of this node's fences; only root may enter it
 	Version string // of this program
 }
 
-// ready is what a fence says once it serves.
+// ready is the line that a fence prints once it is serving.
 const ready = "ready"
 
-// Run is the life of a fence process: it writes one line to its standard output, then serves on a socket in opts.Dir until it is
-// asked to end. Signals that ask for an end are ignored, as pods would run on without it, unless the host is shut down; SIGKILL ends
-// it.
+// Run is the main function of a fence process. It writes one line to standard output, then serves on a socket in
+// opts.Dir until it is asked to exit. It ignores termination signals, because pods would keep running without it,
+// unless the host is shutting down. SIGKILL kills it.
 func Run(opts Options) error {
 	runtime.LockOSThread()
 	signal.Ignore(syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGPIPE)
 	asked := make(chan os.Signal, 1)
 	signal.Notify(asked, syscall.SIGTERM)
-	go endWithHost(asked)
+	go exitOnShutdown(asked)
 	if err := unix.Chdir("/"); err != nil {
 		return err
 	}
-	weak := secure()
+	weak := harden()
 	path := socketPath(opts.Dir, os.Getpid())
 	listener, err := listen(path)
 	if err != nil {
@@ -56,9 +56,9 @@ func Run(opts Options) error {
 	return err
 }
 
-// endWithHost ends the process when it is asked to by a host that is shut down: that waits for all that is left (systemd-shutdown(8),
-// into which systemd turns then; a name has 15 letters in /proc).
-func endWithHost(asked <-chan os.Signal) {
+// exitOnShutdown exits on a signal during a host shutdown, which waits for all remaining processes. PID 1 is then
+// systemd-shutdown(8), whose name /proc cuts to 15 characters.
+func exitOnShutdown(asked <-chan os.Signal) {
 	for range asked {
 		if name, err := os.ReadFile("/proc/1/comm"); err == nil && strings.HasPrefix(string(name), "systemd-shutdow") {
 			os.Exit(0)
@@ -66,7 +66,7 @@ func endWithHost(asked <-chan os.Signal) {
 	}
 }
 
-// tidy removes the directory of the last fence, unless its log says something.
+// tidy removes the directory when the last fence exits, unless its log has content.
 func tidy(dir string) {
 	log := filepath.Join(dir, logName)
 	entries, err := os.ReadDir(dir)
@@ -74,15 +74,16 @@ func tidy(dir string) {
 		return
 	}
 	if info, err := os.Stat(log); err == nil && info.Size() == 0 {
-		_ = os.Remove(log) // what can't be removed does no harm
+		_ = os.Remove(log) // a leftover does no harm
 		_ = os.Remove(dir)
 	}
 }
 
-// logName is the file in which a fence says why it had to end.
+// logName is the file to which a fence writes why it had to exit.
 const logName = "log"
 
-// sayReady tells whoever started the fence, which listens no more then: what is said later goes to the log.
+// sayReady notifies the process that started the fence. That process then stops reading, so later output goes to the
+// log.
 func sayReady(log string) error {
 	f, err := os.OpenFile(log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -90,7 +91,7 @@ func sayReady(log string) error {
 	}
 	defer f.Close()
 	if _, err := fmt.Println(ready); err != nil {
-		return fmt.Errorf("telling the agent that the fence serves: %w", err)
+		return fmt.Errorf("telling the agent that the fence is ready: %w", err)
 	}
 	for _, fd := range []int{unix.Stdout, unix.Stderr} {
 		if err := unix.Dup3(int(f.Fd()), fd, 0); err != nil {
@@ -100,15 +101,16 @@ func sayReady(log string) error {
 	return nil
 }
 
-// socketPath is where the fence with that process id listens: a new one can be there before an old one ends.
+// socketPath returns the socket of the fence with that PID. Each has its own, so that a new fence can start before the
+// old one exits.
 func socketPath(dir string, pid int) string { return filepath.Join(dir, fmt.Sprint(pid)) }
 
 func listen(path string) (int, error) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
-		return -1, fmt.Errorf("making the fence's socket: %w", err)
+		return -1, fmt.Errorf("creating the fence's socket: %w", err)
 	}
-	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // of a process before that had this id
+	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) { // left by an earlier process with this PID
 		return -1, errors.Join(err, unix.Close(fd))
 	}
 	if err := unix.Bind(fd, &unix.SockaddrUnix{Name: path}); err != nil {
@@ -120,31 +122,32 @@ func listen(path string) (int, error) {
 	return fd, nil
 }
 
-// secure makes sure of what the fence needs to act: processor, memory, life. It returns what it could not get.
-func secure() string {
+// harden makes sure that the fence can always act: it gets CPU priority, locked memory and protection from the OOM
+// killer. It returns what the host denied.
+func harden() string {
 	var weak []string
-	// Before the memory is locked, which it would stay.
+	// Free memory before locking it, or it would stay locked.
 	debug.FreeOSMemory()
 	if err := os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0); err != nil {
-		weak = append(weak, fmt.Sprintf("the kernel may end it when memory is short: %v", err))
+		weak = append(weak, fmt.Sprintf("the OOM killer may kill it: %v", err))
 	}
-	// The lowest real-time priority is above all pods. Where a control group has no share of it (CONFIG_RT_GROUP_SCHED) the
-	// best nice value has to do.
+	// The lowest real-time priority is above all pods. If the cgroup has no real-time budget (CONFIG_RT_GROUP_SCHED),
+	// fall back to the best nice value.
 	realtime := &unix.SchedAttr{Size: unix.SizeofSchedAttr, Policy: unix.SCHED_RR, Priority: 1}
 	if unix.SchedSetAttr(0, realtime, 0) != nil {
 		if err := unix.Setpriority(unix.PRIO_PROCESS, 0, -20); err != nil {
-			weak = append(weak, fmt.Sprintf("it may wait for the processor: %v", err))
+			weak = append(weak, fmt.Sprintf("it may have to wait for CPU time: %v", err))
 		}
 	}
-	// On fault: all that it has touched stays, and rehearse touches what it needs. Without that the kernel would also fill the
-	// 64 MiB in which Go's heap grows.
+	// Lock on fault: whatever the fence touches stays in memory, and rehearse touches what it needs. Without
+	// MCL_ONFAULT the kernel would also populate the 64 MiB reserved for Go's heap.
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
 		weak = append(weak, fmt.Sprintf("it may wait for the disk: its memory isn't locked: %v", err))
 	}
 	return strings.Join(weak, "; ")
 }
 
-// rehearse freezes a pod that isn't one, so that all code and memory that this needs is there, and locked, when it counts.
+// rehearse freezes a dummy pod, so that all code and memory for a real freeze is paged in and locked beforehand.
 func rehearse() error {
 	fd, err := unix.MemfdCreate("rehearsal", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -155,7 +158,7 @@ func rehearse() error {
 		return errors.Join(fmt.Errorf("rehearsing a freeze: %w", err), unix.Close(fd))
 	}
 	g := NewGuard()
-	g.Hold("rehearsal", []Freezer{&cgroup{ask: fd, tell: again, freeze: []byte("FROZEN"), thaw: []byte("THAWED"), frozen: []byte("FROZEN")}})
+	g.Hold("rehearsal", []Freezer{&cgroup{control: fd, stateFD: again, freeze: []byte("FROZEN"), thaw: []byte("THAWED"), frozen: []byte("FROZEN")}})
 	defer g.Drop("rehearsal")
 	t, err := openTimers()
 	if err != nil {

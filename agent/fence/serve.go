@@ -12,10 +12,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxClients bounds how many agents, and people who look, speak to a fence at a time.
+// maxClients limits how many agents and commands are connected to a fence at once.
 const maxClients = 16
 
-// server is the one thread of the fence: it waits for timers and for requests, and looks after what the guard holds.
+// server is the fence's single thread. It waits for timers and requests, and runs the guard.
 type server struct {
 	guard   *Guard
 	version string
@@ -26,51 +26,51 @@ type server struct {
 	ended   bool
 }
 
-// The places in polled before the clients.
+// Indexes into polled. The clients follow.
 const (
-	bootPlace = iota
-	wallPlace
-	listenPlace
-	clientPlaces
+	bootIndex = iota
+	wallIndex
+	listenIndex
+	firstClient
 )
 
-// newServer makes a fence of a listening seqpacket socket, which it owns.
+// newServer serves on a listening seqpacket socket, and takes ownership of it.
 func newServer(listener int, version, weak string) (*server, error) {
 	t, err := openTimers()
 	if err != nil {
 		return nil, err
 	}
 	s := &server{guard: NewGuard(), version: version, weak: weak, timers: t, buf: make([]byte, maxMessage)}
-	s.polled = make([]unix.PollFd, 0, clientPlaces+maxClients)
+	s.polled = make([]unix.PollFd, 0, firstClient+maxClients)
 	for _, fd := range []int{t.boot, t.wall, listener} {
 		s.polled = append(s.polled, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 	}
 	return s, nil
 }
 
-// run serves until it is asked to end.
+// run serves until it is asked to exit.
 func (s *server) run() error {
 	defer s.close()
 	for !s.ended {
 		if err := s.wait(s.guard.Look(Now())); err != nil {
 			return err
 		}
-		s.timers.clear(s.takeReady(bootPlace))
-		s.timers.clear(s.takeReady(wallPlace))
-		for i := len(s.polled) - 1; i >= clientPlaces; i-- {
+		s.timers.clear(s.takeReady(bootIndex))
+		s.timers.clear(s.takeReady(wallIndex))
+		for i := len(s.polled) - 1; i >= firstClient; i-- {
 			if fd := s.takeReady(i); fd >= 0 && !s.serve(fd) {
 				_ = unix.Close(fd)
 				s.polled = slices.Delete(s.polled, i, i+1)
 			}
 		}
-		if fd := s.takeReady(listenPlace); fd >= 0 {
+		if fd := s.takeReady(listenIndex); fd >= 0 {
 			s.accept(fd)
 		}
 	}
 	return nil
 }
 
-// wait waits for whatever comes first; 0 is no bound.
+// wait waits for a timer or a request, for at most d. 0 means no limit.
 func (s *server) wait(d time.Duration) error {
 	ms := -1
 	if d > 0 {
@@ -82,7 +82,7 @@ func (s *server) wait(d time.Duration) error {
 	return nil
 }
 
-// takeReady returns the descriptor at that place if something has happened to it, else -1.
+// takeReady returns the descriptor at that index if it has an event, or else -1.
 func (s *server) takeReady(place int) int {
 	p := &s.polled[place]
 	if p.Revents == 0 {
@@ -104,7 +104,7 @@ func (s *server) accept(listener int) {
 	s.polled = append(s.polled, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 }
 
-// serve answers one request of a client. It returns false when the client has left, or says what isn't understood.
+// serve answers one request of a client. It returns false if the client has left, or sent an invalid request.
 func (s *server) serve(fd int) bool {
 	n, err := unix.Read(fd, s.buf)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
@@ -119,7 +119,7 @@ func (s *server) serve(fd int) bool {
 		a.Error = err.Error()
 	}
 	now := Now()
-	s.guard.Look(now) // so that what is said to be frozen has been asked to
+	s.guard.Look(now) // so that a pod reported as frozen has had its freeze requested
 	a.Status = Status{
 		Version: s.version, Pid: os.Getpid(), Lease: s.guard.lease, Valid: s.guard.lease.valid(now), Weak: s.weak, Pods: s.guard.held(),
 	}
@@ -144,7 +144,7 @@ func (s *server) do(r request) error {
 		return s.guard.Thaw(r.UID, Now())
 	case opLease:
 		if r.Lease == nil {
-			return errors.New("a lease without an end")
+			return errors.New("the lease has no expiry")
 		}
 		s.guard.Renew(*r.Lease, Now())
 		return s.timers.set(*r.Lease)
@@ -155,12 +155,12 @@ func (s *server) do(r request) error {
 		s.ended = true
 		return nil
 	}
-	return fmt.Errorf("%q is not known to this fence", r.Op)
+	return fmt.Errorf("this fence does not know the operation %q", r.Op)
 }
 
 func (s *server) hold(r request) error {
 	if r.UID == "" || len(r.Cgroups) == 0 {
-		return errors.New("a pod without a name or a cgroup")
+		return errors.New("the pod has no UID or no cgroup")
 	}
 	var all []Freezer
 	for _, dir := range r.Cgroups {
@@ -181,7 +181,7 @@ func (s *server) close() {
 	for uid := range s.guard.pods {
 		s.guard.Drop(uid)
 	}
-	for _, p := range s.polled[listenPlace:] {
+	for _, p := range s.polled[listenIndex:] {
 		_ = unix.Close(int(p.Fd))
 	}
 	s.timers.close()

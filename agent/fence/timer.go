@@ -7,7 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// timers wake the fence when a lease ends by either clock, and when somebody sets the wall clock: timerfd_create(2).
+// timers wake the fence when a lease expires by either clock, and when the wall clock is set; see timerfd_create(2).
 type timers struct{ boot, wall int }
 
 // cancelOnSet is TFD_TIMER_CANCEL_ON_SET of linux/timerfd.h.
@@ -16,16 +16,16 @@ const cancelOnSet = 2
 func openTimers() (timers, error) {
 	boot, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return timers{}, fmt.Errorf("making a timer of boot time: %w", err)
+		return timers{}, fmt.Errorf("creating a boot time timer: %w", err)
 	}
 	wall, err := unix.TimerfdCreate(unix.CLOCK_REALTIME, unix.TFD_CLOEXEC|unix.TFD_NONBLOCK)
 	if err != nil {
-		return timers{}, errors.Join(fmt.Errorf("making a timer of wall time: %w", err), unix.Close(boot))
+		return timers{}, errors.Join(fmt.Errorf("creating a wall time timer: %w", err), unix.Close(boot))
 	}
 	return timers{boot, wall}, nil
 }
 
-// set arms both for that moment. One that has passed wakes at once.
+// set arms both timers. A moment in the past fires at once.
 func (t timers) set(end Instant) error {
 	for _, one := range []struct {
 		fd, flags int
@@ -42,8 +42,8 @@ func (t timers) set(end Instant) error {
 	return nil
 }
 
-// clear makes a timer that has woken the fence wait again. That the clock was set (ECANCELED) needs no more: whoever is awake
-// looks at the clocks.
+// clear resets a timer that has woken the fence. A clock change (ECANCELED) needs no handling, because the fence reads
+// the clocks whenever it wakes.
 func (t timers) clear(fd int) {
 	if fd < 0 {
 		return
