@@ -9,12 +9,12 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// WriteBody sends what write writes as a body.
+// WriteBody sends the output of write as a body: data frames followed by an end frame.
 func WriteBody(w io.Writer, write func(io.Writer) error) error {
 	return WriteBodyBuffered(w, bufio.NewWriterSize(DataWriter{W: w}, Chunk), write)
 }
 
-// WriteBodyBuffered is writeBody by a buffer before a dataWriter to w.
+// WriteBodyBuffered is [WriteBody] with a reusable buffer. b must write to a [DataWriter] for w.
 func WriteBodyBuffered(w io.Writer, b *bufio.Writer, write func(io.Writer) error) error {
 	if err := write(b); err != nil {
 		return err
@@ -25,7 +25,7 @@ func WriteBodyBuffered(w io.Writer, b *bufio.Writer, write func(io.Writer) error
 	return wire.WriteFrame(w, End, nil)
 }
 
-// DataWriter sends each write as frames of data.
+// DataWriter sends each write as data frames.
 type DataWriter struct{ W io.Writer }
 
 func (d DataWriter) Write(p []byte) (n int, err error) {
@@ -39,21 +39,16 @@ func (d DataWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// Body reads a body: io.EOF is its end, and a stream that ends before is an error. Close gives it up.
+// Body reads a body. It returns io.EOF at the end frame, and io.ErrUnexpectedEOF if the stream ends before that.
 type Body struct {
 	r     io.Reader
-	close func()
-	left  int // of the frame that is being read
+	abort func()
+	left  int // unread bytes of the current frame
 	ended bool
 }
 
-// Close implements [io.Closer]. A Read that waits returns.
-func (b *Body) Close() error {
-	if b.close != nil {
-		b.close()
-	}
-	return nil
-}
+// NewBody reads a body from r. Closing the body calls abort, if that is not nil.
+func NewBody(r io.Reader, abort func()) *Body { return &Body{r: r, abort: abort} }
 
 func (b *Body) Read(p []byte) (int, error) {
 	for b.left == 0 {
@@ -71,7 +66,7 @@ func (b *Body) Read(p []byte) (int, error) {
 		case t == Data:
 			b.left = n
 		default:
-			return 0, fmt.Errorf("frame of type %d within a body", t)
+			return 0, fmt.Errorf("unexpected frame of type %d in a body", t)
 		}
 	}
 	n, err := b.r.Read(p[:min(len(p), b.left)])
@@ -82,8 +77,13 @@ func (b *Body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// NewBody reads a body from r. Closing the body calls abort, if that is not nil.
-func NewBody(r io.Reader, abort func()) *Body { return &Body{r: r, close: abort} }
-
 // Ended reports whether the body was read to its end.
 func (b *Body) Ended() bool { return b.ended }
+
+// Close aborts the stream, which unblocks a pending Read.
+func (b *Body) Close() error {
+	if b.abort != nil {
+		b.abort()
+	}
+	return nil
+}

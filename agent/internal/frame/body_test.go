@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-func TestBodyComesBackAsWritten(t *testing.T) {
+func TestBodyRoundTrip(t *testing.T) {
 	for _, n := range []int{0, 1, Chunk - 1, Chunk, Chunk + 1, MaxData, 5*Chunk + 3} {
 		sent := bytes.Repeat([]byte("0123456789abcdef!"), n/17+1)[:n]
 		var stream bytes.Buffer
@@ -30,7 +30,7 @@ func TestBodyComesBackAsWritten(t *testing.T) {
 	}
 }
 
-func TestCutBodyIsNoBody(t *testing.T) {
+func TestTruncatedBodyFails(t *testing.T) {
 	var stream bytes.Buffer
 	require.NoError(t, WriteBody(&stream, func(w io.Writer) error { _, err := w.Write(make([]byte, 100)); return err }))
 	for n := range stream.Len() {
@@ -39,7 +39,7 @@ func TestCutBodyIsNoBody(t *testing.T) {
 	}
 }
 
-func TestBodyThatCouldNotBeWrittenHasNoEnd(t *testing.T) {
+func TestFailedWriteSendsNoEndFrame(t *testing.T) {
 	var stream bytes.Buffer
 	require.Error(t, WriteBody(&stream, func(w io.Writer) error {
 		_, err := w.Write(make([]byte, 2*Chunk))
@@ -49,11 +49,11 @@ func TestBodyThatCouldNotBeWrittenHasNoEnd(t *testing.T) {
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 }
 
-func TestStrangeBodies(t *testing.T) {
+func TestMalformedBodyFails(t *testing.T) {
 	for name, write := range map[string]func(w io.Writer) error{
-		"another frame":     func(w io.Writer) error { return wire.WriteFrame(w, Image, []byte(`{"name":"x"}`)) },
-		"an end with words": func(w io.Writer) error { return wire.WriteFrame(w, End, []byte("x")) },
-		"too large a frame": func(w io.Writer) error { return wire.WriteFrame(w, Data, make([]byte, MaxData+1)) },
+		"wrong frame type":       func(w io.Writer) error { return wire.WriteFrame(w, Image, []byte(`{"name":"x"}`)) },
+		"end frame with payload": func(w io.Writer) error { return wire.WriteFrame(w, End, []byte("x")) },
+		"oversized frame":        func(w io.Writer) error { return wire.WriteFrame(w, Data, make([]byte, MaxData+1)) },
 	} {
 		var stream bytes.Buffer
 		require.NoError(t, write(&stream))

@@ -2,7 +2,7 @@ package frame
 
 import "github.com/drover-mesh/drover/transport/wire"
 
-// The types of frames. Their numbers are part of the wire protocol and of stored checkpoints.
+// Frame types. Their numbers are part of the wire protocol and of stored checkpoints.
 const (
 	Preflight wire.Type = 1 + iota
 	Prepare
@@ -28,9 +28,10 @@ const (
 )
 
 const (
-	// MaxMessage bounds a call or an answer: a plan carries the pod's manifest, of 1 MiB at most.
+	// MaxMessage is the size limit of a request or response. A plan includes the pod's manifest, which is at most 1 MiB.
 	MaxMessage = 4 << 20
-	// MaxData bounds a frame of data, and chunk is what is sent: with its header it is one write.
+	// MaxData is the size limit of a received data frame.
 	MaxData = 64 << 10
-	Chunk   = 60 << 10
+	// Chunk is the size of a sent data frame, chosen so that payload and header fit in one write.
+	Chunk = 60 << 10
 )

@@ -18,40 +18,40 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// Client is the target of a move, as its source calls it.
+// Client sends requests to another node's agent. It implements [migrate.Target].
 type Client struct {
 	Node      string
 	Transport *transport.Transport
-	Link      *Link // nil: no call waits for it
+	Link      *Link // if nil, requests fail at once when the connection breaks
 }
 
 // RTT implements [migrate.Target].
-func (p Client) RTT() time.Duration { return p.Transport.RTT(p.Node) }
+func (c Client) RTT() time.Duration { return c.Transport.RTT(c.Node) }
 
 // Sent implements [migrate.Target].
-func (p Client) Sent() int64 { return p.Transport.BytesSent(p.Node) }
+func (c Client) Sent() int64 { return c.Transport.BytesSent(c.Node) }
 
-// open begins a call. The stream ends with ctx.
-func (p Client) open(ctx context.Context, kind transport.Kind, t wire.Type, c Request) (*stream, error) {
-	conn, err := p.Transport.Dial(ctx, p.Node, kind)
+// open sends a request on a new stream. The stream is reset when ctx ends.
+func (c Client) open(ctx context.Context, kind transport.Kind, t wire.Type, req Request) (*stream, error) {
+	conn, err := c.Transport.Dial(ctx, c.Node, kind)
 	if err != nil {
 		return nil, err
 	}
-	return p.begin(ctx, conn, t, c)
+	return c.start(ctx, conn, t, req)
 }
 
-// begin begins a call on a new stream, which is its own from then on.
-func (p Client) begin(ctx context.Context, conn *transport.Conn, t wire.Type, c Request) (*stream, error) {
+// start sends a request on conn, and takes ownership of conn.
+func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, req Request) (*stream, error) {
 	s := &stream{Conn: conn}
 	s.stop = context.AfterFunc(ctx, func() { conn.Reset(transport.FirstUserCode) })
-	if err := wire.WriteMessage(conn, t, c); err != nil {
+	if err := wire.WriteMessage(conn, t, req); err != nil {
 		s.end()
-		return nil, fmt.Errorf("calling %s: %w", p.Node, err)
+		return nil, fmt.Errorf("calling %s: %w", c.Node, err)
 	}
 	return s, nil
 }
 
-// stream is a call under way.
+// stream carries one request and its response.
 type stream struct {
 	*transport.Conn
 	stop func() bool
@@ -74,14 +74,14 @@ func (s *stream) Abandon() {
 	s.Reset(abandoned)
 }
 
-// withRetry makes a call that may be made twice. If the link breaks it is made again.
-func (p Client) withRetry(ctx context.Context, call func() error) error {
-	return p.Link.retry(ctx, call(), call)
+// withRetry runs an idempotent request, and repeats it if the link breaks.
+func (c Client) withRetry(ctx context.Context, call func() error) error {
+	return c.Link.retry(ctx, call(), call)
 }
 
-// call makes a call that has no body.
-func (p Client) call(ctx context.Context, t wire.Type, c Request) (response, error) {
-	s, err := p.open(ctx, transport.Move, t, c)
+// call sends a request without a body and returns the response.
+func (c Client) call(ctx context.Context, t wire.Type, req Request) (response, error) {
+	s, err := c.open(ctx, transport.Move, t, req)
 	if err != nil {
 		return response{}, err
 	}
@@ -89,18 +89,19 @@ func (p Client) call(ctx context.Context, t wire.Type, c Request) (response, err
 	return readResponse(s)
 }
 
-// Upload makes a call that has a body, and waits for its answer.
-func (p Client) Upload(ctx context.Context, t wire.Type, c Request, write func(io.Writer) error) error {
-	answered, err := p.post(ctx, t, c, func(w io.Writer) error { return frame.WriteBody(w, write) })
+// Upload sends a request with a body and waits for the response.
+func (c Client) Upload(ctx context.Context, t wire.Type, req Request, write func(io.Writer) error) error {
+	wait, err := c.post(ctx, t, req, func(w io.Writer) error { return frame.WriteBody(w, write) })
 	if err != nil {
 		return err
 	}
-	return answered()
+	return wait()
 }
 
-// post is send that returns once write has written the frames of the body. answered, which must be called, waits for the answer.
-func (p Client) post(ctx context.Context, t wire.Type, c Request, write func(io.Writer) error) (answered func() error, err error) {
-	u, err := p.upload(ctx, t, c)
+// post sends a request, and returns once write has written the body's frames. The caller must call wait, which waits for the
+// response.
+func (c Client) post(ctx context.Context, t wire.Type, req Request, write func(io.Writer) error) (wait func() error, err error) {
+	u, err := c.upload(ctx, t, req)
 	if err != nil {
 		return nil, err
 	}
@@ -110,37 +111,37 @@ func (p Client) post(ctx context.Context, t wire.Type, c Request, write func(io.
 	}
 	return func() error {
 		defer u.Close()
-		return u.answered()
+		return u.wait()
 	}, nil
 }
 
-// upload begins a call that has a body, which outlasts the connection that it begins on. It ends with ctx.
-func (p Client) upload(ctx context.Context, t wire.Type, c Request) (upload, error) {
-	c.Stream, c.Waits = rand.Text(), p.Link.resumeWindow()
+// upload starts a request with a body, on a stream that resumes after a lost connection. It is aborted when ctx ends.
+func (c Client) upload(ctx context.Context, t wire.Type, req Request) (upload, error) {
+	req.Stream, req.Waits = rand.Text(), c.Link.resumeWindow()
 	s, err := lasting.Open(ctx, func(ctx context.Context) (lasting.Conn, error) {
-		conn, err := p.open(ctx, transport.Wide, t, c)
+		conn, err := c.open(ctx, transport.Wide, t, req)
 		if err != nil {
 			return nil, err
 		}
 		return conn, nil
-	}, p.Link.retry, p.RTT())
+	}, c.Link.retry, c.RTT())
 	return upload{s}, err
 }
 
-// upload is the body of a call on its way.
+// upload is a request body that is being sent.
 type upload struct{ *lasting.Sender }
 
-// Write implements [io.Writer]. It prefers what the target says over the fact that it takes no more.
+// Write implements [io.Writer]. If the target has already responded, it returns the target's error.
 func (u upload) Write(b []byte) (int, error) {
 	n, err := u.Sender.Write(b)
 	if errors.Is(err, lasting.ErrAnswered) {
-		err = cmp.Or(u.answered(), err)
+		err = cmp.Or(u.wait(), err)
 	}
 	return n, err
 }
 
-// answered waits for the target's last word.
-func (u upload) answered() error {
+// wait waits for the target's response.
+func (u upload) wait() error {
 	b, err := u.Answer()
 	if err == nil {
 		_, err = decodeResponse(wire.Message{Type: frame.Response, Body: b})
@@ -148,64 +149,64 @@ func (u upload) answered() error {
 	return err
 }
 
-// why prefers what the target says over the fact that it stopped listening.
-func (s *stream) why(err error) error {
+// explain returns the error that the target has sent, if any, and otherwise the write error err.
+func (s *stream) explain(err error) error {
 	_ = s.SetReadDeadline(time.Now().Add(time.Second))
-	if a, said := readResponse(s); a.Error != "" {
-		return said
+	if resp, remote := readResponse(s); resp.Error != "" {
+		return remote
 	}
 	return err
 }
 
 // Preflight implements [migrate.Target].
-func (p Client) Preflight(ctx context.Context, plan migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
-	var a response
-	ask := func() (err error) {
-		a, err = p.call(ctx, frame.Preflight, Request{Plan: &plan, Facts: &f})
+func (c Client) Preflight(ctx context.Context, plan migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
+	var resp response
+	send := func() (err error) {
+		resp, err = c.call(ctx, frame.Preflight, Request{Plan: &plan, Facts: &f})
 		return err
 	}
-	err := ask()
+	err := send()
 	switch {
-	case plan.After != "": // it may be this agent for which the move begins again
-		err = p.Link.retry(ctx, err, ask)
-	case errors.Is(err, transport.ErrLost): // as that to an agent that has just started again; asking changes nothing
-		err = ask()
+	case plan.After != "": // a retried move: the target's agent may still be restarting
+		err = c.Link.retry(ctx, err, send)
+	case errors.Is(err, transport.ErrLost): // the target's agent may have just restarted; preflight is idempotent
+		err = send()
 	}
-	if err != nil || a.Offer == nil {
+	if err != nil || resp.Offer == nil {
 		return migrate.Offer{}, err
 	}
-	return *a.Offer, nil
+	return *resp.Offer, nil
 }
 
 // Prepare implements [migrate.Target].
-func (p Client) Prepare(ctx context.Context, plan migrate.Plan) error {
-	return p.withRetry(ctx, func() error {
-		_, err := p.call(ctx, frame.Prepare, Request{Plan: &plan})
+func (c Client) Prepare(ctx context.Context, plan migrate.Plan) error {
+	return c.withRetry(ctx, func() error {
+		_, err := c.call(ctx, frame.Prepare, Request{Plan: &plan})
 		return err
 	})
 }
 
 // Warm implements [migrate.Target].
-func (p Client) Warm(ctx context.Context) error {
-	return p.withRetry(ctx, func() error {
-		_, err := p.Transport.Warm(ctx, p.Node)
+func (c Client) Warm(ctx context.Context) error {
+	return c.withRetry(ctx, func() error {
+		_, err := c.Transport.Warm(ctx, c.Node)
 		return err
 	})
 }
 
 // SendLayer implements [migrate.Target].
-func (p Client) SendLayer(ctx context.Context, plan migrate.Plan, d state.Digest, write func(io.Writer) error) error {
-	return p.Upload(ctx, frame.Layer, Request{Move: plan.ID, Digest: d}, write)
+func (c Client) SendLayer(ctx context.Context, plan migrate.Plan, d state.Digest, write func(io.Writer) error) error {
+	return c.Upload(ctx, frame.Layer, Request{Move: plan.ID, Digest: d}, write)
 }
 
 // Files implements [migrate.Target].
-func (p Client) Files(ctx context.Context, plan migrate.Plan, read func(io.Reader) error) error {
-	return p.withRetry(ctx, func() error { return p.callForBody(ctx, frame.Files, Request{Move: plan.ID}, read) })
+func (c Client) Files(ctx context.Context, plan migrate.Plan, read func(io.Reader) error) error {
+	return c.withRetry(ctx, func() error { return c.callForBody(ctx, frame.Files, Request{Move: plan.ID}, read) })
 }
 
-// callForBody makes a call that is answered with a body.
-func (p Client) callForBody(ctx context.Context, t wire.Type, c Request, read func(io.Reader) error) error {
-	s, err := p.open(ctx, transport.Wide, t, c)
+// callForBody sends a request whose response has a body.
+func (c Client) callForBody(ctx context.Context, t wire.Type, req Request, read func(io.Reader) error) error {
+	s, err := c.open(ctx, transport.Wide, t, req)
 	if err != nil {
 		return err
 	}
@@ -217,9 +218,9 @@ func (p Client) callForBody(ctx context.Context, t wire.Type, c Request, read fu
 }
 
 // SendUpper implements [migrate.Target].
-func (p Client) SendUpper(ctx context.Context, plan migrate.Plan, after int, write func(io.Writer) error) (applied func() error, err error) {
-	return p.post(ctx, frame.Upper, Request{Move: plan.ID, After: after}, func(w io.Writer) error {
-		if err := write(frame.DataWriter{W: w}); err != nil { // without a buffer, in which it would wait for the dump: it comes in whole blocks
+func (c Client) SendUpper(ctx context.Context, plan migrate.Plan, after int, write func(io.Writer) error) (applied func() error, err error) {
+	return c.post(ctx, frame.Upper, Request{Move: plan.ID, After: after}, func(w io.Writer) error {
+		if err := write(frame.DataWriter{W: w}); err != nil { // unbuffered: the data comes in whole blocks, and a buffer would hold some back during the dump
 			return err
 		}
 		return wire.WriteFrame(w, frame.End, nil)
@@ -227,8 +228,8 @@ func (p Client) SendUpper(ctx context.Context, plan migrate.Plan, after int, wri
 }
 
 // SendPages implements [migrate.Target].
-func (p Client) SendPages(ctx context.Context, plan migrate.Plan) (io.WriteCloser, error) {
-	u, err := p.upload(ctx, frame.Pages, Request{Move: plan.ID})
+func (c Client) SendPages(ctx context.Context, plan migrate.Plan) (io.WriteCloser, error) {
+	u, err := c.upload(ctx, frame.Pages, Request{Move: plan.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -238,41 +239,41 @@ func (p Client) SendPages(ctx context.Context, plan migrate.Plan) (io.WriteClose
 // pagesWriter sends a pod's memory.
 type pagesWriter struct{ upload }
 
-// Close implements [io.Closer]: all was written. The target's answer is waited for elsewhere.
+// Close marks the end of the pages. It does not wait for the target's response.
 func (w pagesWriter) Close() error { return w.CloseWrite() }
 
 // Hurry implements [migrate.Target].
-func (p Client) Hurry(ctx context.Context) error {
+func (c Client) Hurry(ctx context.Context) error {
 	reach := func() error {
-		// The target is told by that connection to restore, which nobody has used while memory was sent: it may have been ended.
-		told, err := p.Transport.Dial(ctx, p.Node, transport.Move)
+		// The restore request uses the control connection. That was idle while memory was sent, and may have been closed.
+		conn, err := c.Transport.Dial(ctx, c.Node, transport.Move)
 		if err != nil {
 			return err
 		}
-		told.Reset(transport.FirstUserCode)
-		return p.Transport.Reach(ctx, p.Node)
+		conn.Reset(transport.FirstUserCode)
+		return c.Transport.Reach(ctx, c.Node)
 	}
-	if err := p.withRetry(ctx, reach); err != nil {
+	if err := c.withRetry(ctx, reach); err != nil {
 		return err
 	}
-	p.Link.stopRetrying()
+	c.Link.stopRetrying()
 	return nil
 }
 
 // Ready implements [migrate.Target].
-func (p Client) Ready(ctx context.Context, plan migrate.Plan) error {
-	if _, err := p.call(ctx, frame.Ready, Request{Move: plan.ID}); Disconnected(err) || errors.Is(err, migrate.ErrStopped) {
+func (c Client) Ready(ctx context.Context, plan migrate.Plan) error {
+	if _, err := c.call(ctx, frame.Ready, Request{Move: plan.ID}); Disconnected(err) || errors.Is(err, migrate.ErrStopped) {
 		return err
 	}
-	return ctx.Err() // an older release doesn't know the call
+	return ctx.Err() // older releases don't know this request, so other errors are ignored
 }
 
 // Away implements [migrate.Target].
-func (p Client) Away() time.Duration { return p.Link.downFor() }
+func (c Client) Away() time.Duration { return c.Link.downFor() }
 
 // Restore implements [migrate.Target].
-func (p Client) Restore(ctx context.Context, plan migrate.Plan, m migrate.Manifest) (migrate.Milestones, error) {
-	s, err := p.open(ctx, transport.Move, frame.TakeOver, Request{Move: plan.ID, Manifest: &m})
+func (c Client) Restore(ctx context.Context, plan migrate.Plan, m migrate.Manifest) (migrate.Milestones, error) {
+	s, err := c.open(ctx, transport.Move, frame.TakeOver, Request{Move: plan.ID, Manifest: &m})
 	if err != nil {
 		return nil, err
 	}
@@ -292,16 +293,16 @@ func (m milestones) Next() (migrate.Milestone, error) {
 		var x migrate.Milestone
 		return x, msg.Decode(&x)
 	case frame.Response:
-		var a response
-		if err := msg.Decode(&a); err != nil {
+		var resp response
+		if err := msg.Decode(&resp); err != nil {
 			return migrate.Milestone{}, err
 		}
-		if a.Error != "" {
-			return migrate.Milestone{}, errors.New(a.Error)
+		if resp.Error != "" {
+			return migrate.Milestone{}, errors.New(resp.Error)
 		}
 		return migrate.Milestone{}, io.EOF
 	}
-	return migrate.Milestone{}, fmt.Errorf("frame of type %d where a milestone should be", msg.Type)
+	return migrate.Milestone{}, fmt.Errorf("expected a milestone, got a frame of type %d", msg.Type)
 }
 
 // Close implements [migrate.Milestones].
@@ -310,15 +311,16 @@ func (m milestones) Close() error {
 	return nil
 }
 
-// StandbyProgress asks what the node has of a standby in a store. One with an older release doesn't know the call, and has nothing.
-func (p Client) StandbyProgress(ctx context.Context, in *checkpoint.Store, standby string) (arrived checkpoint.Arrived, err error) {
-	err = p.withRetry(ctx, func() error {
-		return p.callForBody(ctx, frame.Arrived, Request{Standby: standby}, func(r io.Reader) (err error) {
+// StandbyProgress asks how much of a standby the node has already received. An older release doesn't know this request, and is
+// treated as having nothing.
+func (c Client) StandbyProgress(ctx context.Context, in *checkpoint.Store, standby string) (arrived checkpoint.Arrived, err error) {
+	err = c.withRetry(ctx, func() error {
+		return c.callForBody(ctx, frame.Arrived, Request{Standby: standby}, func(r io.Reader) (err error) {
 			arrived, err = in.Compare(standby, r)
 			return err
 		})
 	})
-	if _, said := errors.AsType[*remoteError](err); said {
+	if _, remote := errors.AsType[*remoteError](err); remote {
 		return nil, nil
 	}
 	return arrived, err

@@ -17,8 +17,8 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// The target's agent starts again while it is asked: the question is put to the new one.
-func TestPreflightAsksAnAgentThatHasStartedAgain(t *testing.T) {
+// If the target's agent restarts during a preflight request, the request is sent again to the new agent.
+func TestPreflightRetriesAfterAgentRestart(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, transport.InitMesh(dir, "test", []string{"ams", "fra"}))
 	fra := netip.MustParseAddrPort("127.0.0.1:0")
@@ -37,7 +37,7 @@ func TestPreflightAsksAnAgentThatHasStartedAgain(t *testing.T) {
 	fra = before.Addr()
 	first := before.Listener(transport.Move)
 
-	welcome := func(l net.Listener) error {
+	respond := func(l net.Listener) error {
 		conn, err := l.Accept()
 		if err != nil {
 			return err
@@ -50,13 +50,13 @@ func TestPreflightAsksAnAgentThatHasStartedAgain(t *testing.T) {
 	}
 	served := make(chan error, 1)
 	go func() {
-		err := welcome(first)
-		if _, asked := first.Accept(); err == nil {
-			err = asked
+		err := respond(first)
+		if _, acceptErr := first.Accept(); err == nil {
+			err = acceptErr
 		}
 		_ = before.Close()
 		after := listen("fra", fra).Listener(transport.Move)
-		served <- errors.Join(err, welcome(after))
+		served <- errors.Join(err, respond(after))
 	}()
 	p := Client{Node: "fra", Transport: listen("ams", netip.MustParseAddrPort("127.0.0.1:0"))}
 	for range 2 {

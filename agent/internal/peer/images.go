@@ -14,8 +14,8 @@ import (
 )
 
 // SendImages implements [migrate.Target].
-func (p Client) SendImages(ctx context.Context, plan migrate.Plan) (migrate.ImageWriter, error) {
-	s, err := p.open(ctx, transport.Bulk, frame.Images, Request{Move: plan.ID})
+func (c Client) SendImages(ctx context.Context, plan migrate.Plan) (migrate.ImageWriter, error) {
+	s, err := c.open(ctx, transport.Bulk, frame.Images, Request{Move: plan.ID})
 	if err != nil {
 		return nil, err
 	}
@@ -23,18 +23,18 @@ func (p Client) SendImages(ctx context.Context, plan migrate.Plan) (migrate.Imag
 	return &imageWriter{stream: s, out: out, body: bufio.NewWriterSize(frame.DataWriter{W: out}, frame.Chunk)}, nil
 }
 
-// linger is how long an image waits for others to share its packet, unless it is the last. There is one of some dozen bytes for each TCP
-// connection, and a packet costs both ends more than CRIU needs to write it.
+// linger is how long an image waits in the buffer so that several images share a packet; the last one doesn't wait. CRIU writes
+// a tiny image for each TCP connection, and a packet for each would cost more than writing the image.
 const linger = 2 * time.Millisecond
 
-// imageWriter writes images to a stream. Its buffers are used for all of them.
+// imageWriter writes CRIU images to a stream. It reuses its buffers for all images.
 type imageWriter struct {
 	*stream
 
-	mu   sync.Mutex
-	out  *bufio.Writer
-	body *bufio.Writer
-	due  *time.Timer // nil while nothing lingers
+	mu    sync.Mutex
+	out   *bufio.Writer
+	body  *bufio.Writer
+	timer *time.Timer // the pending flush, or nil
 }
 
 // Send implements [migrate.ImageWriter].
@@ -42,17 +42,17 @@ func (w *imageWriter) Send(_ context.Context, name string, write func(io.Writer)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err := wire.WriteMessage(w.out, frame.Image, image{name}); err != nil {
-		return f, w.why(err)
+		return f, w.explain(err)
 	}
 	err = frame.WriteBodyBuffered(w.out, w.body, func(b io.Writer) (err error) {
 		f, err = write(b)
 		return err
 	})
 	if err != nil {
-		return f, w.why(err)
+		return f, w.explain(err)
 	}
-	if w.due == nil {
-		w.due = time.AfterFunc(linger, w.flush)
+	if w.timer == nil {
+		w.timer = time.AfterFunc(linger, w.flush)
 	}
 	return f, nil
 }
@@ -60,8 +60,8 @@ func (w *imageWriter) Send(_ context.Context, name string, write func(io.Writer)
 func (w *imageWriter) flush() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.due = nil
-	_ = w.out.Flush() // its next use has the error
+	w.timer = nil
+	_ = w.out.Flush() // the next write returns the error
 }
 
 // Close implements [migrate.ImageWriter].
@@ -69,15 +69,15 @@ func (w *imageWriter) Close() error {
 	defer w.end()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.due != nil {
-		w.due.Stop()
+	if w.timer != nil {
+		w.timer.Stop()
 	}
 	err := wire.WriteFrame(w.out, frame.End, nil)
 	if err == nil {
 		err = w.out.Flush()
 	}
 	if err != nil {
-		return w.why(err)
+		return w.explain(err)
 	}
 	return nil
 }

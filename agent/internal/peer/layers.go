@@ -15,9 +15,9 @@ import (
 // layerTimeout is how long a layer may stall before another node is asked for it.
 const layerTimeout = 20 * time.Second
 
-// FetchLayer reads a layer of another node.
-func (p Client) FetchLayer(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
-	s, err := p.open(ctx, transport.Wide, frame.Fetch, Request{Digest: layer})
+// FetchLayer reads a layer from the node.
+func (c Client) FetchLayer(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
+	s, err := c.open(ctx, transport.Wide, frame.Fetch, Request{Digest: layer})
 	if err != nil {
 		return nil, err
 	}
@@ -26,17 +26,17 @@ func (p Client) FetchLayer(ctx context.Context, layer state.Digest) (io.ReadClos
 		s.end()
 		return nil, err
 	}
-	return &fetched{stream: s, body: newBody(s.Conn), node: p.Node}, nil
+	return &layerReader{stream: s, body: newBody(s.Conn), node: c.Node}, nil
 }
 
-// fetched is the body of a layer that is being fetched.
-type fetched struct {
+// layerReader reads a layer as it arrives.
+type layerReader struct {
 	*stream
 	body *frame.Body
 	node string
 }
 
-func (f *fetched) Read(b []byte) (int, error) {
+func (f *layerReader) Read(b []byte) (int, error) {
 	_ = f.SetReadDeadline(time.Now().Add(layerTimeout))
 	n, err := f.body.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -45,8 +45,8 @@ func (f *fetched) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// Close gives the stream back, read to its end or not.
-func (f *fetched) Close() error {
+// Close releases the stream. It aborts the transfer if the layer was not read to its end.
+func (f *layerReader) Close() error {
 	if !f.body.Ended() {
 		f.Reset(transport.FirstUserCode)
 	}

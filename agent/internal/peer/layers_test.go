@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-func TestLayersAreFetchedOverTheWire(t *testing.T) {
+func TestFetchLayer(t *testing.T) {
 	w := newSite(t)
 	var content bytes.Buffer
 	files := tar.NewWriter(&content)
@@ -25,7 +25,7 @@ func TestLayersAreFetchedOverTheWire(t *testing.T) {
 	loaded, err := w.layers.Load(t.Context(), volumes.LoadOptions{Name: "large"}, &content)
 	require.NoError(t, err)
 
-	p := w.peer("eve") // any node of the mesh, whether it takes part in a move or not
+	p := w.peer("eve") // any node of the mesh may fetch layers, even outside a move
 	r, err := p.FetchLayer(t.Context(), loaded[0].Digest)
 	require.NoError(t, err)
 	to := agenttest.NewLayerStore(t)
@@ -39,5 +39,5 @@ func TestLayersAreFetchedOverTheWire(t *testing.T) {
 	require.ErrorContains(t, err, "there is no layer")
 	r, err = p.FetchLayer(t.Context(), loaded[0].Digest)
 	require.NoError(t, err)
-	require.NoError(t, r.Close(), "half read")
+	require.NoError(t, r.Close(), "closed before the end")
 }

@@ -16,45 +16,45 @@ import (
 )
 
 const (
-	// defaultLinkTimeout is how long a move waits for its target to be in reach again, unless it was asked for with a limit of its own.
+	// defaultLinkTimeout is how long a move waits for an unreachable target, unless the move sets its own limit.
 	defaultLinkTimeout = 2 * time.Minute
-	// redialAfter is how long is waited between two attempts; one takes five seconds where nobody answers.
+	// redialAfter is the pause between two attempts. An attempt that gets no reply takes five seconds.
 	redialAfter = 250 * time.Millisecond
 )
 
-// Link is the way to the node that gets a pod, or a standby of one. As long as the pod runs, what breaks with a connection waits for
-// another one.
+// abandoned is the reset code for a connection whose stream will resume on another connection.
+const abandoned = transport.FirstUserCode + 1
+
+// Link retries requests to the node that receives a pod or its standby. While the pod is running, a request that fails because
+// of a lost connection waits for a new connection.
 type Link struct {
 	node    string
 	timeout time.Duration
 	log     *slog.Logger
 
-	waiting  sync.RWMutex // held by those who wait
-	failFast bool         // guarded by waiting: from now on nobody does
+	waiting  sync.RWMutex // read-locked by each request that is retrying
+	failFast bool         // guarded by waiting; set by stopRetrying
 
-	mu    sync.Mutex
-	waits int
-	since time.Time // with waits: since when somebody does
+	mu      sync.Mutex
+	waiters int
+	since   time.Time // when the outage began; valid while waiters > 0
 }
 
-// NewLink is one that is waited for so long, 0 being as long as is usual.
-func NewLink(node string, patience time.Duration, log *slog.Logger) *Link {
-	return &Link{node: node, timeout: cmp.Or(patience, defaultLinkTimeout), log: log}
+// NewLink returns a link that retries for up to timeout. 0 selects the default.
+func NewLink(node string, timeout time.Duration, log *slog.Logger) *Link {
+	return &Link{node: node, timeout: cmp.Or(timeout, defaultLinkTimeout), log: log}
 }
 
-// abandoned is the code with which a connection is given up whose stream goes on over another one.
-const abandoned = transport.FirstUserCode + 1
-
-// Disconnected says that another connection may do better.
+// Disconnected reports whether err is a connection failure, so that a retry on a new connection may succeed.
 func Disconnected(err error) bool {
 	if reset, ok := errors.AsType[*transport.ResetError](err); ok {
-		return reset.Code != transport.FirstUserCode // with which streams are given up for good
+		return reset.Code != transport.FirstUserCode // that code aborts a stream permanently
 	}
 	return errors.Is(err, transport.ErrLost) || errors.Is(err, transport.ErrUnreachable) || errors.Is(err, lasting.ErrBroken) ||
-		errors.Is(err, transport.ErrRefused) // by an agent that starts or stops
+		errors.Is(err, transport.ErrRefused) // the peer's agent is starting or stopping
 }
 
-// retry repeats try, whose error was err, until the link is back: see [lasting.Again].
+// retry repeats try, which has failed with err, until the link is back. See [lasting.Again].
 func (l *Link) retry(ctx context.Context, err error, try func() error) error {
 	err = l.repeat(ctx, err, try)
 	if errors.Is(err, lasting.ErrForgotten) {
@@ -72,23 +72,24 @@ func (l *Link) repeat(ctx context.Context, err error, try func() error) error {
 	if l.failFast {
 		return err
 	}
-	l.log.Warn("what is under way waits for a link", "to", l.node, "err", err)
-	begun := l.begin()
+	l.log.Warn("link is down; the transfer is waiting for it", "to", l.node, "err", err)
+	start := l.begin()
 	defer l.end()
-	for Disconnected(err) && time.Since(begun) < l.timeout {
+	for Disconnected(err) && time.Since(start) < l.timeout {
 		if !task.Sleep(ctx, redialAfter) {
 			return context.Cause(ctx)
 		}
 		err = try()
 	}
 	if Disconnected(err) {
-		return fmt.Errorf("%s was out of reach for %s: %w", l.node, l.timeout, err)
+		return fmt.Errorf("%s was unreachable for %s: %w", l.node, l.timeout, err)
 	}
-	l.log.Info("what is under way waits no longer for a link", "to", l.node, "after", time.Since(begun), "err", err)
+	l.log.Info("stopped waiting for the link", "to", l.node, "after", time.Since(start), "err", err)
 	return err
 }
 
-// resumeWindow is how long the target keeps what has come of a stream that is cut off. It may notice that sooner than this end.
+// resumeWindow returns how long the target must keep an interrupted stream. It exceeds the timeout, because the target may
+// notice the outage first.
 func (l *Link) resumeWindow() time.Duration {
 	if l == nil {
 		return 0
@@ -105,7 +106,7 @@ func (l *Link) begin() time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
-	if l.waits++; l.waits == 1 {
+	if l.waiters++; l.waiters == 1 {
 		l.since = now
 	}
 	return now
@@ -114,20 +115,20 @@ func (l *Link) begin() time.Time {
 func (l *Link) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.waits--
+	l.waiters--
 }
 
-// downFor is for how long somebody has been waiting.
+// downFor returns how long requests have been waiting for the link, or 0 if none is.
 func (l *Link) downFor() time.Duration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.waits == 0 {
+	if l.waiters == 0 {
 		return 0
 	}
 	return time.Since(l.since)
 }
 
-// stopRetrying returns when nobody waits any more. From then on what breaks with the link fails.
+// stopRetrying waits until no request is retrying. From then on, a lost connection fails the request.
 func (l *Link) stopRetrying() {
 	l.waiting.Lock()
 	defer l.waiting.Unlock()

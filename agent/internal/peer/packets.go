@@ -14,20 +14,20 @@ import (
 )
 
 const (
-	// recallTimeout bounds, beside some round trips, how long a pod that goes on at its source waits for the packets that its target
-	// holds: the target may be what has failed.
+	// A pod that resumes at its source waits at most recallTimeout plus recallTrips round trips for the packets that the target
+	// has buffered. The wait is short because the target may be down.
 	recallTimeout = 200 * time.Millisecond
 	recallTrips   = 4
 
-	// RecallWindow is how long a target keeps the packets of a pod that does not come, for its source to ask.
+	// RecallWindow is how long a target keeps the buffered packets of an aborted move, so that the source can fetch them.
 	RecallWindow = 500 * time.Millisecond
 )
 
-// RecallPackets asks the target of a move that is undone for the packets that it holds.
-func (p Client) RecallPackets(ctx context.Context, move string) (route.Packets, error) {
-	ctx, cancel := context.WithTimeout(ctx, recallTimeout+recallTrips*p.RTT())
+// RecallPackets fetches the packets that the target of an aborted move has buffered.
+func (c Client) RecallPackets(ctx context.Context, move string) (route.Packets, error) {
+	ctx, cancel := context.WithTimeout(ctx, recallTimeout+recallTrips*c.RTT())
 	defer cancel()
-	s, err := p.open(ctx, transport.Bulk, frame.Held, Request{Move: move})
+	s, err := c.open(ctx, transport.Bulk, frame.Held, Request{Move: move})
 	if err != nil {
 		return nil, err
 	}
@@ -38,41 +38,41 @@ func (p Client) RecallPackets(ctx context.Context, move string) (route.Packets, 
 	return route.ReadPackets(newBody(s.Conn))
 }
 
-// Returner gives packets back that are held here for pods that won't come.
+// Returner hands buffered packets back to the source of an aborted move.
 type Returner struct {
 	Node  string
 	State cluster.State
 	Take  func(uid, owner string) (route.Packets, error) // [route.Router.HandBack]
 }
 
-// HandBack implements [packetHolder].
+// HandBack waits until this node sees that the move was aborted or returned, and then returns its pod's packets.
 func (r Returner) HandBack(ctx context.Context, peer, move string) (route.Packets, error) {
 	ctx, cancel := context.WithTimeout(ctx, RecallWindow)
 	defer cancel()
 	changes := r.State.Watch(ctx)
 	for {
-		g, ok := r.State.View().Migration(move)
+		m, ok := r.State.View().Migration(move)
 		switch {
-		case !ok || g.Source != peer || g.Target != r.Node:
+		case !ok || m.Source != peer || m.Target != r.Node:
 			return nil, fmt.Errorf("no move %s from %s to %s", move, peer, r.Node)
-		case g.Phase == state.Aborted || g.Phase == state.Returned:
-			return r.Take(g.UID, peer)
-		case !g.Phase.Open():
-			return nil, fmt.Errorf("move %s is %s", move, g.Phase)
+		case m.Phase == state.Aborted || m.Phase == state.Returned:
+			return r.Take(m.UID, peer)
+		case !m.Phase.Open():
+			return nil, fmt.Errorf("move %s is %s", move, m.Phase)
 		}
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("%s has not heard that move %s is undone: %w", r.Node, move, ctx.Err())
+			return nil, fmt.Errorf("%s has not yet seen that move %s was aborted: %w", r.Node, move, ctx.Err())
 		case <-changes:
 		}
 	}
 }
 
-// sendHeld answers a source that asks for its pod's packets.
+// sendHeld sends a pod's buffered packets to the source of its move.
 func (s Server) sendHeld(ctx context.Context, conn *transport.Conn, move string) error {
 	held, err := s.Packets.HandBack(ctx, conn.Peer(), move)
 	if err != nil {
-		s.Log.Warn("handing packets back", "peer", conn.Peer(), "move", move, "err", err)
+		s.Log.Warn("could not return buffered packets to the source", "peer", conn.Peer(), "move", move, "err", err)
 	}
 	if err != nil && len(held) == 0 {
 		return wire.WriteMessage(conn, frame.Response, response{Error: err.Error()})

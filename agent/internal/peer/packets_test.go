@@ -8,13 +8,13 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A target gives the packets that it holds to the source alone, and not before the mesh has undone the move: they wait for the pod until then.
-func TestHeldPacketsGoToTheSourceOfAMoveThatIsUndone(t *testing.T) {
+// A target returns buffered packets only to the source, and only after the move is aborted.
+func TestRecallPacketsOnlyBySourceAfterAbort(t *testing.T) {
 	s := newSite(t)
 	_, err := s.peer("eve").RecallPackets(t.Context(), "m1")
 	require.ErrorContains(t, err, "no move m1 from eve to fra")
 	_, err = s.peer("ams").RecallPackets(t.Context(), "m1")
-	require.Error(t, err, "it goes on")
+	require.Error(t, err, "the move is still in progress")
 	require.Empty(t, s.calls)
 
 	r, err := s.Propose(t.Context(), state.Abort{Migration: "m1"})

@@ -13,36 +13,45 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// PagesFunc takes the content of a run of pages, which it may not keep.
+// MaxRuns limits the runs in one request. With 63-character container names, it stays below [frame.MaxMessage].
+const MaxRuns = 16 << 10
+
+// batchPages is how many pages are read at a time.
+const batchPages = 256
+
+// ErrCopyGone means that the frozen source copy of a moved pod, or one of its processes, no longer exists.
+var ErrCopyGone = errors.New("its frozen copy is gone")
+
+// PagesFunc receives the content of a run of pages. It must not retain content.
 type PagesFunc func(r pager.Run, content []byte) error
 
-// FetchPages asks for pages of a frozen copy, and hands their content on as it comes.
-func (p Client) FetchPages(ctx context.Context, kind transport.Kind, c Request, got PagesFunc) error {
-	dial := p.Transport.Dial
-	if kind == transport.Wide { // what is large comes from there
-		dial = p.Transport.DialBack
+// FetchPages requests pages of a frozen copy, and passes them to got as they arrive.
+func (c Client) FetchPages(ctx context.Context, kind transport.Kind, req Request, got PagesFunc) error {
+	dial := c.Transport.Dial
+	if kind == transport.Wide { // the bulk of the data flows from the other node to this one
+		dial = c.Transport.DialBack
 	}
-	conn, err := dial(ctx, p.Node, kind)
+	conn, err := dial(ctx, c.Node, kind)
 	if err != nil {
 		return err
 	}
-	s, err := p.begin(ctx, conn, frame.Get, c)
+	s, err := c.start(ctx, conn, frame.Get, req)
 	if err != nil {
 		return err
 	}
 	defer s.end()
-	a, err := readResponse(s)
+	resp, err := readResponse(s)
 	if err != nil {
 		return err
 	}
-	read := func(from io.Reader) error { return readRuns(from, c.Runs, got) }
-	if a.Packed {
+	read := func(from io.Reader) error { return readRuns(from, req.Runs, got) }
+	if resp.Packed {
 		return batch.Unpack(newBody(s.Conn), read)
 	}
 	return read(newBody(s.Conn))
 }
 
-// readRuns reads the content of pages.
+// readRuns reads the content of runs, in batches of at most batchPages.
 func readRuns(from io.Reader, runs []pager.Run, got PagesFunc) error {
 	var buffer []byte
 	for _, r := range runs {
@@ -61,12 +70,3 @@ func readRuns(from io.Reader, runs []pager.Run, got PagesFunc) error {
 	}
 	return nil
 }
-
-// MaxRuns bounds the runs of a call: with names of containers of 63 letters it stays below maxCall.
-const MaxRuns = 16 << 10
-
-// ErrCopyGone is that the frozen copy of a pod that runs elsewhere is no more, or a process of it.
-var ErrCopyGone = errors.New("its frozen copy is gone")
-
-// batchPages is how many pages are read and handed on at a time.
-const batchPages = 256

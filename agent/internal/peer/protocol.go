@@ -15,45 +15,42 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// The dialogue of a move: one stream a call. The source sends a call, for some kinds a body, and the target
-// answers; to files, which asks what the target has of the pod's from an earlier visit, with a body. Calls of small size go over the control
-// connection (transport.Move), images and held packets over the bulk connection (transport.Bulk), and what may be large over as many
-// connections as make it faster (transport.Wide).
+// The protocol uses one stream for each request. Small requests use the control connection (transport.Move). CRIU images and
+// buffered packets use the bulk connection (transport.Bulk). Large transfers use parallel connections (transport.Wide).
+// A body is a series of data frames followed by an end frame.
 //
-//	preflight  call{plan, facts}      answer{offer}
-//	prepare    call{plan}             answer
-//	layer      call{move, digest}     body              answer
-//	files      call{move}             answer            body
-//	upper      call{move}             body              answer
-//	pages      call{move}             memory, to the end of the stream  answer
-//	images     call{move}             (image, body)...  end  answer
-//	ready      call{move}             answer
-//	take over  call{move, manifest}   milestone...      answer
+// During a move, the source sends these requests. Files asks which of the pod's files the target has cached.
 //
-// Layer, upper, pages and standby are streams as package lasting has them: each connection of one begins with the same call.
+//	preflight  request{plan, facts}                       response{offer}
+//	prepare    request{plan}                              response
+//	layer      request{move, digest} body                 response
+//	files      request{move}                              response body
+//	upper      request{move} body                         response
+//	pages      request{move} memory, to the stream's end  response
+//	images     request{move} (image, body)... end         response
+//	ready      request{move}                              response
+//	take over  request{move, manifest}                    milestone... response
 //
-// Any node of the mesh may fetch any layer, also outside a move: there the answer comes first.
+// Any node of the mesh may fetch any layer, even outside a move.
 //
-//	fetch      call{digest}           answer            body
+//	fetch      request{digest}                            response body
 //
-// While a pod runs already, the target of its move asks the source for what it lacks. The body is the content of the runs, one
-// after the other.
+// After the pod has resumed, the target asks the source for missing pages. The body is the content of the runs, in order.
 //
-//	get        call{move, runs, left} answer            body
+//	get        request{move, runs, left}                  response body
 //
-// When a move is undone, its source asks the target for the packets that were held there for the pod (route.Packets).
+// After an aborted move, the source asks the target for the packets that it has buffered (route.Packets).
 //
-//	held       call{move}             answer            body
+//	held       request{move}                              response body
 //
-// A node that keeps a standby of a pod gets it from the pod's owner, as package checkpoint sends it. After a try that was interrupted the owner
-// asks first what has arrived.
+// A pod's owner sends its standby in the format of package checkpoint. After an interruption it first asks what has arrived.
 //
-//	standby    call{}                 body              answer
-//	arrived    call{standby}          answer            body
+//	standby    request{} body                             response
+//	arrived    request{standby}                           response body
 //
-// A body is frames of data and one that ends it.
+// Layer, upper, pages and standby are resumable streams (package lasting). Each of their connections starts with the same request.
 
-// Request is what the source says first on a stream.
+// Request is the first message on a stream.
 type Request struct {
 	Move     string            `json:"move,omitempty"`
 	Plan     *migrate.Plan     `json:"plan,omitempty"`
@@ -62,35 +59,35 @@ type Request struct {
 	Manifest *migrate.Manifest `json:"manifest,omitempty"`
 	Runs     []pager.Run       `json:"runs,omitempty"`
 	Left     int64             `json:"left,omitempty"`  // pages that the pod still lacks
-	After    int               `json:"after,omitempty"` // generations of its files that come before this one
+	After    int               `json:"after,omitempty"` // number of file generations before this one
 	Standby  string            `json:"standby,omitempty"`
 
-	// Of pages: the bytes a second that their move may send, and whether they may come by [batch.Pack].
+	// For a page request: the move's rate limit in bytes a second, and whether [batch.Pack] may compress the pages.
 	Rate   int64 `json:"rate,omitempty"`
 	Packed bool  `json:"packed,omitempty"`
 
-	// Of a stream that outlasts its connections: which of its sender's it is, and for how long one may be missing.
+	// For a resumable stream: its ID, unique for the sender, and how long the receiver waits for a new connection.
 	Stream string        `json:"stream,omitempty"`
 	Waits  time.Duration `json:"waits,omitzero"`
 }
 
-// response is the target's last word on a stream.
+// response is the server's reply to a request.
 type response struct {
 	Error string         `json:"error,omitempty"`
 	Offer *migrate.Offer `json:"offer,omitempty"`
-	Gone  bool           `json:"gone,omitempty"` // what was asked for is, for good
-	// Packed says that pages come as the call has allowed. A node with an older release doesn't pack them.
+	Gone  bool           `json:"gone,omitempty"` // the error is ErrCopyGone
+	// Packed means that the pages are compressed. Older releases never compress them.
 	Packed bool `json:"packed,omitempty"`
-	// Stopped says that it was not done because the agent stops, or had stopped.
+	// Stopped means that the request failed because the agent is stopping or has restarted.
 	Stopped bool `json:"stopped,omitempty"`
-	// Later says that it can be done soon: errLater.
+	// Later means that the error is ErrRetry.
 	Later bool `json:"later,omitempty"`
 }
 
-// ErrRetry is that what has come of a standby is kept for the next try.
-var ErrRetry = errors.New("it can go on later")
+// ErrRetry means that a standby transfer can be retried, and that the part already received is kept.
+var ErrRetry = errors.New("the transfer can be resumed later")
 
-// failure is the answer to a call that was not done. ctx ends with the agent.
+// failure returns the response for a failed request. ctx ends when the agent stops.
 func failure(ctx context.Context, err error) response {
 	return response{Error: err.Error(), Gone: errors.Is(err, ErrCopyGone), Stopped: ctx.Err() != nil || errors.Is(err, migrate.ErrStopped), Later: errors.Is(err, ErrRetry)}
 }
@@ -100,11 +97,11 @@ type image struct {
 	Name string `json:"name"`
 }
 
-// remoteError is what the other end of a call says went wrong.
+// remoteError is an error reported by the other node.
 type remoteError struct {
 	text  string
-	gone  bool // it is errGone
-	later bool // it is errLater
+	gone  bool // matches ErrCopyGone
+	later bool // matches ErrRetry
 }
 
 func (e *remoteError) Error() string { return e.text }
@@ -113,7 +110,7 @@ func (e *remoteError) Is(other error) bool {
 	return e.gone && other == ErrCopyGone || e.later && other == ErrRetry
 }
 
-// readResponse reads the target's last word.
+// readResponse reads a response, and returns the error in it, if any.
 func readResponse(r io.Reader) (response, error) {
 	m, err := wire.ReadMessage(r, frame.MaxMessage)
 	if err != nil {
@@ -124,19 +121,19 @@ func readResponse(r io.Reader) (response, error) {
 
 func decodeResponse(m wire.Message) (response, error) {
 	if m.Type != frame.Response {
-		return response{}, fmt.Errorf("frame of type %d where an answer should be", m.Type)
+		return response{}, fmt.Errorf("expected a response, got a frame of type %d", m.Type)
 	}
-	var a response
-	if err := m.Decode(&a); err != nil {
+	var resp response
+	if err := m.Decode(&resp); err != nil {
 		return response{}, err
 	}
-	if a.Stopped {
-		return a, fmt.Errorf("%w: %s", migrate.ErrStopped, a.Error)
+	if resp.Stopped {
+		return resp, fmt.Errorf("%w: %s", migrate.ErrStopped, resp.Error)
 	}
-	if a.Error != "" {
-		return a, &remoteError{text: a.Error, gone: a.Gone, later: a.Later}
+	if resp.Error != "" {
+		return resp, &remoteError{text: resp.Error, gone: resp.Gone, later: resp.Later}
 	}
-	return a, nil
+	return resp, nil
 }
 
 func newBody(c *transport.Conn) *frame.Body {

@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// Server answers the calls of moves that come to this node, and of nodes that lack layers.
+// Server handles the requests of other agents: incoming moves, standbys, and fetches of layers and pages.
 type Server struct {
 	Arrivals *migrate.Arrivals
 	Layers   layerSource
@@ -25,83 +25,83 @@ type Server struct {
 	Packets  packetBuffer
 	Standbys standbyReceiver
 	Uploads  *Uploads
-	Prepared func(context.Context) // called when this node has prepared for a pod, and has said so; may be nil
+	Prepared func(context.Context) // optional; called after a successful response to a prepare request
 	Log      *slog.Logger
 }
 
-// layerSource has layers that other nodes may want.
+// layerSource provides image layers to other nodes.
 type layerSource interface {
 	Has(layer state.Digest) bool
 	Export(ctx context.Context, layer state.Digest, w io.Writer) error
 }
 
-// standbyReceiver takes standbys of pods that run on another node.
+// standbyReceiver stores standbys of pods that run on other nodes.
 type standbyReceiver interface {
 	Receive(ctx context.Context, from string, r io.ReadCloser) error
-	// Describe writes what has arrived of one. What is still on its way of it is given up.
+	// Describe writes which parts of a standby have arrived. It aborts a transfer of that standby that is still running.
 	Describe(ctx context.Context, from, standby string, w io.Writer) error
 }
 
-// pageServer has memory of pods that run elsewhere already.
+// pageServer serves the memory of pods that have already resumed on another node.
 type pageServer interface {
-	// ReadPages begins to read pages of a move's frozen copy for its target, which lacks left pages. The error is errGone if there is
-	// no copy any more, or not all of it.
-	ReadPages(ctx context.Context, peer string, c Request) (write func(io.Writer) error, err error)
+	// ReadPages returns a function that writes the requested pages of a move's frozen copy. It returns ErrCopyGone if the copy,
+	// or a part of it, no longer exists.
+	ReadPages(ctx context.Context, peer string, req Request) (write func(io.Writer) error, err error)
 }
 
-// packetBuffer has packets of pods that were to come.
+// packetBuffer holds the packets of incoming pods.
 type packetBuffer interface {
-	// HandBack returns those that are held here for the pod of a move that is undone, whose source asks for them. With an error some are lost.
+	// HandBack returns the packets buffered for an aborted move to its source. An error means that some were lost.
 	HandBack(ctx context.Context, peer, move string) (route.Packets, error)
 }
 
-// Serve answers the streams of a listener until ctx ends, and waits for them.
+// Serve handles the streams of a listener until ctx ends, and then waits for the handlers.
 func (s Server) Serve(ctx context.Context, ln net.Listener) error {
 	return ServeStreams(ctx, ln, func(c *transport.Conn) {
 		if err := s.handle(ctx, c); err != nil {
-			s.Log.Debug("answering a call of a move", "peer", c.Peer(), "err", err)
+			s.Log.Debug("could not respond to a peer request", "peer", c.Peer(), "err", err)
 		}
 	})
 }
 
-// handle answers one call. The error is that of the stream.
+// handle serves one request. It returns only stream errors; other errors go into the response.
 func (s Server) handle(ctx context.Context, conn *transport.Conn) error {
 	msg, err := wire.ReadMessage(conn, frame.MaxMessage)
 	if err != nil {
 		return err
 	}
-	var c Request
-	if err := msg.Decode(&c); err != nil {
+	var req Request
+	if err := msg.Decode(&req); err != nil {
 		return err
 	}
 	switch msg.Type {
 	case frame.Fetch:
-		return s.sendLayer(ctx, conn, c.Digest)
+		return s.sendLayer(ctx, conn, req.Digest)
 	case frame.Get:
-		return s.respondWithBody(ctx, conn, response{Packed: c.Packed}, func() (func(io.Writer) error, error) { return s.Pages.ReadPages(ctx, conn.Peer(), c) })
+		return s.respondWithBody(ctx, conn, response{Packed: req.Packed}, func() (func(io.Writer) error, error) { return s.Pages.ReadPages(ctx, conn.Peer(), req) })
 	case frame.Files:
-		return s.respondWithBody(ctx, conn, response{}, func() (func(io.Writer) error, error) { return s.Arrivals.Files(ctx, conn.Peer(), c.Move) })
+		return s.respondWithBody(ctx, conn, response{}, func() (func(io.Writer) error, error) { return s.Arrivals.Files(ctx, conn.Peer(), req.Move) })
 	case frame.Arrived:
-		describe := func(w io.Writer) error { return s.Standbys.Describe(ctx, conn.Peer(), c.Standby, w) }
+		describe := func(w io.Writer) error { return s.Standbys.Describe(ctx, conn.Peer(), req.Standby, w) }
 		return s.respondWithBody(ctx, conn, response{}, func() (func(io.Writer) error, error) { return describe, nil })
 	case frame.Held:
-		return s.sendHeld(ctx, conn, c.Move)
+		return s.sendHeld(ctx, conn, req.Move)
 	case frame.Layer, frame.Upper, frame.Pages, frame.Standby:
-		return s.receive(ctx, conn, msg.Type, c)
+		return s.receive(ctx, conn, msg.Type, req)
 	}
-	var a response
-	if err := s.dispatch(ctx, conn, msg.Type, c, &a); err != nil {
-		s.Log.Warn("a call of a move failed", "peer", conn.Peer(), "move", c.Move, "err", err)
-		a = failure(ctx, err)
+	var resp response
+	if err := s.dispatch(ctx, conn, msg.Type, req, &resp); err != nil {
+		s.Log.Warn("peer request failed", "peer", conn.Peer(), "move", req.Move, "err", err)
+		resp = failure(ctx, err)
 	}
-	err = wire.WriteMessage(conn, frame.Response, a)
-	if msg.Type == frame.Prepare && a.Error == "" && s.Prepared != nil {
+	err = wire.WriteMessage(conn, frame.Response, resp)
+	if msg.Type == frame.Prepare && resp.Error == "" && s.Prepared != nil {
 		s.Prepared(ctx)
 	}
 	return err
 }
 
-// sendLayer sends a layer to a node that lacks it. What breaks in the middle of it breaks the stream.
+// sendLayer sends a layer to a node that lacks it. A failure partway through resets the stream.
 func (s Server) sendLayer(ctx context.Context, conn *transport.Conn, layer state.Digest) error {
 	if !s.Layers.Has(layer) {
 		return wire.WriteMessage(conn, frame.Response, response{Error: fmt.Sprintf("there is no layer %.80s", string(layer))})
@@ -116,7 +116,7 @@ func (s Server) sendLayer(ctx context.Context, conn *transport.Conn, layer state
 	return err
 }
 
-// respondWithBody answers, and then sends what find finds. What breaks in the middle of it breaks the stream.
+// respondWithBody sends the response found and then the body that find provides. A failure within the body resets the stream.
 func (s Server) respondWithBody(ctx context.Context, conn *transport.Conn, found response, find func() (write func(io.Writer) error, err error)) error {
 	write, err := find()
 	if err != nil {
@@ -132,32 +132,32 @@ func (s Server) respondWithBody(ctx context.Context, conn *transport.Conn, found
 	return nil
 }
 
-func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type, c Request, a *response) error {
+func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type, req Request, resp *response) error {
 	peer := conn.Peer()
 	switch t {
 	case frame.Preflight:
-		if c.Plan == nil || c.Facts == nil {
-			return errors.New("a preflight without plan or facts")
+		if req.Plan == nil || req.Facts == nil {
+			return errors.New("the preflight request has no plan or no facts")
 		}
-		offer, err := s.Arrivals.Preflight(ctx, peer, *c.Plan, *c.Facts)
-		a.Offer = &offer
+		offer, err := s.Arrivals.Preflight(ctx, peer, *req.Plan, *req.Facts)
+		resp.Offer = &offer
 		return err
 	case frame.Prepare:
-		if c.Plan == nil {
-			return errors.New("a call without a plan")
+		if req.Plan == nil {
+			return errors.New("the prepare request has no plan")
 		}
-		return s.Arrivals.Prepare(ctx, peer, *c.Plan)
+		return s.Arrivals.Prepare(ctx, peer, *req.Plan)
 	case frame.Images:
-		return s.images(ctx, conn, c.Move)
+		return s.images(ctx, conn, req.Move)
 	case frame.Ready:
-		return s.Arrivals.Ready(ctx, peer, c.Move)
+		return s.Arrivals.Ready(ctx, peer, req.Move)
 	case frame.TakeOver:
-		if c.Manifest == nil {
-			return errors.New("a take-over without a manifest")
+		if req.Manifest == nil {
+			return errors.New("the take-over request has no manifest")
 		}
-		return s.takeOver(conn, c)
+		return s.takeOver(conn, req)
 	}
-	return fmt.Errorf("a call of type %d is not known here", t)
+	return fmt.Errorf("request type %d is not known to this agent", t)
 }
 
 // images receives the images of one stream.
@@ -183,7 +183,7 @@ func (s Server) image(ctx context.Context, conn *transport.Conn, move string) (m
 		return false, nil
 	}
 	if t != frame.Image {
-		return false, fmt.Errorf("frame of type %d where an image should begin", t)
+		return false, fmt.Errorf("expected an image, got a frame of type %d", t)
 	}
 	var i image
 	if err := (wire.Message{Type: t, Body: payload}).Decode(&i); err != nil {
@@ -192,18 +192,19 @@ func (s Server) image(ctx context.Context, conn *transport.Conn, move string) (m
 	return true, s.Arrivals.Image(ctx, conn.Peer(), move, i.Name, newBody(conn))
 }
 
-// takeOver tells the source of each milestone. A source that can't be reached must not hold up its pod.
-func (s Server) takeOver(conn *transport.Conn, c Request) error {
-	news := make(chan migrate.Milestone, 8) // more than there are
-	var telling sync.WaitGroup
-	telling.Go(func() {
-		for m := range news {
+// takeOver restores the pod and reports each milestone to the source. It sends them in the background, so that an unreachable
+// source does not delay the pod.
+func (s Server) takeOver(conn *transport.Conn, req Request) error {
+	reached := make(chan migrate.Milestone, 8) // large enough for all milestones
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for m := range reached {
 			if err := wire.WriteMessage(conn, frame.Milestone, m); err != nil {
-				s.Log.Debug("telling a source how its move goes on", "peer", conn.Peer(), "err", err)
+				s.Log.Debug("could not report a milestone to the source", "peer", conn.Peer(), "err", err)
 			}
 		}
 	})
-	defer telling.Wait()
-	defer close(news)
-	return s.Arrivals.TakeOver(conn.Peer(), c.Move, *c.Manifest, func(m migrate.Milestone) { news <- m })
+	defer sender.Wait()
+	defer close(reached)
+	return s.Arrivals.TakeOver(conn.Peer(), req.Move, *req.Manifest, func(m migrate.Milestone) { reached <- m })
 }

@@ -29,7 +29,7 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// site is the receiving end of moves from ams to fra, with a real transport on loopback and a host of memory.
+// site is the target of moves from ams to fra. It has a real transport on loopback and an in-memory host.
 type site struct {
 	*agenttest.Link
 	agenttest.Instant
@@ -44,11 +44,11 @@ type memoryHost struct {
 	mu       sync.Mutex
 	calls    []string
 	restores int
-	keeper   standbyReceiver // if standbys are to be kept
-	takes    io.Writer       // gets files and memory, if it isn't nil
+	standbys standbyReceiver // optional; receives standbys
+	sink     io.Writer       // optional; receives files and memory
 }
 
-func (h *memoryHost) note(call string) {
+func (h *memoryHost) record(call string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.calls = append(h.calls, call)
@@ -58,7 +58,7 @@ func (h *memoryHost) Check(context.Context, migrate.Plan, migrate.Facts) (migrat
 	return migrate.Offer{Note: "welcome"}, nil
 }
 
-func (h *memoryHost) Prepare(context.Context, migrate.Plan) error { h.note("prepare"); return nil }
+func (h *memoryHost) Prepare(context.Context, migrate.Plan) error { h.record("prepare"); return nil }
 
 func (h *memoryHost) ImportLayer(_ context.Context, _ migrate.Plan, _ state.Digest, r io.Reader) error {
 	_, err := io.Copy(io.Discard, r)
@@ -70,61 +70,61 @@ func (h *memoryHost) Files(context.Context, migrate.Plan) (func(io.Writer) error
 }
 
 func (h *memoryHost) ApplyUpper(_ context.Context, _ migrate.Plan, r io.Reader) error {
-	_, err := io.Copy(cmp.Or(h.takes, io.Discard), r)
+	_, err := io.Copy(cmp.Or(h.sink, io.Discard), r)
 	return err
 }
 
 func (h *memoryHost) Image(_ context.Context, _ migrate.Plan, name string, r io.Reader) (migrate.File, error) {
-	h.note("image " + name)
+	h.record("image " + name)
 	sum := sha256.New()
 	n, err := io.Copy(sum, r)
 	return migrate.File{Name: name, Size: n, Digest: state.Digest(fmt.Sprintf("sha256:%x", sum.Sum(nil)))}, err
 }
 
-// Pages refuses pages that it doesn't like.
+// Pages fails at the first '!' in the stream.
 func (h *memoryHost) Pages(_ context.Context, _ migrate.Plan, r io.Reader) error {
-	if h.takes != nil {
-		_, err := io.Copy(h.takes, r)
+	if h.sink != nil {
+		_, err := io.Copy(h.sink, r)
 		return err
 	}
 	b := make([]byte, 1)
 	for {
 		if _, err := r.Read(b); errors.Is(err, io.EOF) {
-			h.note("pages")
+			h.record("pages")
 			return nil
 		} else if err != nil {
 			return err
 		}
 		if b[0] == '!' {
-			return errors.New("there is no room for pages")
+			return errors.New("there is no space for pages")
 		}
 	}
 }
 
-// Receive implements [standbyKeeper].
+// Receive implements [standbyReceiver].
 func (h *memoryHost) Receive(ctx context.Context, from string, r io.ReadCloser) error {
-	if h.keeper != nil {
-		return h.keeper.Receive(ctx, from, r)
+	if h.standbys != nil {
+		return h.standbys.Receive(ctx, from, r)
 	}
-	_, err := io.Copy(h.takes, r)
+	_, err := io.Copy(h.sink, r)
 	return err
 }
 
-// Describe implements [standbyKeeper].
+// Describe implements [standbyReceiver].
 func (h *memoryHost) Describe(ctx context.Context, from, standby string, w io.Writer) error {
-	return h.keeper.Describe(ctx, from, standby, w)
+	return h.standbys.Describe(ctx, from, standby, w)
 }
 
 func (h *memoryHost) Ready(context.Context, migrate.Plan) {}
 
 func (h *memoryHost) Seal(context.Context, migrate.Plan, migrate.Sum) error {
-	h.note("seal")
+	h.record("seal")
 	return nil
 }
 
 func (h *memoryHost) Paging(context.Context, migrate.Plan) error { return nil }
 
-func (h *memoryHost) Fail(context.Context, migrate.Plan, string) error { h.note("fail"); return nil }
+func (h *memoryHost) Fail(context.Context, migrate.Plan, string) error { h.record("fail"); return nil }
 
 func (h *memoryHost) Restore(context.Context, migrate.Plan) (migrate.Restore, error) {
 	h.mu.Lock()
@@ -134,17 +134,17 @@ func (h *memoryHost) Restore(context.Context, migrate.Plan) (migrate.Restore, er
 }
 
 func (h *memoryHost) handBack(uid, owner string) (route.Packets, error) {
-	h.note("hand back " + uid + " to " + owner)
+	h.record("hand back " + uid + " to " + owner)
 	return route.Packets{bytes.Repeat([]byte("1"), 100), bytes.Repeat([]byte("2"), 60_000)}, nil
 }
 
-func (h *memoryHost) Release(context.Context, migrate.Plan) error { h.note("release"); return nil }
+func (h *memoryHost) Release(context.Context, migrate.Plan) error { h.record("release"); return nil }
 
 func (h *memoryHost) Cancel(context.Context, migrate.Plan) error { return nil }
 
-func (h *memoryHost) Discard(context.Context, migrate.Plan) error { h.note("discard"); return nil }
+func (h *memoryHost) Discard(context.Context, migrate.Plan) error { h.record("discard"); return nil }
 
-func (h *memoryHost) Destroy(context.Context, migrate.Plan) error { h.note("destroy"); return nil }
+func (h *memoryHost) Destroy(context.Context, migrate.Plan) error { h.record("destroy"); return nil }
 
 func (h *memoryHost) Forget(context.Context, migrate.Plan) error { return nil }
 
@@ -177,7 +177,7 @@ func newSite(t *testing.T) *site {
 
 	s.arrivals = migrate.NewArrivals(t.Context(), migrate.Config{Node: "fra", Journals: journals, Ledger: &s.Instant, Log: log}, &s.memoryHost)
 	s.layers = agenttest.NewLayerStore(t)
-	server := Server{Arrivals: s.arrivals, Layers: s.layers, Packets: Returner{"fra", &s.Instant, s.handBack}, Standbys: &s.memoryHost, Uploads: NewUploads(), Log: log}
+	server := Server{Arrivals: s.arrivals, Layers: s.layers, Packets: Returner{Node: "fra", State: &s.Instant, Take: s.handBack}, Standbys: &s.memoryHost, Uploads: NewUploads(), Log: log}
 	t.Cleanup(s.arrivals.Close)
 	s.Serve(t, server.Serve)
 	return s
@@ -185,7 +185,7 @@ func newSite(t *testing.T) *site {
 
 func (s *site) peer(node string) Client { return Client{Node: "fra", Transport: s.From[node]} }
 
-// image sends one image, and returns what it was.
+// image sends one image and returns its manifest entry.
 func (s *site) image(t *testing.T, w migrate.ImageWriter, name, content string) migrate.File {
 	f, err := w.Send(t.Context(), name, imageOf(name, content))
 	require.NoError(t, err)
@@ -228,16 +228,16 @@ func TestMoveOverTheWire(t *testing.T) {
 		m.Images = append(m.Images, s.image(t, w, fmt.Sprintf("core-%d.img", i), strings.Repeat("x", i*10_000)))
 	}
 	require.NoError(t, w.Close())
-	// Two take-overs at once: one does it.
+	// Of two concurrent take-overs, only one restores the pod.
 	reached := make(chan []string, 2)
 	for range 2 {
-		news, err := p.Restore(t.Context(), s.plan, m)
+		progress, err := p.Restore(t.Context(), s.plan, m)
 		require.NoError(t, err)
 		go func() {
-			defer news.Close()
+			defer progress.Close()
 			var names []string
 			for {
-				x, err := news.Next()
+				x, err := progress.Next()
 				if err != nil {
 					break
 				}
@@ -253,7 +253,7 @@ func TestMoveOverTheWire(t *testing.T) {
 	require.Equal(t, state.Done, v.Phase)
 }
 
-// TestPagesOverTheWire sends memory, which the target confirms as it comes, and memory that it refuses.
+// The target accepts one stream of pages and refuses another.
 func TestPagesOverTheWire(t *testing.T) {
 	s := newSite(t)
 	p := s.peer("ams")
@@ -266,50 +266,50 @@ func TestPagesOverTheWire(t *testing.T) {
 	_, err = w.Write(bytes.Repeat([]byte("p"), 1000))
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
-	require.NoError(t, w.(pagesWriter).answered())
+	require.NoError(t, w.(pagesWriter).wait())
 
 	w, err = p.SendPages(t.Context(), s.plan)
 	require.NoError(t, err)
 	for err == nil {
 		_, err = w.Write(bytes.Repeat([]byte("!"), 1<<16))
 	}
-	require.ErrorContains(t, err, "no room for pages")
+	require.ErrorContains(t, err, "no space for pages")
 }
 
-func TestStrangerIsRefused(t *testing.T) {
+func TestOtherNodeIsRefused(t *testing.T) {
 	s := newSite(t)
 	eve := s.peer("eve")
 	_, err := eve.Preflight(t.Context(), s.plan, migrate.Facts{})
 	require.Error(t, err)
 	require.Error(t, eve.Prepare(t.Context(), s.plan))
-	hers := s.plan
-	hers.Source = "eve"
-	require.Error(t, eve.Prepare(t.Context(), hers))
+	forged := s.plan
+	forged.Source = "eve"
+	require.Error(t, eve.Prepare(t.Context(), forged))
 	require.NoError(t, s.peer("ams").Prepare(t.Context(), s.plan))
 	require.Error(t, sendUpper(t, eve, s.plan, "x"))
 	w, err := eve.SendImages(t.Context(), s.plan)
 	require.NoError(t, err)
 	_, _ = w.Send(t.Context(), "core-1.img", imageOf("core-1.img", "evil"))
 	_ = w.Close()
-	news, err := eve.Restore(t.Context(), s.plan, migrate.Manifest{})
+	progress, err := eve.Restore(t.Context(), s.plan, migrate.Manifest{})
 	require.NoError(t, err)
-	_, err = news.Next()
+	_, err = progress.Next()
 	require.ErrorContains(t, err, "no move")
 	require.Equal(t, []string{"prepare"}, s.calls)
 }
 
-func TestCallsOutOfOrder(t *testing.T) {
+func TestRequestsOutOfOrder(t *testing.T) {
 	s := newSite(t)
 	p := s.peer("ams")
 	require.ErrorContains(t, sendUpper(t, p, s.plan, ""), "no move")
-	news, err := p.Restore(t.Context(), s.plan, migrate.Manifest{})
+	progress, err := p.Restore(t.Context(), s.plan, migrate.Manifest{})
 	require.NoError(t, err)
-	_, err = news.Next()
+	_, err = progress.Next()
 	require.ErrorContains(t, err, "no move")
 	require.NoError(t, p.Prepare(t.Context(), s.plan))
-	news, err = p.Restore(t.Context(), s.plan, migrate.Manifest{})
+	progress, err = p.Restore(t.Context(), s.plan, migrate.Manifest{})
 	require.NoError(t, err)
-	_, err = news.Next()
+	_, err = progress.Next()
 	require.ErrorContains(t, err, "the checkpoint has no images")
 	for _, kind := range []wire.Type{frame.Response, frame.Data, 99} {
 		_, err := p.call(t.Context(), kind, Request{})
@@ -321,8 +321,8 @@ func TestCallsOutOfOrder(t *testing.T) {
 	}
 }
 
-// TestNamesOfImages sends names that would land elsewhere.
-func TestNamesOfImages(t *testing.T) {
+// The target refuses image names that could escape the move's directory.
+func TestBadImageNamesAreRefused(t *testing.T) {
 	for _, name := range []string{"", ".", "..", "../x", "/etc/passwd", "a/b/c", strings.Repeat("../", 50) + "x"} {
 		t.Run(strings.ReplaceAll(name, "/", "_"), func(t *testing.T) {
 			s := newSite(t)
@@ -340,8 +340,8 @@ func TestNamesOfImages(t *testing.T) {
 	}
 }
 
-// TestImageThatIsCut cuts the stream of images within one, and between two: the take-over fails at once.
-func TestImageThatIsCut(t *testing.T) {
+// If the image stream is cut, within an image or between two, the take-over fails at once.
+func TestTakeOverFailsAfterImageStreamCut(t *testing.T) {
 	for name, cut := range map[string]func(t *testing.T, s *site, p Client, w *imageWriter){
 		"within an image": func(t *testing.T, _ *site, _ Client, w *imageWriter) {
 			require.NoError(t, wire.WriteMessage(w, frame.Image, image{"pages-1.img"}))
@@ -350,7 +350,7 @@ func TestImageThatIsCut(t *testing.T) {
 		},
 		"between images": func(_ *testing.T, _ *site, _ Client, w *imageWriter) { w.end() },
 		"by a reset": func(t *testing.T, s *site, _ Client, w *imageWriter) {
-			require.Eventually(t, func() bool { // what is reset before it arrives was never sent
+			require.Eventually(t, func() bool { // a reset would discard data that has not arrived yet
 				s.memoryHost.mu.Lock()
 				defer s.memoryHost.mu.Unlock()
 				return len(s.calls) == 2
@@ -367,12 +367,12 @@ func TestImageThatIsCut(t *testing.T) {
 			f := s.image(t, w, "core-1.img", "core")
 			w.(*imageWriter).flush()
 			cut(t, s, p, w.(*imageWriter))
-			begun := time.Now()
-			news, err := p.Restore(t.Context(), s.plan, migrate.Manifest{Images: []migrate.File{f, {Name: "pages-1.img"}}})
+			start := time.Now()
+			progress, err := p.Restore(t.Context(), s.plan, migrate.Manifest{Images: []migrate.File{f, {Name: "pages-1.img"}}})
 			require.NoError(t, err)
-			_, err = news.Next()
+			_, err = progress.Next()
 			require.Regexp(t, "EOF|reset", err)
-			require.Less(t, time.Since(begun), 10*time.Second, "it waits for what can't come")
+			require.Less(t, time.Since(start), 10*time.Second, "the take-over waited for an image that can't arrive")
 			require.Zero(t, s.restores)
 		})
 	}

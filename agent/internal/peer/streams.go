@@ -10,12 +10,12 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// ServeStreams answers each stream that comes to a listener, which it closes, until ctx ends, and waits for the answers.
-// A stream is closed when it is answered, and reset when ctx ends.
-func ServeStreams(ctx context.Context, ln net.Listener, answer func(*transport.Conn)) error {
+// ServeStreams calls handle for each stream of a listener until ctx ends. It then closes the listener and waits for the
+// handlers. A stream is closed when its handler returns, and reset when ctx ends.
+func ServeStreams(ctx context.Context, ln net.Listener, handle func(*transport.Conn)) error {
 	defer context.AfterFunc(ctx, func() { _ = ln.Close() })()
-	var answers sync.WaitGroup
-	defer answers.Wait()
+	var handlers sync.WaitGroup
+	defer handlers.Wait()
 	for {
 		conn, err := ln.Accept()
 		if errors.Is(err, net.ErrClosed) || ctx.Err() != nil {
@@ -26,12 +26,12 @@ func ServeStreams(ctx context.Context, ln net.Listener, answer func(*transport.C
 		}
 		c, ok := conn.(*transport.Conn)
 		if !ok {
-			return fmt.Errorf("a stream of type %T came in", conn)
+			return fmt.Errorf("unexpected stream of type %T", conn)
 		}
-		answers.Go(func() {
+		handlers.Go(func() {
 			defer c.Close()
-			defer context.AfterFunc(ctx, func() { c.Reset(abandoned) })() // the next agent may do better
-			answer(c)
+			defer context.AfterFunc(ctx, func() { c.Reset(abandoned) })() // the peer may retry with the restarted agent
+			handle(c)
 		})
 	}
 }

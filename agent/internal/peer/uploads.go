@@ -13,78 +13,79 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// longestWait bounds for how long a peer may have a stream wait for it.
-const longestWait = time.Hour
+// maxResumeWindow limits how long a peer can make an interrupted stream wait for it.
+const maxResumeWindow = time.Hour
 
-// Uploads are the streams that come to this node and outlast their connections, by their senders and the names that those gave them.
+// Uploads tracks the incoming resumable streams, by sender and stream ID.
 type Uploads struct {
 	mu      sync.Mutex
 	streams map[string]*lasting.Receiver
 }
 
+// NewUploads returns an empty set of streams.
 func NewUploads() *Uploads { return &Uploads{streams: map[string]*lasting.Receiver{}} }
 
-// find returns a stream, and whether it has just begun.
-func (i *Uploads) find(name string, wait time.Duration) (r *lasting.Receiver, begun bool) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if r, ok := i.streams[name]; ok {
+// find returns the stream with that name, and creates it if it is new.
+func (u *Uploads) find(name string, wait time.Duration) (r *lasting.Receiver, isNew bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if r, ok := u.streams[name]; ok {
 		return r, false
 	}
 	r = lasting.NewReceiver(Disconnected, wait)
-	i.streams[name] = r
+	u.streams[name] = r
 	return r, true
 }
 
-func (i *Uploads) forget(name string) {
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	delete(i.streams, name)
+func (u *Uploads) forget(name string) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	delete(u.streams, name)
 }
 
-// receive has a call that has a body go on over a connection. The first one begins it, and is answered when the call is, over whichever
-// connection it has then.
-func (s Server) receive(ctx context.Context, conn *transport.Conn, t wire.Type, c Request) error {
-	name, wait := conn.Peer()+"/"+c.Stream, min(c.Waits, longestWait)
-	r, begun := s.Uploads.find(name, wait)
-	var taking sync.WaitGroup
-	defer taking.Wait()
-	if begun {
-		taking.Go(func() {
+// receive attaches a connection to a resumable request. The first connection starts the handler. The response goes out on
+// whichever connection the stream has when the handler returns.
+func (s Server) receive(ctx context.Context, conn *transport.Conn, t wire.Type, req Request) error {
+	name, wait := conn.Peer()+"/"+req.Stream, min(req.Waits, maxResumeWindow)
+	r, isNew := s.Uploads.find(name, wait)
+	var handler sync.WaitGroup
+	defer handler.Wait()
+	if isNew {
+		handler.Go(func() {
 			defer context.AfterFunc(ctx, func() { _ = r.Close() })()
-			r.Answer(s.take(ctx, conn.Peer(), t, c, r))
-			time.AfterFunc(wait, func() { s.Uploads.forget(name) }) // until then the sender may have missed the answer
+			r.Answer(s.consume(ctx, conn.Peer(), t, req, r))
+			time.AfterFunc(wait, func() { s.Uploads.forget(name) }) // a sender that missed the response may reconnect until then
 		})
 	}
 	defer conn.Close()
 	return r.Carry(conn)
 }
 
-// take takes the body of a call, and returns the answer.
-func (s Server) take(ctx context.Context, peer string, t wire.Type, c Request, r *lasting.Receiver) []byte {
-	var a response
-	if err := s.takeBody(ctx, peer, t, c, r); err != nil {
-		s.Log.Warn("a call of a move failed", "peer", peer, "move", c.Move, "err", err)
-		a = failure(ctx, err)
+// consume handles the body of a request and returns the encoded response.
+func (s Server) consume(ctx context.Context, peer string, t wire.Type, req Request, r *lasting.Receiver) []byte {
+	var resp response
+	if err := s.dispatchBody(ctx, peer, t, req, r); err != nil {
+		s.Log.Warn("peer request failed", "peer", peer, "move", req.Move, "err", err)
+		resp = failure(ctx, err)
 	}
-	text, err := json.Marshal(a)
-	if err != nil { // it is a struct of strings
-		s.Log.Error("answering a call of a move", "peer", peer, "move", c.Move, "err", err)
+	text, err := json.Marshal(resp)
+	if err != nil { // not expected for this struct
+		s.Log.Error("could not encode a response", "peer", peer, "move", req.Move, "err", err)
 	}
 	return text
 }
 
-func (s Server) takeBody(ctx context.Context, peer string, t wire.Type, c Request, r *lasting.Receiver) error {
+func (s Server) dispatchBody(ctx context.Context, peer string, t wire.Type, req Request, r *lasting.Receiver) error {
 	b := frame.NewBody(r, func() { _ = r.Close() })
 	switch t {
 	case frame.Layer:
-		return s.Arrivals.Layer(ctx, peer, c.Move, c.Digest, b)
+		return s.Arrivals.Layer(ctx, peer, req.Move, req.Digest, b)
 	case frame.Upper:
-		return s.Arrivals.Upper(ctx, peer, c.Move, c.After, b)
+		return s.Arrivals.Upper(ctx, peer, req.Move, req.After, b)
 	case frame.Pages:
-		return s.Arrivals.Pages(ctx, peer, c.Move, r)
+		return s.Arrivals.Pages(ctx, peer, req.Move, r)
 	case frame.Standby:
 		return s.Standbys.Receive(ctx, peer, b)
 	}
-	return fmt.Errorf("a call of type %d has no body", t)
+	return fmt.Errorf("a request of type %d has no body", t)
 }
