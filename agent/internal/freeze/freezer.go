@@ -12,6 +12,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// Freezer freezes, pauses and throttles the pods of this node.
+type Freezer struct {
+	Driver podDriver
+	Log    *slog.Logger
+}
+
 // podDriver is what this package needs of the pod driver.
 type podDriver interface {
 	driver.Inspector
@@ -20,39 +26,28 @@ type podDriver interface {
 	driver.Priority
 }
 
-// Freezer freezes, pauses and throttles the pods of this node.
-type Freezer struct {
-	Driver podDriver
-	Log    *slog.Logger
-}
-
-// maxPause is how long a pod may stand still for a disk: clients shall not notice.
-const maxPause = 50 * time.Millisecond
-
-// Pause has a pod stand still for a moment, if it can soon. A process does once it has left the kernel: what it was reading from a disk into its
-// memory, or writing to a file, is over then. Should the agent die meanwhile, the end of the move lets the pod go on.
-// lift, unless it is nil, takes a throttle off meanwhile.
-func (f *Freezer) Pause(ctx context.Context, uid string, lift func() (again func())) (still bool, err error) {
-	again := func() {}
-	if lift != nil && f.Driver.BeginFreeze(uid) == nil { // or else it would make up for its throttle meanwhile
-		again = lift()
+// Freeze freezes a pod for its dump. It lifts the CPU limits after the freeze has begun. If they were lifted earlier, a
+// throttled pod would catch up on its writes. If they stayed, a pod that has used up its quota would not freeze until the next
+// period, 100 ms later.
+func (f *Freezer) Freeze(ctx context.Context, p state.Pod) error {
+	if err := f.Driver.BeginFreeze(p.UID); err != nil {
+		return err
 	}
-	soon, cancel := context.WithTimeout(ctx, maxPause)
-	defer cancel()
-	late := f.Driver.Freeze(soon, uid)
-	again()
-	return late == nil, f.Driver.Thaw(ctx, uid)
+	if err := f.Driver.LiftLimits(p.UID); err != nil { // not fatal: the freeze only takes longer
+		f.Log.Warn("could not lift a pod's resource limits; the dump may be slower", "pod", p.Name, "err", err)
+	}
+	return f.freezeBetweenVforks(ctx, p)
 }
 
 const (
-	// vforkTries bounds how often a pod is let run for vforkTime, which is enough for a child to come to its exec.
+	// A pod is thawed at most vforkTries times for vforkTime, which is long enough for a child to reach its exec.
 	vforkTries = 100
 	vforkTime  = time.Millisecond
 )
 
-// freezeBetweenVforks freezes a pod at a moment at which none of its processes waits for the child of a vfork, as shells and posix_spawn do
-// whenever they start a program. CRIU would stop the child, and wait for the parent until its time is up. If no such moment is found, the pod
-// is frozen all the same, and the dump fails.
+// freezeBetweenVforks freezes a pod at a moment when no process is waiting for a vfork child, as shells and posix_spawn do when
+// they start a program. CRIU would stop the child and then time out waiting for the parent. If there is no such moment, the pod
+// is frozen anyway and the dump fails.
 func (f *Freezer) freezeBetweenVforks(ctx context.Context, p state.Pod) error {
 	for range vforkTries {
 		if err := f.Driver.Freeze(ctx, p.UID); err != nil {
@@ -78,12 +73,31 @@ func (f *Freezer) freezeBetweenVforks(ctx context.Context, p state.Pod) error {
 	return f.Driver.Freeze(ctx, p.UID)
 }
 
-// SuspendPriority keeps pods from going before a dump for the sake of another move, until done is called.
+// maxPause limits a pause for pending disk I/O, so that clients don't notice it.
+const maxPause = 50 * time.Millisecond
+
+// Pause freezes a pod briefly and thaws it again. paused reports whether it froze within maxPause. A process freezes only after
+// it has left the kernel, so its pending disk reads and file writes are then complete. If the agent dies meanwhile, the cleanup
+// of the move thaws the pod. lift, if not nil, removes a throttle during the pause.
+func (f *Freezer) Pause(ctx context.Context, uid string, lift func() (restore func())) (paused bool, err error) {
+	restore := func() {}
+	if lift != nil && f.Driver.BeginFreeze(uid) == nil { // start freezing first, or the pod would use the lifted throttle to catch up
+		restore = lift()
+	}
+	limited, cancel := context.WithTimeout(ctx, maxPause)
+	defer cancel()
+	freezeErr := f.Driver.Freeze(limited, uid)
+	restore()
+	return freezeErr == nil, f.Driver.Thaw(ctx, uid)
+}
+
+// SuspendPriority suspends the CPU priority that other moves have given to pods, so that it does not slow a dump. Calling done
+// restores it.
 func (f *Freezer) SuspendPriority() (done func()) {
 	end, err := f.Driver.SuspendPriority()
 	return func() {
 		if err := errors.Join(err, end()); err != nil {
-			f.Log.Warn("letting a dump go before pods", "err", err)
+			f.Log.Warn("could not reset pod CPU priority; the dump may be slower", "err", err)
 		}
 	}
 }
@@ -91,23 +105,11 @@ func (f *Freezer) SuspendPriority() (done func()) {
 // limitsTimeout bounds how long the end of a move waits for the limits of its pod to be set.
 const limitsTimeout = 3 * time.Second
 
-// ApplyLimits gives a pod its limits after a move, for which it had none. Whoever keeps pods running tries again.
+// ApplyLimits restores a pod's resource limits, which are lifted during a move. After a failure the supervisor tries again.
 func (f *Freezer) ApplyLimits(ctx context.Context, p state.Pod) {
 	ctx, cancel := context.WithTimeout(ctx, limitsTimeout)
 	defer cancel()
 	if err := f.Driver.ApplyLimits(ctx, p.UID); err != nil {
-		f.Log.Warn("a pod has no limits yet", "pod", p.Name, "err", err)
+		f.Log.Warn("could not apply a pod's resource limits yet", "pod", p.Name, "err", err)
 	}
-}
-
-// Freeze implements [migrate.Source]. What bounds the pod's processor time ends in the middle of it. A pod that is throttled for its writes would
-// before write what it has been kept from; and one that has used up its time would not come to stand still until it gets more, a tenth of a second later.
-func (f *Freezer) Freeze(ctx context.Context, p state.Pod) error {
-	if err := f.Driver.BeginFreeze(p.UID); err != nil {
-		return err
-	}
-	if err := f.Driver.LiftLimits(p.UID); err != nil { // it only takes longer
-		f.Log.Warn("a pod is dumped under its limits", "pod", p.Name, "err", err)
-	}
-	return f.freezeBetweenVforks(ctx, p)
 }

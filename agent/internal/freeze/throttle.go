@@ -5,17 +5,21 @@ import (
 	"sync"
 )
 
-// Throttle is what processor time a pod has while its memory is sent.
+// Throttle limits a pod's CPU time while its memory is being sent.
 type Throttle struct {
 	freezer *Freezer
 	uid     string
 
 	mu     sync.Mutex
-	cores  float64 // 0 is all that it wants
-	lifted bool    // for something that it is asked to do
-	eased  bool    // while its move waits for the link
+	cores  float64 // 0 means unlimited
+	lifted bool    // while the pod has to respond, as to a pause
+	eased  bool    // while the move waits for the link
 }
 
+// NewThrottle returns a throttle for a pod, initially off.
+func (f *Freezer) NewThrottle(uid string) *Throttle { return &Throttle{freezer: f, uid: uid} }
+
+// Set limits the pod to the given number of cores. 0 removes the limit.
 func (t *Throttle) Set(cores float64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -30,35 +34,32 @@ func (t *Throttle) apply() error {
 	return t.freezer.Driver.Throttle(t.uid, t.cores)
 }
 
-// Lift lets the pod run freely until again is called. A process that has used up its time would take seconds to do what it is asked to.
-func (t *Throttle) Lift() (again func()) {
+// Lift removes the throttle until restore is called. A process that has used up its quota could take seconds to respond.
+func (t *Throttle) Lift() (restore func()) {
 	t.change(&t.lifted, true)
 	return func() { t.change(&t.lifted, false) }
 }
 
-// Pause is what memory.Options wants.
-func (t *Throttle) Pause(ctx context.Context) (still bool, err error) {
+// Pause is [Freezer.Pause] with the throttle lifted, in the form that memory.Options takes.
+func (t *Throttle) Pause(ctx context.Context) (paused bool, err error) {
 	return t.freezer.Pause(ctx, t.uid, t.Lift)
 }
 
-// Ease is called again and again: what has failed is tried again.
+// Ease removes the throttle while waits is true. It is called repeatedly, and retries a change that failed.
 func (t *Throttle) Ease(waits bool) { t.change(&t.eased, waits) }
 
-func (t *Throttle) change(what *bool, to bool) {
+func (t *Throttle) change(flag *bool, to bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.cores == 0 || *what == to {
-		*what = to
+	if t.cores == 0 || *flag == to {
+		*flag = to
 		return
 	}
-	*what = to
+	*flag = to
 	if err := t.apply(); err != nil {
-		if what == &t.eased { // that is tried again
+		if flag == &t.eased { // so that the next Ease retries
 			t.eased = !to
 		}
-		t.freezer.Log.Warn("throttling a pod", "pod", t.uid, "err", err)
+		t.freezer.Log.Warn("could not change a pod's CPU throttle", "pod", t.uid, "err", err)
 	}
 }
-
-// NewThrottle returns a throttle for a pod, initially off.
-func (f *Freezer) NewThrottle(uid string) *Throttle { return &Throttle{freezer: f, uid: uid} }

@@ -1,2 +1,2 @@
-// Package ownership answers whether a pod belongs to this node, and locks it for one operation at a time.
+// Package ownership checks whether a pod belongs to this node, and locks it for one operation at a time.
 package ownership

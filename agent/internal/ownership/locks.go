@@ -2,19 +2,19 @@ package ownership
 
 import "time"
 
-// A Purpose is what a pod is claimed for.
+// A Purpose says why a pod is locked. It decides how long others wait for the lock.
 type Purpose int
 
 const (
-	// Operation is a start, a move or a removal: who wants another one is refused.
+	// Operation is a start, a move or a removal. A second operation is refused at once.
 	Operation Purpose = iota
-	// Maintenance is what the agent does by itself, again and again. Mostly it finds nothing to do.
+	// Maintenance is periodic work of the agent, which usually finds nothing to do.
 	Maintenance
-	// Checkpointing is a checkpoint, or a restore from one that is tried again and again: nobody has to know of it.
+	// Checkpointing is a checkpoint, or a restore that is being retried. The pod does not count as busy.
 	Checkpointing
 )
 
-// waitTimeout is how long somebody waits for the end of a claim.
+// waitTimeout returns how long others wait for a lock with this purpose.
 func (p Purpose) waitTimeout() time.Duration {
 	switch p {
 	case Maintenance:
@@ -31,13 +31,14 @@ type lock struct {
 	released chan struct{}
 }
 
-// TryLock claims a pod for work, unless somebody has it; the caller gives it back.
+// TryLock locks a pod for an [Operation], unless it is already locked. The caller must call Unlock.
 func (o *Owner) TryLock(uid string) bool { return o.TryLockFor(Operation, uid) }
 
+// TryLockFor is [Owner.TryLock] with the given purpose.
 func (o *Owner) TryLockFor(p Purpose, uid string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, taken := o.locks[uid]; taken {
+	if _, locked := o.locks[uid]; locked {
 		return false
 	}
 	if o.locks == nil {
@@ -47,54 +48,55 @@ func (o *Owner) TryLockFor(p Purpose, uid string) bool {
 	return true
 }
 
-// Lock is take for what a person wants, who is refused for nothing but other work.
+// Lock locks a pod for a user's request. It waits for background work, but fails at once during another [Operation].
 func (o *Owner) Lock(uid string) bool {
-	for begun := time.Now(); !o.TryLock(uid); {
-		if !o.AwaitUnlocked(uid, begun) {
+	for start := time.Now(); !o.TryLock(uid); {
+		if !o.AwaitUnlocked(uid, start) {
 			return false
 		}
 	}
 	return true
 }
 
-// AwaitUnlocked waits until nobody has claimed a pod, with the patience that is left since a time, and says whether that has come.
+// AwaitUnlocked waits until a pod is unlocked, and returns false on timeout. The timeout counts from since.
 func (o *Owner) AwaitUnlocked(uid string, since time.Time) bool {
-	for now, taken := o.lockOf(uid); taken; now, taken = o.lockOf(uid) {
+	for l, locked := o.lockOf(uid); locked; l, locked = o.lockOf(uid) {
 		select {
-		case <-now.released:
-		case <-time.After(now.waitTimeout() - time.Since(since)):
+		case <-l.released:
+		case <-time.After(l.waitTimeout() - time.Since(since)):
 			return false
 		}
 	}
 	return true
 }
 
-// SetPurpose changes the purpose of the caller's claim.
+// SetPurpose changes the purpose of a lock that the caller holds.
 func (o *Owner) SetPurpose(p Purpose, uid string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	close(o.locks[uid].released) // who waits looks again
+	close(o.locks[uid].released) // wakes waiters, so that they use the new timeout
 	o.locks[uid] = lock{p, make(chan struct{})}
 }
 
+// Unlock releases a pod's lock, if it is held.
 func (o *Owner) Unlock(uid string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if now, taken := o.locks[uid]; taken {
-		close(now.released)
+	if l, locked := o.locks[uid]; locked {
+		close(l.released)
 		delete(o.locks, uid)
 	}
 }
 
-// Busy says whether somebody changes a pod now.
+// Busy reports whether an operation or maintenance is changing the pod.
 func (o *Owner) Busy(uid string) bool {
-	now, taken := o.lockOf(uid)
-	return taken && now.Purpose != Checkpointing
+	l, locked := o.lockOf(uid)
+	return locked && l.Purpose != Checkpointing
 }
 
 func (o *Owner) lockOf(uid string) (lock, bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	now, taken := o.locks[uid]
-	return now, taken
+	l, locked := o.locks[uid]
+	return l, locked
 }

@@ -23,25 +23,25 @@ type Owner struct {
 	locks map[string]lock // by UID
 }
 
-// Owns returns the record of a pod as it is now, if this node owns it and no move of it is open. Whoever has claimed
-// the pod can rely on that: it takes this node's part for the pod to leave.
+// Owns returns the current record of a pod, and whether this node owns it with no move in progress. The result stays valid
+// while the caller holds the pod's lock, because a pod can't move away without this node.
 func (o *Owner) Owns(s state.Pod) (state.Pod, bool) {
-	now, ok := o.State.View().Pod(s.Name)
-	return now, ok && now.UID == s.UID && now.Node == o.Node.Name && now.Migration == ""
+	current, ok := o.State.View().Pod(s.Name)
+	return current, ok && current.UID == s.UID && current.Node == o.Node.Name && current.Migration == ""
 }
 
-// StillOwns is owned by what the mesh has agreed on until now. Of a pod that has just moved away this node may hear late: it
-// ends the move by the answer to a command, which may come by way of another server when its own view stands still.
+// StillOwns is [Owner.Owns] on the latest committed state, and also compares the epoch. The local view may not yet show that a
+// pod has moved away: the result of the move's last command can arrive through another server.
 func (o *Owner) StillOwns(ctx context.Context, s state.Pod) (bool, error) {
 	if err := o.State.Sync(ctx); err != nil {
-		return false, fmt.Errorf("making sure that pod %s is still this node's: %w", s.Name, err)
+		return false, fmt.Errorf("checking that this node still owns pod %s: %w", s.Name, err)
 	}
-	now, ok := o.Owns(s)
-	return ok && now.Epoch == s.Epoch, nil
+	current, ok := o.Owns(s)
+	return ok && current.Epoch == s.Epoch, nil
 }
 
-// StartsOver says that the mesh has decided to start this pod on the node that owns it now, from its image or from a checkpoint: what
-// there was of it is lost, or given up. No other pod is ever started from its image again; its state is the point.
+// StartsOver reports whether the mesh has decided to start the pod on its current node from its image or a checkpoint, because
+// its state was lost or discarded. No other pod is ever restarted from its image: that would lose its state.
 func StartsOver(s state.Pod) bool {
 	return s.Origin != nil && s.Origin.Kind != state.OriginFrozen && s.Origin.Epoch == s.Epoch
 }
@@ -58,16 +58,17 @@ func (o *Owner) AwaitsStart(s state.Pod) (bool, error) {
 	return err == nil && info.Epoch < s.Epoch, err
 }
 
-// LockOwned claims a pod of this node for a change that a person wants; the caller gives it back.
+// LockOwned locks a pod of this node for a user's request, and returns its current record. The caller must call Unlock. what
+// describes the request in errors.
 func (o *Owner) LockOwned(what string, s state.Pod) (state.Pod, error) {
 	if !o.Lock(s.UID) {
 		return s, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}
-	// It may have left before it was claimed; its new owner has to act then.
-	now, ok := o.Owns(s)
+	// The pod may have moved before it was locked. The request is then for its new owner.
+	current, ok := o.Owns(s)
 	if !ok {
 		o.Unlock(s.UID)
 		return s, api.Errorf(api.Unavailable, what, "it has just been moved or removed").WithCure("try again")
 	}
-	return now, nil
+	return current, nil
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A server that is cut off from the leader hears by way of another one that its move is done. By its own view the pod is still at
-// home, and nothing of it is there: to start it would be to run it twice.
-func TestNothingIsStartedByAnOldView(t *testing.T) {
+// A server that is cut off from the leader learns through another server that its move is done. Its own view still places the
+// pod here, with no local copy. Starting the pod would run it twice.
+func TestStillOwnsIgnoresStaleView(t *testing.T) {
 	before, after := agenttest.Placed(t)
 	pod, _ := before.Pod("redis")
 	for name, c := range map[string]struct {
@@ -22,33 +22,32 @@ func TestNothingIsStartedByAnOldView(t *testing.T) {
 		"gone":  {[]state.View{before, after}, false},
 		"there": {[]state.View{before, before}, true},
 	} {
-		p := &Owner{Node: &node.Node{Name: "ams1"}, State: &agenttest.Lagging{agenttest.Views{Next: c.views}}}
+		p := &Owner{Node: &node.Node{Name: "ams1"}, State: &agenttest.Lagging{Views: agenttest.Views{Next: c.views}}}
 		ours, err := p.StillOwns(t.Context(), pod)
 		require.NoError(t, err, name)
 		require.Equal(t, c.ours, ours, name)
 	}
 	p := &Owner{Node: &node.Node{Name: "ams1"}, State: agenttest.NoQuorum{}}
 	_, err := p.StillOwns(t.Context(), pod)
-	require.ErrorContains(t, err, "making sure that pod redis is still this node's")
+	require.ErrorContains(t, err, "checking that this node still owns pod redis")
 }
 
-// Of all pods that come to a node, only one is started from its image there: that of which the mesh has committed that its state
-// is lost, in the life that began so.
-func TestOnlyAPodOfWhichAllIsLostBeginsAnew(t *testing.T) {
+// A pod starts over only if the mesh has committed that its state is lost, and only in the epoch of that decision.
+func TestStartsOver(t *testing.T) {
 	origin := func(kind state.OriginKind, epoch uint64) *state.Origin {
 		return &state.Origin{Kind: kind, Epoch: epoch}
 	}
 	for _, c := range []struct {
 		name string
 		pod  state.Pod
-		anew bool
+		want bool
 	}{
-		{"as it was made", state.Pod{Epoch: 1}, false},
+		{"new pod", state.Pod{Epoch: 1}, false},
 		{"moved", state.Pod{Epoch: 2}, false},
 		{"lost", state.Pod{Epoch: 2, Origin: origin(state.OriginImage, 2)}, true},
 		{"lost, and moved since", state.Pod{Epoch: 3, Origin: origin(state.OriginImage, 2)}, false},
-		{"goes on from a frozen copy", state.Pod{Epoch: 3, Origin: origin(state.OriginFrozen, 3)}, false},
+		{"resumed from a frozen copy", state.Pod{Epoch: 3, Origin: origin(state.OriginFrozen, 3)}, false},
 	} {
-		t.Run(c.name, func(t *testing.T) { require.Equal(t, c.anew, StartsOver(c.pod)) })
+		t.Run(c.name, func(t *testing.T) { require.Equal(t, c.want, StartsOver(c.pod)) })
 	}
 }

@@ -13,27 +13,27 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// FaultInArguments has the processes of a pod get the pages with their arguments, if those are still missing after a move. Nobody reads them by
-// /proc/PID/cmdline before that: ps shows none, and a probe by pgrep finds nothing.
+// FaultInArguments fetches the pages that hold the command lines of a pod's processes, if they are still missing after a move.
+// Until then /proc/PID/cmdline is empty, so ps shows no arguments and a pgrep probe fails.
 func FaultInArguments(ctx context.Context, cgroups Cgroups, p state.Pod) {
-	brought := make(chan struct{})
-	go func() { // a page that never comes can't be given up: then the process itself waits in vain, and is ended
-		defer close(brought)
+	done := make(chan struct{})
+	go func() { // a read of a missing page can't be canceled; if the page never arrives, the process is killed
+		defer close(done)
 		for _, pid := range IDs(cgroups, p) {
 			touchArguments(pid)
 		}
 	}()
 	select {
-	case <-brought:
+	case <-done:
 	case <-ctx.Done():
 	}
 }
 
-// touchArguments reads a byte of each page, which waits until it is there, unlike a read by /proc.
+// touchArguments reads one byte of each page. Unlike a read through /proc, this blocks until the page has arrived.
 func touchArguments(pid int) {
 	start, end, err := arguments(pid)
 	if err != nil {
-		return // it has ended
+		return // the process has exited
 	}
 	var one [1]byte
 	local := [1]unix.Iovec{{Base: &one[0]}}
@@ -46,8 +46,8 @@ func touchArguments(pid int) {
 	}
 }
 
-// arguments returns where a process keeps its command line: arg_start and arg_end in proc_pid_stat(5), which package procfs
-// does not read.
+// arguments returns the address range of a process's command line: arg_start and arg_end in proc_pid_stat(5). Package procfs
+// does not expose these fields.
 func arguments(pid int) (start, end uintptr, err error) {
 	const argStart, argEnd, afterName = 48, 49, 3
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -56,7 +56,7 @@ func arguments(pid int) (start, end uintptr, err error) {
 	}
 	fields := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:])
 	if len(fields) <= argEnd-afterName {
-		return 0, 0, fmt.Errorf("process %d has a strange stat", pid)
+		return 0, 0, fmt.Errorf("/proc/%d/stat has too few fields", pid)
 	}
 	var ends [2]uint64
 	for i := range ends {

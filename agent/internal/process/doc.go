@@ -1,2 +1,2 @@
-// Package process lists the processes of a pod and what they map.
+// Package process lists the processes of a pod and their memory mappings.
 package process

@@ -16,10 +16,11 @@ type Mapping struct {
 	addresses        string // 7f00-7f01
 	Writable, Shared bool
 	Inode            uint64
-	Path             string // with \012 for a newline, and " (deleted)" if it is
+	Path             string // a newline appears as \012, and a deleted file ends in " (deleted)"
 }
 
-// Mappings lists those of a process. There are hundreds, and a pod stands still meanwhile: so no line makes garbage.
+// Mappings lists the file mappings of a process. It allocates nothing per line, because there are hundreds of lines and the pod
+// is frozen meanwhile.
 func Mappings(pid int) ([]Mapping, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 	maps := string(data)
@@ -30,14 +31,15 @@ func Mappings(pid int) ([]Mapping, error) {
 			fields[i], line, _ = strings.Cut(line, " ")
 		}
 		if path := strings.TrimLeft(line, " "); strings.HasPrefix(path, "/") {
-			inode, _ := strconv.ParseUint(fields[4], 10, 64) // no file has 0
+			inode, _ := strconv.ParseUint(fields[4], 10, 64) // 0 on error, which matches no file
 			all = append(all, Mapping{fields[0], fields[1][1] == 'w', fields[1][3] == 's', inode, strings.TrimSuffix(path, "\n")})
 		}
 	}
 	return all, err
 }
 
-// MayStore is storesToFiles of one mapping, in a container with that upper.
+// MayStore reports whether the process can modify a file on disk through this mapping, now or after an mprotect. upper is the
+// overlay upper directory of its container.
 func (m Mapping) MayStore(pid int, upper string) bool {
 	var fs unix.Statfs_t
 	switch {
@@ -46,7 +48,7 @@ func (m Mapping) MayStore(pid int, upper string) bool {
 	case unix.Statfs(fmt.Sprintf("/proc/%d/map_files/%s", pid, m.addresses), &fs) != nil:
 		return true
 	case fs.Type == unix.OVERLAYFS_SUPER_MAGIC && !m.Writable && !strings.HasSuffix(m.Path, " (deleted)") && !strings.Contains(m.Path, `\`):
-		// Most programs map files of their image so. One that was opened for writing has been copied to the upper.
+		// Most programs map image files this way. A file that was opened for writing has been copied up.
 		_, err := os.Lstat(filepath.Join(upper, m.Path))
 		return !errors.Is(err, os.ErrNotExist)
 	}

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestWhoCanStoreToAFileIsKnown(t *testing.T) {
+func TestMayStore(t *testing.T) {
 	disk, err := os.MkdirTemp("/var/tmp", "drover") // /tmp may be a tmpfs
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, os.RemoveAll(disk)) })
@@ -36,12 +36,12 @@ func TestWhoCanStoreToAFileIsKnown(t *testing.T) {
 		opened, protection, kind int
 		want                     bool
 	}{
-		"now":                           {"volume/table", os.O_RDWR, readWrite, unix.MAP_SHARED, true},
-		"after an mprotect":             {"volume/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
-		"to its root, after one":        {"root/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
-		"never to a file of its image":  {"root/library", os.O_RDONLY, unix.PROT_READ, unix.MAP_SHARED, false},
-		"only to a copy":                {"volume/table", os.O_RDWR, readWrite, unix.MAP_PRIVATE, false},
-		"only to a file without a disk": {"memory/table", os.O_RDWR, readWrite, unix.MAP_SHARED, false},
+		"now":                       {"writable shared mapping", os.O_RDWR, readWrite, unix.MAP_SHARED, true},
+		"writable after mprotect":   {"volume/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
+		"root file, after mprotect": {"root/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
+		"read-only image file":      {"root/library", os.O_RDONLY, unix.PROT_READ, unix.MAP_SHARED, false},
+		"private mapping":           {"volume/table", os.O_RDWR, readWrite, unix.MAP_PRIVATE, false},
+		"file on tmpfs":             {"memory/table", os.O_RDWR, readWrite, unix.MAP_SHARED, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, err := os.OpenFile(at(c.file), c.opened, 0)
