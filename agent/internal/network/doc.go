@@ -1,2 +1,2 @@
-// Package network keeps routes and tunnels in line with the committed state, and delivers the packets held during a move.
+// Package network reconciles routes and tunnels with the committed state, and delivers the packets buffered during a move.
 package network

@@ -65,9 +65,9 @@ func warnOfOverlap(log *slog.Logger, networks ...netip.Prefix) {
 		}
 		used, err := doctor.Real{}.Uses(pods)
 		if err != nil {
-			log.Warn("looking for other users of the pods' network", "err", err)
+			log.Warn("could not check whether the pod network is already in use", "err", err)
 		} else if used != "" {
-			log.Warn("the host's own containers, or other hosts, lose their network to pods: give them another; drover doctor says how", "podCIDR", pods, "host", used)
+			log.Warn("the pod network overlaps addresses of other containers or hosts, which become unreachable; run drover doctor for a fix", "podCIDR", pods, "host", used)
 		}
 	}
 }

@@ -13,47 +13,48 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// reconcileInterval is how often routes are compared with what they should be, even if nothing is known to have changed.
+// reconcileInterval is how often routes are checked when no change is known.
 const reconcileInterval = 10 * time.Second
 
-// dataPlane is what keepRoutes needs of a router.
+// dataPlane is the part of [Router] that reconcile uses.
 type dataPlane interface {
 	apply(ctx context.Context, p plan) error
-	// Flushed tells of what somebody has removed.
+	// Flushed signals when another program has removed some of the network configuration.
 	Flushed(ctx context.Context, flushed chan<- struct{}) error
 	due() <-chan struct{}
-	every() time.Duration
+	interval() time.Duration
 }
 
-// reconcile makes the data plane of a node follow the committed state until ctx ends. It goes through all that the kernel has, which
-// takes long on a host with many pods: so not for each of the many commits that change no route, such as those of standbys.
-func reconcile(ctx context.Context, node string, l cluster.State, r dataPlane, log *slog.Logger) {
-	changes := l.Watch(ctx)
+// reconcile makes a node's data plane follow the committed state until ctx ends. Applying a plan reads all of the kernel's
+// state, which is slow on a host with many pods. It is therefore skipped for commits that change no route, such as those of
+// standbys.
+func reconcile(ctx context.Context, node string, mesh cluster.State, r dataPlane, log *slog.Logger) {
+	changes := mesh.Watch(ctx)
 	flushed := make(chan struct{}, 1)
 	var watching sync.WaitGroup
 	defer watching.Wait()
 	watching.Go(func() {
-		for told := ""; ctx.Err() == nil; task.Sleep(ctx, reconcileInterval) {
-			if err := r.Flushed(ctx, flushed); err != nil && err.Error() != told {
-				told = err.Error()
-				log.Warn("what somebody removes of the network comes back later", "err", err)
+		for lastErr := ""; ctx.Err() == nil; task.Sleep(ctx, reconcileInterval) {
+			if err := r.Flushed(ctx, flushed); err != nil && err.Error() != lastErr {
+				lastErr = err.Error()
+				log.Warn("cannot watch the network configuration; what other programs remove is repaired with a delay", "err", err)
 			}
 		}
 	})
 	var (
-		done   plan // as long as nothing is known to be wrong
-		repair <-chan time.Time
+		applied plan // the last plan applied; zero after a failure
+		repair  <-chan time.Time
 	)
 	for changed := false; ; {
-		if next := planOf(node, l.View()); !changed || !reflect.DeepEqual(next, done) {
-			done = next
+		if next := planOf(node, mesh.View()); !changed || !reflect.DeepEqual(next, applied) {
+			applied = next
 			if err := r.apply(ctx, next); err != nil {
-				done = plan{}
+				applied = plan{}
 				if ctx.Err() == nil {
-					log.Error("setting routes", "err", err)
+					log.Error("could not set routes", "err", err)
 				}
 			}
-			repair = time.After(r.every())
+			repair = time.After(r.interval())
 		}
 		changed = false
 		select {
@@ -68,17 +69,17 @@ func reconcile(ctx context.Context, node string, l cluster.State, r dataPlane, l
 	}
 }
 
-// Apply sets the routes and tunnels of a node once, as a view asks.
+// Apply sets a node's routes and tunnels once, from a view of the state.
 func (r *Router) Apply(ctx context.Context, node string, v state.View) error {
 	return r.apply(ctx, planOf(node, v))
 }
 
-// Run keeps the routes and tunnels of a node as the committed state asks, until ctx ends.
+// Run reconciles a node's routes and tunnels with the committed state until ctx ends.
 func (r *Router) Run(ctx context.Context, node string, mesh cluster.State, log *slog.Logger) {
 	reconcile(ctx, node, mesh, r, log)
 }
 
-// AdvertiseTunnels registers the node again whenever its tunnel endpoints differ from those that the mesh knows, until ctx ends.
+// AdvertiseTunnels registers the node again whenever its tunnel endpoints differ from the committed ones, until ctx ends.
 func (r *Router) AdvertiseTunnels(ctx context.Context, self state.Node, mesh *cluster.Proposer) {
 	changes := mesh.State.Watch(ctx)
 	for {

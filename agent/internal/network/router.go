@@ -14,7 +14,91 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// desired is the data plane that the committed state asks for.
+// Router is the host's router and its tunnels. A restarted agent resumes its moves and pods before it has set any routes, so
+// [Router.Prepare] waits for the first successful [Router.Set].
+type Router struct {
+	*route.Router
+	Tunnels *tunnel.Tunnels // carry the overlay; nil without encryption
+	first   sync.Once
+	ready   chan struct{} // closed by the first Set
+}
+
+// Set calls [route.Router.Set], and unblocks Prepare if it succeeds.
+func (r *Router) Set(ctx context.Context, d route.Desired) error {
+	err := r.Router.Set(ctx, d)
+	if err == nil {
+		r.first.Do(func() { close(r.ready) })
+	}
+	return err
+}
+
+// Prepare waits for the first routes and calls [route.Router.PreparePod]. For a pod with output commit, it also withholds
+// outgoing packets.
+func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns string, err error) {
+	select {
+	case <-r.ready:
+	case <-ctx.Done():
+		return "", fmt.Errorf("waiting for this node's first routes: %w", ctx.Err())
+	}
+	netns, err = r.PreparePod(ctx, s.UID, s.Addrs(), hold)
+	if err == nil && s.CommitsOutput() {
+		err = r.Withhold(s.UID)
+	}
+	return netns, err
+}
+
+// apply sets the tunnels and routes of a plan.
+func (r *Router) apply(ctx context.Context, p plan) error {
+	if r.Tunnels == nil {
+		return r.Set(ctx, p.routes)
+	}
+	var err error
+	p.routes.Tunnels, err = r.setTunnels(ctx, p.tunnels)
+	return errors.Join(err, r.Set(ctx, p.routes))
+}
+
+// setTunnels configures the tunnels, and returns the device for each peer.
+func (r *Router) setTunnels(ctx context.Context, peers []tunnel.Peer) (map[string]string, error) {
+	mtu, err := r.UnderlayMTU()
+	if err != nil {
+		return nil, err
+	}
+	return r.Tunnels.Set(ctx, mtu-tunnel.Overhead, peers)
+}
+
+// due signals when the tunnels need to be reconciled.
+func (r *Router) due() <-chan struct{} {
+	if r.Tunnels == nil {
+		return nil
+	}
+	return r.Tunnels.Due()
+}
+
+// interval returns the time until the next reconcile. It is shorter while the tunnels are still being set up.
+func (r *Router) interval() time.Duration {
+	if r.Tunnels != nil && !r.Tunnels.Settled() {
+		return time.Second
+	}
+	return reconcileInterval
+}
+
+// plan is the part of the committed state that determines a node's data plane. Equal states give deeply equal plans.
+type plan struct {
+	routes  route.Desired
+	tunnels []tunnel.Peer // excludes this node
+}
+
+func planOf(node string, v state.View) plan {
+	p := plan{routes: desired(v)}
+	for _, n := range v.Nodes() {
+		if n.Name != node {
+			p.tunnels = append(p.tunnels, tunnel.Peer{Node: n.Name, Underlay: n.Addr.Addr(), Tunnels: n.Tunnels})
+		}
+	}
+	return p
+}
+
+// desired returns the routes that the committed state calls for.
 func desired(v state.View) route.Desired {
 	d := route.Desired{PodCIDR6: v.PodCIDR6()}
 	for _, n := range v.Nodes() {
@@ -31,87 +115,4 @@ func desired(v state.View) route.Desired {
 		}
 	}
 	return d
-}
-
-// plan is all of the committed state that a node's data plane follows from. Equal states have plans that are deeply equal.
-type plan struct {
-	routes  route.Desired
-	tunnels []tunnel.Peer // without this node
-}
-
-func planOf(node string, v state.View) plan {
-	p := plan{routes: desired(v)}
-	for _, n := range v.Nodes() {
-		if n.Name != node {
-			p.tunnels = append(p.tunnels, tunnel.Peer{Node: n.Name, Underlay: n.Addr.Addr(), Tunnels: n.Tunnels})
-		}
-	}
-	return p
-}
-
-// Router is the host's router for those who may come before its first Set: a restarted agent takes up its moves and
-// pods as soon as it can ask the mesh, and only then learns the routes. They wait.
-type Router struct {
-	*route.Router
-	Tunnels *tunnel.Tunnels // below the overlay; nil without encryption
-	first   sync.Once
-	ready   chan struct{} // closed by the first Set
-}
-
-// apply makes the data plane of a node that of a plan.
-func (r *Router) apply(ctx context.Context, p plan) error {
-	if r.Tunnels == nil {
-		return r.Set(ctx, p.routes)
-	}
-	var err error
-	p.routes.Tunnels, err = r.tunnelled(ctx, p.tunnels)
-	return errors.Join(err, r.Set(ctx, p.routes))
-}
-
-// tunnelled sees to the tunnels, and returns the device by which each peer is sent to.
-func (r *Router) tunnelled(ctx context.Context, peers []tunnel.Peer) (map[string]string, error) {
-	mtu, err := r.UnderlayMTU()
-	if err != nil {
-		return nil, err
-	}
-	return r.Tunnels.Set(ctx, mtu-tunnel.Overhead, peers)
-}
-
-// due says that there is something to do for the tunnels.
-func (r *Router) due() <-chan struct{} {
-	if r.Tunnels == nil {
-		return nil
-	}
-	return r.Tunnels.Due()
-}
-
-// every is repairEvery, or less while there is more to do.
-func (r *Router) every() time.Duration {
-	if r.Tunnels != nil && !r.Tunnels.Settled() {
-		return time.Second
-	}
-	return reconcileInterval
-}
-
-// Set is [route.Router.Set].
-func (r *Router) Set(ctx context.Context, d route.Desired) error {
-	err := r.Router.Set(ctx, d)
-	if err == nil {
-		r.first.Do(func() { close(r.ready) })
-	}
-	return err
-}
-
-// Prepare is [route.Router.PreparePod], once there are routes. What the pod sends is withheld if it asks for that.
-func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns string, err error) {
-	select {
-	case <-r.ready:
-	case <-ctx.Done():
-		return "", fmt.Errorf("waiting for this node's first routes: %w", ctx.Err())
-	}
-	netns, err = r.PreparePod(ctx, s.UID, s.Addrs(), hold)
-	if err == nil && s.CommitsOutput() {
-		err = r.Withhold(s.UID)
-	}
-	return netns, err
 }

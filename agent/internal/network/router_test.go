@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// countedPlane counts how often all of a data plane is gone through.
+// countedPlane counts the calls of apply.
 type countedPlane struct {
 	sets atomic.Int64
 	busy atomic.Bool
@@ -37,9 +37,9 @@ func (p *countedPlane) Flushed(ctx context.Context, _ chan<- struct{}) error {
 
 func (p *countedPlane) due() <-chan struct{} { return nil }
 
-func (p *countedPlane) every() time.Duration { return reconcileInterval }
+func (p *countedPlane) interval() time.Duration { return reconcileInterval }
 
-func TestOnlyWhatChangesRoutesHasThemSet(t *testing.T) {
+func TestReconcileSkipsUnrelatedCommits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, p := &agenttest.Instant{Machine: state.New()}, &countedPlane{}
 		ctx, cancel := context.WithCancel(t.Context())
@@ -58,17 +58,17 @@ func TestOnlyWhatChangesRoutesHasThemSet(t *testing.T) {
 		fra := state.Node{Name: "fra", Site: "fra", Addr: netip.MustParseAddrPort("10.77.2.1:7400")}
 		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}))
 		fra.Version = "2"
-		require.Zero(t, sets(state.RegisterNode{Node: fra}), "as most commits do, it changes no route")
+		require.Zero(t, sets(state.RegisterNode{Node: fra}), "this commit changes no route")
 
 		p.busy.Store(true)
 		fra.Addr = netip.MustParseAddrPort("10.77.3.1:7400")
 		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}))
 		p.busy.Store(false)
 		fra.Version = "3"
-		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}), "it failed before")
+		require.EqualValues(t, 1, sets(state.RegisterNode{Node: fra}), "a failure is retried")
 
 		before := p.sets.Load()
-		for i := range 25 { // commits don't put the repair off
+		for i := range 25 { // commits must not postpone the periodic repair
 			<-time.After(time.Second)
 			fra.Version = string(rune('a' + i))
 			sets(state.RegisterNode{Node: fra})

@@ -12,27 +12,29 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// unreadImage has the datagrams that a pod had not read when it was frozen: [route.Packets]. CRIU doesn't keep them. It is there if there were any.
+// unreadImage holds the datagrams that a pod had not read when it was frozen, as [route.Packets]. CRIU does not save them. The
+// image exists only if there were any.
 const unreadImage = "unread.packets"
 
-// SaveUnread writes them to a directory of images, and sends that image if there are any. To fail costs no more than them.
+// SaveUnread writes a pod's unread datagrams, if any, to the images directory and sends that image. A failure is only logged,
+// since it loses nothing but those datagrams.
 func (b *Buffer) SaveUnread(p state.Pod, images string, send chan<- migrate.Image) {
 	unread, err := b.Router.Unread(p.UID, process.IDs(b.Driver, p))
 	if len(unread) > 0 {
 		path := filepath.Join(images, unreadImage)
 		var text bytes.Buffer
-		written := errors.Join(unread.Write(&text), os.WriteFile(path, text.Bytes(), 0o600))
-		if written == nil {
+		writeErr := errors.Join(unread.Write(&text), os.WriteFile(path, text.Bytes(), 0o600))
+		if writeErr == nil {
 			send <- migrate.Image{Name: unreadImage, Path: path}
 		}
-		err = errors.Join(err, written)
+		err = errors.Join(err, writeErr)
 	}
 	if err != nil {
-		b.Log.Warn("datagrams that a pod has not read are lost", "pod", p.Name, "err", err)
+		b.Log.Warn("could not save a pod's unread datagrams; they are lost", "pod", p.Name, "err", err)
 	}
 }
 
-// DeliverUnread gives them to the pod, once.
+// DeliverUnread delivers the saved datagrams to the pod, at most once.
 func (b *Buffer) DeliverUnread(p migrate.Plan) {
 	f, err := os.Open(b.unreadFile(p))
 	if errors.Is(err, os.ErrNotExist) {
@@ -44,7 +46,7 @@ func (b *Buffer) DeliverUnread(p migrate.Plan) {
 		err = errors.Join(err, f.Close(), b.DropUnread(p), b.Router.Deliver(p.Pod.UID, unread))
 	}
 	if err != nil {
-		b.Log.Warn("datagrams that a pod had not read are lost", "pod", p.Pod.Name, "err", err)
+		b.Log.Warn("could not deliver a pod's unread datagrams; they are lost", "pod", p.Pod.Name, "err", err)
 	}
 }
 
@@ -52,4 +54,5 @@ func (b *Buffer) unreadFile(p migrate.Plan) string {
 	return filepath.Join(b.Node.MoveDir(p.ID), "images", unreadImage)
 }
 
+// DropUnread removes the saved datagrams of a move.
 func (b *Buffer) DropUnread(p migrate.Plan) error { return os.RemoveAll(b.unreadFile(p)) }

@@ -1,2 +1,2 @@
-// Package teardown removes a pod from this node, or ends one that has lost its memory.
+// Package teardown removes a pod from this node, or stops one that has lost its memory.
 package teardown

@@ -12,9 +12,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Fail ends a pod of this host for good: memory that it needs is lost. Its files stay, as when a host loses its power: whoever stops
-// the pod and starts it has it begin anew with them. Why is on the disk before anything ends, so that an agent that starts goes on
-// with that.
+// Fail permanently stops a pod that has lost part of its memory. Its files stay, as after a power loss, so a user can stop and
+// start the pod to restart it with them. The reason is saved first, so that a restarted agent finishes the job.
 func (t *Teardown) Fail(ctx context.Context, p state.Pod, why string) error {
 	path := t.failureFile(p.UID)
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
@@ -24,7 +23,7 @@ func (t *Teardown) Fail(ctx context.Context, p state.Pod, why string) error {
 		return err
 	}
 	return t.Fence.Without(ctx, p.UID, func() error {
-		// Its network goes first, or the kernel would end its connections as its processes die.
+		// Remove the network first, or the kernel would close the pod's connections as its processes die.
 		if err := t.Router.RemovePod(ctx, p.UID); err != nil {
 			return err
 		}
@@ -35,7 +34,7 @@ func (t *Teardown) Fail(ctx context.Context, p state.Pod, why string) error {
 	})
 }
 
-// Failure says why a pod was ended here for good, "" if it was not.
+// Failure returns the reason that was passed to Fail, or "" if the pod has not failed.
 func (t *Teardown) Failure(uid string) string {
 	why, err := os.ReadFile(t.failureFile(uid))
 	if err != nil {
@@ -44,15 +43,13 @@ func (t *Teardown) Failure(uid string) string {
 	return string(why)
 }
 
-// ClearFailure forgets that: nothing of the pod is left here, or somebody starts it.
+// ClearFailure forgets a pod's failure, when the pod is removed or started again.
 func (t *Teardown) ClearFailure(uid string) error {
 	if err := os.Remove(t.failureFile(uid)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	_ = os.Remove(filepath.Dir(t.failureFile(uid))) // unless others are in it
+	_ = os.Remove(filepath.Dir(t.failureFile(uid))) // succeeds only if it is empty
 	return nil
 }
 
-func (t *Teardown) failureFile(uid string) string {
-	return filepath.Join(t.Node.StateDir, node.FailuresDir, uid)
-}
+func (t *Teardown) failureFile(uid string) string { return t.Node.StatePath(node.FailuresDir, uid) }

@@ -24,7 +24,7 @@ type podDriver interface {
 	driver.Remover
 }
 
-// Teardown removes pods from this node in an order that lets no packet of theirs escape.
+// Teardown removes pods from this node, in an order that lets none of their packets escape.
 type Teardown struct {
 	Driver   podDriver
 	Node     *node.Node
@@ -36,23 +36,29 @@ type Teardown struct {
 	Router   *network.Router
 }
 
-// removeCheckpointWork removes what captures and restores of a pod have left, which is gone.
-func (t *Teardown) removeCheckpointWork(uid string) error {
-	dirs, err := filepath.Glob(t.Node.MoveDir("resume-" + uid + "-*"))
-	for _, dir := range append(dirs, t.Node.MoveDir(node.CaptureID(uid))) {
-		err = errors.Join(err, os.RemoveAll(dir))
+// Delete removes a pod from this host and then from the mesh.
+func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
+	if err := t.RemovePod(ctx, s, false); err != nil {
+		return err
 	}
-	return err
+	r, err := t.State.Propose(ctx, state.DeletePod{Name: s.Name, UID: s.UID})
+	if err != nil {
+		return err
+	}
+	if !r.OK {
+		return errors.New(r.Reason)
+	}
+	return nil
 }
 
-// RemovePod removes a pod and everything of it, without a packet of its connections leaving. If it has left, its named volumes are
-// removed too, and its files are kept for its return. Idempotent.
+// RemovePod removes a pod and its data without sending a packet on its connections. If the pod has left for another node, its
+// files are cached for a move back and its named volumes are removed. RemovePod is idempotent.
 func (t *Teardown) RemovePod(ctx context.Context, p state.Pod, left bool) error {
 	return t.Fence.Without(ctx, p.UID, func() error { return t.removeAll(ctx, p, left) })
 }
 
 func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error {
-	// The network goes first, or the kernel would reset the pod's connections as its processes die.
+	// Remove the network first, or the kernel would reset the pod's connections as its processes die.
 	if err := t.Router.RemovePod(ctx, p.UID); err != nil {
 		return err
 	}
@@ -86,17 +92,11 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	return errors.Join(t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
 }
 
-// Delete removes a pod from this host and then from the mesh.
-func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
-	if err := t.RemovePod(ctx, s, false); err != nil {
-		return err
+// removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.
+func (t *Teardown) removeCheckpointWork(uid string) error {
+	dirs, err := filepath.Glob(t.Node.MoveDir("resume-" + uid + "-*"))
+	for _, dir := range append(dirs, t.Node.MoveDir(node.CaptureID(uid))) {
+		err = errors.Join(err, os.RemoveAll(dir))
 	}
-	r, err := t.State.Propose(ctx, state.DeletePod{Name: s.Name, UID: s.UID})
-	if err != nil {
-		return err
-	}
-	if !r.OK {
-		return errors.New(r.Reason)
-	}
-	return nil
+	return err
 }
