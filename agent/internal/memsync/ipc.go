@@ -13,8 +13,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// SysVUser is the container that is attached to System V shared memory, "" if none is. Two can't move: CRIU brings
-// a segment back together with the processes that are attached to it, and knows those of one container only.
+// SysVUser returns the container that is attached to System V shared memory, or "" if none is. It fails if there are two: CRIU
+// restores a segment together with its attached processes, and sees only those of one container.
 func (s *Syncer) SysVUser(p state.Pod) (string, error) {
 	user := ""
 	for _, c := range p.Containers {
@@ -32,8 +32,8 @@ func (s *Syncer) SysVUser(p state.Pod) (string, error) {
 	return user, nil
 }
 
-// attachesSharedMemory looks for segments among what the processes of a cgroup map; the kernel names those /SYSV and their key
-// (ipc/shm.c).
+// attachesSharedMemory reports whether a process of a cgroup maps a System V segment. The kernel names these mappings /SYSV
+// followed by the key (ipc/shm.c).
 func attachesSharedMemory(dir string) (bool, error) {
 	pids, err := cgroup.Processes(dir)
 	if err != nil {
@@ -51,7 +51,7 @@ func attachesSharedMemory(dir string) (bool, error) {
 	return false, nil
 }
 
-// DetachedBytes is what the segments of an IPC namespace hold that no process maps, so that preflight doesn't find them.
+// DetachedBytes returns the size of the segments in an IPC namespace that no process maps. Preflight does not see those.
 func DetachedBytes(ipc string) (bytes int64, err error) {
 	in, err := sysv.Open(ipc)
 	if err != nil {

@@ -18,105 +18,108 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// Log writes the memory of a running pod to its standbys: to each, as a generation, what has changed since the one before. So the pod
-// stands still for what it has written in the last moment, however much memory it has.
+// Log writes the memory of a running pod to successive standbys. Each gets one generation, with the changes since the previous
+// one. The pause therefore depends on how much the pod has just written, not on its total memory.
 type Log struct {
-	Omissions migrate.Omissions // of shared memory, as far as it can be restored from pages where they go
+	Omissions migrate.Omissions // the shared memory that CRIU omits, because the standby node can restore it from pages
 
 	Containers []memory.Container
-	Received   *send.Known // what the other node has, by an agent before this one; until there is memory
-	Sender     *Sender     // nil at first
+	Received   *send.Known // what an earlier agent has sent to the standby node; nil once Sender is set
+	Sender     *Sender     // nil before the first generation
 	Next       int         // the number of the next generation
-	file       *os.File    // that is being written
+	file       *os.File    // the generation being written
 	Sum        migrate.Sum
-	MaxPages   uint64 // pages that the pod ever had: who restores it needs room for those
+	MaxPages   uint64 // the most pages that the pod has ever had; a restore needs space for that many
 }
 
-// Fits says whether it can go on with containers: those that were started anew since have other memory. It doesn't when the pod has shrunk by
-// half, either.
-func (g *Log) Fits(of []memory.Container) bool {
-	return g.Containers == nil || slices.Equal(g.Containers, of) && g.Sum.Entries >= g.MaxPages/2
+// Fits reports whether the log can continue with these containers. It can't if one has restarted, and so has new memory, or if
+// the pod has shrunk by half.
+func (l *Log) Fits(containers []memory.Container) bool {
+	return l.Containers == nil || slices.Equal(l.Containers, containers) && l.Sum.Entries >= l.MaxPages/2
 }
 
-// Begin begins the next generation of a pod, in the directory of a checkpoint.
-func (g *Log) Begin(ctx context.Context, s *Syncer, plan migrate.Plan, dir string) (err error) {
+// Begin starts the next generation in a checkpoint's directory.
+func (l *Log) Begin(ctx context.Context, s *Syncer, plan migrate.Plan, dir string) (err error) {
 	dir = filepath.Join(dir, storage.MemoryDir)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	if g.file, err = os.OpenFile(filepath.Join(dir, strconv.Itoa(g.Next)), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
+	if l.file, err = os.OpenFile(filepath.Join(dir, strconv.Itoa(l.Next)), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
 		return err
 	}
-	g.Next++
-	pages := &disk.Writer{File: g.file, Reserve: checkpoint.Spare}
-	if g.Sender != nil {
-		g.Sender.Sender.Continue(pages)
+	l.Next++
+	pages := &disk.Writer{File: l.file, Reserve: checkpoint.Spare}
+	if l.Sender != nil {
+		l.Sender.Sender.Continue(pages)
 		return nil
 	}
 	c, err := s.Driver.Layout(plan.Pod.UID)
 	if err != nil {
 		return err
 	}
-	g.Containers = Containers(c)
-	g.Sender, err = s.open(ctx, plan, pages, g.Received)
-	g.Received = nil
+	l.Containers = Containers(c)
+	l.Sender, err = s.open(ctx, plan, pages, l.Received)
+	l.Received = nil
 	return err
 }
 
-// Round writes what has changed, while the pod runs.
-func (g *Log) Round(ctx context.Context) error {
-	if g.Sender.reader.Blind() {
-		g.Sender.Watch()
+// Round writes the pages that have changed, while the pod runs.
+func (l *Log) Round(ctx context.Context) error {
+	if l.Sender.reader.Blind() {
+		l.Sender.Watch()
 	}
-	_, err := g.Sender.Round(ctx)
+	_, err := l.Sender.Round(ctx)
 	return err
 }
 
-// Final writes the rest of it, beside the dump of the pod, which is frozen. It returns when CRIU may look at its memory; rest waits for the end.
-func (g *Log) Final(ctx context.Context) (rest func() error, err error) {
-	looked, done := make(chan struct{}), make(chan error, 1)
+// Final writes the remaining pages of the frozen pod, in parallel with its dump. It returns as soon as CRIU may read the pod's
+// memory. wait waits for the rest.
+func (l *Log) Final(ctx context.Context) (wait func() error, err error) {
+	scanDone, done := make(chan struct{}), make(chan error, 1)
 	go func() {
 		var err error
-		g.Sum, err = g.Sender.Final(ctx, func() { close(looked) })
-		g.MaxPages = max(g.MaxPages, g.Sum.Entries)
+		l.Sum, err = l.Sender.Final(ctx, func() { close(scanDone) })
+		l.MaxPages = max(l.MaxPages, l.Sum.Entries)
 		done <- err
 	}()
 	select {
-	case <-looked:
+	case <-scanDone:
 		return func() error { return <-done }, nil
 	case err := <-done:
 		return func() error { return nil }, err
 	}
 }
 
-// Check makes sure that what the dump of the pod, which is still frozen, lists and has left out of its images is in the generation.
-func (g *Log) Check(images string) error {
-	for _, c := range g.Containers {
-		err := criu.Pagemaps(filepath.Join(images, c.Name), func(pid int, found []criu.Extent) error { return g.Sender.checkAdded(c.Name, pid, found) })
-		if err != nil && !errors.Is(err, fs.ErrNotExist) { // it has ended since, and was not dumped
+// Check verifies that the generation has every page that the dump lists but omits from its images. The pod must still be
+// frozen.
+func (l *Log) Check(images string) error {
+	for _, c := range l.Containers {
+		err := criu.Pagemaps(filepath.Join(images, c.Name), func(pid int, found []criu.Extent) error { return l.Sender.checkAdded(c.Name, pid, found) })
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the container has exited, and was not dumped
 			return err
 		}
 	}
 	return nil
 }
 
-// End ends a generation. The pod goes on meanwhile.
-func (g *Log) End() error { return errors.Join(g.Sender.idle(), g.file.Close()) }
+// End finishes a generation. The pod may already be running again.
+func (l *Log) End() error { return errors.Join(l.Sender.idle(), l.file.Close()) }
 
-// Known returns what the other node has.
-func (g *Log) Known() (send.Known, error) {
-	if g.Received != nil {
-		return *g.Received, nil
+// Known returns the pages that the standby node has.
+func (l *Log) Known() (send.Known, error) {
+	if l.Received != nil {
+		return *l.Received, nil
 	}
-	return g.Sender.Sender.Known()
+	return l.Sender.Sender.Known()
 }
 
-func (g *Log) Close() error {
-	if g.file != nil {
-		_ = g.file.Close() // unless end has
+// Close stops tracking the pod's memory.
+func (l *Log) Close() error {
+	if l.file != nil {
+		_ = l.file.Close() // End may have closed it
 	}
-	if g.Sender == nil {
+	if l.Sender == nil {
 		return nil
 	}
-	return g.Sender.Close()
+	return l.Sender.Close()
 }

@@ -20,9 +20,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// PageServer lends the memory of pods that run at their targets already and haven't got all of it: it reads the frozen copies that stand
-// here, for as long as the mesh says that their moves are open. It remembers nothing of who has got what, so any call may come again,
-// also to an agent that has started since.
+// PageServer serves pages to pods that have resumed on their target before all memory has arrived. It reads them from the
+// frozen copies on this node, as long as the move is open. It does not track what it has sent, so any request can be repeated,
+// even after an agent restart.
 type PageServer struct {
 	Driver       podDriver
 	Node         *node.Node
@@ -30,50 +30,50 @@ type PageServer struct {
 	Log          *slog.Logger
 	State        interface{ View() state.View }
 	Moves        interface {
-		PagesLeft(move string, pages int64) // hears how many the target lacks
-		MemoryLost(move string, why error)  // that it will never get them
+		PagesLeft(move string, pages int64) // reports how many pages the target still lacks
+		MemoryLost(move string, why error)  // reports that it will never get them
 	}
-	LinkRate func(node string) float64 // bytes a second; 0 if that isn't known
+	LinkRate func(node string) float64 // bytes a second; 0 if unknown
 }
 
-// ReadPages implements [pageLender].
-func (p PageServer) ReadPages(ctx context.Context, to string, c peer.Request) (func(io.Writer) error, error) {
-	if err := p.authorise(to, c.Move); err != nil {
+// ReadPages checks a request from node to, and returns a function that writes the requested pages.
+func (p PageServer) ReadPages(ctx context.Context, to string, req peer.Request) (func(io.Writer) error, error) {
+	if err := p.authorize(to, req.Move); err != nil {
 		return nil, err
 	}
-	if len(c.Runs) > peer.MaxRuns {
-		return nil, fmt.Errorf("%d runs of pages at once", len(c.Runs))
+	if len(req.Runs) > peer.MaxRuns {
+		return nil, fmt.Errorf("too many runs of pages in one request: %d", len(req.Runs))
 	}
-	for _, r := range c.Runs {
+	for _, r := range req.Runs {
 		if r.Pages < 1 {
-			return nil, fmt.Errorf("a run of %d pages", r.Pages)
+			return nil, fmt.Errorf("invalid run of %d pages", r.Pages)
 		}
 	}
-	g, _ := p.State.View().Migration(c.Move)
-	m, err := p.open(ctx, g, c.Rate)
+	g, _ := p.State.View().Migration(req.Move)
+	m, err := p.open(ctx, g, req.Rate)
 	if err == nil {
-		err = m.has(c.Runs)
+		err = m.checkAlive(req.Runs)
 	}
 	if err != nil {
 		err = fmt.Errorf("reading pod %s at %s: %w", g.Pod, p.Node.Name, err)
 		if errors.Is(err, peer.ErrCopyGone) {
-			p.Moves.MemoryLost(c.Move, err)
+			p.Moves.MemoryLost(req.Move, err)
 		}
 		return nil, err
 	}
 	read := func(w io.Writer) error {
-		return m.writeRuns(c.Runs, w, func(pages int) { p.Moves.PagesLeft(c.Move, c.Left-int64(pages)) })
+		return m.writeRuns(req.Runs, w, func(pages int) { p.Moves.PagesLeft(req.Move, req.Left-int64(pages)) })
 	}
 	return func(w io.Writer) error {
-		if w = m.pace.Over(ctx, w); !c.Packed {
+		if w = m.pace.Over(ctx, w); !req.Packed {
 			return read(w)
 		}
-		return batch.Pack(w, func() float64 { return cmp.Or(float64(c.Rate), p.LinkRate(to)) }, read)
+		return batch.Pack(w, func() float64 { return cmp.Or(float64(req.Rate), p.LinkRate(to)) }, read)
 	}, nil
 }
 
-// authorise makes sure that peer is the target of a move from here that isn't over: nobody else gets anything of the pod's memory.
-func (p PageServer) authorise(peer, move string) error {
+// authorize checks that peer is the target of an open move from this node. No other node may read the pod's memory.
+func (p PageServer) authorize(peer, move string) error {
 	g, ok := p.State.View().Migration(move)
 	if !ok || !g.Phase.Open() || g.Source != p.Node.Name || g.Target != peer {
 		return fmt.Errorf("no move %s from %s to %s is open", move, p.Node.Name, peer)
@@ -81,7 +81,7 @@ func (p PageServer) authorise(peer, move string) error {
 	return nil
 }
 
-// open is the memory of the frozen copy of a move's pod, of which so many bytes a second may be sent.
+// open returns the frozen copy of a move's pod. rate limits how many bytes a second are sent from it.
 func (p PageServer) open(ctx context.Context, g state.Migration, rate int64) (*frozenCopy, error) {
 	status, err := p.Driver.Status(g.UID)
 	switch {
@@ -90,7 +90,7 @@ func (p PageServer) open(ctx context.Context, g state.Migration, rate int64) (*f
 	case err != nil:
 		return nil, err
 	case status.Phase != driver.Frozen:
-		return nil, fmt.Errorf("it is %s, and not frozen", status.Phase)
+		return nil, fmt.Errorf("it is %s, not frozen", status.Phase)
 	}
 	return p.FrozenCopies.get(ctx, g.ID, func(ctx context.Context) (*frozenCopy, error) {
 		c, err := p.Driver.Layout(g.UID)
@@ -101,21 +101,21 @@ func (p PageServer) open(ctx context.Context, g state.Migration, rate int64) (*f
 		if err != nil {
 			return nil, err
 		}
-		if _, err := m.Scan(ctx); err != nil { // which finds its processes
+		if _, err := m.Scan(ctx); err != nil { // the scan finds the pod's processes
 			return nil, errors.Join(err, m.Close())
 		}
 		return &frozenCopy{Memory: m, pace: migrate.NewPace(rate)}, nil
 	})
 }
 
-// frozenCopy is a frozen copy that is being read.
+// frozenCopy is the opened memory of a frozen pod.
 type frozenCopy struct {
 	*memory.Memory
-	pace *migrate.Pace // of all that is sent of it
+	pace *migrate.Pace // shared by all requests for this copy
 }
 
-// has makes sure that the processes are there whose pages are asked for. Frozen as they are, they can be killed.
-func (m *frozenCopy) has(runs []pager.Run) error {
+// checkAlive checks that the processes that own the runs still exist. Frozen processes can be killed.
+func (m *frozenCopy) checkAlive(runs []pager.Run) error {
 	for i, r := range runs {
 		if (i == 0 || r.Space != runs[i-1].Space) && m.Ended(r.Space) {
 			return fmt.Errorf("%w in part: process %d of container %s was killed", peer.ErrCopyGone, r.Space.Pid, r.Space.Container)
@@ -124,7 +124,7 @@ func (m *frozenCopy) has(runs []pager.Run) error {
 	return nil
 }
 
-// writeRuns writes the content of pages, all of it or it fails, and tells how many it has written.
+// writeRuns writes the content of all runs or fails. It reports the running total of pages to wrote.
 func (m *frozenCopy) writeRuns(runs []pager.Run, w io.Writer, wrote func(pages int)) error {
 	pages := 0
 	buffer := make([]byte, frame.Chunk/pager.PageSize*pager.PageSize)
@@ -132,7 +132,7 @@ func (m *frozenCopy) writeRuns(runs []pager.Run, w io.Writer, wrote func(pages i
 		for r.Pages > 0 {
 			n, err := m.Read(r, buffer[:min(len(buffer), r.Pages*pager.PageSize)])
 			if err == nil && n == 0 {
-				err = fmt.Errorf("the page of %s at %#x isn't there", r.Space, r.Start)
+				err = fmt.Errorf("the page of %s at %#x does not exist", r.Space, r.Start)
 			}
 			if err != nil {
 				return err
@@ -148,35 +148,35 @@ func (m *frozenCopy) writeRuns(runs []pager.Run, w io.Writer, wrote func(pages i
 	return nil
 }
 
-// FrozenCopies are the frozen copies that are being read, by move.
+// FrozenCopies caches the opened frozen copies, by move ID.
 type FrozenCopies struct {
 	mu   sync.Mutex
 	open map[string]*frozenCopy
 }
 
-// get returns the memory of a move's copy, opened by open the first time.
-func (l *FrozenCopies) get(ctx context.Context, move string, open func(context.Context) (*frozenCopy, error)) (*frozenCopy, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if m := l.open[move]; m != nil {
+// get returns the copy of a move, and calls open the first time.
+func (fc *FrozenCopies) get(ctx context.Context, move string, open func(context.Context) (*frozenCopy, error)) (*frozenCopy, error) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if m := fc.open[move]; m != nil {
 		return m, nil
 	}
 	m, err := open(ctx)
 	if err == nil {
-		if l.open == nil {
-			l.open = map[string]*frozenCopy{}
+		if fc.open == nil {
+			fc.open = map[string]*frozenCopy{}
 		}
-		l.open[move] = m
+		fc.open[move] = m
 	}
 	return m, err
 }
 
-// Close ends the reading of a copy, which is about to run or to be destroyed.
-func (l *FrozenCopies) Close(move string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	m := l.open[move]
-	delete(l.open, move)
+// Close closes the copy of a move. Call it before the copy is thawed or destroyed.
+func (fc *FrozenCopies) Close(move string) error {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	m := fc.open[move]
+	delete(fc.open, move)
 	if m == nil {
 		return nil
 	}

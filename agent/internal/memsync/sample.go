@@ -14,19 +14,18 @@ import (
 )
 
 const (
-	// samples is how many of a pod's pages are compared to learn how fast it writes: one in so many of them is seen that is
-	// written in the time between.
+	// samples is how many of a pod's pages are compared to estimate its dirty rate. The resolution is one in that many pages.
 	samples = 8192
-	// sampleTime is how long a look at them takes. Those that have changed after hotTime already are written all the time, unless they are
-	// no more than byChance.
+	// sampleTime is how long the sample is observed. Pages that have already changed after hotTime count as constantly written,
+	// unless there are no more than byChance of them.
 	sampleTime = 500 * time.Millisecond
 	hotTime    = 50 * time.Millisecond
 	byChance   = 8
-	// usualImages is the size of CRIU's images besides memory, in bytes.
+	// usualImages is the typical size of CRIU's images without memory, in bytes.
 	usualImages = 512 << 10
 )
 
-// Sample compares some of a pod's pages with what they were a moment before. It reads only: the pod notices nothing.
+// Sample estimates how fast a pod writes its memory, by hashing some pages repeatedly. It only reads, so the pod is unaffected.
 func (s *Syncer) Sample(ctx context.Context, p state.Pod) (converge.Look, error) {
 	c, err := s.Driver.Layout(p.UID)
 	if err != nil {
@@ -48,25 +47,25 @@ func (s *Syncer) Sample(ctx context.Context, p state.Pod) (converge.Look, error)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	begun := time.Now()
-	some, seed := sample(scan.Written, samples), maphash.MakeSeed()
-	before, err := hashes(ctx, m, some, seed)
+	start := time.Now()
+	picked, seed := sample(scan.Written, samples), maphash.MakeSeed()
+	before, err := hashes(ctx, m, picked, seed)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	again := func(after time.Duration) ([]uint64, time.Duration, error) {
-		if !task.Sleep(ctx, after-time.Since(begun)) {
+	rehash := func(after time.Duration) ([]uint64, time.Duration, error) {
+		if !task.Sleep(ctx, after-time.Since(start)) {
 			return nil, 0, context.Cause(ctx)
 		}
-		after = time.Since(begun)
-		all, err := hashes(ctx, m, some, seed)
+		after = time.Since(start)
+		all, err := hashes(ctx, m, picked, seed)
 		return all, after, err
 	}
-	soon, within, err := again(hotTime)
+	soon, within, err := rehash(hotTime)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	after, over, err := again(sampleTime)
+	after, over, err := rehash(sampleTime)
 	if err != nil {
 		return converge.Look{}, err
 	}
@@ -74,26 +73,26 @@ func (s *Syncer) Sample(ctx context.Context, p state.Pod) (converge.Look, error)
 	if err != nil {
 		return converge.Look{}, err
 	}
-	l := converge.Look{Over: over, Images: usualImages, Cores: (now - used).Seconds() / time.Since(begun).Seconds()}
+	l := converge.Look{Over: over, Images: usualImages, Cores: (now - used).Seconds() / time.Since(start).Seconds()}
 	l.Present, l.Written = extrapolate(before, after, scan.Present)
-	if _, hot := extrapolate(before, soon, scan.Present); hot*len(some) > byChance*scan.Present {
+	if _, hot := extrapolate(before, soon, scan.Present); hot*len(picked) > byChance*scan.Present {
 		l.Hot, l.Within = hot, within
 	}
-	l.Shared = sharedOf(some, after, scan.Present)
+	l.Shared = sharedOf(picked, after, scan.Present)
 	return l, nil
 }
 
-// sharedOf says by a sample how many of all pages are in memory that processes can share, and aren't zero.
-func sharedOf(some []pager.Run, hashes []uint64, all int) (shared int) {
-	for i, r := range some {
+// sharedOf estimates from a sample how many of all pages are non-zero and in shareable memory.
+func sharedOf(picked []pager.Run, hashes []uint64, all int) (shared int) {
+	for i, r := range picked {
 		if r.Space.Apart() && hashes[i] != 0 {
 			shared++
 		}
 	}
-	return shared * all / max(len(some), 1)
+	return shared * all / max(len(picked), 1)
 }
 
-// extrapolate says of all pages what holds for the sample: how many aren't zero, and how many of those were written.
+// extrapolate estimates from a sample how many of all pages are non-zero, and how many were written.
 func extrapolate(before, after []uint64, all int) (present, written int) {
 	for i, h := range after {
 		if h != 0 {
@@ -107,27 +106,27 @@ func extrapolate(before, after []uint64, all int) (present, written int) {
 	return int(int64(present) * int64(all) / int64(n)), int(int64(written) * int64(all) / int64(n))
 }
 
-// sample is so many of the pages, or one less, evenly spread; all of them if there are no more.
-func sample(of []pager.Run, n int) (some []pager.Run) {
+// sample picks at most n evenly spread pages, or all pages if there are no more than n.
+func sample(runs []pager.Run, n int) (picked []pager.Run) {
 	total := 0
-	for _, r := range of {
+	for _, r := range runs {
 		total += r.Pages
 	}
 	step := max(1, (total+n-1)/n)
-	at := 0 // of the next one, from the start of the run
-	for _, r := range of {
+	at := 0 // offset of the next pick in the current run
+	for _, r := range runs {
 		for ; at < r.Pages; at += step {
-			some = append(some, pager.Run{Space: r.Space, Start: r.Start + uint64(at)*pager.PageSize, Pages: 1})
+			picked = append(picked, pager.Run{Space: r.Space, Start: r.Start + uint64(at)*pager.PageSize, Pages: 1})
 		}
 		at -= r.Pages
 	}
-	return some
+	return picked
 }
 
-// hashes are those of the pages' contents; 0 is a page of zeros, or none.
-func hashes(ctx context.Context, m *memory.Memory, of []pager.Run, seed maphash.Seed) ([]uint64, error) {
-	all, page := make([]uint64, len(of)), make([]byte, pager.PageSize)
-	for i, r := range of {
+// hashes returns a hash of each page. 0 stands for a zero or absent page.
+func hashes(ctx context.Context, m *memory.Memory, runs []pager.Run, seed maphash.Seed) ([]uint64, error) {
+	all, page := make([]uint64, len(runs)), make([]byte, pager.PageSize)
+	for i, r := range runs {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}

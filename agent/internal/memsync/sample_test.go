@@ -12,7 +12,7 @@ func TestSamplesAreEvenlySpread(t *testing.T) {
 	runs := []pager.Run{{Start: 0, Pages: 3}, {Start: 1 << 20, Pages: 1}, {Start: 2 << 20, Pages: 10}}
 	require.Len(t, sample(runs, 100), 14)
 	require.Empty(t, sample(nil, 100))
-	some := sample(runs, 5) // every third of all
+	some := sample(runs, 5) // every third page
 	require.Equal(t, []pager.Run{
 		{Start: 0, Pages: 1}, {Start: 1 << 20, Pages: 1},
 		{Start: 2<<20 + 2*pager.PageSize, Pages: 1}, {Start: 2<<20 + 5*pager.PageSize, Pages: 1}, {Start: 2<<20 + 8*pager.PageSize, Pages: 1},
@@ -24,7 +24,7 @@ func TestSamplesAreEvenlySpread(t *testing.T) {
 	}
 }
 
-func TestASampleStandsForAllPages(t *testing.T) {
+func TestExtrapolate(t *testing.T) {
 	present, written := extrapolate([]uint64{1, 3, 0, 0}, []uint64{1, 5, 7, 0}, 400)
 	require.Equal(t, 300, present, "one in four is zero")
 	require.Equal(t, 200, written)

@@ -23,7 +23,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Sender is the memory of a pod of this host on its way to another one.
+// Sender sends the memory of a local pod to another node. It implements [migrate.Memory].
 type Sender struct {
 	Driver   podDriver
 	uid      string
@@ -31,23 +31,23 @@ type Sender struct {
 	Sender   *send.Sender
 	throttle *freeze.Throttle
 
-	prioritized bool          // pods were given the processors before it
-	scanned     time.Time     // when the round before began
-	used        time.Duration // of the processors, until then
-	closing     sync.Once
-	closed      error
+	prioritized bool          // pods have CPU priority over this sender
+	scanned     time.Time     // when the previous round began
+	used        time.Duration // the pod's CPU time at that moment
+	closeOnce   sync.Once
+	closeErr    error
 }
 
 // Memory starts sending a pod's memory to pages; see [migrate.Source].
 func (s *Syncer) Memory(ctx context.Context, p migrate.Plan, pages io.Writer) (migrate.Memory, error) {
-	l, err := s.open(ctx, p, pages, nil)
+	sender, err := s.open(ctx, p, pages, nil)
 	if err != nil {
 		return nil, err
 	}
-	return l, nil
+	return sender, nil
 }
 
-// open opens the memory of a pod that is sent to a node which has already what is known, if that isn't nil.
+// open returns a sender for a pod's memory. known, if not nil, lists the pages that the other node already has.
 func (s *Syncer) open(ctx context.Context, p migrate.Plan, pages io.Writer, known *send.Known) (*Sender, error) {
 	if err := s.AwaitResident(ctx, p.Pod); err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func (s *Syncer) open(ctx context.Context, p migrate.Plan, pages io.Writer, know
 	if err != nil {
 		return nil, err
 	}
-	slowed := s.Freezer.NewThrottle(p.Pod.UID)
+	throttle := s.Freezer.NewThrottle(p.Pod.UID)
 	var before []pager.Run
 	if known != nil {
 		before = known.Pages()
@@ -69,23 +69,23 @@ func (s *Syncer) open(ctx context.Context, p migrate.Plan, pages io.Writer, know
 	if p.SegmentPages {
 		segments = memory.Segments{Namespace: c.IPC, From: MinPagedSize}
 	}
-	w := &timedReader{looked: func() {}}
-	w.Memory, err = memory.Open(ctx, Containers(c), memory.Options{
+	reader := &timedReader{scanDone: func() {}}
+	reader.Memory, err = memory.Open(ctx, Containers(c), memory.Options{
 		Apart: apart, Huge: p.HugePages, Files: memory.Files{Dirs: c.Tmpfs, Pick: SentAsPages}, Segments: segments,
-		Hurry: slowed.Lift, Pause: slowed.Pause, Spare: func() int64 { return node.ReadMemory().Available }, Looked: func() { w.looked() }, Known: before,
+		Hurry: throttle.Lift, Pause: throttle.Pause, Spare: func() int64 { return node.ReadMemory().Available }, Looked: func() { reader.scanDone() }, Known: before,
 		Log: s.Log.With("part", "memory", "pod", p.Pod.Name),
 	})
 	if err != nil {
 		return nil, err
 	}
-	l := &Sender{Driver: s.Driver, uid: p.Pod.UID, reader: w, throttle: slowed}
-	if l.Sender, err = send.New(w, pages, send.Options{Known: known}); err != nil {
-		return nil, errors.Join(err, w.Close())
+	sender := &Sender{Driver: s.Driver, uid: p.Pod.UID, reader: reader, throttle: throttle}
+	if sender.Sender, err = send.New(reader, pages, send.Options{Known: known}); err != nil {
+		return nil, errors.Join(err, reader.Close())
 	}
-	return l, nil
+	return sender, nil
 }
 
-// Containers is where the memory of a pod is.
+// Containers converts a pod's layout to the form that package memory takes.
 func Containers(c driver.Layout) (all []memory.Container) {
 	for _, one := range c.Containers {
 		all = append(all, memory.Container{Name: one.Name, Pid: one.Pid, Cgroup: one.Cgroup.Path()})
@@ -93,33 +93,33 @@ func Containers(c driver.Layout) (all []memory.Container) {
 	return all
 }
 
-// timedReader is a pod's memory as who sends it looks at it.
+// timedReader reads a pod's memory, and measures how long each scan takes.
 type timedReader struct {
 	*memory.Memory
-	took   time.Duration // by the last scan
-	looked func()        // called by each scan when a frozen pod may be dumped
+	took     time.Duration // duration of the last scan
+	scanDone func()        // called during a scan, as soon as a frozen pod may be dumped
 }
 
-// last readies the scan of a pod that is frozen, and returns what ends that.
-func (w *timedReader) last(looked func()) (end func()) {
+// beginFinal prepares the scan of a frozen pod. The caller must call end afterwards.
+func (w *timedReader) beginFinal(scanDone func()) (end func()) {
 	w.Stands()
-	w.looked = looked
-	return func() { w.looked = func() {} }
+	w.scanDone = scanDone
+	return func() { w.scanDone = func() {} }
 }
 
 // Scan implements [send.Reader].
 func (w *timedReader) Scan(ctx context.Context) (pager.Scan, error) {
-	begun := time.Now()
+	start := time.Now()
 	s, err := w.Memory.Scan(ctx)
-	w.took = time.Since(begun)
+	w.took = time.Since(start)
 	return s, err
 }
 
 // Round implements [migrate.Memory].
 func (s *Sender) Round(ctx context.Context) (converge.Round, error) {
-	begun := time.Now()
-	used, known := s.Driver.CPUTime(s.uid)
-	if !s.prioritized { // once: its dump ends that, and the rounds after it are in a hurry too
+	start := time.Now()
+	used, cpuErr := s.Driver.CPUTime(s.uid)
+	if !s.prioritized { // only once: the pod's dump ends the priority, and later rounds are urgent too
 		if err := s.Driver.Prioritize(s.uid); err != nil {
 			return converge.Round{}, err
 		}
@@ -134,16 +134,16 @@ func (s *Sender) Round(ctx context.Context) (converge.Round, error) {
 		Present: r.Scanned, Scan: s.reader.took, Blind: s.reader.Blind(),
 	}
 	if !s.scanned.IsZero() {
-		out.Since = begun.Sub(s.scanned)
-		if known == nil {
+		out.Since = start.Sub(s.scanned)
+		if cpuErr == nil {
 			out.Cores = float64(used-s.used) / float64(out.Since)
 		}
 	}
-	s.scanned, s.used = begun, used
+	s.scanned, s.used = start, used
 	return out, nil
 }
 
-// idle ends what a pod that stays has of being looked at, until it is sent again.
+// idle removes the overhead of tracking from a pod that stays here, until the next generation.
 func (s *Sender) idle() error {
 	s.prioritized = false
 	return errors.Join(s.reader.Rest(), s.Driver.Deprioritize(s.uid))
@@ -159,18 +159,18 @@ func (s *Sender) Throttle(cores float64) error { return s.throttle.Set(cores) }
 func (s *Sender) Ease(waits bool) { s.throttle.Ease(waits) }
 
 // Lift implements [migrate.Memory].
-func (s *Sender) Lift() (again func()) { return s.throttle.Lift() }
+func (s *Sender) Lift() (restore func()) { return s.throttle.Lift() }
 
 // Final implements [migrate.Memory].
-func (s *Sender) Final(ctx context.Context, looked func()) (migrate.Sum, error) {
-	defer s.reader.last(looked)()
+func (s *Sender) Final(ctx context.Context, scanDone func()) (migrate.Sum, error) {
+	defer s.reader.beginFinal(scanDone)()
 	_, sum, err := s.Sender.Final(ctx)
 	return migrate.Sum{Entries: sum.Entries, Digest: [2]uint64{sum.Hi, sum.Lo}}, err
 }
 
 // Absent implements [migrate.Memory].
-func (s *Sender) Absent(ctx context.Context, looked func()) (migrate.Sum, int64, error) {
-	defer s.reader.last(looked)()
+func (s *Sender) Absent(ctx context.Context, scanDone func()) (migrate.Sum, int64, error) {
+	defer s.reader.beginFinal(scanDone)()
 	r, sum, err := s.Sender.Absent(ctx)
 	return migrate.Sum{Entries: sum.Entries, Digest: [2]uint64{sum.Hi, sum.Lo}}, int64(r.Absent), err
 }
@@ -191,26 +191,26 @@ func (s *Sender) Image(ctx context.Context, i migrate.Image, w io.Writer) (migra
 
 // Close implements [migrate.Memory].
 func (s *Sender) Close() error {
-	s.closing.Do(func() { s.closed = errors.Join(s.reader.Close(), s.Throttle(0), s.Driver.Deprioritize(s.uid)) })
-	return s.closed
+	s.closeOnce.Do(func() { s.closeErr = errors.Join(s.reader.Close(), s.Throttle(0), s.Driver.Deprioritize(s.uid)) })
+	return s.closeErr
 }
 
+// SHA256Digest formats a SHA-256 sum as a digest.
 func SHA256Digest(sum []byte) state.Digest { return state.Digest("sha256:" + hex.EncodeToString(sum)) }
 
-// AwaitResident makes sure that all of a pod's memory is in its processes: what an earlier move has still to bring would look as if it
-// weren't there.
+// AwaitResident waits until all of a pod's memory is loaded. Pages still due from an earlier move would look unused.
 func (s *Syncer) AwaitResident(ctx context.Context, p state.Pod) error {
 	if err := s.Pagers.Drain(ctx, p.UID); err != nil {
-		return fmt.Errorf("waiting for the memory that an earlier move has still to bring: %w", err)
+		return fmt.Errorf("waiting for memory still due from an earlier move: %w", err)
 	}
 	return nil
 }
 
-// checkAddedIn is checkAdded for an image that may list pages.
+// checkAddedIn calls checkAdded if the image is a pagemap.
 func (s *Sender) checkAddedIn(i migrate.Image) error {
 	container, file := path.Split(i.Name)
-	pid, is, err := criu.PagemapOf(file)
-	if err != nil || !is {
+	pid, ok, err := criu.PagemapOf(file)
+	if err != nil || !ok {
 		return err
 	}
 	found, err := criu.ReadPagemap(i.Path)
@@ -220,7 +220,7 @@ func (s *Sender) checkAddedIn(i migrate.Image) error {
 	return s.checkAdded(path.Clean(container), pid, found)
 }
 
-// checkAdded makes sure that of the pages which CRIU lists and leaves out of the images each is sent, unless it is zero.
+// checkAdded checks that every page that CRIU lists but omits from its images is either sent or zero.
 func (s *Sender) checkAdded(container string, pid int, found []criu.Extent) error {
 	space := pager.Space{Container: container, Pid: pid}
 	return s.reader.CheckAdded(space, func(yield func(pager.Run) bool) {

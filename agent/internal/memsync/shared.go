@@ -7,7 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-// SharedAsPages says whether shared memory crosses as pages alone: the target can do without images of it, and CRIU here too.
+// SharedAsPages reports whether shared memory is sent only as pages. Both the target and this node's CRIU must support that.
 func (s *Syncer) SharedAsPages(ctx context.Context, p migrate.Plan) (bool, error) {
 	if !p.SharedPages {
 		return false, nil
@@ -16,9 +16,10 @@ func (s *Syncer) SharedAsPages(ctx context.Context, p migrate.Plan) (bool, error
 	return f.SharedMemory, err
 }
 
-// MinPagedSize is from which size on a file in memory or a System V segment crosses by itself, in bytes: those that are smaller are many, and cost little.
+// MinPagedSize is the size in bytes from which a tmpfs file or a System V segment is sent as pages. Smaller ones are numerous
+// and cheap to put in the images.
 const MinPagedSize = 1 << 20
 
-// SentAsPages picks the files in memory that cross as pages. What could be executed doesn't: the kernel refuses that of files that
-// somebody else has open for writing, as the target has until the end of the move.
+// SentAsPages reports whether a tmpfs file is sent as pages. Executables are not: the target keeps these files open for writing
+// until the move ends, and the kernel refuses to execute such a file.
 func SentAsPages(file fs.FileInfo) bool { return file.Size() >= MinPagedSize && file.Mode()&0o111 == 0 }

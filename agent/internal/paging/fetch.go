@@ -22,18 +22,18 @@ import (
 )
 
 const (
-	// batchPages is how many pages are stored before the pager hears of them.
+	// batchPages is how many pages are stored before the pager is notified.
 	batchPages = 256
-	// around is how many pages are asked for where somebody waits for one: the next ones are wanted next, as a rule.
-	around = 8
-	// faults is of how many of those who wait the pages are on their way at a time.
-	faults = 16
+	// readAhead is how many pages are requested for one fault. The following pages are usually needed next.
+	readAhead = 8
+	// maxFaults is how many faults are served at a time.
+	maxFaults = 16
 
-	minRetry = 50 * time.Millisecond // after a failure; doubled each time up to borrowAtMost
+	minRetry = 50 * time.Millisecond // the delay after a failure; it doubles up to maxRetry
 	maxRetry = 2 * time.Second
 )
 
-// fetchConfig is how the pods of this host get memory that their frozen copies elsewhere still have.
+// fetchConfig holds what is needed to fetch a pod's missing pages from the source of its move.
 type fetchConfig struct {
 	tasks *task.Group
 	state interface{ View() state.View }
@@ -41,27 +41,27 @@ type fetchConfig struct {
 	log   *slog.Logger
 }
 
-// fetcher brings one pod the memory that it lacks. Who waits for a page goes before all others: by the control connection, which
-// nothing large crosses. Of what was asked for and didn't come nobody knows but who asks again.
+// fetcher fetches the missing memory of one pod. Page faults have priority: they use the control connection, which carries no
+// bulk data. Only the fetcher tracks failed requests, and it repeats them.
 type fetcher struct {
 	fetchConfig
 	plan  migrate.Plan
 	pager *fill.Pager
 	store *store.Sealed
 	stop  context.CancelFunc
-	ended chan struct{} // closed when nothing is brought any more
-	turn  chan struct{} // has one element while somebody brings all that is missing
+	ended chan struct{} // closed when the background work has stopped
+	bulk  chan struct{} // a semaphore for fetchAll
 
 	mu        sync.Mutex
-	failure   error               // why what is missing never comes
-	onFailure context.CancelFunc  // with bereft
-	inFlight  map[uint32]struct{} // entries of pages that somebody waits for and that are on their way
+	failure   error               // why the missing pages will never arrive
+	onFailure context.CancelFunc  // called when failure is set
+	inFlight  map[uint32]struct{} // page table entries that are being fetched for a fault
 }
 
-// start begins to bring a pod what it lacks, unless it has all of it: it is nil then. It begins before the pod runs, as the link is
-// idle while CRIU restores: what comes by then nobody has to wait for.
-func (b fetchConfig) start(ctx context.Context, p migrate.Plan, dir string) (*fetcher, error) {
-	one, err := fill.Open(ctx, dir)
+// start starts fetching a pod's missing pages, and returns nil if there are none. It starts before the pod runs, because the
+// link is idle while CRIU restores. Pages that arrive by then cause no wait.
+func (c fetchConfig) start(ctx context.Context, p migrate.Plan, dir string) (*fetcher, error) {
+	pg, err := fill.Open(ctx, dir)
 	if errors.Is(err, fill.ErrNone) {
 		return nil, nil
 	}
@@ -75,140 +75,140 @@ func (b fetchConfig) start(ctx context.Context, p migrate.Plan, dir string) (*fe
 	if err != nil {
 		return nil, err
 	}
-	if s.Absent() == 0 { // an agent before this one may have been killed before it told of the last pages
-		return nil, errors.Join(one.Arrived(ctx), s.Close())
+	if s.Absent() == 0 { // an earlier agent may have been killed before it reported the last pages
+		return nil, errors.Join(pg.Arrived(ctx), s.Close())
 	}
-	x := &fetcher{fetchConfig: b, plan: p, pager: one, store: s, ended: make(chan struct{}), turn: make(chan struct{}, 1), inFlight: map[uint32]struct{}{}}
-	ctx, x.stop = context.WithCancel(b.tasks.Context())
-	b.tasks.Go(func(context.Context) {
-		defer close(x.ended)
-		var ahead sync.WaitGroup
-		defer ahead.Wait()
-		ahead.Go(func() { _ = x.fetchAll(ctx) }) // rest tries again, and says what is wrong
-		x.serveFaults(ctx)
+	f := &fetcher{fetchConfig: c, plan: p, pager: pg, store: s, ended: make(chan struct{}), bulk: make(chan struct{}, 1), inFlight: map[uint32]struct{}{}}
+	ctx, f.stop = context.WithCancel(c.tasks.Context())
+	c.tasks.Go(func(context.Context) {
+		defer close(f.ended)
+		var background sync.WaitGroup
+		defer background.Wait()
+		background.Go(func() { _ = f.fetchAll(ctx) }) // wait retries, and reports errors
+		f.serveFaults(ctx)
 	})
-	return x, nil
+	return f, nil
 }
 
-// close ends it. Nobody is in rest any more.
-func (x *fetcher) close() error {
-	x.stop()
-	<-x.ended
-	return x.store.Close()
+// close stops the fetcher. No call of wait may be in progress.
+func (f *fetcher) close() error {
+	f.stop()
+	<-f.ended
+	return f.store.Close()
 }
 
-// serveFaults brings what processes of the pod wait for, until ctx ends or the pager.
-func (x *fetcher) serveFaults(ctx context.Context) {
+// serveFaults fetches the pages that the pod's processes are waiting for, until ctx ends or the pager exits.
+func (f *fetcher) serveFaults(ctx context.Context) {
 	var g errgroup.Group
-	g.SetLimit(faults)
-	err := x.pager.Faults(ctx, func(all []fill.Fault) error {
-		for _, f := range all {
-			entry, ok := x.store.Origin(f.Slot)
-			if !ok || !x.markInFlight(entry) {
+	g.SetLimit(maxFaults)
+	err := f.pager.Faults(ctx, func(all []fill.Fault) error {
+		for _, fault := range all {
+			entry, ok := f.store.Origin(fault.Slot)
+			if !ok || !f.markInFlight(entry) {
 				continue
 			}
 			g.Go(func() error {
-				defer x.clearInFlight(entry)
-				x.serveFault(ctx, entry)
+				defer f.clearInFlight(entry)
+				f.serveFault(ctx, entry)
 				return nil
 			})
 		}
 		return nil
 	})
-	_ = g.Wait() // they return nil
+	_ = g.Wait() // always nil
 	if errors.Is(err, fill.ErrLost) {
-		x.fail(fmt.Errorf("%w: %w", migrate.ErrBereft, err))
+		f.fail(fmt.Errorf("%w: %w", migrate.ErrBereft, err))
 	} else if err != nil && ctx.Err() == nil {
-		x.log.Error("hearing of memory that a pod waits for", "pod", x.plan.Pod.Name, "err", err)
+		f.log.Error("could not read a pod's page faults from its pager", "pod", f.plan.Pod.Name, "err", err)
 	}
 }
 
-// serveFault brings the page of an entry, and some behind it.
-func (x *fetcher) serveFault(ctx context.Context, entry uint32) {
-	run, next, ok := x.store.Missing(entry, around, true)
-	if !ok || next-uint32(run.Pages) != entry { // it has come meanwhile
-		_ = x.pager.Arrived(ctx)
+// serveFault fetches the page of an entry, and a few following pages.
+func (f *fetcher) serveFault(ctx context.Context, entry uint32) {
+	run, next, ok := f.store.Missing(entry, readAhead, true)
+	if !ok || next-uint32(run.Pages) != entry { // it has arrived in the meantime
+		_ = f.pager.Arrived(ctx)
 		return
 	}
-	_ = x.fetch(ctx, transport.Move, func() []pager.Run { return []pager.Run{run} }) // what it can't bring it says to who mourns, or the next agent does
+	_ = f.fetch(ctx, transport.Move, func() []pager.Run { return []pager.Run{run} }) // wait reports a permanent failure, here or in the next agent
 }
 
-// markInFlight says that the page of an entry is on its way, land that it isn't.
-func (x *fetcher) markInFlight(entry uint32) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	_, flies := x.inFlight[entry]
-	x.inFlight[entry] = struct{}{}
-	return !flies
+// markInFlight marks an entry as being fetched. It returns false if it already was.
+func (f *fetcher) markInFlight(entry uint32) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	_, pending := f.inFlight[entry]
+	f.inFlight[entry] = struct{}{}
+	return !pending
 }
 
-func (x *fetcher) clearInFlight(entry uint32) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	delete(x.inFlight, entry)
+func (f *fetcher) clearInFlight(entry uint32) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.inFlight, entry)
 }
 
-// fail notes that what is missing never comes.
-func (x *fetcher) fail(err error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.failure == nil {
-		x.failure = err
+// fail records that the missing pages will never arrive.
+func (f *fetcher) fail(err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.failure == nil {
+		f.failure = err
 	}
-	if x.onFailure != nil {
-		x.onFailure()
+	if f.onFailure != nil {
+		f.onFailure()
 	}
 }
 
-// wait brings all that is missing, and returns when the pod has got it.
-func (x *fetcher) wait(ctx context.Context) error {
+// wait fetches all missing pages, and returns when the pager has copied them into the pod.
+func (f *fetcher) wait(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	x.mu.Lock()
-	x.onFailure = cancel
-	gone := x.failure
-	x.mu.Unlock()
-	if gone != nil {
-		return gone
+	f.mu.Lock()
+	f.onFailure = cancel
+	failure := f.failure
+	f.mu.Unlock()
+	if failure != nil {
+		return failure
 	}
 	filled := make(chan error, 1)
-	asking, enough := context.WithCancel(ctx)
+	fetching, stopFetching := context.WithCancel(ctx)
 	go func() {
-		defer enough() // all that it still wants it has, whatever is missing in the store
-		filled <- x.pager.Wait(ctx)
+		defer stopFetching() // the pod has all that it needs, even if the store lacks pages
+		filled <- f.pager.Wait(ctx)
 	}()
-	err := x.fetchAll(asking)
-	if asking.Err() == nil && err != nil {
+	err := f.fetchAll(fetching)
+	if fetching.Err() == nil && err != nil {
 		cancel()
 	}
-	if waited := <-filled; err == nil || asking.Err() != nil {
+	if waited := <-filled; err == nil || fetching.Err() != nil {
 		err = waited
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	switch {
-	case x.failure != nil:
-		return x.failure
+	case f.failure != nil:
+		return f.failure
 	case errors.Is(err, fill.ErrLost):
 		return fmt.Errorf("%w: %w", migrate.ErrBereft, err)
 	}
 	return err
 }
 
-// fetchAll brings what is missing in the order of the table: first what the pod's processes want, then what those may want that they
-// have forked since.
-func (x *fetcher) fetchAll(ctx context.Context) error {
+// fetchAll fetches the missing pages in page table order: first those that the pod's processes need, then those that processes
+// forked since may need.
+func (f *fetcher) fetchAll(ctx context.Context) error {
 	select {
-	case x.turn <- struct{}{}:
-		defer func() { <-x.turn }()
+	case f.bulk <- struct{}{}:
+		defer func() { <-f.bulk }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	for _, all := range []bool{false, true} {
-		var entry, behind uint32
-		for more := true; more; entry = behind {
-			err := x.fetch(ctx, transport.Wide, func() (runs []pager.Run) {
-				runs, behind = x.next(entry, all)
+		var entry, after uint32
+		for more := true; more; entry = after {
+			err := f.fetch(ctx, transport.Wide, func() (runs []pager.Run) {
+				runs, after = f.next(entry, all)
 				more = len(runs) > 0
 				return runs
 			})
@@ -217,14 +217,14 @@ func (x *fetcher) fetchAll(ctx context.Context) error {
 			}
 		}
 	}
-	return x.pager.Arrived(ctx) // also what an agent before this one was told and hadn't said
+	return f.pager.Arrived(ctx) // also covers pages that an earlier agent stored but did not report
 }
 
-// next is what is missing from an entry of the table on, as much as a call may ask for, and the entry behind it. What a pod has written
-// since the last round is scattered: many runs, of a page each.
-func (x *fetcher) next(entry uint32, all bool) (runs []pager.Run, behind uint32) {
+// next returns the missing runs from an entry on, as many as fit in one request, and the entry after them. Pages written since
+// the last round are scattered, so most runs are a single page.
+func (f *fetcher) next(entry uint32, all bool) (runs []pager.Run, after uint32) {
 	for len(runs) < peer.MaxRuns {
-		run, next, ok := x.store.Missing(entry, math.MaxInt, all)
+		run, next, ok := f.store.Missing(entry, math.MaxInt, all)
 		if !ok {
 			break
 		}
@@ -233,28 +233,28 @@ func (x *fetcher) next(entry uint32, all bool) (runs []pager.Run, behind uint32)
 	return runs, entry
 }
 
-// fetch brings the pages that missing names each time, however often it has to ask, unless they are gone.
-func (x *fetcher) fetch(ctx context.Context, kind transport.Kind, missing func() []pager.Run) error {
-	for wait, said := minRetry, ""; ; wait = min(2*wait, maxRetry) {
+// fetch fetches the pages that missing returns, and retries until they have arrived or their source copy is gone.
+func (f *fetcher) fetch(ctx context.Context, kind transport.Kind, missing func() []pager.Run) error {
+	for wait, lastErr := minRetry, ""; ; wait = min(2*wait, maxRetry) {
 		runs := missing()
 		if len(runs) == 0 {
 			return nil
 		}
-		err := x.fetchOnce(ctx, kind, runs)
+		err := f.fetchOnce(ctx, kind, runs)
 		if err == nil || ctx.Err() != nil {
 			return errors.Join(err, ctx.Err())
 		}
-		if removed(x.state.View(), x.plan) {
-			err = fmt.Errorf("%w: node %s was removed from the mesh", peer.ErrCopyGone, x.plan.Source)
+		if removed(f.state.View(), f.plan) {
+			err = fmt.Errorf("%w: node %s was removed from the mesh", peer.ErrCopyGone, f.plan.Source)
 		}
 		if errors.Is(err, peer.ErrCopyGone) {
-			err = fmt.Errorf("%w with %s: %w", migrate.ErrBereft, x.plan.Source, err)
-			x.fail(err)
+			err = fmt.Errorf("%w with %s: %w", migrate.ErrBereft, f.plan.Source, err)
+			f.fail(err)
 			return err
 		}
-		if err.Error() != said {
-			said = err.Error()
-			x.log.Warn("a pod waits for memory", "pod", x.plan.Pod.Name, "from", x.plan.Source, "pages", x.store.Absent(), "err", err)
+		if err.Error() != lastErr {
+			lastErr = err.Error()
+			f.log.Warn("could not fetch a pod's missing memory; retrying", "pod", f.plan.Pod.Name, "from", f.plan.Source, "pages", f.store.Absent(), "err", err)
 		}
 		select {
 		case <-ctx.Done():
@@ -264,33 +264,33 @@ func (x *fetcher) fetch(ctx context.Context, kind transport.Kind, missing func()
 	}
 }
 
-// removed says that the source of a move was removed from the mesh. A view without the move tells nothing: an agent that has just started
-// may have heard of neither.
+// removed reports whether the source of a move was removed from the mesh. A view that lacks the move proves nothing: an agent
+// that has just started may know neither the move nor the node.
 func removed(v state.View, p migrate.Plan) bool {
-	_, moves := v.Migration(p.ID)
+	_, hasMove := v.Migration(p.ID)
 	_, known := v.Node(p.Source)
-	return moves && !known
+	return hasMove && !known
 }
 
-func (x *fetcher) fetchOnce(ctx context.Context, kind transport.Kind, runs []pager.Run) error {
-	var come []pager.Run
+func (f *fetcher) fetchOnce(ctx context.Context, kind transport.Kind, runs []pager.Run) error {
+	var arrived []pager.Run
 	pages := 0
-	tell := func() error {
-		err := x.pager.Arrived(ctx, come...)
-		come, pages = come[:0], 0
+	notify := func() error {
+		err := f.pager.Arrived(ctx, arrived...)
+		arrived, pages = arrived[:0], 0
 		return err
 	}
-	c := peer.Request{Move: x.plan.ID, Runs: runs, Left: int64(x.store.Absent()), Rate: x.plan.Terms.Bandwidth}
-	c.Packed = kind == transport.Wide // who waits for a few pages would wait longer
-	err := x.get(ctx, x.plan.Source, kind, c, func(r pager.Run, content []byte) error {
-		if err := x.store.Put(r.Space, r.Start, content); err != nil {
+	c := peer.Request{Move: f.plan.ID, Runs: runs, Left: int64(f.store.Absent()), Rate: f.plan.Terms.Bandwidth}
+	c.Packed = kind == transport.Wide // compression would only delay a fault
+	err := f.get(ctx, f.plan.Source, kind, c, func(r pager.Run, content []byte) error {
+		if err := f.store.Put(r.Space, r.Start, content); err != nil {
 			return err
 		}
-		come = append(come, r)
+		arrived = append(arrived, r)
 		if pages += r.Pages; pages < batchPages {
 			return nil
 		}
-		return tell()
+		return notify()
 	})
-	return errors.Join(err, tell())
+	return errors.Join(err, notify())
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A pod is ended for good if the node that has the rest of its memory was removed. So that must be known, and not guessed.
-func TestTheSourceOfMemoryIsRemovedOnlyIfTheMeshSaysSo(t *testing.T) {
+// A pod is stopped permanently if the node with the rest of its memory was removed, so that must never be a guess.
+func TestSourceRemovedNeedsCurrentView(t *testing.T) {
 	mesh := agenttest.ThreeNodes(t)
 	plan := migrate.Plan{ID: "m-1", Source: "fra", Target: "nyc"}
-	require.False(t, removed(state.View{}, plan), "the agent has just started, and has heard of nothing yet")
+	require.False(t, removed(state.View{}, plan), "a new agent has no state yet")
 	for _, c := range []state.Command{
 		state.Reserve{Migration: "m-1", Pod: "plain", Source: "fra", Target: "nyc"},
 		state.Activate{Migration: "m-1", Node: "nyc", Epoch: 2},

@@ -22,34 +22,34 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Pagers are the processes that give pods of this host their memory while they run already, and the stores from which they do. A
-// pod has one at most, in a directory of its own: it lasts longer than the move.
+// Pagers manages the pager processes, which load a pod's memory after it has resumed, and their page stores. A pod has at most
+// one pager. Its directory is named after the pod, because it outlives the move.
 type Pagers struct {
-	root    string   // the directory of the stores
-	limit   int64    // of a store in bytes, 0 if there is none
-	command []string // that is a pager
+	root    string   // the directory that contains the stores
+	limit   int64    // bytes per store; 0 means no limit
+	command []string // starts a pager
 	log     *slog.Logger
-	wake    chan struct{} // has one when there may be something to clear away
+	wake    chan struct{} // signals that a store may be ready for removal
 
-	mu       sync.Mutex                // held by who removes a store
-	prepared map[string]*fill.Prepared // guarded by mu: by the pod
+	mu       sync.Mutex                // held while a store is removed
+	prepared map[string]*fill.Prepared // by UID; guarded by mu
 
 	fetch    fetchConfig
 	fetchMu  sync.Mutex
-	fetchers map[string]*fetcher // of pods that lack memory, by their UIDs; guarded by borrowed
+	fetchers map[string]*fetcher // by UID; guarded by fetchMu
 }
 
-// Config is what [Pagers] work with.
+// Config holds the dependencies of [Pagers].
 type Config struct {
 	Store     configs.PageStore
-	Detach    []string // command prefix that runs a pager where it outlives the agent
+	Detach    []string // command prefix that lets a pager outlive the agent
 	State     interface{ View() state.View }
 	Transport *transport.Transport
 	Tasks     *task.Group
 	Log       *slog.Logger
 }
 
-// NewPagers returns the pagers of a node, those that an earlier agent has started included.
+// NewPagers returns the pager manager of a node. It also manages pagers that an earlier agent has started.
 func NewPagers(c Config) (*Pagers, error) {
 	program, err := node.Command("pager")
 	if err != nil {
@@ -68,121 +68,122 @@ func NewPagers(c Config) (*Pagers, error) {
 // LostFunc is called for a running pod whose missing memory will never arrive.
 type LostFunc func(ctx context.Context, uid string, why error) error
 
+// Dir returns the directory of a pod's page store.
 func (p *Pagers) Dir(uid string) string { return filepath.Join(p.root, uid) }
 
-// freeSpace is how many bytes of contents a store may take now.
+// freeSpace returns how many bytes of pages a new store may hold.
 func (p *Pagers) freeSpace() (int64, error) {
-	room, err := store.Room(p.root)
+	free, err := store.Room(p.root)
 	if err != nil {
 		return 0, err
 	}
-	if room -= disk.Reserve; p.limit > 0 {
-		room = min(room, p.limit)
+	if free -= disk.Reserve; p.limit > 0 {
+		free = min(free, p.limit)
 	}
-	return max(room, 0), nil
+	return max(free, 0), nil
 }
 
-// prepare starts the process of a pager for a pod whose memory begins to come. end ends it.
+// prepare starts a pager process early, when a pod's memory begins to arrive. End stops it.
 func (p *Pagers) prepare(uid string) error {
-	one, err := fill.Prepare(p.Dir(uid), p.command...)
+	pg, err := fill.Prepare(p.Dir(uid), p.command...)
 	if err != nil {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.prepared[uid] = one
+	p.prepared[uid] = pg
 	return nil
 }
 
-// take returns the process that was prepared, another one if there is none.
+// take returns the prepared pager process, or starts one.
 func (p *Pagers) take(uid string) (*fill.Prepared, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	one, ok := p.prepared[uid]
+	pg, ok := p.prepared[uid]
 	delete(p.prepared, uid)
 	if ok {
-		return one, nil
+		return pg, nil
 	}
 	return fill.Prepare(p.Dir(uid), p.command...)
 }
 
-// Start starts the pager of a pod that is about to be restored. works are the work directories of the restores, by container.
-func (p *Pagers) Start(ctx context.Context, uid string, works map[string]string) error {
+// Start starts the pager of a pod that is about to be restored. workDirs has the restore work directory of each container.
+func (p *Pagers) Start(ctx context.Context, uid string, workDirs map[string]string) error {
 	if err := store.Lend(p.Dir(uid)); err != nil {
 		return err
 	}
 	var containers []fill.Container
-	for _, name := range slices.Sorted(maps.Keys(works)) {
-		containers = append(containers, fill.Container{Name: name, Work: works[name]})
+	for _, name := range slices.Sorted(maps.Keys(workDirs)) {
+		containers = append(containers, fill.Container{Name: name, Work: workDirs[name]})
 	}
-	one, err := p.take(uid)
+	pg, err := p.take(uid)
 	if err != nil {
 		return err
 	}
-	_, err = one.Start(ctx, containers)
+	_, err = pg.Start(ctx, containers)
 	return err
 }
 
-// Find returns the pager of a pod, nil if it has none.
+// Find returns a pod's pager, or nil if it has none.
 func (p *Pagers) Find(ctx context.Context, uid string) (*fill.Pager, error) {
 	if _, err := os.Stat(p.Dir(uid)); errors.Is(err, os.ErrNotExist) || store.OutlivedHost(p.Dir(uid)) {
 		return nil, nil
 	}
-	one, err := fill.Open(ctx, p.Dir(uid))
+	pg, err := fill.Open(ctx, p.Dir(uid))
 	if errors.Is(err, fill.ErrNone) {
 		return nil, nil
 	}
-	return one, err
+	return pg, err
 }
 
-// Begin lets the pager of a pod that runs fill in what nobody has asked for.
+// Begin tells the pager of a running pod to load the remaining pages in the background.
 func (p *Pagers) Begin(ctx context.Context, uid string) error {
 	p.fetchMu.Lock() // see clear
-	one, err := p.Find(ctx, uid)
+	pg, err := p.Find(ctx, uid)
 	p.fetchMu.Unlock()
-	if one == nil || err != nil {
+	if pg == nil || err != nil {
 		return err
 	}
-	return one.Begin(ctx)
+	return pg.Begin(ctx)
 }
 
-// Drain returns when all memory of a running pod is in its processes, and nothing of the pager is left.
+// Drain waits until a running pod has all its memory, and then removes its store.
 func (p *Pagers) Drain(ctx context.Context, uid string) error {
-	one, err := p.Find(ctx, uid)
+	pg, err := p.Find(ctx, uid)
 	if err != nil {
 		return err
 	}
-	if one != nil {
-		if err := one.Begin(ctx); err != nil {
+	if pg != nil {
+		if err := pg.Begin(ctx); err != nil {
 			return err
 		}
-		if err := one.Wait(ctx); err != nil {
+		if err := pg.Wait(ctx); err != nil {
 			return err
 		}
 	}
 	return p.clear(ctx, uid)
 }
 
-// clear removes the store of a pod that has got all of it.
+// clear removes a pod's store if the pod has all its pages.
 func (p *Pagers) clear(ctx context.Context, uid string) error {
-	p.fetchMu.Lock() // who looks at half of a store would take its pager for killed
+	p.fetchMu.Lock() // a half-removed store would look like that of a killed pager
 	defer p.fetchMu.Unlock()
-	if p.fetchers[uid] != nil { // it is cleared away with the move
+	if p.fetchers[uid] != nil { // the end of the move removes it
 		return nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	one, err := p.Find(ctx, uid)
-	if one == nil || err != nil {
+	pg, err := p.Find(ctx, uid)
+	if pg == nil || err != nil {
 		return err
 	}
-	if how, err := one.Progress(ctx); err != nil || !how.Done {
+	if progress, err := pg.Progress(ctx); err != nil || !progress.Done {
 		return err
 	}
 	return store.Remove(p.Dir(uid))
 }
 
-// Wake has keep look for what can be cleared away.
+// Wake makes Run check for stores that can be removed.
 func (p *Pagers) Wake() {
 	select {
 	case p.wake <- struct{}{}:
@@ -190,11 +191,11 @@ func (p *Pagers) Wake() {
 	}
 }
 
-// Run clears stores away as their pods have got all of them, until ctx ends.
+// Run removes each store once its pod has all its pages, until ctx ends.
 func (p *Pagers) Run(ctx context.Context, lost LostFunc) {
 	var waits sync.WaitGroup
 	defer waits.Wait()
-	again := map[string]bool{} // has those that are waited for: whether there was news since that began
+	again := map[string]bool{} // the stores being awaited; true if Wake was called since the wait began
 	done := make(chan string)
 	begin := func(uid string) {
 		again[uid] = false
@@ -221,7 +222,7 @@ func (p *Pagers) Run(ctx context.Context, lost LostFunc) {
 		}
 		entries, err := os.ReadDir(p.root)
 		if err != nil {
-			p.log.Error("looking for stores of pages", "err", err)
+			p.log.Error("could not list the page stores", "err", err)
 		}
 		for _, e := range entries {
 			if _, waited := again[e.Name()]; waited {
@@ -233,104 +234,104 @@ func (p *Pagers) Run(ctx context.Context, lost LostFunc) {
 	}
 }
 
-// await clears the store of a pod away as soon as the pod has got all of it, if it has a pager that is at that.
+// await waits for a pod's pager, if it has one, to finish, and then removes the store.
 func (p *Pagers) await(ctx context.Context, uid string, lost LostFunc) {
 	if store.OutlivedHost(p.Dir(uid)) {
-		p.log.Info("the memory of a pod from before the host went down is removed", "uid", uid)
+		p.log.Info("removing a page store from before the last reboot", "uid", uid)
 		if err := p.End(ctx, uid); err != nil {
-			p.log.Error("removing what a pod lacked before its host went down", "uid", uid, "err", err)
+			p.log.Error("could not remove a page store from before the last reboot", "uid", uid, "err", err)
 		}
 		return
 	}
-	one, err := p.Find(ctx, uid)
-	if one != nil && err == nil {
-		if err = one.Wait(ctx); err == nil {
+	pg, err := p.Find(ctx, uid)
+	if pg != nil && err == nil {
+		if err = pg.Wait(ctx); err == nil {
 			err = p.clear(ctx, uid)
 		}
 	}
 	switch {
-	case errors.Is(err, fill.ErrNone): // it was cancelled: the pod is restored once more, or not at all
+	case errors.Is(err, fill.ErrNone): // the pager was canceled: the restore is repeated or abandoned
 		return
 	case errors.Is(err, fill.ErrLost):
 		err = lost(ctx, uid, err)
 	}
 	if err != nil && ctx.Err() == nil {
-		p.log.Error("bringing a pod its memory", "uid", uid, "err", err)
+		p.log.Error("could not load a pod's memory", "uid", uid, "err", err)
 	}
 }
 
-// End ends the pager of a pod whose processes are dead, and removes the store.
+// End stops the pager of a pod whose processes have exited, and removes its store.
 func (p *Pagers) End(ctx context.Context, uid string) error {
 	if err := p.Cancel(ctx, uid); err != nil {
 		return err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if one, ok := p.prepared[uid]; ok {
+	if pg, ok := p.prepared[uid]; ok {
 		delete(p.prepared, uid)
-		if err := one.Close(); err != nil {
+		if err := pg.Close(); err != nil {
 			return err
 		}
 	}
 	return store.Remove(p.Dir(uid))
 }
 
-// Cancel ends the pager of a pod whose processes are dead. The store stays.
+// Cancel stops the pager of a pod whose processes have exited. It keeps the store.
 func (p *Pagers) Cancel(ctx context.Context, uid string) error {
 	if err := p.stopFetch(uid); err != nil {
 		return err
 	}
-	one, err := p.Find(ctx, uid)
-	if one != nil {
-		return one.Cancel(ctx)
+	pg, err := p.Find(ctx, uid)
+	if pg != nil {
+		return pg.Cancel(ctx)
 	}
-	if errors.Is(err, fill.ErrLost) { // it has no processes to harm
+	if errors.Is(err, fill.ErrLost) { // harmless, since the pod has no processes
 		return nil
 	}
 	return err
 }
 
-// startFetch finds who brings a pod what it lacks, or has it brought from now on. It is nil if nothing is missing.
-func (p *Pagers) startFetch(ctx context.Context, of migrate.Plan) (*fetcher, error) {
+// startFetch returns a pod's fetcher, and starts one if necessary. It returns nil if no page is missing.
+func (p *Pagers) startFetch(ctx context.Context, plan migrate.Plan) (*fetcher, error) {
 	p.fetchMu.Lock()
 	defer p.fetchMu.Unlock()
-	uid := of.Pod.UID
-	if x := p.fetchers[uid]; x != nil {
-		return x, nil
+	uid := plan.Pod.UID
+	if f := p.fetchers[uid]; f != nil {
+		return f, nil
 	}
-	x, err := p.fetch.start(ctx, of, p.Dir(uid))
-	if x != nil {
-		p.fetchers[uid] = x
+	f, err := p.fetch.start(ctx, plan, p.Dir(uid))
+	if f != nil {
+		p.fetchers[uid] = f
 	}
-	return x, err
+	return f, err
 }
 
-// stopFetch ends that: the pod has all it lacked, or is dead.
+// stopFetch stops a pod's fetcher, once the pod has all its memory or has exited.
 func (p *Pagers) stopFetch(uid string) error {
 	p.fetchMu.Lock()
 	defer p.fetchMu.Unlock()
-	x := p.fetchers[uid]
+	f := p.fetchers[uid]
 	delete(p.fetchers, uid)
-	if x == nil {
+	if f == nil {
 		return nil
 	}
-	return x.close()
+	return f.close()
 }
 
 // Fetch starts fetching the memory that a pod still lacks from the source of its move.
-func (p *Pagers) Fetch(ctx context.Context, of migrate.Plan) error {
-	_, err := p.startFetch(ctx, of)
+func (p *Pagers) Fetch(ctx context.Context, plan migrate.Plan) error {
+	_, err := p.startFetch(ctx, plan)
 	return err
 }
 
 // FetchAll is Fetch, but returns only when the pod has all of its memory.
-func (p *Pagers) FetchAll(ctx context.Context, of migrate.Plan) error {
-	x, err := p.startFetch(ctx, of)
-	if err != nil || x == nil {
+func (p *Pagers) FetchAll(ctx context.Context, plan migrate.Plan) error {
+	f, err := p.startFetch(ctx, plan)
+	if err != nil || f == nil {
 		return err
 	}
-	if err := x.wait(ctx); err != nil {
+	if err := f.wait(ctx); err != nil {
 		return err
 	}
-	return p.stopFetch(of.Pod.UID)
+	return p.stopFetch(plan.Pod.UID)
 }

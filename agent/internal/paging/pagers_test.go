@@ -19,7 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/fill"
 )
 
-func TestPodIsEndedWhosePagerWasKilled(t *testing.T) {
+func TestKilledPagerIsReported(t *testing.T) {
 	dir, err := os.MkdirTemp("", "pagers") // short enough for a socket's path
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -37,18 +37,18 @@ func TestPodIsEndedWhosePagerWasKilled(t *testing.T) {
 		return nil
 	}
 	agenttest.DeadPager(t, p.Dir("u-1"))
-	agenttest.DeadPager(t, p.Dir("u-2")) // and its host was down since
+	agenttest.DeadPager(t, p.Dir("u-2")) // from before a reboot
 	require.NoError(t, os.WriteFile(filepath.Join(p.Dir("u-2"), "boot"), []byte("an earlier one"), 0o600))
-	var keeping sync.WaitGroup
-	keeping.Go(func() { p.Run(ctx, onLost) })
+	var running sync.WaitGroup
+	running.Go(func() { p.Run(ctx, onLost) })
 	require.Equal(t, "u-1", <-lost)
 	require.EventuallyWithT(t, func(c *assert.CollectT) { assert.NoDirExists(c, p.Dir("u-2")) }, time.Minute, 10*time.Millisecond)
 	cancel()
-	keeping.Wait()
+	running.Wait()
 	require.Empty(t, lost)
 }
 
-func TestCancelledPagerIsNoLoss(t *testing.T) {
+func TestCanceledPagerIsNotReported(t *testing.T) {
 	dir, err := os.MkdirTemp("", "pagers")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
@@ -56,13 +56,13 @@ func TestCancelledPagerIsNoLoss(t *testing.T) {
 		root: dir, log: slog.New(slog.DiscardHandler), fetchers: map[string]*fetcher{},
 	}
 	onLost := func(_ context.Context, uid string, why error) error {
-		t.Errorf("%s is taken for lost: %v", uid, why)
+		t.Errorf("%s was reported as lost: %v", uid, why)
 		return nil
 	}
 	require.NoError(t, os.MkdirAll(p.Dir("u-1"), 0o700))
 	l, err := net.ListenUnix("unixpacket", &net.UnixAddr{Net: "unixpacket", Name: filepath.Join(p.Dir("u-1"), "pager.sock")})
 	require.NoError(t, err)
-	go func() { // answers that it is at work; then it leaves while somebody waits for its end
+	go func() { // a fake pager: reports that it is busy, and exits when asked to wait
 		defer l.Close()
 		for request := make([]byte, 1000); ; {
 			conn, err := l.Accept()

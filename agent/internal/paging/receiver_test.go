@@ -11,8 +11,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// The first image and the memory that it refers to cross on streams of their own: of the second something may be lost, and sent again.
-func TestAnImageWaitsForTheMemoryThatItHasOvertaken(t *testing.T) {
+// The first image and the memory that it refers to use separate streams, so the image can arrive first.
+func TestImageWaitsForFirstPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, want := NewReceiver(nil, nil, nil), &store.Store{}
 		time.AfterFunc(time.Second, func() {

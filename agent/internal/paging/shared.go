@@ -10,12 +10,13 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// SharedDir is where in the work directory of a restore CRIU finds the shared memory that its images lack.
+// SharedDir is the subdirectory of a restore's work directory where CRIU finds the shared memory that its images omit.
 const SharedDir = "shared"
 
-// OfferShared gives the restores of a pod the shared memory that their images lack, and the first the files in memory, which they share.
-// The store has made all that as it came, so that nothing is copied now. works are their work directories, by container.
-func (rc *Receiver) OfferShared(p migrate.Plan, names []string, works map[string]string) error {
+// OfferShared gives each container's restore the shared memory that its images omit. The first container also gets the pod's
+// tmpfs files. The store built these as the pages arrived, so nothing is copied now. workDirs has the restore work directory of
+// each container.
+func (rc *Receiver) OfferShared(p migrate.Plan, names []string, workDirs map[string]string) error {
 	shared, err := rc.sharedOf(p)
 	if err != nil {
 		return err
@@ -23,16 +24,16 @@ func (rc *Receiver) OfferShared(p migrate.Plan, names []string, works map[string
 	if err := shared.PlaceSegments(rc.Driver.IPC(p.Pod.UID)); err != nil {
 		return err
 	}
-	if err := shared.OfferFiles(filepath.Join(works[names[0]], SharedDir), criu.LeftFile); err != nil {
+	if err := shared.OfferFiles(filepath.Join(workDirs[names[0]], SharedDir), criu.LeftFile); err != nil {
 		return err
 	}
 	for _, container := range names {
-		left, err := criu.LeftOut(filepath.Join(rc.Node.MoveDir(p.ID), "images", container))
+		omitted, err := criu.LeftOut(filepath.Join(rc.Node.MoveDir(p.ID), "images", container))
 		if err != nil {
 			return err
 		}
-		for _, one := range left {
-			if err := shared.Offer(filepath.Join(works[container], SharedDir), one.Inode, one.Size, one.Sealed); err != nil {
+		for _, one := range omitted {
+			if err := shared.Offer(filepath.Join(workDirs[container], SharedDir), one.Inode, one.Size, one.Sealed); err != nil {
 				return fmt.Errorf("container %s: %w", container, err)
 			}
 		}
@@ -40,7 +41,7 @@ func (rc *Receiver) OfferShared(p migrate.Plan, names []string, works map[string
 	return nil
 }
 
-// places are where a pod that comes will look for memory that it shares; none while it isn't prepared.
+// places returns where an incoming pod will look for its shared memory. It is empty until the pod is prepared.
 func (rc *Receiver) places(uid string) (store.Places, error) {
 	tmpfs, err := rc.Driver.Tmpfs(uid)
 	if tmpfs == nil || err != nil {
@@ -49,7 +50,8 @@ func (rc *Receiver) places(uid string) (store.Places, error) {
 	return store.Places{Tmpfs: tmpfs, IPC: rc.Driver.IPC(uid)}, nil
 }
 
-// sharedOf is the shared memory of a move whose store is sealed. It stays the stores'. If this agent has not received it, it is made again.
+// sharedOf returns the shared memory of a move whose store is sealed; the receiver keeps owning it. After an agent restart it
+// is rebuilt from the store.
 func (rc *Receiver) sharedOf(p migrate.Plan) (*store.Shared, error) {
 	if m := rc.sealed(p.ID); m != nil {
 		return m, nil
@@ -70,7 +72,7 @@ func (rc *Receiver) sharedOf(p migrate.Plan) (*store.Shared, error) {
 	return m, nil
 }
 
-// seal closes the store of a move, which is sealed, and keeps what it has made of shared memory.
+// seal closes the sealed store of a move, and keeps its shared memory.
 func (rc *Receiver) seal(move string) error {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 )
 
-func TestPageStoresHaveRoomOfTheirOwn(t *testing.T) {
+func TestMountTmpfs(t *testing.T) {
 	run := t.TempDir()
 	pages, elsewhere := filepath.Join(run, "pages"), filepath.Join(run, "a", "b")
 	ready := func() {
@@ -26,7 +26,7 @@ func TestPageStoresHaveRoomOfTheirOwn(t *testing.T) {
 	require.NoError(t, MountTmpfs(run, pages))
 	free, err := disk.Free(pages)
 	require.NoError(t, err)
-	require.InDelta(t, before, free, 1<<30, "it is on a disk")
+	require.InDelta(t, before, free, 1<<30, "nothing is mounted over a disk")
 
 	const small = 16 << 20
 	require.NoError(t, unix.Mount("run", run, "tmpfs", 0, "size=16m"))
@@ -34,7 +34,7 @@ func TestPageStoresHaveRoomOfTheirOwn(t *testing.T) {
 	ready()
 	store := filepath.Join(pages, "store")
 	require.NoError(t, os.Mkdir(store, 0o700))
-	for _, dir := range []string{pages, elsewhere} { // the one is in use, the other was chosen
+	for _, dir := range []string{pages, elsewhere} { // one is in use, and the other is not the default
 		require.NoError(t, MountTmpfs(run, dir))
 		free, err := disk.Free(dir)
 		require.NoError(t, err)
@@ -47,5 +47,5 @@ func TestPageStoresHaveRoomOfTheirOwn(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, free, int64(small))
 	}
-	require.NoError(t, unix.Unmount(pages, 0), "there is one")
+	require.NoError(t, unix.Unmount(pages, 0), "the tmpfs was mounted")
 }

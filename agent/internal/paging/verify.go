@@ -11,11 +11,12 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// hugePage is what a transparent huge page has, in bytes.
+// hugePage is the size of a transparent huge page in bytes.
 const hugePage = 2 << 20
 
-// Verify makes sure that what CRIU has left out of the images is in the store: what isn't there would read as zeros. Of large mappings it lists
-// nothing: there the scan is trusted, which the tests of package memory compare with CRIU. It also tells the store what children don't inherit.
+// Verify checks that the store has every page that CRIU omitted from its images, because a missing page would read as zeros.
+// CRIU lists no pages for large mappings. For those the scan is trusted; the tests of package memory compare it with CRIU.
+// Verify also tells the store which mappings are wiped on fork.
 func (rc *Receiver) Verify(p migrate.Plan, containers []string) error {
 	s, err := store.Open(rc.Pagers.Dir(p.Pod.UID))
 	if err != nil {
@@ -27,7 +28,7 @@ func (rc *Receiver) Verify(p migrate.Plan, containers []string) error {
 		images := filepath.Join(rc.Node.MoveDir(p.ID), "images", c)
 		err := criu.Pagemaps(images, func(pid int, found []criu.Extent) error {
 			space := pager.Space{Container: c, Pid: pid}
-			if page, is := missing(s, space, found); is {
+			if page, absent := missing(s, space, found); absent {
 				return fmt.Errorf("the page of %s at %#x was not sent", space, page)
 			}
 			mappings, err := criu.WipedOnFork(images, pid)
@@ -37,18 +38,18 @@ func (rc *Receiver) Verify(p migrate.Plan, containers []string) error {
 			return err
 		})
 		if err != nil {
-			return fmt.Errorf("looking for memory that is missing: %w", err)
+			return fmt.Errorf("checking for missing memory: %w", err)
 		}
 	}
 	return s.WipeOnFork(wiped)
 }
 
-// missing finds a page of a process that was left out of the images and never sent.
+// missing finds a page of a process that was omitted from the images and never sent.
 //
-// The kernel (mm/khugepaged.c) makes huge pages of small ones also while a pod is frozen, so that CRIU finds pages of zeros that weren't there
-// when the memory was looked at. They aren't missed: around them all is there, and something of that was sent. The source has made sure that
-// they are zero ([leaving.checkAdded]).
-func missing(s *store.Sealed, space pager.Space, found []criu.Extent) (page uint64, is bool) {
+// The kernel (mm/khugepaged.c) collapses small pages into huge pages even while a pod is frozen. CRIU then lists zero pages
+// that did not exist during the scan. Such a page does not count as missing if CRIU lists its whole huge page, and part of that
+// was sent. The source has checked that these pages are zero; see checkAdded in package memsync.
+func missing(s *store.Sealed, space pager.Space, found []criu.Extent) (page uint64, absent bool) {
 	for _, e := range found {
 		for at, end := e.Address, e.Address+e.Pages*pager.PageSize; e.Lazy && at < end; {
 			first, ok := s.Covers(pager.Run{Space: space, Start: at, Pages: int((end - at) / pager.PageSize)})
@@ -65,7 +66,7 @@ func missing(s *store.Sealed, space pager.Space, found []criu.Extent) (page uint
 	return 0, false
 }
 
-// holds tells whether all pages of a run were found.
+// holds reports whether found covers all pages of a run.
 func holds(found []criu.Extent, r pager.Run) bool {
 	i, _ := slices.BinarySearchFunc(found, r.Start, func(e criu.Extent, at uint64) int {
 		if e.Address+e.Pages*pager.PageSize <= at {

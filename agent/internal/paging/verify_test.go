@@ -13,8 +13,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// The kernel fills up huge pages of a frozen pod with zeros. What else isn't there is missing.
-func TestMissingPagesAreToldFromThoseThatTheKernelAdds(t *testing.T) {
+// The kernel pads a frozen pod's huge pages with zeros. Any other page that was not sent is missing.
+func TestMissingIgnoresHugePagePadding(t *testing.T) {
 	const page, huge = pager.PageSize, hugePage / pager.PageSize
 	space, hasher := pager.Space{Container: "web", Pid: 1}, batch.NewHasher(1)
 	var stream bytes.Buffer
@@ -56,8 +56,8 @@ func TestMissingPagesAreToldFromThoseThatTheKernelAdds(t *testing.T) {
 		"with a gap":              {[]criu.Extent{lazy(huge, 9), lazy(huge+10, huge-10)}, huge + 2},
 		"only in the images":      {[]criu.Extent{stack}, 0},
 	} {
-		missed, is := missing(s, space, c.found)
-		require.Equal(t, c.page > 0, is, name)
+		missed, absent := missing(s, space, c.found)
+		require.Equal(t, c.page > 0, absent, name)
 		require.Equal(t, c.page*page, missed, name)
 	}
 }
