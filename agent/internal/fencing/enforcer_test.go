@@ -12,60 +12,60 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestAPodIsAllowedOnlyUnderALeaseAFenceAndAMute(t *testing.T) {
+func TestAllowedNeedsLeaseFenceAndEgressFilter(t *testing.T) {
 	h := newFencedHost(t, "web")
-	require.NoError(t, h.Allowed(t.Context(), h.pod("plain")), "it has no policy")
-	require.Empty(t, h.told())
+	require.NoError(t, h.Allowed(t.Context(), h.pod("plain")), "the pod has no failover policy")
+	require.Empty(t, h.events())
 
 	err := h.Allowed(t.Context(), h.pod("web"))
 	require.Equal(t, api.Unavailable, api.AsError(err).Code)
 	require.ErrorContains(t, err, "running pod web: this node has no lease, and another may take the pod over: the mesh has no leader")
-	require.Empty(t, h.told())
+	require.Empty(t, h.events())
 
 	h.renew()
-	h.pass(time.Second)
+	h.advance(time.Second)
 	require.NoError(t, h.Allowed(t.Context(), h.pod("web")))
-	require.Equal(t, "mute u-web, start, 1: lease of 5s, 1: hold u-web, let one more send for 5s", h.told())
-	require.NoError(t, h.Allowed(t.Context(), h.pod("web")), "a restart of a container, whose cgroup may be another")
-	require.Equal(t, "mute u-web, 1: hold u-web, let one more send for 5s", h.told())
+	require.Equal(t, "filter u-web, start, 1: lease of 5s, 1: hold u-web, let one more send for 5s", h.events())
+	require.NoError(t, h.Allowed(t.Context(), h.pod("web")), "a restarted container may have a new cgroup")
+	require.Equal(t, "filter u-web, 1: hold u-web, let one more send for 5s", h.events())
 
-	h.pass(5 * time.Second)
-	require.Error(t, h.Allowed(t.Context(), h.pod("web")), "the lease is over")
+	h.advance(5 * time.Second)
+	require.Error(t, h.Allowed(t.Context(), h.pod("web")), "the lease has expired")
 	h.renew()
 	h.lease.Index++
-	require.Error(t, h.Allowed(t.Context(), h.pod("web")), "this node has not heard of all failovers before it")
-	require.Empty(t, h.told())
+	require.Error(t, h.Allowed(t.Context(), h.pod("web")), "the view is older than the lease, and may miss a failover")
+	require.Empty(t, h.events())
 }
 
-func TestAHostThatCannotFenceRefusesPodsWithAPolicy(t *testing.T) {
+func TestHostThatCannotFenceRefusesPods(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.renew()
-	h.muteErr = errors.New("this kernel's nftables can't")
+	h.filterErr = errors.New("this kernel's nftables can't")
 	err := h.Allowed(t.Context(), h.pod("web"))
 	require.Equal(t, api.FailedPrecondition, api.AsError(err).Code)
 	require.ErrorContains(t, err, "it has a failover policy, and this host can't fence it: this kernel's nftables can't")
 	require.Contains(t, api.AsError(err).Cure, "drover doctor")
-	require.Empty(t, h.told(), "nothing is begun")
+	require.Empty(t, h.events(), "nothing was started")
 	require.ErrorContains(t, h.Supported(), "can't")
 
-	h.muteErr, h.broken = nil, errors.New("no memory")
+	h.filterErr, h.startErr = nil, errors.New("no memory")
 	require.ErrorContains(t, h.Allowed(t.Context(), h.pod("web")), "no memory")
 	require.NoError(t, h.Allowed(t.Context(), h.pod("plain")))
 }
 
-// The node is cut off, and comes back: what is still its own goes on, what was taken over doesn't.
-func TestWhatTheFenceFrozeGoesOnIfItIsStillOwned(t *testing.T) {
+// The node is partitioned and reconnects. The pod that it still owns resumes, and the one that failed over does not.
+func TestOnlyOwnedPodsAreThawed(t *testing.T) {
 	h := newFencedHost(t, "web", "db")
 	h.renew()
 	for _, name := range []string{"web", "db"} {
 		require.NoError(t, h.Allowed(t.Context(), h.pod(name)))
 		h.live = append(h.live, "u-"+name)
 	}
-	h.told()
-	h.pass(7 * time.Second)
+	h.events()
+	h.advance(7 * time.Second)
 	h.fences[0].fire()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Empty(t, h.told(), "without a lease the agent does nothing")
+	require.Empty(t, h.events(), "without a lease the agent does nothing")
 	since, frozen := h.FrozenSince("u-web")
 	require.True(t, frozen)
 	require.Equal(t, time.Unix(0, h.now.Wall), since)
@@ -74,164 +74,164 @@ func TestWhatTheFenceFrozeGoesOnIfItIsStillOwned(t *testing.T) {
 	require.True(t, r.OK, r.Reason)
 	h.renew()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: lease of 6s, let 1 send for 6s, 1: thaw u-web", h.told())
+	require.Equal(t, "1: lease of 6s, let 1 send for 6s, 1: thaw u-web", h.events())
 	_, frozen = h.FrozenSince("u-web")
 	require.False(t, frozen)
 	_, frozen = h.FrozenSince("u-db")
-	require.True(t, frozen, "another node has it now")
+	require.True(t, frozen, "another node owns it now")
 
 	require.NoError(t, h.Without(t.Context(), "u-db", func() error {
-		h.say("remove u-db")
-		require.NoError(t, h.reconcile(t.Context()), "nobody takes it up again while it is removed")
+		h.note("remove u-db")
+		require.NoError(t, h.reconcile(t.Context()), "the pod is not fenced again during its removal")
 		return nil
 	}))
-	require.Equal(t, "1: drop u-db, remove u-db, let 1 send for 6s, unmute u-db", h.told())
+	require.Equal(t, "1: drop u-db, remove u-db, let 1 send for 6s, unfilter u-db", h.events())
 }
 
-// A pod was taken over and has come back to this node meanwhile, to begin anew: what is here of its earlier life never goes on.
-func TestWhatTheFenceFrozeOfAnEarlierLifeStaysFrozen(t *testing.T) {
+// A pod has failed over to another node and back, and must restart here. Its earlier incarnation never resumes.
+func TestStaleCopyStaysFrozen(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.renew()
 	require.NoError(t, h.Allowed(t.Context(), h.pod("web")))
 	h.live, h.stale = []string{"u-web"}, "u-web"
-	h.pass(7 * time.Second)
+	h.advance(7 * time.Second)
 	h.fences[0].fire()
 	for _, c := range []state.Failover{{Epoch: 1, From: "fra", To: "nyc"}, {Epoch: 2, From: "nyc", To: "fra"}} {
 		c.UID, c.Term, c.At = "u-web", 3, time.Unix(2000, 0)
 		require.True(t, h.mesh.Machine.Apply(c).OK)
 	}
 	h.renew()
-	h.told()
+	h.events()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: lease of 6s, let 0 send for 6s", h.told(), "nor does its kernel answer for it")
+	require.Equal(t, "1: lease of 6s, let 0 send for 6s", h.events(), "its egress stays blocked")
 	h.stale = ""
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Contains(t, h.told(), "thaw u-web")
+	require.Contains(t, h.events(), "thaw u-web")
 }
 
-func TestAFenceThatEndsIsReplaced(t *testing.T) {
+func TestExitedFenceIsReplaced(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.renew()
 	require.NoError(t, h.Allowed(t.Context(), h.pod("web")))
 	h.live = []string{"u-web"}
-	h.told()
-	h.pass(time.Second)
+	h.events()
+	h.advance(time.Second)
 	h.renew()
-	h.fences[0].deaf = true
-	require.ErrorContains(t, h.reconcile(t.Context()), "it has ended")
+	h.fences[0].unresponsive = true
+	require.ErrorContains(t, h.reconcile(t.Context()), "the fence has exited")
 	close(h.fences[0].gone)
-	require.Equal(t, "1: killed", h.told(), "it would freeze what it holds")
+	require.Equal(t, "1: killed", h.events(), "left running, it would freeze its pods")
 	h.renew()
 	require.NoError(t, h.reconcile(t.Context()))
-	h.loseEnded()
-	require.Equal(t, "start, 2: lease of 6s, 2: hold u-web, let 1 send for 6s", h.told())
+	h.abandonIfExited()
+	require.Equal(t, "start, 2: lease of 6s, 2: hold u-web, let 1 send for 6s", h.events())
 
-	// None can be started: nothing runs without one.
+	// If no fence can be started, the agent freezes the pods.
 	close(h.fences[1].gone)
-	h.loseEnded()
-	h.told()
-	h.broken = errors.New("no memory")
+	h.abandonIfExited()
+	h.events()
+	h.startErr = errors.New("no memory")
 	require.ErrorContains(t, h.reconcile(t.Context()), "no memory")
-	require.Equal(t, "agent freezes u-web", h.told())
-	h.broken = nil
+	require.Equal(t, "agent freezes u-web", h.events())
+	h.startErr = nil
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "start, 3: lease of 6s, 3: hold u-web, let 1 send for 6s, 3: thaw u-web", h.told())
+	require.Equal(t, "start, 3: lease of 6s, 3: hold u-web, let 1 send for 6s, 3: thaw u-web", h.events())
 }
 
-// An agent that starts finds pods that run without a fence: both were killed. Without a lease that fence freezes them.
-func TestPodsWithoutAFenceGetOneAtOnce(t *testing.T) {
+// The agent and the fence were both killed, and pods kept running. Without a lease, the new fence freezes them.
+func TestUnfencedPodsAreAdopted(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.live = []string{"u-web", "u-coming"}
 	h.gated = func(uid string) bool { return uid == "u-coming" }
 	require.NoError(t, h.Resume(t.Context()))
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "start, 1: hold u-web, mute u-web", h.told())
+	require.Equal(t, "start, 1: hold u-web, filter u-web", h.events())
 	h.fences[0].fire()
 	h.renew()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: lease of 6s, let 1 send for 6s, 1: thaw u-web", h.told())
+	require.Equal(t, "1: lease of 6s, let 1 send for 6s, 1: thaw u-web", h.events())
 }
 
-func TestAPodThatCannotBeFencedIsFrozenAlone(t *testing.T) {
+func TestOnlyUnfenceablePodIsFrozen(t *testing.T) {
 	h := newFencedHost(t, "web", "db")
-	h.live, h.bare = []string{"u-db", "u-web"}, "u-db"
+	h.live, h.noCgroup = []string{"u-db", "u-web"}, "u-db"
 	h.renew()
 	require.ErrorContains(t, h.reconcile(t.Context()), "no cgroup")
-	require.Equal(t, "start, 1: lease of 6s, agent freezes u-db, 1: hold u-web, mute u-web, let 1 send for 6s", h.told())
-	h.bare = ""
+	require.Equal(t, "start, 1: lease of 6s, agent freezes u-db, 1: hold u-web, filter u-web, let 1 send for 6s", h.events())
+	h.noCgroup = ""
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: hold u-db, mute u-db, let 2 send for 6s, 1: thaw u-db", h.told())
+	require.Equal(t, "1: hold u-db, filter u-db, let 2 send for 6s, 1: thaw u-db", h.events())
 }
 
-func TestTheFenceOfAnEarlierAgentIsTakenOver(t *testing.T) {
+func TestResumeTakesOverFence(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.live = []string{"u-web"}
-	before := h.guardOf("v2")
+	before := h.newFence("v2")
 	before.status.Pods = []fence.Held{{UID: "u-web"}, {UID: "u-removed"}}
 	h.left = []fenceProcess{before}
 	require.NoError(t, h.Resume(t.Context()))
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: drop u-removed", h.told(), "it goes on with the lease that it has")
+	require.Equal(t, "1: drop u-removed", h.events(), "the fence keeps its current lease")
 	h.renew()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: lease of 6s, let 1 send for 6s", h.told())
+	require.Equal(t, "1: lease of 6s, let 1 send for 6s", h.events())
 }
 
-func TestAFenceOfAnotherVersionEndsOnceTheNewOneHoldsAll(t *testing.T) {
+func TestResumeReplacesFenceOfOtherVersion(t *testing.T) {
 	h := newFencedHost(t, "web", "db")
 	h.live = []string{"u-web", "u-db"}
-	old := h.guardOf("v1")
+	old := h.newFence("v1")
 	old.status.Pods = []fence.Held{{UID: "u-web"}, {UID: "u-db"}}
 	h.left = []fenceProcess{old}
 	h.renew()
 	require.NoError(t, h.Resume(t.Context()))
-	require.Equal(t, "start, 2: lease of 6s, 2: hold u-db, 2: hold u-web, 1: end", h.told())
+	require.Equal(t, "start, 2: lease of 6s, 2: hold u-db, 2: hold u-web, 1: end", h.events())
 
-	// If no new one can be had the old one stays.
+	// If no new fence can be started, the old one stays.
 	h = newFencedHost(t, "web")
-	h.live, h.broken = []string{"u-web"}, errors.New("no memory")
-	old = h.guardOf("v1")
+	h.live, h.startErr = []string{"u-web"}, errors.New("no memory")
+	old = h.newFence("v1")
 	old.status.Pods = []fence.Held{{UID: "u-web"}}
 	h.left = []fenceProcess{old}
 	require.ErrorContains(t, h.Resume(t.Context()), "no memory")
-	require.Empty(t, h.told())
+	require.Empty(t, h.events())
 }
 
-// A pod comes, and finds a fence that waits for it; or it doesn't come.
-func TestAFenceAwaitsThePodThatIsExpected(t *testing.T) {
+// A fence is started for an incoming pod, and stopped again if the pod does not arrive.
+func TestExpectStartsFenceEarly(t *testing.T) {
 	h := newFencedHost(t, "web")
 	require.NoError(t, h.Expect(t.Context(), h.pod("plain")))
-	require.Empty(t, h.told())
+	require.Empty(t, h.events())
 	require.NoError(t, h.Expect(t.Context(), h.pod("web")))
-	require.Equal(t, "mute u-web, start", h.told())
+	require.Equal(t, "filter u-web, start", h.events())
 	h.renew()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: lease of 6s, let 0 send for 6s", h.told())
+	require.Equal(t, "1: lease of 6s, let 0 send for 6s", h.events())
 	require.NoError(t, h.Allowed(t.Context(), h.pod("web")))
-	require.Equal(t, "mute u-web, 1: hold u-web, let one more send for 6s", h.told())
+	require.Equal(t, "filter u-web, 1: hold u-web, let one more send for 6s", h.events())
 
 	h = newFencedHost(t, "web")
 	require.NoError(t, h.Expect(t.Context(), h.pod("web")))
 	require.NoError(t, h.Without(t.Context(), "u-web", func() error { return nil }))
-	h.told()
+	h.events()
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: end, sweep", h.told())
+	require.Equal(t, "1: end, sweep", h.events())
 }
 
-func TestAFenceEndsWithItsLastPod(t *testing.T) {
+func TestFenceStopsWithLastPod(t *testing.T) {
 	h := newFencedHost(t, "web")
 	h.renew()
 	require.NoError(t, h.Allowed(t.Context(), h.pod("web")))
 	h.live = []string{"u-web"}
-	h.told()
+	h.events()
 	require.NoError(t, h.Without(t.Context(), "u-web", func() error { h.live = nil; return nil }))
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Equal(t, "1: drop u-web, unmute u-web, 1: end, sweep", h.told())
+	require.Equal(t, "1: drop u-web, unfilter u-web, 1: end, sweep", h.events())
 	require.NoError(t, h.reconcile(t.Context()))
-	require.Empty(t, h.told())
+	require.Empty(t, h.events())
 }
 
-func TestAPodWaitsForItsFirstLease(t *testing.T) {
+func TestAwaitNeedsLease(t *testing.T) {
 	h := newFencedHost(t, "web")
 	err := h.Await(t.Context(), h.pod("web"), time.Millisecond)
 	require.Equal(t, api.Unavailable, api.AsError(err).Code)

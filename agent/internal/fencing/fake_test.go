@@ -17,22 +17,22 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// fencedHost is the node fra of threeNodes, whose fences, kernel and clocks are the test's. story is what was done, in order.
+// fencedHost is node fra of agenttest.ThreeNodes, with fake fences, egress filter, cgroups and clock.
 type fencedHost struct {
 	*Enforcer
-	t       *testing.T
-	mesh    *agenttest.Leader
-	now     fence.Instant
-	lease   state.Lease
-	live    []string
-	frozen  map[string]bool
-	stale   string         // the UID of a pod of which an earlier life is here
-	fences  []*fakeGuard   // all that were ever started or found
-	left    []fenceProcess // by an earlier agent
-	bare    string         // the UID of a pod that can't have a cgroup
-	broken  error          // why none can be started
-	muteErr error
-	story   []string
+	t         *testing.T
+	mesh      *agenttest.Leader
+	now       fence.Instant
+	lease     state.Lease
+	live      []string
+	frozen    map[string]bool
+	stale     string         // the UID of a pod whose local copy is stale
+	fences    []*fakeFence   // every fence started or found
+	left      []fenceProcess // fences of an earlier agent
+	noCgroup  string         // the UID of a pod whose cgroup can't be created
+	startErr  error          // returned when a fence is started
+	filterErr error
+	actions   []string
 }
 
 func newFencedHost(t *testing.T, leased ...string) *fencedHost {
@@ -42,29 +42,29 @@ func newFencedHost(t *testing.T, leased ...string) *fencedHost {
 		clock: func() fence.Instant { return h.now },
 		find:  func() ([]fenceProcess, error) { return h.left, nil },
 		start: func(context.Context) (fenceProcess, error) {
-			if h.broken != nil {
-				return nil, h.broken
+			if h.startErr != nil {
+				return nil, h.startErr
 			}
-			h.say("start")
-			return h.guardOf("v2"), nil
+			h.note("start")
+			return h.newFence("v2"), nil
 		},
 	}
 	return h
 }
 
-func (h *fencedHost) say(format string, args ...any) {
-	h.story = append(h.story, fmt.Sprintf(format, args...))
+func (h *fencedHost) note(format string, args ...any) {
+	h.actions = append(h.actions, fmt.Sprintf(format, args...))
 }
 
-// tell returns the story since it was told last.
-func (h *fencedHost) told() string {
-	s := strings.Join(h.story, ", ")
-	h.story = nil
+// events returns and clears the recorded actions.
+func (h *fencedHost) events() string {
+	s := strings.Join(h.actions, ", ")
+	h.actions = nil
 	return s
 }
 
-func (h *fencedHost) guardOf(version string) *fakeGuard {
-	g := &fakeGuard{host: h, id: len(h.fences) + 1, gone: make(chan struct{}), status: fence.Status{Version: version, Pid: 1}}
+func (h *fencedHost) newFence(version string) *fakeFence {
+	g := &fakeFence{host: h, id: len(h.fences) + 1, gone: make(chan struct{}), status: fence.Status{Version: version, Pid: 1}}
 	h.fences = append(h.fences, g)
 	return g
 }
@@ -74,7 +74,7 @@ func (h *fencedHost) renew() {
 	h.lease = state.Lease{Term: 3, Index: h.View().Index(), Duration: 6 * time.Second, Boot: h.now.Boot, Wall: time.Unix(0, h.now.Wall)}
 }
 
-func (h *fencedHost) pass(d time.Duration) {
+func (h *fencedHost) advance(d time.Duration) {
 	h.now = fence.Instant{Boot: h.now.Boot + d, Wall: h.now.Wall + int64(d)}
 }
 
@@ -84,7 +84,7 @@ func (h *fencedHost) pod(name string) state.Pod {
 	return p
 }
 
-// Its lease.
+// These methods implement leases.
 
 func (h *fencedHost) View() state.View { return h.mesh.Machine.View() }
 
@@ -96,42 +96,42 @@ func (h *fencedHost) Watch(context.Context) <-chan struct{} { return nil }
 
 func (h *fencedHost) WatchLease(ctx context.Context) <-chan struct{} { return ctx.Done() }
 
-// Its kernel.
+// These methods implement egressFilter.
 
 func (h *fencedHost) Add(pod, _ string) error {
-	if h.muteErr == nil {
-		h.say("mute %s", pod)
+	if h.filterErr == nil {
+		h.note("filter %s", pod)
 	}
-	return h.muteErr
+	return h.filterErr
 }
 
 func (h *fencedHost) Also(_ string, left time.Duration) error {
-	h.say("let one more send for %v", left)
+	h.note("let one more send for %v", left)
 	return nil
 }
 
 func (h *fencedHost) Pass(devices []string, left time.Duration) error {
-	h.say("let %d send for %v", len(devices), left)
+	h.note("let %d send for %v", len(devices), left)
 	return nil
 }
 
-func (h *fencedHost) Remove(pod string) error { h.say("unmute %s", pod); return nil }
+func (h *fencedHost) Remove(pod string) error { h.note("unfilter %s", pod); return nil }
 
-func (h *fencedHost) Sweep() error { h.say("sweep"); return nil }
+func (h *fencedHost) Sweep() error { h.note("sweep"); return nil }
 
-func (h *fencedHost) Try() error { return h.muteErr }
+func (h *fencedHost) Try() error { return h.filterErr }
 
-// Its cgroups.
+// These methods implement podCgroups.
 
-func (h *fencedHost) Enclose(_ context.Context, uid string) (string, error) {
-	if uid == h.bare {
+func (h *fencedHost) Create(_ context.Context, uid string) (string, error) {
+	if uid == h.noCgroup {
 		return "", errors.New("no cgroup")
 	}
 	return "/" + uid, nil
 }
 
 func (h *fencedHost) Freeze(_ context.Context, uid string) error {
-	h.say("agent freezes %s", uid)
+	h.note("agent freezes %s", uid)
 	h.frozen[uid] = true
 	return nil
 }
@@ -144,41 +144,41 @@ func (h *fencedHost) Stale(s state.Pod) bool { return s.UID == h.stale }
 
 func (h *fencedHost) Live() ([]string, error) { return h.live, nil }
 
-// fakeGuard is a fence whose deeds are noted. It freezes what it holds when the test says so.
-type fakeGuard struct {
-	host   *fencedHost
-	id     int
-	gone   chan struct{}
-	status fence.Status
-	deaf   bool
+// fakeFence is a fence that records its calls. It freezes its pods when the test calls fire.
+type fakeFence struct {
+	host         *fencedHost
+	id           int
+	gone         chan struct{}
+	status       fence.Status
+	unresponsive bool
 }
 
-func (g *fakeGuard) did(format string, args ...any) (fence.Status, error) {
-	if g.deaf {
-		return fence.Status{}, errors.New("it has ended")
+func (g *fakeFence) respond(format string, args ...any) (fence.Status, error) {
+	if g.unresponsive {
+		return fence.Status{}, errors.New("the fence has exited")
 	}
-	g.host.say("%d: "+format, append([]any{g.id}, args...)...)
+	g.host.note("%d: "+format, append([]any{g.id}, args...)...)
 	return g.status, nil
 }
 
-func (g *fakeGuard) Hold(_ context.Context, uid string, _ ...string) (fence.Status, error) {
+func (g *fakeFence) Hold(_ context.Context, uid string, _ ...string) (fence.Status, error) {
 	if !slices.ContainsFunc(g.status.Pods, func(p fence.Held) bool { return p.UID == uid }) {
 		g.status.Pods = append(g.status.Pods, fence.Held{UID: uid})
 	}
-	return g.did("hold %s", uid)
+	return g.respond("hold %s", uid)
 }
 
-func (g *fakeGuard) Drop(_ context.Context, uid string) (fence.Status, error) {
+func (g *fakeFence) Drop(_ context.Context, uid string) (fence.Status, error) {
 	g.status.Pods = slices.DeleteFunc(slices.Clone(g.status.Pods), func(p fence.Held) bool { return p.UID == uid })
-	return g.did("drop %s", uid)
+	return g.respond("drop %s", uid)
 }
 
-func (g *fakeGuard) Lease(_ context.Context, end fence.Instant) (fence.Status, error) {
+func (g *fakeFence) Lease(_ context.Context, end fence.Instant) (fence.Status, error) {
 	g.status.Lease = end
-	return g.did("lease of %v", end.Left(g.host.now))
+	return g.respond("lease of %v", end.Left(g.host.now))
 }
 
-func (g *fakeGuard) Thaw(_ context.Context, uid string) (fence.Status, error) {
+func (g *fakeFence) Thaw(_ context.Context, uid string) (fence.Status, error) {
 	g.status.Pods = slices.Clone(g.status.Pods)
 	for i := range g.status.Pods {
 		if g.status.Pods[i].UID == uid {
@@ -186,26 +186,26 @@ func (g *fakeGuard) Thaw(_ context.Context, uid string) (fence.Status, error) {
 		}
 	}
 	delete(g.host.frozen, uid)
-	return g.did("thaw %s", uid)
+	return g.respond("thaw %s", uid)
 }
 
-func (g *fakeGuard) Status(context.Context) (fence.Status, error) {
-	if g.deaf {
-		return fence.Status{}, errors.New("it has ended")
+func (g *fakeFence) Status(context.Context) (fence.Status, error) {
+	if g.unresponsive {
+		return fence.Status{}, errors.New("the fence has exited")
 	}
 	return g.status, nil
 }
 
-func (g *fakeGuard) End(context.Context, bool) error { _, err := g.did("end"); return err }
+func (g *fakeFence) End(context.Context, bool) error { _, err := g.respond("end"); return err }
 
-func (g *fakeGuard) Gone() <-chan struct{} { return g.gone }
+func (g *fakeFence) Gone() <-chan struct{} { return g.gone }
 
-func (g *fakeGuard) Kill() error { g.host.say("%d: killed", g.id); return nil }
+func (g *fakeFence) Kill() error { g.host.note("%d: killed", g.id); return nil }
 
-func (g *fakeGuard) Close() error { return nil }
+func (g *fakeFence) Close() error { return nil }
 
-// fire freezes all that the fence holds, as at the end of a lease.
-func (g *fakeGuard) fire() {
+// fire freezes all pods of the fence, as when the lease expires.
+func (g *fakeFence) fire() {
 	g.status.Pods = slices.Clone(g.status.Pods)
 	for i := range g.status.Pods {
 		g.status.Pods[i].Frozen, g.status.Pods[i].Since = true, g.host.now.Wall

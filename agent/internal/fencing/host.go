@@ -15,23 +15,23 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// podDriver is what this package needs of the pod driver.
-type podDriver interface {
-	driver.Inventory
-	driver.PodFreezer
-}
-
-// Config is what an [Enforcer] works with.
+// Config holds the dependencies of an [Enforcer].
 type Config struct {
 	Node    *node.Node
 	Driver  podDriver
 	Owner   *ownership.Owner
 	Leases  leases
-	Version string // of this agent; a fence of another version is replaced
-	// Detach is the command prefix that runs the fence where it outlives the agent. Where that is a systemd unit, it must
-	// be stopped with SIGKILL: the fence ignores SIGTERM, since its pods would run on without it.
+	Version string // this agent's version; a fence of another version is replaced
+	// Detach is the command prefix that lets the fence outlive the agent. A systemd unit must stop the fence with SIGKILL: it
+	// ignores SIGTERM, because its pods would keep running without it.
 	Detach []string
 	Log    *slog.Logger
+}
+
+// podDriver is what this package needs of the pod driver.
+type podDriver interface {
+	driver.Inventory
+	driver.PodFreezer
 }
 
 // New returns the enforcer of a node.
@@ -40,95 +40,15 @@ func New(c Config) (*Enforcer, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := fencePrograms{dir: c.Node.RunPath(node.FenceDir), command: slices.Concat(c.Detach, program)}
+	p := fenceLauncher{dir: c.Node.RunPath(node.FenceDir), command: slices.Concat(c.Detach, program)}
 	return &Enforcer{
-		node: c.Node.Name, version: c.Version, leases: c.Leases, pods: driverCgroups{c.Driver, c.Owner}, egress: fence.NewMute(0), start: p.start, find: p.find,
-		clock: fence.Now, log: c.Log, fenced: map[string]bool{}, leaving: map[string]bool{}, expected: map[string]bool{},
+		node: c.Node.Name, version: c.Version, leases: c.Leases, pods: driverCgroups{c.Driver, c.Owner},
+		egress: fence.NewMute(0), start: p.start, find: p.find, clock: fence.Now, log: c.Log,
+		fenced: map[string]bool{}, leaving: map[string]bool{}, expected: map[string]bool{},
 	}, nil
 }
 
-// fencePrograms starts and finds fences.
-type fencePrograms struct {
-	dir     string
-	command []string
-}
-
-func (p fencePrograms) start(ctx context.Context) (fenceProcess, error) {
-	f, err := fence.Start(ctx, p.dir, p.command...)
-	if err != nil {
-		return nil, err
-	}
-	return f, nil
-}
-
-// find returns the fences that live.
-func (p fencePrograms) find() ([]fenceProcess, error) {
-	found, err := fence.Find(p.dir)
-	var all []fenceProcess
-	for _, f := range found {
-		all = append(all, f)
-	}
-	return all, err
-}
-
-// driverCgroups implements [podCgroups] with a pod driver.
-type driverCgroups struct {
-	Driver podDriver
-	owner  *ownership.Owner
-}
-
-func (e driverCgroups) Enclose(ctx context.Context, uid string) (string, error) {
-	f, err := e.Driver.PodCgroup(ctx, uid)
-	if err != nil {
-		return "", err
-	}
-	return f.Path(), nil
-}
-
-func (e driverCgroups) Freeze(ctx context.Context, uid string) error {
-	f, err := e.Driver.PodCgroup(ctx, uid)
-	if err != nil {
-		return err
-	}
-	return f.Freeze(ctx)
-}
-
-func (e driverCgroups) Frozen(uid string) bool {
-	frozen, err := e.Driver.PodFrozen(uid)
-	return err == nil && frozen
-}
-
-func (e driverCgroups) Known(uid string) bool {
-	_, err := e.Driver.Info(uid)
-	return err == nil
-}
-
-func (e driverCgroups) Stale(s state.Pod) bool {
-	anew, err := e.owner.AwaitsStart(s)
-	return anew || err != nil
-}
-
-func (e driverCgroups) Live() (live []string, err error) {
-	all, err := e.Driver.UIDs()
-	if err != nil {
-		return nil, err
-	}
-	for _, uid := range all {
-		status, err := e.Driver.Status(uid)
-		if err != nil && !errors.Is(err, driver.ErrNotFound) {
-			return nil, err
-		}
-		if !status.Live {
-			continue
-		}
-		if info, err := e.Driver.Info(uid); err == nil && info.Failover {
-			live = append(live, uid)
-		}
-	}
-	return live, nil
-}
-
-// EndAll ends what fences there are: nothing of this host's pods is to be left.
+// EndAll stops all fences, even if they hold pods. Call it only when removing all pods of this host.
 func EndAll(ctx context.Context, runDir string) error {
 	found, err := fence.Find(filepath.Join(runDir, node.FenceDir))
 	if err != nil {
@@ -143,4 +63,85 @@ func EndAll(ctx context.Context, runDir string) error {
 		}
 	}
 	return nil
+}
+
+// fenceLauncher starts and finds fence processes.
+type fenceLauncher struct {
+	dir     string
+	command []string
+}
+
+func (p fenceLauncher) start(ctx context.Context) (fenceProcess, error) {
+	f, err := fence.Start(ctx, p.dir, p.command...)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// find returns the running fences.
+func (p fenceLauncher) find() ([]fenceProcess, error) {
+	found, err := fence.Find(p.dir)
+	var all []fenceProcess
+	for _, f := range found {
+		all = append(all, f)
+	}
+	return all, err
+}
+
+// driverCgroups implements [podCgroups] with a pod driver.
+type driverCgroups struct {
+	pods  podDriver
+	owner *ownership.Owner
+}
+
+func (c driverCgroups) Create(ctx context.Context, uid string) (string, error) {
+	f, err := c.pods.PodCgroup(ctx, uid)
+	if err != nil {
+		return "", err
+	}
+	return f.Path(), nil
+}
+
+func (c driverCgroups) Freeze(ctx context.Context, uid string) error {
+	f, err := c.pods.PodCgroup(ctx, uid)
+	if err != nil {
+		return err
+	}
+	return f.Freeze(ctx)
+}
+
+func (c driverCgroups) Frozen(uid string) bool {
+	frozen, err := c.pods.PodFrozen(uid)
+	return err == nil && frozen
+}
+
+func (c driverCgroups) Known(uid string) bool {
+	_, err := c.pods.Info(uid)
+	return err == nil
+}
+
+func (c driverCgroups) Stale(s state.Pod) bool {
+	awaits, err := c.owner.AwaitsStart(s)
+	return awaits || err != nil
+}
+
+func (c driverCgroups) Live() (live []string, err error) {
+	all, err := c.pods.UIDs()
+	if err != nil {
+		return nil, err
+	}
+	for _, uid := range all {
+		status, err := c.pods.Status(uid)
+		if err != nil && !errors.Is(err, driver.ErrNotFound) {
+			return nil, err
+		}
+		if !status.Live {
+			continue
+		}
+		if info, err := c.pods.Info(uid); err == nil && info.Failover {
+			live = append(live, uid)
+		}
+	}
+	return live, nil
 }

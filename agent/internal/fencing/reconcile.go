@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// reconcileInterval is how often the fence is compared with what it should hold, if nothing is known to have changed.
+	// reconcileInterval is how often the fence is checked when no change is known.
 	reconcileInterval = time.Second
-	// startTimeout is how long the start of a fence may take while pods run without one.
+	// startTimeout limits how long a fence may take to start, since pods may be running without one.
 	startTimeout = 2 * time.Second
 )
 
-// Run tells fence and mute of each renewal of the lease, lets pods go on that the fence has frozen and this node still owns,
-// starts another fence when one ends, and ends it when there is nothing to fence, until ctx ends. The fence outlives it.
+// Run reconciles the fence until ctx ends. It passes each lease renewal to the fence and the egress filter, and thaws fenced
+// pods that this node still owns. It replaces a fence that exits, and stops one that has no pods. The fence outlives Run.
 func (f *Enforcer) Run(ctx context.Context, gated func(uid string) bool) {
 	f.mu.Lock()
 	f.gated = gated
@@ -29,12 +29,12 @@ func (f *Enforcer) Run(ctx context.Context, gated func(uid string) bool) {
 	renewals, views := f.leases.WatchLease(ctx), f.leases.Watch(ctx)
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
-	said := ""
+	lastErr := ""
 	for {
 		err := f.reconcile(ctx)
-		if now := fmt.Sprint(err); now != said && ctx.Err() == nil {
-			if said = now; err != nil {
-				f.log.Error("fencing pods", "err", err)
+		if msg := fmt.Sprint(err); msg != lastErr && ctx.Err() == nil {
+			if lastErr = msg; err != nil {
+				f.log.Error("could not fence pods", "err", err)
 			}
 		}
 		select {
@@ -46,13 +46,13 @@ func (f *Enforcer) Run(ctx context.Context, gated func(uid string) bool) {
 		case <-renewals:
 		case <-views:
 		case <-f.gone():
-			f.loseEnded()
+			f.abandonIfExited()
 		case <-tick.C:
 		}
 	}
 }
 
-// gone is closed when the fence ends; nil if there is none.
+// gone returns a channel that is closed when the fence exits, or nil if there is no fence.
 func (f *Enforcer) gone() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -62,8 +62,8 @@ func (f *Enforcer) gone() <-chan struct{} {
 	return f.process.Gone()
 }
 
-// loseEnded gives the fence up if it has ended; by now there may be another.
-func (f *Enforcer) loseEnded() {
+// abandonIfExited abandons the fence if it has exited. It may already have been replaced.
+func (f *Enforcer) abandonIfExited() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.process == nil {
@@ -71,18 +71,18 @@ func (f *Enforcer) loseEnded() {
 	}
 	select {
 	case <-f.process.Gone():
-		f.lose(errors.New("it has ended"))
+		f.abandon(errors.New("the process has exited"))
 	default:
 	}
 }
 
-// reconcile makes the fence be as it should be now.
+// reconcile brings the fence in line with the lease and the local pods.
 func (f *Enforcer) reconcile(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := f.leases.View()
 	if f.scanned && f.process == nil && len(f.fenced)+len(f.expected) == 0 && !slices.Contains(v.LeaseHolders(), f.node) {
-		return nil // most nodes, most of the time
+		return nil // the common case
 	}
 	live, err := f.pods.Live()
 	if err != nil {
@@ -93,9 +93,9 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 	if len(f.fenced)+len(live)+len(f.expected) == 0 {
 		return f.endIdle(ctx)
 	}
-	end, ok := f.end(v)
+	end, ok := f.expiry(v)
 	if err := f.ensure(ctx); err != nil {
-		return errors.Join(err, f.freezeAlone(ctx))
+		return errors.Join(err, f.freezeAll(ctx))
 	}
 	if ok {
 		if err := f.sendLease(ctx, end); err != nil {
@@ -109,9 +109,9 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 		}
 	}
 	switch {
-	case f.process == nil: // it was lost meanwhile
+	case f.process == nil: // abandoned above
 	case ok:
-		errs = append(errs, f.pass(end), f.thaw(ctx, v))
+		errs = append(errs, f.renewEgress(end), f.thaw(ctx, v))
 	default:
 		_, err := f.record(f.process.Status(ctx))
 		errs = append(errs, err)
@@ -119,8 +119,8 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// thaw lets pods go on that were frozen as a whole: there is a lease again, and this node's view, which has come to its index, says
-// that nobody has taken them over. What a move has frozen stays so: that is in the cgroups below. f.mu is held.
+// thaw resumes fenced pods after the lease has returned. v is at least as new as the lease, so it shows any failover. A pod
+// that a move has frozen stays frozen, because a move freezes the containers' cgroups. f.mu must be held.
 func (f *Enforcer) thaw(ctx context.Context, v state.View) error {
 	for _, s := range v.Pods() {
 		if s.Node != f.node || !f.fenced[s.UID] || !frozenIn(f.last, s.UID) && !f.pods.Frozen(s.UID) || f.pods.Stale(s) {
@@ -129,13 +129,13 @@ func (f *Enforcer) thaw(ctx context.Context, v state.View) error {
 		if _, err := f.record(f.process.Thaw(ctx, s.UID)); err != nil {
 			return fmt.Errorf("pod %s: %w", s.Name, err)
 		}
-		f.log.Info("a pod that was frozen without a lease goes on", "pod", s.Name, "epoch", s.Epoch)
+		f.log.Info("resumed a pod that was frozen while this node had no lease", "pod", s.Name, "epoch", s.Epoch)
 	}
 	return nil
 }
 
-// adopt puts a pod that runs here under the fence and the mute, whatever its state. Without a lease that freezes it; and so does a
-// failure, here. f.mu is held.
+// adopt puts a running pod under the fence and the egress filter. Without a lease, the fence freezes it. If the fence can't
+// hold the pod, adopt freezes it. f.mu must be held.
 func (f *Enforcer) adopt(ctx context.Context, uid string) error {
 	if err := f.hold(ctx, uid); err != nil {
 		return errors.Join(err, f.pods.Freeze(context.WithoutCancel(ctx), uid))
@@ -143,9 +143,9 @@ func (f *Enforcer) adopt(ctx context.Context, uid string) error {
 	return f.egress.Add(uid, route.DeviceOf(uid))
 }
 
-// hold puts a pod under the fence. f.mu is held.
+// hold puts a pod under the fence. f.mu must be held.
 func (f *Enforcer) hold(ctx context.Context, uid string) error {
-	dir, err := f.pods.Enclose(ctx, uid)
+	dir, err := f.pods.Create(ctx, uid)
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (f *Enforcer) hold(ctx context.Context, uid string) error {
 	return nil
 }
 
-// prune forgets pods of which nothing is here any more: an agent was killed while it removed them. f.mu is held.
+// prune forgets pods that no longer exist, because an agent was killed while removing them. f.mu must be held.
 func (f *Enforcer) prune(ctx context.Context) {
 	for uid := range f.fenced {
 		if f.pods.Known(uid) {
@@ -167,14 +167,14 @@ func (f *Enforcer) prune(ctx context.Context) {
 		}
 		if f.process != nil {
 			if _, err := f.record(f.process.Drop(ctx, uid)); err != nil {
-				return // another one is started
+				return // a new fence will be started
 			}
 		}
 		delete(f.fenced, uid)
 	}
 }
 
-// endIdle ends a fence that has nothing to hold. f.mu is held.
+// endIdle stops a fence that holds no pods. f.mu must be held.
 func (f *Enforcer) endIdle(ctx context.Context) error {
 	if f.process == nil {
 		return nil
@@ -188,23 +188,23 @@ func (f *Enforcer) endIdle(ctx context.Context) error {
 	return f.egress.Sweep()
 }
 
-// ensure makes sure that there is a fence, and that it holds what the last one did. f.mu is held.
+// ensure starts a fence if there is none, and gives it the pods of the previous one. f.mu must be held.
 func (f *Enforcer) ensure(ctx context.Context) error {
 	if f.process != nil {
 		return nil
 	}
-	patience := startTimeout
-	end, ok := f.end(f.leases.View())
+	timeout := startTimeout
+	end, ok := f.expiry(f.leases.View())
 	if ok {
-		patience = min(patience, end.Left(f.clock()))
+		timeout = min(timeout, end.Left(f.clock()))
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	g, err := f.start(ctx)
+	proc, err := f.start(ctx)
 	if err != nil {
 		return err
 	}
-	f.process = g
+	f.process = proc
 	if ok {
 		if err := f.sendLease(ctx, end); err != nil {
 			return err
@@ -212,18 +212,18 @@ func (f *Enforcer) ensure(ctx context.Context) error {
 	}
 	for _, uid := range slices.Sorted(maps.Keys(f.fenced)) {
 		if err := f.hold(ctx, uid); err != nil {
-			delete(f.fenced, uid) // it is tried again if the pod runs
+			delete(f.fenced, uid) // reconcile adopts the pod again if it is running
 			if f.process == nil {
 				return err
 			}
-			f.log.Error("a pod can't be put under the new fence", "uid", uid, "err", err)
+			f.log.Error("could not put a pod under the new fence", "uid", uid, "err", err)
 		}
 	}
 	return nil
 }
 
-// freezeAlone freezes the pods that a fence should hold, since there is none and none can be started. f.mu is held.
-func (f *Enforcer) freezeAlone(ctx context.Context) error {
+// freezeAll freezes all pods that need a fence, for when none can be started. f.mu must be held.
+func (f *Enforcer) freezeAll(ctx context.Context) error {
 	live, err := f.pods.Live()
 	errs := []error{err}
 	for _, uid := range live {
@@ -232,18 +232,17 @@ func (f *Enforcer) freezeAlone(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// Resume takes over the fence that an earlier agent has left, and puts pods that run here under one. A fence of another version is
-// replaced: it ends once the new one holds all that it did.
+// Resume takes over the fence of an earlier agent. A fence of another version is stopped once a new one holds all its pods.
 func (f *Enforcer) Resume(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	found, err := f.find()
 	errs := []error{err}
 	var old []fenceProcess
-	for _, g := range found {
-		s, err := g.Status(ctx)
-		if err != nil { // it is just ending, or must
-			errs = append(errs, g.Kill(), g.Close())
+	for _, proc := range found {
+		s, err := proc.Status(ctx)
+		if err != nil { // it is exiting or unresponsive
+			errs = append(errs, proc.Kill(), proc.Close())
 			continue
 		}
 		for _, p := range s.Pods {
@@ -251,23 +250,23 @@ func (f *Enforcer) Resume(ctx context.Context) error {
 				f.fenced[p.UID] = true
 				continue
 			}
-			if s, err = g.Drop(ctx, p.UID); err != nil { // an agent was killed while it removed it
+			if s, err = proc.Drop(ctx, p.UID); err != nil { // an agent was killed while removing the pod
 				errs = append(errs, err)
 			}
 		}
 		if s.Version == f.version && f.process == nil {
-			f.process, f.last, f.sentLease = g, s, s.Lease
+			f.process, f.last, f.sentLease = proc, s, s.Lease
 			continue
 		}
-		old = append(old, g)
+		old = append(old, proc)
 	}
-	if live, err := f.pods.Live(); err == nil && len(found)+len(live) == 0 { // of pods that are gone
+	if live, err := f.pods.Live(); err == nil && len(found)+len(live) == 0 { // filters of removed pods may be left
 		errs = append(errs, f.egress.Sweep())
 	}
 	return errors.Join(append(errs, f.replace(ctx, old))...)
 }
 
-// replace ends other fences once this agent's holds all that they did. f.mu is held.
+// replace stops old fences once this agent's fence holds all their pods. f.mu must be held.
 func (f *Enforcer) replace(ctx context.Context, old []fenceProcess) error {
 	if len(old) == 0 {
 		return nil
@@ -277,7 +276,7 @@ func (f *Enforcer) replace(ctx context.Context, old []fenceProcess) error {
 		if err := f.ensure(ctx); err != nil {
 			return fmt.Errorf("replacing the fence of another version: %w", err)
 		}
-		if before != nil { // there were two, and it may lack some
+		if before != nil { // there were two fences, and the one that stays may lack some pods
 			for uid := range f.fenced {
 				if err := f.hold(ctx, uid); err != nil {
 					return fmt.Errorf("replacing the fence of another version: %w", err)
@@ -286,8 +285,8 @@ func (f *Enforcer) replace(ctx context.Context, old []fenceProcess) error {
 		}
 	}
 	var errs []error
-	for _, g := range old {
-		errs = append(errs, g.End(ctx, true), g.Close())
+	for _, proc := range old {
+		errs = append(errs, proc.End(ctx, true), proc.Close())
 	}
 	return errors.Join(errs...)
 }
