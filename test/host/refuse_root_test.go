@@ -104,7 +104,7 @@ func TestLayersThatReachOutAreRefused(t *testing.T) {
 		"hard.tar":    layer(t, tar.Header{Name: "a", Linkname: "../../../../../../etc/passwd", Typeflag: tar.TypeLink}),
 	} {
 		path := m.file(t, "ams", name, tarball)
-		m.requireRefused(t, "ams", []string{"image", "load", "evil", path}, 2, "nothing was kept of it")
+		m.requireRefused(t, "ams", []string{"image", "load", "evil", path}, 2, "nothing was stored")
 		out, err := m.Path("ams", "/run/out")
 		require.NoError(t, err)
 		require.NoFileExists(t, out)

@@ -83,7 +83,7 @@ func TestWhatIsKeptGivesWayBeforeAMoveIsRefused(t *testing.T) {
 
 	require.Empty(t, refusalsOfFiles(t, h, migrate.Facts{UpperBytes: 2 * agenttest.MiB}))
 	require.Equal(t, []migrate.Refusal{{
-		Node: "fra", Reason: "drover's files on fra take 7 MiB, and its diskLimit is 10MiB: no room for the 8 MiB of the pod's files",
+		Node: "fra", Reason: "drover's files on fra take 7 MiB, and its diskLimit is 10MiB: no space for the 8 MiB of the pod's files",
 		Cure: "remove some of what drover volume df --node fra shows, or raise diskLimit in its agent's configuration",
 	}}, refusalsOfFiles(t, h, migrate.Facts{UpperBytes: 8 * agenttest.MiB}))
 	require.DirExists(t, older, "that would not have helped")
@@ -115,13 +115,13 @@ func TestStandbysAndCheckpointsKeepTheLimit(t *testing.T) {
 	require.Empty(t, asked(agenttest.PodWithVolume(), migrate.Facts{UpperBytes: 3 * agenttest.MiB, MemoryBytes: 3 * agenttest.MiB}))
 	large := migrate.Facts{UpperBytes: 3 * agenttest.MiB, MemoryBytes: 5 * agenttest.MiB}
 	require.Len(t, asked(agenttest.PodWithVolume(), large), 1)
-	require.ErrorContains(t, replicas.Admit(t.Context(), ams.MakeStandby(t, "large", 8*agenttest.MiB, 3*agenttest.MiB)), "no room for the 11 MiB of the standby")
+	require.ErrorContains(t, replicas.Admit(t.Context(), ams.MakeStandby(t, "large", 8*agenttest.MiB, 3*agenttest.MiB)), "no space for the 11 MiB of the standby")
 
 	fra.MakeStandby(t, "first", 100*agenttest.MiB, 3*agenttest.MiB)
 	little, much := ams.MakeStandby(t, "little", 101*agenttest.MiB, agenttest.MiB), ams.MakeStandby(t, "much", 107*agenttest.MiB, agenttest.MiB)
 	little.Since, much.Since = "first", "first"
 	require.NoError(t, replicas.Admit(t.Context(), little))
-	require.ErrorContains(t, replicas.Admit(t.Context(), much), "no room for the 8 MiB of the standby")
+	require.ErrorContains(t, replicas.Admit(t.Context(), much), "no space for the 8 MiB of the standby")
 	much.Pod.Standby = &state.Standby{Node: "fra", CommitsOutput: true}
 	require.NoError(t, replicas.Admit(t.Context(), much), "its clients would wait")
 	require.Empty(t, asked(much.Pod, large))
@@ -129,7 +129,7 @@ func TestStandbysAndCheckpointsKeepTheLimit(t *testing.T) {
 	var archive bytes.Buffer
 	require.NoError(t, ams.Checkpoints.Export(t.Context(), ams.MakeStandby(t, "noon", 0, 8*agenttest.MiB).Name, &archive))
 	_, err := fra.Quota.ImportCheckpoint(t.Context(), "", &archive)
-	agenttest.RequireOverLimit(t, storage.CheckpointError("importing", err), "no room for the 8 MiB of the checkpoint")
+	agenttest.RequireOverLimit(t, storage.CheckpointError("importing", err), "no space for the 8 MiB of the checkpoint")
 }
 
 func checker(n *nodetest.Node) *Checker {

@@ -30,9 +30,10 @@ import (
 // Registry is a registry on loopback, without TLS.
 type Registry struct {
 	*httptest.Server
-	Asked atomic.Int64 // for layers and configurations
+	Asked atomic.Int64 // counts blob requests: layers and configurations
 }
 
+// NewRegistry starts a registry that stops when the test ends.
 func NewRegistry(t *testing.T) *Registry {
 	s := &Registry{}
 	inner := served.New(served.Logger(log.New(io.Discard, "", 0)))
@@ -46,9 +47,10 @@ func NewRegistry(t *testing.T) *Registry {
 	return s
 }
 
+// Host returns the registry's host and port.
 func (s *Registry) Host() string { return strings.TrimPrefix(s.URL, "http://") }
 
-// Push makes an image of so many layers for an architecture.
+// Push pushes a random image with the given architecture and number of layers.
 func (s *Registry) Push(t *testing.T, ref, arch string, layers int64) v1.Image {
 	t.Helper()
 	image, err := random.Image(2000, layers)
@@ -65,26 +67,52 @@ func (s *Registry) Push(t *testing.T, ref, arch string, layers int64) v1.Image {
 	return image
 }
 
-// Peers are nodes that are there only as their stores.
+// Pull adds an image of the registry to a layer store.
+func (s *Registry) Pull(t *testing.T, store *volumes.Store, ref string) volumes.Image {
+	t.Helper()
+	parsed, err := oci.ParseName(s.Host() + "/" + ref)
+	require.NoError(t, err)
+	repository, err := registry.Open(t.Context(), parsed, registry.Options{Insecure: true})
+	require.NoError(t, err)
+	defer repository.Close()
+	image, err := repository.Image(t.Context(), oci.Host())
+	require.NoError(t, err)
+	added, err := store.Add(t.Context(), []*oci.Image{image}, nil)
+	require.NoError(t, err)
+	return added[0]
+}
+
+// NewLayerStore returns an empty layer store in a temporary directory.
+func NewLayerStore(t *testing.T) *volumes.Store {
+	t.Helper()
+	store, err := volumes.OpenStore(t.TempDir())
+	require.NoError(t, err)
+	return store
+}
+
+// Peers is a fake of other nodes, each backed by a layer store. A node without a store fails every request.
 type Peers struct {
 	Names  []string
 	Stores map[string]*volumes.Store
-	Spoil  map[string]func(io.Reader) io.Reader // of the layers of a node
+	Spoil  map[string]func(io.Reader) io.Reader // by node: corrupts the layers that it sends
 	mu     sync.Mutex
-	Asked  []string // node and layer
+	Asked  []string // the node of each layer request, in order
 }
 
+// Nodes returns Names.
 func (m *Peers) Nodes() []string { return m.Names }
 
+// Image looks up an image in a node's store.
 func (m *Peers) Image(_ context.Context, node, name string) (volumes.Image, error) {
 	if m.Stores[node] == nil {
 		return volumes.Image{}, errors.New("it is out of order")
 	}
 	image, err := m.Stores[node].Image(name)
-	image.Config, image.Size = nil, 0 // as it is told
+	image.Config, image.Size = nil, 0 // a real peer does not send these
 	return image, err
 }
 
+// Exporter returns a function that reads layers from a node's store.
 func (m *Peers) Exporter(node string) volumes.Exporter {
 	return func(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
 		m.mu.Lock()
@@ -103,26 +131,4 @@ func (m *Peers) Exporter(node string) volumes.Exporter {
 		}
 		return io.NopCloser(r), nil
 	}
-}
-
-func NewLayerStore(t *testing.T) *volumes.Store {
-	t.Helper()
-	store, err := volumes.OpenStore(t.TempDir())
-	require.NoError(t, err)
-	return store
-}
-
-// Pull adds an image of the registry to a layer store.
-func (s *Registry) Pull(t *testing.T, store *volumes.Store, ref string) volumes.Image {
-	t.Helper()
-	parsed, err := oci.ParseName(s.Host() + "/" + ref)
-	require.NoError(t, err)
-	repository, err := registry.Open(t.Context(), parsed, registry.Options{Insecure: true})
-	require.NoError(t, err)
-	defer repository.Close()
-	image, err := repository.Image(t.Context(), oci.Host())
-	require.NoError(t, err)
-	added, err := store.Add(t.Context(), []*oci.Image{image}, nil)
-	require.NoError(t, err)
-	return added[0]
 }

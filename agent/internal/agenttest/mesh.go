@@ -16,12 +16,13 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// Views is a ledger whose node hears something new each time it looks. Nothing can be proposed.
+// Views is a fake state that returns a series of views. It supports only View.
 type Views struct {
 	unused
 	Next []state.View
 }
 
+// View returns the next view. The last one repeats.
 func (v *Views) View() state.View {
 	now := v.Next[0]
 	if len(v.Next) > 1 {
@@ -30,7 +31,7 @@ func (v *Views) View() state.View {
 	return now
 }
 
-// Placed is a mesh of five nodes at two sites with a pod at ams1, as it is and once the pod is at fra.
+// Placed returns a mesh of five nodes, before and after the pod redis has moved from ams1 to fra.
 func Placed(t *testing.T) (before, after state.View) {
 	m := state.New()
 	apply := func(c state.Command) {
@@ -53,20 +54,22 @@ func Placed(t *testing.T) (before, after state.View) {
 	return before, m.View()
 }
 
-// Lagging is a ledger whose view stands still until it is told to catch up.
+// Lagging is a fake state whose Sync skips to the next view.
 type Lagging struct{ Views }
 
+// Sync drops the current view.
 func (b *Lagging) Sync(context.Context) error {
 	b.Next = b.Next[1:]
 	return nil
 }
 
-// Leader is a leader of a mesh of one machine that has lost some nodes.
+// Leader is a fake Raft leader on a local state machine. It considers the nodes in Lost to be down.
 type Leader struct {
 	Machine *state.Machine
 	Lost    []string
 }
 
+// FailOver applies the commands that decide returns for the lost nodes.
 func (l *Leader) FailOver(decide func(state.View, state.Loss) []state.Command) (outcomes []quorum.Outcome) {
 	if len(l.Lost) == 0 {
 		return nil
@@ -77,7 +80,8 @@ func (l *Leader) FailOver(decide func(state.View, state.Loss) []state.Command) (
 	return outcomes
 }
 
-// ThreeNodes is a mesh of ams, fra and nyc in the reign of ams, with pods on fra: those that are named need a lease.
+// ThreeNodes returns a mesh of ams, fra and nyc, led by ams. On fra it has the pod "plain", and a pod with a failover policy
+// for each name in leased.
 func ThreeNodes(t *testing.T, leased ...string) *Leader {
 	t.Helper()
 	l := &Leader{Machine: state.New()}
@@ -104,7 +108,7 @@ func ThreeNodes(t *testing.T, leased ...string) *Leader {
 	return l
 }
 
-// Away says of some nodes that they don't answer.
+// Away returns a readiness function that reports the given nodes as unreachable.
 func Away(nodes ...string) func(node string) string {
 	return func(node string) string {
 		if slices.Contains(nodes, node) {
@@ -114,22 +118,25 @@ func Away(nodes ...string) func(node string) string {
 	}
 }
 
-// NoQuorum is a ledger without a majority.
+// NoQuorum is a fake state that can't reach a majority.
 type NoQuorum struct{ unused }
 
+// Sync fails.
 func (NoQuorum) Sync(context.Context) error { return errors.New("no majority") }
 
+// Propose blocks until ctx ends.
 func (NoQuorum) Propose(ctx context.Context, _ state.Command) (state.Result, error) {
 	<-ctx.Done()
 	return state.Result{}, ctx.Err()
 }
 
-// Unchanging is a ledger of which there is no news.
+// Unchanging is a fake state that never signals a change.
 type Unchanging struct{ Views }
 
+// Watch returns a nil channel.
 func (*Unchanging) Watch(context.Context) <-chan struct{} { return nil }
 
-// unused stands for the methods of the committed state that a fake lacks. Calling one panics.
+// unused supplies the state methods that a fake lacks. Calling one panics.
 type unused interface {
 	Propose(ctx context.Context, c state.Command) (state.Result, error)
 	View() state.View
@@ -137,13 +144,14 @@ type unused interface {
 	Sync(ctx context.Context) error
 }
 
-// Instant is a committed state that commits every command at once.
+// Instant is a fake state that commits every command at once.
 type Instant struct {
 	mu       sync.Mutex
 	Machine  *state.Machine
 	watchers []chan struct{}
 }
 
+// Propose applies a command and notifies the watchers.
 func (l *Instant) Propose(_ context.Context, c state.Command) (state.Result, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,12 +165,14 @@ func (l *Instant) Propose(_ context.Context, c state.Command) (state.Result, err
 	return r, nil
 }
 
+// View returns the current state.
 func (l *Instant) View() state.View {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.Machine.View()
 }
 
+// Watch returns a channel that signals at once and after each command.
 func (l *Instant) Watch(context.Context) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -172,4 +182,5 @@ func (l *Instant) Watch(context.Context) <-chan struct{} {
 	return w
 }
 
+// Sync does nothing, since the state is always current.
 func (l *Instant) Sync(context.Context) error { return nil }

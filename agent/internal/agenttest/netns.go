@@ -9,13 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// OnBareHost runs f in a network namespace without anything.
+// OnBareHost runs f in a new, empty network namespace.
 func OnBareHost(t *testing.T, f func()) {
 	t.Helper()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		runtime.LockOSThread() // which ends with its namespace
+		runtime.LockOSThread() // never unlocked, so the thread and its namespace end with the goroutine
 		if assert.NoError(t, unix.Unshare(unix.CLONE_NEWNET)) {
 			f()
 		}

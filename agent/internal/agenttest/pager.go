@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// DeadPager leaves what one leaves that was killed: a socket on which nobody listens.
+// DeadPager creates what a killed pager leaves behind: a socket without a listener.
 func DeadPager(t *testing.T, dir string) {
 	t.Helper()
 	require.NoError(t, os.MkdirAll(dir, 0o700))

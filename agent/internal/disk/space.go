@@ -10,32 +10,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Reserve is what must stay free beside what a pod brings, in bytes.
+// Reserve is how many bytes must stay free after an incoming pod's data is stored.
 const Reserve = 64 << 20
 
-// Writer is a file that leaves some space of its file system to others: how much a source has said that it would send binds
-// nobody, and how much a pod has changed isn't known beforehand.
+// CheckEvery is how many bytes are written between two checks for space.
+const CheckEvery = 8 << 20
+
+// Writer writes to File, and fails when less than Reserve bytes are free on its file system. A check in advance is not enough:
+// a source may send more than it announced, and the size of a pod's changes is not known beforehand.
 type Writer struct {
 	File    *os.File
 	Reserve int64
-	left    int // bytes that may be written before it looks again
+	budget  int // bytes that may be written before the next check
 }
 
-// CheckEvery is how much may be written unseen, in bytes.
-const CheckEvery = 8 << 20
-
-func (s *Writer) Write(p []byte) (int, error) {
-	if s.left -= len(p); s.left < 0 {
+func (w *Writer) Write(p []byte) (int, error) {
+	if w.budget -= len(p); w.budget < 0 {
 		var st unix.Statfs_t
-		if err := unix.Fstatfs(int(s.File.Fd()), &st); err != nil {
-			return 0, fmt.Errorf("asking for free space: %w", err)
+		if err := unix.Fstatfs(int(w.File.Fd()), &st); err != nil {
+			return 0, fmt.Errorf("checking free disk space: %w", err)
 		}
-		if free := int64(st.Bavail) * st.Bsize; free < s.Reserve {
-			return 0, fmt.Errorf("%d MiB are left for %s, and %d stay free for others", free>>20, s.File.Name(), s.Reserve>>20)
+		if free := int64(st.Bavail) * st.Bsize; free < w.Reserve {
+			return 0, fmt.Errorf("disk is almost full: %d MiB are left for %s, and %d MiB must stay free", free>>20, w.File.Name(), w.Reserve>>20)
 		}
-		s.left = CheckEvery
+		w.budget = CheckEvery
 	}
-	return s.File.Write(p)
+	return w.File.Write(p)
 }
 
 // FileSystem identifies a file system of this host.
@@ -44,7 +44,7 @@ type FileSystem struct {
 	Device uint64
 }
 
-// Of is that on which a directory is, or would be made.
+// Of returns the file system that holds dir, or would hold it if it were created.
 func Of(dir string) (FileSystem, error) {
 	var st unix.Stat_t
 	err := unix.Stat(dir, &st)
@@ -52,12 +52,12 @@ func Of(dir string) (FileSystem, error) {
 		return Of(filepath.Dir(dir))
 	}
 	if err != nil {
-		return FileSystem{}, fmt.Errorf("looking for the disk of %s: %w", dir, err)
+		return FileSystem{}, fmt.Errorf("finding the file system of %s: %w", dir, err)
 	}
 	return FileSystem{Dir: dir, Device: st.Dev}, nil
 }
 
-// Free is how much room there is on the file system of a directory.
+// Free returns the free bytes on the file system that holds dir.
 func Free(dir string) (int64, error) {
 	var st unix.Statfs_t
 	err := unix.Statfs(dir, &st)

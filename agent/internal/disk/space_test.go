@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestImagesLeaveSpace(t *testing.T) {
+func TestWriterKeepsReserveFree(t *testing.T) {
 	f, err := os.Create(filepath.Join(t.TempDir(), "image"))
 	require.NoError(t, err)
 	s := &Writer{File: f, Reserve: 1 << 60}

@@ -15,14 +15,14 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// Destination is where a pod's files go to.
+// Destination says where a pod's files are written.
 type Destination struct {
-	Dirs      map[string]string // directories by the names of trees
+	Dirs      map[string]string // paths, by directory name
 	LogFile   func(container string) string
-	ApplyTree func(ctx context.Context, r io.Reader, dir string) error // of package volumes
+	ApplyTree func(ctx context.Context, r io.Reader, dir string) error // applies a snapshot, as volumes.Apply does
 }
 
-// Apply makes of a pod's files here what a generation says.
+// Apply applies a generation to the pod's files on this node.
 func (s *Syncer) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
 	to, err := s.destination(p)
 	if err != nil {
@@ -31,44 +31,46 @@ func (s *Syncer) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
 	return to.Apply(ctx, p, r)
 }
 
-// ApplyWithinLimit is applyFiles for a pod that runs elsewhere, and can stay there. It says about how many bytes were written.
+// ApplyWithinLimit is [Syncer.Apply], but fails when the node exceeds its disk limit. Use it for a pod that can keep running
+// elsewhere. It returns the approximate number of bytes written.
 func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader) (written int64, err error) {
 	to, err := s.destination(p)
 	if err != nil {
 		return 0, err
 	}
-	in := &metered{room: func() error { return s.Quota.Admit(ctx, 0, "the pod's files") }}
+	in := &meteredReader{check: func() error { return s.Quota.Admit(ctx, 0, "the pod's files") }}
 	to.ApplyTree = func(ctx context.Context, r io.Reader, dir string) error {
 		return volumes.ApplyCounted(ctx, r, dir, in.count)
 	}
-	err = uncompressed(r, func(z io.Reader) error {
+	err = decompress(r, func(z io.Reader) error {
 		in.r = z
 		err := to.sections(ctx, p, in)
 		return cmp.Or(in.err, err)
 	})
-	return in.all, err
+	return in.total, err
 }
 
-// destination is the places of a pod's files on this host.
+// destination returns the locations of a pod's files on this node.
 func (s *Syncer) destination(p state.Pod) (Destination, error) {
-	trees, err := s.Driver.MakeDirs(p)
-	return Destination{Paths(trees), func(container string) string { return s.Driver.LogFile(p.UID, container) }, volumes.Apply}, err
+	dirs, err := s.Driver.MakeDirs(p)
+	return Destination{Paths(dirs), func(container string) string { return s.Driver.LogFile(p.UID, container) }, volumes.Apply}, err
 }
 
-func Paths(trees []driver.Dir) map[string]string {
-	dirs := map[string]string{}
-	for _, t := range trees {
-		dirs[t.Name] = t.Path
+// Paths maps the names of directories to their paths.
+func Paths(dirs []driver.Dir) map[string]string {
+	paths := map[string]string{}
+	for _, t := range dirs {
+		paths[t.Name] = t.Path
 	}
-	return dirs
+	return paths
 }
 
-// Apply reads a generation.
-func (l Destination) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
-	return uncompressed(r, func(z io.Reader) error { return l.sections(ctx, p, z) })
+// Apply reads a generation and writes it to the destination.
+func (d Destination) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
+	return decompress(r, func(z io.Reader) error { return d.sections(ctx, p, z) })
 }
 
-func (l Destination) sections(ctx context.Context, p state.Pod, r io.Reader) error {
+func (d Destination) sections(ctx context.Context, p state.Pod, r io.Reader) error {
 	for {
 		t, payload, err := wire.ReadFrame(r, frame.MaxData)
 		if err != nil || t == frame.End {
@@ -79,10 +81,10 @@ func (l Destination) sections(ctx context.Context, p state.Pod, r io.Reader) err
 			return err
 		}
 		switch {
-		case t == frame.Tree && l.Dirs[s.Name] != "":
-			err = l.ApplyTree(ctx, r, l.Dirs[s.Name])
+		case t == frame.Tree && d.Dirs[s.Name] != "":
+			err = d.ApplyTree(ctx, r, d.Dirs[s.Name])
 		case t == frame.Log && hasContainer(p, s.Name):
-			err = WriteLog(l.LogFile(s.Name), s.Offset, frame.NewBody(r, nil))
+			err = WriteLog(d.LogFile(s.Name), s.Offset, frame.NewBody(r, nil))
 		default:
 			err = fmt.Errorf("the pod has no files %q", s.Name)
 		}
@@ -101,7 +103,7 @@ func hasContainer(p state.Pod, name string) bool {
 	return false
 }
 
-// WriteLog puts what has come of a log behind what came before.
+// WriteLog writes r to a log at offset, and replaces whatever was there from that offset on.
 func WriteLog(path string, offset int64, r io.Reader) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -116,7 +118,7 @@ func WriteLog(path string, offset int64, r io.Reader) error {
 		return err
 	}
 	if offset < 0 || offset > info.Size() {
-		return fmt.Errorf("a log of %d bytes can't go on at %d", info.Size(), offset)
+		return fmt.Errorf("a log of %d bytes cannot be continued at offset %d", info.Size(), offset)
 	}
 	if err := f.Truncate(offset); err != nil {
 		return err

@@ -26,22 +26,22 @@ func PackToFile(ctx context.Context, path string, pack func(context.Context, io.
 	return errors.Join(pack(ctx, w), w.Flush(), f.Close())
 }
 
-// A generation of a pod's files is a body, compressed with zstd, of sections, each for a directory or a log, and a frame that ends it:
+// A generation of a pod's files is a zstd stream of sections, one for each directory or log, followed by an end frame:
 //
 //	tree{name}          snapshot, as package volumes writes it
 //	log{name, offset}   body
 //	end
 
-// section announces what follows.
+// section is the header of a directory or a log.
 type section struct {
-	Name   string `json:"name"`             // of a tree, or the container of a log
-	Offset int64  `json:"offset,omitempty"` // in the log, in bytes; what is there from it on is replaced
+	Name   string `json:"name"`             // a directory's name, or the container of a log
+	Offset int64  `json:"offset,omitempty"` // byte offset in the log; data from there on is replaced
 }
 
-// filesWindow is how far back the compression of files looks, in bytes. Both ends have that much in memory.
+// filesWindow is the zstd window size in bytes. Both ends keep that much in memory.
 const filesWindow = 1 << 20
 
-func compressed(w io.Writer, write func(*zstd.Encoder) error) error {
+func compress(w io.Writer, write func(*zstd.Encoder) error) error {
 	z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(filesWindow))
 	if err != nil {
 		return err
@@ -52,8 +52,8 @@ func compressed(w io.Writer, write func(*zstd.Encoder) error) error {
 	return z.Close()
 }
 
-// uncompressed has read read what compressed has written, and comes to the end of r.
-func uncompressed(r io.Reader, read func(io.Reader) error) error {
+// decompress calls read with the decompressed stream, and then reads r to its end.
+func decompress(r io.Reader, read func(io.Reader) error) error {
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(filesWindow))
 	if err != nil {
 		return err
@@ -70,10 +70,10 @@ func uncompressed(r io.Reader, read func(io.Reader) error) error {
 	return nil
 }
 
-// WriteDescription writes a description of trees, by their names.
-func WriteDescription(w io.Writer, trees map[string]volumes.Manifest) error {
-	return compressed(w, func(z *zstd.Encoder) error {
-		for name, m := range trees {
+// WriteDescription writes the manifests of directories, by name. [Packer.Known] reads them.
+func WriteDescription(w io.Writer, dirs map[string]volumes.Manifest) error {
+	return compress(w, func(z *zstd.Encoder) error {
+		for name, m := range dirs {
 			if err := wire.WriteMessage(z, frame.Tree, section{Name: name}); err != nil {
 				return err
 			}

@@ -14,14 +14,14 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// inUse are the files that a pod can write without a trace, in their times or in what the kernel tells.
+// inUse lists the files that a pod can write without a change of timestamp or a kernel notification.
 type inUse struct {
-	open  volumes.Inodes  // or mapped; nil if nobody has asked
-	paths map[string]bool // mapped shared and writable: the tree of the container's root, and the path in the container
-	names map[string]bool // the last elements of those
+	open  volumes.Inodes  // open or mapped files; nil if not requested
+	paths map[string]bool // shared writable mappings: the name of the container's root directory plus the path in it
+	names map[string]bool // the base names of those paths
 }
 
-// filesInUse looks at the processes of a pod, and at each of their descriptors if open is set.
+// filesInUse scans the mappings of a pod's processes, and their descriptors if open is set.
 func (s *Syncer) filesInUse(p state.Pod, open bool) (inUse, error) {
 	u := inUse{paths: map[string]bool{}, names: map[string]bool{}}
 	if open {
@@ -31,12 +31,12 @@ func (s *Syncer) filesInUse(p state.Pod, open bool) (inUse, error) {
 	return u, err
 }
 
-// storesToFiles says whether a pod has a file of a disk mapped that it may store to, now or when it has changed the mapping's protection.
-func (s *Syncer) storesToFiles(p state.Pod, trees []driver.Dir) (stores bool, err error) {
-	dirs := Paths(trees)
+// storesToFiles reports whether a pod can modify a file on disk through a mapping, now or after an mprotect.
+func (s *Syncer) storesToFiles(p state.Pod, dirs []driver.Dir) (stores bool, err error) {
+	paths := Paths(dirs)
 	err = process.Each(s.Driver, p, func(container string, pid int) error {
 		all, err := process.Mappings(pid)
-		stores = stores || slices.ContainsFunc(all, func(m process.Mapping) bool { return m.MayStore(pid, dirs[driver.RootPrefix+container]) })
+		stores = stores || slices.ContainsFunc(all, func(m process.Mapping) bool { return m.MayStore(pid, paths[driver.RootPrefix+container]) })
 		return err
 	})
 	return stores, err
@@ -70,15 +70,15 @@ func (u inUse) addOpen(pid int) error {
 	names, err := dir.Readdirnames(-1)
 	for _, name := range names {
 		var st unix.Stat_t
-		if unix.Fstatat(int(dir.Fd()), name, &st, 0) == nil && st.Mode&unix.S_IFMT != unix.S_IFDIR { // else closed just now
+		if unix.Fstatat(int(dir.Fd()), name, &st, 0) == nil && st.Mode&unix.S_IFMT != unix.S_IFDIR { // fails if it was just closed
 			u.open[st.Ino] = true
 		}
 	}
 	return err
 }
 
-// mappedIn says whether a file of a tree is mapped shared and writable. Where a volume is mounted, or which part of it, isn't looked up: a file of
-// that name is taken for it.
+// mappedIn returns a function that reports whether a file in t has a shared writable mapping. It does not resolve where a
+// volume is mounted, so in a volume any file with the same base name matches.
 func (u inUse) mappedIn(t driver.Dir) func(path string) bool {
 	if t.IsRoot() {
 		return func(path string) bool { return u.paths[t.Name+"/"+path] }

@@ -6,18 +6,19 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 )
 
-// metered is what is being written to the disk as it is read: how much its sender has said that it would be binds nobody.
-type metered struct {
-	r      io.Reader
-	room   func() error
-	all    int64 // bytes
-	unseen int   // of them, since room was asked
-	err    error
+// meteredReader counts data that is being written to disk, and checks periodically that it still fits. A sender may send more
+// than it announced.
+type meteredReader struct {
+	r         io.Reader
+	check     func() error
+	total     int64 // bytes
+	unchecked int   // bytes since the last check
+	err       error
 }
 
-func (m *metered) Read(p []byte) (int, error) {
-	if m.err == nil && m.unseen >= disk.CheckEvery {
-		m.unseen, m.err = 0, m.room()
+func (m *meteredReader) Read(p []byte) (int, error) {
+	if m.err == nil && m.unchecked >= disk.CheckEvery {
+		m.unchecked, m.err = 0, m.check()
 	}
 	if m.err != nil {
 		return 0, m.err
@@ -27,5 +28,5 @@ func (m *metered) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// count notes that so many bytes are written.
-func (m *metered) count(n int) { m.all, m.unseen = m.all+int64(n), m.unseen+n }
+// count records n written bytes.
+func (m *meteredReader) count(n int) { m.total, m.unchecked = m.total+int64(n), m.unchecked+n }

@@ -20,52 +20,52 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
+// longestWrite is the assumed maximum duration of a write. It applies when the pod could not be paused for longer than that.
+const longestWrite = time.Minute
+
 // Packer packs what changed in a pod's files since they were last packed.
 type Packer struct {
 	syncer *Syncer
 	pod    state.Pod
-	Last   map[string]volumes.Manifest
+	Last   map[string]volumes.Manifest // each directory as last packed, by name
 	logs   map[string]logMark
-	// watches are those of its volumes, by the names of their trees; nil if all files are looked at.
+	// watches has the watch of each volume, by directory name. If it is nil, every file is scanned.
 	watches map[string]*volumeWatch
-	// Legacy says that the other node has an older release: see [migrate.Offer.Chunks].
+	// Legacy means that the other node runs an older release; see [migrate.Offer.Chunks].
 	Legacy bool
-	// DedupRounds is how many more generations leave out chunks that the other node has in other files. One under the freeze never does: to find them
-	// takes time by all that is there.
+	// DedupRounds is how many more generations omit chunks that the other node has in other files. A generation of a frozen pod
+	// never does, because the search takes time in proportion to all the data.
 	DedupRounds int
-	// packed says that there was a generation.
+	// packed is set by the first generation.
 	packed bool
-	// lastPause is when the pod stood still last, so that no write to its files was under way.
+	// lastPause is when the pod was last paused, so that no write was in progress.
 	lastPause time.Time
 }
 
-// longestWrite is how long a write to a file is taken to last at most where the pod hasn't stood still for longer.
-const longestWrite = time.Minute
-
-// logMark is how much of a log was packed, and of which file.
+// logMark records which log file was packed, and up to which size.
 type logMark struct {
 	info os.FileInfo
 	size int64
 }
 
 // Pack implements [migrate.Upper].
-func (p *Packer) Pack(ctx context.Context, w io.Writer, lift func() (again func())) error {
-	if !p.packed { // later generations are short, and the freeze waits for them
+func (p *Packer) Pack(ctx context.Context, w io.Writer, lift func() (restore func())) error {
+	if !p.packed { // only the first: later generations are short, and the freeze waits for them
 		p.packed = true
 		defer p.prioritizePods()()
 	}
-	trees, err := p.syncer.Driver.MakeDirs(p.pod)
+	dirs, err := p.syncer.Driver.MakeDirs(p.pod)
 	if err == nil {
-		err = p.flush(ctx, trees, lift)
+		err = p.flush(ctx, dirs, lift)
 	}
 	if err != nil {
 		return err
 	}
-	used, err := p.inUse(trees)
+	used, err := p.inUse(dirs)
 	if err != nil {
 		return err
 	}
-	err = compressed(w, func(z *zstd.Encoder) error { return p.pack(ctx, z, trees, used) })
+	err = compress(w, func(z *zstd.Encoder) error { return p.pack(ctx, z, dirs, used) })
 	p.DedupRounds--
 	for _, m := range p.Last {
 		m.Doubt(p.lastPause)
@@ -73,29 +73,29 @@ func (p *Packer) Pack(ctx context.Context, w io.Writer, lift func() (again func(
 	return err
 }
 
-// prioritizePods lets pods have the processors first, until done is called.
+// prioritizePods gives pods CPU priority over the packing, until done is called.
 func (p *Packer) prioritizePods() (done func()) {
 	work := "files of " + p.pod.UID
-	note := func(err error) {
+	warn := func(err error) {
 		if err != nil {
-			p.syncer.Log.Warn("letting pods go before the packing of files", "pod", p.pod.Name, "err", err)
+			p.syncer.Log.Warn("could not change pod CPU priority for packing files", "pod", p.pod.Name, "err", err)
 		}
 	}
-	note(p.syncer.Driver.Prioritize(work))
-	return func() { note(p.syncer.Driver.Deprioritize(work)) }
+	warn(p.syncer.Driver.Prioritize(work))
+	return func() { warn(p.syncer.Driver.Deprioritize(work)) }
 }
 
-// PackLast implements [migrate.Upper]. Volumes that are watched are packed beside the dump, and once more after it: to find the names that
-// CRIU has given takes no time there.
+// PackLast implements [migrate.Upper]. It packs watched volumes during the dump, and again after it. The second pass only picks
+// up the links that CRIU has created, which the watch finds at once.
 func (p *Packer) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
-	trees, used, err := p.scanFrozen()
+	dirs, used, err := p.scanFrozen()
 	if err != nil {
 		return err
 	}
-	return compressed(w, func(z *zstd.Encoder) error {
-		for _, t := range trees {
+	return compress(w, func(z *zstd.Encoder) error {
+		for _, t := range dirs {
 			if v := p.watches[t.Name]; v != nil && v.files.Told() {
-				if err := errors.Join(p.packTree(ctx, z, t, used), z.Flush()); err != nil {
+				if err := errors.Join(p.packDir(ctx, z, t, used), z.Flush()); err != nil {
 					return err
 				}
 				v.frozen = true
@@ -103,14 +103,14 @@ func (p *Packer) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct
 		}
 		select {
 		case <-dumped:
-			return p.pack(ctx, z, trees, used)
+			return p.pack(ctx, z, dirs, used)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	})
 }
 
-// Fingerprints are those of the trees as they were packed last, by their names.
+// Fingerprints returns the fingerprints of the directories as last packed, by name.
 func (p *Packer) Fingerprints() map[string]volumes.Fingerprint {
 	all := map[string]volumes.Fingerprint{}
 	for name, m := range p.Last {
@@ -119,35 +119,35 @@ func (p *Packer) Fingerprints() map[string]volumes.Fingerprint {
 	return all
 }
 
-// PackFrozen is PackLast when the dump is over. The pod may go on, and be packed again.
+// PackFrozen packs a frozen pod whose dump has finished. The pod may resume and be packed again later.
 func (p *Packer) PackFrozen(ctx context.Context, w io.Writer) error {
-	trees, used, err := p.scanFrozen()
+	dirs, used, err := p.scanFrozen()
 	if err != nil {
 		return err
 	}
-	return compressed(w, func(z *zstd.Encoder) error { return p.pack(ctx, z, trees, used) })
+	return compress(w, func(z *zstd.Encoder) error { return p.pack(ctx, z, dirs, used) })
 }
 
-// scanFrozen looks at a pod that stands still.
+// scanFrozen returns the directories of a frozen pod and its files in use.
 func (p *Packer) scanFrozen() ([]driver.Dir, inUse, error) {
 	p.lastPause, p.DedupRounds = time.Now(), 0
-	trees, err := p.syncer.Driver.MakeDirs(p.pod)
+	dirs, err := p.syncer.Driver.MakeDirs(p.pod)
 	if err != nil {
 		return nil, inUse{}, err
 	}
-	used, err := p.inUse(trees)
-	return trees, used, err
+	used, err := p.inUse(dirs)
+	return dirs, used, err
 }
 
-// inUse finds the files that the pod can write without a trace.
-func (p *Packer) inUse(trees []driver.Dir) (inUse, error) {
-	many := slices.ContainsFunc(trees, func(t driver.Dir) bool { return p.watches[t.Name] != nil && p.Last[t.Name].Files() >= manyFiles })
+// inUse finds the files that the pod can write unnoticed.
+func (p *Packer) inUse(dirs []driver.Dir) (inUse, error) {
+	many := slices.ContainsFunc(dirs, func(t driver.Dir) bool { return p.watches[t.Name] != nil && p.Last[t.Name].Files() >= manyFiles })
 	return p.syncer.filesInUse(p.pod, many)
 }
 
-func (p *Packer) pack(ctx context.Context, w io.Writer, trees []driver.Dir, used inUse) error {
-	for _, t := range trees {
-		if err := p.packTree(ctx, w, t, used); err != nil {
+func (p *Packer) pack(ctx context.Context, w io.Writer, dirs []driver.Dir, used inUse) error {
+	for _, t := range dirs {
+		if err := p.packDir(ctx, w, t, used); err != nil {
 			return err
 		}
 	}
@@ -159,17 +159,17 @@ func (p *Packer) pack(ctx context.Context, w io.Writer, trees []driver.Dir, used
 	return wire.WriteFrame(w, frame.End, nil)
 }
 
-// flush has what the pod has written to its files so far, while it runs, show in their times.
-func (p *Packer) flush(ctx context.Context, trees []driver.Dir, lift func() (again func())) error {
+// flush makes sure that all writes of the running pod so far show in the timestamps of its files.
+func (p *Packer) flush(ctx context.Context, dirs []driver.Dir, lift func() (restore func())) error {
 	for name, v := range p.watches {
 		v.followBlocks(p.Last[name])
 	}
-	if err := p.protect(trees); err != nil {
+	if err := p.protect(dirs); err != nil {
 		return err
 	}
 	now := time.Now()
-	still, err := p.syncer.Freezer.Pause(ctx, p.pod.UID, lift)
-	if earliest := now.Add(-longestWrite); still {
+	paused, err := p.syncer.Freezer.Pause(ctx, p.pod.UID, lift)
+	if earliest := now.Add(-longestWrite); paused {
 		p.lastPause = now
 		for _, v := range p.watches {
 			err = errors.Join(err, v.paused())
@@ -180,17 +180,17 @@ func (p *Packer) flush(ctx context.Context, trees []driver.Dir, lift func() (aga
 	return err
 }
 
-// protect has the next store through each shared mapping show in the file's time, as the first through a new one does anyway. For that all
-// that is cached of a file system has to be written to its disk, of other pods too.
-func (p *Packer) protect(trees []driver.Dir) error {
-	if stores, err := p.syncer.storesToFiles(p.pod, trees); err != nil || !stores {
+// protect makes the next store through each shared mapping update the file's timestamp, as the first store through a new
+// mapping does. That requires syncing the whole file system, including the data of other pods.
+func (p *Packer) protect(dirs []driver.Dir) error {
+	if stores, err := p.syncer.storesToFiles(p.pod, dirs); err != nil || !stores {
 		return err
 	}
-	return syncDirs(trees)
+	return syncDirs(dirs)
 }
 
-func syncDirs(trees []driver.Dir) error {
-	for _, t := range trees {
+func syncDirs(dirs []driver.Dir) error {
+	for _, t := range dirs {
 		if err := volumes.SyncFS(t.Path); err != nil {
 			return err
 		}
@@ -198,7 +198,7 @@ func syncDirs(trees []driver.Dir) error {
 	return nil
 }
 
-func (p *Packer) packTree(ctx context.Context, w io.Writer, t driver.Dir, used inUse) (err error) {
+func (p *Packer) packDir(ctx context.Context, w io.Writer, t driver.Dir, used inUse) (err error) {
 	if err := wire.WriteMessage(w, frame.Tree, section{Name: t.Name}); err != nil {
 		return err
 	}
@@ -211,17 +211,17 @@ func (p *Packer) packTree(ctx context.Context, w io.Writer, t driver.Dir, used i
 	return err
 }
 
-// Watch has the kernel tell what changes in the pod's volumes, until Close. Each pass is logged at that level. Done again it does nothing.
+// Watch tracks changes to the pod's volumes until Close, and logs each pass at the given level. A second call does nothing.
 func (p *Packer) Watch(level slog.Level) error {
 	if p.watches != nil {
 		return nil
 	}
-	trees, err := p.syncer.Driver.MakeDirs(p.pod)
+	dirs, err := p.syncer.Driver.MakeDirs(p.pod)
 	if err != nil {
 		return err
 	}
 	p.watches = map[string]*volumeWatch{}
-	for _, t := range slices.DeleteFunc(trees, driver.Dir.IsRoot) {
+	for _, t := range slices.DeleteFunc(dirs, driver.Dir.IsRoot) {
 		w, err := watchVolume(t.Path, p.syncer.Log.With("pod", p.pod.Name, "tree", t.Name), level)
 		if err != nil {
 			return errors.Join(err, p.Close())
@@ -240,7 +240,7 @@ func (p *Packer) Close() (err error) {
 	return err
 }
 
-// packLog sends what a log has grown by. One that was begun anew is sent anew.
+// packLog sends the new part of a log. A rotated or truncated log is sent from the start.
 func (p *Packer) packLog(w io.Writer, container string) error {
 	file, err := os.Open(p.syncer.Driver.LogFile(p.pod.UID, container))
 	if errors.Is(err, os.ErrNotExist) {
@@ -273,11 +273,11 @@ func (p *Packer) packLog(w io.Writer, container string) error {
 
 // Known implements [migrate.Upper].
 func (p *Packer) Known(r io.Reader) error {
-	if p.Legacy { // its digests are others: all crosses
+	if p.Legacy { // its digests are incompatible, so everything is sent
 		_, err := io.Copy(io.Discard, r)
 		return err
 	}
-	return uncompressed(r, func(z io.Reader) error {
+	return decompress(r, func(z io.Reader) error {
 		in := bufio.NewReaderSize(z, 64<<10)
 		for {
 			t, payload, err := wire.ReadFrame(in, frame.MaxData)

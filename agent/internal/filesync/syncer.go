@@ -18,7 +18,7 @@ type podDriver interface {
 	driver.Priority
 }
 
-// Syncer packs the files of this node's pods, and applies the files of pods that come here.
+// Syncer packs the files of this node's pods, and applies the files of incoming pods.
 type Syncer struct {
 	Driver  podDriver
 	Freezer *freeze.Freezer
@@ -26,26 +26,28 @@ type Syncer struct {
 	Log     *slog.Logger
 }
 
-// Sync makes the files that came with a pod as durable as they were where it came from, before the copy there is destroyed.
+// Sync flushes an incoming pod's files to disk. Call it before the source's copy is destroyed.
 func (s *Syncer) Sync(p state.Pod) error {
-	trees, err := s.Driver.MakeDirs(p)
+	dirs, err := s.Driver.MakeDirs(p)
 	if err != nil {
 		return err
 	}
-	return syncDirs(trees)
+	return syncDirs(dirs)
 }
 
-// NewUpper implements [migrate.Source].
+// NewUpper returns the packer for a move, and starts watching the pod's volumes.
 func (s *Syncer) NewUpper(p migrate.Plan) (migrate.Upper, error) {
 	f := s.NewPacker(p.Pod)
 	f.Legacy = !p.Chunks
-	f.DedupRounds = 2 // the first, and one for all the time of the memory's rounds. What later ones take has to tell what the last will
+	// Deduplicate the first generation, and the one that covers the memory rounds. Later ones must predict how long the last takes.
+	f.DedupRounds = 2
 	if err := f.Watch(slog.LevelInfo); err != nil {
 		return nil, err
 	}
 	return f, nil
 }
 
+// NewPacker returns a packer whose first generation contains all files of the pod.
 func (s *Syncer) NewPacker(p state.Pod) *Packer {
 	return &Packer{syncer: s, pod: p, Last: map[string]volumes.Manifest{}, logs: map[string]logMark{}}
 }

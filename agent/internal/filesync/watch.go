@@ -11,24 +11,25 @@ import (
 )
 
 const (
-	// manyFiles is from how many on it pays to know which were written, for which all of the pod's descriptors are looked at.
+	// manyFiles is the file count from which it pays to track which files were written. That scans all of the pod's
+	// descriptors.
 	manyFiles = 500
-	// largeFile is the size in bytes from which on it pays to know where: to read so much takes some milliseconds.
+	// largeFile is the size in bytes from which it pays to track written blocks. Reading that much takes a few milliseconds.
 	largeFile = 32 << 20
 )
 
-// volumeWatch has the kernel tell what a pod changes of a volume that moves or has a standby: which files, and of large ones which blocks.
+// volumeWatch tracks a pod's changes to a volume during a move or for a standby: which files, and which blocks of large files.
 type volumeWatch struct {
 	dir    string
 	log    *slog.Logger
-	level  slog.Level // of what is logged of each pass
+	level  slog.Level // for the log entry of each pass
 	files  *volumes.Watch
-	frozen bool // the pod has stood still since before the last round
+	frozen bool // the pod has been frozen since before the last round
 
-	tried   bool
-	blocks  *writes.Log // nil as long as there is no large file, and where the kernel doesn't tell
-	settled bool        // it has all that is written from now on
-	whole   bool        // it has all that was written since the last round began
+	tried    bool        // followBlocks has tried to open blocks
+	blocks   *writes.Log // nil until there is a large file, or if the kernel can't track blocks
+	tracking bool        // blocks records every write from now on
+	complete bool        // blocks has every write since the last round began
 }
 
 func watchVolume(dir string, log *slog.Logger, level slog.Level) (*volumeWatch, error) {
@@ -36,16 +37,16 @@ func watchVolume(dir string, log *slog.Logger, level slog.Level) (*volumeWatch, 
 	return &volumeWatch{dir: dir, log: log, level: level, files: files}, err
 }
 
-// paused says that the pod has: what it had begun before blocks were noted is over.
+// paused is called after a pause of the pod. Writes that began before blocks were tracked are complete by then.
 func (v *volumeWatch) paused() error {
-	if v.blocks == nil || v.settled {
+	if v.blocks == nil || v.tracking {
 		return nil
 	}
-	v.settled = true
-	return volumes.SyncFS(v.dir) // of pages that it may store to the next fault is seen
+	v.tracking = true
+	return volumes.SyncFS(v.dir) // write-protects mapped pages, so that the next store is seen
 }
 
-// pack is a round.
+// pack packs one round.
 func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manifest, hints volumes.Hints) (volumes.Manifest, error) {
 	if v.frozen {
 		since.Trust()
@@ -58,25 +59,26 @@ func (v *volumeWatch) pack(ctx context.Context, w io.Writer, since volumes.Manif
 	return m, err
 }
 
-// addWritten adds what was written since the last round. Those files have to be looked at in this one: the next doesn't know of it.
+// addWritten adds the writes since the last round to the hints. This round must scan those files, because the next one won't
+// know about them.
 func (v *volumeWatch) addWritten(to *volumes.Hints) {
 	changes := v.blocks.Take()
 	inodes, known := changes.Inodes()
-	if v.whole {
+	if v.complete {
 		to.Written = changes.Of
 	}
-	if !v.whole || !known {
+	if !v.complete || !known {
 		to.Open = nil
 	} else if to.Open != nil {
 		for inode := range inodes {
 			to.Open[inode] = true
 		}
 	}
-	v.settled = v.settled && known // else pages may have been made writable unseen
-	v.whole = v.settled
+	v.tracking = v.tracking && known // otherwise pages may have become writable unnoticed
+	v.complete = v.tracking
 }
 
-// followBlocks begins to note where files are written, if a round has found a large one.
+// followBlocks starts tracking written blocks once a round has found a large file.
 func (v *volumeWatch) followBlocks(found volumes.Manifest) {
 	if v.tried || found.Largest() < largeFile {
 		return
@@ -84,7 +86,7 @@ func (v *volumeWatch) followBlocks(found volumes.Manifest) {
 	v.tried = true
 	var err error
 	if v.blocks, err = writes.Open(v.dir); err != nil {
-		v.log.Info("files that a pod writes are read whole while it stands still, 0.3 s a GiB", "err", err)
+		v.log.Info("cannot track written blocks; changed files are read in full while the pod is frozen, about 0.3 s per GiB", "err", err)
 	}
 }
 

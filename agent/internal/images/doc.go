@@ -1,2 +1,2 @@
-// Package images gets images and layers from other nodes and from registries.
+// Package images fetches images and layers from other nodes and from registries.
 package images

@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/volumes/registry"
 )
 
-// APIError says what a person can do about an error of the store of images, or of a registry.
+// APIError converts an error of the image store or a registry to an API error with a suggested fix.
 func APIError(what string, err error) error {
 	var refused *volumes.RefusedError
 	var platform *oci.PlatformError
@@ -20,22 +20,22 @@ func APIError(what string, err error) error {
 	case is(oci.ErrName), is(oci.ErrUnnamed), is(volumes.ErrAmbiguous):
 		return api.Errorf(api.InvalidArgument, what, "%w", err)
 	case errors.As(err, &platform):
-		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("--platform chooses another one, for nodes of that kind")
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("use --platform to get the image for nodes of another platform")
 	case errors.As(err, &refused), is(volumes.ErrCorrupt), is(volumes.ErrTooLarge), is(oci.ErrInvalid):
-		return api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("nothing was kept of it")
+		return api.Errorf(api.InvalidArgument, what, "%w", err).WithCure("nothing was stored; check the image and try again")
 	case errors.As(err, &over):
 		return over.APIError(what)
 	case is(volumes.ErrFull):
-		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("nothing was kept of it")
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("nothing was stored; free some disk space and try again")
 	case is(registry.ErrNotFound):
-		return api.Errorf(api.NotFound, what, "%w", err).WithCure("check its name and its tag")
+		return api.Errorf(api.NotFound, what, "%w", err).WithCure("check the image's name and tag")
 	case is(registry.ErrDenied):
 		return api.Errorf(api.FailedPrecondition, what, "%w", err).
-			WithCure("registries say so of images that don't exist, too; otherwise log in with docker login or podman login, or give --authfile")
+			WithCure("check that the image exists; if it does, log in with docker login or podman login, or pass --authfile")
 	case is(registry.ErrUntrusted):
-		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("--insecure accepts that, if you trust the network")
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("pass --insecure if you trust the network")
 	case is(registry.ErrUnreachable):
-		return api.Errorf(api.Unavailable, what, "%w", err).WithCure("try again: layers that have come are not fetched again")
+		return api.Errorf(api.Unavailable, what, "%w", err).WithCure("try again: finished layers are not downloaded twice")
 	case is(volumes.ErrNotFound):
 		return api.Errorf(api.NotFound, what, "%w", err).WithCure("see drover image ls")
 	}

@@ -14,14 +14,14 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// The policies of Kubernetes' imagePullPolicy. In a mesh an image is present if a node has it.
+// The values of Kubernetes' imagePullPolicy. An image counts as present if any node of the mesh has it.
 const (
-	pullAlways       = "Always"       // the registry says what the name stands for
-	pullIfNotPresent = "IfNotPresent" // it is asked only if no node knows the name; the default
+	pullAlways       = "Always"       // always resolve the name at the registry
+	pullIfNotPresent = "IfNotPresent" // ask the registry only if no node has the image; the default
 	pullNever        = "Never"
 )
 
-// Fetcher are the images of this node, and the ways to get more: other nodes, and registries.
+// Fetcher adds images to this node's store, from other nodes or from registries.
 type Fetcher struct {
 	node       string
 	Store      *volumes.Store
@@ -30,15 +30,16 @@ type Fetcher struct {
 	log        *slog.Logger
 
 	mu         sync.Mutex
-	inProgress map[string]chan struct{} // by name: closed when whoever gets the image is done
+	inProgress map[string]chan struct{} // by image name; closed when the fetch ends
 }
 
+// NewFetcher returns the fetcher of the named node.
 func NewFetcher(node string, store *volumes.Store, peers Peers, registries configs.Registries, log *slog.Logger) *Fetcher {
 	return &Fetcher{node: node, Store: store, Peers: peers, registries: registries, log: log, inProgress: map[string]chan struct{}{}}
 }
 
-// Ensure makes an image be on this node and returns it: it is here, or another node has it, or its registry does,
-// asked with this node's own credentials; policy, as in a manifest, says which will do. progress may be nil.
+// Ensure returns an image, and fetches it if necessary. It tries the local store, then other nodes, then the registry with this
+// node's credentials, as far as the imagePullPolicy allows. progress may be nil.
 func (f *Fetcher) Ensure(ctx context.Context, name, policy string, progress func(volumes.Progress)) (volumes.Image, error) {
 	what := "getting image " + name
 	parsed, err := oci.ParseName(name)
@@ -56,12 +57,12 @@ func (f *Fetcher) Ensure(ctx context.Context, name, policy string, progress func
 	}
 	if !runsHere(image) {
 		return volumes.Image{}, api.Errorf(api.FailedPrecondition, what, "it is for %s, and %s is %s", image.Platform, f.node, oci.Host()).
-			WithCure("choose a node of that kind, or load or pull the image for this one")
+			WithCure("choose a node of that platform, or load or pull the image for this node's platform")
 	}
 	return image, nil
 }
 
-// Lock lets only one get an image at a time: two would fetch the same layers.
+// Lock serializes the fetches of one image, so that its layers are not downloaded twice.
 func (f *Fetcher) Lock(ctx context.Context, name string) (done func(), err error) {
 	for {
 		f.mu.Lock()
@@ -102,7 +103,7 @@ func (f *Fetcher) find(ctx context.Context, what string, name oci.Name, policy s
 	if ctx.Err() != nil {
 		return volumes.Image{}, context.Cause(ctx)
 	}
-	if errors.Is(err, volumes.ErrFull) { // wherever it comes from
+	if errors.Is(err, volumes.ErrFull) { // no other source would help
 		return volumes.Image{}, APIError(what, err)
 	}
 	tried = append(tried, err.Error())
@@ -110,7 +111,7 @@ func (f *Fetcher) find(ctx context.Context, what string, name oci.Name, policy s
 	case policy == pullNever:
 		tried = append(tried, "its pull policy is Never")
 	case !isRegistry(name.Registry):
-		tried = append(tried, name.Registry+" is no registry")
+		tried = append(tried, name.Registry+" is not a registry")
 	default:
 		image, err = f.Pull(ctx, what, PullRequest{Name: name, Progress: progress})
 		if err == nil || ctx.Err() != nil {
@@ -118,38 +119,38 @@ func (f *Fetcher) find(ctx context.Context, what string, name oci.Name, policy s
 		}
 		tried = append(tried, api.AsError(err).Why)
 	}
-	return volumes.Image{}, api.Errorf(api.FailedPrecondition, what, "image %s is not on %s, nor to be had: %s",
+	return volumes.Image{}, api.Errorf(api.FailedPrecondition, what, "image %s is not on %s and could not be fetched: %s",
 		name.Familiar(), f.node, strings.Join(tried, "; ")).
 		WithCure(fmt.Sprintf("drover image load %s FILE.tar --node %s, or drover image pull %s --node NODE where its registry can be reached",
 			name.Familiar(), f.node, name.Familiar()))
 }
 
-// isRegistry says whether a registry's name can be one: Podman calls images "localhost/..." that it has built.
+// isRegistry reports whether host can be a registry. Podman names locally built images "localhost/...".
 func isRegistry(host string) bool { return host != "localhost" }
 
-// fromPeers copies an image that other nodes have. If they know several by that name, the one that got it last counts.
+// fromPeers copies an image from other nodes. If they have different images of that name, the most recently tagged one wins.
 func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(volumes.Progress)) (volumes.Image, error) {
 	nodes := f.Peers.Nodes()
 	if len(nodes) == 0 {
-		return volumes.Image{}, errors.New("no other node is there")
+		return volumes.Image{}, errors.New("no other node is online")
 	}
-	answers := make([]imageAnswer, len(nodes))
-	var asking sync.WaitGroup
+	results := make([]peerImage, len(nodes))
+	var queries sync.WaitGroup
 	for n, node := range nodes {
-		asking.Go(func() {
+		queries.Go(func() {
 			image, err := f.Peers.Image(ctx, node, name.String())
-			answers[n] = imageAnswer{node, image, err}
+			results[n] = peerImage{node, image, err}
 		})
 	}
-	asking.Wait()
+	queries.Wait()
 	var best volumes.Image
 	var tried []string
-	for _, a := range answers {
+	for _, a := range results {
 		switch {
 		case errors.Is(a.err, volumes.ErrNotFound):
 			tried = append(tried, a.node+" does not have it")
 		case a.err != nil:
-			tried = append(tried, fmt.Sprintf("%s does not say: %v", a.node, a.err))
+			tried = append(tried, fmt.Sprintf("could not ask %s: %v", a.node, a.err))
 		case !isNamed(a.image, name):
 			tried = append(tried, fmt.Sprintf("%s has %s", a.node, a.image.Name))
 		case !runsHere(a.image):
@@ -161,9 +162,9 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 	if best.Name == "" {
 		return volumes.Image{}, errors.New(strings.Join(tried, "; "))
 	}
-	// Those first that have the image; of the others any may have some of its layers.
+	// Ask the nodes that have the image first. The others may still have some of its layers.
 	var has, other []volumes.Exporter
-	for _, a := range answers {
+	for _, a := range results {
 		if a.err == nil && a.image.Digest == best.Digest {
 			has = append(has, f.Peers.Exporter(a.node))
 		} else {
@@ -174,17 +175,17 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 	if err != nil {
 		return volumes.Image{}, fmt.Errorf("copying it from other nodes: %w", err)
 	}
-	f.log.Info("an image was copied from other nodes", "image", image.Name, "digest", image.Digest)
+	f.log.Info("copied an image from other nodes", "image", image.Name, "digest", image.Digest)
 	return image, nil
 }
 
-// runsHere says whether an image is for machines like this one.
+// runsHere reports whether an image is built for this node's platform.
 func runsHere(image volumes.Image) bool {
 	p, err := oci.ParsePlatform(image.Platform)
 	return err == nil && oci.Fits(p, oci.Host())
 }
 
-// isNamed says whether an image is the one that a name asks for.
+// isNamed reports whether an image matches a name.
 func isNamed(image volumes.Image, name oci.Name) bool {
 	has, err := oci.ParseName(image.Name)
 	if err != nil {
@@ -196,8 +197,8 @@ func isNamed(image volumes.Image, name oci.Name) bool {
 	return has == name
 }
 
-// imageAnswer is what a node says of a name.
-type imageAnswer struct {
+// peerImage is a node's response to an image query.
+type peerImage struct {
 	node  string
 	image volumes.Image
 	err   error

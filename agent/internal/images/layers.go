@@ -13,8 +13,11 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// EnsureLayers makes the layers that a pod stands on be on this node: those, whatever the names of its images stand for by
-// now. Other nodes are asked for them, the nearest first, then the images' registries.
+// layersAtOnce is how many layers are fetched from other nodes at a time. More would compete for the disk.
+const layersAtOnce = 3
+
+// EnsureLayers fetches the exact layers that a pod was created with, even if its image tags have changed since. It asks other
+// nodes, nearest first, and then the images' registries.
 func (f *Fetcher) EnsureLayers(ctx context.Context, p state.Pod) error {
 	for _, c := range p.Containers {
 		if err := f.ensureLayers(ctx, c); err != nil {
@@ -29,23 +32,20 @@ func (f *Fetcher) ensureLayers(ctx context.Context, c state.Container) error {
 	if missing == nil || ctx.Err() != nil || errors.Is(missing, volumes.ErrFull) {
 		return missing
 	}
-	// Nobody has it, so somebody has to get the image once more, and it may be another one by now.
+	// No node has the layers. Pull the image again, although its tag may now point to other layers.
 	if _, err := f.Ensure(ctx, c.Image, pullAlways, nil); err != nil {
 		return fmt.Errorf("%w; %w", missing, err)
 	}
 	for _, layer := range c.Layers {
 		if here, err := f.Store.Use(layer); err != nil || !here {
-			return fmt.Errorf("%w; its registry has another image of that name", errors.Join(missing, err))
+			return fmt.Errorf("%w; the registry now has a different image under that name", errors.Join(missing, err))
 		}
 	}
 	return nil
 }
 
-// layersAtOnce is how many layers are fetched from other nodes at a time. More would compete for the disk.
-const layersAtOnce = 3
-
-// CopyLayers makes layers be here that other nodes have. They come side by side in lanes, each of which asks another of the nearest nodes
-// first: so their links add up, and a slow one gets fewer layers to send.
+// CopyLayers fetches missing layers from other nodes. Several workers run in parallel, and each prefers a different one of the
+// nearest nodes. Their bandwidth adds up, and a slow node sends fewer layers.
 func (f *Fetcher) CopyLayers(ctx context.Context, layers []state.Digest) error {
 	missing, err := f.missing(layers)
 	if err != nil || len(missing) == 0 {
@@ -57,13 +57,13 @@ func (f *Fetcher) CopyLayers(ctx context.Context, layers []state.Digest) error {
 	}
 	close(todo)
 	nodes := f.Peers.Nodes()
-	lanes, ctx := errgroup.WithContext(ctx)
-	for lane := range min(layersAtOnce, len(missing)) {
+	workers, ctx := errgroup.WithContext(ctx)
+	for worker := range min(layersAtOnce, len(missing)) {
 		from := slices.Clone(nodes)
-		if lane < len(from) {
-			from[0], from[lane] = from[lane], from[0]
+		if worker < len(from) {
+			from[0], from[worker] = from[worker], from[0]
 		}
-		lanes.Go(func() error {
+		workers.Go(func() error {
 			for layer := range todo {
 				if err := f.layer(ctx, layer, from); err != nil {
 					return err
@@ -72,10 +72,10 @@ func (f *Fetcher) CopyLayers(ctx context.Context, layers []state.Digest) error {
 			return nil
 		})
 	}
-	return lanes.Wait()
+	return workers.Wait()
 }
 
-// missing are those of some layers that are not here, each once.
+// missing returns the layers that are not in the store, without duplicates.
 func (f *Fetcher) missing(layers []state.Digest) (missing []state.Digest, err error) {
 	for _, layer := range layers {
 		here, err := f.Store.Use(layer)
@@ -89,7 +89,7 @@ func (f *Fetcher) missing(layers []state.Digest) (missing []state.Digest, err er
 	return missing, nil
 }
 
-// layer gets a layer from the first of some nodes that sends it whole.
+// layer fetches a layer from the first of the given nodes that sends all of it.
 func (f *Fetcher) layer(ctx context.Context, layer state.Digest, from []string) error {
 	var tried []string
 	for _, node := range from {

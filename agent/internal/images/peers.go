@@ -16,13 +16,16 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
+// queryTimeout limits how long a node may take to answer an image query.
+const queryTimeout = 5 * time.Second
+
 // Peers are other nodes, which may have images.
 type Peers interface {
-	// Nodes lists the nodes that are there, the nearest first.
+	// Nodes lists the live nodes, nearest first.
 	Nodes() []string
-	// Image asks a node for an image by its name; volumes.ErrNotFound if it has none.
+	// Image asks a node for an image by name. It returns volumes.ErrNotFound if the node doesn't have it.
 	Image(ctx context.Context, node, name string) (volumes.Image, error)
-	// Exporter has the layers of a node.
+	// Exporter returns a function that reads layers from a node.
 	Exporter(node string) volumes.Exporter
 }
 
@@ -33,14 +36,14 @@ type MeshPeers struct {
 	Client    *http.Client
 }
 
-// Nodes implements [imagePeers].
+// Nodes implements [Peers].
 func (m MeshPeers) Nodes() []string {
 	nodes := m.Members.Alive()
 	slices.SortStableFunc(nodes, func(a, b string) int { return int(m.Transport.RTT(a) - m.Transport.RTT(b)) })
 	return nodes
 }
 
-// Image implements [imagePeers].
+// Image implements [Peers].
 func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image, error) {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -62,7 +65,7 @@ func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image,
 	return image, nil
 }
 
-// Exporter implements [imagePeers].
+// Exporter implements [Peers].
 func (m MeshPeers) Exporter(node string) volumes.Exporter {
 	return func(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
 		r, err := peer.Client{Node: node, Transport: m.Transport}.FetchLayer(ctx, layer)
@@ -72,6 +75,3 @@ func (m MeshPeers) Exporter(node string) volumes.Exporter {
 		return r, nil
 	}
 }
-
-// queryTimeout is how long a node may take to say whether it has an image.
-const queryTimeout = 5 * time.Second

@@ -12,30 +12,30 @@ import (
 )
 
 const (
-	// prefetchDelay is how soon after a change this node looks whether it lacks layers, and tries again to get them.
+	// prefetchDelay is how soon after a change or a failure this node checks for missing layers.
 	prefetchDelay = 10 * time.Second
-	// prefetchInterval is how often it looks all the same: what isn't asked for is collected after a day.
+	// prefetchInterval is how often it checks without a change. Layers that are not requested for a day are garbage-collected.
 	prefetchInterval = time.Hour
 )
 
-// RunPrefetch fetches ahead the layers of pods that would begin here if their node were lost, until ctx ends: that node may be
-// the only one that has them.
+// RunPrefetch fetches the layers of pods that would fail over to this node, until ctx ends. A pod's current node may be the
+// only one that has them.
 func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready func() cluster.Readiness) {
 	var seen uint64
-	var provided time.Time
-	said := ""
+	var lastRun time.Time
+	lastErr := ""
 	for task.Sleep(ctx, prefetchDelay) {
 		v := mesh.View()
-		if said == "" && v.Index() == seen && time.Since(provided) < prefetchInterval {
+		if lastErr == "" && v.Index() == seen && time.Since(lastRun) < prefetchInterval {
 			continue
 		}
-		seen, provided = v.Index(), time.Now()
+		seen, lastRun = v.Index(), time.Now()
 		err := f.prefetch(ctx, v, ready())
 		if err == nil {
-			said = ""
-		} else if now := err.Error(); now != said && ctx.Err() == nil {
-			said = now
-			f.log.Warn("fetching layers of pods that may have to begin here", "err", err)
+			lastErr = ""
+		} else if msg := err.Error(); msg != lastErr && ctx.Err() == nil {
+			lastErr = msg
+			f.log.Warn("could not prefetch the layers of pods that may fail over to this node", "err", err)
 		}
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// The image of a pod is on its node alone. The node that would start the pod if that were lost has it before.
-func TestLayersAreWhereAPodWouldBegin(t *testing.T) {
+// Only the pod's node has its image. The node that the pod would fail over to fetches it in advance.
+func TestPrefetchOnFailoverNode(t *testing.T) {
 	s, fra := agenttest.NewRegistry(t), agenttest.NewLayerStore(t)
 	s.Push(t, "tool:1", runtime.GOARCH, 2)
 	image := s.Pull(t, fra, "tool:1")
@@ -26,18 +26,18 @@ func TestLayersAreWhereAPodWouldBegin(t *testing.T) {
 	require.True(t, r.OK, r.Reason)
 	peers := &agenttest.Peers{Names: []string{"fra"}, Stores: map[string]*volumes.Store{"fra": fra}}
 	node := func(name string) *Fetcher {
-		return NewFetcher(name, agenttest.NewLayerStore(t), peers, imagesOf(t, s, peers).registries, slog.New(slog.DiscardHandler))
+		return NewFetcher(name, agenttest.NewLayerStore(t), peers, newTestFetcher(t, s, peers).registries, slog.New(slog.DiscardHandler))
 	}
 	ams, nyc := node("ams"), node("nyc")
 	require.NoError(t, nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away()))
-	require.Empty(t, peers.Asked, "ams would have it")
+	require.Empty(t, peers.Asked, "the pod would fail over to ams")
 	err := ams.prefetch(t.Context(), l.Machine.View(), agenttest.Away())
-	require.ErrorContains(t, err, "pod redis: no node has layer", "which is no reason to do without the others")
-	require.NotContains(t, err.Error(), "pod plain", "it waits for fra")
-	requireLayers(t, ams, made(s, "tool:1", image))
+	require.ErrorContains(t, err, "pod redis: no node has layer", "one failure must not stop the other pods")
+	require.NotContains(t, err.Error(), "pod plain", "it has no failover policy")
+	requireLayers(t, ams, podFrom(s, "tool:1", image))
 
 	err = nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away("ams"))
 	require.ErrorContains(t, err, "pod redis")
-	requireLayers(t, nyc, made(s, "tool:1", image))
-	require.Equal(t, asked, s.Asked.Load(), "no registry is asked ahead of time")
+	requireLayers(t, nyc, podFrom(s, "tool:1", image))
+	require.Equal(t, asked, s.Asked.Load(), "prefetching never uses a registry")
 }

@@ -11,13 +11,13 @@ import (
 // PullRequest is a request to a registry.
 type PullRequest struct {
 	Name        oci.Name
-	Platform    string // "" is this node's
+	Platform    string // "" means this node's platform
 	Insecure    bool
-	Credentials *registry.Credentials // nil are this node's
+	Credentials *registry.Credentials // nil means this node's credentials
 	Progress    func(volumes.Progress)
 }
 
-// Pull fetches an image from its registry, or what is missing of it.
+// Pull fetches an image from its registry, skipping the layers that the store already has.
 func (f *Fetcher) Pull(ctx context.Context, what string, p PullRequest) (volumes.Image, error) {
 	image, err := f.tryPull(ctx, p)
 	if err != nil {
@@ -43,7 +43,7 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	}
 	defer remote.Close()
 	if image, err := f.Store.Image(p.Name.String()); err == nil && image.Manifest != "" {
-		digest, err := remote.Digest(ctx) // costs next to nothing; if it fails the next request says why
+		digest, err := remote.Digest(ctx) // a cheap request; if it fails, the next one reports why
 		if has, _ := oci.ParsePlatform(image.Platform); err == nil && digest == image.Manifest && oci.Fits(has, platform) {
 			return image, nil
 		}
@@ -56,6 +56,6 @@ func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, er
 	if err != nil {
 		return volumes.Image{}, err
 	}
-	f.log.Info("an image was pulled", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest)
+	f.log.Info("pulled an image", "image", added[0].Name, "digest", added[0].Digest, "manifest", added[0].Manifest)
 	return added[0], nil
 }

@@ -1,2 +1,2 @@
-// Package replica keeps the files and memory of other nodes' pods, as their standbys deliver them.
+// Package replica keeps replicas of the files and memory of other nodes' pods, and updates them from their standbys.
 package replica

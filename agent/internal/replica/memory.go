@@ -19,33 +19,33 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// The memory of a replica is what its standbys have brought of it, one after the other. When it is needed, a page store is filled with all of that.
+// wholeSuffix marks a full generation. A replica's memory is a series of generations, which a restore replays into a page store:
 //
-//	memory/LINEAGE/N        what had changed since N-1
-//	memory/LINEAGE/N.whole  all there was at N; what is older isn't needed any more
+//	memory/CHAIN/N        the changes since N-1
+//	memory/CHAIN/N.whole  all memory at N; older generations are no longer needed
 const wholeSuffix = ".whole"
 
 const (
-	// maxGenerations is how many there are at most beside the whole: each takes some milliseconds when the memory is needed.
+	// maxGenerations limits the incremental generations. Each adds a few milliseconds to a restore.
 	maxGenerations = 100
-	// minCompacted is how many bytes of changes are worth no effort.
+	// minCompacted is the size of changes, in bytes, below which compaction does not pay.
 	minCompacted = 16 << 20
 )
 
-func (rs *Store) memoryDir(uid, lineage string) string {
-	return filepath.Join(rs.root(), uid, storage.MemoryDir, lineage)
+func (rs *Store) memoryDir(uid, chain string) string {
+	return filepath.Join(rs.root(), uid, storage.MemoryDir, chain)
 }
 
-// takeMemory adds the memory that a standby brings to that of its replica. It may have done so before.
-func (rs *Store) takeMemory(c checkpoint.Checkpoint, lineage string) error {
+// addMemory adds a standby's memory generation to its replica. It is idempotent.
+func (rs *Store) addMemory(c checkpoint.Checkpoint, chain string) error {
 	if len(c.Pages) == 0 {
 		return rs.dropMemory(c.Pod.UID, "")
 	}
-	dir := rs.memoryDir(c.Pod.UID, lineage)
+	dir := rs.memoryDir(c.Pod.UID, chain)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	there, err := generationsIn(dir)
+	existing, err := generationsIn(dir)
 	if err != nil {
 		return err
 	}
@@ -56,9 +56,9 @@ func (rs *Store) takeMemory(c checkpoint.Checkpoint, lineage string) error {
 		}
 		n, err := strconv.Atoi(name)
 		if err != nil {
-			return fmt.Errorf("it has a strange file %s", f.Path)
+			return fmt.Errorf("unexpected file %s in the standby", f.Path)
 		}
-		if len(there) > 0 && n <= there[len(there)-1].number {
+		if len(existing) > 0 && n <= existing[len(existing)-1].number {
 			continue
 		}
 		if n == 0 {
@@ -68,24 +68,24 @@ func (rs *Store) takeMemory(c checkpoint.Checkpoint, lineage string) error {
 			return err
 		}
 	}
-	return rs.dropMemory(c.Pod.UID, lineage)
+	return rs.dropMemory(c.Pod.UID, chain)
 }
 
-// dropMemory removes the memory of earlier lineages.
-func (rs *Store) dropMemory(uid, lineage string) error {
+// dropMemory removes the memory of all chains except the given one.
+func (rs *Store) dropMemory(uid, chain string) error {
 	all, err := os.ReadDir(rs.memoryDir(uid, ""))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	for _, one := range all {
-		if one.Name() != lineage {
-			err = errors.Join(err, os.RemoveAll(rs.memoryDir(uid, one.Name())))
+	for _, entry := range all {
+		if entry.Name() != chain {
+			err = errors.Join(err, os.RemoveAll(rs.memoryDir(uid, entry.Name())))
 		}
 	}
 	return err
 }
 
-// generation is a file of a replica's memory.
+// generation is one file of a replica's memory.
 type generation struct {
 	path   string
 	number int
@@ -93,7 +93,7 @@ type generation struct {
 	size   int64
 }
 
-// generationsIn are those that make up a memory: a whole one and all after it, in their order.
+// generationsIn returns the newest full generation in dir and all later ones, in order.
 func generationsIn(dir string) (all []generation, err error) {
 	files, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,8 +101,8 @@ func generationsIn(dir string) (all []generation, err error) {
 	}
 	for _, f := range files {
 		name, whole := strings.CutSuffix(f.Name(), wholeSuffix)
-		n, strange := strconv.Atoi(name)
-		if strange != nil { // one that was never finished
+		n, parseErr := strconv.Atoi(name)
+		if parseErr != nil { // an unfinished file
 			continue
 		}
 		info, err := f.Info()
@@ -122,44 +122,44 @@ func generationsIn(dir string) (all []generation, err error) {
 	return all, err
 }
 
-// Compact makes one of the generations of a replica's memory when they have become many, or large, if there is room for that. A pod may need them
-// meanwhile.
+// Compact merges the generations of a replica's memory if they are many or large, and there is enough disk space. The replica
+// can be restored meanwhile.
 func (rs *Store) Compact(ctx context.Context, uid string) error {
-	now, all, err := rs.history(uid)
+	pos, all, err := rs.history(uid)
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	if changes := changesOf(all); len(all) <= maxGenerations && changes < max(all[0].size, minCompacted) {
 		return nil
 	}
-	return rs.compact(ctx, uid, now.Lineage, all)
+	return rs.compact(ctx, uid, pos.Chain, all)
 }
 
-// compact makes one of all generations of a lineage.
-func (rs *Store) compact(ctx context.Context, uid, lineage string, all []generation) error {
+// compact merges the generations of a chain into one.
+func (rs *Store) compact(ctx context.Context, uid, chain string, all []generation) error {
 	free, err := disk.Free(rs.root())
 	if err != nil || free <= disk.Reserve {
 		return err
 	}
-	work := filepath.Join(rs.root(), uid, "merging") // of an earlier agent, perhaps
+	work := filepath.Join(rs.root(), uid, "merging") // an earlier agent may have left it
 	if err := os.RemoveAll(work); err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(work) }()
 	whole := filepath.Join(work, "whole")
 	if err := merge(ctx, all, work, whole, (free-disk.Reserve)/2); err != nil {
-		if full := (*store.FullError)(nil); errors.As(err, &full) { // the source will begin anew some day, see admit
+		if full := (*store.FullError)(nil); errors.As(err, &full) { // Admit will eventually ask for a full standby
 			return nil
 		}
-		if later, _, _ := rs.history(uid); later.Lineage != lineage { // it was taken away meanwhile
+		if later, _, _ := rs.history(uid); later.Chain != chain { // the chain was replaced meanwhile
 			return nil
 		}
-		return fmt.Errorf("thinning the memory of the standby of a pod: %w", err)
+		return fmt.Errorf("compacting the memory of a standby: %w", err)
 	}
-	return rs.replace(uid, lineage, all, whole)
+	return rs.replace(uid, chain, all, whole)
 }
 
-// changesOf is how many bytes there are beside the whole.
+// changesOf returns the size of the incremental generations.
 func changesOf(all []generation) (n int64) {
 	for _, g := range all[1:] {
 		n += g.size
@@ -167,25 +167,25 @@ func changesOf(all []generation) (n int64) {
 	return n
 }
 
-// overgrown says whether there was no room for too long to make one of the generations.
+// overgrown reports whether the changes have grown too large because there was no space to compact them.
 func (rs *Store) overgrown(uid string) (bool, error) {
 	_, all, err := rs.history(uid)
 	return len(all) > 0 && changesOf(all) > 2*max(all[0].size, minCompacted), err
 }
 
-// history is what a replica follows, and what its memory is made of. That is nobody's once the pod has run here.
-func (rs *Store) history(uid string) (now position, all []generation, err error) {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	if now, err = rs.position(uid); err != nil || now.Lineage == "" || now.Ran != "" {
+// history returns a replica's position and its memory generations. It returns none once the pod has run here.
+func (rs *Store) history(uid string) (pos position, all []generation, err error) {
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	if pos, err = rs.position(uid); err != nil || pos.Chain == "" || pos.Ran != "" {
 		return position{}, nil, err
 	}
-	all, err = generationsIn(rs.memoryDir(uid, now.Lineage))
-	return now, all, err
+	all, err = generationsIn(rs.memoryDir(uid, pos.Chain))
+	return pos, all, err
 }
 
-// merge writes a whole generation that stands for all. Beside it the pages take up to limit bytes, and it no more than that.
+// merge writes one full generation that replaces all. The temporary store and the output each take at most limit bytes.
 func merge(ctx context.Context, all []generation, work, whole string, limit int64) error {
 	s, err := store.Create(work, limit)
 	if err != nil {
@@ -199,16 +199,16 @@ func merge(ctx context.Context, all []generation, work, whole string, limit int6
 	return writeSynced(whole, s.Whole)
 }
 
-// replace puts a whole generation in the place of those that it stands for, unless the replica follows others by now.
-func (rs *Store) replace(uid, lineage string, all []generation, whole string) error {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	if now, err := rs.position(uid); err != nil || now.Lineage != lineage || now.Ran != "" {
+// replace swaps the merged generations for the full one, unless the replica has moved to another chain or the pod has run.
+func (rs *Store) replace(uid, chain string, all []generation, whole string) error {
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	if pos, err := rs.position(uid); err != nil || pos.Chain != chain || pos.Ran != "" {
 		return err
 	}
 	last := all[len(all)-1].number
-	if err := durable.Rename(whole, filepath.Join(rs.memoryDir(uid, lineage), strconv.Itoa(last)+wholeSuffix)); err != nil {
+	if err := durable.Rename(whole, filepath.Join(rs.memoryDir(uid, chain), strconv.Itoa(last)+wholeSuffix)); err != nil {
 		return err
 	}
 	var errs []error
@@ -239,16 +239,16 @@ func receiveAll(ctx context.Context, s *store.Store, all []generation) error {
 	return nil
 }
 
-// LoadMemory fills a store with the memory that a pod had at a standby, which was followed last.
+// LoadMemory fills a page store with the memory of a standby. The replica must be at that standby.
 func (rs *Store) LoadMemory(ctx context.Context, uid, standby string, s *store.Store) error {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	now, err := rs.position(uid)
-	if err != nil || now.Standby != standby {
-		return errors.Join(err, fmt.Errorf("the memory that is here is that of standby %q", now.Standby))
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	pos, err := rs.position(uid)
+	if err != nil || pos.Standby != standby {
+		return errors.Join(err, fmt.Errorf("the replica holds the memory of standby %q", pos.Standby))
 	}
-	all, err := generationsIn(rs.memoryDir(uid, now.Lineage))
+	all, err := generationsIn(rs.memoryDir(uid, pos.Chain))
 	if err != nil {
 		return err
 	}

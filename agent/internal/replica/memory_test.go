@@ -21,15 +21,15 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// The memory of a replica is what its standbys have brought, also when it was thinned in between, and begun anew.
-func TestReplicaHasTheMemoryOfItsStandbys(t *testing.T) {
-	const pages = 5000 // enough to be worth thinning
+// A replica has the memory of its standbys, also after a compaction and after a new chain.
+func TestReplicaMemory(t *testing.T) {
+	const pages = 5000 // enough to trigger a compaction
 	p, fra := state.Pod{Name: "db", UID: "u-db"}, withReplicas(nodetest.New(t, "fra"))
 	space, hasher := pager.Space{Container: "db", Pid: 1}, batch.NewHasher(1)
 	content := make([][]byte, pages)
 	random := rand.NewChaCha8([32]byte{})
-	// standby brings so many pages that are new.
-	standby := func(name, lineage string, number, changed int) (string, batch.Sum) {
+	// standby adds a standby with the given number of changed pages.
+	standby := func(name, chain string, number, changed int) (string, batch.Sum) {
 		d, err := fra.Checkpoints.Draft(name, 0)
 		require.NoError(t, err)
 		require.NoError(t, os.Mkdir(filepath.Join(d.Dir, storage.MemoryDir), 0o700))
@@ -52,13 +52,13 @@ func TestReplicaHasTheMemoryOfItsStandbys(t *testing.T) {
 		require.NoError(t, err)
 		c, err := d.Commit(t.Context(), checkpoint.Checkpoint{Pod: p, Standby: true, Pages: total})
 		require.NoError(t, err)
-		for range 2 { // it may be interrupted, and done again
-			require.NoError(t, fra.Replicas.takeMemory(c, lineage))
+		for range 2 { // it must be idempotent
+			require.NoError(t, fra.Replicas.addMemory(c, chain))
 		}
-		require.NoError(t, fra.Replicas.savePosition(p.UID, position{Standby: name, Lineage: lineage}))
+		require.NoError(t, fra.Replicas.savePosition(p.UID, position{Standby: name, Chain: chain}))
 		return name, sum
 	}
-	// restored compares what a pod would get.
+	// restored checks the memory that a restore would get.
 	restored := func(standby string, sum batch.Sum) {
 		s, err := store.Create(filepath.Join(t.TempDir(), "store"), 0)
 		require.NoError(t, err)
@@ -66,8 +66,8 @@ func TestReplicaHasTheMemoryOfItsStandbys(t *testing.T) {
 		require.NoError(t, fra.Replicas.LoadMemory(t.Context(), p.UID, standby, s))
 		require.NoError(t, s.Seal(sum))
 	}
-	count := func(lineage string) int {
-		all, err := os.ReadDir(fra.Replicas.memoryDir(p.UID, lineage))
+	count := func(chain string) int {
+		all, err := os.ReadDir(fra.Replicas.memoryDir(p.UID, chain))
 		require.NoError(t, err)
 		return len(all)
 	}
@@ -75,7 +75,7 @@ func TestReplicaHasTheMemoryOfItsStandbys(t *testing.T) {
 	restored(standby("one", "one", 0, pages))
 	restored(standby("two", "one", 1, 10))
 	require.NoError(t, fra.Replicas.Compact(t.Context(), p.UID))
-	require.Equal(t, 2, count("one"), "ten pages are worth no effort")
+	require.Equal(t, 2, count("one"), "ten pages don't trigger a compaction")
 	_, sum := standby("three", "one", 2, pages)
 	require.NoError(t, fra.Replicas.Compact(t.Context(), p.UID))
 	require.Equal(t, 1, count("one"))
@@ -84,5 +84,5 @@ func TestReplicaHasTheMemoryOfItsStandbys(t *testing.T) {
 	require.Equal(t, 2, count("one"))
 
 	restored(standby("five", "five", 0, pages))
-	require.Equal(t, 1, count(""), "the lineage before is gone")
+	require.Equal(t, 1, count(""), "the old chain is removed")
 }

@@ -30,15 +30,15 @@ import (
 	"github.com/drover-mesh/drover/test/volatile"
 )
 
-// TestPowerCuts has a node take the standbys of a pod one after the other, and takes its power in between. Afterwards the pod could go on there with
-// the files and the memory of the last one that was acknowledged. make power cuts it a thousand times.
+// TestPowerCuts cuts a node's power while it receives a pod's standbys. Afterwards the node must have the files and memory of
+// the last acknowledged standby. "make power" runs a thousand cuts.
 func TestPowerCuts(t *testing.T) {
 	cuts := volatile.CutsAsTold(t, 20)
 	cuts.Size = checkpoint.Spare + 256<<20
 	cuts.Begin = func(t *testing.T) func(*testing.T, string, *rand.Rand, []string, func(string)) {
-		o := &original{host: nodetest.New(t, "ams"), chance: rand.New(rand.NewPCG(cuts.Seed, 0))}
+		o := &original{host: nodetest.New(t, "ams"), rng: rand.New(rand.NewPCG(cuts.Seed, 0))}
 		agreed := -1
-		return func(t *testing.T, dir string, chance *rand.Rand, promised []string, promise func(string)) {
+		return func(t *testing.T, dir string, rng *rand.Rand, promised []string, promise func(string)) {
 			if len(promised) > 0 {
 				var err error
 				agreed, err = strconv.Atoi(promised[len(promised)-1])
@@ -46,19 +46,19 @@ func TestPowerCuts(t *testing.T) {
 			}
 			fra := withReplicas(nodetest.NewIn(t, "fra", dir))
 			if agreed >= 0 {
-				requireGoesOnFrom(t, fra, o.standby(t, agreed))
+				requireRestorable(t, fra, o.standby(t, agreed))
 			}
-			for n := range 1 + chance.IntN(3) {
+			for n := range 1 + rng.IntN(3) {
 				s := o.standby(t, agreed+1+n)
 				_, err := fra.Checkpoints.Receive(t.Context(), bytes.NewReader(s.sent), func(checkpoint.Checkpoint) error { return nil })
 				require.NoError(t, err)
 				promise(s.name)
-				if before := agreed + n; before >= 0 { // as sweep does, as soon as the mesh has agreed
+				if before := agreed + n; before >= 0 { // as the agent does once the new standby is committed
 					require.NoError(t, fra.Checkpoints.Remove(strconv.Itoa(before)))
 				}
 				require.NoError(t, fra.Replicas.Advance(t.Context(), s.name))
-				if chance.IntN(4) == 0 {
-					thinNow(t, fra.Replicas, agenttest.PodWithVolume().UID)
+				if rng.IntN(4) == 0 {
+					compactNow(t, fra.Replicas, agenttest.PodWithVolume().UID)
 				}
 			}
 		}
@@ -66,14 +66,14 @@ func TestPowerCuts(t *testing.T) {
 	cuts.Run(t)
 }
 
-func requireGoesOnFrom(t *testing.T, h *testNode, s sentStandby) {
+func requireRestorable(t *testing.T, h *testNode, s sentStandby) {
 	t.Helper()
 	p := agenttest.PodWithVolume()
 	require.NoError(t, h.Checkpoints.Verify(t.Context(), s.name))
 	require.NoError(t, h.Replicas.Advance(t.Context(), s.name))
-	trees, err := h.Replicas.dirs(p)
+	dirs, err := h.Replicas.dirs(p)
 	require.NoError(t, err)
-	require.Equal(t, s.files, contentOf(t, trees), "standby %s", s.name)
+	require.Equal(t, s.files, contentOf(t, dirs), "standby %s", s.name)
 	pages, err := store.Create(filepath.Join(t.TempDir(), "pages"), 0)
 	require.NoError(t, err)
 	defer pages.Close()
@@ -81,21 +81,21 @@ func requireGoesOnFrom(t *testing.T, h *testNode, s sentStandby) {
 	require.NoError(t, pages.Seal(s.memory))
 }
 
-// thinNow is thin for a memory that isn't worth it.
-func thinNow(t *testing.T, r *Store, uid string) {
+// compactNow compacts a replica's memory regardless of its size.
+func compactNow(t *testing.T, r *Store, uid string) {
 	t.Helper()
-	now, all, err := r.history(uid)
+	pos, all, err := r.history(uid)
 	require.NoError(t, err)
 	if len(all) > 1 {
-		require.NoError(t, r.compact(t.Context(), uid, now.Lineage, all))
+		require.NoError(t, r.compact(t.Context(), uid, pos.Chain, all))
 	}
 }
 
-// contentOf describes the files of trees, by their names.
-func contentOf(t *testing.T, trees []driver.Dir) map[string]string {
+// contentOf describes the files in dirs, by path.
+func contentOf(t *testing.T, dirs []driver.Dir) map[string]string {
 	t.Helper()
 	all := map[string]string{}
-	for _, one := range trees {
+	for _, one := range dirs {
 		require.NoError(t, fs.WalkDir(os.DirFS(one.Path), ".", func(name string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
 				all[one.Name+"/"+name] = "directory"
@@ -111,13 +111,13 @@ func contentOf(t *testing.T, trees []driver.Dir) map[string]string {
 	return all
 }
 
-// An original is a pod that changes its files and its memory at random, and the standbys that were made of it. Their names are their numbers.
+// An original is a pod that changes its files and memory at random. It records its standbys, which are named by number.
 type original struct {
-	host   *nodetest.Node
-	chance *rand.Rand
-	made   []sentStandby
+	host *nodetest.Node
+	rng  *rand.Rand
+	made []sentStandby
 
-	files *filesync.Packer // of the present chain of standbys
+	files *filesync.Packer // for the current chain
 	last  checkpoint.Checkpoint
 	next  int
 	pages [16][]byte
@@ -130,17 +130,17 @@ type sentStandby struct {
 	memory batch.Sum
 }
 
-// standby returns one that was made before, or makes the next. Some begin anew.
+// standby returns standby n, and creates it if it is new. Some standbys start a new chain.
 func (o *original) standby(t *testing.T, n int) sentStandby {
 	t.Helper()
 	if n < len(o.made) {
 		return o.made[n]
 	}
 	p, s := agenttest.PodWithVolume(), sentStandby{name: strconv.Itoa(n)}
-	if n == 0 || o.chance.IntN(6) == 0 {
+	if n == 0 || o.rng.IntN(6) == 0 {
 		o.files, o.last, o.next = syncer(o.host).NewPacker(p), checkpoint.Checkpoint{}, 0
 	}
-	trees, err := o.host.Driver.MakeDirs(p)
+	dirs, err := o.host.Driver.MakeDirs(p)
 	require.NoError(t, err)
 	d, err := o.host.Checkpoints.Draft(s.name, 0)
 	require.NoError(t, err)
@@ -148,9 +148,9 @@ func (o *original) standby(t *testing.T, n int) sentStandby {
 		require.NoError(t, os.Mkdir(filepath.Join(d.Dir, dir), 0o700))
 	}
 	s.memory = o.writeMemory(t, filepath.Join(d.Dir, storage.MemoryDir, strconv.Itoa(o.next/2)))
-	for range 2 { // while it runs, and under the freeze
+	for range 2 { // one generation while the pod runs, and one while it is frozen
 		for range 4 {
-			o.change(t, trees[o.chance.IntN(len(trees))].Path)
+			o.change(t, dirs[o.rng.IntN(len(dirs))].Path)
 		}
 		require.NoError(t, filesync.PackToFile(t.Context(), filepath.Join(d.Dir, storage.FilesDir, strconv.Itoa(o.next)), o.files.PackFrozen))
 		o.next++
@@ -162,7 +162,7 @@ func (o *original) standby(t *testing.T, n int) sentStandby {
 	require.NoError(t, err)
 	var sent bytes.Buffer
 	require.NoError(t, o.host.Checkpoints.Send(t.Context(), s.name, &sent))
-	s.sent, s.files = sent.Bytes(), contentOf(t, trees)
+	s.sent, s.files = sent.Bytes(), contentOf(t, dirs)
 	o.made = append(o.made, s)
 	return s
 }
@@ -170,35 +170,36 @@ func (o *original) standby(t *testing.T, n int) sentStandby {
 func (o *original) noise(size int) []byte {
 	b := make([]byte, size)
 	for i := range b {
-		b[i] = byte(o.chance.Uint32())
+		b[i] = byte(o.rng.Uint32())
 	}
 	return b
 }
 
-// change writes into one of a few files, or cuts, renames or removes it.
+// change writes to, truncates, renames or removes one of a few files.
 func (o *original) change(t *testing.T, dir string) {
 	t.Helper()
-	some := func() string {
-		return filepath.Join(dir, strconv.Itoa(o.chance.IntN(2)), strconv.Itoa(o.chance.IntN(2)))
+	randomPath := func() string {
+		return filepath.Join(dir, strconv.Itoa(o.rng.IntN(2)), strconv.Itoa(o.rng.IntN(2)))
 	}
-	path, other := some(), some()
+	path, other := randomPath(), randomPath()
 	require.NoError(t, errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.MkdirAll(filepath.Dir(other), 0o700)))
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o600)
 	require.NoError(t, err)
-	switch o.chance.IntN(8) {
+	switch o.rng.IntN(8) {
 	case 0:
 		err = os.RemoveAll(filepath.Dir(path))
 	case 1:
-		err = f.Truncate(o.chance.Int64N(50_000))
+		err = f.Truncate(o.rng.Int64N(50_000))
 	case 2, 3:
 		err = os.Rename(path, other)
 	default:
-		_, err = f.WriteAt(o.noise(o.chance.IntN(40_000)), o.chance.Int64N(60_000))
+		_, err = f.WriteAt(o.noise(o.rng.IntN(40_000)), o.rng.Int64N(60_000))
 	}
 	require.NoError(t, errors.Join(err, f.Close()))
 }
 
-// writeMemory changes pages, all of them at the beginning of a lineage, and writes those to a file. It returns what all add up to.
+// writeMemory changes some pages, or all at the start of a chain, and writes them to a file. It returns the checksum of all
+// pages.
 func (o *original) writeMemory(t *testing.T, path string) (sum batch.Sum) {
 	t.Helper()
 	space, hasher := pager.Space{Container: "db", Pid: 1}, batch.NewHasher(1)
@@ -207,7 +208,7 @@ func (o *original) writeMemory(t *testing.T, path string) (sum batch.Sum) {
 	require.NoError(t, err)
 	for i := range o.pages {
 		at := uint64(i) * pager.PageSize
-		if o.next == 0 || o.chance.IntN(4) == 0 {
+		if o.next == 0 || o.rng.IntN(4) == 0 {
 			o.pages[i] = o.noise(pager.PageSize)
 			require.NoError(t, e.Pages(pager.Run{Space: space, Start: at, Pages: 1}, pager.Slot(i+1), o.pages[i]))
 		}

@@ -24,15 +24,15 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// Store are the files of pods of other nodes. A standby brings what has changed in its pod's files since the one before; applied one after the
-// other, here they are as they were there, and ready for the pod when its host is lost:
+// Store keeps replicas of other nodes' pods. Each standby brings the changes since the previous one. The store applies them in
+// order, so that the files are ready when the pod's node fails.
 //
-//	replicas/UID/followed.json    up to where
-//	replicas/UID/memory           see replicamemory.go
-//	replicas/UID/TREE             a tree of the pod, by its name
-//	replicas/UID/log/CONTAINER
+//	replicas/UID/followed.json  the replica's position
+//	replicas/UID/memory         see memory.go
+//	replicas/UID/NAME           one of the pod's directories
+//	replicas/UID/log/CONTAINER  a container's log
 //
-// They follow only standbys from which the mesh has agreed that the pod would go on: there is no way back to an earlier one.
+// A replica can't go back to an earlier standby. It must advance only to standbys that the mesh has committed.
 type Store struct {
 	Driver       driver.Files
 	Node         *node.Node
@@ -42,7 +42,28 @@ type Store struct {
 	Quota        *storage.Quota
 
 	mu    sync.Mutex
-	locks map[string]*sync.Mutex // by UID: held by who changes that replica
+	locks map[string]*sync.Mutex // by UID; held while a replica is changed
+}
+
+const positionFile = "followed.json"
+
+// position records which standby a replica has reached.
+type position struct {
+	Standby string    `json:"standby"`
+	Epoch   uint64    `json:"epoch"`
+	Taken   time.Time `json:"taken"`
+	Next    int       `json:"next"` // the next file generation to apply
+	// Chain is the name of the full standby that began this chain.
+	Chain string `json:"lineage,omitempty"`
+	// Ran is the boot ID under which the pod was allowed to run with these files, or "" if it never was.
+	Ran string `json:"ran,omitempty"`
+	// Trees has the standby's fingerprint of each directory, by name. It is nil while the next standby is being applied.
+	Trees map[string]volumes.Fingerprint `json:"fingerprints,omitempty"`
+}
+
+// before reports whether c is newer than the position. Within one epoch, all times come from the same node's clock.
+func (pos position) before(c checkpoint.Checkpoint) bool {
+	return pos.Epoch < c.Pod.Epoch || pos.Epoch == c.Pod.Epoch && pos.Taken.Before(c.Taken)
 }
 
 func (rs *Store) lockOf(uid string) *sync.Mutex {
@@ -57,57 +78,36 @@ func (rs *Store) lockOf(uid string) *sync.Mutex {
 	return rs.locks[uid]
 }
 
-const positionFile = "followed.json"
-
-// position is what a replica follows.
-type position struct {
-	Standby string    `json:"standby"`
-	Epoch   uint64    `json:"epoch"`
-	Taken   time.Time `json:"taken"`
-	Next    int       `json:"next"` // generation of files that it needs
-	// Lineage is the standby that began what this one continues.
-	Lineage string `json:"lineage,omitempty"`
-	// Ran is the boot of this host in which the pod was let run with the files, "" if it wasn't.
-	Ran string `json:"ran,omitempty"`
-	// Trees is what the standby says of its files, by the names of their trees; nil while they are on their way to the next one.
-	Trees map[string]volumes.Fingerprint `json:"fingerprints,omitempty"`
-}
-
-// before says whether a standby is newer than the one that is followed. Times are those of one node in each epoch.
-func (f position) before(c checkpoint.Checkpoint) bool {
-	return f.Epoch < c.Pod.Epoch || f.Epoch == c.Pod.Epoch && f.Taken.Before(c.Taken)
-}
-
-func (rs *Store) savePosition(uid string, f position) error {
-	text, err := json.Marshal(f)
+func (rs *Store) savePosition(uid string, pos position) error {
+	text, err := json.Marshal(pos)
 	if err != nil {
 		return err
 	}
 	return durable.WriteFile(filepath.Join(rs.root(), uid, positionFile), text, 0o600)
 }
 
-// position returns the zero value for a replica of which there is nothing yet.
-func (rs *Store) position(uid string) (f position, err error) {
+// position returns a replica's position, or the zero value if there is no replica.
+func (rs *Store) position(uid string) (pos position, err error) {
 	text, err := os.ReadFile(filepath.Join(rs.root(), uid, positionFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return f, nil
+		return pos, nil
 	}
 	if err == nil {
-		err = json.Unmarshal(text, &f)
+		err = json.Unmarshal(text, &pos)
 	}
-	return f, err
+	return pos, err
 }
 
-// Advance makes of a replica what the files were at a standby. It is as they were at the one before, unless this one has all of them, or on the way:
-// what was interrupted goes on. One that is not newer changes nothing.
+// Advance applies a standby to its replica. An incremental standby needs the replica to be at the previous one. An interrupted
+// call can be repeated, and an older standby changes nothing.
 func (rs *Store) Advance(ctx context.Context, standby string) error {
 	c, err := rs.Checkpoints.Get(standby)
 	if err != nil {
 		return err
 	}
-	busy := rs.lockOf(c.Pod.UID)
-	busy.Lock()
-	defer busy.Unlock()
+	mu := rs.lockOf(c.Pod.UID)
+	mu.Lock()
+	defer mu.Unlock()
 	if err := rs.advance(ctx, c); err != nil {
 		return fmt.Errorf("applying the files of %s: %w", standby, err)
 	}
@@ -119,57 +119,57 @@ func (rs *Store) advance(ctx context.Context, c checkpoint.Checkpoint) error {
 	if err != nil {
 		return err
 	}
-	now, err := rs.position(c.Pod.UID)
+	pos, err := rs.position(c.Pod.UID)
 	if err != nil {
 		return err
 	}
-	if now.Standby != c.Name {
-		if !now.before(c) {
+	if pos.Standby != c.Name {
+		if !pos.before(c) {
 			return nil
 		}
-		if now.Trees != nil { // or what is interrupted would seem damaged
-			now.Trees = nil
-			if err := rs.savePosition(c.Pod.UID, now); err != nil {
+		if pos.Trees != nil { // otherwise an interrupted update would look like corruption
+			pos.Trees = nil
+			if err := rs.savePosition(c.Pod.UID, pos); err != nil {
 				return err
 			}
 		}
 		if all[0] == 0 {
-			now.Next, now.Lineage = 0, c.Name
+			pos.Next, pos.Chain = 0, c.Name
 		}
 	}
-	if err := rs.takeMemory(c, now.Lineage); err != nil {
+	if err := rs.addMemory(c, pos.Chain); err != nil {
 		return err
 	}
 	for _, n := range all {
-		if n < now.Next {
+		if n < pos.Next {
 			continue
 		}
-		if n > now.Next {
-			return fmt.Errorf("generation %d of them is missing", now.Next)
+		if n > pos.Next {
+			return fmt.Errorf("file generation %d is missing", pos.Next)
 		}
 		if err := rs.apply(ctx, c, n); err != nil {
 			return err
 		}
-		now = position{Standby: c.Name, Epoch: c.Pod.Epoch, Taken: c.Taken, Next: n + 1, Lineage: now.Lineage}
+		pos = position{Standby: c.Name, Epoch: c.Pod.Epoch, Taken: c.Taken, Next: n + 1, Chain: pos.Chain}
 		if n == all[len(all)-1] && len(c.Trees) > 0 {
-			if err := json.Unmarshal(c.Trees, &now.Trees); err != nil {
+			if err := json.Unmarshal(c.Trees, &pos.Trees); err != nil {
 				return err
 			}
 		}
-		if err := rs.savePosition(c.Pod.UID, now); err != nil {
+		if err := rs.savePosition(c.Pod.UID, pos); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// apply applies a generation, perhaps again, and returns when that has reached the disk.
+// apply applies a generation and syncs it to disk. It is idempotent.
 func (rs *Store) apply(ctx context.Context, c checkpoint.Checkpoint, generation int) error {
-	trees, err := rs.dirs(c.Pod)
+	dirs, err := rs.dirs(c.Pod)
 	if err != nil {
 		return err
 	}
-	for _, t := range trees {
+	for _, t := range dirs {
 		if err := os.MkdirAll(t.Path, 0o700); err != nil {
 			return err
 		}
@@ -179,7 +179,7 @@ func (rs *Store) apply(ctx context.Context, c checkpoint.Checkpoint, generation 
 		return err
 	}
 	defer f.Close()
-	to := filesync.Destination{Dirs: filesync.Paths(trees), LogFile: func(container string) string { return rs.logFile(c.Pod.UID, container) }, ApplyTree: volumes.Reapply}
+	to := filesync.Destination{Dirs: filesync.Paths(dirs), LogFile: func(container string) string { return rs.logFile(c.Pod.UID, container) }, ApplyTree: volumes.Reapply}
 	if err := to.Apply(ctx, c.Pod, f); err != nil {
 		return err
 	}
@@ -198,8 +198,8 @@ func (rs *Store) logFile(uid, container string) string {
 	return filepath.Join(rs.root(), uid, "log", container)
 }
 
-// Promote puts the files that a pod had at a standby, from which it goes on here, into their places. There is no other copy of them: takeBack has them
-// back if it doesn't come to run.
+// Promote moves the files of a standby into place, for a pod that fails over to this node. They are the only copy, so call
+// Demote if the pod does not start.
 func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error {
 	if err := rs.Advance(ctx, standby); err != nil {
 		return err
@@ -208,11 +208,11 @@ func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error
 	if err != nil {
 		return err
 	}
-	busy := rs.lockOf(p.UID)
-	busy.Lock()
-	defer busy.Unlock()
-	if now, err := rs.position(p.UID); err != nil || now.Standby != standby {
-		return errors.Join(err, fmt.Errorf("the files that are here are those of standby %q", now.Standby))
+	mu := rs.lockOf(p.UID)
+	mu.Lock()
+	defer mu.Unlock()
+	if pos, err := rs.position(p.UID); err != nil || pos.Standby != standby {
+		return errors.Join(err, fmt.Errorf("the replica holds the files of standby %q", pos.Standby))
 	}
 	for _, t := range places {
 		from := filepath.Join(rs.root(), p.UID, t.Name)
@@ -231,35 +231,35 @@ func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error
 	return nil
 }
 
-// SetRunning notes whether the pod may run with the files that it was given, and change them.
-func (rs *Store) SetRunning(uid string, may bool) error {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	now, err := rs.position(uid)
-	if err != nil || may == (now.Ran != "") || now.Standby == "" {
+// SetRunning records whether the pod may run with the promoted files, and so change them.
+func (rs *Store) SetRunning(uid string, running bool) error {
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	pos, err := rs.position(uid)
+	if err != nil || running == (pos.Ran != "") || pos.Standby == "" {
 		return err
 	}
-	now.Ran = ""
-	if may {
+	pos.Ran = ""
+	if running {
 		boot, err := os.ReadFile(node.BootIDFile)
 		if err != nil {
 			return err
 		}
-		now.Ran = string(boot)
+		pos.Ran = string(boot)
 	}
-	return rs.savePosition(uid, now)
+	return rs.savePosition(uid, pos)
 }
 
-// RanBeforeBoot says whether a pod may have run with the files of a standby before this host was booted. Its memory is lost then, and that of the standby is
-// older than the files.
+// RanBeforeBoot reports whether a pod may have run with a standby's files before the last reboot. The pod's memory is then
+// lost, and the standby's memory is older than the files.
 func (rs *Store) RanBeforeBoot(uid, standby string) (bool, error) {
-	now, err := rs.position(uid)
-	if err != nil || now.Ran == "" || now.Standby != standby {
+	pos, err := rs.position(uid)
+	if err != nil || pos.Ran == "" || pos.Standby != standby {
 		return false, err
 	}
 	boot, err := os.ReadFile(node.BootIDFile)
-	return now.Ran != string(boot), err
+	return pos.Ran != string(boot), err
 }
 
 func (rs *Store) promoteLog(uid, container string) error {
@@ -274,18 +274,18 @@ func (rs *Store) promoteLog(uid, container string) error {
 	return filesync.WriteLog(rs.Driver.LogFile(uid, container), 0, f)
 }
 
-// Has says whether there is a replica that no pod was given.
+// Has reports whether there is a replica with which the pod has not run.
 func (rs *Store) Has(uid string) (bool, error) {
-	now, err := rs.position(uid)
-	return now.Standby != "" && now.Ran == "", err
+	pos, err := rs.position(uid)
+	return pos.Standby != "" && pos.Ran == "", err
 }
 
-// CopyTo makes trees of a pod like its replica, which stays as it is: should the pod's host be lost while the pod is on its way, it is needed.
-func (rs *Store) CopyTo(ctx context.Context, p state.Pod, trees []driver.Dir) error {
-	busy := rs.lockOf(p.UID)
-	busy.Lock()
-	defer busy.Unlock()
-	for _, t := range trees {
+// CopyTo copies a replica to the directories of an incoming pod. The replica stays, in case the source fails during the move.
+func (rs *Store) CopyTo(ctx context.Context, p state.Pod, dirs []driver.Dir) error {
+	mu := rs.lockOf(p.UID)
+	mu.Lock()
+	defer mu.Unlock()
+	for _, t := range dirs {
 		if err := volumes.Copy(ctx, filepath.Join(rs.root(), p.UID, t.Name), t.Path); err != nil {
 			return err
 		}
@@ -293,12 +293,13 @@ func (rs *Store) CopyTo(ctx context.Context, p state.Pod, trees []driver.Dir) er
 	return nil
 }
 
-// Demote takes the trees that a pod was given and has not run with, whose root file systems are unmounted.
+// Demote moves promoted files back into the replica, unless the pod has run with them. The pod's root file systems must be
+// unmounted.
 func (rs *Store) Demote(p state.Pod) error {
-	busy := rs.lockOf(p.UID)
-	busy.Lock()
-	defer busy.Unlock()
-	if now, err := rs.position(p.UID); err != nil || now.Standby == "" || now.Ran != "" {
+	mu := rs.lockOf(p.UID)
+	mu.Lock()
+	defer mu.Unlock()
+	if pos, err := rs.position(p.UID); err != nil || pos.Standby == "" || pos.Ran != "" {
 		return err
 	}
 	places, err := rs.Driver.Dirs(p)
@@ -311,13 +312,13 @@ func (rs *Store) Demote(p state.Pod) error {
 			continue
 		}
 		if err := errors.Join(disk.RemoveGhostFiles(t.Path, t.Path), os.Rename(t.Path, to)); err != nil {
-			return fmt.Errorf("taking the files of the standby of pod %s back: %w", p.Name, err)
+			return fmt.Errorf("moving the files of pod %s back to its replica: %w", p.Name, err)
 		}
 	}
 	return nil
 }
 
-// Sweep removes what there is of pods that have no standby here any more. all are the checkpoints that there were a moment ago.
+// Sweep removes the replicas of pods that no longer have a standby here. all is a recent list of checkpoints.
 func (rs *Store) Sweep(all []checkpoint.Checkpoint) error {
 	dirs, err := os.ReadDir(rs.root())
 	if err != nil {
@@ -335,19 +336,19 @@ func (rs *Store) Sweep(all []checkpoint.Checkpoint) error {
 }
 
 func (rs *Store) removeUnlessWanted(uid string) error {
-	busy := rs.lockOf(uid)
-	if !busy.TryLock() {
+	mu := rs.lockOf(uid)
+	if !mu.TryLock() {
 		return nil
 	}
-	defer busy.Unlock()
-	all, err := rs.Checkpoints.List() // one may just have come
+	defer mu.Unlock()
+	all, err := rs.Checkpoints.List() // a standby may have just arrived
 	if err != nil || rs.wanted(uid, all) {
 		return err
 	}
 	return os.RemoveAll(filepath.Join(rs.root(), uid))
 }
 
-// wanted says whether there is a standby of a pod of another node among these.
+// wanted reports whether all includes a standby of the pod from another node.
 func (rs *Store) wanted(uid string, all []checkpoint.Checkpoint) bool {
 	return slices.ContainsFunc(all, func(c checkpoint.Checkpoint) bool { return c.Standby && c.Pod.UID == uid && c.Node != rs.Node.Name })
 }

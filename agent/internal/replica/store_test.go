@@ -21,15 +21,15 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 	p := state.Pod{Name: "db", UID: "u-db", Manifest: []byte(`{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": {
 		"containers": [{"name": "db", "image": "db"}], "volumes": [{"name": "data", "emptyDir": {}}]}}`)}
 	ams, fra := nodetest.New(t, "ams"), withReplicas(nodetest.New(t, "fra"))
-	trees, err := ams.Driver.MakeDirs(p)
+	dirs, err := ams.Driver.MakeDirs(p)
 	require.NoError(t, err)
-	require.Len(t, trees, 1)
+	require.Len(t, dirs, 1)
 	file := func(h *nodetest.Node) string {
-		return filepath.Join(h.Node.StateDir, node.EmptyDirs, "u-db/data/data/table")
+		return h.Node.StatePath(node.EmptyDirs, "u-db/data/data/table")
 	}
 	upper := syncer(ams).NewPacker(p)
 	generation := 0
-	// standby makes one at ams of what the file has become, and sends it to fra.
+	// standby writes the file on ams, takes a standby, and sends it to fra.
 	standby := func(name, since, content string) {
 		d, err := ams.Checkpoints.Draft(name, 0)
 		require.NoError(t, err)
@@ -46,31 +46,31 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 		_, err = fra.Checkpoints.Receive(t.Context(), &sent, func(checkpoint.Checkpoint) error { return nil })
 		require.NoError(t, err)
 	}
-	record := filepath.Join(fra.Node.Node.StateDir, node.ReplicasDir, "u-db", positionFile)
+	record := fra.Node.Node.StatePath(node.ReplicasDir, "u-db", positionFile)
 	standby("one", "", "what it was")
 	standby("two", "one", "what it is")
-	require.ErrorContains(t, fra.Replicas.Advance(t.Context(), "two"), "generation 0 of them is missing")
+	require.ErrorContains(t, fra.Replicas.Advance(t.Context(), "two"), "file generation 0 is missing")
 	require.NoError(t, fra.Replicas.Advance(t.Context(), "one"))
 	before, err := os.ReadFile(record)
 	require.NoError(t, err)
 	require.NoError(t, fra.Checkpoints.Remove("one"))
 	require.NoError(t, fra.Replicas.Advance(t.Context(), "two"))
-	require.NoError(t, os.WriteFile(record, before, 0o600)) // as if the node had died before it could note it
+	require.NoError(t, os.WriteFile(record, before, 0o600)) // as if the node had crashed before saving the position
 	require.NoError(t, fra.Replicas.Sweep(nil))
 
 	places, err := fra.Driver.MakeDirs(p)
 	require.NoError(t, err)
-	require.NoError(t, fra.Replicas.CopyTo(t.Context(), p, places)) // a move begins, and comes to nothing
+	require.NoError(t, fra.Replicas.CopyTo(t.Context(), p, places)) // a move starts and is aborted
 	require.FileExists(t, file(fra.Node))
 	require.NoError(t, fra.Cache.Put(places, storage.CachedPod{Name: p.Name, UID: p.UID}))
 
 	require.NoError(t, fra.Replicas.Advance(t.Context(), "two"))
 	standby("three", "two", "what it will be")
 	require.NoError(t, fra.Replicas.Advance(t.Context(), "three"))
-	require.NoError(t, fra.Replicas.Advance(t.Context(), "two"), "who looked before there was a newer one")
-	require.ErrorContains(t, fra.Replicas.Promote(t.Context(), p, "two"), `those of standby "three"`)
+	require.NoError(t, fra.Replicas.Advance(t.Context(), "two"), "an older standby changes nothing")
+	require.ErrorContains(t, fra.Replicas.Promote(t.Context(), p, "two"), `holds the files of standby "three"`)
 
-	for range 2 { // the first try doesn't come to run the pod, and CRIU leaves something
+	for range 2 { // the first restore fails, and CRIU leaves a ghost file
 		require.NoError(t, fra.Replicas.Promote(t.Context(), p, "three"))
 		content, err := os.ReadFile(file(fra.Node))
 		require.NoError(t, err)
@@ -85,7 +85,7 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 	require.NoError(t, fra.Replicas.Promote(t.Context(), p, "three"))
 	require.NoError(t, fra.Replicas.SetRunning(p.UID, true))
 	require.NoError(t, fra.Replicas.Demote(p))
-	require.FileExists(t, file(fra.Node), "they are the pod's now")
+	require.FileExists(t, file(fra.Node), "the files now belong to the pod")
 	ran, err := fra.Replicas.RanBeforeBoot(p.UID, "three")
 	require.NoError(t, err)
 	require.False(t, ran)
@@ -106,7 +106,7 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// syncer returns the file syncer of a node, which can pack pods that are frozen.
+// syncer returns a node's file syncer. It has no freezer, so it can pack only frozen pods.
 func syncer(n *nodetest.Node) *filesync.Syncer {
 	return &filesync.Syncer{Driver: n.Driver, Quota: n.Quota, Log: n.Log}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// Pods are the pods of other nodes that have a standby here.
+// Pods returns the pods of other nodes that have a standby here.
 func (rs *Store) Pods() (pods []state.Pod, err error) {
 	all, err := rs.Checkpoints.List()
 	seen := map[string]bool{}
@@ -30,13 +30,14 @@ func (rs *Store) Pods() (pods []state.Pod, err error) {
 	return pods, err
 }
 
+// Verify reads a pod's replica from disk and checks it for corruption. It returns the number of bytes read.
 func (rs *Store) Verify(ctx context.Context, p state.Pod) (read int64, err error) {
-	trees, err := rs.dirs(p)
+	dirs, err := rs.dirs(p)
 	if err != nil {
 		return 0, err
 	}
-	for _, t := range trees {
-		n, err := rs.verifyTree(ctx, p.UID, t)
+	for _, t := range dirs {
+		n, err := rs.verifyDir(ctx, p.UID, t)
 		if read += n; err != nil {
 			return read, err
 		}
@@ -45,16 +46,16 @@ func (rs *Store) Verify(ctx context.Context, p state.Pod) (read int64, err error
 	return read + n, err
 }
 
-// verifyTree compares a tree with what the pod's node has said of it. That may take longer than a standby may wait, so it is read as that of a
-// pod that moves: all of it while it follows, and then what has changed while it stands still.
-func (rs *Store) verifyTree(ctx context.Context, uid string, t driver.Dir) (read int64, err error) {
+// verifyDir compares a directory with the fingerprint from the pod's node. Reading it all may take longer than a standby can
+// wait. So it first reads everything without the lock, and then only the changes with the lock held.
+func (rs *Store) verifyDir(ctx context.Context, uid string, t driver.Dir) (read int64, err error) {
 	var seen volumes.Manifest
-	var still time.Time
-	err = rs.withLock(uid, func(now position) error {
-		if now.Standby == "" {
+	var start time.Time
+	err = rs.withLock(uid, func(pos position) error {
+		if pos.Standby == "" {
 			return checkpoint.ErrNotFound
 		}
-		seen, still = now.Trees[t.Name].Blank(), time.Now()
+		seen, start = pos.Trees[t.Name].Blank(), time.Now()
 		return nil
 	})
 	if err == nil {
@@ -67,55 +68,55 @@ func (rs *Store) verifyTree(ctx context.Context, uid string, t driver.Dir) (read
 	if err != nil {
 		return stats.Read, err
 	}
-	seen.Doubt(still)
-	return stats.Read, rs.withLock(uid, func(now position) error {
+	seen.Doubt(start)
+	return stats.Read, rs.withLock(uid, func(pos position) error {
 		seen, _, err := volumes.Hints{NoCopies: true}.Pack(ctx, io.Discard, t.Path, seen)
 		if err != nil {
 			return err
 		}
-		if seen.Fingerprint().Differs(now.Trees[t.Name]) { // with another key all of it has just come anew
-			return fmt.Errorf("its files in %s are not what they were", t.Name)
+		if seen.Fingerprint().Differs(pos.Trees[t.Name]) { // a different key means that a full standby has just replaced everything
+			return fmt.Errorf("its files in %s are corrupt", t.Name)
 		}
 		return nil
 	})
 }
 
-// withLock has something look at a replica that nobody changes meanwhile.
-func (rs *Store) withLock(uid string, look func(position) error) error {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	now, err := rs.position(uid)
+// withLock calls f with a replica's position, while the replica is locked.
+func (rs *Store) withLock(uid string, f func(position) error) error {
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	pos, err := rs.position(uid)
 	if err != nil {
 		return err
 	}
-	return look(now)
+	return f(pos)
 }
 
-// verifyMemory reads the generations of a replica's memory, which never change and have checksums of their own.
+// verifyMemory reads a replica's memory generations, which are immutable and have their own checksums.
 func (rs *Store) verifyMemory(ctx context.Context, uid string) (read int64, err error) {
 	_, all, err := rs.history(uid)
 	if err != nil {
 		return 0, err
 	}
-	seeds := map[uint64]bool{} // no checksum is over them
+	seeds := map[uint64]bool{} // the checksums don't cover the seeds
 	for _, g := range all {
 		seed, err := g.verify(ctx)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // thinned meanwhile, which has read it
+			continue // a compaction has read and removed it
 		}
 		if read += g.size; err != nil {
-			return read, fmt.Errorf("its memory is not what it was: %w", err)
+			return read, fmt.Errorf("its memory is corrupt: %w", err)
 		}
 		seeds[seed] = true
 	}
 	if len(seeds) > 1 {
-		return read, errors.New("its memory is not what it was: its parts don't belong together")
+		return read, errors.New("its memory is corrupt: its generations don't belong together")
 	}
 	return read, nil
 }
 
-// verify reads a generation to its end, and returns the seed of its pages' hashes.
+// verify reads a generation to its end, and returns the seed of its page hashes.
 func (g generation) verify(ctx context.Context) (seed uint64, err error) {
 	if err := volumes.DropCache(ctx, g.path); err != nil {
 		return 0, err
@@ -143,12 +144,12 @@ func (g generation) verify(ctx context.Context) (seed uint64, err error) {
 	return 0, errors.Join(err, context.Cause(ctx))
 }
 
-// Remove removes a replica, although a standby may be on its way that would continue it.
+// Remove removes a replica, even if an incremental standby for it is on its way.
 func (rs *Store) Remove(uid string) error {
-	busy := rs.lockOf(uid)
-	busy.Lock()
-	defer busy.Unlock()
-	if err := rs.savePosition(uid, position{}); err != nil && !errors.Is(err, fs.ErrNotExist) { // what is left after a crash is none
+	mu := rs.lockOf(uid)
+	mu.Lock()
+	defer mu.Unlock()
+	if err := rs.savePosition(uid, position{}); err != nil && !errors.Is(err, fs.ErrNotExist) { // so that leftovers of a crash don't count as a replica
 		return err
 	}
 	return os.RemoveAll(filepath.Join(rs.root(), uid))

@@ -21,14 +21,14 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Named volumes may have a disk of their own, all of them or one.
-func TestStandbyTakesOverOnADiskOfItsVolume(t *testing.T) {
+// Named volumes may be on a separate disk, all together or each on its own.
+func TestPromoteToVolumeOnOtherDisk(t *testing.T) {
 	p := state.Pod{Name: "db", UID: "u-db", Manifest: []byte(`{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": {
 		"containers": [{"name": "db", "image": "db"}], "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "tables"}}]}}`)}
 	for _, at := range []string{"named", "named/tables", "named/tables/data"} {
 		t.Run(at, func(t *testing.T) {
 			h := withReplicas(nodetest.New(t, "fra"))
-			mount, volume := filepath.Join(h.Node.Node.StateDir, at), filepath.Join(h.Node.Node.StateDir, "named/tables")
+			mount, volume := h.Node.Node.StatePath(at), h.Node.Node.StatePath("named/tables")
 			require.NoError(t, os.MkdirAll(mount, 0o700))
 			require.NoError(t, unix.Mount("disk", mount, "tmpfs", 0, ""))
 			t.Cleanup(func() { require.NoError(t, unix.Unmount(mount, 0)) })
@@ -45,8 +45,8 @@ func TestStandbyTakesOverOnADiskOfItsVolume(t *testing.T) {
 			_, err = d.Commit(t.Context(), checkpoint.Checkpoint{Pod: p, Node: "ams", Standby: true, Taken: time.Unix(1, 0)})
 			require.NoError(t, err)
 
-			for range 2 { // the first try doesn't come to run the pod
-				require.NoError(t, os.WriteFile(file, []byte("of a try before"), 0o600))
+			for range 2 { // the first restore fails
+				require.NoError(t, os.WriteFile(file, []byte("from an earlier attempt"), 0o600))
 				require.NoError(t, h.Replicas.Promote(t.Context(), p, "one"))
 				content, err := os.ReadFile(file)
 				require.NoError(t, err)
@@ -59,8 +59,8 @@ func TestStandbyTakesOverOnADiskOfItsVolume(t *testing.T) {
 	}
 }
 
-// What has changed of a pod's files may be little when it is packed, and much when it is applied.
-func TestARenewalLeavesRoomOnTheOtherNode(t *testing.T) {
+// Changes to a pod's files can be small when compressed and large when applied.
+func TestAdmitKeepsReserveFree(t *testing.T) {
 	const mib = 1 << 20
 	h := withReplicas(nodetest.New(t, "fra"))
 	agenttest.MountDisk(t, h.Replicas.root(), checkpoint.Spare+16*mib)
@@ -77,5 +77,5 @@ func TestARenewalLeavesRoomOnTheOtherNode(t *testing.T) {
 		})
 	}
 	require.NoError(t, admit(10*mib))
-	require.ErrorContains(t, admit(12*mib), "1024 stay free for others")
+	require.ErrorContains(t, admit(12*mib), "1024 MiB must stay free")
 }

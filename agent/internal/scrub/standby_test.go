@@ -112,11 +112,11 @@ func TestScrubRemovesADamagedStandby(t *testing.T) {
 		damage func(string) error
 		reason string
 	}{
-		"a bit of a file":        {"volume/data/table", flipBit(100), "its files in volume/data are not what they were"},
-		"a file":                 {"volume/data/table", os.Remove, "its files in volume/data are not what they were"},
+		"a bit of a file":        {"volume/data/table", flipBit(100), "its files in volume/data are corrupt"},
+		"a file":                 {"volume/data/table", os.Remove, "its files in volume/data are corrupt"},
 		"a tree":                 {"volume/data", os.RemoveAll, "some of its files are missing"},
-		"a bit of memory":        {"memory/db-0/0.whole", flipBit(42), "its memory is not what it was"},
-		"a bit of memory's seed": {"memory/db-0/0.whole", flipBit(9), "its memory is not what it was"},
+		"a bit of memory":        {"memory/db-0/0.whole", flipBit(42), "its memory is corrupt"},
+		"a bit of memory's seed": {"memory/db-0/0.whole", flipBit(9), "its memory is corrupt"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newKeptStandby(t)

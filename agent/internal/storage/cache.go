@@ -21,122 +21,124 @@ import (
 )
 
 const (
-	maxAge     = 24 * time.Hour // at most
+	maxAge     = 24 * time.Hour // cached files are removed after this time
 	sweepEvery = time.Minute
 )
 
-// Cache has the files of pods that have left this host, or were on their way to it: when one comes, only what differs crosses. They
-// are apart from the files of this host's pods, so that nothing takes them for such, and go a day later, when room is short,
-// or when the mesh has no such pod any more:
+// Cache keeps the files of pods that have left this node, or whose move to it was aborted. A later move here then sends only
+// the differences. The files are stored apart from those of this node's pods, so that the two can't be confused. An entry
+// is removed after a day, when disk space is low, or when its pod is deleted.
 //
-//	kept/UID/pod.json   what is kept; written first
-//	kept/UID/TREE       a tree of the pod, by its name
+//	kept/UID/pod.json  describes the entry; written first
+//	kept/UID/NAME      one of the pod's directories
 type Cache struct {
 	Dir    string
 	layers *volumes.Store
-	limit  int64 // bytes of all that is dispensable, 0 is as much as there is room for
+	limit  int64 // bytes of evictable data; 0 means no limit
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	pinnedAt map[string]time.Time // when a move has asked for what is kept of a pod, by UID
-	used     map[string]int64     // bytes of what never changes, by UID or digest
+	pinnedAt map[string]time.Time // by UID: when an incoming move asked for the pod's files
+	used     map[string]int64     // by UID or digest: the measured sizes of entries, which never change
 }
 
 func newCache(dir string, layers *volumes.Store, limit int64, log *slog.Logger) *Cache {
 	return &Cache{Dir: dir, layers: layers, limit: limit, log: log, pinnedAt: map[string]time.Time{}, used: map[string]int64{}}
 }
 
-// CachedPod says whose files are kept, and since when.
+// CachedPod describes the cached files of one pod.
 type CachedPod struct {
 	Name string    `json:"name"`
 	UID  string    `json:"uid"`
 	At   time.Time `json:"at"`
-	// Volumes are the trees of named volumes, by their names in the mesh.
+	// Volumes maps the name of each named volume to its directory in the cache entry.
 	Volumes map[string]string `json:"volumes,omitempty"`
 }
 
-// Add takes the files of a pod that has left, whose root file systems are unmounted. What can't be kept is removed with the pod.
-func (k *Cache) Add(files driver.Files, p state.Pod) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	trees, err := files.Dirs(p)
+// Add moves the files of a pod that has left into the cache. Its root file systems must be unmounted. Files that can't be
+// cached stay in place, and are removed with the pod.
+func (c *Cache) Add(files driver.Files, p state.Pod) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	dirs, err := files.Dirs(p)
 	named := map[string]string{}
-	for _, t := range trees {
-		if t.Claim != "" {
-			named[t.Claim] = t.Name
+	for _, d := range dirs {
+		if d.Claim != "" {
+			named[d.Claim] = d.Name
 		}
 	}
 	if err == nil {
-		err = k.Put(trees, CachedPod{Name: p.Name, UID: p.UID, Volumes: named, At: time.Now()})
+		err = c.Put(dirs, CachedPod{Name: p.Name, UID: p.UID, Volumes: named, At: time.Now()})
 	}
 	if err != nil {
-		k.log.Warn("the files of a pod that has left are not kept: it will bring them again", "pod", p.Name, "err", err)
+		c.log.Warn("could not cache the files of a pod that has left; a move back will send them in full", "pod", p.Name, "err", err)
 	}
 }
 
-func (k *Cache) Put(trees []driver.Dir, p CachedPod) error {
-	defer delete(k.used, p.UID) // somebody may have looked before all was there
+// Put moves dirs into the cache entry for p. It is idempotent. Unlike Add, it does not lock the cache.
+func (c *Cache) Put(dirs []driver.Dir, p CachedPod) error {
+	defer delete(c.used, p.UID) // the entry may have been measured while it was incomplete
 	text, err := json.Marshal(p)
 	if err != nil {
 		return err
 	}
-	dir := filepath.Join(k.Dir, p.UID)
+	dir := filepath.Join(c.Dir, p.UID)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(filepath.Join(dir, "pod.json"), text, 0o600); err != nil {
 		return err
 	}
-	for _, t := range trees {
-		to := filepath.Join(dir, t.Name)
+	for _, d := range dirs {
+		to := filepath.Join(dir, d.Name)
 		if _, err := os.Lstat(to); err == nil {
-			continue // what is left in its old place was made since
+			continue // already cached; whatever is at the old path was created later
 		}
 		if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 			return err
 		}
-		if err := os.Rename(t.Path, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := os.Rename(d.Path, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// Restore puts what is kept of a pod, which comes, into its place.
-func (k *Cache) Restore(ctx context.Context, uid string, trees []driver.Dir) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, t := range trees {
-		if err := disk.ReplaceTree(ctx, t.Path, filepath.Join(k.Dir, uid, t.Name)); err != nil {
+// Restore moves the cached files of an incoming pod into place, and removes its cache entry.
+func (c *Cache) Restore(ctx context.Context, uid string, dirs []driver.Dir) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, d := range dirs {
+		if err := disk.ReplaceTree(ctx, d.Path, filepath.Join(c.Dir, uid, d.Name)); err != nil {
 			return err
 		}
 	}
-	return k.remove(uid)
+	return c.remove(uid)
 }
 
-// Remove removes what is kept of a pod.
-func (k *Cache) Remove(uid string) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.remove(uid)
+// Remove removes a pod's cached files.
+func (c *Cache) Remove(uid string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.remove(uid)
 }
 
-func (k *Cache) remove(uid string) error {
-	delete(k.pinnedAt, uid)
-	delete(k.used, uid)
-	return os.RemoveAll(filepath.Join(k.Dir, uid))
+func (c *Cache) remove(uid string) error {
+	delete(c.pinnedAt, uid)
+	delete(c.used, uid)
+	return os.RemoveAll(filepath.Join(c.Dir, uid))
 }
 
-// List are the pods of which files are kept, the oldest first. What nothing tells of was being removed.
-func (k *Cache) List() ([]CachedPod, error) {
-	dirs, err := os.ReadDir(k.Dir)
+// List returns the cached pods, oldest first. An entry without a valid pod.json was being removed, and has only its UID.
+func (c *Cache) List() ([]CachedPod, error) {
+	dirs, err := os.ReadDir(c.Dir)
 	if err != nil {
 		return nil, err
 	}
 	var all []CachedPod
 	for _, d := range dirs {
 		p := CachedPod{UID: d.Name()}
-		text, err := os.ReadFile(filepath.Join(k.Dir, d.Name(), "pod.json"))
+		text, err := os.ReadFile(filepath.Join(c.Dir, d.Name(), "pod.json"))
 		if err == nil {
 			err = json.Unmarshal(text, &p)
 		}
@@ -149,34 +151,34 @@ func (k *Cache) List() ([]CachedPod, error) {
 	return all, nil
 }
 
-// Volume is where a named volume is kept, and since when; "" if it isn't.
-func (k *Cache) Volume(name string) (dir string, since time.Time, err error) {
-	all, err := k.List()
+// Volume returns the directory of a cached named volume, and when it was cached. dir is "" if the volume is not cached.
+func (c *Cache) Volume(name string) (dir string, since time.Time, err error) {
+	all, err := c.List()
 	for _, p := range all {
-		if tree := p.Volumes[name]; tree != "" {
-			dir, since = filepath.Join(k.Dir, p.UID, tree), p.At
+		if sub := p.Volumes[name]; sub != "" {
+			dir, since = filepath.Join(c.Dir, p.UID, sub), p.At
 		}
 	}
 	return dir, since, err
 }
 
-// Run removes what is kept no longer, until ctx ends.
-func (k *Cache) Run(ctx context.Context, ledger cluster.State) {
-	changes := ledger.Watch(ctx)
-	var looked time.Time
+// Run evicts cached data until ctx ends.
+func (c *Cache) Run(ctx context.Context, mesh cluster.State) {
+	changes := mesh.Watch(ctx)
+	var lastCheck time.Time
 	for {
-		err := k.sweep(ledger.View(), time.Now())
-		if time.Since(looked) >= sweepEvery {
-			looked = time.Now()
-			err = errors.Join(err, k.keepDiskFree(), k.shrink(ctx))
+		err := c.sweep(mesh.View(), time.Now())
+		if time.Since(lastCheck) >= sweepEvery {
+			lastCheck = time.Now()
+			err = errors.Join(err, c.keepDiskFree(), c.shrink(ctx))
 		}
 		if err != nil && ctx.Err() == nil {
-			k.log.Error("removing what is kept for later moves", "err", err)
+			c.log.Error("could not evict cached data", "err", err)
 		}
-		again, cancel := context.WithTimeout(ctx, sweepEvery)
+		timeout, cancel := context.WithTimeout(ctx, sweepEvery)
 		select {
 		case <-changes:
-		case <-again.Done():
+		case <-timeout.Done():
 		}
 		cancel()
 		if ctx.Err() != nil {
@@ -185,31 +187,32 @@ func (k *Cache) Run(ctx context.Context, ledger cluster.State) {
 	}
 }
 
-// sweep removes the files of pods that the mesh doesn't have any more, and those that were kept for long.
-func (k *Cache) sweep(v state.View, now time.Time) error {
-	all, err := k.List()
+// sweep removes the files of deleted pods, and entries older than maxAge.
+func (c *Cache) sweep(v state.View, now time.Time) error {
+	all, err := c.List()
 	if err != nil || len(all) == 0 || v.Index() == 0 {
 		return err
 	}
-	there := map[string]bool{}
+	exists := map[string]bool{}
 	for _, p := range v.Pods() {
-		there[p.UID] = true
+		exists[p.UID] = true
 	}
 	var errs []error
 	for _, p := range all {
 		switch {
-		case !there[p.UID]:
-			errs = append(errs, k.Remove(p.UID))
+		case !exists[p.UID]:
+			errs = append(errs, c.Remove(p.UID))
 		case now.Sub(p.At) >= maxAge:
-			errs = append(errs, k.removeUnlessPinned(p.UID))
+			errs = append(errs, c.removeUnlessPinned(p.UID))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// Verify reads all that is kept of a pod, as the next move of that pod to here does. It has no digest: what differs crosses then.
-func (k *Cache) Verify(ctx context.Context, uid string) (read int64, err error) {
-	dirs, err := filepath.Glob(filepath.Join(k.Dir, uid, "*", "*"))
+// Verify reads all cached files of a pod from disk, as a move back would. There is no digest to compare with: that move sends
+// whatever differs.
+func (c *Cache) Verify(ctx context.Context, uid string) (read int64, err error) {
+	dirs, err := filepath.Glob(filepath.Join(c.Dir, uid, "*", "*"))
 	for _, dir := range dirs {
 		if err := volumes.DropCache(ctx, dir); err != nil {
 			return read, err

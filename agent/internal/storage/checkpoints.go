@@ -16,21 +16,25 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// FilesDir is the checkpoint subdirectory with the numbered generations of a pod's files.
+const FilesDir = "files"
+
+// MemoryDir is the checkpoint subdirectory with the numbered generation of a pod's memory.
+const MemoryDir = "memory"
+
+// ImportCheckpoint imports a checkpoint archive, if it fits within the disk limit.
 func (q *Quota) ImportCheckpoint(ctx context.Context, name string, archive io.Reader) (checkpoint.Checkpoint, error) {
 	return q.Checkpoints.Import(ctx, name, archive, func(c checkpoint.Checkpoint) error { return q.Admit(ctx, c.Size(), "the checkpoint") })
 }
 
-// FilesDir has the generations of a pod's files in a checkpoint, by number.
-const FilesDir = "files"
-
-// Generations are the numbers of those that a checkpoint has, in their order.
+// Generations returns the numbers of a checkpoint's file generations, in ascending order.
 func Generations(c checkpoint.Checkpoint) ([]int, error) {
 	var all []int
 	for _, f := range c.Files {
 		if name, ok := strings.CutPrefix(f.Path, FilesDir+"/"); ok {
 			n, err := strconv.Atoi(name)
 			if err != nil {
-				return nil, fmt.Errorf("checkpoint %s has strange files: %w", c.Name, err)
+				return nil, fmt.Errorf("checkpoint %s has an unexpected file name: %w", c.Name, err)
 			}
 			all = append(all, n)
 		}
@@ -42,12 +46,12 @@ func Generations(c checkpoint.Checkpoint) ([]int, error) {
 	return all, nil
 }
 
-// OpenGeneration opens one of them.
+// OpenGeneration opens file generation n of a checkpoint.
 func OpenGeneration(store *checkpoint.Store, c checkpoint.Checkpoint, n int) (*os.File, error) {
 	return os.Open(filepath.Join(store.Dir(c.Name), FilesDir, strconv.Itoa(n)))
 }
 
-// CheckpointError makes of an error of the store one that people understand.
+// CheckpointError converts an error of the checkpoint store to an API error with a suggested fix.
 func CheckpointError(what string, err error) error {
 	var over *OverLimitError
 	switch {
@@ -65,17 +69,14 @@ func CheckpointError(what string, err error) error {
 	return fmt.Errorf("%s: %w", what, err)
 }
 
-// checkpointLayers are those on which the pods of checkpoints and standbys stand.
+// checkpointLayers returns the image layers that checkpoints and standbys need.
 func (q *Quota) checkpointLayers() ([]state.Digest, error) {
 	names, err := q.Checkpoints.Names()
 	var all []state.Digest
 	for _, name := range names {
-		if c, err := q.Checkpoints.Get(name); err == nil { // else nothing can be restored from it
+		if c, err := q.Checkpoints.Get(name); err == nil { // an unreadable checkpoint can't be restored, so it needs no layers
 			all = append(all, c.Pod.Layers()...)
 		}
 	}
 	return all, err
 }
-
-// MemoryDir has the generation of a pod's memory in a checkpoint, by its number.
-const MemoryDir = "memory"

@@ -15,14 +15,13 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// pinTime is for how long nothing is taken away of what a move has asked for, until it puts that into its place.
+// pinTime is how long a pod's cached files are safe from eviction after an incoming move has asked for them.
 const pinTime = time.Hour
 
-// freeFraction is which part of the disk must be free, or the oldest goes: a fifth.
+// freeFraction sets how much of the disk the cache leaves free: one fifth.
 const freeFraction = 5
 
-// A evictable is something that is kept only to make a later move cheaper: the files of a pod that has left, or a layer that nothing
-// needs.
+// An evictable is data that is kept only to speed up a later move: the files of a pod that has left, or an unused layer.
 type evictable struct {
 	name  string
 	since time.Time
@@ -30,100 +29,100 @@ type evictable struct {
 	drop  func() error
 }
 
-// evictables are all of them, the oldest first.
-func (k *Cache) evictables() (all []evictable, err error) {
-	left, err := k.List()
+// evictables returns all data that may be evicted, oldest first.
+func (c *Cache) evictables() (all []evictable, err error) {
+	pods, err := c.List()
 	if err != nil {
 		return nil, err
 	}
-	k.mu.Lock()
-	left = slices.DeleteFunc(left, func(p CachedPod) bool { return k.pinned(p.UID) })
-	k.mu.Unlock()
-	for _, p := range left {
+	c.mu.Lock()
+	pods = slices.DeleteFunc(pods, func(p CachedPod) bool { return c.pinned(p.UID) })
+	c.mu.Unlock()
+	for _, p := range pods {
 		all = append(all, evictable{
 			"the files of pod " + p.Name, p.At,
-			func(context.Context) (int64, error) { return k.Size(p) },
-			func() error { return k.removeUnlessPinned(p.UID) },
+			func(context.Context) (int64, error) { return c.Size(p) },
+			func() error { return c.removeUnlessPinned(p.UID) },
 		})
 	}
-	unused, err := k.layers.Unused()
+	unused, err := c.layers.Unused()
 	for _, u := range unused {
 		all = append(all, evictable{
 			"layer " + u.Layer.Short(), u.Since,
 			func(ctx context.Context) (int64, error) {
-				return k.usage(string(u.Layer), func() (int64, error) { return k.layers.Usage(ctx, u.Layer) })
+				return c.usage(string(u.Layer), func() (int64, error) { return c.layers.Usage(ctx, u.Layer) })
 			},
-			func() error { return k.layers.RemoveUnused(u) },
+			func() error { return c.layers.RemoveUnused(u) },
 		})
 	}
 	slices.SortFunc(all, func(a, b evictable) int { return a.since.Compare(b.since) })
 	return all, err
 }
 
-// removeUnlessPinned removes what is kept of a pod, unless a move has asked for it and may be about to take it.
-func (k *Cache) removeUnlessPinned(uid string) error {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.pinned(uid) {
+// removeUnlessPinned removes a pod's cached files, unless an incoming move has asked for them.
+func (c *Cache) removeUnlessPinned(uid string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.pinned(uid) {
 		return nil
 	}
-	return k.remove(uid)
+	return c.remove(uid)
 }
 
-func (k *Cache) pinned(uid string) bool { return time.Since(k.pinnedAt[uid]) < pinTime }
+func (c *Cache) pinned(uid string) bool { return time.Since(c.pinnedAt[uid]) < pinTime }
 
-// Admit makes room for a pod that comes and needs so many bytes, and returns how many beyond what is kept of it, which is not taken away
-// from now on.
-func (k *Cache) Admit(uid string, need int64) (int64, error) {
-	k.mu.Lock()
-	if _, err := os.Lstat(filepath.Join(k.Dir, uid)); err == nil {
-		k.pinnedAt[uid] = time.Now()
+// Admit frees space for an incoming pod of need bytes, and pins the pod's cached files. It returns how many bytes the pod needs
+// in addition to those.
+func (c *Cache) Admit(uid string, need int64) (int64, error) {
+	c.mu.Lock()
+	if _, err := os.Lstat(filepath.Join(c.Dir, uid)); err == nil {
+		c.pinnedAt[uid] = time.Now()
 	}
-	k.mu.Unlock()
-	has, _, err := disk.Usage(filepath.Join(k.Dir, uid))
+	c.mu.Unlock()
+	cached, _, err := disk.Usage(filepath.Join(c.Dir, uid))
 	if err != nil {
 		return need, err
 	}
-	need = max(need-has, 0)
-	return need, k.MakeSpace(need + disk.Reserve)
+	need = max(need-cached, 0)
+	return need, c.MakeSpace(need + disk.Reserve)
 }
 
-// keepDiskFree removes the oldest until the part of the disk is free that is for others.
-func (k *Cache) keepDiskFree() error {
+// keepDiskFree evicts the oldest data until 1/freeFraction of the disk is free.
+func (c *Cache) keepDiskFree() error {
 	var st unix.Statfs_t
-	if err := unix.Statfs(k.Dir, &st); err != nil {
+	if err := unix.Statfs(c.Dir, &st); err != nil {
 		return err
 	}
-	return k.MakeSpace(int64(st.Blocks) * st.Bsize / freeFraction)
+	return c.MakeSpace(int64(st.Blocks) * st.Bsize / freeFraction)
 }
 
-// shrink removes the oldest until the rest keeps the limit.
-func (k *Cache) shrink(ctx context.Context) error {
-	if k.limit == 0 {
+// shrink evicts the oldest data until the rest is within the cache's limit.
+func (c *Cache) shrink(ctx context.Context) error {
+	if c.limit == 0 {
 		return nil
 	}
-	_, err := k.evictOldest(ctx, "keepLimit", func(total int64) int64 { return total - k.limit })
+	_, err := c.evictOldest(ctx, "keepLimit", func(total int64) int64 { return total - c.limit })
 	return err
 }
 
-// evictOldest removes the oldest until so many bytes are gone as excess says, which is told how many all of them take.
-func (k *Cache) evictOldest(ctx context.Context, why string, excess func(total int64) int64) (freed int64, err error) {
-	all, err := k.evictables()
+// evictOldest evicts the oldest data until it has freed excess(total) bytes. total is the size of all evictable data.
+func (c *Cache) evictOldest(ctx context.Context, why string, excess func(total int64) int64) (freed int64, err error) {
+	all, err := c.evictables()
 	if err != nil {
 		return 0, err
 	}
 	total, sizes := int64(0), make([]int64, len(all))
-	for i, d := range all {
-		if sizes[i], err = d.size(ctx); err != nil {
+	for i, e := range all {
+		if sizes[i], err = e.size(ctx); err != nil {
 			return 0, err
 		}
 		total += sizes[i]
 	}
-	for i, d := range all {
+	for i, e := range all {
 		if freed >= excess(total) {
 			break
 		}
-		if err := k.evict(d, why); err != nil {
+		if err := c.evict(e, why); err != nil {
 			return freed, err
 		}
 		freed += sizes[i]
@@ -131,21 +130,21 @@ func (k *Cache) evictOldest(ctx context.Context, why string, excess func(total i
 	return freed, nil
 }
 
-// MakeSpace removes the oldest until so many bytes are free.
-func (k *Cache) MakeSpace(free int64) error {
+// MakeSpace evicts the oldest data until the given number of bytes is free, or nothing is left to evict.
+func (c *Cache) MakeSpace(free int64) error {
 	enough := func() (bool, error) {
-		now, err := disk.Free(k.Dir)
+		now, err := disk.Free(c.Dir)
 		return now >= free, err
 	}
 	if ok, err := enough(); ok || err != nil {
 		return err
 	}
-	all, err := k.evictables()
+	all, err := c.evictables()
 	if err != nil {
 		return err
 	}
-	for _, d := range all {
-		if err := k.evict(d, "the disk has not much room"); err != nil {
+	for _, e := range all {
+		if err := c.evict(e, "low disk space"); err != nil {
 			return err
 		}
 		if ok, err := enough(); ok || err != nil {
@@ -155,24 +154,24 @@ func (k *Cache) MakeSpace(free int64) error {
 	return nil
 }
 
-func (k *Cache) evict(d evictable, why string) error {
-	k.log.Info("something is removed that was kept for later moves", "what", d.name, "since", d.since, "why", why)
-	return d.drop()
+func (c *Cache) evict(e evictable, why string) error {
+	c.log.Info("evicting cached data", "what", e.name, "since", e.since, "why", why)
+	return e.drop()
 }
 
-// Size is how many bytes the files of a pod take that has left.
-func (k *Cache) Size(p CachedPod) (int64, error) {
-	return k.usage(p.UID, func() (int64, error) {
-		bytes, _, err := disk.Usage(filepath.Join(k.Dir, p.UID))
+// Size returns the bytes that a pod's cached files occupy.
+func (c *Cache) Size(p CachedPod) (int64, error) {
+	return c.usage(p.UID, func() (int64, error) {
+		bytes, _, err := disk.Usage(filepath.Join(c.Dir, p.UID))
 		return bytes, err
 	})
 }
 
-// usage measures once what never changes. What is gone takes nothing.
-func (k *Cache) usage(key string, measure func() (int64, error)) (int64, error) {
-	k.mu.Lock()
-	bytes, known := k.used[key]
-	k.mu.Unlock()
+// usage returns the size of an immutable entry, and measures it only once. A missing entry has size 0.
+func (c *Cache) usage(key string, measure func() (int64, error)) (int64, error) {
+	c.mu.Lock()
+	bytes, known := c.used[key]
+	c.mu.Unlock()
 	if known {
 		return bytes, nil
 	}
@@ -181,9 +180,9 @@ func (k *Cache) usage(key string, measure func() (int64, error)) (int64, error) 
 		return 0, nil
 	}
 	if err == nil {
-		k.mu.Lock()
-		k.used[key] = bytes
-		k.mu.Unlock()
+		c.mu.Lock()
+		c.used[key] = bytes
+		c.mu.Unlock()
 	}
 	return bytes, err
 }

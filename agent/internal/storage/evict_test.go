@@ -18,17 +18,17 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// Four pods that have left take 1 MiB each, and a layer that nothing needs some KiB. Whatever is older than the rest goes first.
-func TestTheOldestGoesWhenTheLimitIsReached(t *testing.T) {
+// Four cached pods take 1 MiB each, and an unused layer a few KiB. The oldest is evicted first.
+func TestCacheEvictsOldestFirst(t *testing.T) {
 	dir, now := t.TempDir(), time.Now()
 	store, err := volumes.OpenStore(filepath.Join(dir, node.LayersDir))
 	require.NoError(t, err)
-	k := newCache(filepath.Join(dir, node.CacheDir), store, 0, slog.New(slog.DiscardHandler))
+	c := newCache(filepath.Join(dir, node.CacheDir), store, 0, slog.New(slog.DiscardHandler))
 	for i, name := range []string{"oldest", "awaited", "old", "new"} {
 		data := filepath.Join(dir, "data")
 		require.NoError(t, os.MkdirAll(data, 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(data, "file"), []byte(strings.Repeat("x", 1<<20)), 0o600))
-		require.NoError(t, k.Put([]driver.Dir{{Name: "volume/data", Path: data}}, CachedPod{Name: name, UID: name, At: now.Add(time.Duration(i-10) * time.Hour)}))
+		require.NoError(t, c.Put([]driver.Dir{{Name: "volume/data", Path: data}}, CachedPod{Name: name, UID: name, At: now.Add(time.Duration(i-10) * time.Hour)}))
 	}
 	registry, fra := agenttest.NewRegistry(t), agenttest.NewLayerStore(t)
 	registry.Push(t, "tool:1", runtime.GOARCH, 1)
@@ -40,7 +40,7 @@ func TestTheOldestGoesWhenTheLimitIsReached(t *testing.T) {
 	packed := filepath.Join(dir, node.LayersDir, "blobs/sha256", strings.TrimPrefix(string(layer), "sha256:")+".tar.zst")
 	require.NoError(t, os.Chtimes(packed, since, since))
 	has := func() (names []string) {
-		all, err := k.List()
+		all, err := c.List()
 		require.NoError(t, err)
 		for _, p := range all {
 			names = append(names, p.Name)
@@ -48,29 +48,29 @@ func TestTheOldestGoesWhenTheLimitIsReached(t *testing.T) {
 		return names
 	}
 
-	require.NoError(t, k.shrink(t.Context()), "there is no limit")
-	need, err := k.Admit("awaited", 3<<20)
+	require.NoError(t, c.shrink(t.Context()), "there is no limit")
+	need, err := c.Admit("awaited", 3<<20)
 	require.NoError(t, err)
-	require.Less(t, need, int64(3<<20), "some of it is here")
-	k.limit = 3<<20 + 64<<10
-	require.NoError(t, k.shrink(t.Context()))
-	require.Len(t, has(), 4, "what a move waits for doesn't count")
-	k.limit = 2<<20 + 256<<10
-	require.NoError(t, k.shrink(t.Context()))
+	require.Less(t, need, int64(3<<20), "part of the pod is cached")
+	c.limit = 3<<20 + 64<<10
+	require.NoError(t, c.shrink(t.Context()))
+	require.Len(t, has(), 4, "pinned files don't count")
+	c.limit = 2<<20 + 256<<10
+	require.NoError(t, c.shrink(t.Context()))
 	require.Equal(t, []string{"awaited", "old", "new"}, has())
-	require.True(t, store.Has(layer), "there is room for it")
-	k.limit = 1<<20 + 64<<10
-	require.NoError(t, k.shrink(t.Context()))
+	require.True(t, store.Has(layer), "the layer still fits")
+	c.limit = 1<<20 + 64<<10
+	require.NoError(t, c.shrink(t.Context()))
 	require.False(t, store.Has(layer))
 	require.Equal(t, []string{"awaited", "new"}, has())
-	require.NoError(t, k.MakeSpace(1<<62), "as much as it can")
+	require.NoError(t, c.MakeSpace(1<<62), "evicts all that it can")
 	require.Equal(t, []string{"awaited"}, has())
-	require.NoError(t, k.Restore(t.Context(), "awaited", nil))
+	require.NoError(t, c.Restore(t.Context(), "awaited", nil))
 	require.Empty(t, has())
-	require.Empty(t, k.pinnedAt)
+	require.Empty(t, c.pinnedAt)
 }
 
-func TestAFileWithSeveralNamesTakesItsRoomOnce(t *testing.T) {
+func TestUsageCountsHardLinksOnce(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "table"), []byte(strings.Repeat("x", 1<<20)), 0o600))
 	bytes, files, err := disk.Usage(dir)

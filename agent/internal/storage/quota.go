@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"path/filepath"
+
 	"sync"
 	"time"
 
@@ -18,63 +18,67 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// A Quota is the diskLimit of a node, and what is known of how much of it is used. To count that takes a look at each file, so between two counts
-// all that the disk fills by is taken for drover's: that is one system call, and nobody who writes has to tell. Only who seems not to fit
-// waits for a count.
+// A Quota enforces a node's diskLimit.
+//
+// Measuring the usage means scanning every file. Between scans, the quota therefore counts all growth of the disk as drover's.
+// That estimate costs one system call, and writers need not report anything. A caller waits for a scan only if its data does
+// not fit the estimate.
 type Quota struct {
 	Node        *node.Node
 	Cache       *Cache
 	Checkpoints *checkpoint.Store
 	Layers      *volumes.Store
 	Log         *slog.Logger
-	Limit       int64 // bytes; 0 is none
+	Limit       int64 // bytes; 0 means no limit
 
-	scanning sync.Mutex // held by who counts
+	scanning sync.Mutex // held during a scan
 
 	mu    sync.Mutex
 	last  scan
-	free  int64 // bytes on the disk at the last look
-	grown int64 // by how much that has shrunk from look to look since the last count
+	free  int64 // free bytes on the disk at the last check
+	grown int64 // the sum of all decreases of free since the last scan
 }
 
-// A scan is a count of what drover's files take.
+// A scan is one measurement of drover's disk usage.
 type scan struct {
 	used, free int64
-	ended      time.Time // zero before the first
+	ended      time.Time // zero before the first scan
 	took       time.Duration
 }
 
 const (
-	// quickScan is how long a count may take that is made whenever somebody wants one.
+	// A scan that takes no longer than quickScan is repeated whenever it is needed.
 	quickScan = sweepEvery / pausePeriodic
-	// A longer one is made anew after so many times what it took: for who seems not to fit, and for nobody.
+	// A slower scan is repeated only after a multiple of its duration: one for Admit, and one for Run.
 	pauseOnDemand, pausePeriodic = 10, 100
 )
 
-// OverLimitError says that something doesn't fit into the diskLimit of a node.
+// OverLimitError means that data does not fit within a node's diskLimit.
 type OverLimitError struct {
 	node, what        string
 	limit, used, need int64
 }
 
 func (e *OverLimitError) Error() string {
-	taken := fmt.Sprintf("drover's files on %s take %d MiB, and its diskLimit is %v", e.node, e.used>>20, configs.Size(e.limit))
+	usage := fmt.Sprintf("drover's files on %s take %d MiB, and its diskLimit is %v", e.node, e.used>>20, configs.Size(e.limit))
 	if e.need == 0 {
-		return taken + ": no room is left for " + e.what
+		return usage + ": no space is left for " + e.what
 	}
-	return fmt.Sprintf("%s: no room for the %d MiB of %s", taken, (e.need+1<<20-1)>>20, e.what)
+	return fmt.Sprintf("%s: no space for the %d MiB of %s", usage, (e.need+1<<20-1)>>20, e.what)
 }
 
+// Fix tells the operator how to get below the limit.
 func (e *OverLimitError) Fix() string {
 	return "remove some of what drover volume df --node " + e.node + " shows, or raise diskLimit in its agent's configuration"
 }
 
-// APIError is how somebody hears of it who wanted something.
+// APIError converts e to an API error with a suggested fix. what describes the failed request.
 func (e *OverLimitError) APIError(what string) error {
 	return api.Errorf(api.FailedPrecondition, what, "%w", e).WithCure(e.Fix())
 }
 
-// Admit makes room in the quota for so many bytes more, of what is dispensable, or returns an [overLimitError]. With 0 it is for what is being written.
+// Admit checks that need more bytes fit within the limit, and evicts cached data if necessary. It returns an [OverLimitError]
+// if they don't fit. A need of 0 checks data that is already being written.
 func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 	limit := q.Limit
 	if limit == 0 {
@@ -84,7 +88,7 @@ func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 	if err != nil {
 		return err
 	}
-	if most, known := q.atMost(free); known && most+need <= limit {
+	if bound, known := q.estimate(free); known && bound+need <= limit {
 		return nil
 	}
 	used, err := q.used(ctx, pauseOnDemand)
@@ -97,11 +101,12 @@ func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 	return err
 }
 
-// evict removes what is dispensable until so many bytes more fit, and says how many are used then. Nothing goes for what wouldn't fit anyway.
+// evict removes cached data until need more bytes fit, and returns the new usage. It removes nothing if they would not fit
+// anyway.
 func (q *Quota) evict(ctx context.Context, used, need int64) (int64, error) {
 	over := used + need - q.Limit
-	freed, err := q.Cache.evictOldest(ctx, "diskLimit", func(dispensable int64) int64 {
-		if need > 0 && dispensable < over {
+	freed, err := q.Cache.evictOldest(ctx, "diskLimit", func(evictable int64) int64 {
+		if need > 0 && evictable < over {
 			return 0
 		}
 		return over
@@ -112,28 +117,28 @@ func (q *Quota) evict(ctx context.Context, used, need int64) (int64, error) {
 	return q.used(ctx, pauseOnDemand)
 }
 
-// Run counts now and then, and has what is dispensable give way to pods that grow, until ctx ends.
+// Run scans periodically until ctx ends, and evicts cached data when pods have grown past the limit.
 func (q *Quota) Run(ctx context.Context) {
-	for was := false; q.Limit > 0; {
+	for wasOver := false; q.Limit > 0; {
 		used, err := q.used(ctx, pausePeriodic)
 		if err == nil && used > q.Limit {
 			used, err = q.evict(ctx, used, 0)
 		}
 		if err != nil && ctx.Err() == nil {
-			q.Log.Error("keeping the diskLimit", "err", err)
+			q.Log.Error("could not enforce diskLimit", "err", err)
 		}
 		over := used > q.Limit
-		if over && !was {
-			q.Log.Warn("this node is over its diskLimit: its pods go on, but it takes no moves, standbys, checkpoints and images", "used", used, "limit", q.Limit)
+		if over && !wasOver {
+			q.Log.Warn("this node is over its diskLimit: its pods keep running, but it refuses moves, standbys, checkpoints and images", "used", used, "limit", q.Limit)
 		}
-		if was = over; !task.Sleep(ctx, sweepEvery) {
+		if wasOver = over; !task.Sleep(ctx, sweepEvery) {
 			return
 		}
 	}
 }
 
-// atMost is how much may be used now that so many bytes are free on the disk.
-func (q *Quota) atMost(free int64) (bytes int64, known bool) {
+// estimate returns an upper bound of the usage, given the disk's free bytes. known is false before the first scan.
+func (q *Quota) estimate(free int64) (bytes int64, known bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.grown += max(q.free-free, 0)
@@ -141,37 +146,38 @@ func (q *Quota) atMost(free int64) (bytes int64, known bool) {
 	return q.last.used + q.grown, !q.last.ended.IsZero()
 }
 
-// used counts what drover's files take. If that was long, and hasn't rested for so many times as long, it goes by what the disk has done since.
-func (q *Quota) used(ctx context.Context, rest time.Duration) (int64, error) {
+// used scans drover's disk usage. If the last scan was slow and ended less than pause times its duration ago, used adjusts that
+// result by the change in free space instead.
+func (q *Quota) used(ctx context.Context, pause time.Duration) (int64, error) {
 	q.scanning.Lock()
 	defer q.scanning.Unlock()
 	free, err := disk.Free(q.Node.StateDir)
 	if err != nil {
 		return 0, err
 	}
-	if c := q.last; c.took > quickScan && time.Since(c.ended) < rest*c.took {
+	if c := q.last; c.took > quickScan && time.Since(c.ended) < pause*c.took {
 		return c.used + c.free - free, nil
 	}
-	begun := time.Now()
+	start := time.Now()
 	u, err := q.Usage(ctx)
 	if err != nil {
-		return 0, fmt.Errorf("counting what is in %s: %w", q.Node.StateDir, err)
+		return 0, fmt.Errorf("measuring the disk usage of %s: %w", q.Node.StateDir, err)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.last = scan{used: u.Used, free: free, ended: time.Now(), took: time.Since(begun)}
-	q.free, q.grown = free, 0 // what was written meanwhile may have been missed
+	q.last = scan{used: u.Used, free: free, ended: time.Now(), took: time.Since(start)}
+	q.free, q.grown = free, 0 // the scan may have missed data written while it ran
 	return u.Used, nil
 }
 
-// Exempt says whether a pod's answers wait for the standby that this node has of it. No limit may hold that up.
+// Exempt reports whether the pod's outgoing packets wait for its standby on this node. The limit must not block such a standby.
 func (q *Quota) Exempt(p state.Pod) bool { return p.CommitsOutput() && p.Standby.Node == q.Node.Name }
 
 func (q *Quota) admitLayers(ctx context.Context, bytes int64) error {
 	return q.Admit(ctx, bytes, "the image")
 }
 
-// Usage is what takes the room in the state directory. What is on other disks doesn't count, nor what is mounted there for pods.
+// Usage breaks down the disk usage of the state directory. It excludes other disks, and file systems mounted for pods.
 func (q *Quota) Usage(ctx context.Context) (u api.DiskUsage, err error) {
 	own, err := disk.Of(q.Node.StateDir)
 	if err != nil {
@@ -181,7 +187,7 @@ func (q *Quota) Usage(ctx context.Context) (u api.DiskUsage, err error) {
 	if err != nil {
 		return u, err
 	}
-	in := func(name string) string { return filepath.Join(q.Node.StateDir, name) }
+	in := q.Node.StatePath
 	standbys := []string{in(node.ReplicasDir)}
 	for _, c := range all {
 		if c.Standby {
@@ -189,7 +195,7 @@ func (q *Quota) Usage(ctx context.Context) (u api.DiskUsage, err error) {
 		}
 	}
 	t := disk.NewTally(own.Device)
-	for _, part := range []struct { // what is within another comes before it
+	for _, part := range []struct { // a nested directory must come before its parent
 		bytes *int64
 		dirs  []string
 	}{

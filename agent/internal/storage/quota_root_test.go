@@ -15,33 +15,33 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
-func TestOnlyWhoSeemsNotToFitWaitsForACount(t *testing.T) {
+func TestQuotaScansOnlyWhenEstimateIsOver(t *testing.T) {
 	dir := t.TempDir()
 	agenttest.MountDisk(t, dir, 100<<30)
 	n := &node.Node{Name: "fra", StateDir: filepath.Join(dir, "drover"), RunDir: t.TempDir()}
 	require.NoError(t, n.MakeDirs())
 	h, err := Open(n, Limits{Disk: 10 * agenttest.MiB}, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
-	counted := func(need int64) bool {
+	scanned := func(need int64) bool {
 		before := h.Quota.last.ended
 		require.NoError(t, h.Quota.Admit(t.Context(), need, "it"))
-		h.Quota.last.took = 0 // however busy this host is
+		h.Quota.last.took = 0 // independent of this host's load
 		return h.Quota.last.ended != before
 	}
-	require.True(t, counted(agenttest.MiB), "nothing is known")
+	require.True(t, scanned(agenttest.MiB), "there is no estimate yet")
 	agenttest.Occupy(t, n.VolumeDir("running"), 3*agenttest.MiB)
-	require.False(t, counted(6*agenttest.MiB))
+	require.False(t, scanned(6*agenttest.MiB))
 	others := filepath.Join(n.StateDir, "..", "others")
 	agenttest.Occupy(t, others, 20*agenttest.MiB)
-	require.True(t, counted(6*agenttest.MiB), "it may have been a pod that has written that")
-	require.False(t, counted(6*agenttest.MiB))
+	require.True(t, scanned(6*agenttest.MiB), "a pod may have caused the growth")
+	require.False(t, scanned(6*agenttest.MiB))
 	require.NoError(t, os.RemoveAll(others))
-	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"), "what others remove makes no room")
+	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"), "removing unrelated files frees no quota")
 
 	h.Quota.last.took = time.Hour
 	before := h.Quota.last
 	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"))
 	require.NoError(t, os.RemoveAll(n.VolumeDir("running")))
 	require.NoError(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"))
-	require.Equal(t, before, h.Quota.last, "who asks again and again doesn't keep a large node counting")
+	require.Equal(t, before, h.Quota.last, "repeated requests must not repeat a slow scan")
 }

@@ -15,15 +15,15 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/nodetest"
 )
 
-func TestUsageTellsWhatTakesTheRoom(t *testing.T) {
+func TestUsageByCategory(t *testing.T) {
 	h := nodetest.WithLimit(t, 0)
-	agenttest.Occupy(t, filepath.Join(h.Node.StateDir, node.LayersDir, "layers"), 1*agenttest.MiB)
+	agenttest.Occupy(t, h.Node.StatePath(node.LayersDir, "layers"), 1*agenttest.MiB)
 	agenttest.Occupy(t, filepath.Join(h.Layers.Roots(), "u.db/upper"), 1*agenttest.MiB)
 	h.CachePod(t, "web", 3*agenttest.MiB)
 	h.MakeStandby(t, "standby", 0, 4*agenttest.MiB)
-	require.NoError(t, os.Link(filepath.Join(h.Checkpoints.Dir("standby"), "images/db/file"), filepath.Join(h.Node.StatePath(node.ReplicasDir), "memory")))
+	require.NoError(t, os.Link(filepath.Join(h.Checkpoints.Dir("standby"), "images/db/file"), h.Node.StatePath(node.ReplicasDir, "memory")))
 	agenttest.Occupy(t, h.Checkpoints.Dir("noon"), 5*agenttest.MiB)
-	agenttest.Occupy(t, filepath.Join(h.Node.StateDir, "raft"), 6*agenttest.MiB)
+	agenttest.Occupy(t, h.Node.StatePath("raft"), 6*agenttest.MiB)
 	for _, elsewhere := range []string{h.Node.VolumeDir("large"), filepath.Join(h.Layers.Roots(), "u.db/rootfs")} {
 		agenttest.MountDisk(t, elsewhere, 8*agenttest.MiB)
 		agenttest.Occupy(t, elsewhere, 7*agenttest.MiB)
@@ -32,7 +32,7 @@ func TestUsageTellsWhatTakesTheRoom(t *testing.T) {
 	volume, err := os.OpenRoot(h.Node.VolumeDir("tables"))
 	require.NoError(t, err)
 	defer volume.Close()
-	deep := strings.Repeat(strings.Repeat("d", 250)+"/", 20) // longer than a path may be
+	deep := strings.Repeat(strings.Repeat("d", 250)+"/", 20) // longer than PATH_MAX
 	require.NoError(t, volume.MkdirAll(deep, 0o700))
 	require.NoError(t, volume.WriteFile(deep+"file", make([]byte, agenttest.MiB), 0o600))
 
