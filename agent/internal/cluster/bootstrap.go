@@ -12,22 +12,22 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// A mesh that one server begins needs nobody's consent to begin. Should that server lose its log while it is cut off,
-// it would begin a second mesh of the same name and authority. So it leaves a mark beside its identity, which it can't
-// lose without ceasing to be that node, when it has seen the mesh begin.
+// A single bootstrap server creates its mesh without any other node. If it lost its log during a partition, it would create a
+// second mesh with the same name and authority. It therefore records that the mesh exists in its identity directory, which it
+// can't lose without becoming a different node.
 const (
 	bootstrapMark = "founded"
-	bootstrapText = "The mesh of this node has begun. It never begins it again, should it lose its log: it looks for the others.\n"
+	bootstrapText = "This node has created its mesh. If it loses its log, it looks for the other nodes and does not create the mesh again.\n"
 )
 
-// BootstrapServers are the servers with which this node may begin a mesh.
+// BootstrapServers returns the servers with which this node may create a mesh.
 func BootstrapServers(c configs.Config) ([]quorum.Server, error) {
 	_, err := os.Lstat(filepath.Join(c.Identity, bootstrapMark))
 	switch {
 	case err == nil && bootstrapsAlone(c):
 		return nil, nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("looking whether the mesh has begun: %w", err)
+		return nil, fmt.Errorf("checking whether the mesh already exists: %w", err)
 	}
 	var servers []quorum.Server
 	for _, name := range c.Servers {
@@ -36,16 +36,16 @@ func BootstrapServers(c configs.Config) ([]quorum.Server, error) {
 	return servers, nil
 }
 
-// bootstrapsAlone says whether this node would begin a mesh by itself.
+// bootstrapsAlone reports whether this node is the only bootstrap server.
 func bootstrapsAlone(c configs.Config) bool { return len(c.Servers) == 1 && c.Servers[0] == c.Node }
 
-// markBootstrapped notes that the mesh has begun.
+// markBootstrapped records that the mesh exists.
 func markBootstrapped(c configs.Config) error {
 	if !bootstrapsAlone(c) {
 		return nil
 	}
 	if err := durable.WriteFile(filepath.Join(c.Identity, bootstrapMark), []byte(bootstrapText), 0o600); err != nil {
-		return fmt.Errorf("noting that the mesh has begun: %w", err)
+		return fmt.Errorf("recording that the mesh exists: %w", err)
 	}
 	return nil
 }

@@ -11,15 +11,15 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-func TestAMeshThatOneServerBeginsIsBegunOnce(t *testing.T) {
+func TestSingleServerBootstrapsOnce(t *testing.T) {
 	dir := t.TempDir()
 	for _, c := range []struct {
 		servers []string
 		want    []quorum.Server
 	}{
 		{[]string{"ams"}, nil},
-		{[]string{"ams", "fra"}, []quorum.Server{{Name: "ams"}, {Name: "fra"}}}, // the other has a say
-		{[]string{"fra"}, []quorum.Server{{Name: "fra"}}},                       // it only says whom to ask
+		{[]string{"ams", "fra"}, []quorum.Server{{Name: "ams"}, {Name: "fra"}}}, // the other server must agree
+		{[]string{"fra"}, []quorum.Server{{Name: "fra"}}},                       // only names a node to contact
 		{nil, nil},
 	} {
 		config := configs.Config{Node: "ams", Identity: dir, Servers: c.servers}

@@ -6,25 +6,25 @@ import (
 	"time"
 )
 
-// farLeader is the round trip to the leader from which on the mesh may take longer to agree on a move than the pod takes to be restored:
-// that is two of them, and two disks. At 10 ms it was 40 ms, and the restore 30.
+// farLeader is the round-trip time to the leader above which committing a move may take longer than restoring the pod. A commit
+// takes two round trips and two disk writes. At 10 ms it took 40 ms, and the restore 30 ms.
 const farLeader = 5 * time.Millisecond
 
-// transferTimeout bounds how long this node waits for leadership that it has wished for.
+// transferTimeout limits the wait for a leadership transfer.
 const transferTimeout = 5 * time.Second
 
-// Leadership has this node lead the mesh's servers when a pod comes to it: then its Activate, beside which the pod is restored, takes one
-// round trip.
+// Leadership makes this node the Raft leader when a pod moves to it. The Activate command, which runs in parallel with the
+// restore, then takes a single round trip.
 type Leadership struct {
 	Quorum interface {
 		Leader() string
 		Lead(ctx context.Context) error
 	}
-	RTT func(node string) time.Duration // 0 to itself, or if it isn't known
+	RTT func(node string) time.Duration // 0 for this node, or if unknown
 	Log *slog.Logger
 }
 
-// Request asks for it, if it is worth the while. Nothing depends on what becomes of that.
+// Request asks for leadership if the leader is far away. A failure is harmless.
 func (l Leadership) Request(ctx context.Context) {
 	if l.RTT(l.Quorum.Leader()) < farLeader {
 		return
@@ -32,6 +32,6 @@ func (l Leadership) Request(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := l.Quorum.Lead(ctx); err != nil {
-		l.Log.Debug("a pod comes, and another node leads", "err", err)
+		l.Log.Debug("could not become leader for an incoming move", "err", err)
 	}
 }

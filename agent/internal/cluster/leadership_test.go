@@ -10,22 +10,22 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-type wishes struct{ wished int }
+type fakeQuorum struct{ requests int }
 
-func (*wishes) Leader() string { return "fra" }
+func (*fakeQuorum) Leader() string { return "fra" }
 
-func (w *wishes) Lead(context.Context) error {
-	w.wished++
+func (q *fakeQuorum) Lead(context.Context) error {
+	q.requests++
 	return errors.New("not now")
 }
 
-func TestOnlyTheFarAwayWishToLead(t *testing.T) {
-	for rtt, wished := range map[time.Duration]int{0: 0, time.Millisecond: 0, 50 * time.Millisecond: 1} {
-		w := &wishes{}
-		Leadership{Quorum: w, Log: slog.New(slog.DiscardHandler), RTT: func(node string) time.Duration {
+func TestLeadershipRequestedOnlyWhenLeaderIsFar(t *testing.T) {
+	for rtt, requests := range map[time.Duration]int{0: 0, time.Millisecond: 0, 50 * time.Millisecond: 1} {
+		q := &fakeQuorum{}
+		Leadership{Quorum: q, Log: slog.New(slog.DiscardHandler), RTT: func(node string) time.Duration {
 			require.Equal(t, "fra", node)
 			return rtt
 		}}.Request(t.Context())
-		require.Equal(t, wished, w.wished, rtt)
+		require.Equal(t, requests, q.requests, rtt)
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// Leases is this node's lease, as moves look at it.
+// Leases gives moves access to this node's lease.
 type Leases struct{ *quorum.Quorum }
 
 // Clock implements [migrate.Leases].
 func (Leases) Clock() (boot time.Duration, wall time.Time) { return Clocks() }
 
-// Clocks reads the two clocks by which this node's lease expires, in the agent and in the fence alike.
+// Clocks reads the boot and wall clocks. The agent and the fence both use them to expire the lease.
 func Clocks() (boot time.Duration, wall time.Time) {
 	now := fence.Now()
 	return now.Boot, time.Unix(0, now.Wall)

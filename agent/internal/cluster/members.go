@@ -8,7 +8,7 @@ type Members struct {
 	Gossip *gossip.Mesh
 }
 
-// Alive names the other nodes that are alive.
+// Alive returns the names of the other nodes that are alive.
 func (m Members) Alive() (names []string) {
 	for _, member := range m.Gossip.Members() {
 		if member.State == gossip.Alive && member.Node != m.Self {

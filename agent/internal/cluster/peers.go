@@ -9,39 +9,40 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// KnownPeers are the gossip addresses of the mesh's nodes, kept in a file: when this node comes back, those that its
-// configuration names may be long gone, or none was ever named, and the others have no reason to look for it.
+// KnownPeers keeps the gossip addresses of the mesh's nodes in a file. A restarted node needs them: its configured contacts may
+// be gone or unset, and the other nodes don't look for it.
 type KnownPeers struct {
 	addrs *Persisted[netip.AddrPort]
 	log   *slog.Logger
 }
 
-// maxKnownPeersFile bounds the file.
+// maxKnownPeersFile limits the size of the file.
 const maxKnownPeersFile = 1 << 20 // bytes
 
+// LoadKnownPeers reads the addresses that an earlier agent has saved at path.
 func LoadKnownPeers(path string, log *slog.Logger) *KnownPeers {
-	return &KnownPeers{LoadPersisted[netip.AddrPort](path, maxKnownPeersFile, "forgot where the other nodes are", log), log}
+	return &KnownPeers{LoadPersisted[netip.AddrPort](path, maxKnownPeersFile, "ignoring the saved addresses of other nodes", log), log}
 }
 
-// Addrs returns the addresses. The slice is the caller's.
-func (a *KnownPeers) Addrs() []netip.AddrPort { return slices.Clone(a.addrs.List()) }
+// Addrs returns a copy of the addresses.
+func (k *KnownPeers) Addrs() []netip.AddrPort { return slices.Clone(k.addrs.List()) }
 
-// Run notes the nodes of the committed state as it changes, until ctx ends.
-func (a *KnownPeers) Run(ctx context.Context, l State) {
-	for changed := l.Watch(ctx); ; {
+// Run saves the addresses whenever the committed state changes, until ctx ends.
+func (k *KnownPeers) Run(ctx context.Context, mesh State) {
+	for changed := mesh.Watch(ctx); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			if err := a.save(l.View()); err != nil {
-				a.log.Warn("noting where the other nodes are", "err", err)
+			if err := k.save(mesh.View()); err != nil {
+				k.log.Warn("could not save the addresses of other nodes", "err", err)
 			}
 		}
 	}
 }
 
-// save keeps the addresses of a state. One that knows no nodes is that of an agent which has heard nothing yet.
-func (a *KnownPeers) save(v state.View) error {
+// save stores the addresses in v. It ignores a view without nodes, which an agent has just after its start.
+func (k *KnownPeers) save(v state.View) error {
 	var addrs []netip.AddrPort
 	for _, n := range v.Nodes() {
 		if n.Gossip.IsValid() {
@@ -51,5 +52,5 @@ func (a *KnownPeers) save(v state.View) error {
 	if len(addrs) == 0 {
 		return nil
 	}
-	return a.addrs.Save(addrs)
+	return k.addrs.Save(addrs)
 }

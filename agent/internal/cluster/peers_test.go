@@ -18,21 +18,21 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestAcquaintancesOutliveTheAgent(t *testing.T) {
+func TestKnownPeersSurviveRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
 	log := slog.New(slog.DiscardHandler)
 	l := &agenttest.Instant{Machine: state.New()}
 	a := LoadKnownPeers(path, log)
 	require.Empty(t, a.Addrs())
 	ctx, stop := context.WithCancel(t.Context())
-	var keeping sync.WaitGroup
-	keeping.Go(func() { a.Run(ctx, l) })
+	var running sync.WaitGroup
+	running.Go(func() { a.Run(ctx, l) })
 	addr := netip.MustParseAddrPort("10.77.1.1:7946")
 	_, err := l.Propose(ctx, state.RegisterNode{Node: state.Node{Name: "ams", Site: "ams", Gossip: addr}})
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return len(a.Addrs()) == 1 }, time.Minute, time.Millisecond)
 	stop()
-	keeping.Wait()
+	running.Wait()
 
 	again := LoadKnownPeers(path, log)
 	require.Equal(t, []netip.AddrPort{addr}, again.Addrs())
@@ -40,12 +40,12 @@ func TestAcquaintancesOutliveTheAgent(t *testing.T) {
 	require.Equal(t, []netip.AddrPort{addr}, again.Addrs())
 }
 
-func TestAcquaintancesThatCannotBeRead(t *testing.T) {
+func TestUnreadableKnownPeersAreIgnored(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "peers.json")
 	for _, text := range []string{"", "{", "[1]", `["10.77.1.1"]`, `["10.77.1.1:7946", "x"]`, strings.Repeat(" ", maxKnownPeersFile+1)} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		log := new(bytes.Buffer)
 		require.Empty(t, LoadKnownPeers(path, slog.New(slog.NewTextHandler(log, nil))).Addrs())
-		require.Contains(t, log.String(), "forgot where the other nodes are")
+		require.Contains(t, log.String(), "ignoring the saved addresses of other nodes")
 	}
 }

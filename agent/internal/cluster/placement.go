@@ -8,10 +8,10 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Readiness says of a node why it can't take a pod just now, or "".
+// Readiness returns why a node can't take a pod right now, or "" if it can.
 type Readiness func(node string) (why string)
 
-// ChooseTarget finds the node to which a pod shall move: that of the name to, or the best of the site of that name.
+// ChooseTarget returns the target node of a move. to is the name of a node, or of a site whose best node is chosen.
 func ChooseTarget(v state.View, p state.Pod, to string, ready Readiness) (string, error) {
 	what := fmt.Sprintf("moving %s to %s", p.Name, to)
 	if to == p.Node {
@@ -29,8 +29,8 @@ func ChooseTarget(v state.View, p state.Pod, to string, ready Readiness) (string
 	return d.Node, nil
 }
 
-// Unschedulable says of each node why the pod can't run there. Where it is only that nobody answers, trying again may help, and the
-// error's code says so.
+// Unschedulable returns an error that lists why the pod can't run on each node. If the only obstacle is that nodes are
+// unreachable, its code is Unavailable, because a retry may succeed.
 func Unschedulable(what string, v state.View, r state.Request, d state.Decision) *api.Error {
 	switch {
 	case len(d.Nodes) == 0 && r.To == "":

@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestTargets(t *testing.T) {
+func TestChooseTarget(t *testing.T) {
 	v, _ := agenttest.Placed(t)
 	p, _ := v.Pod("redis")
 	ready := func(node string) string {
@@ -30,7 +30,7 @@ func TestTargets(t *testing.T) {
 	}
 }
 
-func TestWhyAPodFitsNowhere(t *testing.T) {
+func TestUnschedulable(t *testing.T) {
 	v, _ := agenttest.Placed(t)
 	pod, _ := v.Pod("redis")
 	for name, c := range map[string]struct {

@@ -11,16 +11,16 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Proposer proposes changes of the committed state, and reports failures in words for the user.
+// Proposer proposes changes to the committed state, and turns failures into errors for the user.
 type Proposer struct {
 	State State
 	Log   *slog.Logger
 }
 
-// proposeTimeout is how long a person waits for the mesh to agree to something: an election, and some round trips.
+// proposeTimeout is how long a user's request waits for a commit: enough for an election and several round trips.
 const proposeTimeout = 15 * time.Second
 
-// Propose proposes what a person wants and waits for.
+// Propose proposes a command for a user's request, and waits for the result.
 func (p *Proposer) Propose(ctx context.Context, what string, c state.Command) (state.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
@@ -28,27 +28,28 @@ func (p *Proposer) Propose(ctx context.Context, what string, c state.Command) (s
 	return r, noQuorum(what, err, ". It may still agree later: see drover pod ls")
 }
 
-// ProposeAndSync is ask that returns when this node's view has the command. A server gets its answer earlier. The person's next question
-// would be answered by that view, and the next one to claim the pod would undo the command: start a container that was stopped.
+// ProposeAndSync is Propose, but also waits until this node's view includes the command. A follower gets the result before
+// that. A stale view would answer the user's next request, and the next holder of the pod's lock could undo the command, for
+// example by starting a stopped container.
 func (p *Proposer) ProposeAndSync(ctx context.Context, what string, c state.Command) (state.Result, error) {
 	r, err := p.Propose(ctx, what, c)
 	if err != nil || !r.OK {
 		return r, err
 	}
-	if err := p.Sync(context.WithoutCancel(ctx), what); err != nil { // it is agreed all the same
-		p.Log.Warn("this node is late to hear what it has asked for", "err", err)
+	if err := p.Sync(context.WithoutCancel(ctx), what); err != nil { // the command is committed anyway
+		p.Log.Warn("this node's view lags behind a command that it has proposed", "err", err)
 	}
 	return r, nil
 }
 
-// Sync returns when this node knows all that was agreed before, for a refusal that must not rest on old news.
+// Sync waits until this node's view is current. Call it before refusing a request because of the view.
 func (p *Proposer) Sync(ctx context.Context, what string) error {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	return noQuorum(what, p.State.Sync(ctx), "")
 }
 
-// noQuorum is for a person who has waited for the mesh.
+// noQuorum converts a failed wait for the mesh to an API error. more is appended to the fix.
 func noQuorum(what string, err error, more string) error {
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("the mesh has not agreed within %s", proposeTimeout)
@@ -60,7 +61,7 @@ func noQuorum(what string, err error, more string) error {
 	return nil
 }
 
-// Commit proposes what a person wants; that the mesh refuses it is an error.
+// Commit is ProposeAndSync, but returns an error if the mesh refuses the command.
 func (p *Proposer) Commit(ctx context.Context, what string, c state.Command) error {
 	r, err := p.ProposeAndSync(ctx, what, c)
 	if err != nil {
@@ -82,7 +83,7 @@ func (p *Proposer) Change(ctx context.Context, what string, c state.Command) err
 		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	if err := p.State.Sync(ctx); err != nil {
-		return api.Errorf(api.Unavailable, what, "it was agreed, but this node has not heard of it: %w", err)
+		return api.Errorf(api.Unavailable, what, "the change was committed, but this node has not seen it yet: %w", err)
 	}
 	return nil
 }

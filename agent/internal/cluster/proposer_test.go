@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestAPersonIsToldThatTheMeshDoesNotAgree(t *testing.T) {
+func TestProposeTimesOutWithoutQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &Proposer{State: agenttest.NoQuorum{}}
 		_, err := p.Propose(t.Context(), "running pod redis", state.MarkDeleting{Name: "redis"})
@@ -25,29 +25,29 @@ func TestAPersonIsToldThatTheMeshDoesNotAgree(t *testing.T) {
 	})
 }
 
-// late is the ledger of a server that doesn't lead: it has the answer to a command before its view has that.
-type late struct {
+// follower is the state of a Raft follower, which gets a command's result before its view includes the command.
+type follower struct {
 	State
 	machine *state.Machine
-	heard   state.View
+	view    state.View
 }
 
-func (l *late) Propose(_ context.Context, c state.Command) (state.Result, error) {
+func (l *follower) Propose(_ context.Context, c state.Command) (state.Result, error) {
 	return l.machine.Apply(c), nil
 }
 
-func (l *late) Sync(context.Context) error { l.heard = l.machine.View(); return nil }
+func (l *follower) Sync(context.Context) error { l.view = l.machine.View(); return nil }
 
-func (l *late) View() state.View { return l.heard }
+func (l *follower) View() state.View { return l.view }
 
-// Else who looks after the pod next finds a container that has ended, of a pod that isn't stopped, and starts it.
-func TestWhatWasAgreedUnderAClaimIsInTheView(t *testing.T) {
+// With a stale view, the supervisor would see an exited container of a pod that is not stopped, and restart it.
+func TestCommitUpdatesView(t *testing.T) {
 	m := state.New()
 	m.Apply(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")})
 	m.Apply(state.RegisterNode{Node: state.Node{Name: "ams1", Site: "ams", Addr: netip.MustParseAddrPort("10.77.0.1:7400")}})
 	layers := []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}
 	m.Apply(state.CreatePod{Name: "redis", UID: "u1", Manifest: []byte(`{}`), Containers: []state.Container{{Name: "main", Layers: layers}}, Node: "ams1"})
-	p := &Proposer{State: &late{machine: m, heard: m.View()}}
+	p := &Proposer{State: &follower{machine: m, view: m.View()}}
 	require.NoError(t, p.Commit(t.Context(), "stopping", state.StopPod{Name: "redis", UID: "u1", Stopped: true}))
 	s, _ := p.State.View().Pod("redis")
 	require.True(t, s.Stopped)

@@ -13,13 +13,15 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// RaftStreams lets the quorum talk over the mesh's transport, by the names of nodes.
+// RaftStreams carries the quorum's connections over the mesh's transport, addressed by node name.
 type RaftStreams struct{ Transport *transport.Transport }
 
+// Dial opens a stream to a node.
 func (s RaftStreams) Dial(ctx context.Context, node string, k quorum.Kind) (net.Conn, error) {
 	return s.Transport.Dial(ctx, node, s.kind(k))
 }
 
+// Listen returns the listener for one kind of stream.
 func (s RaftStreams) Listen(k quorum.Kind) net.Listener { return s.Transport.Listener(s.kind(k)) }
 
 func (RaftStreams) kind(k quorum.Kind) transport.Kind {
@@ -30,15 +32,16 @@ func (RaftStreams) kind(k quorum.Kind) transport.Kind {
 }
 
 const (
-	// ForwardPath is where a node takes what another hands on for the quorum.
+	// ForwardPath is the HTTP path at which a node accepts forwarded quorum requests.
 	ForwardPath = "/quorum"
-	// maxForward bounds it: a command holds at most a manifest, of 1 MiB.
+	// maxForward limits their size. A command holds at most one manifest of 1 MiB.
 	maxForward = 4 << 20
 )
 
-// Forwarder hands requests of the quorum to other nodes.
+// Forwarder forwards quorum requests to other nodes.
 type Forwarder struct{ Peers *http.Client }
 
+// Forward sends a request to a node and returns its response.
 func (f Forwarder) Forward(ctx context.Context, node string, data []byte) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+node+ForwardPath, bytes.NewReader(data))
 	if err != nil {
@@ -52,17 +55,17 @@ func (f Forwarder) Forward(ctx context.Context, node string, data []byte) ([]byt
 		return nil, err
 	}
 	defer resp.Body.Close()
-	answer, err := io.ReadAll(io.LimitReader(resp.Body, maxForward))
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxForward))
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(answer))
+		return nil, fmt.Errorf("%s: %s", resp.Status, bytes.TrimSpace(body))
 	}
-	return answer, nil
+	return body, nil
 }
 
-// ServeForwards answers what forward sends.
+// ServeForwards handles the requests that a [Forwarder] sends.
 func ServeForwards(q *quorum.Quorum) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForward))
@@ -73,6 +76,6 @@ func ServeForwards(q *quorum.Quorum) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		_, _ = w.Write(data) // who asked has gone: it will ask again
+		_, _ = w.Write(data) // if this fails, the sender retries
 	}
 }

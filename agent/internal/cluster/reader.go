@@ -9,12 +9,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// CatchUpTimeout is how long an answer waits for a node that has just started to catch up with the mesh. Without a
-// majority it never does; then what it remembers is better than nothing.
+// CatchUpTimeout is how long a request waits for a newly started node to catch up with the mesh. Without a majority it never
+// catches up, and its old state is better than no response.
 const CatchUpTimeout = 3 * time.Second
 
-// Reader tells whether this node has heard all that was committed before it started: until then the committed state that
-// it sees is that of some earlier time.
+// Reader reads the committed state for API requests. It first waits until the node has caught up with everything committed
+// before its start, because the view is outdated until then.
 type Reader struct {
 	state    State
 	once     sync.Once
@@ -27,33 +27,33 @@ func NewReader(s State) *Reader { return &Reader{state: s, caughtUp: make(chan s
 // CaughtUp is closed by SetCaughtUp.
 func (r *Reader) CaughtUp() <-chan struct{} { return r.caughtUp }
 
-// SetCaughtUp says that it has.
+// SetCaughtUp records that the node has caught up.
 func (r *Reader) SetCaughtUp() { r.once.Do(func() { close(r.caughtUp) }) }
 
-// wait returns when it has, or after catchUpPatience, or when ctx ends.
+// wait returns when the node has caught up, after CatchUpTimeout, or when ctx ends.
 func (r *Reader) wait(ctx context.Context) {
-	patience := time.NewTimer(CatchUpTimeout)
-	defer patience.Stop()
+	timeout := time.NewTimer(CatchUpTimeout)
+	defer timeout.Stop()
 	select {
 	case <-r.caughtUp:
 	case <-ctx.Done():
-	case <-patience.C:
+	case <-timeout.C:
 	}
 }
 
-// View is the committed state for an answer; what says to what. A node that has heard nothing yet must not say that there
-// is nothing.
+// View returns the committed state; what describes the request in errors. It fails if the node has no state yet, so that the
+// node does not report an empty mesh.
 func (r *Reader) View(ctx context.Context, what string) (state.View, error) {
 	r.wait(ctx)
 	v := r.state.View()
 	if v.Index() == 0 {
 		return v, api.Errorf(api.Unavailable, what, "this node has just started, and has not heard of the mesh yet").
-			WithCure("try again in some seconds; if that lasts, see drover status")
+			WithCure("try again in a few seconds; if the error persists, see drover status")
 	}
 	return v, nil
 }
 
-// ViewWithNode is the committed state, if that node is in it.
+// ViewWithNode is View, but fails if the mesh has no such node.
 func (r *Reader) ViewWithNode(ctx context.Context, what, node string) (state.View, error) {
 	v, err := r.View(ctx, what)
 	if err != nil {
@@ -65,6 +65,7 @@ func (r *Reader) ViewWithNode(ctx context.Context, what, node string) (state.Vie
 	return v, nil
 }
 
+// Pod returns the pod with that name.
 func (r *Reader) Pod(ctx context.Context, name string) (state.Pod, error) {
 	what := "looking for pod " + name
 	v, err := r.View(ctx, what)

@@ -9,25 +9,25 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAnswersWaitUntilTheNodeHasCaughtUp(t *testing.T) {
+func TestReaderWaitsForCatchUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := NewReader(nil)
-		begun := time.Now()
+		start := time.Now()
 		c.wait(t.Context())
-		require.Equal(t, CatchUpTimeout, time.Since(begun), "without a majority it never does")
+		require.Equal(t, CatchUpTimeout, time.Since(start), "without a majority the wait times out")
 
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(time.Second, cancel)
-		begun = time.Now()
+		start = time.Now()
 		c.wait(ctx)
-		require.Equal(t, time.Second, time.Since(begun), "nobody waits for the answer any more")
+		require.Equal(t, time.Second, time.Since(start), "the request was canceled")
 
 		time.AfterFunc(time.Second, c.SetCaughtUp)
-		begun = time.Now()
+		start = time.Now()
 		c.wait(t.Context())
-		require.Equal(t, time.Second, time.Since(begun))
+		require.Equal(t, time.Second, time.Since(start))
 		c.SetCaughtUp()
 		c.wait(t.Context())
-		require.Equal(t, time.Second, time.Since(begun), "from then on they don't wait")
+		require.Equal(t, time.Second, time.Since(start), "no wait after catching up")
 	})
 }

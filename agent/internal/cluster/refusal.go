@@ -5,6 +5,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
+// APIRefusals converts preflight refusals to their API form.
 func APIRefusals(refusals []migrate.Refusal) []api.Refusal {
 	var all []api.Refusal
 	for _, r := range refusals {
@@ -13,7 +14,7 @@ func APIRefusals(refusals []migrate.Refusal) []api.Refusal {
 	return all
 }
 
-// Unchanged adds to the refusal of a move that it has changed nothing.
+// Unchanged adds "nothing was changed" to the error of a refused move.
 func Unchanged(err error) error {
 	e := api.AsError(err)
 	if e.Cure == "" {

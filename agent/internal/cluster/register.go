@@ -10,13 +10,13 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// retryDelay is how long an agent waits before it tells the mesh again what it could not.
+// retryDelay is the pause before a failed proposal is repeated.
 const retryDelay = time.Second
 
-// proposeAttempt is how long an agent tries to reach the mesh before it says why it could not, and goes on trying.
+// proposeAttempt is how long one attempt lasts. The agent then logs the failure and tries again.
 const proposeAttempt = 5 * time.Second
 
-// introduction is what a node tells the mesh first: how it understands it, and itself.
+// introduction returns the first commands of a node: its mesh settings, and its own registration.
 func introduction(c configs.Config, self state.Node, meshID string) []state.Command {
 	return []state.Command{
 		state.SetMesh{PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, ID: meshID, Backend: c.Overlay.Backend},
@@ -34,9 +34,9 @@ func (p *Proposer) Insist(ctx context.Context, c state.Command) bool {
 		case err == nil && r.OK:
 			return true
 		case err == nil:
-			p.Log.Error("the mesh refuses this node", "command", c.Kind(), "reason", r.Reason)
+			p.Log.Error("the mesh refused this node's command", "command", c.Kind(), "reason", r.Reason)
 		case ctx.Err() == nil:
-			p.Log.Warn("the mesh can't be told yet", "command", c.Kind(), "err", err)
+			p.Log.Warn("could not reach the mesh; retrying", "command", c.Kind(), "err", err)
 		}
 		if !task.Sleep(ctx, retryDelay) {
 			return false
@@ -54,7 +54,7 @@ func (p *Proposer) Register(ctx context.Context, c configs.Config, self state.No
 		}
 	}
 	if err := markBootstrapped(c); err != nil {
-		p.Log.Warn("a loss of this node's log could go unnoticed", "err", err)
+		p.Log.Warn("this node could create a second mesh if it loses its log", "err", err)
 	}
 	for p.State.Sync(ctx) != nil {
 		if !task.Sleep(ctx, retryDelay) {

@@ -11,6 +11,6 @@ type State interface {
 	Propose(ctx context.Context, c state.Command) (state.Result, error)
 	View() state.View
 	Watch(ctx context.Context) <-chan struct{}
-	// Sync returns when View has everything that was committed before the call.
+	// Sync waits until View includes everything that was committed before the call.
 	Sync(ctx context.Context) error
 }

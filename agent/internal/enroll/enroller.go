@@ -16,36 +16,36 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// requestTimeout bounds an answer to one who asks for a certificate.
+// requestTimeout limits the handling of one certificate request.
 const requestTimeout = 15 * time.Second
 
-// Enroller gives out certificates, if this node has the key of the mesh's authority: first ones to hosts that have a
-// token, new ones to nodes whose old one runs out. Without the key it says who has it.
+// Enroller issues certificates if this node has the key of the mesh's authority. It issues a first one to a host with a token,
+// and a new one to a node whose certificate is expiring. Without the key, it refers the requester to nodes that have it.
 type Enroller struct {
 	Node     string
 	Identity func() *transport.Identity
 	State    cluster.State
-	Settings func() transport.Settings // of the mesh, as new nodes need them
+	Settings func() transport.Settings // the mesh's settings, for joining nodes
 	Log      *slog.Logger
 }
 
-// requester is who wants a certificate.
+// requester identifies the sender of a request.
 type requester struct {
-	node       string // as proven; "" is a stranger
-	generation uint64 // of its certificate
+	node       string // authenticated name; "" for a joining host
+	generation uint64 // the generation of its certificate
 	from       net.Addr
 }
 
-// Serve answers the streams of a listener until ctx ends, and waits for them.
+// Serve handles the streams of a listener until ctx ends, and then waits for the handlers.
 func (e *Enroller) Serve(ctx context.Context, ln net.Listener) error {
 	return peer.ServeStreams(ctx, ln, func(c *transport.Conn) { e.handle(ctx, c) })
 }
 
-// handle reads a request and answers it.
+// handle reads a request and responds to it.
 func (e *Enroller) handle(ctx context.Context, c *transport.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // its error is that of the first read
+	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // a failure shows in the first read
 	who := requester{node: c.Peer(), generation: c.Generation(), from: c.RemoteAddr()}
 	var answer transport.EnrolAnswer
 	r, err := transport.ReadEnrolRequest(c)
@@ -58,7 +58,7 @@ func (e *Enroller) handle(ctx context.Context, c *transport.Conn) {
 		answer = transport.EnrolAnswer{Refusal: &transport.Refusal{Code: string(refused.Code), Why: refused.Why, Cure: refused.Cure}}
 	}
 	if err := answer.Write(c); err != nil {
-		e.Log.Warn("who wanted to enrol did not wait for the answer", "from", who.from, "node", r.Node, "err", err)
+		e.Log.Warn("could not send the enrolment response", "from", who.from, "node", r.Node, "err", err)
 	}
 }
 
@@ -70,7 +70,7 @@ func tokenID(r transport.EnrolRequest) string {
 	return id
 }
 
-// answer decides about a request. Its errors are of type [api.Error].
+// answer grants or refuses a request. A refusal is an [api.Error].
 func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolRequest) (transport.EnrolAnswer, error) {
 	key, err := r.PublicKey()
 	if err == nil {
@@ -88,7 +88,7 @@ func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolR
 	return e.admit(ctx, who, r, key)
 }
 
-// refer says who can enrol.
+// refer responds with the nodes that can enrol.
 func (e *Enroller) refer() (transport.EnrolAnswer, error) {
 	a := transport.EnrolAnswer{Elsewhere: Signers(e.State.View(), e.Node)}
 	if len(a.Elsewhere) == 0 {
@@ -97,22 +97,23 @@ func (e *Enroller) refer() (transport.EnrolAnswer, error) {
 	return a, nil
 }
 
-// Signers are the nodes that can enrol others, but for one.
-func Signers(v state.View, but string) (places []transport.Place) {
+// Signers returns the nodes that can enrol others, excluding the node named except.
+func Signers(v state.View, except string) (places []transport.Place) {
 	for _, n := range v.Nodes() {
-		if n.Enrols && n.Name != but {
+		if n.Enrols && n.Name != except {
 			places = append(places, transport.Place{Node: n.Name, Addr: n.Addr})
 		}
 	}
 	return places
 }
 
+// ErrNoAuthority returns the error for a node that knows no node with the authority's key.
 func ErrNoAuthority(node string) *api.Error {
 	return api.Errorf(api.FailedPrecondition, "", "no node that %s knows has the key of the mesh's authority, so none can enrol another", node).
 		WithCure("copy ca.key, from where drover mesh init made it, into the identity directory of a server (mode 600), and restart its agent")
 }
 
-// admit lets a host into the mesh that has a token.
+// admit enrols a host that presents a token.
 func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRequest, key ed25519.PublicKey) (transport.EnrolAnswer, error) {
 	now := time.Now()
 	if why := r.ClockTooFar(now); why != "" {
@@ -134,7 +135,7 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	}
 	switch {
 	case err != nil:
-		return transport.EnrolAnswer{}, api.Errorf(api.Unavailable, "", "node %s can't tell the mesh: %w", e.Node, err)
+		return transport.EnrolAnswer{}, api.Errorf(api.Unavailable, "", "node %s could not commit the enrolment: %w", e.Node, err)
 	case !result.OK:
 		return transport.EnrolAnswer{}, e.refused(id, result)
 	case result.Enrolment == nil || result.Enrolment.Key != digest:
@@ -148,7 +149,7 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	return a, nil
 }
 
-// refused is the mesh's answer to a token that admits nobody.
+// refused returns the error for a token that the mesh has refused.
 func (e *Enroller) refused(token string, r state.Result) error {
 	code := api.FailedPrecondition
 	if _, known := e.State.View().Token(token); !known {
@@ -157,8 +158,8 @@ func (e *Enroller) refused(token string, r state.Result) error {
 	return api.Errorf(code, "", "%s", r.Reason).WithCure(r.Cure)
 }
 
-// credentials is all that an admitted node needs. A server can admit others in its turn, so that the mesh can grow when the
-// node that it began with is gone.
+// credentials returns everything that an admitted node needs. A server also gets the authority's key, so that the mesh can
+// still grow after its first node is gone.
 func (e *Enroller) credentials(en state.Enrolment, key ed25519.PublicKey) (a transport.EnrolAnswer, err error) {
 	id := e.Identity()
 	if a.Certificate, err = id.Authority.Certify(en.Node, en.Generation, key); err != nil {
@@ -175,7 +176,7 @@ func (e *Enroller) credentials(en state.Enrolment, key ed25519.PublicKey) (a tra
 	return a, nil
 }
 
-// renew gives a node a new certificate that is like its old one.
+// renew issues a node a new certificate with the same name and generation.
 func (e *Enroller) renew(who requester, r transport.EnrolRequest, key ed25519.PublicKey) (a transport.EnrolAnswer, err error) {
 	if r.Node != who.node {
 		return a, api.Errorf(api.InvalidArgument, "", "node %s asks for a certificate of node %s", who.node, r.Node)
@@ -198,7 +199,7 @@ func (e *Enroller) renew(who requester, r transport.EnrolRequest, key ed25519.Pu
 	return a, nil
 }
 
-// maxContacts is how many gossip addresses a new node is given to find the others through.
+// maxContacts is the most gossip addresses that a joining node is given.
 const maxContacts = 8
 
 // Settings returns the mesh's settings that a joining node needs.

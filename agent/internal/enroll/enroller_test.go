@@ -22,44 +22,45 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// town is a mesh for hosts to join: ams, which founded it, on a real transport on loopback, and a state in memory.
-type town struct {
+// testMesh is a mesh that hosts can join. It has the bootstrap server ams, a real transport on loopback, and an in-memory
+// state.
+type testMesh struct {
 	t *testing.T
 	agenttest.Instant
 	dir  string
-	log  *lines
-	ams  *townsman
-	stop func() // of ams
+	log  *logBuffer
+	ams  *testNode
+	stop func() // stops ams
 }
 
-// townsman is a node of a town that enrols others.
-type townsman struct {
+// testNode is a running node of a testMesh.
+type testNode struct {
 	*transport.Transport
 	identity *transport.Identity
 	enroller *Enroller
 }
 
-// lines keeps what is logged.
-type lines struct {
+// logBuffer collects log output.
+type logBuffer struct {
 	mu   sync.Mutex
 	text string
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.text += string(p)
 	return len(p), nil
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text
 }
 
-func newTown(t *testing.T) *town {
-	w := &town{t: t, Instant: agenttest.Instant{Machine: state.New()}, dir: t.TempDir(), log: &lines{}}
+func newTestMesh(t *testing.T) *testMesh {
+	w := &testMesh{t: t, Instant: agenttest.Instant{Machine: state.New()}, dir: t.TempDir(), log: &logBuffer{}}
 	require.NoError(t, transport.Found(w.identityOf("ams"), "test", "ams"))
 	w.ams, w.stop = w.open("ams", netip.MustParseAddrPort("127.0.0.1:0"), w)
 	t.Cleanup(func() { w.stop() })
@@ -68,10 +69,10 @@ func newTown(t *testing.T) *town {
 	return w
 }
 
-func (w *town) identityOf(node string) string { return filepath.Join(w.dir, node) }
+func (w *testMesh) identityOf(node string) string { return filepath.Join(w.dir, node) }
 
-// open starts a node that has an identity. stop ends it.
-func (w *town) open(node string, addr netip.AddrPort, l cluster.State) (*townsman, func()) {
+// open starts a node that already has an identity. It also returns a function that stops the node.
+func (w *testMesh) open(node string, addr netip.AddrPort, l cluster.State) (*testNode, func()) {
 	w.t.Helper()
 	id, err := transport.LoadIdentity(w.identityOf(node))
 	require.NoError(w.t, err)
@@ -100,7 +101,7 @@ func (w *town) open(node string, addr netip.AddrPort, l cluster.State) (*townsma
 	parts.Go(func() { _ = e.Serve(ctx, tr.Listener(transport.Enrol)) })
 	parts.Go(func() { revoked.Enforce(ctx, w, tr) })
 	var once sync.Once
-	return &townsman{Transport: tr, identity: id, enroller: e}, func() {
+	return &testNode{Transport: tr, identity: id, enroller: e}, func() {
 		once.Do(func() {
 			cancel()
 			_ = tr.Close()
@@ -109,7 +110,7 @@ func (w *town) open(node string, addr netip.AddrPort, l cluster.State) (*townsma
 	}
 }
 
-func (w *town) propose(c state.Command) state.Result {
+func (w *testMesh) propose(c state.Command) state.Result {
 	w.t.Helper()
 	r, err := w.Propose(w.t.Context(), c)
 	require.NoError(w.t, err)
@@ -117,13 +118,13 @@ func (w *town) propose(c state.Command) state.Result {
 	return r
 }
 
-func (w *town) register(n *townsman) {
+func (w *testMesh) register(n *testNode) {
 	w.t.Helper()
 	w.propose(state.RegisterNode{Node: state.Node{Name: n.Node(), Site: "here", Addr: n.Addr(), Enrols: n.identity.Authority != nil}})
 }
 
-// token makes a token of an hour.
-func (w *town) token(edit func(*state.CreateToken)) transport.Token {
+// token creates a token that is valid for an hour.
+func (w *testMesh) token(edit func(*state.CreateToken)) transport.Token {
 	w.t.Helper()
 	token := transport.NewToken(w.ams.identity.Fingerprint())
 	c := state.CreateToken{ID: token.ID(), Hash: token.Hash(), Uses: 1, Created: time.Now(), Expires: time.Now().Add(time.Hour)}
@@ -134,20 +135,20 @@ func (w *town) token(edit func(*state.CreateToken)) transport.Token {
 	return token
 }
 
-func (w *town) join(token transport.Token, node string, patience time.Duration) (*transport.Admission, error) {
+func (w *testMesh) join(token transport.Token, node string, timeout time.Duration) (*transport.Admission, error) {
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	require.NoError(w.t, err)
-	return w.joinWith(transport.JoinConfig{Token: token, Addr: w.ams.Addr(), Node: node, Key: key}, patience)
+	return w.joinWith(transport.JoinConfig{Token: token, Addr: w.ams.Addr(), Node: node, Key: key}, timeout)
 }
 
-func (w *town) joinWith(c transport.JoinConfig, patience time.Duration) (*transport.Admission, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func (w *testMesh) joinWith(c transport.JoinConfig, timeout time.Duration) (*transport.Admission, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	return transport.Join(ctx, c)
 }
 
-// settle joins a host and starts it.
-func (w *town) settle(node string, server bool) *townsman {
+// addNode joins a host and starts it.
+func (w *testMesh) addNode(node string, server bool) *testNode {
 	w.t.Helper()
 	a, err := w.join(w.token(func(c *state.CreateToken) { c.Server = server }), node, 20*time.Second)
 	require.NoError(w.t, err)
@@ -159,19 +160,19 @@ func (w *town) settle(node string, server bool) *townsman {
 }
 
 func TestHostsJoin(t *testing.T) {
-	w := newTown(t)
-	fra, nyc := w.settle("fra", true), w.settle("nyc", false)
+	w := newTestMesh(t)
+	fra, nyc := w.addNode("fra", true), w.addNode("nyc", false)
 	require.NotNil(t, fra.identity.Authority, "a server can enrol others")
 	require.Nil(t, nyc.identity.Authority)
 	require.EqualValues(t, 1, nyc.identity.Generation)
-	for from, to := range map[*townsman]string{w.ams: "nyc", nyc: "fra", fra: "ams"} {
+	for from, to := range map[*testNode]string{w.ams: "nyc", nyc: "fra", fra: "ams"} {
 		conn, err := from.Dial(t.Context(), to, transport.Enrol)
 		require.NoError(t, err)
 		require.NoError(t, conn.Close())
 	}
 	require.Contains(t, w.log.String(), "enrolled a node")
 
-	// The one that the mesh began with goes: fra admits the next, and nyc says so.
+	// After the bootstrap server stops, nyc refers the next host to fra, which admits it.
 	w.stop()
 	token := w.token(nil)
 	_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -181,34 +182,34 @@ func TestHostsJoin(t *testing.T) {
 	require.Equal(t, "fra", a.By)
 }
 
-// Every row is a token, or a host with it, that must not get in: with its reason, its class and a line in the log.
-func TestWhoIsNotLetIn(t *testing.T) {
+// Each case must be refused with the right reason and code, and logged.
+func TestJoinIsRefused(t *testing.T) {
 	for name, c := range map[string]struct {
-		token func(w *town) transport.Token
+		token func(w *testMesh) transport.Token
 		node  string
 		code  api.Code
 		why   string
-		quiet bool // the server never hears of it
+		quiet bool // the request never reaches the server
 	}{
-		"unknown":  {func(w *town) transport.Token { return transport.NewToken(w.ams.identity.Fingerprint()) }, "gru", api.NotFound, "is not known to this mesh", false},
-		"expired":  {func(w *town) transport.Token { return w.token(expired) }, "gru", api.FailedPrecondition, "expired at", false},
-		"used":     {func(w *town) transport.Token { return w.used("sin") }, "gru", api.FailedPrecondition, "is used up: node sin joined with it", false},
-		"its name": {func(w *town) transport.Token { return w.used("gru") }, "gru", api.FailedPrecondition, "is used up: node gru joined with it", false},
-		"revoked": {func(w *town) transport.Token {
+		"unknown":  {func(w *testMesh) transport.Token { return transport.NewToken(w.ams.identity.Fingerprint()) }, "gru", api.NotFound, "is not known to this mesh", false},
+		"expired":  {func(w *testMesh) transport.Token { return w.token(expired) }, "gru", api.FailedPrecondition, "expired at", false},
+		"used":     {func(w *testMesh) transport.Token { return w.used("sin") }, "gru", api.FailedPrecondition, "is used up: node sin joined with it", false},
+		"its name": {func(w *testMesh) transport.Token { return w.used("gru") }, "gru", api.FailedPrecondition, "is used up: node gru joined with it", false},
+		"revoked": {func(w *testMesh) transport.Token {
 			token := w.token(nil)
 			w.propose(state.RevokeToken{ID: token.ID(), Reason: "by an operator at ams"})
 			return token
 		}, "gru", api.FailedPrecondition, "was revoked: by an operator at ams", false},
-		"for another name": {func(w *town) transport.Token { return w.token(func(c *state.CreateToken) { c.Node = "sin" }) },
+		"for another name": {func(w *testMesh) transport.Token { return w.token(func(c *state.CreateToken) { c.Node = "sin" }) },
 			"gru", api.FailedPrecondition, "admits only a node of the name sin", false},
-		"node is alive":         {func(w *town) transport.Token { return w.token(nil) }, "ams", api.FailedPrecondition, "the mesh has a node ams already", false},
-		"node is enrolled":      {func(w *town) transport.Token { w.used("gru"); return w.token(nil) }, "gru", api.FailedPrecondition, "the mesh has a node gru already", false},
-		"no name":               {func(w *town) transport.Token { return w.token(nil) }, "", api.InvalidArgument, `node name ""`, false},
-		"name that is a path":   {func(w *town) transport.Token { return w.token(nil) }, "../gru", api.InvalidArgument, `node name "../gru"`, false},
-		"name in capitals":      {func(w *town) transport.Token { return w.token(nil) }, "GRU", api.InvalidArgument, `node name "GRU"`, false},
-		"name of a domain":      {func(w *town) transport.Token { return w.token(nil) }, "gru.example", api.InvalidArgument, `node name "gru.example"`, false},
-		"token of another mesh": {func(w *town) transport.Token { return transport.NewToken(transport.Fingerprint{}) }, "gru", api.FailedPrecondition, "not of the mesh that made the token", true},
-		"of a node that was removed": {func(w *town) transport.Token {
+		"node is alive":         {func(w *testMesh) transport.Token { return w.token(nil) }, "ams", api.FailedPrecondition, "the mesh has a node ams already", false},
+		"node is enrolled":      {func(w *testMesh) transport.Token { w.used("gru"); return w.token(nil) }, "gru", api.FailedPrecondition, "the mesh has a node gru already", false},
+		"no name":               {func(w *testMesh) transport.Token { return w.token(nil) }, "", api.InvalidArgument, `node name ""`, false},
+		"name that is a path":   {func(w *testMesh) transport.Token { return w.token(nil) }, "../gru", api.InvalidArgument, `node name "../gru"`, false},
+		"name in capitals":      {func(w *testMesh) transport.Token { return w.token(nil) }, "GRU", api.InvalidArgument, `node name "GRU"`, false},
+		"name of a domain":      {func(w *testMesh) transport.Token { return w.token(nil) }, "gru.example", api.InvalidArgument, `node name "gru.example"`, false},
+		"token of another mesh": {func(w *testMesh) transport.Token { return transport.NewToken(transport.Fingerprint{}) }, "gru", api.FailedPrecondition, "not of the mesh that made the token", true},
+		"of a node that was removed": {func(w *testMesh) transport.Token {
 			token := w.token(func(c *state.CreateToken) { c.Uses = 2 })
 			_, err := w.join(token, "sin", 20*time.Second)
 			require.NoError(w.t, err)
@@ -217,7 +218,7 @@ func TestWhoIsNotLetIn(t *testing.T) {
 		}, "gru", api.FailedPrecondition, "was revoked: node sin, which joined with it, was removed", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTown(t)
+			w := newTestMesh(t)
 			token := c.token(w)
 			_, err := w.join(token, c.node, 20*time.Second)
 			var refused *transport.JoinError
@@ -238,16 +239,16 @@ func expired(c *state.CreateToken) {
 	c.Created, c.Expires = time.Now().Add(-2*time.Hour), time.Now().Add(-time.Second)
 }
 
-// used is a token of one use with which a host has joined.
-func (w *town) used(node string) transport.Token {
+// used returns a single-use token with which a host has already joined.
+func (w *testMesh) used(node string) transport.Token {
 	token := w.token(nil)
 	_, err := w.join(token, node, 20*time.Second)
 	require.NoError(w.t, err)
 	return token
 }
 
-func TestAHostWithAWrongClockIsNotLetIn(t *testing.T) {
-	w := newTown(t)
+func TestJoinWithWrongClockIsRefused(t *testing.T) {
+	w := newTestMesh(t)
 	token := w.token(nil)
 	_, key, err := ed25519.GenerateKey(rand.Reader)
 	require.NoError(t, err)
@@ -257,11 +258,11 @@ func TestAHostWithAWrongClockIsNotLetIn(t *testing.T) {
 	})
 	require.ErrorContains(t, err, "behind")
 	tok, _ := w.View().Token(token.ID())
-	require.Equal(t, 1, tok.Left(), "the token is as good as before")
+	require.Equal(t, 1, tok.Left(), "the token is not used up")
 }
 
-func TestOneUseIsOneUse(t *testing.T) {
-	w := newTown(t)
+func TestSingleUseTokenAdmitsOneHost(t *testing.T) {
+	w := newTestMesh(t)
 	token := w.token(nil)
 	const hosts = 6
 	errs := make(chan error, hosts)
@@ -285,7 +286,7 @@ func TestOneUseIsOneUse(t *testing.T) {
 	require.Len(t, tok.Used, 1)
 }
 
-// crashing is a ledger whose server dies when a token was used, before it could say so.
+// crashing is a state whose server crashes after it commits the use of a token, and before it responds.
 type crashing struct {
 	cluster.State
 	once  sync.Once
@@ -300,15 +301,15 @@ func (c *crashing) Propose(ctx context.Context, command state.Command) (state.Re
 	return r, err
 }
 
-func TestAServerCrashesBetweenUseAndAnswer(t *testing.T) {
-	w := newTown(t)
+func TestJoinSurvivesServerCrash(t *testing.T) {
+	w := newTestMesh(t)
 	addr := w.ams.Addr()
 	w.stop()
 	var stop, stopAgain func()
 	up := make(chan struct{})
 	var again sync.WaitGroup
 	_, stop = w.open("ams", addr, &crashing{State: w, crash: func() {
-		again.Go(func() { // not here: who stops waits for who answers
+		again.Go(func() { // in the background, because stop waits for this handler
 			stop()
 			_, stopAgain = w.open("ams", addr, w)
 			close(up)
@@ -326,7 +327,7 @@ func TestAServerCrashesBetweenUseAndAnswer(t *testing.T) {
 	require.Zero(t, tok.Left())
 }
 
-// unsure is a ledger that commits, and doesn't know whether it did.
+// unsure is a state that commits a command but reports an unknown outcome.
 type unsure struct {
 	cluster.State
 	mu   sync.Mutex
@@ -343,8 +344,8 @@ func (u *unsure) Propose(ctx context.Context, command state.Command) (state.Resu
 	return r, err
 }
 
-func TestAnUnknownOutcomeIsAskedForAgain(t *testing.T) {
-	w := newTown(t)
+func TestJoinRetriesUnknownOutcome(t *testing.T) {
+	w := newTestMesh(t)
 	w.ams.enroller.State = &unsure{State: w, left: 2}
 	token := w.token(nil)
 	_, err := w.join(token, "gru", 30*time.Second)
@@ -360,9 +361,9 @@ func TestAnUnknownOutcomeIsAskedForAgain(t *testing.T) {
 	require.Equal(t, string(api.Unavailable), failed.Code)
 }
 
-func TestNobodyHasTheKey(t *testing.T) {
-	w := newTown(t)
-	nyc := w.settle("nyc", false)
+func TestJoinFailsWithoutAuthorityKey(t *testing.T) {
+	w := newTestMesh(t)
+	nyc := w.addNode("nyc", false)
 	w.stop()
 	w.propose(state.ForgetNode{Name: "ams", At: time.Now()})
 	token := transport.NewToken(w.ams.identity.Fingerprint())

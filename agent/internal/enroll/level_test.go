@@ -12,8 +12,8 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-func TestAHostThatIsTooOldCannotJoin(t *testing.T) {
-	w := newTown(t)
+func TestOldReleaseCannotJoin(t *testing.T) {
+	w := newTestMesh(t)
 	w.propose(state.RegisterNode{Node: state.Node{Name: "ams", Site: "here", Version: state.VersionWithLevel("v1", state.MaxFeatureLevel)}})
 	w.propose(state.RaiseFeatureLevel{Level: state.MaxFeatureLevel})
 	token := w.token(nil)

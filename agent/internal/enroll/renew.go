@@ -13,22 +13,21 @@ import (
 )
 
 const (
-	// renewBelow is how much of its life a certificate has left when it is renewed: a month, in which a mesh that
-	// is cut off can be mended.
+	// renewBelow is the remaining validity at which a certificate is renewed. It leaves a month to repair a partitioned mesh.
 	renewBelow = transport.NodeLifetime / 3
-	// renewEvery is how often that is looked at, and tried.
+	// renewEvery is how often the expiry is checked, and a failed renewal retried.
 	renewEvery = time.Hour
 )
 
 // Renewer keeps this node's certificate valid.
 type Renewer struct {
-	Dir       string // of the identity
+	Dir       string // the identity directory
 	Transport *transport.Transport
 	View      func() state.View
 	Log       *slog.Logger
 }
 
-// Run renews the certificate whenever it is time, until ctx ends.
+// Run renews the certificate when it is due, until ctx ends.
 func (r *Renewer) Run(ctx context.Context) {
 	for {
 		if id := r.Transport.Identity(); time.Until(id.Expires) < renewBelow {
@@ -45,7 +44,7 @@ func (r *Renewer) Run(ctx context.Context) {
 	}
 }
 
-// renew gets a new certificate, writes it, and proves the node with it from then on.
+// renew obtains a new certificate, saves it, and makes the transport use it.
 func (r *Renewer) renew(ctx context.Context, id *transport.Identity) error {
 	certificate, err := r.obtain(ctx, id)
 	if err != nil {
@@ -62,15 +61,15 @@ func (r *Renewer) renew(ctx context.Context, id *transport.Identity) error {
 	return nil
 }
 
-// obtain asks whoever can sign, beginning with this node itself.
+// obtain signs a new certificate locally if this node has the authority's key, and otherwise asks the nodes that have it.
 func (r *Renewer) obtain(ctx context.Context, id *transport.Identity) ([]byte, error) {
 	request, err := id.Request()
 	if err != nil {
 		return nil, err
 	}
-	ask := transport.EnrolRequest{Node: id.Node, Request: request, Time: time.Now()}
+	req := transport.EnrolRequest{Node: id.Node, Request: request, Time: time.Now()}
 	if id.Authority != nil {
-		key, err := ask.PublicKey()
+		key, err := req.PublicKey()
 		if err != nil {
 			return nil, err
 		}
@@ -81,7 +80,7 @@ func (r *Renewer) obtain(ctx context.Context, id *transport.Identity) ([]byte, e
 		if i == 0 {
 			errs = nil
 		}
-		certificate, err := r.ask(ctx, place.Node, ask)
+		certificate, err := r.ask(ctx, place.Node, req)
 		if err == nil {
 			return certificate, nil
 		}
@@ -107,7 +106,7 @@ func (r *Renewer) ask(ctx context.Context, node string, request transport.EnrolR
 	case answer.Refusal != nil:
 		return nil, errors.New(answer.Refusal.Why)
 	case len(answer.Certificate) == 0:
-		return nil, errors.New("it has not the key of the authority any more")
+		return nil, errors.New("it no longer has the authority's key")
 	}
 	return answer.Certificate, nil
 }

@@ -25,23 +25,23 @@ func certificateRequest(t *testing.T, key ed25519.PrivateKey) []byte {
 	return der
 }
 
-func (w *town) renewer(n *townsman) *Renewer {
+func (w *testMesh) renewer(n *testNode) *Renewer {
 	return &Renewer{Dir: w.identityOf(n.Node()), Transport: n.Transport, View: w.View, Log: slog.New(slog.NewTextHandler(w.log, nil))}
 }
 
-// awaitNextSecond returns when certificates would end a second later than now: they have whole seconds.
+// awaitNextSecond waits until a new certificate would expire after was. Expiry times are in whole seconds.
 func awaitNextSecond(t *testing.T, was time.Time) {
 	t.Helper()
 	require.Eventually(t, func() bool { return time.Now().Add(transport.NodeLifetime).Truncate(time.Second).After(was) }, time.Minute, 10*time.Millisecond)
 }
 
 func TestNodesRenewTheirCertificates(t *testing.T) {
-	w := newTown(t)
-	nyc := w.settle("nyc", false)
+	w := newTestMesh(t)
+	nyc := w.addNode("nyc", false)
 	before, err := nyc.Dial(t.Context(), "ams", transport.Enrol)
 	require.NoError(t, err)
 	defer before.Close()
-	for _, n := range []*townsman{nyc, w.ams} { // over the wire, and by itself
+	for _, n := range []*testNode{nyc, w.ams} { // nyc asks ams, and ams signs its own
 		awaitNextSecond(t, n.identity.Expires)
 		require.NoError(t, w.renewer(n).renew(t.Context(), n.Identity()))
 		now := n.Identity()
@@ -51,7 +51,7 @@ func TestNodesRenewTheirCertificates(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, now.Expires, again.Expires)
 	}
-	// What was open goes on.
+	// Open connections keep working.
 	require.NoError(t, transport.EnrolRequest{Node: "nyc"}.Write(before))
 	answer, err := transport.ReadEnrolAnswer(before)
 	require.NoError(t, err)
@@ -59,9 +59,9 @@ func TestNodesRenewTheirCertificates(t *testing.T) {
 	require.NotEmpty(t, answer.Refusal.Why)
 }
 
-func TestWhoMayNotRenew(t *testing.T) {
-	w := newTown(t)
-	nyc := w.settle("nyc", false)
+func TestRenewalIsRefused(t *testing.T) {
+	w := newTestMesh(t)
+	nyc := w.addNode("nyc", false)
 	_, other, err := ed25519.GenerateKey(rand.Reader)
 	require.NoError(t, err)
 	own, err := nyc.Identity().Request()
@@ -81,9 +81,9 @@ func TestWhoMayNotRenew(t *testing.T) {
 	}
 }
 
-func TestARemovedNodeIsCutOffAndStaysOut(t *testing.T) {
-	w := newTown(t)
-	nyc := w.settle("nyc", false)
+func TestRemovedNodeStaysOut(t *testing.T) {
+	w := newTestMesh(t)
+	nyc := w.addNode("nyc", false)
 	conn, err := nyc.Dial(t.Context(), "ams", transport.Enrol)
 	require.NoError(t, err)
 	defer conn.Close()
@@ -98,7 +98,7 @@ func TestARemovedNodeIsCutOffAndStaysOut(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, r.Reason, "was removed from the mesh")
 
-	// Another host takes its place, and only it is nyc.
+	// Another host joins under the same name, and only that host is accepted.
 	a, err := w.join(w.token(func(c *state.CreateToken) { c.Node = "nyc" }), "nyc", 20*time.Second)
 	require.NoError(t, err)
 	require.NoError(t, a.Write(w.identityOf("nyc-2")))
@@ -112,22 +112,22 @@ func TestARemovedNodeIsCutOffAndStaysOut(t *testing.T) {
 	require.ErrorIs(t, err, transport.ErrUnreachable)
 }
 
-func TestRevocationsAreRememberedLongerThanCertificatesLive(t *testing.T) {
+func TestRevocationsOutlastCertificates(t *testing.T) {
 	require.Greater(t, state.RevokedFor, transport.NodeLifetime)
 }
 
-func TestACertificateThatRunsOutIsRenewed(t *testing.T) {
-	w := newTown(t)
-	nyc := w.settle("nyc", false)
+func TestExpiringCertificateIsRenewed(t *testing.T) {
+	w := newTestMesh(t)
+	nyc := w.addNode("nyc", false)
 	old := *nyc.Identity()
 	old.Expires = time.Now().Add(renewBelow - time.Minute)
 	require.NoError(t, nyc.SetIdentity(&old))
 	ctx, stop := context.WithCancel(t.Context())
-	var keeping sync.WaitGroup
-	keeping.Go(func() { w.renewer(nyc).Run(ctx) })
+	var running sync.WaitGroup
+	running.Go(func() { w.renewer(nyc).Run(ctx) })
 	require.Eventually(t, func() bool { return time.Until(nyc.Identity().Expires) > 2*renewBelow }, time.Minute, time.Millisecond)
 	stop()
-	keeping.Wait()
+	running.Wait()
 	require.Contains(t, w.log.String(), "this node's certificate was renewed")
-	require.Equal(t, 1, strings.Count(w.log.String(), "renewed a certificate"), "once is enough")
+	require.Equal(t, 1, strings.Count(w.log.String(), "renewed a certificate"), "it is renewed only once")
 }

@@ -11,23 +11,24 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Revocations tells the transport which certificates are void. The transport is there before the state, so they are kept
-// in a file: else a node that was removed could tell one that has just started what the state is.
+// Revocations tells the transport which certificates are revoked. The transport starts before the state is available, so the
+// list is kept in a file. Otherwise a removed node could feed false state to a node that has just started.
 type Revocations struct {
 	saved *cluster.Persisted[state.Enrolment]
 	log   *slog.Logger
 	state atomic.Pointer[cluster.State]
 }
 
+// LoadRevocations reads the list that an earlier agent has saved at path.
 func LoadRevocations(path string, log *slog.Logger) *Revocations {
-	const forgot = "forgot which nodes were removed, until the mesh says so again"
-	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, math.MaxInt, forgot, log), log: log}
+	const warning = "ignoring the saved list of removed nodes until the mesh sends it again"
+	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, math.MaxInt, warning, log), log: log}
 }
 
-// Reason is what [transport.Config] asks.
+// Reason returns why a certificate is revoked, or "" if it is valid; see [transport.Config].
 func (r *Revocations) Reason(node string, generation uint64) string {
-	if l := r.state.Load(); l != nil {
-		if reason := (*l).View().Revoked(node, generation); reason != "" {
+	if mesh := r.state.Load(); mesh != nil {
+		if reason := (*mesh).View().Revoked(node, generation); reason != "" {
 			return reason
 		}
 	}
@@ -39,12 +40,12 @@ func (r *Revocations) Reason(node string, generation uint64) string {
 	return ""
 }
 
-// Follow has the certificates void that the committed state says are.
-func (r *Revocations) Follow(l cluster.State) { r.state.Store(&l) }
+// Follow makes Reason consult the committed state too.
+func (r *Revocations) Follow(mesh cluster.State) { r.state.Store(&mesh) }
 
-// Enforce cuts off nodes whose certificates become void, until ctx ends.
-func (r *Revocations) Enforce(ctx context.Context, l cluster.State, t *transport.Transport) {
-	for changed := l.Watch(ctx); ; {
+// Enforce disconnects nodes when their certificates are revoked, until ctx ends.
+func (r *Revocations) Enforce(ctx context.Context, mesh cluster.State, t *transport.Transport) {
+	for changed := mesh.Watch(ctx); ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -54,23 +55,23 @@ func (r *Revocations) Enforce(ctx context.Context, l cluster.State, t *transport
 	}
 }
 
-// Persist notes the enrolments of the committed state as they change, until ctx ends. What this node sees of the state before
-// it is current may be older than the file.
-func (r *Revocations) Persist(ctx context.Context, l cluster.State, current <-chan struct{}) {
+// Persist saves the enrolments whenever the committed state changes, until ctx ends. It starts when current is closed, because
+// until then the view may be older than the file.
+func (r *Revocations) Persist(ctx context.Context, mesh cluster.State, current <-chan struct{}) {
 	select {
 	case <-ctx.Done():
 		return
 	case <-current:
 	}
 	failed := false
-	for changed := l.Watch(ctx); ; {
+	for changed := mesh.Watch(ctx); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			err := r.saved.Save(l.View().Enrolments())
+			err := r.saved.Save(mesh.View().Enrolments())
 			if err != nil && !failed {
-				r.log.Warn("noting which nodes were removed", "err", err)
+				r.log.Warn("could not save the list of removed nodes", "err", err)
 			}
 			failed = err != nil
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestRemovedNodesAreRefusedBeforeTheStateIsHeard(t *testing.T) {
+func TestRevocationsSurviveRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revoked.json")
 	log := slog.New(slog.DiscardHandler)
 	l := &agenttest.Instant{Machine: state.New()}
@@ -30,9 +30,9 @@ func TestRemovedNodesAreRefusedBeforeTheStateIsHeard(t *testing.T) {
 	run := func(l cluster.State, current chan struct{}) (r *Revocations, stop func()) {
 		r = LoadRevocations(path, log)
 		ctx, cancel := context.WithCancel(t.Context())
-		var keeping sync.WaitGroup
-		keeping.Go(func() { r.Persist(ctx, l, current) })
-		return r, func() { cancel(); keeping.Wait() }
+		var running sync.WaitGroup
+		running.Go(func() { r.Persist(ctx, l, current) })
+		return r, func() { cancel(); running.Wait() }
 	}
 	current := make(chan struct{})
 	close(current)
@@ -43,22 +43,22 @@ func TestRemovedNodesAreRefusedBeforeTheStateIsHeard(t *testing.T) {
 	require.Eventually(t, func() bool { return r.Reason("sin", 0) != "" }, time.Minute, time.Millisecond)
 	stop()
 
-	// The next agent has heard nothing, or has a log from before the removal.
+	// The restarted agent has no state yet, or only a log from before the removal.
 	again, stop := run(&agenttest.Instant{Machine: state.New()}, make(chan struct{}))
 	again.Follow(&agenttest.Instant{Machine: state.New()})
 	stop()
 	require.Equal(t, "the node was removed from the mesh", again.Reason("sin", 0))
-	require.Empty(t, again.Reason("sin", 1), "it has joined anew")
+	require.Empty(t, again.Reason("sin", 1), "it has joined again")
 	require.Empty(t, again.Reason("ams", 0))
 	require.Equal(t, "the node was removed from the mesh", LoadRevocations(path, log).Reason("sin", 0))
 }
 
-func TestRevocationsThatCannotBeRead(t *testing.T) {
+func TestUnreadableRevocationsAreIgnored(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revoked.json")
 	for _, text := range []string{"", "{", "[1]"} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
-		log := &lines{}
+		log := &logBuffer{}
 		require.Empty(t, LoadRevocations(path, slog.New(slog.NewTextHandler(log, nil))).Reason("sin", 0))
-		require.Contains(t, log.String(), "forgot which nodes were removed")
+		require.Contains(t, log.String(), "ignoring the saved list of removed nodes")
 	}
 }
