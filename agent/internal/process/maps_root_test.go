@@ -36,7 +36,7 @@ func TestMayStore(t *testing.T) {
 		opened, protection, kind int
 		want                     bool
 	}{
-		"now":                       {"writable shared mapping", os.O_RDWR, readWrite, unix.MAP_SHARED, true},
+		"writable shared mapping":   {"volume/table", os.O_RDWR, readWrite, unix.MAP_SHARED, true},
 		"writable after mprotect":   {"volume/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
 		"root file, after mprotect": {"root/table", os.O_RDWR, unix.PROT_READ, unix.MAP_SHARED, true},
 		"read-only image file":      {"root/library", os.O_RDONLY, unix.PROT_READ, unix.MAP_SHARED, false},
