@@ -20,7 +20,7 @@ func TestCheckWarnsOfAFirewall(t *testing.T) {
 		agenttest.Run(t, "nft", "table ip filter { chain FORWARD { type filter hook forward priority 0; policy drop; }; }")
 		c.firewall(pod)
 		if assert.Len(t, c.offer.Warnings, 1) {
-			assert.Contains(t, c.offer.Warnings[0], "the firewall of fra (ip filter FORWARD) drops what is forwarded to 10.88.0.2")
+			assert.Contains(t, c.offer.Warnings[0], "the firewall of fra (ip filter FORWARD) drops packets forwarded to 10.88.0.2")
 		}
 		assert.Empty(t, c.offer.Refusals)
 	})

@@ -25,8 +25,8 @@ func TestOlder(t *testing.T) {
 	}
 }
 
-// here is a host like the one that a pod comes from.
-func here(t *testing.T) migrate.HostFacts {
+// hostFacts returns the facts of a typical host.
+func hostFacts(t *testing.T) migrate.HostFacts {
 	t.Helper()
 	flags, err := criu.CPUFlags()
 	require.NoError(t, err)
@@ -43,7 +43,7 @@ func TestCheckComparesHosts(t *testing.T) {
 		"the same":             {func(*migrate.HostFacts) {}, "", ""},
 		"an older CRIU":        {func(h *migrate.HostFacts) { h.CRIU = [3]int{4, 1, 1} }, "its CRIU is 4.1.1, older than the 4.2.1", ""},
 		"a newer CRIU":         {func(h *migrate.HostFacts) { h.CRIU = [3]int{5, 0, 0} }, "", ""},
-		"an older runc":        {func(h *migrate.HostFacts) { h.Runtime = "1.1.5" }, "", "runc 1.1.5, older than 1.3.0's"},
+		"an older runc":        {func(h *migrate.HostFacts) { h.Runtime = "1.1.5" }, "", "runc 1.1.5, older than the source's 1.3.0"},
 		"larger pages":         {func(h *migrate.HostFacts) { h.PageSize *= 4 }, "its kernel has pages of", ""},
 		"no time namespaces":   {func(h *migrate.HostFacts) { h.TimeNS = false }, "no time namespaces", ""},
 		"an older kernel":      {func(h *migrate.HostFacts) { h.Kernel = "6.1.0-28-amd64" }, "", "Linux 6.1.0-28-amd64, older than the 6.12.6"},
@@ -51,7 +51,7 @@ func TestCheckComparesHosts(t *testing.T) {
 		"another architecture": {func(h *migrate.HostFacts) { h.Arch = "arm64" }, "it is arm64, and the pod runs on amd64", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			from, to := here(t), here(t)
+			from, to := hostFacts(t), hostFacts(t)
 			x.edit(&to)
 			c := &findings{node: "fra"}
 			c.programs(from, to)
@@ -73,12 +73,12 @@ func TestCheckComparesHosts(t *testing.T) {
 }
 
 func TestCheckNamesMissingCPUFlags(t *testing.T) {
-	from, to := here(t), here(t)
+	from, to := hostFacts(t), hostFacts(t)
 	from.CPUFlags = append(from.CPUFlags, "avx1024", "time_travel")
 	c := &findings{node: "fra"}
 	c.cpu(t.Context(), from, to)
 	require.Len(t, c.offer.Refusals, 1)
-	assert.Contains(t, c.offer.Refusals[0].Reason, "at their start: avx1024 time_travel")
+	assert.Contains(t, c.offer.Refusals[0].Reason, "may use: avx1024 time_travel")
 }
 
 func TestCheckLimits(t *testing.T) {
@@ -94,7 +94,7 @@ func TestCheckLimits(t *testing.T) {
 	assert.Contains(t, c.offer.Refusals[1].Reason, "its vm.max_map_count is ")
 }
 
-func TestCheckMemoryAndRoom(t *testing.T) {
+func TestCheckMemoryAndSpace(t *testing.T) {
 	c := &findings{node: "fra"}
 	c.memory(migrate.Facts{MemoryBytes: 1 << 20})
 	require.NoError(t, c.space(t.TempDir(), 1<<20, 10, "the pod's files"))
@@ -108,14 +108,14 @@ func TestCheckMemoryAndRoom(t *testing.T) {
 	require.Error(t, c.space("/no/such/directory", 1, 1, "the pod's files"))
 }
 
-// What a host would never let go it doesn't take.
+// A node refuses a pod that could never leave it again.
 func TestCheckReserved(t *testing.T) {
 	c := &findings{node: "fra"}
 	c.reserved(migrate.Facts{ReservedBytes: 200 << 30})
 	require.Empty(t, c.offer.Refusals)
 	c.reserved(migrate.Facts{ReservedBytes: 8 << 40})
 	require.Len(t, c.offer.Refusals, 1)
-	assert.Contains(t, c.offer.Refusals[0].Reason, "a process has reserved 8192 GiB of address space, and could not leave it again")
+	assert.Contains(t, c.offer.Refusals[0].Reason, "a process has reserved 8192 GiB of address space, so the pod could not leave this node again")
 }
 
 func TestCheckUnpatchedCRIU(t *testing.T) {
@@ -125,10 +125,10 @@ func TestCheckUnpatchedCRIU(t *testing.T) {
 	require.Empty(t, c.offer.Warnings)
 	c.unpatched(migrate.Facts{LargestBytes: 256 << 30, Cgroups: true}, 16<<30)
 	require.Len(t, c.offer.Warnings, 1)
-	assert.Contains(t, c.offer.Warnings[0], "Java no limits")
+	assert.Contains(t, c.offer.Warnings[0], "Java won't see its limits")
 	mode, err := node.Sysctl("vm.overcommit_memory")
 	require.NoError(t, err)
-	if mode != guessOvercommit { // this kernel would grant it, or count all there is
+	if mode != guessOvercommit { // this kernel would grant the mapping, or uses strict accounting
 		require.Empty(t, c.offer.Refusals)
 		return
 	}
@@ -137,14 +137,14 @@ func TestCheckUnpatchedCRIU(t *testing.T) {
 	assert.Contains(t, c.offer.Refusals[0].Cure, "deps.sh criu")
 }
 
-// What a pod has reserved counts where the kernel promises no more than it has.
+// Reserved address space counts if the kernel does not overcommit.
 func TestCheckCommit(t *testing.T) {
 	c := &findings{node: "fra"}
 	c.commit(migrate.Facts{MemoryBytes: 1 << 20, SpaceBytes: 1 << 30}, 2<<30)
 	require.Empty(t, c.offer.Refusals)
 	c.commit(migrate.Facts{MemoryBytes: 1 << 20, SpaceBytes: 4 << 30}, 2<<30)
 	require.Len(t, c.offer.Refusals, 1)
-	assert.Contains(t, c.offer.Refusals[0].Reason, "it can promise 2048 MiB more, and restoring the pod takes 4096 MiB")
+	assert.Contains(t, c.offer.Refusals[0].Reason, "it can commit 2048 MiB more, and restoring the pod takes 4096 MiB")
 }
 
 func TestCheckAddress(t *testing.T) {

@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/disk"
@@ -19,34 +18,34 @@ type demand struct {
 	need migrate.Usage
 }
 
-// spaceForFiles looks at each disk for room for what comes to it, of a pod's files and of so many bytes of layers.
-func (ck *Checker) spaceForFiles(ctx context.Context, c *findings, p migrate.Plan, f migrate.Facts, layers int64) error {
+// spaceForFiles checks that each disk has space for its share of the pod's files, and for that many bytes of layers.
+func (ck *Checker) spaceForFiles(ctx context.Context, out *findings, p migrate.Plan, f migrate.Facts, layers int64) error {
 	disks, err := ck.disksFor(p.Pod, f, layers)
 	if err != nil {
 		return err
 	}
-	keeps, err := disk.Of(ck.Cache.Dir)
+	cacheDisk, err := disk.Of(ck.Cache.Dir)
 	if err != nil {
 		return err
 	}
 	for _, d := range disks {
-		if d.Device == keeps.Device { // what is removed there makes no room elsewhere
+		if d.Device == cacheDisk.Device { // evicting from the cache frees space only on its own disk
 			if d.need.Bytes, err = ck.Cache.Admit(p.Pod.UID, d.need.Bytes); err != nil {
 				return err
 			}
-			if err := ck.spaceInQuota(ctx, c, p, f, d.need.Bytes); err != nil {
+			if err := ck.spaceInQuota(ctx, out, p, f, d.need.Bytes); err != nil {
 				return err
 			}
 		}
-		if err := c.space(d.Dir, d.need.Bytes, d.need.Files, "the pod's files"); err != nil {
+		if err := out.space(d.Dir, d.need.Bytes, d.need.Files, "the pod's files"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// spaceInQuota looks whether the diskLimit has room for so many bytes of a pod that comes, or for its first standby.
-func (ck *Checker) spaceInQuota(ctx context.Context, c *findings, p migrate.Plan, f migrate.Facts, need int64) error {
+// spaceInQuota checks that need bytes of an incoming pod, or of its first standby, fit within diskLimit.
+func (ck *Checker) spaceInQuota(ctx context.Context, out *findings, p migrate.Plan, f migrate.Facts, need int64) error {
 	if ck.Quota.Limit == 0 {
 		return nil
 	}
@@ -55,31 +54,33 @@ func (ck *Checker) spaceInQuota(ctx context.Context, c *findings, p migrate.Plan
 		if ck.Quota.Exempt(p.Pod) {
 			return nil
 		}
-		had, _, err := disk.Usage(ck.Node.StatePath(node.ReplicasDir, p.Pod.UID))
+		stored, _, err := disk.Usage(ck.Node.StatePath(node.ReplicasDir, p.Pod.UID))
 		if err != nil {
 			return err
 		}
-		// Beside the files lies what has brought them, and the memory. Refused now, it goes to another node before anything was captured.
-		need, what = max(need-had, 0)+f.UpperBytes+f.MemoryBytes, "the standby"
+		// A standby needs space for its files, the archive that they arrive in, and its memory. Refusing now lets the source
+		// choose another node before it captures anything.
+		need, what = max(need-stored, 0)+f.UpperBytes+f.MemoryBytes, "the standby"
 	}
 	err := ck.Quota.Admit(ctx, need, what)
 	if over, ok := errors.AsType[*storage.OverLimitError](err); ok {
-		c.refuse(over.Fix(), "%v", over)
+		out.refuse(over.Fix(), "%v", over)
 		return nil
 	}
 	return err
 }
 
-// disksFor are those to which a pod comes. Of a source that doesn't tell its volumes apart all counts for the first, that of the layers.
+// disksFor returns what a pod needs of each disk. If the source does not report its volumes separately, everything counts
+// against the first disk, which holds the layers.
 func (ck *Checker) disksFor(p state.Pod, f migrate.Facts, layers int64) ([]demand, error) {
-	first, err := disk.Of(filepath.Join(ck.Node.StateDir, node.LayersDir))
+	first, err := disk.Of(ck.Node.StatePath(node.LayersDir))
 	if err != nil {
 		return nil, err
 	}
 	all := []demand{{first, migrate.Usage{Bytes: f.UpperBytes + layers, Files: f.UpperFiles}}}
 	for _, name := range p.Needs.Volumes {
-		volume, told := f.Volumes[name]
-		if !told {
+		volume, ok := f.Volumes[name]
+		if !ok {
 			continue
 		}
 		own, err := disk.Of(ck.Node.VolumeDir(name))
@@ -90,7 +91,7 @@ func (ck *Checker) disksFor(p state.Pod, f migrate.Facts, layers int64) ([]deman
 		if i < 0 {
 			i, all = len(all), append(all, demand{FileSystem: own})
 		}
-		bytes, files, err := disk.Usage(ck.Node.VolumeDir(name)) // it gives way, as to a checkpoint that is restored
+		bytes, files, err := disk.Usage(ck.Node.VolumeDir(name)) // the existing data is replaced, as when a checkpoint is restored
 		if err != nil {
 			return nil, err
 		}

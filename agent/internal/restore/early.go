@@ -18,35 +18,36 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-// readyWithin bounds how long a move waits for what is started ahead: without it the pod stands still for that much longer.
-const readyWithin = 5 * time.Second
+// earlyStartTimeout limits how long a move waits for an early restore to start. Without the early restore, the pod is frozen
+// for that much longer.
+const earlyStartTimeout = 5 * time.Second
 
-// beginWithin bounds how long a source waits for CRIU to start here, before it freezes the pod all the same.
-const beginWithin = 500 * time.Millisecond
+// criuStartTimeout limits how long the source waits for CRIU to start here, before it freezes the pod anyway.
+const criuStartTimeout = 500 * time.Millisecond
 
 // earlyRestores are the restores that wait for their checkpoints, by move.
 type earlyRestores struct {
-	mu   sync.Mutex
-	open map[string]*earlyRestore // nil: it was tried, and there is none
+	mu     sync.Mutex
+	byMove map[string]*earlyRestore // a nil value means that it was tried and did not start
 }
 
 // earlyRestore is the restore of a pod that still runs at its source.
 type earlyRestore struct {
 	pod   driver.EarlyRestore
 	parts []*criu.Ready // one for each of its containers
-	begun chan struct{} // gets one for each whose CRIU was started, or won't be
+	begun chan struct{} // receives a value for each container whose CRIU has started, or won't
 }
 
-// try says whether the restore of a move is to be started ahead. It is tried once.
+// try reports whether this is the first attempt to start the early restore of a move.
 func (a *earlyRestores) try(move string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	_, tried := a.open[move]
+	_, tried := a.byMove[move]
 	if !tried {
-		if a.open == nil {
-			a.open = map[string]*earlyRestore{}
+		if a.byMove == nil {
+			a.byMove = map[string]*earlyRestore{}
 		}
-		a.open[move] = nil
+		a.byMove[move] = nil
 	}
 	return !tried
 }
@@ -54,35 +55,35 @@ func (a *earlyRestores) try(move string) bool {
 func (a *earlyRestores) put(move string, r *earlyRestore) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.open == nil {
-		a.open = map[string]*earlyRestore{}
+	if a.byMove == nil {
+		a.byMove = map[string]*earlyRestore{}
 	}
-	a.open[move] = r
+	a.byMove[move] = r
 }
 
-// of returns the restore of a move, nil if there is none.
-func (a *earlyRestores) of(move string) *earlyRestore {
+// get returns the early restore of a move, or nil.
+func (a *earlyRestores) get(move string) *earlyRestore {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.open[move]
+	return a.byMove[move]
 }
 
-// take returns the restore of a move, nil if there is none, which is then nobody else's.
+// take removes and returns the early restore of a move, or nil.
 func (a *earlyRestores) take(move string) *earlyRestore {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	r := a.open[move]
-	delete(a.open, move)
+	r := a.byMove[move]
+	delete(a.byMove, move)
 	return r
 }
 
-// begin starts CRIU for a container, of which a first image has come.
+// begin starts CRIU for a container whose first image has arrived.
 func (a *earlyRestores) begin(ctx context.Context, move, container string) error {
-	r := a.of(move)
+	r := a.get(move)
 	if r == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
+	ctx, cancel := context.WithTimeout(ctx, earlyStartTimeout)
 	defer cancel()
 	for i, c := range r.pod.Bundles() {
 		if c.Name == container {
@@ -93,20 +94,20 @@ func (a *earlyRestores) begin(ctx context.Context, move, container string) error
 	return nil
 }
 
-// expect notes which containers are dumped: of the others no first image comes.
-func (a *earlyRestores) expect(move string, record driver.History) {
-	r := a.of(move)
+// expect stops waiting for the containers that are not dumped: no image arrives for them.
+func (a *earlyRestores) expect(move string, history driver.History) {
+	r := a.get(move)
 	if r == nil {
 		return
 	}
 	for _, c := range r.pod.Bundles() {
-		if !slices.ContainsFunc(record.Containers, func(of driver.ContainerHistory) bool { return of.Name == c.Name && of.Live }) {
+		if !slices.ContainsFunc(history.Containers, func(h driver.ContainerHistory) bool { return h.Name == c.Name && h.Live }) {
 			r.done()
 		}
 	}
 }
 
-// done says that one part less is to be waited for.
+// done counts one container as no longer awaited by Ready.
 func (r *earlyRestore) done() {
 	select {
 	case r.begun <- struct{}{}:
@@ -114,28 +115,12 @@ func (r *earlyRestore) done() {
 	}
 }
 
-// Ready implements [migrate.Destination].
-func (rs *Restorer) Ready(ctx context.Context, p migrate.Plan) {
-	r := rs.early.of(p.ID)
-	if r == nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, beginWithin)
-	defer cancel()
-	for range r.parts {
-		select {
-		case <-r.begun:
-		case <-ctx.Done():
-		}
-	}
-}
-
-// cancel ends what waits for the checkpoint of a move. Idempotent.
+// cancel ends the early restore of a move. It is idempotent.
 func (a *earlyRestores) cancel(ctx context.Context, move string) error {
 	return a.take(move).cancel(ctx)
 }
 
-// cancel leaves no process.
+// cancel ends all processes of the restore. r may be nil.
 func (r *earlyRestore) cancel(ctx context.Context) error {
 	if r == nil {
 		return nil
@@ -147,13 +132,13 @@ func (r *earlyRestore) cancel(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// fits says whether it is what a pod with that history needs, and still there.
-func (r *earlyRestore) fits(record driver.History) bool {
+// matches reports whether r is still waiting, and has exactly the live containers of history. r may be nil.
+func (r *earlyRestore) matches(history driver.History) bool {
 	if r == nil {
 		return false
 	}
 	at := 0
-	for _, c := range record.Containers {
+	for _, c := range history.Containers {
 		if !c.Live {
 			continue
 		}
@@ -163,104 +148,6 @@ func (r *earlyRestore) fits(record driver.History) bool {
 		at++
 	}
 	return at == len(r.parts)
-}
-
-// dropEarly ends what waits and won't be needed, and what it has made.
-func (rs *Restorer) dropEarly(ctx context.Context, p migrate.Plan, r *earlyRestore) error {
-	if r == nil {
-		return nil
-	}
-	if err := r.cancel(ctx); err != nil {
-		return err
-	}
-	return os.RemoveAll(filepath.Join(rs.Node.MoveDir(p.ID), "restore"))
-}
-
-// startEarly starts what of a restore can be started while the pod runs at its source: its monitors and runtimes. A pod can be restored
-// without it, later by as long as they take to start.
-func (rs *Restorer) startEarly(ctx context.Context, p migrate.Plan) {
-	ctx, cancel := context.WithTimeout(ctx, readyWithin)
-	defer cancel()
-	r, err := rs.launchEarly(ctx, p)
-	if err != nil {
-		rs.Log.Warn("a pod's restore starts only when it has come", "pod", p.Pod.Name, "move", p.ID, "err", err)
-		return
-	}
-	rs.early.put(p.ID, r)
-}
-
-func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan) (out *earlyRestore, err error) {
-	netns, err := rs.Router.Prepare(ctx, p.Pod, true)
-	if err != nil {
-		return nil, err
-	}
-	r, err := rs.Driver.StageEarly(ctx, p.Pod, netns)
-	if err != nil || r == nil {
-		return nil, err
-	}
-	dir, work := rs.Node.MoveDir(p.ID), filepath.Join(rs.Node.MoveDir(p.ID), "restore")
-	works, err := makeWorks(work, r)
-	if err != nil {
-		return nil, err
-	}
-	if err := writeOrder(work, r); err != nil {
-		return nil, err
-	}
-	out = &earlyRestore{pod: r, begun: make(chan struct{}, len(r.Bundles()))}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, rs.dropEarly(context.WithoutCancel(ctx), p, out))
-		}
-	}()
-	for _, c := range r.Bundles() {
-		o, err := rs.partOptions(ctx, dir, works, c, p.Mode != migrate.StopCopy)
-		if err == nil {
-			err = r.Launch(c, func() error { return out.launch(ctx, o) })
-		}
-		if err != nil {
-			return nil, fmt.Errorf("container %s: %w", c.Name, err)
-		}
-	}
-	return out, nil
-}
-
-// launch starts the restore of one container, which then waits for its images.
-func (r *earlyRestore) launch(ctx context.Context, o criu.RestoreOptions) error {
-	part, err := criu.ReadyRestore(ctx, o)
-	if err == nil {
-		r.parts = append(r.parts, part)
-	}
-	return err
-}
-
-// continueEarly lets an early restore go on, now that the images are here.
-func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *earlyRestore, history driver.History) (podRestore, error) {
-	var out podRestore
-	works := map[string]string{}
-	for _, c := range early.pod.Bundles() {
-		out.names = append(out.names, c.Name)
-		works[c.Name] = filepath.Join(rs.Node.MoveDir(p.ID), "restore", c.Name)
-	}
-	var g errgroup.Group
-	g.Go(func() error { return rs.page(ctx, p, &out, works) })
-	g.Go(func() error { return early.pod.Complete(ctx, history) })
-	if err := g.Wait(); err != nil {
-		return out, err
-	}
-	if err := rs.fillMemory(p, early.pod, works); err != nil {
-		return out, err
-	}
-	if err := early.pod.Bind(); err != nil {
-		return out, err
-	}
-	for i, name := range out.names {
-		part, err := early.parts[i].Start(ctx, name != history.IPC)
-		if err != nil {
-			return out, fmt.Errorf("container %s: %w", name, err)
-		}
-		out.parts = append(out.parts, part)
-	}
-	return out, nil
 }
 
 // StartEarly starts the runtimes and monitors of a restore while the pod still runs on its source. It tries once for each
@@ -284,7 +171,121 @@ func (rs *Restorer) ImageArrived(ctx context.Context, p migrate.Plan, name, file
 	}
 	if container, image := path.Split(name); image == criu.FirstImage {
 		if err := rs.early.begin(ctx, p.ID, path.Clean(container)); err != nil { // the restore then starts it again
-			rs.Log.Warn("CRIU starts only when the pod has come", "pod", p.Pod.Name, "move", p.ID, "err", err)
+			rs.Log.Warn("could not start CRIU early; the pause will be longer", "pod", p.Pod.Name, "move", p.ID, "err", err)
 		}
 	}
+}
+
+// Ready waits, for at most criuStartTimeout, until CRIU has started for each container of an early restore.
+func (rs *Restorer) Ready(ctx context.Context, p migrate.Plan) {
+	r := rs.early.get(p.ID)
+	if r == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, criuStartTimeout)
+	defer cancel()
+	for range r.parts {
+		select {
+		case <-r.begun:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// dropEarly cancels an early restore that won't be used, and removes its files.
+func (rs *Restorer) dropEarly(ctx context.Context, p migrate.Plan, r *earlyRestore) error {
+	if r == nil {
+		return nil
+	}
+	if err := r.cancel(ctx); err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(rs.Node.MoveDir(p.ID), "restore"))
+}
+
+// startEarly starts the monitors and runtimes of a restore. A failure is only logged: the restore then starts them itself,
+// which lengthens the pause.
+func (rs *Restorer) startEarly(ctx context.Context, p migrate.Plan) {
+	ctx, cancel := context.WithTimeout(ctx, earlyStartTimeout)
+	defer cancel()
+	r, err := rs.launchEarly(ctx, p)
+	if err != nil {
+		rs.Log.Warn("could not start the restore early; the pause will be longer", "pod", p.Pod.Name, "move", p.ID, "err", err)
+		return
+	}
+	rs.early.put(p.ID, r)
+}
+
+func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan) (out *earlyRestore, err error) {
+	netns, err := rs.Router.Prepare(ctx, p.Pod, true)
+	if err != nil {
+		return nil, err
+	}
+	r, err := rs.Driver.StageEarly(ctx, p.Pod, netns)
+	if err != nil || r == nil {
+		return nil, err
+	}
+	dir, work := rs.Node.MoveDir(p.ID), filepath.Join(rs.Node.MoveDir(p.ID), "restore")
+	workDirs, err := makeWorkDirs(work, r)
+	if err != nil {
+		return nil, err
+	}
+	if err := writeOrder(work, r); err != nil {
+		return nil, err
+	}
+	out = &earlyRestore{pod: r, begun: make(chan struct{}, len(r.Bundles()))}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, rs.dropEarly(context.WithoutCancel(ctx), p, out))
+		}
+	}()
+	for _, c := range r.Bundles() {
+		o, err := rs.containerOptions(ctx, dir, workDirs, c, p.Mode != migrate.StopCopy)
+		if err == nil {
+			err = r.Launch(c, func() error { return out.launch(ctx, o) })
+		}
+		if err != nil {
+			return nil, fmt.Errorf("container %s: %w", c.Name, err)
+		}
+	}
+	return out, nil
+}
+
+// launch starts the restore of one container, which then waits for its images.
+func (r *earlyRestore) launch(ctx context.Context, o criu.RestoreOptions) error {
+	part, err := criu.ReadyRestore(ctx, o)
+	if err == nil {
+		r.parts = append(r.parts, part)
+	}
+	return err
+}
+
+// continueEarly continues an early restore once the images have arrived.
+func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *earlyRestore, history driver.History) (podRestore, error) {
+	var out podRestore
+	workDirs := map[string]string{}
+	for _, c := range early.pod.Bundles() {
+		out.names = append(out.names, c.Name)
+		workDirs[c.Name] = filepath.Join(rs.Node.MoveDir(p.ID), "restore", c.Name)
+	}
+	var g errgroup.Group
+	g.Go(func() error { return rs.startPager(ctx, p, &out, workDirs) })
+	g.Go(func() error { return early.pod.Complete(ctx, history) })
+	if err := g.Wait(); err != nil {
+		return out, err
+	}
+	if err := rs.unpackTmpfs(p, early.pod, workDirs); err != nil {
+		return out, err
+	}
+	if err := early.pod.Bind(); err != nil {
+		return out, err
+	}
+	for i, name := range out.names {
+		part, err := early.parts[i].Start(ctx, name != history.IPC)
+		if err != nil {
+			return out, fmt.Errorf("container %s: %w", name, err)
+		}
+		out.parts = append(out.parts, part)
+	}
+	return out, nil
 }

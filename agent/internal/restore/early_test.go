@@ -12,8 +12,8 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-func TestASourceWaitsOnlyForContainersThatItDumps(t *testing.T) {
-	for live, want := range map[bool]time.Duration{true: beginWithin, false: 0} {
+func TestReadyWaitsOnlyForDumpedContainers(t *testing.T) {
+	for live, want := range map[bool]time.Duration{true: criuStartTimeout, false: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			d := &Restorer{}
 			d.early.put("m1", &earlyRestore{
@@ -22,7 +22,7 @@ func TestASourceWaitsOnlyForContainersThatItDumps(t *testing.T) {
 			d.early.expect("m1", driver.History{Containers: []driver.ContainerHistory{{Name: "main", Live: live}}})
 			begun := time.Now()
 			d.Ready(t.Context(), migrate.Plan{ID: "m1"})
-			d.Ready(t.Context(), migrate.Plan{ID: "of which nothing was started"})
+			d.Ready(t.Context(), migrate.Plan{ID: "no early restore"})
 			require.Equal(t, want, time.Since(begun))
 		})
 	}

@@ -15,23 +15,24 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// podRestore is the restore of a pod: one of CRIU's for each container, in an order that is the same whoever looks.
+// podRestore is the restore of a pod: one CRIU restore for each container, in an order that is recorded on disk.
 //
-// The pod has run as soon as its first container has: that one is let go first, and the others only once it is seen to
-// run. So whoever finds it waiting may destroy all, and whoever finds that it ran lets the others follow.
+// The pod counts as having run once its first container has. That container is resumed first, and the others only after it
+// runs. So an agent that finds the first container waiting may destroy all of them, and one that finds that it ran resumes the
+// rest.
 type podRestore struct {
 	parts  []*criu.Restore
-	names  []string
-	finish func() error // what CRIU has left undone, once it has restored all
-	check  func() error // that their memory is all there; nil if it is in the images
-	// allow returns nil once the pod may run here, by its node's lease.
+	names  []string     // the container of each part
+	finish func() error // completes what CRIU does not restore, once all containers are restored
+	check  func() error // verifies that all memory is here; nil if the memory is in the images
+	// allow returns nil once this node's lease allows the pod to run.
 	allow func(ctx context.Context) error
 }
 
-// orderImage says in which order the containers are let go.
-const orderImage = "order.json"
+// orderFile records the order in which the containers are resumed.
+const orderFile = "order.json"
 
-// writeOrder writes down in which order the containers are let go.
+// writeOrder writes orderFile.
 func writeOrder(work string, r driver.Restore) error {
 	var names []string
 	for _, c := range r.Bundles() {
@@ -41,15 +42,15 @@ func writeOrder(work string, r driver.Restore) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(filepath.Join(work, orderImage), order, 0o600)
+	return durable.Replace(filepath.Join(work, orderFile), order, 0o600)
 }
 
-// openRestore finds the restore that an earlier agent has begun in that directory of a move: all of it that was started, in
-// its order. Without one it has no parts.
+// openRestore finds the restore that an earlier agent started in a move's directory. It returns the containers that were
+// started, in order. If there is no restore, the result has no parts.
 func openRestore(dir string) (podRestore, error) {
 	var out podRestore
 	work := filepath.Join(dir, "restore")
-	err := readJSON(filepath.Join(work, orderImage), &out.names)
+	err := readJSON(filepath.Join(work, orderFile), &out.names)
 	if errors.Is(err, os.ErrNotExist) {
 		return out, nil
 	}
@@ -58,7 +59,7 @@ func openRestore(dir string) (podRestore, error) {
 	}
 	for i, name := range out.names {
 		part, err := criu.OpenRestore(filepath.Join(work, name))
-		if errors.Is(err, os.ErrNotExist) { // nor any after it
+		if errors.Is(err, os.ErrNotExist) { // the later ones were not started either
 			out.names = out.names[:i]
 			return out, nil
 		}
@@ -78,7 +79,7 @@ func readJSON(path string, into any) error {
 	return json.Unmarshal(data, into)
 }
 
-// each does something for every part at once.
+// each calls do for all containers concurrently.
 func (r podRestore) each(do func(*criu.Restore) error) error {
 	var g errgroup.Group
 	for i, p := range r.parts {
@@ -111,7 +112,7 @@ func (r podRestore) Wait(ctx context.Context) error {
 
 // Resume implements [migrate.Restore].
 func (r podRestore) Resume(ctx context.Context) error {
-	if r.allow != nil { // what an earlier agent has resumed ran already
+	if r.allow != nil { // nil for a restore that an earlier agent has already resumed
 		if err := r.allow(ctx); err != nil {
 			return err
 		}
@@ -122,7 +123,7 @@ func (r podRestore) Resume(ctx context.Context) error {
 	return podRestore{parts: r.parts[1:], names: r.names[1:]}.each(func(p *criu.Restore) error { return p.Resume(ctx) })
 }
 
-// cancel destroys what was restored, or finishes what had begun to run: then the error is criu.ErrRan.
+// cancel destroys the restored containers. If the pod has already run, it resumes the rest and returns criu.ErrRan.
 func (r podRestore) cancel(ctx context.Context) error {
 	for i, p := range r.parts {
 		err := p.Cancel(ctx)
@@ -136,7 +137,7 @@ func (r podRestore) cancel(ctx context.Context) error {
 	return nil
 }
 
-// destroy ends what was restored and does not run. What runs is left to who removes the pod.
+// destroy ends the restored containers that have not run. Those that have run are left to the pod's removal.
 func (r podRestore) destroy(ctx context.Context) error {
 	for _, p := range r.parts {
 		if err := p.Cancel(ctx); err != nil && !errors.Is(err, criu.ErrRan) {

@@ -41,33 +41,33 @@ type Restorer struct {
 	early earlyRestores
 }
 
-// Restore implements [migrate.Destination].
+// Restore starts to restore a pod from the images of a move. The pod does not run until the result is resumed.
 func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
 	dir := rs.Node.MoveDir(p.ID)
-	var record driver.History
-	if err := readJSON(filepath.Join(dir, "images", driver.HistoryImage), &record); err != nil {
-		return nil, fmt.Errorf("reading the history of its containers: %w", err)
+	var history driver.History
+	if err := readJSON(filepath.Join(dir, "images", driver.HistoryImage), &history); err != nil {
+		return nil, fmt.Errorf("reading the container history: %w", err)
 	}
-	ahead := rs.early.take(p.ID)
-	if !ahead.fits(record) {
-		// What was ahead and is no use has not restored anything: it leaves no sockets, and the held packets may stay.
-		if err := rs.dropEarly(ctx, p, ahead); err != nil {
+	early := rs.early.take(p.ID)
+	if !early.matches(history) {
+		// An unused early restore has restored nothing. It leaves no sockets, so the held packets can stay.
+		if err := rs.dropEarly(ctx, p, early); err != nil {
 			return nil, err
 		}
-		ahead = nil
+		early = nil
 	}
-	if ahead == nil {
+	if early == nil {
 		if err := rs.endRestore(ctx, p); err != nil {
 			return nil, err
 		}
 	}
-	out, err := rs.begin(ctx, p, ahead, record)
+	out, err := rs.begin(ctx, p, early, history)
 	if err != nil {
-		return nil, errors.Join(err, ahead.cancel(context.WithoutCancel(ctx)))
+		return nil, errors.Join(err, early.cancel(context.WithoutCancel(ctx)))
 	}
-	out.finish = func() error { return errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, record.IPC)) }
+	out.finish = func() error { return errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, history.IPC)) }
 	out.allow = func(ctx context.Context) error {
-		if _, err := rs.Pagers.Find(ctx, p.Pod.UID); err != nil { // it would read zeros; as yet it can go back
+		if _, err := rs.Pagers.Find(ctx, p.Pod.UID); err != nil { // without its pager the pod would read zeros; the move can still be undone
 			return err
 		}
 		return rs.Fence.Await(ctx, p.Pod, fencing.LeaseWait)
@@ -91,32 +91,32 @@ func (rs *Restorer) begin(ctx context.Context, p migrate.Plan, early *earlyResto
 	return rs.startRestore(ctx, p, staged, history.IPC)
 }
 
-// startRestore starts CRIU for each container. ipc is the one that brings the pod's System V objects.
+// startRestore starts CRIU for each container. ipc names the container whose images hold the pod's System V objects.
 func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.Restore, ipc string) (podRestore, error) {
 	var out podRestore
 	dir, lazy := rs.Node.MoveDir(p.ID), p.Mode != migrate.StopCopy
 	work := filepath.Join(dir, "restore")
-	works, err := makeWorks(work, r)
+	workDirs, err := makeWorkDirs(work, r)
 	if err != nil {
 		return out, err
 	}
 	for _, c := range r.Bundles() {
 		out.names = append(out.names, c.Name)
 	}
-	if err := rs.page(ctx, p, &out, works); err != nil {
+	if err := rs.startPager(ctx, p, &out, workDirs); err != nil {
 		return out, err
 	}
 	if err := writeOrder(work, r); err != nil {
 		return out, err
 	}
-	if err := rs.fillMemory(p, r, works); err != nil {
+	if err := rs.unpackTmpfs(p, r, workDirs); err != nil {
 		return out, err
 	}
 	if err := r.Bind(); err != nil {
 		return out, err
 	}
 	for _, c := range r.Bundles() {
-		o, err := rs.partOptions(ctx, dir, works, c, lazy)
+		o, err := rs.containerOptions(ctx, dir, workDirs, c, lazy)
 		if err != nil {
 			return out, err
 		}
@@ -130,37 +130,37 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 	return out, nil
 }
 
-// fillMemory brings the files that a pod has in memory. They are with the images of its first container.
-func (rs *Restorer) fillMemory(p migrate.Plan, r driver.Restore, works map[string]string) error {
+// unpackTmpfs restores the pod's tmpfs files, which are stored with the images of its first container.
+func (rs *Restorer) unpackTmpfs(p migrate.Plan, r driver.Restore, workDirs map[string]string) error {
 	first := r.Bundles()[0].Name
-	return criu.UnpackTmpfs(filepath.Join(rs.Node.MoveDir(p.ID), "images", first), r.Tmpfs(), filepath.Join(works[first], paging.SharedDir))
+	return criu.UnpackTmpfs(filepath.Join(rs.Node.MoveDir(p.ID), "images", first), r.Tmpfs(), filepath.Join(workDirs[first], paging.SharedDir))
 }
 
-// makeWorks makes the work directories of a restore, by container.
-func makeWorks(work string, r driver.Restore) (map[string]string, error) {
+// makeWorkDirs creates the work directories of a restore, and returns them by container.
+func makeWorkDirs(work string, r driver.Restore) (map[string]string, error) {
 	if err := disk.EmptyDirs(work); err != nil {
 		return nil, err
 	}
-	works := map[string]string{}
+	workDirs := map[string]string{}
 	for _, c := range r.Bundles() {
-		works[c.Name] = filepath.Join(work, c.Name)
-		if err := disk.EmptyDirs(works[c.Name], filepath.Join(works[c.Name], paging.SharedDir)); err != nil {
+		workDirs[c.Name] = filepath.Join(work, c.Name)
+		if err := disk.EmptyDirs(workDirs[c.Name], filepath.Join(workDirs[c.Name], paging.SharedDir)); err != nil {
 			return nil, err
 		}
 	}
-	return works, nil
+	return workDirs, nil
 }
 
-// page starts the pager of a restore that is lazy.
-func (rs *Restorer) page(ctx context.Context, p migrate.Plan, r *podRestore, works map[string]string) error {
+// startPager starts the pager if the restore is lazy.
+func (rs *Restorer) startPager(ctx context.Context, p migrate.Plan, r *podRestore, workDirs map[string]string) error {
 	if p.Mode == migrate.StopCopy {
 		return nil
 	}
 	r.check = func() error { return rs.PageReceiver.Verify(p, r.names) }
-	if err := rs.PageReceiver.OfferShared(p, r.names, works); err != nil {
+	if err := rs.PageReceiver.OfferShared(p, r.names, workDirs); err != nil {
 		return err
 	}
-	if err := rs.Pagers.Start(ctx, p.Pod.UID, works); err != nil {
+	if err := rs.Pagers.Start(ctx, p.Pod.UID, workDirs); err != nil {
 		return err
 	}
 	if all, err := store.Complete(rs.Pagers.Dir(p.Pod.UID)); all || err != nil {
@@ -169,9 +169,10 @@ func (rs *Restorer) page(ctx context.Context, p migrate.Plan, r *podRestore, wor
 	return rs.Pagers.Fetch(ctx, p) // CRIU may need missing pages already
 }
 
-func (rs *Restorer) partOptions(ctx context.Context, dir string, works map[string]string, c driver.Bundle, lazy bool) (criu.RestoreOptions, error) {
+// containerOptions returns the options for the CRIU restore of one container.
+func (rs *Restorer) containerOptions(ctx context.Context, dir string, workDirs map[string]string, c driver.Bundle, lazy bool) (criu.RestoreOptions, error) {
 	o := criu.RestoreOptions{
-		Images: filepath.Join(dir, "images", c.Name), Work: works[c.Name], Gate: c.Gate, Command: c.Command, Env: c.Env,
+		Images: filepath.Join(dir, "images", c.Name), Work: workDirs[c.Name], Gate: c.Gate, Command: c.Command, Env: c.Env,
 		MonitorPid: c.MonitorPid, CRIUConfig: c.CRIUConfig, Cgroup: c.Cgroup, RuntimeLog: c.RuntimeLog, Mounts: c.Mounts,
 		ReadOnly: c.ReadOnly, Lazy: lazy,
 	}
@@ -191,12 +192,12 @@ func (rs *Restorer) partOptions(ctx context.Context, dir string, works map[strin
 	}
 	f, err := rs.Node.Features(ctx)
 	if f.SharedMemory {
-		o.Shared = filepath.Join(works[c.Name], paging.SharedDir)
+		o.Shared = filepath.Join(workDirs[c.Name], paging.SharedDir)
 	}
 	return o, err
 }
 
-// Gated says whether the pod that comes to here by a move has not been let run: its containers may wait for that. "" is no move.
+// Gated reports whether the pod of an incoming move has not been resumed yet. It returns false if move is empty.
 func (rs *Restorer) Gated(move string) bool {
 	if move == "" {
 		return false
@@ -205,7 +206,7 @@ func (rs *Restorer) Gated(move string) bool {
 	return err != nil || len(r.parts) == 0 || !r.parts[0].Ran()
 }
 
-// Cancel implements [migrate.Destination].
+// Cancel undoes the restore of a move. If the pod has already run, the error wraps [migrate.ErrRan].
 func (rs *Restorer) Cancel(ctx context.Context, p migrate.Plan) error {
 	if err := rs.early.cancel(ctx, p.ID); err != nil {
 		return err
@@ -225,8 +226,23 @@ func (rs *Restorer) Cancel(ctx context.Context, p migrate.Plan) error {
 	return errors.Join(rs.Pagers.Cancel(ctx, p.Pod.UID), rs.PageReceiver.Close(p.ID))
 }
 
-// killFenced kills what was restored and never ran, if the fence has it: when an agent dies and its host's lease ends before there is another one. It
-// couldn't end otherwise.
+// Destroy ends the containers of a restore that have not run. Those that have run are left to the pod's removal.
+func (rs *Restorer) Destroy(ctx context.Context, p migrate.Plan) error {
+	if err := rs.early.cancel(ctx, p.ID); err != nil {
+		return err
+	}
+	r, err := openRestore(rs.Node.MoveDir(p.ID))
+	if err != nil {
+		return err
+	}
+	if err := rs.killFenced(p, r); err != nil {
+		return err
+	}
+	return r.destroy(ctx)
+}
+
+// killFenced kills a restored pod that never ran, if the fence has frozen it. That happens when the agent dies and the lease
+// expires before it restarts. The frozen processes could not exit otherwise.
 func (rs *Restorer) killFenced(p migrate.Plan, r podRestore) error {
 	if len(r.parts) == 0 || r.parts[0].Ran() {
 		return nil
@@ -234,7 +250,7 @@ func (rs *Restorer) killFenced(p migrate.Plan, r podRestore) error {
 	return rs.Driver.KillFenced(p.Pod.UID)
 }
 
-// endRestore ends what an earlier agent may have begun.
+// endRestore undoes any restore that an earlier agent started for this move.
 func (rs *Restorer) endRestore(ctx context.Context, p migrate.Plan) error {
 	if _, err := os.Stat(filepath.Join(rs.Node.MoveDir(p.ID), "restore")); errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -242,12 +258,13 @@ func (rs *Restorer) endRestore(ctx context.Context, p migrate.Plan) error {
 	if err := rs.Cancel(ctx, p); err != nil {
 		return err
 	}
-	// Sockets that outlive their killed pod in a network namespace keep its addresses from the next restore there; System V objects keep their ids, files their room, and ghosts their names.
+	// Leftovers of the killed pod would break the next restore: sockets keep their addresses, System V objects their ids, files
+	// their space, and ghost files their names.
 	return errors.Join(rs.Router.RemovePod(ctx, p.Pod.UID), rs.Driver.Reset(ctx, p.Pod))
 }
 
-// removeSegments removes again what a pod had removed while it was attached to it, as it is once more. Else that would never end. holder is the
-// container that has brought them.
+// removeSegments marks System V segments for removal again, if the pod had removed them while still attached. Otherwise they
+// would never be freed. holder names the container whose images hold them.
 func (rs *Restorer) removeSegments(p migrate.Plan, holder string) error {
 	ids, err := criu.RemovedSegments(filepath.Join(rs.Node.MoveDir(p.ID), "images", holder))
 	if len(ids) == 0 || err != nil {
@@ -264,19 +281,4 @@ func (rs *Restorer) removeSegments(p migrate.Plan, holder string) error {
 		}
 	}
 	return nil
-}
-
-// Destroy ends the containers of a restore that have not run. Those that have run are left to the pod's removal.
-func (rs *Restorer) Destroy(ctx context.Context, p migrate.Plan) error {
-	if err := rs.early.cancel(ctx, p.ID); err != nil {
-		return err
-	}
-	r, err := openRestore(rs.Node.MoveDir(p.ID))
-	if err != nil {
-		return err
-	}
-	if err := rs.killFenced(p, r); err != nil {
-		return err
-	}
-	return r.destroy(ctx)
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
-// A pod that has been let run is the fence's, also if nobody has heard yet that its move is over.
-func TestAPodIsGatedUntilItIsLetRun(t *testing.T) {
+// The fence applies to a pod as soon as it is resumed, even before its move is known to be complete.
+func TestPodIsGatedUntilResumed(t *testing.T) {
 	h := &Restorer{Node: &node.Node{RunDir: t.TempDir()}}
-	require.False(t, h.Gated(""), "it doesn't come by a move")
-	require.True(t, h.Gated("m-1"), "nothing of it has been restored")
+	require.False(t, h.Gated(""), "the pod does not arrive by a move")
+	require.True(t, h.Gated("m-1"), "nothing has been restored")
 	work := filepath.Join(h.Node.MoveDir("m-1"), "restore")
 	write := func(name, text string) {
 		path := filepath.Join(work, name)

@@ -19,23 +19,23 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-// dump is the dump of a pod: one of CRIU's for each container that runs, all of them at the same steps at the same time. None
-// reads a socket before all of them hold their processes, and none lets go before all are done: what containers say to each
-// other is in their images as it was at one moment.
+// dump is the dump of a pod. It runs one CRIU dump for each live container, in lockstep. No dump reads a socket until all have
+// seized their processes, and none releases them until all are done. The images thus show the traffic between containers at a
+// single moment.
 type dump struct {
-	parts    []*partDump
-	images   chan migrate.Image
-	overtake func() (done func()) // that of its host
-	pack     func() error         // writes the images of what the containers share in memory
-	unread   func()               // writes unreadImage if there is something, and sends it on last
-	last     chan migrate.Image   // closed when all is dumped
-	stop     context.CancelFunc   // ends the watch over the images
-	ran      bool
-	over     chan struct{} // closed when Run has ended
+	parts           []*containerDump
+	images          chan migrate.Image
+	suspendPriority func() (done func()) // suspends the CPU priority of pods during Run
+	packTmpfs       func() error         // writes the images of the pod's tmpfs mounts
+	saveUnread      func()               // saves the pod's unread packets, if any, and sends that image to last
+	last            chan migrate.Image   // closed when the dump is complete
+	stop            context.CancelFunc   // stops the image watchers
+	ran             bool                 // Run was called
+	done            chan struct{}        // closed when Run has ended
 }
 
-// partDump is the dump of one container.
-type partDump struct {
+// containerDump is the dump of one container.
+type containerDump struct {
 	*criu.Dump
 	container string
 	dir       string
@@ -48,7 +48,7 @@ func (s *Source) Dump(ctx context.Context, p migrate.Plan) (migrate.Dump, error)
 	return s.DumpTo(ctx, p, filepath.Join(s.Node.MoveDir(p.ID), "images"))
 }
 
-// DumpTo is Dump with images in that directory.
+// DumpTo is like Dump, but writes the images to the given directory.
 func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ migrate.Dump, err error) {
 	if err := s.MemSync.AwaitResident(ctx, p.Pod); err != nil {
 		return nil, err
@@ -57,8 +57,8 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	if err != nil {
 		return nil, err
 	}
-	if err := s.Driver.Deprioritize(p.Pod.UID); err != nil { // it would only take longer
-		s.Log.Warn("pods go before the dump of one", "pod", p.Pod.Name, "err", err)
+	if err := s.Driver.Deprioritize(p.Pod.UID); err != nil { // the priority would slow the dump
+		s.Log.Warn("could not reset pod CPU priority; the dump may be slower", "pod", p.Pod.Name, "err", err)
 	}
 	work := filepath.Join(s.Node.MoveDir(p.ID), "dump")
 	if err := disk.EmptyDirs(images, work); err != nil {
@@ -69,81 +69,81 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	} else if holder != "" {
 		c.History.IPC = holder
 	}
-	record, err := json.Marshal(c.History)
+	history, err := json.Marshal(c.History)
 	if err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(images, driver.HistoryImage), record, 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(images, driver.HistoryImage), history, 0o600); err != nil {
 		return nil, err
 	}
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	d := &dump{images: make(chan migrate.Image), stop: cancel, over: make(chan struct{}), last: make(chan migrate.Image, 1)}
-	d.overtake = s.Freezer.SuspendPriority
-	d.unread = func() { s.Packets.SaveUnread(p.Pod, images, d.last) }
+	watchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 1)}
+	d.suspendPriority = s.Freezer.SuspendPriority
+	d.saveUnread = func() { s.Packets.SaveUnread(p.Pod, images, d.last) }
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Cancel())
 		}
 	}()
-	found, err := s.scan(ctx, c, false) // again: it has run on since
+	found, err := s.scan(ctx, c, false) // scan again: the pod has kept running since preflight
 	if err != nil {
 		return nil, err
 	}
 	if refusals := s.refusals(found); len(refusals) > 0 {
 		return nil, &migrate.RefusedError{Target: p.Target, Refusals: refusals}
 	}
-	if p.Mode != migrate.StopCopy && p.Target != p.Source { // of a standby its node is asked
-		why, err := s.unshares(p.Pod, found.Private)
+	if p.Mode != migrate.StopCopy && p.Target != p.Source { // for a standby, the standby node does this check
+		why, err := s.exceedsLimitUnshared(p.Pod, found.Private)
 		if err != nil {
 			return nil, err
 		}
 		if why != "" {
-			forked := migrate.Refusal{Node: s.Node.Name, Reason: why, Cure: "try again when what it has just forked has ended"}
+			forked := migrate.Refusal{Node: s.Node.Name, Reason: why, Cure: "try again when the processes that it has just forked have exited"}
 			return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{forked}}
 		}
 	}
-	leave := leftOut{Omissions: p.Omissions, private: p.Mode != migrate.StopCopy}
-	if leave.SharedPages, err = s.MemSync.SharedAsPages(ctx, p); err != nil {
+	omit := omitted{Omissions: p.Omissions, private: p.Mode != migrate.StopCopy}
+	if omit.SharedPages, err = s.MemSync.SharedAsPages(ctx, p); err != nil {
 		return nil, err
 	}
-	var apart func(fs.FileInfo) bool
-	if leave.SharedPages {
-		apart = memsync.SentAsPages
+	var sentAsPages func(fs.FileInfo) bool
+	if omit.SharedPages {
+		sentAsPages = memsync.SentAsPages
 	}
-	d.pack = func() error { return criu.PackTmpfs(d.parts[0].dir, c.Tmpfs, apart) }
-	for _, one := range c.Containers {
-		part, err := s.startPart(ctx, life, filepath.Join(images, one.Name), filepath.Join(work, one.Name), c, one, found.Watched[one.Name], leave)
+	d.packTmpfs = func() error { return criu.PackTmpfs(d.parts[0].dir, c.Tmpfs, sentAsPages) }
+	for _, container := range c.Containers {
+		part, err := s.startContainer(ctx, watchCtx, filepath.Join(images, container.Name), filepath.Join(work, container.Name), c, container, found.Watched[container.Name], omit)
 		if err != nil {
-			return nil, fmt.Errorf("container %s: %w", one.Name, err)
+			return nil, fmt.Errorf("container %s: %w", container.Name, err)
 		}
 		d.parts = append(d.parts, part)
 	}
-	go d.forward(life, images)
+	go d.forward(watchCtx, images)
 	return d, nil
 }
 
-// leftOut says which memory is in no image, as it crosses by pages; or in that of a parent alone.
-type leftOut struct {
+// omitted says which memory the images leave out, because it is sent as pages or is in a parent's image.
+type omitted struct {
 	migrate.Omissions
 	private bool
 }
 
-// startPart starts CRIU for a container. The watch over its images goes on for life.
-func (s *Source) startPart(ctx, life context.Context, images, work string, of driver.Layout, c driver.Container, watched []string, leave leftOut) (*partDump, error) {
+// startContainer starts CRIU for a container. Its images are watched until watchCtx ends.
+func (s *Source) startContainer(ctx, watchCtx context.Context, images, work string, layout driver.Layout, c driver.Container, watched []string, omit omitted) (*containerDump, error) {
 	if err := disk.EmptyDirs(images, work); err != nil {
 		return nil, err
 	}
-	watcher, err := criu.Watch(life, images)
+	watcher, err := criu.Watch(watchCtx, images)
 	if err != nil {
 		return nil, err
 	}
 	options := criu.DumpOptions{
-		Pid: c.Pid, Root: c.Root, NetNS: of.NetNS, Freezer: c.Cgroup, External: c.External,
+		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
-		Lazy: leave.private, LeaveLocked: leave.LockedPages, LeaveShared: leave.SharedPages, LeaveHuge: leave.HugePages, LeaveForked: leave.ForkedPages,
-		Apart: of.Detach, Flags: s.Flags,
+		Lazy: omit.private, LeaveLocked: omit.LockedPages, LeaveShared: omit.SharedPages, LeaveHuge: omit.HugePages, LeaveForked: omit.ForkedPages,
+		Apart: layout.Detach, Flags: s.Flags,
 	}
-	if leave.SharedPages && leave.SegmentPages {
+	if omit.SharedPages && omit.SegmentPages {
 		options.LeaveSegments = memsync.MinPagedSize
 	}
 	d, err := criu.StartDump(ctx, options)
@@ -151,16 +151,16 @@ func (s *Source) startPart(ctx, life context.Context, images, work string, of dr
 		watcher.Finish()
 		return nil, err
 	}
-	return &partDump{Dump: d, container: c.Name, dir: images, watcher: watcher}, nil
+	return &containerDump{Dump: d, container: c.Name, dir: images, watcher: watcher}, nil
 }
 
-// finish says that the container's images are all there.
-func (p *partDump) finish() { p.finished.Do(p.watcher.Finish) }
+// finish tells the watcher that all images of the container are written.
+func (p *containerDump) finish() { p.finished.Do(p.watcher.Finish) }
 
 // Images implements [migrate.Dump].
 func (d *dump) Images() <-chan migrate.Image { return d.images }
 
-// forward merges what the watches tell.
+// forward merges the images that the watchers report into d.images.
 func (d *dump) forward(ctx context.Context, dir string) {
 	defer close(d.images)
 	send := func(i migrate.Image) {
@@ -170,19 +170,19 @@ func (d *dump) forward(ctx context.Context, dir string) {
 		}
 	}
 	send(migrate.Image{Name: driver.HistoryImage, Path: filepath.Join(dir, driver.HistoryImage)})
-	var watches sync.WaitGroup
-	defer watches.Wait()
-	watches.Go(func() {
+	var watchers sync.WaitGroup
+	defer watchers.Wait()
+	watchers.Go(func() {
 		select {
-		case i, there := <-d.last:
-			if there {
+		case i, ok := <-d.last:
+			if ok {
 				send(i)
 			}
 		case <-ctx.Done():
 		}
 	})
 	for _, p := range d.parts {
-		watches.Go(func() {
+		watchers.Go(func() {
 			for name := range p.watcher.Names() {
 				send(migrate.Image{Name: p.container + "/" + name, Path: filepath.Join(p.dir, name)})
 			}
@@ -193,17 +193,17 @@ func (d *dump) forward(ctx context.Context, dir string) {
 // Run implements [migrate.Dump].
 func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	d.ran = true
-	defer close(d.over)
-	defer d.overtake()()
-	g, together := errgroup.WithContext(ctx)
-	locked := newRendezvous(len(d.parts), onLock)
-	dumped := newRendezvous(len(d.parts), func() error {
-		if err := d.pack(); err != nil {
+	defer close(d.done)
+	defer d.suspendPriority()()
+	g, groupCtx := errgroup.WithContext(ctx)
+	locked := newBarrier(len(d.parts), onLock)
+	dumped := newBarrier(len(d.parts), func() error {
+		if err := d.packTmpfs(); err != nil {
 			return err
 		}
-		d.unread()
+		d.saveUnread()
 		close(d.last)
-		for _, p := range d.parts { // what CRIU does from here on is to let go of the pod
+		for _, p := range d.parts { // CRIU writes no more images: it only releases the pod
 			p.finish()
 		}
 		return onDumped()
@@ -211,7 +211,7 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 	for _, p := range d.parts {
 		g.Go(func() error {
 			defer p.finish()
-			err := p.Dump.Run(together, func() error { return locked.arrive(together) }, func() error { return dumped.arrive(together) })
+			err := p.Dump.Run(groupCtx, func() error { return locked.arrive(groupCtx) }, func() error { return dumped.arrive(groupCtx) })
 			if err != nil && len(d.parts) > 1 {
 				err = fmt.Errorf("container %s: %w", p.container, err)
 			}
@@ -228,7 +228,7 @@ func (d *dump) Cancel() error {
 		for _, p := range d.parts {
 			_ = p.Dump.Cancel()
 		}
-		<-d.over
+		<-d.done
 		return nil
 	}
 	var errs []error
@@ -239,7 +239,7 @@ func (d *dump) Cancel() error {
 	return errors.Join(errs...)
 }
 
-// awaitDump waits for the end of what an earlier agent has begun to dump in that directory of a move.
+// awaitDump waits for any dump that an earlier agent started in a move's directory.
 func awaitDump(ctx context.Context, dir string) error {
 	parts, err := os.ReadDir(filepath.Join(dir, "dump"))
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -253,22 +253,22 @@ func awaitDump(ctx context.Context, dir string) error {
 	return nil
 }
 
-// rendezvous is a point that several reach together: the last to come does once what is to be done there.
-type rendezvous struct {
+// barrier makes n goroutines wait for each other. The last to arrive runs do.
+type barrier struct {
 	do   func() error
 	done chan struct{} // closed once err is set
 
 	mu   sync.Mutex
-	wait int // for so many
+	wait int // how many have yet to arrive
 	err  error
 }
 
-func newRendezvous(n int, do func() error) *rendezvous {
-	return &rendezvous{do: do, done: make(chan struct{}), wait: n}
+func newBarrier(n int, do func() error) *barrier {
+	return &barrier{do: do, done: make(chan struct{}), wait: n}
 }
 
-// arrive returns when all have come and the deed is done, with what became of it.
-func (r *rendezvous) arrive(ctx context.Context) error {
+// arrive waits until all have arrived and do has run, and returns do's error.
+func (r *barrier) arrive(ctx context.Context) error {
 	r.mu.Lock()
 	r.wait--
 	last := r.wait == 0

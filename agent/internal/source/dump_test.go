@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-func TestRendezvousActsOnceWhenAllHaveCome(t *testing.T) {
+func TestBarrierActsOnceAfterAllArrive(t *testing.T) {
 	for range 50 {
 		var acts, arrived atomic.Int32
-		r := newRendezvous(5, func() error {
+		r := newBarrier(5, func() error {
 			require.EqualValues(t, 4, arrived.Load())
 			acts.Add(1)
 			return nil
@@ -37,19 +37,19 @@ func TestRendezvousActsOnceWhenAllHaveCome(t *testing.T) {
 	}
 }
 
-func TestRendezvousIsGivenUp(t *testing.T) {
-	r := newRendezvous(2, func() error { return errors.New("must not be done") })
+func TestBarrierReportsCancelAndFailure(t *testing.T) {
+	r := newBarrier(2, func() error { return errors.New("must not run") })
 	ctx, cancel := context.WithCancelCause(t.Context())
 	broken := errors.New("another container's dump failed")
 	cancel(broken)
 	require.ErrorIs(t, r.arrive(ctx), broken)
 
-	r = newRendezvous(2, func() error { return broken })
+	r = newBarrier(2, func() error { return broken })
 	var g errgroup.Group
 	for range 2 {
 		g.Go(func() error {
 			if err := r.arrive(t.Context()); !errors.Is(err, broken) {
-				return errors.New("one of them isn't told")
+				return errors.New("a waiter did not get the error")
 			}
 			return nil
 		})

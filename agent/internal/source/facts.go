@@ -22,7 +22,7 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 		return migrate.Facts{}, err
 	}
 	if status.Phase != driver.Running {
-		return migrate.Facts{}, fmt.Errorf("pod %s is %s: only a running pod can move", p.Name, status.Phase)
+		return migrate.Facts{}, fmt.Errorf("pod %s is not running: its phase is %s", p.Name, status.Phase)
 	}
 	c, err := s.Driver.Layout(p.UID)
 	if err != nil {
@@ -38,7 +38,8 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	}
 	facts := migrate.Facts{
 		Cgroups:   c.SeesCgroups,
-		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge, ImageBytes: found.Images, SpaceBytes: found.Space,
+		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
+		ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
 		MaxPID: found.MaxPID, MaxMappings: found.MaxMappings, Watches: found.Watches, IPv6: found.IPv6, Layers: map[state.Digest]int64{},
 	}
@@ -46,18 +47,21 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Omissions = migrate.Omissions{LockedPages: features.LazyLocked, HugePages: features.SharedHuge, SegmentPages: features.Segments, ForkedPages: features.Forked}
-	if facts.Unshares, err = s.unshares(p, found.Private); err != nil {
+	facts.Omissions = migrate.Omissions{
+		LockedPages: features.LazyLocked, HugePages: features.SharedHuge, SegmentPages: features.Segments, ForkedPages: features.Forked,
+	}
+	if facts.Unshares, err = s.exceedsLimitUnshared(p, found.Private); err != nil {
 		return migrate.Facts{}, err
 	}
 	if p.Needs.Pinned != "" {
-		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: p.Needs.Pinned, Cure: "run it anew on the other node, or give it another kind of volume"})
+		const fix = "recreate the pod on the other node, or use another kind of volume"
+		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: p.Needs.Pinned, Cure: fix})
 	}
 	facts.Refusals = append(facts.Refusals, s.refusals(found)...)
 	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Warnings = append(facts.Warnings, withheld(p)...)
+	facts.Warnings = append(facts.Warnings, outputCommitWarnings(p)...)
 	if facts.Host, err = s.Node.Facts(ctx, s.Driver); err != nil {
 		return migrate.Facts{}, err
 	}
@@ -75,30 +79,33 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	return facts, nil
 }
 
-// unshares looks for a container whose processes would need more than its limit if each had its memory for itself, as after a lazy restore.
-func (s *Source) unshares(p state.Pod, private map[string]int64) (string, error) {
+// exceedsLimitUnshared returns a reason if a container would exceed its memory limit once its forked processes stop sharing
+// pages, as happens after a lazy restore. Otherwise it returns "".
+func (s *Source) exceedsLimitUnshared(p state.Pod, private map[string]int64) (string, error) {
 	settings, err := s.Driver.Settings(p)
 	if err != nil {
 		return "", err
 	}
 	for _, c := range p.Containers {
 		if limit, has := settings.MemoryLimits[c.Name]; has && private[c.Name] > limit {
-			return fmt.Sprintf("the processes of container %s share memory since they were forked; each for itself they would need %d MiB, and its limit is %d",
+			return fmt.Sprintf("the forked processes of container %s share memory; unshared they would need %d MiB, and its limit is %d MiB",
 				c.Name, private[c.Name]>>20, limit>>20), nil
 		}
 	}
 	return "", nil
 }
 
-// withheld warns of answers that wait for a standby. None is made during a move: both need the pod's freezer, and to know which pages it writes.
-func withheld(p state.Pod) []string {
+// outputCommitWarnings warns that responses are held during the move. They wait for a standby, and no standby is taken during a
+// move, because both need the pod's freezer and its dirty page tracking.
+func outputCommitWarnings(p state.Pod) []string {
 	if !p.CommitsOutput() {
 		return nil
 	}
-	return []string{"the pod has drover.dev/output-commit: its clients get no answer during all of the move, and until its new node has sent a whole standby"}
+	return []string{"the pod has drover.dev/output-commit: its clients get no response during the move, and until its new node has sent a full standby"}
 }
 
-// scan lets preflight look at a pod, also at what it has reserved, which only matters before a move begins.
+// scan runs the preflight scan of a pod. With reservations it also measures reserved address space, which matters only before a
+// move starts.
 func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (preflight.Report, error) {
 	features, err := s.Node.Features(ctx)
 	if err != nil {
@@ -123,21 +130,21 @@ func (s *Source) refusals(found preflight.Report) []migrate.Refusal {
 	return all
 }
 
-// measure adds up a pod's own files, which may change meanwhile.
+// measure adds up the disk usage of a pod's writable layers and volumes. The pod may change them meanwhile.
 func (s *Source) measure(p state.Pod, f *migrate.Facts) error {
-	trees, err := s.Driver.MakeDirs(p)
+	dirs, err := s.Driver.MakeDirs(p)
 	if err != nil {
 		return err
 	}
 	f.Volumes = map[string]migrate.Usage{}
-	for _, t := range trees {
-		bytes, files, err := disk.Usage(t.Path)
+	for _, dir := range dirs {
+		bytes, files, err := disk.Usage(dir.Path)
 		if err != nil {
 			return err
 		}
 		f.UpperBytes, f.UpperFiles = f.UpperBytes+bytes, f.UpperFiles+files
 		for _, name := range p.Needs.Volumes {
-			if t.Path == s.Node.VolumeDir(name) {
+			if dir.Path == s.Node.VolumeDir(name) {
 				f.Volumes[name] = migrate.Usage{Bytes: bytes, Files: files}
 			}
 		}

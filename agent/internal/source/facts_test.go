@@ -8,8 +8,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func TestAnswersThatWaitForAllOfAMoveAreWarnedOf(t *testing.T) {
-	require.Empty(t, withheld(state.Pod{}))
-	require.Empty(t, withheld(state.Pod{Standby: &state.Standby{}}))
-	require.Len(t, withheld(state.Pod{Standby: &state.Standby{CommitsOutput: true}}), 1)
+func TestOutputCommitWarning(t *testing.T) {
+	require.Empty(t, outputCommitWarnings(state.Pod{}))
+	require.Empty(t, outputCommitWarnings(state.Pod{Standby: &state.Standby{}}))
+	require.Len(t, outputCommitWarnings(state.Pod{Standby: &state.Standby{CommitsOutput: true}}), 1)
 }

@@ -50,14 +50,11 @@ type Source struct {
 	Log          *slog.Logger
 }
 
-// DrainTimeout bounds how long a pod's sockets may take to empty before it is frozen all the same: a sender that its peer's
-// window limits never does.
-const DrainTimeout = 10 * time.Millisecond
+var _ migrate.Source = (*Source)(nil)
 
-// Layer implements [migrate.Source].
-func (s *Source) Layer(ctx context.Context, d state.Digest, w io.Writer) error {
-	return s.Layers.Export(ctx, d, w)
-}
+// DrainTimeout limits how long a pod's sockets may drain before the pod is frozen anyway. A socket that is limited by its
+// peer's window never drains.
+const DrainTimeout = 10 * time.Millisecond
 
 // Cutover implements [migrate.Source].
 func (s *Source) Cutover(_ context.Context, p state.Pod, target string) (migrate.Cutover, error) {
@@ -68,20 +65,21 @@ func (s *Source) Cutover(_ context.Context, p state.Pod, target string) (migrate
 	return cutover{c, s.Log.With("pod", p.Name)}, nil
 }
 
+// cutover adapts a route cutover to [migrate.Cutover].
 type cutover struct {
 	*route.Cutover
 	log *slog.Logger
 }
 
-// handshakesFor bounds how long new connections wait for those before them to be accepted: a round trip halfway around the world, and less
-// than the second after which a client sends its SYN again.
-const handshakesFor = 400 * time.Millisecond
+// handshakeTimeout limits how long new connections are held back while earlier ones are accepted. It covers a round trip
+// halfway around the world, and is less than the second after which a client resends its SYN.
+const handshakeTimeout = 400 * time.Millisecond
 
-// FinishHandshakes implements [migrate.Cutover]. To fail costs no more than those connections.
+// FinishHandshakes implements [migrate.Cutover]. A failure affects only the pending connections, so it is just logged.
 func (c cutover) FinishHandshakes(ctx context.Context) error {
-	left, err := c.Cutover.FinishHandshakes(ctx, handshakesFor)
+	left, err := c.Cutover.FinishHandshakes(ctx, handshakeTimeout)
 	if ctx.Err() == nil && (left > 0 || err != nil) {
-		c.log.Warn("connections that are not accepted yet, or closed and not sent to their end, may be reset", "connections", left, "err", err)
+		c.log.Warn("connections that are not yet accepted, or are closed with unsent data, may be reset", "connections", left, "err", err)
 	}
 	return ctx.Err()
 }
@@ -94,27 +92,27 @@ func (c cutover) Drain(ctx context.Context) error {
 
 // Thaw implements [migrate.Source].
 func (s *Source) Thaw(ctx context.Context, p migrate.Plan) error {
-	return s.stay(ctx, p, func(*route.Cutover) error { return nil }, s.Packets.Recall)
+	return s.abortDeparture(ctx, p, func(*route.Cutover) error { return nil }, s.Packets.Recall)
 }
 
 // Revive implements [migrate.Source].
 func (s *Source) Revive(ctx context.Context, p migrate.Plan) error {
-	return s.stay(ctx, p, func(c *route.Cutover) error {
+	return s.abortDeparture(ctx, p, func(c *route.Cutover) error {
 		status, err := s.Driver.Status(p.Pod.UID)
-		if err != nil || status.Phase != driver.Frozen { // a revival before this one had come further: what it has now is new
+		if err != nil || status.Phase != driver.Frozen { // an earlier attempt thawed the pod, so its connections are new
 			return err
 		}
 		ended, err := c.Disconnect()
 		if err == nil {
-			s.Log.Info("a frozen copy is revived, and its TCP connections are ended", "pod", p.Pod.Name, "move", p.ID, "connections", ended)
+			s.Log.Info("revived a frozen copy and closed its TCP connections", "pod", p.Pod.Name, "move", p.ID, "connections", ended)
 		}
 		return err
-	}, func(context.Context, migrate.Plan) {}) // its target is lost, with what it held
+	}, func(context.Context, migrate.Plan) {}) // the target is lost, and so are the packets that it held
 }
 
-// stay is letGo for a pod that was about to move, and so was kept from new connections.
-func (s *Source) stay(ctx context.Context, p migrate.Plan, before func(*route.Cutover) error, back func(context.Context, migrate.Plan)) error {
-	if err := s.resume(ctx, p, before, back); err != nil {
+// abortDeparture resumes a pod that was about to move, and lets it accept new connections again.
+func (s *Source) abortDeparture(ctx context.Context, p migrate.Plan, before func(*route.Cutover) error, afterThaw func(context.Context, migrate.Plan)) error {
+	if err := s.resume(ctx, p, before, afterThaw); err != nil {
 		return err
 	}
 	if err := s.Router.Admit(p.Pod.UID); !errors.Is(err, route.ErrNoPod) {
@@ -123,16 +121,17 @@ func (s *Source) stay(ctx context.Context, p migrate.Plan, before func(*route.Cu
 	return nil
 }
 
-// resume lets the frozen pod go on here. before is what comes first, while nothing of it runs and its egress is shut; back comes
-// once it runs, if its packets went to the target, and ahead of those that have come here since.
-func (s *Source) resume(ctx context.Context, p migrate.Plan, before func(*route.Cutover) error, back func(context.Context, migrate.Plan)) error {
+// resume thaws a frozen pod on this node. It calls before while the pod is frozen and its egress is blocked. If the pod's
+// packets were diverted to the target, it calls afterThaw once the pod runs, before it releases the packets that were held
+// here.
+func (s *Source) resume(ctx context.Context, p migrate.Plan, before func(*route.Cutover) error, afterThaw func(context.Context, migrate.Plan)) error {
 	dir := s.Node.MoveDir(p.ID)
 	if err := errors.Join(awaitDump(ctx, dir), s.FrozenCopies.Close(p.ID)); err != nil {
 		return err
 	}
-	c, err := s.Router.Cutover(p.Pod.UID, "") // whether the mesh still knows the target doesn't matter
+	c, err := s.Router.Cutover(p.Pod.UID, "") // works even if the target has left the mesh
 	if errors.Is(err, route.ErrNoPod) {
-		return s.thawAlone(ctx, p)
+		return s.thawWithoutNetwork(ctx, p)
 	}
 	if err != nil {
 		return err
@@ -141,25 +140,25 @@ func (s *Source) resume(ctx context.Context, p migrate.Plan, before func(*route.
 	if err != nil {
 		return err
 	}
-	if gone { // it has ended, as a frozen pod can't by itself, and is started again as others are
+	if gone { // something killed the frozen pod; it is restarted like any other
 		return errors.Join(c.OpenEgress(), c.Undivert(), s.Router.Release(p.Pod.UID), os.RemoveAll(dir))
 	}
 	if err := before(c); err != nil {
 		return err
 	}
-	away, err := c.CallBack()
+	diverted, err := c.CallBack()
 	if err != nil {
 		return err
 	}
-	// The egress comes next: what the thawed pod sends must leave, or its peers wait for a time-out.
+	// Open the egress before the thaw. Otherwise the pod's first packets are dropped, and its peers wait for a timeout.
 	if err := c.OpenEgress(); err != nil {
 		return err
 	}
 	if err := s.Driver.Thaw(ctx, p.Pod.UID); err != nil {
 		return err
 	}
-	if away {
-		if err := s.Packets.Release(ctx, p.Pod, func() { back(ctx, p) }); err != nil {
+	if diverted {
+		if err := s.Packets.Release(ctx, p.Pod, func() { afterThaw(ctx, p) }); err != nil {
 			return err
 		}
 	}
@@ -167,15 +166,15 @@ func (s *Source) resume(ctx context.Context, p migrate.Plan, before func(*route.
 	return os.RemoveAll(dir)
 }
 
-// thawAlone thaws a pod that has no place in the network any more. As a rule it is gone with it, by a reboot, and is
-// started again as the node's other pods are; if it is not, it does better without a network than frozen for ever.
-func (s *Source) thawAlone(ctx context.Context, p migrate.Plan) error {
+// thawWithoutNetwork thaws a pod whose network no longer exists. Usually a reboot ended the pod too, and it is restarted like
+// any other. If it is still there, running without a network is better than staying frozen forever.
+func (s *Source) thawWithoutNetwork(ctx context.Context, p migrate.Plan) error {
 	gone, err := s.gone(p.Pod.UID)
 	if err != nil {
 		return err
 	}
 	if !gone {
-		s.Log.Error("a pod goes on without its network, which somebody has removed", "pod", p.Pod.Name, "move", p.ID)
+		s.Log.Error("resuming a pod whose network was removed", "pod", p.Pod.Name, "move", p.ID)
 		if err := s.Driver.Thaw(ctx, p.Pod.UID); err != nil {
 			return err
 		}
@@ -183,13 +182,23 @@ func (s *Source) thawAlone(ctx context.Context, p migrate.Plan) error {
 	return os.RemoveAll(s.Node.MoveDir(p.ID))
 }
 
-// gone says that no process of the pod is left.
+// gone reports whether the pod has no process left.
 func (s *Source) gone(uid string) (bool, error) {
 	status, err := s.Driver.Status(uid)
 	if errors.Is(err, driver.ErrNotFound) {
 		return true, nil
 	}
 	return err == nil && !status.Live, err
+}
+
+// Resume thaws a pod after a checkpoint, and delivers the packets that were held for it. It is idempotent.
+func (s *Source) Resume(ctx context.Context, p migrate.Plan) error {
+	return s.ResumeAndNotify(ctx, p, func() {})
+}
+
+// ResumeAndNotify is like Resume, and calls onRunning once the frozen pod runs again.
+func (s *Source) ResumeAndNotify(ctx context.Context, p migrate.Plan, onRunning func()) error {
+	return s.resume(ctx, p, func(*route.Cutover) error { return nil }, func(context.Context, migrate.Plan) { onRunning() })
 }
 
 // Retire implements [migrate.Source].
@@ -204,16 +213,6 @@ func (s *Source) Retire(ctx context.Context, p migrate.Plan) error {
 	return os.RemoveAll(dir)
 }
 
-// Resume lets a captured pod go on, and have what was sent to it meanwhile. It is as idempotent as Thaw.
-func (s *Source) Resume(ctx context.Context, p migrate.Plan) error {
-	return s.ResumeAndNotify(ctx, p, func() {})
-}
-
-// ResumeAndNotify is goOn that says when the pod, which was frozen, runs.
-func (s *Source) ResumeAndNotify(ctx context.Context, p migrate.Plan, runs func()) error {
-	return s.resume(ctx, p, func(*route.Cutover) error { return nil }, func(context.Context, migrate.Plan) { runs() })
-}
-
 // Image implements [migrate.Source].
 func (s *Source) Image(_ context.Context, i migrate.Image, w io.Writer) (migrate.File, error) {
 	f, err := os.Open(i.Path)
@@ -226,7 +225,10 @@ func (s *Source) Image(_ context.Context, i migrate.Image, w io.Writer) (migrate
 	return migrate.File{Name: i.Name, Size: size, Digest: state.Digest(memsync.SHA256Digest(sum.Sum(nil)))}, err
 }
 
-var _ migrate.Source = (*Source)(nil)
+// Layer implements [migrate.Source].
+func (s *Source) Layer(ctx context.Context, d state.Digest, w io.Writer) error {
+	return s.Layers.Export(ctx, d, w)
+}
 
 // Upper implements [migrate.Source].
 func (s *Source) Upper(p migrate.Plan) (migrate.Upper, error) { return s.FileSync.NewUpper(p) }

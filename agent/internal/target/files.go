@@ -17,7 +17,7 @@ import (
 // ImportLayer implements [migrate.Destination].
 func (tr *Target) ImportLayer(ctx context.Context, p migrate.Plan, digest state.Digest, r io.Reader) error {
 	if !slices.Contains(p.Pod.Layers(), digest) {
-		return fmt.Errorf("layer %s is none of the pod's", digest)
+		return fmt.Errorf("layer %s does not belong to the pod", digest)
 	}
 	if tr.Layers.Has(digest) {
 		_, err := io.Copy(io.Discard, r)
@@ -26,38 +26,39 @@ func (tr *Target) ImportLayer(ctx context.Context, p migrate.Plan, digest state.
 	return tr.Layers.Import(ctx, digest, r)
 }
 
-// Files implements [migrate.Destination]. A description is compressed with zstd too: for each tree a section and what package volumes
-// writes, and an end.
+// Files implements [migrate.Destination]. The description is compressed with zstd. It has one section for each directory, with
+// the manifest from package volumes, and an end marker.
 func (tr *Target) Files(ctx context.Context, p migrate.Plan) (func(io.Writer) error, error) {
-	trees, err := tr.Driver.MakeDirs(p.Pod)
+	dirs, err := tr.Driver.MakeDirs(p.Pod)
 	if err != nil {
 		return nil, err
 	}
-	if err := tr.seed(ctx, p.Pod, trees); err != nil {
-		return nil, fmt.Errorf("taking the files that are here of the pod: %w", err)
+	if err := tr.seed(ctx, p.Pod, dirs); err != nil {
+		return nil, fmt.Errorf("reusing this node's copy of the pod's files: %w", err)
 	}
 	all := map[string]volumes.Manifest{}
-	if !p.Chunks { // an older source would misread it. Without it all crosses
-		trees = nil
+	if !p.Chunks { // an older source would misread the description; without one it sends everything
+		dirs = nil
 	}
-	for _, t := range trees {
-		if all[t.Name], err = volumes.Describe(ctx, t.Path); err != nil {
+	for _, dir := range dirs {
+		if all[dir.Name], err = volumes.Describe(ctx, dir.Path); err != nil {
 			return nil, err
 		}
 	}
 	return func(w io.Writer) error { return filesync.WriteDescription(w, all) }, nil
 }
 
-// seed makes of a pod's trees, which comes, what is nearest to what they are at its node: those of its standby, else those that it left here.
-func (tr *Target) seed(ctx context.Context, p state.Pod, trees []driver.Dir) error {
+// seed fills an incoming pod's directories with the closest copy that this node has: the pod's standby, or else the files that
+// were cached when the pod left.
+func (tr *Target) seed(ctx context.Context, p state.Pod, dirs []driver.Dir) error {
 	has, err := tr.Replicas.Has(p.UID)
 	if err != nil {
 		return err
 	}
 	if has {
-		return errors.Join(tr.Cache.Remove(p.UID), tr.Replicas.CopyTo(ctx, p, trees)) // in this order there is room
+		return errors.Join(tr.Cache.Remove(p.UID), tr.Replicas.CopyTo(ctx, p, dirs)) // remove first, to free space
 	}
-	return tr.Cache.Restore(ctx, p.UID, trees)
+	return tr.Cache.Restore(ctx, p.UID, dirs)
 }
 
 // ApplyUpper implements [migrate.Destination].
@@ -66,11 +67,11 @@ func (tr *Target) ApplyUpper(ctx context.Context, p migrate.Plan, r io.Reader) e
 	if err != nil {
 		return err
 	}
-	if first := tr.Restorer.StartEarly(ctx, p); !first || p.Terms.FilesLast || written < manyBytes {
+	if first := tr.Restorer.StartEarly(ctx, p); !first || p.Terms.FilesLast || written < syncThreshold {
 		return nil
 	}
-	return tr.FileSync.Sync(p.Pod) // now, or what the pod syncs when it runs here would wait for all of it
+	return tr.FileSync.Sync(p.Pod) // otherwise the pod's first fsync here would wait for all of it
 }
 
-// manyBytes take a slow disk so long to write that clients would notice.
-const manyBytes = 8 << 20
+// syncThreshold is how many bytes take a slow disk so long to write that clients would notice.
+const syncThreshold = 8 << 20

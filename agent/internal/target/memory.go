@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// preloadPages fills the store of a pod that comes to where its standby is with the memory of that.
+// preloadPages fills the page store of an incoming pod from its standby on this node.
 func (tr *Target) preloadPages(ctx context.Context, p migrate.Plan) error {
 	if p.Standby == "" {
 		return nil
@@ -41,15 +41,15 @@ func (tr *Target) Image(ctx context.Context, p migrate.Plan, name string, r io.R
 	return migrate.File{Name: name, Size: size, Digest: memsync.SHA256Digest(digest)}, nil
 }
 
-// Paging implements [migrate.Destination]. In a move that has left nothing behind all pages are here.
+// Paging implements [migrate.Destination]. It returns at once if the move has already sent all pages.
 func (tr *Target) Paging(ctx context.Context, p migrate.Plan) error {
-	if why := tr.Teardown.Failure(p.Pod.UID); why != "" { // it was ended already
+	if why := tr.Teardown.Failure(p.Pod.UID); why != "" { // the pod has already failed
 		return fmt.Errorf("%w: %s", migrate.ErrBereft, why)
 	}
 	return tr.Pagers.FetchAll(ctx, p)
 }
 
-// LoadStandby fills the page store from which a pod is restored that goes on from a standby.
+// LoadStandby fills the page store for a pod that is restored from a standby.
 func (tr *Target) LoadStandby(ctx context.Context, p migrate.Plan, c checkpoint.Checkpoint) error {
 	var sum migrate.Sum
 	if err := json.Unmarshal(c.Pages, &sum); err != nil {

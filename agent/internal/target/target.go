@@ -36,6 +36,12 @@ type podDriver interface {
 	driver.Files
 }
 
+// departures are the moves away from this node.
+type departures interface {
+	// AwaitDeparture returns when no earlier copy of the pod is being removed here.
+	AwaitDeparture(ctx context.Context, p state.Pod) error
+}
+
 // Target is this node as the target of a move. It implements [migrate.Destination].
 type Target struct {
 	Driver       podDriver
@@ -57,14 +63,21 @@ type Target struct {
 	Admission    *admission.Checker
 }
 
+var _ migrate.Destination = (*Target)(nil)
+
+// Check implements [migrate.Destination].
+func (tr *Target) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
+	return tr.Admission.Check(ctx, p, f)
+}
+
 // Prepare implements [migrate.Destination].
 func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
-	if p.Source != p.Target { // who restores it here from a checkpoint has claimed it
+	if p.Source != p.Target { // a restore from a local checkpoint already holds the pod's lock
 		if err := tr.Departures.AwaitDeparture(ctx, p.Pod); err != nil {
 			return err
 		}
 	}
-	if err := tr.Restorer.CancelEarly(ctx, p.ID); err != nil { // of an earlier attempt
+	if err := tr.Restorer.CancelEarly(ctx, p.ID); err != nil { // left by an earlier attempt
 		return err
 	}
 	images := filepath.Join(tr.Node.MoveDir(p.ID), "images")
@@ -75,7 +88,7 @@ func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
 	if err := disk.EmptyDirs(dirs...); err != nil {
 		return err
 	}
-	if err := errors.Join(tr.PageReceiver.Discard(ctx, p), tr.preloadPages(ctx, p)); err != nil { // of an earlier visit; for this one
+	if err := errors.Join(tr.PageReceiver.Discard(ctx, p), tr.preloadPages(ctx, p)); err != nil { // drop old pages, then load the standby's
 		return err
 	}
 	if _, err := tr.Router.Prepare(ctx, p.Pod, true); err != nil {
@@ -87,10 +100,23 @@ func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
 	return nil
 }
 
+// Ready implements [migrate.Destination].
+func (tr *Target) Ready(ctx context.Context, p migrate.Plan) { tr.Restorer.Ready(ctx, p) }
+
+// Restore implements [migrate.Destination].
+func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
+	return tr.Restorer.Restore(ctx, p)
+}
+
+// Cancel implements [migrate.Destination].
+func (tr *Target) Cancel(ctx context.Context, p migrate.Plan) error {
+	return tr.Restorer.Cancel(ctx, p)
+}
+
 // Release implements [migrate.Destination].
 func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
 	err := tr.Packets.Release(ctx, p.Pod, func() { tr.Packets.DeliverUnread(p) })
-	if errors.Is(err, route.ErrNoPod) { // the host was rebooted since, or the pod has left: nothing is held
+	if errors.Is(err, route.ErrNoPod) { // the host has rebooted, or the pod has left: no packets are held
 		return nil
 	}
 	if err != nil {
@@ -101,10 +127,10 @@ func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
 	} else if err != nil {
 		return err
 	}
-	tr.Pagers.Wake() // now: should the pager be lost, the pod must not run on until the mesh has recorded its move
+	tr.Pagers.Wake() // if the pager is lost, the pod must be stopped now, not only once the move is recorded
 	tr.Tasks.Go(func(ctx context.Context) { process.FaultInArguments(ctx, tr.Driver, p.Pod) })
 	select {
-	case <-time.After(fill.WorkOff): // its limits, its files and the end of its copy at the source don't matter so soon
+	case <-time.After(fill.WorkOff): // let the pod catch up first: limits, syncing and retiring the source can wait
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -141,36 +167,10 @@ func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
 }
 
-// Forget implements [migrate.Destination]. The pages go when the pod has all of them.
+// Forget implements [migrate.Destination]. The page store is removed later, once the pod has all of its pages.
 func (tr *Target) Forget(_ context.Context, p migrate.Plan) error {
 	tr.Pagers.Wake()
 	return errors.Join(tr.PageReceiver.Close(p.ID), os.RemoveAll(tr.Node.MoveDir(p.ID)))
-}
-
-// departures are the moves away from this node.
-type departures interface {
-	// AwaitDeparture returns when no earlier copy of the pod is being removed here.
-	AwaitDeparture(ctx context.Context, p state.Pod) error
-}
-
-var _ migrate.Destination = (*Target)(nil)
-
-// Check implements [migrate.Destination].
-func (tr *Target) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
-	return tr.Admission.Check(ctx, p, f)
-}
-
-// Ready implements [migrate.Destination].
-func (tr *Target) Ready(ctx context.Context, p migrate.Plan) { tr.Restorer.Ready(ctx, p) }
-
-// Restore implements [migrate.Destination].
-func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
-	return tr.Restorer.Restore(ctx, p)
-}
-
-// Cancel implements [migrate.Destination].
-func (tr *Target) Cancel(ctx context.Context, p migrate.Plan) error {
-	return tr.Restorer.Cancel(ctx, p)
 }
 
 // Fail implements [migrate.Destination]. The move's files stay until Forget: they tell a restarted agent that the pod has run.
