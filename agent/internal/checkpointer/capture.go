@@ -20,34 +20,37 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// capture writes memory and files of one moment of a pod to a directory, and says when that was and for how long the pod stood still.
-// However it ends, the pod goes on. CRIU may write up to images bytes. dumped is called when all of it is written, and the pod still frozen.
-func (cp *Checkpointer) capture(ctx context.Context, p state.Pod, dir string, l *Chain, images int64, dumped func()) (taken time.Time, paused time.Duration, err error) {
+// capture writes a consistent copy of a pod's memory and files to dir. It returns when the copy was taken and how long the pod
+// was frozen. The pod is resumed on every path. CRIU may write up to imageBytes. dumped is called when everything is written
+// and the pod is still frozen.
+func (cp *Checkpointer) capture(
+	ctx context.Context, p state.Pod, dir string, chain *Chain, imageBytes int64, dumped func(),
+) (taken time.Time, paused time.Duration, err error) {
 	plan := cp.Node.LocalPlan(p)
-	if l.Memory != nil {
-		plan.Mode, plan.Omissions = migrate.PreCopy, l.Memory.Omissions
+	if chain.Memory != nil {
+		plan.Mode, plan.Omissions = migrate.PreCopy, chain.Memory.Omissions
 	}
-	if l.Files == nil {
-		l.Files = cp.FileSync.NewPacker(p)
+	if chain.Files == nil {
+		chain.Files = cp.FileSync.NewPacker(p)
 	}
-	l.Files.Legacy = !l.Chunks
-	if err := l.Files.Watch(slog.LevelDebug); err != nil {
+	chain.Files.Legacy = !chain.Chunks
+	if err := chain.Files.Watch(slog.LevelDebug); err != nil {
 		return taken, 0, err
 	}
 	generation := func(pack func(context.Context, io.Writer) error) error {
-		l.Next++
-		return filesync.PackToFile(ctx, filepath.Join(dir, storage.FilesDir, fmt.Sprint(l.Next-1)), pack)
+		chain.Next++
+		return filesync.PackToFile(ctx, filepath.Join(dir, storage.FilesDir, fmt.Sprint(chain.Next-1)), pack)
 	}
 	if err := os.MkdirAll(cp.Node.MoveDir(plan.ID), 0o700); err != nil {
 		return taken, 0, err
 	}
 	running := func(ctx context.Context, w io.Writer) error {
-		l.Files.DedupRounds = 1
-		return l.Files.Pack(ctx, w, nil)
+		chain.Files.DedupRounds = 1
+		return chain.Files.Pack(ctx, w, nil)
 	}
-	err = cp.precopy(ctx, plan, dir, l.Memory, func() error { return generation(running) })
+	err = cp.precopy(ctx, plan, dir, chain.Memory, func() error { return generation(running) })
 	if err == nil {
-		err = cp.Checkpoints.Room(images) // CRIU doesn't look what it leaves to others
+		err = cp.Checkpoints.Room(imageBytes) // CRIU would use up the disk's reserve
 	}
 	if err != nil {
 		return taken, 0, errors.Join(err, cp.Source.Resume(context.WithoutCancel(ctx), plan))
@@ -56,42 +59,43 @@ func (cp *Checkpointer) capture(ctx context.Context, p state.Pod, dir string, l 
 	if err != nil {
 		return taken, 0, errors.Join(err, cp.Source.Resume(context.WithoutCancel(ctx), plan))
 	}
-	go func() { // those who wait for them are moves
+	go func() { // only a move needs the image names
 		for range dump.Images() {
-			continue // they are where they are to be
+			continue // the images are already in place
 		}
 	}()
 	taken = time.Now()
-	err = cp.dumpFrozen(ctx, p, dump, l.Memory, func() error {
+	err = cp.dumpFrozen(ctx, p, dump, chain.Memory, func() error {
 		defer dumped()
-		if l.Memory != nil {
-			if err := l.Memory.Check(filepath.Join(dir, "images")); err != nil {
+		if chain.Memory != nil {
+			if err := chain.Memory.Check(filepath.Join(dir, "images")); err != nil {
 				return err
 			}
 		}
-		return generation(l.Files.PackFrozen)
+		return generation(chain.Files.PackFrozen)
 	})
-	var notes map[string][]byte
-	if err == nil && l.Memory == nil { // else nobody can inspect the images
-		notes, err = cp.notes(plan)
+	var metadata map[string][]byte
+	if err == nil && chain.Memory == nil { // checkpointctl can inspect only images that hold the memory
+		metadata, err = cp.metadata(plan)
 	}
-	// Should that fail, whoever recovers pods tries again.
+	// If the pod can't be resumed now, recovery retries it.
 	err = errors.Join(err, dump.Cancel(), cp.Source.ResumeAndNotify(context.WithoutCancel(ctx), plan, func() { paused = time.Since(taken) }))
-	if l.Memory != nil {
-		err = errors.Join(err, l.Memory.End())
+	if chain.Memory != nil {
+		err = errors.Join(err, chain.Memory.End())
 	}
-	for name, content := range notes {
+	for name, content := range metadata {
 		err = errors.Join(err, os.WriteFile(filepath.Join(dir, "images", name), content, 0o600))
 	}
 	return taken, paused, err
 }
 
-// notes are what checkpointctl shows of the containers that were dumped beside their images, by their paths among those. They go when the pod goes on.
-func (cp *Checkpointer) notes(p migrate.Plan) (map[string][]byte, error) {
+// metadata returns the files that checkpointctl needs next to each container's images, by path within the image directory. It
+// must be called before the pod resumes, which removes the dump's work directory.
+func (cp *Checkpointer) metadata(p migrate.Plan) (map[string][]byte, error) {
 	all := map[string][]byte{}
 	for _, c := range p.Pod.Containers {
 		stats, err := os.ReadFile(filepath.Join(cp.Node.MoveDir(p.ID), "dump", c.Name, checkpoint.StatsFile))
-		if errors.Is(err, os.ErrNotExist) { // it doesn't run
+		if errors.Is(err, os.ErrNotExist) { // the container is not running
 			continue
 		}
 		if err != nil {
@@ -107,19 +111,20 @@ func (cp *Checkpointer) notes(p migrate.Plan) (map[string][]byte, error) {
 }
 
 const (
-	// shortPass is for how long files and memory may take for the freeze to follow: what is written meanwhile is left for that.
+	// shortPass is the duration below which a pre-copy pass is the last. What changes during it is copied in the freeze.
 	shortPass = 250 * time.Millisecond
-	// mostPasses bounds those before it.
-	mostPasses = 4
+	// maxPasses limits the number of pre-copy passes.
+	maxPasses = 4
 )
 
-// precopy writes files and memory of a pod that still runs, again and again while that gets shorter: so little is left for the freeze.
+// precopy writes the files and memory of a running pod, and repeats that while the passes get shorter. This leaves little to
+// copy during the freeze.
 func (cp *Checkpointer) precopy(ctx context.Context, p migrate.Plan, dir string, memory *memsync.Log, files func() error) error {
 	round := func() error { return nil }
 	if memory != nil {
 		round = func() error { return memory.Round(ctx) }
 	}
-	for pass, before := 0, time.Duration(math.MaxInt64); pass < mostPasses; pass++ {
+	for pass, before := 0, time.Duration(math.MaxInt64); pass < maxPasses; pass++ {
 		begun := time.Now()
 		err := files()
 		if err == nil && pass == 0 && memory != nil {
@@ -137,34 +142,34 @@ func (cp *Checkpointer) precopy(ctx context.Context, p migrate.Plan, dir string,
 		}
 		before = took
 	}
-	return round() // it is short, and so is what the last will find
+	return round() // a short round leaves little for the final one
 }
 
-// dumpFrozen freezes a pod and dumps it; then comes final. What is sent to the pod waits outside of it, since CRIU reads its sockets.
+// dumpFrozen freezes a pod, dumps it, and calls final. Incoming packets are held outside the pod while CRIU reads its sockets.
 func (cp *Checkpointer) dumpFrozen(ctx context.Context, p state.Pod, dump migrate.Dump, memory *memsync.Log, final func() error) error {
-	cut, err := cp.Router.Cutover(p.UID, "")
+	cutover, err := cp.Router.Cutover(p.UID, "")
 	if err != nil {
 		return err
 	}
 	if err := cp.Router.Hold(p.UID); err != nil {
 		return err
 	}
-	if err := cut.AwaitAccepted(ctx, source.DrainTimeout); err != nil {
+	if err := cutover.AwaitAccepted(ctx, source.DrainTimeout); err != nil {
 		return err
 	}
 	if err := cp.Freezer.Freeze(ctx, p); err != nil {
 		return err
 	}
-	shut := cut.ShutEgress
-	if p.CommitsOutput() { // nothing leaves it anyway, and who is just connecting to it must not be lost
-		shut = func() error { return cp.Router.Turn(p.UID) }
+	blockEgress := cutover.ShutEgress
+	if p.CommitsOutput() { // its output is held anyway, and clients that are just connecting must not be lost
+		blockEgress = func() error { return cp.Router.Turn(p.UID) }
 	}
 	if memory == nil {
-		return dump.Run(ctx, shut, final)
+		return dump.Run(ctx, blockEgress, final)
 	}
 	rest, err := memory.Final(ctx)
 	if err != nil {
 		return err
 	}
-	return errors.Join(dump.Run(ctx, shut, final), rest())
+	return errors.Join(dump.Run(ctx, blockEgress, final), rest())
 }

@@ -9,46 +9,46 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-// Chain is what the checkpoints of a pod have in common that are made one after the other: each has what has changed since the one before.
+// Chain is the state shared by a pod's incremental checkpoints. Each checkpoint holds the changes since the previous one.
 type Chain struct {
-	Files   *filesync.Packer // nil at first
+	Files   *filesync.Packer // nil until the first checkpoint
 	Last    checkpoint.Checkpoint
-	Next    int          // the number of its next generation of files
-	Memory  *memsync.Log // nil: all memory is in the images of each
-	Pending bool         // the other node may not have the last one
-	Chunks  bool         // that node takes them: see migrate.Offer
+	Next    int          // the number of the next generation of files
+	Memory  *memsync.Log // nil if each checkpoint has all memory in its images
+	Pending bool         // the standby node may not have Last yet
+	Chunks  bool         // the standby node accepts file chunks; see migrate.Offer
 }
 
-// Undelivered says whether there is a lineage whose last standby the other node may not have.
-func (l *Chain) Undelivered() bool { return l != nil && l.Pending }
+// Undelivered reports whether the standby node may lack the chain's last checkpoint. It returns false for a nil chain.
+func (chain *Chain) Undelivered() bool { return chain != nil && chain.Pending }
 
-// FirstUndelivered is owes of the first, which has all of the pod.
-func (l *Chain) FirstUndelivered() bool { return l.Undelivered() && l.Last.Since == "" }
+// FirstUndelivered reports whether the undelivered checkpoint is the first of the chain, which holds the whole pod.
+func (chain *Chain) FirstUndelivered() bool { return chain.Undelivered() && chain.Last.Since == "" }
 
-// spaceNeeded is how many bytes have to be free for its next checkpoint to begin. The first has all of the pod; how much has changed for a later one
-// shows only while that is written.
-func (l *Chain) spaceNeeded(f migrate.Facts) int64 {
-	if l.Last.Name == "" {
+// spaceNeeded returns how many bytes must be free to start the next checkpoint. The first one holds the whole pod. The size of
+// a later one is known only once it is written.
+func (chain *Chain) spaceNeeded(f migrate.Facts) int64 {
+	if chain.Last.Name == "" {
 		return f.MemoryBytes + f.UpperBytes
 	}
-	return l.images(f)
+	return chain.imageBytes(f)
 }
 
-// images is how many bytes CRIU writes for each of its checkpoints, at most.
-func (l *Chain) images(f migrate.Facts) int64 {
-	if l.Memory != nil && l.Memory.Omissions.SharedPages {
-		return f.Imaged(l.Memory.Omissions)
+// imageBytes returns an upper bound on what CRIU writes for each checkpoint.
+func (chain *Chain) imageBytes(f migrate.Facts) int64 {
+	if chain.Memory != nil && chain.Memory.Omissions.SharedPages {
+		return f.Imaged(chain.Memory.Omissions)
 	}
 	return f.MemoryBytes
 }
 
-// Close leaves nothing in the pod. It is of no use any more then.
-func (l *Chain) Close() (err error) {
-	if l.Files != nil {
-		err = l.Files.Close()
+// Close stops tracking the pod's files and memory. The chain can't be used afterwards.
+func (chain *Chain) Close() (err error) {
+	if chain.Files != nil {
+		err = chain.Files.Close()
 	}
-	if l.Memory != nil {
-		err = errors.Join(err, l.Memory.Close())
+	if chain.Memory != nil {
+		err = errors.Join(err, chain.Memory.Close())
 	}
 	return err
 }

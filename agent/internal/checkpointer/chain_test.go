@@ -18,53 +18,53 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// The next agent goes on with the standbys of a pod only if all is as the last one left it, and once.
-func TestLineageIsInherited(t *testing.T) {
+// A restarted agent loads a saved chain only once, and only if nothing has changed since it was saved.
+func TestSavedChainIsLoadedOnceIfValid(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		owed   bool   // the last standby may not have arrived
-		agreed string // the standby that the mesh knows of
-		epoch  uint64
-		change func(*savedChain)
-		there  bool
-		owes   bool
+		name        string
+		pending     bool   // the last standby may not have arrived
+		committed   string // the standby in the committed state
+		epoch       uint64
+		change      func(*savedChain)
+		wantChain   bool
+		wantPending bool
 	}{
-		{name: "it has arrived", agreed: "two", epoch: 3, there: true},
-		{name: "it has not", owed: true, agreed: "one", epoch: 3, there: true, owes: true},
-		{name: "it has, and only the mesh heard of it", owed: true, agreed: "two", epoch: 3, there: true},
-		{name: "the mesh knows of another", agreed: "three", epoch: 3},
-		{name: "the mesh has gone back", agreed: "one", epoch: 3},
-		{name: "the pod was away", agreed: "two", epoch: 5},
-		{name: "the host was booted", agreed: "two", epoch: 3, change: func(b *savedChain) { b.Boot = "before" }},
-		{name: "another release wrote it", agreed: "two", epoch: 3, change: func(b *savedChain) { b.Form++ }},
+		{name: "delivered", committed: "two", epoch: 3, wantChain: true},
+		{name: "not delivered", pending: true, committed: "one", epoch: 3, wantChain: true, wantPending: true},
+		{name: "delivered, but only the mesh knows", pending: true, committed: "two", epoch: 3, wantChain: true},
+		{name: "the mesh has a different standby", committed: "three", epoch: 3},
+		{name: "the mesh has an older standby", committed: "one", epoch: 3},
+		{name: "the pod was away", committed: "two", epoch: 5},
+		{name: "the host rebooted", committed: "two", epoch: 3, change: func(saved *savedChain) { saved.Boot = "before" }},
+		{name: "another release wrote it", committed: "two", epoch: 3, change: func(saved *savedChain) { saved.Form++ }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := nodetest.New(t, "ams")
 			cp := &Checkpointer{Node: h.Node, Checkpoints: h.Checkpoints, FileSync: &filesync.Syncer{Driver: h.Driver}}
 			p := state.Pod{Name: "db", UID: "u-db", Epoch: 3}
-			l := &Chain{Files: cp.FileSync.NewPacker(p), Next: 4, Pending: c.owed}
+			chain := &Chain{Files: cp.FileSync.NewPacker(p), Next: 4, Pending: c.pending}
 			for name, since := range map[string]string{"one": "", "two": "one"} {
 				d, err := h.Checkpoints.Draft(name, 0)
 				require.NoError(t, err)
 				made, err := d.Commit(t.Context(), checkpoint.Checkpoint{Pod: p, Standby: true, Since: since, Taken: time.Unix(1, 0)})
 				require.NoError(t, err)
 				if name == "two" {
-					l.Last = made
+					chain.Last = made
 				}
 			}
-			require.NoError(t, cp.SaveChain(p.UID, "fra", l))
+			require.NoError(t, cp.SaveChain(p.UID, "fra", chain))
 			if c.change != nil {
-				changeBequest(t, cp.savedFile(p.UID), c.change)
+				changeSaved(t, cp.savedFile(p.UID), c.change)
 			}
-			p.Epoch, p.Standby = c.epoch, &state.Standby{Checkpoint: c.agreed}
+			p.Epoch, p.Standby = c.epoch, &state.Standby{Checkpoint: c.committed}
 			got, node, err := cp.LoadChain(p)
 			require.NoError(t, err)
-			require.Equal(t, c.there, got != nil)
-			if c.there {
+			require.Equal(t, c.wantChain, got != nil)
+			if c.wantChain {
 				require.Equal(t, "fra", node)
 				require.Equal(t, 4, got.Next)
 				require.Equal(t, "two", got.Last.Name)
-				require.Equal(t, c.owes, got.Pending)
+				require.Equal(t, c.wantPending, got.Pending)
 			}
 			again, _, err := cp.LoadChain(p)
 			require.NoError(t, err)
@@ -76,24 +76,24 @@ func TestLineageIsInherited(t *testing.T) {
 	}
 }
 
-func changeBequest(t *testing.T, path string, change func(*savedChain)) {
+func changeSaved(t *testing.T, path string, change func(*savedChain)) {
 	t.Helper()
 	data, err := os.ReadFile(path)
 	require.NoError(t, err)
-	var b savedChain
-	require.NoError(t, gob.NewDecoder(bytes.NewReader(data)).Decode(&b))
-	change(&b)
+	var saved savedChain
+	require.NoError(t, gob.NewDecoder(bytes.NewReader(data)).Decode(&saved))
+	change(&saved)
 	var changed bytes.Buffer
-	require.NoError(t, gob.NewEncoder(&changed).Encode(b))
+	require.NoError(t, gob.NewEncoder(&changed).Encode(saved))
 	require.NoError(t, os.WriteFile(path, changed.Bytes(), 0o600))
 }
 
-func TestOnlyTheFirstOfALineageNeedsRoomForAllOfThePod(t *testing.T) {
+func TestOnlyFirstCheckpointNeedsSpaceForWholePod(t *testing.T) {
 	f := migrate.Facts{UpperBytes: 60 << 30, MemoryBytes: 4 << 30, ImageBytes: 1 << 20}
-	l := &Chain{Memory: &memsync.Log{Omissions: migrate.Omissions{SharedPages: true}}}
-	require.Equal(t, int64(64<<30), l.spaceNeeded(f))
-	l.Last.Name = "first"
-	require.Equal(t, f.ImageBytes, l.spaceNeeded(f))
-	l.Memory = nil
-	require.Equal(t, f.MemoryBytes, l.spaceNeeded(f), "all memory is in the images of each")
+	chain := &Chain{Memory: &memsync.Log{Omissions: migrate.Omissions{SharedPages: true}}}
+	require.Equal(t, int64(64<<30), chain.spaceNeeded(f))
+	chain.Last.Name = "first"
+	require.Equal(t, f.ImageBytes, chain.spaceNeeded(f))
+	chain.Memory = nil
+	require.Equal(t, f.MemoryBytes, chain.spaceNeeded(f), "each checkpoint has all memory in its images")
 }

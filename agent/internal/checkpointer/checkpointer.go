@@ -35,7 +35,7 @@ type Checkpointer struct {
 	Freezer     *freeze.Freezer
 	Owner       *ownership.Owner
 	Quota       *storage.Quota
-	Reach       func(ctx context.Context, point string)
+	Reach       func(ctx context.Context, point string) // called at the points where a drill can inject a fault
 	Router      *network.Router
 	Source      *source.Source
 	Probes      driver.Probes
@@ -43,50 +43,51 @@ type Checkpointer struct {
 	Log         *slog.Logger
 }
 
-// Take makes a checkpoint of a pod of this node, which goes on as if nothing had been. After an error l is of no use any more.
-func (cp *Checkpointer) Take(ctx context.Context, s state.Pod, c checkpoint.Checkpoint, l *Chain) (checkpoint.Checkpoint, error) {
-	what := "making a checkpoint of pod " + s.Name
-	s, err := cp.Owner.LockOwned(what, s)
+// Take takes the next checkpoint in chain of a local pod, and lets the pod keep running. If it fails after the capture has
+// started, the chain can't be used any more.
+func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Checkpoint, chain *Chain) (checkpoint.Checkpoint, error) {
+	what := "making a checkpoint of pod " + pod.Name
+	pod, err := cp.Owner.LockOwned(what, pod)
 	if err != nil {
 		return c, err
 	}
-	cp.Owner.SetPurpose(ownership.Checkpointing, s.UID)
-	goOn := cp.Probes.Pause(s.UID)
-	free := sync.OnceFunc(func() { goOn(); cp.Owner.Unlock(s.UID) })
-	defer free()
+	cp.Owner.SetPurpose(ownership.Checkpointing, pod.UID)
+	resumeProbes := cp.Probes.Pause(pod.UID)
+	unlock := sync.OnceFunc(func() { resumeProbes(); cp.Owner.Unlock(pod.UID) })
+	defer unlock()
 
-	facts, err := cp.Source.Facts(ctx, s)
+	facts, err := cp.Source.Facts(ctx, pod)
 	if err != nil {
 		return c, api.Errorf(api.FailedPrecondition, what, "%w", err)
 	}
 	if len(facts.Refusals) > 0 {
-		e := api.Errorf(api.FailedPrecondition, what, "it can't be restored from one")
+		e := api.Errorf(api.FailedPrecondition, what, "the pod could not be restored from it")
 		e.Refusals = cluster.APIRefusals(facts.Refusals)
 		return c, e
 	}
 	if c.Needs, err = json.Marshal(facts); err != nil {
 		return c, err
 	}
-	if !c.Standby { // which is here only until it is sent, and which a pod that runs must not go without
-		if err := cp.Quota.Admit(ctx, l.spaceNeeded(facts), "the checkpoint"); err != nil {
+	if !c.Standby { // a standby stays here only until it is sent, and a running pod must not go without one
+		if err := cp.Quota.Admit(ctx, chain.spaceNeeded(facts), "the checkpoint"); err != nil {
 			return c, storage.CheckpointError(what, err)
 		}
 	}
-	draft, err := cp.Checkpoints.Draft(c.Name, l.spaceNeeded(facts))
+	draft, err := cp.Checkpoints.Draft(c.Name, chain.spaceNeeded(facts))
 	if err != nil {
 		return c, storage.CheckpointError(what, err)
 	}
-	c.Pod, c.Node = s, cp.Node.Name
-	c.Since = l.Last.Name
+	c.Pod, c.Node = pod, cp.Node.Name
+	c.Since = chain.Last.Name
 	if err = os.Mkdir(filepath.Join(draft.Dir, storage.FilesDir), 0o700); err == nil {
-		c.Taken, c.Paused, err = cp.capture(ctx, s, draft.Dir, l, l.images(facts), func() { cp.Reach(ctx, "checkpoint.dumped") })
+		c.Taken, c.Paused, err = cp.capture(ctx, pod, draft.Dir, chain, chain.imageBytes(facts), func() { cp.Reach(ctx, "checkpoint.dumped") })
 	}
-	if err == nil && l.Memory != nil {
-		c.Pages, err = json.Marshal(l.Memory.Sum)
+	if err == nil && chain.Memory != nil {
+		c.Pages, err = json.Marshal(chain.Memory.Sum)
 	}
-	free()
+	unlock()
 	if err == nil && c.Standby {
-		c.Trees, err = json.Marshal(l.Files.Fingerprints())
+		c.Trees, err = json.Marshal(chain.Files.Fingerprints())
 	}
 	if err == nil {
 		c, err = draft.Commit(ctx, c)
@@ -94,25 +95,25 @@ func (cp *Checkpointer) Take(ctx context.Context, s state.Pod, c checkpoint.Chec
 	if err != nil {
 		return c, errors.Join(fmt.Errorf("%s: %w", what, err), draft.Discard())
 	}
-	l.Last = c
+	chain.Last = c
 	level := slog.LevelInfo
-	if c.Standby { // again and again
+	if c.Standby { // standbys are frequent
 		level = slog.LevelDebug
 	}
-	cp.Log.Log(ctx, level, "a checkpoint was made", "pod", s.Name, "checkpoint", c.Name, "bytes", c.Size(), "paused_ms", c.Paused.Milliseconds())
+	cp.Log.Log(ctx, level, "took a checkpoint", "pod", pod.Name, "checkpoint", c.Name, "bytes", c.Size(), "paused_ms", c.Paused.Milliseconds())
 	return c, nil
 }
 
-// ResumeInterrupted lets a pod go on that an agent before this one has frozen for a checkpoint.
-func (cp *Checkpointer) ResumeInterrupted(ctx context.Context, s state.Pod) error {
-	plan := cp.Node.LocalPlan(s)
+// ResumeInterrupted resumes a pod that an earlier agent froze for a checkpoint.
+func (cp *Checkpointer) ResumeInterrupted(ctx context.Context, pod state.Pod) error {
+	plan := cp.Node.LocalPlan(pod)
 	if _, err := os.Stat(cp.Node.MoveDir(plan.ID)); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
 	if err := cp.Source.Resume(ctx, plan); err != nil {
-		return fmt.Errorf("ending what a checkpoint had begun: %w", err)
+		return fmt.Errorf("cleaning up an interrupted checkpoint: %w", err)
 	}
-	cp.Log.Info("a pod goes on after a checkpoint that was interrupted", "pod", s.Name)
+	cp.Log.Info("resumed a pod after an interrupted checkpoint", "pod", pod.Name)
 	return nil
 }
 
@@ -120,8 +121,9 @@ func (cp *Checkpointer) ResumeInterrupted(ctx context.Context, s state.Pod) erro
 func (cp *Checkpointer) Remove(_ context.Context, name string) error {
 	what := "removing checkpoint " + name
 	for _, p := range cp.State.View().Pods() {
-		if waits, err := cp.Owner.AwaitsStart(p); p.Node == cp.Node.Name && p.Origin != nil && p.Origin.Checkpoint == name && (waits || err != nil) {
-			return api.Errorf(api.FailedPrecondition, what, "pod %s is being restored from it", p.Name).WithCure("wait until it runs, or remove the pod first")
+		if waiting, err := cp.Owner.AwaitsStart(p); p.Node == cp.Node.Name && p.Origin != nil && p.Origin.Checkpoint == name && (waiting || err != nil) {
+			return api.Errorf(api.FailedPrecondition, what, "pod %s is being restored from it", p.Name).
+				WithCure("wait until it runs, or remove the pod first")
 		}
 	}
 	return storage.CheckpointError(what, cp.Checkpoints.Remove(name))

@@ -20,19 +20,21 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// savedChain is the lineage of a pod's standbys as an agent leaves it to the next one, which sends only what has changed since.
+// savedChain is the gob-encoded form of a Chain. A restarted agent loads it, and then sends only what has changed. The field
+// names are part of the format.
 type savedChain struct {
-	Form   int    // bequestForm
-	Boot   string // of the host: the pod's processes don't outlive it
-	Node   string // that has the standbys
-	Last   string
-	Owed   bool
+	Form   int    // savedVersion
+	Boot   string // the host's boot ID; a reboot ends the pod's processes
+	Node   string // the standby node
+	Last   string // the name of the last checkpoint
+	Owed   bool   // Chain.Pending
 	Chunks bool
-	Files  []byte // what that node has of the pod's files, as it would describe it itself
+	Files  []byte // the pod's files on the standby node, as that node would describe them
 	Next   int
 	Memory *savedMemory
 }
 
+// savedMemory is the gob-encoded form of a [memsync.Log].
 type savedMemory struct {
 	Of       []memory.Container
 	Known    send.Known
@@ -44,46 +46,46 @@ type savedMemory struct {
 	Segments bool
 }
 
-// savedVersion tells the bequests of this release from those that mean something else.
+// savedVersion is the version of the format. A chain with another version is ignored.
 const savedVersion = 2
 
-// maxSavedPages is up to how many pages of memory a lineage is left to the next agent: 16 GiB. What is noted of them takes 32 bytes each, several
-// times while it is written.
+// maxSavedPages is the most memory for which a chain is saved: 16 GiB. Each page takes 32 bytes, and is copied several times
+// while the chain is written.
 const maxSavedPages = 4 << 20
 
-func (cp *Checkpointer) savedDir() string { return filepath.Join(cp.Node.RunDir, node.ChainsDir) }
+func (cp *Checkpointer) savedDir() string { return cp.Node.RunPath(node.ChainsDir) }
 
 func (cp *Checkpointer) savedFile(uid string) string { return filepath.Join(cp.savedDir(), uid) }
 
-// SaveChain leaves a lineage to the next agent. That holds until this one makes another checkpoint of it.
-func (cp *Checkpointer) SaveChain(uid, holder string, l *Chain) error {
-	b := savedChain{Form: savedVersion, Node: holder, Last: l.Last.Name, Owed: l.Pending, Chunks: l.Chunks, Next: l.Next}
+// SaveChain saves a chain for the next agent. The saved chain is valid until this agent takes another checkpoint of the pod.
+func (cp *Checkpointer) SaveChain(uid, holder string, chain *Chain) error {
+	saved := savedChain{Form: savedVersion, Node: holder, Last: chain.Last.Name, Owed: chain.Pending, Chunks: chain.Chunks, Next: chain.Next}
 	boot, err := os.ReadFile(node.BootIDFile)
 	if err != nil {
 		return err
 	}
-	b.Boot = string(boot)
-	if g := l.Memory; g != nil {
-		if g.Sum.Entries > maxSavedPages {
+	saved.Boot = string(boot)
+	if mem := chain.Memory; mem != nil {
+		if mem.Sum.Entries > maxSavedPages {
 			return errors.New("it has more than 16 GiB of memory")
 		}
-		known, err := g.Known()
+		known, err := mem.Known()
 		if err != nil {
 			return err
 		}
-		b.Memory = &savedMemory{
-			Of: g.Containers, Known: known, Next: g.Next, Sum: g.Sum, Most: g.MaxPages,
-			Shared: g.Omissions.SharedPages, Huge: g.Omissions.HugePages, Segments: g.Omissions.SegmentPages,
+		saved.Memory = &savedMemory{
+			Of: mem.Containers, Known: known, Next: mem.Next, Sum: mem.Sum, Most: mem.MaxPages,
+			Shared: mem.Omissions.SharedPages, Huge: mem.Omissions.HugePages, Segments: mem.Omissions.SegmentPages,
 		}
 	}
 	var description, all bytes.Buffer
-	if err := filesync.WriteDescription(&description, l.Files.Last); err != nil {
+	if err := filesync.WriteDescription(&description, chain.Files.Last); err != nil {
 		return err
 	}
-	if b.Files = description.Bytes(); len(b.Files) > 64*maxSavedPages {
+	if saved.Files = description.Bytes(); len(saved.Files) > 64*maxSavedPages {
 		return errors.New("it has more than 32 GiB of files")
 	}
-	if err := gob.NewEncoder(&all).Encode(b); err != nil {
+	if err := gob.NewEncoder(&all).Encode(saved); err != nil {
 		return err
 	}
 	path := cp.savedFile(uid)
@@ -93,14 +95,14 @@ func (cp *Checkpointer) SaveChain(uid, holder string, l *Chain) error {
 	return durable.WriteFile(path, all.Bytes(), 0o600)
 }
 
-// DropSavedChain takes back what was left of a pod, if anything was.
+// DropSavedChain removes a pod's saved chain, if there is one.
 func (cp *Checkpointer) DropSavedChain(uid string) error { return os.RemoveAll(cp.savedFile(uid)) }
 
-// SweepSavedChains removes those of pods that are not here any more.
+// SweepSavedChains removes the saved chains of pods that have left this node or no longer have a standby.
 func (cp *Checkpointer) SweepSavedChains(v state.View) error {
 	here := map[string]bool{}
-	for _, s := range v.Pods() {
-		here[s.UID] = s.Node == cp.Node.Name && s.Standby != nil
+	for _, pod := range v.Pods() {
+		here[pod.UID] = pod.Node == cp.Node.Name && pod.Standby != nil
 	}
 	left, err := os.ReadDir(cp.savedDir())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -114,10 +116,10 @@ func (cp *Checkpointer) SweepSavedChains(v state.View) error {
 	return err
 }
 
-// LoadChain returns the lineage that an agent before this one has left of a pod, and the node that has its standbys; nil if there is none, or none
-// that holds. It is there once: nobody else may go on with it.
-func (cp *Checkpointer) LoadChain(s state.Pod) (l *Chain, holder string, err error) {
-	path := cp.savedFile(s.UID)
+// LoadChain returns the chain that an earlier agent saved for a pod, and the standby node. The chain is nil if none was saved
+// or it is out of date. LoadChain removes the file, so that a chain is continued only once.
+func (cp *Checkpointer) LoadChain(pod state.Pod) (chain *Chain, holder string, err error) {
+	path := cp.savedFile(pod.UID)
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, "", nil
@@ -125,38 +127,38 @@ func (cp *Checkpointer) LoadChain(s state.Pod) (l *Chain, holder string, err err
 	if err := errors.Join(err, os.Remove(path)); err != nil {
 		return nil, "", err
 	}
-	var b savedChain
-	if err := gob.NewDecoder(bytes.NewReader(data)).Decode(&b); err != nil {
+	var saved savedChain
+	if err := gob.NewDecoder(bytes.NewReader(data)).Decode(&saved); err != nil {
 		return nil, "", fmt.Errorf("reading %s: %w", path, err)
 	}
-	if boot, err := os.ReadFile(node.BootIDFile); err != nil || string(boot) != b.Boot || b.Form != savedVersion {
+	if boot, err := os.ReadFile(node.BootIDFile); err != nil || string(boot) != saved.Boot || saved.Form != savedVersion {
 		return nil, "", err
 	}
-	l = &Chain{Files: cp.FileSync.NewPacker(s), Next: b.Next, Pending: b.Owed, Chunks: b.Chunks}
-	if l.Last, err = cp.Checkpoints.Get(b.Last); err != nil {
+	chain = &Chain{Files: cp.FileSync.NewPacker(pod), Next: saved.Next, Pending: saved.Owed, Chunks: saved.Chunks}
+	if chain.Last, err = cp.Checkpoints.Get(saved.Last); err != nil {
 		return nil, "", err
 	}
-	if s.Standby == nil || l.Last.Pod.Epoch != s.Epoch {
+	if pod.Standby == nil || chain.Last.Pod.Epoch != pod.Epoch {
 		return nil, "", nil
 	}
-	switch s.Standby.Checkpoint {
-	case l.Last.Name:
-		l.Pending = false // the mesh had heard of it, if not that agent
-	case l.Last.Since:
-		if !l.Pending {
+	switch pod.Standby.Checkpoint {
+	case chain.Last.Name:
+		chain.Pending = false // the standby was committed, but the earlier agent did not see that
+	case chain.Last.Since:
+		if !chain.Pending {
 			return nil, "", nil
 		}
 	default:
-		if !l.FirstUndelivered() { // which continues nothing
+		if !chain.FirstUndelivered() { // a first standby does not depend on an earlier one
 			return nil, "", nil
 		}
 	}
-	if g := b.Memory; g != nil {
-		omits := migrate.Omissions{SharedPages: g.Shared, HugePages: g.Huge, SegmentPages: g.Segments}
-		l.Memory = &memsync.Log{Omissions: omits, Containers: g.Of, Next: g.Next, Sum: g.Sum, MaxPages: g.Most, Received: &g.Known}
+	if mem := saved.Memory; mem != nil {
+		omits := migrate.Omissions{SharedPages: mem.Shared, HugePages: mem.Huge, SegmentPages: mem.Segments}
+		chain.Memory = &memsync.Log{Omissions: omits, Containers: mem.Of, Next: mem.Next, Sum: mem.Sum, MaxPages: mem.Most, Received: &mem.Known}
 	}
-	if err := l.Files.Known(bytes.NewReader(b.Files)); err != nil {
+	if err := chain.Files.Known(bytes.NewReader(saved.Files)); err != nil {
 		return nil, "", err
 	}
-	return l, b.Node, nil
+	return chain, saved.Node, nil
 }

@@ -43,7 +43,7 @@ type Resumer struct {
 	Owner       *ownership.Owner
 	Packets     *network.Buffer
 	Proposer    *cluster.Proposer
-	Reach       func(ctx context.Context, point string)
+	Reach       func(ctx context.Context, point string) // called at the points where a drill can inject a fault
 	Replicas    *replica.Store
 	Restorer    *restore.Restorer
 	Router      *network.Router
@@ -52,15 +52,15 @@ type Resumer struct {
 	Log         *slog.Logger
 }
 
-// RestoreCheckpoint replaces a pod by what it was at a checkpoint that this node has, or makes it if it is gone. stop stops it where it
-// runs. The pod is left alone as long as it is not clear that this node can take it.
+// RestoreCheckpoint rolls a pod back to a checkpoint on this node, or recreates the pod if it was removed. It calls stop to
+// stop the running pod, but only after it has checked that this node can take it.
 func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func(context.Context, state.Pod) error) (state.Pod, error) {
 	what := "restoring checkpoint " + name
 	c, err := rs.Checkpoints.Get(name)
 	if err != nil {
 		return state.Pod{}, storage.CheckpointError(what, err)
 	}
-	if err := rs.fits(ctx, what, c); err != nil {
+	if err := rs.checkNode(ctx, what, c); err != nil {
 		return state.Pod{}, err
 	}
 	if err := rs.Checkpoints.Verify(ctx, name); err != nil {
@@ -74,8 +74,9 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func
 		return rs.recreate(ctx, what, c)
 	}
 	if !bytes.Equal(now.Manifest, c.Pod.Manifest) || !reflect.DeepEqual(now.Containers, c.Pod.Containers) || now.Addr != c.Pod.Addr {
-		return now, api.Errorf(api.FailedPrecondition, what, "pod %s is another one by now: its manifest, images or address differ from those at the checkpoint", now.Name).
-			WithCure("remove it first, if you don't need it any more: drover pod rm " + now.Name)
+		return now, api.Errorf(api.FailedPrecondition, what,
+			"pod %s has changed: its manifest, images or address differ from those in the checkpoint", now.Name).
+			WithCure("if you no longer need it, remove it first: drover pod rm " + now.Name)
 	}
 	if now.Node != rs.Node.Name {
 		if why := cmp.Or(now.Needs.Pinned, rs.State.View().Closed(rs.Node.Name, now.UID, now.Needs)); why != "" {
@@ -90,22 +91,23 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func
 			return now, fmt.Errorf("%s: %w", what, err)
 		}
 	}
-	return rs.beginFrom(ctx, what, now.UID, state.RestorePod{
+	return rs.startFrom(ctx, what, now.UID, state.RestorePod{
 		UID: now.UID, Epoch: now.Epoch, From: now.Node, To: rs.Node.Name, Checkpoint: name, Taken: c.Taken, At: time.Now(),
 	})
 }
 
-// recreate makes a pod that is gone from a checkpoint.
+// recreate creates a removed pod again from a checkpoint.
 func (rs *Resumer) recreate(ctx context.Context, what string, c checkpoint.Checkpoint) (state.Pod, error) {
 	uid := node.NewID()
-	return rs.beginFrom(ctx, what, uid, state.CreatePod{
-		Name: c.Pod.Name, UID: uid, Manifest: c.Pod.Manifest, Containers: c.Pod.Containers, Needs: c.Pod.Needs, Failover: c.Pod.Failover, Standby: c.Pod.Standby,
-		Node: rs.Node.Name, Created: time.Now(), Checkpoint: c.Name, Taken: c.Taken, Addr: c.Pod.Addr, Family: c.Pod.Family(),
+	return rs.startFrom(ctx, what, uid, state.CreatePod{
+		Name: c.Pod.Name, UID: uid, Manifest: c.Pod.Manifest, Containers: c.Pod.Containers, Needs: c.Pod.Needs, Failover: c.Pod.Failover,
+		Standby: c.Pod.Standby, Node: rs.Node.Name, Created: time.Now(), Checkpoint: c.Name, Taken: c.Taken,
+		Addr: c.Pod.Addr, Family: c.Pod.Family(),
 	})
 }
 
-// beginFrom proposes that a pod begins here from a checkpoint, and has it begin.
-func (rs *Resumer) beginFrom(ctx context.Context, what, uid string, c state.Command) (state.Pod, error) {
+// startFrom commits a command that starts a pod here from a checkpoint, and then restores the pod.
+func (rs *Resumer) startFrom(ctx context.Context, what, uid string, c state.Command) (state.Pod, error) {
 	if !rs.Owner.Lock(uid) {
 		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "the pod is being started, moved or removed").WithCure("try again when that has ended")
 	}
@@ -117,19 +119,19 @@ func (rs *Resumer) beginFrom(ctx context.Context, what, uid string, c state.Comm
 	if !r.OK {
 		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	// It is agreed: that nobody waits any more changes nothing.
+	// The command is committed, so the restore continues even if the caller gives up.
 	if err := rs.Resume(context.WithoutCancel(ctx), *r.Pod); err != nil {
 		return *r.Pod, api.Errorf(api.Internal, what, "%w", err).
-			WithCure("it is tried again and again: see drover pod get " + r.Pod.Name + ". Or restore another checkpoint, or remove the pod")
+			WithCure("the agent keeps retrying: see drover pod get " + r.Pod.Name + ". Or restore another checkpoint, or remove the pod")
 	}
 	return *r.Pod, nil
 }
 
-// fits returns an error that says why this host can't take the pod of a checkpoint.
-func (rs *Resumer) fits(ctx context.Context, what string, c checkpoint.Checkpoint) error {
+// checkNode returns an error if this node can't run the pod of a checkpoint.
+func (rs *Resumer) checkNode(ctx context.Context, what string, c checkpoint.Checkpoint) error {
 	var needs migrate.Facts
 	if err := json.Unmarshal(c.Needs, &needs); err != nil {
-		return fmt.Errorf("%s: reading what it needs: %w", what, err)
+		return fmt.Errorf("%s: reading its requirements: %w", what, err)
 	}
 	offer, err := rs.Target.Check(ctx, rs.Node.LocalPlan(c.Pod), needs)
 	if err != nil {
@@ -143,40 +145,41 @@ func (rs *Resumer) fits(ctx context.Context, what string, c checkpoint.Checkpoin
 	return cluster.Unchanged(e)
 }
 
-// plan is the plan of a pod that begins from a checkpoint. Until it runs, what is here of it is of no life.
-func (rs *Resumer) plan(s state.Pod) migrate.Plan {
-	plan := rs.Node.LocalPlan(s)
-	plan.ID, plan.Pod.Epoch = fmt.Sprintf("resume-%s-%d", s.UID, s.Epoch), s.Epoch-1
+// plan returns the plan for restoring a pod from a checkpoint. It uses the previous epoch, so that the local copy does not
+// count as the current incarnation until it runs.
+func (rs *Resumer) plan(pod state.Pod) migrate.Plan {
+	plan := rs.Node.LocalPlan(pod)
+	plan.ID, plan.Pod.Epoch = fmt.Sprintf("resume-%s-%d", pod.UID, pod.Epoch), pod.Epoch-1
 	return plan
 }
 
-// Resume starts a pod from the checkpoint with which its life begins, and which this node has. An agent before this one may have
-// been at it, and even have let the pod run.
-func (rs *Resumer) Resume(ctx context.Context, s state.Pod) (err error) {
-	plan := rs.plan(s)
-	if ran, err := rs.Replicas.RanBeforeBoot(s.UID, s.Origin.Checkpoint); err != nil {
+// Resume starts a pod from the local checkpoint that its origin names. An earlier agent may have started the restore, or even
+// resumed the pod.
+func (rs *Resumer) Resume(ctx context.Context, pod state.Pod) (err error) {
+	plan := rs.plan(pod)
+	if ran, err := rs.Replicas.RanBeforeBoot(pod.UID, pod.Origin.Checkpoint); err != nil {
 		return err
 	} else if ran {
-		rs.Log.Warn("a pod had just gone on from its standby when this host went down: it starts with the files that it has", "pod", s.Name)
-		return rs.resumed(ctx, s)
+		rs.Log.Warn("the host went down just after a pod resumed from its standby; starting the pod with its current files", "pod", pod.Name)
+		return rs.finish(ctx, pod)
 	}
 	if err := rs.Target.Cancel(ctx, plan); errors.Is(err, migrate.ErrRan) {
-		return rs.resumed(ctx, s)
+		return rs.finish(ctx, pod)
 	} else if err != nil {
 		return err
 	}
 	begun := time.Now()
-	c, err := rs.Checkpoints.Get(s.Origin.Checkpoint)
+	c, err := rs.Checkpoints.Get(pod.Origin.Checkpoint)
 	if err != nil {
 		return err
 	}
 	if len(c.Pages) > 0 {
 		plan.Mode = migrate.PreCopy
 	}
-	if err := errors.Join(rs.Replicas.SetRunning(s.UID, false), rs.Teardown.RemovePod(ctx, s, true), rs.Cache.Remove(s.UID)); err != nil {
+	if err := errors.Join(rs.Replicas.SetRunning(pod.UID, false), rs.Teardown.RemovePod(ctx, pod, true), rs.Cache.Remove(pod.UID)); err != nil {
 		return fmt.Errorf("removing an earlier copy: %w", err)
 	}
-	if err := rs.Images.EnsureLayers(ctx, s); err != nil {
+	if err := rs.Images.EnsureLayers(ctx, pod); err != nil {
 		return err
 	}
 	if err := rs.Target.Prepare(ctx, plan); err != nil {
@@ -187,39 +190,39 @@ func (rs *Resumer) Resume(ctx context.Context, s state.Pod) (err error) {
 		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
 	}
 	if err := rs.runRestored(ctx, plan); err != nil {
-		if undone := rs.Target.Cancel(context.WithoutCancel(ctx), plan); !errors.Is(undone, migrate.ErrRan) {
-			return errors.Join(fmt.Errorf("restoring checkpoint %s: %w", c.Name, err), undone)
+		if cancelErr := rs.Target.Cancel(context.WithoutCancel(ctx), plan); !errors.Is(cancelErr, migrate.ErrRan) {
+			return errors.Join(fmt.Errorf("restoring checkpoint %s: %w", c.Name, err), cancelErr)
 		}
 	}
-	rs.Log.Warn("a pod goes on from a checkpoint", "pod", s.Name, "checkpoint", c.Name, "taken", c.Taken, "epoch", s.Epoch,
-		"lost", s.Origin.Lost, "ms", time.Since(begun).Milliseconds())
-	return rs.resumed(ctx, s)
+	rs.Log.Warn("resumed a pod from a checkpoint", "pod", pod.Name, "checkpoint", c.Name, "taken", c.Taken, "epoch", pod.Epoch,
+		"lost", pod.Origin.Lost, "ms", time.Since(begun).Milliseconds())
+	return rs.finish(ctx, pod)
 }
 
-// resumed makes a pod that runs this node's own.
-func (rs *Resumer) resumed(ctx context.Context, s state.Pod) error {
-	plan := rs.plan(s)
+// finish completes the restore of a pod that now runs: it releases the held packets, records the epoch and cleans up.
+func (rs *Resumer) finish(ctx context.Context, pod state.Pod) error {
+	plan := rs.plan(pod)
 	if err := rs.Target.Release(ctx, plan); err != nil {
 		return err
 	}
-	if err := rs.Driver.SetEpoch(s.UID, s.Epoch); err != nil {
+	if err := rs.Driver.SetEpoch(pod.UID, pod.Epoch); err != nil {
 		return err
 	}
 	return rs.Target.Forget(ctx, plan)
 }
 
-// Gated says whether a pod is being restored from a checkpoint here, and has not been let run.
+// Gated reports whether a pod is being restored from a checkpoint here and has not been resumed yet.
 func (rs *Resumer) Gated(uid string) bool {
-	for _, s := range rs.State.View().Pods() {
-		if s.UID == uid && ownership.StartsOver(s) && s.Origin.Checkpoint != "" {
-			waits, err := rs.Owner.AwaitsStart(s)
-			return (waits || err != nil) && rs.Restorer.Gated(rs.plan(s).ID)
+	for _, pod := range rs.State.View().Pods() {
+		if pod.UID == uid && ownership.StartsOver(pod) && pod.Origin.Checkpoint != "" {
+			waiting, err := rs.Owner.AwaitsStart(pod)
+			return (waiting || err != nil) && rs.Restorer.Gated(rs.plan(pod).ID)
 		}
 	}
 	return false
 }
 
-// unpack puts what a checkpoint has where a restore looks for it.
+// unpack puts a checkpoint's files, memory and images where the restore expects them.
 func (rs *Resumer) unpack(ctx context.Context, plan migrate.Plan, c checkpoint.Checkpoint) error {
 	if err := rs.unpackFiles(ctx, plan.Pod, c); err != nil {
 		return err
@@ -233,12 +236,13 @@ func (rs *Resumer) unpack(ctx context.Context, plan migrate.Plan, c checkpoint.C
 	if err != nil {
 		return err
 	}
-	return placeImages(filepath.Join(images, "images"), filepath.Join(rs.Node.MoveDir(plan.ID), "images"))
+	return linkImages(filepath.Join(images, "images"), filepath.Join(rs.Node.MoveDir(plan.ID), "images"))
 }
 
-func (rs *Resumer) unpackFiles(ctx context.Context, s state.Pod, c checkpoint.Checkpoint) error {
+// unpackFiles writes a checkpoint's files to the pod's directories.
+func (rs *Resumer) unpackFiles(ctx context.Context, pod state.Pod, c checkpoint.Checkpoint) error {
 	if c.Standby {
-		return rs.Replicas.Promote(ctx, s, c.Name)
+		return rs.Replicas.Promote(ctx, pod, c.Name)
 	}
 	all, err := storage.Generations(c)
 	if err != nil {
@@ -249,16 +253,16 @@ func (rs *Resumer) unpackFiles(ctx context.Context, s state.Pod, c checkpoint.Ch
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(rs.FileSync.Apply(ctx, s, f), f.Close()); err != nil {
+		if err := errors.Join(rs.FileSync.Apply(ctx, pod, f), f.Close()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// placeImages puts links to images into a directory that is ready for them. They can't be links to files: CRIU opens those when the
-// container's root is its own.
-func placeImages(from, to string) error {
+// linkImages symlinks each entry of from into to. Each container's images are linked as a directory. Links to single files
+// would not work, because CRIU opens them after it has switched to the container's root.
+func linkImages(from, to string) error {
 	all, err := os.ReadDir(from)
 	if err != nil {
 		return err
@@ -272,9 +276,9 @@ func placeImages(from, to string) error {
 	return nil
 }
 
-// runRestored restores a pod whose images and files are in their places, and lets it run. Its peers have gone on without it: before it
-// runs its TCP connections are ended. Unless they can't have: those of a pod that commits its output know nothing of it that its standby
-// doesn't.
+// runRestored restores a pod whose images and files are in place, and resumes it. It first closes the pod's TCP connections,
+// because their peers have moved on. A standby with output commit keeps them: its peers have seen nothing that the standby
+// lacks.
 func (rs *Resumer) runRestored(ctx context.Context, plan migrate.Plan) error {
 	r, err := rs.Target.Restore(ctx, plan)
 	if err != nil {
@@ -283,11 +287,11 @@ func (rs *Resumer) runRestored(ctx context.Context, plan migrate.Plan) error {
 	if err := r.Wait(ctx); err != nil {
 		return err
 	}
-	if s := plan.Pod; s.Origin.Kind != state.OriginStandby || !s.CommitsOutput() {
-		if err := rs.disconnect(s); err != nil {
+	if pod := plan.Pod; pod.Origin.Kind != state.OriginStandby || !pod.CommitsOutput() {
+		if err := rs.disconnect(pod); err != nil {
 			return err
 		}
-		if err := rs.Packets.DropUnread(plan); err != nil { // the pod has read them since
+		if err := rs.Packets.DropUnread(plan); err != nil { // the pod read them after the checkpoint
 			return err
 		}
 	}
@@ -299,16 +303,16 @@ func (rs *Resumer) runRestored(ctx context.Context, plan migrate.Plan) error {
 	return r.Resume(ctx)
 }
 
-// disconnect ends the TCP connections of a pod that doesn't run yet.
-func (rs *Resumer) disconnect(s state.Pod) error {
-	cut, err := rs.Router.Cutover(s.UID, "")
+// disconnect closes the TCP connections of a pod that has not been resumed yet.
+func (rs *Resumer) disconnect(pod state.Pod) error {
+	cutover, err := rs.Router.Cutover(pod.UID, "")
 	if err != nil {
 		return err
 	}
-	ended, err := cut.Disconnect()
+	ended, err := cutover.Disconnect()
 	if err != nil {
 		return err
 	}
-	rs.Log.Info("the TCP connections of a checkpoint are ended", "pod", s.Name, "connections", ended)
-	return cut.OpenEgress()
+	rs.Log.Info("closed the TCP connections of a restored checkpoint", "pod", pod.Name, "connections", ended)
+	return cutover.OpenEgress()
 }

@@ -33,43 +33,44 @@ type Scrubber struct {
 	Log          *slog.Logger
 }
 
-// A item is something that this node keeps, and can look after.
+// item is something that this node stores and can verify.
 type item struct {
 	kind, name string
-	count      *int                                              // of the report
-	verify     func(ctx context.Context) (read int64, err error) // reads all of it from the disk
-	repair     func(ctx context.Context) (api.Outcome, string)   // or removes it; if it stays with what can be done
+	count      *int                                              // the report's counter for this kind
+	verify     func(ctx context.Context) (read int64, err error) // reads all of it from disk
+	repair     func(ctx context.Context) (api.Outcome, string)   // repairs or removes it; if it can't, the string says what to do
 }
 
-// Scrub implements [api.Volumes].
+// Scrub verifies every stored item, repairs what it can, and reports the damage.
 func (sc *Scrubber) Scrub(ctx context.Context, _ string, progress func(api.ScrubProgress)) (api.ScrubReport, error) {
 	report := api.ScrubReport{Node: sc.Node.Name, Damaged: []api.Damage{}}
 	all, err := sc.items(&report)
 	if err != nil {
 		return report, err
 	}
-	for i, k := range all {
-		progress(api.ScrubProgress{Kind: k.kind, Name: k.name, Done: i, Total: len(all), Bytes: report.Bytes})
-		read, err := k.verify(ctx)
+	for i, it := range all {
+		progress(api.ScrubProgress{Kind: it.kind, Name: it.name, Done: i, Total: len(all), Bytes: report.Bytes})
+		read, err := it.verify(ctx)
 		report.Bytes += read
 		if ctx.Err() != nil {
 			return report, context.Cause(ctx)
 		}
 		if errors.Is(err, volumes.ErrNotFound) || errors.Is(err, checkpoint.ErrNotFound) || errors.Is(err, fs.ErrNotExist) {
-			continue // removed meanwhile, or a pod has come back for it
+			continue // it was removed meanwhile, or its pod has returned and taken it
 		}
-		*k.count++
+		*it.count++
 		if err == nil {
 			continue
 		}
-		d := api.Damage{Kind: k.kind, Name: k.name, Reason: strings.TrimPrefix(err.Error(), volumes.ErrCorrupt.Error()+": ")}
-		d.Outcome, d.Cure = k.repair(ctx)
-		sc.Log.Warn("something that is kept was damaged", "kind", d.Kind, "name", d.Name, "reason", d.Reason, "outcome", d.Outcome)
+		d := api.Damage{Kind: it.kind, Name: it.name, Reason: strings.TrimPrefix(err.Error(), volumes.ErrCorrupt.Error()+": ")}
+		d.Outcome, d.Cure = it.repair(ctx)
+		sc.Log.Warn("found damaged data", "kind", d.Kind, "name", d.Name, "reason", d.Reason, "outcome", d.Outcome)
 		report.Damaged = append(report.Damaged, d)
 	}
 	return report, nil
 }
 
+// items lists this node's layers, cached pods, replicas and checkpoints.
 func (sc *Scrubber) items(report *api.ScrubReport) (all []item, err error) {
 	layers, err := sc.Images.Store.Layers()
 	if err != nil {
@@ -82,15 +83,15 @@ func (sc *Scrubber) items(report *api.ScrubReport) (all []item, err error) {
 			func(ctx context.Context) (api.Outcome, string) { return sc.repairLayer(ctx, layer) },
 		})
 	}
-	left, err := sc.Cache.List()
+	cached, err := sc.Cache.List()
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range left {
+	for _, p := range cached {
 		all = append(all, item{
 			"kept pod", p.Name, &report.KeptPods,
 			func(ctx context.Context) (int64, error) { return sc.Cache.Verify(ctx, p.UID) },
-			func(context.Context) (api.Outcome, string) { return ifRemoved(sc.Cache.Remove(p.UID)) },
+			func(context.Context) (api.Outcome, string) { return removalOutcome(sc.Cache.Remove(p.UID)) },
 		})
 	}
 	replicated, err := sc.Replicas.Pods()
@@ -101,12 +102,12 @@ func (sc *Scrubber) items(report *api.ScrubReport) (all []item, err error) {
 		all = append(all, item{
 			"standby", p.Name, &report.Checkpoints,
 			func(ctx context.Context) (int64, error) { return sc.verifyReplica(ctx, p) },
-			func(ctx context.Context) (api.Outcome, string) { return ifRemoved(sc.dropStandbys(ctx, p.UID)) },
+			func(ctx context.Context) (api.Outcome, string) { return removalOutcome(sc.dropStandbys(ctx, p.UID)) },
 		})
 	}
 	names, err := sc.Checkpoints.Names()
 	for _, name := range names {
-		k := item{
+		it := item{
 			"checkpoint", name, &report.Checkpoints,
 			func(ctx context.Context) (int64, error) { return sc.verifyCheckpoint(ctx, name) },
 			func(context.Context) (api.Outcome, string) {
@@ -114,19 +115,21 @@ func (sc *Scrubber) items(report *api.ScrubReport) (all []item, err error) {
 			},
 		}
 		if c, err := sc.Checkpoints.Get(name); err == nil && c.Standby {
-			k.kind = "standby"
+			it.kind = "standby"
 			if c.Node != sc.Node.Name {
-				k.count = new(int) // its replica counts, which outlasts it
+				it.count = new(int) // it is counted once, as its replica
 			}
-			// The next renewal doesn't find it, and sends all anew.
-			k.repair = func(ctx context.Context) (api.Outcome, string) { return ifRemoved(sc.Checkpointer.Remove(ctx, name)) }
+			// The next renewal finds it missing, and sends a full standby.
+			it.repair = func(ctx context.Context) (api.Outcome, string) {
+				return removalOutcome(sc.Checkpointer.Remove(ctx, name))
+			}
 		}
-		all = append(all, k)
+		all = append(all, it)
 	}
 	return all, err
 }
 
-func ifRemoved(err error) (api.Outcome, string) {
+func removalOutcome(err error) (api.Outcome, string) {
 	if err != nil {
 		return api.Stays, "it can't be removed: " + err.Error()
 	}
@@ -144,12 +147,12 @@ func (sc *Scrubber) verifyCheckpoint(ctx context.Context, name string) (int64, e
 	}
 	err = sc.Checkpoints.Verify(ctx, name)
 	if errors.Is(err, checkpoint.ErrDamaged) {
-		err = checkpoint.ErrDamaged // of which one is told anyway
+		err = checkpoint.ErrDamaged // the report already names the checkpoint
 	}
 	return c.Size(), err
 }
 
-// repairLayer makes a layer whole, of what this node has or of what others have.
+// repairLayer repairs a layer from this node's copy or from a peer's.
 func (sc *Scrubber) repairLayer(ctx context.Context, layer state.Digest) (api.Outcome, string) {
 	var others []volumes.Exporter
 	for _, node := range sc.Images.Peers.Nodes() {
@@ -164,13 +167,14 @@ func (sc *Scrubber) repairLayer(ctx context.Context, layer state.Digest) (api.Ou
 	case errors.Is(err, volumes.ErrFull):
 		return api.Stays, err.Error()
 	case errors.Is(err, volumes.ErrInUse):
-		return api.Stays, "it is in use by " + cmp.Or(strings.Join(sc.podsOn(layer), ", "), "a pod that is on its way") + ": move what runs on it away, then scrub again"
+		users := cmp.Or(strings.Join(sc.podsOn(layer), ", "), "an incoming pod")
+		return api.Stays, "it is in use by " + users + ": move the pods that use it to another node, then scrub again"
 	}
-	sc.Log.Warn("a damaged layer can't be mended", "layer", layer, "err", err)
-	return api.Stays, "no node has it whole: pull or load " + strings.Join(sc.imagesWith(layer), ", ") + " on another node, then scrub again"
+	sc.Log.Warn("could not repair a damaged layer", "layer", layer, "err", err)
+	return api.Stays, "no node has an intact copy: pull or load " + strings.Join(sc.imagesWith(layer), ", ") + " on another node, then scrub again"
 }
 
-// podsOn names the pods of this node that stand on a layer.
+// podsOn lists this node's pods that use a layer.
 func (sc *Scrubber) podsOn(layer state.Digest) (names []string) {
 	for _, p := range sc.State.View().Pods() {
 		if p.Node == sc.Node.Name && slices.Contains(p.Layers(), layer) {
@@ -180,9 +184,9 @@ func (sc *Scrubber) podsOn(layer state.Digest) (names []string) {
 	return names
 }
 
-// imagesWith names the images of this node that have a layer.
+// imagesWith lists this node's images that contain a layer.
 func (sc *Scrubber) imagesWith(layer state.Digest) (names []string) {
-	all, _ := sc.Images.Store.Images() // what can't be read has no name
+	all, _ := sc.Images.Store.Images() // the names are only a hint
 	for _, i := range all {
 		if slices.Contains(i.Layers, layer) {
 			names = append(names, i.Name)
@@ -191,7 +195,7 @@ func (sc *Scrubber) imagesWith(layer state.Digest) (names []string) {
 	return names
 }
 
-// dropStandbys removes the standbys of a pod and its replica. The next renewal has nothing to continue, and sends all anew.
+// dropStandbys removes a pod's standbys and its replica. The next renewal then sends a full standby.
 func (sc *Scrubber) dropStandbys(ctx context.Context, uid string) error {
 	all, err := sc.Checkpoints.List()
 	if err != nil {

@@ -25,8 +25,8 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// keeper is a node with an image of one layer that fra has too, two pods that have left, a checkpoint and a standby.
-func keeper(t *testing.T) (b *Scrubber, dir string, layer state.Digest) {
+// newScrubber returns the scrubber of a node with two cached pods, a checkpoint, a standby, and one layer that fra has too.
+func newScrubber(t *testing.T) (sc *Scrubber, dir string, layer state.Digest) {
 	t.Helper()
 	registry, fra, dir := agenttest.NewRegistry(t), agenttest.NewLayerStore(t), t.TempDir()
 	registry.Push(t, "tool:1", runtime.GOARCH, 1)
@@ -57,12 +57,12 @@ func keeper(t *testing.T) (b *Scrubber, dir string, layer state.Digest) {
 	}, dir, layer
 }
 
-func TestScrubMendsWhatItCan(t *testing.T) {
-	b, dir, layer := keeper(t)
+func TestScrubRepairsWhatItCan(t *testing.T) {
+	sc, dir, layer := newScrubber(t)
 	var at []string
 	scrub := func() api.ScrubReport {
 		at = nil
-		r, err := b.Scrub(t.Context(), "", func(p api.ScrubProgress) { at = append(at, p.Kind+" "+p.Name) })
+		r, err := sc.Scrub(t.Context(), "", func(p api.ScrubProgress) { at = append(at, p.Kind+" "+p.Name) })
 		require.NoError(t, err)
 		require.Greater(t, r.Bytes, int64(2000))
 		return r
@@ -78,7 +78,7 @@ func TestScrubMendsWhatItCan(t *testing.T) {
 	}
 	deep, err := os.OpenRoot(filepath.Join(dir, node.CacheDir, "u-web/volume/data"))
 	require.NoError(t, err)
-	for range 25 { // longer than a path may be: nobody can read it any more
+	for range 25 { // exceeds PATH_MAX, which makes the directory unreadable
 		name := strings.Repeat("x", 200)
 		require.NoError(t, deep.Mkdir(name, 0o700))
 		below, err := deep.OpenRoot(name)
@@ -98,10 +98,10 @@ func TestScrubMendsWhatItCan(t *testing.T) {
 	}, outcomes)
 
 	r = scrub()
-	require.Len(t, r.Damaged, 1, "only what nobody can bring again is damaged still")
+	require.Len(t, r.Damaged, 1, "only what can't be recreated is still damaged")
 	require.Equal(t, "drover checkpoint rm noon removes it", r.Damaged[0].Cure)
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "checkpoints/noon/checkpoint.json"), []byte("{"), 0o600))
 	require.Len(t, scrub().Damaged, 1)
-	require.NoError(t, b.Checkpointer.Remove(t.Context(), "noon"))
+	require.NoError(t, sc.Checkpointer.Remove(t.Context(), "noon"))
 	require.Empty(t, scrub().Damaged)
 }

@@ -10,12 +10,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// verifyReplica reads the replica of a pod from the disk. It gives way when the pod comes to need it, and returns checkpoint.ErrNotFound then, as
-// when there is none.
-func (sc *Scrubber) verifyReplica(ctx context.Context, s state.Pod) (int64, error) {
-	came := func() bool {
-		now, _ := sc.State.View().Pod(s.Name)
-		return now.UID == s.UID && now.Node == sc.Node.Name
+// verifyReplica reads a pod's replica from disk. It returns checkpoint.ErrNotFound if there is none. It stops early with the
+// same error if the pod moves here and needs the replica.
+func (sc *Scrubber) verifyReplica(ctx context.Context, pod state.Pod) (int64, error) {
+	movedHere := func() bool {
+		now, _ := sc.State.View().Pod(pod.Name)
+		return now.UID == pod.UID && now.Node == sc.Node.Name
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var watching sync.WaitGroup
@@ -23,18 +23,18 @@ func (sc *Scrubber) verifyReplica(ctx context.Context, s state.Pod) (int64, erro
 	defer stop()
 	watching.Go(func() {
 		defer stop()
-		for changes := sc.State.Watch(ctx); ctx.Err() == nil && !came(); {
+		for changes := sc.State.Watch(ctx); ctx.Err() == nil && !movedHere(); {
 			select {
 			case <-changes:
 			case <-ctx.Done():
 			}
 		}
 	})
-	read, err := sc.Replicas.Verify(ctx, s)
-	if has, unknown := sc.Replicas.Has(s.UID); came() || !has && unknown == nil {
+	read, err := sc.Replicas.Verify(ctx, pod)
+	if has, hasErr := sc.Replicas.Has(pod.UID); movedHere() || !has && hasErr == nil {
 		return read, checkpoint.ErrNotFound
 	}
-	if errors.Is(err, fs.ErrNotExist) { // nobody has taken it
+	if errors.Is(err, fs.ErrNotExist) { // the pod has not taken them, so they are lost
 		return read, errors.New("some of its files are missing")
 	}
 	return read, err

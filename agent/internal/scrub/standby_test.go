@@ -25,8 +25,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// keptStandby is a node that keeps the standby of a pod of fra.
-type keptStandby struct {
+// standbyFixture is a node that stores the standby of a pod on fra.
+type standbyFixture struct {
 	*Scrubber
 	pod     state.Pod
 	fra     *nodetest.Node
@@ -34,29 +34,29 @@ type keptStandby struct {
 	replica string
 	files   *filesync.Packer // at fra
 	made    int
-	older   bool // fra's release
+	older   bool // fra runs an older release
 }
 
-func newKeptStandby(t *testing.T) *keptStandby {
+func newStandbyFixture(t *testing.T) *standbyFixture {
 	p := state.Pod{Name: "redis", UID: "u1", Manifest: []byte(`{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db"}, "spec": {
 		"containers": [{"name": "db", "image": "db"}], "volumes": [{"name": "data", "emptyDir": {}}]}}`)}
-	b, dir, _ := keeper(t)
+	sc, dir, _ := newScrubber(t)
 	fra := nodetest.New(t, "fra")
-	return &keptStandby{
-		Scrubber: b, pod: p, fra: fra, t: t, replica: filepath.Join(dir, node.ReplicasDir, p.UID),
+	return &standbyFixture{
+		Scrubber: sc, pod: p, fra: fra, t: t, replica: filepath.Join(dir, node.ReplicasDir, p.UID),
 		files: (&filesync.Syncer{Driver: fra.Driver}).NewPacker(p),
 	}
 }
 
-// next makes a standby in which a file and a page have changed, and returns its name. The first has another file too.
-func (s *keptStandby) next() string {
+// next creates a standby with one changed file and one changed page, and returns its name. The first has a second file.
+func (s *standbyFixture) next() string {
 	t, n := s.t, fmt.Sprint(s.made)
-	trees, err := s.fra.Driver.MakeDirs(s.pod)
+	dirs, err := s.fra.Driver.MakeDirs(s.pod)
 	require.NoError(t, err)
 	content := bytes.Repeat([]byte{byte(s.made + 1)}, pager.PageSize)
-	require.NoError(t, os.WriteFile(filepath.Join(trees[0].Path, "journal"), content, 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dirs[0].Path, "journal"), content, 0o600))
 	if s.made == 0 {
-		require.NoError(t, os.WriteFile(filepath.Join(trees[0].Path, "table"), content, 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(dirs[0].Path, "table"), content, 0o600))
 	}
 	d, err := s.Checkpoints.Draft("db-"+n, 0)
 	require.NoError(t, err)
@@ -81,15 +81,15 @@ func (s *keptStandby) next() string {
 	return c.Name
 }
 
-// renew has the replica follow another standby, which replaces those before.
-func (s *keptStandby) renew() {
+// renew advances the replica to a new standby, and removes the previous one.
+func (s *standbyFixture) renew() {
 	require.NoError(s.t, s.Replicas.Advance(s.t.Context(), s.next()))
 	if s.made > 1 {
 		require.NoError(s.t, s.Checkpoints.Remove(fmt.Sprint("db-", s.made-2)))
 	}
 }
 
-func (s *keptStandby) damaged() []api.Damage {
+func (s *standbyFixture) damaged() []api.Damage {
 	r, err := s.Scrub(s.t.Context(), "", func(api.ScrubProgress) {})
 	require.NoError(s.t, err)
 	return r.Damaged
@@ -119,13 +119,13 @@ func TestScrubRemovesADamagedStandby(t *testing.T) {
 		"a bit of memory's seed": {"memory/db-0/0.whole", flipBit(9), "its memory is corrupt"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newKeptStandby(t)
+			s := newStandbyFixture(t)
 			s.renew()
 			s.renew()
 			r, err := s.Scrub(t.Context(), "", func(api.ScrubProgress) {})
 			require.NoError(t, err)
 			require.Empty(t, r.Damaged)
-			require.Equal(t, 3, r.Checkpoints, "it counts once, beside the node's own two")
+			require.Equal(t, 3, r.Checkpoints, "it counts once, in addition to the node's own two")
 			require.NoError(t, c.damage(filepath.Join(s.replica, c.path)))
 			found := s.damaged()
 			require.Len(t, found, 1)
@@ -138,9 +138,9 @@ func TestScrubRemovesADamagedStandby(t *testing.T) {
 	}
 }
 
-func TestScrubLeavesAWholeStandbyAlone(t *testing.T) {
+func TestScrubKeepsIntactStandby(t *testing.T) {
 	t.Run("while it is renewed", func(t *testing.T) {
-		s := newKeptStandby(t)
+		s := newStandbyFixture(t)
 		s.renew()
 		names := []string{s.next(), s.next(), s.next()}
 		var renewing sync.WaitGroup
@@ -154,8 +154,8 @@ func TestScrubLeavesAWholeStandbyAlone(t *testing.T) {
 			require.Empty(t, s.damaged())
 		}
 	})
-	t.Run("that is half way to the next", func(t *testing.T) {
-		s := newKeptStandby(t)
+	t.Run("while it is partly advanced", func(t *testing.T) {
+		s := newStandbyFixture(t)
 		s.renew()
 		name := s.next()
 		require.NoError(t, os.Truncate(filepath.Join(s.Checkpoints.Dir(name), storage.FilesDir, "1"), 1))
@@ -164,18 +164,18 @@ func TestScrubLeavesAWholeStandbyAlone(t *testing.T) {
 		_, err := s.verifyReplica(t.Context(), s.pod)
 		require.NoError(t, err)
 	})
-	t.Run("whose files the pod has got", func(t *testing.T) {
-		s := newKeptStandby(t)
+	t.Run("after the pod has taken its files", func(t *testing.T) {
+		s := newStandbyFixture(t)
 		s.renew()
 		_, after := agenttest.Placed(t)
 		now, _ := after.Pod("redis")
-		s.Node.Name, s.State = now.Node, &agenttest.Unchanging{agenttest.Views{Next: []state.View{after}}}
+		s.Node.Name, s.State = now.Node, &agenttest.Unchanging{Views: agenttest.Views{Next: []state.View{after}}}
 		require.NoError(t, os.RemoveAll(filepath.Join(s.replica, "volume/data")))
 		_, err := s.verifyReplica(t.Context(), s.pod)
 		require.ErrorIs(t, err, checkpoint.ErrNotFound)
 	})
 	t.Run("of an older release", func(t *testing.T) {
-		s := newKeptStandby(t)
+		s := newStandbyFixture(t)
 		s.renew()
 		s.older = true
 		s.renew()

@@ -9,8 +9,9 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
-// Latest is the latest standby of a pod that is about to move, if its memory can be continued, and "" otherwise. A renewal that is on its way is
-// waited for: that takes no longer than to send as much once more. omits is that of its [pagedLog].
+// Latest returns the name of the latest standby of a pod that is about to move, and which memory its images omit. The name is
+// empty unless the move can continue from that standby's memory. Latest waits for a renewal in progress, because that is no
+// slower than sending the same data again.
 func (m *Manager) Latest(ctx context.Context, uid string) (name string, omits migrate.Omissions) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
@@ -29,23 +30,23 @@ func (m *Manager) Latest(ctx context.Context, uid string) (name string, omits mi
 		}
 		m.mu.Unlock()
 		select {
-		case <-time.After(notBefore):
+		case <-time.After(minWait):
 		case <-ctx.Done():
 			return "", omits
 		}
 	}
 }
 
-// TakeMemory gives the memory of a pod away that continues a standby. The next one begins anew.
+// TakeMemory hands the memory sender of a standby to a move that continues from it. The next standby is then a full one.
 func (m *Manager) TakeMemory(uid, standby string) (*memsync.Sender, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r := m.renewals[uid]
 	if r == nil || r.running || r.chain == nil || r.chain.Last.Name != standby {
-		return nil, fmt.Errorf("standby %s isn't the latest any more", standby)
+		return nil, fmt.Errorf("standby %s is no longer the latest", standby)
 	}
-	l := r.chain.Memory.Sender
+	chain := r.chain.Memory.Sender
 	r.chain.Memory = nil
 	m.endChain(r)
-	return l, nil
+	return chain, nil
 }

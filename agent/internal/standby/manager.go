@@ -24,8 +24,8 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Manager keep what this node's pods are on other nodes, and what pods of others are here. The latest whole one is in the committed
-// state: from that a pod goes on, and older ones are removed.
+// Manager sends standbys of this node's pods to other nodes, and stores the standbys of theirs. The committed state names the
+// latest complete standby of each pod. A failover restores that one, and older ones are removed.
 type Manager struct {
 	Driver       driver.Inspector
 	Node         *node.Node
@@ -39,50 +39,47 @@ type Manager struct {
 	Router       *network.Router
 	Source       *source.Source
 	Log          *slog.Logger
+	Transport    *transport.Transport
 
-	Transport *transport.Transport
-
-	ended    chan struct{} // says that a renewal has ended; coalesces
+	ended    chan struct{} // signals that a renewal has ended; signals are coalesced
 	incoming transfers
 
 	mu       sync.Mutex
-	renewals map[string]*renewal // by UID of the pod
+	renewals map[string]*renewal // by pod UID
 }
 
 const (
-	// retryDelay is how soon it is tried again to renew a standby.
+	// retryDelay is the delay before a failed renewal is retried.
 	retryDelay = 5 * time.Second
-	// linkTimeout is how long one that is under way waits for a link that is cut. Then there may be a better node for it.
+	// linkTimeout is how long a transfer waits for a broken link. After that, another node may be a better choice.
 	linkTimeout = 30 * time.Second
-	// captureTime is for how long an agent that ends goes on with a checkpoint that it is making. With a lease below 5 s the fence may freeze
-	// the pod before.
-	captureTime = 3 * time.Second
+	// shutdownGrace is how long a stopping agent continues a checkpoint in progress. With a lease below 5 s, the fence may
+	// freeze the pod first.
+	shutdownGrace = 3 * time.Second
+	// pollInterval is how often standbys are checked when nothing is due.
+	pollInterval = time.Second
 )
 
-// renewal is how the standby of a pod is kept.
+// renewal is the replication state of one pod.
 type renewal struct {
-	chain   *checkpointer.Chain // nil: the next one begins another
-	node    string              // has the last of them
-	begun   time.Time           // the latest
-	ended   time.Time           // the one before that, if it is going
-	next    time.Time           // when the next is due
+	chain   *checkpointer.Chain // nil if the next renewal starts a new chain
+	node    string              // the standby node of chain
+	begun   time.Time           // when the latest renewal started
+	ended   time.Time           // when the last finished renewal ended
+	next    time.Time           // when the next renewal is due
 	running bool
-	urgent  bool   // the one that is going: what the pod sends waits for it
-	problem string // why it has failed, "" if it has not
+	urgent  bool   // the pod's output is held until the running renewal ends
+	problem string // why the last renewal failed, or ""
 
-	missingSince time.Time         // since when the node that has the standby is found to be away
-	refusing     map[string]string // nodes that couldn't run the pod when they were asked, and why
+	missingSince time.Time         // since when the standby node has been unavailable
+	refusals     map[string]string // nodes that could not run the pod, and why
 
-	// Of a pod that commits its output to it: what it has sent since then waits, and how long it did at most when the last of it left.
+	// With output commit: packets sent after since are still held, and waited is the longest delay of those released last.
 	since  time.Time
 	waited time.Duration
 }
 
-func (m *Manager) client(node string) peer.Client {
-	return peer.Client{Node: node, Transport: m.Transport, Link: peer.NewLink(node, linkTimeout, m.Log)}
-}
-
-// Run renews standbys when they are due, and removes those that nobody needs, until ctx ends.
+// Run renews standbys when they are due, and removes unneeded ones, until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
 	m.ended = make(chan struct{}, 1)
 	defer m.saveChains()
@@ -92,23 +89,23 @@ func (m *Manager) Run(ctx context.Context) {
 	for m.await(ctx) {
 		v := m.State.View()
 		m.retain(v)
-		var able []state.Pod
-		for _, s := range v.Pods() {
-			if s.Node == m.Node.Name && s.Migration != "" { // the move may continue it
+		var eligible []state.Pod
+		for _, pod := range v.Pods() {
+			if pod.Node == m.Node.Name && pod.Migration != "" { // the move may use the chain
 				continue
 			}
-			if _, ours := m.Owner.Owns(s); !ours || s.Standby == nil || s.Stopped || s.Deleting {
-				m.Forget(s.UID)
+			if _, ours := m.Owner.Owns(pod); !ours || pod.Standby == nil || pod.Stopped || pod.Deleting {
+				m.Forget(pod.UID)
 				continue
 			}
-			if waits, err := m.Owner.AwaitsStart(s); waits || err != nil || m.Owner.Busy(s.UID) {
+			if waiting, err := m.Owner.AwaitsStart(pod); waiting || err != nil || m.Owner.Busy(pod.UID) {
 				continue
 			}
-			able = append(able, s)
+			eligible = append(eligible, pod)
 		}
-		for _, s := range m.inTurn(able) {
-			if r := m.due(s); r != nil {
-				renewing.Go(func() { m.done(ctx, s, r, m.renew(ctx, s, r)) })
+		for _, pod := range m.sortByDue(eligible) {
+			if r := m.due(pod); r != nil {
+				renewing.Go(func() { m.done(ctx, pod, r, m.renew(ctx, pod, r)) })
 			}
 		}
 		if time.Since(swept) < pollInterval {
@@ -121,6 +118,11 @@ func (m *Manager) Run(ctx context.Context) {
 	}
 }
 
+func (m *Manager) client(node string) peer.Client {
+	return peer.Client{Node: node, Transport: m.Transport, Link: peer.NewLink(node, linkTimeout, m.Log)}
+}
+
+// Forget drops the replication state of a pod, unless a renewal is running.
 func (m *Manager) Forget(uid string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -130,40 +132,40 @@ func (m *Manager) Forget(uid string) {
 	}
 }
 
-// retain forgets pods that are gone.
+// retain forgets pods that no longer exist.
 func (m *Manager) retain(v state.View) {
-	there := map[string]bool{}
-	for _, s := range v.Pods() {
-		there[s.UID] = true
+	exists := map[string]bool{}
+	for _, pod := range v.Pods() {
+		exists[pod.UID] = true
 	}
 	m.mu.Lock()
 	all := slices.Collect(maps.Keys(m.renewals))
 	m.mu.Unlock()
 	for _, uid := range all {
-		if !there[uid] {
+		if !exists[uid] {
 			m.Forget(uid)
 		}
 	}
 }
 
-// endChain has the next standby begin anew.
+// endChain closes the chain, so that the next standby is a full one.
 func (m *Manager) endChain(r *renewal) {
 	if r.chain == nil {
 		return
 	}
 	if err := r.chain.Close(); err != nil {
-		m.Log.Warn("a pod's memory is still looked at for its standby", "err", err)
+		m.Log.Warn("could not stop tracking a pod's memory for its standby", "err", err)
 	}
 	if r.chain.Pending {
 		last := r.chain.Last
 		if err := errors.Join(m.Checkpointer.DropSavedChain(last.Pod.UID), m.Checkpoints.Remove(last.Name)); err != nil {
-			m.Log.Warn("a standby that was not sent takes room", "err", err)
+			m.Log.Warn("could not remove an unsent standby", "err", err)
 		}
 	}
 	r.chain = nil
 }
 
-// saveChains leaves to the next agent what it needs to go on with the standbys of pods.
+// saveChains saves the chains, so that the next agent can continue them.
 func (m *Manager) saveChains() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,12 +174,12 @@ func (m *Manager) saveChains() {
 			continue
 		}
 		if err := m.Checkpointer.SaveChain(uid, r.node, r.chain); err != nil {
-			m.Log.Warn("the next agent will send all of a pod to its standby", "uid", uid, "err", err)
+			m.Log.Warn("could not save the checkpoint chain; the next agent will send a full standby", "uid", uid, "err", err)
 		}
 	}
 }
 
-// Problem says why the standby of a pod of this node is not renewed, or returns "".
+// Problem returns why the standby of a local pod is not being renewed, or "".
 func (m *Manager) Problem(uid string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -186,6 +188,3 @@ func (m *Manager) Problem(uid string) string {
 	}
 	return ""
 }
-
-// pollInterval is how often standbys are checked when nothing is due.
-const pollInterval = time.Second

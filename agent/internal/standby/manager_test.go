@@ -19,9 +19,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// At most the interval is lost, unless renewals take most of it; and the pod runs longer than it stands still.
+// At most one interval of work is lost, unless renewals take most of it. The pod also runs for longer than it is paused.
 func TestNextStandbyArrivesInTime(t *testing.T) {
-	for _, c := range []struct{ every, took, paused, next time.Duration }{ // all since the renewal began; it was taken after a tenth of the time
+	for _, c := range []struct{ every, took, paused, next time.Duration }{ // relative to the renewal's start; the checkpoint is taken after took/10
 		{30 * time.Second, 10 * time.Second, time.Second, 18 * time.Second},
 		{30 * time.Second, 20 * time.Second, time.Second, 24 * time.Second},
 		{30 * time.Second, 60 * time.Second, time.Second, 61 * time.Second},
@@ -36,7 +36,7 @@ func TestNextStandbyArrivesInTime(t *testing.T) {
 	}
 }
 
-func TestAStandbyIsDueSoonerIfItsIntervalIsShortenedOrItIsLost(t *testing.T) {
+func TestRescheduleAfterShorterIntervalOrLoss(t *testing.T) {
 	ended := time.Unix(1, 0)
 	for rest, now := range map[time.Duration]state.Standby{
 		time.Hour:   {Every: 2 * time.Hour, Checkpoint: "s-1"},
@@ -49,61 +49,64 @@ func TestAStandbyIsDueSoonerIfItsIntervalIsShortenedOrItIsLost(t *testing.T) {
 	}
 }
 
-func TestAStandbyWaitsForItsNodeAndAvoidsOneThatCouldNotRunIt(t *testing.T) {
+func TestChooseNodeWaitsForHolderAndSkipsRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := agenttest.ThreeNodes(t).Machine.View()
-		s, _ := v.Pod("plain")
-		s.Standby = &state.Standby{Every: time.Second, Node: "nyc"}
+		pod, _ := v.Pod("plain")
+		pod.Standby = &state.Standby{Every: time.Second, Node: "nyc"}
 		var gone []string
-		x, r := &Manager{Node: &node.Node{Name: "fra"}, State: &agenttest.Views{Next: []state.View{v}}, Readiness: func() cluster.Readiness { return agenttest.Away(gone...) }, Log: slog.New(slog.DiscardHandler)}, &renewal{}
-		require.Equal(t, "nyc", must(x.chooseNode(s, r)))
+		m, r := &Manager{
+			Node: &node.Node{Name: "fra"}, State: &agenttest.Views{Next: []state.View{v}},
+			Readiness: func() cluster.Readiness { return agenttest.Away(gone...) }, Log: slog.New(slog.DiscardHandler),
+		}, &renewal{}
+		require.Equal(t, "nyc", nodeOrError(m.chooseNode(pod, r)))
 
 		gone = []string{"nyc"}
-		_, err := x.chooseNode(s, r)
-		require.EqualError(t, err, "waiting for nyc, which was to get it: it does not answer")
+		_, err := m.chooseNode(pod, r)
+		require.EqualError(t, err, "waiting for nyc, the standby node: it does not answer")
 		require.True(t, task.Sleep(t.Context(), linkTimeout))
-		require.Equal(t, "ams", must(x.chooseNode(s, r)))
+		require.Equal(t, "ams", nodeOrError(m.chooseNode(pod, r)))
 
 		gone = nil
 		for _, next := range []string{"nyc", "ams"} {
-			require.Equal(t, next, must(x.chooseNode(s, r)))
-			require.Error(t, r.refusedBy(next, &unableError{next, migrate.Refusal{Reason: "it can't fence"}}))
+			require.Equal(t, next, nodeOrError(m.chooseNode(pod, r)))
+			require.Error(t, r.refusedBy(next, &refusedError{next, migrate.Refusal{Reason: "it can't fence"}}))
 		}
-		_, err = x.chooseNode(s, r)
+		_, err = m.chooseNode(pod, r)
 		require.ErrorContains(t, err, "it can't fence")
-		require.Equal(t, "nyc", must(x.chooseNode(s, r)), "it may be able by now")
+		require.Equal(t, "nyc", nodeOrError(m.chooseNode(pod, r)), "a node that refused is asked again")
 	})
 }
 
-// must is a node, or else what was wrong.
-func must(node string, err error) string {
+// nodeOrError returns the node, or the error's text.
+func nodeOrError(node string, err error) string {
 	if err != nil {
 		return err.Error()
 	}
 	return node
 }
 
-// Who has waited longest is next; a pod whose output waits for its standby waits for no other.
-func TestFewStandbysAreRenewedAtATime(t *testing.T) {
+// The pod that has waited longest is next. A pod with output commit never waits for another.
+func TestConcurrentRenewalsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &Manager{Log: slog.New(slog.DiscardHandler)}
-		pods, going := map[string]state.Pod{}, map[string]*renewal{}
+		m := &Manager{Log: slog.New(slog.DiscardHandler)}
+		pods, running := map[string]state.Pod{}, map[string]*renewal{}
 		for _, uid := range []string{"a", "b", "c", "d", "e"} {
 			pods[uid] = state.Pod{UID: uid, Standby: &state.Standby{Every: time.Minute, CommitsOutput: uid == "e"}}
 		}
 		begin := func() (begun string) {
-			for _, s := range x.inTurn([]state.Pod{pods["a"], pods["b"], pods["c"], pods["d"], pods["e"]}) {
-				if r := x.due(s); r != nil {
-					going[s.UID], begun = r, begun+s.UID
+			for _, pod := range m.sortByDue([]state.Pod{pods["a"], pods["b"], pods["c"], pods["d"], pods["e"]}) {
+				if r := m.due(pod); r != nil {
+					running[pod.UID], begun = r, begun+pod.UID
 				}
 			}
 			return begun
 		}
 		require.Equal(t, "abe", begin())
 		require.Empty(t, begin())
-		x.done(t.Context(), pods["a"], going["a"], errors.New("to be tried again"))
+		m.done(t.Context(), pods["a"], running["a"], errors.New("to be tried again"))
 		require.Equal(t, "c", begin())
-		require.True(t, task.Sleep(t.Context(), renewalTurn))
-		require.Equal(t, "da", begin(), "two that take long keep all others waiting")
+		require.True(t, task.Sleep(t.Context(), slotTimeout))
+		require.Equal(t, "da", begin(), "two slow renewals must not block the others")
 	})
 }

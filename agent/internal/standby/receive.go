@@ -16,15 +16,15 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Receive takes what another node sends of a pod of its own. Meanwhile the replica follows the standby before, on which the mesh has agreed: that may
-// be removed then.
+// Receive stores a standby that a pod's owner sends. Meanwhile it advances the replica to the previous, committed standby, so
+// that this older checkpoint can be removed.
 func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) error {
-	var following errgroup.Group
+	var advancing errgroup.Group
 	end := func() {}
 	c, err := m.Checkpoints.Receive(ctx, r, func(c checkpoint.Checkpoint) error {
 		now, _ := m.State.View().Pod(c.Pod.Name)
 		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
-			return fmt.Errorf("no standby of pod %s is wanted of %s", c.Pod.Name, from)
+			return fmt.Errorf("no standby of pod %s is expected from %s", c.Pod.Name, from)
 		}
 		end = m.incoming.add(from, c.Name, r)
 		replaced := func(of checkpoint.Checkpoint, _ time.Duration) bool {
@@ -36,54 +36,56 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 		if err := m.Replicas.Admit(ctx, c); err != nil || c.Since == "" {
 			return err
 		}
-		following.Go(func() error { return m.Replicas.Advance(ctx, c.Since) })
+		advancing.Go(func() error { return m.Replicas.Advance(ctx, c.Since) })
 		return nil
 	})
 	if err == nil {
 		_, err = io.Copy(io.Discard, r) // the end of the body
 	}
 	end()
-	if errors.Is(err, checkpoint.ErrExists) || errors.Is(err, os.ErrClosed) || peer.Disconnected(err) { // another try is in the way, or this one was given up
+	// Another attempt is still running, or this one was aborted.
+	if errors.Is(err, checkpoint.ErrExists) || errors.Is(err, os.ErrClosed) || peer.Disconnected(err) {
 		err = fmt.Errorf("%w: %w", err, peer.ErrRetry)
 	}
-	if err := errors.Join(err, following.Wait()); err != nil {
+	if err := errors.Join(err, advancing.Wait()); err != nil {
 		return err
 	}
-	if err := m.Images.CopyLayers(ctx, c.Pod.Layers()); err != nil { // it may be that only that node has them
+	if err := m.Images.CopyLayers(ctx, c.Pod.Layers()); err != nil { // the owner may be the only node that has them
 		return fmt.Errorf("%w: %w", err, peer.ErrRetry)
 	}
 	return nil
 }
 
-// RunReplicas has the replicas on this node follow the standbys on which the mesh agrees, until ctx ends, so that little is left to do when one is needed.
+// RunReplicas advances this node's replicas to their committed standbys until ctx ends, so that a failover has little left to
+// do.
 func (m *Manager) RunReplicas(ctx context.Context) {
-	changes, trouble := m.State.Watch(ctx), ""
+	changes, lastErr := m.State.Watch(ctx), ""
 	for ctx.Err() == nil {
 		var errs []error
-		for _, s := range m.State.View().Pods() {
-			if s.Standby == nil || s.Standby.Node != m.Node.Name {
+		for _, pod := range m.State.View().Pods() {
+			if pod.Standby == nil || pod.Standby.Node != m.Node.Name {
 				continue
 			}
-			err := m.Replicas.Advance(ctx, s.Standby.Checkpoint)
+			err := m.Replicas.Advance(ctx, pod.Standby.Checkpoint)
 			if err == nil {
-				err = m.Replicas.Compact(ctx, s.UID)
+				err = m.Replicas.Compact(ctx, pod.UID)
 			}
 			if errors.Is(err, checkpoint.ErrNotFound) {
-				err = m.reportLost(ctx, s)
+				err = m.reportLost(ctx, pod)
 			}
 			if err != nil {
-				errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
+				errs = append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
 			}
 		}
 		if err := errors.Join(errs...); err != nil {
-			if now := err.Error(); now != trouble && ctx.Err() == nil {
-				trouble = now
-				m.Log.Warn("the files of a standby are not ready", "err", err)
+			if now := err.Error(); now != lastErr && ctx.Err() == nil {
+				lastErr = now
+				m.Log.Warn("could not apply a standby to its replica", "err", err)
 			}
 			task.Sleep(ctx, retryDelay)
 			continue
 		}
-		trouble = ""
+		lastErr = ""
 		select {
 		case <-ctx.Done():
 		case <-changes:
@@ -92,12 +94,12 @@ func (m *Manager) RunReplicas(ctx context.Context) {
 	}
 }
 
-// reportLost tells the mesh that the standby of a pod isn't here, unless another has replaced it meanwhile.
-func (m *Manager) reportLost(ctx context.Context, s state.Pod) error {
-	if now, _ := m.State.View().Pod(s.Name); now.Standby == nil || now.Standby.Checkpoint != s.Standby.Checkpoint {
+// reportLost tells the mesh that a pod's standby is missing here, unless a newer one has replaced it.
+func (m *Manager) reportLost(ctx context.Context, pod state.Pod) error {
+	if now, _ := m.State.View().Pod(pod.Name); now.Standby == nil || now.Standby.Checkpoint != pod.Standby.Checkpoint {
 		return nil
 	}
-	m.Log.Warn("the standby of a pod is gone: it has none until all of it has come anew", "pod", s.Name)
-	_, err := m.State.Propose(ctx, state.DropStandby{UID: s.UID, Node: m.Node.Name, Checkpoint: s.Standby.Checkpoint})
+	m.Log.Warn("a pod's standby is missing; the pod has none until a full one arrives", "pod", pod.Name)
+	_, err := m.State.Propose(ctx, state.DropStandby{UID: pod.UID, Node: m.Node.Name, Checkpoint: pod.Standby.Checkpoint})
 	return err
 }

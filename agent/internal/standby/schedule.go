@@ -10,19 +10,19 @@ import (
 )
 
 const (
-	// maxRenewals are taken and sent at a time. All at once would share the processors while their pods stand still, and each would count on
-	// the room on the disk for itself.
+	// maxRenewals limits concurrent renewals. More would compete for CPU while their pods are frozen, and each would count on
+	// the same free disk space.
 	maxRenewals = 2
-	// renewalTurn is how long one keeps others from beginning at most: a pod's first standby may take many minutes to arrive.
-	renewalTurn = 30 * time.Second
+	// slotTimeout is how long a renewal counts against maxRenewals. A pod's first standby may take many minutes to send.
+	slotTimeout = 30 * time.Second
 )
 
-// inTurn sorts pods by when their standbys are due, so that none waits for ever.
-func (m *Manager) inTurn(pods []state.Pod) []state.Pod {
+// sortByDue sorts pods by when their standbys are due, so that none starves.
+func (m *Manager) sortByDue(pods []state.Pod) []state.Pod {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	next := func(s state.Pod) time.Time {
-		if r := m.renewals[s.UID]; r != nil {
+	next := func(pod state.Pod) time.Time {
+		if r := m.renewals[pod.UID]; r != nil {
 			return r.next
 		}
 		return time.Time{}
@@ -31,28 +31,28 @@ func (m *Manager) inTurn(pods []state.Pod) []state.Pod {
 	return pods
 }
 
-// full says whether others have to wait. Those that can't wait don't count. The caller holds mu.
+// full reports whether maxRenewals is reached. Urgent renewals don't count. The caller holds mu.
 func (m *Manager) full() bool {
 	n := 0
 	for _, r := range m.renewals {
-		if r.running && !r.urgent && time.Since(r.begun) < renewalTurn {
+		if r.running && !r.urgent && time.Since(r.begun) < slotTimeout {
 			n++
 		}
 	}
 	return n >= maxRenewals
 }
 
-// notBefore is how soon it is looked again at the earliest: what is due may have to wait for something else.
-const notBefore = 100 * time.Millisecond
+// minWait is the shortest time between two checks. It avoids a busy loop when a due renewal is blocked.
+const minWait = 100 * time.Millisecond
 
-// await returns when a renewal may be due, or after lookEvery; false says that ctx has ended.
+// await returns when a renewal may be due, or after pollInterval. It returns false if ctx has ended.
 func (m *Manager) await(ctx context.Context) bool {
 	pause := pollInterval
 	m.mu.Lock()
 	full := m.full()
 	for _, r := range m.renewals {
-		if !r.running && (r.urgent || !full) { // else the end of another one tells
-			pause = min(pause, max(time.Until(r.next), notBefore))
+		if !r.running && (r.urgent || !full) { // otherwise m.ended wakes the loop
+			pause = min(pause, max(time.Until(r.next), minWait))
 		}
 	}
 	m.mu.Unlock()
@@ -65,42 +65,44 @@ func (m *Manager) await(ctx context.Context) bool {
 	return true
 }
 
-// due begins the next renewal of a pod's standby if it is time, none is going on, and it needn't wait for those of other pods.
-func (m *Manager) due(s state.Pod) *renewal {
+// due marks a pod's renewal as running and returns it. It returns nil if the renewal is not due, is already running, or must
+// wait for those of other pods.
+func (m *Manager) due(pod state.Pod) *renewal {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	r := m.renewals[s.UID]
+	r := m.renewals[pod.UID]
 	if r == nil {
 		r = &renewal{since: time.Now()}
 		if m.renewals == nil {
 			m.renewals = map[string]*renewal{}
 		}
-		m.renewals[s.UID] = r
+		m.renewals[pod.UID] = r
 	}
-	r.reschedule(*s.Standby)
-	urgent := s.CommitsOutput()
+	r.reschedule(*pod.Standby)
+	urgent := pod.CommitsOutput()
 	if r.running || time.Now().Before(r.next) || !urgent && m.full() {
 		return nil
 	}
 	r.running, r.urgent, r.begun = true, urgent, time.Now()
-	r.next = r.begun.Add(s.Standby.Every)
+	r.next = r.begun.Add(pod.Standby.Every)
 	return r
 }
 
-// reschedule has the next one begin sooner if the interval was made shorter since the last, or the mesh has lost that.
-func (r *renewal) reschedule(s state.Standby) {
+// reschedule brings the next renewal forward if the interval was shortened, or if the mesh has lost the last standby.
+func (r *renewal) reschedule(pod state.Standby) {
 	if r.running || r.problem != "" || r.chain == nil {
 		return
 	}
-	if s.Checkpoint == "" {
-		s.Every = retryDelay // by then this node has heard of one that was just agreed on
+	if pod.Checkpoint == "" {
+		pod.Every = retryDelay // long enough for a standby that was just committed to appear in the view
 	}
-	if latest := r.ended.Add(max(s.Every, r.chain.Last.Paused)); latest.Before(r.next) {
+	if latest := r.ended.Add(max(pod.Every, r.chain.Last.Paused)); latest.Before(r.next) {
 		r.next = latest
 	}
 }
 
-func (m *Manager) done(ctx context.Context, s state.Pod, r *renewal, err error) {
+// done records the result of a renewal, and schedules the next one.
+func (m *Manager) done(ctx context.Context, pod state.Pod, r *renewal, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r.running, r.ended = false, time.Now()
@@ -110,23 +112,23 @@ func (m *Manager) done(ctx context.Context, s state.Pod, r *renewal, err error) 
 	}
 	if err == nil {
 		r.problem = ""
-		r.next = renewAt(r.begun, time.Now(), r.chain.Last, s.Standby.Every)
+		r.next = renewAt(r.begun, time.Now(), r.chain.Last, pod.Standby.Every)
 		return
 	}
-	rest := min(retryDelay, s.Standby.Every)
-	if !r.chain.Undelivered() { // the next try freezes the pod
+	rest := min(retryDelay, pod.Standby.Every)
+	if !r.chain.Undelivered() { // the next attempt freezes the pod again
 		rest = max(rest, time.Since(r.begun)/8)
 	}
 	r.next = time.Now().Add(rest)
 	if now := err.Error(); now != r.problem && ctx.Err() == nil {
 		r.problem = now
-		m.Log.Warn("a standby can't be renewed", "pod", s.Name, "err", err)
+		m.Log.Warn("could not renew a standby", "pod", pod.Name, "err", err)
 	}
 }
 
-// renewAt says when a standby is due whose last renewal has ended now: if the next one takes as long, it arrives just before the last is as old as the
-// owner chose, and never is more lost with the host. Where that would be all the time, link and nodes rest an eighth as long as a renewal takes, and
-// the pod runs four times as long as it stands still.
+// renewAt returns when the next renewal is due, given that the last one ended now. If the next takes as long, it arrives just
+// before the last standby is one interval old, so losing the host loses no more than that. Where this would mean renewing
+// constantly, the pause is an eighth of a renewal's duration, or four times the pod's freeze if that is longer.
 func renewAt(begun, now time.Time, last checkpoint.Checkpoint, every time.Duration) time.Time {
 	took := now.Sub(begun)
 	rest := max(last.Taken.Add(every*9/10).Sub(now)-took, took/8, 4*last.Paused)

@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// sweep removes standbys that are not the latest of a pod, nor on their way to be it.
+// sweep removes the standbys that are no longer needed, with their partial transfers, saved chains and replicas.
 func (m *Manager) sweep(v state.View) error {
 	all, err := m.Checkpoints.List()
 	if err != nil {
@@ -22,24 +22,25 @@ func (m *Manager) sweep(v state.View) error {
 			return err
 		}
 	}
-	useless := func(of checkpoint.Checkpoint, waits time.Duration) bool {
-		return waits > partialTimeout || !m.needed(v, of)
+	unwanted := func(of checkpoint.Checkpoint, waiting time.Duration) bool {
+		return waiting > partialTimeout || !m.needed(v, of)
 	}
-	return errors.Join(m.Checkpoints.DropParts(useless), m.Checkpointer.SweepSavedChains(v), m.Replicas.Sweep(all))
+	return errors.Join(m.Checkpoints.DropParts(unwanted), m.Checkpointer.SweepSavedChains(v), m.Replicas.Sweep(all))
 }
 
+// needed reports whether c is a pod's committed standby, is about to become it, or is being restored.
 func (m *Manager) needed(v state.View, c checkpoint.Checkpoint) bool {
-	s, ok := v.Pod(c.Pod.Name)
-	if !ok || s.UID != c.Pod.UID {
+	pod, ok := v.Pod(c.Pod.Name)
+	if !ok || pod.UID != c.Pod.UID {
 		return false
 	}
-	if s.Origin != nil && s.Origin.Checkpoint == c.Name && s.Node == m.Node.Name {
-		waits, err := m.Owner.AwaitsStart(s)
-		return waits || err != nil
+	if pod.Origin != nil && pod.Origin.Checkpoint == c.Name && pod.Node == m.Node.Name {
+		waiting, err := m.Owner.AwaitsStart(pod)
+		return waiting || err != nil
 	}
-	if s.Standby == nil {
+	if pod.Standby == nil {
 		return false
 	}
-	newer := s.Standby.Epoch != s.Epoch || c.Taken.After(s.Standby.Taken)
-	return s.Standby.Checkpoint == c.Name || c.Pod.Epoch == s.Epoch && newer
+	newer := pod.Standby.Epoch != pod.Epoch || c.Taken.After(pod.Standby.Taken)
+	return pod.Standby.Checkpoint == c.Name || c.Pod.Epoch == pod.Epoch && newer
 }

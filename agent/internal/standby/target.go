@@ -13,44 +13,47 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// chooseNode is the node that gets the standby of a pod: the one that has the last or is getting it, as long as it will do, else the best there is.
-func (m *Manager) chooseNode(s state.Pod, r *renewal) (string, error) {
+// chooseNode returns the node for a pod's standby. It keeps the node that has or is receiving the last standby while that node
+// fits, and otherwise asks the scheduler.
+func (m *Manager) chooseNode(pod state.Pod, r *renewal) (string, error) {
 	v, ready := m.State.View(), m.Readiness()
-	ask := state.Request{Pod: &s, To: s.Standby.To, Ready: ready, Exclude: map[string]string{s.Node: "the pod runs there"}}
-	maps.Copy(ask.Exclude, r.refusing)
-	d := state.Schedule(v, ask)
-	elsewhere := func(f state.Fit) bool { return f.Node != s.Node }
-	if ask.To != "" && !slices.ContainsFunc(d.Nodes, elsewhere) { // it has come to where its standby was to be
-		ask.To = ""
-		d = state.Schedule(v, ask)
+	req := state.Request{Pod: &pod, To: pod.Standby.To, Ready: ready, Exclude: map[string]string{pod.Node: "the pod runs there"}}
+	maps.Copy(req.Exclude, r.refusals)
+	d := state.Schedule(v, req)
+	elsewhere := func(f state.Fit) bool { return f.Node != pod.Node }
+	if req.To != "" && !slices.ContainsFunc(d.Nodes, elsewhere) { // the pod has moved to where its standby was meant to be
+		req.To = ""
+		d = state.Schedule(v, req)
 	}
-	has := s.Standby.Node
+	holder := pod.Standby.Node
 	if r.chain.Undelivered() {
-		has = r.node
+		holder = r.node
 	}
 	for _, f := range d.Nodes {
-		if f.Node != has {
+		if f.Node != holder {
 			continue
 		}
 		if f.Fits {
 			r.missingSince = time.Time{}
 			return f.Node, nil
 		}
-		// Another node would need all of the pod, and this one's agent may only be restarted. Answers that wait for a standby can't wait for that.
-		if why := ready(f.Node); why != "" && !s.CommitsOutput() {
+		// Wait: the node's agent may only be restarting, and another node would need a full standby. A pod with output commit
+		// can't wait, because its responses are held.
+		if why := ready(f.Node); why != "" && !pod.CommitsOutput() {
 			if r.missingSince = cmp.Or(r.missingSince, time.Now()); time.Since(r.missingSince) < r.nodeTimeout() {
-				return "", fmt.Errorf("waiting for %s, which was to get it: %s", f.Node, why)
+				return "", fmt.Errorf("waiting for %s, the standby node: %s", f.Node, why)
 			}
 		}
 	}
 	if d.Node == "" {
-		r.refusing = nil // they are asked again
-		return "", cluster.Unschedulable("keeping a standby of pod "+s.Name, v, ask, d)
+		r.refusals = nil // ask them again next time
+		return "", cluster.Unschedulable("keeping a standby of pod "+pod.Name, v, req, d)
 	}
 	return d.Node, nil
 }
 
-// nodeTimeout is how long the node is waited for that is missed. If all of the pod was on its way there, another node would take as long to get as far.
+// nodeTimeout returns how long to wait for a missing standby node. During a first, full transfer it is the time spent so far,
+// because another node would need as long to catch up.
 func (r *renewal) nodeTimeout() time.Duration {
 	if !r.chain.FirstUndelivered() {
 		return linkTimeout
@@ -58,29 +61,29 @@ func (r *renewal) nodeTimeout() time.Duration {
 	return min(max(r.missingSince.Sub(r.chain.Last.Taken), linkTimeout), partialTimeout)
 }
 
-// unableError says that a node couldn't run a pod.
-type unableError struct {
+// refusedError means that a node could not run a pod.
+type refusedError struct {
 	node string
 	why  migrate.Refusal
 }
 
-func (e *unableError) Error() string {
+func (e *refusedError) Error() string {
 	return fmt.Sprintf("%s couldn't run the pod: %s", e.node, e.why)
 }
 
-// refusedBy has the next try go to another node if err says that this one is unable, and returns err.
+// refusedBy excludes a node from the next attempt if err is its refusal. It returns err.
 func (r *renewal) refusedBy(node string, err error) error {
-	if unable, ok := errors.AsType[*unableError](err); ok {
-		if r.refusing == nil {
-			r.refusing = map[string]string{}
+	if refused, ok := errors.AsType[*refusedError](err); ok {
+		if r.refusals == nil {
+			r.refusals = map[string]string{}
 		}
-		r.refusing[node] = unable.why.String()
+		r.refusals[node] = refused.why.String()
 	}
 	return err
 }
 
 // CheckTarget returns an error if no node can take the standby that a pod asks for.
-func (m *Manager) CheckTarget(s state.Pod) error {
-	_, err := m.chooseNode(s, &renewal{})
+func (m *Manager) CheckTarget(pod state.Pod) error {
+	_, err := m.chooseNode(pod, &renewal{})
 	return err
 }
