@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -14,25 +15,25 @@ import (
 
 // Check asks both ends whether a pod of this node can move to the target. Nothing is reserved or changed.
 func (m *Manager) Check(ctx context.Context, p state.Pod, target string, o api.MoveOptions) (api.Preflight, error) {
-	ahead, err := m.preflight(ctx, p, target, o)
+	result, err := m.preflight(ctx, p, target, o)
 	if err != nil {
 		return api.Preflight{}, err
 	}
-	return preflightOf(ahead), nil
+	return preflightOf(result), nil
 }
 
-// DryRun is lookAhead, and says what the move would take if it can be.
+// DryRun is like Check. If the move is possible, it also forecasts its duration and downtime.
 func (m *Manager) DryRun(ctx context.Context, p state.Pod, target string, o api.MoveOptions) (api.Preflight, error) {
-	ahead, err := m.preflight(ctx, p, target, o)
+	result, err := m.preflight(ctx, p, target, o)
 	if err != nil {
 		return api.Preflight{}, err
 	}
-	out := preflightOf(ahead)
+	out := preflightOf(result)
 	if len(out.Refusals) > 0 {
 		return out, nil
 	}
-	if out.Forecast, err = m.forecast(ctx, ahead); err != nil {
-		out.Warnings = append(out.Warnings, "what the move would take is not known: "+err.Error())
+	if out.Forecast, err = m.forecast(ctx, result); err != nil {
+		out.Warnings = append(out.Warnings, "could not forecast the move: "+err.Error())
 	}
 	return out, nil
 }
@@ -42,28 +43,36 @@ func (m *Manager) preflight(ctx context.Context, p state.Pod, target string, o a
 	if err != nil {
 		return migrate.Preflight{}, err
 	}
-	ahead, err := migrate.LookAhead(ctx, plan, m.Source, peer.Client{Node: target, Transport: m.Transport})
+	result, err := migrate.LookAhead(ctx, plan, m.Source, peer.Client{Node: target, Transport: m.Transport})
 	if err != nil {
-		return ahead, moveError(plan, err)
+		return result, moveError(plan, err)
 	}
-	return ahead, nil
+	return result, nil
 }
 
-func preflightOf(ahead migrate.Preflight) api.Preflight {
-	plan, f := ahead.Plan, ahead.Facts
+// preflightOf converts a preflight result to its API form.
+func preflightOf(result migrate.Preflight) api.Preflight {
+	plan, f := result.Plan, result.Facts
 	out := api.Preflight{
-		Pod: plan.Pod.Name, From: plan.Source, To: plan.Target, Refusals: cluster.APIRefusals(ahead.Refusals()), Warnings: ahead.Warnings(),
+		Pod: plan.Pod.Name, From: plan.Source, To: plan.Target, Refusals: cluster.APIRefusals(result.Refusals()), Warnings: result.Warnings(),
 		Processes: f.Processes, Descriptors: f.Descriptors, MemoryBytes: f.MemoryBytes, FilesBytes: f.UpperBytes, Files: f.UpperFiles,
-		MissingBytes: ahead.MissingBytes(), MS: api.Milliseconds(ahead.Took),
+		MissingBytes: result.MissingBytes(), MS: api.Milliseconds(result.Took),
 	}
-	for _, d := range ahead.Offer.Missing {
+	for _, d := range result.Offer.Missing {
 		out.MissingLayers = append(out.MissingLayers, string(d))
 	}
 	return out
 }
 
-// plan is the move of a pod of this node.
+// plan returns the plan for moving a pod of this node. It fails if the options are invalid or the pod is stopped.
 func (m *Manager) plan(p state.Pod, target string, o api.MoveOptions) (migrate.Plan, error) {
-	mode, t, err := options(m.Driver, p, o)
-	return migrate.Plan{ID: "m-" + node.NewID(), Pod: p, Source: m.Config.Node, Target: target, Mode: mode, Terms: t, Asked: time.Now()}, err
+	mode, terms, err := options(m.Driver, p, o)
+	if err != nil {
+		return migrate.Plan{}, err
+	}
+	if p.Stopped {
+		return migrate.Plan{}, api.Errorf(api.FailedPrecondition, fmt.Sprintf("moving %s to %s", p.Name, target), "it is stopped").
+			WithCure("start it first: drover pod start " + p.Name)
+	}
+	return migrate.Plan{ID: "m-" + node.NewID(), Pod: p, Source: m.Config.Node, Target: target, Mode: mode, Terms: terms, Asked: time.Now()}, nil
 }

@@ -14,12 +14,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// watcher remembers what it was told of a move.
-type watcher struct{ told []string }
+// watcher records the events of a move.
+type watcher struct{ seen []string }
 
-func (w *watcher) Started(m api.Move) { w.told = append(w.told, "started "+m.ID) }
+func (w *watcher) Started(m api.Move) { w.seen = append(w.seen, "started "+m.ID) }
 
-func (w *watcher) Event(e api.Event) { w.told = append(w.told, e.Step) }
+func (w *watcher) Event(e api.Event) { w.seen = append(w.seen, e.Step) }
 
 func newMove() (*Move, context.Context) {
 	ctx, cancel := context.WithCancel(context.Background())
@@ -27,48 +27,48 @@ func newMove() (*Move, context.Context) {
 	return &Move{plan: plan, cancel: cancel, done: make(chan struct{}), changed: make(chan struct{})}, ctx
 }
 
-// TestEachWatcherHearsAllInOrder lets some watch from the start, and some who come late.
-func TestEachWatcherHearsAllInOrder(t *testing.T) {
+// Some watchers follow the move from its start, and others join late.
+func TestEveryWatcherGetsAllEventsInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x, _ := newMove()
+		move, _ := newMove()
 		want := []string{"started m1"}
 		const watchers = 20
 		all := make([]watcher, watchers)
 		ended := make(chan error)
 		for i := range all {
 			if i >= watchers/2 {
-				x.publish(migrate.Progress{Step: string(rune('a' + i))})
+				move.publish(migrate.Progress{Step: string(rune('a' + i))})
 				want = append(want, string(rune('a'+i)))
 			}
 			go func() {
-				_, err := (&Manager{Tasks: task.NewGroup(t.Context())}).Follow(t.Context(), x, &all[i])
+				_, err := (&Manager{Tasks: task.NewGroup(t.Context())}).Follow(t.Context(), move, &all[i])
 				ended <- err
 			}()
 			if i%3 == 0 {
 				synctest.Wait()
 			}
 		}
-		x.publish(migrate.Progress{Step: "last"})
+		move.publish(migrate.Progress{Step: "last"})
 		want = append(want, "last")
-		close(x.done)
+		close(move.done)
 		for range all {
 			require.NoError(t, <-ended)
 		}
 		for i := range all {
-			require.Equal(t, want, all[i].told)
+			require.Equal(t, want, all[i].seen)
 		}
 	})
 }
 
-// TestWatcherThatLeavesCancelsAndWaits ends a request: its move is cancelled, and what becomes of it still told.
-func TestWatcherThatLeavesCancelsAndWaits(t *testing.T) {
+// Ending a request cancels its move, and the watcher still gets the outcome.
+func TestEndedRequestCancelsMoveAndWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x, moving := newMove()
+		move, moving := newMove()
 		ctx, leave := context.WithCancel(t.Context())
 		var w watcher
 		ended := make(chan error, 1)
 		go func() {
-			_, err := (&Manager{Tasks: task.NewGroup(t.Context())}).Follow(ctx, x, &w)
+			_, err := (&Manager{Tasks: task.NewGroup(t.Context())}).Follow(ctx, move, &w)
 			ended <- err
 		}()
 		synctest.Wait()
@@ -76,13 +76,13 @@ func TestWatcherThatLeavesCancelsAndWaits(t *testing.T) {
 		leave()
 		synctest.Wait()
 		require.Error(t, moving.Err())
-		require.Empty(t, ended, "the move is not settled yet")
-		x.publish(migrate.Progress{Step: "final", Status: migrate.Undone})
-		x.err = &migrate.Error{Step: "final", Node: "ams", Cause: errors.New("cut"), Settled: "the pod goes on at ams"}
-		close(x.done)
+		require.Empty(t, ended, "the move has not been undone yet")
+		move.publish(migrate.Progress{Step: "final", Status: migrate.Undone})
+		move.err = &migrate.Error{Step: "final", Node: "ams", Cause: errors.New("cut"), Settled: "the pod goes on at ams"}
+		close(move.done)
 		err := <-ended
 		require.Equal(t, api.Aborted, api.AsError(err).Code)
 		require.ErrorContains(t, err, "final")
-		require.Equal(t, []string{"started m1", "final"}, w.told)
+		require.Equal(t, []string{"started m1", "final"}, w.seen)
 	})
 }

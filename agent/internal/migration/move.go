@@ -12,20 +12,20 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Move is a departure under way.
+// Move is an outgoing move in progress.
 type Move struct {
-	plan      migrate.Plan
-	departure *migrate.Departure
-	asked     context.Context //nolint:containedctx // ends when nobody wants the move any more; that of next too
-	cancel    context.CancelFunc
-	done      chan struct{} // closed when report, err and next are set
-	report    migrate.Report
-	err       error
-	next      *Move // begins this one again, which the stop of an agent has ended
+	plan       migrate.Plan
+	departure  *migrate.Departure
+	requestCtx context.Context //nolint:containedctx // cancels this move and its retries
+	cancel     context.CancelFunc
+	done       chan struct{} // closed when report, err and next are set
+	report     migrate.Report
+	err        error
+	next       *Move // the retry of this move, if an agent shutdown interrupted it
 
 	mu      sync.Mutex
 	events  []migrate.Progress
-	changed chan struct{} // closed and made anew with each event
+	changed chan struct{} // closed and replaced on each event
 }
 
 func (m *Move) publish(p migrate.Progress) {
@@ -36,37 +36,37 @@ func (m *Move) publish(p migrate.Progress) {
 	m.changed = make(chan struct{})
 }
 
-// since returns the events after the first n, and what closes with the next.
+// since returns the events after the first n, and a channel that is closed on the next one.
 func (m *Move) since(n int) ([]migrate.Progress, <-chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.events[n:]), m.changed
 }
 
-// stream tells progress what happens until the move has ended.
+// stream reports events to progress until the move has ended.
 func (m *Move) stream(progress api.Progress) {
 	p := m.plan
 	progress.Started(api.Move{ID: p.ID, Pod: p.Pod.Name, From: p.Source, To: p.Target, Mode: string(p.Mode)})
-	told := 0
-	for over := false; ; {
-		events, news := m.since(told)
+	seen := 0
+	for done := false; ; {
+		events, changed := m.since(seen)
 		for _, e := range events {
 			progress.Event(eventOf(e))
 		}
-		told += len(events)
-		if over {
+		seen += len(events)
+		if done {
 			return
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-m.done:
-			over = true
+			done = true
 		}
 	}
 }
 
-// outcome is the record of a move that was undone. Its end was agreed, and this node hears of it a moment later.
-func (m *Move) outcome(ctx context.Context, l cluster.State) (state.Migration, error) {
+// outcome returns the record of a move that was undone. The abort is committed, but may take a moment to reach this node.
+func (m *Move) outcome(ctx context.Context, mesh cluster.State) (state.Migration, error) {
 	if _, begun := errors.AsType[*migrate.Error](m.err); !begun {
 		p := m.plan
 		return state.Migration{
@@ -76,9 +76,9 @@ func (m *Move) outcome(ctx context.Context, l cluster.State) (state.Migration, e
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	changes := l.Watch(ctx)
+	changes := mesh.Watch(ctx)
 	for {
-		if r, ok := l.View().Migration(m.plan.ID); ok && !r.Phase.Open() {
+		if r, ok := mesh.View().Migration(m.plan.ID); ok && !r.Phase.Open() {
 			return r, nil
 		}
 		select {
@@ -98,5 +98,5 @@ func (m *Move) step() string {
 	return m.events[len(m.events)-1].Step
 }
 
-// Err returns why a move that has ended failed, or nil.
+// Err returns the error of a move that has ended, or nil if it succeeded.
 func (m *Move) Err() error { return m.err }

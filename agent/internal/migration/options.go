@@ -13,65 +13,66 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// options are those of a pod's move: what its caller asks for goes before what the pod says, and that before the defaults.
+// options returns the mode and options of a move. The caller's choice overrides the pod's annotations, which override the
+// defaults.
 func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrate.Mode, migrate.Terms, error) {
 	what := "moving " + p.Name
-	says, err := manifests.Settings(p)
+	settings, err := manifests.Settings(p)
 	if err != nil {
 		return "", migrate.Terms{}, fmt.Errorf("%s: reading its manifest: %w", what, err)
 	}
 
-	mode := migrate.Mode(cmp.Or(o.Mode, says.Mode, string(migrate.DefaultMode)))
-	t := migrate.Terms{
-		OnDivergence: converge.Answer(cmp.Or(o.OnDivergence, says.OnDivergence)),
-		Budget:       cmp.Or(o.Budget, says.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
+	mode := migrate.Mode(cmp.Or(o.Mode, settings.Mode, string(migrate.DefaultMode)))
+	terms := migrate.Terms{
+		OnDivergence: converge.Answer(cmp.Or(o.OnDivergence, settings.OnDivergence)),
+		Budget:       cmp.Or(o.Budget, settings.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
 	}
-	t.Insists = o.Mode != "" || says.Mode != "" || t.Budget != 0 || t.OnDivergence != "" && t.OnDivergence != converge.AnswerFreeze
+	terms.Insists = o.Mode != "" || settings.Mode != "" || terms.Budget != 0 || terms.OnDivergence != "" && terms.OnDivergence != converge.AnswerFreeze
 	refused := &api.Error{Code: api.InvalidArgument, What: what}
 	if !slices.Contains(migrate.Modes(), mode) {
 		refused.Violations = append(refused.Violations, api.Violation{Field: "mode", Why: notOneOf(mode, migrate.Modes())})
 	}
-	if all := converge.Answers(); t.OnDivergence != "" && !slices.Contains(all, t.OnDivergence) {
-		refused.Violations = append(refused.Violations, api.Violation{Field: "on-divergence", Why: notOneOf(t.OnDivergence, all)})
+	if all := converge.Answers(); terms.OnDivergence != "" && !slices.Contains(all, terms.OnDivergence) {
+		refused.Violations = append(refused.Violations, api.Violation{Field: "on-divergence", Why: notOneOf(terms.OnDivergence, all)})
 	}
 	if p.NeedsLease() {
-		refused.Violations = append(refused.Violations, failoverConflicts(mode, t.OnDivergence)...)
+		refused.Violations = append(refused.Violations, failoverConflicts(mode, terms.OnDivergence)...)
 	}
 	for _, n := range []struct {
-		field string
-		below bool
+		field    string
+		negative bool
 	}{
-		{"downtime-budget", t.Budget < 0}, {"bandwidth", t.Bandwidth < 0}, {"timeout", t.Timeout < 0}, {"stall-timeout", t.Stall < 0},
+		{"downtime-budget", terms.Budget < 0}, {"bandwidth", terms.Bandwidth < 0}, {"timeout", terms.Timeout < 0}, {"stall-timeout", terms.Stall < 0},
 	} {
-		if n.below {
-			refused.Violations = append(refused.Violations, api.Violation{Field: n.field, Why: "is below zero"})
+		if n.negative {
+			refused.Violations = append(refused.Violations, api.Violation{Field: n.field, Why: "must not be negative"})
 		}
 	}
 	if len(refused.Violations) > 0 {
 		return "", migrate.Terms{}, refused
 	}
-	return mode, t, nil
+	return mode, terms, nil
 }
 
-// notOneOf says that a word is none of those.
-func notOneOf[T ~string](word T, of []T) string {
+// notOneOf returns the message for a value that is not among the allowed ones.
+func notOneOf[T ~string](value T, allowed []T) string {
 	var all []string
-	for _, one := range of {
+	for _, one := range allowed {
 		all = append(all, string(one))
 	}
-	return fmt.Sprintf("%q is none of %s", word, strings.Join(all, ", "))
+	return fmt.Sprintf("%q is not one of %s", value, strings.Join(all, ", "))
 }
 
-// failoverConflicts is what of a move would make the pod depend on two nodes at a time, which one with a failover policy must not: the
-// loss of either would be that of the pod, and the policy promises that it survives the loss of any.
+// failoverConflicts rejects options that would make a pod with a failover policy depend on two nodes at once. Losing either
+// would lose the pod, but the policy promises that it survives the loss of any node.
 func failoverConflicts(mode migrate.Mode, answer converge.Answer) (all []api.Violation) {
-	const why = " leaves memory behind, until it has crossed the loss of either node is the loss of the pod, and the pod's failover policy " +
-		"(drover.dev/failover) promises otherwise; "
+	const why = " leaves memory on the source, so losing either node before it is sent would lose the pod. That conflicts with " +
+		"the pod's failover policy (drover.dev/failover); use "
 	if mode == migrate.PostCopy || mode == migrate.Hybrid {
-		all = append(all, api.Violation{Field: "mode", Why: string(mode) + why + "pre-copy doesn't"})
+		all = append(all, api.Violation{Field: "mode", Why: string(mode) + why + "pre-copy"})
 	}
 	if answer == converge.AnswerHybrid {
-		all = append(all, api.Violation{Field: "on-divergence", Why: string(answer) + why + "throttle, freeze and fail don't"})
+		all = append(all, api.Violation{Field: "on-divergence", Why: string(answer) + why + "throttle, freeze or fail"})
 	}
 	return all
 }

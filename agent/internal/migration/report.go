@@ -45,25 +45,25 @@ func eventOf(p migrate.Progress) api.Event {
 	return e
 }
 
-// percent is a share with one decimal.
+// percent converts a fraction to a percentage with one decimal.
 func percent(share float64) float64 { return math.Round(1000*share) / 10 }
 
-// moveError says what became of a move that failed.
+// moveError converts the error of a failed move to an API error.
 func moveError(p migrate.Plan, err error) error {
 	what := fmt.Sprintf("moving %s to %s", p.Pod.Name, p.Target)
 	var refused *migrate.RefusedError
 	var failed *migrate.Error
-	var said *api.Error
+	var apiErr *api.Error
 	switch {
-	case errors.As(err, &said):
-		return said
+	case errors.As(err, &apiErr):
+		return apiErr
 	case errors.As(err, &failed):
 		why := fmt.Sprintf("step %s failed on %s: %v", failed.Step, failed.Node, failed.Cause)
 		if errors.Is(failed.Cause, migrate.ErrCancelled) {
 			why = "it was cancelled at step " + failed.Step
 		}
 		e := api.Errorf(api.Aborted, what, "%s", why).WithCure(failed.Settled)
-		if errors.As(failed.Cause, &refused) { // it has come up since it was looked for
+		if errors.As(failed.Cause, &refused) { // the obstacle appeared after preflight
 			e.Why, e.Refusals = fmt.Sprintf("at step %s %s", failed.Step, refused.Summary()), cluster.APIRefusals(refused.Refusals)
 		}
 		return e

@@ -24,7 +24,7 @@ func (s standbySource) Facts(ctx context.Context, p state.Pod) (migrate.Facts, e
 	f, err := s.Source.Facts(ctx, p)
 	if err == nil && p.Standby != nil && p.Standby.Node == s.target {
 		var omits migrate.Omissions
-		if f.Standby, omits = s.standbys.Latest(ctx, p.UID); f.Standby != "" { // what is continued is looked at as it was
+		if f.Standby, omits = s.standbys.Latest(ctx, p.UID); f.Standby != "" { // track memory the same way as the standby did
 			f.HugePages, f.SegmentPages = f.HugePages && omits.HugePages, f.SegmentPages && omits.SegmentPages
 		}
 	}
@@ -36,12 +36,12 @@ func (s standbySource) Memory(ctx context.Context, p migrate.Plan, pages io.Writ
 	if p.Standby == "" {
 		return s.Source.Memory(ctx, p, pages)
 	}
-	l, err := s.standbys.TakeMemory(p.Pod.UID, p.Standby)
+	sender, err := s.standbys.TakeMemory(p.Pod.UID, p.Standby)
 	if err != nil {
 		return nil, err
 	}
-	l.Sender.Continue(pages)
-	return l, nil
+	sender.Sender.Continue(pages)
+	return sender, nil
 }
 
 // lockingSource is the source for moves that an earlier agent has left. It locks the pod while it thaws or retires it; the

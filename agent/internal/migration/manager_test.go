@@ -8,23 +8,25 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
-// slowLedger is a ledger that hears of the next change when somebody watches it.
-type slowLedger struct {
+// laggingState applies its pending commands only when it is watched.
+type laggingState struct {
 	cluster.State
 	machine *state.Machine
 	next    []state.Command
 }
 
-func (l *slowLedger) View() state.View { return l.machine.View() }
+func (l *laggingState) View() state.View { return l.machine.View() }
 
-func (l *slowLedger) Watch(context.Context) <-chan struct{} {
+func (l *laggingState) Watch(context.Context) <-chan struct{} {
 	changes := make(chan struct{}, len(l.next))
 	for _, c := range l.next {
 		l.machine.Apply(c)
@@ -33,13 +35,16 @@ func (l *slowLedger) Watch(context.Context) <-chan struct{} {
 	return changes
 }
 
-func TestOutcomeIsTheEndOfAMoveThatIsHeardOfLater(t *testing.T) {
-	l := &slowLedger{machine: state.New(), next: []state.Command{state.Abort{Migration: "m-1", Reason: "ended by ams"}}}
+func TestOutcomeWaitsForTheAbort(t *testing.T) {
+	l := &laggingState{machine: state.New(), next: []state.Command{state.Abort{Migration: "m-1", Reason: "ended by ams"}}}
 	for _, c := range []state.Command{
 		state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")},
 		state.RegisterNode{Node: state.Node{Name: "ams", Site: "ams", Addr: netip.MustParseAddrPort("10.77.1.1:7400")}},
 		state.RegisterNode{Node: state.Node{Name: "fra", Site: "fra", Addr: netip.MustParseAddrPort("10.77.2.1:7400")}},
-		state.CreatePod{Name: "redis", UID: "u1", Manifest: []byte(`{}`), Containers: []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}}, Node: "ams"},
+		state.CreatePod{
+			Name: "redis", UID: "u1", Manifest: []byte(`{}`), Node: "ams",
+			Containers: []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}},
+		},
 		state.Reserve{Migration: "m-1", Pod: "redis", Source: "ams", Target: "fra"},
 	} {
 		r := l.machine.Apply(c)
@@ -51,30 +56,43 @@ func TestOutcomeIsTheEndOfAMoveThatIsHeardOfLater(t *testing.T) {
 	require.Equal(t, state.Aborted, r.Phase)
 }
 
-func TestOutcomeOfAMoveThatTheMeshNeverHeardOf(t *testing.T) {
+func TestOutcomeOfUnreservedMove(t *testing.T) {
 	m := &Move{plan: migrate.Plan{ID: "m-1", Source: "ams", Target: "fra"}, err: migrate.ErrCancelled}
-	r, err := m.outcome(t.Context(), &slowLedger{machine: state.New()})
+	r, err := m.outcome(t.Context(), &laggingState{machine: state.New()})
 	require.NoError(t, err)
 	require.Equal(t, state.Aborted, r.Phase)
 	require.Equal(t, "fra", r.Target)
 }
 
-// A pod that comes back at once must not arrive while its earlier copy, and its files, are removed.
+// A pod that returns at once must not arrive while its earlier copy and files are being removed.
 func TestReturningPodWaitsForItsRemoval(t *testing.T) {
-	left := &Move{plan: migrate.Plan{ID: "m-1", Pod: state.Pod{UID: "a"}}, done: make(chan struct{})}
-	m := &Manager{Owner: &ownership.Owner{}, running: map[string]*Move{"m-1": left}}
+	leftovers := &Move{plan: migrate.Plan{ID: "m-1", Pod: state.Pod{UID: "a"}}, done: make(chan struct{})}
+	m := &Manager{Owner: &ownership.Owner{}, running: map[string]*Move{"m-1": leftovers}}
 	require.NoError(t, m.AwaitDeparture(t.Context(), state.Pod{UID: "b"}))
-	soon, cancel := context.WithCancel(t.Context())
+	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.ErrorContains(t, m.AwaitDeparture(soon, state.Pod{Name: "db", UID: "a"}), "what was left of pod db is still being removed")
-	m.end(left)
-	m.Owner.TryLock("a") // what a failover has left is removed
-	require.ErrorContains(t, m.AwaitDeparture(soon, state.Pod{Name: "db", UID: "a"}), "what was left of pod db is still being removed")
+	require.ErrorContains(t, m.AwaitDeparture(cancelled, state.Pod{Name: "db", UID: "a"}), "an earlier copy of pod db is still being removed")
+	m.end(leftovers)
+	m.Owner.TryLock("a") // as while a stale copy is removed after a failover
+	require.ErrorContains(t, m.AwaitDeparture(cancelled, state.Pod{Name: "db", UID: "a"}), "an earlier copy of pod db is still being removed")
 	m.Owner.Unlock("a")
 	require.NoError(t, m.AwaitDeparture(t.Context(), state.Pod{UID: "a"}))
 }
 
-func TestMovesOfAnEarlierAgentClaimTheirPods(t *testing.T) {
+func TestStoppedPodCannotMove(t *testing.T) {
+	p := annotated("")
+	p.Stopped = true
+	m := &Manager{Driver: new(host.Driver)}
+	_, moveErr := m.Start(p, "ams", api.MoveOptions{})
+	_, dryRunErr := m.DryRun(t.Context(), p, "ams", api.MoveOptions{})
+	for _, err := range []error{moveErr, dryRunErr} {
+		require.EqualError(t, err, "moving redis to ams: it is stopped")
+		require.Equal(t, api.FailedPrecondition, api.AsError(err).Code)
+		require.Equal(t, "start it first: drover pod start redis", api.AsError(err).Cure)
+	}
+}
+
+func TestRecoveredMovesLockTheirPods(t *testing.T) {
 	p := &ownership.Owner{}
 	c := lockingSource{Source: new(source.Source), Owner: p}
 	require.True(t, p.TryLock("u1"))
