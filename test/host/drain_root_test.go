@@ -137,7 +137,7 @@ func TestInterruptedDrain(t *testing.T) {
 	_ = cmd.Run() // its exit code says it
 	require.True(t, met())
 	require.Equal(t, 5, cmd.ProcessState.ExitCode(), "%s%s", &out, &errs)
-	require.Contains(t, out.String(), "its turn had not come")
+	require.Contains(t, out.String(), "the drain ended before its move started")
 	require.Contains(t, errs.String(), "drover node undrain ams --return")
 	require.ElementsMatch(t, []string{"one", "two"}, m.at(t, "ams"))
 	nodes, err := m.clients["fra"].ListNodes(t.Context())

@@ -37,26 +37,28 @@ type Drainer struct {
 // Running reports whether a drain or undrain is in progress.
 func (dr *Drainer) Running() bool { return dr.runs.running() }
 
-// runs lets one drain or undrain of this node go on at a time.
+// runs allows one drain or undrain of this node at a time.
 type runs struct {
-	mu  sync.Mutex
-	now *drainRun // nil if there is none
+	mu      sync.Mutex
+	current *drainRun // nil if there is none
 }
 
+// drainRun is a drain or undrain in progress.
 type drainRun struct {
 	cancel context.CancelCauseFunc
-	over   chan struct{}
+	done   chan struct{}
 }
 
 var errDrainCancelled = errors.New("it was cancelled")
 
-// begin claims the node. moving ends with the run's cancellation or time-out, and not with ctx; the run's own context ends
-// with either. The cause of its end says which it was. end must be called.
+// begin starts a run, or fails if one is in progress. Both contexts end when the run is cancelled or times out, and their cause
+// says why. run also ends with ctx, and moving does not. The caller must call end.
 func (d *runs) begin(ctx context.Context, what string, timeout time.Duration) (run, moving context.Context, end func(), err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.now != nil {
-		return nil, nil, nil, api.Errorf(api.FailedPrecondition, what, "a drain or undrain of it is under way").WithCure("wait until that has ended")
+	if d.current != nil {
+		return nil, nil, nil, api.Errorf(api.FailedPrecondition, what, "a drain or undrain of it is in progress").
+			WithCure("wait until that has ended")
 	}
 	moving, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	stopTimer := func() {}
@@ -64,9 +66,9 @@ func (d *runs) begin(ctx context.Context, what string, timeout time.Duration) (r
 		moving, stopTimer = context.WithTimeoutCause(moving, timeout, fmt.Errorf("it took longer than %s", timeout))
 	}
 	run, stop := context.WithCancelCause(moving)
-	unhook := context.AfterFunc(ctx, func() { stop(errors.New("whoever asked for it has gone")) })
-	x := &drainRun{cancel: cancel, over: make(chan struct{})}
-	d.now = x
+	unhook := context.AfterFunc(ctx, func() { stop(errors.New("the client disconnected")) })
+	x := &drainRun{cancel: cancel, done: make(chan struct{})}
+	d.current = x
 	return run, moving, func() {
 		unhook()
 		stop(nil)
@@ -74,18 +76,18 @@ func (d *runs) begin(ctx context.Context, what string, timeout time.Duration) (r
 		cancel(nil)
 		d.mu.Lock()
 		defer d.mu.Unlock()
-		d.now = nil
-		close(x.over)
+		d.current = nil
+		close(x.done)
 	}, nil
 }
 
 func (d *runs) running() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.now != nil
+	return d.current != nil
 }
 
-// DrainNode implements [api.Nodes].
+// DrainNode cordons this node and moves its pods to other nodes.
 func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error) {
 	what := "draining " + node
 	v, err := dr.Reader.ViewWithNode(ctx, what, node)
@@ -106,10 +108,10 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 			return api.DrainReport{}, err
 		}
 	}
-	open := func() bool { n, _ := dr.Quorum.View().Node(node); return !n.Cordoned && !o.DryRun }
+	uncordoned := func() bool { n, _ := dr.Quorum.View().Node(node); return !n.Cordoned && !o.DryRun }
 	d := dr.newDrain(o, progress)
 	d.pods = func() ([]state.Pod, []blockedPod) {
-		if open() { // somebody wants no drain any more
+		if uncordoned() { // uncordoning ends the drain
 			return nil, nil
 		}
 		return toDrain(dr.Quorum.View(), node, dr.Owner.Busy)
@@ -118,15 +120,15 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		return dr.choose(p, state.Request{To: o.To, Planned: planned, Exclude: refused})
 	}
 	d.move, d.check = dr.moveAway, dr.checkMove
-	r := dr.finish(run, moving, d, node, o)
-	if open() {
+	r := dr.execute(run, moving, d, node, o)
+	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"
 	}
 	return r, drainError(what, r, "drover node drain "+node,
-		fmt.Sprintf("drover node undrain %s --return moves back what was moved, and opens the node to pods again", node))
+		fmt.Sprintf("drover node undrain %s --return uncordons the node and moves the pods back", node))
 }
 
-// UndrainNode implements [api.Nodes].
+// UndrainNode uncordons this node. With o.Return, it also moves back the pods that a drain moved away.
 func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error) {
 	what := "undraining " + node
 	if _, err := dr.Reader.ViewWithNode(ctx, what, node); err != nil {
@@ -153,22 +155,22 @@ func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOpti
 		return dr.choose(p, state.Request{To: node, Open: node, Planned: planned, Exclude: refused})
 	}
 	d.move = dr.moveBack
-	r := dr.finish(run, moving, d, node, o)
-	return r, drainError(what, r, fmt.Sprintf("drover node undrain %s --return", node), "the node is open to pods again")
+	r := dr.execute(run, moving, d, node, o)
+	return r, drainError(what, r, fmt.Sprintf("drover node undrain %s --return", node), "the node is uncordoned")
 }
 
 func (dr *Drainer) newDrain(o api.DrainOptions, progress api.DrainProgress) *drain {
 	return &drain{parallel: max(1, o.Parallel), progress: progress}
 }
 
-// finish runs a drain, or rehearses it, and reports.
-func (dr *Drainer) finish(run, moving context.Context, d *drain, node string, o api.DrainOptions) api.DrainReport {
+// execute runs a drain or its dry run, and returns the report.
+func (dr *Drainer) execute(run, moving context.Context, d *drain, node string, o api.DrainOptions) api.DrainReport {
 	names := []string{}
-	free, held := d.pods()
+	free, blocked := d.pods()
 	for _, p := range free {
 		names = append(names, p.Name)
 	}
-	for _, p := range held {
+	for _, p := range blocked {
 		names = append(names, p.Name)
 	}
 	d.progress.Planned(names)
@@ -187,57 +189,58 @@ func (dr *Drainer) finish(run, moving context.Context, d *drain, node string, o 
 	return r
 }
 
-// CancelDrain implements [api.Nodes].
+// CancelDrain cancels the drain or undrain in progress, and waits for it to end.
 func (dr *Drainer) CancelDrain(ctx context.Context, node string) error {
 	dr.runs.mu.Lock()
-	now := dr.runs.now
+	current := dr.runs.current
 	dr.runs.mu.Unlock()
-	if now == nil {
-		return api.Errorf(api.NotFound, "cancelling the drain of "+node, "none is under way")
+	if current == nil {
+		return api.Errorf(api.NotFound, "cancelling the drain of "+node, "none is in progress")
 	}
-	now.cancel(errDrainCancelled)
+	current.cancel(errDrainCancelled)
 	select {
-	case <-now.over:
+	case <-current.done:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// toDrain are the pods that have to leave a node: its own, and those that come to it by a move that began earlier.
-func toDrain(v state.View, node string, busy func(uid string) bool) (free []state.Pod, held []blockedPod) {
+// toDrain returns the pods that must leave a node: its own, and those of incoming moves that had already started.
+func toDrain(v state.View, node string, busy func(uid string) bool) (free []state.Pod, blocked []blockedPod) {
 	for _, p := range v.Pods() {
-		g, moving := v.Migration(p.Migration)
+		move, moving := v.Migration(p.Migration)
 		switch {
-		case p.Node != node && !(moving && g.Target == node):
+		case p.Node != node && !(moving && move.Target == node):
 		case p.Deleting:
-			held = append(held, blockedPod{p, "it is being removed"})
+			blocked = append(blocked, blockedPod{p, "it is being removed"})
 		case moving:
-			held = append(held, blockedPod{p, "it is moving: " + g.String()})
+			blocked = append(blocked, blockedPod{p, "it is moving: " + move.String()})
 		case busy(p.UID):
-			held = append(held, blockedPod{p, "it is being started, moved or removed"})
+			blocked = append(blocked, blockedPod{p, "it is being started, moved or removed"})
 		default:
 			free = append(free, p)
 		}
 	}
-	return free, held
+	return free, blocked
 }
 
-// toReturn are the pods that drains moved away from a node, and that nobody has moved since.
-func toReturn(v state.View, node string) (free []state.Pod, held []blockedPod) {
+// toReturn returns the pods that a drain moved away from a node, and that have not been moved since.
+func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod) {
 	for _, p := range v.Pods() {
-		g, moving := v.Migration(p.Migration)
+		move, moving := v.Migration(p.Migration)
 		switch {
 		case p.DrainedFrom != node || p.Node == node || p.Deleting:
 		case moving:
-			held = append(held, blockedPod{p, "it is moving: " + g.String()})
+			blocked = append(blocked, blockedPod{p, "it is moving: " + move.String()})
 		default:
 			free = append(free, p)
 		}
 	}
-	return free, held
+	return free, blocked
 }
 
+// choose asks the scheduler for a pod's target.
 func (dr *Drainer) choose(p state.Pod, r state.Request) (string, *api.Error) {
 	r.Pod, r.Ready = &p, dr.Readiness()
 	v := dr.Quorum.View()
@@ -255,47 +258,47 @@ func (dr *Drainer) moveAway(ctx context.Context, p state.Pod, target string, pro
 		return api.Report{}, false, err
 	}
 	report, err := dr.Moves.Follow(ctx, x, progress)
-	return report, ctx.Err() == nil && targetsFault(x.Err()), err
+	return report, ctx.Err() == nil && targetSpecific(x.Err()), err
 }
 
-// checkMove asks both ends whether a pod of this node can move there.
+// checkMove runs the preflight checks of a move. It reports whether another target might take the pod.
 func (dr *Drainer) checkMove(ctx context.Context, p state.Pod, target string) (bool, error) {
-	ahead, err := dr.Moves.Check(ctx, p, target, api.MoveOptions{})
+	result, err := dr.Moves.Check(ctx, p, target, api.MoveOptions{})
 	if err != nil {
 		return api.AsError(err).Code == api.Unavailable, err
 	}
-	if len(ahead.Refusals) == 0 {
+	if len(result.Refusals) == 0 {
 		return false, nil
 	}
 	e := api.Errorf(api.FailedPrecondition, fmt.Sprintf("moving %s to %s", p.Name, target), "it can't move")
-	e.Refusals = ahead.Refusals
-	return !slices.ContainsFunc(ahead.Refusals, func(r api.Refusal) bool { return r.Node != target }), e
+	e.Refusals = result.Refusals
+	return !slices.ContainsFunc(result.Refusals, func(r api.Refusal) bool { return r.Node != target }), e
 }
 
-// targetsFault says that a move failed before the pod was touched, for a reason that another target may not have.
-func targetsFault(err error) bool {
+// targetSpecific reports whether a move failed before it touched the pod, for a reason that may not apply to another target.
+func targetSpecific(err error) bool {
 	if refused, ok := errors.AsType[*migrate.RefusedError](err); ok {
 		return refused.ByTarget()
 	}
 	if failed, begun := errors.AsType[*migrate.Error](err); begun {
-		return failed.Step == "reserve" // the mesh says no: it was cordoned or filled since
+		return failed.Step == "reserve" // the target was cordoned or filled up since it was chosen
 	}
 	return errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrLost)
 }
 
-// undoTimeout is how long the node of a pod may take to undo a move.
+// undoTimeout is how long a pod's node may take to undo a move.
 const undoTimeout = 2 * time.Minute
 
-// moveBack lets the node that has a pod move it.
+// moveBack asks the node that owns a pod to move it to target.
 func (dr *Drainer) moveBack(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
 	owner := api.NewPeerClient(dr.Peers, dr.Node.Name, p.Node)
 	undone := make(chan struct{})
-	// Its end would only end the request; how the move ends is worth waiting for.
+	// When ctx ends, cancel the move but not the request, so that the move's outcome is still received.
 	unhook := context.AfterFunc(ctx, func() {
 		defer close(undone)
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
 		defer cancel()
-		_, _ = owner.CancelMigration(ctx, p.Name) // too late, or not begun: the move's own answer says how it ended
+		_, _ = owner.CancelMigration(ctx, p.Name) // if this is too early or too late, Migrate still returns the outcome
 	})
 	report, err := owner.Migrate(context.WithoutCancel(ctx), p.Name, target, api.MoveOptions{}, progress)
 	if !unhook() {

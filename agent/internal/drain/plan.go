@@ -12,34 +12,33 @@ import (
 )
 
 const (
-	// lockedTimeout is how long a drain that has nothing else to do waits for pods that somebody else starts, moves or removes.
+	// lockedTimeout is how long an otherwise idle drain waits for pods that are being started, moved or removed.
 	lockedTimeout = time.Minute
-	// retryInterval is how often it looks at them: that a pod has been started shows nowhere else.
+	// retryInterval is how often a drain checks those pods. No state change signals that a pod has been unlocked.
 	retryInterval = 250 * time.Millisecond
 )
 
-// drain moves pods, each to where it fits best at that moment. What can't be moved it names, and goes on with the others.
+// drain moves pods, each to the node that fits best at that moment. It reports a pod that can't move, and continues with the
+// others.
 type drain struct {
-	parallel int // pods that move at a time, at least 1
+	parallel int // how many pods move at once; at least 1
 	progress api.DrainProgress
 
-	// pods returns those that shall be moved, in order: the free ones, and those that somebody else holds, with what is
-	// done to them.
-	pods func() (free []state.Pod, held []blockedPod)
-	// choose finds a target, or says for each node why it is none. Pods of planned are about to move; nodes of refused have
-	// refused the pod.
+	// pods returns the pods to move, in order: those that can move now, and those that are blocked by another operation.
+	pods func() (free []state.Pod, blocked []blockedPod)
+	// choose returns a target, or an error with each node's reason. planned has the targets of the moves in progress, and
+	// refused the nodes that have refused this pod.
 	choose func(p state.Pod, planned, refused map[string]string) (string, *api.Error)
-	// move returns when the move is over: done, or undone. elsewhere says that another target may take the pod.
+	// move returns when the move is done or undone. elsewhere means that another target might take the pod.
 	move func(ctx context.Context, p state.Pod, target string, progress api.Progress) (report api.Report, elsewhere bool, err error)
-	// check says whether a pod could move to a target, as far as can be known without moving it; for a rehearsal. nil takes
-	// choose's word for it.
+	// check is the dry-run counterpart of move. If it is nil, a dry run relies on choose alone.
 	check func(ctx context.Context, p state.Pod, target string) (elsewhere bool, err error)
-	// changes fires when what pods returns may have changed.
+	// changes fires when the result of pods may have changed.
 	changes <-chan struct{}
 
-	deciding sync.Mutex
-	planned  map[string]string // targets of the pods that move, by their UIDs
-	telling  sync.Mutex
+	plannedMu  sync.Mutex
+	planned    map[string]string // the target of each move in progress, by pod UID
+	progressMu sync.Mutex        // serializes the calls to progress
 }
 
 // blockedPod is a pod that can't be moved yet.
@@ -48,46 +47,46 @@ type blockedPod struct {
 	why string
 }
 
-// run gives each pod its turn. When ctx ends no more moves begin; when moving ends, which must end ctx too, those that
-// have begun are undone. It returns when nothing moves any more.
+// run tries each pod once, and returns when no move is in progress. When ctx ends, no more moves start. When moving ends, the
+// moves in progress are undone; ctx must end with it.
 func (d *drain) run(ctx, moving context.Context) []api.DrainedPod {
 	d.planned = map[string]string{}
 	var ended []api.DrainedPod
 	tried := map[string]bool{}
-	over := make(chan api.DrainedPod)
-	look := time.NewTicker(retryInterval)
-	defer look.Stop()
-	patience := time.NewTimer(lockedTimeout)
-	defer patience.Stop()
+	done := make(chan api.DrainedPod)
+	ticker := time.NewTicker(retryInterval)
+	defer ticker.Stop()
+	timeout := time.NewTimer(lockedTimeout)
+	defer timeout.Stop()
 	stop, running, waited := ctx.Done(), 0, false
 	for {
-		free, held := d.untried(tried)
+		free, blocked := d.untried(tried)
 		for ; len(free) > 0 && running < d.parallel && ctx.Err() == nil; free = free[1:] {
 			p := free[0]
 			tried[p.UID] = true
 			running++
-			go func() { over <- d.turn(ctx, moving, p) }()
+			go func() { done <- d.movePod(ctx, moving, p) }()
 		}
-		if running == 0 && (ctx.Err() != nil || len(free) == 0 && (len(held) == 0 || waited)) {
-			return append(ended, d.leftOver(ctx, free, held)...)
+		if running == 0 && (ctx.Err() != nil || len(free) == 0 && (len(blocked) == 0 || waited)) {
+			return append(ended, d.reportUntried(ctx, free, blocked)...)
 		}
 		select {
-		case p := <-over:
+		case p := <-done:
 			running--
 			ended = append(ended, p)
-			d.tell(func() { d.progress.Ended(p) })
-			patience.Reset(lockedTimeout)
-		case <-patience.C:
+			d.notify(func() { d.progress.Ended(p) })
+			timeout.Reset(lockedTimeout)
+		case <-timeout.C:
 			waited = running == 0
 		case <-d.changes:
-		case <-look.C:
+		case <-ticker.C:
 		case <-stop:
 			stop = nil
 		}
 	}
 }
 
-func (d *drain) untried(tried map[string]bool) (free []state.Pod, held []blockedPod) {
+func (d *drain) untried(tried map[string]bool) (free []state.Pod, blocked []blockedPod) {
 	all, others := d.pods()
 	for _, p := range all {
 		if !tried[p.UID] {
@@ -96,33 +95,33 @@ func (d *drain) untried(tried map[string]bool) (free []state.Pod, held []blocked
 	}
 	for _, p := range others {
 		if !tried[p.UID] {
-			held = append(held, p)
+			blocked = append(blocked, p)
 		}
 	}
-	return free, held
+	return free, blocked
 }
 
-// leftOver tells of the pods that never had their turn.
-func (d *drain) leftOver(ctx context.Context, free []state.Pod, held []blockedPod) []api.DrainedPod {
+// reportUntried reports the pods that the drain never tried to move.
+func (d *drain) reportUntried(ctx context.Context, free []state.Pod, blocked []blockedPod) []api.DrainedPod {
 	var all []api.DrainedPod
 	for _, p := range free {
-		all = append(all, api.DrainedPod{Pod: p.Name, From: p.Node, Outcome: api.DrainStays, Reason: "its turn had not come"})
+		all = append(all, api.DrainedPod{Pod: p.Name, From: p.Node, Outcome: api.DrainStays, Reason: "the drain ended before its move started"})
 	}
-	for _, p := range held {
+	for _, p := range blocked {
 		x := api.DrainedPod{Pod: p.Name, From: p.Node, Outcome: api.DrainStays, Reason: p.why, Cure: "try again when that has ended"}
 		if ctx.Err() != nil {
-			x.Reason, x.Cure = "its turn had not come", ""
+			x.Reason, x.Cure = "the drain ended before its move started", ""
 		}
 		all = append(all, x)
 	}
 	for _, x := range all {
-		d.tell(func() { d.progress.Ended(x) })
+		d.notify(func() { d.progress.Ended(x) })
 	}
 	return all
 }
 
-// turn moves a pod, trying one target after the other as long as they refuse it: each refuses once.
-func (d *drain) turn(ctx, moving context.Context, p state.Pod) api.DrainedPod {
+// movePod moves a pod. If a target refuses it, the next one is tried.
+func (d *drain) movePod(ctx, moving context.Context, p state.Pod) api.DrainedPod {
 	var report api.Report
 	out := d.try(ctx, p, func(target string) (elsewhere bool, err error) {
 		defer d.release(p)
@@ -135,14 +134,14 @@ func (d *drain) turn(ctx, moving context.Context, p state.Pod) api.DrainedPod {
 	return out
 }
 
-// try chooses targets until one does, or none is left. The pod stays if it returns none.
+// try calls do with one target after another, until it succeeds or no target is left. On failure the result's To is empty.
 func (d *drain) try(ctx context.Context, p state.Pod, do func(target string) (elsewhere bool, err error)) api.DrainedPod {
 	out := api.DrainedPod{Pod: p.Name, From: p.Node, Outcome: api.DrainStays}
 	refused := map[string]string{}
 	for {
-		target, nowhere := d.reserve(p, refused)
-		if nowhere != nil {
-			out.Reason, out.Cure, out.Nodes = nowhere.Why, nowhere.Cure, nodeReasons(nowhere)
+		target, noTarget := d.reserve(p, refused)
+		if noTarget != nil {
+			out.Reason, out.Cure, out.Nodes = noTarget.Why, noTarget.Cure, nodeReasons(noTarget)
 			return out
 		}
 		elsewhere, err := do(target)
@@ -155,12 +154,12 @@ func (d *drain) try(ctx context.Context, p state.Pod, do func(target string) (el
 			out.Reason, out.Cure, out.Refusals = strings.TrimPrefix(e.What+": "+e.Why, ": "), e.Cure, e.Refusals
 			return out
 		}
-		refused[target] = why(e)
+		refused[target] = summarize(e)
 	}
 }
 
-// why is what a target said, in a line.
-func why(e *api.Error) string {
+// summarize returns a target's refusals as one line.
+func summarize(e *api.Error) string {
 	if len(e.Refusals) == 0 {
 		return e.Why
 	}
@@ -175,29 +174,29 @@ func why(e *api.Error) string {
 	return strings.Join(all, "; ")
 }
 
-// reserve keeps the room at the target from the others that move at the same time, until release.
+// reserve chooses a target for a pod. Concurrent moves count the pod against that target's capacity until release.
 func (d *drain) reserve(p state.Pod, refused map[string]string) (string, *api.Error) {
-	d.deciding.Lock()
-	defer d.deciding.Unlock()
-	target, nowhere := d.choose(p, d.planned, refused)
-	if nowhere == nil {
+	d.plannedMu.Lock()
+	defer d.plannedMu.Unlock()
+	target, noTarget := d.choose(p, d.planned, refused)
+	if noTarget == nil {
 		d.planned[p.UID] = target
 	}
-	return target, nowhere
+	return target, noTarget
 }
 
 func (d *drain) release(p state.Pod) {
-	d.deciding.Lock()
-	defer d.deciding.Unlock()
+	d.plannedMu.Lock()
+	defer d.plannedMu.Unlock()
 	delete(d.planned, p.UID)
 }
 
-// dryRun says what run would do, as far as that can be known.
+// dryRun predicts what run would do.
 func (d *drain) dryRun(ctx context.Context) []api.DrainedPod {
 	d.planned = map[string]string{}
 	var all []api.DrainedPod
-	free, held := d.pods()
-	for _, p := range held {
+	free, blocked := d.pods()
+	for _, p := range blocked {
 		free = append(free, p.Pod)
 	}
 	for _, p := range free {
@@ -218,40 +217,41 @@ func (d *drain) dryRun(ctx context.Context) []api.DrainedPod {
 	return all
 }
 
-func (d *drain) tell(do func()) {
-	d.telling.Lock()
-	defer d.telling.Unlock()
+// notify calls do, which reports progress, one call at a time.
+func (d *drain) notify(do func()) {
+	d.progressMu.Lock()
+	defer d.progressMu.Unlock()
 	do()
 }
 
-// podProgress is the progress of one of the pods.
+// podProgress forwards the progress of one pod's move to the drain's progress.
 type podProgress struct {
 	drain *drain
 	pod   string
 }
 
 // Started implements [api.Progress].
-func (p podProgress) Started(m api.Move) { p.drain.tell(func() { p.drain.progress.Started(m) }) }
+func (p podProgress) Started(m api.Move) { p.drain.notify(func() { p.drain.progress.Started(m) }) }
 
 // Event implements [api.Progress].
 func (p podProgress) Event(e api.Event) {
-	p.drain.tell(func() { p.drain.progress.Event(p.pod, e) })
+	p.drain.notify(func() { p.drain.progress.Event(p.pod, e) })
 }
 
-func nodeReasons(nowhere *api.Error) []api.NodeReason {
+func nodeReasons(noTarget *api.Error) []api.NodeReason {
 	all := []api.NodeReason{}
-	for _, v := range nowhere.Violations {
+	for _, v := range noTarget.Violations {
 		all = append(all, api.NodeReason{Node: v.Field, Why: v.Why})
 	}
 	return all
 }
 
-// drainError is nil if no pod stays, else it says what to do next.
+// drainError returns nil if the drain moved all pods. Otherwise the error says how to continue or undo it.
 func drainError(what string, r api.DrainReport, again, undo string) error {
 	tally := fmt.Sprintf("not moved: %d of %d pods", r.Stayed(), len(r.Pods))
 	switch {
 	case r.Stopped != "":
-		return api.Errorf(api.Aborted, what, "%s; %s", r.Stopped, tally).WithCure(again + " goes on\n" + undo)
+		return api.Errorf(api.Aborted, what, "%s; %s", r.Stopped, tally).WithCure(again + " continues it\n" + undo)
 	case r.Stayed() > 0:
 		return api.Errorf(api.FailedPrecondition, what, "%s", tally).WithCure("the report says why; " + again + " tries again\n" + undo)
 	}

@@ -18,21 +18,21 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// drainMesh is a mesh whose moves are commands and nothing else. Its fields say what goes wrong.
+// drainMesh is a mesh in which a move only applies state commands. Its fields inject failures.
 type drainMesh struct {
-	t       *testing.T
-	mu      sync.Mutex
-	machine *state.Machine
-	changes chan struct{}
-	busy    map[string]bool
-	refuse  map[string]string // "pod target" -> why, as a preflight does
-	fail    map[string]error  // by pod
-	begun   chan string       // if not nil, a move tells that it has begun,
-	goOn    chan struct{}     // and waits for this or the end of its context
-	moves   []string          // "pod target", in the order of their begins
-	most    int               // moves at a time
-	running int
-	told    []string // what the progress heard
+	t          *testing.T
+	mu         sync.Mutex
+	machine    *state.Machine
+	changes    chan struct{}
+	busy       map[string]bool
+	refuse     map[string]string // "pod target" -> the reason for a preflight refusal
+	fail       map[string]error  // by pod
+	begun      chan string       // if not nil, each move sends its pod's name here,
+	proceed    chan struct{}     // and then waits for this channel or its context
+	moves      []string          // "pod target", in the order in which they started
+	maxRunning int               // the most moves that ran at once
+	running    int
+	events     []string // the progress calls received
 }
 
 // newDrainMesh has the nodes ams, fra and nyc with 4 cores each.
@@ -82,7 +82,7 @@ func podsAt(node string, names ...string) (all []state.Command) {
 	return all
 }
 
-// drain is a drain of a node, which it cordons.
+// drain cordons a node and returns its drain.
 func (m *drainMesh) drain(node string, parallel int) *drain {
 	m.apply(state.CordonNode{Name: node, Cordoned: true})
 	return &drain{
@@ -106,7 +106,7 @@ func (m *drainMesh) move(ctx context.Context, p state.Pod, target string, progre
 	m.mu.Lock()
 	m.moves = append(m.moves, key)
 	m.running++
-	m.most = max(m.most, m.running)
+	m.maxRunning = max(m.maxRunning, m.running)
 	m.mu.Unlock()
 	defer func() { m.mu.Lock(); m.running--; m.mu.Unlock() }()
 	progress.Started(api.Move{Pod: p.Name, From: p.Node, To: target})
@@ -121,30 +121,30 @@ func (m *drainMesh) move(ctx context.Context, p state.Pod, target string, progre
 		select {
 		case <-ctx.Done():
 			m.apply(state.Abort{Migration: id, Reason: "cancelled"})
-			return api.Report{}, false, api.Errorf(api.Aborted, "moving "+p.Name, "it was cancelled").WithCure("it goes on at " + p.Node)
-		case <-m.goOn:
+			return api.Report{}, false, api.Errorf(api.Aborted, "moving "+p.Name, "it was cancelled").WithCure("it keeps running on " + p.Node)
+		case <-m.proceed:
 		}
 	}
 	if err := m.fail[p.Name]; err != nil {
 		m.apply(state.Abort{Migration: id, Reason: err.Error()})
-		return api.Report{}, false, api.Errorf(api.Aborted, "moving "+p.Name, "%v", err).WithCure("it goes on at " + p.Node)
+		return api.Report{}, false, api.Errorf(api.Aborted, "moving "+p.Name, "%v", err).WithCure("it keeps running on " + p.Node)
 	}
 	m.apply(state.Activate{Migration: id, Node: target, Epoch: p.Epoch + 1})
 	m.apply(state.Complete{Migration: id, Node: target})
 	return api.Report{ID: id, Pod: p.Name, From: p.Node, To: target}, false, nil
 }
 
-func (m *drainMesh) hear(format string, args ...any) {
-	m.told = append(m.told, fmt.Sprintf(format, args...)) // not locked: the drain promises one at a time
+func (m *drainMesh) record(format string, args ...any) {
+	m.events = append(m.events, fmt.Sprintf(format, args...)) // no lock: the drain serializes progress calls
 }
 
-func (m *drainMesh) Planned(names []string) { m.hear("plan %v", names) }
+func (m *drainMesh) Planned(names []string) { m.record("plan %v", names) }
 
-func (m *drainMesh) Started(x api.Move) { m.hear("start %s %s", x.Pod, x.To) }
+func (m *drainMesh) Started(x api.Move) { m.record("start %s %s", x.Pod, x.To) }
 
-func (m *drainMesh) Event(pod string, e api.Event) { m.hear("%s %s %s", pod, e.Step, e.State) }
+func (m *drainMesh) Event(pod string, e api.Event) { m.record("%s %s %s", pod, e.Step, e.State) }
 
-func (m *drainMesh) Ended(p api.DrainedPod) { m.hear("end %s", outcome(p)) }
+func (m *drainMesh) Ended(p api.DrainedPod) { m.record("end %s", outcome(p)) }
 
 func outcome(p api.DrainedPod) string {
 	s := fmt.Sprintf("%s %s %s", p.Pod, p.Outcome, p.To)
@@ -171,22 +171,22 @@ func (m *drainMesh) where() string {
 	return strings.Join(all, " ")
 }
 
-func TestDrainMovesOnePodAfterTheOther(t *testing.T) {
+func TestDrainMovesPodsOneAtATime(t *testing.T) {
 	m := newDrainMesh(t, append(podsAt("ams", "a", "b", "c"), podAt("fra", "x", state.Needs{CPU: 1500}))...)
 	ended := m.drain("ams", 1).run(t.Context(), t.Context())
 	require.Equal(t, []string{"a moved nyc", "b moved nyc", "c moved fra"}, outcomes(ended))
 	require.Equal(t, []string{"a nyc", "b nyc", "c fra"}, m.moves)
-	require.Equal(t, 1, m.most)
+	require.Equal(t, 1, m.maxRunning)
 	require.Equal(t, []string{
 		"start a nyc", "a reserve done", "end a moved nyc", "start b nyc", "b reserve done", "end b moved nyc", "start c fra", "c reserve done", "end c moved fra",
-	}, m.told)
+	}, m.events)
 	for _, p := range m.view().Pods() {
 		require.Equal(t, p.Name != "x", p.DrainedFrom == "ams", p.Name)
 	}
 	require.Empty(t, m.drain("ams", 1).run(t.Context(), t.Context()), "nothing is left")
 }
 
-func TestDrainMovesSomePodsAtATime(t *testing.T) {
+func TestDrainMovesPodsInParallel(t *testing.T) {
 	m := newDrainMesh(t)
 	for _, name := range []string{"a", "b", "c", "d"} { // two fit on each of the other nodes, not three
 		m.apply(podAt("ams", name, state.Needs{CPU: 1000, Memory: 3 << 30}))
@@ -194,17 +194,17 @@ func TestDrainMovesSomePodsAtATime(t *testing.T) {
 			m.apply(state.RegisterNode{Node: state.Node{Name: "ams", Site: "ams"}})
 		}
 	}
-	m.begun, m.goOn = make(chan string), make(chan struct{})
+	m.begun, m.proceed = make(chan string), make(chan struct{})
 	done := make(chan []api.DrainedPod)
 	go func() { done <- m.drain("ams", 3).run(t.Context(), t.Context()) }()
 	first := []string{<-m.begun, <-m.begun, <-m.begun}
 	slices.Sort(first)
 	require.Equal(t, []string{"a", "b", "c"}, first)
-	m.goOn <- struct{}{}
+	m.proceed <- struct{}{}
 	require.Equal(t, "d", <-m.begun)
-	close(m.goOn)
+	close(m.proceed)
 	require.Len(t, <-done, 4)
-	require.Equal(t, 3, m.most)
+	require.Equal(t, 3, m.maxRunning)
 	count := map[string]int{}
 	for _, p := range m.view().Pods() {
 		count[p.Node]++
@@ -212,8 +212,8 @@ func TestDrainMovesSomePodsAtATime(t *testing.T) {
 	require.Equal(t, map[string]int{"fra": 2, "nyc": 2}, count)
 }
 
-// What can't be moved is named and doesn't stop the others.
-func TestDrainGoesOn(t *testing.T) {
+// A pod that can't move is reported, and does not stop the others.
+func TestDrainContinuesAfterFailures(t *testing.T) {
 	m := newDrainMesh(t,
 		podAt("ams", "a-large", state.Needs{CPU: 3000}), podAt("ams", "b-pinned", state.Needs{Pinned: "it mounts /data"}),
 		podAt("ams", "c-choosy", state.Needs{Selector: map[string]string{"disk": "ssd"}}), podAt("ams", "d-odd", state.Needs{}),
@@ -232,10 +232,10 @@ func TestDrainGoesOn(t *testing.T) {
 		"f-plain moved fra",
 	}, outcomes(ended))
 	require.Equal(t, []string{"d-odd nyc", "d-odd fra", "e-broken nyc", "f-plain nyc", "f-plain fra"}, m.moves)
-	require.Equal(t, "it goes on at ams", ended[4].Cure)
+	require.Equal(t, "it keeps running on ams", ended[4].Cure)
 }
 
-// What of a pod itself keeps it from moving is no reason to ask another target.
+// If the pod itself is the obstacle, no other target is tried.
 func TestDrainOfAPodThatCantMove(t *testing.T) {
 	m := newDrainMesh(t, podsAt("ams", "a", "b")...)
 	refusals := []api.Refusal{{Node: "ams", Process: "db", Reason: "it has an io_uring", Cure: "turn that off"}}
@@ -267,26 +267,26 @@ func TestDrainIsCancelled(t *testing.T) {
 	ended := outcomes(<-done)
 	slices.Sort(ended)
 	require.Equal(t, []string{
-		"a stays  | moving a: it was cancelled", "b stays  | moving b: it was cancelled", "c stays  | its turn had not come",
+		"a stays  | moving a: it was cancelled", "b stays  | moving b: it was cancelled", "c stays  | the drain ended before its move started",
 	}, ended)
 	require.Equal(t, "a@ams b@ams c@ams", m.where())
 }
 
-// If only who asked goes away, what has begun comes to its end.
-func TestDrainIsLeft(t *testing.T) {
+// If the client disconnects, the moves in progress are completed.
+func TestDrainAfterClientDisconnects(t *testing.T) {
 	m := newDrainMesh(t, podsAt("ams", "a", "b")...)
-	m.begun, m.goOn = make(chan string), make(chan struct{})
+	m.begun, m.proceed = make(chan string), make(chan struct{})
 	ctx, leave := context.WithCancel(t.Context())
 	done := make(chan []api.DrainedPod)
 	go func() { done <- m.drain("ams", 1).run(ctx, t.Context()) }()
 	<-m.begun
 	leave()
-	close(m.goOn)
-	require.Equal(t, []string{"a moved fra", "b stays  | its turn had not come"}, outcomes(<-done))
+	close(m.proceed)
+	require.Equal(t, []string{"a moved fra", "b stays  | the drain ended before its move started"}, outcomes(<-done))
 }
 
-// A target that refuses is no reason to try another once the drain is over.
-func TestDrainIsLeftWhileATargetRefuses(t *testing.T) {
+// Once the drain has ended, a refusal does not lead to another target.
+func TestEndedDrainTriesNoOtherTarget(t *testing.T) {
 	m := newDrainMesh(t, podsAt("ams", "a")...)
 	ctx, leave := context.WithCancel(t.Context())
 	d := m.drain("ams", 1)
@@ -297,24 +297,24 @@ func TestDrainIsLeftWhileATargetRefuses(t *testing.T) {
 	require.Equal(t, []string{"a stays  | no"}, outcomes(d.run(ctx, t.Context())))
 }
 
-func TestDrainWaitsForWhatOthersDo(t *testing.T) {
+func TestDrainWaitsForBlockedPods(t *testing.T) {
 	m := newDrainMesh(t, append(podsAt("ams", "leaving", "removed", "starting"), podAt("fra", "coming", state.Needs{}))...)
 	m.apply(state.Reserve{Migration: "m-1", Pod: "coming", Source: "fra", Target: "ams"})
 	m.apply(state.Reserve{Migration: "m-2", Pod: "leaving", Source: "ams", Target: "nyc"})
 	m.apply(state.MarkDeleting{Name: "removed"})
 	m.busy["u-starting"] = true
 	d := m.drain("ams", 1)
-	looked, inner := make(chan int), d.pods
+	polled, inner := make(chan int), d.pods
 	d.pods = func() ([]state.Pod, []blockedPod) {
-		free, held := inner()
+		free, blocked := inner()
 		select {
-		case looked <- len(held):
+		case polled <- len(blocked):
 		case <-t.Context().Done():
 		}
-		return free, held
+		return free, blocked
 	}
-	held := func(want int) {
-		for n := range looked {
+	blocked := func(want int) {
+		for n := range polled {
 			if n == want {
 				return
 			}
@@ -323,28 +323,28 @@ func TestDrainWaitsForWhatOthersDo(t *testing.T) {
 	done := make(chan []api.DrainedPod)
 	go func() {
 		ended := d.run(t.Context(), t.Context())
-		close(looked)
+		close(polled)
 		done <- ended
 	}()
-	held(4)
+	blocked(4)
 	m.apply(state.Activate{Migration: "m-2", Node: "nyc", Epoch: 2})
 	m.apply(state.Complete{Migration: "m-2", Node: "nyc"})
-	held(3)
+	blocked(3)
 	m.apply(state.DeletePod{Name: "removed", UID: "u-removed"})
-	held(2)
+	blocked(2)
 	m.apply(state.Activate{Migration: "m-1", Node: "ams", Epoch: 2})
-	held(2)
+	blocked(2)
 	m.apply(state.Complete{Migration: "m-1", Node: "ams"})
-	held(1)
+	blocked(1)
 	m.mu.Lock()
 	m.busy["u-starting"] = false
 	m.mu.Unlock()
-	for range looked { //nolint:revive // until the drain is over
+	for range polled { //nolint:revive // until the drain is over
 	}
 	require.Equal(t, []string{"coming moved fra", "starting moved fra"}, outcomes(<-done))
 }
 
-func TestDrainDoesNotWaitForEver(t *testing.T) {
+func TestDrainDoesNotWaitForever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newDrainMesh(t, append(podsAt("ams", "a", "stuck"), podAt("fra", "lost", state.Needs{}))...)
 		m.apply(state.Reserve{Migration: "m-1", Pod: "lost", Source: "fra", Target: "ams"})
@@ -355,7 +355,7 @@ func TestDrainDoesNotWaitForEver(t *testing.T) {
 	})
 }
 
-// Two nodes that are drained at once don't play ping-pong.
+// Two nodes that are drained at once don't move pods to each other.
 func TestTwoDrainsAtOnce(t *testing.T) {
 	m := newDrainMesh(t, append(podsAt("ams", "a", "b"), podsAt("fra", "c", "d")...)...)
 	one, two := m.drain("ams", 2), m.drain("fra", 2)
@@ -369,7 +369,7 @@ func TestTwoDrainsAtOnce(t *testing.T) {
 	require.Len(t, m.moves, 4)
 }
 
-func TestDrainIsRehearsed(t *testing.T) {
+func TestDrainDryRun(t *testing.T) {
 	m := newDrainMesh(t, append(podsAt("ams", "a", "b", "c"), podAt("fra", "x", state.Needs{CPU: 1500}), podAt("ams", "p", state.Needs{Pinned: "so"}))...)
 	m.busy["u-c"] = true
 	before := m.view()
@@ -382,8 +382,8 @@ func TestDrainIsRehearsed(t *testing.T) {
 	require.Equal(t, before.Pods(), m.view().Pods())
 }
 
-// A rehearsal asks the targets too: one that refuses is passed over, and one that nobody can reach.
-func TestDrainIsRehearsedAtTheTargets(t *testing.T) {
+// A dry run asks the targets too, and skips those that refuse or are unreachable.
+func TestDrainDryRunAsksTargets(t *testing.T) {
 	m := newDrainMesh(t, podsAt("ams", "a", "b", "c")...)
 	d := m.drain("ams", 1)
 	d.check = func(_ context.Context, p state.Pod, target string) (bool, error) {
@@ -406,10 +406,10 @@ func TestDrainIsRehearsedAtTheTargets(t *testing.T) {
 	}, outcomes(all))
 	require.Equal(t, "it has an io_uring", all[1].Refusals[0].Reason)
 	require.Equal(t, map[string]string{"u-a": "nyc"}, d.planned)
-	require.Equal(t, "no room (free some)", why(&api.Error{Refusals: []api.Refusal{{Reason: "no room", Cure: "free some"}}}))
+	require.Equal(t, "no room (free some)", summarize(&api.Error{Refusals: []api.Refusal{{Reason: "no room", Cure: "free some"}}}))
 }
 
-func TestWhatADrainComesTo(t *testing.T) {
+func TestDrainError(t *testing.T) {
 	moved, stays := api.DrainedPod{Outcome: api.DrainMoved}, api.DrainedPod{Outcome: api.DrainStays}
 	require.NoError(t, drainError("draining ams", api.DrainReport{Pods: []api.DrainedPod{moved}}, "again", "undo"))
 	require.NoError(t, drainError("draining ams", api.DrainReport{}, "again", "undo"))
@@ -429,8 +429,8 @@ func TestOneDrainAtATime(t *testing.T) {
 	require.True(t, d.running())
 	leave()
 	<-run.Done()
-	require.NoError(t, moving.Err(), "who asked has gone: what moves goes on")
-	require.ErrorContains(t, context.Cause(run), "has gone")
+	require.NoError(t, moving.Err(), "moves in progress continue after the client disconnects")
+	require.ErrorContains(t, context.Cause(run), "client disconnected")
 	end()
 	require.False(t, d.running())
 
@@ -453,20 +453,20 @@ func TestOneDrainAtATime(t *testing.T) {
 	require.ErrorIs(t, context.Cause(run), errDrainCancelled)
 }
 
-func TestWhoGoesBack(t *testing.T) {
+func TestPodsToReturn(t *testing.T) {
 	m := newDrainMesh(t, append(podsAt("ams", "a", "b", "c"), podAt("fra", "x", state.Needs{}))...)
 	m.drain("ams", 1).run(t.Context(), t.Context())
 	m.apply(state.CordonNode{Name: "ams"})
-	free, held := toReturn(m.view(), "ams")
+	free, blocked := toReturn(m.view(), "ams")
 	require.Len(t, free, 3)
-	require.Empty(t, held)
+	require.Empty(t, blocked)
 	m.apply(state.Reserve{Migration: "m-9", Pod: "a", Source: free[0].Node, Target: "ams"})
 	m.apply(state.MarkDeleting{Name: "b"})
-	free, held = toReturn(m.view(), "ams")
+	free, blocked = toReturn(m.view(), "ams")
 	require.Equal(t, "c", free[0].Name)
 	require.Len(t, free, 1)
-	require.Equal(t, "a", held[0].Name)
+	require.Equal(t, "a", blocked[0].Name)
 	m.apply(state.Activate{Migration: "m-9", Node: "ams", Epoch: 3})
-	_, held = toReturn(m.view(), "ams")
-	require.Empty(t, held, "it is back")
+	_, blocked = toReturn(m.view(), "ams")
+	require.Empty(t, blocked, "it is back")
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Whatever pods there are and whatever goes wrong: each has one turn and one outcome, what is said is so, and what stays
-// could not have gone anywhere.
+// For random pods and failures: each pod has exactly one outcome, the outcome matches the state, and a pod stays only if no
+// node could take it.
 func TestDrainAtRandom(t *testing.T) {
 	outcomes := map[api.DrainOutcome]int{}
 	for seed := range uint64(400) {
@@ -40,7 +40,7 @@ func TestDrainAtRandom(t *testing.T) {
 		parallel := 1 + g.IntN(3)
 		ended := m.drain("ams", parallel).run(t.Context(), t.Context())
 		after := m.view()
-		require.LessOrEqual(t, m.most, parallel)
+		require.LessOrEqual(t, m.maxRunning, parallel)
 		seen := map[string]bool{}
 		for _, p := range ended {
 			outcomes[p.Outcome]++

@@ -12,11 +12,11 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 )
 
-// dialer is how a probe connects, as [net.Dialer.DialContext].
+// dialer opens a probe's connection, like [net.Dialer.DialContext].
 type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
-// probeHTTP puts an HTTP probe as the kubelet does: no connection is kept, no certificate verified, no redirection to another
-// host followed.
+// probeHTTP runs an HTTP probe as the kubelet does: it does not reuse connections, verify certificates, or follow a redirect to
+// another host.
 func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) error {
 	host := addr
 	if p.Host != "" {
@@ -39,7 +39,7 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 		Transport: &http.Transport{
 			DisableKeepAlives: true,
 			DialContext:       dial,
-			TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // as the kubelet: the probe asks whether it answers, not who
+			TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // like the kubelet: probes don't authenticate
 		},
 		CheckRedirect: func(next *http.Request, _ []*http.Request) error {
 			if next.URL.Hostname() != host {
@@ -59,7 +59,7 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 	return nil
 }
 
-// probeTCP puts a TCP probe: it passes when a connection is accepted.
+// probeTCP runs a TCP probe, which passes if the connection is accepted.
 func probeTCP(ctx context.Context, dial dialer, p *pod.TCPProbe, addr string) error {
 	if p.Host != "" {
 		addr = p.Host
@@ -69,7 +69,7 @@ func probeTCP(ctx context.Context, dial dialer, p *pod.TCPProbe, addr string) er
 		return err
 	}
 	if tcp, ok := conn.(*net.TCPConn); ok {
-		return errors.Join(tcp.SetLinger(0), tcp.Close()) // leaves nothing that would have to time out
+		return errors.Join(tcp.SetLinger(0), tcp.Close()) // leaves no socket in TIME_WAIT
 	}
 	return conn.Close()
 }

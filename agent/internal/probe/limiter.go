@@ -10,33 +10,35 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 )
 
-// execLimiter let few programs of probes begin at a time. If all did at once they would be late, and their containers ended for it.
-type execLimiter struct{ free *semaphore.Weighted }
+// execLimiter limits how many exec probes start at once. If all started together they would time out, and their containers
+// would be killed.
+type execLimiter struct{ slots *semaphore.Weighted }
 
 func newExecLimiter(n int) execLimiter { return execLimiter{semaphore.NewWeighted(int64(n))} }
 
-// maxTurn is how long a program keeps others from beginning at most. It is its start that takes processors: one that takes longer
-// waits for something, and the probes of other pods must not.
-const maxTurn = time.Second
+// slotTimeout is how long an exec probe holds its slot at most. Only its start needs much CPU. A probe that takes longer is
+// waiting for something, and must not delay the probes of other pods.
+const slotTimeout = time.Second
 
-// open returns when a question may be put, which holds asking until over is called. Who waits for a turn doesn't hold it, since a
-// checkpoint of the pod would wait too; nor does who waits for the end of a checkpoint keep a turn from other pods.
-func (t execLimiter) open(ctx context.Context, asking *sync.RWMutex, p *pod.Probe) (over func(), err error) {
+// acquire waits until a probe may run, and read-locks inFlight until release is called. It does not hold inFlight while it
+// waits for a slot, which would delay a checkpoint of the pod. It does not hold a slot while it waits for a checkpoint, which
+// would delay other pods.
+func (t execLimiter) acquire(ctx context.Context, inFlight *sync.RWMutex, p *pod.Probe) (release func(), err error) {
 	for {
-		asking.RLock()
+		inFlight.RLock()
 		if p.Exec == nil {
-			return asking.RUnlock, nil
+			return inFlight.RUnlock, nil
 		}
-		asking.RUnlock()
-		if err := t.free.Acquire(ctx, 1); err != nil {
+		inFlight.RUnlock()
+		if err := t.slots.Acquire(ctx, 1); err != nil {
 			return nil, err
 		}
-		if asking.TryRLock() {
+		if inFlight.TryRLock() {
 			break
 		}
-		t.free.Release(1)
+		t.slots.Release(1)
 	}
-	end := sync.OnceFunc(func() { t.free.Release(1) })
-	early := time.AfterFunc(maxTurn, end)
-	return func() { early.Stop(); end(); asking.RUnlock() }, nil
+	end := sync.OnceFunc(func() { t.slots.Release(1) })
+	early := time.AfterFunc(slotTimeout, end)
+	return func() { early.Stop(); end(); inFlight.RUnlock() }, nil
 }

@@ -18,30 +18,35 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Manager puts their probes to the containers of this node. They are suspended while a pod moves, and begin anew wherever it
-// runs next, with nothing counted against it: a move is never the reason for a restart.
+// pollInterval is how often the set of running containers is checked.
+const pollInterval = time.Second
+
+// Manager runs the probes of this node's containers. Probes stop while a pod moves, and start again with no failures counted
+// wherever it runs next. A move thus never causes a restart.
 type Manager struct {
 	Runtime *pod.Runtime
 	State   cluster.State
 	Owner   *ownership.Owner
 	Router  *network.Router
 	Log     *slog.Logger
-	limiter execLimiter
 
-	scanned bool // at all pods, once: containers that are found from then on have just begun
+	limiter execLimiter
+	scanned bool // the first scan is done; containers found later have just started
 
 	mu     sync.Mutex
 	active map[string]*target // by container id
 }
 
-// target is a container that is being asked.
+var _ driver.Probes = (*Manager)(nil)
+
+// target is a container that is being probed.
 type target struct {
 	uid    string
-	run    string // which run of the container, where
+	run    string // identifies the container's run: its start count and the pod's epoch
 	cancel context.CancelFunc
 	done   chan struct{}
 
-	asking sync.RWMutex // held for reading while a question is open
+	inFlight sync.RWMutex // read-locked while a probe runs
 
 	mu    sync.Mutex
 	ready bool
@@ -53,7 +58,7 @@ func (x *target) setReady(ready bool) {
 	x.ready = ready
 }
 
-// Run asks the containers that run here until ctx ends; then it waits for what it has begun.
+// Run probes this node's containers until ctx ends, and then waits for the running probes.
 func (m *Manager) Run(ctx context.Context) {
 	m.limiter = newExecLimiter(runtime.NumCPU())
 	for task.Sleep(ctx, pollInterval) {
@@ -64,14 +69,14 @@ func (m *Manager) Run(ctx context.Context) {
 			}
 		}
 		m.scanned = true
-		m.drop(func(id string, _ *target) bool { return !want[id] })
+		m.stopWorkers(func(id string, _ *target) bool { return !want[id] })
 	}
-	m.drop(func(string, *target) bool { return true })
+	m.stopWorkers(func(string, *target) bool { return true })
 }
 
-// sync begins to ask the containers of a pod that are not being asked yet.
+// sync starts a worker for each running container of a pod that has probes and no current worker. It adds them to want.
 func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
-	spec, err := m.Runtime.Spec(s.UID) // its manifest need not be parsed each second
+	spec, err := m.Runtime.Spec(s.UID) // avoids parsing the manifest every second
 	if err != nil {
 		return
 	}
@@ -89,105 +94,101 @@ func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
 		now := m.active[id]
 		m.mu.Unlock()
 		if now != nil && now.run != run {
-			m.drop(func(other string, _ *target) bool { return other == id })
+			m.stopWorkers(func(other string, _ *target) bool { return other == id })
 			now = nil
 		}
 		want[id] = true
 		if now == nil {
-			m.begin(ctx, s, c.Name, run, p)
+			m.startWorker(ctx, s, c.Name, run, p)
 		}
 	}
 }
 
-// begin asks one container, unless somebody has just claimed its pod.
-func (m *Manager) begin(ctx context.Context, s state.Pod, container, run string, p pod.Probes) {
+// startWorker starts to probe a container, unless its pod is locked.
+func (m *Manager) startWorker(ctx context.Context, s state.Pod, container, run string, p pod.Probes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.Owner.Busy(s.UID) {
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	one := &target{uid: s.UID, run: run, cancel: cancel, done: make(chan struct{})}
+	tgt := &target{uid: s.UID, run: run, cancel: cancel, done: make(chan struct{})}
 	if m.active == nil {
 		m.active = map[string]*target{}
 	}
-	m.active[host.RootID(s.UID, container)] = one
-	a := worker{manager: m, pod: s, container: container, found: !m.scanned, log: m.Log.With("pod", s.Name, "container", container)}
-	a.put = func(ctx context.Context, p *pod.Probe) error {
-		over, err := m.limiter.open(ctx, &one.asking, p)
+	m.active[host.RootID(s.UID, container)] = tgt
+	w := worker{manager: m, pod: s, container: container, preexisting: !m.scanned, log: m.Log.With("pod", s.Name, "container", container)}
+	w.probe = func(ctx context.Context, p *pod.Probe) error {
+		release, err := m.limiter.acquire(ctx, &tgt.inFlight, p)
 		if err != nil {
 			return err
 		}
-		defer over()
-		return a.ask(ctx, p)
+		defer release()
+		return w.probeOnce(ctx, p)
 	}
 	go func() {
-		defer close(one.done)
-		a.run(ctx, p, one.setReady)
+		defer close(tgt.done)
+		w.run(ctx, p, tgt.setReady)
 	}()
 }
 
-// drop ends the asking of some containers and waits until no question to them is open.
-func (m *Manager) drop(which func(id string, one *target) bool) {
+// stopWorkers stops the selected workers, and waits for their running probes.
+func (m *Manager) stopWorkers(which func(id string, tgt *target) bool) {
 	var gone []*target
 	m.mu.Lock()
-	for id, one := range m.active {
-		if which(id, one) {
+	for id, tgt := range m.active {
+		if which(id, tgt) {
 			delete(m.active, id)
-			gone = append(gone, one)
+			gone = append(gone, tgt)
 		}
 	}
 	m.mu.Unlock()
-	for _, one := range gone {
-		one.cancel()
+	for _, tgt := range gone {
+		tgt.cancel()
 	}
-	for _, one := range gone {
-		<-one.done
+	for _, tgt := range gone {
+		<-tgt.done
 	}
 }
 
-// Stop ends all questions to a pod that somebody has claimed. CRIU can't take along a program that was started by exec.
+// Stop ends the probes of a locked pod. CRIU can't dump a process that was started by exec.
 func (m *Manager) Stop(uid string) {
-	m.drop(func(_ string, one *target) bool { return one.uid == uid })
+	m.stopWorkers(func(_ string, tgt *target) bool { return tgt.uid == uid })
 }
 
-// Pause waits until no question to a pod is open, and lets none begin before goOn is called. Nothing that is known of its containers changes.
-func (m *Manager) Pause(uid string) (goOn func()) {
+// Pause waits for a pod's running probes, and holds back new ones until resume is called. Readiness and failure counts are
+// kept.
+func (m *Manager) Pause(uid string) (resume func()) {
 	var paused []*target
 	m.mu.Lock()
-	for _, one := range m.active {
-		if one.uid == uid {
-			paused = append(paused, one)
+	for _, tgt := range m.active {
+		if tgt.uid == uid {
+			paused = append(paused, tgt)
 		}
 	}
 	m.mu.Unlock()
-	for _, one := range paused {
-		one.asking.Lock()
+	for _, tgt := range paused {
+		tgt.inFlight.Lock()
 	}
 	return func() {
-		for _, one := range paused {
-			one.asking.Unlock()
+		for _, tgt := range paused {
+			tgt.inFlight.Unlock()
 		}
 	}
 }
 
-// Ready says whether a container that runs can serve, as far as its probes tell.
+// Ready reports whether a running container is ready according to its probes.
 func (m *Manager) Ready(s state.Pod, container string, p pod.Probes) bool {
 	if p.Readiness == nil && p.Startup == nil {
 		return true
 	}
 	m.mu.Lock()
-	one := m.active[host.RootID(s.UID, container)]
+	tgt := m.active[host.RootID(s.UID, container)]
 	m.mu.Unlock()
-	if one == nil {
+	if tgt == nil {
 		return false
 	}
-	one.mu.Lock()
-	defer one.mu.Unlock()
-	return one.ready
+	tgt.mu.Lock()
+	defer tgt.mu.Unlock()
+	return tgt.ready
 }
-
-// pollInterval is how often the set of running containers is checked.
-const pollInterval = time.Second
-
-var _ driver.Probes = (*Manager)(nil)

@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 )
 
-func TestProbesAskOverTheNetwork(t *testing.T) {
+func TestHTTPAndTCPProbes(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/moved":
@@ -40,7 +40,7 @@ func TestProbesAskOverTheNetwork(t *testing.T) {
 	require.NoError(t, get("/ok", pod.Header{Name: "host", Value: "shop.example"}, pod.Header{Name: "X-Probe", Value: "1"}))
 	require.Error(t, get("/ok", pod.Header{Name: "X-Probe", Value: "1"}))
 	require.NoError(t, get("/moved"))
-	require.NoError(t, get("/elsewhere"), "a redirection to another host counts as an answer")
+	require.NoError(t, get("/elsewhere"), "a redirect to another host counts as success")
 	require.ErrorContains(t, get("/no"), "503")
 	require.NoError(t, probeTCP(t.Context(), new(net.Dialer).DialContext, &pod.TCPProbe{Port: port}, host))
 	server.Close()
@@ -48,40 +48,40 @@ func TestProbesAskOverTheNetwork(t *testing.T) {
 	require.Error(t, probeTCP(t.Context(), new(net.Dialer).DialContext, &pod.TCPProbe{Port: port}, host))
 }
 
-// A probe passes and fails after as many answers in a row as its manifest says.
+// A probe passes or fails after as many consecutive results as its manifest says.
 func TestThresholds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pod.Probe{Delay: 5 * time.Second, Period: 2 * time.Second, Timeout: time.Second, Success: 2, Failure: 3}
-		answers := "++--+---+-"
-		var told []string
+		results := "++--+---+-"
+		var reports []string
 		began := time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
-		a := worker{put: func(context.Context, *pod.Probe) error {
-			require.Equal(t, 5*time.Second+time.Duration(10-len(answers))*2*time.Second, time.Since(began))
-			good := answers[0] == '+'
-			if answers = answers[1:]; answers == "" {
+		a := worker{probe: func(context.Context, *pod.Probe) error {
+			require.Equal(t, 5*time.Second+time.Duration(10-len(results))*2*time.Second, time.Since(began))
+			passed := results[0] == '+'
+			if results = results[1:]; results == "" {
 				defer cancel()
 			}
-			if good {
+			if passed {
 				return nil
 			}
 			return errors.New("bad")
 		}}
-		a.watch(ctx, p, func(good bool, _ error) bool {
-			told = append(told, map[bool]string{true: "passes", false: "fails"}[good]+" after "+strconv.Itoa(10-len(answers)))
+		a.watch(ctx, p, func(passed bool, _ error) bool {
+			reports = append(reports, map[bool]string{true: "passes", false: "fails"}[passed]+" after "+strconv.Itoa(10-len(results)))
 			return true
 		})
-		require.Equal(t, []string{"passes after 2", "fails after 8"}, told)
+		require.Equal(t, []string{"passes after 2", "fails after 8"}, reports)
 	})
 }
 
-// An agent that begins finds all containers at once. It doesn't ask them at once, nor in step ever after.
-func TestFoundContainersAreAskedOneAfterTheOther(t *testing.T) {
+// A starting agent finds all containers at once. It spreads their probes over the period.
+func TestProbesOfExistingContainersAreStaggered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pod.Probe{Delay: 5 * time.Second, Period: 10 * time.Second, Success: 1, Failure: 3}
 		began, first := time.Now(), make(chan time.Duration)
 		for range 50 {
-			a := worker{found: true, put: func(context.Context, *pod.Probe) error { first <- time.Since(began); return nil }}
+			a := worker{preexisting: true, probe: func(context.Context, *pod.Probe) error { first <- time.Since(began); return nil }}
 			go a.watch(t.Context(), p, func(bool, error) bool { return false })
 		}
 		moments := map[time.Duration]bool{}
@@ -95,32 +95,32 @@ func TestFoundContainersAreAskedOneAfterTheOther(t *testing.T) {
 	})
 }
 
-func TestFewProgramsOfProbesBeginAtATime(t *testing.T) {
+func TestConcurrentExecProbesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns, program := newExecLimiter(2), &pod.Probe{Exec: []string{"true"}}
-		var asking [3]sync.RWMutex
-		open := func(i int, p *pod.Probe) (over func()) {
-			over, err := turns.open(t.Context(), &asking[i], p)
+		limiter, execProbe := newExecLimiter(2), &pod.Probe{Exec: []string{"true"}}
+		var inFlight [3]sync.RWMutex
+		acquire := func(i int, p *pod.Probe) (release func()) {
+			release, err := limiter.acquire(t.Context(), &inFlight[i], p)
 			require.NoError(t, err)
-			return over
+			return release
 		}
-		first, second := open(0, program), open(1, program)
-		open(2, &pod.Probe{TCP: &pod.TCPProbe{}})() // takes no turn
+		first, second := acquire(0, execProbe), acquire(1, execProbe)
+		acquire(2, &pod.Probe{TCP: &pod.TCPProbe{}})() // needs no slot
 
 		third := make(chan func())
-		go func() { third <- open(2, program) }()
+		go func() { third <- acquire(2, execProbe) }()
 		synctest.Wait()
 		require.Empty(t, third)
-		require.True(t, asking[2].TryLock(), "a checkpoint waits for a program that waits for its turn")
+		require.True(t, inFlight[2].TryLock(), "a probe that waits for a slot must not block a checkpoint")
 		first()
-		open(0, program)() // who waits for the end of a checkpoint leaves its turn to others
-		asking[2].Unlock()
+		acquire(0, execProbe)() // a probe that waits for a checkpoint gives up its slot
+		inFlight[2].Unlock()
 		(<-third)()
 
 		began := time.Now()
-		open(0, program) // and never ends
-		open(2, program)()
-		require.Equal(t, maxTurn, time.Since(began), "a program that hangs keeps the others waiting")
+		acquire(0, execProbe) // never released
+		acquire(2, execProbe)()
+		require.Equal(t, slotTimeout, time.Since(began), "a hung probe holds its slot for only slotTimeout")
 		second()
 	})
 }

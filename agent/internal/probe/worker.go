@@ -14,70 +14,70 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// worker asks one container.
+// worker probes one container.
 type worker struct {
-	manager   *Manager
-	pod       state.Pod
-	container string
-	found     bool // it ran before this agent
-	log       *slog.Logger
-	put       func(ctx context.Context, p *pod.Probe) error // asks once
+	manager     *Manager
+	pod         state.Pod
+	container   string
+	preexisting bool // the container started before this agent
+	log         *slog.Logger
+	probe       func(ctx context.Context, p *pod.Probe) error // runs the probe once
 }
 
-// run puts the startup probe, then the others side by side, until ctx ends or the container is killed for one of them.
+// run runs the startup probe, and then the readiness and liveness probes concurrently. It returns when all have ended.
 func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
 	if p.Startup != nil {
-		if passed := w.until(ctx, "startup", p.Startup); !passed {
+		if passed := w.awaitStartup(ctx, "startup", p.Startup); !passed {
 			return
 		}
 	}
 	ready(p.Readiness == nil)
-	var both sync.WaitGroup
-	defer both.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	if p.Readiness != nil {
-		both.Go(func() { w.watch(ctx, p.Readiness, func(good bool, _ error) bool { ready(good); return true }) })
+		wg.Go(func() { w.watch(ctx, p.Readiness, func(passed bool, _ error) bool { ready(passed); return true }) })
 	}
 	if p.Liveness != nil {
-		both.Go(func() {
-			w.watch(ctx, p.Liveness, func(good bool, why error) bool { return good || !w.kill(ctx, "liveness", p.Liveness, why) })
+		wg.Go(func() {
+			w.watch(ctx, p.Liveness, func(passed bool, why error) bool { return passed || !w.kill(ctx, "liveness", p.Liveness, why) })
 		})
 	}
 }
 
-// until asks until the probe passes. If it fails the container is killed.
-func (w worker) until(ctx context.Context, kind string, p *pod.Probe) (passed bool) {
-	w.watch(ctx, p, func(good bool, why error) bool {
-		passed = good
-		return !good && !w.kill(ctx, kind, p, why)
+// awaitStartup repeats a probe until it passes. If it fails, the container is killed.
+func (w worker) awaitStartup(ctx context.Context, kind string, p *pod.Probe) (passed bool) {
+	w.watch(ctx, p, func(ok bool, why error) bool {
+		passed = ok
+		return !ok && !w.kill(ctx, kind, p, why)
 	})
 	return passed
 }
 
-// watch asks and tells each time the probe passes or fails, which takes as many answers in a row as the manifest says, until it
-// is told to stop or ctx ends.
-func (w worker) watch(ctx context.Context, p *pod.Probe, tell func(good bool, why error) (goOn bool)) {
-	good, bad, pause := 0, 0, p.Delay
-	if w.found { // with all others of this node, which would be asked at the same moment for ever
+// watch repeats a probe, and calls report whenever the success or failure threshold is met. It returns when report returns
+// false or ctx ends.
+func (w worker) watch(ctx context.Context, p *pod.Probe, report func(passed bool, why error) (resume bool)) {
+	passed, failures, pause := 0, 0, p.Delay
+	if w.preexisting { // add jitter, or all containers of this node would always be probed at the same moment
 		pause += rand.N(p.Period)
 	}
 	for ; task.Sleep(ctx, pause); pause = p.Period {
-		err := w.put(ctx, p)
+		err := w.probe(ctx, p)
 		if ctx.Err() != nil {
 			return
 		}
 		if err == nil {
-			good, bad = good+1, 0
+			passed, failures = passed+1, 0
 		} else {
-			good, bad = 0, bad+1
+			passed, failures = 0, failures+1
 		}
-		if good >= p.Success && !tell(true, nil) || bad >= p.Failure && !tell(false, err) {
+		if passed >= p.Success && !report(true, nil) || failures >= p.Failure && !report(false, err) {
 			return
 		}
 	}
 }
 
-// ask puts a probe once.
-func (w worker) ask(ctx context.Context, p *pod.Probe) error {
+// probeOnce runs a probe once, within its timeout.
+func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 	ctx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
 	switch {
@@ -88,12 +88,12 @@ func (w worker) ask(ctx context.Context, p *pod.Probe) error {
 	}
 	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: p.Exec, Stdout: io.Discard, Stderr: io.Discard})
 	if err == nil && code != 0 {
-		err = fmt.Errorf("%s ended with code %d", p.Exec[0], code)
+		err = fmt.Errorf("%s exited with code %d", p.Exec[0], code)
 	}
 	return err
 }
 
-// dial connects to the pod from this host, or from beside it if its answers would wait for its standby.
+// dial connects to the pod from the host. With output commit it bypasses the hold, which would delay the probe's response.
 func (w worker) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	if w.pod.CommitsOutput() {
 		return w.manager.Router.DialBeside(ctx, w.pod.UID, network, address)
@@ -101,7 +101,8 @@ func (w worker) dial(ctx context.Context, network, address string) (net.Conn, er
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// kill ends the container, which its restartPolicy may start again. It returns false if somebody else has claimed the pod.
+// kill stops the container; its restartPolicy may start it again. It returns false if the pod is locked, or should no longer
+// run here.
 func (w worker) kill(ctx context.Context, kind string, p *pod.Probe, why error) bool {
 	if !w.manager.Owner.TryLock(w.pod.UID) {
 		return false
@@ -110,9 +111,9 @@ func (w worker) kill(ctx context.Context, kind string, p *pod.Probe, why error) 
 	if now, ok := w.manager.Owner.Owns(w.pod); !ok || now.Epoch != w.pod.Epoch || now.Deleting || now.Stopped {
 		return false
 	}
-	w.log.Warn("a container is ended because a probe has failed", "probe", kind, "why", why)
+	w.log.Warn("stopping a container because a probe failed", "probe", kind, "why", why)
 	if err := w.manager.Runtime.StopContainer(ctx, w.pod.UID, w.container, p.Grace); err != nil && ctx.Err() == nil {
-		w.log.Error("ending a container", "err", err)
+		w.log.Error("stopping a container", "err", err)
 	}
 	return true
 }

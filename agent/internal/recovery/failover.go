@@ -12,23 +12,23 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// failoverInterval is how often the leader looks for nodes that it has to give up.
+// failoverInterval is how often the leader checks for lost nodes.
 const failoverInterval = 500 * time.Millisecond
 
-// leader is what a server can do while it leads; see [quorum.Quorum.FailOver].
+// leader is the part of a server that only works on the Raft leader; see [quorum.Quorum.FailOver].
 type leader interface {
 	FailOver(decide func(state.View, state.Loss) []state.Command) []quorum.Outcome
 }
 
-// Failovers starts pods of lost nodes elsewhere, on the server that leads. What is decided, [state.Failovers] says.
+// Failovers runs on the leader, and assigns the pods of lost nodes to other nodes. [state.Failovers] makes the decisions.
 type Failovers struct {
 	Leader       leader
 	Readiness    func() cluster.Readiness
 	Log          *slog.Logger
-	lastStranded string // why pods were stranded, when that was told last
+	lastStranded string // the last logged reasons why pods are stranded
 }
 
-// Run looks again and again until ctx ends.
+// Run checks for lost nodes until ctx ends.
 func (f *Failovers) Run(ctx context.Context) {
 	for task.Sleep(ctx, failoverInterval) {
 		f.check()
@@ -51,7 +51,7 @@ func (f *Failovers) check() {
 func (f *Failovers) report(o quorum.Outcome) {
 	switch p := o.Result.Pod; {
 	case o.Err != nil:
-		f.Log.Warn("nobody knows yet what a failover came to", "command", o.Command, "err", o.Err)
+		f.Log.Warn("the outcome of a failover is not known yet", "command", o.Command, "err", o.Err)
 	case !o.Result.OK:
 		f.Log.Info("a failover was refused", "command", o.Command, "reason", o.Result.Reason)
 	case p != nil && p.Origin != nil:
@@ -63,8 +63,8 @@ func (f *Failovers) report(o quorum.Outcome) {
 // logStranded logs which pods have nowhere to go, when that has changed.
 func (f *Failovers) logStranded(stranded []state.Stranded) {
 	all := make([]string, len(stranded))
-	for i, s := range stranded {
-		all[i] = "pod " + s.Pod + ": " + s.Reason
+	for i, pod := range stranded {
+		all[i] = "pod " + pod.Pod + ": " + pod.Reason
 	}
 	now := strings.Join(all, "; ")
 	if now != f.lastStranded && now != "" {

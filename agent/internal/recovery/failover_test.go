@@ -13,33 +13,35 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-func leading(l *agenttest.Leader, silent ...string) (*Failovers, *bytes.Buffer) {
+func newFailovers(l *agenttest.Leader, unreachable ...string) (*Failovers, *bytes.Buffer) {
 	log := new(bytes.Buffer)
-	return &Failovers{Leader: l, Readiness: func() cluster.Readiness { return agenttest.Away(silent...) }, Log: slog.New(slog.NewTextHandler(log, nil))}, log
+	return &Failovers{
+		Leader: l, Readiness: func() cluster.Readiness { return agenttest.Away(unreachable...) }, Log: slog.New(slog.NewTextHandler(log, nil)),
+	}, log
 }
 
-func where(t *testing.T, l *agenttest.Leader, pod string) (node string, epoch uint64) {
+func placement(t *testing.T, l *agenttest.Leader, pod string) (node string, epoch uint64) {
 	t.Helper()
 	p, ok := l.Machine.View().Pod(pod)
 	require.True(t, ok)
 	return p.Node, p.Epoch
 }
 
-func TestPodsOfALostNodeAreStartedElsewhere(t *testing.T) {
+func TestPodsOfLostNodeFailOver(t *testing.T) {
 	l := agenttest.ThreeNodes(t, "redis", "shop")
-	f, log := leading(l, "ams")
+	f, log := newFailovers(l, "ams")
 	f.check()
-	node, _ := where(t, l, "redis")
-	require.Equal(t, "fra", node, "nobody is lost")
+	node, _ := placement(t, l, "redis")
+	require.Equal(t, "fra", node, "no node is lost")
 
 	l.Lost = []string{"fra"}
 	f.check()
 	for _, name := range []string{"redis", "shop"} {
-		node, epoch := where(t, l, name)
-		require.Equal(t, "nyc", node, "the only one that answers")
+		node, epoch := placement(t, l, name)
+		require.Equal(t, "nyc", node, "the only reachable node")
 		require.Equal(t, uint64(2), epoch)
 	}
-	node, epoch := where(t, l, "plain")
+	node, epoch := placement(t, l, "plain")
 	require.Equal(t, "fra", node, "without a policy it waits")
 	require.Equal(t, uint64(1), epoch)
 	p, _ := l.Machine.View().Pod("redis")
@@ -50,23 +52,23 @@ func TestPodsOfALostNodeAreStartedElsewhere(t *testing.T) {
 	require.Equal(t, 2, strings.Count(log.String(), "\n"), "nothing more happens")
 }
 
-// Where no node has room a pod waits, and why is told once. With room it is started.
+// A pod that fits nowhere waits, and the reason is logged once. It starts when a node becomes available.
 func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	l := agenttest.ThreeNodes(t, "redis")
 	for _, name := range []string{"ams", "nyc"} {
 		l.Machine.Apply(state.CordonNode{Name: name, Cordoned: true})
 	}
 	l.Lost = []string{"fra"}
-	f, log := leading(l)
+	f, log := newFailovers(l)
 	f.check()
 	f.check()
-	node, _ := where(t, l, "redis")
+	node, _ := placement(t, l, "redis")
 	require.Equal(t, "fra", node)
 	require.Equal(t, 1, strings.Count(log.String(), "nyc: it is cordoned"), log.String())
 
 	l.Machine.Apply(state.CordonNode{Name: "nyc"})
 	f.check()
-	node, _ = where(t, l, "redis")
+	node, _ = placement(t, l, "redis")
 	require.Equal(t, "nyc", node)
 	require.Empty(t, f.lastStranded)
 }

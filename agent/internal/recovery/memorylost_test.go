@@ -21,8 +21,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// bereaved is a node whose pod redis, u1, has lost its pager. Nothing on it can be ended, so that a try is a crash.
-func bereaved(t *testing.T) *Recovery {
+// withLostPager returns a node whose pod redis (u1) has lost its pager. Its runtime is empty, so killing a pod panics.
+func withLostPager(t *testing.T) *Recovery {
 	here, _ := agenttest.Placed(t)
 	root, err := os.MkdirTemp("", "pagers") // short enough for a socket's path
 	require.NoError(t, err)
@@ -39,11 +39,11 @@ func bereaved(t *testing.T) *Recovery {
 	return p
 }
 
-// A move is undone because the pager was killed, and the next one brings the pod again. What was to end the first copy must not end
+// A move is undone because the pager was killed, and the next move brings the pod again. Failing the first copy must not kill
 // the second.
-func TestAPodIsNotEndedForWhatAnEarlierCopyLacked(t *testing.T) {
+func TestMemoryLossDoesNotKillLaterCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := bereaved(t)
+		p := withLostPager(t)
 		arrives := true
 		require.NoError(t, p.FailMemoryLost(t.Context(), "u1", fill.ErrLost, func(uid string) bool {
 			was := arrives
@@ -56,9 +56,9 @@ func TestAPodIsNotEndedForWhatAnEarlierCopyLacked(t *testing.T) {
 	})
 }
 
-// An agent may be killed while it ends such a pod: the next one goes on with that.
-func TestTheEndOfAPodThatLacksMemoryIsGoneOnWith(t *testing.T) {
-	p := bereaved(t)
+// If an agent is killed while it stops such a pod, the next agent finishes the job.
+func TestMemoryLossSurvivesAgentKill(t *testing.T) {
+	p := withLostPager(t)
 	for range 2 {
 		require.Panics(t, func() {
 			_ = p.FailMemoryLost(t.Context(), "u1", errors.New("killed"), func(string) bool { return false })

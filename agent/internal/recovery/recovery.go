@@ -21,6 +21,13 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+const (
+	// reconcileInterval is how often all pods are checked, even if nothing is known to have changed.
+	reconcileInterval = 10 * time.Second
+	// pollInterval is how soon a failed attempt is repeated.
+	pollInterval = time.Second
+)
+
 // podDriver is what this package needs of the pod driver.
 type podDriver interface {
 	driver.Inventory
@@ -38,7 +45,7 @@ type Recovery struct {
 	Pagers       *paging.Pagers
 	Readiness    func() cluster.Readiness
 	Resumer      *resume.Resumer
-	Started      time.Time
+	Started      time.Time // when this agent started
 	Teardown     *teardown.Teardown
 	Supervisor   driver.Supervisor
 	Log          *slog.Logger
@@ -47,43 +54,14 @@ type Recovery struct {
 	lastErrors map[string]string // why pods could not start over yet, by UID
 }
 
-// reconcile starts again what a reboot of the host ended, and goes on with removals that an earlier agent had begun. Pods
-// that run were never touched by the agent's end, and are not by its start.
-func (rc *Recovery) reconcile(ctx context.Context, arriving func(uid string) bool) error {
-	var errs []error
-	for _, s := range rc.State.View().Pods() {
-		if err := rc.reconcileLocked(ctx, s, arriving); err != nil {
-			errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// reconcileLocked recovers a pod if this node owns it and nobody else is at work on it.
-func (rc *Recovery) reconcileLocked(ctx context.Context, s state.Pod, arriving func(uid string) bool) error {
-	if _, ok := rc.Owner.Owns(s); !ok || !rc.Owner.TryLockFor(ownership.Maintenance, s.UID) {
-		return nil
-	}
-	defer rc.Owner.Unlock(s.UID)
-	// Starting one takes a while, in which the others may have moved: what was read before the claim is stale.
-	now, ok := rc.Owner.Owns(s)
-	if ok && ownership.StartsOver(now) { // it may fail, and is tried again: people want to get between
-		rc.Owner.SetPurpose(ownership.Checkpointing, s.UID)
-	}
-	if !ok || arriving(s.UID) {
-		return nil
-	}
-	return rc.reconcilePod(ctx, now)
-}
-
-// Run recovers again and again until ctx ends: a pod may be on its way from a move that is settled later, or
-// be removed by another node while this one was off the mesh.
+// Run reconciles the pods periodically until ctx ends. Once is not enough: a recovered move may finish later, or a pod may have
+// been deleted while this node was disconnected. arriving reports whether a pod has an incoming move.
 func (rc *Recovery) Run(ctx context.Context, arriving func(uid string) bool) {
-	said := ""
+	lastErr := ""
 	for {
 		err := rc.reconcile(ctx, arriving)
-		if now := fmt.Sprint(err); now != said && ctx.Err() == nil {
-			said = now
+		if now := fmt.Sprint(err); now != lastErr && ctx.Err() == nil {
+			lastErr = now
 			if err != nil {
 				rc.Log.Error("recovering pods", "err", err)
 			}
@@ -94,57 +72,80 @@ func (rc *Recovery) Run(ctx context.Context, arriving func(uid string) bool) {
 	}
 }
 
-func (rc *Recovery) reconcilePod(ctx context.Context, s state.Pod) error {
-	if err := rc.Checkpointer.ResumeInterrupted(ctx, s); err != nil {
+// reconcile restarts the pods that a reboot ended, and continues the removals that an earlier agent started. It leaves running
+// pods alone: they are not affected by an agent restart.
+func (rc *Recovery) reconcile(ctx context.Context, arriving func(uid string) bool) error {
+	var errs []error
+	for _, pod := range rc.State.View().Pods() {
+		if err := rc.reconcileLocked(ctx, pod, arriving); err != nil {
+			errs = append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// reconcileLocked locks and reconciles a pod, if this node owns it and it is not locked already.
+func (rc *Recovery) reconcileLocked(ctx context.Context, pod state.Pod, arriving func(uid string) bool) error {
+	if _, ok := rc.Owner.Owns(pod); !ok || !rc.Owner.TryLockFor(ownership.Maintenance, pod.UID) {
+		return nil
+	}
+	defer rc.Owner.Unlock(pod.UID)
+	// Read the pod again: it may have moved while earlier pods were started.
+	now, ok := rc.Owner.Owns(pod)
+	if ok && ownership.StartsOver(now) { // this may fail and repeat, so let user requests wait for the lock
+		rc.Owner.SetPurpose(ownership.Checkpointing, pod.UID)
+	}
+	if !ok || arriving(pod.UID) {
+		return nil
+	}
+	return rc.reconcilePod(ctx, now)
+}
+
+// reconcilePod brings a locked pod to the state that the mesh wants.
+func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
+	if err := rc.Checkpointer.ResumeInterrupted(ctx, pod); err != nil {
 		return err
 	}
-	if s.Deleting {
-		return rc.Teardown.Delete(ctx, s)
+	if pod.Deleting {
+		return rc.Teardown.Delete(ctx, pod)
 	}
-	if s.Stopped {
-		return rc.Supervisor.EnsureStopped(ctx, s)
+	if pod.Stopped {
+		return rc.Supervisor.EnsureStopped(ctx, pod)
 	}
-	switch anew, err := rc.Owner.AwaitsStart(s); {
+	switch startOver, err := rc.Owner.AwaitsStart(pod); {
 	case err != nil:
 		return err
-	case anew:
-		return rc.StartOver(ctx, s)
+	case startOver:
+		return rc.StartOver(ctx, pod)
 	}
-	if rc.Teardown.Failure(s.UID) != "" {
-		if s.NeedsLease() {
-			return rc.reportLoss(ctx, s)
+	if rc.Teardown.Failure(pod.UID) != "" {
+		if pod.NeedsLease() {
+			return rc.reportLoss(ctx, pod)
 		}
-		return nil // until somebody starts it
+		return nil // it stays failed until a user starts it
 	}
-	switch interrupted, err := rc.Supervisor.Interrupted(s); {
+	switch interrupted, err := rc.Supervisor.Interrupted(pod); {
 	case errors.Is(err, driver.ErrNotFound):
-		return rc.startMissing(ctx, s)
+		return rc.startMissing(ctx, pod)
 	case err != nil || !interrupted:
 		return err
 	}
-	if elsewhere, err := rc.failsOverToStandby(s); err != nil {
+	if elsewhere, err := rc.failsOverToStandby(pod); err != nil {
 		return err
 	} else if elsewhere {
-		return rc.reportLoss(ctx, s)
+		return rc.reportLoss(ctx, pod)
 	}
-	return rc.Supervisor.Restart(ctx, s)
+	return rc.Supervisor.Restart(ctx, pod)
 }
 
-// startMissing handles a pod of this node of which nothing is here.
-func (rc *Recovery) startMissing(ctx context.Context, s state.Pod) error {
+// startMissing handles a pod that this node owns but has no copy of.
+func (rc *Recovery) startMissing(ctx context.Context, pod state.Pod) error {
 	// A pod that moved here had state. That is lost now, and starting the pod from its image would hide the loss.
-	if s.Epoch > 1 {
-		return rc.reportLoss(ctx, s)
+	if pod.Epoch > 1 {
+		return rc.reportLoss(ctx, pod)
 	}
-	if ours, err := rc.Owner.StillOwns(ctx, s); err != nil || !ours {
+	if ours, err := rc.Owner.StillOwns(ctx, pod); err != nil || !ours {
 		return err
 	}
-	return rc.Supervisor.Start(ctx, s)
+	return rc.Supervisor.Start(ctx, pod)
 }
-
-const (
-	// reconcileInterval is how often all pods are checked, even if nothing is known to have changed.
-	reconcileInterval = 10 * time.Second
-	// pollInterval is how soon a failed attempt is repeated.
-	pollInterval = time.Second
-)

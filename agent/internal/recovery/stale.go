@@ -18,8 +18,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// StaleCopies removes what this host still has of pods that the mesh has started elsewhere while this node was lost. Their copies
-// here are stale: they never run again, and no packet of them leaves.
+// StaleCopies removes this node's copies of pods that failed over while it was lost. Those copies never run again, and none of
+// their packets leave.
 type StaleCopies struct {
 	Driver   podDriver
 	Node     *node.Node
@@ -29,11 +29,11 @@ type StaleCopies struct {
 	Teardown *teardown.Teardown
 	Log      *slog.Logger
 	Peers    *http.Client
-	// swept are the epochs at which nothing was left of pods, by their UIDs.
+	// swept holds, by pod UID, the epoch at which the pod's stale copy was removed.
 	swept map[string]uint64
 }
 
-// Run looks again and again until ctx ends.
+// Run removes stale copies on each state change, and periodically, until ctx ends.
 func (sc *StaleCopies) Run(ctx context.Context, arriving func(uid string) bool) {
 	sc.swept = map[string]uint64{}
 	changes := sc.State.Watch(ctx)
@@ -41,10 +41,10 @@ func (sc *StaleCopies) Run(ctx context.Context, arriving func(uid string) bool) 
 		if err := sc.sweep(ctx, arriving); err != nil && ctx.Err() == nil {
 			sc.Log.Error("removing copies of pods that run elsewhere now", "err", err)
 		}
-		again, cancel := context.WithTimeout(ctx, reconcileInterval)
+		retry, cancel := context.WithTimeout(ctx, reconcileInterval)
 		select {
 		case <-changes:
-		case <-again.Done():
+		case <-retry.Done():
 		}
 		cancel()
 		if ctx.Err() != nil {
@@ -54,62 +54,65 @@ func (sc *StaleCopies) Run(ctx context.Context, arriving func(uid string) bool) 
 }
 
 func (sc *StaleCopies) sweep(ctx context.Context, arriving func(uid string) bool) error {
-	found, err := sc.found()
+	candidates, err := sc.candidates()
 	errs := []error{err}
-	for _, s := range found {
-		last := sc.isLast(ctx, s)
-		if arriving(s.UID) || !sc.Owner.TryLock(s.UID) {
+	for _, pod := range candidates {
+		last := sc.mayBeLastCopy(ctx, pod)
+		if arriving(pod.UID) || !sc.Owner.TryLock(pod.UID) {
 			continue
 		}
-		// What was read before the claim is stale.
-		if v := sc.State.View(); !concerns(v, sc.Node.Name, s.UID) {
-			if err := sc.remove(ctx, v, s, last); err != nil {
-				errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
+		// Read the state again: it may have changed before the pod was locked.
+		if v := sc.State.View(); !hasDuty(v, sc.Node.Name, pod.UID) {
+			if err := sc.remove(ctx, v, pod, last); err != nil {
+				errs = append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
 			}
 		}
-		sc.Owner.Unlock(s.UID)
+		sc.Owner.Unlock(pod.UID)
 	}
 	return errors.Join(errs...)
 }
 
-// isLast says whether the files that are here may be the last of a pod: it is to go on from its standby, and nobody knows that it has.
-func (sc *StaleCopies) isLast(ctx context.Context, s state.Pod) bool {
-	now, ok := sc.State.View().Pod(s.Name)
-	if !ok || now.UID != s.UID || now.Deleting || !ownership.StartsOver(now) || now.Origin.Kind != state.OriginStandby || now.Standby.Checkpoint != "" {
+// mayBeLastCopy reports whether the files here may be a pod's only copy. That is so while the pod is failing over to its
+// standby and is not known to run there.
+func (sc *StaleCopies) mayBeLastCopy(ctx context.Context, pod state.Pod) bool {
+	now, ok := sc.State.View().Pod(pod.Name)
+	if !ok || now.UID != pod.UID || now.Deleting || !ownership.StartsOver(now) ||
+		now.Origin.Kind != state.OriginStandby || now.Standby.Checkpoint != "" {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, reconcileInterval)
 	defer cancel()
-	there, err := api.NewPeerClient(sc.Peers, sc.Node.Name, now.Node).GetPod(ctx, now.Name)
-	return err != nil || there.Epoch != now.Epoch || there.Phase != api.PodRunning
+	remote, err := api.NewPeerClient(sc.Peers, sc.Node.Name, now.Node).GetPod(ctx, now.Name)
+	return err != nil || remote.Epoch != now.Epoch || remote.Phase != api.PodRunning
 }
 
-func (sc *StaleCopies) remove(ctx context.Context, v state.View, s state.Pod, last bool) error {
+// remove deletes a stale copy. If it may be the last one, only its network is removed.
+func (sc *StaleCopies) remove(ctx context.Context, v state.View, pod state.Pod, last bool) error {
 	if last {
-		return sc.Router.RemovePod(ctx, s.UID)
+		return sc.Router.RemovePod(ctx, pod.UID)
 	}
-	if err := sc.Teardown.RemovePod(ctx, s, true); err != nil { // its volumes are where it is
+	if err := sc.Teardown.RemovePod(ctx, pod, true); err != nil { // the pod has its volumes on its new node
 		return err
 	}
-	now, _ := v.Pod(s.Name)
-	sc.Log.Warn("a copy of a pod that was started elsewhere is removed", "pod", s.Name, "uid", s.UID, "now_at", now.Node, "epoch", now.Epoch)
-	sc.swept[s.UID] = now.Epoch
+	now, _ := v.Pod(pod.Name)
+	sc.Log.Warn("removed the stale copy of a pod that was started elsewhere", "pod", pod.Name, "uid", pod.UID, "now_at", now.Node, "epoch", now.Epoch)
+	sc.swept[pod.UID] = now.Epoch
 	return nil
 }
 
-// found are the pods with a failover policy of which this host may have something, and that are none of this node's business
-// any more: started elsewhere, or removed since.
-func (sc *StaleCopies) found() ([]state.Pod, error) {
+// candidates returns the pods with a failover policy that may have a stale copy here, because they have failed over or were
+// deleted.
+func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 	v := sc.State.View()
 	ours := map[string]bool{}
 	for _, d := range v.Duties(sc.Node.Name) {
 		ours[d.Pod.UID] = true
 	}
 	var all []state.Pod
-	// That an agent was killed while it removed one shows nowhere: once in its life each removes all that it may have.
-	for _, s := range v.Pods() {
-		if s.Origin != nil && s.Origin.From == sc.Node.Name && sc.swept[s.UID] < s.Epoch && !ours[s.UID] {
-			all = append(all, s)
+	// An interrupted removal leaves no marker. So each agent process removes, once, every pod that failed over from here.
+	for _, pod := range v.Pods() {
+		if pod.Origin != nil && pod.Origin.From == sc.Node.Name && sc.swept[pod.UID] < pod.Epoch && !ours[pod.UID] {
+			all = append(all, pod)
 		}
 	}
 	here, err := sc.Driver.UIDs()
@@ -117,7 +120,7 @@ func (sc *StaleCopies) found() ([]state.Pod, error) {
 		return all, err
 	}
 	for _, uid := range here {
-		if ours[uid] || slices.ContainsFunc(all, func(s state.Pod) bool { return s.UID == uid }) {
+		if ours[uid] || slices.ContainsFunc(all, func(pod state.Pod) bool { return pod.UID == uid }) {
 			continue
 		}
 		info, err := sc.Driver.Info(uid)
@@ -128,22 +131,22 @@ func (sc *StaleCopies) found() ([]state.Pod, error) {
 			return all, err
 		}
 		if info.Failover {
-			all = append(all, remains(uid, info))
+			all = append(all, minimalPod(uid, info))
 		}
 	}
 	return all, nil
 }
 
-// remains is as much of a pod as its removal from a host takes.
-func remains(uid string, info driver.Info) state.Pod {
-	s := state.Pod{Name: info.Name, UID: uid}
+// minimalPod returns as much of a pod as is needed to remove its copy.
+func minimalPod(uid string, info driver.Info) state.Pod {
+	pod := state.Pod{Name: info.Name, UID: uid}
 	for _, name := range info.Containers {
-		s.Containers = append(s.Containers, state.Container{Name: name})
+		pod.Containers = append(pod.Containers, state.Container{Name: name})
 	}
-	return s
+	return pod
 }
 
-// concerns says whether a node has anything to do with a pod, as the mesh has it.
-func concerns(v state.View, node, uid string) bool {
+// hasDuty reports whether the committed state gives a node anything to do for a pod.
+func hasDuty(v state.View, node, uid string) bool {
 	return slices.ContainsFunc(v.Duties(node), func(d state.Duty) bool { return d.Pod.UID == uid })
 }

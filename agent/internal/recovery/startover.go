@@ -11,96 +11,96 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// StartOver starts a pod from what its life begins from, and with nothing of an earlier one on this host.
-func (rc *Recovery) StartOver(ctx context.Context, s state.Pod) error {
-	if s.Origin.Checkpoint != "" {
-		return rc.Resumer.Resume(ctx, s)
+// StartOver starts a new incarnation of a pod from its origin, a checkpoint or its image. Any earlier copy is removed first.
+func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {
+	if pod.Origin.Checkpoint != "" {
+		return rc.Resumer.Resume(ctx, pod)
 	}
 	begun := time.Now()
-	if err := rc.Teardown.RemovePod(ctx, s, false); err != nil {
+	if err := rc.Teardown.RemovePod(ctx, pod, false); err != nil {
 		return fmt.Errorf("removing an earlier copy: %w", err)
 	}
-	if err := rc.Images.EnsureLayers(ctx, s); err != nil {
+	if err := rc.Images.EnsureLayers(ctx, pod); err != nil {
 		return err
 	}
-	if err := rc.Supervisor.Start(ctx, s); err != nil {
+	if err := rc.Supervisor.Start(ctx, pod); err != nil {
 		return err
 	}
-	rc.Log.Warn("a pod that was lost has begun anew here, from its image", "pod", s.Name, "from", s.Origin.From, "epoch", s.Epoch,
-		"lost", s.Origin.Lost, "ms", time.Since(begun).Milliseconds())
+	rc.Log.Warn("restarted a lost pod here from its image", "pod", pod.Name, "from", pod.Origin.From, "epoch", pod.Epoch,
+		"lost", pod.Origin.Lost, "ms", time.Since(begun).Milliseconds())
 	return nil
 }
 
-// standbyBootTimeout is how long the node of a standby may take longer than this one to come back from a loss of power.
+// standbyBootTimeout is how much longer than this node a standby node may take to return after a power failure.
 const standbyBootTimeout = 2 * time.Minute
 
-// failsOverToStandby says whether a pod that a reboot has ended goes on from its standby, which alone has its memory, or else begins anew with the
-// files that are here. The error says what it waits for until that is known.
-func (rc *Recovery) failsOverToStandby(s state.Pod) (bool, error) {
-	if s.Failover != state.FailoverStandby || s.Standby.Checkpoint == "" || s.Standby.Node == rc.Node.Name {
+// failsOverToStandby reports whether a pod that a reboot ended resumes from its standby, which has the only copy of its memory.
+// Otherwise it restarts with its files here. While that is undecided, the error says what the pod waits for.
+func (rc *Recovery) failsOverToStandby(pod state.Pod) (bool, error) {
+	if pod.Failover != state.FailoverStandby || pod.Standby.Checkpoint == "" || pod.Standby.Node == rc.Node.Name {
 		return false, nil
 	}
-	why := cmp.Or(rc.Readiness()(s.Standby.Node), rc.State.View().Closed(s.Standby.Node, s.UID, s.Needs))
+	why := cmp.Or(rc.Readiness()(pod.Standby.Node), rc.State.View().Closed(pod.Standby.Node, pod.UID, pod.Needs))
 	if why == "" {
 		return true, nil
 	}
-	if s.CommitsOutput() || time.Since(rc.Started) < standbyBootTimeout {
-		return false, fmt.Errorf("waiting for %s, which has its standby: %s", s.Standby.Node, why)
+	if pod.CommitsOutput() || time.Since(rc.Started) < standbyBootTimeout {
+		return false, fmt.Errorf("waiting for %s, which has its standby: %s", pod.Standby.Node, why)
 	}
 	return false, nil
 }
 
-// reportLoss is for a pod of which nothing is on this host, though it came here with its state. One with a failover policy begins
-// anew, and the mesh is told so; of any other a start would hide the loss.
-func (rc *Recovery) reportLoss(ctx context.Context, s state.Pod) error {
+// reportLoss handles a pod that has lost its state on this node. With a failover policy, it asks the mesh to start the pod
+// over. Without one it returns an error, because a fresh start would hide the loss.
+func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod) error {
 	lost := "its state is not on this host any more"
-	if why := rc.Teardown.Failure(s.UID); why != "" {
+	if why := rc.Teardown.Failure(pod.UID); why != "" {
 		lost = why
 	}
-	if !s.NeedsLease() {
+	if !pod.NeedsLease() {
 		return errors.New(lost)
 	}
-	r, err := rc.State.Propose(ctx, state.StartOver{UID: s.UID, Node: rc.Node.Name, Epoch: s.Epoch, At: time.Now(), Reason: lost})
+	r, err := rc.State.Propose(ctx, state.StartOver{UID: pod.UID, Node: rc.Node.Name, Epoch: pod.Epoch, At: time.Now(), Reason: lost})
 	switch {
 	case err != nil:
-		return fmt.Errorf("%s: telling the mesh: %w", lost, err)
+		return fmt.Errorf("%s: reporting it to the mesh: %w", lost, err)
 	case !r.OK:
 		return fmt.Errorf("%s: %s", lost, r.Reason)
 	}
-	if r.Pod.Node != rc.Node.Name { // it goes on from its standby, there
+	if r.Pod.Node != rc.Node.Name { // it resumes from its standby on another node
 		return nil
 	}
 	return rc.StartOver(ctx, *r.Pod)
 }
 
-// RunStartOver starts pods of lost nodes as soon as this node hears that they are to begin here, until ctx ends. What fails, or
-// waits for a move to be cleared away, is tried again every second.
+// RunStartOver starts the pods that fail over to this node as soon as it sees them, until ctx ends. A start that fails, or
+// waits for a move to be cleaned up, is retried every second.
 func (rc *Recovery) RunStartOver(ctx context.Context, arriving func(uid string) bool) {
 	changes := rc.State.Watch(ctx)
 	for {
-		var again <-chan time.Time
-		for _, s := range rc.State.View().Pods() {
-			if _, ours := rc.Owner.Owns(s); !ours || !ownership.StartsOver(s) {
+		var retry <-chan time.Time
+		for _, pod := range rc.State.View().Pods() {
+			if _, ours := rc.Owner.Owns(pod); !ours || !ownership.StartsOver(pod) {
 				continue
 			}
-			err := rc.reconcileLocked(ctx, s, arriving)
-			if rc.recordError(s.UID, err) && ctx.Err() == nil {
-				rc.Log.Error("starting a pod of a lost node", "pod", s.Name, "from", s.Origin.From, "err", err)
+			err := rc.reconcileLocked(ctx, pod, arriving)
+			if rc.recordError(pod.UID, err) && ctx.Err() == nil {
+				rc.Log.Error("starting a pod of a lost node", "pod", pod.Name, "from", pod.Origin.From, "err", err)
 			}
-			if waits, _ := rc.Owner.AwaitsStart(s); waits && again == nil {
-				again = time.After(pollInterval)
+			if waiting, _ := rc.Owner.AwaitsStart(pod); waiting && retry == nil {
+				retry = time.After(pollInterval)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return
 		case <-changes:
-		case <-again:
+		case <-retry:
 		}
 	}
 }
 
-// recordError notes why a pod could not begin anew, nil if it could, and returns whether that is news of a failure.
+// recordError records the result of a pod's last start attempt, and reports whether it is a new error.
 func (rc *Recovery) recordError(uid string, err error) bool {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
@@ -116,19 +116,19 @@ func (rc *Recovery) recordError(uid string, err error) bool {
 	return before != err.Error()
 }
 
-// Pending says of a pod that waits to begin anew here what it waits for; ok is false of any other.
-func (rc *Recovery) Pending(s state.Pod) (why string, ok bool) {
-	if waits, err := rc.Owner.AwaitsStart(s); err != nil || !waits {
+// Pending describes why a pod is waiting to start over here. ok is false if it is not waiting.
+func (rc *Recovery) Pending(pod state.Pod) (why string, ok bool) {
+	if waiting, err := rc.Owner.AwaitsStart(pod); err != nil || !waiting {
 		return "", false
 	}
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	why = "it begins anew here, since " + s.Origin.From + " was lost"
-	if s.Origin.Checkpoint != "" {
-		why = "it is restored from checkpoint " + s.Origin.Checkpoint
+	why = "it is restarting here, because " + pod.Origin.From + " was lost"
+	if pod.Origin.Checkpoint != "" {
+		why = "it is being restored from checkpoint " + pod.Origin.Checkpoint
 	}
-	if trouble := rc.lastErrors[s.UID]; trouble != "" {
-		why += "; the last try: " + trouble
+	if lastErr := rc.lastErrors[pod.UID]; lastErr != "" {
+		why += "; last error: " + lastErr
 	}
 	return why, true
 }

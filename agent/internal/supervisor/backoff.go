@@ -8,32 +8,32 @@ import (
 )
 
 const (
-	// The kubelet's back-off: none before the first restart, then doubling from firstBackOff to lastBackOff; a container that ran
-	// for forgiveAfter starts anew (pkg/kubelet/kubelet.go, MaxContainerBackOff and backOffPeriod).
+	// The kubelet's back-off (MaxContainerBackOff and backOffPeriod in pkg/kubelet/kubelet.go): none before the first restart,
+	// then doubling from firstBackOff to maxBackOff. It is reset when a container has run for resetAfter.
 	firstBackOff = 10 * time.Second
-	lastBackOff  = 5 * time.Minute
+	maxBackOff   = 5 * time.Minute
 	resetAfter   = 10 * time.Minute
 )
 
 // backOff is how long a container waits for its next start.
 type backOff struct {
 	wait    time.Duration
-	started time.Time // when it was last started again
+	started time.Time // the last restart
 }
 
-// next returns when a container that ended at that time may be started again, and the back-off after that.
+// next returns when a container that exited at ended may restart, and the back-off that applies after that.
 func (b backOff) next(ended time.Time) (at time.Time, after backOff) {
 	if b.started.IsZero() || ended.Sub(b.started) >= resetAfter {
 		return ended, backOff{}
 	}
-	wait := max(firstBackOff, min(2*b.wait, lastBackOff))
+	wait := max(firstBackOff, min(2*b.wait, maxBackOff))
 	return ended.Add(wait), backOff{wait: wait}
 }
 
-// WantsRestart says whether a container that has ended is to be started again.
+// WantsRestart reports whether the restartPolicy restarts a container that has exited.
 func WantsRestart(m *pod.Manifest, c pod.ContainerStatus) bool {
 	switch policy := m.RestartPolicy(); {
-	case c.Init: // it has to succeed once
+	case c.Init: // an init container must succeed once
 		return c.ExitCode != 0 && policy != "Never"
 	case policy == "Never":
 		return false
@@ -49,7 +49,7 @@ type backOffs struct {
 	byID map[string]backOff
 }
 
-// due says whether a container that has ended may be started again now, and notes that it is.
+// due reports whether an exited container may restart now. If so, it records the restart.
 func (b *backOffs) due(id string, ended, now time.Time) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

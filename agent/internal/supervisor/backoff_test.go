@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 )
 
-func TestBackOffGrowsAndIsForgiven(t *testing.T) {
+func TestBackOffGrowsAndResets(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	var b backOff
 	var waits []time.Duration
@@ -18,12 +18,12 @@ func TestBackOffGrowsAndIsForgiven(t *testing.T) {
 		at, after := b.next(now)
 		waits = append(waits, at.Sub(now))
 		after.started = at
-		b, now = after, at.Add(time.Second) // it ends a second after each start
+		b, now = after, at.Add(time.Second) // it exits a second after each start
 	}
 	s := time.Second
 	require.Equal(t, []time.Duration{0, 10 * s, 20 * s, 40 * s, 80 * s, 160 * s, 300 * s, 300 * s}, waits)
 	at, _ := b.next(b.started.Add(resetAfter))
-	require.Equal(t, b.started.Add(resetAfter), at, "it ran long enough to be started at once")
+	require.Equal(t, b.started.Add(resetAfter), at, "it ran long enough to restart at once")
 }
 
 func TestRestartPolicy(t *testing.T) {

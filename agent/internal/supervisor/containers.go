@@ -15,37 +15,38 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// pollInterval is how often this node looks for containers that have ended, and initEvery while it waits for an init container.
+// How often containers are checked for an exit.
 const (
-	pollInterval = time.Second
-	initEvery    = 20 * time.Millisecond
+	pollInterval     = time.Second           // normally
+	initPollInterval = 20 * time.Millisecond // while Start waits for an init container
 )
 
-// due are the containers of a pod that are to be started now: the init containers one after the other, each once it has
-// succeeded, then all others; and those that have ended and whose restartPolicy and back-off ask for it.
-func due(m *pod.Manifest, s pod.Status, ended func(pod.ContainerStatus) bool) []string {
+// due returns the containers of a pod that should start now. Init containers start one at a time, each after the previous one
+// has succeeded, and then all the others start. An exited container is due if its restartPolicy and backOffOver allow it.
+func due(m *pod.Manifest, status pod.Status, backOffOver func(pod.ContainerStatus) bool) []string {
 	var start []string
-	for _, c := range s.Containers {
+	for _, c := range status.Containers {
 		switch {
 		case c.Phase == pod.Created:
 			start = append(start, c.Name)
-		case c.Phase == pod.Exited && WantsRestart(m, c) && ended(c):
+		case c.Phase == pod.Exited && WantsRestart(m, c) && backOffOver(c):
 			start = append(start, c.Name)
 		}
 		if c.Init && !Succeeded(c) {
-			return start // what comes after it waits
+			return start // the later containers wait for it
 		}
 	}
 	return start
 }
 
+// Succeeded reports whether a container has exited with code 0.
 func Succeeded(c pod.ContainerStatus) bool { return c.Phase == pod.Exited && c.ExitCode == 0 }
 
-// allStarted says whether every container that isn't an init container has been started, or never will be.
-func allStarted(m *pod.Manifest, s pod.Status) bool {
-	for _, c := range s.Containers {
+// allStarted reports whether all regular containers have started, or an init container has failed.
+func allStarted(m *pod.Manifest, status pod.Status) bool {
+	for _, c := range status.Containers {
 		if c.Init && c.Phase == pod.Exited && c.ExitCode != 0 {
-			return true // it is started again later, or the pod has failed: nothing to wait for
+			return true // it is restarted later, or the pod has failed
 		}
 		if !c.Init && c.Phase == pod.Created {
 			return false
@@ -54,9 +55,9 @@ func allStarted(m *pod.Manifest, s pod.Status) bool {
 	return true
 }
 
-// Finished says whether a pod has come to its end, and how: no container runs or will again.
-func Finished(m *pod.Manifest, s pod.Status) (over bool, reason string) {
-	for _, c := range s.Containers {
+// Finished reports whether no container of a pod runs or will run again. reason describes a failure, if there was one.
+func Finished(m *pod.Manifest, status pod.Status) (finished bool, reason string) {
+	for _, c := range status.Containers {
 		switch {
 		case c.Phase == pod.Exited && c.Init && c.ExitCode != 0 && !WantsRestart(m, c):
 			return true, DescribeExit(c)
@@ -70,150 +71,153 @@ func Finished(m *pod.Manifest, s pod.Status) (over bool, reason string) {
 	return true, reason
 }
 
-// DescribeExit says in words how a container ended.
+// DescribeExit describes how a container exited.
 func DescribeExit(c pod.ContainerStatus) string {
 	kind := "container"
 	if c.Init {
 		kind = "init container"
 	}
-	return fmt.Sprintf("%s %s ended with code %d", kind, c.Name, c.ExitCode)
+	return fmt.Sprintf("%s %s exited with code %d", kind, c.Name, c.ExitCode)
 }
 
-// create makes a pod's network, files and bundles; nothing runs yet.
-func (su *Supervisor) create(ctx context.Context, s state.Pod) error {
-	netns, err := su.Router.Prepare(ctx, s, false)
+// create sets up a pod's network, files and bundles. It starts nothing.
+func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
+	netns, err := su.Router.Prepare(ctx, p, false)
 	if err != nil {
 		return err
 	}
-	return su.Driver.Create(ctx, s, netns)
+	return su.Driver.Create(ctx, p, netns)
 }
 
-// Start creates a pod and starts it; it returns when all of its containers were started, or one of the init containers has
-// failed, which is no error.
-func (su *Supervisor) Start(ctx context.Context, s state.Pod) error {
-	if err := su.create(ctx, s); err != nil {
+// Start creates a pod and starts it. It returns when all containers have started or an init container has failed, which is not
+// an error.
+func (su *Supervisor) Start(ctx context.Context, p state.Pod) error {
+	if err := su.create(ctx, p); err != nil {
 		return err
 	}
-	m, err := pod.ParseManifest(s.Manifest)
+	m, err := pod.ParseManifest(p.Manifest)
 	if err != nil {
 		return err
 	}
-	if err := su.Fence.Await(ctx, s, fencing.LeaseWait); err != nil {
+	if err := su.Fence.Await(ctx, p, fencing.LeaseWait); err != nil {
 		return err
 	}
 	for {
-		status, err := su.advance(ctx, s, m)
+		status, err := su.advance(ctx, p, m)
 		if err != nil || allStarted(m, status) {
 			return err
 		}
-		if !task.Sleep(ctx, initEvery) {
+		if !task.Sleep(ctx, initPollInterval) {
 			return ctx.Err()
 		}
 	}
 }
 
-// advance starts the containers that are due, and returns what the pod does then.
-func (su *Supervisor) advance(ctx context.Context, s state.Pod, m *pod.Manifest) (pod.Status, error) {
-	status, err := su.Runtime.Status(s.UID)
+// advance starts the containers that are due, and returns the pod's status afterwards.
+func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest) (pod.Status, error) {
+	status, err := su.Runtime.Status(p.UID)
 	if err != nil {
 		return status, err
 	}
 	now := time.Now()
 	start := due(m, status, func(c pod.ContainerStatus) bool {
-		if !su.backOffs.due(host.RootID(s.UID, c.Name), c.Exited, now) {
+		if !su.backOffs.due(host.RootID(p.UID, c.Name), c.Exited, now) {
 			return false
 		}
-		su.Log.Info("a container has ended and is started again", "pod", s.Name, "container", c.Name, "exit_code", c.ExitCode)
+		su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode)
 		return true
 	})
 	if len(start) > 0 {
-		if err := su.Fence.Allowed(ctx, s); err != nil {
+		if err := su.Fence.Allowed(ctx, p); err != nil {
 			return status, err
 		}
 	}
 	var errs []error
 	for _, name := range start {
-		errs = append(errs, su.Runtime.Start(ctx, s.UID, name))
+		errs = append(errs, su.Runtime.Start(ctx, p.UID, name))
 	}
 	if err := errors.Join(errs...); err != nil || len(start) == 0 {
 		return status, err
 	}
-	return su.Runtime.Status(s.UID)
+	return su.Runtime.Status(p.UID)
 }
 
-// Run goes on with the pods of this node, as their containers end, until ctx ends. arriving says which are on their
-// way to here: those are a move's.
+// Run starts the containers of this node's pods as they become due, until ctx ends. It skips the pods for which arriving
+// reports an incoming move.
 func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 	for task.Sleep(ctx, pollInterval) {
-		for _, s := range su.State.View().Pods() {
-			if _, ok := su.Owner.Owns(s); !ok || s.Deleting || s.Stopped || arriving(s.UID) || su.upToDate(s) || !su.Owner.TryLockFor(ownership.Maintenance, s.UID) {
+		for _, p := range su.State.View().Pods() {
+			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
 			}
-			// It may have been moved or removed since the look.
-			if now, ok := su.Owner.Owns(s); ok && now.Epoch == s.Epoch && !now.Deleting && !now.Stopped {
+			if su.upToDate(p) || !su.Owner.TryLockFor(ownership.Maintenance, p.UID) {
+				continue
+			}
+			// The pod may have been moved or removed before it was locked.
+			if now, ok := su.Owner.Owns(p); ok && now.Epoch == p.Epoch && !now.Deleting && !now.Stopped {
 				if err := su.reconcile(ctx, now); err != nil && ctx.Err() == nil {
-					su.Log.Error("going on with a pod", "pod", s.Name, "err", err)
+					su.Log.Error("reconciling a pod's containers", "pod", p.Name, "err", err)
 				}
 			}
-			su.Owner.Unlock(s.UID)
+			su.Owner.Unlock(p.UID)
 		}
 	}
 }
 
-// upToDate says that no container of a pod is to be started, or limited after a move. It need not be taken then, from who may
-// want to move it just now.
-func (su *Supervisor) upToDate(s state.Pod) bool {
-	if anew, err := su.Owner.AwaitsStart(s); anew || err != nil { // what is here is of an earlier life
+// upToDate reports whether a pod has no container to start, and no limits to apply after a move. Run checks this first, so that
+// it does not lock a pod that a user may be about to move.
+func (su *Supervisor) upToDate(p state.Pod) bool {
+	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
 		return true
 	}
-	if !su.Runtime.Ready(s.UID) || su.Teardown.Failure(s.UID) != "" {
+	if !su.Runtime.Ready(p.UID) || su.Teardown.Failure(p.UID) != "" {
 		return true
 	}
-	spec, err := su.Runtime.Spec(s.UID) // its manifest need not be parsed each second
-	if err != nil || !su.Runtime.Settled(s.UID) {
+	spec, err := su.Runtime.Spec(p.UID) // avoids parsing the manifest every second
+	if err != nil || !su.Runtime.Settled(p.UID) {
 		return false
 	}
-	status, err := su.Runtime.Status(s.UID)
+	status, err := su.Runtime.Status(p.UID)
 	return err == nil && len(due(spec.Manifest, status, func(pod.ContainerStatus) bool { return true })) == 0
 }
 
-// reconcile advances a pod that was created since this host's last boot.
-func (su *Supervisor) reconcile(ctx context.Context, s state.Pod) error {
-	if !su.Runtime.Ready(s.UID) {
+// reconcile applies a pod's limits and starts its due containers, if the pod was created since the last boot.
+func (su *Supervisor) reconcile(ctx context.Context, p state.Pod) error {
+	if !su.Runtime.Ready(p.UID) {
 		return nil
 	}
-	if err := su.Runtime.Settle(ctx, s.UID); err != nil {
+	if err := su.Runtime.Settle(ctx, p.UID); err != nil {
 		return err
 	}
-	m, err := pod.ParseManifest(s.Manifest)
+	m, err := pod.ParseManifest(p.Manifest)
 	if err != nil {
 		return err
 	}
-	_, err = su.advance(ctx, s, m)
+	_, err = su.advance(ctx, p, m)
 	return err
 }
 
 // Restart implements [driver.Supervisor].
-func (su *Supervisor) Restart(ctx context.Context, s state.Pod) error {
-	if err := su.Runtime.Reset(ctx, s.UID); err != nil && !errors.Is(err, pod.ErrNotFound) {
-		return fmt.Errorf("starting pod %s: %w", s.Name, err)
+func (su *Supervisor) Restart(ctx context.Context, p state.Pod) error {
+	if err := su.Runtime.Reset(ctx, p.UID); err != nil && !errors.Is(err, pod.ErrNotFound) {
+		return fmt.Errorf("starting pod %s: %w", p.Name, err)
 	}
-	return su.Start(ctx, s)
+	return su.Start(ctx, p)
 }
 
 // Interrupted implements [driver.Supervisor].
-func (su *Supervisor) Interrupted(s state.Pod) (bool, error) {
-	if su.Runtime.Ready(s.UID) {
+func (su *Supervisor) Interrupted(p state.Pod) (bool, error) {
+	if su.Runtime.Ready(p.UID) {
 		return false, nil
 	}
-	status, err := su.Runtime.Status(s.UID)
+	status, err := su.Runtime.Status(p.UID)
 	if errors.Is(err, pod.ErrNotFound) {
 		return false, driver.ErrNotFound
 	}
 	if err != nil {
 		return false, err
 	}
-	m, err := pod.ParseManifest(s.Manifest)
+	m, err := pod.ParseManifest(p.Manifest)
 	if err != nil {
 		return false, err
 	}

@@ -8,12 +8,12 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 )
 
-// three is a pod of two init containers and two others, with a restartPolicy.
-func three(t *testing.T, policy string) *pod.Manifest {
+// fourContainers returns a manifest with two init containers, two regular ones, and the given restartPolicy.
+func fourContainers(t *testing.T, policy string) *pod.Manifest {
 	m, err := pod.ParseManifest([]byte(`
 apiVersion: v1
 kind: Pod
-metadata: {name: three}
+metadata: {name: four}
 spec:
   restartPolicy: ` + policy + `
   initContainers:
@@ -27,7 +27,7 @@ spec:
 	return m
 }
 
-// at gives a status: a letter a container, of Created, Running, exited with 0 and Failed.
+// at builds a status from one letter for each container: C is created, R running, 0 succeeded, and F failed.
 func at(states string) pod.Status {
 	s := pod.Status{}
 	for i, name := range []string{"first", "second", "web", "app"} {
@@ -68,7 +68,7 @@ func TestContainersStartInOrder(t *testing.T) {
 		{"OnFailure", "0FCC", []string{"second"}, true},
 		{"Never", "0FCC", nil, true},
 	} {
-		m := three(t, c.policy)
+		m := fourContainers(t, c.policy)
 		require.Equal(t, c.start, due(m, at(c.states), func(pod.ContainerStatus) bool { return true }), "%s %s", c.policy, c.states)
 		require.Equal(t, c.begun, allStarted(m, at(c.states)), "%s %s", c.policy, c.states)
 		for _, name := range due(m, at(c.states), func(pod.ContainerStatus) bool { return false }) {
@@ -77,26 +77,26 @@ func TestContainersStartInOrder(t *testing.T) {
 	}
 }
 
-func TestPodsEnd(t *testing.T) {
+func TestFinished(t *testing.T) {
 	for _, c := range []struct {
 		policy, states string
-		over           bool
+		finished       bool
 		reason         string
 	}{
 		{"Always", "0000", false, ""},
 		{"OnFailure", "0000", true, ""},
 		{"OnFailure", "00F0", false, ""},
 		{"Never", "0000", true, ""},
-		{"Never", "000F", true, "container app ended with code 3"},
+		{"Never", "000F", true, "container app exited with code 3"},
 		{"Never", "00RF", false, ""},
-		{"Never", "F0CC", true, "init container first ended with code 3"},
+		{"Never", "F0CC", true, "init container first exited with code 3"},
 		{"Always", "F0CC", false, ""},
 		{"Never", "CCCC", false, ""},
 		{"Never", "00CC", false, ""},
 	} {
-		over, reason := Finished(three(t, c.policy), at(c.states))
-		require.Equal(t, c.over, over, "%s %s", c.policy, c.states)
-		if over {
+		finished, reason := Finished(fourContainers(t, c.policy), at(c.states))
+		require.Equal(t, c.finished, finished, "%s %s", c.policy, c.states)
+		if finished {
 			require.Equal(t, c.reason, reason)
 		}
 	}

@@ -41,7 +41,7 @@ type Supervisor struct {
 
 var _ driver.Supervisor = (*Supervisor)(nil)
 
-// Create creates a pod here and returns when it runs; if that fails nothing is left of it.
+// Create creates a pod on this node and starts it. If that fails, the pod is removed again.
 func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, error) {
 	what := "running pod " + m.Name()
 	containers, err := su.containers(ctx, m)
@@ -55,15 +55,15 @@ func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, e
 	if m.Failover() != state.FailoverNone {
 		if err := su.Fence.Supported(); err != nil {
 			return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s can't fence pods with a failover policy: %w", su.Node.Name, err).
-				WithCure("see drover doctor there; --node chooses another node; without the annotation drover.dev/failover the pod needs no fence")
+				WithCure("run drover doctor there, choose another node with --node, or remove the annotation drover.dev/failover")
 		}
 	}
 	uid := node.NewID()
 	su.Owner.TryLock(uid)
 	defer su.Owner.Unlock(uid)
 	r, err := su.Proposer.ProposeAndSync(ctx, what, state.CreatePod{
-		Name: m.Name(), UID: uid, Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(),
-		Node: su.Node.Name, Created: time.Now(),
+		Name: m.Name(), UID: uid, Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(),
+		Standby: m.Standby(), Family: m.IPFamily(), Node: su.Node.Name, Created: time.Now(),
 	})
 	if err != nil {
 		return state.Pod{}, err
@@ -76,13 +76,13 @@ func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, e
 		return state.Pod{}, api.Errorf(code, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	if err := su.Start(ctx, *r.Pod); err != nil {
-		undo := context.WithoutCancel(ctx)
-		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(undo, *r.Pod))
+		cleanup := context.WithoutCancel(ctx)
+		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(cleanup, *r.Pod))
 	}
 	return *r.Pod, nil
 }
 
-// containers makes the images of a pod's containers be on this node.
+// containers ensures that the images of a pod's containers are on this node, and returns the containers' records.
 func (su *Supervisor) containers(ctx context.Context, m *pod.Manifest) ([]state.Container, error) {
 	var all []state.Container
 	for _, c := range m.Containers() {
@@ -96,19 +96,19 @@ func (su *Supervisor) containers(ctx context.Context, m *pod.Manifest) ([]state.
 }
 
 // Remove stops a pod of this node and removes it.
-func (su *Supervisor) Remove(ctx context.Context, s state.Pod) error {
-	what := "removing pod " + s.Name
-	s, err := su.Owner.LockOwned(what, s)
+func (su *Supervisor) Remove(ctx context.Context, p state.Pod) error {
+	what := "removing pod " + p.Name
+	p, err := su.Owner.LockOwned(what, p)
 	if err != nil {
 		return err
 	}
-	defer su.Owner.Unlock(s.UID)
-	if err := su.Proposer.Commit(ctx, what, state.MarkDeleting{Name: s.Name, UID: s.UID}); err != nil {
+	defer su.Owner.Unlock(p.UID)
+	if err := su.Proposer.Commit(ctx, what, state.MarkDeleting{Name: p.Name, UID: p.UID}); err != nil {
 		return err
 	}
-	su.releaseOutput(s)
-	if err := su.Runtime.Stop(ctx, s.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
+	su.releaseOutput(p)
+	if err := su.Runtime.Stop(ctx, p.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
 		return err
 	}
-	return su.Teardown.Delete(context.WithoutCancel(ctx), s)
+	return su.Teardown.Delete(context.WithoutCancel(ctx), p)
 }
