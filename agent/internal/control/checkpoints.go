@@ -44,9 +44,9 @@ func (h *Checkpoints) CreateCheckpoint(ctx context.Context, pod, name string) (a
 	if name == "" {
 		name = pod + "-" + time.Now().UTC().Format("20060102-150405")
 	}
-	var alone checkpointer.Chain
-	c, err := h.Checkpointer.Take(ctx, p, checkpoint.Checkpoint{Name: name}, &alone)
-	return h.describeCheckpoint(c), errors.Join(err, alone.Close())
+	var chain checkpointer.Chain
+	c, err := h.Checkpointer.Take(ctx, p, checkpoint.Checkpoint{Name: name}, &chain)
+	return h.describeCheckpoint(c), errors.Join(err, chain.Close())
 }
 
 func (h *Checkpoints) describeCheckpoint(c checkpoint.Checkpoint) api.Checkpoint {
@@ -65,8 +65,8 @@ func (h *Checkpoints) ListCheckpoints(context.Context, bool) ([]api.Checkpoint, 
 	return out, err
 }
 
-// shown returns a checkpoint that people know of: no standby, which has the changes since another one alone.
-func (h *Checkpoints) shown(name string) (checkpoint.Checkpoint, error) {
+// getVisible returns a checkpoint that users may see. Standbys are hidden, because they hold only incremental changes.
+func (h *Checkpoints) getVisible(name string) (checkpoint.Checkpoint, error) {
 	c, err := h.Checkpoints.Get(name)
 	if err == nil && c.Standby {
 		return c, fmt.Errorf("%w: %s is a standby", checkpoint.ErrNotFound, name)
@@ -76,27 +76,27 @@ func (h *Checkpoints) shown(name string) (checkpoint.Checkpoint, error) {
 
 // RestoreCheckpoint implements [api.Checkpoints].
 func (h *Checkpoints) RestoreCheckpoint(ctx context.Context, name, _ string) (api.Pod, error) {
-	if _, err := h.shown(name); errors.Is(err, checkpoint.ErrNotFound) {
+	if _, err := h.getVisible(name); errors.Is(err, checkpoint.ErrNotFound) {
 		if err := h.fetchCheckpoint(ctx, name); err != nil {
 			return api.Pod{}, err
 		}
 	}
-	p, err := h.Resumer.RestoreCheckpoint(ctx, name, h.halt)
+	p, err := h.Resumer.RestoreCheckpoint(ctx, name, h.killPod)
 	if err != nil {
 		return api.Pod{}, err
 	}
 	return h.Pods.describe(p), nil
 }
 
-// halt ends the processes of a pod, wherever it is, at once.
-func (h *Checkpoints) halt(ctx context.Context, p state.Pod) error {
+// killPod stops a pod at once, on whichever node it runs.
+func (h *Checkpoints) killPod(ctx context.Context, p state.Pod) error {
 	if p.Node == h.Node.Name {
 		return h.Supervisor.Stop(ctx, p, 0)
 	}
 	return api.NewPeerClient(h.Peers, h.Node.Name, p.Node).StopPod(ctx, p.Name, 0)
 }
 
-// fetchCheckpoint copies a checkpoint that another node has.
+// fetchCheckpoint copies a checkpoint from another node.
 func (h *Checkpoints) fetchCheckpoint(ctx context.Context, name string) error {
 	what := "fetching checkpoint " + name
 	for _, node := range h.Images.Peers.Nodes() {
@@ -108,19 +108,19 @@ func (h *Checkpoints) fetchCheckpoint(ctx context.Context, name string) error {
 		r, w := io.Pipe()
 		go func() { w.CloseWithError(from.ExportCheckpoint(ctx, name, w)) }()
 		_, err = h.Quota.ImportCheckpoint(ctx, "", r)
-		_ = r.Close() // so that who writes ends
+		_ = r.Close() // unblocks the writer
 		if err != nil {
 			return storage.CheckpointError(what+" from "+node, err)
 		}
 		return nil
 	}
-	return api.Errorf(api.NotFound, what, "no node that answers has it").WithCure("drover checkpoint ls shows them")
+	return api.Errorf(api.NotFound, what, "no reachable node has it").WithCure("list the checkpoints with drover checkpoint ls")
 }
 
 // ExportCheckpoint implements [api.Checkpoints].
 func (h *Checkpoints) ExportCheckpoint(ctx context.Context, name string, archive io.Writer) error {
 	what := "exporting checkpoint " + name
-	if _, err := h.shown(name); err != nil {
+	if _, err := h.getVisible(name); err != nil {
 		return storage.CheckpointError(what, err)
 	}
 	return storage.CheckpointError(what, h.Checkpoints.Export(ctx, name, archive))

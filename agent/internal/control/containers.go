@@ -26,7 +26,7 @@ type Containers struct {
 	Reader   *cluster.Reader
 }
 
-// container finds a pod of this node and one of its containers, "" meaning the first that isn't an init container.
+// container finds a pod of this node and one of its containers. An empty name selects the first regular container.
 func (h *Containers) container(ctx context.Context, what, name, container string) (state.Pod, string, error) {
 	p, err := h.Reader.Pod(ctx, name)
 	if err != nil {
@@ -61,7 +61,7 @@ func (h *Containers) Exec(ctx context.Context, e api.Exec) (int, error) {
 		return 0, err
 	}
 	h.Owner.AwaitUnlocked(p.UID, time.Now())
-	// CRIU can't take along what was started from outside: once a move has begun nothing more is.
+	// CRIU can't dump a process that was started by exec, so none may start once a move has begun.
 	if p.Migration != "" || h.Owner.Busy(p.UID) {
 		return 0, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}
@@ -117,8 +117,8 @@ func (h *Containers) CopyTo(ctx context.Context, at api.Path, tar io.Reader) err
 	if err := h.Proposer.Sync(ctx, what); err != nil {
 		return err
 	}
-	if now, ours := h.Owner.Owns(p); !ours || now.Epoch != p.Epoch { // its last files may have left before
-		return api.Errorf(api.Unavailable, what, "it was moved meanwhile, and may lack some of that").WithCure("copy it again")
+	if now, ours := h.Owner.Owns(p); !ours || now.Epoch != p.Epoch { // its files may have been sent before the copy ended
+		return api.Errorf(api.Unavailable, what, "the pod moved during the copy, and may lack some of the files").WithCure("copy it again")
 	}
 	return nil
 }

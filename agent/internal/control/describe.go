@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// describe says what this node knows of a pod.
+// describe returns what this node knows about a pod.
 func (h *Pods) describe(p state.Pod) api.Pod {
 	out := api.Pod{
 		Name: p.Name, UID: p.UID, Address: p.Addr.String(), Addresses: addressesOf(p), Node: p.Node,
@@ -39,17 +39,17 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Containers = append(out.Containers, describeContainer(c, known[c.Name]))
 	}
 	if !here {
-		out.Reason = h.outlook(p)
+		out.Reason = h.outageReason(p)
 		return out
 	}
 	if why, ok := h.Recovery.Pending(p); ok && !p.Deleting && !p.Stopped {
 		out.Phase, out.Reason = api.PodPending, why
 		return out
 	}
-	m, broken := pod.ParseManifest(p.Manifest)
+	m, manifestErr := pod.ParseManifest(p.Manifest)
 	for i := range out.Containers {
 		c := &out.Containers[i]
-		c.Ready = broken == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
+		c.Ready = manifestErr == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
 	}
 	switch {
 	case p.Deleting:
@@ -62,12 +62,13 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Phase = api.PodPending
 	case h.Teardown.Failure(p.UID) != "":
 		out.Phase, out.Reason = api.PodFailed, h.Teardown.Failure(p.UID)
-	case err != nil || broken != nil:
-		out.Phase, out.Reason = api.PodFailed, errors.Join(err, broken).Error()
+	case err != nil || manifestErr != nil:
+		out.Phase, out.Reason = api.PodFailed, errors.Join(err, manifestErr).Error()
 	default:
 		out.Phase, out.Reason = podPhase(m, status)
 		if since, fenced := h.Fence.FrozenSince(p.UID); fenced && out.Phase == api.PodFrozen {
-			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") + ": this node doesn't reach a majority of the servers, and another may have taken the pod over"
+			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") +
+				": this node can't reach a majority of the servers, and another node may have taken over the pod"
 		}
 	}
 	return out
@@ -81,20 +82,22 @@ func addressesOf(p state.Pod) (all []string) {
 }
 
 func describeContainer(c state.Container, s pod.ContainerStatus) api.Container {
-	out := api.Container{Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1)}
+	out := api.Container{
+		Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1),
+	}
 	for _, d := range c.Layers {
 		out.Layers = append(out.Layers, string(d))
 	}
 	return out
 }
 
-// podPhase is what people are told of a pod that this node owns.
+// podPhase returns the phase of a local pod, and the reason for it.
 func podPhase(m *pod.Manifest, s pod.Status) (api.PodPhase, string) {
-	if over, reason := supervisor.Finished(m, s); over {
+	if finished, reason := supervisor.Finished(m, s); finished {
 		if reason != "" {
 			return api.PodFailed, reason
 		}
-		return api.PodSucceeded, "all of its containers have ended"
+		return api.PodSucceeded, "all of its containers have exited"
 	}
 	reason, initialized, live := "", true, false
 	for _, c := range s.Containers {
@@ -102,9 +105,9 @@ func podPhase(m *pod.Manifest, s pod.Status) (api.PodPhase, string) {
 		live = live || !c.Init && c.Pid != 0
 		switch {
 		case c.Phase == pod.Exited && supervisor.WantsRestart(m, c) && reason == "":
-			reason = supervisor.DescribeExit(c) + " and is started again, after a back-off"
+			reason = supervisor.DescribeExit(c) + " and restarts after a back-off"
 		case c.Init && c.Pid != 0 && reason == "":
-			reason = "init container " + c.Name + " runs"
+			reason = "init container " + c.Name + " is running"
 		}
 	}
 	switch {

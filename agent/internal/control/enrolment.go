@@ -23,53 +23,55 @@ type Enrolment struct {
 	Transport *transport.Transport
 }
 
-// How long a token may live.
+// The limits of a token's lifetime.
 const (
-	shortestToken = time.Minute
-	longestToken  = 30 * 24 * time.Hour
+	minTokenLifetime = time.Minute
+	maxTokenLifetime = 30 * 24 * time.Hour
 )
 
 // CreateToken implements [api.Enrolment].
 func (h *Enrolment) CreateToken(ctx context.Context, o api.TokenOptions) (api.NewToken, error) {
-	const what = "making a token"
+	const what = "creating a token"
 	if err := checkToken(o); err != nil {
 		return api.NewToken{}, err
 	}
-	addr, err := h.entrance(ctx)
+	addr, err := h.joinAddress(ctx)
 	if err != nil {
 		return api.NewToken{}, err
 	}
 	now := time.Now()
 	token := transport.NewToken(h.Transport.Identity().Fingerprint())
-	made := state.Token{
+	record := state.Token{
 		ID: token.ID(), Hash: token.Hash(), Server: o.Server, Node: o.Node, Uses: o.Uses, Created: now.UTC(), Expires: now.Add(o.Lifetime).UTC(),
 	}
 	r, err := h.Quorum.Propose(ctx, state.CreateToken{
-		ID: made.ID, Hash: made.Hash, Server: made.Server, Node: made.Node, Uses: made.Uses, Created: made.Created, Expires: made.Expires,
+		ID: record.ID, Hash: record.Hash, Server: record.Server, Node: record.Node, Uses: record.Uses, Created: record.Created, Expires: record.Expires,
 	})
 	if err != nil {
-		return api.NewToken{}, api.Errorf(api.Unavailable, what, "the mesh can't be told: %w", err).WithCure("drover status shows whether the mesh has a leader")
+		return api.NewToken{}, api.Errorf(api.Unavailable, what, "could not commit the change: %w", err).
+			WithCure("drover status shows whether the mesh has a leader")
 	}
 	if !r.OK {
 		return api.NewToken{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	return api.NewToken{Token: describeToken(made, now), Secret: token.String(), Address: addr.String()}, nil
+	return api.NewToken{Token: describeToken(record, now), Secret: token.String(), Address: addr.String()}, nil
 }
 
 func checkToken(o api.TokenOptions) error {
-	e := &api.Error{Code: api.InvalidArgument, What: "making a token"}
+	e := &api.Error{Code: api.InvalidArgument, What: "creating a token"}
 	if o.Node != "" {
 		if err := transport.CheckNode(o.Node); err != nil {
 			e.Violations = append(e.Violations, api.Violation{Field: "node", Why: err.Error()})
 		}
 	}
 	if o.Uses < 1 || o.Uses > state.MaxTokenUses {
-		e.Violations = append(e.Violations, api.Violation{Field: "uses", Why: fmt.Sprintf("%d is not within 1 to %d", o.Uses, state.MaxTokenUses)})
+		e.Violations = append(e.Violations, api.Violation{Field: "uses", Why: fmt.Sprintf("%d is not between 1 and %d", o.Uses, state.MaxTokenUses)})
 	} else if o.Node != "" && o.Uses > 1 {
 		e.Violations = append(e.Violations, api.Violation{Field: "uses", Why: "only one node can have the name " + o.Node})
 	}
-	if o.Lifetime < shortestToken || o.Lifetime > longestToken {
-		e.Violations = append(e.Violations, api.Violation{Field: "expires", Why: fmt.Sprintf("%v is not within %v to %v", o.Lifetime, shortestToken, longestToken)})
+	if o.Lifetime < minTokenLifetime || o.Lifetime > maxTokenLifetime {
+		why := fmt.Sprintf("%v is not between %v and %v", o.Lifetime, minTokenLifetime, maxTokenLifetime)
+		e.Violations = append(e.Violations, api.Violation{Field: "expires", Why: why})
 	}
 	if len(e.Violations) > 0 {
 		return e
@@ -77,12 +79,12 @@ func checkToken(o api.TokenOptions) error {
 	return nil
 }
 
-// entrance is the address of a node that takes new ones, best this one.
-func (h *Enrolment) entrance(ctx context.Context) (netip.AddrPort, error) {
+// joinAddress returns the address of a node that can enrol new nodes. It prefers this node.
+func (h *Enrolment) joinAddress(ctx context.Context) (netip.AddrPort, error) {
 	if h.Transport.Identity().Authority != nil {
 		return h.Config.Address, nil
 	}
-	v, err := h.Reader.View(ctx, "making a token")
+	v, err := h.Reader.View(ctx, "creating a token")
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
@@ -90,16 +92,16 @@ func (h *Enrolment) entrance(ctx context.Context) (netip.AddrPort, error) {
 		return p.Addr, nil
 	}
 	e := enroll.ErrNoAuthority(h.Config.Node)
-	e.What = "making a token"
+	e.What = "creating a token"
 	return netip.AddrPort{}, e
 }
 
 // ListTokens implements [api.Enrolment].
 func (h *Enrolment) ListTokens(ctx context.Context) ([]api.Token, error) {
-	// A token that was just made should be among them. Without a leader, what this node knows is better than nothing.
-	patience, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
+	// Catch up, so that a new token is listed. Without a leader, this node's view is better than nothing.
+	syncCtx, cancel := context.WithTimeout(ctx, cluster.CatchUpTimeout)
 	defer cancel()
-	_ = h.Quorum.Sync(patience)
+	_ = h.Quorum.Sync(syncCtx)
 	v, err := h.Reader.View(ctx, "listing tokens")
 	if err != nil {
 		return nil, err
@@ -120,7 +122,8 @@ func (h *Enrolment) RevokeToken(ctx context.Context, id string) (api.Token, erro
 		err = h.Quorum.Sync(ctx)
 	}
 	if err != nil {
-		return api.Token{}, api.Errorf(api.Unavailable, what, "the mesh can't be told: %w", err).WithCure("drover status shows whether the mesh has a leader")
+		return api.Token{}, api.Errorf(api.Unavailable, what, "could not commit the change: %w", err).
+			WithCure("drover status shows whether the mesh has a leader")
 	}
 	t, ok := h.Quorum.View().Token(id)
 	if !r.OK || !ok {

@@ -97,11 +97,11 @@ func (h *Images) RemoveImage(_ context.Context, name, _ string) (api.RemovedImag
 	return api.RemovedImage{Name: found[0].Name, Freed: freed}, nil
 }
 
-// podsOf names the pods to which root file systems belong.
+// podsOf returns the names of the pods that own the given root file systems.
 func (h *Images) podsOf(roots []string) []string {
 	var names []string
 	for _, root := range roots {
-		name := "the files " + root
+		name := "root file system " + root
 		for _, p := range h.Quorum.View().Pods() {
 			if strings.HasPrefix(root, host.RootID(p.UID, "")) {
 				name = "pod " + p.Name
@@ -126,9 +126,11 @@ func (h *Images) PullImage(ctx context.Context, o api.PullImage, progress func(a
 		return api.Image{}, err
 	}
 	defer done()
-	p := images.PullRequest{Name: name, Platform: o.Platform, Insecure: o.Insecure, Progress: coarse(progress)}
+	p := images.PullRequest{Name: name, Platform: o.Platform, Insecure: o.Insecure, Progress: throttleProgress(progress)}
 	if c := o.Credentials; c != nil {
-		p.Credentials = &registry.Credentials{Username: c.Username, Password: c.Password, IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken}
+		p.Credentials = &registry.Credentials{
+			Username: c.Username, Password: c.Password, IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken,
+		}
 	}
 	image, err := h.Images.Pull(ctx, what, p)
 	if err != nil {
@@ -137,19 +139,19 @@ func (h *Images) PullImage(ctx context.Context, o api.PullImage, progress func(a
 	return h.describeImage(image), nil
 }
 
-// coarse tells of each hundredth of a layer, but not of less than 256 KiB.
-func coarse(progress func(api.LayerProgress)) func(volumes.Progress) {
+// throttleProgress reports a layer's progress in steps of 1%, but of at least 256 KiB.
+func throttleProgress(progress func(api.LayerProgress)) func(volumes.Progress) {
 	var mu sync.Mutex
-	told := map[state.Digest]int64{}
+	reported := map[state.Digest]int64{}
 	return func(p volumes.Progress) {
 		mu.Lock()
-		last, begun := told[p.Layer]
-		worth := !begun || p.Here || p.Done-last >= max(p.Total/100, 256<<10)
-		if worth {
-			told[p.Layer] = p.Done
+		last, begun := reported[p.Layer]
+		due := !begun || p.Here || p.Done-last >= max(p.Total/100, 256<<10)
+		if due {
+			reported[p.Layer] = p.Done
 		}
 		mu.Unlock()
-		if worth {
+		if due {
 			progress(api.LayerProgress{Layer: string(p.Layer), Here: p.Here, BytesDone: p.Done, BytesTotal: p.Total})
 		}
 	}

@@ -68,7 +68,8 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
 	if s.Leader == "" {
-		s.Problems = append(s.Problems, "the mesh has no leader: pods run on, but nothing can be started, moved or removed until a majority of the servers is reached")
+		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
+			"until a majority of the servers is reachable")
 	}
 	if q.Waiting != "" {
 		s.Problems = append(s.Problems, q.Waiting)
@@ -79,7 +80,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	return s, nil
 }
 
-// brokenTunnels says, in words, which nodes that are alive can't be reached by their tunnels.
+// brokenTunnels describes the live nodes that can't be reached through their tunnels.
 func (h *Mesh) brokenTunnels(nodes []api.Node) (problems []string) {
 	tunnels := h.Router.Tunnels
 	if tunnels == nil {
@@ -88,27 +89,29 @@ func (h *Mesh) brokenTunnels(nodes []api.Node) (problems []string) {
 	silent := tunnels.Silent()
 	for _, n := range nodes {
 		if n.State == api.NodeAlive && slices.Contains(silent, n.Name) {
-			problems = append(problems, fmt.Sprintf("nothing comes by the tunnel from node %s, so pods here and there don't reach each other: let UDP %d and %d pass between the hosts",
+			problems = append(problems, fmt.Sprintf("no packets arrive through the tunnel from node %s, so pods here can't reach pods there: "+
+				"allow UDP %d and %d between the hosts",
 				n.Name, h.Config.Overlay.Port, h.Config.Overlay.Port+1))
 		}
 	}
 	return problems
 }
 
-// rotateWithin bounds how long a change of keys is waited for: some seconds if all nodes are there.
-const rotateWithin = 5 * time.Minute
+// rotateTimeout limits the wait for a key rotation. It takes a few seconds if all nodes are up.
+const rotateTimeout = 5 * time.Minute
 
 // RotateKeys implements [api.Mesh].
 func (h *Mesh) RotateKeys(ctx context.Context) error {
-	const what = "changing the keys of tunnels"
+	const what = "rotating the tunnel keys"
 	tunnels := h.Router.Tunnels
 	if tunnels == nil {
-		return api.Errorf(api.FailedPrecondition, what, "the packets of pods are not encrypted in this mesh: its overlay is %s", h.Config.Overlay.Backend)
+		return api.Errorf(api.FailedPrecondition, what, "this mesh does not encrypt pod traffic: its overlay is %s", h.Config.Overlay.Backend)
 	}
 	if err := tunnels.Rotate(); err != nil {
-		return api.Errorf(api.FailedPrecondition, what, "%w", err).WithCure("see drover node ls. It goes on by itself when all of them are alive; drover node rm removes one that never will be")
+		return api.Errorf(api.FailedPrecondition, what, "%w", err).
+			WithCure("see drover node ls. The rotation continues when all nodes are alive; remove a lost node with drover node rm")
 	}
-	ctx, cancel := context.WithTimeout(ctx, rotateWithin)
+	ctx, cancel := context.WithTimeout(ctx, rotateTimeout)
 	defer cancel()
 	for {
 		changing, behind := tunnels.Changing()
@@ -116,8 +119,8 @@ func (h *Mesh) RotateKeys(ctx context.Context) error {
 			return nil
 		}
 		if !task.Sleep(ctx, 100*time.Millisecond) {
-			return api.Errorf(api.Unavailable, what, "it has begun, and waits for %s", strings.Join(behind, ", ")).
-				WithCure("nothing: it goes on by itself when all of them are alive. Until then old keys and new ones are good")
+			return api.Errorf(api.Unavailable, what, "it has started, and is waiting for %s", strings.Join(behind, ", ")).
+				WithCure("no action is needed: the rotation continues when all nodes are alive. Until then, both old and new keys are valid")
 		}
 	}
 }

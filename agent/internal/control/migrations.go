@@ -46,7 +46,7 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 func (h *Migrations) FollowMigration(ctx context.Context, name string, progress api.Progress) (api.Report, error) {
 	x, ok := h.Moves.Find(name)
 	if !ok {
-		return api.Report{}, api.Errorf(api.NotFound, "following "+name, "no move of that id or pod is under way at %s", h.Node.Name)
+		return api.Report{}, api.Errorf(api.NotFound, "following "+name, "no move with that id or pod name is in progress on %s", h.Node.Name)
 	}
 	return h.Moves.Follow(context.WithoutCancel(ctx), x, progress)
 }
@@ -62,30 +62,30 @@ func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveO
 	if err == nil {
 		return h.Moves.DryRun(ctx, p, chosen, o)
 	}
-	// A node that was named is asked all the same, since the scheduler doesn't know the half of it.
+	// Run the preflight checks on a named node anyway: they find obstacles that the scheduler does not know of.
 	if _, named := v.Node(to); !named || to == p.Node {
 		return api.Preflight{}, err
 	}
-	ahead, aheadErr := h.Moves.Check(ctx, p, to, o)
-	if aheadErr != nil {
+	result, checkErr := h.Moves.Check(ctx, p, to, o)
+	if checkErr != nil {
 		return api.Preflight{}, err
 	}
-	return withUnfit(ahead, api.AsError(err)), nil
+	return withSchedulerRefusal(result, api.AsError(err)), nil
 }
 
-// withUnfit adds why the scheduler wouldn't choose the node, unless the node itself has said why not.
-func withUnfit(ahead api.Preflight, unfit *api.Error) api.Preflight {
-	if slices.ContainsFunc(ahead.Refusals, func(r api.Refusal) bool { return r.Node == ahead.To }) {
-		return ahead
+// withSchedulerRefusal adds the scheduler's reason for rejecting the target, unless the target has itself refused the pod.
+func withSchedulerRefusal(result api.Preflight, unfit *api.Error) api.Preflight {
+	if slices.ContainsFunc(result.Refusals, func(r api.Refusal) bool { return r.Node == result.To }) {
+		return result
 	}
 	why := unfit.Why
 	for _, v := range unfit.Violations {
-		if v.Field == ahead.To {
+		if v.Field == result.To {
 			why = v.Why
 		}
 	}
-	ahead.Refusals = append(ahead.Refusals, api.Refusal{Node: ahead.To, Reason: why, Cure: unfit.Cure})
-	return ahead
+	result.Refusals = append(result.Refusals, api.Refusal{Node: result.To, Reason: why, Cure: unfit.Cure})
+	return result
 }
 
 // CancelMigration implements [api.Migrations].
@@ -93,7 +93,7 @@ func (h *Migrations) CancelMigration(ctx context.Context, name string) (api.Migr
 	what := "cancelling " + name
 	x, ok := h.Moves.Find(name)
 	if !ok {
-		return api.Migration{}, api.Errorf(api.NotFound, what, "no move of that id or pod is under way at %s", h.Node.Name)
+		return api.Migration{}, api.Errorf(api.NotFound, what, "no move with that id or pod name is in progress on %s", h.Node.Name)
 	}
 	m, err := h.Moves.Cancel(ctx, what, x)
 	if err != nil {
@@ -124,16 +124,15 @@ func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration
 	}
 	m, ok := v.Migration(id)
 	if !ok {
-		return api.Migration{}, api.Errorf(api.NotFound, what, "the mesh has none of that id")
+		return api.Migration{}, api.Errorf(api.NotFound, what, "the mesh has no migration with that id")
 	}
 	return h.migration(m), nil
 }
 
+// migration converts the record of a move to its API form.
 func (h *Migrations) migration(m state.Migration) api.Migration {
-	out := api.Migration{
-		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))), Reason: m.Reason,
-		Report: h.Moves.Report(m.ID),
+	return api.Migration{
+		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
+		Reason: m.Reason, Report: h.Moves.Report(m.ID), Step: h.Moves.Step(m.ID),
 	}
-	out.Step = h.Moves.Step(m.ID)
-	return out
 }

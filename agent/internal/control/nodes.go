@@ -34,15 +34,15 @@ type Nodes struct {
 // ListNodes implements [api.Nodes].
 func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
 	v := h.Quorum.View()
-	taken, states := v.Allocations(), h.nodeStates()
+	allocated, states := v.Allocations(), h.nodeStates()
 	var out []api.Node
 	for _, n := range v.Nodes() {
-		out = append(out, h.node(n, taken[n.Name], states))
+		out = append(out, h.node(n, allocated[n.Name], states))
 	}
 	return out, nil
 }
 
-// nodeStates is what gossip has heard last.
+// nodeStates returns the state of each node according to gossip.
 func (h *Nodes) nodeStates() map[string]api.NodeState {
 	states := map[string]api.NodeState{}
 	for _, m := range h.Gossip.Members() {
@@ -51,12 +51,13 @@ func (h *Nodes) nodeStates() map[string]api.NodeState {
 	return states
 }
 
-func (h *Nodes) node(n state.Node, taken state.Allocation, states map[string]api.NodeState) api.Node {
+func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string]api.NodeState) api.Node {
 	version, _ := n.Agent()
 	x := api.Node{
 		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
-		Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU, RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
-		Capacity: resources(n.Capacity), Requested: resources(taken.Requested), Labels: n.Labels(), Pods: taken.Owned,
+		Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU,
+		Capacity: resources(n.Capacity), Requested: resources(allocated.Requested), Labels: n.Labels(), Pods: allocated.Owned,
+		RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
 	}
 	if s, ok := states[n.Name]; ok {
 		x.State = s
@@ -115,7 +116,7 @@ func (h *Nodes) LabelNode(ctx context.Context, name string, c api.LabelChange) (
 	if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
 		return api.Node{}, err
 	}
-	return h.changed(ctx, what, name, state.LabelNode{Name: name, Set: c.Set, Remove: c.Remove, Overwrite: c.Overwrite})
+	return h.change(ctx, what, name, state.LabelNode{Name: name, Set: c.Set, Remove: c.Remove, Overwrite: c.Overwrite})
 }
 
 // CordonNode implements [api.Nodes].
@@ -127,11 +128,11 @@ func (h *Nodes) CordonNode(ctx context.Context, name string, cordoned bool) (api
 	if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
 		return api.Node{}, err
 	}
-	return h.changed(ctx, what, name, state.CordonNode{Name: name, Cordoned: cordoned})
+	return h.change(ctx, what, name, state.CordonNode{Name: name, Cordoned: cordoned})
 }
 
-// changed proposes a change of a node and returns the node as it is once this node has heard of it.
-func (h *Nodes) changed(ctx context.Context, what, name string, c state.Command) (api.Node, error) {
+// change commits a change to a node, and returns the node once the change is applied here.
+func (h *Nodes) change(ctx context.Context, what, name string, c state.Command) (api.Node, error) {
 	if err := h.Proposer.Change(ctx, what, c); err != nil {
 		return api.Node{}, err
 	}
@@ -147,7 +148,7 @@ func (h *Nodes) RemoveNode(ctx context.Context, name string, o api.RemoveNodeOpt
 	if err != nil {
 		return api.Removal{}, err
 	}
-	if e, enrolled := v.Enrolment(name); !enrolled || e.Removed { // one that has joined may never have been seen
+	if e, enrolled := v.Enrolment(name); !enrolled || e.Removed { // a node may have enrolled but never registered
 		if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
 			return api.Removal{}, err
 		}
@@ -174,29 +175,30 @@ func (h *Nodes) RemoveNode(ctx context.Context, name string, o api.RemoveNodeOpt
 	return lost, nil
 }
 
-// removalRefused says why a node that has this must not be forgotten yet, or nil. gone is why it can't be asked, "" if it
-// is alive. Pods that are known to run are never forgotten: they would run on, and nobody would know.
-func removalRefused(what, gone string, has api.Removal, o api.RemoveNodeOptions) *api.Error {
-	alive := gone == ""
+// removalRefused returns why a node can't be removed yet, or nil. has lists its pods and volumes. unreachable says why the node
+// does not respond, and is "" if it is alive. A node with running pods is never removed: they would keep running, unknown to
+// the mesh.
+func removalRefused(what, unreachable string, has api.Removal, o api.RemoveNodeOptions) *api.Error {
+	alive := unreachable == ""
 	all := slices.Clone(has.Pods)
 	for _, volume := range has.Volumes {
 		all = append(all, "volume "+volume)
 	}
 	list := strings.Join(all, ", ")
-	giveUp := fmt.Sprintf("drover node rm %s --delete-pods gives up %s", has.Node, list)
+	deleteHint := fmt.Sprintf("drover node rm %s --delete-pods deletes %s", has.Node, list)
 	switch {
 	case alive && len(has.Pods) > 0:
 		return api.Errorf(api.FailedPrecondition, what, "it runs %s", strings.Join(has.Pods, ", ")).
 			WithCure("move them away first: drover node drain " + has.Node)
 	case len(all) > 0 && !o.DeletePods && alive:
 		return api.Errorf(api.FailedPrecondition, what, "it has %s, which no other node has", list).
-			WithCure("remove what nobody needs, or run the pods that use it; " + giveUp)
+			WithCure("remove the volumes that you don't need, or run and move the pods that use them; " + deleteHint)
 	case len(all) > 0 && !o.DeletePods:
-		return api.Errorf(api.FailedPrecondition, what, "%s, and it has %s: the memory and the files of those are there and nowhere else", gone, list).
-			WithCure("if the host or its agent can be started again, do that, and drain it.\nIf never: switch it off, then " + giveUp + ". All that they had is lost")
+		return api.Errorf(api.FailedPrecondition, what, "%s, and it has the only copy of %s", unreachable, list).
+			WithCure("if the host or its agent can be restarted, do that, and drain it.\nOtherwise switch it off; then " + deleteHint + ". Their data is lost")
 	case alive && !o.Force:
 		return api.Errorf(api.FailedPrecondition, what, "its agent is alive").
-			WithCure("stop it there first: systemctl disable --now drover-agent; or remove it all the same with --force")
+			WithCure("stop it there first: systemctl disable --now drover-agent; or remove it anyway with --force")
 	}
 	return nil
 }
@@ -210,7 +212,7 @@ func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to st
 		}
 		return h.explain(ctx, p, state.Request{Pod: &p, To: to})
 	}
-	m, err := parse(manifest)
+	m, err := parseManifest(manifest)
 	if err != nil {
 		return api.Explanation{}, err
 	}
@@ -232,11 +234,11 @@ func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.
 		return api.Explanation{}, cluster.Unschedulable(what, v, r, d)
 	}
 	x := explanation(p, d)
-	x.Lost = h.Pods.outlook(p)
+	x.Lost = h.Pods.outageReason(p)
 	return x, nil
 }
 
-// explanation is a decision as it is told.
+// explanation converts a scheduling decision to its API form.
 func explanation(p state.Pod, d state.Decision) api.Explanation {
 	x := api.Explanation{Pod: p.Name, Node: p.Node, Target: d.Node, Nodes: []api.Candidate{}}
 	for _, f := range d.Nodes {

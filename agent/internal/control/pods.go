@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -40,7 +41,7 @@ type Pods struct {
 
 // PlacePod implements [api.Backend].
 func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (string, error) {
-	m, err := parse(manifest)
+	m, err := parseManifest(manifest)
 	if err != nil {
 		return "", err
 	}
@@ -63,13 +64,17 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 	return d.Node, nil
 }
 
-// parse reads a manifest; the fields that it can't take are named.
-func parse(manifest []byte) (*pod.Manifest, error) {
+// parseManifest parses a manifest. Its error names each invalid field.
+func parseManifest(manifest []byte) (*pod.Manifest, error) {
 	m, err := pod.ParseManifest(manifest)
-	var wrong *pod.ManifestError
-	if errors.As(err, &wrong) {
-		e := api.Errorf(api.InvalidArgument, "reading the manifest", "%d of its fields can't be accepted", len(wrong.Problems)).WithCure("nothing was changed")
-		for _, p := range wrong.Problems {
+	var invalid *pod.ManifestError
+	if errors.As(err, &invalid) {
+		why := fmt.Sprintf("%d fields are invalid", len(invalid.Problems))
+		if len(invalid.Problems) == 1 {
+			why = "1 field is invalid"
+		}
+		e := api.Errorf(api.InvalidArgument, "reading the manifest", "%s", why).WithCure("nothing was changed")
+		for _, p := range invalid.Problems {
 			e.Violations = append(e.Violations, api.Violation{Field: p.Field, Why: p.Reason})
 		}
 		return nil, e
@@ -82,7 +87,7 @@ func parse(manifest []byte) (*pod.Manifest, error) {
 
 // RunPod implements [api.Pods].
 func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, error) {
-	m, err := parse(manifest)
+	m, err := parseManifest(manifest)
 	if err != nil {
 		return api.Pod{}, err
 	}
@@ -116,8 +121,8 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 	}
 	out := h.describe(p)
 	out.Manifest = p.Manifest
-	if p.Node != h.Node.Name { // it is asked next; gossip may not have noticed yet that it won't answer
-		out.Reason = fate(h.Quorum.View(), p, h.Readiness())
+	if p.Node != h.Node.Name { // shown if the owner does not respond, which gossip may not have noticed yet
+		out.Reason = describeOutage(h.Quorum.View(), p, h.Readiness())
 	}
 	return out, nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
@@ -44,7 +43,7 @@ func (h *Volumes) ListVolumes(ctx context.Context) ([]api.Volume, error) {
 
 // LookAtVolume implements [api.Backend].
 func (h *Volumes) LookAtVolume(_ context.Context, name string) (c api.VolumeCopy, err error) {
-	dir := filepath.Join(h.Node.StateDir, node.NamedVolumes, name, "data")
+	dir := h.Node.VolumeDir(name)
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		if dir, c.KeptSince, err = h.Cache.Volume(name); err != nil || dir == "" {
 			return c, err
@@ -56,9 +55,9 @@ func (h *Volumes) LookAtVolume(_ context.Context, name string) (c api.VolumeCopy
 
 // ListKept implements [api.Volumes].
 func (h *Volumes) ListKept(_ context.Context, _ bool) ([]api.KeptPod, error) {
-	left, err := h.Cache.List()
+	cached, err := h.Cache.List()
 	out := []api.KeptPod{}
-	for _, p := range left {
+	for _, p := range cached {
 		bytes, err := h.Cache.Size(p)
 		if err != nil {
 			return nil, err
@@ -72,7 +71,7 @@ func (h *Volumes) ListKept(_ context.Context, _ bool) ([]api.KeptPod, error) {
 func (h *Volumes) DiskUsage(ctx context.Context, _ string) (api.DiskUsage, error) {
 	u, err := h.Quota.Usage(ctx)
 	if err != nil {
-		return u, fmt.Errorf("counting what is in %s: %w", h.Node.StateDir, err)
+		return u, fmt.Errorf("measuring the disk usage of %s: %w", h.Node.StateDir, err)
 	}
 	u.Node, u.Limit = h.Node.Name, h.Quota.Limit
 	u.Free, err = disk.Free(h.Node.StateDir)
@@ -85,5 +84,5 @@ func (h *Volumes) RemoveVolume(ctx context.Context, name string) error {
 	if err := h.Proposer.Commit(ctx, what, state.DeleteVolume{Name: name, Node: h.Node.Name}); err != nil {
 		return err
 	}
-	return disk.RemoveTree(filepath.Join(h.Node.StateDir, node.NamedVolumes, name))
+	return disk.RemoveTree(h.Node.StatePath(node.NamedVolumes, name))
 }
