@@ -16,7 +16,7 @@ import (
 
 var errCut = errors.New("the link is cut")
 
-// crossing is a checkpoint of 8 chunks on its way from one store to another.
+// crossing is a checkpoint of 8 chunks in transit between two stores.
 type crossing struct {
 	here, there *Store
 	c           Checkpoint
@@ -47,7 +47,7 @@ func (x *crossing) arrived(t *testing.T) Arrived {
 	return arrived
 }
 
-// send sends what hasn't arrived over a link that carries so many bytes before it is cut.
+// send sends what hasn't arrived, over a link that is cut after that many bytes.
 func (x *crossing) send(t *testing.T, arrived Arrived, carries int64) error {
 	var sent bytes.Buffer
 	require.NoError(t, x.here.SendRest(t.Context(), x.c.Name, arrived, &sent))
@@ -68,7 +68,8 @@ func (x *crossing) requireOnly(t *testing.T, names ...string) {
 	}
 }
 
-// Neither a link nor a process lasts for half of a checkpoint, nor of the next, which has little in common with it.
+// Neither the link nor the process survives half of a checkpoint's transfer, nor of the next one, which shares little
+// with it.
 func TestACheckpointArrivesInParts(t *testing.T) {
 	x := newCrossing(t)
 	cross := func() {
@@ -92,7 +93,7 @@ func TestACheckpointArrivesInParts(t *testing.T) {
 	x.requireOnly(t, "first", "second")
 }
 
-// What was written of a part may not be there after a loss of power.
+// A power loss may drop data that was written to a part.
 func TestOfAPartOnlyWhatIsRightCounts(t *testing.T) {
 	for name, c := range map[string]struct {
 		damage func(file string) error

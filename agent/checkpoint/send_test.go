@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// next makes a checkpoint with that memory since another one.
+// next creates a checkpoint with that memory, based on another one.
 func next(t *testing.T, s *Store, name, since string, memory []byte) Checkpoint {
 	d, err := s.Draft(name, 0)
 	require.NoError(t, err)
@@ -26,7 +26,7 @@ func next(t *testing.T, s *Store, name, since string, memory []byte) Checkpoint 
 	return c
 }
 
-// Only what has changed crosses, also if what hasn't is elsewhere by now; and what comes is what was sent.
+// Only changed data is sent, even if unchanged data has moved, and the result equals the original.
 func TestOnlyChangesAreSent(t *testing.T) {
 	here, _ := made(t, "other")
 	there, err := Open(t.TempDir())
@@ -35,7 +35,7 @@ func TestOnlyChangesAreSent(t *testing.T) {
 	memory := make([]byte, 300*block+17)
 	_, _ = random.Read(memory)
 	first := next(t, here, "first", "", memory)
-	changed := append(bytes.Repeat([]byte{7}, block), memory...) // all has moved on by a page
+	changed := append(bytes.Repeat([]byte{7}, block), memory...) // everything has shifted by a page
 	changed[100*block]++
 	second := next(t, here, "second", "first", changed)
 
@@ -55,7 +55,7 @@ func TestOnlyChangesAreSent(t *testing.T) {
 	require.NoError(t, there.Verify(t.Context(), "second"), "it has all of its own")
 }
 
-// Of a checkpoint with pages that was sent the images stay, and serve the next one.
+// After a checkpoint with pages is sent, its images stay as the base for the next one.
 func TestSpentCheckpoint(t *testing.T) {
 	here, _ := made(t, "other")
 	there, err := Open(t.TempDir())
@@ -104,7 +104,7 @@ func TestWhatCantBeReceivedLeavesNothing(t *testing.T) {
 	require.Empty(t, left)
 }
 
-// FuzzReceive: whatever comes, nothing is written outside of the store, and nothing that isn't whole is a checkpoint.
+// FuzzReceive checks that no input writes outside the store, or leaves an incomplete checkpoint.
 func FuzzReceive(f *testing.F) {
 	f.Add([]byte{0, 0}, []byte{opData, 1, 'x', opEnd})
 	f.Fuzz(func(t *testing.T, head, operations []byte) {

@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// made is a store with a checkpoint of that name.
+// made returns a store with a checkpoint of that name.
 func made(t *testing.T, name string) (*Store, Checkpoint) {
 	s, err := Open(filepath.Join(t.TempDir(), "checkpoints"))
 	require.NoError(t, err)
@@ -48,7 +48,7 @@ func TestCheckpointsAreKept(t *testing.T) {
 	require.NoError(t, err)
 	_, err = s.Draft("dawn", 0)
 	require.ErrorIs(t, err, ErrExists, "somebody makes it")
-	s, err = Open(s.dir) // of the next process
+	s, err = Open(s.dir) // as the next process would
 	require.NoError(t, err)
 	require.NoDirExists(t, unfinished.Dir)
 	all, err := s.List()
@@ -89,7 +89,7 @@ func TestArchives(t *testing.T) {
 	require.Len(t, left, 2, "nothing of it stays")
 }
 
-// An archive may come from anybody: nothing but what its record names is taken, and no name leads out of the checkpoint.
+// An archive is untrusted: only the files in its record are extracted, and no name leads out of the checkpoint.
 func TestArchivesThatAreRefused(t *testing.T) {
 	s, good := made(t, "noon")
 	file := good.Files[0]

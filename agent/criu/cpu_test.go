@@ -27,7 +27,7 @@ func TestCPUFlags(t *testing.T) {
 	assert.NotEmpty(t, here)
 }
 
-// Two kernels on the same CPU may differ in them.
+// Two kernels on the same CPU may differ in their support for shadow stacks.
 func TestShadowStacksCountOnlyWhereTheyAreUsed(t *testing.T) {
 	from, here := parseCPUFlags("flags: sse user_shstk"), parseCPUFlags("flags: sse")
 	assert.Equal(t, []string{"user_shstk"}, MissingFlags(from, here))

@@ -17,19 +17,19 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// orders are what an agent does until it is killed.
+// orders say what an agent does until it is killed.
 type orders struct {
 	Unit    string // its cgroup
-	Stop    string // where it stops and waits for its end
+	Stop    string // where it stops and waits to be killed
 	Dump    DumpOptions
 	Freezer testFreezer
 	Restore RestoreOptions
-	Ready   bool // the restore is readied
+	Ready   bool // the restore is pre-started
 }
 
 const ordersVariable = "DROVER_CRIU_TEST_ORDERS"
 
-// doomedAgent is an agent that comes no further than ordered.
+// doomedAgent is an agent that runs only as far as its orders say.
 func doomedAgent() int {
 	var o orders
 	if err := json.Unmarshal([]byte(os.Getenv(ordersVariable)), &o); err != nil {
@@ -96,8 +96,8 @@ func obey(ctx context.Context, o orders, reach func(string) error) error {
 	return d.Run(ctx, func() error { return reach("network-lock") }, func() error { return reach("post-dump") })
 }
 
-// blows are how agents end. systemd sends a signal to the agent alone, as the unit says; a person's `systemctl kill`, and who
-// writes to cgroup.kill of the unit, ends all that is in its cgroup.
+// blows are the ways to kill an agent. systemd signals only the agent, as its unit specifies. `systemctl kill`, or a
+// write to the unit's cgroup.kill, kills everything in its cgroup.
 var blows = map[string]func(t *testing.T, agent *os.Process){
 	"killed":  func(t *testing.T, agent *os.Process) { require.NoError(t, agent.Kill()) },
 	"stopped": func(t *testing.T, agent *os.Process) { require.NoError(t, agent.Signal(unix.SIGTERM)) },
@@ -106,7 +106,7 @@ var blows = map[string]func(t *testing.T, agent *os.Process){
 	},
 }
 
-// ownCgroup is a cgroup of version 2 of these tests.
+// ownCgroup returns a v2 cgroup that belongs to these tests.
 func ownCgroup(t testing.TB, name string) string {
 	t.Helper()
 	for _, root := range []string{"/sys/fs/cgroup", "/sys/fs/cgroup/unified"} {
@@ -121,12 +121,12 @@ func ownCgroup(t testing.TB, name string) string {
 	return ""
 }
 
-// apart starts what outlives an agent.
+// apart returns the command prefix for processes that outlive an agent.
 func apart(t testing.TB) []string {
 	return []string{"/bin/sh", "-ec", `echo $$ >"$0"; exec "$@"`, ownCgroup(t, "apart") + "/cgroup.procs"}
 }
 
-// crash lets an agent come that far and ends it by that blow.
+// crash runs an agent as far as ordered, and kills it in that way.
 func crash(t *testing.T, o orders, blow string) {
 	t.Helper()
 	o.Dump.Freezer, o.Unit = nil, ownCgroup(t, "unit")
@@ -165,7 +165,7 @@ func TestPodOutlivesAnAgentKilledWhileDumping(t *testing.T) {
 				})
 			}
 		}
-		// None of that stands in the way of a dump that succeeds.
+		// None of that prevents a later dump from succeeding.
 		s.images(t)
 	})
 }
@@ -198,8 +198,8 @@ func TestRestoreOutlivesAnAgentKilledMeanwhile(t *testing.T) {
 	})
 }
 
-// An agent that dies once it has let a pod go leaves that on its way; the next one must neither kill the pod nor take it for
-// one that never ran.
+// If an agent dies after it has resumed a pod, the pod keeps starting. The next agent must neither kill it nor take it
+// for one that never ran.
 func TestCancelComesTooLateForAPodThatWasLetGo(t *testing.T) {
 	ways(t, func(t *testing.T, from, to *site) {
 		c := from.start(t)
@@ -222,7 +222,7 @@ func TestCancelComesTooLateForAPodThatWasLetGo(t *testing.T) {
 	})
 }
 
-// Whatever a restore is cancelled in, the source's copy still has the connection, and a restore afterwards succeeds.
+// At whatever stage a restore is cancelled, the source's copy keeps the connection, and a later restore succeeds.
 func TestCancelledRestoreLeavesNothing(t *testing.T) {
 	ways(t, func(t *testing.T, from, to *site) {
 		c := from.start(t)
@@ -299,7 +299,7 @@ func TestFailedRestoreNamesTheCauseAndLeavesNothing(t *testing.T) {
 				to.clean(t)
 			})
 		}
-		// The images are good, so a restore after all that succeeds.
+		// The images are still good, so a final restore succeeds.
 		to.takeOver(t, from, to.prepare(t, from, images), c)
 		to.complete(t)
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// BenchmarkLazyDump tells what a pod's memory costs in a dump that leaves it out: from the freeze until the processes may be
-// read by others, until everything has been dumped, until CRIU is gone, and of its processor's time.
+// BenchmarkLazyDump measures what a pod's memory costs in a dump that leaves it out: the time from the freeze until
+// others may read the processes, until the dump is complete and until CRIU has exited, and CRIU's CPU time.
 func BenchmarkLazyDump(b *testing.B) {
 	for _, mib := range []int{0, 112, 1024, 4096} {
 		b.Run(fmt.Sprintf("%dMiB", mib), func(b *testing.B) {
@@ -42,7 +42,7 @@ func BenchmarkLazyDump(b *testing.B) {
 	}
 }
 
-// BenchmarkSharedMemory tells what shared memory costs a dump and a restore, in the images and apart.
+// BenchmarkSharedMemory measures what shared memory costs a dump and a restore, inside the images and outside.
 func BenchmarkSharedMemory(b *testing.B) {
 	for name, apart := range map[string]bool{"images": false, "apart": true} {
 		b.Run(name, func(b *testing.B) {

@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A pod comes from a host as Ubuntu 24.04 is: all that runc starts there has the profile of runc, and its kernel has a file that this one
-// doesn't have, and that is hidden from containers.
+// The pod comes from a host like Ubuntu 24.04: everything that runc starts there has runc's AppArmor profile, and
+// containers mask a /proc file that this kernel doesn't have.
 func TestPodFromAnotherKindOfHost(t *testing.T) {
 	from, to := newSites(t)
 	c := from.start(t)
@@ -35,7 +35,8 @@ func TestPodFromAnotherKindOfHost(t *testing.T) {
 	to.complete(t)
 }
 
-// What a pod must not write to is read-only at each host whose kernel has it, be it as it may on those where the pod was.
+// A path that a pod must not write to is read-only on every host whose kernel has it, whether or not the pod's earlier
+// hosts had it.
 func TestReadOnlyPathsOfAnotherKernel(t *testing.T) {
 	from, to := newSites(t)
 	c := from.start(t)
@@ -55,12 +56,12 @@ func TestReadOnlyPathsOfAnotherKernel(t *testing.T) {
 	}
 	require.NotContains(t, mounts, "another_kernel")
 
-	// Another move takes them along.
+	// The mounts survive another move.
 	from.takeOver(t, to, from.prepare(t, to, to.images(t)), c)
 	require.Contains(t, shell(t, "cat /proc/$(head -n 1 %s/cgroup.procs)/mountinfo", string(from.freezer())), "/irq /proc/irq ro,")
 }
 
-// hide adds to images that something was mounted over a file of /proc, as runc hides such files.
+// hide adds a mount over a /proc file to the images, as runc's masks do.
 func hide(t *testing.T, images, path string) {
 	t.Helper()
 	mounts, err := filepath.Glob(filepath.Join(images, mountsPrefix+"*"))

@@ -20,17 +20,17 @@ import (
 )
 
 const (
-	// workersVariable has a pod fork workers, if it isn't empty.
+	// workersVariable makes a pod fork workers, unless it is empty.
 	workersVariable = "DROVER_TEST_WORKERS"
-	// relocated is how many bytes of a file the pod has a private copy of by then.
+	// relocated is how many bytes of a file the pod has copied privately by then.
 	relocated     = 4 << 20
 	relocatedFile = "/relocated"
-	// relocatedMark begins its last page.
+	// relocatedMark is at the start of the last of those pages.
 	relocatedMark = "relocated by the first process"
 	workers       = 3
 )
 
-// forkWorkers returns when they are there, and have each changed a page.
+// forkWorkers returns when the workers exist and have each changed a page.
 func forkWorkers() error {
 	if err := os.WriteFile(relocatedFile, make([]byte, relocated), 0o600); err != nil {
 		return err
@@ -58,8 +58,9 @@ func forkWorkers() error {
 	return err
 }
 
-// forkThree makes a child, whose mapping is as its parent's; a child of that, whose mapping is cut in two, so that a restore can't have it by a
-// fork; and another child, which has thrown a page away. They have no runtime.
+// forkThree creates three processes: a child with the same mapping as its parent; a grandchild whose mapping is split
+// in two, so that a restore can't recreate it by forking; and a second child, which has discarded a page. None has a Go
+// runtime.
 //
 //go:nosplit
 //go:norace
@@ -83,7 +84,8 @@ func forkThree(pages *[relocated]byte, done uintptr) {
 	}
 }
 
-// raw makes a system call for who has no runtime to tell of an error. A fork that has failed shows in the number of processes.
+// raw makes a system call in a process that has no runtime to report errors. A failed fork shows in the number of
+// processes.
 //
 //go:nosplit
 //go:norace
@@ -92,14 +94,14 @@ func raw(call, a, b, c uintptr) uintptr {
 	return result
 }
 
-// relocations are the digests of what the pod's processes have of that file.
+// relocations returns the digest of each process's copy of that file.
 func (s *site) relocations(t *testing.T) (all [][sha256.Size]byte) {
 	t.Helper()
 	require.NoError(t, eachProcess(s.freezer().Path(), func(pid int) error {
 		maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
 		require.NoError(t, err)
 		found := regexp.MustCompile(`(?m)^(\w+)-.*` + relocatedFile + `$`).FindSubmatch(maps)
-		if found == nil { // what has restored it
+		if found == nil { // a process of the restore itself
 			return nil
 		}
 		at, err := strconv.ParseInt(string(found[1]), 16, 64)
@@ -122,7 +124,7 @@ func TestWhatWorkersShareIsDumpedOnce(t *testing.T) {
 	want := from.relocations(t)
 	require.Len(t, want, 1+workers)
 
-	// After a restore those have a copy of their own whose mappings CRIU doesn't take for their parents'.
+	// After a restore, a process has its own copy if CRIU doesn't recognize its mapping as its parent's.
 	for _, most := range []int{1, workers} {
 		o := from.dump(t)
 		o.LeaveForked = true
@@ -140,7 +142,7 @@ func TestWhatWorkersShareIsDumpedOnce(t *testing.T) {
 	}
 }
 
-// timesDumped is how often the images have the last page of that file.
+// timesDumped returns how many copies of that file's last page the images hold.
 func timesDumped(t *testing.T, images string) (n int) {
 	t.Helper()
 	all, err := filepath.Glob(filepath.Join(images, "pages-*.img"))

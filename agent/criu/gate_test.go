@@ -23,7 +23,7 @@ func runGate(t *testing.T, work, action string) int {
 	return 0
 }
 
-// A CRIU that runs the gate twice at each stage gets one verdict, and the same answer twice.
+// A CRIU that runs the gate twice at each stage needs one verdict, and gets the same answer twice.
 func TestGateAnswersTwiceToOneVerdict(t *testing.T) {
 	for verdict, code := range map[string]int{"resume": 0, "cancel": 1} {
 		t.Run(verdict, func(t *testing.T) {

@@ -15,13 +15,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watchedDir is none of those that CRIU searches by itself.
+// watchedDir is not among the directories that CRIU searches by default.
 const watchedDir = "/srv/watched"
 
-// held is what a pod has open that isn't there by its name when a restore looks for it, and what it watches.
+// held is a pod's open files that a restore can't find by name, and the files that it watches.
 type held struct {
-	linked, image *os.File // a file that has another name left; one of the image
-	text          []byte   // of the latter
+	linked, image *os.File // an unlinked file that still has another name; an unlinked file of the image
+	text          []byte   // content of the latter
 	stat          *os.File // of one of its threads
 	watch         int
 	semaphore     []byte
@@ -62,7 +62,7 @@ func hold() (*held, error) {
 
 const semaphoreName = "/dev/shm/sem.held"
 
-// openSemaphore does what glibc's sem_open(3) does: it maps a file under a name that it takes away again.
+// openSemaphore imitates glibc's sem_open(3): it maps a file and then unlinks that name.
 func openSemaphore() ([]byte, error) {
 	f, err := os.CreateTemp("/dev/shm", "sem.")
 	if err != nil {
@@ -75,7 +75,7 @@ func openSemaphore() ([]byte, error) {
 	return unix.Mmap(int(f.Fd()), 0, 32, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 }
 
-// statOfThread opens a file that a thread other than the first has in /proc. The thread stays.
+// statOfThread opens a /proc file of a thread other than the main one. The thread keeps running.
 func statOfThread() (*os.File, error) {
 	type result struct {
 		file *os.File
@@ -97,7 +97,7 @@ func statOfThread() (*os.File, error) {
 	return r.file, r.err
 }
 
-// check says what of it isn't as it was.
+// check reports what has changed.
 func (h *held) check() error {
 	text := make([]byte, len(h.text)+1)
 	if n, _ := h.linked.ReadAt(text, 0); string(text[:n]) != "linked" {
@@ -113,7 +113,7 @@ func (h *held) check() error {
 	if named, err := os.ReadFile(semaphoreName); !bytes.Equal(named, h.semaphore) {
 		return fmt.Errorf("the semaphore is another one by its name: %w", err)
 	}
-	if names, _ := filepath.Glob("/srv/*"); len(names) != 2 { // the watched directory and the name that is left
+	if names, _ := filepath.Glob("/srv/*"); len(names) != 2 { // the watched directory and the remaining name
 		return fmt.Errorf("there are %q", names)
 	}
 	path := filepath.Join(watchedDir, "new")

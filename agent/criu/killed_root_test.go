@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// killDump kills the CRIU of a dump, as when memory is short.
+// killDump kills the CRIU of a dump, as the OOM killer might.
 func killDump(t *testing.T, o DumpOptions) error {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join(o.Work, dumpMarker))
@@ -30,8 +30,8 @@ func killDump(t *testing.T, o DumpOptions) error {
 	return detached.WaitStarted(limited(t), m.Pid, m.Start)
 }
 
-// A CRIU that is killed lets its tasks go, and has thawed their cgroup. The pod must stand still all the same when Run
-// returns: only who has aborted the move may thaw it.
+// A killed CRIU releases its tasks, and has already thawed their cgroup. The pod must still be frozen when Run returns:
+// it may be thawed only after the move is aborted.
 func TestPodStaysFrozenWhenCRIUIsKilled(t *testing.T) {
 	ways(t, func(t *testing.T, s, _ *site) {
 		c := s.start(t)
@@ -67,7 +67,7 @@ func TestPodStaysFrozenWhenCRIUIsKilled(t *testing.T) {
 	})
 }
 
-// Once all is dumped CRIU lets go, and after a lazy dump it would serve the pages first. It runs nothing in the pod any more.
+// Once the dump is complete CRIU detaches, after serving the pages of a lazy dump. It no longer runs code in the pod.
 func TestPodIsWholeWhenCRIUIsKilledAsItLetsGo(t *testing.T) {
 	s, _ := newSites(t)
 	s.lazy = true

@@ -40,7 +40,7 @@ func TestPagesOfLargeMappingsStandInNoImage(t *testing.T) {
 	require.NotZero(t, pages[true], "those of small ones do")
 }
 
-// CRIU itself touches the memory of what it restores: its restore waits for somebody who never answers.
+// CRIU itself touches the memory of what it restores, so this restore waits for a pager that never answers.
 func TestLazyRestoreIsCancelledWhileNobodyBringsItsMemory(t *testing.T) {
 	from, to := newSites(t)
 	from.lazy = true
@@ -121,8 +121,8 @@ func TestRestoreNoticesThatSharedMemoryIsCut(t *testing.T) {
 	c.ask(t)
 }
 
-// pagesOf is the image of the pages that a pagemap is of: after two magic numbers and a length its first message has that
-// image's number (images/pagemap.proto in CRIU's source, pagemap_head).
+// pagesOf returns the page image that belongs to a pagemap. Its number is in the pagemap's first message, after two
+// magic numbers and a length (pagemap_head in CRIU's images/pagemap.proto).
 func pagesOf(t *testing.T, images, pagemap string) string {
 	t.Helper()
 	data, err := os.ReadFile(filepath.Join(images, pagemap))

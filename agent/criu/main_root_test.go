@@ -11,7 +11,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if err := unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0); err != nil { // for all that is started here, see HugePagesForAll
+	if err := unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0); err != nil { // inherited by all children; see HugePagesForAll
 		panic(err)
 	}
 	isolation.Main(m, "criu", func(role string) int {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// images dumps the pod of a site, with its egress shut, and gives the directory.
+// images dumps a site's pod with its egress blocked, and returns the image directory.
 func (s *site) images(t testing.TB) string {
 	t.Helper()
 	o := s.dump(t)
@@ -37,7 +37,7 @@ func (s *site) images(t testing.TB) string {
 	return o.Images
 }
 
-// takeOver restores the pod here, ends the copy at the site where it was, and asks it on the client's connection.
+// takeOver restores the pod here, kills the copy at its former site, and queries it on the client's connection.
 func (s *site) takeOver(t *testing.T, from *site, o RestoreOptions, c *client) {
 	t.Helper()
 	r, err := StartRestore(limited(t), o)
@@ -105,7 +105,7 @@ func TestDumpStepsThatFailLeaveThePodFrozenAndWhole(t *testing.T) {
 			"network-lock": func(d *Dump) error { return d.Run(limited(t), fail, nil) },
 			"post-dump":    func(d *Dump) error { return d.Run(limited(t), nil, fail) },
 			"cancelled":    func(d *Dump) error { return d.Run(cancelled, nil, nil) },
-			"CRIU killed": func(d *Dump) error { // with the processes in its hands, which then run until Run has frozen them again
+			"CRIU killed": func(d *Dump) error { // while it has seized the processes, which then run until Run freezes them again
 				return d.Run(limited(t), d.criu.cmd.Process.Kill, nil)
 			},
 			"cancelled meanwhile": func(d *Dump) error {
@@ -114,7 +114,7 @@ func TestDumpStepsThatFailLeaveThePodFrozenAndWhole(t *testing.T) {
 					go func() { cancelled <- d.Cancel() }()
 					return nil
 				}, func() error {
-					<-limited(t).Done() // CRIU hangs up before that
+					<-limited(t).Done() // CRIU disconnects before that
 					return nil
 				})
 				require.NoError(t, <-cancelled)

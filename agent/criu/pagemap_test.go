@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// pagemapImage is what CRIU writes: entries are address, pages, flags.
+// pagemapImage builds a pagemap in CRIU's format. Each entry is address, pages, flags.
 func pagemapImage(entries ...[3]uint64) []byte {
 	image := binary.LittleEndian.AppendUint32(nil, commonMagic)
 	image = binary.LittleEndian.AppendUint32(image, pagemapMagic)

@@ -23,10 +23,10 @@ import (
 
 const page = 4096
 
-// memory is the private anonymous pages of the processes of a pod, by their ids in the pod.
+// memory holds the private anonymous pages of a pod's processes, by their PIDs inside the pod.
 type memory map[int32]map[uint64][]byte
 
-// readMemory reads that of the frozen processes in a cgroup.
+// readMemory reads the memory of the frozen processes in a cgroup.
 func readMemory(cgroup string) (memory, error) {
 	list, err := os.ReadFile(filepath.Join(cgroup, "cgroup.procs"))
 	if err != nil {
@@ -94,7 +94,7 @@ func readPages(pid string) (map[uint64][]byte, error) {
 	return pages, nil
 }
 
-// pager brings memory into a pod that is restored without it: criu/uffd.c in CRIU's source, userfaultfd(2).
+// pager supplies memory to a lazily restored pod; see CRIU's criu/uffd.c and userfaultfd(2).
 type pager struct {
 	from  memory
 	tasks sync.WaitGroup
@@ -103,7 +103,7 @@ type pager struct {
 	fills chan error    // a result for each process
 }
 
-// startPager listens where CRIU looks, in the work directory of a restore.
+// startPager listens in a restore's work directory, where CRIU connects.
 func startPager(t testing.TB, work string, from memory) *pager {
 	t.Helper()
 	listener, err := net.Listen("unix", filepath.Join(work, lazySocket))
@@ -123,7 +123,7 @@ func startPager(t testing.TB, work string, from memory) *pager {
 	return p
 }
 
-// wait returns when all memory is there.
+// wait waits until all memory has been supplied.
 func (p *pager) wait(t testing.TB) {
 	t.Helper()
 	<-p.ended
@@ -152,7 +152,7 @@ func (p *pager) serve(conn *net.UnixConn) error {
 	}
 }
 
-// restoreFinished stands in the place of a process's id.
+// restoreFinished is sent in place of a PID.
 const restoreFinished = 0x52535446
 
 // nextTask receives the userfaultfd of the next process. The caller closes it.
@@ -181,7 +181,7 @@ func nextTask(conn *net.UnixConn) (pid int32, uffd int, err error) {
 	return pid, fds[0], nil
 }
 
-// fill answers faults until the pod runs, then brings all that is left.
+// fill serves page faults until the pod runs, then supplies all remaining pages.
 func (p *pager) fill(s *space) error {
 	for {
 		select {
@@ -203,13 +203,13 @@ func (p *pager) fill(s *space) error {
 	}
 }
 
-// space is the memory of a process while it isn't all there.
+// space is the memory of a process while it is incomplete.
 type space struct {
 	uffd  int
 	pages map[uint64][]byte
 }
 
-// events follows what the process does to its memory; it waits that many milliseconds for something.
+// events tracks the process's changes to its memory. It waits that many milliseconds for an event.
 func (s *space) events(wait int) error {
 	const fault, remove, unmap = 0x12, 0x15, 0x16
 	if _, err := unix.Poll([]unix.PollFd{{Fd: int32(s.uffd), Events: unix.POLLIN}}, wait); err != nil && !errors.Is(err, unix.EINTR) {
@@ -251,9 +251,9 @@ func (s *space) give(at uint64) error {
 			_, _, errno = unix.Syscall(unix.SYS_IOCTL, uintptr(s.uffd), ioctlZero, uintptr(unsafe.Pointer(&request)))
 		}
 		switch errno {
-		case 0, unix.EEXIST, unix.ENOENT, unix.ESRCH: // there already, or nowhere any more
+		case 0, unix.EEXIST, unix.ENOENT, unix.ESRCH: // already present, or no longer mapped
 			return nil
-		case unix.EAGAIN: // the process is changing its memory: what it does comes first
+		case unix.EAGAIN: // the process is changing its mappings: handle that first
 			if err := s.events(0); err != nil {
 				return err
 			}

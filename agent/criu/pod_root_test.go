@@ -30,14 +30,14 @@ const (
 	podMemory     = 8 << 20
 	podShared     = 4 << 20
 	podReserved   = 8 << 40 // of address space, as MariaDB does
-	// ballastVariable says how many MiB of random data a pod has that it never looks at again.
+	// ballastVariable says how many MiB of random data the pod allocates and never touches again.
 	ballastVariable = "DROVER_TEST_BALLAST"
 	// sharedVariable says how many MiB of shared anonymous memory another pod has.
 	sharedVariable = "DROVER_TEST_SHARED"
 )
 
-// servePod is the program in the container. It holds random data, and to each line it answers with the hash of
-// all lines so far and of that data: a lost, a doubled and a damaged byte all show.
+// servePod is the program in the container. It holds random data, and answers each line with the hash of that data and
+// all lines so far. So any lost, duplicated or corrupted byte shows.
 func servePod() int {
 	data := make([]byte, podMemory)
 	_, _ = rand.Read(data)
@@ -108,7 +108,7 @@ func servePod() int {
 	}
 }
 
-// share makes shared memory with random data: anonymous, and a memfd.
+// share creates shared memory with random data: an anonymous mapping and a memfd.
 func share() (anonymous, named []byte, err error) {
 	size := podShared
 	if mib, err := strconv.Atoi(os.Getenv(sharedVariable)); err == nil {
@@ -131,7 +131,7 @@ func share() (anonymous, named []byte, err error) {
 	return anonymous, named, err
 }
 
-// client holds the one connection to the pod and knows what it must answer.
+// client holds the only connection to the pod, and knows the expected answers.
 type client struct {
 	conn    net.Conn
 	in      *bufio.Reader
@@ -149,7 +149,7 @@ func dial(t testing.TB) *client {
 	}
 	done := make(chan result)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends with its namespace
+		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
 		ns, err := netns.GetFromName(clientNS)
 		if err == nil {
 			err = netns.Set(ns)
@@ -168,7 +168,7 @@ func dial(t testing.TB) *client {
 	return &client{conn: r.conn, in: bufio.NewReader(r.conn)}
 }
 
-// ask proves that the pod is alive, the same, and on the same connection.
+// ask checks that the pod is alive, has the same state, and uses the same connection.
 func (c *client) ask(t testing.TB) {
 	t.Helper()
 	c.n++

@@ -11,10 +11,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// there is where the images of a restore lie that haven't come.
+// there returns where a restore's images are kept until they "arrive".
 func there(o RestoreOptions) string { return o.Images + "-there" }
 
-// ahead readies a restore whose images lie elsewhere yet, and gives what brings them.
+// ahead pre-starts a restore whose images have not arrived, and returns a function that delivers them.
 func (s *site) ahead(t *testing.T, from *site, images string) (o RestoreOptions, bring func()) {
 	t.Helper()
 	o = s.prepare(t, from, images)
@@ -26,7 +26,7 @@ func (s *site) ahead(t *testing.T, from *site, images string) (o RestoreOptions,
 	}
 }
 
-// begin brings the first image, and has CRIU started by that.
+// begin delivers the first image, which starts CRIU.
 func begin(ctx context.Context, y *Ready) error {
 	o := y.restore.options
 	first, err := os.ReadFile(filepath.Join(there(o), FirstImage))
@@ -67,7 +67,7 @@ func TestRestoreIsReadiedBeforeItsImages(t *testing.T) {
 	})
 }
 
-// A restore that was readied ends however it is not needed, and has restored nothing.
+// However a pre-started restore is abandoned, it exits and has restored nothing.
 func TestReadiedRestoreThatIsNotNeededLeavesNothing(t *testing.T) {
 	ways(t, func(t *testing.T, from, to *site) {
 		c := from.start(t)

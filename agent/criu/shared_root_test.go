@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// shared is the shared memory of a pod, by inode: copies in memfds of ours.
+// shared holds copies of a pod's shared memory in memfds, by inode.
 type shared map[uint64]*os.File
 
-// copyShared copies that of the frozen processes in a cgroup.
+// copyShared copies the shared memory of the frozen processes in a cgroup.
 func copyShared(cgroup string) (shared, error) {
 	list, err := os.ReadFile(filepath.Join(cgroup, "cgroup.procs"))
 	if err != nil {
@@ -64,7 +64,7 @@ func copyMemory(path string) (*os.File, error) {
 	return to, nil
 }
 
-// offer lays it out as a restore wants it.
+// offer lays the copies out as a restore expects them.
 func (s shared) offer(t testing.TB, dir string) {
 	t.Helper()
 	require.NotEmpty(t, s)

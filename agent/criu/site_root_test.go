@@ -27,14 +27,14 @@ const (
 	podID    = "drover-criu-pod"
 )
 
-// site is one host of two: its own runc, cgroups, overlay and network namespace of the pod.
+// site is one of two hosts, with its own runc, cgroups, overlay and pod network namespace.
 type site struct {
 	name, dir string
 	move      int
-	lazy      bool   // dumps and restores are
-	apart     bool   // so is shared memory
+	lazy      bool   // dumps and restores are lazy
+	apart     bool   // shared memory is left out too
 	memory    memory // of the last lazy dump
-	shared    shared // of the last dump without it
+	shared    shared // of the last dump that left it out
 	pager     *pager // of the last lazy restore
 }
 
@@ -57,7 +57,7 @@ func newSites(t testing.TB) (*site, *site) {
 	return sites[0], sites[1]
 }
 
-// ways runs a test with dumps of all memory, with lazy ones, and with such as have no memory at all.
+// ways runs a test with full dumps, with lazy ones, and with ones that hold no memory at all.
 func ways(t *testing.T, test func(t *testing.T, a, b *site)) {
 	for name, way := range map[string]struct{ lazy, apart bool }{"all memory": {}, "lazy": {true, false}, "no memory": {true, true}} {
 		t.Run(name, func(t *testing.T) {
@@ -71,21 +71,22 @@ func ways(t *testing.T, test func(t *testing.T, a, b *site)) {
 func (s *site) netns() string  { return "drover-criu-" + s.name }
 func (s *site) cgroup() string { return "/" + isolation.Name() + "/" + s.name }
 
-// disk is for what can't lie on a tmpfs: an overlay's upper layer.
+// disk returns a directory for an overlay's upper layer, which can't be on a tmpfs.
 func (s *site) disk() string { return filepath.Join("/var/tmp", isolation.Name(), s.name) }
 
 func (s *site) freezer() testFreezer {
 	return testFreezer(filepath.Join("/sys/fs/cgroup/freezer", s.cgroup()))
 }
 
-// mount makes the root file system: the host's own, which has all libraries, below an upper layer with our program.
+// mount creates the root file system: the host's own, which has all libraries, under an upper layer with the test
+// program.
 func (s *site) mount(t testing.TB) {
 	shell(t, `umount %[1]s/root 2>/dev/null || true
 d=%[2]s; mkdir -p $d/upper $d/work %[1]s/root
 mount -t overlay overlay -o lowerdir=/,upperdir=$d/upper,workdir=$d/work %[1]s/root`, s.dir, s.disk())
 }
 
-// connect makes the pod's network namespace anew: sockets of a pod that was here linger in the old one.
+// connect recreates the pod's network namespace, because the sockets of an earlier pod linger in the old one.
 func (s *site) connect(t testing.TB) {
 	shell(t, `ip netns del %[1]s 2>/dev/null || true; ip -n %[2]s link del to-%[3]s 2>/dev/null || true
 ip netns add %[1]s
@@ -96,17 +97,17 @@ ip -n %[1]s neigh add %[5]s lladdr 02:00:00:00:07:01 dev eth0 nud permanent
 ip -n %[2]s neigh add %[4]s lladdr 02:00:00:00:07:05 dev to-%[3]s nud permanent`, s.netns(), clientNS, s.name, podAddress, clientAddress)
 }
 
-// attract leads the client's packets here.
+// attract routes the client's packets here.
 func (s *site) attract(t testing.TB) {
 	shell(t, "ip -n %s route replace %s/32 dev to-%s src %s", clientNS, podAddress, s.name, clientAddress)
 }
 
-// mute lets no packet of the pod out any more.
+// mute blocks the pod's egress.
 func (s *site) mute() error {
 	return exec.Command("ip", "-n", s.netns(), "route", "replace", "blackhole", clientAddress).Run()
 }
 
-// unmute takes mute back.
+// unmute undoes mute.
 func (s *site) unmute(t *testing.T) {
 	shell(t, "ip -n %s route replace %s dev eth0", s.netns(), clientAddress)
 }
@@ -145,7 +146,7 @@ func (s *site) command() []string {
 	}
 }
 
-// start runs a pod from its beginning, with a client connected.
+// start starts a pod from scratch, with a client connected.
 func (s *site) start(t testing.TB) *client {
 	t.Helper()
 	self, err := os.Executable()
@@ -170,7 +171,7 @@ func (s *site) start(t testing.TB) *client {
 	return c
 }
 
-// dump says how to dump the pod that runs here.
+// dump returns the options for dumping the pod that runs here.
 func (s *site) dump(t testing.TB) DumpOptions {
 	t.Helper()
 	var state struct {
@@ -193,7 +194,7 @@ func (s *site) dump(t testing.TB) DumpOptions {
 
 func (s *site) tmpfs() map[string]string { return map[string]string{"/dev/shm": s.dir + "/shm"} }
 
-// pack keeps the files as they are when all is dumped: some have names then that CRIU lends them. And the memory.
+// pack saves the memory, and the files as they are at the end of the dump, when some have temporary links from CRIU.
 func (s *site) pack() (err error) {
 	if err := PackTmpfs(fmt.Sprintf("%s/move-%d/images", s.dir, s.move), s.tmpfs(), nil); err != nil {
 		return err
@@ -211,7 +212,7 @@ func (s *site) pack() (err error) {
 	return exec.Command("sh", "-ec", fmt.Sprintf("rm -rf %[1]s/dumped; cp -a %[1]s/upper %[1]s/dumped", s.disk())).Run()
 }
 
-// prepare makes all that a restore from those images needs here; from is where the pod comes from.
+// prepare creates everything that a restore from those images needs here. from is the pod's previous site.
 func (s *site) prepare(t testing.TB, from *site, images string) RestoreOptions {
 	t.Helper()
 	s.end(t)
@@ -239,7 +240,7 @@ func (s *site) prepare(t testing.TB, from *site, images string) RestoreOptions {
 	}
 }
 
-// complete waits until a pod that was let go has all its memory.
+// complete waits until a resumed pod has all its memory.
 func (s *site) complete(t testing.TB) {
 	t.Helper()
 	if s.lazy {
@@ -247,7 +248,7 @@ func (s *site) complete(t testing.TB) {
 	}
 }
 
-// end removes whatever of the pod is here, as the pod runtime does.
+// end removes everything of the pod from this site, as the pod runtime does.
 func (s *site) end(t testing.TB) {
 	t.Helper()
 	eventually(t, "the pod's end", func() bool {
@@ -263,7 +264,7 @@ func (s *site) end(t testing.TB) {
 	shell(t, "rm -rf %[1]s/runc/* %[1]s/pid %[1]s/conmon.pid %[1]s/runc.log", s.dir)
 }
 
-// clean proves that nothing of a restore is left but what end removes.
+// clean checks that a restore has left nothing but what end removes.
 func (s *site) clean(t *testing.T) {
 	t.Helper()
 	mounts, err := os.ReadFile("/proc/self/mountinfo")
@@ -312,10 +313,10 @@ func shell(t testing.TB, format string, args ...any) string {
 	return string(out)
 }
 
-// patience bounds every wait: a busy machine takes many times as long as an idle one.
+// patience bounds every wait. A busy machine is many times slower than an idle one.
 const patience = 2 * time.Minute
 
-// eventually waits for what the kernel has no event for.
+// eventually polls for a condition that the kernel has no event for.
 func eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
 	require.Eventually(t, is, patience, 2*time.Millisecond, what)

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// timer is one in an image, which fires each second if it is periodic.
+// timer is a timerfd in an image. A periodic one fires every second.
 type timer struct {
 	flags, ticks, left uint64
 	periodic           bool
 }
 
-// set are timers that were set with those flags and are due.
+// set returns timers that were set with those flags and are due.
 func set(flags ...uint64) (all []timer) {
 	for _, f := range flags {
 		all = append(all, timer{flags: f, left: 1})
@@ -24,7 +24,7 @@ func set(flags ...uint64) (all []timer) {
 	return all
 }
 
-// imageOf builds an image of open files: one that is no timer, and these.
+// imageOf builds an image of open files: one that is not a timer, and these timers.
 func imageOf(timers ...timer) []byte {
 	image := binary.LittleEndian.AppendUint32(nil, commonMagic)
 	image = binary.LittleEndian.AppendUint32(image, filesMagic)
@@ -54,7 +54,7 @@ func imageOf(timers ...timer) []byte {
 
 func TestTimersAreMended(t *testing.T) {
 	before := append(set(0, 1, 3, 1, 2),
-		timer{ticks: 1, periodic: true}, timer{flags: 1, ticks: 5, periodic: true}, // have fired and go on
+		timer{ticks: 1, periodic: true}, timer{flags: 1, ticks: 5, periodic: true}, // periodic, and have fired
 		timer{periodic: true}, timer{ticks: 1}, timer{left: 7, ticks: 1, periodic: true}) // are not armed; have fired once; are due again
 	after := append(set(0, 0, 3, 0, 2),
 		timer{ticks: 1, left: 1, periodic: true}, timer{ticks: 5, left: 1, periodic: true},

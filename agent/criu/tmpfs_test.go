@@ -95,7 +95,8 @@ func TestTmpfsEntriesStayInside(t *testing.T) {
 	require.Error(t, unpack(bytes.NewReader([]byte("not a tar file")), t.TempDir(), nil))
 }
 
-// A file whose content was left out is what it was made of by others: that itself, if it is on the same file system.
+// A file whose content was left out gets it from the file that was supplied. On the same file system that file is
+// linked, not copied.
 func TestTmpfsTakesFilesThatWereLeftOut(t *testing.T) {
 	from, to, images, shared := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
 	content := bytes.Repeat([]byte("content "), 1000)

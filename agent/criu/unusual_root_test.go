@@ -12,7 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sprawl gives a process one writable mapping that is larger than all memory, as the stacks of many threads become: the kernel grants each piece, and joins them.
+// sprawl gives a process one writable mapping that is larger than all memory. The stacks of many threads do that: the
+// kernel grants each piece, and merges them.
 func sprawl() error {
 	const piece = 256 << 20
 	var host unix.Sysinfo_t
@@ -38,13 +39,13 @@ func TestMappingThatIsLargerThanAllMemory(t *testing.T) {
 	})
 }
 
-// deviceDir and deviceFile are of a device that each host has.
+// deviceDir and deviceFile belong to a device that every host has.
 const (
 	deviceDir  = "/sys/devices/system/cpu"
 	deviceFile = deviceDir + "/online"
 )
 
-// pollDevice keeps them open, and polls the file, as each program in Go does with what it opens there.
+// pollDevice keeps them open and polls the file, as every Go program does with a file that it opens there.
 func pollDevice() error {
 	if _, err := unix.Open(deviceDir, unix.O_DIRECTORY, 0); err != nil {
 		return err

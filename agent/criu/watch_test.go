@@ -63,7 +63,7 @@ func FuzzParseEvents(f *testing.F) {
 	})
 }
 
-// Each connection of a pod has an image, and the kernel queues 16384 events.
+// Each connection of a pod has an image, and the kernel queues only 16384 events.
 func TestWatchOfMoreImagesThanTheKernelTellsOf(t *testing.T) {
 	const images = 18_000
 	dir := t.TempDir()

@@ -17,7 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bound is within what a pod stands still after the lease on the busiest machine. How soon else, the tests of the guard show.
+// bound is how soon after the lease a pod must be frozen, on the busiest machine. The guard's tests check the exact
+// timing.
 const bound = 10 * time.Second
 
 // TestMain is also the program that the tests start: a fence, or an agent that starts one.
@@ -41,7 +42,7 @@ func exit(err error) {
 	os.Exit(0)
 }
 
-// frozenBy waits until the pod stands still and returns how long after that moment.
+// frozenBy waits until the pod is frozen, and returns how long after that moment it was.
 func (p *pod) frozenBy(end Instant) time.Duration {
 	for deadline := end.Boot + 6*bound; ; {
 		frozen, now := p.frozen(), Now()
@@ -53,7 +54,7 @@ func (p *pod) frozenBy(end Instant) time.Duration {
 	}
 }
 
-// nap leaves the processor for a moment: of a freezer the kernel tells nobody.
+// nap sleeps briefly between polls, because the kernel has no event for a freezer.
 func nap() {
 	t := unix.NsecToTimespec(int64(100 * time.Microsecond))
 	_ = unix.Nanosleep(&t, nil)
@@ -64,7 +65,7 @@ func in(d time.Duration) Instant {
 	return Instant{Boot: now.Boot + d, Wall: now.Wall + int64(d)}
 }
 
-// startFence starts one that is gone when the test is.
+// startFence starts a fence that is stopped after the test.
 func startFence(t *testing.T, dir string) *Fence {
 	f, err := Start(t.Context(), dir, os.Args[0], "fence")
 	require.NoError(t, err)
@@ -83,7 +84,7 @@ func endAll(t *testing.T, dir string) {
 
 func TestFenceFreezesWhenTheLeaseEnds(t *testing.T) {
 	eachVersion(t, func(t *testing.T, hierarchy string) {
-		p := newPod(t, hierarchy) // before the fence, which so ends before the pod
+		p := newPod(t, hierarchy) // created before the fence, so that the fence is cleaned up first
 		f := startFence(t, t.TempDir())
 		_, err := f.Lease(t.Context(), in(time.Hour))
 		require.NoError(t, err)
@@ -115,7 +116,7 @@ func TestFenceFreezesWhenTheLeaseEnds(t *testing.T) {
 	})
 }
 
-// mayRaise says whether root may protect a process from the kernel's out-of-memory killer here; in a container it may not.
+// mayRaise reports whether root may protect a process from the OOM killer here. In a container it may not.
 func mayRaise(t *testing.T) bool {
 	text, err := os.ReadFile("/proc/self/status")
 	require.NoError(t, err)
@@ -126,8 +127,7 @@ func mayRaise(t *testing.T) bool {
 	return have&(1<<unix.CAP_SYS_RESOURCE) != 0
 }
 
-// faultsOf is how often a process needed a page that it had not touched before, from memory and from a disk (proc_pid_stat(5),
-// fields 10 and 12).
+// faultsOf returns a process's minor and major page faults (fields 10 and 12 of proc_pid_stat(5)).
 func faultsOf(t *testing.T, pid int) (small, disk int) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	require.NoError(t, err)
@@ -163,7 +163,7 @@ func TestFenceFreezesAtOnceWithoutALeaseAndThawsOnlyWithOne(t *testing.T) {
 		_, err = f.Thaw(t.Context(), p.uid)
 		require.ErrorContains(t, err, "lease has ended")
 
-		p.thaw() // somebody else
+		p.thaw() // behind the fence's back
 		require.Eventually(t, func() bool {
 			s, err := f.Status(t.Context())
 			require.NoError(t, err)
@@ -181,7 +181,7 @@ func TestFenceFreezesAtOnceWithoutALeaseAndThawsOnlyWithOne(t *testing.T) {
 	})
 }
 
-// standIn is an agent that puts a pod under a fence, says so, and waits for its death.
+// standIn is an agent that puts a pod under a fence, reports that, and waits to be killed.
 func standIn(dir, cgroup string) error {
 	ctx := context.Background()
 	f, err := Start(ctx, dir, os.Args[0], "fence")
@@ -253,7 +253,7 @@ func TestFenceEndsOnlyWhenItIsToldTo(t *testing.T) {
 	<-next.Gone()
 	_, err = next.Status(t.Context())
 	require.Error(t, err)
-	require.Eventually(t, func() bool { // its end takes a moment
+	require.Eventually(t, func() bool { // it takes a moment to exit
 		found, err := Find(dir)
 		require.NoError(t, err)
 		for _, f := range found {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fake is a freezer that stands still after it was looked at some times.
+// fake is a freezer that reports frozen after a number of checks.
 type fake struct {
 	asked, slow int
 	gone, froze bool
@@ -39,7 +39,7 @@ func (f *fake) Still() (bool, error) {
 
 func (f *fake) Close() { f.closed = true }
 
-// at is that many seconds after both clocks began.
+// at returns the instant that many seconds after both clocks started.
 func at(seconds float64) Instant {
 	d := time.Duration(seconds * float64(time.Second))
 	return Instant{Boot: d, Wall: int64(d)}
@@ -137,7 +137,7 @@ func TestGuardTakesNewFreezers(t *testing.T) {
 	require.Zero(t, g.held()[0].Undone)
 }
 
-// A wall clock that was set back by minutes would not tell that the machine was paused for seconds.
+// A wall clock that was set back by minutes would otherwise hide a pause of seconds.
 func TestGuardNoticesAPauseAfterTheClockWasSetBack(t *testing.T) {
 	g, f := NewGuard(), &fake{}
 	g.Hold("web", []Freezer{f})

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// wire is a host's network namespace with two pods: each has a device at the host, and sends to the host.
+// wire is a host's network namespace with two pods. Each has a host-side device, and sends to the host.
 type wire struct {
 	t    *testing.T
 	host netns.NsHandle
@@ -39,7 +39,7 @@ func newWire(t *testing.T) *wire {
 func newNamespace(t *testing.T) (ns netns.NsHandle) {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // it ends with its thread
+		runtime.LockOSThread() // never unlocked, so the thread exits
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
 			ns, err = netns.Get()
@@ -63,7 +63,7 @@ func (w *wire) within(ns netns.NsHandle, f func()) {
 	<-done
 }
 
-// sender connects a pod by that device at the host, and returns what sends from it.
+// sender connects a pod through that host-side device, and returns a socket that sends from it.
 func (w *wire) sender(device string, subnet byte) net.Conn {
 	pod := newNamespace(w.t)
 	at := func(last byte) *netlink.Addr {
@@ -94,13 +94,14 @@ func raise(t *testing.T, device string, addr *netlink.Addr) {
 	require.NoError(t, netlink.LinkSetUp(link))
 }
 
-// passes says whether a packet gets to the host, however late.
+// passes reports whether a packet reaches the host, however late.
 func (w *wire) passes(conn net.Conn) bool { return w.hears(w.send(conn), time.Minute) }
 
-// muted says whether a packet doesn't get to the host, where that takes microseconds.
+// muted reports whether a packet fails to reach the host, which normally takes microseconds.
 func (w *wire) muted(conn net.Conn) bool { return !w.hears(w.send(conn), 50*time.Millisecond) }
 
-// last sends packets until one doesn't get to the host. It returns when that one had been sent, and when the last that did was about to be.
+// last sends packets until one is dropped. It returns the time just before the last delivered packet was sent, and just
+// after the dropped one was.
 func (w *wire) last(conn net.Conn) (passed, dropped time.Time) {
 	for {
 		before := time.Now()
@@ -114,14 +115,14 @@ func (w *wire) last(conn net.Conn) (passed, dropped time.Time) {
 
 func (w *wire) send(conn net.Conn) (word string) {
 	word = time.Now().String()
-	_, _ = conn.Write([]byte(word)) // what can't be sent isn't heard
+	_, _ = conn.Write([]byte(word)) // a failed send counts as dropped
 	return word
 }
 
 func (w *wire) hears(word string, patience time.Duration) bool {
 	buf := make([]byte, 100)
 	require.NoError(w.t, w.hear.SetReadDeadline(time.Now().Add(patience)))
-	for { // what has come before may be late
+	for { // earlier packets may arrive late
 		n, _, err := w.hear.ReadFrom(buf)
 		if err != nil || string(buf[:n]) == word {
 			return err == nil
@@ -129,7 +130,7 @@ func (w *wire) hears(word string, patience time.Duration) bool {
 	}
 }
 
-// kernelTick is how exact the kernel's clock for time-outs is, at least.
+// kernelTick is an upper bound on the resolution of the kernel's timeouts.
 const kernelTick = 20 * time.Millisecond
 
 func TestMuteLetsPassWhileTheLeaseLasts(t *testing.T) {
@@ -148,7 +149,7 @@ func TestMuteLetsPassWhileTheLeaseLasts(t *testing.T) {
 	begun := time.Now()
 	require.NoError(t, w.mute.Pass([]string{"drv1"}, lease))
 	done := time.Now()
-	passed, dropped := w.last(leased) // nobody does anything meanwhile
+	passed, dropped := w.last(leased) // nothing renews the lease meanwhile
 	require.Less(t, passed.Sub(done), lease+kernelTick, "it sends after the lease")
 	require.Greater(t, dropped.Sub(begun), lease-kernelTick, "it is muted before")
 	require.True(t, w.muted(leased))
@@ -165,7 +166,7 @@ func TestMuteLetsPassWhileTheLeaseLasts(t *testing.T) {
 	require.True(t, w.muted(leased))
 }
 
-// Each renewal takes the element's place in one step: a packet that comes at that moment passes.
+// Each renewal replaces the element atomically, so a packet sent at that moment passes.
 func TestMuteDropsNothingAtARenewal(t *testing.T) {
 	w := newWire(t)
 	leased := w.sender("drv1", 1)
@@ -211,7 +212,7 @@ func TestMuteEndsWithItsPodAndTouchesNothingElse(t *testing.T) {
 	require.NoError(t, w.mute.Remove("web"))
 	require.True(t, w.passes(conn))
 
-	// The device is made anew, as after a failed start, and is muted again.
+	// The device is recreated, as after a failed start, and is blocked again.
 	require.NoError(t, w.mute.Add("web", "drv1"))
 	w.within(w.host, func() {
 		link, err := netlink.LinkByName("drv1")
@@ -234,7 +235,7 @@ func TestMuteEndsWithItsPodAndTouchesNothingElse(t *testing.T) {
 	require.Equal(t, "mine", tables[0].Name)
 }
 
-// A fence that is stopped can't freeze: the kernel mutes the pod all the same.
+// A stopped fence can't freeze, but the kernel still blocks the pod's egress.
 func TestMuteNeedsNoFence(t *testing.T) {
 	p := newPod(t, hierarchies(t)[anyVersion(t)])
 	f, w := startFence(t, t.TempDir()), newWire(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// hierarchies are where this host has freezers: those of version 1, of version 2, or both.
+// hierarchies returns where this host has freezers: v1, v2 or both.
 func hierarchies(t *testing.T) map[string]string {
 	found := map[string]string{}
 	for _, at := range []struct{ version, dir, file string }{
@@ -38,7 +38,7 @@ func eachVersion(t *testing.T, f func(t *testing.T, hierarchy string)) {
 	}
 }
 
-// pod is a cgroup with a container in it whose program never rests.
+// pod is a cgroup with a container whose program is always busy.
 type pod struct {
 	t        *testing.T
 	dir, uid string
@@ -66,7 +66,7 @@ func (p *pod) run(script string) {
 	line, err := bufio.NewReader(out).ReadString('\n')
 	require.NoError(p.t, err)
 	require.Equal(p.t, "in\n", line)
-	p.t.Cleanup(func() { // after the freezer has let it go
+	p.t.Cleanup(func() { // after the cgroup is thawed
 		_ = cmd.Process.Kill()
 		p.thaw()
 		_ = cmd.Wait()

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 )
 
-// whileThePodRuns are the calls of a move from its reservation to where the pod is about to be frozen.
+// whileThePodRuns lists the calls of a move from its reservation until just before the freeze.
 func whileThePodRuns(t *testing.T) []string {
 	calls := callsOfAMove(t)
 	from, to := slices.Index(calls, "ams call prepare"), slices.Index(calls, "ams hurry")
@@ -24,7 +24,7 @@ func whileThePodRuns(t *testing.T) []string {
 	return calls[from:to]
 }
 
-// outlast waits for the next agent there, as a link does.
+// outlast waits for the peer's next agent, as a real link does.
 func (p peer) outlast(to *agent) error {
 	for range 120 {
 		time.Sleep(time.Second) // virtual
@@ -38,7 +38,7 @@ func (p peer) outlast(to *agent) error {
 	return errFault
 }
 
-// during lets something happen in the middle of a call, which takes so long that everybody hears of it.
+// during runs happens in the middle of a call, which then takes long enough for everyone to notice.
 func (w *world) during(point string, happens func()) {
 	var once sync.Once
 	w.mu.Lock()
@@ -54,7 +54,7 @@ func (w *world) during(point string, happens func()) {
 	}
 }
 
-// TestMoveGoesOnWhenAnAgentStops ends an agent at each call as long as the pod runs. Once it is back, so is the move.
+// TestMoveGoesOnWhenAnAgentStops stops an agent at each call before the freeze. When it is back, the move is retried.
 func TestMoveGoesOnWhenAnAgentStops(t *testing.T) {
 	ways := map[string]func(*agent){"killed": (*agent).kill, "stopped": func(a *agent) { a.stop() }}
 	for _, point := range whileThePodRuns(t) {
@@ -80,7 +80,7 @@ func TestMoveGoesOnWhenAnAgentStops(t *testing.T) {
 	}
 }
 
-// TestMoveThatStopsAgentsEnds has the source's agent killed whenever it packs files: the move may be what kills it.
+// TestMoveThatStopsAgentsEnds kills the source's agent whenever it packs files: the move itself may be the cause.
 func TestMoveThatStopsAgentsEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -108,7 +108,7 @@ func TestMoveThatStopsAgentsEnds(t *testing.T) {
 	})
 }
 
-// TestNobodyExpectsAnOldMove starts an agent long after the one that was stopped in the middle of a move.
+// TestNobodyExpectsAnOldMove starts an agent long after its predecessor stopped in the middle of a move.
 func TestNobodyExpectsAnOldMove(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

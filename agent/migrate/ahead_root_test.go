@@ -15,8 +15,7 @@ import (
 	"github.com/drover-mesh/drover/test/volatile"
 )
 
-// noted is what stands in a node's journal of a move before the node does something of it: a step, or nothing but that there
-// is a journal.
+// noted maps each call to what must be in the node's journal before it: a step, or "" for just the journal itself.
 var noted = map[string]string{
 	"ams propose state.Reserve": "", "ams pack": "presync",
 	"ams cutover": "freeze", "ams dump": "freeze", "ams divert": "freeze", "ams freeze": "freeze", "ams run dump": "freeze", "ams retire": "retire",
@@ -24,10 +23,10 @@ var noted = map[string]string{
 	"fra resume": "resume", "fra propose state.Return": "return",
 }
 
-// last are calls after which a journal may be removed.
+// last lists the calls after which a journal may be removed.
 var last = map[string][]string{"ams": {"ams retire", "ams thaw"}, "fra": {"fra forget", "fra discard"}}
 
-// Whenever the power fails in a move: what a node had begun to do stands in the journal that it finds afterwards.
+// Whenever the power fails during a move, every step that a node had started is in its journal afterwards.
 func TestEachStepIsOnTheDiskBeforeItRuns(t *testing.T) {
 	for name, fault := range map[string]string{"a move": "", "a move whose restore fails": "fra wait restore"} {
 		t.Run(name, func(t *testing.T) {

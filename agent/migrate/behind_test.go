@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// behind moves the pod in a mode that may leave memory behind.
+// behind moves the pod in a mode that may send memory after the resume.
 func (w *world) behind(mode Mode, answer converge.Answer, watch func(Progress)) (Report, error) {
 	p := w.plan()
 	p.Mode, p.Terms.OnDivergence = mode, answer
@@ -25,7 +25,7 @@ func TestMemoryFollowsThePod(t *testing.T) {
 		name   string
 		mode   Mode
 		answer converge.Answer
-		dirty  int // pages that the pod writes while a hundred cross
+		dirty  int // pages that the pod writes while a hundred are sent
 		rounds bool
 		behind bool
 	}{
@@ -68,7 +68,7 @@ func TestMemoryFollowsThePod(t *testing.T) {
 	}
 }
 
-// The link is cut for a while: nothing is given up, and nobody is told of a failure.
+// The link is cut for a while. The move continues, and reports no failure.
 func TestMemoryFollowsOverABrokenLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -83,7 +83,7 @@ func TestMemoryFollowsOverABrokenLink(t *testing.T) {
 			if tries++; tries > 5 {
 				return nil
 			}
-			if tries == 1 { // the source hears first that the pod runs
+			if tries == 1 { // the source first learns that the pod runs
 				return errFault
 			}
 			w.mu.Lock()
@@ -104,7 +104,7 @@ func TestMemoryFollowsOverABrokenLink(t *testing.T) {
 	})
 }
 
-// The source's copy is gone: the pod at the target is ended, and who moves it is told.
+// The source's copy is gone, so the pod at the target is stopped, and the caller is told.
 func TestPodIsEndedThatNeverHasItsMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestAgreementCostsNothingBesideTheRestore lets the mesh and CRIU take their time: they do so side by side.
+// TestAgreementCostsNothingBesideTheRestore makes the commit and the restore slow, and checks that they overlap.
 func TestAgreementCostsNothingBesideTheRestore(t *testing.T) {
 	for name, took := range map[string]struct{ commit, restore time.Duration }{
 		"a slow restore": {commit: 100 * time.Millisecond, restore: 300 * time.Millisecond},

@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Of an image any bit that is wrong, one too many or too few, keeps the pod from being restored of it.
+// An image with a flipped bit, or one that is too long or too short, is never restored.
 func TestAlteredImageIsRefused(t *testing.T) {
 	sent := bytes.Repeat([]byte("a page of memory "), 512)
 	sum := sha256.Sum256(sent)

@@ -14,8 +14,8 @@ import (
 
 func TestMain(m *testing.M) { isolation.Main(m, "migrate", func(string) int { return 1 }) }
 
-// Whenever the power fails, a journal is there if its move may have been reserved, it has every step that may have run, and
-// the next agent records on.
+// Whenever the power fails, the journal exists if its move may have been reserved, it has every step that may have run,
+// and the next agent can append to it.
 func TestJournalOutlivesThePower(t *testing.T) {
 	order := []string{"presync", "freeze", "final", "restore", "activate", "release", "retire"}
 	volatile.Losses{
@@ -32,7 +32,7 @@ func TestJournalOutlivesThePower(t *testing.T) {
 				if len(j.Entries()) > before {
 					promise(s)
 				}
-				if s == "freeze" { // another move, the other way
+				if s == "freeze" { // another move, in the other direction
 					other, err := createJournal(moves, AsTarget, Plan{ID: "m2"})
 					require.NoError(t, err)
 					require.NoError(t, other.Begin("restore"))

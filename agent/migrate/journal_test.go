@@ -20,7 +20,7 @@ func planned() Plan {
 	return Plan{ID: "m1", Pod: state.Pod{UID: "u1", Manifest: bytes.Repeat([]byte("1"), 1000)}, Source: "ams", Target: "fra"}
 }
 
-// written makes a journal with these steps and returns its file.
+// written creates a journal with these steps and returns its path.
 func written(t *testing.T, dir string, role Role, steps ...string) string {
 	t.Helper()
 	j, err := createJournal(dir, role, planned())
@@ -32,7 +32,7 @@ func written(t *testing.T, dir string, role Role, steps ...string) string {
 	return j.file.Name()
 }
 
-// reopened is the only journal in dir.
+// reopened opens the only journal in dir.
 func reopened(t *testing.T, dir string, role Role) *Journal {
 	t.Helper()
 	all, err := openJournals(dir, role)
@@ -42,7 +42,7 @@ func reopened(t *testing.T, dir string, role Role) *Journal {
 	return all[0]
 }
 
-// memory is a directory in memory, where the machine has one: a hundred moves would wait for a disk thousands of times.
+// memory returns a directory on a tmpfs if there is one. On a disk, a hundred moves would wait for thousands of syncs.
 func memory(t *testing.T) string {
 	dir, err := os.MkdirTemp("/dev/shm", "drover-journals-")
 	if err != nil {
@@ -60,7 +60,7 @@ func steps(j *Journal) []string {
 	return names
 }
 
-// records is where in the file of planned's journal the records begin.
+// records returns the offset of the first record in the journal of planned.
 func records(t *testing.T, content []byte) int {
 	t.Helper()
 	j := &Journal{}
@@ -85,7 +85,7 @@ func TestJournalIsFoundAsItWasLeft(t *testing.T) {
 	require.NoFileExists(t, name)
 }
 
-// What a source does under the freeze is recorded with it, and costs nothing later.
+// The steps that a source runs while the pod is frozen are recorded with the freeze, so they cost nothing later.
 func TestFreezeIsRecordedWithWhatFollows(t *testing.T) {
 	dir := memory(t)
 	j, err := createJournal(dir, AsSource, planned())
@@ -103,7 +103,7 @@ func TestFreezeIsRecordedWithWhatFollows(t *testing.T) {
 	require.Equal(t, append(before, "retire"), steps(reopened(t, dir, AsSource)))
 }
 
-// A step overwrites blocks that the file has: a full disk can't keep a move from its end.
+// A step overwrites existing blocks, so a full disk can't stop a move from finishing.
 func TestStepsTakeNoSpace(t *testing.T) {
 	dir := memory(t)
 	name := written(t, dir, AsTarget)
@@ -120,8 +120,7 @@ func TestStepsTakeNoSpace(t *testing.T) {
 	require.Len(t, reopened(t, dir, AsTarget).Entries(), preallocated+1)
 }
 
-// Whatever part of the last record a loss of power lets through, it counts wholly or not at all, and the next agent
-// records on.
+// However a power loss tears the last record, it counts fully or not at all, and the next agent can append.
 func TestTornRecordCountsForNothing(t *testing.T) {
 	dir := memory(t)
 	name := written(t, dir, AsTarget, "restore", "resume")
@@ -153,7 +152,7 @@ func TestTornRecordCountsForNothing(t *testing.T) {
 	require.Equal(t, []string{"restore", "return"}, steps(reopened(t, dir, AsTarget)))
 }
 
-// A block that was synced and is not there any more, or is another, is never taken for what had not begun.
+// A synced block that is missing or changed is never mistaken for a step that had not started.
 func TestDamageIsRefused(t *testing.T) {
 	dir := memory(t)
 	name := written(t, dir, AsTarget, "restore", "resume", "return")
@@ -197,7 +196,7 @@ func TestOneDamagedJournalHoldsUpNoOther(t *testing.T) {
 	require.NoError(t, all[0].file.Close())
 }
 
-// A record of another journal, which an old block of the disk could be, is none of this one's.
+// A stale disk block could hold a record of another journal. It must not be accepted.
 func TestRecordOfAnotherJournalDoesNotPass(t *testing.T) {
 	dir := memory(t)
 	name := written(t, dir, AsTarget, "restore")
@@ -235,7 +234,7 @@ func TestStepsBegunAtOnce(t *testing.T) {
 	require.Len(t, reopened(t, dir, AsTarget).Entries(), 10)
 }
 
-// Journals of version 1 are what an agent finds that is new since its predecessor died in a move.
+// An agent finds a version 1 journal when it was upgraded after its predecessor died during a move.
 func TestJournalOfVersion1(t *testing.T) {
 	const header = `{"role":"source","plan":{"id":"m1","pod":{"uid":"u1"},"source":"ams","target":"fra","mode":"stop-copy"}}` + "\n"
 	const step = `{"step":"freeze","at":"2026-01-02T03:04:05Z"}` + "\n"
@@ -250,7 +249,7 @@ func TestJournalOfVersion1(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := memory(t)
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "m1.source"), []byte(test.content), 0o600))
-			for range 2 { // the second time it is one of today's
+			for range 2 { // the second time it has the current format
 				j := reopened(t, dir, AsSource)
 				require.Equal(t, "fra", j.Plan.Target)
 				require.Equal(t, test.want, steps(j))

@@ -11,10 +11,10 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// epoch is when the clocks of the tests began.
+// epoch is when the clocks of the tests start.
 var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// newLeasedWorld is one whose pod others may take over.
+// newLeasedWorld returns a world whose pod other nodes may take over.
 func newLeasedWorld(t *testing.T) *world {
 	w := emptyWorld(t)
 	w.failover = state.FailoverRestart
@@ -23,7 +23,7 @@ func newLeasedWorld(t *testing.T) *world {
 	return w
 }
 
-// Lease implements Leases: those of a host last a minute, and are granted again and again as long as it is not cut off.
+// Lease implements Leases. A host's lease lasts a minute, and is renewed as long as the host is not cut off.
 func (a *agent) Lease() state.Lease {
 	a.world.mu.Lock()
 	defer a.world.mu.Unlock()
@@ -46,7 +46,7 @@ func (w *world) grant(name string, last time.Duration) {
 	w.ring()
 }
 
-// giveUp fails over what a node has.
+// giveUp fails over a node's pods.
 func (w *world) giveUp(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -81,7 +81,8 @@ func TestLeasedPodMoves(t *testing.T) {
 	})
 }
 
-// TestTargetWithoutALeaseGetsNoPod gives the move up, rather than let the pod be owned by who can't run it.
+// TestTargetWithoutALeaseGetsNoPod checks that the move is aborted instead of giving the pod to a node that can't run
+// it.
 func TestTargetWithoutALeaseGetsNoPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLeasedWorld(t)
@@ -97,7 +98,7 @@ func TestTargetWithoutALeaseGetsNoPod(t *testing.T) {
 	})
 }
 
-// TestLeaseThatEndsBeforeTheResume lets the pod run only when there is another lease, and the mesh has been asked again.
+// TestLeaseThatEndsBeforeTheResume checks that the pod runs only after a new lease and a new answer from the mesh.
 func TestLeaseThatEndsBeforeTheResume(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLeasedWorld(t)
@@ -125,7 +126,7 @@ func TestLeaseThatEndsBeforeTheResume(t *testing.T) {
 	})
 }
 
-// TestSourceThawsUnderALeaseOnly aborts a move while the source has none.
+// TestSourceThawsUnderALeaseOnly aborts a move while the source has no lease.
 func TestSourceThawsUnderALeaseOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLeasedWorld(t)
@@ -150,8 +151,8 @@ func TestSourceThawsUnderALeaseOnly(t *testing.T) {
 	})
 }
 
-// TestLostTargetIsFailedOver loses the target's agent when the pod runs there, as far as the mesh can tell. The source
-// goes on from its frozen copy, and what is at the target is destroyed when it is back.
+// TestLostTargetIsFailedOver loses the target's agent after the mesh has activated the move. The source continues from
+// its frozen copy, and the target's copy is destroyed when the target is back.
 func TestLostTargetIsFailedOver(t *testing.T) {
 	for _, point := range []string{"fra wait restore", "fra resume", "fra release", "fra propose state.Complete"} {
 		for _, when := range []moment{before, after} {
@@ -205,7 +206,7 @@ func loseTarget(t *testing.T, point string, when moment) {
 	require.Equal(t, "ams", w.plan().Pod.Node)
 }
 
-// fence freezes what runs on a host, as its fence does when the lease ends.
+// fence freezes the pods of a host, as its fence does when the lease expires.
 func (w *world) fence(name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

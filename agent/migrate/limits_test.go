@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A move that hangs at any of its steps ends by its time limit, at once, and leaves nothing behind.
+// A move that hangs at any step ends promptly at its timeout, and leaves nothing behind.
 func TestTimeLimitHoldsAtEachStep(t *testing.T) {
 	for _, point := range []string{"preflight", "reserve", "presync", "precopy", "freeze", "final", seized, dumped} {
 		t.Run(strings.ReplaceAll(point, " ", "-"), func(t *testing.T) {
@@ -40,7 +40,7 @@ func TestTimeLimitHoldsAtEachStep(t *testing.T) {
 	}
 }
 
-// clogged is a target to which no memory gets through.
+// clogged is a target that receives no memory.
 type clogged struct{ peer }
 
 func (c clogged) SendPages(ctx context.Context, p Plan) (io.WriteCloser, error) {
@@ -58,7 +58,7 @@ func (p cloggedPages) Write([]byte) (int, error) {
 	return 0, errors.Join(errFault, p.ctx.Err())
 }
 
-// Away implements [Target]: it has been out of reach for a while.
+// Away implements [Target]: it has been unreachable for a while.
 func (clogged) Away() time.Duration { return 12 * time.Second }
 
 func TestStallEndsAMoveInMidRound(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 // fault decides what happens at a call. w.mu is held.
 type fault func(w *world, point string, when moment) error
 
-// ordeal runs a move under the first fault, restarts what has ended under each of the others in turn, and demands
-// that in the end all is mended.
+// ordeal runs a move under the first fault, restarts the stopped agents under each of the other faults in turn, and
+// requires a full recovery in the end.
 func ordeal(t *testing.T, cause string, faults ...fault) { ordealBy(DefaultMode, t, cause, faults...) }
 
-// ordealBy is that of a move of some mode.
+// ordealBy is like ordeal, for a given mode.
 func ordealBy(mode Mode, t *testing.T, cause string, faults ...fault) {
 	w := newWorld(t)
 	w.mode = mode
@@ -53,7 +53,7 @@ func (w *world) suffer(f fault) {
 	}
 }
 
-// revive starts the agents again that have ended. In the end they must recover without an error.
+// revive restarts the agents that have stopped. In the end they must recover without an error.
 func (w *world) revive(t *testing.T) {
 	for _, name := range []string{"ams", "fra"} {
 		a := w.hosts[name].agent
@@ -65,7 +65,7 @@ func (w *world) revive(t *testing.T) {
 	}
 }
 
-// once lets f strike at one call.
+// once injects f at one call.
 func once(point string, when moment, f func(w *world)) fault {
 	struck := false
 	return func(w *world, p string, m moment) error {
@@ -78,7 +78,7 @@ func once(point string, when moment, f func(w *world)) fault {
 	}
 }
 
-// meanwhile lets f happen, and the call itself go on.
+// meanwhile injects f, and lets the call itself continue.
 func meanwhile(f fault) fault {
 	return func(w *world, point string, when moment) error {
 		_ = f(w, point, when)
@@ -104,8 +104,8 @@ func eachCall(t *testing.T, test func(t *testing.T, point string, when moment)) 
 	}
 }
 
-// TestAgentStopsCleanly ends an agent's life at each call, which then goes on: a move that can be ended within the
-// grace is.
+// TestAgentStopsCleanly stops an agent at each call, and lets that call continue. A move that can end within the grace
+// period must do so.
 func TestAgentStopsCleanly(t *testing.T) {
 	for _, names := range [][]string{{"ams"}, {"fra"}, {"ams", "fra"}} {
 		t.Run(strings.Join(names, "+"), func(t *testing.T) {
@@ -138,7 +138,7 @@ func TestStoppedAgentLeavesNoPodFrozen(t *testing.T) {
 	})
 }
 
-// TestCommitUnknown lets commands be committed, or lost, several times without an answer.
+// TestCommitUnknown commits or loses commands several times without an answer.
 func TestCommitUnknown(t *testing.T) {
 	eachCall(t, func(t *testing.T, point string, when moment) {
 		if !strings.Contains(point, "propose") {
@@ -155,7 +155,7 @@ func TestCommitUnknown(t *testing.T) {
 	})
 }
 
-// TestPartition cuts the agents from each other from a call on; the mesh is reached by other ways.
+// TestPartition partitions the agents from a given call on. Both can still reach the mesh.
 func TestPartition(t *testing.T) {
 	eachCall(t, func(t *testing.T, point string, when moment) {
 		cut := false
@@ -174,7 +174,7 @@ func TestPartition(t *testing.T) {
 	})
 }
 
-// TestQuorumLost lets no command through from a call on, for a minute.
+// TestQuorumLost blocks all commands for a minute, from a given call on.
 func TestQuorumLost(t *testing.T) {
 	eachCall(t, func(t *testing.T, point string, when moment) {
 		lost := false
@@ -188,8 +188,7 @@ func TestQuorumLost(t *testing.T) {
 	})
 }
 
-// TestDyingAgain kills both agents at each call of a move, and then again at one of the first calls of their recovery,
-// twice.
+// TestDyingAgain kills both agents at each call of a move, and then twice more, early in their recovery.
 func TestDyingAgain(t *testing.T) {
 	again := func(n int) fault {
 		return func(w *world, _ string, _ moment) error {
@@ -213,7 +212,7 @@ func TestDyingAgain(t *testing.T) {
 	}
 }
 
-// TestManyFaults draws faults at random: errors, deaths and stops, in a move of any mode and in the recoveries after it.
+// TestManyFaults injects random errors, crashes and stops into moves of every mode, and into the recoveries after them.
 func TestManyFaults(t *testing.T) {
 	runs := uint64(400)
 	if testing.Short() {

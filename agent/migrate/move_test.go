@@ -25,7 +25,7 @@ func (w *world) move(ctx context.Context, watch func(Progress)) error {
 	return w.hosts["ams"].agent.move(ctx, w.plan(), watch)
 }
 
-// move moves a pod, and again as long as agents stop.
+// move moves a pod, and retries as long as agents stop.
 func (a *agent) move(ctx context.Context, p Plan, watch func(Progress)) error {
 	for {
 		_, err := NewDeparture(a.config(), p, source{a}, peer{a, a.world.hosts["fra"]}, watch).Run(a.lifetime, ctx)
@@ -37,7 +37,7 @@ func (a *agent) move(ctx context.Context, p Plan, watch func(Progress)) error {
 	}
 }
 
-// recover settles the moves that an earlier agent has left, and goes on with them.
+// recover finishes the moves that an earlier agent left, and retries them.
 func (a *agent) recover(t *testing.T) {
 	left, err := Leftovers(a.config())
 	if err != nil {
@@ -56,7 +56,7 @@ func (a *agent) recover(t *testing.T) {
 	}
 }
 
-// settled checks a world in which nothing is under way any more.
+// settled checks a world in which nothing is in progress.
 func (w *world) settled(t *testing.T, cause string) {
 	t.Helper()
 	w.mu.Lock()
@@ -75,7 +75,7 @@ func (w *world) settled(t *testing.T, cause string) {
 	}
 }
 
-// drain ends what is under way.
+// drain ends everything in progress.
 func (w *world) drain() {
 	for _, h := range w.hosts {
 		h.agent.kill()
@@ -117,8 +117,8 @@ func TestMoveBackAndForth(t *testing.T) {
 	})
 }
 
-// TestEveryFault lets one fault strike at each call of a move, then mends it, starts the agents that it killed, and
-// demands exactly one running copy where the mesh says it is, and nothing left over.
+// TestEveryFault injects one fault at each call of a move, then clears it and restarts the agents that it killed. It
+// requires exactly one running copy, where the mesh says it is, and no leftovers.
 func TestEveryFault(t *testing.T) {
 	faults := map[string]func(w *world, point string) error{
 		"error":       func(*world, string) error { return errFault },

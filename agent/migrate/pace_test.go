@@ -41,7 +41,7 @@ func TestPaceEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// underWay has a byte on its way for each write.
+// underWay reports one byte in flight for each write.
 type underWay struct{ writes int }
 
 func (u *underWay) Write(b []byte) (int, error) { u.writes++; return len(b), nil }
@@ -84,7 +84,7 @@ func TestStreamsShareAPaceFairly(t *testing.T) {
 	})
 }
 
-// stuck takes nothing until it is closed.
+// stuck blocks writes until it is closed.
 type stuck chan struct{}
 
 func (s stuck) Write([]byte) (int, error) { <-s; return 0, io.ErrClosedPipe }
@@ -93,7 +93,7 @@ func TestStallIsSomethingToSendThatDoesNotGetThrough(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, link := NewPace(100), make(stuck)
 		require.Zero(t, p.stalled())
-		_, err := p.Over(t.Context(), io.Discard).Write(make([]byte, 8<<10)) // waits 40 s for its pace
+		_, err := p.Over(t.Context(), io.Discard).Write(make([]byte, 8<<10)) // waits 40 s for the rate limit
 		require.NoError(t, err)
 		require.Zero(t, p.stalled(), "nothing is to be sent")
 		go func() { _, _ = NewPace(0).Over(t.Context(), link).Write([]byte("x")) }()

@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 )
 
-// TestPipelineIsTheOneThatIsDecided compares what the source does with what decide.Source goes through.
+// TestPipelineIsTheOneThatIsDecided compares the source's steps with the stages of decide.Source.
 func TestPipelineIsTheOneThatIsDecided(t *testing.T) {
 	rows := pipeline()
 	require.Len(t, rows, len(decide.Pipeline()))

@@ -15,7 +15,7 @@ func (w *world) reach(_ context.Context, point string) {
 	w.points = append(w.points, point)
 }
 
-// A drill can stop a move at each of these, in this order at either end.
+// A drill can pause a move at each of these points, which each end reaches in this order.
 func TestMoveComesToItsPoints(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -42,7 +42,7 @@ func TestMoveComesToItsPoints(t *testing.T) {
 			return came
 		}
 		require.Equal(t, at(AsSource, "preflight", "reserve", "presync", "precopy", "freeze", "final", seized, dumped, "restore", "activate", "release", "retire"), of(AsSource))
-		// The mesh agrees while the pod is restored.
+		// Activate is committed while the pod is restored.
 		beside := func(points []string) []string {
 			return slices.DeleteFunc(points, func(p string) bool { return p == "target.activate" })
 		}

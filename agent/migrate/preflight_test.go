@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// What both ends have against a move is told at once, and nothing is touched.
+// The refusals of both ends are reported together, and nothing is changed.
 func TestRefusalsOfBothEndsAreCollected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -44,7 +44,7 @@ func TestRefusalsOfBothEndsAreCollected(t *testing.T) {
 	})
 }
 
-// A node with an older release would fail to restore the pod, which would stand still for that.
+// A node with an older release would fail to restore the pod, after it had been frozen for nothing.
 func TestOlderNodesAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -61,7 +61,7 @@ func TestOlderNodesAreRefused(t *testing.T) {
 	})
 }
 
-// To stand still for all of its memory is no answer to who has asked for a short downtime.
+// Stop-copy is no fallback for a user who asked for a short downtime.
 func TestWithoutPagesAMoveFallsBackOrIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// forgetAll ends so many other moves that the mesh forgets those before.
+// forgetAll finishes enough other moves to make the mesh forget the earlier ones.
 func (w *world) forgetAll(t *testing.T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -32,7 +32,7 @@ func (w *world) forgetAll(t *testing.T) {
 	}
 }
 
-// TestForgottenMoves restarts agents when the mesh has forgotten the move that they were killed in.
+// TestForgottenMoves restarts agents after the mesh has forgotten the move during which they were killed.
 func TestForgottenMoves(t *testing.T) {
 	for _, point := range []string{"fra forget", "ams retire", "ams thaw", "fra discard"} {
 		t.Run(point, func(t *testing.T) {
@@ -64,7 +64,7 @@ func TestForgottenMoves(t *testing.T) {
 	}
 }
 
-// TestStaleJournals restarts agents that find the journals of a move long past, whose pod has come to them again or left.
+// TestStaleJournals restarts agents that find the journals of an old move, whose pod has since come back or left.
 func TestStaleJournals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -89,7 +89,7 @@ func TestStaleJournals(t *testing.T) {
 	})
 }
 
-// TestOneLostTargetHoldsUpNothingElse recovers two moves, of which the first can't be settled.
+// TestOneLostTargetHoldsUpNothingElse recovers two moves, of which the first can't be finished.
 func TestOneLostTargetHoldsUpNothingElse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -140,7 +140,7 @@ func TestAbandonedArrivalIsAborted(t *testing.T) {
 	})
 }
 
-// TestSilentPeerDoesNotHoldUpTheEnd aborts a move while its source keeps a stream open and says nothing.
+// TestSilentPeerDoesNotHoldUpTheEnd aborts a move while its source keeps a stream open and sends nothing.
 func TestSilentPeerDoesNotHoldUpTheEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -166,7 +166,7 @@ func TestSilentPeerDoesNotHoldUpTheEnd(t *testing.T) {
 	})
 }
 
-// TestAbortMeetsPrepare aborts a move while the target prepares: nothing of it may stay.
+// TestAbortMeetsPrepare aborts a move while the target prepares. Nothing may be left behind.
 func TestAbortMeetsPrepare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -196,7 +196,7 @@ func TestAbortMeetsPrepare(t *testing.T) {
 	})
 }
 
-// TestTakeOverThatCannotBegin has no journal to write to, as on a full disk.
+// TestTakeOverThatCannotBegin makes the journal unwritable, as on a full disk.
 func TestTakeOverThatCannotBegin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -218,7 +218,7 @@ func TestTakeOverThatCannotBegin(t *testing.T) {
 	})
 }
 
-// TestRestoreThatHangs ends in the pod's return.
+// TestRestoreThatHangs checks that the pod is returned to the source.
 func TestRestoreThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -254,7 +254,7 @@ func TestTooManyImages(t *testing.T) {
 	})
 }
 
-// The target's agent dies, and the next one can't restore the pod. Why, the source hears only of the mesh.
+// The target's agent dies, and the next one can't restore the pod. The source learns the reason only from the mesh.
 func TestCallerHearsWhyARestartedTargetGaveThePodBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

@@ -13,10 +13,10 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// slow is a source whose memory takes its time to cross.
+// slow is a source whose memory takes time to send.
 type slow struct {
 	source
-	rounds *int // that there were; may be nil
+	rounds *int // counts the rounds; may be nil
 }
 
 func (s slow) Memory(ctx context.Context, p Plan, pages io.Writer) (Memory, error) {
@@ -37,7 +37,7 @@ func (m slowMemory) Round(ctx context.Context) (converge.Round, error) {
 	return m.Memory.Round(ctx)
 }
 
-// counting is a target that counts the generations of files that come to it.
+// counting is a target that counts the generations of files that it receives.
 type counting struct {
 	peer
 	uppers *int
@@ -48,7 +48,7 @@ func (c counting) SendUpper(ctx context.Context, p Plan, after int, write func(i
 	return c.peer.SendUpper(ctx, p, after, write)
 }
 
-// What has become of the files while the memory was sent doesn't wait for the freeze.
+// Files that changed while memory was being sent are sent before the freeze.
 func TestFilesCatchUpBeforeTheFreeze(t *testing.T) {
 	for _, c := range []struct {
 		slow bool
@@ -71,14 +71,14 @@ func TestFilesCatchUpBeforeTheFreeze(t *testing.T) {
 	}
 }
 
-// What a pod that diverges writes in the time of a round is as much as a round: none is sent once it was decided to freeze it.
+// A diverging pod dirties as much as a round sends, so no round follows the decision to freeze it.
 func TestNoRoundIsSentInVain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		a := w.start("ams")
 		w.start("fra")
 		defer w.drain()
-		w.hosts["ams"].dirty = 100 // all that it has
+		w.hosts["ams"].dirty = 100 // all of its pages
 		p := w.plan()
 		p.Mode = Hybrid
 		sent, told := 0, 0
@@ -93,7 +93,7 @@ func TestNoRoundIsSentInVain(t *testing.T) {
 	})
 }
 
-// flaky is a target whose link is down now and then.
+// flaky is a target whose link goes down intermittently.
 type flaky struct {
 	peer
 	away *atomic.Int64
@@ -105,7 +105,7 @@ func (f flaky) Away() time.Duration { return time.Duration(f.away.Load()) }
 type cutOnce struct {
 	source
 	away  *atomic.Int64
-	slows *[]bool // whether the pod was throttled meanwhile, and after
+	slows *[]bool // whether the pod was throttled during the cut, and after it
 }
 
 func (s cutOnce) Memory(ctx context.Context, p Plan, pages io.Writer) (Memory, error) {
@@ -137,14 +137,14 @@ func (m cutOnceMemory) throttled() bool {
 	return m.host.throttled
 }
 
-// While a move waits for its link, the pod isn't slowed for it.
+// The pod isn't throttled while its move waits for the link.
 func TestThrottleIsLiftedWhileTheLinkIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		a := w.start("ams")
 		w.start("fra")
 		defer w.drain()
-		w.hosts["ams"].dirty = 100 // all that it has
+		w.hosts["ams"].dirty = 100 // all of its pages
 		var away atomic.Int64
 		var slows []bool
 		cuts := 0

@@ -13,16 +13,16 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// steady is a source whose pod writes a share of what the link carries, and whose CRIU takes its time to start.
+// steady is a source whose pod writes at a fraction of the link's rate, and whose CRIU is slow to start.
 type steady struct {
 	source
 	share float64
-	after float64 // the share from the start of CRIU on
+	after float64 // the fraction after CRIU has started
 
 	scanned time.Time
 	ready   bool
 	trail   int           // rounds since then
-	left    time.Duration // that the rest takes, at the freeze
+	left    time.Duration // transfer time of the rest, at the freeze
 }
 
 type steadyMemory struct {

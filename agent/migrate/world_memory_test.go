@@ -14,14 +14,14 @@ func (s source) Memory(ctx context.Context, _ Plan, pages io.Writer) (Memory, er
 	return &pagesOut{source: s, lifetime: ctx, pages: pages}, s.at("memory", func() error { s.host.watcher = s.agent; return nil })
 }
 
-// pagesOut is the memory of a pod. It is sent as a page a round.
+// pagesOut is the memory of a pod. Each round sends one page.
 type pagesOut struct {
 	source
 
 	lifetime context.Context
 	pages    io.Writer
 	sent     uint64
-	eased    bool // guarded by world.mu, as what it has of the host
+	eased    bool // guarded by world.mu, like its fields in the host
 }
 
 func (m *pagesOut) send(ctx context.Context, page string) error {
@@ -108,11 +108,11 @@ func (p peer) SendPages(ctx context.Context, plan Plan) (io.WriteCloser, error) 
 	})
 }
 
-// pagesTo is the beginning of a stream of pages.
+// pagesTo is the sending end of a stream of pages.
 type pagesTo struct {
 	*io.PipeWriter
 	peer
-	agent *agent // there, when it began
+	agent *agent // the target's agent when the stream started
 }
 
 func (w pagesTo) Write(b []byte) (int, error) {
@@ -148,7 +148,7 @@ func (d destination) Seal(_ context.Context, _ Plan, s Sum) error {
 	})
 }
 
-// Paging needs the frozen copy of the other host, if that has something to give.
+// Paging needs the other host's frozen copy, if that still has pages to serve.
 func (d destination) Paging(_ context.Context, p Plan) error {
 	return d.at("paging", func() error {
 		switch from := d.world.hosts[p.Source]; {

@@ -22,8 +22,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// world is two hosts and the mesh's committed state, in memory. Each call of a port passes through at, which
-// injects the faults; everything that a call changes is the world's, so that it outlives an agent.
+// world simulates two hosts and the mesh's committed state in memory. Every call of a port goes through at, which
+// injects the faults. All state that a call changes belongs to the world, so it outlives an agent.
 type world struct {
 	t *testing.T
 
@@ -32,16 +32,16 @@ type world struct {
 	watchers []chan struct{}
 	hosts    map[string]*host
 	calls    []string
-	points   []string // that moves have come to
+	points   []string // drill points that moves have reached
 	moves    int
 	mode     Mode // of moves
-	paged    int  // how often memory has followed a pod
+	paged    int  // how many times memory was sent after a resume
 	streams  []*milestones
 	failover state.FailoverPolicy // of the pod
 	fault    func(point string, when moment) error
 }
 
-// moment is when a fault strikes: before a call has had its effect, or after.
+// moment is when a fault is injected: before a call takes effect, or after.
 type moment string
 
 const (
@@ -49,31 +49,31 @@ const (
 	after  moment = "after"
 )
 
-// host is what exists on a host, whether its agent lives or not.
+// host is the state of a host, whether or not its agent is alive.
 type host struct {
 	name                       string
 	dir                        string
 	running, frozen, restored  bool
 	diverted, shut             bool
 	prepared, images, gateOpen bool
-	starts                     int // how often the pod was let run from images
+	starts                     int // how many times the pod was resumed from images
 	agent                      *agent
-	plan                       Plan // of Prepare
-	hangs                      bool // restores do
+	plan                       Plan // from Prepare
+	hangs                      bool // restores hang
 	lease                      state.Lease
-	watcher                    *agent // of the pod's memory
-	throttled                  bool   // the pod is
+	watcher                    *agent // the agent that tracks the pod's memory
+	throttled                  bool   // the pod is throttled
 	dirty                      int    // pages that it writes in a round
 	store                      bool
 	pages                      uint64 // in it
-	failed                     string // why the pod was ended
+	failed                     string // why the pod was stopped
 	lends                      bool   // its frozen copy has memory that the target lacks
 }
 
-// watched says that somebody watches the pod's memory. That ends with who does.
+// watched reports whether an agent tracks the pod's memory. Tracking ends with that agent.
 func (h *host) watched() bool { return h.watcher != nil && h.watcher.lifetime.Err() == nil }
 
-// agent is one life of a host's agent.
+// agent is one run of a host's agent.
 type agent struct {
 	world    *world
 	host     *host
@@ -81,13 +81,13 @@ type agent struct {
 	stop     context.CancelFunc // cleanly
 	killed   atomic.Bool
 	arrivals *Arrivals
-	refusals []Refusal   // that it has against every move, as source and as target
-	noPages  string      // why it takes no memory as pages
-	cgroups  bool        // its pods see their control groups, and it can show them; set at one of them alone the releases differ
-	hurries  atomic.Bool // its move waits for nobody any more
+	refusals []Refusal   // returned for every move, as source and as target
+	noPages  string      // why it can't take memory as pages
+	cgroups  bool        // it mounts cgroups in containers; set at only one end, it simulates mixed releases
+	hurries  atomic.Bool // its move no longer waits for the link
 }
 
-// kill ends the agent as SIGKILL does: nothing that it tries from then on has an effect.
+// kill stops the agent as SIGKILL does: nothing that it tries afterwards has an effect.
 func (a *agent) kill() {
 	a.killed.Store(true)
 	a.stop()
@@ -101,7 +101,7 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// begin has the pod run on ams.
+// begin starts the pod on ams.
 func (w *world) begin() {
 	r := w.machine.Apply(state.CreatePod{
 		Name: "redis", UID: "u1", Manifest: []byte(`{}`), Node: "ams", Failover: w.failover,
@@ -122,7 +122,7 @@ func emptyWorld(t *testing.T) *world {
 	return w
 }
 
-// start begins a life of a host's agent, and recovers what an earlier one left.
+// start starts a host's agent, which recovers what an earlier one left.
 func (w *world) start(name string) *agent {
 	h := w.hosts[name]
 	a := &agent{world: w, host: h}
@@ -130,7 +130,7 @@ func (w *world) start(name string) *agent {
 	a.arrivals = NewArrivals(a.lifetime, a.config(), destination{a})
 	require.NoError(w.t, a.arrivals.Recover())
 	w.mu.Lock()
-	h.agent = a // others reach it
+	h.agent = a // now reachable by others
 	w.mu.Unlock()
 	return a
 }
@@ -174,7 +174,7 @@ func (a *agent) at(point string, effect func() error) error {
 	return nil
 }
 
-// check is what must be true at every moment. w.mu is held.
+// check asserts the invariants. w.mu is held.
 func (w *world) check() {
 	running := 0
 	for _, h := range w.hosts {
@@ -187,7 +187,7 @@ func (w *world) check() {
 	}
 }
 
-// The ledger.
+// The committed state.
 
 func (a *agent) Propose(ctx context.Context, c state.Command) (r state.Result, err error) {
 	err = a.at(fmt.Sprintf("propose %T", c), func() error {
@@ -198,7 +198,7 @@ func (a *agent) Propose(ctx context.Context, c state.Command) (r state.Result, e
 	return r, errors.Join(err, ctx.Err())
 }
 
-// ring tells the agents that something has changed. w.mu is held.
+// ring notifies the agents of a change. w.mu is held.
 func (w *world) ring() {
 	for _, ch := range w.watchers {
 		select {
@@ -372,7 +372,7 @@ func (p peer) serve(point string, f func(a *Arrivals) error) error {
 		p.world.mu.Unlock()
 		defer p.world.mu.Lock()
 		err := errFault
-		if to.lifetime.Err() == nil { // one that stops serves nobody
+		if to.lifetime.Err() == nil { // a stopping agent serves no requests
 			err = f(to.arrivals)
 		}
 		if to.lifetime.Err() != nil && !p.hurries.Load() {

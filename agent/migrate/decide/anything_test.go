@@ -9,7 +9,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// TestMachinesStandAnything feeds machines whatever comes, also what no driver would: they keep to what they promise.
+// TestMachinesStandAnything feeds the machines random inputs, including ones that no driver would send, and checks that
+// they keep their promises.
 func TestMachinesStandAnything(t *testing.T) {
 	seeds := uint64(1000)
 	if testing.Short() {
@@ -34,7 +35,7 @@ func TestMachinesStandAnything(t *testing.T) {
 	}
 }
 
-// promises is what a driver relies on.
+// promises tracks the guarantees that a driver relies on.
 type promises struct {
 	t        *testing.T
 	seed     uint64
@@ -92,7 +93,7 @@ func (p *promises) wrote(s Step) {
 	}
 }
 
-// next is what may come, mostly of what goes on.
+// next returns a random input, usually one about the work in progress.
 func (p *promises) next(r *rand.Rand, m Move) Input {
 	busy, writing := p.busy, p.writing
 	if r.IntN(8) == 0 {

@@ -17,11 +17,10 @@ import (
 
 var update = flag.Bool("update", false, "write the transcripts in testdata anew")
 
-// TestTranscripts plays the stories in testdata: a move of pod redis from ams to fra, of which each line is something
-// that happens to the source, the target or the mesh, and the indented lines below it are what the machines decide.
-// Lines with # are for the reader. The mesh is the real state machine: "answered" carries out what was proposed last, so
-// that a story can't tell of an answer that the mesh would not give. Run with -update to write the decisions anew, and
-// read the difference.
+// TestTranscripts plays the transcripts in testdata. Each is a move of pod redis from ams to fra. A line is an event at
+// the source, the target or the mesh, and the indented lines below it are the machines' decisions. Lines with # are
+// comments. The mesh is the real state machine: "answered" applies the last proposal, so a transcript can't contain an
+// answer that the mesh would not give. Run with -update to rewrite the decisions, and review the diff.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	require.NoError(t, err)
@@ -40,7 +39,7 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-// memory is how memory crosses in a mode.
+// memory returns how a mode transfers memory.
 func memory(mode string) Memory {
 	return Memory{Ahead: mode == "pre-copy" || mode == "hybrid", Behind: mode == "post-copy" || mode == "hybrid"}
 }
@@ -51,15 +50,15 @@ type story struct {
 	mesh *state.Machine
 	move Move
 	ends map[string]*end
-	late map[string]state.Command // proposals of which nobody knows where they are, by who made them
+	late map[string]state.Command // proposals with an unknown outcome, by proposer
 }
 
-// end is one end of the move, with all that outlives its machine.
+// end is one end of the move, with the state that outlives its machine.
 type end struct {
 	name    string
 	machine interface{ Handle(Input) []Action }
 	journal []Step
-	asked   Propose // last
+	asked   Propose // the last proposal
 	over    bool
 }
 
@@ -125,7 +124,7 @@ func (s *story) happens(who string, words []string) []string {
 	return s.feed(e, s.input(words[0], words[1:]))
 }
 
-// usual is how every move begins, up to where both ends have recorded that the pod is to be restored.
+// usual is how every move starts, until both ends have recorded the restore step.
 const usual = `
 source: begin
 source: done preflight
@@ -148,7 +147,7 @@ target: arrived
 target: recorded restore
 `
 
-// goUpTo goes through the usual beginning of a move until the source has recorded that step, with restore the target too.
+// goUpTo plays the usual start of a move until the source has recorded that step; for restore, the target too.
 func (s *story) goUpTo(step string) (decisions []string) {
 	beginning, _, ok := strings.Cut(usual, "source: done "+step)
 	require.True(s.t, ok || step == "restore", "no step of the beginning: %s", step)
@@ -173,8 +172,8 @@ func (s *story) recovered(e *end) interface{ Handle(Input) []Action } {
 	return RecoverTarget(s.move, e.journal)
 }
 
-// answered carries out what an end has proposed, or does not: "nothing": it is on its way, and nobody knows; "unknown":
-// it was carried out, and nobody has told.
+// answered handles an end's proposal. With "nothing" it is still in transit; with "unknown" it is applied, but the
+// answer is lost.
 func (s *story) answered(e *end, how []string) []string {
 	require.NotZero(s.t, e.asked.Ask, "%s has proposed nothing", e.name)
 	ask, command := e.asked.Ask, e.asked.Command
@@ -190,7 +189,7 @@ func (s *story) answered(e *end, how []string) []string {
 	return append([]string{answerText(r)}, s.feed(e, Answered{ask, r})...)
 }
 
-// feed gives a machine an input, and says what it decides.
+// feed gives a machine an input, and returns its decisions.
 func (s *story) feed(e *end, in Input) (decisions []string) {
 	for _, a := range e.machine.Handle(in) {
 		s.check(a)
@@ -210,7 +209,7 @@ func (s *story) feed(e *end, in Input) (decisions []string) {
 	return decisions
 }
 
-// check is what no machine may decide, whatever it was told.
+// check rejects actions that no machine may take, whatever its inputs.
 func (s *story) check(a Action) {
 	do, _ := a.(Do)
 	pod, _ := s.mesh.View().Pod(s.move.Pod)
@@ -281,11 +280,11 @@ func (s *story) seen() Seen {
 	return in
 }
 
-// meshDoes has the mesh carry out what comes neither from the source nor from the target.
+// meshDoes applies a command that comes from neither the source nor the target.
 func (s *story) meshDoes(verb string, words []string) []string {
 	node := s.move.Source
 	switch verb {
-	case "has", "leases": // a pod that runs at the source; with leases one that others may take over
+	case "has", "leases": // a pod that runs at the source; with leases, other nodes may take it over
 		c := state.CreatePod{Name: "redis", UID: "u-1", Manifest: []byte(`{}`), Node: node, Created: time.Unix(1, 0), Containers: []state.Container{
 			{Name: "main", Layers: []state.Digest{"sha256:" + state.Digest(strings.Repeat("ab", 32))}},
 		}}
@@ -295,14 +294,14 @@ func (s *story) meshDoes(verb string, words []string) []string {
 		}
 		s.apply(c)
 		return []string{"pod redis at ams in epoch 1"}
-	case "late": // what an end had proposed
+	case "late": // an end's delayed proposal
 		c := s.late[words[0]]
 		require.NotNil(s.t, c, "nothing of %s is on its way", words[0])
 		return []string{kindText(c) + ": " + answerText(s.mesh.Apply(c))}
-	case "removes": // a node that is lost for ever
+	case "removes": // a node that is permanently lost
 		r := s.mesh.Apply(state.ForgetNode{Name: words[0], DeletePods: true, At: time.Unix(2, 0)})
 		return []string{"ForgetNode: " + answerText(r)}
-	case "gives": // gives up the node that owns the pod
+	case "gives": // declares the pod's node lost
 		commands, _ := state.Failovers(s.mesh.View(), state.Loss{Nodes: words[1:], Term: 1, At: time.Unix(2, 0)})
 		require.Len(s.t, commands, 1)
 		return []string{kindText(commands[0]) + ": " + answerText(s.mesh.Apply(commands[0]))}
