@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Find connects to all live fences of a node, and removes the sockets of dead ones. A node has one fence, or two while
@@ -68,7 +70,7 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 	}
 	defer heard.Close()
 	cmd := exec.Command(command[0], append(slices.Clone(command[1:]), "--dir", dir)...)
-	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.Dir = said, said, environment(), "/"
+	cmd.Stdout, cmd.Stderr, cmd.Env, cmd.Dir = said, said, detached.Environ(), "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = cmd.Start()
 	_ = said.Close()
@@ -90,12 +92,4 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 		return nil, errors.Join(err, cmd.Process.Kill())
 	}
 	return f, nil
-}
-
-// environment returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can
-// report to systemd in the agent's name.
-func environment() []string {
-	return slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")
-	})
 }

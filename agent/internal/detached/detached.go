@@ -1,5 +1,5 @@
-// Package detached watches processes that outlive the agent and so need not be its children, such as conmon and CRIU.
-// It also prepares their environment.
+// Package detached watches processes that outlive the agent and so need not be its children, such as conmon, CRIU
+// and the fence. It also prepares their environment.
 package detached
 
 import (
@@ -17,10 +17,8 @@ import (
 // Environ returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can report
 // to systemd in the agent's name, and runc waits for the container to do so.
 func Environ() []string {
-	private := []string{"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"}
-	return slices.DeleteFunc(os.Environ(), func(variable string) bool {
-		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains(private, name)
+	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")
 	})
 }
 

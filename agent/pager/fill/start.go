@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Container is one whose restore the pager serves.
@@ -73,7 +75,7 @@ func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	}
 	defer obeyed.Close()
 	cmd := exec.Command(command[0], append(slices.Clone(command[1:]), "--dir", dir, "--wait")...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env, cmd.Dir = obeyed, said, said, environment(), "/"
+	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env, cmd.Dir = obeyed, said, said, detached.Environ(), "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, heard.Close(), orders.Close())
@@ -139,10 +141,3 @@ const maxOrders = 1 << 20
 
 // ready is what a pager says once it serves.
 const ready = "ready"
-
-// environment is the agent's without what is meant for the agent alone: whoever holds NOTIFY_SOCKET speaks to systemd in its name.
-func environment() []string {
-	return slices.DeleteFunc(os.Environ(), func(v string) bool {
-		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")
-	})
-}
