@@ -1,15 +1,23 @@
 #!/bin/bash
-# Installs what drover needs on Debian and Ubuntu, saying what it does and why. What is there is left alone,
-# so it may run any number of times, also twice at once. Packages come from the host's own apt sources, Go
-# programs through the Go module proxy, CRIU (where the host's is too old) from Debian's source archive; no
-# binary is fetched from anywhere else, and no setting of the host is changed: `drover doctor` tells of those.
+# Installs drover's dependencies on Debian and Ubuntu. It skips what is already installed, so it is safe to repeat or to
+# run twice at once. Packages come from the host's apt sources, Go programs from the Go module proxy, and CRIU's source
+# from Debian's archive. It changes no host setting; `drover doctor` checks those.
 #
-# usage: deps.sh pods | criu | host | test-hosts | mirror | go | golangci-lint | govulncheck | checkpointctl | protoc
-#   pods: what a host needs to run pods; criu: the CRIU that dumps fastest, whatever is there; host: both, and what build,
-#   demo and tests need; test-hosts: emulated hosts
+# usage: deps.sh COMMAND
+#   pods            what a host needs to run pods; keeps any CRIU that works
+#   criu            compile and install the patched CRIU, for hosts without the drover-criu package
+#   host            both, and what the build, the demo and the tests need
+#   test-hosts      what the QEMU tests need
+#   criu-build      compile the patched CRIU without installing it, and print its directory
+#   criu-unpatched  the same without the patches
+#   mirror          print the URL of a Debian mirror
+#   go, golangci-lint, govulncheck, checkpointctl, protoc: that tool
 set -euo pipefail
 
-export PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin LC_ALL=C DEBIAN_FRONTEND=noninteractive
+# The drover-criu package installs CRIU here, and drover prefers it to the one in PATH.
+criu_package_dir=/usr/libexec/drover
+
+export PATH=$criu_package_dir:$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/sbin LC_ALL=C DEBIAN_FRONTEND=noninteractive
 unset CDPATH
 
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -23,7 +31,8 @@ golangci_pin=2.15.0
 govulncheck_pin=1.8.0
 checkpointctl_pin=1.7.0
 
-tools=${TOOLS:-${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover/tools}
+cache=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover
+tools=${TOOLS:-$cache/tools}
 apt_options=(-qq -o DPkg::Lock::Timeout=300 -o Acquire::Retries=3 -o Acquire::http::Timeout=30 -o APT::Sandbox::User=root)
 tmp=
 
@@ -33,11 +42,11 @@ die() { printf 'deps: %s: %s\n' "$1" "$2" >&2; exit 1; }
 # at_least HAVE NEED: whether version HAVE is NEED or newer.
 at_least() { [ -n "$1" ] && printf '%s\n%s\n' "$2" "$1" | sort -V -C; }
 
-# scratch makes the directory $tmp, which is gone when this script ends, however it ends.
+# scratch creates the directory $tmp, which is removed when the script exits.
 scratch() {
 	[ -z "$tmp" ] || return 0
 	tmp=$(mktemp -d "${TMPDIR:-/tmp}/drover-deps.XXXXXX")
-	# What is built executes programs there, which hardened hosts forbid in /tmp and /var/tmp. Where the tools are it must be allowed.
+	# Builds run programs from this directory. If /tmp is mounted noexec, use the tools directory instead.
 	install -m 700 /dev/null "$tmp/program"
 	if [ ! -x "$tmp/program" ]; then
 		rm -r "$tmp"
@@ -49,11 +58,11 @@ scratch() {
 	trap 'exit 143' TERM HUP
 }
 
-# alone LOCK-FILE: waits until no other run works on the same things.
+# alone LOCK-FILE: waits for the lock, and holds it until the script exits.
 alone() {
 	mkdir -p "$(dirname "$1")"
 	exec 9>"$1"
-	flock -n 9 || { say wait "another run of deps is at work"; flock -w 1800 9 || die wait "the other run has not ended in 30 minutes"; }
+	flock -n 9 || { say wait "another deps.sh is running"; flock -w 1800 9 || die wait "the other deps.sh did not finish in 30 minutes"; }
 }
 
 need_root() {
@@ -65,7 +74,7 @@ apt_install() {
 	command -v apt-get >/dev/null || die "$1" "missing, and this host has no apt; install the equivalents of: $*"
 	if [ -z "$apt_updated" ]; then
 		say apt "reading the package lists"
-		apt-get "${apt_options[@]}" update >/dev/null || say apt "some package lists could not be read; going on with those that were"
+		apt-get "${apt_options[@]}" update >/dev/null || say apt "some package lists could not be read; continuing with the others"
 		apt_updated=yes
 	fi
 	scratch
@@ -75,7 +84,7 @@ apt_install() {
 	}
 }
 
-# ---- programs of the host -------------------------------------------------------------------------------
+# ---- Host programs --------------------------------------------------------------------------------------
 
 # program, Debian package, why
 programs_pods='
@@ -83,23 +92,23 @@ runc      runc          it starts, freezes and restores the containers
 conmon    conmon        it holds the containers'"'"' stdio and exit codes while the agent restarts
 '
 programs_host=$programs_pods'
-mmdebstrap mmdebstrap   it makes the root file systems of the demo and the tests
-ip        iproute2      the tests and people look at the network with it
-nft       nftables      CRIU locks the network with its library; doctor and tests look at the tables
-git       git           the version of the build is read from it
-mkfs.ext4 e2fsprogs     it makes the disks of the lab and of the tests
-mkfs.xfs  xfsprogs      the tests want a file system whose files can share blocks
+mmdebstrap mmdebstrap   it builds the root file systems of the demo and the tests
+ip        iproute2      the tests inspect the network with it
+nft       nftables      CRIU locks the network with its library; the tests inspect its tables
+git       git           the build reads its version from it
+mkfs.ext4 e2fsprogs     it formats the disks of the lab and the tests
+mkfs.xfs  xfsprogs      the tests need a file system with reflinks
 gcc       gcc           the race detector of go test needs a C compiler
 '
 programs_hosts='
-mmdebstrap mmdebstrap   it makes the root file systems of the emulated hosts
-mke2fs    e2fsprogs     it makes their disks
-cpio      cpio          it packs what they boot from
+mmdebstrap mmdebstrap   it builds the root file systems of the emulated hosts
+mke2fs    e2fsprogs     it formats their disks
+cpio      cpio          it packs their initrd
 busybox   busybox-static it mounts their disk when they boot
-xz        xz-utils      it unpacks the modules of their kernel
-ssh       openssh-client commands reach them by it
+xz        xz-utils      it unpacks their kernel modules
+ssh       openssh-client the tests run commands on them with it
 dpkg-deb  dpkg          it packs drover
-git       git           the version of the build is read from it
+git       git           the build reads its version from it
 '
 programs=
 
@@ -126,7 +135,7 @@ missing_programs() {
 	while read -r program package why; do
 		[ -z "$program" ] || command -v "$program" >/dev/null || echo "$package"
 	done <<<"$programs"
-	# The race detector's C part also wants the C library's headers.
+	# The race detector also needs the C library's headers.
 	[ "$programs" != "$programs_host" ] || ! command -v gcc >/dev/null || [ -e /usr/include/stdlib.h ] || echo libc6-dev
 }
 
@@ -150,8 +159,14 @@ install_programs() {
 
 # ---- CRIU -----------------------------------------------------------------------------------------------
 
-# criu_version and go_version print nothing when there is none.
+# criu_version and go_version print nothing if the program is missing.
 criu_version() { { criu --version 2>/dev/null || true; } | sed -n 's/^Version: \([0-9.]*\).*/\1/p'; }
+
+# With criu_patched set, CRIU must have exactly the patches in this tree. Otherwise any CRIU that works is kept.
+criu_patched=
+# The checksums of the patches in the installed CRIU.
+criu_stamp=/usr/local/share/drover/criu-patches
+[ ! -x $criu_package_dir/criu ] || criu_stamp=/usr/share/drover-criu/criu-patches
 
 install_criu() {
 	hash -r
@@ -159,7 +174,7 @@ install_criu() {
 	have=$(criu_version)
 	if at_least "$have" $criu_need && criu_reads_limits && criu_is_wanted; then
 		if [ "$(id -u)" != 0 ]; then
-			say criu "have $have (criu check needs root: not run)"
+			say criu "have $have (skipping criu check, which needs root)"
 			return
 		fi
 		local complaint
@@ -168,9 +183,11 @@ install_criu() {
 			return
 		fi
 		echo "$complaint" >&2
-		die criu "$have is new enough, but criu check fails on this host (its complaint is above; kernel $(uname -r)), which no other CRIU would mend; is this a container?"
+		die criu "criu check fails on kernel $(uname -r) (see above), and another CRIU would not help; is this a container?"
 	fi
-	say criu "installing, it dumps and restores the pods (${have:+have $have, }need $criu_need${criu_patched:+ with the patches in $here/criu}, and without CAP_SYS_RESOURCE one with rlimits.patch of $here/criu)"
+	[ ! -x $criu_package_dir/criu ] ||
+		die criu "the installed drover-criu package does not match this version of drover; install the matching one, or run: apt remove drover-criu"
+	say criu "installing, it checkpoints and restores pods (${have:+have $have, }need $criu_need${criu_patched:+ with the patches in $here/criu})"
 	need_root criu
 	{ [ -z "$criu_patched" ] && has_sys_resource && criu_from_packages; } || criu_from_source
 	hash -r
@@ -178,7 +195,7 @@ install_criu() {
 	install_criu
 }
 
-# Without CAP_SYS_RESOURCE (bit 24 of the capabilities) only a CRIU with our patch can dump processes of other users than root.
+# Without CAP_SYS_RESOURCE (capability bit 24), CRIU needs rlimits.patch to dump non-root processes.
 has_sys_resource() { [ $((0x$(awk '/^CapEff/ {print $2}' /proc/self/status) >> 24 & 1)) = 1 ]; }
 
 criu_reads_limits() {
@@ -187,14 +204,9 @@ criu_reads_limits() {
 	[ "$(id -u)" != 0 ] || has_sys_resource || grep -qs "^$hash " $criu_stamp
 }
 
-# A host that runs pods keeps a CRIU that works there: the patches but one only make dumps fast. Where that is asked for, and
-# where drover is tested, it has to have all of them as they are here.
-criu_patched=
 criu_is_wanted() { [ -z "$criu_patched" ] || [ "$(id -u)" != 0 ] || cmp -s $criu_stamp <(criu_patches); }
 
-# criu_patches names what was done to the CRIU that was built here, a line for each patch.
 criu_patches() { (cd "$here/criu" && sha256sum -- *.patch); }
-criu_stamp=/usr/local/share/drover/criu-patches
 
 criu_from_packages() {
 	local candidate
@@ -205,37 +217,54 @@ criu_from_packages() {
 }
 
 criu_from_source() {
-	say criu "building it: this host's apt has none that is new enough; first the libraries it is built with"
-	apt_install gcc make patch pkg-config xz-utils libc6-dev libprotobuf-dev libprotobuf-c-dev protobuf-c-compiler protobuf-compiler \
-		libnl-3-dev libcap-dev libnet1-dev libgnutls28-dev libbsd-dev libnftables-dev uuid-dev
-	scratch
-	mkdir -p "$tmp/criu"
-	criu_fetch_pinned || criu_fetch_newest
-	tar -xJf "$tmp/criu.orig.tar.xz" -C "$tmp/criu" --strip-components=1
-	local change
-	for change in "$here"/criu/*.patch; do
-		patch --quiet -d "$tmp/criu" -p1 <"$change" || die criu "$change doesn't apply to it"
-	done
-	say criu "compiling (less than a minute)"
-	make -C "$tmp/criu" -j"$(nproc)" criu >"$tmp/make.log" 2>&1 9>&- || {
-		tail -n 30 "$tmp/make.log" >&2
-		die criu "did not compile; its last lines are above"
-	}
-	install -d /usr/local/sbin
-	install -m 755 "$tmp/criu/criu/criu" /usr/local/sbin/.criu.new
+	build_criu "$here"/criu/*.patch
+	install -D -m 755 "$criu_built/criu" /usr/local/sbin/.criu.new
 	mv /usr/local/sbin/.criu.new /usr/local/sbin/criu
 	install -d "$(dirname $criu_stamp)"
 	criu_patches >$criu_stamp
 	say criu "installed as /usr/local/sbin/criu"
 }
 
-# debian_mirror is DEBIAN_MIRROR, else the mirror that this host's apt uses for Debian, else, on Ubuntu, the public one that
-# mmdebstrap knows.
+# dpkg-dev works out the dependencies of the drover-criu package.
+criu_build_packages='gcc make patch pkg-config xz-utils dpkg-dev libc6-dev libprotobuf-dev libprotobuf-c-dev protobuf-c-compiler
+	protobuf-compiler libnl-3-dev libcap-dev libnet1-dev libgnutls28-dev libbsd-dev libnftables-dev uuid-dev'
+
+# build_criu [PATCH...] sets criu_built to a directory with the binary (criu) and its unpatched source (criu.orig.tar.xz).
+# The result is cached for each set of patches, distribution release and architecture.
+build_criu() {
+	criu_built=$cache/criu/$criu_pin-$(uname -m)-$(cat /etc/os-release "$@" | sha256sum | cut -c 1-16)
+	[ ! -d "$criu_built" ] || return 0
+	if [ "$(dpkg-query -W -f '${db:Status-Status}\n' $criu_build_packages 2>&1 | sort -u)" != installed ]; then
+		say criu "installing the compiler and the libraries that it needs"
+		need_root "CRIU's build dependencies"
+		apt_install $criu_build_packages
+	fi
+	scratch
+	mkdir -p "$tmp/criu"
+	criu_fetch_pinned || criu_fetch_newest
+	tar -xJf "$tmp/criu.orig.tar.xz" -C "$tmp/criu" --strip-components=1
+	local change
+	for change; do
+		patch --quiet -d "$tmp/criu" -p1 <"$change" || die criu "$change does not apply"
+	done
+	say criu "compiling with $# patches (about a minute)"
+	# CRIU's makefiles would pick up variables of drover's make, such as ARCH.
+	env -i PATH="$PATH" TMPDIR="$tmp" make -C "$tmp/criu" -j"$(nproc)" criu >"$tmp/make.log" 2>&1 9>&- || {
+		tail -n 30 "$tmp/make.log" >&2
+		die criu "the build failed (see above)"
+	}
+	local new=$criu_built.$$
+	install -D -t "$new" "$tmp/criu/criu/criu"
+	cp "$tmp/criu.orig.tar.xz" "$new"
+	mv -T "$new" "$criu_built" 2>/dev/null || rm -r "$new" # a concurrent run finished first
+}
+
+# debian_mirror prints DEBIAN_MIRROR if it is set, or else apt's Debian mirror, or else (on Ubuntu) mmdebstrap's default.
 debian_mirror() {
 	local uri=${DEBIAN_MIRROR:-}
 	[ -n "$uri" ] || uri=$(apt-get indextargets --format '$(LABEL) $(REPO_URI)' 2>/dev/null | awk '$1 == "Debian" {print $2; exit}')
 	[ -n "$uri" ] || uri=$(sed -n "s/^ *my \$mirror *= '\(.*\)';.*/\1/p" "$(command -v mmdebstrap || echo /dev/null)" | head -n 1)
-	[ -n "$uri" ] || die criu "no Debian mirror is known here: run again with DEBIAN_MIRROR=URL, or install mmdebstrap"
+	[ -n "$uri" ] || die criu "no Debian mirror found: run again with DEBIAN_MIRROR=URL, or install mmdebstrap"
 	echo "${uri%/}/"
 }
 
@@ -244,12 +273,12 @@ criu_fetch_pinned() {
 	uri=$(debian_mirror)pool/main/c/criu/criu_$criu_pin.orig.tar.xz
 	say criu "fetching Debian's source of $criu_pin, checksum pinned"
 	fetch "$uri" "SHA256:$criu_pin_sha256" && return
-	say criu "$criu_pin could not be fetched there (see above)"
+	say criu "$criu_pin could not be downloaded (see above)"
 	return 1
 }
 
-# criu_fetch_newest takes the source package of Debian's development suite; apt verifies the suite's signature,
-# and the checksum that the signed index gives. A mirror that lags behind serves too: what matters is the version.
+# criu_fetch_newest downloads the source from Debian unstable. apt verifies the index's signature and the checksum in it.
+# An outdated mirror is accepted if its CRIU is new enough.
 criu_fetch_newest() {
 	local keyring=/usr/share/keyrings/debian-archive-keyring.gpg
 	[ -e $keyring ] || apt_install debian-archive-keyring
@@ -268,7 +297,7 @@ criu_fetch_newest() {
 	fetch "${uri//\'/}" "$hash" || die criu "could not fetch $uri; is the network up?"
 }
 
-# fetch URI HASH: downloads to $tmp/criu.orig.tar.xz, by apt so that its proxies and mirrors apply; apt verifies the hash.
+# fetch URI HASH: downloads to $tmp/criu.orig.tar.xz and verifies the hash. It uses apt, so that apt's proxies apply.
 fetch() {
 	/usr/lib/apt/apt-helper "${apt_options[@]}" download-file "$1" "$tmp/criu.orig.tar.xz" "$2" >"$tmp/fetch.log" 2>&1 ||
 		{ tail -n 3 "$tmp/fetch.log" >&2; return 1; }
@@ -284,7 +313,7 @@ install_go() {
 	if at_least "$have" $go_need; then
 		say go "have $have"
 	elif at_least "$have" 1.21; then
-		[ "${GOTOOLCHAIN:-auto}" != local ] || die go "have $have, need $go_need, and GOTOOLCHAIN=local forbids go to fetch it; run: GOTOOLCHAIN=auto make"
+		[ "${GOTOOLCHAIN:-auto}" != local ] || die go "have $have, need $go_need, and GOTOOLCHAIN=local stops go from downloading it; run: GOTOOLCHAIN=auto make"
 		say go "have $have; it fetches the $go_need that go.mod names through the module proxy"
 	else
 		say go "installing, drover is written in it (${have:+have $have, }need 1.21, which fetches $go_need itself)"
@@ -293,8 +322,8 @@ install_go() {
 	fi
 }
 
-# go_from_packages installs the newest golang-1.N-go that apt has. On a Debian that has only older ones its
-# backports are read for this one time; the host's apt sources stay as they are.
+# go_from_packages installs the newest golang-1.N-go that apt has. If Debian's own is too old, it uses
+# backports without changing the host's apt sources.
 go_from_packages() {
 	local package options=() bin
 	[ -n "$apt_updated" ] || { apt-get "${apt_options[@]}" update >/dev/null || true; apt_updated=yes; }
@@ -306,7 +335,7 @@ go_from_packages() {
 		mkdir -p "$tmp/backports/lists/partial"
 		printf 'deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] %s %s main\n' "$(debian_mirror)" "$suite" "$(debian_mirror)" "$suite-backports" >"$tmp/backports/sources.list"
 		options=(-o "Dir::Etc::SourceList=$tmp/backports/sources.list" -o Dir::Etc::SourceParts=/dev/null -o "Dir::State::Lists=$tmp/backports/lists")
-		say go "reading the package lists of $suite-backports, for this once"
+		say go "reading the package lists of $suite-backports"
 		apt-get "${apt_options[@]}" "${options[@]}" update >/dev/null || true
 		package=$(newest_go "${options[@]}")
 	fi
@@ -325,7 +354,7 @@ newest_go() {
 	at_least "${package//[!0-9.]/}" 1.21 && echo "$package" || true
 }
 
-# go_tool NAME VERSION PACKAGE WHY: a pinned Go program in $tools; one of that version in PATH is used as it is.
+# go_tool NAME VERSION PACKAGE WHY: installs a pinned Go program in $tools, copying it from PATH if the version matches.
 go_tool() {
 	[ ! -x "$tools/$1-$2" ] || { ln -sfn "$1-$2" "$tools/$1"; return 0; }
 	alone "$tools/.lock"
@@ -337,7 +366,7 @@ go_tool() {
 	else
 		say "$1" "installing $2, $4 (a few minutes, once)"
 		scratch
-		(cd "$tmp" && GOFLAGS=-mod=mod GOBIN=$tmp go install "$3@v$2" 9>&-) || die "$1" "go install failed; is the module proxy ($(go env GOPROXY)) within reach?"
+		(cd "$tmp" && GOFLAGS=-mod=mod GOBIN=$tmp go install "$3@v$2" 9>&-) || die "$1" "go install failed; is the module proxy ($(go env GOPROXY)) reachable?"
 		mv "$tmp/$1" "$tools/$1-$2"
 	fi
 	ln -sfn "$1-$2" "$tools/$1"
@@ -349,24 +378,24 @@ install_protoc() {
 		need_root protoc
 		apt_install protobuf-compiler
 	fi
-	# The plugins are built at the versions of go.mod, so that generated code fits the libraries.
+	# The plugins are built at the versions of go.mod, so that generated code matches the libraries.
 	mkdir -p "$tools"
 	go build -o "$tools/" google.golang.org/protobuf/cmd/protoc-gen-go connectrpc.com/connect/cmd/protoc-gen-connect-go
 }
 
-# ---- emulated hosts ---------------------------------------------------------------------------------------
+# ---- Emulated hosts ---------------------------------------------------------------------------------------
 
-# QEMU of Debian 13: the 7.2 of Debian 12 corrupts guests whose CPU has AVX2. It is unpacked, not installed, beside the
-# libraries that it was built with, and started by its own loader.
+# Use Debian 13's QEMU, because Debian 12's (7.2) corrupts guests whose CPU has AVX2. It is unpacked with its libraries
+# instead of installed, and runs with its own dynamic loader.
 qemu_suite=trixie
 
 install_qemu() {
-	local dir=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover/hosts/qemu
+	local dir=$cache/hosts/qemu
 	if [ -d "$dir" ]; then
-		say qemu "have that of $qemu_suite"
+		say qemu "have the one from $qemu_suite"
 		return
 	fi
-	say qemu "unpacking that of $qemu_suite, it emulates the hosts"
+	say qemu "unpacking the one from $qemu_suite, it emulates the hosts"
 	need_root qemu
 	alone "${dir%/*}/.lock"
 	[ ! -d "$dir" ] || return 0
@@ -416,13 +445,15 @@ install_host() {
 case ${1-} in
 pods) install_pods ;;
 criu) install_patched_criu ;;
+criu-build) build_criu "$here"/criu/*.patch >&2; echo "$criu_built" ;;
+criu-unpatched) build_criu >&2; echo "$criu_built" ;;
 host) install_host ;;
 test-hosts) install_test_hosts ;;
 mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
-govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it knows the published vulnerabilities" ;;
-checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests have it read exported checkpoints" ;;
+govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
+checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|host|test-hosts|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac
