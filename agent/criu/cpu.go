@@ -7,8 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // cpuImage is CRIU's name for the image that describes a host's CPU.
@@ -17,8 +20,15 @@ const cpuImage = "cpuinfo.img"
 // maxCPUImage limits the size of such an image in bytes. A real one has about 200.
 const maxCPUImage = 64 << 10
 
+// hasCPUImage is false on arm64, where `criu cpuinfo` always fails (criu/arch/aarch64/cpu.c). There DumpCPU returns no
+// image and CheckCPU accepts any, which leaves the comparison to CPUFlags.
+const hasCPUImage = runtime.GOARCH != "arm64"
+
 // DumpCPU describes this host's CPU in CRIU's format, for CheckCPU on another host.
 func DumpCPU(ctx context.Context, program string) ([]byte, error) {
+	if !hasCPUImage {
+		return nil, nil
+	}
 	dir, err := os.MkdirTemp("", "drover-cpu-")
 	if err != nil {
 		return nil, err
@@ -33,6 +43,9 @@ func DumpCPU(ctx context.Context, program string) ([]byte, error) {
 // CheckCPU returns nil if this host has every instruction and register of the described CPU. Call it before the freeze:
 // a restore on a lesser CPU may succeed, and the pod then dies of SIGILL.
 func CheckCPU(ctx context.Context, program string, image []byte) error {
+	if !hasCPUImage {
+		return nil
+	}
 	if len(image) > maxCPUImage {
 		return fmt.Errorf("comparing CPUs: %d bytes are too many for a CPU image", len(image))
 	}
@@ -100,7 +113,7 @@ func WithoutShadowStacks(flags []string) []string {
 
 func programOrDefault(program string) string {
 	if program == "" {
-		return "criu"
+		return detached.CRIU()
 	}
 	return program
 }

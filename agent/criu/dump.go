@@ -51,7 +51,7 @@ type DumpOptions struct {
 	LeaveHuge     bool              // with LeaveShared: including huge pages; needs Features.SharedHuge
 	LeaveSegments int64             // leave out System V segments of at least this many bytes, unless they use huge pages; 0 is none; needs Features.Segments at both ends
 	Flags         Flags             `json:"-"` // saves CRIU from scanning every page; may be nil
-	Program       string            // the CRIU executable; looked up in PATH when empty
+	Program       string            // the CRIU executable; when empty, the drover-criu package's or else the one in PATH
 	Apart         []string          // command prefix that lets CRIU outlive the caller; may be empty
 }
 

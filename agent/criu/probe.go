@@ -77,8 +77,8 @@ func (f Features) Usable() error {
 	return nil
 }
 
-// Probe finds out what CRIU and the kernel support. program is the CRIU executable, looked up in PATH when empty. An
-// error means that CRIU can't be run at all.
+// Probe finds out what CRIU and the kernel support. program is the CRIU executable; when empty, the drover-criu
+// package's or else the one in PATH. An error means that CRIU can't be run at all.
 func Probe(ctx context.Context, program string) (Features, error) {
 	program = programOrDefault(program)
 	var f Features

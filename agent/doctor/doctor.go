@@ -58,7 +58,7 @@ type Config struct {
 	PodCIDR     netip.Prefix // IPv4 addresses of pods; invalid if they aren't known
 	PodCIDR6    netip.Prefix // IPv6 addresses of pods; invalid if they have none
 	Systemd     bool         // systemd creates the cgroups of pods
-	Installer   string       // command that installs the programs that are missing or too old, e.g. make deps
+	Installer   string       // command that installs the programs that are missing or too old
 	PatchedCRIU string       // command that installs the CRIU with drover's patches
 }
 
@@ -117,7 +117,7 @@ type Device struct {
 // Examine runs every check. The context bounds the programs that it runs.
 func Examine(ctx context.Context, host Host, cfg Config) Report {
 	checks := []func(context.Context, Host, Config) []Finding{
-		checkPrivileges, checkConfiguration, checkCRIU, checkRuntime, checkSystemd, checkCgroups, checkKernel,
+		checkPrivileges, checkConfiguration, checkArchitecture, checkCRIU, checkRuntime, checkSystemd, checkCgroups, checkKernel,
 		checkSysctls, checkStorage, checkSwap, checkNetwork, checkPort, checkPodNetwork, checkFirewall, checkClock,
 	}
 	report := Report{}

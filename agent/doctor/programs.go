@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,17 +19,18 @@ var versionNumber = regexp.MustCompile(`\d+(\.\d+)+`)
 
 func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 	const why = "it dumps and restores pods"
+	install := cmp.Or(cfg.PatchedCRIU, cfg.Installer)
 	out, err := host.Run(ctx, "criu", "--version")
 	if errors.Is(err, exec.ErrNotFound) {
-		return []Finding{{Check: "criu", Level: Fail, Found: "not installed", Why: why, Cure: cfg.Installer}}
+		return []Finding{{Check: "criu", Level: Fail, Found: "not installed", Why: why, Cure: install}}
 	}
 	version := versionNumber.FindString(out)
 	if version == "" {
-		return []Finding{{Check: "criu", Level: Fail, Found: "criu --version: " + keyLine(out, err), Why: why, Cure: cfg.Installer}}
+		return []Finding{{Check: "criu", Level: Fail, Found: "criu --version: " + keyLine(out, err), Why: why, Cure: install}}
 	}
 	if !atLeast(version, oldestCRIU) {
 		found := fmt.Sprintf("%s, older than %d.%d", version, oldestCRIU[0], oldestCRIU[1])
-		return []Finding{{Check: "criu", Level: Fail, Found: found, Why: why, Cure: cfg.Installer}}
+		return []Finding{{Check: "criu", Level: Fail, Found: found, Why: why, Cure: install}}
 	}
 	if out, err := host.Run(ctx, "criu", "check"); err != nil {
 		return []Finding{{

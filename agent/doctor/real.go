@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
 // Real is the Host that this program runs on.
@@ -33,6 +35,9 @@ func (Real) Read(path string) (string, error) {
 
 // Run implements Host.
 func (Real) Run(ctx context.Context, program string, args ...string) (string, error) {
+	if program == "criu" {
+		program = detached.CRIU() // the one that the agent runs
+	}
 	path, err := exec.LookPath(program)
 	for i := 0; err != nil && i < len(sbin); i++ {
 		path, err = exec.LookPath(filepath.Join(sbin[i], program))

@@ -49,7 +49,6 @@ The exit code is 6 if a check fails.`,
 // doctorConfig returns the settings that the agent would use with file. The default file may be missing. If it is invalid, that
 // becomes a finding instead of an error.
 func doctorConfig(file string) (doctor.Config, error) {
-	const packaged = "/usr/lib/drover/deps.sh"
 	config, err, invalid := configs.Default(), error(nil), error(nil)
 	if file != "" {
 		if config, err = configs.Load(file); err != nil {
@@ -63,7 +62,7 @@ func doctorConfig(file string) (doctor.Config, error) {
 	}
 	settings := hostSettings(config)
 	settings.File, settings.Wrong = file, invalid
-	settings.Installer, settings.PatchedCRIU = installer(packaged, "pods"), installer(packaged, "criu")
+	settings.Installer, settings.PatchedCRIU = "apt install runc conmon util-linux", installCRIU(packagedDeps)
 	return settings, nil
 }
 
@@ -75,12 +74,16 @@ func hostSettings(c configs.Config) doctor.Config {
 	}
 }
 
-// installer returns the command that installs a dependency: the package's script if it exists, or else the Makefile's.
-func installer(packaged, part string) string {
-	if _, err := os.Stat(packaged); err == nil {
-		return packaged + " " + part
+// packagedDeps is where the drover package installs configs/deps.sh.
+const packagedDeps = "/usr/lib/drover/deps.sh"
+
+// installCRIU says how to get the patched CRIU: as a package, or compiled by the script if the drover package has installed that.
+func installCRIU(script string) string {
+	const install = "apt install ./drover-criu_*.deb # make deb builds it in drover's source tree; or compile it on this host: "
+	if _, err := os.Stat(script); err != nil {
+		return install + "configs/deps.sh criu, in that tree"
 	}
-	return "make deps"
+	return install + script + " criu"
 }
 
 // presentReport writes the report, and returns an error if no pod can move to this host.

@@ -40,12 +40,12 @@ warn clock: leases compare clocks
 `, out.String())
 }
 
-func TestDoctorNamesTheAvailableInstaller(t *testing.T) {
+func TestDoctorNamesTheCRIUPackageFirst(t *testing.T) {
 	script := filepath.Join(t.TempDir(), "deps.sh")
-	require.Equal(t, "make deps", installer(script, "pods"))
+	require.Regexp(t, `^apt install \./drover-criu_\*\.deb # .*: configs/deps.sh criu, in that tree$`, installCRIU(script))
 	require.NoError(t, os.WriteFile(script, nil, 0o755))
-	require.Equal(t, script+" pods", installer(script, "pods"))
-	require.Equal(t, script+" criu", installer(script, "criu"))
+	require.Regexp(t, `^apt install \./drover-criu_\*\.deb # `, installCRIU(script))
+	require.Contains(t, installCRIU(script), script+" criu")
 }
 
 func TestDoctorWritesOnlyJSON(t *testing.T) {

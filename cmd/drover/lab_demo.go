@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/demo"
@@ -47,6 +48,9 @@ the lab leaves nothing behind. Needs root.`,
 			screen, width := cmd.OutOrStdout(), ui.TerminalWidth(os.Stdout)
 			if ui.Structured(outputOf(cmd)) {
 				screen, width = cmd.ErrOrStderr(), nil // stdout holds only the result
+			}
+			if err := checkDemoPrograms(ctx, doctor.Real{}); err != nil {
+				return err
 			}
 			r, err := demo.Run(ctx, o, newDemoScreen(screen, width))
 			if ui.Structured(outputOf(cmd)) {

@@ -61,7 +61,8 @@ func (m *mesh) meet(t *testing.T, site, point string, do func()) (met func() boo
 // wrapCRIU lets a site's CRIU run a line of shell before it does anything. The real one is /run/criu-real there.
 func (m *mesh) wrapCRIU(t *testing.T, site, line string) {
 	t.Helper()
-	m.inSite(t, site, `cp "$(command -v criu)" /run/criu-real
+	m.inSite(t, site, `PATH=/usr/libexec/drover:$PATH
+cp "$(command -v criu)" /run/criu-real
 printf '%s\n' '#!/bin/sh' '`+line+`' 'exec /run/criu-real "$@"' > /run/criu-wrapper
 chmod +x /run/criu-wrapper
 mount --bind /run/criu-wrapper "$(command -v criu)"`)
@@ -71,7 +72,7 @@ mount --bind /run/criu-wrapper "$(command -v criu)"`)
 func (m *mesh) unwrapCRIU(t *testing.T, site string) {
 	t.Helper()
 	// The list of mounts that umount(8) reads may lack one while others come and go: it is over when a program is there again.
-	m.inSite(t, site, `criu=$(command -v criu)
+	m.inSite(t, site, `criu=$(PATH=/usr/libexec/drover:$PATH; command -v criu)
 for _ in $(seq 1000); do [ "$(head -c 2 "$criu")" = '#!' ] || break; umount --lazy "$criu" 2>/dev/null; done
 rm -f /run/criu-real /run/criu-wrapper`)
 }

@@ -52,7 +52,7 @@ func Image(ctx context.Context, progress func(string), packages ...string) (path
 	cmd.WaitDelay = time.Second
 	if out, err := cmd.CombinedOutput(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) {
-			return "", errors.New("mmdebstrap is not installed: run make deps")
+			return "", errors.New("mmdebstrap is not installed; run: apt install mmdebstrap")
 		}
 		return "", fmt.Errorf("building a root file system with mmdebstrap: %w: %s", err, lastLines(string(out), 5))
 	}

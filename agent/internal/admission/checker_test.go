@@ -134,7 +134,7 @@ func TestCheckUnpatchedCRIU(t *testing.T) {
 	}
 	require.Len(t, c.offer.Refusals, 1)
 	assert.Contains(t, c.offer.Refusals[0].Reason, "can't restore the 256 GiB of address space")
-	assert.Contains(t, c.offer.Refusals[0].Cure, "deps.sh criu")
+	assert.Contains(t, c.offer.Refusals[0].Cure, "install the drover-criu package")
 }
 
 // Reserved address space counts if the kernel does not overcommit.

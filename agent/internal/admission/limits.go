@@ -77,13 +77,13 @@ func (out *findings) reserved(f migrate.Facts) {
 // unpatched reports what only a CRIU with the patches in configs/criu restores correctly. An unpatched CRIU maps reserved
 // address space as writable, and by default the kernel refuses a mapping that is larger than RAM and swap together.
 func (out *findings) unpatched(f migrate.Facts, memory int64) {
-	const fix = "/usr/lib/drover/deps.sh criu"
+	const fix = "install the drover-criu package (or run /usr/lib/drover/deps.sh criu)"
 	if mode, err := node.Sysctl("vm.overcommit_memory"); err == nil && mode == guessOvercommit && f.LargestBytes > memory {
 		out.refuse(fix+" there", "its CRIU lacks drover's patches and can't restore the %d GiB of address space that a process has reserved in one mapping, which is more than the host's memory",
 			f.LargestBytes>>30)
 	}
 	if f.Cgroups {
-		out.warn("the CRIU of %s lacks drover's patches: programs that start in the pod after the move won't find their cgroup, and Java won't see its limits; to fix it, run %s there", out.node, fix)
+		out.warn("the CRIU of %s lacks drover's patches: programs that start in the pod after the move won't find their cgroup, and Java won't see its limits; to fix it, %s there", out.node, fix)
 	}
 }
 

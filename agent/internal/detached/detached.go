@@ -15,9 +15,9 @@ import (
 )
 
 // Environ returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can report
-// to systemd in the agent's name, and runc waits for the container to do so.
+// to systemd in the agent's name, and runc waits for the container to do so. Its PATH leads to [CRIU].
 func Environ() []string {
-	return slices.DeleteFunc(os.Environ(), func(v string) bool {
+	return slices.DeleteFunc(preferCRIU(os.Environ(), packagedCRIUDir), func(v string) bool {
 		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -76,7 +77,7 @@ func (n *Node) Features(ctx context.Context) (criu.Features, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	var program os.FileInfo
-	if path, err := exec.LookPath("criu"); err == nil {
+	if path, err := exec.LookPath(detached.CRIU()); err == nil {
 		program, _ = os.Stat(path) // if it is gone, the probe reports that
 	}
 	same := n.probed == nil || program != nil && os.SameFile(program, n.probed) && program.ModTime().Equal(n.probed.ModTime())
