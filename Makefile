@@ -17,6 +17,10 @@ BREAK   ?=
 # For `make crash` and `make soak`: how many cases, 0 for all; how long to soak.
 CASES   ?= 0
 MINUTES ?= 60
+# For `make deb`: amd64 or arm64. It is not read from the environment, where ARCH often means something else.
+NATIVE   = $(shell $(GO) env GOHOSTARCH)
+ARCH     = $(NATIVE)
+DEB_DIR ?= build
 # For `make power`: how often.
 CUTS    ?= 1000
 # For `make test-upgrade`: the commit of the release to upgrade from.
@@ -36,23 +40,43 @@ ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $@: needs root: it makes names
 # https://go.dev/doc/gc-guide#Linux_transparent_huge_pages; a //go:debug line can't say this one.
 SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
+BUILD = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
+
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
-.PHONY: power sim sim-breaks matrix build man deb deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
+.PHONY: power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
 	@mkdir -p bin
-	@CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)' -o bin/drover ./cmd/drover
+	@$(BUILD) -o bin/drover ./cmd/drover
 
 man: build ## write the manual pages to build/man
 	@echo "man: build/man"
 	@rm -rf build/man
 	@SOURCE_DATE_EPOCH=$$(git log -1 --format=%ct) bin/drover man build/man
 
-deb: build ## pack build/drover_VERSION_ARCH.deb
-	@echo "deb: packing, some 10 s"
-	@configs/package/deb.sh bin/drover $(VERSION) build
+deb: build ## pack build/drover_*.deb and the patched CRIU as build/drover-criu_*.deb; ARCH=arm64 cross-builds the first
+	@case "$(ARCH)" in \
+	$(NATIVE)) \
+		GO=$(GO) configs/package/deb.sh bin/drover $(VERSION) $(DEB_DIR); \
+		configs/package/criu-deb.sh $(VERSION) $(DEB_DIR);; \
+	amd64 | arm64) \
+		GOARCH=$(ARCH) $(BUILD) -o build/$(ARCH)/drover ./cmd/drover; \
+		GO=$(GO) configs/package/deb.sh build/$(ARCH)/drover $(VERSION) $(DEB_DIR) bin/drover; \
+		echo "deb: CRIU is not cross-built; for drover-criu, run make deb on an $(ARCH) host";; \
+	*) echo "make deb: ARCH=$(ARCH) is not supported; use amd64 or arm64" >&2; exit 1;; \
+	esac
+
+cross: ## build and vet all packages and their tests for arm64
+	@echo "cross: go build and go vet for arm64"
+	@GOARCH=arm64 CGO_ENABLED=0 $(GO) build -trimpath ./...
+	@GOARCH=arm64 CGO_ENABLED=0 $(GO) vet -trimpath -tags root ./...
+
+test-package: ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
+	@$(ROOT_ONLY)
+	@$(MAKE) deps
+	@$(GO) test -tags packaging -count 1 -timeout 30m -v ./test/package
 
 deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and why
 	@configs/deps.sh host
@@ -67,7 +91,7 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 	@echo "check: tests with the race detector, and few seeds where they are random"
 	@$(GO) test -race -short -timeout 20m ./...
 
-test: ## every test but matrix, test-hosts and test-upgrade: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+test: ## every test but matrix, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps tools
 	@configs/deps.sh checkpointctl
@@ -99,8 +123,8 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
-	@$(GO) vet -tags root,hosts,matrix,upgrade ./...
-	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade ./...
+	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging ./...
+	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging ./...
 
 sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/drills.md)
 	@mkdir -p bin

@@ -1,7 +1,10 @@
 package configs
 
 import (
+	"os"
 	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,7 +21,23 @@ func debianVersion(t *testing.T, version, time string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// Whatever was built later is an upgrade.
+func TestDocsExplainEveryCRIUPatch(t *testing.T) {
+	files, err := filepath.Glob("criu/*.patch")
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	page, err := os.ReadFile("../docs/development.md")
+	require.NoError(t, err)
+	_, table, _ := strings.Cut(string(page), "| Patch | Purpose | Without it |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+
+	var listed []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| [^|]+ \\| [^|]+ \\|$").FindAllStringSubmatch(table, -1) {
+		listed = append(listed, "criu/"+row[1]+".patch")
+	}
+	assert.ElementsMatch(t, files, listed, "each patch needs one row in docs/development.md, with both columns filled")
+}
+
+// A later build is always an upgrade.
 func TestPackagesAreNumberedInTheirOrder(t *testing.T) {
 	const earlier, later = "1700000000", "1700000001"
 	versions := []string{
