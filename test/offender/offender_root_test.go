@@ -84,7 +84,7 @@ func offenders() []offender {
 		{name: "watch of the deleted", reason: "a file whose path can't be found", criu: "Can't dump that handle"},
 		{name: "fanotify system", options: mighty(), reason: "a whole file system with fanotify", criu: lost},
 		{name: "packet pipe", reason: "a pipe in packet mode", criu: "packetized mode"},
-		{name: "pipes", reason: "pipes, and CRIU can dump 1024", nobody: true, criu: "OOM storing pipe"},
+		{name: "pipes", reason: "pipes, and CRIU can dump at most 1024", nobody: true, criu: "OOM storing pipe"},
 		{name: "closed but polled", reason: "it polls a file (descriptor ", criu: "Dump eventpoll"},
 		{name: "alarm clock", options: mighty(), reason: "a timer on an alarm clock", criu: "Unknown clock type 9"},
 
