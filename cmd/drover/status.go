@@ -15,11 +15,11 @@ import (
 func (c *cli) statusCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Show the state of the mesh in short, as the asked agent sees it",
+		Short: "Show a summary of the mesh, as this agent sees it",
 		Long: `Shows the node that answers, how many nodes are alive, the Raft leader and the voting servers, the number of pods,
 the mesh's feature level and whether it can be raised, the moves in progress, and any problems.`,
 		Example: "  drover status\n  drover status -o json | jq -r '.problems[]'",
-		Args:    cobra.NoArgs,
+		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 			status, err := client.GetStatus(ctx)
 			if err != nil {
@@ -35,9 +35,9 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	switch s.Leader {
 	case "":
 	case s.Node:
-		leader = "this node leads"
+		leader = "this node is the leader"
 	default:
-		leader = fmt.Sprintf("%s leads, this node is %s", s.Leader, withArticle(s.Role))
+		leader = fmt.Sprintf("%s is the leader, this node is %s", s.Leader, withArticle(s.Role))
 	}
 	networks := s.PodCIDR
 	if s.PodCIDR6 != "" {
@@ -45,12 +45,12 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	}
 	pods := fmt.Sprintf("%d here, %d in the mesh; network %s, over %s", s.PodsHere, s.PodsTotal, networks, s.Overlay)
 	if s.AppliedIndex == 0 {
-		pods = "not known yet: this node has not heard of the mesh since it started"
+		pods = "not known yet: this node has not received the mesh's state since it started"
 	}
 	err := ui.Fields(w, [][2]string{
 		{"Node", fmt.Sprintf("%s at %s, version %s, up %s", s.Node, s.Site, s.Version, ui.Age(c.now(), s.Started))},
 		{"Mesh", fmt.Sprintf("%d of %d nodes alive", s.NodesAlive, s.NodesKnown)},
-		{"Consensus", fmt.Sprintf("%s; servers %s; applied %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
+		{"Consensus", fmt.Sprintf("%s; servers %s; applied index %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
 		{"Pods", pods},
 		{"Features", describeFeatureLevel(s)},
 	}...)
@@ -85,7 +85,7 @@ func describeFeatureLevel(s api.Status) string {
 	return fmt.Sprintf("level %d, the latest", s.FeatureLevel)
 }
 
-// withArticle makes a role of a node a part of a sentence.
+// withArticle puts "a" before a role that is a noun.
 func withArticle(role string) string {
 	switch role {
 	case "joining", "plain":
