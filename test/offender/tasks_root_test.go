@@ -66,7 +66,7 @@ func vfork() error {
 func fork(flags uintptr) error {
 	pid, _, errno := unix.RawSyscall6(unix.SYS_CLONE, flags|uintptr(unix.SIGCHLD), 0, 0, 0, 0, 0)
 	for errno == 0 && pid == 0 {
-		_, _, _ = unix.RawSyscall(unix.SYS_PAUSE, 0, 0, 0)
+		_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL, 0, 0, 0, 0, 0, 0) // waits forever; arm64 has no pause(2)
 	}
 	return result(errno)
 }
