@@ -208,7 +208,7 @@ func (rs *Restorer) dropEarly(ctx context.Context, p migrate.Plan, r *earlyResto
 func (rs *Restorer) startEarly(ctx context.Context, p migrate.Plan) {
 	ctx, cancel := context.WithTimeout(ctx, earlyStartTimeout)
 	defer cancel()
-	r, err := rs.launchEarly(ctx, p)
+	r, err := rs.stageEarly(ctx, p)
 	if err != nil {
 		rs.Log.Warn("could not start the restore early; the pause will be longer", "pod", p.Pod.Name, "move", p.ID, "err", err)
 		return
@@ -216,7 +216,7 @@ func (rs *Restorer) startEarly(ctx context.Context, p migrate.Plan) {
 	rs.early.put(p.ID, r)
 }
 
-func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan) (out *earlyRestore, err error) {
+func (rs *Restorer) stageEarly(ctx context.Context, p migrate.Plan) (*earlyRestore, error) {
 	netns, err := rs.Router.Prepare(ctx, p.Pod, true)
 	if err != nil {
 		return nil, err
@@ -225,6 +225,11 @@ func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan) (out *early
 	if err != nil || r == nil {
 		return nil, err
 	}
+	return rs.launchEarly(ctx, p, r)
+}
+
+// launchEarly launches each container of a staged restore. If one fails, it leaves nothing behind.
+func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.EarlyRestore) (_ *earlyRestore, err error) {
 	dir, work := rs.Node.MoveDir(p.ID), filepath.Join(rs.Node.MoveDir(p.ID), "restore")
 	workDirs, err := makeWorkDirs(work, r)
 	if err != nil {
@@ -233,7 +238,7 @@ func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan) (out *early
 	if err := writeOrder(work, r); err != nil {
 		return nil, err
 	}
-	out = &earlyRestore{pod: r, begun: make(chan struct{}, len(r.Bundles()))}
+	out := &earlyRestore{pod: r, begun: make(chan struct{}, len(r.Bundles()))}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, rs.dropEarly(context.WithoutCancel(ctx), p, out))

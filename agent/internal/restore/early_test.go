@@ -1,6 +1,8 @@
 package restore
 
 import (
+	"errors"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/migrate"
 )
 
@@ -32,3 +35,13 @@ func TestReadyWaitsOnlyForDumpedContainers(t *testing.T) {
 type oneContainer struct{ driver.EarlyRestore }
 
 func (oneContainer) Bundles() []driver.Bundle { return []driver.Bundle{{Name: "main"}} }
+
+func (oneContainer) Launch(driver.Bundle, func() error) error { return errors.New("runc is missing") }
+
+// The restore would take leftovers for those of a killed agent, and remove the pod's network with its held packets.
+func TestFailedEarlyLaunchLeavesNothing(t *testing.T) {
+	rs := &Restorer{Node: &node.Node{RunDir: t.TempDir()}}
+	_, err := rs.launchEarly(t.Context(), migrate.Plan{ID: "m1", Mode: migrate.StopCopy}, oneContainer{})
+	require.EqualError(t, err, "container main: runc is missing")
+	require.NoDirExists(t, filepath.Join(rs.Node.MoveDir("m1"), "restore"))
+}
