@@ -27,10 +27,14 @@ func New(n *node.Node, runtime *pod.Runtime, layers *volumes.Store) *Driver {
 	return &Driver{node: n, runtime: runtime, layers: layers}
 }
 
-// translate replaces the runtime's "not found" error with the contract's.
+// notFoundError makes the runtime's "not found" error match the contract's. It keeps the text, which may say why.
+type notFoundError struct{ error }
+
+func (notFoundError) Is(target error) bool { return target == driver.ErrNotFound }
+
 func translate(err error) error {
 	if errors.Is(err, pod.ErrNotFound) {
-		return driver.ErrNotFound
+		return notFoundError{err}
 	}
 	return err
 }
