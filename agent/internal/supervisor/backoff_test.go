@@ -2,9 +2,11 @@ package supervisor
 
 import (
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/pod"
@@ -45,4 +47,18 @@ func TestRestartPolicy(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.wantsRestart, WantsRestart(m, pod.ContainerStatus{ExitCode: c.code}), fmt.Sprintf("%q after code %d", c.policy, c.code))
 	}
+}
+
+// An API request can start one pod while the supervisor's loop restarts a container of another.
+func TestBackOffsOfDifferentPodsAreIndependent(t *testing.T) {
+	var all backOffs
+	var pods sync.WaitGroup
+	now := time.Now()
+	for i := range 8 {
+		pods.Go(func() {
+			assert.True(t, all.due(fmt.Sprint(i), now, now), "the first restart is immediate")
+			assert.False(t, all.due(fmt.Sprint(i), now, now))
+		})
+	}
+	pods.Wait()
 }
