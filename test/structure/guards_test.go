@@ -19,6 +19,7 @@ var guards = []struct {
 	{"agent size", checkAgentSize, sizeBreaches},
 	{"embedded components", checkEmbeddedComponents, embeddingBreaches},
 	{"public packages", checkPublicPackages, publicBreaches},
+	{"plain words", checkPlainWords, wordBreaches},
 	{"top level", checkTopLevel, []breach{
 		{"util.go:", map[string]string{"util.go": "package drover\n"}},
 		{"scripts:", map[string]string{"scripts/x.sh": "true\n", "README.md": ""}},
