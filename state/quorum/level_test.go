@@ -2,10 +2,10 @@ package quorum
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -75,25 +75,26 @@ func TestAGatedCommandNeverEntersTheLog(t *testing.T) {
 
 // The log may hold a raise only if it took effect: a refused one would stop the node that was rolled back.
 func TestARaiseDoesNotRaceWithARollback(t *testing.T) {
-	for i := range 6 {
-		t.Run(fmt.Sprint(i), func(t *testing.T) {
-			m := emptyMesh(t, time.Millisecond, quick(), "ams")
-			q := m.open("ams")
-			require.True(t, m.propose("ams", registerNew("ams")).OK)
-			require.True(t, m.propose("ams", registerNew("syd")).OK)
-			var both sync.WaitGroup
-			var results [2]state.Result
-			commands := [2]state.Command{state.RaiseFeatureLevel{Level: state.MaxFeatureLevel}, register("syd", false)}
-			for _, j := range []int{i % 2, 1 - i%2} {
-				both.Go(func() {
-					var err error
-					results[j], err = q.Propose(m.ctx(), commands[j])
-					assert.NoError(t, err)
-				})
+	const linkDelay, headStart = 50 * time.Millisecond, 40 * time.Millisecond // the second arrives before the first is committed
+	raise, rollback := state.RaiseFeatureLevel{Level: state.MaxFeatureLevel}, register("syd", false)
+	for _, order := range [][2]state.Command{{raise, rollback}, {rollback, raise}} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMesh(t, linkDelay, wan(), servers...)
+			leader := m.leader(servers...)
+			for _, node := range append([]string{"syd"}, servers...) {
+				require.True(t, m.propose(leader, registerNew(node)).OK)
 			}
-			both.Wait()
-			require.NotEqual(t, results[0].OK, results[1].OK, "exactly one of them wins")
-			require.Equal(t, results[0].OK, slices.Contains(loggedKinds(t, q), state.KindRaiseFeatureLevel))
+			var first sync.WaitGroup
+			first.Go(func() {
+				r, err := m.nodes[leader].Propose(m.ctx(), order[0])
+				assert.NoError(t, err)
+				assert.True(t, r.OK, "%s came first: %s", order[0].Kind(), r.Reason)
+			})
+			time.Sleep(headStart)
+			assert.False(t, m.propose(leader, order[1]).OK, "%s came second", order[1].Kind())
+			first.Wait()
+			raised := m.nodes[leader].View().FeatureLevel() > state.LevelBase
+			require.Equal(t, raised, slices.Contains(loggedKinds(t, m.nodes[leader]), state.KindRaiseFeatureLevel))
 		})
 	}
 }

@@ -141,7 +141,7 @@ func TestWhoWasGivenUpWaitsForTheAnswer(t *testing.T) {
 			require.NoError(t, m.nodes["syd"].Sync(m.ctx()))
 			sleep(lease)
 			require.Equal(t, was, m.nodes["syd"].Lease())
-			require.ErrorContains(t, m.nodes["syd"].LeaseProblem(), "has given node syd up")
+			require.ErrorContains(t, m.nodes["syd"].LeaseProblem(), "has declared node syd lost")
 			return []state.Command{state.Failover{UID: "u-pay", Epoch: 1, From: "syd", To: "tok", Term: l.Term}}
 		})
 		require.True(t, outcomes[0].Result.OK, "%+v", outcomes)
