@@ -1,8 +1,8 @@
-// Package durable writes small files so that a loss of power leaves the old one or the new one, and never takes back
-// one whose writing has returned.
+// Package durable writes small files safely. After a power loss a file has either its old or its new content, and a write that
+// has returned is never undone.
 //
-// On Linux a file's content is on disk once fsync(2) of the file has returned, and its name once fsync of the
-// directory has: ext4 often does both at once, other file systems don't, and none promises it.
+// On Linux, a file's content is on disk once fsync(2) of the file has returned. Its name is on disk once fsync of the directory
+// has returned. ext4 often does both at once, but no file system promises it.
 package durable
 
 import (
@@ -12,16 +12,15 @@ import (
 	"path/filepath"
 )
 
-// Draft is the suffix of a file that WriteFile has not put in its place yet. After a crash one may be left; the next
-// WriteFile of that name replaces it.
+// Draft is the suffix of the temporary file that WriteFile renames into place. A crash can leave one behind; the next WriteFile
+// of the same path replaces it.
 const Draft = ".new"
 
-// WriteFile replaces the file at path, or makes it. Who reads path finds the old content or all of the new, whenever
-// that is; when WriteFile has returned nil, a loss of power does not bring the old one back. Two at once of the same
-// path are the caller's to exclude.
+// WriteFile creates or replaces the file at path atomically: a reader sees either the old content or all of the new. Once
+// WriteFile has returned nil, the new content survives a power loss. The caller must not write the same path concurrently.
 func WriteFile(path string, data []byte, mode os.FileMode) error {
 	draft := path + Draft
-	if err := os.Remove(draft); err != nil && !errors.Is(err, os.ErrNotExist) { // its mode may be another
+	if err := os.Remove(draft); err != nil && !errors.Is(err, os.ErrNotExist) { // a leftover may have a different mode
 		return fmt.Errorf("writing %s: %w", path, err)
 	}
 	if err := Create(draft, data, mode); err != nil {
@@ -33,8 +32,8 @@ func WriteFile(path string, data []byte, mode os.FileMode) error {
 	return nil
 }
 
-// Replace is WriteFile without the wait for the disk. A process that is killed leaves the old content or all of the new, which
-// os.WriteFile doesn't promise: it empties the file first. A loss of power may leave it empty.
+// Replace is like WriteFile but does not wait for the disk. If the process is killed, the file has the old content or all of
+// the new, unlike with os.WriteFile, which truncates it first. A power loss may leave the file empty.
 func Replace(path string, data []byte, mode os.FileMode) error {
 	draft := path + Draft
 	if err := os.WriteFile(draft, data, mode); err != nil {
@@ -43,8 +42,8 @@ func Replace(path string, data []byte, mode os.FileMode) error {
 	return os.Rename(draft, path)
 }
 
-// Create makes a file that must not exist, and leaves none if it fails. Its content is durable; its name is only once its
-// directory has been synced, as Rename does.
+// Create writes a new file, which must not exist yet, and removes it again on failure. The content is durable on return. The
+// name is durable only after the directory is synced, for example by Rename.
 func Create(path string, data []byte, mode os.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
@@ -60,8 +59,8 @@ func Create(path string, data []byte, mode os.FileMode) error {
 	return nil
 }
 
-// Rename is os.Rename whose outcome lasts. What is renamed must have been synced before. If only the syncing fails
-// the error says so, and the new name is there, but may be lost.
+// Rename is a durable os.Rename. The caller must have synced the file first. If only the directory sync fails, the error says
+// so; the new name then exists but may not survive a power loss.
 func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
@@ -75,7 +74,7 @@ func Rename(from, to string) error {
 	return nil
 }
 
-// MkdirAll is os.MkdirAll whose outcome lasts, for each directory that it makes.
+// MkdirAll is a durable os.MkdirAll: every directory that it creates survives a power loss.
 func MkdirAll(dir string, mode os.FileMode) error {
 	var made []string
 	for at := filepath.Clean(dir); ; at = filepath.Dir(at) {
@@ -87,7 +86,7 @@ func MkdirAll(dir string, mode os.FileMode) error {
 	if err := os.MkdirAll(dir, mode); err != nil {
 		return err
 	}
-	for i := len(made) - 1; i >= 0; i-- { // those that hold others first
+	for i := len(made) - 1; i >= 0; i-- { // outermost first
 		if err := SyncDir(filepath.Dir(made[i])); err != nil {
 			return err
 		}
