@@ -8,21 +8,20 @@ import (
 	"time"
 )
 
-// Admission is what a host has got that a mesh admits.
+// Admission is what a host receives when a mesh admits it.
 type Admission struct {
 	Mesh     string    // the mesh's id
 	By       string    // the node that admitted it
-	Expires  time.Time // when the certificate ceases to be valid
+	Expires  time.Time // when the certificate expires
 	Settings Settings
 
 	material material
 }
 
-// Write makes the identity directory dir of the new node, which must not exist, whole or not at all.
+// Write atomically creates dir, the identity directory of the new node. It must not exist yet.
 func (a *Admission) Write(dir string) error { return a.material.write(dir) }
 
-// admit makes sure of all that an answer holds: what is wrong with it now would keep the agent from
-// starting, or from being taken for who it is.
+// admit validates everything in an answer. A fault missed here would later stop the agent from starting or authenticating.
 func (j *joining) admit(answer EnrolAnswer, from proof) (*Admission, *JoinError) {
 	a, err := j.check(answer, from)
 	if err != nil {

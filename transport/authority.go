@@ -20,7 +20,7 @@ const (
 	authorityLifetime = 10 * 365 * 24 * time.Hour
 	// NodeLifetime is how long a node's certificate is valid.
 	NodeLifetime = 90 * 24 * time.Hour
-	// clockSkew is how far the clock of a node may be from that of the machine that signs.
+	// clockSkew is the largest tolerated difference between the clocks of a node and of the signer.
 	clockSkew = time.Hour
 )
 
@@ -38,8 +38,8 @@ type Authority struct {
 	key  crypto.Signer
 }
 
-// newAuthority makes the authority of a new mesh. The mesh's id is its name and 32 random bits, so that two
-// meshes of one name don't mistake each other.
+// newAuthority creates the certificate authority of a new mesh. The mesh ID is the name plus 32 random bits, so that two meshes
+// with the same name can be told apart.
 func newAuthority(meshName string) (*Authority, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -87,7 +87,7 @@ func loadAuthority(dir string) (*Authority, error) {
 	return ca, nil
 }
 
-// authorityOf puts a certificate and its key together.
+// authorityOf builds an Authority from a certificate and its key.
 func authorityOf(cert *x509.Certificate, key crypto.Signer) (*Authority, error) {
 	mesh, err := meshOf(cert)
 	if err != nil {
@@ -99,14 +99,14 @@ func authorityOf(cert *x509.Certificate, key crypto.Signer) (*Authority, error) 
 	return &Authority{mesh: mesh, cert: cert, key: key}, nil
 }
 
-// belongs says whether a certificate is for the key.
+// belongs reports whether the certificate was issued for the key.
 func belongs(key crypto.Signer, cert *x509.Certificate) bool {
 	public, ok := key.Public().(interface{ Equal(crypto.PublicKey) bool })
 	return ok && public.Equal(cert.PublicKey)
 }
 
-// Certify returns a certificate (DER) of a node, for that public key and generation (see state.Enrolment),
-// valid for 90 days from now.
+// Certify returns a node certificate (DER) for the given public key and generation (see state.Enrolment). It is valid for 90
+// days from now.
 func (ca *Authority) Certify(node string, generation uint64, public crypto.PublicKey) ([]byte, error) {
 	return ca.certify(subject{mesh: ca.mesh, node: node, generation: generation}, public, time.Now().Add(NodeLifetime))
 }
@@ -128,10 +128,10 @@ func (ca *Authority) certify(s subject, public crypto.PublicKey, until time.Time
 	return der, nil
 }
 
-// Key returns the authority's private key (PKCS #8, DER): whoever has it can admit nodes.
+// Key returns the authority's private key (PKCS #8, DER). Anyone who has it can admit nodes.
 func (ca *Authority) Key() ([]byte, error) { return x509.MarshalPKCS8PrivateKey(ca.key) }
 
-// uri is how a certificate names its node.
+// uri returns the URI that names the node in its certificate.
 func (s subject) uri() *url.URL {
 	u := &url.URL{Scheme: "drover", Host: s.mesh, Path: "/node/" + s.node}
 	if s.generation > 0 {

@@ -69,7 +69,7 @@ func BenchmarkWAN(b *testing.B) {
 				sent, err := ams.Warm(within(b, 10*time.Second), "fra")
 				try(b, err)
 				padding += float64(sent)
-				<-time.After(200 * time.Millisecond) // the queue drains: that is not what is measured
+				<-time.After(200 * time.Millisecond) // let the queue drain, so that it is not measured
 				warmed += share()
 			} else {
 				cold += share()

@@ -13,8 +13,8 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// The test binary, started with these in its environment, is a node that echoes Move and Bulk streams until its
-// standard input ends: something that can be killed.
+// With these environment variables the test binary runs as a node that a test can kill. It echoes Move and Bulk streams until
+// its standard input closes.
 const (
 	childIdentity = "TRANSPORT_TEST_IDENTITY"
 	childAddr     = "TRANSPORT_TEST_ADDR"
@@ -74,7 +74,7 @@ func (m *mesh) child(node string, addr netip.AddrPort) (at netip.AddrPort, kill 
 	cmd := exec.Command(self)
 	cmd.Env = append(os.Environ(), childIdentity+"="+m.dir+"/"+node, childAddr+"="+addr.String())
 	cmd.Stderr = os.Stderr
-	stdin, err := cmd.StdinPipe() // ends with this process, and the child with it
+	stdin, err := cmd.StdinPipe() // closes when this process ends, which ends the child
 	try(m.t, err)
 	out, err := cmd.StdoutPipe()
 	try(m.t, err)

@@ -9,36 +9,36 @@ import (
 )
 
 const (
-	// maxCoalesced is the most that the kernel hands over as one, in bytes: what the length in UDP's header can say.
+	// maxCoalesced is the most bytes that the kernel returns in one read. The length field of the UDP header sets the limit.
 	maxCoalesced = 64 << 10
-	// maxControl is room for what it says about them: their size, ECN bits and destination, for both versions of IP.
+	// maxControl is the buffer size for control messages: datagram size, ECN bits and destination, for both IP versions.
 	maxControl = 128
 )
 
-// coalesced is a socket from which datagrams that came together are read together (UDP_GRO, udp(7)). quic-go sends them so, but would
-// have the kernel split them before they are read, at more cost than to decrypt them.
+// coalesced is a socket that reads a batch of datagrams in one call (UDP_GRO, udp(7)). quic-go sends in batches, but lets the
+// kernel split them on receipt, which costs more than decrypting them.
 type coalesced struct {
 	*net.UDPConn
 
-	// Of the one goroutine that reads.
+	// Only the reading goroutine uses these fields.
 	buffer  [maxCoalesced]byte
 	control [maxControl]byte
-	rest    []byte // of buffer: datagrams that were not handed out yet
-	size    int    // of each but the last
-	about   []byte // of control
+	rest    []byte // the datagrams in buffer that were not returned yet
+	size    int    // size of each datagram except the last
+	about   []byte // the used part of control
 	from    *net.UDPAddr
 	intake  intake
 }
 
-// coalesce takes over the reading of a socket. processed is that of [intake].
+// coalesce wraps a socket for batched reads. See [intake] for processed.
 func coalesce(socket *net.UDPConn, processed func() uint64) *coalesced {
-	if raw, err := socket.SyscallConn(); err == nil { // where any of this fails they come one by one
+	if raw, err := socket.SyscallConn(); err == nil { // if this fails, datagrams are read one by one
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
 	}
 	return &coalesced{UDPConn: socket, intake: intake{processed: processed}}
 }
 
-// ReadBatch waits for datagrams, and puts one into each message. quic-go reads by it, if a socket has it.
+// ReadBatch waits for datagrams and puts one into each message. quic-go uses this method if the socket has it.
 func (c *coalesced) ReadBatch(messages []ipv4.Message, _ int) (n int, err error) {
 	for len(c.rest) == 0 {
 		if err := c.read(); err != nil {
@@ -61,13 +61,13 @@ func (c *coalesced) read() error {
 	}
 	c.rest, c.about = c.buffer[:n], c.control[:about]
 	c.size = datagramSize(c.about, n)
-	if c.from.AddrPort() != from { // whoever has got an address keeps it, so it is never changed
+	if c.from.AddrPort() != from { // callers keep the address, so allocate a new one instead of changing it
 		c.from = net.UDPAddrFromAddrPort(from)
 	}
 	return nil
 }
 
-// datagramSize is that of each datagram in so many bytes, by the control messages that came with them.
+// datagramSize returns the size of each datagram in a read of all bytes, according to its control messages.
 func datagramSize(control []byte, all int) int {
 	for len(control) > 0 {
 		header, body, rest, err := unix.ParseOneSocketControlMessage(control)

@@ -14,14 +14,14 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Conn is one stream to a node: a [net.Conn] whose two directions can be closed apart.
+// Conn is one stream to a node. It is a [net.Conn] whose two directions can be closed separately.
 type Conn struct {
 	session *session
 	stream  *quic.Stream
 	kind    Kind
 	limiter *rate.Limiter // nil: not paced
 
-	// Of a wide stream, else nil: they write and read its flows.
+	// spread and gather write and read the flows of a wide stream. They are nil for other kinds.
 	spread *spread
 	gather *gather
 
@@ -46,18 +46,18 @@ func newConn(s *session, stream *quic.Stream, kind Kind) *Conn {
 	return c
 }
 
-// accept is newConn for a stream that came in.
+// accept is newConn for an incoming stream.
 func accept(s *session, stream *quic.Stream, kind Kind) *Conn {
 	c := newConn(s, stream, kind)
 	c.greeted.Store(true)
 	return c
 }
 
-// Peer returns the name of the node at the other end, as proven by its certificate, or "" if that is a
-// stranger who wants to enrol.
+// Peer returns the name of the node at the other end, as proven by its certificate. It returns "" for a joining host, which has
+// no certificate yet.
 func (c *Conn) Peer() string { return c.session.peer }
 
-// Generation returns that of the peer's certificate.
+// Generation returns the generation of the peer's certificate.
 func (c *Conn) Generation() uint64 { return c.session.subject.generation }
 
 // LocalAddr returns this node's UDP address.
@@ -66,8 +66,8 @@ func (c *Conn) LocalAddr() net.Addr { return c.session.conn.LocalAddr() }
 // RemoteAddr returns the peer's UDP address.
 func (c *Conn) RemoteAddr() net.Addr { return c.session.conn.RemoteAddr() }
 
-// Read reads what the peer wrote. It returns io.EOF only if the peer closed the stream or its write
-// direction in good order; other ends are [ErrLost], [ErrRefused] or a [ResetError].
+// Read reads what the peer wrote. It returns io.EOF only if the peer closed the stream, or its write direction, cleanly.
+// Otherwise the stream ends with [ErrLost], [ErrRefused] or a [ResetError].
 func (c *Conn) Read(p []byte) (int, error) {
 	if c.gather != nil {
 		return c.gather.Read(p)
@@ -77,7 +77,7 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// receive reads from the stream itself.
+// receive reads directly from the QUIC stream.
 func (c *Conn) receive(p []byte) (int, error) {
 	if !c.greeted.Load() {
 		if err := c.greet(); err != nil {
@@ -91,7 +91,7 @@ func (c *Conn) receive(p []byte) (int, error) {
 	return n, c.streamError(err)
 }
 
-// greet reads the peer's answer to the kind. An attempt that meets a deadline can be repeated.
+// greet reads the peer's response to the stream header. It can be retried after a deadline error.
 func (c *Conn) greet() error {
 	c.greetMu.Lock()
 	defer c.greetMu.Unlock()
@@ -115,13 +115,13 @@ func (c *Conn) awaitGreeting(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = c.stream.SetReadDeadline(time.Unix(1, 0)) })
 	err := c.greet()
 	if !stop() && err == nil {
-		err = context.Cause(ctx) // the deadline may be set at any time now: the stream is of no use
+		err = context.Cause(ctx) // the AfterFunc may set the deadline at any moment, so the stream is unusable
 	}
 	return err
 }
 
-// Write sends p. Bulk and wide streams wait for their share of Config.BulkRate. That Write returned doesn't mean
-// that anything has arrived.
+// Write sends p. Bulk and wide streams wait for their share of Config.BulkRate. A successful Write does not mean that the data
+// has arrived.
 func (c *Conn) Write(p []byte) (n int, err error) {
 	if c.spread != nil {
 		return c.spread.Write(p)
@@ -133,7 +133,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// send writes to the stream itself. It doesn't wait for its share any longer when stop closes.
+// send writes directly to the QUIC stream. Closing stop ends a wait for the rate limiter.
 func (c *Conn) send(p []byte, stop <-chan struct{}) (n int, err error) {
 	for {
 		chunk := p[n:]
@@ -151,7 +151,7 @@ func (c *Conn) send(p []byte, stop <-chan struct{}) (n int, err error) {
 	}
 }
 
-// pace waits until n bytes may be sent, and not longer than stop, the write deadline and the stream allow.
+// pace waits until n bytes may be sent. It fails early if stop closes, the write deadline passes or the stream ends.
 func (c *Conn) pace(n int, stop <-chan struct{}) error {
 	reservation := c.limiter.ReserveN(time.Now(), n)
 	wait := reservation.Delay()
@@ -186,7 +186,7 @@ func bulkChunk(bytesPerSecond int64) int {
 	return int(min(max(bytesPerSecond/100, 1200), 1<<20))
 }
 
-// CloseWrite tells the peer that nothing more follows: it reads io.EOF after what was written.
+// CloseWrite closes the write direction. The peer reads the data written so far, then io.EOF.
 func (c *Conn) CloseWrite() error {
 	if c.spread != nil {
 		c.spread.end()
@@ -197,10 +197,9 @@ func (c *Conn) CloseWrite() error {
 	return c.streamError(c.stream.Close())
 }
 
-// Close ends the stream in good order: what was written is still delivered, as long as the connection
-// lives, then the peer reads io.EOF. What the peer has sent and is still sending is discarded; its writes
-// fail. A Write that Close interrupts makes the peer read a [ResetError] instead of io.EOF. Closing twice
-// is harmless.
+// Close ends the stream cleanly. Data already written is still delivered while the connection is up, and then the peer reads
+// io.EOF. Data from the peer is discarded and the peer's writes fail. If Close interrupts a Write, the peer reads a
+// [ResetError] instead of io.EOF. Closing twice is harmless.
 func (c *Conn) Close() error {
 	if !c.markClosed() {
 		return nil
@@ -217,7 +216,7 @@ func (c *Conn) Close() error {
 	}
 	defer c.writeMu.Unlock()
 	c.stream.CancelRead(codeClosed)
-	_ = c.stream.Close() // its errors say that this direction has ended already
+	_ = c.stream.Close() // it fails only if this direction has already ended
 	return nil
 }
 
@@ -231,8 +230,8 @@ func (c *Conn) markClosed() bool {
 	return true
 }
 
-// Reset abandons the stream in both directions at once: what is not delivered is dropped, and the peer gets
-// a [ResetError] with this code, which should not be below [FirstUserCode].
+// Reset aborts both directions of the stream and drops undelivered data. The peer gets a [ResetError] with the given code,
+// which should be at least [FirstUserCode].
 func (c *Conn) Reset(code uint64) {
 	c.markClosed()
 	if c.spread != nil {
@@ -243,12 +242,13 @@ func (c *Conn) Reset(code uint64) {
 	c.stream.CancelRead(quic.StreamErrorCode(code))
 }
 
-// SetDeadline sets the deadlines of reads and writes, as net.Conn has it.
+// SetDeadline sets the read and write deadlines, as defined by net.Conn.
 func (c *Conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// SetReadDeadline bounds reads, blocked ones included. A later one brings a stream back that met it.
+// SetReadDeadline sets the deadline for reads, including blocked ones. After a timeout, a later deadline makes the stream
+// usable again.
 func (c *Conn) SetReadDeadline(t time.Time) error {
 	if c.gather != nil {
 		c.gather.deadline.set(t)
@@ -257,8 +257,8 @@ func (c *Conn) SetReadDeadline(t time.Time) error {
 	return c.stream.SetReadDeadline(t)
 }
 
-// SetWriteDeadline bounds writes, blocked ones included; one that waits for its share of the bulk rate sees
-// it 10 ms or so late.
+// SetWriteDeadline sets the deadline for writes, including blocked ones. A write that is waiting for the bulk rate limiter
+// notices the change about 10 ms late.
 func (c *Conn) SetWriteDeadline(t time.Time) error {
 	if c.spread != nil {
 		c.spread.deadline.set(t)

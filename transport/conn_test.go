@@ -73,7 +73,7 @@ func TestCloseDeliversWhatWasWritten(t *testing.T) {
 		t.Errorf("got %d bytes, %v", len(got), err)
 	}
 	for err == nil {
-		_, err = b.Write(make([]byte, 1000)) // nobody reads that any more: an error, soon
+		_, err = b.Write(make([]byte, 1000)) // the peer no longer reads, so writes soon fail
 	}
 	var reset *transport.ResetError
 	if !errors.As(err, &reset) || reset.Peer != "ams" {
@@ -88,7 +88,7 @@ func TestCloseDeliversWhatWasWritten(t *testing.T) {
 	try(t, b.Close())
 }
 
-// A stream that is closed as soon as all is written may be gone for its sender before the other side has seen it.
+// A sender that writes and closes at once may be done with the stream before the peer has accepted it.
 func TestCloseBeforeTheStreamIsAcceptedDelivers(t *testing.T) {
 	ams, fra := twoNodes(t)
 	l := fra.Listener(transport.Move)
@@ -305,7 +305,7 @@ func TestStatsAgreeWithTheLink(t *testing.T) {
 	ams, fra := m.start(m.config("ams")), m.start(m.config("fra"))
 	link := newRelay(t, fra.Addr(), linkSpec{delay: 5 * time.Millisecond})
 	m.route("fra", link.addr())
-	var n int64 // of all
+	var n int64 // total
 	var sent transport.Stats
 	offs := []float64{}
 	for agree := false; !agree; {
@@ -326,14 +326,14 @@ func TestStatsAgreeWithTheLink(t *testing.T) {
 		wire, counted = sent.WireSent-wire, link.to.bytes.Load()-counted
 		off := float64(wire-counted) / float64(counted)
 		offs = append(offs, off)
-		if agree = off > -0.005 && off < 0.005; !agree && len(offs) == 10 { // a busy machine loses datagrams before the link has them
+		if agree = off > -0.005 && off < 0.005; !agree && len(offs) == 10 { // a busy machine drops datagrams before they reach the link
 			t.Fatalf("what is said to be sent differs from what the link counts by %.3f", offs)
 		}
 	}
 	if rtt := ams.RTT("fra"); rtt < 10*time.Millisecond || rtt > 2*time.Second {
 		t.Errorf("RTT %v over a link of 10 ms", rtt)
 	}
-	try(t, ams.Close()) // what is gone still counts
+	try(t, ams.Close()) // closed connections still count
 	if after := ams.Stats("fra"); after.PayloadSent != n || after.WireSent < sent.WireSent {
 		t.Errorf("after Close: %+v", after)
 	}

@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// deadline tells when a time has come which may be changed while others wait for it, as that of [net.Pipe] does.
+// deadline signals a point in time that can be changed while goroutines wait for it, like the deadlines of [net.Pipe].
 type deadline struct {
 	mu    sync.Mutex
 	timer *time.Timer
-	come  chan struct{} // closed when it has
+	come  chan struct{} // closed when the deadline passes
 }
 
 func newDeadline() *deadline { return &deadline{come: make(chan struct{})} }
 
-// passed returns a channel that is closed when the time has come.
+// passed returns a channel that is closed when the deadline passes.
 func (d *deadline) passed() <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.come
 }
 
-// set changes the time; the zero time never comes.
+// set changes the deadline. The zero time means no deadline.
 func (d *deadline) set(t time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -9,25 +9,25 @@ import (
 	"time"
 )
 
-// trustFor is how long after hearing from a peer Dial takes it to be alive and doesn't wait for its answer.
+// trustFor is how long after a peer's last packet Dial assumes that the peer is alive and does not wait for its response.
 const trustFor = 3 * heartbeat / 2
 
-// route is what has a connection of its own.
+// route identifies one connection: a node and a lane.
 type route struct {
 	node string
 	lane int
 }
 
-// Lanes are the connections to a node, from controlLane and bulkLane on those that wide streams take as well.
+// A lane numbers a connection to a node. Lanes above bulkLane carry the extra flows of wide streams.
 const (
 	controlLane = iota
 	bulkLane
 )
 
-// opening is what a stream begins with, and where.
+// opening holds the header of a new stream and the lane to open it on.
 type opening struct {
 	kind Kind
-	id   flowID // that the flows of a wide stream have in common; else zeros
+	id   flowID // shared by the flows of a wide stream; zero otherwise
 	lane int
 }
 
@@ -42,7 +42,7 @@ func openingOf(kind Kind) opening {
 	return o
 }
 
-// dialling is a connection that is, or will be, or could not be. session and err are set when done closes.
+// dialling is a connection attempt: pending, established or failed. session and err are set when done closes.
 type dialling struct {
 	done    chan struct{}
 	session *session
@@ -51,10 +51,10 @@ type dialling struct {
 
 // Dial opens a stream to a node. The caller closes it.
 //
-// If the node was heard from lately, which is so of every live connection older than a second or two, Dial
-// returns at once, and a refusal shows at the first Read; otherwise it waits for the node's answer, one round trip, and makes a new connection if the
-// one that it knew turns out dead. It takes five seconds at most. Errors wrap [ErrUnreachable] (no
-// byte of the caller's was sent), [ErrRefused], a [ResetError], or ctx's error.
+// If a packet arrived from the node recently, Dial returns at once and a refusal shows at the first Read. That is the case for
+// every live connection older than a second or two. Otherwise Dial waits one round trip for the node's response, and reconnects
+// if the existing connection turns out to be dead. It takes at most five seconds. Errors wrap [ErrUnreachable] (none of the
+// caller's data was sent), [ErrRefused], a [ResetError], or ctx's error.
 func (t *Transport) Dial(ctx context.Context, node string, kind Kind) (*Conn, error) {
 	if !kind.valid() {
 		return nil, fmt.Errorf("dialling node %s: there is no stream of %s", node, kind)
@@ -62,8 +62,8 @@ func (t *Transport) Dial(ctx context.Context, node string, kind Kind) (*Conn, er
 	return t.open(ctx, node, openingOf(kind))
 }
 
-// DialBack is Dial for a transfer from the node, not to it: the stream is one of the connection that the node has warmed towards here,
-// if it has one, and so has the path's speed from its first byte.
+// DialBack is Dial for a transfer from the node to this one. If the node has warmed a connection to this node, the stream uses
+// that connection and runs at the path's full speed from its first byte.
 func (t *Transport) DialBack(ctx context.Context, node string, kind Kind) (*Conn, error) {
 	if s := t.warmedBy(node); s != nil {
 		if conn, err := s.open(ctx, openingOf(kind)); err == nil {
@@ -73,8 +73,8 @@ func (t *Transport) DialBack(ctx context.Context, node string, kind Kind) (*Conn
 	return t.Dial(ctx, node, kind)
 }
 
-// warmedBy is the connection that a node has warmed last, nil if there is none that is known to live, and to stay: the node may be
-// about to close one that has long been unused.
+// warmedBy returns the connection that a node warmed most recently, or nil. It skips connections that are not known to be
+// alive, and those that have been idle for long, because the node may be about to close them.
 func (t *Transport) warmedBy(node string) (latest *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -107,7 +107,7 @@ func (t *Transport) open(ctx context.Context, node string, o opening) (*Conn, er
 	return nil, fmt.Errorf("dialling node %s: %w: %s", node, ErrUnreachable, explain(err))
 }
 
-// dial tries once more if the connection that was there, or in the making, turns out dead.
+// dial retries once if an existing or pending connection turns out to be dead.
 func (t *Transport) dial(ctx context.Context, node string, o opening) (*Conn, error) {
 	conn, known, err := t.tryDial(ctx, node, o)
 	if err != nil && known && ctx.Err() == nil && !answered(err) {
@@ -139,13 +139,13 @@ func (t *Transport) tryDial(ctx context.Context, node string, o opening) (conn *
 	return nil, known, err
 }
 
-// answered tells whether err is the peer's own answer, so that its connection is well.
+// answered reports whether err is a response from the peer, which means that the connection works.
 func answered(err error) bool {
 	var reset *ResetError
 	return errors.Is(err, ErrRefused) || errors.As(err, &reset)
 }
 
-// session returns the connection of a route, making it if there is none. known tells that it was there.
+// session returns the connection of a route, and dials it if needed. known reports that it already existed or was pending.
 func (t *Transport) session(ctx context.Context, r route) (s *session, known bool, err error) {
 	t.mu.Lock()
 	d := t.dialled[r]
@@ -183,7 +183,7 @@ func (d *dialling) failed() bool {
 	}
 }
 
-// connect makes a connection. It is the transport's, not that of the Dial that happened to need it first.
+// connect dials a connection. It uses the transport's context, because the connection outlives the Dial that triggered it.
 func (t *Transport) connect(r route) (*session, error) {
 	addr, err := t.config.Resolve(r.node)
 	if err != nil {
@@ -198,7 +198,7 @@ func (t *Transport) connect(r route) (*session, error) {
 	}
 	s := &session{transport: t, conn: conn, peer: r.node, waits: rests}
 	if r.lane > bulkLane {
-		s.waits = spares
+		s.waits = flowIdleBeats
 	}
 	if s.subject, err = nameOf(conn.ConnectionState().TLS.PeerCertificates[0]); err != nil {
 		return nil, err

@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// The dialogue of a stream of kind Enrol: a request, an answer, nothing more.
+// Frame types of an Enrol stream, which carries one request and one response.
 const (
 	frameEnrolRequest wire.Type = 1
 	frameEnrolAnswer  wire.Type = 2
@@ -28,15 +28,15 @@ const (
 	maxEnrolAnswer  = 64 << 10
 )
 
-// EnrolRequest asks a node of the mesh for a certificate: a stranger that has a token, for its first one; a
-// node, for one in the place of that which it has.
+// EnrolRequest asks a node of the mesh for a certificate. A joining host sends it with a token to get its first certificate. A
+// node sends it to renew its certificate.
 type EnrolRequest struct {
-	// Secret is that of the token, empty from a node that renews.
+	// Secret is the token's secret. It is empty for a renewal.
 	Secret []byte `json:"secret,omitempty"`
-	// Node is the name that the certificate is to have.
+	// Node is the node name to put in the certificate.
 	Node string `json:"node"`
-	// Request is a certificate request (PKCS #10, DER). Its signature proves that the sender has the key;
-	// nothing else that it says counts.
+	// Request is a certificate request (PKCS #10, DER). Its signature proves that the sender has the key. Only the public key
+	// is taken from it.
 	Request []byte `json:"request"`
 	// Time is the sender's clock.
 	Time time.Time `json:"time"`
@@ -57,7 +57,7 @@ func requestCertificate(node string, key crypto.PrivateKey) ([]byte, error) {
 // Write sends the request.
 func (r EnrolRequest) Write(w io.Writer) error { return wire.WriteMessage(w, frameEnrolRequest, r) }
 
-// ReadEnrolRequest reads a request, of 8 KiB at most, from whoever it may be.
+// ReadEnrolRequest reads a request of at most 8 KiB. The sender need not be trusted.
 func ReadEnrolRequest(r io.Reader) (EnrolRequest, error) {
 	var request EnrolRequest
 	m, err := wire.ReadMessage(r, maxEnrolRequest)
@@ -73,7 +73,7 @@ func ReadEnrolRequest(r io.Reader) (EnrolRequest, error) {
 	return request, nil
 }
 
-// PublicKey returns the key that the request is for, its owner having proven to have it.
+// PublicKey returns the key that the request is for, after verifying that the sender has the private key.
 func (r EnrolRequest) PublicKey() (ed25519.PublicKey, error) {
 	request, err := x509.ParseCertificateRequest(r.Request)
 	if err != nil {
@@ -89,7 +89,7 @@ func (r EnrolRequest) PublicKey() (ed25519.PublicKey, error) {
 	return key, nil
 }
 
-// Token returns the ID and the hash of the token whose secret the request has.
+// Token returns the ID and the hash of the token whose secret is in the request.
 func (r EnrolRequest) Token() (id string, hash state.Digest, err error) {
 	if len(r.Secret) != tokenSecret {
 		return "", "", fmt.Errorf("the secret of a token has %d bytes, not %d", tokenSecret, len(r.Secret))
@@ -98,8 +98,8 @@ func (r EnrolRequest) Token() (id string, hash state.Digest, err error) {
 	return t.ID(), t.Hash(), nil
 }
 
-// ClockTooFar says, for people, that the sender's clock is so far from now that a certificate that is made now would
-// not be valid there, or returns "".
+// ClockTooFar returns a message for the user if the sender's clock is too far from now for a new certificate to be valid there.
+// Otherwise it returns "".
 func (r EnrolRequest) ClockTooFar(now time.Time) string {
 	behind := now.Sub(r.Time).Round(time.Second)
 	switch {
@@ -111,7 +111,7 @@ func (r EnrolRequest) ClockTooFar(now time.Time) string {
 	return ""
 }
 
-// KeyDigest is the SHA-256 of a public key, as the committed state has it.
+// KeyDigest returns the SHA-256 of a public key, in the form that the committed state stores.
 func KeyDigest(key ed25519.PublicKey) (state.Digest, error) {
 	der, err := x509.MarshalPKIXPublicKey(key)
 	if err != nil {
@@ -120,24 +120,24 @@ func KeyDigest(key ed25519.PublicKey) (state.Digest, error) {
 	return state.Digest(fmt.Sprintf("sha256:%x", sha256.Sum256(der))), nil
 }
 
-// EnrolAnswer is either a certificate with all that belongs to it, or a refusal, or other nodes to ask.
+// EnrolAnswer is the response to an EnrolRequest: a certificate with its related data, a refusal, or other nodes to ask.
 type EnrolAnswer struct {
 	Refusal   *Refusal `json:"refusal,omitempty"`
 	Elsewhere []Place  `json:"elsewhere,omitempty"`
 
 	Certificate []byte `json:"certificate,omitempty"` // DER
 
-	// What follows is for strangers only.
-	Authority    []byte   `json:"authority,omitempty"`    // its certificate, DER
+	// The remaining fields are sent only to joining hosts.
+	Authority    []byte   `json:"authority,omitempty"`    // the authority's certificate, DER
 	AuthorityKey []byte   `json:"authorityKey,omitempty"` // for servers: PKCS #8, DER
 	GossipKey    []byte   `json:"gossipKey,omitempty"`
 	Settings     Settings `json:"settings,omitzero"`
 }
 
-// A Refusal says, for people, why a node was not enrolled.
+// A Refusal explains to the user why a node was not enrolled.
 type Refusal struct {
-	// Code is the class of the error, in the words of Connect and gRPC: "failed_precondition". One of class
-	// "unavailable" may go when it is tried again.
+	// Code is the error class as Connect and gRPC name it, such as "failed_precondition". A retry may succeed if it is
+	// "unavailable".
 	Code string `json:"code"`
 	Why  string `json:"why"`
 	Cure string `json:"cure,omitempty"`
@@ -149,15 +149,15 @@ type Place struct {
 	Addr netip.AddrPort `json:"addr"`
 }
 
-// Settings are what every node of the mesh has in its configuration.
+// Settings are the configuration values that a joining node gets from the mesh.
 type Settings struct {
-	Server      bool             `json:"server,omitempty"` // the node is to be a server
+	Server      bool             `json:"server,omitempty"` // the node joins as a server
 	PodCIDR     netip.Prefix     `json:"podCIDR"`
 	PodCIDR6    netip.Prefix     `json:"podCIDR6,omitzero"` // pods have no IPv6 without it
 	Backend     state.Backend    `json:"backend,omitempty"` // "" is VXLAN
 	OverlayVNI  uint32           `json:"overlayVNI"`
 	OverlayPort uint16           `json:"overlayPort"`
-	Gossip      []netip.AddrPort `json:"gossip"` // of nodes to find the others through
+	Gossip      []netip.AddrPort `json:"gossip"` // addresses of nodes to join gossip through
 }
 
 // Write sends the answer.

@@ -10,17 +10,17 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// ErrUnreachable says that no connection to a node could be made: what was to be sent was never sent.
+// ErrUnreachable means that no connection to a node could be made. No data was sent.
 var ErrUnreachable = errors.New("node can't be reached")
 
-// ErrRefused says that a node was reached and takes no stream of that kind, now or at all.
+// ErrRefused means that a node was reached but does not accept streams of that kind, temporarily or at all.
 var ErrRefused = errors.New("stream refused")
 
-// ErrLost says that the connection broke under a stream: the node's agent died, restarted or closed, or
-// the link was cut. Whether the node got what was last written is not known.
+// ErrLost means that a stream's connection broke: the node's agent died, restarted or shut down, or the link was cut. The node
+// may or may not have received the last writes.
 var ErrLost = errors.New("connection lost")
 
-// ResetError says that one side abandoned a stream, the connection being well.
+// ResetError means that one side aborted a stream. The connection still works.
 type ResetError struct {
 	Peer string // the node at the other end
 	Code uint64 // as given to Conn.Reset; codes below FirstUserCode are the transport's own
@@ -30,8 +30,8 @@ func (e *ResetError) Error() string {
 	return fmt.Sprintf("node %s reset the stream (code %d)", e.Peer, e.Code)
 }
 
-// streamError says in our terms what quic-go says of a stream. Errors that net.Conn's users know (io.EOF,
-// os.ErrDeadlineExceeded, net.ErrClosed) are returned so that they recognise them.
+// streamError translates a quic-go stream error into this package's errors. It returns io.EOF, os.ErrDeadlineExceeded and
+// net.ErrClosed unwrapped, so that users of net.Conn recognise them.
 func (c *Conn) streamError(err error) error {
 	var reset *quic.StreamError
 	switch {
@@ -59,8 +59,8 @@ func (c *Conn) streamError(err error) error {
 	}
 }
 
-// lostError is ErrLost with its cause. It doesn't unwrap to the cause, since quic-go's errors claim to be
-// time-outs or closed connections, which servers of net.Conn take for their own deadline or Close.
+// lostError is ErrLost with its cause. It does not unwrap to the cause: quic-go's errors match timeouts and closed connections,
+// which a server using net.Conn would mistake for its own deadline or Close.
 type lostError struct {
 	peer  string
 	cause error

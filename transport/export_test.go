@@ -13,7 +13,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// TLS returns what this identity speaks to want, for peers that the tests make by hand.
+// TLS returns this identity's TLS configuration for dialling want, for peers that the tests build by hand.
 func (id *Identity) TLS(want string) *tls.Config {
 	return id.tlsConfig(want, func(subject) string { return "" })
 }
@@ -42,8 +42,7 @@ func Reissue(dir, node, as, mesh string, until time.Time) error {
 	return replaceCertificate(filepath.Join(dir, node, nodeCertFile), der)
 }
 
-// LoadForged loads an identity without the checks of LoadIdentity, for those who mean harm. It trusts the
-// same authority as friend.
+// LoadForged loads an invalid identity by skipping the checks of LoadIdentity. It trusts the same authority as friend.
 func LoadForged(dir string, friend *Identity) (*Identity, error) {
 	pair, err := tls.LoadX509KeyPair(filepath.Join(dir, nodeCertFile), filepath.Join(dir, nodeKeyFile))
 	if err != nil {
@@ -57,7 +56,7 @@ func LoadForged(dir string, friend *Identity) (*Identity, error) {
 	return &Identity{Mesh: name.mesh, Node: name.node, Expires: leaf.NotAfter, certificate: pair, roots: friend.roots}, err
 }
 
-// VerifyAt is what a host with the token says at that time of the node with that identity.
+// VerifyAt verifies a node's identity as a joining host with the token would at time now.
 func (t Token) VerifyAt(id *Identity, now time.Time) *JoinError {
 	_, err := t.verify(tls.ConnectionState{PeerCertificates: []*x509.Certificate{id.certificate.Leaf, id.ca}}, now)
 	return err
@@ -72,12 +71,12 @@ func Certify(dir, node string, generation uint64, key crypto.PublicKey) ([]byte,
 	return ca.Certify(node, generation, key)
 }
 
-// PutCertificate replaces the certificate of an identity directory without looking at it.
+// PutCertificate replaces the certificate of an identity directory without validating it.
 func PutCertificate(dir string, der []byte) error {
 	return replaceCertificate(filepath.Join(dir, nodeCertFile), der)
 }
 
-// NamesANode says whether a certificate with that URI is a node's.
+// NamesANode reports whether the URI is valid in a node's certificate.
 func NamesANode(uri string) bool {
 	u, err := url.Parse(uri)
 	if err != nil {
@@ -87,12 +86,12 @@ func NamesANode(uri string) bool {
 	return err == nil
 }
 
-// PeerExpires returns when the certificate that a conn's peer has proven itself with expires.
+// PeerExpires returns when the certificate of c's peer expires.
 func PeerExpires(c *Conn) time.Time {
 	return c.session.conn.ConnectionState().TLS.PeerCertificates[0].NotAfter
 }
 
-// Knock opens a stream of a kind as a stranger, and returns why it was refused.
+// Knock opens a stream of a kind as a joining host, and returns why it was refused.
 func Knock(ctx context.Context, token Token, addr netip.AddrPort, kind Kind) error {
 	var p proof
 	config := token.tlsConfig(func(got proof, _ *JoinError) { p = got })
@@ -108,25 +107,25 @@ func Knock(ctx context.Context, token Token, addr netip.AddrPort, kind Kind) err
 	return stream.awaitGreeting(ctx)
 }
 
-// Gate is a gate for strangers.
+// Gate exposes gate to the tests.
 type Gate struct{ gate }
 
-// Enter and Leave are those of the gate.
+// Enter and Leave call the gate's methods.
 func (g *Gate) Enter(from netip.Addr, now time.Time) error { return g.enter(from, now) }
 func (g *Gate) Leave()                                     { g.leave() }
 
 // The limits of a gate.
 const (
-	MaxStrangers         = maxStrangers
-	StrangerBurst        = strangerBurst
-	StrangerEvery        = strangerEvery
-	MaxStrangerAddresses = maxStrangerAddresses
+	MaxStrangers         = maxJoiners
+	StrangerBurst        = joinerBurst
+	StrangerEvery        = joinerEvery
+	MaxStrangerAddresses = maxJoinerAddresses
 )
 
 // Backlog is the length of a listener's queue.
 const Backlog = backlog
 
-// Distrust makes t forget that it heard from a node lately.
+// Distrust makes t forget its recent packets from a node.
 func Distrust(t *Transport, node string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -170,7 +169,7 @@ func AwaitSessions(ctx context.Context, t *Transport, n int) {
 	}
 }
 
-// Rest makes t believe that its connections have long been without a stream.
+// Rest makes t's connections appear to have been idle for long.
 func Rest(t *Transport) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

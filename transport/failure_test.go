@@ -28,7 +28,7 @@ func TestKilledAndRestartedPeerIsNoticedAtOnce(t *testing.T) {
 	start := time.Now()
 	err := roundTrip(conn, "after, in more than a few bytes")
 	took := time.Since(start)
-	if !errors.Is(err, transport.ErrLost) || !strings.Contains(err.Error(), "its agent was restarted") { // and not that nothing was heard for long
+	if !errors.Is(err, transport.ErrLost) || !strings.Contains(err.Error(), "its agent was restarted") { // rather than an idle timeout
 		t.Errorf("after %v: %v", took, err)
 	}
 	start = time.Now()
@@ -36,7 +36,7 @@ func TestKilledAndRestartedPeerIsNoticedAtOnce(t *testing.T) {
 	t.Logf("noticed after %v, dialled anew in %v", took, time.Since(start))
 }
 
-// Who only waits for an answer is told with the next heartbeat.
+// A reader that sends nothing learns of the restart from the next heartbeat.
 func TestKilledAndRestartedPeerIsNoticedByReaders(t *testing.T) {
 	m := newMesh(t, "ams", "fra")
 	ams := m.start(m.config("ams"))
@@ -69,7 +69,7 @@ func TestDialFindsOutThatItsConnectionIsDead(t *testing.T) {
 	}
 }
 
-// The bulk connection was made to the agent that is gone, and heard from a moment ago: that the other one ended so is enough.
+// The bulk connection to the old agent still looks alive. The reset of the control connection must be enough to distrust it.
 func TestOneConnectionThatFindsTheRestartWarnsTheOther(t *testing.T) {
 	m := newMesh(t, "ams", "fra")
 	ams := m.start(m.config("ams"))
@@ -194,7 +194,7 @@ func TestStreamsNobodyListensFor(t *testing.T) {
 		t.Errorf("unclaimed, first stream: %v", err)
 	}
 	echo(t, fra, transport.API)
-	try(t, roundTrip(dial(t, ams, "fra", transport.API), "x")) // heard from: Dial doesn't wait now
+	try(t, roundTrip(dial(t, ams, "fra", transport.API), "x")) // fra has responded, so Dial no longer waits
 	late := dial(t, ams, "fra", transport.Move)
 	if _, err := late.Read(make([]byte, 1)); !errors.Is(err, transport.ErrRefused) {
 		t.Errorf("unclaimed, later stream: %v", err)
@@ -227,7 +227,7 @@ func TestForeignStreams(t *testing.T) {
 			t.Errorf("kind %q: %v", first, err)
 		}
 	}
-	silent, err := peer.OpenStream() // ends without having said its kind
+	silent, err := peer.OpenStream() // ends without sending a header
 	try(t, err)
 	try(t, silent.Close())
 	if _, err = silent.Read(make([]byte, 1)); err == nil || errors.Is(err, io.EOF) {
@@ -260,7 +260,7 @@ func TestListenersQueueIsBounded(t *testing.T) {
 			return
 		}
 		defer conn.Close()
-		// A packet that was under way restores the trust; then Dial doesn't wait, and a later one learns it.
+		// A packet in flight may restore the trust. Dial then doesn't wait, and only a later Dial sees the refusal.
 		if taken > transport.Backlog+10 {
 			t.Fatalf("%d streams wait", taken)
 		}

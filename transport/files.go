@@ -27,7 +27,7 @@ const (
 // gossipKeySize selects AES-256 in memberlist (its Config.SecretKey).
 const gossipKeySize = 32
 
-// material is what an identity directory holds.
+// material is the content of an identity directory.
 type material struct {
 	node                   string
 	key                    crypto.Signer
@@ -36,7 +36,7 @@ type material struct {
 	authorityKey           crypto.Signer // nil: the node can't admit others
 }
 
-// write makes the identity directory, which must not exist, whole or not at all.
+// write atomically creates the identity directory, which must not exist yet.
 func (m material) write(dir string) error {
 	fail := func(err error) error { return fmt.Errorf("making the identity of node %s: %w", m.node, err) }
 	if err := mustNotExist(dir); err != nil {
@@ -68,7 +68,7 @@ func (m material) write(dir string) error {
 	return nil
 }
 
-// WriteKey writes a private key to path, which must not exist, readable by its owner only. It outlives a loss of power.
+// WriteKey durably writes a private key to path, which must not exist yet. Only the owner can read the file.
 func WriteKey(path string, key crypto.Signer) error {
 	if err := writeKey(path, key); err != nil {
 		return err
@@ -76,7 +76,7 @@ func WriteKey(path string, key crypto.Signer) error {
 	return durable.SyncDir(filepath.Dir(path))
 }
 
-// ReadKey reads what WriteKey wrote. A file that others than its owner may read is refused.
+// ReadKey reads a key written by WriteKey. It refuses a file that anyone but its owner can access.
 func ReadKey(path string) (crypto.Signer, error) { return readKey(path) }
 
 func mustNotExist(path string) error {
@@ -107,7 +107,7 @@ func writeCertificate(path string, der []byte) error {
 	return durable.Create(path, certificatePEM(der), 0o644)
 }
 
-// replaceCertificate puts a certificate in the place of the one in path, or leaves that.
+// replaceCertificate atomically replaces the certificate at path.
 func replaceCertificate(path string, der []byte) error {
 	return durable.WriteFile(path, certificatePEM(der), 0o644)
 }

@@ -2,17 +2,17 @@ package transport
 
 import "time"
 
-// gain judges by the rate of a stream whether more flows are of use to it.
+// gain decides from a stream's throughput whether more flows would help.
 type gain struct {
-	flows  int       // that it has
-	since  time.Time // of the present measurement
-	sent   int       // bytes until then
-	before float64   // bytes a second with half of them; 0: not known
+	flows  int       // current number of flows
+	since  time.Time // start of the current measurement
+	sent   int       // bytes sent before the current measurement
+	before float64   // bytes per second with half as many flows; 0: unknown
 }
 
-// more tells whether to double n flows, which have sent so many bytes until now. What the last ones bring shows after a while; half of their
-// share is enough, since rates vary. If all have become much slower, what was before tells nothing any more: it was slow start, or the path
-// has changed.
+// more reports whether to double the n flows; sent is the total number of bytes so far. It measures for a while to see what the
+// last doubling gained. Half of the possible gain is enough, because rates vary. If the stream has become much slower, the
+// earlier rate is obsolete: it was measured in slow start, or the path has changed.
 func (g *gain) more(n, sent int, while time.Duration, now time.Time) bool {
 	took, known := now.Sub(g.since), n == g.flows
 	if known && took < while {

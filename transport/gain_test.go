@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// flowsAfter is how many flows a stream gets in a minute on a path that gives n of them that many bytes a second.
+// flowsAfter returns how many flows a stream has after a minute, on a path where n flows together get rate bytes per second.
 func flowsAfter(rate func(n int, second float64) float64) int {
 	var g gain
 	now, sent, n := time.Unix(0, 0), 0.0, 1

@@ -10,32 +10,32 @@ import (
 	"sync"
 )
 
-// gather is the other end of a [spread]: it puts the segments that come on several flows in order. Of each flow it holds one, and what is
-// behind that waits in the connection.
+// gather is the receiving end of a [spread]. It puts the segments from several flows in order. It buffers one segment per flow;
+// later segments wait in the connection.
 type gather struct {
 	main     *Conn
 	come     chan segment
 	deadline *deadline
 
 	reading sync.Mutex         // held during Read
-	begun   bool               // the first flow is followed
+	begun   bool               // a goroutine is reading the first flow
 	next    uint32             // number of the segment that is read next
-	early   map[uint32]segment // those whose turn has not come
+	early   map[uint32]segment // segments that arrived out of order
 	now     segment
-	rest    []byte // of now
+	rest    []byte // the unread part of now
 
-	mu    sync.Mutex
-	flows []*Conn
-	fate  error         // why no more comes
-	over  chan struct{} // closed when fate is set
-	ended func()        // called then
+	mu      sync.Mutex
+	flows   []*Conn
+	failure error         // why the stream has ended
+	over    chan struct{} // closed when failure is set
+	ended   func()        // called when failure is set
 }
 
 // segment is a part of a wide stream.
 type segment struct {
 	number  uint32
-	content []byte        // none: the end
-	read    chan struct{} // gets one when content was read
+	content []byte        // empty marks the end of the stream
+	read    chan struct{} // signalled when content has been read
 }
 
 func newGather(main *Conn, ended func()) *gather {
@@ -44,15 +44,15 @@ func newGather(main *Conn, ended func()) *gather {
 	}
 }
 
-// reader is a function that reads.
+// reader adapts a function to io.Reader.
 type reader func([]byte) (int, error)
 
 func (r reader) Read(p []byte) (int, error) { return r(p) }
 
-// join has segments come on another flow, until that ends.
+// join receives segments from an additional flow until the flow ends.
 func (g *gather) join(c *Conn) {
 	g.mu.Lock()
-	gone := g.fate != nil
+	gone := g.failure != nil
 	g.flows = append(g.flows, c)
 	g.mu.Unlock()
 	if gone {
@@ -63,7 +63,7 @@ func (g *gather) join(c *Conn) {
 	_ = c.Close()
 }
 
-// follow takes what comes on a flow. The end comes on the first one.
+// follow reads the segments of one flow. The end marker arrives on the first flow.
 func (g *gather) follow(r io.Reader, first bool) {
 	read := make(chan struct{}, 1)
 	buffer := make([]byte, segmentSize)
@@ -93,13 +93,13 @@ func (g *gather) follow(r io.Reader, first bool) {
 	}
 }
 
-// unused tells whether a flow ended between two segments, or was given up before it had carried any.
+// unused reports whether a flow ended between two segments, or was abandoned before it carried any.
 func unused(err error) bool {
 	var reset *ResetError
 	return errors.Is(err, io.EOF) || errors.As(err, &reset) && reset.Code == codeClosed
 }
 
-// nextSegment reads a segment into buffer. Its error is io.EOF only if nothing of one was there.
+// nextSegment reads a segment into buffer. It returns io.EOF only if the flow ended before the segment's first byte.
 func nextSegment(r io.Reader, buffer []byte) (segment, error) {
 	var header [segmentHeader]byte
 	if _, err := io.ReadFull(r, header[:]); err != nil {
@@ -116,7 +116,7 @@ func nextSegment(r io.Reader, buffer []byte) (segment, error) {
 	return segment{number: binary.BigEndian.Uint32(header[:]), content: buffer[:size]}, err
 }
 
-// Read reads what comes next.
+// Read reads the next bytes of the stream, in order.
 func (g *gather) Read(p []byte) (int, error) {
 	g.reading.Lock()
 	defer g.reading.Unlock()
@@ -145,7 +145,7 @@ func (g *gather) Read(p []byte) (int, error) {
 		case s := <-g.come:
 			g.early[s.number] = s
 		case <-g.over:
-			return 0, g.fate
+			return 0, g.failure
 		case <-timeout:
 			return 0, os.ErrDeadlineExceeded
 		}
@@ -158,19 +158,19 @@ func (g *gather) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// close drops what is still to come.
+// close discards the rest of the stream.
 func (g *gather) close() { g.abort(net.ErrClosed) }
 
-func (g *gather) abort(fate error) {
-	if errors.Is(fate, io.EOF) {
-		fate = io.ErrUnexpectedEOF
+func (g *gather) abort(failure error) {
+	if errors.Is(failure, io.EOF) {
+		failure = io.ErrUnexpectedEOF
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.fate != nil {
+	if g.failure != nil {
 		return
 	}
-	g.fate = fate
+	g.failure = failure
 	close(g.over)
 	g.ended()
 	for _, c := range g.flows {

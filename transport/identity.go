@@ -13,26 +13,25 @@ import (
 	"time"
 )
 
-// Identity is what a node proves itself with. It is immutable and may be shared.
+// Identity holds the credentials of a node. It is immutable and may be shared.
 type Identity struct {
 	Mesh       string     // the mesh's id
 	Node       string     // the node's name
-	Generation uint64     // of its enrolment, see state.Enrolment; 0 if it has none
-	Expires    time.Time  // when the certificate ceases to be valid
-	GossipKey  []byte     // 32 bytes, the same on every node of the mesh; not to be changed
+	Generation uint64     // generation of the enrolment, see state.Enrolment; 0 if there is none
+	Expires    time.Time  // when the certificate expires
+	GossipKey  []byte     // 32 bytes, the same on every node of the mesh; do not modify
 	Authority  *Authority // nil if this node can't admit others
 
 	certificate tls.Certificate
 	ca          *x509.Certificate
 	roots       *x509.CertPool
-	// resetKey makes the stateless reset tokens (RFC 9000, section 10.3). It follows from the node's key,
-	// so that a restarted agent can tell the peers of its predecessor that their connections are gone.
+	// resetKey generates the stateless reset tokens (RFC 9000, section 10.3). It is derived from the node's key, so that a
+	// restarted agent can tell peers that their old connections are gone.
 	resetKey [32]byte
 }
 
-// LoadIdentity reads the identity directory of a node, as made by [Found], [InitMesh], [AddNode] or an
-// [Admission]. Keys that others than their owner may read are refused. A certificate that has expired is not: its peers
-// will say so.
+// LoadIdentity reads a node's identity directory, as created by [Found], [InitMesh], [AddNode] or an [Admission]. It refuses
+// keys that anyone but their owner can access. It accepts an expired certificate, which peers will then refuse.
 func LoadIdentity(dir string) (*Identity, error) {
 	id, err := loadIdentity(dir)
 	if err != nil {
@@ -104,10 +103,10 @@ func loadIdentity(dir string) (*Identity, error) {
 	return id, nil
 }
 
-// Fingerprint identifies the mesh's authority, as tokens have it.
+// Fingerprint returns the fingerprint of the mesh's authority, which tokens contain.
 func (id *Identity) Fingerprint() Fingerprint { return fingerprint(id.ca) }
 
-// AuthorityCertificate returns the certificate (DER) of the mesh's authority. Nobody may modify it.
+// AuthorityCertificate returns the certificate (DER) of the mesh's authority. The caller must not modify it.
 func (id *Identity) AuthorityCertificate() []byte { return id.ca.Raw }
 
 // Request returns a request (PKCS #10, DER) for a new certificate of this node and its key.
@@ -115,8 +114,8 @@ func (id *Identity) Request() ([]byte, error) {
 	return requestCertificate(id.Node, id.certificate.PrivateKey)
 }
 
-// Renew puts a new certificate (DER) into the identity directory dir, for the same node, key and mesh, and
-// returns the identity that there is then. If it doesn't fit, dir stays as it is.
+// Renew stores a new certificate (DER) in the identity directory dir and returns the updated identity. The certificate must be
+// for the same node, key and mesh; otherwise dir is left unchanged.
 func (id *Identity) Renew(dir string, certificate []byte) (*Identity, error) {
 	fail := func(err error) (*Identity, error) {
 		return nil, fmt.Errorf("renewing the certificate of node %s: %w", id.Node, err)

@@ -34,7 +34,7 @@ func TestIdentitiesOfTheReleaseWork(t *testing.T) {
 		time.Sleep(time.Until(ams.Expires.Add(-24 * time.Hour)))
 		requireHandshake(t, ams, fra)
 
-		// The release's authority signs a node of today, which its own nodes accept.
+		// The released version's authority signs a new node, and the released version's nodes accept it.
 		require.NoError(t, AddNode(dir, "nyc"))
 		requireHandshake(t, load(t, "nyc"), ams)
 	})

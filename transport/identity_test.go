@@ -159,7 +159,7 @@ func try(t testing.TB, err error) {
 	}
 }
 
-// Each stranger dials ams, and is dialled by ams. Both must fail, and say why.
+// Each invalid peer dials ams and is dialled by ams. Both must fail with the reason.
 func TestStrangersAreRefused(t *testing.T) {
 	for what, c := range map[string]struct {
 		make func(t *testing.T, m *mesh, ams *transport.Identity) *transport.Identity

@@ -6,47 +6,49 @@ import (
 )
 
 const (
-	// intakeStep is after how many datagrams it is looked how many of them wait for their connections, and intakeLimit how many may. With
-	// those that were not counted yet they stay below quic-go's protocol.MaxConnUnprocessedPackets, 256.
+	// intakeStep is the number of datagrams between two checks of how many are queued for their connections. intakeLimit is how
+	// many may be queued. Together with the datagrams not counted yet, they stay below quic-go's
+	// protocol.MaxConnUnprocessedPackets, 256.
 	intakeStep  = 48
 	intakeLimit = 128
-	// intakePatience bounds a wait for them: some slices of a busy processor.
-	intakePatience = 10 * time.Millisecond
-	// intakeRest is for how long nothing is waited for after a wait in vain. So garbage costs a tenth of the time at most.
-	intakeRest = 10 * intakePatience
+	// intakeTimeout limits a wait for the queues to drain. It is a few time slices of a busy CPU.
+	intakeTimeout = 10 * time.Millisecond
+	// intakeRest is how long waiting is turned off after a wait timed out. Junk packets thus cost at most a tenth of the time.
+	intakeRest = 10 * intakeTimeout
 )
 
-// intake keeps a socket from being read faster than its connections work. quic-go reads all that is there, and drops what a connection has
-// no room for: 3 ms of 1 Gbit/s. The sender takes that for congestion, though the socket had room for 60 ms.
+// intake keeps a socket from being read faster than its connections process packets. quic-go reads everything available and
+// drops what does not fit in a connection's queue, which holds 3 ms at 1 Gbit/s. The sender treats those drops as congestion,
+// although the socket buffer could have held 60 ms.
 type intake struct {
-	processed func() uint64 // datagrams that all connections have taken, ever
+	processed func() uint64 // total datagrams processed by all connections
 
-	unseen int       // datagrams since it was last looked
-	looked time.Time // when that was
-	due    uint64    // what processed is when none waits
-	rests  time.Time // until when nothing is waited for
+	unseen  int       // datagrams since the last check
+	checked time.Time // time of the last check
+	due     uint64    // the value of processed once the queues are empty
+	rests   time.Time // waiting is turned off until this time
 }
 
-// admit counts datagrams for quic-go, and returns when it has room for them.
+// admit counts n datagrams and waits until quic-go can queue them.
 func (in *intake) admit(n int) {
 	if in.unseen += n; in.unseen < intakeStep {
 		return
 	}
 	now := time.Now()
 	in.due = max(in.due+uint64(in.unseen), in.processed())
-	if now.Sub(in.looked) > intakeRest || now.Before(in.rests) || !in.await(now) {
-		in.due = in.processed() // the others were for no connection
+	if now.Sub(in.checked) > intakeRest || now.Before(in.rests) || !in.await(now) {
+		in.due = in.processed() // the remaining datagrams belonged to no connection
 	}
-	in.unseen, in.looked = 0, now
+	in.unseen, in.checked = 0, now
 }
 
 func (in *intake) await(since time.Time) (room bool) {
 	for yielded := false; in.due > in.processed()+intakeLimit; yielded = true {
 		switch {
-		case !yielded: // as a rule a connection waits for this very processor
+		case !yielded: // usually a connection is waiting for this same CPU
 			runtime.Gosched()
-		case time.Since(since) < intakePatience:
-			time.Sleep(intakePatience / 100)
+		case time.Since(since) < intakeTimeout:
+			time.Sleep(intakeTimeout / 100)
 		default:
 			in.rests = time.Now().Add(intakeRest)
 			return false

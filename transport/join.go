@@ -18,29 +18,29 @@ import (
 )
 
 const (
-	// joinAttempt bounds one try to be enrolled, in which the node asked may wait for its quorum.
+	// joinAttempt limits one enrolment attempt, during which the node may have to wait for its quorum.
 	joinAttempt = 20 * time.Second
-	// joinPause is the least between two tries, see strangerEvery.
+	// joinPause is the minimum time between two attempts, see joinerEvery.
 	joinPause = 2 * time.Second
-	// maxPlaces bounds the nodes that an answer may refer to.
+	// maxPlaces limits how many nodes a host asks, including those that responses refer it to.
 	maxPlaces = 16
 )
 
-// JoinConfig says which mesh a host is to join, and as whom.
+// JoinConfig says which mesh a host joins, and under which name.
 type JoinConfig struct {
 	Token Token
-	Addr  netip.AddrPort // QUIC of any node of the mesh
+	Addr  netip.AddrPort // QUIC address of any node of the mesh
 	Node  string         // name of the new node
-	Key   crypto.Signer  // of the new node, Ed25519; it never leaves the host
-	// Waiting is told why the mesh could not be joined yet, before each further try; it may be nil.
+	Key   crypto.Signer  // Ed25519 key of the new node; it never leaves the host
+	// Waiting is called before each retry with the reason why the last attempt failed. It may be nil.
 	Waiting func(why string)
 }
 
 // JoinError says why a host could not join.
 type JoinError struct {
 	Refusal
-	// Unknown says that the token may have been used, its answer being lost: to join again with the same
-	// key goes on from there.
+	// Unknown means that a response was lost, so the token may have been used. Joining again with the same key resumes the
+	// join.
 	Unknown bool
 }
 
@@ -51,13 +51,13 @@ const (
 	failedPrecondition = "failed_precondition"
 )
 
-func refusal(code, cure, why string, args ...any) *JoinError {
-	return &JoinError{Refusal: Refusal{Code: code, Why: fmt.Sprintf(why, args...), Cure: cure}}
+func refusal(code, hint, why string, args ...any) *JoinError {
+	return &JoinError{Refusal: Refusal{Code: code, Why: fmt.Sprintf(why, args...), Cure: hint}}
 }
 
-// Join has a host admitted to a mesh, and returns what it is given. The node asked proves that it is one of
-// the mesh that made the token, before it learns the token's secret. Join tries until ctx ends where that may
-// help: a node that doesn't answer, or is busy, or has no leader. All its errors are of type *[JoinError].
+// Join enrols a host in a mesh and returns its credentials and settings. The node must prove that it belongs to the mesh that
+// issued the token before Join sends the token's secret. Join retries until ctx ends if the node does not respond, is busy or
+// has no leader. All errors are of type *[JoinError].
 func Join(ctx context.Context, c JoinConfig) (*Admission, error) {
 	request, err := requestCertificate(c.Node, c.Key)
 	if err != nil {
@@ -84,17 +84,17 @@ func Join(ctx context.Context, c JoinConfig) (*Admission, error) {
 	}
 }
 
-// joining is a Join while it goes on.
+// joining is the state of a Join in progress.
 type joining struct {
 	JoinConfig
 	request []byte
-	places  []Place // to ask
-	sent    bool    // that the last one asked has the request
-	unknown bool    // what became of a request
+	places  []Place // the nodes to ask
+	sent    bool    // the request was sent to the last node asked
+	unknown bool    // the outcome of some request is unknown
 }
 
-// round asks each place once, until one admits the host or refuses it for good. Places that an answer refers
-// to are asked in the same round, and in those after it.
+// round asks each node once, until one admits the host or refuses it permanently. Nodes that a response refers to are asked in
+// this round and in later ones.
 func (j *joining) round(ctx context.Context) (*Admission, *JoinError) {
 	var last *JoinError
 	for i := 0; i < len(j.places); i++ {
@@ -117,7 +117,7 @@ func (j *joining) round(ctx context.Context) (*Admission, *JoinError) {
 		if err.Code != unavailable {
 			return nil, err
 		}
-		if last == nil || j.sent { // who refers elsewhere has less to say than who was asked there
+		if last == nil || j.sent { // prefer the error of a node that got the request over an earlier referral
 			last = err
 		}
 	}
@@ -133,7 +133,7 @@ func (j *joining) refer(places []Place) {
 	}
 }
 
-// proof is who has answered a stranger.
+// proof is the verified identity of the node that responded to a joining host.
 type proof struct {
 	subject
 	authority *x509.Certificate
@@ -151,7 +151,7 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 	if err != nil {
 		return fail(err)
 	}
-	_ = growBuffers(socket) // some kilobytes will pass
+	_ = growBuffers(socket) // only a few kilobytes are exchanged
 	transport := &quic.Transport{Conn: socket}
 	defer func() { _ = errors.Join(transport.Close(), socket.Close()) }()
 	var p proof
@@ -186,7 +186,7 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 	return answer, p, nil
 }
 
-// explainDial says why a node can't be asked.
+// explainDial turns a dial error into a JoinError.
 func explainDial(addr netip.AddrPort, err error) *JoinError {
 	var app *quic.ApplicationError
 	var tls *quic.TransportError
@@ -201,7 +201,7 @@ func explainDial(addr netip.AddrPort, err error) *JoinError {
 		"%s does not answer: %s", addr, explain(err))
 }
 
-// tlsConfig is that of a host with a token. It tells verified what the node at the other end has proven.
+// tlsConfig returns the TLS configuration of a joining host. It calls verified with the result of verifying the node.
 func (t Token) tlsConfig(verified func(proof, *JoinError)) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -221,18 +221,18 @@ func (t Token) tlsConfig(verified func(proof, *JoinError)) *tls.Config {
 
 // verify makes sure that the other end is a node of the mesh that made the token.
 func (t Token) verify(state tls.ConnectionState, now time.Time) (proof, *JoinError) {
-	const cure = "look at the address, and at where the token comes from; drover mesh token create makes one on a node of the mesh"
+	const hint = "look at the address, and at where the token comes from; drover mesh token create makes one on a node of the mesh"
 	if len(state.PeerCertificates) != 2 {
-		return proof{}, refusal(failedPrecondition, cure, "what answers there is no node of a drover mesh: it presents %d certificates, not 2", len(state.PeerCertificates))
+		return proof{}, refusal(failedPrecondition, hint, "what answers there is no node of a drover mesh: it presents %d certificates, not 2", len(state.PeerCertificates))
 	}
 	leaf, ca := state.PeerCertificates[0], state.PeerCertificates[1]
 	if got := fingerprint(ca); got != t.Authority {
-		return proof{}, refusal(failedPrecondition, cure,
+		return proof{}, refusal(failedPrecondition, hint,
 			"what answers there is not of the mesh that made the token, or somebody stands in between: its authority has the fingerprint %x, the token is of %x", got[:8], t.Authority[:8])
 	}
 	name, err := nameOf(leaf)
 	if err != nil {
-		return proof{}, refusal(failedPrecondition, cure, "what answers there is no node: %s", err)
+		return proof{}, refusal(failedPrecondition, hint, "what answers there is no node: %s", err)
 	}
 	if err := checkTime(name.node, leaf, now); err != nil {
 		return proof{}, refusal(failedPrecondition, "timedatectl shows and sets the clock", "%s (this host says that it is %s)", err, now.UTC().Format(time.RFC3339))
@@ -240,10 +240,10 @@ func (t Token) verify(state tls.ConnectionState, now time.Time) (proof, *JoinErr
 	roots := x509.NewCertPool()
 	roots.AddCert(ca)
 	if err := checkSignature(leaf, roots, now); err != nil {
-		return proof{}, refusal(failedPrecondition, cure, "the certificate of node %s was not signed by the authority of the mesh: %s", name.node, err)
+		return proof{}, refusal(failedPrecondition, hint, "the certificate of node %s was not signed by the authority of the mesh: %s", name.node, err)
 	}
 	if mesh, err := meshOf(ca); err != nil || mesh != name.mesh {
-		return proof{}, refusal(failedPrecondition, cure, "node %s is not of the mesh of its authority", name.node)
+		return proof{}, refusal(failedPrecondition, hint, "node %s is not of the mesh of its authority", name.node)
 	}
 	return proof{subject: name, authority: ca}, nil
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// founded is a mesh of one node, ams, that answers those who want to enrol.
+// founded is a mesh of one node, ams, that serves enrolment requests.
 type founded struct {
 	t     *testing.T
 	dir   string
@@ -28,7 +28,7 @@ type founded struct {
 	token transport.Token
 }
 
-// found starts a mesh. answer says what strangers, and nodes, are answered; the default admits everybody.
+// found starts a mesh. answer produces the responses to joining hosts and nodes; the default admits everyone.
 func found(t *testing.T, answer func(f *founded, c *transport.Conn, r transport.EnrolRequest) transport.EnrolAnswer) *founded {
 	t.Helper()
 	noStrays(t)
@@ -41,7 +41,7 @@ func foundBeside(t *testing.T, answer func(f *founded, c *transport.Conn, r tran
 	dir := filepath.Join(t.TempDir(), "ams")
 	try(t, transport.Found(dir, "prod", "ams"))
 	m := &mesh{t: t, addrs: map[string]netip.AddrPort{}}
-	m.watch(patience)
+	m.watch(testTimeout)
 	f := &founded{t: t, dir: dir, id: load(t, dir)}
 	f.node = m.start(transport.Config{Addr: netip.MustParseAddrPort("127.0.0.1:0"), Identity: f.id, Resolve: m.resolve, Log: quiet()})
 	f.token = transport.NewToken(f.id.Fingerprint())
@@ -81,7 +81,7 @@ func (f *founded) serve(answer func(f *founded, c *transport.Conn, r transport.E
 	})
 }
 
-// admit answers with all that a server gets.
+// admit responds with everything that a joining server gets.
 func (f *founded) admit(_ *transport.Conn, r transport.EnrolRequest) transport.EnrolAnswer {
 	key, err := r.PublicKey()
 	try(f.t, err)
@@ -144,7 +144,7 @@ func TestAHostJoinsAndIsANodeThen(t *testing.T) {
 	try(t, roundTrip(dial(t, fra, "ams", transport.API), "hello"))
 }
 
-// Each answer, or mesh, is one that a host must not join, and why.
+// Each case is a response or a mesh that a host must refuse, with the expected reason.
 func TestJoinRefuses(t *testing.T) {
 	for what, c := range map[string]struct {
 		answer func(f *founded, c *transport.Conn, r transport.EnrolRequest) transport.EnrolAnswer
@@ -207,7 +207,7 @@ func TestJoinRefuses(t *testing.T) {
 	}
 }
 
-// A node of another mesh stands at the address, and must never see the secret.
+// A node of another mesh listens at the address, and must never see the secret.
 func TestTheSecretGoesToTheRightMeshOnly(t *testing.T) {
 	f := found(t, func(*founded, *transport.Conn, transport.EnrolRequest) transport.EnrolAnswer {
 		t.Error("the wrong mesh was asked")
@@ -289,7 +289,7 @@ func TestNobodyAnswers(t *testing.T) {
 
 func TestReferrals(t *testing.T) {
 	able := found(t, nil)
-	var places atomic.Pointer[[]transport.Place] // an answer may be under way when its asker has given up
+	var places atomic.Pointer[[]transport.Place] // a handler may still run after its client has given up
 	plain := foundBeside(t, func(*founded, *transport.Conn, transport.EnrolRequest) transport.EnrolAnswer {
 		return transport.EnrolAnswer{Elsewhere: *places.Load()}
 	})
@@ -308,7 +308,7 @@ func TestReferrals(t *testing.T) {
 	}
 }
 
-// Strangers may open one stream, of one kind.
+// A joining host may open only one stream, of kind Enrol.
 func TestStrangersGetNothingElse(t *testing.T) {
 	f := found(t, nil)
 	echo(t, f.node, transport.API)

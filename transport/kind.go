@@ -9,26 +9,25 @@ type Kind uint8
 const (
 	Raft Kind = 1 // consensus between servers
 	API  Kind = 2 // HTTP, as package api serves it
-	Move Kind = 3 // the dialogue of a migration
+	Move Kind = 3 // the RPCs of a migration
 	Bulk Kind = 4 // images and layers; on a connection of its own, paced by Config.BulkRate
-	// Enrol asks for a certificate. It is the one kind that strangers may open too, see [Join]: Conn.Peer is
-	// "" then.
+	// Enrol requests a certificate. It is the only kind that joining hosts may open, see [Join]. Conn.Peer is "" for them.
 	Enrol Kind = 5
-	// Follow is what a server tells the nodes that follow its committed state.
+	// Follow carries a server's committed state to the nodes that follow it.
 	Follow Kind = 6
-	// Wide is Bulk for what is large: each direction takes as many connections as make it faster.
+	// Wide is Bulk for large transfers. Each direction adds connections as long as they make it faster.
 	Wide Kind = 7
 )
 
-// Kinds that are the transport's own.
+// Kinds that only the transport itself uses.
 const (
-	flow    Kind = 0x7e // a further flow of a wide stream
+	flow    Kind = 0x7e // an additional flow of a wide stream
 	padding Kind = 0x7f // data that the accepting side throws away, see Transport.Warm
 )
 
 func (k Kind) valid() bool { return k >= Raft && k <= Wide }
 
-// bulk tells whether a kind's streams are on bulk connections, and paced.
+// bulk reports whether streams of this kind are paced and use bulk connections.
 func (k Kind) bulk() bool { return k == Bulk || k == Wide || k == flow || k == padding }
 
 func (k Kind) String() string {
@@ -56,16 +55,16 @@ func (k Kind) String() string {
 	}
 }
 
-// accepted is the byte with which the accepting side answers the kind: ASCII's ACK.
+// accepted is the byte that the accepting side sends in response to the header: ASCII ACK.
 const accepted = 0x06
 
-// Codes of RESET_STREAM and STOP_SENDING. Those of users (Conn.Reset) begin at FirstUserCode.
+// Error codes of RESET_STREAM and STOP_SENDING. Codes for Conn.Reset begin at FirstUserCode.
 const (
 	codeClosed      = 0 // the other side has closed the stream and reads no more
-	codeUnknownKind = 1 // no such kind, or nobody listens for it
+	codeUnknownKind = 1 // unknown kind, or no listener for it
 	codeBusy        = 2 // the listener's queue is full
-	codeAborted     = 3 // closed in the midst of a write
-	codeNoHeader    = 4 // the kind did not arrive in time
+	codeAborted     = 3 // closed during a write
+	codeNoHeader    = 4 // the header did not arrive in time
 
 	// FirstUserCode is the smallest code that Conn.Reset should be given.
 	FirstUserCode = 16

@@ -25,7 +25,7 @@ func stacks() map[string]string {
 	return found
 }
 
-// strays returns the stacks of goroutines of ours that are not in known.
+// strays returns the stacks of goroutines that match ours and are not in known.
 func strays(known map[string]string) map[string]string {
 	found := stacks()
 	maps.DeleteFunc(found, func(id, stack string) bool {
@@ -34,10 +34,10 @@ func strays(known map[string]string) map[string]string {
 	return found
 }
 
-// noStrays fails the test if a goroutine that began during it is there long after it ended. It must
-// be called before the test registers what ends its goroutines.
+// noStrays fails the test if a goroutine that it started is still running long after it ended. Call it before registering the
+// cleanups that stop the test's goroutines.
 func noStrays(t testing.TB) {
-	known := stacks() // also those that have not run yet, which nobody can tell from others
+	known := stacks() // includes goroutines that have not run yet and so can't be identified
 	t.Cleanup(func() {
 		if err := awaitNoStrays(known, time.Minute); err != nil {
 			t.Error(err)
@@ -45,9 +45,9 @@ func noStrays(t testing.TB) {
 	})
 }
 
-// awaitNoStrays polls, since the runtime tells nobody when a goroutine ends.
-func awaitNoStrays(known map[string]string, patience time.Duration) error {
-	deadline := time.After(patience)
+// awaitNoStrays polls, because the runtime does not signal when a goroutine ends.
+func awaitNoStrays(known map[string]string, timeout time.Duration) error {
+	deadline := time.After(timeout)
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for {

@@ -19,9 +19,9 @@ type listener struct {
 	shutOnce sync.Once
 }
 
-// Listener claims the streams of a kind that peers open. Accept returns *[Conn]. Streams of a kind that no
-// listener has claimed are refused. While one is open, Listener returns the same one again; after its Close
-// a new one may be had. On a closed transport the listener is closed.
+// Listener returns the listener for incoming streams of a kind. Its Accept returns *[Conn]. Streams of a kind without a
+// listener are refused. Listener returns the same listener until that is closed, and then a new one. On a closed transport it
+// returns a closed listener.
 func (t *Transport) Listener(kind Kind) net.Listener {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +70,7 @@ func (l *listener) Accept() (net.Conn, error) {
 	}
 }
 
-// Close gives the kind back and refuses the streams that wait. Accepted ones go on.
+// Close unregisters the listener and refuses queued streams. Accepted streams stay open.
 func (l *listener) Close() error {
 	l.transport.mu.Lock()
 	if l.transport.listeners[l.kind] == l {

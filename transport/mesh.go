@@ -11,10 +11,10 @@ import (
 	"time"
 )
 
-// validName is RFC 1123's label: names are used in URLs, paths and host names.
+// validName matches an RFC 1123 label, because names are used in URLs, paths and host names.
 var validName = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
-// CheckNode says why a node can't have that name.
+// CheckNode returns an error if name is not a valid node name.
 func CheckNode(name string) error { return checkName("node", name) }
 
 func checkName(what, name string) error {
@@ -24,9 +24,8 @@ func checkName(what, name string) error {
 	return nil
 }
 
-// Found makes a mesh called meshName and the identity directory dir of its first node, with the key of the
-// mesh's authority in it, so that the node can admit others. It overwrites nothing and leaves nothing half
-// done.
+// Found creates a mesh called meshName and dir, the identity directory of its first node. The directory includes the key of the
+// mesh's authority, so that the node can admit others. Found overwrites nothing and leaves nothing behind on failure.
 func Found(dir, meshName, node string) error {
 	if err := errors.Join(checkName("mesh", meshName), checkName("node", node)); err != nil {
 		return err
@@ -43,16 +42,15 @@ func Found(dir, meshName, node string) error {
 	return m.write(dir)
 }
 
-// InitMesh makes a mesh called meshName: a certificate authority and a gossip key in dir, and an identity
-// directory dir/NODE for each of nodes, to be carried to that node:
+// InitMesh creates a mesh called meshName. It writes a certificate authority and a gossip key to dir. For each of nodes it
+// writes an identity directory dir/NODE, which the operator copies to that node:
 //
 //	ca.crt ca.key gossip.key
 //	NODE/{node.crt,node.key,ca.crt,gossip.key}
 //
-// The authority is valid for ten years, a node's certificate for 90 days. Keys are readable by their owner
-// only. A node that has ca.key in its identity directory can admit others; none gets it here. InitMesh
-// overwrites nothing: it returns an error that wraps [os.ErrExist] if dir has a mesh or one of the nodes. If
-// it fails, nothing of the mesh is left.
+// The authority is valid for ten years, a node's certificate for 90 days. Only their owner can read the keys. A node can admit
+// others if its identity directory has ca.key; InitMesh gives it to none. InitMesh overwrites nothing: it returns an error that
+// wraps [os.ErrExist] if dir already has a mesh or one of the nodes. On failure it removes the files that it created.
 func InitMesh(dir, meshName string, nodes []string) error {
 	if err := checkName("mesh", meshName); err != nil {
 		return err
@@ -79,7 +77,7 @@ func InitMesh(dir, meshName string, nodes []string) error {
 	if err != nil {
 		return err
 	}
-	// Written first and never over another, the key is also what keeps two of these calls apart.
+	// The key is written first and exclusively, so it also acts as a lock against a concurrent InitMesh.
 	if err := writeKey(filepath.Join(dir, caKeyFile), ca.key); err != nil {
 		return fmt.Errorf("making the authority of mesh %s: %w", meshName, err)
 	}
@@ -92,7 +90,7 @@ func InitMesh(dir, meshName string, nodes []string) error {
 	return nil
 }
 
-// fillMesh makes all of a mesh but its authority's key.
+// fillMesh creates all files of a mesh except the authority's key.
 func fillMesh(dir string, ca *Authority, nodes []string) error {
 	if err := writeGossipKey(filepath.Join(dir, gossipKeyFile), newGossipKey()); err != nil {
 		return err
@@ -114,8 +112,8 @@ func newGossipKey() []byte {
 	return key
 }
 
-// AddNode makes the identity directory dir/node in the directory of a mesh made by [InitMesh]. It
-// overwrites nothing and leaves nothing half done.
+// AddNode creates the identity directory dir/node in a mesh directory made by [InitMesh]. It overwrites nothing and leaves
+// nothing behind on failure.
 func AddNode(dir, node string) error {
 	if err := CheckNode(node); err != nil {
 		return err
@@ -138,7 +136,7 @@ func AddNode(dir, node string) error {
 	return m.write(filepath.Join(dir, node))
 }
 
-// make makes a node's key, and its certificate of generation 0: no enrolment stands behind it.
+// make generates a node's key and certificate. The generation is 0 because the node has no enrolment.
 func (ca *Authority) make(node string, gossipKey []byte) (material, error) {
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
@@ -148,8 +146,8 @@ func (ca *Authority) make(node string, gossipKey []byte) (material, error) {
 	return material{node: node, key: private, certificate: der, authority: ca.cert.Raw, gossipKey: gossipKey}, err
 }
 
-// RenewNode gives the identity directory dir/node a new certificate for its key, valid for 90 days from
-// now. Only node.crt has to be carried to the node.
+// RenewNode writes a new certificate for the existing key to the identity directory dir/node. It is valid for 90 days from now.
+// Only node.crt has to be copied to the node.
 func RenewNode(dir, node string) error {
 	if err := CheckNode(node); err != nil {
 		return err

@@ -34,25 +34,25 @@ func newMesh(t testing.TB, nodes ...string) *mesh {
 	}
 	m := &mesh{t: t, dir: dir, addrs: map[string]netip.AddrPort{}}
 	if _, ok := t.(*testing.T); ok {
-		m.watch(patience)
+		m.watch(testTimeout)
 	}
 	return m
 }
 
-// patience is some times what the slowest test takes on a busy machine.
-const patience = 3 * time.Minute
+// testTimeout is several times the duration of the slowest test on a busy machine.
+const testTimeout = 3 * time.Minute
 
-// watch fails a test that takes too long: it says where everything stands and closes the transports, so that
-// whatever waits for one ends with an error.
-func (m *mesh) watch(patience time.Duration) {
+// watch fails a test that takes too long. It dumps the goroutines and closes the transports, so that blocked calls return an
+// error.
+func (m *mesh) watch(timeout time.Duration) {
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		select {
 		case <-done:
-		case <-time.After(patience):
+		case <-time.After(timeout):
 			stacks := make([]byte, 1<<20)
-			m.t.Errorf("stuck after %v:\n%s", patience, stacks[:runtime.Stack(stacks, true)])
+			m.t.Errorf("stuck after %v:\n%s", timeout, stacks[:runtime.Stack(stacks, true)])
 			m.mu.Lock()
 			open := slices.Clone(m.transports)
 			m.mu.Unlock()
@@ -77,7 +77,7 @@ func (m *mesh) resolve(node string) (netip.AddrPort, error) {
 	return addr, nil
 }
 
-// route makes the others find a node at addr.
+// route makes a node's name resolve to addr.
 func (m *mesh) route(node string, addr netip.AddrPort) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -110,7 +110,7 @@ func (m *mesh) start(config transport.Config) *transport.Transport {
 	return tr
 }
 
-// echo serves a kind by sending back what comes until the peer closes its direction.
+// echo serves a kind by sending back all data until the peer closes its write direction.
 func echo(t testing.TB, tr *transport.Transport, kind transport.Kind) {
 	t.Helper()
 	l := tr.Listener(kind)
@@ -151,7 +151,7 @@ func dial(t testing.TB, tr *transport.Transport, node string, kind transport.Kin
 	return conn
 }
 
-// roundTrip sends a text over an echoing stream and returns the error, if it doesn't come back.
+// roundTrip sends text over an echo stream and returns an error if it doesn't come back.
 func roundTrip(conn *transport.Conn, text string) error {
 	if _, err := io.WriteString(conn, text); err != nil {
 		return err

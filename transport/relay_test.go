@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// relay is a link on loopback: what is sent to its address reaches the target after a delay, at a rate,
-// through a queue that drops what it can't hold; the way back is a link alike.
+// relay emulates a link on loopback. It forwards packets to the target with a delay and a rate limit, through a queue that
+// drops on overflow. The reverse direction works the same way.
 type relay struct {
 	front  *net.UDPConn
 	target *net.UDPAddr
@@ -29,7 +29,7 @@ type linkSpec struct {
 	delay time.Duration // one way
 	rate  float64       // bytes/s; 0: unlimited
 	queue int           // bytes; 0: unlimited
-	loss  int           // one packet in so many is lost; 0: none
+	loss  int           // one in this many packets is lost; 0: none
 }
 
 // direction counts what one direction carried, in bytes of IP packets.
@@ -118,7 +118,7 @@ func (r *relay) isClosed() bool {
 	return r.closed
 }
 
-// pipe delays packets. Its queue is what hasn't begun to leave at the link's rate.
+// pipe delays packets. Its queue holds the packets that the link has not started to send.
 type pipe struct {
 	link    linkSpec
 	free    time.Time // when the link has sent all that is queued

@@ -34,7 +34,7 @@ func TestRenewedCertificatesAreUsedWithoutAPause(t *testing.T) {
 		t.Errorf("valid until %v, then until %v", was.Expires, renewed.Expires)
 	}
 	try(t, roundTrip(before, "after"))
-	// What is dialled from now on shows the new one.
+	// New connections present the new certificate.
 	ams.Close()
 	transport.AwaitSessions(within(t, 10*time.Second), fra, 0)
 	again := m.start(m.config("ams"))

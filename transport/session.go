@@ -12,51 +12,51 @@ import (
 )
 
 const (
-	// lingers is how many heartbeats a retired connection outlives its last stream, for what is still on its way.
-	lingers = 3
-	// spares is for how many heartbeats a connection that only flows need waits for the next one.
-	spares = 30
-	// rests is the same for the others. Nodes that once had something to say to each other would else send heartbeats for ever: in a large
-	// mesh each to all others.
+	// lingerBeats is how many heartbeats a retired connection stays open after its last stream, for data still in flight.
+	lingerBeats = 3
+	// flowIdleBeats is after how many idle heartbeats a connection that carries only extra flows is retired.
+	flowIdleBeats = 30
+	// rests is the same limit for other connections. Without it, nodes that once talked would exchange heartbeats for ever, and
+	// in a large mesh every node would send them to all others.
 	rests = 120
 )
 
-// headerTimeout is how long a new stream may take to say its kind.
+// headerTimeout is how long a new stream may take to send its header.
 const headerTimeout = 5 * time.Second
 
-// headerSize is the length of a stream's header: its kind, the id of a wide stream, and zeros, which are not looked at. Together with
-// the rest of a packet it is more than the 42 bytes (quic-go's protocol.MinStatelessResetSize) up to which
-// a restarted agent doesn't say that it knows nothing of the connection; so is the payload of a heartbeat.
+// headerSize is the length of a stream's header: its kind, the ID of a wide stream, and ignored zeros. A restarted agent sends
+// a stateless reset only for packets of more than 42 bytes (quic-go's protocol.MinStatelessResetSize). The header makes its
+// packet larger than that. A heartbeat's payload has the same size for the same reason.
 const headerSize = 16
 
 // session is one QUIC connection with an authenticated peer.
 type session struct {
 	transport *Transport
 	conn      *quic.Conn
-	peer      string  // "" is a stranger, see acceptStranger
-	subject   subject // of the peer's certificate
-	waits     int64   // for so many heartbeats without a stream, then it is retired; 0: never, the other end does that
+	peer      string  // "" for a joining host, see acceptJoiner
+	subject   subject // from the peer's certificate
+	waits     int64   // idle heartbeats before it is retired; 0: never, the other end retires it
 
-	broken          atomic.Bool // a stream said so, which can be a moment before the connection's context does
-	retired         atomic.Bool // takes no new streams, and is closed when its last one is
+	broken          atomic.Bool // a stream has failed, which can happen just before the connection's context ends
+	retired         atomic.Bool // takes no new streams, and closes after its last one
 	streams         atomic.Int64
 	unused          atomic.Int64 // heartbeats since it last had a stream
 	payloadSent     atomic.Int64
 	payloadReceived atomic.Int64
-	warmRate        atomic.Uint64             // bytes a second that were under way then
+	warmRate        atomic.Uint64             // bytes per second, as measured by Warm
 	warmWindow      atomic.Uint64             // the congestion window, in bytes, that filled the path when Warm was done; 0: never
-	warmed          atomic.Pointer[time.Time] // when the peer last did that; nil: never
-	lastHeard       atomic.Pointer[time.Time] // when anything last arrived, at most a heartbeat too late; nil: never
+	warmed          atomic.Pointer[time.Time] // when the peer last warmed the connection; nil: never
+	lastHeard       atomic.Pointer[time.Time] // when a packet last arrived, up to a heartbeat late; nil: never
 }
 
-// alive tells whether new streams may be opened.
+// alive reports whether new streams may be opened.
 func (s *session) alive() bool {
 	return s.conn.Context().Err() == nil && !s.broken.Load() && !s.retired.Load()
 }
 
-// close returns once the peer has been told.
+// close closes the connection and returns once the peer has been notified.
 func (s *session) close(reason string) {
-	_ = s.conn.CloseWithError(codeClosed, reason) // its error is that the connection was closed already
+	_ = s.conn.CloseWithError(codeClosed, reason) // it fails only if the connection is already closed
 }
 
 func (s *session) heard() {
@@ -64,15 +64,14 @@ func (s *session) heard() {
 	s.lastHeard.Store(&now)
 }
 
-// heardWithin tells whether anything arrived in the last d, by the monotonic clock, give or take a heartbeat.
+// heardWithin reports whether a packet arrived in the last d. It uses the monotonic clock and is accurate to one heartbeat.
 func (s *session) heardWithin(d time.Duration) bool {
 	last := s.lastHeard.Load()
 	return last != nil && time.Since(*last) < d
 }
 
-// beat sends heartbeats until the connection ends. They are datagrams (RFC 9221), which the peer
-// acknowledges and drops. quic-go's own keep-alive is a packet too small to be answered with a stateless
-// reset, and doesn't tell whether the peer was heard.
+// beat sends heartbeats until the connection ends. They are datagrams (RFC 9221), which the peer acknowledges and drops.
+// quic-go's own keep-alive is too small to trigger a stateless reset, and does not report whether the peer responded.
 func (s *session) beat() {
 	tick := time.NewTicker(heartbeat)
 	defer tick.Stop()
@@ -91,14 +90,14 @@ func (s *session) beat() {
 			s.unused.Store(0)
 		}
 		switch unused := s.unused.Load(); {
-		case unused > lingers && s.retired.Load():
+		case unused > lingerBeats && s.retired.Load():
 			s.close("it is not needed any more")
 			return
 		case s.waits > 0 && unused > s.waits:
 			s.retired.Store(true)
 			s.unused.Store(0)
 		}
-		_ = s.conn.SendDatagram(make([]byte, headerSize)) // its error is that the connection has ended
+		_ = s.conn.SendDatagram(make([]byte, headerSize)) // it fails only if the connection has ended
 	}
 }
 
@@ -140,7 +139,7 @@ func (s *session) acceptStream(stream *quic.Stream) {
 	}
 	id := flowID(header[1:])
 	if Kind(header[0]) == flow {
-		_, _ = stream.Write([]byte{accepted}) // who joins needs no answer, but as a sign of life
+		_, _ = stream.Write([]byte{accepted}) // the opener uses the response only as a sign of life
 		s.transport.wide.join(s.transport.ctx, wideID{s.peer, id}, accept(s, stream, flow))
 		return
 	}
@@ -153,7 +152,7 @@ func (s *session) acceptStream(stream *quic.Stream) {
 	if c.kind == Wide {
 		s.transport.wide.begin(c, id)
 	}
-	// A peer that has said all and closed the stream reads no answer any more; what it said is served all the same.
+	// A peer that has written everything and closed the stream no longer reads the response. Its stream is still served.
 	var unwanted *quic.StreamError
 	if _, err := stream.Write([]byte{accepted}); err != nil && !errors.As(err, &unwanted) {
 		c.Reset(codeNoHeader)

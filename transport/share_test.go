@@ -69,13 +69,13 @@ func TestMovesShareTheBulkRateFairly(t *testing.T) {
 		t.Errorf("%d bytes in %.1f s, with %d a second allowed", total, took, rate)
 	}
 	for i := range arrived {
-		if share := float64(arrived[i].Load()) / float64(total); share < 0.05 || share > 0.6 { // what one can't use the others take
+		if share := float64(arrived[i].Load()) / float64(total); share < 0.05 || share > 0.6 { // others take any unused share
 			t.Errorf("stream %d of 4 has %.2f of the rate", i, share)
 		}
 	}
 }
 
-// What consensus says doesn't wait for the pages of a move whose bulk rate is below that of the link.
+// Consensus traffic doesn't wait behind the pages of a move if the bulk rate is below the link's rate.
 func TestControlDoesNotWaitForBulk(t *testing.T) {
 	const delay = 20 * time.Millisecond
 	m := newMesh(t, "ams", "fra")
@@ -105,7 +105,7 @@ func TestControlDoesNotWaitForBulk(t *testing.T) {
 		took = append(took, time.Since(begun))
 	}
 	slices.Sort(took)
-	if median := took[len(took)/2]; median < 2*delay || median > 2*delay+300*time.Millisecond { // to wait for its turn among them would take twice that
+	if median := took[len(took)/2]; median < 2*delay || median > 2*delay+300*time.Millisecond { // queueing would take twice that
 		t.Errorf("%d exchanges over a link of %v one way took %v, at most %v", len(took), delay, median, took[len(took)-1])
 	}
 }

@@ -12,9 +12,8 @@ import (
 // socketBuffer holds 60 ms of 1 Gbit/s, so that a busy core loses no packet. quic-go wants 7 MB.
 const socketBuffer = 8 << 20
 
-// growBuffers gives the socket large buffers, past net.core.[rw]mem_max if this process may
-// (CAP_NET_ADMIN). If it can't, quic-go's own complaint, which goes to the default logger, is silenced: the
-// caller logs the error.
+// growBuffers enlarges the socket's buffers, beyond net.core.[rw]mem_max if the process has CAP_NET_ADMIN. On failure it
+// silences quic-go's own warning, which would go to the default logger, because the caller logs the error.
 func growBuffers(socket *net.UDPConn) error {
 	raw, err := socket.SyscallConn()
 	if err != nil {

@@ -12,56 +12,59 @@ import (
 )
 
 const (
-	// maxFlows is how many connections a wide stream takes at most. From each quic-go's Reno gets as much as the path's losses leave it:
-	// with 0.01 % of them and a round trip of 100 ms some 12 Mbit/s, whatever the link carries (RFC 5348, section 3.1).
+	// maxFlows is the most connections that a wide stream uses. Packet loss limits what quic-go's Reno gets from each: about 12
+	// Mbit/s at 0.01 % loss and a 100 ms round trip, whatever the link's capacity (RFC 5348, section 3.1).
 	maxFlows = 16
-	// wideFrom is after how many bytes a stream takes another connection: a shorter one is over before that is of use.
+	// wideFrom is how many bytes a stream sends before it adds a connection. A shorter stream ends before that would help.
 	wideFrom = 1 << 20
-	// trial and trialRTTs are how long a flow has at least to show whether it is of use: slow start takes some eight round trips.
+	// trial and trialRTTs set the minimum time for measuring whether a new flow helps. Slow start takes about eight round
+	// trips.
 	trial     = 500 * time.Millisecond
 	trialRTTs = 10
-	// segmentSize is what a flow carries at a time, in bytes: so little that a slow one keeps nobody waiting.
+	// segmentSize is the maximum payload of a segment, in bytes. It is small so that a slow flow does not hold up the others.
 	segmentSize = 16 << 10
-	// maxTrain is how many of them a fast flow takes at once, and trains into how many parts its congestion window is cut at least. At the
-	// end of each write a connection runs dry, and sends a short packet by itself.
+	// maxTrain is the most segments that a fast flow sends in one write. A write is also limited to 1/trains of the congestion
+	// window. Batching helps because a connection runs out of data after each write and sends a short packet.
 	maxTrain = 8
 	trains   = 4
-	// segmentHeader is the segment's number and its size, 32 bits each, big-endian. The end has the next number, and no size.
+	// segmentHeader is the size of a segment's header: number and size, 32 bits each, big-endian. The end marker has the next
+	// number and size 0.
 	segmentHeader = 8
 )
 
-// spread is the end of a wide stream that is written to. What is written is cut into segments, and each flow takes one as soon as it
-// has sent the last: so a fast connection carries more than a slow one. The first flow is the stream itself; others join it while those that
-// are there are not enough, for as long as that makes the stream faster: on a link that one connection fills, or others do, there are two.
+// spread is the sending end of a wide stream. It cuts the data into segments. Each flow takes a new segment as soon as it has
+// sent the previous one, so a fast connection carries more than a slow one. The first flow is the stream itself. More are added
+// while the writer has to wait, as long as they make the stream faster. On a link that one connection or other traffic already
+// fills, there are two flows.
 type spread struct {
 	main *Conn
 	id   flowID
 
-	free     chan []byte // segments that nobody uses: two for each flow that there may be
-	full     chan []byte // those to be sent: there is room for all
+	free     chan []byte // unused segment buffers: two for each possible flow
+	full     chan []byte // segments to send; it can hold all buffers
 	deadline *deadline
 	carriers sync.WaitGroup
-	joining  context.Context //nolint:containedctx // of connections that are being made
+	joining  context.Context //nolint:containedctx // context of the flows that are being dialled
 	enough   context.CancelFunc
 
-	writing  sync.Mutex // held during Write
-	next     uint32     // number of the segment to come
-	sent     int        // bytes
-	ended    bool       // full is closed
-	gain     gain
-	courtesy courtesy
+	writing         sync.Mutex // held during Write
+	next            uint32     // number of the next segment
+	sent            int        // bytes
+	ended           bool       // full is closed
+	gain            gain
+	congestionCheck congestionCheck
 
-	mu    sync.Mutex
-	flows []*Conn       // that have joined
-	joins int           // how many are joining
-	fate  error         // why no more is sent
-	over  chan struct{} // closed when fate is set
+	mu      sync.Mutex
+	flows   []*Conn       // the additional flows
+	joins   int           // number of flows being dialled
+	failure error         // why sending has stopped
+	over    chan struct{} // closed when failure is set
 }
 
 func newSpread(main *Conn, id flowID) *spread {
 	s := &spread{
-		courtesy: courtesy{least: main.session.transport.leastRTT(main.Peer())},
-		main:     main, id: id, deadline: newDeadline(), over: make(chan struct{}),
+		congestionCheck: congestionCheck{least: main.session.transport.leastRTT(main.Peer())},
+		main:            main, id: id, deadline: newDeadline(), over: make(chan struct{}),
 		free: make(chan []byte, 2*maxFlows), full: make(chan []byte, 2*maxFlows),
 	}
 	for range cap(s.free) {
@@ -93,7 +96,7 @@ func (s *spread) carry(c *Conn) {
 	}
 }
 
-// couple appends a segment to train, and those that wait behind it, up to n in all.
+// couple appends segment to train, followed by queued segments, up to n in total.
 func (s *spread) couple(train, segment []byte, n int) []byte {
 	for more := true; more; {
 		train = append(train, segment...)
@@ -110,7 +113,7 @@ func (s *spread) couple(train, segment []byte, n int) []byte {
 	return train
 }
 
-// Write returns when p is on its way, or will be soon.
+// Write returns once all of p is queued for sending.
 func (s *spread) Write(p []byte) (n int, err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -140,12 +143,12 @@ func (s *spread) Write(p []byte) (n int, err error) {
 	}
 }
 
-// take waits for a segment that nobody uses.
+// take waits for a free segment buffer.
 func (s *spread) take() ([]byte, error) {
 	timeout := s.deadline.passed()
 	select {
 	case <-s.over:
-		return nil, s.fate
+		return nil, s.failure
 	case <-timeout:
 		return nil, os.ErrDeadlineExceeded
 	default:
@@ -163,25 +166,25 @@ func (s *spread) take() ([]byte, error) {
 	case segment := <-s.free:
 		return segment, nil
 	case <-s.over:
-		return nil, s.fate
+		return nil, s.failure
 	case <-timeout:
 		return nil, os.ErrDeadlineExceeded
 	}
 }
 
-// widen doubles the flows, if that was of use the last time and the path has room for more.
+// widen doubles the number of flows if the last doubling helped and the path is not congested.
 func (s *spread) widen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 1 + len(s.flows)
-	if s.joins > 0 || s.fate != nil || s.sent < wideFrom || n == maxFlows {
+	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n == maxFlows {
 		return
 	}
 	t := s.main.session.transport
 	path, now := s.main.session.conn.ConnectionStats(), time.Now()
 	while := max(trial, trialRTTs*path.SmoothedRTT)
-	crowded := s.courtesy.crowded(path.LatestRTT, while/2, now)
-	if crowded && n > 1 || !s.gain.more(n, s.sent, while, now) {
+	congested := s.congestionCheck.congested(path.LatestRTT, while/2, now)
+	if congested && n > 1 || !s.gain.more(n, s.sent, while, now) {
 		return
 	}
 	for i := range min(n, maxFlows-n) {
@@ -191,11 +194,11 @@ func (s *spread) widen() {
 	}
 }
 
-// join adds a flow. Its connection is there already if another stream has needed it.
+// join adds a flow. It reuses the lane's connection if another stream has already dialled it.
 func (s *spread) join(o opening) {
 	t := s.main.session.transport
 	c, err := t.open(s.joining, s.main.Peer(), o)
-	if err != nil { // those that are there must do, and none is tried again
+	if err != nil { // continue with the existing flows; joins stays above 0, so there is no retry
 		s.carriers.Done()
 		t.config.Log.Debug("a transfer gets no further connection", "peer", s.main.Peer(), "err", err)
 		return
@@ -203,7 +206,7 @@ func (s *spread) join(o opening) {
 	s.mu.Lock()
 	s.flows = append(s.flows, c)
 	s.joins--
-	gone := s.fate != nil
+	gone := s.failure != nil
 	s.mu.Unlock()
 	if gone {
 		c.Reset(codeAborted)
@@ -211,7 +214,7 @@ func (s *spread) join(o opening) {
 	s.carry(c)
 }
 
-// end sends what was written, and then the end. It doesn't wait for that.
+// end sends the queued segments and then the end marker, in the background.
 func (s *spread) end() {
 	s.writing.Lock()
 	defer s.writing.Unlock()
@@ -221,7 +224,7 @@ func (s *spread) end() {
 	s.ended = true
 	close(s.full)
 	s.enough()
-	s.main.session.streams.Add(1) // it lasts longer than its Conn
+	s.main.session.streams.Add(1) // the QUIC stream outlives its Conn
 	s.main.session.transport.wg.Go(func() {
 		defer s.main.session.streams.Add(-1)
 		s.carriers.Wait()
@@ -229,14 +232,15 @@ func (s *spread) end() {
 			s.abort(err, codeAborted)
 			return
 		}
-		_ = s.main.stream.Close() // its errors say that it has ended already
+		_ = s.main.stream.Close() // it fails only if the stream has already ended
 		for _, c := range s.flows {
 			_ = c.Close()
 		}
 	})
 }
 
-// close is end, but for a Write that is under way: it fails, and the peer doesn't take the part for the whole.
+// close is like end, but aborts the stream if a Write is in progress. That Write fails, and the peer does not mistake the
+// partial data for a complete stream.
 func (s *spread) close() {
 	if !s.writing.TryLock() {
 		s.abort(net.ErrClosed, codeAborted)
@@ -246,14 +250,14 @@ func (s *spread) close() {
 	s.end()
 }
 
-// abort drops what isn't sent yet. fate is what Write says from then on.
-func (s *spread) abort(fate error, code uint64) {
+// abort drops unsent data. Later calls of Write return failure.
+func (s *spread) abort(failure error, code uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.fate != nil {
+	if s.failure != nil {
 		return
 	}
-	s.fate = fate
+	s.failure = failure
 	close(s.over)
 	s.enough()
 	s.main.stream.CancelWrite(quic.StreamErrorCode(code))

@@ -31,7 +31,7 @@ func (st *Stats) add(s *session) {
 	st.WireReceived += int64(c.BytesReceived + c.PacketsReceived*header)
 }
 
-// Stats returns the totals of what went to and came from a node.
+// Stats returns the traffic totals for a node.
 func (t *Transport) Stats(node string) Stats {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -47,11 +47,11 @@ func (t *Transport) Stats(node string) Stats {
 	return st
 }
 
-// processed is how many datagrams all connections have taken.
+// processed returns the total number of datagrams that all connections have processed.
 func (t *Transport) processed() uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	n := t.buried
+	n := t.closedPackets
 	for s := range t.sessions {
 		n += s.conn.ConnectionStats().PacketsReceived
 	}
@@ -61,8 +61,8 @@ func (t *Transport) processed() uint64 {
 // BytesSent returns the bytes on the wire to a node since the transport was opened: Stats.WireSent.
 func (t *Transport) BytesSent(node string) int64 { return t.Stats(node).WireSent }
 
-// Rate is about what the path to a node carries in bytes a second, as Warm has found it, or Config.BulkRate if that is less. It
-// is 0 if nobody has.
+// Rate returns the approximate throughput to a node in bytes per second, as measured by Warm and capped at Config.BulkRate. It
+// is 0 if no connection to the node was warmed.
 func (t *Transport) Rate(node string) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,8 +78,8 @@ func (t *Transport) Rate(node string) float64 {
 	return rate
 }
 
-// RTT returns the smoothed round-trip time to a node, the least over its connections, since queues of our
-// own bulk data don't count. If there is none it is that of the last one, 0 if there never was any.
+// RTT returns the smoothed round-trip time to a node. It takes the minimum over the node's connections, to exclude queues
+// caused by this node's own bulk data. Without a connection it returns the value of the last one, or 0 if there never was one.
 func (t *Transport) RTT(node string) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()

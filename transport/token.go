@@ -13,10 +13,10 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// tokenPrefix names what a token is, and the version of its form.
+// tokenPrefix marks a string as a token and gives the version of its format.
 const tokenPrefix = "drover1-"
 
-// tokenLetters are base32's (RFC 4648) in lower case: nothing to quote, and case doesn't matter.
+// tokenLetters is lower-case base32 (RFC 4648), which needs no quoting and can be parsed in either case.
 var tokenLetters = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
 const (
@@ -24,42 +24,42 @@ const (
 	tokenSize   = tokenSecret + sha256.Size + crc32.Size
 )
 
-// A Token is what an operator carries from a mesh to a host that is to join it: a secret that admits the
-// host, and the fingerprint of the mesh's authority, by which the host knows the mesh.
+// A Token lets a host join a mesh; an operator copies it to the host. It holds a secret that admits the host, and the
+// fingerprint of the mesh's authority, with which the host verifies the mesh.
 //
-// As text it is "drover1-" and, in base32, the secret, the fingerprint and a CRC-32 of both (IEEE 802.3, big
-// endian), which tells a typing error from a token that isn't known.
+// Its text form is "drover1-" followed by the base32 of the secret, the fingerprint and a CRC-32 of both (IEEE 802.3, big
+// endian). The checksum distinguishes a typing error from an unknown token.
 type Token struct {
 	Secret    [tokenSecret]byte
 	Authority Fingerprint
 }
 
-// NewToken makes a token for the mesh of that authority.
+// NewToken generates a token for the mesh with the given authority.
 func NewToken(authority Fingerprint) Token {
 	t := Token{Authority: authority}
 	rand.Read(t.Secret[:])
 	return t
 }
 
-// String is the whole token, secret and all.
+// String returns the whole token, including the secret.
 func (t Token) String() string {
 	b := append(t.Secret[:], t.Authority[:]...)
 	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b))
 	return tokenPrefix + tokenLetters.EncodeToString(b)
 }
 
-// ID names the token where its secret must not be seen. It follows from the secret's hash.
+// ID identifies the token without revealing its secret. It is derived from the secret's hash.
 func (t Token) ID() string {
 	hash := sha256.Sum256(t.Secret[:])
 	return tokenLetters.EncodeToString(hash[:5])
 }
 
-// Hash is what the mesh keeps of the secret.
+// Hash returns the hash of the secret. The mesh stores this hash, not the secret.
 func (t Token) Hash() state.Digest {
 	return state.Digest(fmt.Sprintf("sha256:%x", sha256.Sum256(t.Secret[:])))
 }
 
-// ParseToken reads what String wrote, in letters of either case. Its errors never hold the token.
+// ParseToken parses the output of String, in upper or lower case. Its errors never contain the token.
 func ParseToken(text string) (Token, error) {
 	text = strings.ToLower(text)
 	letters, ok := strings.CutPrefix(text, tokenPrefix)

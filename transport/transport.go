@@ -18,45 +18,44 @@ import (
 )
 
 const (
-	// dialTimeout bounds Dial, so that a node that is down costs no more.
+	// dialTimeout limits how long Dial waits for a node that is down.
 	dialTimeout = 5 * time.Second
 
-	// idleTimeout is the least that quic-go accepts (its protocol.MinRemoteIdleTimeout). It is counted from
-	// the first packet sent after the last one received (RFC 9000, section 10.1), so at most heartbeat later.
+	// idleTimeout is the minimum that quic-go accepts (its protocol.MinRemoteIdleTimeout). It starts with the first packet sent
+	// after the last one received (RFC 9000, section 10.1), which is at most one heartbeat later.
 	idleTimeout = 5 * time.Second
-	// heartbeat is how often each end of a connection sends something, also when it has nothing to say.
+	// heartbeat is how often each end of a connection sends a packet, even when idle.
 	heartbeat = time.Second
 
 	// DeadAfter is how long a cut link or a dead peer can stay unnoticed.
 	DeadAfter = idleTimeout + heartbeat
 )
 
-// Flow control windows: 1 Gbit/s x 100 ms are 12.5 MB in flight. They start large, since a move can't wait
-// for their growth.
+// Flow control windows: 1 Gbit/s x 100 ms is 12.5 MB in flight. They start large because a move can't wait for them to grow.
 const (
 	initialStreamWindow     = 8 << 20
 	initialConnectionWindow = 16 << 20
 	maxStreamWindow         = 32 << 20
 	maxConnectionWindow     = 64 << 20
-	maxStreams              = 4096 // open at once on a connection, a direction
+	maxStreams              = 4096 // open streams per connection and direction
 )
 
-// connectionIDLength makes collisions between the connections of an agent and those of its predecessor, to
-// which stateless resets are still answered, improbable. quic-go's default is 4.
+// connectionIDLength makes it unlikely that a new connection ID collides with one from before a restart, which must still get a
+// stateless reset. quic-go's default is 4.
 const connectionIDLength = 8
 
-// verifiedHandshakes is how many handshakes a second are taken before source addresses are verified
-// (Retry, RFC 9000, section 8.1.2), which costs those who dial a round trip.
+// verifiedHandshakes is how many handshakes per second are accepted before source addresses are verified (Retry, RFC 9000,
+// section 8.1.2). Verification costs the dialler one round trip.
 const verifiedHandshakes = 64
 
-// Config is what a [Transport] needs. All but BulkRate and Revoked is required.
+// Config configures a [Transport]. All fields except BulkRate and Revoked are required.
 type Config struct {
 	Addr     netip.AddrPort                            // UDP address to listen on; port 0 picks one
-	Identity *Identity                                 // of this node
+	Identity *Identity                                 // this node's credentials
 	Resolve  func(node string) (netip.AddrPort, error) // finds a peer's UDP address; must not block long
-	BulkRate int64                                     // of all Bulk streams together, bytes/s; 0: unlimited
+	BulkRate int64                                     // limit for all Bulk streams together, bytes/s; 0: unlimited
 	Log      *slog.Logger
-	// Revoked says why a node's certificates of that generation are void, or returns "". It must not block.
+	// Revoked returns why a node's certificates of that generation are revoked, or "" if they are not. It must not block.
 	Revoked func(node string, generation uint64) (reason string)
 }
 
@@ -67,7 +66,7 @@ type Transport struct {
 	quic    *quic.Transport
 	server  *quic.Listener
 	limiter *rate.Limiter // nil: unlimited
-	gate    gate          // for strangers
+	gate    gate          // limits joining hosts
 	wide    *wideStreams
 
 	identity atomic.Pointer[Identity]
@@ -76,14 +75,14 @@ type Transport struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // every goroutine of the transport
 
-	mu        sync.Mutex
-	closed    bool
-	dialled   map[route]*dialling
-	sessions  map[*session]struct{}    // alive, dialled and accepted
-	past      map[string]*Stats        // by peer: totals of the sessions that are gone
-	buried    uint64                   // datagrams that all of them have taken
-	trips     map[string]time.Duration // by peer: the round-trip time of the last of them
-	listeners map[Kind]*listener
+	mu            sync.Mutex
+	closed        bool
+	dialled       map[route]*dialling
+	sessions      map[*session]struct{}    // live sessions, both dialled and accepted
+	past          map[string]*Stats        // by peer: totals of closed sessions
+	closedPackets uint64                   // datagrams processed by closed sessions
+	trips         map[string]time.Duration // by peer: round-trip time of the last closed session
+	listeners     map[Kind]*listener
 }
 
 // Listen opens the socket and accepts connections from nodes of the same mesh. The caller closes the
@@ -156,11 +155,11 @@ func (t *Transport) Addr() netip.AddrPort {
 // Node returns the name of this node.
 func (t *Transport) Node() string { return t.config.Identity.Node }
 
-// Identity returns the identity that new connections prove this node with.
+// Identity returns the identity that new connections use.
 func (t *Transport) Identity() *Identity { return t.identity.Load() }
 
-// SetIdentity lets connections that are made from now on prove this node with another certificate. Those that
-// are there go on. The identity is that of Config but for its certificate, see [Identity.Renew].
+// SetIdentity makes new connections use another certificate. Existing connections are not affected. Only the certificate may
+// differ from Config.Identity, see [Identity.Renew].
 func (t *Transport) SetIdentity(id *Identity) error {
 	if was := t.identity.Load(); id.subject() != was.subject() || id.resetKey != was.resetKey {
 		return fmt.Errorf("the identity of %s with another key can't take the place of that of %s", id.subject().uri(), was.subject().uri())
@@ -169,7 +168,7 @@ func (t *Transport) SetIdentity(id *Identity) error {
 	return nil
 }
 
-// revoked is Config.Revoked.
+// revoked calls Config.Revoked, if it is set.
 func (t *Transport) revoked(s subject) string {
 	if t.config.Revoked == nil {
 		return ""
@@ -177,7 +176,7 @@ func (t *Transport) revoked(s subject) string {
 	return t.config.Revoked(s.node, s.generation)
 }
 
-// CloseRevoked ends the connections whose certificates Config.Revoked says are void by now.
+// CloseRevoked closes the connections whose certificates Config.Revoked now reports as revoked.
 func (t *Transport) CloseRevoked() {
 	t.mu.Lock()
 	sessions := slices.Collect(maps.Keys(t.sessions))
@@ -190,9 +189,8 @@ func (t *Transport) CloseRevoked() {
 	}
 }
 
-// Close tells all peers (CONNECTION_CLOSE), ends all streams with net.ErrClosed, listeners included, and
-// waits for the transport's goroutines. Data written but not yet delivered is lost: users close their
-// streams first. Closing twice is harmless.
+// Close notifies all peers (CONNECTION_CLOSE), ends all streams and listeners with net.ErrClosed, and waits for the transport's
+// goroutines. Undelivered data is lost, so callers should close their streams first. Closing twice is harmless.
 func (t *Transport) Close() error {
 	t.mu.Lock()
 	if t.closed {
@@ -230,11 +228,11 @@ func (t *Transport) acceptConnections() {
 			return
 		}
 		if conn.ConnectionState().TLS.NegotiatedProtocol == joinALPN {
-			t.wg.Go(func() { t.acceptStranger(conn) })
+			t.wg.Go(func() { t.acceptJoiner(conn) })
 			continue
 		}
 		name, err := nameOf(conn.ConnectionState().TLS.PeerCertificates[0])
-		if err != nil { // verify has seen the same certificate
+		if err != nil { // verify has already accepted this certificate
 			_ = conn.CloseWithError(codeClosed, "no name")
 			continue
 		}
@@ -246,8 +244,7 @@ func (t *Transport) acceptConnections() {
 	}
 }
 
-// adopt takes a session into the books until it dies. It returns false, having closed it, when the
-// transport is closed.
+// adopt tracks a session until it ends. If the transport is closed, it closes the session and returns false.
 func (t *Transport) adopt(s *session) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -258,12 +255,12 @@ func (t *Transport) adopt(s *session) bool {
 	t.sessions[s] = struct{}{}
 	t.wg.Go(func() {
 		s.beat()
-		t.bury(s)
+		t.recordClosed(s)
 	})
 	return true
 }
 
-func (t *Transport) bury(s *session) {
+func (t *Transport) recordClosed(s *session) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.sessions, s)
@@ -273,7 +270,7 @@ func (t *Transport) bury(s *session) {
 		t.past[s.peer] = past
 	}
 	past.add(s)
-	t.buried += s.conn.ConnectionStats().PacketsReceived
+	t.closedPackets += s.conn.ConnectionStats().PacketsReceived
 	if rtt := s.conn.ConnectionStats().SmoothedRTT; rtt > 0 {
 		t.trips[s.peer] = rtt
 	}

@@ -16,8 +16,7 @@ import (
 // alpn names the protocol and its version; nodes that share no version don't connect.
 const alpn = "drover/1"
 
-// subject is what the URI in a node's certificate says: drover://MESH/node/NODE?generation=N, without the
-// generation if that is 0.
+// subject is the content of the URI in a node's certificate: drover://MESH/node/NODE?generation=N. Generation 0 is omitted.
 type subject struct {
 	mesh, node string
 	generation uint64
@@ -51,7 +50,7 @@ func nameOf(cert *x509.Certificate) (subject, error) {
 	return s, nil
 }
 
-// verify returns who proved to own the certificate, or the error that a person needs.
+// verify returns the subject of the peer's certificate, or an error that explains to the user why it is refused.
 func (id *Identity) verify(state tls.ConnectionState) (subject, error) {
 	if len(state.PeerCertificates) == 0 {
 		return subject{}, errors.New("the peer presented no certificate")
@@ -59,7 +58,7 @@ func (id *Identity) verify(state tls.ConnectionState) (subject, error) {
 	return id.check(state.PeerCertificates[0])
 }
 
-// check returns whose certificate it is, if it is one of this mesh and valid now.
+// check returns the subject of a certificate, if it belongs to this mesh and is valid now.
 func (id *Identity) check(cert *x509.Certificate) (subject, error) {
 	name, err := nameOf(cert)
 	if err != nil {
@@ -96,9 +95,9 @@ func checkSignature(cert *x509.Certificate, roots *x509.CertPool, now time.Time)
 	return err
 }
 
-// tlsConfig is for both sides. want is the node that is dialled; the accepting side takes any of the mesh.
-// revoked says why a certificate is void, or "". crypto/tls's own verification is by host name, which nodes
-// have none of, and hides why it failed.
+// tlsConfig returns the TLS configuration for either side. want is the node being dialled, or "" to accept any node of the
+// mesh. revoked returns why a certificate is revoked, or "". The verification in crypto/tls is not used: it needs host names,
+// which nodes don't have, and it hides why it failed.
 func (id *Identity) tlsConfig(want string, revoked func(subject) string) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -123,8 +122,8 @@ func (id *Identity) tlsConfig(want string, revoked func(subject) string) *tls.Co
 	}
 }
 
-// serverTLS is for the accepting side. It logs whom it refused and why, once a second at most: the stranger
-// itself is only told that its certificate is bad (RFC 8446, section 6.2).
+// serverTLS returns the TLS configuration of the accepting side. It logs refused peers with the reason, at most once a second,
+// because the peer is only told that its certificate is bad (RFC 8446, section 6.2).
 func (t *Transport) serverTLS() *tls.Config {
 	var sometimes rate.Sometimes
 	sometimes.Interval = time.Second
@@ -132,7 +131,7 @@ func (t *Transport) serverTLS() *tls.Config {
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		from := hello.Conn.RemoteAddr()
 		if slices.Contains(hello.SupportedProtos, joinALPN) {
-			return t.identity.Load().strangerTLS(), nil
+			return t.identity.Load().joinerTLS(), nil
 		}
 		accept := t.identity.Load().tlsConfig("", t.revoked)
 		verify := accept.VerifyConnection

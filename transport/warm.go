@@ -10,19 +10,20 @@ import (
 )
 
 const (
-	// maxPadding bounds what Warm sends and what the other side takes: twice 1 Gbit/s x 100 ms, in slow start.
+	// maxPadding limits what Warm sends and what the peer reads. Slow start needs twice 1 Gbit/s x 100 ms.
 	maxPadding = 32 << 20
-	// paddingChunk is small beside the windows at which the speed of a path shows.
+	// paddingChunk is small compared with the congestion window of a full path.
 	paddingChunk = 32 << 10
 )
 
-// Warm makes the bulk connection to a node, if there is none, and sends padding on it until its congestion
-// window has found the speed of the path, so that the next transfer has it from its first byte: slow start
-// costs some five round trips, and quic-go keeps the window through idle times. It sends a few
-// bandwidth-delay products, 32 MiB at most, for which Config.BulkRate holds, and returns how many bytes
-// that were. On a connection that is warm already it sends nothing. One whose window losses have halved since
-// is replaced: streams that are open on it go on, new ones find the new connection. (quic-go's Reno would
-// need minutes to grow back what slow start finds in half a second.)
+// Warm prepares the bulk connection to a node so that the next transfer runs at full speed from its first byte. It dials the
+// connection if needed and sends padding until the congestion window matches the path. Slow start takes about five round trips,
+// and quic-go keeps the window while the connection is idle.
+//
+// Warm sends a few bandwidth-delay products, at most 32 MiB, subject to Config.BulkRate. It returns the number of bytes sent,
+// which is 0 if the connection is already warm. If losses have halved the window since the last Warm, the connection is
+// replaced: open streams stay on the old one and new streams use the new one. quic-go's Reno would need minutes to regain what
+// slow start reaches in half a second.
 func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err error) {
 	conn, err := t.open(ctx, node, openingOf(padding))
 	if err != nil {
@@ -39,8 +40,8 @@ func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err erro
 	return conn.warm(ctx)
 }
 
-// Reach returns when a node can be reached on the bulk connection, which it makes if there is none. Like [Transport.Dial] it
-// returns at once if the node was heard from lately, and takes five seconds at most.
+// Reach checks that a node is reachable on the bulk connection, and dials it if needed. Like [Transport.Dial], it returns at
+// once if a packet arrived from the node recently, and takes at most five seconds.
 func (t *Transport) Reach(ctx context.Context, node string) error {
 	conn, err := t.open(ctx, node, openingOf(padding))
 	if err != nil {
@@ -50,9 +51,9 @@ func (t *Transport) Reach(ctx context.Context, node string) error {
 	return nil
 }
 
-// warm sends padding on a stream of its kind.
+// warm sends padding on c, which must be a padding stream.
 func (c *Conn) warm(ctx context.Context) (sent int64, err error) {
-	defer c.Reset(codeClosed) // nobody waits for the rest, or sends it again
+	defer c.Reset(codeClosed) // undelivered padding need not be awaited or retransmitted
 	s := c.session
 	stop := context.AfterFunc(ctx, func() { _ = c.SetWriteDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -82,7 +83,7 @@ func (c *Conn) warm(ctx context.Context) (sent int64, err error) {
 	now := s.conn.ConnectionStats()
 	rate := float64(now.CongestionWindow) / max(now.LatestRTT, time.Millisecond).Seconds()
 	s.warmRate.Store(uint64(rate))
-	s.warmWindow.Store(max(1, uint64(rate*now.MinRTT.Seconds()))) // the rest of it stands in a queue, and the next losses take it
+	s.warmWindow.Store(max(1, uint64(rate*now.MinRTT.Seconds()))) // the rest of the window is queued data, which the next losses remove
 	return sent, nil
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 func TestWarmFindsTheSpeedOfThePathOnce(t *testing.T) {
-	product := 100e6 / 8 * 0.02 // of bandwidth and round trip
+	product := 100e6 / 8 * 0.02 // bandwidth-delay product
 	var ams, fra *transport.Transport
 	windows := []uint64{}
 	for found := false; !found; {
@@ -92,7 +92,7 @@ func TestWarmKeepsToTheBulkRate(t *testing.T) {
 	}
 }
 
-// The links are slow enough for a busy machine to carry what they do.
+// The links are slow enough for a busy machine to saturate them.
 func TestWarmTellsTheRateOfThePath(t *testing.T) {
 	for _, link := range []linkSpec{
 		{delay: 12500 * time.Microsecond, rate: 80e6 / 8, queue: 80e6 / 8 / 40},
@@ -141,7 +141,7 @@ func TestDialBackTakesTheConnectionThatThePeerHasWarmed(t *testing.T) {
 	if now := transport.Sessions(fra); now != before {
 		t.Errorf("%d connections, and %d after a stream back", before, now)
 	}
-	transport.Distrust(fra, "ams") // nothing was heard for a while: it may be dead
+	transport.Distrust(fra, "ams") // no recent packets, so it may be dead
 	ask()
 	if now := transport.Sessions(fra); now != before+1 {
 		t.Errorf("%d connections, and %d after a dial", before, now)

@@ -5,27 +5,27 @@ import (
 	"sync"
 )
 
-// flowID is what the flows of a wide stream have in common: random.
+// flowID is the random ID that the flows of a wide stream share.
 type flowID [8]byte
 
-// wideID is what a wide stream is known by at one of its ends.
+// wideID identifies a wide stream at one of its ends.
 type wideID struct {
 	peer string
 	flow flowID
 }
 
-// wideStreams are those that are open.
+// wideStreams tracks the open wide streams.
 type wideStreams struct {
 	mu   sync.Mutex
 	open map[wideID]*gather
-	came chan struct{} // closed, and made anew, when there is another one
+	came chan struct{} // closed and replaced when a stream is added
 }
 
 func newWideStreams() *wideStreams {
 	return &wideStreams{open: map[wideID]*gather{}, came: make(chan struct{})}
 }
 
-// begin makes a stream that has just begun a wide one, which flows may join until it is closed.
+// begin turns a new stream into a wide stream. Flows may join it until it is closed.
 func (w *wideStreams) begin(c *Conn, id flowID) {
 	key := wideID{c.Peer(), id}
 	c.spread = newSpread(c, id)
@@ -43,7 +43,8 @@ func (w *wideStreams) forget(id wideID) {
 	delete(w.open, id)
 }
 
-// join gives a flow to its stream, and returns when it has ended. The stream may come later: it is on another connection.
+// join attaches a flow to its stream and returns when the flow has ended. It waits for the stream, which is on another
+// connection and may arrive later.
 func (w *wideStreams) join(ctx context.Context, id wideID, c *Conn) {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
@@ -57,7 +58,7 @@ func (w *wideStreams) join(ctx context.Context, id wideID, c *Conn) {
 		}
 		select {
 		case <-came:
-		case <-ctx.Done(): // it is over already
+		case <-ctx.Done(): // the stream has already ended
 			c.Reset(codeUnknownKind)
 			return
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// noise is a text in which no part is like another.
+// noise returns data that does not repeat.
 func noise(size int) []byte {
 	text := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(text)

@@ -6,15 +6,15 @@ import (
 	"sync"
 )
 
-// backlog is a queue of bytes that takes no more memory than it has held lately. Its zero value is empty.
+// backlog is a byte queue whose memory use follows its recent size. The zero value is an empty queue.
 type backlog struct {
-	blocks [][]byte // of the capacity piece
-	from   int      // of the first, where the queue begins
+	blocks [][]byte // each has capacity piece
+	from   int      // offset of the queue's start in the first block
 	size   int
-	spare  sync.Pool // of *[piece]byte: blocks that were dropped
+	spare  sync.Pool // dropped blocks, as *[piece]byte
 }
 
-// add copies p to its end.
+// add appends a copy of p.
 func (b *backlog) add(p []byte) {
 	b.size += len(p)
 	for len(p) > 0 {
@@ -27,7 +27,7 @@ func (b *backlog) add(p []byte) {
 	}
 }
 
-// block returns an empty one.
+// block returns an empty block.
 func (b *backlog) block() []byte {
 	if block, there := b.spare.Get().(*[piece]byte); there {
 		return block[:0]
@@ -35,7 +35,7 @@ func (b *backlog) block() []byte {
 	return make([]byte, 0, piece)
 }
 
-// drop takes n bytes from its beginning, which it has.
+// drop removes the first n bytes. The queue must hold at least n.
 func (b *backlog) drop(n int) {
 	b.size -= n
 	b.from += n
@@ -46,7 +46,7 @@ func (b *backlog) drop(n int) {
 	}
 }
 
-// writeTo writes all of it, which it keeps.
+// writeTo writes the whole queue to w without removing anything.
 func (b *backlog) writeTo(w io.Writer) error {
 	from := b.from
 	for _, block := range b.blocks {

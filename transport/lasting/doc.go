@@ -1,18 +1,19 @@
-// Package lasting has streams that outlast the connections they go over. When one breaks, the sender goes on over another from the
-// first byte that the receiver hasn't taken: it keeps what is under way, and nothing else is sent twice. Both ends have to live on;
-// a receiver that has started again has none of its streams.
+// Package lasting provides resumable streams, which survive the loss of their connection. The sender buffers unacknowledged
+// data. When a connection breaks, it resumes on a new one from the first byte that the receiver has not read. Both processes
+// must stay alive: a restarted receiver has lost all its streams.
 //
 // # Protocol
 //
-// A stream goes one way, and is answered once. First the sender says on each connection which stream this is, in words that are its
-// caller's. Then come the stream's bytes, and the end of the connection's direction is the stream's. What goes the other way are
-// frames of package wire:
+// A stream carries data in one direction and gets one answer. On each connection the sender first identifies the stream, in a
+// format that the caller defines. The stream's bytes follow, and closing the write direction ends the stream. The receiver
+// sends frames of package wire:
 //
 //	type  payload
-//	1     how many bytes of the stream the receiver has taken so far: 8 bytes, unsigned, big endian
-//	2     the answer. Nothing more is taken
+//	1     how many bytes of the stream the receiver has read so far: 8 bytes, unsigned, big endian
+//	2     the answer. The receiver reads no more data
 //
-// A connection begins with the former. On the first of a stream the sender doesn't wait for it; on the others it goes on from there.
+// Every connection begins with a frame of type 1. On a stream's first connection the sender does not wait for it. On later
+// connections the sender resumes from that offset.
 package lasting
 
 import (
@@ -23,30 +24,31 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// The types of frames.
+// Frame types.
 const (
 	frameTaken wire.Type = 1 + iota
 	frameAnswer
 )
 
 const (
-	// minWindow and maxWindow bound what a sender keeps, in bytes: 1 Gbit/s x 100 ms are 12.5 MB under way. Between them it is what crosses
-	// in a round trip at windowRate, in bytes a second: three times that, for queues and for what is sent again.
+	// minWindow and maxWindow limit the bytes that a sender buffers: 1 Gbit/s x 100 ms is 12.5 MB in flight. Within these
+	// limits the window is one round trip at windowRate bytes per second. That is three times 1 Gbit/s, to allow for queues and
+	// retransmissions.
 	minWindow, maxWindow = 4 << 20, 16 << 20
 	windowRate           = 3 * 125e6
-	// piece is how much of that is written at a time.
+	// piece is the most bytes that a sender writes at a time.
 	piece = 256 << 10
-	// tellAfter is after how many bytes a receiver says how many it has taken.
-	tellAfter = 256 << 10
-	// maxAnswer bounds an answer, in bytes.
+	// ackAfter is how many bytes a receiver reads before it sends an acknowledgement.
+	ackAfter = 256 << 10
+	// maxAnswer is the maximum size of an answer, in bytes.
 	maxAnswer = 1 << 20
 )
 
-// Conn is a connection as a stream uses it. Close and Abandon end both directions and wake whoever reads or writes.
+// Conn is a connection that carries a stream. Close and Abandon end both directions and wake blocked reads and writes.
 type Conn interface {
-	io.ReadWriteCloser // the other end reads io.EOF after Close
-	CloseWrite() error // and after this: in either case once it has read what was written
-	Abandon()          // it reads an error, of which its lost says that another connection may do better
+	io.ReadWriteCloser // after Close, the peer reads the remaining data and then io.EOF
+	CloseWrite() error // the peer reads the remaining data and then io.EOF
+	Abandon()          // the peer reads an error that its lost function treats as retryable
 }
 
 func writeTaken(w io.Writer, n int64) error {

@@ -17,7 +17,7 @@ import (
 
 var errCut = errors.New("the link is cut")
 
-// pipe is one direction of a connection, which takes so much before a write waits. Cut, it loses what is under way.
+// pipe is one direction of a connection, with a limited buffer. Cutting it loses the data in flight.
 type pipe struct {
 	mu      sync.Mutex
 	changed *sync.Cond
@@ -93,7 +93,7 @@ func (e end) Abandon()          { e.out.end(errCut); e.in.end(io.ErrClosedPipe) 
 func (e end) CloseWrite() error { e.out.end(nil); return nil }
 func (e end) Close() error      { e.out.end(nil); e.in.end(io.ErrClosedPipe); return nil }
 
-// link connects a sender with a receiver, as often as it is asked to while it isn't down.
+// link connects a sender to a receiver on each dial, unless it is down.
 type link struct {
 	receiver *Receiver
 	full     int
@@ -129,7 +129,7 @@ func (l *link) dial(ctx context.Context) (Conn, error) {
 	return end{from, to, &l.sent}, nil
 }
 
-// cut breaks what is there, and lets nothing new come about until up.
+// cut breaks the current connections and refuses new ones until up is called.
 func (l *link) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -146,8 +146,8 @@ func (l *link) up() {
 	l.down = false
 }
 
-// patiently is an Again that waits for a minute.
-func patiently(ctx context.Context, err error, try func() error) error {
+// retryAMinute is an Again that retries for a minute.
+func retryAMinute(ctx context.Context, err error, try func() error) error {
 	for range 60 {
 		if !errors.Is(err, errCut) && !errors.Is(err, ErrBroken) || ctx.Err() != nil {
 			return err
@@ -158,7 +158,7 @@ func patiently(ctx context.Context, err error, try func() error) error {
 	return err
 }
 
-// answer reads the stream to its end, and answers with that.
+// answer reads the stream to its end and then sends the answer.
 func (l *link) answer(into io.Writer) {
 	l.jobs.Go(func() {
 		_, err := io.Copy(into, l.receiver)
@@ -176,7 +176,7 @@ func content(n int) []byte {
 	return b
 }
 
-// Whenever the link is cut, each byte arrives once, and twice is sent only what was under way.
+// Wherever the link is cut, each byte arrives once, and only data in flight is sent twice.
 func TestEachByteArrivesOnce(t *testing.T) {
 	const under = 100_000
 	all := content(4 << 20)
@@ -186,7 +186,7 @@ func TestEachByteArrivesOnce(t *testing.T) {
 			l := newLink(under, time.Hour)
 			var got bytes.Buffer
 			l.answer(&got)
-			s, err := Open(t.Context(), l.dial, patiently, 0)
+			s, err := Open(t.Context(), l.dial, retryAMinute, 0)
 			require.NoError(t, err)
 			cuts := 0
 			for rest := all; len(rest) > 0; {
@@ -212,17 +212,17 @@ func TestEachByteArrivesOnce(t *testing.T) {
 			require.NoError(t, s.Close())
 			l.jobs.Wait()
 			require.True(t, bytes.Equal(all, got.Bytes()))
-			require.LessOrEqual(t, l.sent.Load(), int64(len(all)+cuts*(under+2*tellAfter)))
+			require.LessOrEqual(t, l.sent.Load(), int64(len(all)+cuts*(under+2*ackAfter)))
 		})
 	}
 }
 
-// A cut in the middle of a write: it returns when the next connection has what it wrote.
+// A write interrupted by a cut returns once its data has been resent on the next connection.
 func TestWriteWaitsForTheLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(1000, time.Hour)
 		var got bytes.Buffer
-		s, err := Open(t.Context(), l.dial, patiently, 0)
+		s, err := Open(t.Context(), l.dial, retryAMinute, 0)
 		require.NoError(t, err)
 		time.AfterFunc(time.Second, l.cut)
 		time.AfterFunc(31*time.Second, func() { l.up(); l.answer(&got) })
@@ -239,12 +239,12 @@ func TestWriteWaitsForTheLink(t *testing.T) {
 	})
 }
 
-// A link that stays down ends both ends, each after its own patience.
+// If the link stays down, each end fails after its own timeout.
 func TestPatienceEnds(t *testing.T) {
 	for _, wait := range []time.Duration{0, 2 * time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLink(1000, wait)
-			s, err := Open(t.Context(), l.dial, patiently, 0)
+			s, err := Open(t.Context(), l.dial, retryAMinute, 0)
 			require.NoError(t, err)
 			l.answer(io.Discard)
 			_, err = s.Write(content(500))
@@ -263,11 +263,11 @@ func TestPatienceEnds(t *testing.T) {
 	}
 }
 
-// A receiver that answers early is heard, and one that has started again has nothing of the stream.
+// An early answer reaches the sender, and a restarted receiver can't resume the stream.
 func TestReceiverThatTakesNoMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLink(1000, time.Hour)
-		s, err := Open(t.Context(), l.dial, patiently, 0)
+		s, err := Open(t.Context(), l.dial, retryAMinute, 0)
 		require.NoError(t, err)
 		l.receiver.Answer([]byte("no room"))
 		for err == nil {
@@ -279,10 +279,10 @@ func TestReceiverThatTakesNoMore(t *testing.T) {
 		require.Equal(t, "no room", string(answer))
 
 		l = newLink(1000, time.Hour)
-		s, err = Open(t.Context(), l.dial, patiently, 0)
+		s, err = Open(t.Context(), l.dial, retryAMinute, 0)
 		require.NoError(t, err)
 		l.answer(io.Discard)
-		_, err = s.Write(content(2 * tellAfter))
+		_, err = s.Write(content(2 * ackAfter))
 		require.NoError(t, err)
 		synctest.Wait()
 		l.cut()
@@ -297,7 +297,7 @@ func TestReceiverThatTakesNoMore(t *testing.T) {
 	})
 }
 
-// Who gives a stream up need not wait for the link.
+// Closing a stream does not wait for the link.
 func TestGivingUpDoesNotWait(t *testing.T) {
 	for name, giveUp := range map[string]func(*Sender) error{
 		"closed":        (*Sender).Close,

@@ -9,31 +9,32 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// Receiver is the receiving end of a stream. One goroutine reads it, and answers.
+// Receiver is the receiving end of a stream. A single goroutine reads it and sends the answer.
 type Receiver struct {
 	lost func(error) bool
 	wait time.Duration
 
 	mu      sync.Mutex
-	changed *sync.Cond    // of what follows
+	changed *sync.Cond    // signals changes to the fields below
 	conn    io.ReadWriter // nil while there is none
-	turn    int           // grows whenever a connection comes or goes: what one brings that isn't the stream's any more counts for nothing
+	turn    int           // incremented when a connection is attached or detached; data from an old connection is ignored
 	late    *time.Timer
-	taken   int64 // bytes of the stream
-	told    int64 // how many the sender was told of last
+	taken   int64 // bytes read so far
+	told    int64 // bytes acknowledged to the sender
 	answer  []byte
-	err     error // why nothing more is read
+	err     error // why the stream has ended
 }
 
-// NewReceiver begins a stream, which goes on as soon as [Receiver.Carry] has a connection. When that fails with an error of which
-// lost says that another one may do better, the stream waits for so long.
+// NewReceiver creates a stream. Data flows once [Receiver.Carry] supplies a connection. If the connection fails and lost
+// reports the error as retryable, the stream waits up to wait for a new connection.
 func NewReceiver(lost func(error) bool, wait time.Duration) *Receiver {
 	r := &Receiver{lost: lost, wait: wait, late: time.NewTimer(wait)}
 	r.changed = sync.NewCond(&r.mu)
 	return r
 }
 
-// Carry has the stream go over conn, instead of the one before. It returns when conn is of no more use; then the caller closes it.
+// Carry moves the stream to conn, replacing the previous connection. It returns when conn is no longer needed. The caller then
+// closes conn.
 func (r *Receiver) Carry(conn io.ReadWriter) error {
 	turn, taken := r.vacate()
 	if err := writeTaken(conn, taken); err != nil {
@@ -50,7 +51,7 @@ func (r *Receiver) Carry(conn io.ReadWriter) error {
 	return nil
 }
 
-// vacate takes the stream off its connection: what still comes over that comes again.
+// vacate detaches the stream from its connection. The sender will resend whatever is still in flight there.
 func (r *Receiver) vacate() (turn int, taken int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +67,8 @@ func (r *Receiver) leave() {
 	r.changed.Broadcast()
 }
 
-// await is leave that waits for another connection. If none comes, why is why the stream has ended. r.mu is held.
+// await detaches the connection and starts a timer. If no new connection arrives in time, the stream fails with why. r.mu must
+// be held.
 func (r *Receiver) await(why error) {
 	r.leave()
 	turn := r.turn
@@ -80,7 +82,7 @@ func (r *Receiver) await(why error) {
 	})
 }
 
-// use has the stream go over conn, as long as it is its turn, and returns the answer if that goes over it too.
+// use attaches conn and waits until it is replaced or the answer is ready. It returns the answer if conn should carry it.
 func (r *Receiver) use(conn io.ReadWriter, turn int) (answer []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -97,7 +99,7 @@ func (r *Receiver) use(conn io.ReadWriter, turn int) (answer []byte) {
 	return r.answer
 }
 
-// Read reads what the sender wrote, each byte once, whatever becomes of connections. It returns io.EOF after the last.
+// Read returns each byte that the sender wrote exactly once, across reconnections. It returns io.EOF after the last byte.
 func (r *Receiver) Read(p []byte) (int, error) {
 	for {
 		conn, turn, err := r.current()
@@ -107,10 +109,10 @@ func (r *Receiver) Read(p []byte) (int, error) {
 		n, err := conn.Read(p)
 		ours, tell := r.took(turn, n, err)
 		if tell > 0 {
-			_ = writeTaken(conn, tell) // should it fail, so will the next Read
+			_ = writeTaken(conn, tell) // if this fails, the next Read fails too
 		}
 		switch {
-		case ours && n > 0: // an error comes again
+		case ours && n > 0: // the next Read gets the error again
 			return n, nil
 		case ours:
 			return 0, err
@@ -127,8 +129,8 @@ func (r *Receiver) current() (io.ReadWriter, int, error) {
 	return r.conn, r.turn, r.err
 }
 
-// took counts what a connection has brought. It isn't ours if that counts for nothing. tell is how much the sender is to be told of,
-// 0 if that can wait.
+// took records the result of a read. ours is false if the result must be ignored. tell is the offset to acknowledge, or 0 if no
+// acknowledgement is due.
 func (r *Receiver) took(turn, n int, err error) (ours bool, tell int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -139,14 +141,14 @@ func (r *Receiver) took(turn, n int, err error) (ours bool, tell int64) {
 		r.await(err)
 		return false, 0
 	}
-	if r.taken += int64(n); r.taken-r.told < tellAfter {
+	if r.taken += int64(n); r.taken-r.told < ackAfter {
 		return true, 0
 	}
 	r.told = r.taken
 	return true, r.taken
 }
 
-// Answer ends the stream, read to its end or not. The sender gets the answer, over whichever connection it comes by.
+// Answer ends the stream, even if it was not read to the end. The sender gets the answer on the current or a later connection.
 func (r *Receiver) Answer(b []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -154,7 +156,7 @@ func (r *Receiver) Answer(b []byte) {
 	r.changed.Broadcast()
 }
 
-// Close gives the stream up: a Read that waits returns.
+// Close abandons the stream and wakes a blocked Read.
 func (r *Receiver) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -12,41 +12,43 @@ import (
 	"github.com/drover-mesh/drover/transport/wire"
 )
 
-// ErrAnswered is why nothing more can be written: the receiver has answered, see [Sender.Answer].
+// ErrAnswered means that nothing more can be written because the receiver has answered, see [Sender.Answer].
 var ErrAnswered = errors.New("the receiver has answered and takes no more")
 
-// ErrForgotten is why a stream can't go on: its receiver has started again.
+// ErrForgotten means that a stream cannot resume because its receiver has restarted.
 var ErrForgotten = errors.New("the receiver has started again, and has nothing left of what came")
 
-// ErrBroken says that a connection has ended before the answer, which the receiver does if it has noticed first that it is broken.
+// ErrBroken means that a connection ended before the answer. The receiver closes a connection if it is the first to notice that
+// it is broken.
 var ErrBroken = errors.New("the connection has ended before the answer")
 
-// Again decides what is worth another connection: it repeats try as long as its error, which at first is err, is one that may pass,
-// and returns the last. It is called when there is no connection, and ends early with ctx.
+// Again is the retry policy, called while there is no connection. Starting with err, it calls try as long as the latest error
+// is temporary, and returns the last result. It stops early when ctx ends.
 type Again func(ctx context.Context, err error, try func() error) error
 
-// Sender is the sending end of a stream. Write and CloseWrite are called one after the other, the rest at any time.
+// Sender is the sending end of a stream. Write and CloseWrite must not be called concurrently. The other methods may be called
+// at any time.
 type Sender struct {
 	dial   func(context.Context) (Conn, error)
 	again  Again
-	window int             // bytes that are kept at most
+	window int             // maximum size of unacked, in bytes
 	ctx    context.Context //nolint:containedctx // the stream's
 	end    context.CancelCauseFunc
 	over   chan struct{} // closed when answer or err is set
 
 	mu      sync.Mutex
-	changed *sync.Cond // of what follows
+	changed *sync.Cond // signals changes to the fields below
 	conn    Conn       // nil while there is none
-	kept    backlog    // written, and not known to be taken
-	taken   int64      // bytes of the stream that came before kept
-	ended   bool       // by CloseWrite
+	unacked backlog    // written but not yet acknowledged
+	taken   int64      // bytes acknowledged so far
+	ended   bool       // CloseWrite was called
 	answer  []byte
 	err     error // why the stream has ended without an answer
 }
 
-// Open begins a stream. dial makes a connection and says on it which stream goes on; it ends the connection with the context that it
-// is given. The stream ends with ctx, and the caller closes it before. rtt is the path's round trip, 0 if that isn't known: what is under
-// way takes memory at both ends whenever the receiver is slower than the link.
+// Open starts a stream. dial makes a connection and identifies the stream on it; the connection must end with dial's context.
+// The stream ends with ctx, but the caller should close it before that. rtt is the path's round-trip time, or 0 if unknown. It
+// sizes the window, because data in flight uses memory at both ends whenever the receiver is slower than the link.
 func Open(ctx context.Context, dial func(context.Context) (Conn, error), again Again, rtt time.Duration) (*Sender, error) {
 	s := &Sender{dial: dial, again: again, over: make(chan struct{}), window: maxWindow}
 	if rtt > 0 {
@@ -63,7 +65,7 @@ func Open(ctx context.Context, dial func(context.Context) (Conn, error), again A
 	return s, nil
 }
 
-// run hears what the receiver says, over one connection after the other.
+// run reads the receiver's frames and reconnects when a connection fails.
 func (s *Sender) run(conn Conn) {
 	defer close(s.over)
 	defer s.end(nil)
@@ -72,7 +74,7 @@ func (s *Sender) run(conn Conn) {
 		if err == nil {
 			_ = conn.Close()
 		} else {
-			conn.Abandon() // some of it may still work: this must not look like the end of the stream
+			conn.Abandon() // the connection may still partly work, and the peer must not see a clean end of the stream
 		}
 		s.set(func() { s.conn = nil })
 		if err != nil {
@@ -95,7 +97,7 @@ func (s *Sender) set(change func()) {
 	s.changed.Broadcast()
 }
 
-// listen hears what has been taken, up to the answer, which is not nil.
+// listen processes acknowledgements until the answer arrives. On success the answer is not nil.
 func (s *Sender) listen(conn Conn) (answer []byte, err error) {
 	for {
 		t, payload, err := readFrame(conn)
@@ -121,7 +123,7 @@ func readFrame(conn Conn) (wire.Type, []byte, error) {
 	return t, payload, err
 }
 
-// drop forgets what the receiver has taken.
+// drop removes acknowledged bytes from the buffer.
 func (s *Sender) drop(payload []byte) error {
 	n, err := takenOf(payload)
 	if err != nil {
@@ -132,17 +134,17 @@ func (s *Sender) drop(payload []byte) error {
 	switch {
 	case n < s.taken:
 		return ErrForgotten
-	case n-s.taken > int64(s.kept.size):
-		return fmt.Errorf("the receiver says that it has %d bytes of a stream, and was sent %d", n, s.taken+int64(s.kept.size))
+	case n-s.taken > int64(s.unacked.size):
+		return fmt.Errorf("the receiver says that it has %d bytes of a stream, and was sent %d", n, s.taken+int64(s.unacked.size))
 	}
-	s.kept.drop(int(n - s.taken))
+	s.unacked.drop(int(n - s.taken))
 	s.taken = n
 	s.changed.Broadcast()
 	return nil
 }
 
-// resume has the stream go on over another connection. Nobody writes meanwhile. Should what is written here fail, then so does the
-// connection, or there is an answer: who listens hears of it.
+// resume continues the stream on a new connection. Writes are blocked meanwhile. Write errors are ignored here: either the
+// connection has failed or there is an answer, and listen finds out which.
 func (s *Sender) resume() (Conn, error) {
 	conn, err := s.dial(s.ctx)
 	if err != nil {
@@ -159,7 +161,7 @@ func (s *Sender) resume() (Conn, error) {
 		conn.Abandon()
 		return nil, err
 	}
-	_ = s.kept.writeTo(conn)
+	_ = s.unacked.writeTo(conn)
 	s.set(func() {
 		if s.conn = conn; s.ended {
 			_ = conn.CloseWrite()
@@ -168,7 +170,8 @@ func (s *Sender) resume() (Conn, error) {
 	return conn, nil
 }
 
-// Write sends p. While there is no connection it waits, and it returns when one has all of p. After an error the stream is of no use.
+// Write sends p, and waits while there is no connection. It returns once all of p was written to a connection. After an error
+// the stream is unusable.
 func (s *Sender) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		part := p[n:min(n+piece, len(p))]
@@ -186,24 +189,24 @@ func (s *Sender) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// keep waits for a connection, and for room to keep what is to be written on it.
+// keep waits for a connection and for space in the window, then buffers part.
 func (s *Sender) keep(part []byte) (Conn, error) {
-	err := s.await(func() bool { return s.conn != nil && s.kept.size+len(part) <= s.window })
+	err := s.await(func() bool { return s.conn != nil && s.unacked.size+len(part) <= s.window })
 	defer s.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	s.kept.add(part)
+	s.unacked.add(part)
 	return s.conn, nil
 }
 
-// replaced waits until another connection has what this one was to bring.
+// replaced waits until the buffered data has been resent on a connection other than conn.
 func (s *Sender) replaced(conn Conn) error {
 	defer s.mu.Unlock()
 	return s.await(func() bool { return s.conn != nil && s.conn != conn })
 }
 
-// await returns with s.mu locked when it is so, or the stream has ended.
+// await waits until so returns true or the stream has ended. It returns with s.mu locked.
 func (s *Sender) await(so func() bool) error {
 	s.mu.Lock()
 	for {
@@ -219,25 +222,26 @@ func (s *Sender) await(so func() bool) error {
 	}
 }
 
-// Untaken is how many of the bytes that were written the receiver isn't known to have. It tells of each 256 KiB.
+// Untaken returns how many written bytes are not yet acknowledged. The receiver acknowledges every 256 KiB.
 func (s *Sender) Untaken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.kept.size
+	return s.unacked.size
 }
 
-// CloseWrite says that all was written.
+// CloseWrite tells the receiver that all data was written.
 func (s *Sender) CloseWrite() error {
 	err := s.await(func() bool { return s.conn != nil })
 	defer s.mu.Unlock()
 	if err == nil {
 		s.ended = true
-		_ = s.conn.CloseWrite() // or the next one's, if it breaks
+		_ = s.conn.CloseWrite() // if this fails, resume repeats it on the next connection
 	}
 	return err
 }
 
-// SetWriteDeadline gives the stream up at that time, whatever waits for it; there is no way back. The zero time is no deadline.
+// SetWriteDeadline aborts the whole stream at t, including blocked calls. The deadline cannot be extended or removed. The zero
+// time is ignored.
 func (s *Sender) SetWriteDeadline(t time.Time) error {
 	if t.IsZero() {
 		return nil
@@ -247,7 +251,7 @@ func (s *Sender) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Answer waits for the answer, which is the caller's.
+// Answer waits for the receiver's answer. The caller owns the returned slice.
 func (s *Sender) Answer() ([]byte, error) {
 	<-s.over
 	s.mu.Lock()
@@ -255,7 +259,7 @@ func (s *Sender) Answer() ([]byte, error) {
 	return s.answer, s.err
 }
 
-// Close gives up a stream that has no answer yet, and frees it.
+// Close aborts the stream if it has no answer yet, and releases its resources.
 func (s *Sender) Close() error {
 	s.end(os.ErrClosed)
 	<-s.over

@@ -1,5 +1,4 @@
-// Package wire reads and writes the frames in which drover's nodes talk on a stream, with a limit on
-// everything that comes from the other side.
+// Package wire reads and writes the frames that drover's nodes exchange on a stream. Every read has a size limit.
 //
 // # Format
 //
@@ -10,10 +9,9 @@
 //	4       1     type; its meaning belongs to the protocol that the stream speaks
 //	5       n     payload
 //
-// A payload may be empty. A stream ends between frames; an end anywhere else is [io.ErrUnexpectedEOF].
-// A message is a frame whose payload is one JSON value (RFC 8259) and nothing after it.
-// Version and compatibility are the business of the protocol above: the format itself has no version
-// field, since the transport's ALPN ("drover/1") names it.
+// A payload may be empty. A stream ends between frames; an end anywhere else is [io.ErrUnexpectedEOF]. A message is a frame
+// whose payload is exactly one JSON value (RFC 8259). The protocol that uses the frames handles versions and compatibility. The
+// format itself has no version field, because the transport's ALPN ("drover/1") identifies it.
 package wire
 
 import (
@@ -32,15 +30,14 @@ const HeaderSize = 5
 // if it is small, one packet). Larger payloads are written as they are.
 const joinBelow = 64 << 10
 
-// Type tells what a frame's payload is. Its values belong to the protocol that the stream speaks.
+// Type identifies a frame's payload. The stream's protocol defines the values.
 type Type uint8
 
-// TooLargeError says that a frame announced more than its reader accepts. The payload was not read, so
-// the stream can't be used further.
+// TooLargeError means that a frame's length exceeds the reader's limit. The payload was not read, so the stream is unusable.
 type TooLargeError struct {
 	Type   Type
 	Length uint32 // announced by the sender, in bytes
-	Limit  int    // of the reader, in bytes
+	Limit  int    // the reader's limit, in bytes
 }
 
 func (e *TooLargeError) Error() string {

@@ -12,8 +12,8 @@ type Message struct {
 	Body json.RawMessage
 }
 
-// Decode stores the body in what v points to. Fields that v lacks are ignored, so that a newer peer may
-// say more than this one understands; anything after the value is an error.
+// Decode unmarshals the body into v. Unknown fields are ignored, so that a newer peer can add fields. Data after the value is
+// an error.
 func (m Message) Decode(v any) error {
 	if err := json.Unmarshal(m.Body, v); err != nil {
 		return fmt.Errorf("decoding a message of type %d: %w", m.Type, err)

@@ -161,7 +161,7 @@ func FuzzReadMessage(f *testing.F) {
 			return
 		}
 		var v any
-		_ = m.Decode(&v) // may fail, for instance of 1e9999, and may not panic
+		_ = m.Decode(&v) // may fail, as for 1e9999, but must not panic
 		var again bytes.Buffer
 		if err := wire.WriteMessage(&again, m.Type, m.Body); err != nil {
 			t.Fatalf("a message that was read can't be written: %v", err)

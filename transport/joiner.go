@@ -13,29 +13,28 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// joinALPN is the protocol of hosts that have no certificate yet: one stream of kind Enrol a connection.
+// joinALPN is the protocol of hosts that have no certificate yet. Each connection carries one Enrol stream.
 const joinALPN = "drover-join/1"
 
 const (
-	// maxStrangers may be connected at once. What each may have sent unread is bounded by a connection's
-	// flow control window.
-	maxStrangers = 8
-	// strangerPatience is how long each may take.
-	strangerPatience = 30 * time.Second
-	// strangerBurst and strangerEvery limit how often hosts of one address may try: for an operator who
-	// brings up a rack behind one router, and against those who guess.
-	strangerBurst = 20
-	strangerEvery = 3 * time.Second
-	// maxStrangerAddresses are remembered; while that many try, no others may.
-	maxStrangerAddresses = 1024
+	// maxJoiners is how many joining hosts may be connected at once. The flow control window limits the unread data of each.
+	maxJoiners = 8
+	// joinerTimeout is how long a joining host may stay connected.
+	joinerTimeout = 30 * time.Second
+	// joinerBurst and joinerEvery limit the attempts from one address. They let an operator bring up a rack behind one router,
+	// but slow down the guessing of tokens.
+	joinerBurst = 20
+	joinerEvery = 3 * time.Second
+	// maxJoinerAddresses is how many addresses are tracked. While the table is full, new addresses are refused.
+	maxJoinerAddresses = 1024
 )
 
-// gate limits strangers. The zero gate is open.
+// gate limits the number and rate of joining hosts. The zero value is ready to use.
 type gate struct {
 	mu      sync.Mutex
 	inside  int
 	limiter map[netip.Prefix]*rate.Limiter
-	turned  rate.Sometimes // logs who was turned away
+	turned  rate.Sometimes // limits the logging of refusals
 }
 
 var (
@@ -43,16 +42,16 @@ var (
 	errBusy     = errors.New("too many hosts are joining just now: try again in some seconds")
 )
 
-// enter lets a stranger in, who must leave again, or says why not.
+// enter admits a joining host or returns the reason for refusing it. After success the caller must call leave.
 func (g *gate) enter(from netip.Addr, now time.Time) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inside >= maxStrangers {
+	if g.inside >= maxJoiners {
 		return errBusy
 	}
 	bits := 32
 	if from = from.Unmap(); from.Is6() {
-		bits = 64 // what one host may have
+		bits = 64 // one host may own a whole /64
 	}
 	network, err := from.Prefix(bits)
 	if err != nil {
@@ -60,16 +59,16 @@ func (g *gate) enter(from netip.Addr, now time.Time) error {
 	}
 	limiter := g.limiter[network]
 	if limiter == nil {
-		if len(g.limiter) >= maxStrangerAddresses {
+		if len(g.limiter) >= maxJoinerAddresses {
 			g.forget(now)
 		}
-		if len(g.limiter) >= maxStrangerAddresses {
+		if len(g.limiter) >= maxJoinerAddresses {
 			return errBusy
 		}
 		if g.limiter == nil {
 			g.limiter = map[netip.Prefix]*rate.Limiter{}
 		}
-		limiter = rate.NewLimiter(rate.Every(strangerEvery), strangerBurst)
+		limiter = rate.NewLimiter(rate.Every(joinerEvery), joinerBurst)
 		g.limiter[network] = limiter
 	}
 	if !limiter.AllowN(now, 1) {
@@ -79,10 +78,10 @@ func (g *gate) enter(from netip.Addr, now time.Time) error {
 	return nil
 }
 
-// forget drops the addresses from which nobody has tried for so long that it makes no difference.
+// forget drops the addresses whose rate limiter has refilled completely.
 func (g *gate) forget(now time.Time) {
 	for network, limiter := range g.limiter {
-		if limiter.TokensAt(now) >= strangerBurst {
+		if limiter.TokensAt(now) >= joinerBurst {
 			delete(g.limiter, network)
 		}
 	}
@@ -94,9 +93,9 @@ func (g *gate) leave() {
 	g.inside--
 }
 
-// strangerTLS proves this node to hosts that know no more of the mesh than the fingerprint of its authority,
-// whose certificate is therefore sent too, and asks them for no certificate.
-func (id *Identity) strangerTLS() *tls.Config {
+// joinerTLS returns the TLS configuration for joining hosts. They know only the fingerprint of the mesh's authority, so its
+// certificate is sent too. No client certificate is requested.
+func (id *Identity) joinerTLS() *tls.Config {
 	chain := id.certificate
 	chain.Certificate = [][]byte{id.certificate.Leaf.Raw, id.ca.Raw}
 	return &tls.Config{
@@ -107,9 +106,9 @@ func (id *Identity) strangerTLS() *tls.Config {
 	}
 }
 
-// acceptStranger serves the one stream of a connection without a certificate, until the stranger closes the
-// connection, or has taken too long.
-func (t *Transport) acceptStranger(conn *quic.Conn) {
+// acceptJoiner serves the single stream of a connection without a certificate, until the host closes the connection or times
+// out.
+func (t *Transport) acceptJoiner(conn *quic.Conn) {
 	from := conn.RemoteAddr()
 	if err := t.gate.enter(addrOf(from), time.Now()); err != nil {
 		t.gate.turned.Do(func() { t.config.Log.Warn("turned a joining host away", "from", from, "reason", err) })
@@ -121,7 +120,7 @@ func (t *Transport) acceptStranger(conn *quic.Conn) {
 	if !t.adopt(s) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.ctx, strangerPatience)
+	ctx, cancel := context.WithTimeout(t.ctx, joinerTimeout)
 	defer cancel()
 	if stream, err := conn.AcceptStream(ctx); err == nil {
 		s.acceptStream(stream)
