@@ -14,20 +14,20 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// A Progress tells how far the coming of one layer is.
+// Progress reports the download of one layer.
 type Progress struct {
 	Layer state.Digest
-	Here  bool  // it had been here before, or is now
-	Done  int64 // bytes that have come, packed as they come
-	Total int64 // of so many; 0 if that isn't known
+	Here  bool  // the layer is in the store, from before or just now
+	Done  int64 // bytes received, as transferred (usually compressed)
+	Total int64 // bytes expected; 0 if unknown
 }
 
 // atOnce is how many layers are fetched at the same time. More would compete for the disk.
 const atOnce = 3
 
-// Add takes in images that a registry or an archive has, and gives them their names. Layers that are here are not
-// fetched. If it fails no name has changed; layers that came whole stay for a while, in case it is tried again,
-// unless something was wrong with the images. progress may be nil; it is called from several goroutines at once.
+// Add imports images from a registry or an archive and tags them. It fetches only the layers that the store lacks. On failure
+// no tag has changed. Complete layers then stay cached for a retry, unless the error is permanent, such as an invalid image.
+// progress may be nil; it is called from several goroutines at once.
 func (s *Store) Add(ctx context.Context, images []*oci.Image, progress func(Progress)) ([]Image, error) {
 	var all []incoming
 	for _, i := range images {
@@ -59,11 +59,11 @@ func platformOf(c oci.Config) string {
 	return p.String()
 }
 
-// An Exporter has layers, as Export writes them. The caller closes what it gets.
+// An Exporter opens a layer in the format that Export writes. The caller closes the reader.
 type Exporter func(ctx context.Context, layer state.Digest) (io.ReadCloser, error)
 
-// Copy takes in an image that other stores have, under the name that it has there. For each layer the exporters are
-// asked one after the other. The image must be what its digest says; who tells what its name stands for is trusted.
+// Copy imports an image from other stores, under the name that it has there. For each layer it tries the exporters in order.
+// The image is verified against its digest, but the mapping from name to digest is trusted.
 func (s *Store) Copy(ctx context.Context, image Image, from []Exporter, progress func(Progress)) (Image, error) {
 	name, err := oci.ParseName(image.Name)
 	if err == nil {
@@ -106,7 +106,7 @@ func (s *Store) importOne(ctx context.Context, layer state.Digest, export Export
 	return s.importLayer(ctx, layer, blob, progress)
 }
 
-// checkCopy refuses an image that isn't what its digest says.
+// checkCopy refuses an image that does not match its digest.
 func checkCopy(image *Image) error {
 	if image.Document == nil {
 		if err := image.Digest.Validate(); err != nil {
@@ -128,7 +128,7 @@ func checkCopy(image *Image) error {
 	return nil
 }
 
-// incoming is an image that is to be taken in.
+// incoming is an image to import.
 type incoming struct {
 	names  []oci.Name
 	image  Image
@@ -138,16 +138,16 @@ type incoming struct {
 type incomingLayer struct {
 	digest state.Digest
 	size   int64
-	fetch  func(ctx context.Context, progress func(done int64)) error // makes the layer be here
+	fetch  func(ctx context.Context, progress func(done int64)) error // puts the layer into the store
 }
 
-// take fetches what is missing, then gives all images their names at once.
+// take fetches the missing layers, then tags all images under one lock.
 func (s *Store) take(ctx context.Context, all []incoming, progress func(Progress)) ([]Image, error) {
 	if progress == nil {
 		progress = func(Progress) {}
 	}
 	if bytes := s.lacks(all); bytes > 0 {
-		if err := s.roomFor(ctx, bytes); err != nil {
+		if err := s.checkSpace(ctx, bytes); err != nil {
 			return nil, err
 		}
 	}
@@ -158,7 +158,7 @@ func (s *Store) take(ctx context.Context, all []incoming, progress func(Progress
 			named, err = s.tagAll(all)
 		}
 		if errors.Is(err, ErrNotFound) && try < 5 {
-			continue // somebody has removed a layer that was here a moment ago
+			continue // a layer was removed concurrently
 		}
 		if err != nil && isBad(err) {
 			err = errors.Join(err, s.dropUnneeded(fetched))
@@ -166,11 +166,11 @@ func (s *Store) take(ctx context.Context, all []incoming, progress func(Progress
 		if err != nil {
 			return nil, explainFull(err, s.dir)
 		}
-		return named, s.collect() // of images that had the names before
+		return named, s.collect() // collect the layers of images that lost these tags
 	}
 }
 
-// lacks is how many bytes have to come for some images, packed, as far as that is known.
+// lacks returns the download size of the layers that the store is missing, where known.
 func (s *Store) lacks(all []incoming) (bytes int64) {
 	seen := map[state.Digest]bool{}
 	for _, in := range all {
@@ -184,7 +184,7 @@ func (s *Store) lacks(all []incoming) (bytes int64) {
 	return bytes
 }
 
-// isBad says that an error will come again, however often the same is tried.
+// isBad reports whether an error is permanent, so that a retry would fail too.
 func isBad(err error) bool {
 	refused := (*RefusedError)(nil)
 	return errors.Is(err, oci.ErrInvalid) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrTooLarge) || errors.Is(err, ErrFull) ||

@@ -16,15 +16,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Apply makes an upper what a snapshot of Pack describes. It reads the snapshot and not a byte more, and returns
-// nil only if its digest was right and it continues the snapshot that was applied last; the upper must not be
-// mounted. After an error the upper is neither the old nor the new; a complete snapshot (one since the zero
-// Manifest) mends it. Apply doesn't wait for the disk: see SyncFS.
+// Apply applies a snapshot written by Pack to an upper directory, which must not be mounted. It reads exactly the snapshot from
+// r. It returns nil only if the digest is correct and the snapshot continues the one applied last. After an error the upper is
+// in an undefined state; a full snapshot (one since the zero Manifest) repairs it. Apply does not sync to disk: see SyncFS.
 func Apply(ctx context.Context, r io.Reader, upper string) error {
 	return ApplyCounted(ctx, r, upper, func(int) {})
 }
 
-// ApplyCounted is Apply for who goes by what is read of r to tell what the upper takes: copied is told the bytes that come from its own files.
+// ApplyCounted is Apply for callers that measure disk usage by the bytes read from r. It calls copied with the number of bytes
+// that it copies from the upper's own files instead.
 func ApplyCounted(ctx context.Context, r io.Reader, upper string, copied func(bytes int)) error {
 	return (&applier{copied: copied}).run(ctx, r, upper)
 }
@@ -53,7 +53,7 @@ func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 		return err
 	}
 	defer t.close()
-	if frames.room, err = t.capacity(); err != nil {
+	if frames.space, err = t.capacity(); err != nil {
 		return err
 	}
 	a.placer, a.upper, a.in = newPlacer(t, true), upper, frames
@@ -80,11 +80,11 @@ func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 	return os.WriteFile(roundFile(upper), []byte(hex.EncodeToString(a.in.payload)), 0o600)
 }
 
-// roundFile holds the digest of the snapshot that an upper is the result of, while it is.
+// roundFile holds the digest of the last snapshot applied to an upper. It is removed before the upper changes.
 func roundFile(upper string) string { return upper + ".round" }
 
-// checkNotMounted refuses an upper under a live overlay: what that shows is then undefined (overlayfs.rst,
-// "Changes to underlying filesystems").
+// checkNotMounted refuses the upper of a mounted overlay. Changing it would make the overlay's behaviour undefined
+// (overlayfs.rst, "Changes to underlying filesystems").
 func checkNotMounted(upper string) error {
 	mounts, err := mountsBelow("")
 	if err != nil {
@@ -98,8 +98,8 @@ func checkNotMounted(upper string) error {
 	return nil
 }
 
-// capacity is the size of its file system in bytes, if that has one. A pod's files are bounded by nothing else, and a snapshot names no block
-// twice: one that brings more would go on for ever.
+// capacity returns the size of the tree's file system in bytes, or MaxInt64 if it has no size. Nothing else limits a pod's
+// files, and a snapshot never contains a block twice, so this is the limit that stops an endless snapshot.
 func (t *tree) capacity() (int64, error) {
 	var st unix.Statfs_t
 	if err := unix.Fstatfs(t.root, &st); err != nil {
@@ -115,13 +115,13 @@ type applier struct {
 	*placer
 	upper   string
 	in      *frameReader
-	token   string // of the once frame, if that has come
-	entries bool   // the first entry has come
-	again   bool   // some of it may have been applied before
+	token   string // from the once frame, if there was one
+	entries bool   // the first entry has been read
+	again   bool   // part of the snapshot may have been applied before
 	copied  func(bytes int)
 }
 
-// begin reads the base frame and sees to it that the upper is that base.
+// begin reads the base frame and checks that the upper matches it. For a full snapshot it empties the upper.
 func (a *applier) begin() error {
 	if err := a.in.next(); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (a *applier) begin() error {
 	return removeNote(roundFile(a.upper))
 }
 
-// empty deletes all that the tree of an upper holds, and what is noted of how it came about.
+// empty deletes everything in an upper, along with its round and once files.
 func (t *tree) empty(upper string) error {
 	if err := errors.Join(removeNote(roundFile(upper)), removeNote(onceFile(upper))); err != nil {
 		return err
@@ -173,7 +173,7 @@ func (a *applier) step() error {
 			return err
 		}
 		err := a.delete(name)
-		if refused := (*RefusedError)(nil); a.again && errors.As(err, &refused) { // its directory is something else by now
+		if refused := (*RefusedError)(nil); a.again && errors.As(err, &refused) { // its directory has since been replaced by a file
 			return nil
 		}
 		return err
@@ -185,7 +185,7 @@ func (a *applier) step() error {
 		if err := errors.Join(checkPath(from), checkPath(to)); err != nil {
 			return err
 		}
-		if a.again && (a.has(to) || !a.has(from)) { // it was moved, and an entry may have been replacing it
+		if a.again && (a.has(to) || !a.has(from)) { // already moved; an entry may have been replacing it
 			return nil
 		}
 		return a.move(from, to)
@@ -206,7 +206,7 @@ func (a *applier) step() error {
 
 // content writes the chunks, copies and holes that follow an entry into its file.
 func (a *applier) content(f *os.File, e *entry) error {
-	if size, err := f.Seek(0, io.SeekEnd); err != nil || size != e.size { // also to the size that it has takes as long as to write a block
+	if size, err := f.Seek(0, io.SeekEnd); err != nil || size != e.size { // truncating to the same size costs as much as writing a block
 		if err := f.Truncate(e.size); err != nil {
 			return fmt.Errorf("giving it %d bytes: %w", e.size, err)
 		}
@@ -225,7 +225,7 @@ func (a *applier) content(f *os.File, e *entry) error {
 	}
 }
 
-// extent writes one of them.
+// extent applies one chunk, copy or hole frame.
 func (a *applier) extent(f *os.File, e *entry) error {
 	kind, size := a.in.kind, len(a.in.payload)
 	if size < 8 || kind == frameHole && size != 16 || kind == frameCopy && size <= 24 {
@@ -252,7 +252,7 @@ func (a *applier) extent(f *os.File, e *entry) error {
 	return err
 }
 
-// punch makes a hole, or zeros on a file system that knows no holes.
+// punch makes a hole, or writes zeros if the file system does not support holes.
 func punch(f *os.File, offset, length int64) error {
 	if length == 0 {
 		return nil

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// snapshotOf is what a peer would send that writes frames at will; base nil makes it a complete one.
+// snapshotOf builds a snapshot from arbitrary frames. A nil base makes it a full snapshot.
 func snapshotOf(t testing.TB, base []byte, frames ...func(*frameWriter) error) []byte {
 	t.Helper()
 	var wire bytes.Buffer
@@ -209,7 +209,7 @@ func FuzzApply(f *testing.F) {
 	dir := f.TempDir()
 	require.NoError(f, os.Mkdir(filepath.Join(dir, "upper"), 0o755))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Garbage rarely has the right digest; without this nothing behind it would be tried.
+		// Random input rarely has the right digest. Fix it up, so that the code after the check is fuzzed too.
 		if i := bytes.LastIndexByte(b, frameEnd); i >= len(streamMagic) {
 			if sum, ok := sumOf(b[:i]); ok {
 				b = append(append(bytes.Clone(b[:i]), frameEnd, 32, 0, 0, 0), sum...)

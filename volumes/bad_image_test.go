@@ -19,11 +19,11 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// forgery is a layout in the making, for tests to spoil.
+// forgery is a layout under construction, for tests to corrupt.
 type forgery struct {
 	t        *testing.T
 	dir      string
-	layers   [][]byte                      // packed; gzip
+	layers   [][]byte                      // gzip-compressed
 	config   map[string]any                // of the image
 	manifest func(m *v1.Manifest)          // may change it
 	raw      func(manifest []byte) []byte  // may change it when it is written
@@ -45,7 +45,7 @@ func (f *forgery) json(x any, mediaType types.MediaType) v1.Descriptor {
 	return f.blob(content, mediaType)
 }
 
-// forge writes a layout of one good image of one layer, but for what spoil changes.
+// forge writes a layout with one valid single-layer image, modified by spoil.
 func forge(t *testing.T, spoil func(f *forgery)) []byte {
 	layer := sampleTar(t)
 	f := &forgery{
@@ -219,7 +219,7 @@ func TestBadImagesAreRefused(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t, WithLimits(Limits{Entries: 20, Bytes: 2 << 20, Ratio: 20}))
-			// The limits are those of layers here: what is around them is small.
+			// The limits under test apply to layers; the rest of the archive is small.
 			file := forge(t, func(f *forgery) { f.t = t; c.spoil(f) })
 			if len(file) > 4<<20 {
 				s = newStore(t)

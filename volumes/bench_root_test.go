@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BenchmarkOpenAfterAMove is why generations are applied to one directory, and don't become lower layers: a restore opens a database's table
-// for writing, and overlayfs then copies all of it up, while the pod stands still.
+// BenchmarkOpenAfterAMove shows why generations are applied to one directory instead of becoming lower layers. A restore opens
+// a database's table for writing, and overlayfs would then copy up the whole file while the pod is frozen.
 func BenchmarkOpenAfterAMove(b *testing.B) {
 	needRoot(b)
 	const size = 1 << 30

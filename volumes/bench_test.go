@@ -28,7 +28,7 @@ func manyFiles(b *testing.B, n, size int) string {
 		_, _ = random.Read(content)
 		require.NoError(b, os.WriteFile(filepath.Join(dir, fmt.Sprintf("file-%05d", i)), content, 0o644))
 	}
-	settle(b)
+	awaitTick(b)
 	return root
 }
 
@@ -131,7 +131,7 @@ func BenchmarkRoundOfSmallFiles(b *testing.B) {
 			_, err = f.WriteAt(fmt.Append(nil, n), rand.Int64N(size-20))
 			require.NoError(b, errors.Join(err, f.Close()))
 		}
-		settle(b)
+		awaitTick(b)
 		require.NoError(b, SyncFS(root))
 		p, a := round()
 		packing, applying = packing+p, applying+a
@@ -140,7 +140,7 @@ func BenchmarkRoundOfSmallFiles(b *testing.B) {
 	b.ReportMetric(float64(applying.Microseconds())/float64(b.N*touched), "µs/applied")
 }
 
-// BenchmarkDigest is what it takes to compare a block that was read, beside other digests.
+// BenchmarkDigest measures the cost of hashing a block, compared with other digests.
 func BenchmarkDigest(b *testing.B) {
 	k, block := newKey(), unique(blockSize)
 	for name, digest := range map[string]func(){

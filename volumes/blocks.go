@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// base returns what the receiver has under the name of a regular file, if the file can be made of that: not if it has names
-// there that are of other files now.
+// base returns the receiver's content for a regular file, if it can be updated in place. It can't if the receiver's file has
+// hard links whose names now belong to other files.
 func (p *packer) base(name string, r record) (had content, ok bool) {
 	old, was := p.since.files[name]
 	if had, ok = p.has.files[name]; !ok || !was || old.kind() != unix.S_IFREG {
@@ -34,7 +34,7 @@ func (p *packer) base(name string, r record) (had content, ok bool) {
 	return had, true
 }
 
-// shipContent writes what the receiver hasn't of a regular file, as far as its size was when it was opened.
+// shipContent writes the parts of a regular file that the receiver lacks, up to the size that the file had when it was opened.
 func (p *packer) shipContent(e *entry, r record) error {
 	f, err := p.openFile(e.path, r)
 	if err != nil {
@@ -48,12 +48,12 @@ func (p *packer) shipContent(e *entry, r record) error {
 	e.size = st.Size
 	had, keep := p.base(e.path, r)
 	old, now := p.since.files[e.path], had
-	if had.size != e.size || old.linked() { // whose other names have the same sums
+	if had.size != e.size || old.linked() { // hard links share their sums, so make a copy
 		now = had.resized(e.size)
 	}
 	now.entry = p.has.key.sum(e.encode(nil))
 	now.alone = !r.linked() && !old.linked()
-	now.followed = r.born != 0 && time.Since(time.Unix(0, r.born)) > tick // while it is open no other gets its number
+	now.followed = r.born != 0 && time.Since(time.Unix(0, r.born)) > tick // an open file's inode number can't be reused
 	e.keep = keep
 	p.due = e
 	if !keep || now.entry != had.entry {
@@ -61,7 +61,7 @@ func (p *packer) shipContent(e *entry, r record) error {
 			return err
 		}
 	}
-	// Whatever becomes of f meanwhile, now is what the receiver has.
+	// Even if f changes meanwhile, now describes what the receiver has.
 	if keep && p.knowsWritten(e.path, old, r) {
 		err = p.shipWritten(f, &now, r.ino)
 	} else {
@@ -85,7 +85,7 @@ func (p *packer) begin() error {
 	return p.entry(e)
 }
 
-// content writes a frame of its content.
+// content writes a content frame of the current file, preceded by the file's entry if that is still due.
 func (p *packer) content(kind byte, payload ...[]byte) error {
 	if err := p.begin(); err != nil {
 		return err
@@ -93,7 +93,7 @@ func (p *packer) content(kind byte, payload ...[]byte) error {
 	return p.out.frame(kind, payload...)
 }
 
-// knowsWritten says that the hints tell all that differs between a file and what the receiver has under its name.
+// knowsWritten reports whether the hints cover every difference between a file and the receiver's copy.
 func (p *packer) knowsWritten(name string, old, r record) bool {
 	mapped := p.hints.Force != nil && p.hints.Force(name)
 	return p.hints.Written != nil && !mapped && p.has.files[name].followed && r.is(old) && !old.linked() && !r.linked()
@@ -111,7 +111,7 @@ func (p *packer) shipWritten(f *os.File, has *content, inode uint64) error {
 	return p.shipBlocks(f, has, rest)
 }
 
-// shipBlocks compares all from the beginning of a block on.
+// shipBlocks compares the rest of a file, starting at the block boundary from.
 func (p *packer) shipBlocks(f *os.File, has *content, from int64) error {
 	for at := from; at < has.size; {
 		data, end, err := nextData(f, at)
@@ -129,7 +129,7 @@ func (p *packer) shipBlocks(f *os.File, has *content, from int64) error {
 	return nil
 }
 
-// shipHole writes which blocks of a range are holes and were none.
+// shipHole writes hole frames for the blocks in a range that are not holes at the receiver yet.
 func (p *packer) shipHole(has *content, from, to int64) error {
 	i, _ := has.find(from / chunkSize)
 	for ; i < len(has.pieces) && has.pieces[i].index*chunkSize < to; i++ {
@@ -154,8 +154,8 @@ func (p *packer) shipHole(has *content, from, to int64) error {
 	return nil
 }
 
-// shipRange compares the blocks from one offset on, up to the block in which another is, and returns where it has come to: the
-// end of the file if that was cut meanwhile.
+// shipRange compares the blocks from offset from through the block that contains to. It returns the offset reached, or the
+// file's recorded size if the file was truncated meanwhile.
 func (p *packer) shipRange(f *os.File, has *content, from, to int64) (int64, error) {
 	if p.chunk == nil {
 		p.chunk = make([]byte, chunkSize)
@@ -181,7 +181,7 @@ func (p *packer) shipRange(f *os.File, has *content, from, to int64) (int64, err
 	return to, nil
 }
 
-// shipChanged writes those blocks of data, which is at that offset of a file and within one piece, that the receiver hasn't.
+// shipChanged writes the blocks of data that the receiver lacks. data is at offset in the file and lies within one piece.
 func (p *packer) shipChanged(of *content, offset int64, data []byte) error {
 	has, sums := of.piece(offset / chunkSize)[offset%chunkSize/blockSize:], make([]blockSum, 0, chunkBlocks)
 	for block := range slices.Chunk(data, blockSize) {
@@ -192,7 +192,7 @@ func (p *packer) shipChanged(of *content, offset int64, data []byte) error {
 			return err
 		}
 	}
-	begin := 0 // of the blocks that differ and are not written yet
+	begin := 0 // start of the changed blocks that are not written yet
 	flush := func(end int) error {
 		if begin == end {
 			return nil

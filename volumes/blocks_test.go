@@ -26,7 +26,7 @@ func TestOnlyChangedBlocksAreShipped(t *testing.T) {
 	for _, step := range []struct {
 		what   string
 		change func() error
-		most   int64 // blocks that may cross
+		most   int64 // blocks that may be sent
 	}{
 		{"nothing", func() error { return nil }, 0},
 		{"its time", func() error { return os.Chmod(name, 0o600) }, 0},
@@ -51,7 +51,7 @@ func TestOnlyChangedBlocksAreShipped(t *testing.T) {
 	}
 }
 
-// TestNamesThatPartAreShippedApart: what the receiver has as one file are two now.
+// TestNamesThatPartAreShippedApart: two hard links to one file at the receiver have become separate files.
 func TestNamesThatPartAreShippedApart(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	a, b := filepath.Join(from, "a"), filepath.Join(from, "b")
@@ -68,7 +68,7 @@ func TestNamesThatPartAreShippedApart(t *testing.T) {
 	requireSameTree(t, from, to)
 }
 
-// TestWhatHasAnotherNameIsNotSentAgain: a database takes old files for new ones, and logs are rotated.
+// TestWhatHasAnotherNameIsNotSentAgain: databases recycle old files under new names, and logs are rotated.
 func TestWhatHasAnotherNameIsNotSentAgain(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	for _, dir := range []string{"log", "old"} {
@@ -96,7 +96,7 @@ func TestWhatHasAnotherNameIsNotSentAgain(t *testing.T) {
 	requireSameTree(t, from, to)
 }
 
-// TestAFileThatIsCutWhileItIsReadGoesOnFromThere: what the receiver has of it then is neither the old nor the new.
+// TestAFileThatIsCutWhileItIsReadGoesOnFromThere: the receiver's copy then matches neither the old nor the new version.
 func TestAFileThatIsCutWhileItIsReadGoesOnFromThere(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	name := filepath.Join(from, "f")
@@ -104,7 +104,7 @@ func TestAFileThatIsCutWhileItIsReadGoesOnFromThere(t *testing.T) {
 	require.NoError(t, os.WriteFile(name, content, 0o644))
 	known, _ := ship(t, from, to, Manifest{}, nil)
 
-	// It is shorter when it is opened, empty when it is read, and in the end what it was.
+	// The file is shorter when it is opened, empty when it is read, and finally restored.
 	require.NoError(t, os.Truncate(name, blockSize/2))
 	tree, err := openTree(from)
 	require.NoError(t, err)

@@ -11,11 +11,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// keepUnused is how long a layer stays that nothing needs: it may be one of an image that is still being pulled, or of
-// a pod that left and will come back.
+// keepUnused is how long an unused layer stays cached. It may belong to an image that is still being pulled, or to a pod that
+// will move back.
 const keepUnused = 24 * time.Hour
 
-// drop takes out those of the layers that nothing needs, and returns how many bytes they had, packed. Who calls has the lock.
+// drop moves the unneeded ones among layers to the trash and returns their compressed size. The caller must hold the lock.
 func (s *Store) drop(layers []state.Digest, into *trash) (freed int64, err error) {
 	if len(layers) == 0 {
 		return 0, nil
@@ -31,7 +31,7 @@ func (s *Store) drop(layers []state.Digest, into *trash) (freed int64, err error
 		if blob, err := os.Stat(s.blobPath(layer)); err == nil {
 			freed += blob.Size()
 		}
-		// The blob goes first: without it the layer counts as absent, whatever happens now.
+		// Remove the blob first: without it the layer counts as absent, even after a crash.
 		for _, path := range []string{s.blobPath(layer), s.notesPath(layer), s.layerPath(layer)} {
 			if err := s.throw(path, into); err != nil {
 				return freed, fmt.Errorf("removing layer %s: %w", layer.Short(), err)
@@ -41,12 +41,12 @@ func (s *Store) drop(layers []state.Digest, into *trash) (freed int64, err error
 	if len(*into) == 0 {
 		return 0, nil
 	}
-	// Some file systems give the blocks of a deleted file to others before they record that it is deleted. A loss of power would bring it back
-	// with the content of those.
+	// Some file systems reuse a deleted file's blocks before they record the deletion. Without a sync, a power loss could bring
+	// the file back with another file's content.
 	return freed, s.syncLayers()
 }
 
-// dropUnneeded deletes those of the layers that nothing needs.
+// dropUnneeded deletes the unneeded ones among layers.
 func (s *Store) dropUnneeded(layers []state.Digest) error {
 	var old trash
 	err := s.locked(func() error {
@@ -56,7 +56,7 @@ func (s *Store) dropUnneeded(layers []state.Digest) error {
 	return errors.Join(err, old.empty())
 }
 
-// needed is the set of layers that an image has, an overlay stands on, or somebody else needs.
+// needed returns the layers that an image, an overlay or a user outside the store needs.
 func (s *Store) needed() (map[state.Digest]bool, error) {
 	images, err := s.Images()
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *Store) needed() (map[state.Digest]bool, error) {
 	return needed, nil
 }
 
-// collect deletes the layers that nothing has needed for a while, and what a crash left of others.
+// collect deletes layers that have been unused for a while, and incomplete layers left by a crash.
 func (s *Store) collect() error {
 	var old trash
 	err := s.locked(func() error {
@@ -110,13 +110,14 @@ func (s *Store) collect() error {
 	return nil
 }
 
-// isStale says that a layer was not used lately, or isn't whole.
+// isStale reports whether a layer is incomplete or was not used recently.
 func (s *Store) isStale(layer state.Digest) bool {
 	blob, err := os.Stat(s.blobPath(layer))
 	return err != nil || !s.Has(layer) || time.Since(blob.ModTime()) > s.keep
 }
 
-// Use says whether a layer is here, and keeps it for a while if it is: for one who will soon stand on it.
+// Use reports whether the store has a layer. If so, it marks the layer as recently used, so that it is not collected before the
+// caller mounts it.
 func (s *Store) Use(layer state.Digest) (bool, error) {
 	has := false
 	err := s.locked(func() error {

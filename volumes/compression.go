@@ -11,8 +11,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// decompress returns the tar in r, which may be plain or packed with gzip or zstd, told by its first bytes.
-// The caller closes what it gets, not r.
+// decompress returns a reader for the tar in r. It detects plain, gzip or zstd from the first bytes. The caller closes the
+// result, which does not close r.
 func decompress(r *bufio.Reader) (io.ReadCloser, error) {
 	head, err := r.Peek(6)
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -34,7 +34,7 @@ func decompress(r *bufio.Reader) (io.ReadCloser, error) {
 }
 
 func newZstdReader(r io.Reader) (io.ReadCloser, error) {
-	// One goroutine less to own, and a bound on what a crafted frame can make us allocate (zstd -22 --long=27 fits).
+	// Decode without extra goroutines, and limit the memory that a crafted frame can claim (zstd -22 --long=27 fits).
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(128<<20))
 	if err != nil {
 		return nil, fmt.Errorf("reading zstd: %w", corrupt(err))

@@ -6,14 +6,14 @@ import (
 )
 
 const (
-	// blockSize is the unit in which the content of files is compared with what the receiver has: a page of the page cache, and
-	// the least that databases write. A hole is kept as far as it covers whole blocks.
+	// blockSize is the unit in which file content is compared with the receiver's. It is one page of the page cache, and the
+	// smallest unit that databases write. Holes are preserved where they cover whole blocks.
 	blockSize = 4 << 10
-	// chunkBlocks is how many blocks are read at a time. What is known of them is kept together, 8 KiB for each MiB of content.
+	// chunkBlocks is how many blocks are read at a time. Their sums are stored together and take 8 KiB per MiB of content.
 	chunkBlocks = chunkSize / blockSize
 )
 
-// contents is what a receiver has of each file, by name.
+// contents describes the receiver's files, by name.
 type contents struct {
 	key   key
 	files map[string]content
@@ -21,19 +21,19 @@ type contents struct {
 
 func newContents() *contents { return &contents{key: newKey(), files: make(map[string]content)} }
 
-// content is what it has of one file: the sum of its entry, and of a regular file those of its blocks. Where there is no piece
-// the file is a hole, so that a file costs memory by what it holds, not by its size.
+// content describes one file of the receiver: the sum of its entry and, for a regular file, the sums of its blocks. Holes have
+// no pieces, so memory use depends on the file's data, not on its size.
 type content struct {
 	entry  blockSum
 	size   int64
 	pieces []piece // sorted
-	// followed says that the sums are of the file that the last round found, and that no later one can be taken for it.
+	// followed means that the sums belong to the file that the last round found, and that no newer file can be mistaken for it.
 	followed bool
-	// alone says that the file has no other name there, by which it could be changed.
+	// alone means that the receiver's file has no hard link through which it could change.
 	alone bool
 }
 
-// piece is chunkBlocks blocks, or up to the file's end.
+// piece holds the sums of chunkBlocks blocks, or fewer at the end of the file.
 type piece struct {
 	index int64
 	sums  []blockSum
@@ -43,7 +43,7 @@ func (c *content) find(index int64) (int, bool) {
 	return slices.BinarySearchFunc(c.pieces, index, func(p piece, index int64) int { return cmp.Compare(p.index, index) })
 }
 
-// piece returns the sums of a piece, which may be written.
+// piece returns the sums of a piece, creating it if needed. The caller may modify them.
 func (c *content) piece(index int64) []blockSum {
 	i, ok := c.find(index)
 	if !ok {
@@ -57,10 +57,10 @@ func (c *content) blocksOf(index int64) int64 {
 	return min(chunkBlocks, (c.size-index*chunkSize+blockSize-1)/blockSize)
 }
 
-// resized is a copy of c as it is when the file was cut, or has grown by a hole.
+// resized returns a copy of c for the file after it was truncated, or extended with a hole.
 func (c *content) resized(size int64) content {
 	now := content{size: size, pieces: make([]piece, 0, len(c.pieces))}
-	border := min(size, c.size) / blockSize // the block of which a part may have gone, or come
+	border := min(size, c.size) / blockSize // the block that may have partly shrunk or grown
 	for _, p := range c.pieces {
 		n := now.blocksOf(p.index)
 		if n <= 0 {

@@ -8,8 +8,9 @@ import (
 	"path/filepath"
 )
 
-// Copy makes an upper, which must not be mounted, what another directory is, in which nothing may change meanwhile. Holes stay holes, and
-// where the file system can, as XFS and Btrfs, the two share their blocks. Copy doesn't wait for the disk: see SyncFS.
+// Copy replaces the content of an upper with a copy of another directory. The upper must not be mounted, nor the source change
+// meanwhile. Holes are preserved, and blocks are shared where the file system supports it, as XFS and Btrfs do. Copy does not
+// sync to disk: see SyncFS.
 func Copy(ctx context.Context, from, to string) error {
 	upper, err := filepath.EvalSymlinks(to)
 	if err == nil {
@@ -57,10 +58,10 @@ func copyTree(ctx context.Context, from, upper string) error {
 type copier struct {
 	from  *tree
 	to    *placer
-	names map[uint64]string // the first of each file that has several
+	names map[uint64]string // by inode: the first name of each hard-linked file
 }
 
-// file copies one of any type.
+// file copies a file of any type.
 func (c *copier) file(ctx context.Context, name string, r record) error {
 	if r.linked() {
 		if first, ok := c.names[r.ino]; ok {
@@ -84,7 +85,7 @@ func (c *copier) file(ctx context.Context, name string, r record) error {
 
 // copyContent fills an empty file.
 func copyContent(ctx context.Context, to, from *os.File, size int64) error {
-	const step = 64 << 20 // so much is copied until the context is asked again
+	const step = 64 << 20 // bytes to copy between two checks of the context
 	for at := int64(0); ctx.Err() == nil; {
 		data, hole, err := nextData(from, at)
 		if err != nil {
@@ -101,7 +102,7 @@ func copyContent(ctx context.Context, to, from *os.File, size int64) error {
 	return context.Cause(ctx)
 }
 
-// copyRange copies so many bytes. Between files package io has the kernel do that (copy_file_range(2)), which shares blocks where it can.
+// copyRange copies length bytes. Between files, package io uses copy_file_range(2), which shares blocks where it can.
 func copyRange(to *os.File, offset int64, from *os.File, at, length int64) error {
 	if _, err := to.Seek(offset, io.SeekStart); err != nil {
 		return err

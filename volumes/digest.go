@@ -8,7 +8,7 @@ import (
 	"github.com/minio/highwayhash"
 )
 
-// A blockSum is the digest of a block, or one of the two values below, which no content has as far as anyone will see.
+// A blockSum is the digest of a block, or one of the two special values below. In practice no content hashes to those.
 type blockSum = [highwayhash.Size]byte
 
 var (
@@ -16,8 +16,9 @@ var (
 	unknown = blockSum{1}
 )
 
-// A key makes digests: HighwayHash-256 (Alakuijala, Cox, Wassenberg: arXiv:1612.06257), a pseudorandom function that is several times as fast as
-// SHA-256, for which a frozen pod would wait. Each receiver has a key of its own that no pod knows, so that none can prepare two blocks of one digest.
+// A key computes digests with HighwayHash-256 (Alakuijala, Cox, Wassenberg: arXiv:1612.06257). This pseudorandom function is
+// several times as fast as SHA-256, which matters while a pod is frozen. Each receiver has its own key, unknown to pods, so
+// that a pod can't craft two blocks with the same digest.
 type key [32]byte
 
 func newKey() (k key) {

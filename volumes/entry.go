@@ -6,8 +6,8 @@ import "golang.org/x/sys/unix"
 type entry struct {
 	path   string // clean, relative; "." is the root
 	mode   uint32 // type and permissions, as in struct stat
-	hard   bool   // another name of link: nothing else below is meant
-	keep   bool   // a regular file that is there: its content stays, but for what follows
+	hard   bool   // a hard link to link; the other fields below are unused
+	keep   bool   // update an existing regular file in place instead of replacing it
 	link   string // target of a symbolic link, or path of the file that a hard link names
 	uid    uint32
 	gid    uint32

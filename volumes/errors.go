@@ -8,33 +8,33 @@ import (
 )
 
 var (
-	// ErrNotFound says that the store has no such image or layer.
+	// ErrNotFound means that the store has no such image or layer.
 	ErrNotFound = errors.New("not found")
-	// ErrAmbiguous says that several images are meant.
+	// ErrAmbiguous means that several images match.
 	ErrAmbiguous = errors.New("several images fit")
-	// ErrInUse says that something still needs what was to be removed.
+	// ErrInUse means that the thing to remove or change is still in use.
 	ErrInUse = errors.New("in use")
-	// ErrCorrupt says that bytes don't have the digest or the form that they should have.
+	// ErrCorrupt means that data has the wrong digest or format.
 	ErrCorrupt = errors.New("corrupt")
-	// ErrTooLarge says that a layer or an upper exceeds a limit of this store.
+	// ErrTooLarge means that a layer or an upper exceeds a limit of this store.
 	ErrTooLarge = errors.New("too large")
-	// ErrFull says that the file system has no room for what was to be written; nothing of it was kept.
+	// ErrFull means that the file system has too little free space for a write. Nothing of that write was kept.
 	ErrFull = errors.New("no space left")
 )
 
-// A RefusedError reports an entry of a layer that is not taken in.
+// A RefusedError reports a layer entry that is not accepted.
 type RefusedError struct {
 	Entry  string // its name, as given
-	Reason string // what it would do, for people
+	Reason string // why it is refused, for the user
 	cause  error
 }
 
 func (e *RefusedError) Error() string { return fmt.Sprintf("layer entry %q %s", e.Entry, e.Reason) }
 
-// Unwrap returns what the kernel said, if it was asked.
+// Unwrap returns the underlying error, if there is one.
 func (e *RefusedError) Unwrap() error { return e.cause }
 
-// corrupt marks what a reader of tars or of packed data says of its input.
+// corrupt marks an error from a tar reader or decompressor as ErrCorrupt.
 func corrupt(err error) error {
 	if errors.Is(err, ErrTooLarge) || errors.Is(err, ErrCorrupt) {
 		return err
@@ -42,7 +42,7 @@ func corrupt(err error) error {
 	return fmt.Errorf("%w: %w", ErrCorrupt, err)
 }
 
-// explainFull turns the kernel's word for a full disk or quota into one that says what to do about it.
+// explainFull wraps ENOSPC and EDQUOT in an ErrFull that says what to do.
 func explainFull(err error, dir string) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return fmt.Errorf("%w on the file system of %s: free some, or move the state directory: %w", ErrFull, dir, err)

@@ -17,8 +17,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// faithful are the things that a file system can hold, each as a pod makes it and as it changes it once the first round has
-// shipped it. The image has lower/dir/{a,b}, lower/file and lower/gone.
+// faithful lists the kinds of files that a file system can hold: how a pod creates each, and how it changes it after the first
+// round. The image has lower/dir/{a,b}, lower/file and lower/gone.
 var faithful = map[string]struct{ first, then func(root string) error }{
 	"whiteout":         {remove("lower/gone"), remove("lower/dir/a")},
 	"opaque directory": {again("lower/dir"), again("lower/dir")},
@@ -114,7 +114,7 @@ func all(steps ...func(string) error) func(string) error {
 	}
 }
 
-// on is a change of one name.
+// on applies a change to one path.
 func on(name string, change func(path string) error) func(string) error {
 	return func(root string) error { return change(filepath.Join(root, name)) }
 }
@@ -189,7 +189,7 @@ func punched(name string, offset, length int64) func(string) error {
 	})
 }
 
-// deep makes directories as long as a path may be, step by step: no system call takes so long a one beneath the root.
+// deep creates directories up to the maximum path length, one at a time: the full path is too long for a system call.
 func deep(name string, levels int) func(string) error {
 	return on(name, func(p string) error {
 		if err := os.Mkdir(p, 0o755); err != nil {
@@ -213,14 +213,15 @@ func deep(name string, levels int) func(string) error {
 	})
 }
 
-// accessList is one of user 7 with these rights, as the kernel takes it (linux/posix_acl_xattr.h): a version, then tag, rights and ID.
+// accessList returns an ACL that gives user 7 these rights, in the kernel's format (linux/posix_acl_xattr.h): a version, then
+// tag, rights and ID.
 func accessList(rights byte) string {
 	const none = "\xff\xff\xff\xff"
 	return "\x02\x00\x00\x00" + "\x01\x00\x07\x00" + none + "\x02\x00" + string(rights) + "\x00\x07\x00\x00\x00" +
 		"\x04\x00\x05\x00" + none + "\x10\x00\x07\x00" + none + "\x20\x00\x05\x00" + none
 }
 
-// TestAFileThatGrowsWhileItIsRead is written to all the time.
+// TestAFileThatGrowsWhileItIsRead packs a file that is written to continuously.
 func TestAFileThatGrowsWhileItIsRead(t *testing.T) {
 	needRoot(t)
 	from, to := t.TempDir(), t.TempDir()

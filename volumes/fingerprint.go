@@ -6,14 +6,14 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// A Fingerprint stands for the names, types and sizes of the files in a directory, and the content of the regular ones. It leaves out what may
-// differ between true copies: times, attributes that a host gives, and whether zeros are a hole.
+// A Fingerprint is a digest of a directory: the names, types and sizes of its files, and the content of regular files. It omits
+// what may differ between correct copies: times, host-specific attributes, and whether zeros are stored as a hole.
 type Fingerprint struct {
 	Key key       `json:"key"`
 	Sum [2]uint64 `json:"sum"`
 }
 
-// Fingerprint returns that of what the receiver has after the round of [Pack] that made m. It reads nothing.
+// Fingerprint returns the fingerprint of the receiver's files after the round of [Pack] that returned m. It does no I/O.
 func (m Manifest) Fingerprint() Fingerprint {
 	f := Fingerprint{Key: m.has.key}
 	zeros, hash := make([]byte, blockSize), xxh3.New()
@@ -35,17 +35,18 @@ func (m Manifest) Fingerprint() Fingerprint {
 			_, _ = hash.Write(b)
 		}
 		one := hash.Sum128()
-		f.Sum[0], f.Sum[1] = f.Sum[0]+one.Hi, f.Sum[1]+one.Lo // in any order
+		f.Sum[0], f.Sum[1] = f.Sum[0]+one.Hi, f.Sum[1]+one.Lo // addition makes the result independent of order
 	}
 	return f
 }
 
-// Differs says that the files of two are not the same. That can't be told if they have other keys, or none, as one of an older release.
+// Differs reports whether two fingerprints are known to describe different files. It returns false if their keys differ or are
+// missing, as in a fingerprint from an older release.
 func (f Fingerprint) Differs(other Fingerprint) bool {
 	return f.Key != key{} && f.Key == other.Key && f.Sum != other.Sum
 }
 
-// Blank returns a Manifest that knows nothing, like the zero one. Rounds since it make fingerprints that can be compared with f.
+// Blank returns an empty Manifest with f's key. Rounds that start from it produce fingerprints that can be compared with f.
 func (f Fingerprint) Blank() Manifest {
 	has := newContents()
 	has.key = f.Key

@@ -18,26 +18,27 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// An Image is a name for layers, and what is to be known of the programs in them.
+// An Image is a named list of layers with the configuration for running them.
 type Image struct {
-	Name     string          `json:"name"`               // as Docker's users write it: "redis:7", "ghcr.io/a/b:1"
+	Name     string          `json:"name"`               // in Docker's short form: "redis:7", "ghcr.io/a/b:1"
 	Digest   state.Digest    `json:"digest"`             // of Document; of its only layer if it has none
-	Manifest state.Digest    `json:"manifest,omitempty"` // of what its name stood for at the registry, or in its layout
+	Manifest state.Digest    `json:"manifest,omitempty"` // digest that its name resolved to in the registry or layout
 	Layers   []state.Digest  `json:"layers"`             // the lowest first; digests of the uncompressed tars
 	Config   json.RawMessage `json:"config,omitempty"`   // the "config" object of Document; nil if it has none
-	Document []byte          `json:"document,omitempty"` // the OCI image configuration, byte by byte; nil for a root file system's tar
-	Platform string          `json:"platform"`           // what it runs on: "linux/amd64"
-	Size     int64           `json:"size"`               // bytes of the packed layers: what goes to a node that lacks them
-	Created  time.Time       `json:"created"`            // when it was built, as it says; when it was loaded if it doesn't
-	Tagged   time.Time       `json:"tagged"`             // when it got its name, on whichever node it did
+	Document []byte          `json:"document,omitempty"` // the OCI image configuration, verbatim; nil for a root file system's tar
+	Platform string          `json:"platform"`           // for example "linux/amd64"
+	Size     int64           `json:"size"`               // compressed size of the layers, as sent to a node that lacks them
+	Created  time.Time       `json:"created"`            // build time from its configuration, else load time
+	Tagged   time.Time       `json:"tagged"`             // when it was tagged, possibly on another node
 }
 
 func (s *Store) imagePath(name oci.Name) string {
-	sum := sha256.Sum256([]byte(name.String())) // a name can be longer than one of a file
+	sum := sha256.Sum256([]byte(name.String())) // an image name can be too long for a file name
 	return filepath.Join(s.dir, "images", hex.EncodeToString(sum[:])+".json")
 }
 
-// Image returns the image of that name, or ErrNotFound. A name with a digest finds whatever was pulled by it.
+// Image returns the image with that name, or ErrNotFound. A name with a digest matches any image of that repository with that
+// manifest digest.
 func (s *Store) Image(name string) (Image, error) {
 	parsed, err := oci.ParseName(name)
 	if err != nil {
@@ -65,7 +66,7 @@ func (s *Store) readImage(path string) (Image, error) {
 	return image, nil
 }
 
-// byManifest finds an image of a repository that has another name than the digest it is asked for by.
+// byManifest finds an image by its repository and manifest digest, whatever its tag.
 func (s *Store) byManifest(name oci.Name) (Image, error) {
 	images, err := s.Images()
 	if err != nil {
@@ -80,8 +81,8 @@ func (s *Store) byManifest(name oci.Name) (Image, error) {
 	return Image{}, fmt.Errorf("image %s: %w", name.Familiar(), ErrNotFound)
 }
 
-// Find returns the images that a person means by a name, or by the first digits of a digest: one, or all the names of
-// one image. It returns ErrNotFound, and ErrAmbiguous if the digits fit several images.
+// Find returns the image with the given name, or all names of the image whose digest has the given prefix. It returns
+// ErrNotFound if there is none, and ErrAmbiguous if the prefix matches several images.
 func (s *Store) Find(what string) ([]Image, error) {
 	image, nameErr := s.Image(what)
 	if nameErr == nil {
@@ -116,7 +117,7 @@ func (s *Store) Images() ([]Image, error) {
 	images := make([]Image, 0, len(files))
 	for _, file := range files {
 		if filepath.Ext(file.Name()) != ".json" {
-			continue // not in its place yet
+			continue // a temporary file that is not renamed yet
 		}
 		image, err := s.readImage(filepath.Join(s.dir, "images", file.Name()))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -131,7 +132,7 @@ func (s *Store) Images() ([]Image, error) {
 	return images, nil
 }
 
-// newName reads a name that a person gives to an image.
+// newName parses a name that a user gives to an image. It refuses names with a digest.
 func newName(s string) (oci.Name, error) {
 	name, err := oci.ParseName(s)
 	if err == nil && name.Digest != "" {
@@ -140,7 +141,7 @@ func newName(s string) (oci.Name, error) {
 	return name, err
 }
 
-// Tag gives one more name to an image; another image that had the name loses it.
+// Tag adds a name to an image. If another image has that name, it loses it.
 func (s *Store) Tag(image Image, name string) (Image, error) {
 	parsed, err := newName(name)
 	if err != nil {
@@ -158,7 +159,7 @@ func (s *Store) Tag(image Image, name string) (Image, error) {
 	return image, nil
 }
 
-// tag records an image under a name, if all its layers are here.
+// tag records an image under a name. All its layers must be in the store.
 func (s *Store) tag(name oci.Name, image Image) (Image, error) {
 	image.Name, image.Size = name.Familiar(), 0
 	image.Created, image.Tagged = image.Created.UTC().Truncate(time.Second), image.Tagged.UTC().Truncate(time.Millisecond)
@@ -176,7 +177,7 @@ func (s *Store) tag(name oci.Name, image Image) (Image, error) {
 	return image, durable.WriteFile(s.imagePath(name), content, 0o600)
 }
 
-// distinct leaves out layers that come again.
+// distinct removes duplicate layers and preserves the order.
 func distinct(layers []state.Digest) []state.Digest {
 	var out []state.Digest
 	for _, l := range layers {

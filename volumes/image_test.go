@@ -275,7 +275,7 @@ func TestCopyTakesOnlyWhatTheDigestSays(t *testing.T) {
 	spoil("image", func(i *Image) { i.Document = append(bytes.Clone(i.Document), ' ') })
 	spoil("plain", func(i *Image) { i.Layers = []state.Digest{other, other} })
 	spoil("plain", func(i *Image) { i.Digest, i.Layers = "x", []state.Digest{"x"} })
-	liar := func(ctx context.Context, _ state.Digest) (io.ReadCloser, error) { return fetch(ctx, other) } // another layer than it is asked for
+	liar := func(ctx context.Context, _ state.Digest) (io.ReadCloser, error) { return fetch(ctx, other) } // returns the wrong layer
 	absent := func(context.Context, state.Digest) (io.ReadCloser, error) {
 		return nil, errors.New("the network is away")
 	}

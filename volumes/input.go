@@ -7,15 +7,15 @@ import (
 	"io"
 )
 
-// An input is what comes from elsewhere, as it comes. It stops with its context, counts, and remembers why it ended
-// before its end: what is told of a broken stream by those who unpack it is but a consequence.
+// An input wraps a raw incoming stream. It stops when its context ends, counts bytes, and records the read error. That error is
+// the real cause of whatever the decompressor or tar reader then reports.
 type input struct {
-	ctx  context.Context
-	r    io.Reader
-	read int64
-	tell func(read int64)                             // may be nil
-	room func(ctx context.Context, bytes int64) error // for what it unpacks to; may be nil
-	err  error
+	ctx    context.Context
+	r      io.Reader
+	read   int64
+	report func(read int64)                             // may be nil
+	space  func(ctx context.Context, bytes int64) error // checks for free disk space; may be nil
+	err    error
 }
 
 func (i *input) Read(b []byte) (int, error) {
@@ -25,8 +25,8 @@ func (i *input) Read(b []byte) (int, error) {
 	}
 	n, err := i.r.Read(b)
 	i.read += int64(n)
-	if i.tell != nil && n > 0 {
-		i.tell(i.read)
+	if i.report != nil && n > 0 {
+		i.report(i.read)
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		i.err = err
@@ -34,7 +34,7 @@ func (i *input) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// because prefers the end of the input as the reason of an error.
+// because returns the input's own read error in place of err, if there was one.
 func (i *input) because(err error) error {
 	if err != nil && i.err != nil {
 		return i.err
@@ -42,7 +42,7 @@ func (i *input) because(err error) error {
 	return err
 }
 
-// drain reads what must be nothing.
+// drain returns an error if rest has any data left.
 func (i *input) drain(rest io.Reader) error {
 	n, err := io.Copy(io.Discard, rest)
 	if err == nil && n > 0 {
@@ -51,29 +51,29 @@ func (i *input) drain(rest io.Reader) error {
 	return err
 }
 
-// An unpacked is what a packed input holds. It bounds how much: a small file can unpack to more than any disk has.
+// An unpacked reads the decompressed form of an input and limits its size. A small file can expand to more than any disk holds.
 type unpacked struct {
 	r      io.Reader
 	packed *input
 	limits Limits
 	read   int64
-	look   int64 // at how many bytes room is asked for next
+	look   int64 // offset of the next free-space check
 }
 
-// lookEvery is how much is unpacked without asking for room, in bytes.
-const lookEvery = 8 << 20
+// checkEvery is how many bytes are unpacked between two free-space checks.
+const checkEvery = 8 << 20
 
 func (u *unpacked) Read(b []byte) (int, error) {
-	if in := u.packed; in.room != nil && u.read >= u.look {
-		if err := in.room(in.ctx, 0); err != nil {
+	if in := u.packed; in.space != nil && u.read >= u.look {
+		if err := in.space(in.ctx, 0); err != nil {
 			in.err = err
 			return 0, err
 		}
-		u.look = u.read + lookEvery
+		u.look = u.read + checkEvery
 	}
 	n, err := u.r.Read(b)
 	u.read += int64(n)
-	// Headers count too: a tar of nothing but padding has no content that Limits could see.
+	// Count headers and padding too: Limits sees only file content, and a tar may have none.
 	if u.read > u.limits.Bytes+u.limits.Entries*4096 {
 		return 0, fmt.Errorf("%w: the tar has more bytes than is allowed", ErrTooLarge)
 	}

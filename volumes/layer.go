@@ -20,8 +20,8 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// Import takes in a layer as Export wrote it, which it reads to its end; it becomes visible only if it has the
-// digest. If the layer is here already, Import returns without reading. On an error nothing has changed.
+// Import reads a layer written by Export to its end and adds it to the store. The layer becomes visible only if it matches the
+// digest. If the store already has the layer, Import returns without reading. On an error nothing has changed.
 func (s *Store) Import(ctx context.Context, digest state.Digest, blob io.Reader) error {
 	if s.Has(digest) {
 		return nil
@@ -32,7 +32,7 @@ func (s *Store) Import(ctx context.Context, digest state.Digest, blob io.Reader)
 	return nil
 }
 
-func (s *Store) importLayer(ctx context.Context, digest state.Digest, blob io.Reader, tell func(int64)) error {
+func (s *Store) importLayer(ctx context.Context, digest state.Digest, blob io.Reader, report func(int64)) error {
 	if err := digest.Validate(); err != nil {
 		return err
 	}
@@ -40,14 +40,14 @@ func (s *Store) importLayer(ctx context.Context, digest state.Digest, blob io.Re
 	if err != nil {
 		return err
 	}
-	defer tmp.remove() //nolint:errcheck // what stays is deleted when the store is opened again
-	if err := s.receivePacked(ctx, tmp, digest, &input{ctx: ctx, r: blob, tell: tell, room: s.roomFor}); err != nil {
+	defer tmp.remove() //nolint:errcheck // leftovers are deleted when the store is next opened
+	if err := s.receivePacked(ctx, tmp, digest, &input{ctx: ctx, r: blob, report: report, space: s.checkSpace}); err != nil {
 		return err
 	}
 	return s.publish(tmp, digest, func() error { return nil })
 }
 
-// receivePacked takes a layer as Export wrote it into tmp, if it has the digest.
+// receivePacked unpacks a layer written by Export into tmp and verifies its digest.
 func (s *Store) receivePacked(ctx context.Context, tmp *scratch, digest state.Digest, in *input) error {
 	err := writeFile(tmp.blob(), func(w io.Writer) error {
 		plain, err := newZstdReader(io.TeeReader(in, w))
@@ -61,7 +61,7 @@ func (s *Store) receivePacked(ctx context.Context, tmp *scratch, digest state.Di
 	return in.because(err)
 }
 
-// importPacked takes in a layer as a registry or an archive has it.
+// importPacked imports a layer from a registry or an archive.
 func (s *Store) importPacked(ctx context.Context, layer oci.Layer, progress func(int64)) error {
 	tmp, err := s.newScratch()
 	if err != nil {
@@ -73,7 +73,7 @@ func (s *Store) importPacked(ctx context.Context, layer oci.Layer, progress func
 		return err
 	}
 	defer blob.Close()
-	in := &input{ctx: ctx, r: blob, tell: progress, room: s.roomFor}
+	in := &input{ctx: ctx, r: blob, report: progress, space: s.checkSpace}
 	got, err := s.repack(ctx, tmp, in, layerTar)
 	if err := checkDigest(got, layer.Digest, err); err != nil {
 		return in.because(err)
@@ -88,7 +88,7 @@ func checkDigest(got, want state.Digest, err error) error {
 	return err
 }
 
-// repack unpacks a tar, plain or packed, into tmp and packs it anew, as all layers are kept. It returns its digest.
+// repack unpacks a plain or compressed tar into tmp and recompresses it in the store's format. It returns the tar's digest.
 func (s *Store) repack(ctx context.Context, tmp *scratch, in *input, kind tarKind) (digest state.Digest, err error) {
 	buffered := bufio.NewReaderSize(in, 64<<10)
 	plain, err := decompress(buffered)
@@ -125,7 +125,7 @@ func (s *Store) receive(ctx context.Context, tmp *scratch, in *input, plain io.R
 	if err := notes.write(tmp.notes()); err != nil {
 		return "", err
 	}
-	if _, err := io.Copy(io.Discard, bound); err != nil { // the padding behind the end belongs to the digest
+	if _, err := io.Copy(io.Discard, bound); err != nil { // the digest includes the padding after the end marker
 		return "", corrupt(err)
 	}
 	if end.zeros < 1024 {
@@ -134,13 +134,13 @@ func (s *Store) receive(ctx context.Context, tmp *scratch, in *input, plain io.R
 	return state.Digest("sha256:" + hex.EncodeToString(hash.Sum(nil))), nil
 }
 
-// publish moves what is in tmp to its place, and runs then while the layer can't be removed again.
+// publish moves the layer in tmp into place. It calls then under the same lock, so that the layer can't be removed in between.
 func (s *Store) publish(tmp *scratch, digest state.Digest, then func() error) error {
-	if err := SyncFS(tmp.path); err != nil { // a layer that is visible is on disk, whatever happens next
+	if err := SyncFS(tmp.path); err != nil { // a visible layer must survive a power loss
 		return err
 	}
 	return s.locked(func() error {
-		// Whoever comes second finds the same content there.
+		// If a concurrent import got there first, the content is the same.
 		err := os.Rename(tmp.layer(), s.layerPath(digest))
 		if err != nil && !errors.Is(err, unix.ENOTEMPTY) && !errors.Is(err, unix.EEXIST) {
 			return err
@@ -152,7 +152,7 @@ func (s *Store) publish(tmp *scratch, digest state.Digest, then func() error) er
 	})
 }
 
-// publishBlob moves what belongs to a layer that is in its place. The blob comes last: without it the layer counts as absent.
+// publishBlob moves a layer's notes and blob into place. The blob comes last: without it the layer counts as absent.
 func (s *Store) publishBlob(tmp *scratch, digest state.Digest) error {
 	if err := os.Rename(tmp.notes(), s.notesPath(digest)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -163,7 +163,7 @@ func (s *Store) publishBlob(tmp *scratch, digest state.Digest) error {
 	return s.syncLayers()
 }
 
-// swap moves a file or directory to its place. What was there is at its own afterwards, to be deleted when that is on disk.
+// swap moves from to to. Anything that was at to ends up at from, so that the caller can delete it after a sync.
 func swap(from, to string) error {
 	err := unix.Renameat2(unix.AT_FDCWD, from, unix.AT_FDCWD, to, unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.ENOENT) {
@@ -175,12 +175,12 @@ func swap(from, to string) error {
 	return nil
 }
 
-// syncLayers makes it last which layers there are.
+// syncLayers makes the addition and removal of layers durable.
 func (s *Store) syncLayers() error {
 	return errors.Join(durable.SyncDir(filepath.Join(s.dir, "layers/sha256")), durable.SyncDir(filepath.Join(s.dir, "blobs/sha256")))
 }
 
-// Has says if the layer is here, whole.
+// Has reports whether the store has the complete layer.
 func (s *Store) Has(digest state.Digest) bool {
 	if digest.Validate() != nil {
 		return false
@@ -202,7 +202,7 @@ func (s *Store) Size(digest state.Digest) (int64, error) {
 	return info.Size(), nil
 }
 
-// Export writes the stored bytes of a layer, as Import takes them.
+// Export writes the stored bytes of a layer, in the format that Import reads.
 func (s *Store) Export(ctx context.Context, digest state.Digest, w io.Writer) error {
 	if err := digest.Validate(); err != nil {
 		return fmt.Errorf("exporting layer: %w", err)
@@ -246,8 +246,8 @@ func (c *contextReader) Read(b []byte) (int, error) {
 	return c.r.Read(b)
 }
 
-// An endMarker counts the zero bytes at the end of what is written to it. A tar ends with two blocks of 512 of
-// them (POSIX pax, "ustar Interchange Format"); archive/tar takes an end without them for one as well.
+// An endMarker counts the trailing zero bytes written to it. A tar ends with two zero blocks of 512 bytes (POSIX pax, "ustar
+// Interchange Format"), but archive/tar also accepts a tar without them.
 type endMarker struct{ zeros int }
 
 func (e *endMarker) Write(b []byte) (int, error) {

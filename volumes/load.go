@@ -12,15 +12,15 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// LoadOptions say what Load shall make of a file.
+// LoadOptions select and name the images that Load imports.
 type LoadOptions struct {
-	Name     string // of the one image that is meant; "": those that the file itself gives to its images
-	Platform string // of several, take the image for this one; "": for this machine
+	Name     string // name of the single image to load; "": all images, with the names in the file
+	Platform string // platform to choose from a multi-platform image; "": this machine's
 }
 
-// Load takes in a file: an archive of images, which is an OCI layout or what "docker save" writes, or the root file
-// system of one image; a tar in each case, plain or packed with gzip or zstd. It reads r to its end. Names move to the
-// new images from those that had them. On an error nothing has changed.
+// Load imports a tar, which may be compressed with gzip or zstd. The tar is an OCI layout, the output of "docker save", or the
+// root file system of one image. Load reads r to its end. Existing images lose their names to the new ones. On an error nothing
+// has changed.
 func (s *Store) Load(ctx context.Context, o LoadOptions, r io.Reader) ([]Image, error) {
 	images, err := s.load(ctx, o, r)
 	if err != nil {
@@ -47,7 +47,7 @@ func (s *Store) load(ctx context.Context, o LoadOptions, r io.Reader) ([]Image, 
 		return nil, err
 	}
 	defer tmp.remove() //nolint:errcheck // as in importLayer
-	in := &input{ctx: ctx, r: r, room: s.roomFor}
+	in := &input{ctx: ctx, r: r, space: s.checkSpace}
 	digest, err := s.repack(ctx, tmp, in, rootTar)
 	if err != nil {
 		return nil, in.because(err)
@@ -80,7 +80,7 @@ func (s *Store) load(ctx context.Context, o LoadOptions, r io.Reader) ([]Image, 
 	return []Image{image}, err
 }
 
-// addAll adds images and keeps nothing if it fails: all of it is at hand when it is tried again.
+// addAll adds images and caches no layers on failure, since a retry can read them from the file again.
 func (s *Store) addAll(ctx context.Context, images []*oci.Image) ([]Image, error) {
 	added, err := s.Add(ctx, images, nil)
 	if err == nil {

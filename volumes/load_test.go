@@ -51,7 +51,7 @@ func TestLoadTakesLayoutsAndArchives(t *testing.T) {
 	}
 }
 
-// requireIs checks what is known of an image.
+// requireIs checks an image's metadata.
 func requireIs(t *testing.T, got Image, want v1.Image) {
 	t.Helper()
 	config, err := want.ConfigName()

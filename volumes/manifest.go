@@ -8,20 +8,20 @@ import (
 	"io"
 )
 
-// Describe reads all of a directory, in which nothing may change meanwhile, and returns what [Pack] needs to know at another node
-// to ship only what differs there: that of a pod that was here before, say.
+// Describe reads a whole directory and returns a Manifest with which [Pack] on another node sends only the differences. This
+// helps, for example, when a pod returns to a node. The directory must not change meanwhile.
 func Describe(ctx context.Context, dir string) (Manifest, error) {
 	m, _, err := Hints{NoCopies: true}.Pack(ctx, io.Discard, dir, Manifest{})
 	m.round = ""
 	return m, err
 }
 
-// maxDescription bounds what a peer's description of its files may take, in bytes of memory: once for the names, of five million, and once
-// for the sums, of 128 GiB.
+// maxDescription limits the memory for a peer's description of its files, in bytes. It applies separately to the names (five
+// million files) and to the sums (128 GiB of content).
 const maxDescription = 1 << 30
 
-// A description is the key of its sums and then, for each file, its path and numbers as varints, the sum of its entry, and how many
-// pieces it has: for each its index, and the sums of its blocks. An empty path ends it.
+// A description starts with the key of its sums. For each file follow its path, its numeric fields as varints, the sum of its
+// entry, and the number of pieces. Each piece is its index and the sums of its blocks. An empty path ends the description.
 
 // Write writes m for [ReadManifest].
 func (m Manifest) Write(w io.Writer) error {
@@ -55,11 +55,11 @@ func (m Manifest) Write(w io.Writer) error {
 	return out.Flush()
 }
 
-// ReadManifest reads what [Manifest.Write] has written. It reads beyond it unless r is a bufio.Reader of 64 KiB.
+// ReadManifest reads the output of [Manifest.Write]. It may read past the end, unless r is a bufio.Reader of 64 KiB.
 func ReadManifest(r io.Reader) (Manifest, error) { return readManifest(r, maxDescription) }
 
-// readManifest keeps the sums of those files that fit into so many bytes. The others cross again.
-func readManifest(r io.Reader, room int64) (Manifest, error) {
+// readManifest keeps the sums of as many files as fit in space bytes. The other files are sent again.
+func readManifest(r io.Reader, space int64) (Manifest, error) {
 	d := describer{in: bufio.NewReaderSize(r, 64<<10), left: maxDescription}
 	m := Manifest{files: make(map[string]record), has: &contents{key: d.sum(), files: make(map[string]content)}}
 	for d.err == nil {
@@ -73,7 +73,7 @@ func readManifest(r io.Reader, room int64) (Manifest, error) {
 		if c.size < 0 {
 			return Manifest{}, d.corrupt()
 		}
-		last, left := int64(-1), room
+		last, left := int64(-1), space
 		for range d.uint() {
 			p := piece{index: int64(d.uint())}
 			n := c.blocksOf(p.index)
@@ -90,7 +90,7 @@ func readManifest(r io.Reader, room int64) (Manifest, error) {
 			}
 		}
 		if left >= 0 {
-			m.has.files[name], room = c, left
+			m.has.files[name], space = c, left
 		}
 		m.files[name] = f
 		m.order = append(m.order, name)
@@ -101,7 +101,7 @@ func readManifest(r io.Reader, room int64) (Manifest, error) {
 	return m, nil
 }
 
-// A describer reads a description, up to its first error.
+// A describer reads a description and stops at the first error.
 type describer struct {
 	in   *bufio.Reader
 	left int64
@@ -124,7 +124,7 @@ func (d *describer) uint() (n uint64) {
 
 func (d *describer) string() string {
 	n := d.uint()
-	if d.left -= int64(min(n, maxPath)) + 200; n > maxPath || d.left < 0 { // a record and its places in maps take some 200 bytes
+	if d.left -= int64(min(n, maxPath)) + 200; n > maxPath || d.left < 0 { // a record and its map entries take about 200 bytes
 		d.err = ErrTooLarge
 	}
 	if d.err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// describeThere takes the description of a directory across the wire.
+// describeThere describes a directory, then encodes and decodes the description.
 func describeThere(t testing.TB, dir string) Manifest {
 	t.Helper()
 	there, err := Describe(t.Context(), dir)
@@ -21,7 +21,7 @@ func describeThere(t testing.TB, dir string) Manifest {
 	return known
 }
 
-// TestFilesThatAreThereAreNotShipped: of two trees that were one, each has changed since.
+// TestFilesThatAreThereAreNotShipped: two copies of a tree have both changed since they were equal.
 func TestFilesThatAreThereAreNotShipped(t *testing.T) {
 	seeds := uint64(8)
 	if testing.Short() {

@@ -19,7 +19,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// systemTar packs dir as a user would who makes an image of it.
+// systemTar packs dir as a user would to make an image.
 func systemTar(t testing.TB, dir string) []byte {
 	t.Helper()
 	var out, complaints bytes.Buffer
@@ -45,7 +45,7 @@ func TestLoadKeepsEverythingThatTarKeeps(t *testing.T) {
 		require.NoError(t, err)
 		wanted, found := describe(t, m.root), describe(t, s.layerPath(image.Digest))
 		for name, line := range wanted {
-			// What tar leaves out: sockets, and that other files than regular ones have several names.
+			// tar omits sockets, and hard links between non-regular files.
 			switch {
 			case socketLine.MatchString(line):
 				delete(wanted, name)
@@ -61,14 +61,14 @@ func TestLoadKeepsEverythingThatTarKeeps(t *testing.T) {
 func TestLoadKeepsAWholeSystemDirectory(t *testing.T) {
 	needRoot(t)
 	s, dir := newStore(t), t.TempDir()
-	run(t, dir, "cp -a /etc etc") // that of the host may change
+	run(t, dir, "cp -a /etc etc") // the host's /etc may change
 	image, err := load(t, s, "x", bytes.NewReader(systemTar(t, dir)))
 	require.NoError(t, err)
 	requireSameTree(t, dir, s.layerPath(image.Digest))
 }
 
-// TestAPodsFilesMoveTwice mounts an overlay, lets a process write to it, moves its upper in two rounds, and the same
-// again from there: what is seen through the overlay must be the same at each place.
+// TestAPodsFilesMoveTwice mounts an overlay, lets a process write to it, moves its upper in two rounds, and then moves it
+// again. The overlay must show the same files at each node.
 func TestAPodsFilesMoveTwice(t *testing.T) {
 	needRoot(t)
 	image := tarOf(t, directory("./"), directory("etc"), regular("etc/passwd", "root"), regular("etc/group", "wheel"),
@@ -112,10 +112,10 @@ func TestAWhiteoutIsShippedOnce(t *testing.T) {
 	require.NoError(t, err)
 	root, to := mounted(t, s, "pod", []state.Digest{image.Digest}), t.TempDir()
 	run(t, root.Path, "rm a b")
-	settle(t)
+	awaitTick(t)
 	known, _ := ship(t, root.Upper, to, Manifest{}, nil)
-	run(t, root.Path, "rm c") // one more name of the inode that all whiteouts share
-	settle(t)
+	run(t, root.Path, "rm c") // another hard link to the inode that all whiteouts share
+	awaitTick(t)
 	_, stats := ship(t, root.Upper, to, known, nil)
 	require.Equal(t, 2, stats.Shipped, "c, and the root that it is in")
 	requireSameTree(t, root.Upper, to)

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A mutator changes a tree at random, as a pod would through its overlay, and by whatever else a file system can do.
+// A mutator makes random changes to a tree: those of a pod through its overlay, and any others that a file system allows.
 type mutator struct {
 	*rand.Rand
 	root  string
@@ -29,7 +29,7 @@ func newMutator(t testing.TB, seed uint64) *mutator {
 	return &mutator{Rand: rand.New(rand.NewPCG(seed, 7)), root: filepath.Join(t.TempDir(), "upper"), super: os.Geteuid() == 0}
 }
 
-// names are few, so that files of all types replace each other.
+// name picks from only a few names, so that files of all types replace each other.
 func (m *mutator) name() string {
 	names := []string{"a", "b", "c", "d", "e\xff\xfe", "with blank", "ü"}
 	p := m.root
@@ -53,7 +53,7 @@ func (m *mutator) existing() string {
 func (m *mutator) change(t testing.TB) {
 	t.Helper()
 	what, err := m.try()
-	// Names are random: there may be nothing, or something else, where a change needs a file.
+	// Names are random, so a change may find no file, or one of the wrong type.
 	for _, ok := range []error{fs.ErrNotExist, fs.ErrExist, unix.ENOTDIR, unix.EISDIR, unix.ENOTEMPTY, unix.EINVAL, unix.EPERM, unix.ENODATA, unix.ELOOP, unix.EBUSY, unix.ENXIO, unix.EOPNOTSUPP, unix.EACCES, unix.EXDEV} {
 		if errors.Is(err, ok) {
 			return
@@ -123,7 +123,7 @@ func (m *mutator) try() (string, error) {
 	return m.trySuper(p)
 }
 
-// copy copies what is a regular file of a modest size.
+// copy copies a file if it is regular and not too large.
 func (m *mutator) copy(from, to string) error {
 	if info, err := os.Lstat(from); err != nil || !info.Mode().IsRegular() || info.Size() > 1<<20 {
 		return err
@@ -135,7 +135,7 @@ func (m *mutator) copy(from, to string) error {
 	return m.with(to, unix.O_CREAT|unix.O_TRUNC, func(f *os.File) error { _, err := f.Write(content); return err })
 }
 
-// below is something that exists, but for the root.
+// below returns an existing path other than the root.
 func (m *mutator) below() string {
 	if e := m.existing(); e != m.root {
 		return e
@@ -143,7 +143,7 @@ func (m *mutator) below() string {
 	return m.name()
 }
 
-// rotate has each of some files take the name of the one before, and begins the last anew.
+// rotate renames a chain of files like log rotation, and recreates the last one.
 func (m *mutator) rotate(to string) error {
 	for range 1 + m.IntN(3) {
 		from := m.below()
@@ -155,7 +155,7 @@ func (m *mutator) rotate(to string) error {
 	return m.write(to)
 }
 
-// nest puts something into a directory that takes its name.
+// nest moves a file into a new directory that takes over its name.
 func (m *mutator) nest(p string) error {
 	aside := filepath.Join(m.root, "aside")
 	return errors.Join(unix.Rename(p, aside), os.Mkdir(p, 0o755), unix.Rename(aside, filepath.Join(p, "a")))
@@ -199,7 +199,7 @@ func (m *mutator) content() []byte {
 	return b
 }
 
-// write doesn't block where the name is that of a FIFO.
+// write doesn't block if the path is a FIFO.
 func (m *mutator) write(p string) error {
 	return m.with(p, unix.O_CREAT|unix.O_TRUNC, func(f *os.File) error { _, err := f.Write(m.content()); return err })
 }

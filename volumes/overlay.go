@@ -19,11 +19,11 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Root is where the root file system of a pod is.
+// A Root holds the paths of a pod's root file system.
 type Root struct {
 	Path  string // the overlay's mount point, once it is mounted
 	Upper string // what the pod has written; the only part that moves with it
-	Work  string // overlayfs's own
+	Work  string // the work directory of overlayfs
 }
 
 var podUID = regexp.MustCompile(`^[a-zA-Z0-9][a-zA-Z0-9._-]{0,127}$`)
@@ -39,9 +39,9 @@ func rootIn(dir string) Root {
 	return Root{Path: filepath.Join(dir, "rootfs"), Upper: filepath.Join(dir, "upper"), Work: filepath.Join(dir, "work")}
 }
 
-// Prepare makes the directories of a pod's overlay and holds the layers that it stands on, the lowest first,
-// against removal; it doesn't mount. An arriving upper must be applied between Prepare and Mount, since
-// overlayfs forbids changes below a mounted overlay. Calling it again with the same layers changes nothing.
+// Prepare creates the directories of a pod's overlay and protects its layers, given lowest first, from removal. It does not
+// mount. An incoming upper must be applied between Prepare and Mount, because overlayfs forbids changes below a mounted
+// overlay. Calling it again with the same layers changes nothing.
 func (s *Store) Prepare(ctx context.Context, uid string, lowers []state.Digest) (Root, error) {
 	root, err := s.prepare(ctx, uid, lowers)
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *Store) readLowers(uid string) ([]state.Digest, error) {
 	return lowers, nil
 }
 
-// keepLowers lets the layers of an overlay stay for a while without it: its pod may come back.
+// keepLowers marks an overlay's layers as recently used, so that they stay cached in case the pod comes back.
 func (s *Store) keepLowers(uid string) error {
 	lowers, err := s.readLowers(uid)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -124,8 +124,8 @@ func (s *Store) keepLowers(uid string) error {
 	return nil
 }
 
-// Mount mounts the root file system of a pod over its layers, the lowest first, and prepares it if need be. If
-// it is mounted already that is all. Mounts made inside it don't show elsewhere (private propagation).
+// Mount mounts the root file system of a pod over its layers, given lowest first, and prepares it if needed. It does nothing if
+// the overlay is already mounted. Mounts made inside it are not visible elsewhere (private propagation).
 func (s *Store) Mount(ctx context.Context, uid string, lowers []state.Digest) (Root, error) {
 	root, err := s.Prepare(ctx, uid, lowers)
 	if err != nil {
@@ -151,7 +151,7 @@ func (s *Store) mount(root Root, lowers []state.Digest) error {
 				return fmt.Errorf("something else (%s) is mounted at %s: unmount it: %w", m.FSType, root.Path, ErrInUse)
 			}
 		}
-		// From now on the pod changes it, and no snapshot can continue from what was applied.
+		// The pod will change the upper, so no later snapshot can continue from the one applied last.
 		if err := os.Remove(roundFile(root.Upper)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -165,9 +165,9 @@ func (s *Store) mount(root Root, lowers []state.Digest) error {
 	})
 }
 
-// overlayOptions chooses what makes an upper independent of the place and the lowers that it was made on
-// (Documentation/filesystems/overlayfs.rst): no index of file handles, no inode numbers that depend on the layers,
-// no file whose content or whose children are elsewhere.
+// overlayOptions returns mount options that keep an upper independent of its host and its lowers
+// (Documentation/filesystems/overlayfs.rst). They turn off the index of file handles, layer-dependent inode numbers,
+// metadata-only copy-up and directory redirects.
 func overlayOptions(root Root, lowers []string) (string, error) {
 	options := "lowerdir=" + strings.Join(lowers, ":") +
 		",upperdir=" + escapeOption(root.Upper) + ",workdir=" + escapeOption(root.Work) +
@@ -184,7 +184,7 @@ func (s *Store) mountOverlay(root Root, lowers []state.Digest) error {
 		paths = append(paths, escapeOption(s.layerPath(lower)))
 	}
 	options, err := overlayOptions(root, paths)
-	if err != nil { // some 40 layers: with shorter names for them there is room for more than an image may have
+	if err != nil { // at about 40 layers; with shorter paths, more layers fit than an image may have
 		short, closeAll, openErr := s.openLayers(lowers)
 		if openErr != nil {
 			return openErr
@@ -200,7 +200,7 @@ func (s *Store) mountOverlay(root Root, lowers []state.Digest) error {
 	return nil
 }
 
-// openLayers names layers by open descriptors.
+// openLayers opens the layers and returns short /proc/self/fd paths for them.
 func (s *Store) openLayers(lowers []state.Digest) (paths []string, closeAll func(), err error) {
 	var open []int
 	closeAll = func() {
@@ -255,14 +255,14 @@ func (s *Store) Unmount(uid string) error {
 	})
 }
 
-// Upper returns where the writable part of a pod's root file system is, whether it is there or not.
+// Upper returns the path of the writable part of a pod's root file system, which need not exist.
 func (s *Store) Upper(uid string) (string, error) {
 	dir, err := s.podPath(uid)
 	return rootIn(dir).Upper, err
 }
 
-// RemoveRoot deletes the files of a pod's overlay; its layers stay. It refuses while anything is mounted there,
-// and crosses no mount point. A pod that has none is fine.
+// RemoveRoot deletes the files of a pod's overlay, but not its layers. It refuses while anything is mounted there, and never
+// crosses a mount point. A missing overlay is not an error.
 func (s *Store) RemoveRoot(uid string) error {
 	dir, err := s.podPath(uid)
 	if err != nil {
@@ -280,7 +280,7 @@ func (s *Store) RemoveRoot(uid string) error {
 		if err := s.keepLowers(uid); err != nil {
 			return err
 		}
-		// Out of the way at once: many files take long to delete, and others wait for the lock.
+		// Only rename it here: deleting many files is slow, and others are waiting for the lock.
 		return errors.Join(s.throw(dir, &old), durable.SyncDir(filepath.Dir(dir)))
 	})
 	if err = errors.Join(err, old.empty()); err != nil {

@@ -29,7 +29,7 @@ func loadSample(t testing.TB, s *Store) []state.Digest {
 	return []state.Digest{image.Digest}
 }
 
-// mounted mounts a pod's root and sees to it that the test leaves no mount.
+// mounted mounts a pod's root and unmounts it when the test ends.
 func mounted(t testing.TB, s *Store, uid string, lowers []state.Digest) Root {
 	t.Helper()
 	root, err := s.Mount(t.Context(), uid, lowers)

@@ -15,31 +15,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Stats says what a round did.
+// Stats describes one round.
 type Stats struct {
-	Scanned  int   // files of all types that were looked at
-	Compared int   // of them, those that may have changed since the round before
-	Shipped  int   // of them, those that were written to the snapshot
-	Deleted  int   // paths that the snapshot names as gone; what was below them isn't counted
-	Read     int64 // bytes of content, to compare them
-	Reused   int64 // of them, those that the receiver copies from its other files
+	Scanned  int   // files of any type that were scanned
+	Compared int   // scanned files that may have changed since the previous round
+	Shipped  int   // compared files that were written to the snapshot
+	Deleted  int   // paths that the snapshot deletes, not counting their contents
+	Read     int64 // bytes of content read for comparison
+	Reused   int64 // bytes of Read that the receiver copies from its other files
 	Bytes    int64 // length of the snapshot
 }
 
-// Pack writes what has changed in an upper since a round before (the zero Manifest: all of it), and returns what the
-// receiver then knows, to be given to the next round; since is used up. Of a file that has changed only those blocks are
-// written that the receiver hasn't, there or as a chunk of another file. The upper's pod may run: what it changes while Pack reads is shipped by the next
-// round, and a round with nothing running makes the copy equal.
+// Pack writes a snapshot of the changes in an upper since an earlier round, or of everything if since is the zero Manifest. It
+// returns the Manifest for the next round; since must not be used again. For a changed file it writes only the blocks that the
+// receiver has neither in that file nor as a chunk of another. The pod may keep running: the next round picks up what changes
+// during this one. A round with the pod stopped makes the copy exact.
 //
-// force, if not nil, names files that are shipped whether they seem changed or not: those that a process has
-// mapped shared and writable, since stores into them may leave no trace. Where there are such, precede a round by SyncFS.
+// force, if not nil, selects files to compare even if they look unchanged. It is meant for files that a process has mapped
+// shared and writable, because stores through a mapping may not update the file's times. If there are such files, call SyncFS
+// before the round.
 //
 // After an error the receiver's state is unknown: start again with the zero Manifest.
 func Pack(ctx context.Context, w io.Writer, upper string, since Manifest, force func(path string) bool) (Manifest, Stats, error) {
 	return Hints{Force: force}.Pack(ctx, w, upper, since)
 }
 
-// Pack is [Pack] with these hints. It looks at all files, whichever are open.
+// Pack is [Pack] with hints. It scans all files and ignores h.Open.
 func (h Hints) Pack(ctx context.Context, w io.Writer, upper string, since Manifest) (now Manifest, stats Stats, err error) {
 	if now, err = scan(ctx, upper, len(since.files)); err == nil {
 		now, stats, err = packScanned(ctx, w, upper, since, now, h)
@@ -50,7 +51,7 @@ func (h Hints) Pack(ctx context.Context, w io.Writer, upper string, since Manife
 	return now, stats, nil
 }
 
-// packScanned writes what differs between two looks at an upper.
+// packScanned writes the differences between two scans of an upper.
 func packScanned(ctx context.Context, w io.Writer, upper string, since, now Manifest, hints Hints) (Manifest, Stats, error) {
 	t, err := openTree(upper)
 	if err != nil {
@@ -91,11 +92,11 @@ type packer struct {
 	stats  Stats
 	ahead  readAhead
 	chunks chunks
-	names  map[uint64]string // first name shipped of each file that has several
-	kept   map[string]bool   // those of them that the receiver had
-	// Names of each file that has several, and that had; nil until they are needed.
+	names  map[uint64]string // by inode: the first name shipped of each hard-linked file
+	kept   map[string]bool   // which of those the receiver already had
+	// The names of each hard-linked file, in now and in since respectively. Both are nil until needed.
 	groups, links map[uint64][]string
-	due           *entry // of the file that is being shipped, if it isn't written yet
+	due           *entry // the current file's entry, if it is not written yet
 	chunk         []byte
 }
 
@@ -133,8 +134,8 @@ func (p *packer) run() error {
 	return nil
 }
 
-// missed notes that a file was gone when its turn came: the receiver has what it had, or nothing. What it had of a file with one name
-// stays known, since that may only have got another.
+// missed records that a file disappeared between the scan and its turn. The receiver still has its old version, if any. The
+// sums of a file without hard links are kept, because it may only have been renamed.
 func (p *packer) missed(name string) {
 	r, old := p.now.files[name], p.since.files[name]
 	r.unsure = true
@@ -159,7 +160,7 @@ func (m Manifest) base() ([]byte, error) {
 	return hex.DecodeString(hexOf(m.round))
 }
 
-// gone returns the paths that since has and m hasn't, sorted, without those below another one of them.
+// gone returns the sorted paths that are in since but not in m. It omits paths below a directory that is gone too.
 func (m Manifest) gone(since Manifest) []string {
 	var gone []string
 	for name := range since.files {
@@ -180,8 +181,8 @@ func (m Manifest) gone(since Manifest) []string {
 	return gone
 }
 
-// changed returns, in order, what has to be shipped to one who has since. The names of one file go together: the
-// receiver makes it anew, and each of them must then name the new one.
+// changed returns, in order, the paths to ship to a receiver that has since. All names of a hard-linked file are shipped
+// together: the receiver recreates the file, and every name must then refer to the new one.
 func (m Manifest) changed(since Manifest, force func(string) bool) []string {
 	differs := make(map[string]bool)
 	linked := make(map[uint64]bool)
@@ -190,7 +191,7 @@ func (m Manifest) changed(since Manifest, force func(string) bool) []string {
 		old, was := since.files[name]
 		forced := force != nil && r.kind() == unix.S_IFREG && force(name)
 		if forced {
-			// It may be unmapped before the next round, with stores that this one didn't see.
+			// The file may get more stores and be unmapped before the next round, so that round must check it too.
 			r.unsure = true
 			m.files[name] = r
 		}
@@ -211,8 +212,8 @@ func (m Manifest) changed(since Manifest, force func(string) bool) []string {
 	return changed
 }
 
-// ship writes what the receiver hasn't of one file. The error says if the file was gone. A directory is written in any case,
-// for what it holds.
+// ship writes the parts of one file that the receiver lacks. The error shows whether the file has disappeared. A directory is
+// written even then, because its children need it.
 func (p *packer) ship(name string, r record) error {
 	if r.linked() {
 		first, err := p.first(name, r)
@@ -236,8 +237,8 @@ func (p *packer) ship(name string, r record) error {
 	return err
 }
 
-// first ships another name of a file that has several, if one was shipped before it or the receiver has the file under one. Else it
-// returns "", and this is the first.
+// first ships name as a hard link if another name of the file was shipped before, or if the receiver has the file under another
+// name. It returns that other name, or "" if name is the first.
 func (p *packer) first(name string, r record) (string, error) {
 	first, ok := p.names[r.ino]
 	if !ok {
@@ -265,7 +266,7 @@ func (p *packer) first(name string, r record) (string, error) {
 	return first, p.shipLink(name, first)
 }
 
-// shipEntry writes a file without content, unless the receiver has it.
+// shipEntry writes a file that has no content, unless the receiver already has it.
 func (p *packer) shipEntry(e *entry, r record) error {
 	now := content{entry: p.has.key.sum(e.encode(nil))}
 	had, ok := p.has.files[e.path]
@@ -277,12 +278,12 @@ func (p *packer) shipEntry(e *entry, r record) error {
 	return p.entry(e)
 }
 
-// shipLink writes another name of a file, unless the receiver has it.
+// shipLink writes a hard link, unless the receiver already has it.
 func (p *packer) shipLink(name, first string) error {
 	_, had := p.has.files[name]
 	p.has.files[name] = p.has.files[first]
 	old, of := p.since.files[name], p.since.files[first]
-	if had && p.kept[first] && old.linked() && of.linked() && old.ino == of.ino { // a scan may have seen one before it had the other
+	if had && p.kept[first] && old.linked() && of.linked() && old.ino == of.ino { // a scan may have predated the link
 		return nil
 	}
 	return p.entry(&entry{path: name, hard: true, link: first})
@@ -293,7 +294,7 @@ func (p *packer) entry(e *entry) error {
 	return p.out.frame(frameEntry, e.encode(nil))
 }
 
-// complete adds to e what isn't in its record.
+// complete fills in e with the file's current metadata, link target and extended attributes.
 func (t *tree) complete(e *entry, r record) error {
 	dir, base, err := t.parent(e.path)
 	if err != nil {
@@ -304,7 +305,7 @@ func (t *tree) complete(e *entry, r record) error {
 		return err
 	}
 	if !r.is(now.scanned(time.Time{})) || now.kind() != r.kind() || now.rdev != r.rdev {
-		return unix.ENOENT // another file has its name
+		return unix.ENOENT // the file was replaced
 	}
 	e.mode, e.uid, e.gid, e.mtime = now.mode, now.uid, now.gid, now.mtime
 	if r.kind() == unix.S_IFLNK {
@@ -322,7 +323,7 @@ func (t *tree) complete(e *entry, r record) error {
 	return err
 }
 
-// nextData finds the next extent of f that isn't a hole. If there is none, data is beyond any size.
+// nextData finds the next extent of f that is not a hole. If there is none, data is larger than any file size.
 func nextData(f *os.File, at int64) (data, hole int64, err error) {
 	const beyond = 1<<63 - 1
 	fd := int(f.Fd())
@@ -331,12 +332,12 @@ func nextData(f *os.File, at int64) (data, hole int64, err error) {
 	case errors.Is(err, unix.ENXIO):
 		return beyond, beyond, nil
 	case errors.Is(err, unix.EINVAL):
-		return at, beyond, nil // a file system that knows no holes
+		return at, beyond, nil // the file system does not support holes
 	case err != nil:
 		return 0, 0, err
 	}
 	hole, err = unix.Seek(fd, data, unix.SEEK_HOLE)
-	if errors.Is(err, unix.ENXIO) { // cut meanwhile
+	if errors.Is(err, unix.ENXIO) { // truncated meanwhile
 		return beyond, beyond, nil
 	}
 	return data, hole, err

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ship packs one round and applies it; the stream has more behind it, which must stay unread.
+// ship packs one round and applies it. Extra data follows the snapshot and must stay unread.
 func ship(t testing.TB, from, to string, since Manifest, force func(string) bool) (Manifest, Stats) {
 	t.Helper()
 	var wire bytes.Buffer
@@ -81,8 +81,8 @@ func TestPackWhileThePodWrites(t *testing.T) {
 	}
 }
 
-// settle waits until the clock has left the tick in which a tree was changed, by the clock that stamps files.
-func settle(t testing.TB) {
+// awaitTick waits until the file timestamp clock has passed the tick in which a tree was changed.
+func awaitTick(t testing.TB) {
 	t.Helper()
 	var start, now unix.Timespec
 	require.NoError(t, unix.ClockGettime(unix.CLOCK_REALTIME, &start))
@@ -99,7 +99,7 @@ func TestOnlyChangesAreShipped(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(from, name), bytes.Repeat([]byte(name), 1<<20), 0o644))
 	}
 	require.NoError(t, os.Link(filepath.Join(from, "c"), filepath.Join(from, "c2")))
-	settle(t)
+	awaitTick(t)
 	known, stats := ship(t, from, to, Manifest{}, nil)
 	require.Equal(t, 5, stats.Shipped)
 	known, stats = ship(t, from, to, known, nil)
@@ -108,7 +108,7 @@ func TestOnlyChangesAreShipped(t *testing.T) {
 
 	require.NoError(t, os.Chmod(filepath.Join(from, "a"), 0o600))
 	require.NoError(t, os.Remove(filepath.Join(from, "b")))
-	settle(t)
+	awaitTick(t)
 	known, stats = ship(t, from, to, known, nil)
 	require.Equal(t, 2, stats.Shipped, "the file and the root, which has lost a name")
 	require.Equal(t, 1, stats.Deleted)
@@ -130,7 +130,7 @@ func TestMappedFilesAreForced(t *testing.T) {
 	memory, err := unix.Mmap(int(f.Fd()), 0, 8192, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	require.NoError(t, err)
 	memory[0] = 1
-	settle(t)
+	awaitTick(t)
 	force := func(p string) bool { return p == "mapped" }
 	known, _ := ship(t, from, to, Manifest{}, force)
 	memory[1] = 2 // into a page that is dirty already: no fault, no new time
@@ -139,7 +139,7 @@ func TestMappedFilesAreForced(t *testing.T) {
 	require.Equal(t, 1, stats.Compared, "what was mapped in the round before is compared once more")
 	require.Equal(t, 1, stats.Shipped)
 	requireSameTree(t, from, to)
-	settle(t) // the page may have been written back meanwhile, so that the second store did change the time
+	awaitTick(t) // the page may have been written back meanwhile, so that the second store did change the time
 	known, _ = ship(t, from, to, known, nil)
 	_, stats = ship(t, from, to, known, nil)
 	require.Zero(t, stats.Compared)
@@ -157,7 +157,7 @@ func TestAStoreThroughAMappingIsSeenAfterSync(t *testing.T) {
 	defer func() { require.NoError(t, unix.Munmap(memory)) }()
 	memory[0] = 1
 	require.NoError(t, SyncFS(from))
-	settle(t)
+	awaitTick(t)
 	known, _ := ship(t, from, to, Manifest{}, nil)
 	memory[0] = 2
 	var force func(string) bool
@@ -169,10 +169,10 @@ func TestAStoreThroughAMappingIsSeenAfterSync(t *testing.T) {
 	requireSameTree(t, from, to)
 }
 
-// TestWhatChangesDuringARound changes the tree between the scan and the reading: force is asked just then.
+// TestWhatChangesDuringARound changes the tree between the scan and the read, which is when force is called.
 func TestWhatChangesDuringARound(t *testing.T) {
 	for name, change := range map[string]func(from string) (back func() error, err error){
-		"directory away and back": func(from string) (func() error, error) { // leaves the times of what it holds
+		"directory away and back": func(from string) (func() error, error) { // the times of its contents don't change
 			d, e := filepath.Join(from, "d"), filepath.Join(from, "e")
 			return func() error { return os.Rename(e, d) }, os.Rename(d, e)
 		},
@@ -197,7 +197,7 @@ func TestWhatChangesDuringARound(t *testing.T) {
 			require.NoError(t, os.Mkdir(filepath.Join(from, "d"), 0o755))
 			require.NoError(t, os.WriteFile(filepath.Join(from, "d/f"), []byte("content"), 0o644))
 			require.NoError(t, os.Link(filepath.Join(from, "d/f"), filepath.Join(from, "g")))
-			settle(t)
+			awaitTick(t)
 			var back func() error
 			var once sync.Once
 			known, _ := ship(t, from, to, Manifest{}, func(string) bool {
@@ -219,10 +219,10 @@ func TestWhatChangesDuringARound(t *testing.T) {
 
 func TestWhatHasJustChangedIsComparedAgain(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
-	settle(t)
+	awaitTick(t)
 	require.NoError(t, os.WriteFile(filepath.Join(from, "a"), []byte("a"), 0o644))
 	known, _ := ship(t, from, to, Manifest{}, nil)
-	settle(t)
+	awaitTick(t)
 	known, stats := ship(t, from, to, known, nil)
 	require.Equal(t, 2, stats.Compared, "it may have changed again within one tick of the clock")
 	require.Zero(t, stats.Shipped, "but it has not")
@@ -265,7 +265,7 @@ func TestManifestCountsFilesAndSpace(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// A write that was under way while a file was read leaves no trace when it ends.
+// A write in progress while a file was read updates no timestamp when it ends.
 func TestWhatIsInDoubtIsLookedAtAgain(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(from, "file"), []byte("half"), 0o600))
@@ -316,7 +316,7 @@ func TestOnlyWhatWasWrittenIsRead(t *testing.T) {
 	const size, never = 300*blockSize + 10, 1<<63 - 1
 	name := filepath.Join(from, "table")
 	require.NoError(t, os.WriteFile(name, bytes.Repeat([]byte{1}, size), 0o600))
-	settle(t)
+	awaitTick(t)
 	require.EqualValues(t, size, read(never), "the first time")
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	require.NoError(t, err)
@@ -333,12 +333,12 @@ func TestOnlyWhatWasWrittenIsRead(t *testing.T) {
 	require.EqualValues(t, size, read(never), "another file has the name")
 }
 
-// Nothing tells of the holes in a new file: they were not written.
+// The holes of a new file are not reported as written.
 func TestANewFileWithAnOldNumberIsReadWhole(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	name := filepath.Join(from, "table")
 	require.NoError(t, os.WriteFile(name, noise(2*blockSize), 0o600))
-	settle(t)
+	awaitTick(t)
 	w, err := OpenWatch(from)
 	require.NoError(t, err)
 	defer w.Close()
@@ -362,7 +362,7 @@ func shipWatched(t *testing.T, w *Watch, to string, since Manifest, hints Hints)
 	return now, stats
 }
 
-// reuseNumber has it that a file in dir has got the inode number of one that was known, on any file system.
+// reuseNumber simulates, on any file system, that a file in dir has reused the inode number of a known file.
 func reuseNumber(t *testing.T, known Manifest, old, dir, name string) {
 	t.Helper()
 	var st unix.Stat_t

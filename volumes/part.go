@@ -14,11 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errBeyond says that a change reaches beyond the files that were touched.
+// errBeyond means that a change affects more than the touched files, so a full scan is needed.
 var errBeyond = errors.New("more has changed than was looked at")
 
-// A part is what of a directory may have changed since a round: files that were touched, others that are in doubt, and all that is right in such
-// directories. It is packed as if there were nothing else.
+// A part is the subset of a directory that may have changed since a round: touched files, files marked unsure, and the direct
+// children of such directories. It is packed as if it were the whole directory.
 type part struct {
 	dir    string
 	whole  Manifest
@@ -27,7 +27,7 @@ type part struct {
 	listed map[string]bool // directories
 }
 
-// scanPart looks at that part, and changes nothing of since.
+// scanPart scans the part that may have changed. It does not modify since.
 func scanPart(ctx context.Context, dir string, since Manifest, touched Inodes) (*part, error) {
 	t, err := openTree(dir)
 	if err != nil {
@@ -50,13 +50,13 @@ func scanPart(ctx context.Context, dir string, since Manifest, touched Inodes) (
 	return p, nil
 }
 
-// choose finds what was known of the part.
+// choose selects the part's files from the previous manifest.
 func (p *part) choose(touched Inodes) {
 	files := map[string]record{".": p.whole.files["."]}
 	p.listed = map[string]bool{}
 	for name, r := range p.whole.files {
-		// A doubt about a file that was read can wait: whoever has written on has it open, or the kernel tells of its closing. That may
-		// be later, for a process that is just ending.
+		// An unsure file that was already read can wait. A process that wrote to it again either still has it open, or the
+		// kernel reports the close. That report may come late if the process is exiting.
 		if touched[r.ino] || r.unsure && !p.whole.has.files[name].followed {
 			files[name] = r
 			if r.isDir() {
@@ -75,7 +75,7 @@ func (p *part) choose(touched Inodes) {
 	p.before = Manifest{files: files, order: slices.SortedFunc(maps.Keys(files), comparePaths), round: p.whole.round, has: p.whole.has}
 }
 
-// addNames adds the other names of those files that have several, and counts them as touched.
+// addNames adds the other names of hard-linked files and marks those files as touched.
 func (p *part) addNames(files map[string]record, touched Inodes) {
 	linked := Inodes{}
 	for _, r := range files {
@@ -93,7 +93,7 @@ func (p *part) addNames(files map[string]record, touched Inodes) {
 	}
 }
 
-// look records what has become of a name that was known.
+// look records the current state of a known name.
 func (p *part) look(t *tree, name string) error {
 	dir, base, err := t.parent(name)
 	if err != nil {
@@ -107,7 +107,7 @@ func (p *part) look(t *tree, name string) error {
 	if err != nil {
 		return err
 	}
-	if !r.is(old) || !r.isDir() || !p.listed[name] && !r.same(old) { // all that was below it may be gone
+	if !r.is(old) || !r.isDir() || !p.listed[name] && !r.same(old) { // everything below it may be gone
 		return errBeyond
 	}
 	if p.now.add(name, r); !p.listed[name] {
@@ -116,7 +116,7 @@ func (p *part) look(t *tree, name string) error {
 	return p.list(t, name)
 }
 
-// list records what is new in a directory.
+// list records the new entries of a directory.
 func (p *part) list(t *tree, name string) error {
 	fd, err := t.open(name, unix.O_RDONLY|unix.O_DIRECTORY)
 	if err != nil {
@@ -140,7 +140,7 @@ func (p *part) list(t *tree, name string) error {
 	return nil
 }
 
-// pack writes what has changed, and returns what the receiver knows of the whole then.
+// pack writes the part's changes and returns the updated manifest of the whole directory.
 func (p *part) pack(ctx context.Context, w io.Writer, hints Hints) (Manifest, Stats, error) {
 	now, stats, err := packScanned(ctx, w, p.dir, p.before, p.now.Manifest, hints)
 	if err != nil {
@@ -164,7 +164,7 @@ func (p *part) pack(ctx context.Context, w io.Writer, hints Hints) (Manifest, St
 	return whole, stats, nil
 }
 
-// parentOf is path.Dir of a path that is clean, which it doesn't clean again.
+// parentOf is path.Dir for a clean path, without the cost of cleaning it again.
 func parentOf(name string) string {
 	if i := strings.LastIndexByte(name, '/'); i >= 0 {
 		return name[:i]
@@ -172,7 +172,7 @@ func parentOf(name string) string {
 	return "."
 }
 
-// comparePaths orders as a scan does: right behind a directory all that it holds.
+// comparePaths sorts paths in scan order: a directory is followed directly by its contents.
 func comparePaths(a, b string) int {
 	switch {
 	case a == b:

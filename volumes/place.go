@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A placer writes entries into a tree, in any order in which a file's directory may be missing (it is made) but
-// the target of a hard link may not. Directories get their times last, in finish, since each entry changes them.
+// A placer writes entries into a tree. They may come in any order, and missing directories are created, but the target of a
+// hard link must exist first. Directory times are set last, in finish, because every entry changes them.
 type placer struct {
 	*tree
-	fromUpper bool // an upper may carry overlayfs's marks of opaque directories
+	fromUpper bool // an upper may have overlayfs's attribute for opaque directories
 	dirs      map[string]*dirState
-	dirBytes  int64 // of the names in dirs
+	dirBytes  int64 // total length of the names in dirs
 }
 
-// maxDirBytes bounds the names of directories that are remembered until the end: some two million of them. One entry
-// can imply two thousand.
+// maxDirBytes limits the total length of the directory names held until finish, which allows about two million. A single entry
+// can imply two thousand directories.
 const maxDirBytes = 256 << 20
 
 func (p *placer) remember(d *dirState) error {
@@ -32,20 +32,20 @@ func (p *placer) remember(d *dirState) error {
 	return nil
 }
 
-// dirState is what finish gives to a directory: all of it, or only its time.
+// dirState is the metadata that finish sets on a directory: all of it, or only the time.
 type dirState struct {
 	entry
 	timeOnly bool
-	existed  bool // it had been there before, maybe with attributes that must go
-	implied  bool // nothing describes it but the paths of what it holds
+	existed  bool // it existed before and may have attributes to remove
+	implied  bool // it has no entry and appears only in the paths of its contents
 }
 
 func newPlacer(t *tree, fromUpper bool) *placer {
 	return &placer{tree: t, fromUpper: fromUpper, dirs: make(map[string]*dirState)}
 }
 
-// place makes e, in the place of whatever has its name (a directory stays one, with what it holds). write
-// fills a regular file; it is called once or, for other types, never.
+// place creates e and replaces whatever has its name, except that an existing directory keeps its contents if e is a directory
+// too. write fills a regular file. It is called once for a regular file and never for other types.
 func (p *placer) place(e *entry, write func(*os.File) error) error {
 	for _, x := range e.xattrs {
 		if err := checkXattr(e, x, p.fromUpper); err != nil {
@@ -88,9 +88,9 @@ func (p *placer) place(e *entry, write func(*os.File) error) error {
 	return nil
 }
 
-// change writes into a regular file that is there.
+// change updates an existing regular file in place.
 func (p *placer) change(e *entry, write func(*os.File) error) error {
-	var owned bool // by whom it shall be, in a mode that no write changes
+	var owned bool // owner and mode are already right, and a write won't change the mode
 	f, err := p.openRegular(e.path, unix.O_WRONLY, func(st *unix.Stat_t) error {
 		owned = st.Uid == e.uid && st.Gid == e.gid && st.Mode == e.mode && e.mode&(unix.S_ISUID|unix.S_ISGID) == 0
 		if st.Mode&unix.S_IFMT != unix.S_IFREG {
@@ -134,7 +134,7 @@ func create(e *entry, parent int, base string, write func(*os.File) error) error
 }
 
 func (p *placer) link(e *entry, parent int, base string) error {
-	// parent may be the descriptor that the tree keeps, and that the next look-up closes.
+	// parent may be the tree's cached descriptor, which the next lookup closes.
 	held, err := unix.FcntlInt(uintptr(parent), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
 		return err
@@ -171,7 +171,7 @@ func (p *placer) placeDir(e *entry) error {
 	return p.remember(&dirState{entry: *e, existed: existed})
 }
 
-// makeDir makes a directory, in the place of anything else that has its name, and says if there was one already.
+// makeDir creates a directory, replacing any other file of that name, and reports whether the directory already existed.
 func makeDir(parent int, base string) (existed bool, err error) {
 	err = unix.Mkdirat(parent, base, 0o700)
 	if !errors.Is(err, unix.EEXIST) {
@@ -190,12 +190,12 @@ func makeDir(parent int, base string) (existed bool, err error) {
 	return false, unix.Mkdirat(parent, base, 0o700)
 }
 
-// impliedDir is a directory of which nothing is known.
+// impliedDir returns the default entry for a directory that has none.
 func impliedDir(path string) *entry {
 	return &entry{path: path, mode: unix.S_IFDIR | 0o755, uid: uint32(os.Geteuid()), gid: uint32(os.Getegid())}
 }
 
-// implied lists the directories that nothing describes, those first that hold others.
+// implied lists the directories that have no entry, parents first.
 func (p *placer) implied() []string {
 	var names []string
 	for name, d := range p.dirs {
@@ -207,14 +207,12 @@ func (p *placer) implied() []string {
 	return names
 }
 
-// parentOf is parent for a path that is about to change: it makes missing directories and remembers the time of
-// one that was there.
+// parentOf is parent for a path that is about to change. It creates missing directories and saves the time of an existing one.
 func (p *placer) parentOf(name string) (fd int, base string, err error) {
 	dir := path.Dir(name)
 	fd, err = p.directory(dir)
 	if errors.Is(err, unix.ENOENT) {
-		// A layer may leave out the directories of its files. All get the same time, so that every node that
-		// unpacks it has the same tree.
+		// A layer may omit the directories of its files. They all get the same time, so that every node unpacks the same tree.
 		if err := p.placeDir(impliedDir(dir)); err != nil {
 			return -1, "", err
 		}
@@ -239,13 +237,13 @@ func (p *placer) parentOf(name string) (fd int, base string, err error) {
 	return fd, path.Base(name), nil
 }
 
-// move gives a file that is there another name, which nothing has.
+// move renames an existing file. The new name must be free.
 func (p *placer) move(from, to string) error {
 	dir, base, err := p.parentOf(from)
 	if err != nil {
 		return err
 	}
-	if dir, err = unix.FcntlInt(uintptr(dir), unix.F_DUPFD_CLOEXEC, 0); err != nil { // the next one takes its place
+	if dir, err = unix.FcntlInt(uintptr(dir), unix.F_DUPFD_CLOEXEC, 0); err != nil { // the next lookup closes the cached descriptor
 		return err
 	}
 	defer unix.Close(dir)
@@ -265,7 +263,7 @@ func (p *placer) has(name string) bool {
 	return err == nil && unix.Fstatat(parent, base, &st, unix.AT_SYMLINK_NOFOLLOW) == nil
 }
 
-// delete removes a path and all below it, if it is there.
+// delete removes a path and everything below it, if it exists.
 func (p *placer) delete(name string) error {
 	if name == "." {
 		return &RefusedError{Entry: name, Reason: "is the root, and that can't be deleted"}
@@ -279,8 +277,8 @@ func (p *placer) delete(name string) error {
 	return p.remove(name)
 }
 
-// finish gives the directories their owners, modes, attributes and times, the deepest first, so that one that
-// can't be entered doesn't stand in the way of those below it.
+// finish sets the owners, modes, attributes and times of directories. It goes deepest first, so that a directory without search
+// permission does not block those below it.
 func (p *placer) finish() error {
 	names := make([]string, 0, len(p.dirs))
 	for name := range p.dirs {
@@ -313,8 +311,8 @@ func (p *placer) finishDir(name string, d *dirState) error {
 	return setMetadata(self, &d.entry, d.existed)
 }
 
-// setMetadata follows the order that the kernel asks for: a change of owner clears set-uid bits and capabilities,
-// and every change but that of the times is one of the status only.
+// setMetadata sets the owner, mode, attributes and time, in that order. A change of owner clears set-uid bits and capabilities,
+// so it comes first. Only the last step changes the modification time.
 func setMetadata(path string, e *entry, existed bool) error {
 	if err := unix.Lchown(path, int(e.uid), int(e.gid)); err != nil {
 		return fmt.Errorf("giving it to %d:%d: %w", e.uid, e.gid, err)
@@ -327,7 +325,7 @@ func setMetadata(path string, e *entry, existed bool) error {
 	return setAttributes(path, e, existed)
 }
 
-// setAttributes is setMetadata of a file that has its owner and its mode.
+// setAttributes is setMetadata for a file whose owner and mode are already right.
 func setAttributes(path string, e *entry, existed bool) error {
 	if err := writeXattrs(path, e.xattrs, existed); err != nil {
 		return err

@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	// aheadFiles is how many files a disk is asked for at a time: the queue of SATA's is as long.
+	// aheadFiles is how many files are read ahead at a time. It matches the depth of a SATA queue.
 	aheadFiles = 32
-	// aheadBytes of each; from there on the kernel reads ahead by itself.
+	// aheadBytes is how much of each file is read ahead. Beyond that, the kernel's own read-ahead takes over.
 	aheadBytes = 512 << 10
 )
 
-// readAhead has the disk fetch the files that are shipped next side by side, instead of each when its turn comes. Of a file in which a pod has
-// written a block, only that block need be in the page cache.
+// readAhead makes the disk fetch the next files to ship in parallel instead of one by one. If a pod has written one block of a
+// file, the rest of it may not be in the page cache.
 type readAhead struct {
-	asked  int // names, of all that are shipped
+	asked  int // how many of the names to ship have been handled
 	opened map[string]*os.File
 }
 
-// readAheadFrom is called before each of the names is shipped, with its index.
+// readAheadFrom starts read-ahead for the next files. It is called before names[at] is shipped.
 func (p *packer) readAheadFrom(names []string, at int) {
 	if at > 0 {
 		p.ahead.drop(names[at-1])
@@ -32,14 +32,14 @@ func (p *packer) readAheadFrom(names []string, at int) {
 		if r.kind() != unix.S_IFREG || r.size == 0 || p.knowsWritten(name, p.since.files[name], r) {
 			continue
 		}
-		if f, err := p.openFile(name, r); err == nil { // else its turn tells why
+		if f, err := p.openFile(name, r); err == nil { // an error is reported when the file is shipped
 			_ = unix.Fadvise(int(f.Fd()), 0, aheadBytes, unix.FADV_WILLNEED) // it is only advice
 			p.ahead.opened[name] = f
 		}
 	}
 }
 
-// take returns a file that was opened ahead, which the caller closes; nil if it wasn't.
+// take returns a file that was opened for read-ahead, or nil. The caller closes it.
 func (a *readAhead) take(name string) *os.File {
 	f := a.opened[name]
 	delete(a.opened, name)
@@ -58,7 +58,7 @@ func (a *readAhead) close() {
 	}
 }
 
-// openFile is openRecorded, unless that was done ahead.
+// openFile returns the file opened for read-ahead, or else calls openRecorded.
 func (p *packer) openFile(name string, r record) (*os.File, error) {
 	if f := p.ahead.take(name); f != nil {
 		return f, nil
@@ -66,7 +66,7 @@ func (p *packer) openFile(name string, r record) (*os.File, error) {
 	return p.openRecorded(name, r)
 }
 
-// openRecorded opens the file of a record, and no other that a running pod may have put in its place meanwhile.
+// openRecorded opens the file that a record describes. It fails if a running pod has replaced the file meanwhile.
 func (t *tree) openRecorded(name string, r record) (*os.File, error) {
 	is := func(st *unix.Stat_t) error {
 		if st.Mode&unix.S_IFMT != unix.S_IFREG || st.Ino != r.ino {
@@ -74,8 +74,8 @@ func (t *tree) openRecorded(name string, r record) (*os.File, error) {
 		}
 		return nil
 	}
-	f, err := t.openRegular(name, unix.O_RDONLY|unix.O_NOATIME, is) // to note the access would be a write to the disk
-	if errors.Is(err, unix.EPERM) {                                 // only its owner may
+	f, err := t.openRegular(name, unix.O_RDONLY|unix.O_NOATIME, is) // updating the access time would write to the disk
+	if errors.Is(err, unix.EPERM) {                                 // only the owner may use O_NOATIME
 		return t.openRegular(name, unix.O_RDONLY, is)
 	}
 	return f, err

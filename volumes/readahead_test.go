@@ -31,7 +31,7 @@ func TestPackLeavesNoFileOpenNorItsAccessNoted(t *testing.T) {
 		open, err := filepath.Glob("/proc/self/fd/*")
 		require.NoError(t, err)
 		for _, fd := range open {
-			name, _ := os.Readlink(fd) // that of Glob is closed
+			name, _ := os.Readlink(fd) // Glob's own descriptor is already closed
 			require.False(t, strings.HasPrefix(name, dir), name)
 		}
 	}

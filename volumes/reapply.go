@@ -10,17 +10,18 @@ import (
 	"path/filepath"
 )
 
-// Reapply is Apply for who knows that the upper is what the snapshot continues, or what a Reapply of the same snapshot has left that was
-// interrupted, or whose work was lost with the power. Directories that the snapshot doesn't name may then have a later time.
+// Reapply is an Apply that can be repeated. The caller guarantees that the upper is either the snapshot's base, or the result
+// of a Reapply of the same snapshot that was interrupted or partly lost in a power failure. Directories that the snapshot does
+// not name may end up with a later time.
 func Reapply(ctx context.Context, r io.Reader, upper string) error {
 	return (&applier{again: true, copied: func(int) {}}).run(ctx, r, upper)
 }
 
-// onceFile holds the token of the last snapshot of which Reapply has come past the onward frame. The upper itself can't tell: when two files
-// have changed places it has the names that it had before.
+// onceFile holds the token of the last snapshot in which Reapply got past the onward frame. The upper itself can't show this:
+// after two files have swapped names, it has the same names as before.
 func onceFile(upper string) string { return upper + ".once" }
 
-// once begins what must not be done twice, and skips it if it was done.
+// once starts the section that must not be repeated, and skips it if it was already applied.
 func (a *applier) once() error {
 	if a.entries || a.token != "" || len(a.in.payload) == 0 {
 		return fmt.Errorf("%w: what is to be done once has no place here, or no token", ErrCorrupt)
@@ -40,7 +41,8 @@ func (a *applier) once() error {
 	return nil
 }
 
-// onward ends it. The disk has what was done before it has the note of that, and the note before anything that follows.
+// onward ends the once section. It syncs the section's changes, then writes and syncs the token, before anything else is
+// applied.
 func (a *applier) onward() error {
 	if a.token == "" {
 		return fmt.Errorf("%w: the end of what has not begun", ErrCorrupt)

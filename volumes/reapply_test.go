@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// However often a snapshot was applied before, and wherever that ended, once more makes the upper what it describes, but for
-// the times of directories.
+// After any number of interrupted attempts, one more Reapply gives the correct upper, except for the times of directories.
 func TestReapplyGoesOnFromAnywhere(t *testing.T) {
 	seeds := uint64(12)
 	if testing.Short() {
@@ -33,7 +32,7 @@ func TestReapplyGoesOnFromAnywhere(t *testing.T) {
 			require.NoError(t, err)
 			ends := frameEnds(t, snapshot.Bytes())
 			for range m.IntN(4) {
-				cut := ends[m.IntN(len(ends))] - m.IntN(2) // most bytes are content, on which little depends
+				cut := ends[m.IntN(len(ends))] - m.IntN(2) // cut near frame ends: most bytes are content, where a cut matters little
 				if err := Reapply(t.Context(), bytes.NewReader(snapshot.Bytes()[:cut]), to); cut < snapshot.Len() {
 					require.Error(t, err)
 				}

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// remove deletes name and all below it; a name that isn't there is fine. A mount point stops it with an error.
+// remove deletes name and everything below it. A missing name is not an error, but a mount point is.
 func (t *tree) remove(name string) error {
 	parent, base, err := t.parent(name)
 	if errors.Is(err, unix.ENOENT) {
@@ -28,7 +28,7 @@ func (t *tree) remove(name string) error {
 	return nil
 }
 
-// removeAt deletes one entry of a directory, and what it holds, and says if it was a directory.
+// removeAt recursively deletes one entry of a directory and reports whether it was a directory.
 func removeAt(dir int, base string) (wasDir bool, err error) {
 	err = unix.Unlinkat(dir, base, 0)
 	if err == nil || errors.Is(err, unix.ENOENT) {
@@ -53,7 +53,7 @@ func removeAt(dir int, base string) (wasDir bool, err error) {
 	return true, unix.Unlinkat(dir, base, unix.AT_REMOVEDIR)
 }
 
-// emptyDir deletes all that a directory holds, and closes it.
+// emptyDir deletes the contents of a directory and closes it.
 func emptyDir(dir *os.File) error {
 	defer dir.Close()
 	names, err := dir.Readdirnames(-1)

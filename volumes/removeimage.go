@@ -12,19 +12,19 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// An InUseError reports an image that pods stand on.
+// An InUseError reports an image that pods are using.
 type InUseError struct {
 	Image string
-	Roots []string // of overlays, as they were given to Prepare
+	Roots []string // UIDs of the overlays, as passed to Prepare
 }
 
 func (e *InUseError) Error() string { return fmt.Sprintf("image %s is used by %v", e.Image, e.Roots) }
 
-// Is makes it an ErrInUse.
+// Is matches ErrInUse.
 func (e *InUseError) Is(target error) bool { return target == ErrInUse }
 
-// Remove takes a name from an image, and deletes those of its layers that no other image and no pod needs. It
-// returns how many bytes they had, packed. An image that pods stand on keeps its last name: *[InUseError].
+// Remove removes a name from an image and deletes the layers that no other image or pod needs. It returns their compressed
+// size. It refuses to remove the last name of an image that pods are using, and returns *[InUseError].
 func (s *Store) Remove(name string) (freed int64, err error) {
 	image, err := s.Image(name)
 	if err != nil {
@@ -35,7 +35,7 @@ func (s *Store) Remove(name string) (freed int64, err error) {
 		return 0, err
 	}
 	var old trash
-	defer func() { _ = old.empty() }() // what stays is deleted when the store is opened again
+	defer func() { _ = old.empty() }() // leftovers are deleted when the store is next opened
 	err = s.locked(func() error {
 		if err := s.checkUnused(image); err != nil {
 			return err
@@ -45,7 +45,7 @@ func (s *Store) Remove(name string) (freed int64, err error) {
 		} else if err != nil {
 			return fmt.Errorf("removing image %s: %w", image.Name, err)
 		}
-		// An image that a loss of power brings back must find its layers.
+		// Sync first, so that a power loss can't bring the image back without its layers.
 		if err := durable.SyncDir(filepath.Join(s.dir, "images")); err != nil {
 			return fmt.Errorf("removing image %s: %w", image.Name, err)
 		}
@@ -55,7 +55,7 @@ func (s *Store) Remove(name string) (freed int64, err error) {
 	return freed, err
 }
 
-// checkUnused refuses an image that pods stand on and that has no other name.
+// checkUnused refuses an image that pods are using and that has no other name.
 func (s *Store) checkUnused(image Image) error {
 	images, err := s.Images()
 	if err != nil {

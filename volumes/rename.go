@@ -8,20 +8,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A move is another name for a regular file that the receiver has. A directory is renamed file by file: so it needn't be known what else
-// has become of it, and its other entries are no more than names anyway.
+// A move renames a regular file that the receiver has. A directory is renamed file by file. This avoids tracking what else
+// happened to it, and its other entries are cheap to recreate.
 //
-// Which files are taken for renamed decides only how much crosses. The sums of their blocks go with them, and what differs is written.
+// Rename detection affects only how much is sent, not the result. The block sums move with the file, and blocks that differ are
+// still written.
 type move struct {
 	from, to string
-	obstacle string // what the receiver has in the way, if anything: the name itself, or what is no directory above it
-	via      string // the name that it has while others go: to, if there is no obstacle
+	obstacle string // what is in the way at the receiver, if anything: the name itself, or a non-directory above it
+	via      string // its temporary name while the obstacle is removed; equal to to if there is none
 
 	record  record
 	content content
 }
 
-// moves pairs the names that files have lost since with those that they have got.
+// moves detects renames by pairing the names that files had in since with their new names.
 func (m Manifest) moves(since Manifest) []move {
 	lost := make(map[uint64][]string)
 	for _, name := range since.order {
@@ -41,7 +42,8 @@ func (m Manifest) moves(since Manifest) []move {
 		}
 		from := lost[r.ino][0]
 		old, obstacle := since.files[from], since.obstacle(to)
-		// If only its number says so, which may be another file's by now or of another host, no name loses its content for it.
+		// An inode number alone is weak evidence: it may have been reused, or come from another host. In that case, don't risk
+		// the content of a name that still exists.
 		_, reused := m.files[from]
 		if sure := r.born != 0 && r.is(old); !sure && (reused || obstacle != "") {
 			continue
@@ -52,7 +54,7 @@ func (m Manifest) moves(since Manifest) []move {
 	return all
 }
 
-// obstacle returns what has to go before a file can get a name, or "".
+// obstacle returns the path that must be removed before a file can be renamed to name, or "".
 func (m Manifest) obstacle(name string) string {
 	for at := name; at != "."; at = parentOf(at) {
 		if r, known := m.files[at]; known && at != name && r.isDir() {
@@ -64,8 +66,8 @@ func (m Manifest) obstacle(name string) string {
 	return ""
 }
 
-// shipNames writes which names have changed and which are gone, and makes p.since what the receiver has then. Files that have an obstacle
-// wait in the root until all else has made room: so chains and rings need no order.
+// shipNames writes the renames and deletions, and updates p.since to the receiver's resulting state. Files with an obstacle get
+// a temporary name in the root until it is gone, so chains and cycles of renames need no ordering.
 func (p *packer) shipNames() error {
 	var moves []move
 	if !p.hints.NoRenames {
@@ -95,7 +97,7 @@ func (p *packer) shipNames() error {
 	if err := p.shipWaiting(waiting); err != nil {
 		return err
 	}
-	p.since.order = slices.Clip(p.since.order) // it is the caller's
+	p.since.order = slices.Clip(p.since.order) // the caller owns the array, so append must copy it
 	for _, r := range moves {
 		p.since.files[r.to], p.has.files[r.to] = r.record, r.content
 		p.since.order = append(p.since.order, r.to)
@@ -103,7 +105,7 @@ func (p *packer) shipNames() error {
 	return nil
 }
 
-// shipWaiting removes the obstacles that are still there, and gives the files that have waited for that their names.
+// shipWaiting removes the remaining obstacles and gives the waiting files their final names.
 func (p *packer) shipWaiting(waiting []move) error {
 	if len(waiting) == 0 {
 		return nil
@@ -139,7 +141,7 @@ func (p *packer) shipDeleted(names []string) error {
 	return nil
 }
 
-// drop notes that the receiver has nothing of a name.
+// drop records that the receiver no longer has a name.
 func (p *packer) drop(name string) {
 	delete(p.since.files, name)
 	delete(p.has.files, name)

@@ -137,24 +137,24 @@ func frameEnds(t *testing.T, snapshot []byte) (ends []int) {
 func TestALogThatIsRotatedDuringARoundIsNotSentAgain(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	furnish(t, from)
-	settle(t)
+	awaitTick(t)
 	w, err := OpenWatch(from)
 	require.NoError(t, err)
 	defer w.Close()
 	known, _ := shipWatched(t, w, to, Manifest{}, Hints{})
 	shell(t, from, "echo last >>log")
 	rotate := sync.OnceFunc(func() { shell(t, from, "mv log log.1; echo new >log") })
-	known, _ = shipWatched(t, w, to, known, Hints{Force: func(string) bool { rotate(); return false }}) // it is asked after the scan
+	known, _ = shipWatched(t, w, to, known, Hints{Force: func(string) bool { rotate(); return false }}) // Force is called after the scan
 	_, stats := shipWatched(t, w, to, known, Hints{Written: nothingWritten})
 	requireSameTree(t, from, to)
 	require.Less(t, stats.Bytes, int64(blockSize))
 }
 
-// Where each of some files is replaced by a new version, ext4 gives the second the number that the first had.
+// When several files are replaced by new versions, ext4 gives the second one the old inode number of the first.
 func TestANumberThatIsUsedAgainIsNoRename(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	furnish(t, from)
-	settle(t)
+	awaitTick(t)
 	known, _ := ship(t, from, to, Manifest{}, nil)
 	shell(t, from, "cp log x; mv x log; cp log.1 x; mv x log.1")
 	reuseNumber(t, known, "log", from, "log.1")
@@ -177,7 +177,7 @@ func TestNumbersOfAnotherHostAreNoRenames(t *testing.T) {
 func TestWhatARenamedDirectoryHoldsIsNotRead(t *testing.T) {
 	from, to := t.TempDir(), t.TempDir()
 	furnish(t, from)
-	settle(t)
+	awaitTick(t)
 	known, _ := ship(t, from, to, Manifest{}, nil)
 	shell(t, from, "mv tmp part.2")
 	_, stats := ship(t, from, to, known, nil)

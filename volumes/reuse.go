@@ -9,14 +9,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// chunks finds by their digests the pieces that a receiver has, in whichever file: it copies those instead of being sent them.
+// chunks indexes the pieces of all the receiver's files by digest. The receiver copies such pieces locally, so they need not be
+// sent.
 //
-// Only files count to which the rest of the snapshot does nothing. So a copy gives the same if the snapshot is applied once more, after it was
-// interrupted.
+// Only files that the rest of the snapshot leaves unchanged are indexed. A copy therefore has the same result if an interrupted
+// snapshot is applied again.
 type chunks struct {
 	has     *contents
-	pending []string         // the files that the snapshot has still to come to
-	places  map[uint64]chunk // nil until the first is looked for: that takes time by all that the receiver has
+	pending []string         // the files that the snapshot has yet to ship
+	places  map[uint64]chunk // nil until the first lookup, because building it visits all the receiver's files
 }
 
 // A chunk is a piece of a file of the receiver.
@@ -25,12 +26,12 @@ type chunk struct {
 	index int64
 }
 
-// brief tells most pieces apart. Of those that it doesn't only one is found.
+// brief returns a short hash of a piece. If two pieces collide, only one of them is found.
 func brief(sums []blockSum) uint64 {
 	return binary.LittleEndian.Uint64(sums[0][:]) + binary.LittleEndian.Uint64(sums[len(sums)-1][8:])
 }
 
-// add lets the pieces of a file be found, which the snapshot is done with.
+// add indexes the pieces of a file that the snapshot will not change again.
 func (c *chunks) add(name string) {
 	if of := c.has.files[name]; c.places != nil && of.alone {
 		for _, p := range of.pieces {
@@ -39,7 +40,7 @@ func (c *chunks) add(name string) {
 	}
 }
 
-// find returns where the receiver has a piece of these blocks.
+// find returns the location of a piece with these blocks at the receiver.
 func (c *chunks) find(sums []blockSum) (chunk, bool) {
 	if c.places == nil {
 		c.index()
@@ -66,7 +67,7 @@ func (c *chunks) index() {
 	}
 }
 
-// originalsFirst puts the files that the receiver has nothing of behind all others, of which they may be copies.
+// originalsFirst moves new files to the end of the list, because they may be copies of the others.
 func (p *packer) originalsFirst(changed []string) []string {
 	var first, fresh []string
 	for _, name := range changed {
@@ -80,9 +81,10 @@ func (p *packer) originalsFirst(changed []string) []string {
 	return append(first, fresh...)
 }
 
-// shipKnown names where the receiver has a whole piece already, and says whether it has. sums are those of its blocks, has those of what is in its place.
+// shipKnown writes a copy frame if the receiver already has the whole piece elsewhere, and reports whether it did. sums are the
+// piece's block sums, and has are the receiver's sums at that offset.
 func (p *packer) shipKnown(has, sums []blockSum, offset int64, data []byte) (bool, error) {
-	if p.hints.NoCopies || len(data) < blockSize || allZero(data) { // zeros are room that a program has taken, which must not be shared
+	if p.hints.NoCopies || len(data) < blockSize || allZero(data) { // zeros are preallocated space, which must not be shared
 		return false, nil
 	}
 	for i, sum := range sums {
@@ -103,7 +105,7 @@ func (p *packer) shipKnown(has, sums []blockSum, offset int64, data []byte) (boo
 	return true, p.content(frameCopy, where, []byte(from.path))
 }
 
-// copyChunk writes into a file what a copy frame names.
+// copyChunk applies a copy frame.
 func (a *applier) copyChunk(to *os.File, offset, length int64, source []byte) error {
 	at, name := int64(binary.LittleEndian.Uint64(source)), string(source[8:])
 	if err := checkPath(name); err != nil {
@@ -122,7 +124,7 @@ func (a *applier) copyChunk(to *os.File, offset, length int64, source []byte) er
 	if err := copyRange(to, offset, from, at, length); err != nil {
 		return fmt.Errorf("copying from %s: %w", name, err)
 	}
-	a.in.room -= length
+	a.in.space -= length
 	a.copied(int(length))
 	return nil
 }

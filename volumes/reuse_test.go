@@ -12,7 +12,7 @@ import (
 
 const tableSize = 3*chunkSize + 2*blockSize + 100
 
-// copying is what a program does to a file named table, and how many bytes of content have to cross for it.
+// copying is an operation on a file named table, and how many bytes of content it should cause to be sent.
 type copying struct {
 	script string
 	cross  int64
@@ -41,7 +41,7 @@ func tables(t *testing.T) (from, to string, known Manifest, first []byte) {
 	for _, name := range []string{"table", "other"} {
 		require.NoError(t, os.WriteFile(filepath.Join(from, name), unique(tableSize), 0o644))
 	}
-	settle(t)
+	awaitTick(t)
 	var snapshot bytes.Buffer
 	known, _, err := Pack(t.Context(), &snapshot, from, Manifest{}, nil)
 	require.NoError(t, err)

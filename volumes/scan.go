@@ -13,16 +13,16 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Manifest is what one round knows of an upper: for each file, by what a change would be noticed. The zero
-// Manifest knows nothing, and a round since then ships everything. It is good in the process that made it only.
+// A Manifest is the state of an upper in one round: for each file, the metadata that reveals a change. The zero Manifest is
+// empty, so a round that starts from it ships everything. A Manifest is valid only in the process that made it.
 type Manifest struct {
 	files map[string]record
-	order []string     // directories before what they hold
-	round state.Digest // of the snapshot that brought a receiver to this state; "" if none did
-	has   *contents    // of the receiver's files; nil if there is no receiver
+	order []string     // directories before their contents
+	round state.Digest // digest of the snapshot that brought a receiver to this state; "" if none did
+	has   *contents    // the receiver's files; nil if there is no receiver
 }
 
-// Files returns how many files of all types it knows, the root among them.
+// Files returns the number of files of any type, including the root.
 func (m Manifest) Files() int { return len(m.files) }
 
 // Bytes returns the disk space that the files' content takes.
@@ -42,7 +42,7 @@ func (m Manifest) Largest() (size int64) {
 	return size
 }
 
-// groups are the names of the files that have several, by inode.
+// groups returns the names of hard-linked files, by inode.
 func (m Manifest) groups() map[uint64][]string {
 	groups := make(map[uint64][]string)
 	for _, name := range m.order {
@@ -53,37 +53,37 @@ func (m Manifest) groups() map[uint64][]string {
 	return groups
 }
 
-// A record tells a file from what it was and from others. Content, attributes and link target can't change without
-// the change time, except by stores through a shared mapping and within one tick of the file system's clock.
+// A record identifies a file and its version. Content, attributes and link target can't change without updating the change
+// time, except through a shared mapping or within one tick of the file system's clock.
 type record struct {
 	ino, nlink, rdev uint64
 	mode, uid, gid   uint32
 	size, blocks     int64
 	mtime, ctime     unix.Timespec
-	born             int64 // in nanoseconds since 1970; 0 if the file system doesn't tell, or a peer has described it
-	unsure           bool  // shipped in a state that can't be told from a later one: ship it again
+	born             int64 // birth time in Unix nanoseconds; 0 if the file system has none, or the record is from a peer
+	unsure           bool  // it may have changed since without new timestamps: compare it again
 }
 
-// same says if nothing of what the receiver has of old needs to change.
+// same reports whether the receiver's copy of old is still up to date.
 func (r record) same(old record) bool {
-	r.unsure = false      // of this round, it says nothing about the one before
-	r.blocks = old.blocks // settled by the file system when it writes back
+	r.unsure = false      // this round's flag says nothing about the previous round
+	r.blocks = old.blocks // the block count changes during write-back
 	return r == old
 }
 
-// is says that two records are of one file. Its number alone doesn't: ext4 gives that of a removed file to the next that is made.
+// is reports whether two records describe the same file. The inode number is not enough: ext4 reuses it for the next new file.
 func (r *record) is(other record) bool { return r.ino == other.ino && r.born == other.born }
 
 func (r *record) kind() uint32 { return r.mode & unix.S_IFMT }
 func (r *record) isDir() bool  { return r.kind() == unix.S_IFDIR }
 
-// isWhiteout says if it hides a name of the layers below: overlayfs.rst, "Whiteouts and opaque directories".
+// isWhiteout reports whether the file hides a name in the layers below: overlayfs.rst, "Whiteouts and opaque directories".
 func (r *record) isWhiteout() bool { return r.kind() == unix.S_IFCHR && r.rdev == 0 }
 func (r *record) linked() bool     { return r.nlink > 1 && !r.isDir() && !r.isWhiteout() }
 func (r *record) isPlain() bool    { return r.kind() == unix.S_IFREG && !r.linked() }
 
-// Doubt has the next round look again at what has changed since a time: a write that was under way then may have gone on while the file
-// was read. The kernel notes in a file when a write begins, and not when it ends.
+// Doubt makes the next round compare the files that changed after since again. A write in progress at that time may have
+// continued while the file was read: the kernel updates timestamps when a write begins, not when it ends.
 func (m Manifest) Doubt(since time.Time) {
 	for name, r := range m.files {
 		if !r.unsure && time.Unix(r.ctime.Unix()).After(since.Add(-tick)) {
@@ -93,8 +93,8 @@ func (m Manifest) Doubt(since time.Time) {
 	}
 }
 
-// Trust is for who knows that nothing has written to a file since before the round that made m, nor will until the next one is over. That
-// then reads no file again whose times are as they were.
+// Trust lets the next round skip every file whose timestamps are unchanged. The caller guarantees that no file is written from
+// before the round that returned m until the next round ends.
 func (m Manifest) Trust() {
 	for name, r := range m.files {
 		if r.unsure {
@@ -104,17 +104,17 @@ func (m Manifest) Trust() {
 	}
 }
 
-// tick is longer than the clock by which file systems stamp changes takes from one value to the next: 10 ms
-// at CONFIG_HZ=100, before the fine-grained stamps of Linux 6.13.
+// tick is longer than one step of the clock for file timestamps. A step is 10 ms at CONFIG_HZ=100, before the fine-grained
+// timestamps of Linux 6.13.
 const tick = 50 * time.Millisecond
 
-// recordAt looks at a name in a directory, or with "" at the directory, for a scan that started at some time.
+// recordAt returns the record of a name in dir, or of dir itself if base is "". started is the start time of the scan.
 func recordAt(dir int, base string, started time.Time) (record, error) {
 	r, err := statAt(dir, base)
 	return r.scanned(started), err
 }
 
-// statAt is all that the kernel tells of it.
+// statAt returns the unfiltered record of a name in dir.
 func statAt(dir int, base string) (record, error) {
 	var st unix.Statx_t
 	const how = unix.AT_SYMLINK_NOFOLLOW | unix.AT_NO_AUTOMOUNT | unix.AT_EMPTY_PATH
@@ -132,21 +132,21 @@ func statAt(dir int, base string) (record, error) {
 	return r, nil
 }
 
-// scanned is what a scan that started at some time keeps of it.
+// scanned adjusts a record for a scan that began at started. It marks recently changed files as unsure.
 func (r record) scanned(started time.Time) record {
 	if r.isWhiteout() {
-		// Overlayfs makes all whiteouts names of one inode, which changes with every new name.
+		// Overlayfs makes all whiteouts hard links to one inode, which changes with every new whiteout.
 		return record{mode: r.mode & unix.S_IFMT}
 	}
 	margin := tick
 	if r.ctime.Nsec == 0 {
-		margin = 2 * time.Second // maybe a file system that counts seconds, as ext4 does with inodes of 128 bytes
+		margin = 2 * time.Second // the file system may store whole seconds, as ext4 does with 128-byte inodes
 	}
 	r.unsure = time.Unix(r.ctime.Unix()).After(started.Add(-margin))
 	return r
 }
 
-// Scan looks at all of an upper, which may change meanwhile, and reads no content.
+// Scan reads the metadata of all files in an upper, but no content. The upper may change meanwhile.
 func Scan(ctx context.Context, upper string) (Manifest, error) { return scan(ctx, upper, 0) }
 
 // scan is Scan with a guess at the number of files.
@@ -221,7 +221,7 @@ func (s *scanner) add(name string, r record) {
 	s.order = append(s.order, name)
 }
 
-// unlessGone drops an error that says that a running pod has deleted or replaced the file meanwhile.
+// unlessGone ignores an error caused by a running pod deleting or replacing the file.
 func unlessGone(err error) error {
 	if isGone(err) {
 		return nil

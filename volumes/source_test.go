@@ -53,12 +53,12 @@ func imageFor(t testing.TB, p v1.Platform, c compression.Compression, layers ...
 	return image
 }
 
-// twoLayers is an image of which the upper layer hides something of the lower.
+// twoLayers is an image whose upper layer hides part of the lower one.
 func twoLayers(t testing.TB) v1.Image {
 	return imageOf(t, sampleTar(t), tarOf(t, regular("etc/.wh.passwd", ""), regular("etc/shadow", "hidden")))
 }
 
-// named writes images and indexes into a layout under names, each its annotation's.
+// layoutOf writes images and indexes into a layout, with their names as annotations.
 func layoutOf(t testing.TB, images map[string]any) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -99,7 +99,7 @@ func archiveOf(t testing.TB, images map[string]v1.Image) []byte {
 	}
 	var buf bytes.Buffer
 	require.NoError(t, tarball.MultiWrite(tags, &buf))
-	var files []tarFile // once more: as root's it could be unpacked by root only
+	var files []tarFile // rewrite the tar: only root could unpack files owned by root
 	r := tar.NewReader(&buf)
 	for {
 		h, err := r.Next()

@@ -15,45 +15,45 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Store keeps layers, the names of images and the overlays of pods in one directory. Its methods may be called
-// at once, from several goroutines and from several processes.
+// A Store keeps layers, image names and pod overlays in one directory. It is safe for concurrent use by several goroutines and
+// processes.
 type Store struct {
 	dir    string
 	limits Limits
 	keep   time.Duration // how long an unused layer stays
 	needs  func() ([]state.Digest, error)
-	room   func(ctx context.Context, bytes int64) error // nil is any
+	space  func(ctx context.Context, bytes int64) error // checks for free disk space; nil: no check
 }
 
-// An Option changes what OpenStore opens.
+// An Option configures OpenStore.
 type Option func(*Store)
 
-// WithLimits bounds each layer that comes in.
+// WithLimits sets the limits for each imported layer.
 func WithLimits(l Limits) Option { return func(s *Store) { s.limits = l.withDefaults() } }
 
-// WithNeeds tells of layers that something outside the store needs. They are kept as those of its images are.
+// WithNeeds registers a function that lists the layers needed outside the store. They are protected like the layers of images.
 func WithNeeds(needs func() ([]state.Digest, error)) Option {
 	return func(s *Store) { s.needs = needs }
 }
 
-// WithRoom has room asked whether so many bytes more may come in: before layers do with their size, as far as that is known, and with 0 again and
-// again while they are written. Its error ends that as a full disk does. What mends a layer isn't asked for.
-func WithRoom(room func(ctx context.Context, bytes int64) error) Option {
-	return func(s *Store) { s.room = room }
+// WithRoom registers a free-space check. The store calls it before fetching layers, with their size where known, and repeatedly
+// with 0 while writing them. An error aborts the import like a full disk. Repairs skip the check.
+func WithRoom(space func(ctx context.Context, bytes int64) error) Option {
+	return func(s *Store) { s.space = space }
 }
 
-// roomFor returns ErrFull unless so many bytes more may come in.
-func (s *Store) roomFor(ctx context.Context, bytes int64) error {
-	if s.room == nil {
+// checkSpace returns ErrFull if the free-space check refuses that many more bytes.
+func (s *Store) checkSpace(ctx context.Context, bytes int64) error {
+	if s.space == nil {
 		return nil
 	}
-	if err := s.room(ctx, bytes); err != nil {
+	if err := s.space(ctx, bytes); err != nil {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
 	return nil
 }
 
-// OpenStore opens the store in dir, makes it if there is none, and deletes what a crash left half made there.
+// OpenStore opens or creates the store in dir, and deletes anything that a crash left incomplete.
 func OpenStore(dir string, options ...Option) (*Store, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -63,7 +63,7 @@ func OpenStore(dir string, options ...Option) (*Store, error) {
 	for _, option := range options {
 		option(s)
 	}
-	// Layers hold set-uid programs of other systems: no user of this one may reach them.
+	// Layers contain set-uid programs from other systems, so local users must not be able to reach them.
 	for _, sub := range []string{"", "blobs/sha256", "layers/sha256", "images", "pods", "tmp"} {
 		if err := os.MkdirAll(filepath.Join(dir, sub), 0o700); err != nil {
 			return nil, fmt.Errorf("opening store: %w", explainFull(err, dir))
@@ -82,14 +82,14 @@ func OpenStore(dir string, options ...Option) (*Store, error) {
 	return s, nil
 }
 
-// Roots is the directory below which the overlays of pods are, with what they write.
+// Roots returns the directory that holds the overlays of pods, including the data that they write.
 func (s *Store) Roots() string { return filepath.Join(s.dir, "pods") }
 
 func (s *Store) blobPath(d state.Digest) string {
 	return filepath.Join(s.dir, "blobs/sha256", hexOf(d)+".tar.zst")
 }
 
-// notesPath is where the notes on a layer are. There are none on most.
+// notesPath returns the path of a layer's layerNotes. Most layers have none.
 func (s *Store) notesPath(d state.Digest) string {
 	return filepath.Join(s.dir, "blobs/sha256", hexOf(d)+".notes.json")
 }
@@ -100,7 +100,7 @@ func (s *Store) layerPath(d state.Digest) string {
 
 func hexOf(d state.Digest) string { return strings.TrimPrefix(string(d), "sha256:") }
 
-// locked runs f while no other goroutine or process changes which layers and names there are.
+// locked runs f under the store's lock, so that no other goroutine or process adds or removes layers or names.
 func (s *Store) locked(f func() error) error {
 	lock, err := os.OpenFile(filepath.Join(s.dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -121,8 +121,7 @@ func flock(f *os.File, how int) error {
 	}
 }
 
-// A scratch is a directory under tmp, locked by the one who fills it: a locked one is in use, one that isn't was
-// left by a crash.
+// A scratch is a directory under tmp, locked by its user. An unlocked one was left by a crash.
 type scratch struct {
 	path string
 	lock *os.File
@@ -130,7 +129,7 @@ type scratch struct {
 
 func (s *Store) newScratch() (*scratch, error) {
 	var made *scratch
-	err := s.locked(func() error { // so that clean never sees one between its making and its lock
+	err := s.locked(func() error { // so that clean never sees it before it is locked
 		dir, err := os.MkdirTemp(filepath.Join(s.dir, "tmp"), "")
 		if err != nil {
 			return err
@@ -155,7 +154,7 @@ func (t *scratch) remove() error {
 	return errors.Join(removeTree(t.path), t.lock.Close())
 }
 
-// clean deletes the scratch directories that nobody holds.
+// clean deletes the scratch directories that are not locked.
 func (s *Store) clean() error {
 	return s.locked(func() error {
 		left, err := os.ReadDir(filepath.Join(s.dir, "tmp"))
@@ -189,9 +188,9 @@ func cleanOne(dir string) error {
 	return removeTree(dir)
 }
 
-// SyncFS writes all that is cached of the file system of path to its disk. A snapshot of a running pod that has files mapped begins with
-// it: afterwards the first store through a shared mapping into each page changes the file's time again, so that
-// the next round sees it. After the last Apply it makes the copy as durable as the original was.
+// SyncFS flushes the file system that contains path to disk. Call it before a snapshot of a running pod that has mapped files:
+// afterwards, the first store to each page of a shared mapping updates the file's time again, so the next round sees it. Call
+// it after the last Apply to make the copy as durable as the original.
 func SyncFS(path string) error {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 	if err != nil {

@@ -20,20 +20,20 @@ import (
 //
 //	base     first: the SHA-256 of the snapshot that this one continues, zeros if the receiver's state is known
 //	         otherwise, nothing if it is complete and the receiver must empty its upper first
-//	moved    the path of a regular file, a zero, and a path that nothing has; missing directories are made
+//	moved    the path of a regular file, a zero, and an unused path; missing directories are made
 //	deleted  a path that is gone, with all below it; these two come before the first entry
-//	once     a token that no other snapshot has: the moves and deletions from here on must not be repeated...
-//	onward   ...once anything behind this frame was done, which gives names that they free to other files
+//	once     a token unique to this snapshot: the moves and deletions from here on must not be repeated...
+//	onward   ...once any frame after this one was applied, since those may reuse the freed names
 //	entry    a file of any type, its directory before it, the target of a hard link before the link
 //	chunk    eight bytes of offset and content of the regular file that the last entry described; what no
 //	         chunk covers is as it was if the entry keeps its content, else a hole
-//	hole     eight bytes of offset and eight of length: what was there is a hole now
-//	copy     eight bytes each of offset, length and another offset, and a path: a chunk that is there in that file, which
-//	         nothing that follows changes
+//	hole     eight bytes of offset and eight of length: that range becomes a hole
+//	copy     eight bytes each of offset, length and source offset, and a path: copy a chunk from that file, which
+//	         no later frame changes
 //	end      last: the SHA-256 of all before it
 //
-// It is not a tar: that has no sockets, no holes without reading all of a file beforehand, no attribute with "=" in
-// its name, and no file that changes its size while it is written.
+// The format is not tar, which can't represent sockets, attributes with "=" in their name, or a file whose size changes while
+// it is written, and which needs a pass over a whole file to record its holes.
 const streamMagic = "drover upper snapshot 2\n"
 
 const (
@@ -52,7 +52,7 @@ const (
 	maxFrame  = 2 << 20 // an entry with a dozen attributes of the longest possible value
 )
 
-// A frameWriter writes frames and keeps their hash.
+// A frameWriter writes frames and hashes them.
 type frameWriter struct {
 	w       io.Writer
 	hash    hash.Hash
@@ -99,19 +99,19 @@ func (f *frameWriter) end() (state.Digest, error) {
 	return state.Digest(fmt.Sprintf("sha256:%x", sum)), f.frame(frameEnd, sum)
 }
 
-// A frameReader reads frames, and never a byte more than it returns. The payload is good until the next frame.
+// A frameReader reads frames without reading ahead. The payload is valid until the next frame is read.
 type frameReader struct {
 	r       io.Reader
 	hash    hash.Hash
 	buf     []byte
 	kind    byte
 	payload []byte
-	room    int64 // bytes of a disk that the frames to come may take
+	space   int64 // bytes of disk space that the remaining frames may use
 	again   bool  // the next call returns the same frame
 }
 
 func newFrameReader(r io.Reader) (*frameReader, error) {
-	f := &frameReader{r: r, hash: sha256.New(), room: math.MaxInt64}
+	f := &frameReader{r: r, hash: sha256.New(), space: math.MaxInt64}
 	magic := make([]byte, len(streamMagic))
 	if _, err := io.ReadFull(r, magic); err != nil {
 		return nil, cutShort(err)
@@ -144,7 +144,7 @@ func (f *frameReader) next() error {
 	if size > maxFrame {
 		return fmt.Errorf("%w: a frame of %d bytes", ErrCorrupt, size)
 	}
-	if f.room -= leastRoom(head[0], size); f.room < 0 {
+	if f.space -= minSpace(head[0], size); f.space < 0 {
 		return fmt.Errorf("the snapshot is larger than the whole file system: %w", unix.ENOSPC)
 	}
 	if size > len(f.buf) {
@@ -162,9 +162,9 @@ func (f *frameReader) next() error {
 	return nil
 }
 
-// leastRoom is how many bytes of a disk what a frame describes takes at least.
-func leastRoom(kind byte, size int) int64 {
-	const name = 12 // in a directory of ext4
+// minSpace returns the minimum disk space, in bytes, that applying a frame uses.
+func minSpace(kind byte, size int) int64 {
+	const name = 12 // size of a directory entry in ext4
 	if kind == frameChunk {
 		return int64(max(size-8, name))
 	}
@@ -195,8 +195,7 @@ func appendString[S string | []byte](b []byte, s S) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// decodeEntry is the inverse of encode and checks all that doesn't need the file system. The entry shares no
-// memory with b.
+// decodeEntry is the inverse of encode. It does every check that needs no file system. The entry shares no memory with b.
 func decodeEntry(b []byte) (*entry, error) {
 	d := decoder{rest: b}
 	e := &entry{mode: d.uint32()}
@@ -210,7 +209,7 @@ func decodeEntry(b []byte) (*entry, error) {
 	for !d.bad && len(d.rest) > 0 {
 		e.xattrs = append(e.xattrs, xattr{string(d.bytes()), bytes.Clone(d.bytes())})
 	}
-	const none = 1<<32 - 1 // chown(2) takes it for "leave as it is"
+	const none = 1<<32 - 1 // chown(2) treats it as "don't change"
 	if d.bad || how > 2 || e.keep && e.kind() != unix.S_IFREG || e.size < 0 || nsec >= 1e9 || e.mode&^(unix.S_IFMT|0o7777) != 0 || e.uid == none || e.gid == none {
 		return nil, fmt.Errorf("%w: an entry that makes no sense", ErrCorrupt)
 	}
@@ -223,7 +222,7 @@ func decodeEntry(b []byte) (*entry, error) {
 	return e, nil
 }
 
-// checkPath takes a path only in the form in which Pack writes it.
+// checkPath accepts a path only in the clean form that Pack writes.
 func checkPath(name string) error {
 	clean, err := cleanName(name)
 	if err == nil && clean != name {
@@ -232,7 +231,7 @@ func checkPath(name string) error {
 	return err
 }
 
-// A decoder takes varints and strings off a buffer; bad says that there were too few bytes, or too big a number.
+// A decoder reads varints and strings from a buffer. bad is set if the data is too short or a number is too large.
 type decoder struct {
 	rest []byte
 	bad  bool
@@ -254,7 +253,7 @@ func (d *decoder) uint32() uint32 {
 	return uint32(v)
 }
 
-// skip advances by n and returns 1, or 0 if n is no length that a varint can have.
+// skip advances by n and returns 1. If n is not a valid varint length, it sets bad and returns 0.
 func (d *decoder) skip(n int) int {
 	if n <= 0 {
 		d.bad, d.rest = true, nil

@@ -16,7 +16,7 @@ import (
 
 var someTime = time.Unix(1_700_000_000, 123_456_789)
 
-// tarOf writes headers, with their content, as a tar; what a header leaves out is filled in.
+// tarOf writes files as a tar, and fills in missing header fields.
 func tarOf(t testing.TB, files ...tarFile) []byte {
 	t.Helper()
 	var buf bytes.Buffer

@@ -11,7 +11,7 @@ import (
 )
 
 func TestLoadTakesWhatOtherToolsWrote(t *testing.T) {
-	needRoot(t) // to whom the files in it belong
+	needRoot(t) // the files in the archives belong to root
 	// Made by umoci 0.4.7 (three layers: the second has whiteouts, the third a file in a directory that it doesn't
 	// describe) and written by skopeo 1.9.3.
 	for _, file := range []string{"testdata/greeter-oci.tar", "testdata/greeter-docker.tar.gz"} {

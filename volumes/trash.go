@@ -10,10 +10,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// trash is what was taken out of the store, in tmp, for its owner to delete without the lock. It needs no room: the disk may be full.
+// trash holds files that were moved to tmp, so that they can be deleted without the store's lock. It needs no free space, since
+// the disk may be full.
 type trash []*scratch
 
-// throw takes a file or a directory out, if it is there. Who calls has the lock, and syncs the directory.
+// throw moves a file or directory to the trash, if it exists. The caller holds the lock and syncs the directory.
 func (s *Store) throw(path string, into *trash) error {
 	lock, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -30,7 +31,7 @@ func (s *Store) throw(path string, into *trash) error {
 	return nil
 }
 
-// empty deletes it.
+// empty deletes everything in the trash.
 func (t trash) empty() error {
 	var errs []error
 	for _, one := range t {

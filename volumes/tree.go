@@ -15,13 +15,13 @@ const (
 	maxPath = unix.PathMax - 1 // limits.h: PATH_MAX counts the terminating zero
 	maxName = 255              // limits.h: NAME_MAX
 
-	// beneath makes the kernel refuse every way out of a directory. Mount points are refused too: nothing is
-	// mounted inside a layer or an upper, and what is must not be written or deleted through.
+	// beneath makes the kernel refuse any path that escapes a directory. It refuses mount points too: nothing should be mounted
+	// inside a layer or an upper, and writes and deletions must not go through such a mount.
 	beneath = unix.RESOLVE_BENEATH | unix.RESOLVE_NO_SYMLINKS | unix.RESOLVE_NO_MAGICLINKS | unix.RESOLVE_NO_XDEV
 )
 
-// A tree is a directory whose paths can't leave it. Paths are relative and clean; "." is the directory itself.
-// The descriptor of the last directory that was asked for is kept, since entries come grouped by directory.
+// A tree is a directory that paths can't escape. Paths are relative and clean; "." is the directory itself. It caches the
+// descriptor of the last directory used, because entries come grouped by directory.
 type tree struct {
 	root   int
 	cached string // "" if none
@@ -41,7 +41,7 @@ func (t *tree) close() {
 	_ = unix.Close(t.root)
 }
 
-// forget drops the kept descriptor; whoever removes a directory must call it.
+// forget closes the cached descriptor. It must be called after a directory is removed.
 func (t *tree) forget() {
 	if t.cached != "" {
 		_ = unix.Close(t.fd)
@@ -49,7 +49,7 @@ func (t *tree) forget() {
 	}
 }
 
-// directory returns a descriptor (O_PATH) of a directory; it is the tree's and good until the next call.
+// directory returns an O_PATH descriptor of a directory. The tree owns it, and it is valid until the next call.
 func (t *tree) directory(name string) (int, error) {
 	if name == "." {
 		return t.root, nil
@@ -84,7 +84,7 @@ func (t *tree) open(name string, flags uint64) (int, error) {
 	return -1, err
 }
 
-// openRegular opens a file if check finds it to be a regular one: opening a device node or a FIFO can do things.
+// openRegular opens a file only after check accepts it as a regular file. Opening a device or a FIFO can have side effects.
 func (t *tree) openRegular(name string, flags int, check func(*unix.Stat_t) error) (*os.File, error) {
 	handle, err := t.open(name, unix.O_PATH|unix.O_NOFOLLOW)
 	if err != nil {
@@ -141,12 +141,12 @@ func openBeneath(dir int, name string, flags uint64) (int, error) {
 	return -1, unix.EAGAIN
 }
 
-// procPath names an object by its open directory, for the system calls that take a path only. They must not
-// follow a symbolic link in the last element.
+// procPath returns a path to base in an open directory, for system calls that take only a path. They must not follow a symbolic
+// link in the last element.
 func procPath(dir int, base string) string { return "/proc/self/fd/" + strconv.Itoa(dir) + "/" + base }
 
-// cleanName brings the name of a tar entry into the form that a tree takes. A leading "/" or "./" is how tar
-// programs write names, not a way out; ".." is.
+// cleanName converts the name of a tar entry to a tree path. A leading "/" or "./" is normal in tars and is stripped; ".." is
+// refused.
 func cleanName(name string) (string, error) {
 	refuse := func(why string) (string, error) { return "", &RefusedError{Entry: shorten(name), Reason: why} }
 	if len(name) > maxPath {

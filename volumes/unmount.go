@@ -8,20 +8,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// UnmountBelow takes away, in this mount namespace, whatever is mounted below dir, also what is in use: who has it open keeps it
-// until the end. What is mounted at dir itself stays. dir is absolute and without symbolic links.
+// UnmountBelow detaches all mounts below dir in this mount namespace, even busy ones. Open files on them stay usable until they
+// are closed. A mount at dir itself stays. dir must be absolute and contain no symbolic links.
 func UnmountBelow(dir string) error {
 	mounts, err := mountsBelow(dir)
 	if err != nil {
 		return err
 	}
-	slices.Reverse(mounts) // what was mounted later may stand on what was mounted before
+	slices.Reverse(mounts) // later mounts may be on top of earlier ones
 	for _, m := range mounts {
 		if m.Mountpoint == dir {
 			continue
 		}
 		err := unix.Unmount(m.Mountpoint, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
-		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) { // gone with what it stood on
+		if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) { // already detached with its parent
 			return fmt.Errorf("unmounting %s: %w", m.Mountpoint, err)
 		}
 	}

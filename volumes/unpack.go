@@ -15,11 +15,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Limits bound what one layer may bring. Zero fields mean the default.
+// Limits cap the size of one layer. Zero fields mean the default.
 type Limits struct {
 	Entries int64 // files of all types; default 4,000,000
 	Bytes   int64 // content when unpacked, holes included; default 256 GiB
-	Ratio   int64 // bytes of a layer for each that it has packed, beyond a 64th of Bytes; default 200
+	Ratio   int64 // compression ratio, enforced above a 64th of Bytes; default 200
 }
 
 func (l Limits) withDefaults() Limits {
@@ -35,7 +35,7 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// spend takes one entry and its bytes from what is left.
+// spend deducts one entry and its size from the remaining limits.
 func (l *Limits) spend(e *entry) error {
 	if l.Entries--; l.Entries < 0 {
 		return fmt.Errorf("entry %q: %w: too many entries", shorten(e.path), ErrTooLarge)
@@ -55,7 +55,7 @@ const (
 	layerTar                // a layer, which may hide files of those below it
 )
 
-// unpack makes dir, which is empty, the tree that a tar describes.
+// unpack extracts a tar into the empty directory dir.
 func unpack(ctx context.Context, r io.Reader, dir string, limits Limits, kind tarKind) (layerNotes, error) {
 	t, err := openTree(dir)
 	if err != nil {
@@ -80,7 +80,7 @@ func (p *placer) unpack(ctx context.Context, r io.Reader, limits Limits, kind ta
 	})
 }
 
-// eachEntry calls do with what a tar describes, but for the marks by which it hides files: those it collects.
+// eachEntry calls do for each entry of a tar, except whiteouts, which it collects in marks.
 func eachEntry(ctx context.Context, r io.Reader, limits Limits, kind tarKind, marks *whiteouts, do func(e *entry, content io.Reader) error) error {
 	archive := tar.NewReader(r)
 	for entries := 0; ; entries++ {

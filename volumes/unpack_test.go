@@ -60,9 +60,9 @@ func TestUnsafeEntriesAreRefusedByName(t *testing.T) {
 func TestLaterEntriesReplaceEarlierOnes(t *testing.T) {
 	s := newStore(t)
 	image, err := load(t, s, "x", bytes.NewReader(tarOf(t,
-		regular("/a", "old"), regular("a", "new"), // a leading / is only how it is written
+		regular("/a", "old"), regular("a", "new"), // a leading / is ignored
 		symlink("b", "a"), regular("b", "file"), // not through the link
-		directory("c"), regular("c/x", "x"), symlink("c", "a"), // a directory goes with what it holds
+		directory("c"), regular("c/x", "x"), symlink("c", "a"), // a directory is replaced along with its contents
 		regular("d", "file"), directory("d"), regular("d/x", "x"),
 	)))
 	require.NoError(t, err)
@@ -78,7 +78,7 @@ func TestLaterEntriesReplaceEarlierOnes(t *testing.T) {
 	require.Equal(t, someTime, info.ModTime(), "directories get their times last")
 }
 
-// Layers that were packed on btrfs or XFS have attributes that are those file systems' own.
+// Layers that were packed on btrfs or XFS have attributes specific to those file systems.
 func TestAttributesOfAFileSystemStayThere(t *testing.T) {
 	f := regular("f", "x")
 	f.PAXRecords = map[string]string{

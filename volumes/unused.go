@@ -12,14 +12,14 @@ import (
 // An Unused is a layer that nothing needs.
 type Unused struct {
 	Layer state.Digest
-	Since time.Time // when somebody has asked for it last
+	Since time.Time // when it was last requested
 }
 
-// lately is for how long a layer is not unused after somebody has asked for it: who moves a pod here, or pulls an image, does that before
-// anything stands on the layer.
+// lately is how long a layer counts as used after it was requested. A move or a pull requests a layer before any overlay or
+// image refers to it.
 const lately = 2 * time.Hour
 
-// Unused lists the layers that nothing needs, nor has needed lately.
+// Unused lists the layers that are not needed and were not requested recently.
 func (s *Store) Unused() (all []Unused, err error) {
 	err = s.locked(func() error {
 		layers, err := s.Layers()
@@ -44,7 +44,7 @@ func (s *Store) Unused() (all []Unused, err error) {
 	return all, err
 }
 
-// RemoveUnused removes a layer that Unused has told of, unless somebody has asked for it since.
+// RemoveUnused removes a layer that Unused returned, unless it has been requested since.
 func (s *Store) RemoveUnused(u Unused) error {
 	var old trash
 	err := s.locked(func() error {
@@ -58,7 +58,7 @@ func (s *Store) RemoveUnused(u Unused) error {
 	return errors.Join(err, old.empty())
 }
 
-// Usage is how many bytes a layer takes on the disk, packed and unpacked.
+// Usage returns a layer's disk usage in bytes: the compressed blob plus the unpacked files.
 func (s *Store) Usage(ctx context.Context, layer state.Digest) (int64, error) {
 	packed, err := s.Size(layer)
 	if err != nil {

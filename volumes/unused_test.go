@@ -12,7 +12,7 @@ import (
 )
 
 func TestUnusedLayersAreThoseThatNobodyNeeds(t *testing.T) {
-	var elsewhere []state.Digest // needed by what isn't in the store
+	var elsewhere []state.Digest // needed outside the store
 	from := newStore(t)
 	s := newStore(t, WithNeeds(func() ([]state.Digest, error) { return elsewhere, nil }))
 	var layers []state.Digest

@@ -17,12 +17,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// layerNotes is what overlayfs would get wrong of a layer, kept beside it.
+// layerNotes lists the directories of a layer that overlayfs could show incorrectly. It is stored next to the layer.
 //
-// A layer may hold files of a directory and not the directory: then the owner, the mode and the times of the one below
-// stay. overlayfs shows those of the topmost directory of a name. And it heeds whiteouts only in directories that
-// several layers have; in others it lists them as files that can't be opened. Where that would show, an upper gets the
-// directory, with what it should be.
+// There are two cases. First, a layer may contain files without an entry for their directory. The owner, mode and times from
+// the layer below should then apply, but overlayfs shows those of the topmost directory. Second, overlayfs honours whiteouts
+// only in directories that exist in several layers; elsewhere it lists them as files that can't be opened. In both cases the
+// directory is created in the upper, with the correct metadata.
 type layerNotes struct {
 	Implied []string `json:"implied,omitempty"` // directories that the tar doesn't describe
 	Hiding  []string `json:"hiding,omitempty"`  // directories that hold whiteouts
@@ -53,9 +53,8 @@ func (s *Store) readNotes(layer state.Digest) (n layerNotes, err error) {
 	return n, nil
 }
 
-// stack is the layers that an overlay shows, as overlayfs wants them: the topmost first and none twice. A layer that
-// comes again hides all that it brought before; one that is opaque at its root, which overlayfs doesn't heed there,
-// hides all below it.
+// stack returns the visible layers in the order that overlayfs needs: topmost first, without duplicates. A repeated layer hides
+// its earlier copy. A layer with an opaque root hides all layers below it; overlayfs ignores that attribute on a root.
 func (s *Store) stack(lowers []state.Digest) []state.Digest {
 	var stack []state.Digest
 	for _, lower := range slices.Backward(lowers) {
@@ -74,10 +73,10 @@ func isOpaque(dir string) bool {
 	return err == nil && string(value) == "y"
 }
 
-// makeUpper makes an upper, in which the root and the directories that layers only imply are as in the layers below.
+// makeUpper creates an upper with the root and the directories that overlayfs would show incorrectly, see layerNotes.
 func (s *Store) makeUpper(upper string, lowers []state.Digest) error {
 	if _, err := os.Lstat(upper); err == nil {
-		return nil // it was made by a rename, and so is whole
+		return nil // it was created by a rename, so it is complete
 	}
 	made := upper + ".new"
 	if err := removeTree(made); err != nil {
@@ -107,7 +106,7 @@ func (s *Store) makeUpper(upper string, lowers []state.Digest) error {
 	return os.Rename(made, upper)
 }
 
-// showing describes the directories that an upper over these layers must have, those first that hold others.
+// showing returns the directories that an upper over these layers must have, parents first.
 func (s *Store) showing(lowers []state.Digest) ([]*entry, error) {
 	var layers layerStack
 	for _, layer := range s.stack(lowers) {
@@ -126,7 +125,7 @@ func (s *Store) showing(lowers []state.Digest) ([]*entry, error) {
 			if err != nil {
 				return nil, err
 			}
-			for ; d.isWrong() && dir != "."; dir = path.Dir(dir) { // with those that it is in
+			for ; d.isWrong() && dir != "."; dir = path.Dir(dir) { // include its parents
 				names[dir] = true
 			}
 		}
@@ -159,15 +158,15 @@ type notedLayer struct {
 	implied, hiding map[string]bool
 }
 
-// shownDir is a directory as layers have it.
+// shownDir describes one directory across the layers.
 type shownDir struct {
-	entry   *entry // what it should be: as the topmost layer that describes it does; nil if they show none of that name
-	layers  int    // that have it, and show
-	implied bool   // the topmost of them doesn't describe it, and another does
-	hiding  bool   // one of them hides something in it
+	entry   *entry // correct metadata, from the topmost layer that describes it; nil if no layer shows it
+	layers  int    // number of visible layers that have it
+	implied bool   // the topmost layer only implies it, and a lower one describes it
+	hiding  bool   // a layer has a whiteout in it
 }
 
-// isWrong says that overlayfs would show it wrong.
+// isWrong reports whether overlayfs would show the directory incorrectly.
 func (d shownDir) isWrong() bool { return d.implied || d.hiding && d.layers == 1 }
 
 func (l layerStack) directory(name string) (d shownDir, err error) {
@@ -192,8 +191,8 @@ func (l layerStack) directory(name string) (d shownDir, err error) {
 	return d, nil
 }
 
-// find describes a directory of the layer, nil if it has none of that name, and says whether the layer hides those of
-// that name below it.
+// find returns the entry of a directory in the layer, or nil. last reports whether the layer hides that path in the layers
+// below.
 func (l notedLayer) find(name string) (e *entry, last bool, err error) {
 	elements := strings.Split(name, "/")
 	for i := range elements {

@@ -19,7 +19,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Layers returns the layers that are here, sorted.
+// Layers returns the layers in the store, sorted.
 func (s *Store) Layers() ([]state.Digest, error) {
 	entries, err := os.ReadDir(filepath.Join(s.dir, "blobs/sha256"))
 	if err != nil {
@@ -35,8 +35,8 @@ func (s *Store) Layers() ([]state.Digest, error) {
 	return layers, nil
 }
 
-// Verify reads all of a layer from the disk, both what goes to other nodes and what pods stand on here, and returns how many bytes that
-// were. The error is an ErrCorrupt that says what isn't as it came, or ErrNotFound.
+// Verify reads a layer from disk, both the compressed blob and the unpacked files, and returns the number of bytes read. It
+// returns an ErrCorrupt that describes the damage, or ErrNotFound.
 func (s *Store) Verify(ctx context.Context, layer state.Digest) (read int64, err error) {
 	blob, err := os.Open(s.blobPath(layer))
 	if errors.Is(err, fs.ErrNotExist) || err == nil && !s.Has(layer) {
@@ -51,7 +51,7 @@ func (s *Store) Verify(ctx context.Context, layer state.Digest) (read int64, err
 		return 0, fmt.Errorf("verifying layer %s: %w", layer.Short(), err)
 	}
 	defer tree.close()
-	// What can't be opened is told below.
+	// Files that can't be opened are reported below.
 	_, _ = DropCache(ctx, s.blobPath(layer)), DropCache(ctx, s.layerPath(layer))
 	in, c := &input{ctx: ctx, r: blob}, comparison{tree: tree, wrong: map[string]string{}}
 	got, err := s.compare(ctx, in, &c)
@@ -60,7 +60,7 @@ func (s *Store) Verify(ctx context.Context, layer state.Digest) (read int64, err
 		return in.read + c.read, context.Cause(ctx)
 	case in.err != nil:
 		err = fmt.Errorf("%w: its packed form can't be read: %w", ErrCorrupt, in.err)
-	case err != nil || got != layer: // what a reader of tars says of it means nothing to people
+	case err != nil || got != layer: // the tar reader's error would not help the user
 		err = fmt.Errorf("%w: its packed form has another content", ErrCorrupt)
 	default:
 		err = c.verdict()
@@ -94,16 +94,16 @@ func (s *Store) compare(ctx context.Context, in *input, c *comparison) (state.Di
 	return state.Digest(fmt.Sprintf("sha256:%x", hash.Sum(nil))), err
 }
 
-// A comparison looks whether a tree is what a tar describes: types, modes, owners and content of its files. The file system has sums of
-// its own over the rest.
+// A comparison checks a tree against a tar: the types, modes, owners and content of files. The file system's own checksums
+// cover the other metadata.
 type comparison struct {
 	*tree
 	read      int64
-	wrong     map[string]string // why, by path: until a later entry takes that place
+	wrong     map[string]string // reason by path; a later entry for the same path clears it
 	want, got [64 << 10]byte
 }
 
-// maxWrong is how many files are remembered that differ.
+// maxWrong limits how many differing files are recorded.
 const maxWrong = 1000
 
 func (c *comparison) verdict() error {
@@ -138,14 +138,14 @@ func (c *comparison) entry(e *entry, content io.Reader) error {
 	return err
 }
 
-// differs says how a file is another than e, "" if it isn't. An error is one of the tar's.
+// differs describes how a file differs from e, or returns "". Errors come only from reading the tar.
 func (c *comparison) differs(e *entry, content io.Reader) (string, error) {
 	st, err := c.stat(e.path)
 	switch {
 	case err != nil:
 		return "can't be found: " + err.Error(), nil
 	case e.hard:
-		return "", nil // the file that it names is looked at
+		return "", nil // the link's target is checked as its own entry
 	case st.Mode&unix.S_IFMT != e.kind():
 		return "is of another type", nil
 	case st.Uid != e.uid, st.Gid != e.gid, e.kind() != unix.S_IFLNK && st.Mode != e.mode:
@@ -192,7 +192,7 @@ func (c *comparison) content(e *entry, content io.Reader) (string, error) {
 
 func isEnd(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-// whiteout looks for what hides a name of the layers below.
+// whiteout checks that a whiteout still exists.
 func (c *comparison) whiteout(name string) {
 	if _, err := c.stat(name); err != nil && len(c.wrong) < maxWrong {
 		c.wrong[name] = "is not hidden any more"
@@ -207,8 +207,8 @@ func (c *comparison) stat(name string) (st unix.Stat_t, err error) {
 	return st, err
 }
 
-// DropCache has the kernel read a file, or all files below a directory, from the disk the next time, as far as nobody maps them: to verify
-// what it has in memory would say nothing of the disk. What is below may change meanwhile.
+// DropCache evicts a file, or all files below a directory, from the page cache, except for mapped pages. Verifying cached data
+// would say nothing about the disk. The directory may change meanwhile.
 func DropCache(ctx context.Context, root string) error {
 	return filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err == nil && e.Type().IsRegular() {

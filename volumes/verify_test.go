@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// exporter gives what another store has.
+// exporter exports layers from another store.
 func exporter(from *Store) Exporter {
 	return func(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
 		var blob bytes.Buffer
@@ -27,7 +27,8 @@ func nobody(context.Context, state.Digest) (io.ReadCloser, error) {
 	return nil, errors.New("it is off")
 }
 
-// damages are what disks do to a layer, by what Verify says of it. Only those of its files can be mended without another node.
+// damages are kinds of disk corruption, keyed by Verify's message. Only damage to the unpacked files can be repaired without
+// another node.
 var damages = map[string]struct {
 	files bool
 	do    func(t *testing.T, s *Store, layer state.Digest)
@@ -107,7 +108,7 @@ func TestADamagedLayerThatNothingNeedsGoes(t *testing.T) {
 	require.ErrorIs(t, err, ErrNotFound)
 }
 
-// What a tar says first of a file that it then replaces is no damage.
+// A tar entry that a later entry replaces must not be reported as damage.
 func TestReplacedEntriesAreNoDamage(t *testing.T) {
 	s := newStore(t)
 	image, err := load(t, s, "x", bytes.NewReader(tarOf(t,

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// describe lists all there is to know of a tree but what can't be the same elsewhere: inode numbers, access and
-// change times. Hard links are told by the first name of their file.
+// describe lists everything about a tree except what differs between copies: inode numbers, access times and change times. Hard
+// links are identified by the first name of their file.
 func describe(t testing.TB, root string) map[string]string {
 	t.Helper()
 	tree := make(map[string]string)
@@ -34,7 +34,7 @@ func describe(t testing.TB, root string) map[string]string {
 			return err
 		}
 		kind := st.Mode & unix.S_IFMT
-		if kind == unix.S_IFCHR && st.Rdev == 0 { // of a whiteout nothing else counts, and all may be names of one inode
+		if kind == unix.S_IFCHR && st.Rdev == 0 { // only the type of a whiteout matters, and all may share one inode
 			tree[name] = "whiteout"
 			return nil
 		}
@@ -67,7 +67,7 @@ func describe(t testing.TB, root string) map[string]string {
 	return tree
 }
 
-// requireSameTree shows what differs, and only that.
+// requireSameTree compares two trees and shows only the differences.
 func requireSameTree(t testing.TB, want, got string) {
 	t.Helper()
 	wanted, found := describe(t, want), describe(t, got)

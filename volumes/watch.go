@@ -16,35 +16,36 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Inodes is a set of numbers of files. Those of other files than are meant do no harm.
+// Inodes is a set of inode numbers. Extra numbers do no harm.
 type Inodes map[uint64]bool
 
-// Hints are what else is known of a directory's files, as found just before a round.
+// Hints are additional facts about a directory's files, collected just before a round.
 type Hints struct {
-	Force func(path string) bool // as of [Pack]
-	Open  Inodes                 // the files that processes have open, or mapped; nil has all be looked at
-	// Written tells what of a file may have changed since before the last round: ranges of whole blocks of 4 KiB, each from one offset up to
-	// another, and all from rest on. The others aren't read. Nil is all of each.
+	Force func(path string) bool // see [Pack]
+	Open  Inodes                 // files that processes have open or mapped; nil forces a full scan
+	// Written returns the parts of a file that may have changed since before the last round: ranges of whole 4 KiB blocks as
+	// start and end offsets, plus everything from rest on. Other blocks are not read. If Written is nil, whole files are read.
 	Written func(inode uint64) (ranges [][2]int64, rest int64)
-	// NoRenames has files that were renamed cross again, for a receiver that knows only some of the frames for that.
+	// NoRenames sends renamed files again. It is for receivers that don't support all rename frames.
 	NoRenames bool
-	// NoCopies has chunks cross that the receiver has in other files: for one that knows no frame for that, or for a round whose time must not go by
-	// how much that has.
+	// NoCopies sends chunks even if the receiver has them in other files. It is for receivers that don't support copy frames,
+	// and for rounds whose duration must not depend on how much the receiver has.
 	NoCopies bool
 }
 
-// A Watch packs a directory in a time that goes by how many of its files have changed, not by how many there are: the kernel tells which
-// to look at (fanotify(7)). It doesn't tell of stores through mappings, nor of asynchronous writes. But for those a file has to be open, and
-// it tells when that ends.
+// A Watch packs a directory in time proportional to the number of changed files, not of all files. It learns which files
+// changed from fanotify(7). fanotify does not report stores through mappings or asynchronous writes. Both need the file to be
+// open, though, and fanotify does report the close.
 //
-// It is not for the upper of an overlay, of whose files older kernels tell nothing.
+// Don't use it for the upper of an overlay: older kernels report no events for those files.
 type Watch struct {
 	dir    *os.File
 	events int          // descriptor of the kernel's queue; -1 if there is none
-	round  state.Digest // that was packed last: the queue has all that has happened since before that
+	round  state.Digest // the last round packed; the queue has all events since before it
 }
 
-// OpenWatch begins to watch a directory. Where that can't be, as without root, each round looks at all files. The caller closes it.
+// OpenWatch starts watching a directory. If fanotify is unavailable, for example without root, each round scans all files. The
+// caller closes the Watch.
 func OpenWatch(dir string) (*Watch, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -53,7 +54,7 @@ func OpenWatch(dir string) (*Watch, error) {
 	return &Watch{dir: f, events: subscribe(int(f.Fd()))}, nil
 }
 
-// subscribe asks for the events of a whole file system: by directories those of a file with several names would be missed.
+// subscribe watches the whole file system, because watching directories would miss changes made through a hard link elsewhere.
 func subscribe(dir int) (events int) {
 	local := []int64{unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, unix.TMPFS_MAGIC}
 	var fs unix.Statfs_t
@@ -72,10 +73,10 @@ func subscribe(dir int) (events int) {
 	return events
 }
 
-// Told says whether the kernel tells it what changes.
+// Told reports whether the Watch receives change events from the kernel.
 func (w *Watch) Told() bool { return w.events >= 0 }
 
-// Close ends it.
+// Close stops watching.
 func (w *Watch) Close() error {
 	if w.events < 0 {
 		return w.dir.Close()
@@ -83,11 +84,11 @@ func (w *Watch) Close() error {
 	return errors.Join(unix.Close(w.events), w.dir.Close())
 }
 
-// Pack is [Pack] of its directory.
+// Pack is [Pack] for the watched directory.
 func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hints) (now Manifest, stats Stats, err error) {
 	defer func() { w.round = now.round }()
 	handles, known := w.drain()
-	if w.round == "" || w.round != since.round { // what was told is since another time
+	if w.round == "" || w.round != since.round { // the events are relative to a different round
 		known, hints.Written = false, nil
 	}
 	if !known || hints.Open == nil || len(handles) > since.Files() {
@@ -95,19 +96,19 @@ func (w *Watch) Pack(ctx context.Context, to io.Writer, since Manifest, hints Hi
 	}
 	if touched, known := w.inodesOf(handles); known {
 		maps.Copy(touched, hints.Open)
-		if p, err := scanPart(ctx, w.dir.Name(), since, touched); err == nil { // else a look at all of it finds what that was
+		if p, err := scanPart(ctx, w.dir.Name(), since, touched); err == nil { // on any error, fall back to a full scan
 			return p.pack(ctx, to, hints)
 		}
 	}
 	return hints.Pack(ctx, to, w.dir.Name(), since)
 }
 
-// inodesOf finds the numbers of those files and directories that are still there.
+// inodesOf returns the inode numbers of the handles whose files still exist.
 func (w *Watch) inodesOf(handles map[handle]bool) (_ Inodes, known bool) {
 	touched := make(Inodes, len(handles))
 	for h := range handles {
 		fd, err := unix.OpenByHandleAt(int(w.dir.Fd()), unix.NewFileHandle(h.kind, []byte(h.bytes)), unix.O_PATH|unix.O_CLOEXEC)
-		if errors.Is(err, unix.ESTALE) { // removed, of which its directory tells
+		if errors.Is(err, unix.ESTALE) { // removed; its directory has an event for that
 			continue
 		}
 		var st unix.Stat_t
@@ -125,10 +126,10 @@ type handle struct {
 	bytes string
 }
 
-// drain empties the queue, and returns what it named: not all if it was too short. Nobody reads it between rounds: the last ones, which
-// count, follow each other closely.
+// drain empties the event queue and returns the handles in it. complete is false if the queue overflowed. The queue is not read
+// between rounds, because the last rounds, which matter most, follow each other closely.
 func (w *Watch) drain() (_ map[handle]bool, complete bool) {
-	const reads, longest = 64, 512 // for more than fs.fanotify.max_queued_events; bytes of an event
+	const reads, longest = 64, 512 // enough reads for fs.fanotify.max_queued_events; maximum event size in bytes
 	handles, buffer := map[handle]bool{}, make([]byte, 64<<10)
 	complete = true
 	for range reads {
@@ -144,10 +145,10 @@ func (w *Watch) drain() (_ map[handle]bool, complete bool) {
 	return nil, false
 }
 
-// addHandles adds those of some events, and tells whether each had one: FAN_Q_OVERFLOW has none. An event is a struct fanotify_event_metadata
-// and a struct fanotify_event_info_fid of linux/fanotify.h.
+// addHandles adds the handles in events, and reports whether every event had one: FAN_Q_OVERFLOW has none. An event is a struct
+// fanotify_event_metadata followed by a struct fanotify_event_info_fid (linux/fanotify.h).
 func addHandles(to map[handle]bool, events []byte) bool {
-	const info, file, bytes = int(unsafe.Sizeof(unix.FanotifyEventMetadata{})), 12, 8 // where each begins within the one before
+	const info, file, bytes = int(unsafe.Sizeof(unix.FanotifyEventMetadata{})), 12, 8 // offset of each within the previous one
 	for len(events) > 0 {
 		size := int(binary.NativeEndian.Uint32(events))
 		if size < info+file+bytes || events[info] != unix.FAN_EVENT_INFO_TYPE_FID {

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// watched is a directory with some hundred files, on a file system that nobody else writes, and its copy.
+// watched is a directory with a few hundred files and its copy, on a file system that nothing else writes to.
 type watched struct {
 	*Watch
 	t        *testing.T
@@ -41,7 +41,7 @@ func newWatched(t *testing.T) *watched {
 	w.Watch, err = OpenWatch(w.from)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, w.Close()) })
-	settle(t)
+	awaitTick(t)
 	w.ship(nil)
 	return w
 }
@@ -52,7 +52,7 @@ func (w *watched) write(name string) {
 	require.NoError(w.t, os.WriteFile(w.at(name), []byte("written as "+name), 0o644))
 }
 
-// ship does a round, and tells whether that has left the crowd alone.
+// ship runs a round and reports whether it skipped the untouched files.
 func (w *watched) ship(open Inodes) (narrow bool) {
 	if open == nil {
 		open = Inodes{}
@@ -69,7 +69,7 @@ func (w *watched) ship(open Inodes) (narrow bool) {
 func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 	w := newWatched(t)
 	round := func(narrow bool, open Inodes, what string) {
-		settle(t) // so that the next one has no doubt to help it
+		awaitTick(t) // so that the next round can't rely on files marked unsure
 		require.Equal(t, narrow, w.ship(open), what)
 		requireSameTree(t, w.from, w.to)
 	}
@@ -92,7 +92,7 @@ func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 	require.NoError(t, f.Close())
 	mapped[0] = 'x'
 	round(true, Inodes{w.known.files["7/7"].ino: true}, "a store through a mapping")
-	require.NoError(t, unix.Madvise(mapped, unix.MADV_DONTNEED)) // as a sync on a disk has the next store fault
+	require.NoError(t, unix.Madvise(mapped, unix.MADV_DONTNEED)) // make the next store fault, as a sync on a disk would
 	mapped[1] = 'y'
 	require.NoError(t, unix.Munmap(mapped))
 	round(true, nil, "a store through a mapping that is gone")
@@ -102,9 +102,9 @@ func TestAWatchLooksOnlyAtWhatWasTouched(t *testing.T) {
 
 	text, err := os.ReadFile("/proc/sys/fs/fanotify/max_queued_events")
 	require.NoError(t, err)
-	room, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	space, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	require.NoError(t, err)
-	for range room {
+	for range space {
 		w.write("flood")
 		require.NoError(t, os.Remove(w.at("flood")))
 	}
@@ -118,7 +118,7 @@ func TestAWatchSendsOnlyTheNameOfWhatWasRenamed(t *testing.T) {
 			t.Parallel()
 			w := newWatched(t)
 			furnish(t, w.from)
-			settle(t)
+			awaitTick(t)
 			w.ship(nil)
 			shell(t, w.from, script)
 			for range 2 {
@@ -147,7 +147,7 @@ func TestWhatIsTrustedIsNotReadAgain(t *testing.T) {
 
 func TestAFileIsInDoubtOnlyUntilItWasClosed(t *testing.T) {
 	w := newWatched(t)
-	settle(t)
+	awaitTick(t)
 	begun := time.Now()
 	f, err := os.OpenFile(w.at("1/1"), os.O_RDWR, 0)
 	require.NoError(t, err)
@@ -156,17 +156,17 @@ func TestAFileIsInDoubtOnlyUntilItWasClosed(t *testing.T) {
 	require.NoError(t, f.Close())
 	open := Inodes{w.known.files["1/1"].ino: true}
 	mapped[0] = 'x'
-	settle(t)
+	awaitTick(t)
 	w.ship(open)
 
-	mapped[0] = 'y' // as of a write that was under way, its time tells nothing
+	mapped[0] = 'y' // like a write in progress, this updates no timestamp
 	w.known.Doubt(begun)
 	w.ship(open)
 	requireSameTree(t, w.from, w.to)
 
 	mapped[0] = 'z'
 	w.known.Doubt(begun)
-	w.ship(nil) // nothing shows the mappings of a process that is ending
+	w.ship(nil) // the mappings of an exiting process are not visible
 	require.NoError(t, unix.Munmap(mapped))
 	w.ship(nil)
 	requireSameTree(t, w.from, w.to)
@@ -203,7 +203,7 @@ func TestWatchedRoundsOfRandomChangesMakeTreesEqual(t *testing.T) {
 				})
 				w.ship(nil)
 				pod.Wait()
-				settle(t)
+				awaitTick(t)
 				if w.ship(nil) {
 					narrow++
 				}

@@ -10,22 +10,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The marks by which a layer hides what layers below it have (image-spec, layer.md, "Whiteouts").
+// File names with which a layer hides files of lower layers (image-spec, layer.md, "Whiteouts").
 const (
-	whiteoutPrefix = ".wh."         // before the name of what is hidden
-	opaqueMark     = ".wh..wh..opq" // in a directory of which all is hidden
-	aufsPrefix     = ".wh..wh."     // before what AUFS, where the marks come from, kept for itself
+	whiteoutPrefix = ".wh."         // prefix of the hidden name
+	opaqueMark     = ".wh..wh..opq" // hides all lower content of its directory
+	aufsPrefix     = ".wh..wh."     // prefix of the internal files of AUFS, which introduced whiteouts
 )
 
-// whiteouts collects the marks of a layer. They concern the layers below, never the layer itself, wherever in the tar
-// they are; so they are placed when all else is.
+// whiteouts collects the whiteouts of a layer. They apply only to lower layers, wherever they appear in the tar, so they are
+// placed after all other entries.
 type whiteouts struct {
 	hidden []string        // paths
 	opaque []string        // directories
 	hiding map[string]bool // directories in which whiteouts were made
 }
 
-// take says whether an entry is a mark, and remembers it.
+// take records e and returns true if it is a whiteout.
 func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
 	refuse := func(reason string) (bool, error) { return false, &RefusedError{Entry: e.path, Reason: reason} }
 	dir, base := path.Dir(e.path), path.Base(e.path)
@@ -37,7 +37,7 @@ func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
 	}
 	name := strings.TrimPrefix(base, whiteoutPrefix)
 	switch {
-	case kind == rootTar: // as a plain file the mark would silently be content
+	case kind == rootTar: // it would silently become an ordinary file
 		return refuse("is an OCI whiteout: give the root file system as one flat tar, or the image as an OCI layout")
 	case e.hard || e.kind() != unix.S_IFREG || e.size != 0:
 		return refuse("has the name of an OCI whiteout and is no empty file")
@@ -53,7 +53,7 @@ func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
 	return true, nil
 }
 
-// place writes the marks as overlayfs reads them (Documentation/filesystems/overlayfs.rst, "whiteouts and opaque
+// place writes the whiteouts in overlayfs's format (Documentation/filesystems/overlayfs.rst, "whiteouts and opaque
 // directories").
 func (w *whiteouts) place(p *placer) error {
 	for _, dir := range w.opaque {
@@ -74,7 +74,7 @@ func (w *whiteouts) place(p *placer) error {
 	return nil
 }
 
-// outermost are the hidden paths but for those that are gone with what they are in.
+// outermost returns the hidden paths, except those inside a hidden or opaque directory.
 func (w *whiteouts) outermost() []string {
 	gone := set(w.opaque)
 	if gone["."] {
@@ -83,12 +83,12 @@ func (w *whiteouts) outermost() []string {
 	slices.Sort(w.hidden)
 	return slices.DeleteFunc(slices.Compact(w.hidden), func(name string) bool {
 		above := beneathAny(gone, name)
-		gone[name] = true // by a whiteout, or by what the layer has in its place
+		gone[name] = true // hidden by a whiteout, or by the layer's own file of that name
 		return above
 	})
 }
 
-// beneathAny says that a path lies below one of a set.
+// beneathAny reports whether name is below any path in set.
 func beneathAny(set map[string]bool, name string) bool {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		if set[dir] {
@@ -98,7 +98,7 @@ func beneathAny(set map[string]bool, name string) bool {
 	return false
 }
 
-// hide makes a whiteout, and says if it did: what the layer itself has there hides as well.
+// hide creates a whiteout and reports whether it did. None is needed if the layer has its own file of that name.
 func (p *placer) hide(name string) (bool, error) {
 	parent, base, err := p.parentOf(name)
 	if err != nil {
@@ -118,10 +118,10 @@ func (p *placer) hide(name string) (bool, error) {
 	if st.Mode&unix.S_IFMT != unix.S_IFDIR {
 		return false, nil
 	}
-	return false, p.makeOpaque(name) // or what is below would show in it
+	return false, p.makeOpaque(name) // otherwise lower content would show through
 }
 
-// makeOpaque gives a directory of the layer overlayfs's mark, and makes it if there is none.
+// makeOpaque marks a directory of the layer as opaque, and creates it if needed.
 func (p *placer) makeOpaque(dir string) error {
 	mark := xattr{opaqueXattr, []byte("y")}
 	if _, err := p.directory(dir); err != nil {

@@ -88,7 +88,7 @@ func TestWhiteoutsHideWhatIsBelow(t *testing.T) {
 	}
 }
 
-// requireGone writes over what a test sees and what it doesn't, as a pod would.
+// requireGone writes over both visible and hidden files, as a pod would.
 func requireGone(t *testing.T, root Root, want string) {
 	if strings.Contains(want, "b=") {
 		return

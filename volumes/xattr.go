@@ -20,24 +20,24 @@ type xattr struct {
 	value []byte
 }
 
-// hostBound says if an attribute means something on the host that set it only: labels of its security policy,
-// signatures over its inode numbers, and what is its file system's own. They are neither read nor written.
+// hostBound reports whether an attribute is meaningful only on the host that set it: security labels, signatures over inode
+// numbers, and file system internals. Such attributes are neither read nor written.
 func hostBound(name string) bool {
 	switch name {
 	case "security.selinux", "security.SMACK64", "security.apparmor", "security.evm", "security.ima",
-		"trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT": // XFS shows root an access list a second time, as it keeps it
+		"trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT": // XFS shows root a second copy of ACLs, in its own format
 		return true
 	}
-	return strings.HasPrefix(name, "btrfs.") // properties, as the compression, which no other file system takes
+	return strings.HasPrefix(name, "btrfs.") // properties such as compression, which other file systems refuse
 }
 
-// overlayInternal says if an attribute is overlayfs's own and bound to one mount: origin, nlink, uuid, impure...
+// overlayInternal reports whether an attribute is internal to one overlayfs mount, such as origin, nlink, uuid or impure.
 func overlayInternal(name string) bool {
 	return strings.HasPrefix(name, overlayPrefix) && name != opaqueXattr
 }
 
-// readXattrs returns the attributes of the file that path names (a symbolic link is not followed) which may go
-// to another host, sorted by name.
+// readXattrs returns the attributes of a file that can be copied to another host, sorted by name. It does not follow a symbolic
+// link.
 func readXattrs(path string) ([]xattr, error) {
 	names, err := listXattrs(path)
 	if err != nil {
@@ -47,7 +47,7 @@ func readXattrs(path string) ([]xattr, error) {
 	for _, name := range names {
 		switch {
 		case name == overlayPrefix+"redirect", name == overlayPrefix+"metacopy":
-			// Our mounts never make them; without them the file would be another one.
+			// Our mounts never create these. Dropping them would change the file's content.
 			return nil, fmt.Errorf("%s: its content is in a lower layer under another name; it can't be moved", name)
 		case hostBound(name), overlayInternal(name):
 			continue
@@ -100,7 +100,7 @@ func readXattr(path, name string) ([]byte, error) {
 	return buf[:n:n], nil
 }
 
-// writeXattrs sets attributes on the file that path names, and takes away those that an earlier round left.
+// writeXattrs sets a file's attributes and removes those left from an earlier round.
 func writeXattrs(path string, attrs []xattr, existed bool) error {
 	if existed {
 		old, err := listXattrs(path)
@@ -125,7 +125,7 @@ func writeXattrs(path string, attrs []xattr, existed bool) error {
 	return nil
 }
 
-// checkXattr refuses attributes that a layer must not bring along.
+// checkXattr refuses attributes that a layer must not contain.
 func checkXattr(e *entry, x xattr, fromUpper bool) error {
 	switch {
 	case !strings.HasPrefix(x.name, overlayPrefix):

@@ -13,7 +13,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// Holds says whether a directory, the content of an archive, holds images, and not the root file system of one.
+// Holds reports whether an unpacked archive holds images, as opposed to a root file system.
 func Holds(fsys fs.FS) bool { return isLayout(fsys) || isArchive(fsys) }
 
 func isLayout(fsys fs.FS) bool { return isFile(fsys, "oci-layout") && isFile(fsys, "index.json") }
@@ -23,11 +23,11 @@ func isFile(fsys fs.FS, name string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// Open finds the images in a directory that Holds some, for a platform: the one that is asked for by name, or the
-// only one there is, which then has that name; all that have names if name is nil. Nothing of fsys is trusted; it
-// must not lead out of itself.
+// Open returns the images for a platform from a directory that [Holds] images. With a name, it returns the image of that name,
+// or the only image under that name. If name is nil, it returns all named images. The content of fsys is not trusted, but fsys
+// itself must prevent paths from escaping.
 func Open(ctx context.Context, fsys fs.FS, name *Name, want v1.Platform) ([]*Image, error) {
-	if isLayout(fsys) { // Docker writes both; this one has digests
+	if isLayout(fsys) { // Docker writes both formats; the layout has digests
 		return layout{fsys}.images(ctx, name, want)
 	}
 	return archive{fsys}.images(name, want)
@@ -87,7 +87,7 @@ type namedArchived struct {
 	names []Name
 }
 
-// choose takes those of an archive's images that Open is asked for, and names them.
+// choose selects and names the archive's images that Open was asked for.
 func choose(list []archived, name *Name) ([]namedArchived, error) {
 	var named []namedArchived
 	for _, e := range list {

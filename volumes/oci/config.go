@@ -11,17 +11,17 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Config is what an image's configuration says (image-spec, config.md).
+// A Config is a parsed image configuration (image-spec, config.md).
 type Config struct {
 	Layers   []state.Digest  // of the uncompressed tars, the lowest first
 	Run      json.RawMessage // the "config" object: how to run it; nil if it has none
 	Platform v1.Platform     // fields may be empty
-	Created  time.Time       // zero if it doesn't say
+	Created  time.Time       // zero if not given
 }
 
 // ParseConfig reads an image configuration.
 func ParseConfig(document []byte) (Config, error) {
-	var file v1.ConfigFile // its types check those fields that are used as they are in Run
+	var file v1.ConfigFile // decoding into it validates the fields that Run passes on as raw JSON
 	var raw struct {
 		Config json.RawMessage `json:"config"`
 	}
@@ -64,7 +64,7 @@ func ParseConfig(document []byte) (Config, error) {
 	return c, nil
 }
 
-// digestOf is a digest as this module writes it.
+// digestOf converts a hash to a validated state.Digest.
 func digestOf(h v1.Hash) (state.Digest, error) {
 	d := state.Digest(h.String())
 	if err := d.Validate(); err != nil {

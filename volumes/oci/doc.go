@@ -1,11 +1,11 @@
-// Package oci reads images as registries and archives hold them: the formats of the Open Container Initiative
-// (https://github.com/opencontainers/image-spec, version 1.1) and of Docker before it.
+// Package oci reads images from registries and archives, in the formats of the Open Container Initiative
+// (https://github.com/opencontainers/image-spec, version 1.1) and the older Docker formats.
 //
-// [Resolve] goes from the digest of an index or a manifest to the image for one platform; [Open] does so for the
-// files of an OCI layout or of what "docker save" writes. Both check whatever they read by size and digest, bound
-// it, and fetch no layer: an [Image] says how each is to be had.
+// [Resolve] finds the image for one platform from the digest of an index or a manifest. [Open] does the same for an OCI layout
+// or the output of "docker save". Both limit the size of what they read and verify it by size and digest. Neither fetches
+// layers: an [Image] has a function to open each.
 //
 // # Names
 //
-// [ParseName] reads a name as Docker's users mean it: "redis" is docker.io/library/redis:latest.
+// [ParseName] parses a name as Docker does: "redis" is docker.io/library/redis:latest.
 package oci

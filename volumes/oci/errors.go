@@ -9,11 +9,11 @@ import (
 )
 
 var (
-	// ErrName says that something can't be the name of an image, or of a platform.
+	// ErrName means that an image name or a platform is malformed.
 	ErrName = errors.New("malformed")
-	// ErrInvalid says that something isn't an image, or isn't the one that it says it is.
+	// ErrInvalid means that an image is malformed or does not match its digest.
 	ErrInvalid = errors.New("invalid image")
-	// ErrUnnamed says that nothing tells what an image shall be called, or which of several is meant.
+	// ErrUnnamed means that an image has no name, or that it is unclear which of several images is wanted.
 	ErrUnnamed = errors.New("it is not clear which image is meant")
 )
 
@@ -24,7 +24,7 @@ func invalidf(format string, args ...any) error {
 // A PlatformError reports that there is no image for a platform.
 type PlatformError struct {
 	Want v1.Platform
-	Have []string // the platforms that there are, for people
+	Have []string // the available platforms, for the user
 }
 
 func (e *PlatformError) Error() string {

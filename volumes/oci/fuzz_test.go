@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// same gives the same content for everything, and says that it is what was asked for.
+// same is a Source that returns fixed content for each media type, whatever the digest.
 type same map[types.MediaType][]byte
 
 func (s same) Manifest(_ context.Context, d v1.Descriptor) (io.ReadCloser, error) {

@@ -14,10 +14,10 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// Annotations by which the descriptors of a layout's index.json name images.
+// Annotations that name the images in a layout's index.json.
 const (
 	refName       = "org.opencontainers.image.ref.name" // image-spec, annotations.md
-	containerName = "io.containerd.image.name"          // containerd, BuildKit and Docker: complete where the first is but a tag
+	containerName = "io.containerd.image.name"          // containerd, BuildKit, Docker: the full name, if refName is a tag
 )
 
 // layout reads an OCI image layout (image-spec, image-layout.md).
@@ -35,7 +35,7 @@ func (l layout) Blob(_ context.Context, d v1.Descriptor) (io.ReadCloser, error) 
 	return f, err
 }
 
-// images finds the images of a layout for a platform: the one that is asked for, or if name is nil all that have names.
+// images returns a layout's images for a platform: the requested one, or all named ones if name is nil.
 func (l layout) images(ctx context.Context, name *Name, want v1.Platform) ([]*Image, error) {
 	if err := l.checkVersion(); err != nil {
 		return nil, err
@@ -67,7 +67,7 @@ func (l layout) images(ctx context.Context, name *Name, want v1.Platform) ([]*Im
 	return images, nil
 }
 
-// one finds the image that shall have a name: the one that has it already, else the only one that there is.
+// one returns the image that has the name, or else the layout's only image under that name.
 func (l layout) one(ctx context.Context, name Name, named []namedDescriptor, all []v1.Descriptor, want v1.Platform) ([]*Image, error) {
 	root := v1.Descriptor{}
 	for _, n := range named {
@@ -100,7 +100,7 @@ func (l layout) one(ctx context.Context, name Name, named []namedDescriptor, all
 	return []*Image{image}, nil
 }
 
-// severalError refuses one name for images that have several.
+// severalError is the error for a name that matches none of several images.
 func severalError(images [][]Name) error {
 	var names []string
 	for _, n := range images {
@@ -135,7 +135,7 @@ func (l layout) named(all []v1.Descriptor) []namedDescriptor {
 	return named
 }
 
-// nameOf is the name in a descriptor's annotations. A bare word is a tag of whatever the layout is for, no name.
+// nameOf returns the image name in a descriptor's annotations. A bare word is only a tag and does not count as a name.
 func nameOf(d v1.Descriptor) (Name, bool) {
 	s := d.Annotations[containerName]
 	if s == "" {
@@ -165,7 +165,7 @@ func (l layout) checkVersion() error {
 	return nil
 }
 
-// openFile opens a regular file, and nothing else: to open a device or a FIFO can do things, or wait for ever.
+// openFile opens only regular files. Opening a device or a FIFO can have side effects or block for ever.
 func openFile(fsys fs.FS, name string) (fs.File, error) {
 	if !fs.ValidPath(name) {
 		return nil, invalidf("%.200q is no path within it", name)

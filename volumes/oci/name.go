@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Name is a reference to an image, complete: with its registry, and with a tag or a digest.
+// A Name is a fully qualified image reference: it has a registry, and a tag or a digest.
 type Name struct {
 	Registry   string       // "docker.io"
 	Repository string       // "library/redis"
@@ -16,8 +16,8 @@ type Name struct {
 	Digest     state.Digest // "" if it has a tag
 }
 
-// ParseName reads a name and fills in what Docker's users leave out: the registry docker.io, its repository library/
-// and the tag latest. A tag beside a digest says nothing and is left out.
+// ParseName parses a name and fills in Docker's defaults: the registry docker.io, its prefix library/ and the tag latest. If a
+// name has both a tag and a digest, the tag is dropped.
 func ParseName(s string) (Name, error) {
 	named, err := reference.ParseDockerRef(s)
 	if err != nil {
@@ -36,10 +36,10 @@ func ParseName(s string) (Name, error) {
 	return n, nil
 }
 
-// String is the name with everything in it.
+// String returns the fully qualified name.
 func (n Name) String() string { return n.with(n.Registry + "/" + n.Repository) }
 
-// Familiar is the name as Docker shows it: without what ParseName fills in, but for the tag.
+// Familiar returns the name as Docker shows it: without the default registry and prefix, but always with a tag or digest.
 func (n Name) Familiar() string { return n.with(n.FamiliarRepository()) }
 
 // FamiliarRepository is the registry and the repository, as Docker shows them.

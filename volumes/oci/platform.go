@@ -11,7 +11,7 @@ import (
 // Host is the platform of this machine.
 func Host() v1.Platform { return v1.Platform{OS: "linux", Architecture: runtime.GOARCH} }
 
-// ParsePlatform reads "linux/arm64" or "linux/arm/v7"; "" is that of this machine.
+// ParsePlatform parses a platform such as "linux/arm64" or "linux/arm/v7". "" means this machine's platform.
 func ParsePlatform(s string) (v1.Platform, error) {
 	if s == "" {
 		return Host(), nil
@@ -27,13 +27,13 @@ func ParsePlatform(s string) (v1.Platform, error) {
 	return p, nil
 }
 
-// Fits says whether what is for one platform runs on another. What isn't said fits.
+// Fits reports whether an image built for have runs on want. Empty fields match anything.
 func Fits(have, want v1.Platform) bool {
 	fits := func(have, want string) bool { return have == "" || want == "" || have == want }
 	return fits(have.OS, want.OS) && fits(have.Architecture, want.Architecture) && fits(variant(have), variant(want))
 }
 
-// variant leaves out those that are the same as none (image-spec, image-index.md; Go's GOAMD64).
+// variant returns the platform's variant, or "" for the architecture's default (image-spec, image-index.md; Go's GOAMD64).
 func variant(p v1.Platform) string {
 	switch p.Architecture + "/" + p.Variant {
 	case "arm64/v8", "amd64/v1":

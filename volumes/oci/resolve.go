@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
-// maxLooks is how many manifests are read to find one image.
-const maxLooks = 64
+// maxReads limits how many manifests are read to find one image.
+const maxReads = 64
 
 // Resolve finds the image for a platform, beginning with an index or a manifest. If there is none it returns a
 // *[PlatformError].
@@ -28,12 +28,12 @@ func Resolve(ctx context.Context, source Source, root v1.Descriptor, want v1.Pla
 type resolver struct {
 	source Source
 	want   v1.Platform
-	looks  int
+	reads  int
 }
 
 func (r *resolver) resolve(ctx context.Context, d v1.Descriptor, depth int) (*Image, error) {
-	if r.looks++; r.looks > maxLooks || depth > maxDepth {
-		return nil, invalidf("its indexes lead to more than %d manifests, or are nested deeper than %d", maxLooks, maxDepth)
+	if r.reads++; r.reads > maxReads || depth > maxDepth {
+		return nil, invalidf("its indexes lead to more than %d manifests, or are nested deeper than %d", maxReads, maxDepth)
 	}
 	switch {
 	case d.MediaType.IsIndex():
@@ -50,7 +50,7 @@ func (r *resolver) resolve(ctx context.Context, d v1.Descriptor, depth int) (*Im
 	return nil, invalidf("%s is of type %.100q, which is neither an image nor an index of images", d.Digest, d.MediaType)
 }
 
-// choose takes one of the manifests of an index.
+// choose resolves the manifest of an index that fits the platform.
 func (r *resolver) choose(ctx context.Context, among []v1.Descriptor, depth int) (*Image, error) {
 	var fitting, unlabelled []v1.Descriptor
 	refused := &PlatformError{Want: r.want}
@@ -95,7 +95,7 @@ func (r *resolver) choose(ctx context.Context, among []v1.Descriptor, depth int)
 	return nil, refused
 }
 
-// isAttestation says that a manifest tells about another one, as BuildKit writes them.
+// isAttestation reports whether a manifest is a BuildKit attestation about another manifest.
 func isAttestation(d v1.Descriptor) bool {
 	return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
 }
@@ -112,7 +112,7 @@ func (r *resolver) manifest(ctx context.Context, d v1.Descriptor, into any) erro
 	return parseManifest(content, d.MediaType, what, into)
 }
 
-// parseManifest reads an index or a manifest, and refuses what could be taken for either (CVE-2021-41190).
+// parseManifest parses an index or a manifest. It refuses a document that could be read as either (CVE-2021-41190).
 func parseManifest(content []byte, mediaType types.MediaType, what string, into any) error {
 	var both struct {
 		SchemaVersion int             `json:"schemaVersion"`
@@ -185,7 +185,7 @@ func (r *resolver) image(ctx context.Context, d v1.Descriptor) (*Image, error) {
 	return image, nil
 }
 
-// maxLayer bounds a packed layer, in bytes. How much it may hold is the business of who unpacks it.
+// maxLayer limits the compressed size of a layer, in bytes. The code that unpacks it limits the unpacked size.
 const maxLayer = 256 << 30
 
 func checkLayer(d v1.Descriptor) error {

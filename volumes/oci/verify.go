@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// A Source has the parts of images, by their digests. What it gives need not be checked.
+// A Source provides the parts of images by digest. It need not verify them.
 type Source interface {
 	// Manifest opens an index or a manifest.
 	Manifest(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error)
@@ -21,7 +21,7 @@ type Source interface {
 	Blob(ctx context.Context, d v1.Descriptor) (io.ReadCloser, error)
 }
 
-// verified reads what a descriptor describes, and fails where it differs.
+// verified is a reader that fails if the data does not match its descriptor's size and digest.
 type verified struct {
 	io.Closer
 	r    io.Reader
@@ -52,7 +52,7 @@ func (v *verified) Read(p []byte) (int, error) {
 	return n, io.EOF
 }
 
-// checkDescriptor refuses what can't be verified, or is too large for its kind.
+// checkDescriptor refuses a descriptor with an invalid digest or a size above limit.
 func checkDescriptor(d v1.Descriptor, what string, limit int64) error {
 	if _, err := digestOf(d.Digest); err != nil {
 		return invalidf("its %s can't be verified: %w", what, err)

@@ -79,7 +79,7 @@ func TestBadAnswersAreRefused(t *testing.T) {
 	require.ErrorContains(t, err, "the registry answers with a manifest of the digest sha256:")
 }
 
-// copier keeps the body of an answer.
+// copier records the body of a response.
 type copier struct {
 	b      []byte
 	header http.Header

@@ -11,17 +11,17 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 )
 
-// retry says how a broken transfer is taken up again.
+// retry is the policy for resuming a broken transfer.
 type retry struct {
-	tries int           // in a row that bring nothing
-	wait  time.Duration // before the first, twice as long before each other
-	idle  time.Duration // after which a connection that brings nothing counts as broken
+	tries int           // consecutive retries without progress
+	wait  time.Duration // before the first retry; doubles each time
+	idle  time.Duration // a connection without data for this long counts as broken
 }
 
-// patient bridges a link that is away for some ten seconds.
-var patient = retry{tries: 6, wait: 200 * time.Millisecond, idle: time.Minute}
+// defaultRetry survives a link outage of about ten seconds.
+var defaultRetry = retry{tries: 6, wait: 200 * time.Millisecond, idle: time.Minute}
 
-// errIdle says that a connection is there and brings nothing.
+// errIdle means that a connection is open but delivers no data.
 var errIdle = errors.New("nothing has come for a while")
 
 // Blob implements [oci.Source].
@@ -33,22 +33,22 @@ func (s *source) Blob(ctx context.Context, d v1.Descriptor) (io.ReadCloser, erro
 	return b, nil
 }
 
-// blob reads a blob, over as many connections as it takes.
+// blob reads a blob and reconnects when a connection breaks.
 type blob struct {
 	remote     *Remote
-	ctx        context.Context //nolint:containedctx // of the reading: an io.Reader is given none
+	ctx        context.Context //nolint:containedctx // io.Reader has no context parameter
 	descriptor v1.Descriptor
 	at         int64 // bytes read
-	failed     int   // connections in a row that brought nothing
+	failed     int   // consecutive connections that delivered nothing
 
 	body   io.ReadCloser
-	whole  bool  // the end of body is that of the blob, as the registry has it
-	again  int64 // bytes that body brings once more
+	whole  bool  // body has a known length, so its EOF is the end of the blob
+	again  int64 // bytes at the start of body that were already read and must be skipped
 	idle   *time.Timer
 	cancel context.CancelCauseFunc
 }
 
-// open asks for what is still to be read.
+// open requests the unread rest of the blob.
 func (b *blob) open() error {
 	ctx, cancel := context.WithCancelCause(b.ctx)
 	idle := time.AfterFunc(b.remote.retry.idle, func() { cancel(errIdle) })
@@ -96,7 +96,7 @@ func (b *blob) Read(p []byte) (int, error) {
 		}
 		b.drop()
 		if n > 0 {
-			return n, nil // what went wrong does so again
+			return n, nil // a persistent error recurs in the next Read
 		}
 		if permanent(err) || b.failed >= b.remote.retry.tries {
 			return 0, explain(b.remote.name, b.remote.options, fmt.Errorf("reading blob %s: %w", b.descriptor.Digest, err))
@@ -132,7 +132,7 @@ func (b *blob) readOnce(p []byte) (int, error) {
 	}
 }
 
-// Close gives the connection back.
+// Close releases the connection.
 func (b *blob) Close() error {
 	b.drop()
 	return nil

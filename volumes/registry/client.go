@@ -10,14 +10,14 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 )
 
-// errPlain says that a server wants to be spoken to without encryption.
+// errPlain means that a server requires unencrypted HTTP.
 var errPlain = errors.New("it speaks plain HTTP")
 
-// base makes connections to a registry, and to where it redirects.
+// base makes connections to a registry and to the targets of its redirects.
 type base struct {
 	http.RoundTripper
 	http  *http.Transport
-	plain bool // HTTP without TLS will do
+	plain bool // HTTP without TLS is allowed
 }
 
 func newTransport(insecure bool) *base {
@@ -41,7 +41,7 @@ func newTransport(insecure bool) *base {
 
 func (b *base) close() { b.http.CloseIdleConnections() }
 
-// guard refuses requests in the clear, also those to where a registry redirects.
+// guard refuses unencrypted requests, including redirected ones, unless they are allowed.
 type guard struct{ *base }
 
 func (g guard) RoundTrip(req *http.Request) (*http.Response, error) {

@@ -16,14 +16,13 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// Credentials let one into a registry. The zero value is nobody's.
+// Credentials authenticate a client to a registry. The zero value means anonymous access.
 type Credentials authn.AuthConfig
 
-// FindCredentials looks for the credentials of a name's registry where Docker's and Podman's users have them: in the
-// file authFile if one is given, else in the one that REGISTRY_AUTH_FILE names, else, one after the other, in
-// $DOCKER_CONFIG/config.json or ~/.docker/config.json, $XDG_RUNTIME_DIR/containers/auth.json and
-// ~/.config/containers/auth.json. A file may name credential helpers, which are programs. If none knows the registry
-// that is no error.
+// FindCredentials looks up the credentials for a name's registry in the files that Docker and Podman use. It reads authFile if
+// given, or else the file that REGISTRY_AUTH_FILE names. Without either it tries, in order, $DOCKER_CONFIG/config.json or
+// ~/.docker/config.json, $XDG_RUNTIME_DIR/containers/auth.json and ~/.config/containers/auth.json. A file may name credential
+// helpers, which are run as programs. Finding no credentials is not an error.
 func FindCredentials(n oci.Name, authFile string) (Credentials, error) {
 	if authFile == "" {
 		authFile = os.Getenv("REGISTRY_AUTH_FILE")
@@ -74,7 +73,7 @@ func readAuthFile(path string) (*configfile.ConfigFile, error) {
 	return config.LoadFromReader(f)
 }
 
-// find takes the credentials of the longest part of a name that the file has.
+// find returns the credentials for the longest prefix of the name that the file has.
 func find(file *configfile.ConfigFile, n oci.Name) (Credentials, error) {
 	var keys []string
 	for key := n.Registry + "/" + n.Repository; key != "."; key = path.Dir(key) {

@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// Why a registry doesn't give what it is asked for.
+// Reasons why a registry request fails.
 var (
 	ErrNotFound    = errors.New("the registry has no such image")
 	ErrDenied      = errors.New("the registry doesn't let one read it")
@@ -23,10 +23,10 @@ var (
 	ErrUnreachable = errors.New("the registry can't be reached")
 )
 
-// An Error reports that a registry doesn't give what it is asked for. It is one of the above, or none.
+// An Error reports a failed registry request. It matches at most one of the errors above.
 type Error struct {
 	Registry string
-	Kind     error // of the above; nil if none fits
+	Kind     error // one of the errors above; nil if none fits
 	Cause    error
 }
 
@@ -40,7 +40,7 @@ func (e *Error) Error() string {
 // Unwrap returns the kind and the cause.
 func (e *Error) Unwrap() []error { return []error{e.Kind, e.Cause} }
 
-// explain sorts what went wrong. A context's end stays what it is.
+// explain classifies an error as an *Error. Context errors are returned unchanged.
 func explain(n oci.Name, o Options, err error) error {
 	if known := (*Error)(nil); errors.As(err, &known) {
 		return err
@@ -82,7 +82,7 @@ func kindOfStatus(status int) error {
 	return nil
 }
 
-// permanent says that the same request would fail again.
+// permanent reports whether the same request would fail again.
 func permanent(err error) bool {
 	kind := kindOf(err)
 	said := (*transport.Error)(nil)

@@ -1,6 +1,5 @@
-// Package registry reads images from registries (https://github.com/opencontainers/distribution-spec, version 1.1): the
-// manifest that a name stands for, and layers, which it goes on reading where a connection broke. What it fetches is
-// verified by package oci.
+// Package registry reads images from registries (https://github.com/opencontainers/distribution-spec, version 1.1). It fetches
+// the manifest for a name, and layers, whose download resumes when a connection breaks. Package oci verifies what it fetches.
 package registry
 
 import (
@@ -22,13 +21,13 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// Options say how a registry is to be asked.
+// Options configure access to a registry.
 type Options struct {
 	Credentials Credentials
-	Insecure    bool // plain HTTP will do, and a certificate that nobody vouches for
+	Insecure    bool // allow plain HTTP and unverified certificates
 }
 
-// A Remote is what a name stands for at its registry.
+// A Remote is a client for one image name at its registry.
 type Remote struct {
 	name       oci.Name
 	options    Options
@@ -38,8 +37,8 @@ type Remote struct {
 	retry      retry
 }
 
-// Open connects to the registry of a name, with what it asks for to let one in. The caller closes the Remote. Errors of
-// this package are of type *[Error].
+// Open connects and authenticates to the registry of a name. The caller closes the Remote. Errors of this package are of type
+// *[Error].
 func Open(ctx context.Context, n oci.Name, o Options) (*Remote, error) {
 	var options []name.Option
 	if o.Insecure {
@@ -56,13 +55,13 @@ func Open(ctx context.Context, n oci.Name, o Options) (*Remote, error) {
 		base.close()
 		return nil, explain(n, o, err)
 	}
-	return &Remote{name: n, options: o, repository: repository, client: &http.Client{Transport: authenticated}, base: base, retry: patient}, nil
+	return &Remote{name: n, options: o, repository: repository, client: &http.Client{Transport: authenticated}, base: base, retry: defaultRetry}, nil
 }
 
-// Close gives the connections back.
+// Close releases the connections.
 func (r *Remote) Close() { r.base.close() }
 
-// Digest asks what the name stands for, without fetching it; registries that count pulls don't count this.
+// Digest returns the manifest digest for the name without fetching the manifest. Registries don't count this as a pull.
 func (r *Remote) Digest(ctx context.Context) (state.Digest, error) {
 	resp, err := r.ask(ctx, http.MethodHead, r.reference(), nil)
 	if err != nil {
@@ -87,7 +86,7 @@ func (r *Remote) Image(ctx context.Context, platform v1.Platform) (*oci.Image, e
 	return image, nil
 }
 
-// root is the index or the manifest that the name stands for.
+// root is the index or manifest that the name resolves to.
 type root struct {
 	descriptor v1.Descriptor
 	content    []byte
@@ -125,7 +124,7 @@ func (r *Remote) root(ctx context.Context) (root, error) {
 	return root{v1.Descriptor{MediaType: types.MediaType(mediaType), Size: int64(len(content)), Digest: hash}, content}, nil
 }
 
-// reference is the name as a manifest is asked for.
+// reference returns the request path of the name's manifest.
 func (r *Remote) reference() string {
 	if r.name.Digest != "" {
 		return "manifests/" + string(r.name.Digest)
@@ -133,15 +132,15 @@ func (r *Remote) reference() string {
 	return "manifests/" + r.name.Tag
 }
 
-// accept is what a manifest may be. Schema 1 is named to be refused with a reason.
+// accept lists the accepted manifest types. It includes schema 1 so that such a manifest can be refused with a clear error.
 var accept = strings.Join([]string{
 	string(types.OCIImageIndex), string(types.OCIManifestSchema1), string(types.DockerManifestList), string(types.DockerManifestSchema2),
 	string(types.DockerManifestSchema1Signed), string(types.DockerManifestSchema1),
 }, ", ")
 
-// ask makes a request of the repository and returns its answer if that is as it should be.
+// ask sends a request to the repository. It returns an error unless the status is 200 or 206.
 func (r *Remote) ask(ctx context.Context, method, what string, header http.Header) (*http.Response, error) {
-	// The scheme is that of the registry's answer to the first request.
+	// The authenticating transport replaces the scheme with the one that worked for the first request.
 	url := fmt.Sprintf("https://%s/v2/%s/%s", r.repository.RegistryStr(), r.repository.RepositoryStr(), what)
 	req, err := http.NewRequestWithContext(ctx, method, url, nil)
 	if err != nil {
@@ -164,7 +163,7 @@ func (r *Remote) ask(ctx context.Context, method, what string, header http.Heade
 	return resp, nil
 }
 
-// source has the parts of the image.
+// source is the oci.Source of a Remote's image.
 type source struct {
 	*Remote
 	root root

@@ -57,7 +57,7 @@ func TestAnImageIsPulledOnce(t *testing.T) {
 	require.EqualValues(t, config.String(), first.Digest)
 	require.EqualValues(t, 3, s.asked.Load(), "the configuration and two layers")
 	second := pull()
-	second.Created, second.Tagged = first.Created, first.Tagged // it doesn't say when it was built
+	second.Created, second.Tagged = first.Created, first.Tagged // the image has no build time
 	require.Equal(t, first, second)
 	require.EqualValues(t, 4, s.asked.Load(), "layers that are here are not fetched")
 
@@ -187,7 +187,7 @@ func TestARegistryThatIsNotThere(t *testing.T) {
 	require.NotErrorIs(t, err, ErrUnreachable)
 }
 
-// cutter passes on only so many bytes of each answer's body, and then breaks the connection.
+// cutter passes on a limited number of bytes of each response body, and then breaks the connection.
 type cutter struct {
 	http.ResponseWriter
 	left int
@@ -252,7 +252,7 @@ func TestAConnectionThatBringsNothingIsGivenUp(t *testing.T) {
 	require.EqualValues(t, 1, stalled.Load(), "only one part is so large")
 }
 
-// staller passes on only so many bytes, and then nothing, until the other side has enough of it.
+// staller passes on a limited number of bytes, and then stalls until the client gives up.
 type staller struct {
 	http.ResponseWriter
 	ctx     context.Context

@@ -26,11 +26,11 @@ import (
 	"github.com/drover-mesh/drover/volumes/oci"
 )
 
-// server is a registry in this process, in front of which a test can put something of its own.
+// server is an in-process registry whose requests a test can intercept.
 type server struct {
 	*httptest.Server
 	before atomic.Pointer[func(http.Handler, http.ResponseWriter, *http.Request)]
-	asked  atomic.Int64 // for blobs
+	asked  atomic.Int64 // blob requests
 }
 
 func serve(t *testing.T) *server {
@@ -72,7 +72,7 @@ func (s *server) name(t testing.TB, rest string) oci.Name {
 	return n
 }
 
-// push puts an image or an index into the registry, before anything is in its way.
+// push uploads an image or an index to the registry. Call it before intercept.
 func (s *server) push(t testing.TB, rest string, x any) {
 	t.Helper()
 	ref, err := name.ParseReference(s.host() + "/" + rest)
@@ -94,7 +94,7 @@ func layerTar(t testing.TB, name string, content []byte) []byte {
 	return buf.Bytes()
 }
 
-// imageFor makes an image of two layers, the second of some size that doesn't shrink.
+// imageFor makes an image of two layers. The second has size bytes of incompressible data.
 func imageFor(t testing.TB, p v1.Platform, size int) v1.Image {
 	t.Helper()
 	image := mutate.MediaType(mutate.ConfigMediaType(empty.Image, types.OCIConfigJSON), types.OCIManifestSchema1)

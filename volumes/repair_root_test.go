@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What a pod stands on is not taken away from under it, but what other nodes get of that is mended.
+// The files under a running pod are not replaced, but the blob that other nodes fetch is repaired.
 func TestALayerIsMendedUnderAPodAsFarAsItCanBe(t *testing.T) {
 	needRoot(t)
 	s, other := newStore(t), newStore(t)

@@ -11,9 +11,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Mend makes a damaged layer anew: of what it is packed into here if that is whole, else of what one of others has. One that nobody has
-// whole is removed if no image and no overlay needs it. While pods run on a layer their files can't be replaced: if those are damaged the
-// error is an ErrInUse. On any other error the layer is as it was.
+// Mend repairs a damaged layer. It uses the local compressed copy if that is intact, and otherwise tries others. If no intact
+// copy exists, the layer is removed unless an image or overlay needs it. The unpacked files can't be replaced while pods run on
+// the layer; if they are damaged, Mend returns ErrInUse. After any other error the layer is unchanged.
 func (s *Store) Mend(ctx context.Context, layer state.Digest, others []Exporter) error {
 	own := func(context.Context, state.Digest) (io.ReadCloser, error) { return os.Open(s.blobPath(layer)) }
 	var errs []error
@@ -31,7 +31,7 @@ func (s *Store) Mend(ctx context.Context, layer state.Digest, others []Exporter)
 	return fmt.Errorf("mending layer %s: nobody has it whole: %w", layer.Short(), errors.Join(errs...))
 }
 
-// renew replaces a layer by what export has.
+// renew replaces a layer with the copy from export.
 func (s *Store) renew(ctx context.Context, layer state.Digest, export Exporter) error {
 	blob, err := export(ctx, layer)
 	if err != nil {
@@ -56,7 +56,7 @@ func (s *Store) renew(ctx context.Context, layer state.Digest, export Exporter) 
 			return err
 		}
 		if !running {
-			// At once: whenever the power fails there is one or the other.
+			// Swap atomically, so that a power loss leaves the old or the new layer.
 			if err := swap(tmp.layer(), s.layerPath(layer)); err != nil {
 				return err
 			}
@@ -72,7 +72,7 @@ func (s *Store) renew(ctx context.Context, layer state.Digest, export Exporter) 
 	return nil
 }
 
-// mounted says whether an overlay that shows a layer is mounted.
+// mounted reports whether a mounted overlay uses the layer.
 func (s *Store) mounted(layer state.Digest) (bool, error) {
 	roots, err := s.roots()
 	if err != nil {
