@@ -2,21 +2,21 @@ package pager
 
 import "math"
 
-// Counts says of each slot how many pages have it. Most have one, so each takes a byte: there is one for every page of a pod. The zero
-// value has no slots.
+// Counts holds the number of pages that refer to each slot. There is a counter for every page of a pod and most are 1, so each
+// takes one byte. The zero value has no slots.
 type Counts struct {
 	bytes []uint8
-	more  map[Slot]uint32 // beyond what a byte holds
+	more  map[Slot]uint32 // the part of a count that does not fit in a byte
 }
 
-// Grow makes room for the slots below end, which no page has yet.
+// Grow adds the missing slots below end, each with a count of zero.
 func (c *Counts) Grow(end int) {
 	if more := end - len(c.bytes); more > 0 {
 		c.bytes = append(c.bytes, make([]uint8, more)...)
 	}
 }
 
-// Of is how many pages have a slot.
+// Of returns the number of pages that refer to s.
 func (c *Counts) Of(s Slot) int {
 	if n := c.bytes[s]; n < math.MaxUint8 {
 		return int(n)
@@ -24,7 +24,7 @@ func (c *Counts) Of(s Slot) int {
 	return math.MaxUint8 + int(c.more[s])
 }
 
-// Add counts one more page.
+// Add increments the count of s.
 func (c *Counts) Add(s Slot) {
 	if c.bytes[s] < math.MaxUint8 {
 		c.bytes[s]++
@@ -33,7 +33,7 @@ func (c *Counts) Add(s Slot) {
 	}
 }
 
-// addMore is apart so that Add is inlined: it is called for each page of a pod that stands still.
+// addMore is a separate function so that Add can be inlined. Add is called for every page while the pod is frozen.
 //
 //go:noinline
 func (c *Counts) addMore(s Slot) {
@@ -43,7 +43,7 @@ func (c *Counts) addMore(s Slot) {
 	c.more[s]++
 }
 
-// Drop counts one page less, and says whether that was the last.
+// Drop decrements the count of s and reports whether it reached zero.
 func (c *Counts) Drop(s Slot) (last bool) {
 	if c.bytes[s] == math.MaxUint8 && c.more[s] > 0 {
 		if c.more[s]--; c.more[s] == 0 {

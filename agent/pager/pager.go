@@ -9,10 +9,11 @@ import (
 // PageSize is the size of a page in bytes.
 const PageSize = 4096
 
-// Space is an address space of a pod: that of a process, of memory that processes share, see [Shared] and [Segment], or of a file in memory: [File].
+// Space identifies an address space in a pod. It belongs to a process, to shared memory (see [Shared] and [Segment]), or to an
+// in-memory file (see [File]).
 type Space struct {
 	Container string
-	Pid       int // in the container's PID namespace: the number that CRIU's images have in their names
+	Pid       int // in the container's PID namespace, as in the names of CRIU's images
 }
 
 func (s Space) String() string {
@@ -20,24 +21,24 @@ func (s Space) String() string {
 	return fmt.Sprintf("%s/%d", name, s.Pid)
 }
 
-// sharedMark comes before the name of shared memory where others have a container's name, which doesn't begin with it.
+// sharedMark prefixes the name of shared memory in Space.Container. No container name begins with it.
 const sharedMark = "/"
 
-// Shared is the space of memory that processes share without a file: that of a memfd, or of MAP_SHARED|MAP_ANONYMOUS. Its
-// addresses are offsets in it. name is the memfd's, as CRIU has it, and inode its number at the source.
+// Shared returns the space of shared memory that has no file on disk: a memfd or a MAP_SHARED|MAP_ANONYMOUS mapping. Its
+// addresses are offsets. name is the memfd's name as CRIU records it, and inode is its inode number on the source.
 func Shared(name string, inode int) Space { return Space{Container: sharedMark + name, Pid: inode} }
 
-// Shared tells such a space, and what it was made of.
+// Shared reports whether s was created by [Shared], and with which arguments.
 func (s Space) Shared() (name string, inode int, ok bool) {
 	name, ok = strings.CutPrefix(s.Container, sharedMark)
 	name, _, _ = strings.Cut(name, sizeMark)
 	return name, s.Pid, ok
 }
 
-// sizeMark is in no name. Behind it is the size of huge pages.
+// sizeMark separates the name from the huge page size. No name contains it.
 const sizeMark = "\x00"
 
-// Sized is a space of [Shared] whose memory has pages of that size, in bytes: huge ones, unless it is PageSize. It crosses by the small ones.
+// Sized returns s, a [Shared] space, marked with its page size in bytes. Huge pages are still transferred in units of PageSize.
 func (s Space) Sized(page int64) Space {
 	if page != PageSize {
 		s.Container += sizeMark + strconv.FormatInt(page, 10)
@@ -45,7 +46,7 @@ func (s Space) Sized(page int64) Space {
 	return s
 }
 
-// PageSize is what was given to [Space.Sized]; 0 if that was no size of a page.
+// PageSize returns the size given to [Space.Sized], or 0 if that is not a valid page size.
 func (s Space) PageSize() int64 {
 	_, digits, huge := strings.Cut(s.Container, sizeMark)
 	if !huge {
@@ -57,20 +58,20 @@ func (s Space) PageSize() int64 {
 	return 0
 }
 
-// fileMark is sharedMark for files that are in memory.
+// fileMark is like sharedMark, for in-memory files.
 const fileMark = ":"
 
-// File is the space of a file in memory: on a tmpfs that has that name at both ends. Its addresses are offsets in the file, and inode is
-// its number at the source.
+// File returns the space of a file on a tmpfs. The tmpfs has the same name on source and target. Addresses are offsets in the
+// file, and inode is its inode number on the source.
 func File(tmpfs string, inode int) Space { return Space{Container: fileMark + tmpfs, Pid: inode} }
 
-// File tells such a space, and what it was made of.
+// File reports whether s was created by [File], and with which arguments.
 func (s Space) File() (tmpfs string, inode int, ok bool) {
 	tmpfs, ok = strings.CutPrefix(s.Container, fileMark)
 	return tmpfs, s.Pid, ok
 }
 
-// Apart tells the spaces that are no process's.
+// Apart reports whether s is shared memory, a file or a segment rather than the address space of a process.
 func (s Space) Apart() bool {
 	return strings.HasPrefix(s.Container, sharedMark) || strings.HasPrefix(s.Container, fileMark) || strings.HasPrefix(s.Container, segmentMark)
 }
@@ -82,11 +83,11 @@ type Run struct {
 	Pages int
 }
 
-// End is the address behind its last byte.
+// End returns the address after the last byte of r.
 func (r Run) End() uint64 { return r.Start + uint64(r.Pages)*PageSize }
 
-// Slot is the place of a page's content at the target. The source gives the numbers out, from 1 on, the lowest first, and may
-// give one out again once no page has that content any more. Pages of equal content share a slot.
+// Slot identifies where the target stores a page's content. The source allocates slots from 1, lowest first, and may reuse a
+// slot once no page refers to it. Pages with equal content share a slot.
 type Slot uint32
 
 // Zero is the slot of a page of zeros, which is never sent.
