@@ -1,5 +1,6 @@
-// Package sysv lists, opens and makes the segments of System V shared memory of an IPC namespace that the caller is not in. A segment is
-// handed out as a file of a tmpfs, which it is to the kernel (ipc/shm.c): that counts as no attachment, and doesn't keep it from being removed.
+// Package sysv lists, opens and creates System V shared memory segments in another IPC namespace. A segment is returned as a
+// tmpfs file, which is how the kernel implements it (ipc/shm.c). The open file does not count as an attachment and does not
+// prevent removal.
 package sysv
 
 import (
@@ -18,13 +19,13 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Namespace is an IPC namespace. It lives, with all of its segments, at least until it is closed.
+// Namespace is an open IPC namespace. It keeps the namespace and its segments alive until it is closed.
 type Namespace struct {
 	file *os.File
-	list *os.File // /proc/sysvipc/shm shows the namespace of who has opened it
+	list *os.File // /proc/sysvipc/shm, which shows the namespace of the thread that opened it
 }
 
-// Open opens the namespace at a path: /proc/PID/ns/ipc, or where that is bound to.
+// Open opens the namespace at path, which is /proc/PID/ns/ipc or a bind mount of it.
 func Open(path string) (*Namespace, error) {
 	file, err := os.Open(path)
 	if err != nil {
@@ -41,7 +42,7 @@ func Open(path string) (*Namespace, error) {
 	return n, nil
 }
 
-// Close lets go of it. n may be nil.
+// Close releases the namespace. n may be nil.
 func (n *Namespace) Close() error {
 	if n == nil {
 		return nil
@@ -49,16 +50,17 @@ func (n *Namespace) Close() error {
 	return errors.Join(n.list.Close(), n.file.Close())
 }
 
-// Listed is a segment that a namespace has.
+// Listed describes a segment of a namespace.
 type Listed struct {
 	pager.Segment
-	// Attached is when that was done last, also by a fork or by [Namespace.File]: seconds of CLOCK_REALTIME_COARSE. 0 is never.
+	// Attached is the time of the last attach in seconds of CLOCK_REALTIME_COARSE, or 0 if there was none. A fork and
+	// [Namespace.File] also update it.
 	Attached int64
-	Mappings int   // that it has now
+	Mappings int   // number of current attachments
 	Held     int64 // bytes that are in memory or swapped out
 }
 
-// List lists its segments: proc_sysvipc(5).
+// List returns the namespace's segments; see proc_sysvipc(5).
 func (n *Namespace) List() ([]Listed, error) {
 	text, err := io.ReadAll(io.NewSectionReader(n.list, 0, math.MaxInt64))
 	if err != nil {
@@ -80,7 +82,7 @@ func (n *Namespace) List() ([]Listed, error) {
 	return all, nil
 }
 
-// File opens a segment for reading. It is attached for a moment. The error is os.ErrNotExist if there is none with that id.
+// File opens a segment for reading, which attaches it briefly. It returns os.ErrNotExist if no segment has that id.
 func (n *Namespace) File(id int) (f *os.File, err error) {
 	err = n.inside(func() error {
 		f, err = open(id, os.O_RDONLY)
@@ -106,10 +108,10 @@ func open(id, flag int) (*os.File, error) {
 	return f, errors.Join(err, unix.SysvShmDetach(attached))
 }
 
-// gone tells the errors for an id that no segment has, or one that is just being removed.
+// gone reports whether err means that the segment does not exist or is being removed.
 func gone(err error) bool { return errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EIDRM) }
 
-// Make makes a segment of zeros that only root may attach, and opens it for writing. It fails if another one has its key, or the place of its id.
+// Make creates a zeroed segment that only root may attach, and opens it for writing. It fails if the key or the id is taken.
 func (n *Namespace) Make(s pager.Segment) (f *os.File, err error) {
 	err = n.inside(func() error {
 		if err := os.WriteFile("/proc/sys/kernel/shm_next_id", []byte(strconv.Itoa(s.ID)), 0); err != nil { // as CRIU does it
@@ -133,7 +135,7 @@ func (n *Namespace) Make(s pager.Segment) (f *os.File, err error) {
 	return f, nil
 }
 
-// Remove removes a segment, if there is one with that id, as soon as nobody is attached to it: IPC_RMID of shmctl(2).
+// Remove marks a segment for removal after its last detach (IPC_RMID in shmctl(2)). A missing segment is not an error.
 func (n *Namespace) Remove(id int) error {
 	if err := n.inside(func() error { return remove(id) }); err != nil {
 		return fmt.Errorf("removing System V segment %d: %w", id, err)
@@ -148,11 +150,11 @@ func remove(id int) error {
 	return nil
 }
 
-// inside does something by a thread that is in the namespace.
+// inside runs do on a thread that has entered the namespace.
 func (n *Namespace) inside(do func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // never unlocked: the thread ends here
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		if err := unix.Setns(int(n.file.Fd()), unix.CLONE_NEWIPC); err != nil {
 			done <- fmt.Errorf("entering %s: %w", n.file.Name(), err)
 			return
