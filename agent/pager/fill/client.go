@@ -14,21 +14,23 @@ import (
 )
 
 var (
-	// ErrNone is that there is no pager, and none has come to its end in that directory: none was started there, or it was cancelled.
+	// ErrNone means that no pager is running in the directory and none has completed there. Either none was started, or it was
+	// cancelled.
 	ErrNone = errors.New("there is no pager")
-	// ErrLost is that the pager and its keeper were killed before all pages were filled in, or that it can't fill in more. What the pod
-	// hadn't touched until then reads as zeros, or is waited for in vain: it must not run on.
+	// ErrLost means that the pager and its watchdog were killed before all pages were filled in, or that the pager cannot
+	// continue. The missing pages read as zeros or block forever, so the pod must be stopped.
 	ErrLost = errors.New("the pager has ended before all memory was there")
 )
 
-// Pager is a pager process as its agent sees it. Its methods may be called concurrently. It holds nothing open: a Pager may be
-// forgotten at any time, and the process goes on until all is filled in.
+// Pager is the agent's client for a pager process. It is safe for concurrent use. It holds no resources and can be dropped at
+// any time; the process runs until all pages are filled in.
 type Pager struct {
 	dir string
 }
 
-// Open finds the pager of the store in dir, after a restart of the agent. The error is ErrNone if there is none, ErrLost if it was
-// killed, or can't go on: one that is still there is returned with that, to be cancelled. One that has ended because all is filled in is no error: then Wait returns at once.
+// Open finds the pager of the store in dir after an agent restart. It returns ErrNone if there is no pager, and ErrLost if the
+// pager was killed or has failed. A failed pager that is still running is returned along with ErrLost so that the caller can
+// cancel it. A pager that has completed is not an error, and its Wait returns immediately.
 func Open(ctx context.Context, dir string) (*Pager, error) {
 	p := &Pager{dir: dir}
 	if _, err := os.Lstat(filepath.Join(dir, socketName)); errors.Is(err, os.ErrNotExist) && !p.ended() {
@@ -44,8 +46,8 @@ func Open(ctx context.Context, dir string) (*Pager, error) {
 	return p, nil
 }
 
-// Begin lets the pager fill in what nobody has asked for. It is called once the pod runs; faults are answered from the start. Of a
-// pager that has ended because all is filled in it is no error, nor is Arrived.
+// Begin starts background filling. Call it once the pod runs; faults are served even before that. Begin and Arrived succeed if
+// the pager has already completed.
 func (p *Pager) Begin(ctx context.Context) error {
 	_, err := p.ask(ctx, request{Op: opBegin})
 	return unlessEnded(err)
@@ -58,7 +60,7 @@ func unlessEnded(err error) error {
 	return err
 }
 
-// Progress tells how far it is. Of a pager that has ended because all is filled in, it is Done and nothing else.
+// Progress returns the pager's progress. If the pager has completed and exited, only Done is set.
 func (p *Pager) Progress(ctx context.Context) (Progress, error) {
 	a, err := p.ask(ctx, request{Op: opProgress})
 	if errors.Is(err, errEnded) {
@@ -67,8 +69,8 @@ func (p *Pager) Progress(ctx context.Context) (Progress, error) {
 	return a.Progress, err
 }
 
-// Wait waits until all pages are filled in and the pager has let go of all processes: then the store may be removed. The error is
-// ErrLost if it was killed before that, or can't go on; ErrNone if it was cancelled.
+// Wait blocks until all pages are filled in and the pager has released all processes. The store may then be removed. Wait
+// returns ErrLost if the pager was killed or has failed, and ErrNone if it was cancelled.
 func (p *Pager) Wait(ctx context.Context) error {
 	for {
 		a, err := p.talk(ctx, request{Op: opWait}, time.Time{})
@@ -80,18 +82,18 @@ func (p *Pager) Wait(ctx context.Context) error {
 			return fmt.Errorf("%w: %s", ErrLost, a.Error)
 		case errors.Is(err, errEnded):
 			return nil
-		case fated(err):
+		case isGone(err):
 			return err
 		}
-		if err := pause(ctx); err != nil { // another one takes over
+		if err := pause(ctx); err != nil { // a new pager is taking over
 			return err
 		}
 	}
 }
 
-// Arrived tells the pager that contents that were absent are in the store now, and marked as present there: who waits for any
-// goes on, and those of the pages are filled in. Pages that aren't named here, or that share a content with those, are filled in once
-// nothing is absent any more.
+// Arrived tells the pager that missing content is now in the store and marked present. The pager resolves the faults that wait
+// for it and fills in the given pages. Other pages, including those that share a slot with the given ones, are filled in once
+// the store is complete.
 func (p *Pager) Arrived(ctx context.Context, pages ...pager.Run) error {
 	for {
 		n := min(len(pages), maxRuns)
@@ -102,8 +104,8 @@ func (p *Pager) Arrived(ctx context.Context, pages ...pager.Run) error {
 	}
 }
 
-// Faults calls got with pages that processes of the pod wait for and that are absent from the store: first all that wait already,
-// then each as it comes, until ctx ends, got fails, or the pager has ended. A page may be told more than once.
+// Faults calls got with the faulted pages that are missing from the store: first the pending ones, then each new one. It
+// returns when ctx is done, got fails, or the pager exits. A page may be reported more than once.
 func (p *Pager) Faults(ctx context.Context, got func([]Fault) error) error {
 	for {
 		err := p.stream(ctx, got)
@@ -115,7 +117,7 @@ func (p *Pager) Faults(ctx context.Context, got func([]Fault) error) error {
 			return refused.err
 		case errors.Is(err, errEnded):
 			return nil
-		case fated(err):
+		case isGone(err):
 			return err
 		}
 		if err := pause(ctx); err != nil {
@@ -124,36 +126,36 @@ func (p *Pager) Faults(ctx context.Context, got func([]Fault) error) error {
 	}
 }
 
-// gotError is what the caller of Faults failed with.
+// gotError wraps an error from the callback of Faults.
 type gotError struct{ err error }
 
 func (e *gotError) Error() string { return e.err.Error() }
 
-// Cancel ends the pager without filling in anything more. The restored processes must be dead, or they would go on with zeros. One
-// that has ended is fine.
+// Cancel stops the pager without filling in more pages. The restored processes must be dead, or they would read zeros. It is
+// not an error if the pager has already exited.
 func (p *Pager) Cancel(ctx context.Context) error {
 	_, err := p.ask(ctx, request{Op: opCancel})
 	if err == nil {
 		err = p.Wait(ctx)
 	}
-	if fated(err) {
+	if isGone(err) {
 		return nil
 	}
 	return err
 }
 
-// answerWithin bounds how long a pager may take to answer, the start of another one after its death included.
-const answerWithin = 10 * time.Second
+// requestTimeout is the timeout of a request. It includes the time to restart a killed pager.
+const requestTimeout = 10 * time.Second
 
-// ask asks until it is answered: the pager may be killed meanwhile, and all that is asked may be asked again.
+// ask retries a request until it gets a response, because the pager may be killed at any time. All requests are idempotent.
 func (p *Pager) ask(ctx context.Context, r request) (answer, error) {
-	deadline := time.Now().Add(answerWithin)
+	deadline := time.Now().Add(requestTimeout)
 	for {
 		a, err := p.talk(ctx, r, deadline)
 		switch {
 		case err == nil && a.Error != "":
 			return a, fmt.Errorf("asking the pager to %s: %s", r.Op, a.Error)
-		case err == nil, fated(err), ctx.Err() != nil:
+		case err == nil, isGone(err), ctx.Err() != nil:
 			return a, err
 		case time.Now().After(deadline):
 			return a, fmt.Errorf("asking the pager to %s: %w", r.Op, err)
@@ -164,7 +166,7 @@ func (p *Pager) ask(ctx context.Context, r request) (answer, error) {
 	}
 }
 
-// pause is a moment in which the keeper starts another pager.
+// pause waits briefly so that the watchdog can start a new pager.
 func pause(ctx context.Context) error {
 	t := time.NewTimer(time.Millisecond)
 	defer t.Stop()
@@ -176,17 +178,17 @@ func pause(ctx context.Context) error {
 	}
 }
 
-// errEnded is that the pager has ended because all is done.
+// errEnded means that the pager has completed and exited.
 var errEnded = errors.New("the pager has ended")
 
-// fated says that an error is one of those of fate: there is no pager any more, and none will come.
-func fated(err error) bool {
+// isGone reports whether err means that the pager is gone and will not be restarted.
+func isGone(err error) bool {
 	return errors.Is(err, errEnded) || errors.Is(err, ErrLost) || errors.Is(err, ErrNone)
 }
 
-// fate is what a pager has come to on whose socket nobody listens: while it or its keeper lives somebody does. One that was killed
-// leaves the socket behind.
-func (p *Pager) fate(err error) error {
+// goneReason converts a dial error into the reason why the pager is gone. The socket accepts connections while the pager or its
+// watchdog is alive. A killed pager leaves the socket file behind.
+func (p *Pager) goneReason(err error) error {
 	switch {
 	case p.ended():
 		return errEnded

@@ -1,23 +1,24 @@
-// Package fill gives a restored pod its memory while it runs already: `drover pager`, a process of its own, answers the page faults
-// of a move's processes from the page store of that move, and fills in the rest behind them.
+// Package fill serves page faults after a restore. It implements `drover pager`, a separate process that resolves the faults of
+// a moved pod from the move's page store and fills in the remaining pages in the background.
 //
-// CRIU's lazy restore registers the private anonymous memory of each process with a userfaultfd and hands it to whoever listens on
-// lazy-pages.socket in its work directory (criu/uffd.c). That is the pager. A process that touches a page that isn't there waits
-// in the kernel until the pager has put it there; what the pod discards, moves or forks meanwhile the kernel tells as events, and
-// waits with it until they are read. So what the pager must never do is to let go of a userfaultfd too soon: the kernel would then
-// give zeros for every page that is missing, and nobody would notice. Of the rest it may do anything, as late as it likes.
+// CRIU's lazy restore registers the private anonymous memory of each process with a userfaultfd. It passes the descriptor to
+// the pager, which listens on lazy-pages.socket in CRIU's work directory (criu/uffd.c). A process that touches a missing page
+// blocks in the kernel until the pager provides it. When the pod discards or remaps memory, or forks, the kernel reports an
+// event and blocks the caller until the event is read. The pager must never close a userfaultfd too early, because the kernel
+// would then silently supply zeros for every missing page. Any other delay is safe.
 //
-// # Why it survives its own death
+// # Surviving a crash
 //
-// The keeper is a process that shares the pager's table of descriptors (clone(2), CLONE_FILES) and does nothing but wait for the
-// pager's end: then it starts another one, which inherits all of them by exec. Nothing has to be handed over, so nothing can be
-// lost on the way: also the userfaultfd of a child that the kernel made in the read of a fork's event is there.
+// The watchdog (Keeper in [Progress]) is a process that shares the pager's descriptor table (clone(2), CLONE_FILES). It waits
+// for the pager to exit and then starts a new one, which inherits all descriptors across exec. There is no handover in which a
+// descriptor could be lost. This includes a child's userfaultfd, which the kernel creates while a fork event is read.
 //
-// What the pager has read and not yet done lies in a page of memory that its successor maps: the kernel writes events right into
-// it. What has become of each process's pages is in the files of the store. Every deed can be done twice. So a successor first
-// repeats the last event, then wakes all that wait: who still misses a page faults again.
+// The kernel writes each event directly into shared memory that the next pager maps, so an unhandled event is never lost. The
+// state of each process's pages is in the store's files. Every operation is idempotent. A new pager replays the last event and
+// then wakes all blocked threads; those that still miss a page fault again.
 //
-// If the keeper dies, the pager makes another. While no pager lives nobody has to be frozen: who needs it waits in the kernel for
-// as long as a userfaultfd is open, and who doesn't runs on unharmed. Only the death of both within the same few milliseconds
-// closes them. Then Wait and Progress say ErrLost: the pod can't be trusted any more and must be failed.
+// If the watchdog dies, the pager starts a new one. The pod need not be frozen while there is no pager: a thread that needs a
+// page blocks as long as the userfaultfd is open, and the others keep running. The descriptors close only if both processes die
+// within a few milliseconds. Wait and Progress then return ErrLost, and the pod must be failed because its memory cannot be
+// trusted.
 package fill

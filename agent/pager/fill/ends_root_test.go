@@ -113,15 +113,15 @@ func TestHearsOfCRIUInPieces(t *testing.T) {
 	require.NoError(t, err)
 	p, err := Start(t.Context(), set.dir, []Container{{"other", other}, {victimSpace.Container, set.work}}, "/usr/bin/env", isolation.Environ("pager"), self)
 	require.NoError(t, err)
-	info, err := os.Stat(filepath.Join(other, doorName))
+	info, err := os.Stat(filepath.Join(other, restoreSocketName))
 	require.NoError(t, err)
 	require.Equal(t, os.ModeSocket|0o600, info.Mode())
 	v.restore(set.work)
 	require.NoError(t, p.Begin(t.Context()))
-	conn, err := net.Dial("unix", filepath.Join(other, doorName))
+	conn, err := net.Dial("unix", filepath.Join(other, restoreSocketName))
 	require.NoError(t, err)
 	require.NoError(t, conn.Close()) // one that says nothing
-	conn, err = net.Dial("unix", filepath.Join(other, doorName))
+	conn, err = net.Dial("unix", filepath.Join(other, restoreSocketName))
 	require.NoError(t, err)
 	zombie := int32(-7)
 	for _, b := range binary.NativeEndian.AppendUint32(nil, uint32(zombie)) {

@@ -48,7 +48,7 @@ func TestFillsInWhatNobodyAskedFor(t *testing.T) {
 	g := progress(t, p)
 	require.True(t, g.Done)
 	v.end()
-	require.NoFileExists(t, set.work+"/"+doorName)
+	require.NoFileExists(t, set.work+"/"+restoreSocketName)
 	require.NoError(t, store.Remove(set.dir))
 	_, err := Open(t.Context(), set.dir)
 	require.ErrorIs(t, err, ErrNone)

@@ -11,16 +11,17 @@ import (
 const (
 	// allKnown is above all addresses.
 	allKnown = ^uint64(0)
-	// maxCheck is of how many pages one question finds out whether they are lazy, and checks how many are asked at a time.
+	// maxCheck is the most pages that one probe covers. checks is the number of probes in one step of work.
 	maxCheck = 16 << 10
 	checks   = 64
 )
 
-// check finds out of some pages whether they are lazy, and forgets those that aren't. The store knows more: pages of shared memory, of files, of
-// stacks. CRIU has restored those, and nobody will ask for them; but a lazy mapping could grow over their place once they are gone, and nobody
-// would tell of that.
+// check probes some pages and drops those that are not in a lazy mapping. The store also holds pages of shared memory, files
+// and stacks. CRIU has restored those, so they never fault. They must be dropped because a lazy mapping could later grow over
+// their addresses without any event.
 //
-// The kernel says whether a range is within one lazy mapping. So those cost a few questions each, whatever gaps they have; a page that isn't lazy, two.
+// The kernel reports whether a range lies within one lazy mapping. A lazy mapping therefore costs a few probes regardless of
+// its gaps, and a page that is not lazy costs two.
 func (p *process) check(s *space) {
 	for range checks {
 		start, ok := s.view.NextOwed(s.known)
@@ -34,16 +35,16 @@ func (p *process) check(s *space) {
 			err = s.fd.probe(start, pager.PageSize, p.unreadable)
 		}
 		switch {
-		case errors.Is(err, unix.EAGAIN): // an event is to be read first
+		case errors.Is(err, unix.EAGAIN): // an event must be read first
 			p.refused = true
 			p.turn++
 			return
-		case pages > 1 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL)): // beyond the mapping, or all addresses
+		case pages > 1 && (errors.Is(err, unix.ENOENT) || errors.Is(err, unix.EINVAL)): // past the mapping or the address space
 			s.asks = pages / 2
 			continue
 		case errors.Is(err, unix.ENOENT):
 			s.view.Drop(start, 1)
-		default: // lazy; or it can't be told, and whoever fills them in will see
+		default: // lazy, or unknown until the pages are filled in
 			s.asks = min(2*pages, maxCheck)
 		}
 		s.known = start + uint64(pages)*pager.PageSize

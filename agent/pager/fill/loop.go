@@ -15,39 +15,39 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// process is a pager: one thread, which does one thing at a time. So what it decides about a page can't be overtaken by an event
-// that it has read: what it hasn't read yet makes the kernel refuse.
+// process is the pager. It is single-threaded, so its decision about a page cannot race with an event that it has read. While
+// an event is unread, the kernel refuses to fill in pages.
 type process struct {
 	opts    Options
 	state   *shared
 	stateFd int
 	store   *store.Sealed // nil if it couldn't be opened
 
-	epoll    int
-	act      map[int32]func() // what is done when a descriptor can be read
-	self     int              // descriptor of this process
-	keeper   int              // process id
-	keeperFd int
+	epoll      int
+	act        map[int32]func() // handlers for readable descriptors
+	self       int              // pidfd of this process
+	watchdog   int              // pid of the watchdog
+	watchdogFd int
 
-	spaces     []*space // at the places that they have in the state; nil where there is none
-	top        int      // above the last place
-	turn       int      // the space that is filled in
-	checked    int      // the space that was last looked at for its end
+	spaces     []*space // indexed like shared.Spaces; nil for unused entries
+	top        int      // one past the highest index in use
+	turn       int      // index of the space being filled in
+	checked    int      // index of the space last checked for process exit
 	owed       []owed
 	waiting    []waiting
-	clients    []int     // that want to know of faults
-	held       []int     // that wait for the end
-	short      time.Time // until when nothing is filled in, as memory is short
+	clients    []int     // connections subscribed to faults
+	held       []int     // connections waiting for completion
+	short      time.Time // filling is paused until then because memory is short
 	backlog    backlog
-	yielding   bool // to that: nothing is filled in but what is near a fault
-	refused    bool // an event is to be read before anything can be filled in
-	crowded    bool // events aren't read, as there is no room for another space
+	yielding   bool // the backlog has priority: only pages near a fault are filled in
+	refused    bool // an event must be read before filling can continue
+	crowded    bool // events are not read because the table of spaces is full
 	cancelled  bool
 	failed     string
 	unreadable []byte // memory that not even the kernel can read
-	unpunched  int    // pages that were filled in since memory was last given back
+	unpunched  int    // pages filled in since store memory was last freed
 	buf        []byte
-	content    []byte // of maxChunk pages
+	content    []byte // buffer of maxChunk pages
 }
 
 func newProcess(opts Options, state *shared, stateFd int) (*process, error) {
@@ -65,10 +65,10 @@ func newProcess(opts Options, state *shared, stateFd int) (*process, error) {
 	return p, nil
 }
 
-// watch has act called whenever fd can be read, until it is closed by forget.
+// watch calls act whenever fd is readable, until forget closes it.
 func (p *process) watch(fd int, act func()) error { return p.watchFor(unix.EPOLLIN, fd, act) }
 
-// watchFor is watch for these events: epoll_ctl(2).
+// watchFor is like watch for the given epoll_ctl(2) events.
 func (p *process) watchFor(events uint32, fd int, act func()) error {
 	event := unix.EpollEvent{Events: events, Fd: int32(fd)}
 	if err := unix.EpollCtl(p.epoll, unix.EPOLL_CTL_ADD, fd, &event); err != nil {
@@ -78,24 +78,24 @@ func (p *process) watchFor(events uint32, fd int, act func()) error {
 	return nil
 }
 
-// forget closes a descriptor that was watched. It is taken out of the epoll first: there it would stay while the keeper before this
-// one still has it open.
+// forget closes a watched descriptor. It removes it from the epoll set first, where it would stay as long as the previous
+// watchdog has it open.
 func (p *process) forget(fd int) {
 	p.unwatch(fd)
 	_ = unix.Close(fd)
 }
 
-// unwatch ends what watch has begun, and leaves the descriptor open.
+// unwatch stops watching fd and leaves it open.
 func (p *process) unwatch(fd int) {
-	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, fd, nil) // it fails only of one that isn't watched
+	_ = unix.EpollCtl(p.epoll, unix.EPOLL_CTL_DEL, fd, nil) // fails only if fd is not watched
 	delete(p.act, int32(fd))
 }
 
-// run serves until nothing is left to do. A fault waits for one piece of work at most.
+// run is the pager's event loop. A fault waits for at most one step of background work.
 func (p *process) run() error {
 	events, began := make([]unix.EpollEvent, 64), time.Now()
 	for !p.over() {
-		n, err := unix.EpollWait(p.epoll, events, p.patience())
+		n, err := unix.EpollWait(p.epoll, events, p.pollTimeout())
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			p.fail(fmt.Errorf("waiting for faults: %w", err))
 			continue
@@ -106,23 +106,23 @@ func (p *process) run() error {
 			}
 		}
 		if p.failed == "" {
-			p.settle()
+			p.retryFaults()
 			p.work()
 			if p.state.Quick > 0 && time.Since(began) > longEnough {
 				p.state.Quick = 0
 			}
 		}
-		p.tell()
+		p.reportFaults()
 	}
 	return p.leave()
 }
 
-// patience is how long to wait for something to happen, in milliseconds.
-func (p *process) patience() int {
+// pollTimeout returns the epoll timeout in milliseconds.
+func (p *process) pollTimeout() int {
 	switch {
 	case p.failed != "":
 		return -1
-	case len(p.owed) > 0 || p.refused || p.crowded || p.untold():
+	case len(p.owed) > 0 || p.refused || p.crowded || p.hasUnreported():
 		return 1
 	case time.Now().Before(p.short):
 		return 10
@@ -136,7 +136,7 @@ func (p *process) patience() int {
 	return -1
 }
 
-// over says whether all is done: CRIU has no more process to hand over, and no space lacks a page.
+// over reports whether the pager is done: CRIU has handed over all processes and no pages are missing.
 func (p *process) over() bool {
 	if p.cancelled {
 		return true
@@ -147,29 +147,29 @@ func (p *process) over() bool {
 	return p.top == 0
 }
 
-// leave ends the pager and its keeper. That all is well stands there before nobody listens any more.
+// leave shuts down the pager and its watchdog. It records completion before it stops listening.
 func (p *process) leave() error {
 	socket := filepath.Join(p.opts.Dir, socketName)
 	var err error
-	if !p.cancelled && p.over() { // by another name for what is there, which a full disk has room for: without it the pager counts as killed
+	if !p.cancelled && p.over() { // a rename works on a full disk; without the marker the pager counts as killed
 		err = os.Rename(socket, filepath.Join(p.opts.Dir, endName))
 	}
-	putInCharge(p.state, noKeeper)
-	_ = unix.PidfdSendSignal(p.keeperFd, unix.SIGKILL, nil, 0)
-	_, _ = unix.Wait4(p.keeper, nil, 0, nil)
+	activateWatchdog(p.state, noWatchdog)
+	_ = unix.PidfdSendSignal(p.watchdogFd, unix.SIGKILL, nil, 0)
+	_, _ = unix.Wait4(p.watchdog, nil, 0, nil)
 	for _, c := range p.opts.Containers {
-		_ = os.Remove(filepath.Join(c.Work, doorName)) // with the directory it may be gone
+		_ = os.Remove(filepath.Join(c.Work, restoreSocketName)) // may be gone with its directory
 	}
 	if err == nil {
 		err = os.Remove(socket)
 	}
-	if errors.Is(err, os.ErrNotExist) { // it has its other name, perhaps by a pager before this one
+	if errors.Is(err, os.ErrNotExist) { // already renamed, possibly by an earlier pager
 		return nil
 	}
 	return err
 }
 
-// fail notes why nothing can be done any more, and tells those who wait for the end. The pager stays, for the descriptors.
+// fail records a fatal error and reports it to waiting clients. The pager keeps running to hold the descriptors open.
 func (p *process) fail(err error) {
 	if p.failed != "" {
 		return
@@ -181,8 +181,8 @@ func (p *process) fail(err error) {
 	}
 }
 
-// hire makes a keeper and puts it in charge, and does it again when that one is killed.
-func (p *process) hire() error {
+// startWatchdog starts and activates a watchdog, and replaces it if it is killed.
+func (p *process) startWatchdog() error {
 	args := p.opts.Args
 	if args == nil {
 		args = os.Args
@@ -190,22 +190,22 @@ func (p *process) hire() error {
 	if p.opts.State < 0 {
 		args = append(args[:len(args):len(args)], "--state", strconv.Itoa(p.stateFd))
 	}
-	k := &keeper{state: p.state, number: p.state.Charge + 1, pager: int32(p.self)}
+	k := &watchdog{state: p.state, number: p.state.Charge + 1, pager: int32(p.self)}
 	var err error
 	if err := k.program(args); err != nil {
 		return err
 	}
-	if p.keeper, err = keep(k); err != nil {
+	if p.watchdog, err = forkWatchdog(k); err != nil {
 		return err
 	}
-	putInCharge(p.state, k.number)
-	if p.keeperFd, err = unix.PidfdOpen(p.keeper, 0); err != nil {
+	activateWatchdog(p.state, k.number)
+	if p.watchdogFd, err = unix.PidfdOpen(p.watchdog, 0); err != nil {
 		return fmt.Errorf("watching the keeper: %w", err)
 	}
-	return p.watch(p.keeperFd, func() {
-		p.forget(p.keeperFd)
-		_, _ = unix.Wait4(p.keeper, nil, 0, nil)
-		if err := p.hire(); err != nil {
+	return p.watch(p.watchdogFd, func() {
+		p.forget(p.watchdogFd)
+		_, _ = unix.Wait4(p.watchdog, nil, 0, nil)
+		if err := p.startWatchdog(); err != nil {
 			p.fail(err)
 		}
 	})

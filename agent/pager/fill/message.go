@@ -7,28 +7,29 @@ const maxMessage = 64 << 10
 
 // The files of a pager, in the directory of its store.
 const (
-	socketName = "pager.sock" // where it listens
-	logName    = "pager.log"  // in which it says what it couldn't tell anybody
-	endName    = "filled"     // there is no pager any more, and none is needed
+	socketName = "pager.sock" // control socket
+	logName    = "pager.log"  // errors that could not be reported to a client
+	endName    = "filled"     // marks that the pager has completed
 )
 
-// What a pager is asked to do.
+// The operations of a request.
 const (
-	opBegin    = "begin"    // to fill in what nobody has asked for
-	opProgress = "progress" // change nothing
-	opArrived  = "arrived"  // look again for what is waited for
-	opFaults   = "faults"   // tell on this connection what is waited for and absent
-	opWait     = "wait"     // answer nothing until the end
-	opCancel   = "cancel"   // end without filling in anything more
+	opBegin    = "begin"    // start background filling
+	opProgress = "progress" // only report progress
+	opArrived  = "arrived"  // recheck the waiting faults
+	opFaults   = "faults"   // stream the faults whose content is missing
+	opWait     = "wait"     // respond only when the pager is done
+	opCancel   = "cancel"   // exit without filling in more pages
 )
 
-// request and answer are JSON, one a packet of the seqpacket socket. A connection has one request. It may be sent again on another.
+// request is a request to the pager. A request or response is JSON in one packet of the seqpacket socket. A connection carries
+// one request, which may be retried on a new connection.
 type request struct {
 	Op    string      `json:"op"`
-	Pages []pager.Run `json:"pages,omitempty"` // that have arrived
+	Pages []pager.Run `json:"pages,omitempty"` // pages that have arrived
 }
 
-// maxRuns bounds the runs of a request: with names of containers of 63 letters they stay below maxMessage.
+// maxRuns limits the runs in a request so that it fits in maxMessage with container names of 63 characters.
 const maxRuns = 256
 
 type answer struct {
@@ -37,26 +38,26 @@ type answer struct {
 	Faults   []Fault  `json:"faults,omitempty"`
 }
 
-// Progress is how far a pager is. Pages are of 4 KiB.
+// Progress is the status of a pager. Pages are 4 KiB.
 type Progress struct {
-	Version  string `json:"version,omitempty"` // of the program that it is
+	Version  string `json:"version,omitempty"` // of the pager's binary
 	Pid      int    `json:"pid,omitempty"`     // of the pager
-	Keeper   int    `json:"keeper,omitempty"`  // of its keeper
-	Starts   int    `json:"starts,omitempty"`  // how many pagers there were in this move, one after another
-	Restored int    `json:"restored"`          // containers of which CRIU has said that all their processes are there
-	Begun    bool   `json:"begun"`             // it fills in what nobody has asked for
-	Spaces   int    `json:"spaces"`            // address spaces in which pages are missing
-	Filled   int    `json:"filled"`            // pages that it has put there
-	Left     int    `json:"left"`              // pages that it has still to put there: fewer when the pod discards some, more when it forks
-	Waiting  int    `json:"waiting"`           // pages that are waited for and absent from the store
-	Faults   int    `json:"faults"`            // how often somebody had to wait for a page
-	Done     bool   `json:"done"`              // all is filled in
-	Failed   string `json:"failed,omitempty"`  // why it can't go on. Who needs a missing page then waits for ever: the pod must be failed
+	Keeper   int    `json:"keeper,omitempty"`  // pid of its watchdog
+	Starts   int    `json:"starts,omitempty"`  // number of pagers started for this move
+	Restored int    `json:"restored"`          // containers that CRIU has reported as fully restored
+	Begun    bool   `json:"begun"`             // background filling has started
+	Spaces   int    `json:"spaces"`            // address spaces with missing pages
+	Filled   int    `json:"filled"`            // pages filled in
+	Left     int    `json:"left"`              // pages still to fill in; falls when the pod discards pages and rises when it forks
+	Waiting  int    `json:"waiting"`           // faulted pages that are missing from the store
+	Faults   int    `json:"faults"`            // number of page faults
+	Done     bool   `json:"done"`              // all pages are filled in
+	Failed   string `json:"failed,omitempty"`  // the fatal error, if any; faults then block forever, so the pod must be failed
 }
 
-// Fault is a page that somebody waits for and that is absent from the store.
+// Fault is a faulted page that is missing from the store.
 type Fault struct {
-	Space   pager.Space `json:"space"`   // that the page belonged to at the source
-	Address uint64      `json:"address"` // at which it is waited for, which isn't where it was if the pod has moved it since
+	Space   pager.Space `json:"space"`   // the page's space on the source
+	Address uint64      `json:"address"` // the faulting address; differs from the source's if the pod has remapped the page
 	Slot    pager.Slot  `json:"slot"`
 }

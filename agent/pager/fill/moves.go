@@ -6,18 +6,18 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// moved is a mapping that a process has moved. The kernel tells of that twice (mm/mremap.c): of the move, and that nothing is at the old place any
-// more. It tells of all such things only when it has done them, and let go of its lock: so the messages of two threads may overtake each other.
+// moved records a remapped mapping. The kernel sends two events for it (mm/mremap.c): the remap, and the unmap of the old
+// range. It sends each after it has made the change and released its lock, so events from different threads may be reordered.
 type moved struct {
-	Start, End uint64 // of the old place. 0: none
-	To         uint64 // the new one
-	Place      int32  // of the space
+	Start, End uint64 // the old range; 0 if the entry is unused
+	To         uint64 // the new start address
+	Place      int32  // index of the space
 	_          int32
-	Told       uint64 // number of the first message
-	Over       uint64 // number of the second, 0 until it has come. With MREMAP_DONTUNMAP it never does
+	Told       uint64 // number of the remap event
+	Over       uint64 // number of the unmap event, or 0 until it arrives; MREMAP_DONTUNMAP sends none
 }
 
-// remapped follows a move of so many bytes.
+// remapped handles a remap event for size bytes.
 func (p *process) remapped(s *space, from, to, size uint64) error {
 	if err := s.view.Move(from, to, int(size/pager.PageSize), p.state.Number); err != nil {
 		return fmt.Errorf("following %s: %w", s.name, err)
@@ -27,7 +27,8 @@ func (p *process) remapped(s *space, from, to, size uint64) error {
 	return nil
 }
 
-// endsMove says whether that something was unmapped is the second message of a move. By then another thread may have moved something to there.
+// endsMove reports whether an unmap event is the second event of a remap. Another thread may already have remapped other memory
+// into that range.
 func (p *process) endsMove(s *space, start, end uint64) bool {
 	for i := range p.state.Moves {
 		m := &p.state.Moves[i]
@@ -39,8 +40,8 @@ func (p *process) endsMove(s *space, start, end uint64) bool {
 	return false
 }
 
-// unmapped forgets the pages between two addresses, but for those that a move has brought which isn't over. Nobody knows yet that they are there, so
-// this is late news of what was there before.
+// unmapped drops the pages from start to end, except those that an unfinished remap has moved there. The process cannot know
+// about those pages yet, so the event is a late one for the previous mapping.
 func (p *process) unmapped(s *space, start, end uint64) {
 	if start >= end {
 		return

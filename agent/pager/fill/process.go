@@ -16,21 +16,21 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// Options say what a pager is.
+// Options configures a pager.
 type Options struct {
-	Dir        string      // of the store
-	Containers []Container // whose restores it serves
+	Dir        string      // the store's directory
+	Containers []Container // the containers being restored
 	Version    string      // of this program
-	Ahead      int         // how many pages are filled in while the pod, restored, waits to be let run
-	State      int         // descriptor of what a pager that was killed has left; -1 for the first one
-	Args       []string    // by which the program is started again if it is killed, but for --state; os.Args if nil
+	Ahead      int         // number of pages to fill in between the restore and the resume
+	State      int         // descriptor of a killed pager's shared state; -1 for the first pager
+	Args       []string    // command line for a restart, without --state; os.Args if nil
 }
 
-// Run is the life of a pager: it serves until all pages are filled in, or it is cancelled. The first one writes one line to its
-// standard output when it is ready. It is called as what its process is for: if that is killed, the program is started again with
-// its arguments and the flag --state. Signals that ask for an end are ignored, as the pod would go on with zeros.
+// Run runs a pager until all pages are filled in or it is cancelled. The first pager writes one line to standard output when it
+// is ready. Run must be the only job of its process: if the process is killed, the program is restarted with the same arguments
+// plus --state. Termination signals are ignored, because the pod would read zeros after an exit.
 func Run(opts Options) error {
-	runtime.LockOSThread() // a fault doesn't wait for the scheduler
+	runtime.LockOSThread() // so that a fault doesn't wait for the Go scheduler
 	signal.Ignore(syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGPIPE)
 	if len(opts.Containers) > maxContainers {
 		return fmt.Errorf("a pager serves at most %d containers", maxContainers)
@@ -39,12 +39,12 @@ func Run(opts Options) error {
 		return err
 	}
 	if opts.State >= 0 {
-		return succeed(opts)
+		return takeOver(opts)
 	}
 	return begin(opts)
 }
 
-// begin is the life of the first pager of a move.
+// begin runs the first pager of a move.
 func begin(opts Options) error {
 	secure()
 	state, fd, err := newState()
@@ -58,28 +58,28 @@ func begin(opts Options) error {
 	if p.store, err = store.Open(opts.Dir); err != nil {
 		return err
 	}
-	// Of a pager of this store whose restore was given up.
+	// An abandoned restore from this store may have left its completion marker.
 	if err := os.Remove(filepath.Join(opts.Dir, endName)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	if err := p.open(); err != nil {
 		return err
 	}
-	if err := p.hire(); err != nil {
+	if err := p.startWatchdog(); err != nil {
 		return err
 	}
 	if err := p.sayReady(); err != nil {
 		return errors.Join(err, p.leave())
 	}
-	if err := p.store.Punch(); err != nil { // the first time takes long, and nobody waits yet
+	if err := p.store.Punch(); err != nil { // the first call is slow, and no fault is waiting yet
 		p.fail(err)
 	}
 	return p.run()
 }
 
-// succeed is the life of a pager that goes on where another was killed. It doesn't end because something is wrong: the descriptors
-// must stay open.
-func succeed(opts Options) error {
+// takeOver runs a pager that replaces a killed one. It keeps running if the takeover fails, because the descriptors must stay
+// open.
+func takeOver(opts Options) error {
 	state, err := openState(opts.State)
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func succeed(opts Options) error {
 	if err != nil {
 		return err
 	}
-	if err := p.hire(); err != nil { // first: nobody else keeps the descriptors if this one is killed now
+	if err := p.startWatchdog(); err != nil { // first, so that the descriptors survive if this pager is killed too
 		return err
 	}
 	secure()
@@ -100,14 +100,14 @@ func succeed(opts Options) error {
 	return p.run()
 }
 
-// tooQuick is how often in succession a pager may be killed before it has done anything. Then it isn't bad luck: the next one keeps
-// the descriptors open, and says so.
+// tooQuick is the number of consecutive deaths without progress that counts as a crash loop. The next pager only holds the
+// descriptors open and reports the failure.
 const tooQuick = 4
 
-// longEnough is how long a pager lives that wasn't killed by what it had to do.
+// longEnough is the uptime after which a pager is no longer considered to be in a crash loop.
 const longEnough = time.Second
 
-// inherit takes over what the pager before had in hand.
+// inherit takes over the previous pager's descriptors and state.
 func (p *process) inherit() error {
 	if err := closeInherited(p.descriptors()); err != nil {
 		return err
@@ -125,8 +125,9 @@ func (p *process) inherit() error {
 	return p.resume()
 }
 
-// closeInherited closes what was inherited and isn't known: connections of clients, who ask again, and what was about to be closed.
-// What this process has opened itself is told by its close-on-exec flag, which the keeper has taken from all others.
+// closeInherited closes the inherited descriptors that are not in known. They are connections of clients, which retry, or
+// descriptors that were about to be closed. Only the descriptors that this process opened have close-on-exec set, because the
+// watchdog cleared it on all others.
 func closeInherited(known map[int32]bool) error {
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -148,7 +149,7 @@ func closeInherited(known map[int32]bool) error {
 	return nil
 }
 
-// descriptors are those that the state knows.
+// descriptors returns the descriptors recorded in the shared state.
 func (p *process) descriptors() map[int32]bool {
 	s := p.state
 	known := map[int32]bool{int32(p.stateFd): true, s.Control: true}
@@ -171,7 +172,7 @@ func (p *process) descriptors() map[int32]bool {
 	return known
 }
 
-// sayReady tells whoever started the pager, which listens no more then: what is said later goes to the log.
+// sayReady reports readiness to the parent, which then stops reading. Later output goes to the log.
 func (p *process) sayReady() error {
 	f, err := os.OpenFile(filepath.Join(p.opts.Dir, logName), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -189,15 +190,15 @@ func (p *process) sayReady() error {
 	return nil
 }
 
-// maxDescriptors bounds those of a pager.
+// maxDescriptors is the most descriptors that a pager needs.
 const maxDescriptors = maxSpaces + maxContainers + maxConns + maxClients + 256
 
-// secure makes sure of what the pager needs when memory is short: that it isn't what the kernel ends, and doesn't wait for a disk.
-// What can't be had is done without.
+// secure protects the pager under memory pressure: it is exempt from the OOM killer and its memory is locked. This is best
+// effort.
 func secure() {
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)
-	// Of what is there: not of the store, which is mapped later. On fault, as the kernel would also fill the 64 MiB in which Go's
-	// heap grows.
+	// Lock only the current mappings, which excludes the store. Lock on fault, or the kernel would populate the 64 MiB that Go
+	// reserves for its heap.
 	_ = unix.Mlockall(unix.MCL_CURRENT | unix.MCL_ONFAULT)
 	var limit unix.Rlimit
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) == nil && limit.Cur < maxDescriptors {

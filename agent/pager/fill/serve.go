@@ -13,21 +13,21 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// maxClients bounds how many ask a pager, or wait for it, at a time.
+// maxClients limits the number of concurrent clients.
 const maxClients = 128
 
-// receive takes a client in, which then says what it wants.
+// receive accepts a client connection.
 func (p *process) receive() {
 	fd, _, err := unix.Accept4(int(p.state.Control), unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK)
 	if err != nil {
-		return // it has left
+		return // the client has disconnected
 	}
 	if len(p.clients)+len(p.held) >= maxClients || p.watch(fd, func() { p.listen(fd) }) != nil {
 		_ = unix.Close(fd)
 	}
 }
 
-// listen answers a client. One that is to be told of more stays, and all that comes of it then is that it leaves.
+// listen handles a client's request. A client that waits or subscribes stays connected, and its next event is the disconnect.
 func (p *process) listen(fd int) {
 	n, err := unix.Read(fd, p.buf)
 	if errors.Is(err, unix.EAGAIN) || errors.Is(err, unix.EINTR) {
@@ -50,7 +50,7 @@ func (p *process) listen(fd int) {
 		}
 	default:
 		a := answer{}
-		if err := p.obey(r); err != nil {
+		if err := p.handleRequest(r); err != nil {
 			a.Error = err.Error()
 		}
 		a.Progress = p.progress()
@@ -58,7 +58,7 @@ func (p *process) listen(fd int) {
 	}
 }
 
-// reply is the last word to a client. One that doesn't take it asks again.
+// reply sends the final response and closes the connection. A client that misses it retries.
 func (p *process) reply(fd int, a answer) {
 	_ = say(fd, a)
 	p.dismiss(fd)
@@ -70,7 +70,7 @@ func (p *process) dismiss(fd int) {
 	p.forget(fd)
 }
 
-func (p *process) obey(r request) error {
+func (p *process) handleRequest(r request) error {
 	switch r.Op {
 	case opProgress:
 	case opBegin:
@@ -86,7 +86,7 @@ func (p *process) obey(r request) error {
 	return nil
 }
 
-// arrived lets what has come be filled in, also in forked processes.
+// arrived queues newly arrived pages for filling, in forked processes too.
 func (p *process) arrived(pages []pager.Run) {
 	for _, s := range p.all() {
 		for _, r := range pages {
@@ -102,7 +102,7 @@ func (p *process) arrived(pages []pager.Run) {
 
 func (p *process) progress() Progress {
 	g := Progress{
-		Version: p.opts.Version, Pid: os.Getpid(), Keeper: p.keeper, Starts: int(p.state.Starts) + 1, Restored: p.restored(),
+		Version: p.opts.Version, Pid: os.Getpid(), Keeper: p.watchdog, Starts: int(p.state.Starts) + 1, Restored: p.restored(),
 		Begun: p.state.Begun != 0, Filled: int(p.state.Filled), Waiting: len(p.waiting), Faults: int(p.state.Faults), Failed: p.failed,
 	}
 	for _, s := range p.all() {
@@ -114,17 +114,17 @@ func (p *process) progress() Progress {
 	return g
 }
 
-// untold says whether a client is to be told of a fault.
-func (p *process) untold() bool {
+// hasUnreported reports whether a fault has yet to be reported to subscribers.
+func (p *process) hasUnreported() bool {
 	return len(p.clients) > 0 && slices.ContainsFunc(p.waiting, func(w waiting) bool { return !w.told })
 }
 
-// maxFaults is of how many faults a client is told at once.
+// maxFaults limits the faults in one message.
 const maxFaults = 128
 
-// tell tells clients of who waits for what is absent.
-func (p *process) tell() {
-	for p.untold() {
+// reportFaults reports the faults whose content is missing to the subscribers.
+func (p *process) reportFaults() {
+	for p.hasUnreported() {
 		var a answer
 		var of []*waiting
 		for i := range p.waiting {
@@ -136,7 +136,7 @@ func (p *process) tell() {
 		for _, fd := range slices.Clone(p.clients) {
 			err := say(fd, a)
 			if errors.Is(err, unix.EAGAIN) {
-				return // it is told once it has read what it was told before
+				return // retry once the client has read the earlier messages
 			}
 			if err != nil {
 				p.dismiss(fd)

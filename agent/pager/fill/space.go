@@ -14,41 +14,41 @@ import (
 
 // space is an address space in which pages are missing.
 type space struct {
-	place int // in the state
+	place int // index in shared.Spaces
 	fd    userfault
 	view  *store.View
-	name  pager.Space // of the process that was restored, also for those that it has forked
-	child bool        // it was forked since
+	name  pager.Space // of the restored process; its forked children use the same name
+	child bool        // forked after the restore
 
-	next  uint64      // address behind what was filled in last
-	near  pager.Run   // what is around the page that was last asked for: it comes first
-	limit int         // pages that are filled in at once
-	blank bool        // nothing of what is missing is in the store, but for what has come
-	come  []pager.Run // what has arrived since
-	known uint64      // address up to which it is known which pages are lazy
-	asks  int         // of how many that is asked next
+	next  uint64      // address after the last filled page
+	near  pager.Run   // the block around the last fault, which is filled first
+	limit int         // pages to fill in at once
+	blank bool        // the store has none of the missing pages, except those in come
+	come  []pager.Run // pages that have arrived since
+	known uint64      // pages below this address have been checked for a lazy mapping
+	asks  int         // number of pages in the next probe
 }
 
-// adopt serves a space from now on. What it is stands in the state when it returns.
-func (p *process) adopt(fd int, v *store.View, born uint64) error {
+// adopt records a space in the shared state and starts serving it.
+func (p *process) adopt(fd int, v *store.View, forkChild uint64) error {
 	for i := range p.state.Spaces {
 		at := &p.state.Spaces[i]
 		if at.Used != 0 {
 			continue
 		}
-		at.Fd, at.View, at.Born = int32(fd), int32(v.ID()), born
+		at.Fd, at.View, at.Born = int32(fd), int32(v.ID()), forkChild
 		at.Used = 1
 		return p.serve(i)
 	}
 	return fmt.Errorf("more than %d processes lack memory at a time", maxSpaces)
 }
 
-// serve begins to serve the space at that place of the state.
+// serve starts serving entry i of shared.Spaces.
 func (p *process) serve(i int) error {
 	at := &p.state.Spaces[i]
 	v := p.store.View(pager.Space{})
 	if at.View >= 0 {
-		if v = p.store.ByID(int(at.View)); v == nil { // it was about to be buried
+		if v = p.store.ByID(int(at.View)); v == nil { // the previous pager was releasing it
 			at.Used = 0
 			_ = unix.Close(int(at.Fd))
 			return nil
@@ -56,11 +56,11 @@ func (p *process) serve(i int) error {
 	}
 	s := &space{place: i, fd: userfault(at.Fd), view: v, name: v.Space(), child: at.Born != 0, limit: maxChunk}
 	p.spaces[i], p.top = s, max(p.top, i+1)
-	return p.watch(int(at.Fd), func() { p.hear(s) })
+	return p.watch(int(at.Fd), func() { p.readEvents(s) })
 }
 
-// resume goes on where the pager before was killed: the last message is done, again or for the first time; then all who wait are
-// woken, as nobody knows what was read of them and not answered.
+// resume continues where the previous pager was killed. It handles the last event, possibly for the second time. It then wakes
+// all blocked threads, because it is unknown which faults were read but not resolved.
 func (p *process) resume() error {
 	for i := range p.state.Spaces {
 		if p.state.Spaces[i].Used == 0 {
@@ -92,7 +92,7 @@ func (p *process) resume() error {
 	return nil
 }
 
-// endOrphans ends views of forks that were made for a child which was then served by another, or had ended.
+// endOrphans ends the forked views that no space uses. Their child got another view or has exited.
 func (p *process) endOrphans() error {
 	for _, v := range p.store.Forked() {
 		if !slices.ContainsFunc(p.all(), func(s *space) bool { return s != nil && s.view == v }) {
@@ -104,16 +104,17 @@ func (p *process) endOrphans() error {
 	return nil
 }
 
-// all are the places in which there are spaces, or were.
+// all returns the table of spaces, which may contain nil entries.
 func (p *process) all() []*space { return p.spaces[:p.top] }
 
-// roomWithin is how long to wait for room where the store is. Other pods get their memory from there, too, and give room back.
-const roomWithin = 30 * time.Second
+// freeSpaceTimeout is how long to wait for free space in the store's file system. Other pods' stores share it and free space as
+// their pages are filled in.
+const freeSpaceTimeout = 30 * time.Second
 
-// hear reads what the kernel says of a space, and does it. While there is no room for another space nothing is read: who forks
-// waits.
-func (p *process) hear(s *space) {
-	if p.failed != "" { // or the same would be told again and again
+// readEvents reads and handles the userfaultfd events of a space. While the table of spaces is full it reads nothing, so a fork
+// blocks.
+func (p *process) readEvents(s *space) {
+	if p.failed != "" { // otherwise epoll would keep reporting the same event
 		p.unwatch(int(s.fd))
 		return
 	}
@@ -132,8 +133,8 @@ func (p *process) hear(s *space) {
 		}
 		fork := p.state.Mail.Event == eventFork
 		err = p.do(s)
-		for began := time.Now(); errors.Is(err, unix.ENOSPC) && time.Since(began) < roomWithin; err = p.do(s) {
-			p.giveBack()
+		for began := time.Now(); errors.Is(err, unix.ENOSPC) && time.Since(began) < freeSpaceTimeout; err = p.do(s) {
+			p.freeFilled()
 			time.Sleep(outOfMemory)
 		}
 		if err != nil {
@@ -148,7 +149,7 @@ func (p *process) hear(s *space) {
 	}
 }
 
-// do does what is in the mailbox. It may have been done before.
+// do handles the event in the mailbox. It is idempotent.
 func (p *process) do(s *space) error {
 	m := &p.state.Mail
 	switch m.Event {
@@ -177,15 +178,15 @@ func (p *process) do(s *space) error {
 	return nil
 }
 
-// again lets a space be filled in from its beginning: something has moved to where it was done already.
+// again restarts filling from the lowest address, because pages may have moved into a range that was already done.
 func (s *space) again() { s.next, s.blank, s.come = 0, false, nil }
 
-// forked serves the child that a process has forked: what its parent lacked at that moment it lacks too. The kernel hands over
-// its userfaultfd with the event.
+// forked starts serving a forked child, which misses the same pages as its parent did at the fork. The kernel passes the
+// child's userfaultfd in the event.
 func (p *process) forked(parent *space, fd int) error {
 	for i := range p.state.Spaces {
 		if at := &p.state.Spaces[i]; at.Used != 0 && at.Born == p.state.Number {
-			return nil // that was done
+			return nil // already handled
 		}
 	}
 	v, err := parent.view.Fork()
@@ -195,35 +196,35 @@ func (p *process) forked(parent *space, fd int) error {
 	if err := p.adopt(fd, v, p.state.Number); err != nil {
 		return err
 	}
-	p.mourn(2)
+	p.reapExited(2)
 	return nil
 }
 
-// mourn looks at the next n spaces, and buries those whose process has ended: nobody tells of that.
-func (p *process) mourn(n int) {
+// reapExited checks the next n spaces and releases those whose process has exited. The kernel sends no event for an exit.
+func (p *process) reapExited(n int) {
 	for looked := 0; looked < p.top && n > 0; looked++ {
 		p.checked = (p.checked + 1) % p.top
 		if s := p.spaces[p.checked]; s != nil {
 			n--
 			if err := s.fd.probe(1<<20, pager.PageSize, p.unreadable); errors.Is(err, unix.ESRCH) {
-				p.bury(s)
+				p.releaseSpace(s)
 			}
 		}
 	}
 }
 
-// full says whether there is no place for another space; it looks for such whose process has ended. It sets crowded.
+// full reports whether the table of spaces is full even after releasing exited processes. It sets crowded.
 func (p *process) full() bool {
 	free := func() bool { return p.top < maxSpaces || slices.Contains(p.all(), nil) }
 	if !free() {
-		p.mourn(p.top)
+		p.reapExited(p.top)
 	}
 	p.crowded = !free()
 	return p.crowded
 }
 
-// bury lets go of a space: its process has ended, or nothing is missing there.
-func (p *process) bury(s *space) {
+// releaseSpace releases a space whose process has exited or has no missing pages.
+func (p *process) releaseSpace(s *space) {
 	if err := s.view.End(); err != nil {
 		p.fail(fmt.Errorf("forgetting %s: %w", s.name, err))
 		return

@@ -16,16 +16,16 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
-// Container is one whose restore the pager serves.
+// Container is a container whose restore the pager serves.
 type Container struct {
 	Name string // as in the store
-	Work string // CRIU's work directory for the restore: lazy-pages.socket comes there
+	Work string // CRIU's work directory for the restore, where lazy-pages.socket is created
 }
 
-// String is a container as the flag of `drover pager` has it.
+// String formats c as a flag value for `drover pager`.
 func (c Container) String() string { return c.Name + "=" + c.Work }
 
-// ParseContainer reads what String wrote.
+// ParseContainer parses the output of String.
 func ParseContainer(s string) (Container, error) {
 	name, work, ok := strings.Cut(s, "=")
 	if !ok || name == "" || work == "" {
@@ -37,9 +37,9 @@ func ParseContainer(s string) (Container, error) {
 // startWithin bounds how long a pager may take to start.
 const startWithin = 10 * time.Second
 
-// Start starts the pager of the sealed store in dir: command, which is `drover pager` or leads to it, with its arguments behind it,
-// in a session of its own. It returns when lazy-pages.socket is in the work directory of each container: CRIU's restore may begin
-// then. A store serves one restore of each container. The process outlives the caller.
+// Start starts a pager for the sealed store in dir, in a new session. command must run `drover pager`; Start appends the
+// arguments. It returns once lazy-pages.socket exists in each container's work directory, so that CRIU's restore can begin. A
+// store serves one restore of each container. The process outlives the caller.
 func Start(ctx context.Context, dir string, containers []Container, command ...string) (*Pager, error) {
 	w, err := Prepare(dir, command...)
 	if err != nil {
@@ -48,16 +48,16 @@ func Start(ctx context.Context, dir string, containers []Container, command ...s
 	return w.Start(ctx, containers)
 }
 
-// Prepared is the process of a pager that doesn't serve yet: a program takes its time to start, which nobody has who waits for a
-// restore. It ends with its caller.
+// Prepared is a pre-started pager process that does not serve yet. It keeps the program's startup time out of the downtime. It
+// exits when its caller does.
 type Prepared struct {
 	dir    string
 	cmd    *exec.Cmd
-	heard  *os.File // what it says
-	orders *os.File // names its containers; closed without any, it ends
+	heard  *os.File // its output
+	orders *os.File // receives the list of containers; the process exits if the list is empty
 }
 
-// Prepare starts the process of a pager of the store in dir, which need not be there yet. Then either Start or Close is called.
+// Prepare pre-starts a pager for the store in dir, which need not exist yet. The caller must then call Start or Close.
 func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	defer func() {
 		if err != nil {
@@ -80,17 +80,17 @@ func Prepare(dir string, command ...string) (_ *Prepared, err error) {
 	if err := cmd.Start(); err != nil {
 		return nil, errors.Join(err, heard.Close(), orders.Close())
 	}
-	go func() { _ = cmd.Wait() }() // how it ends is seen by its socket
+	go func() { _ = cmd.Wait() }() // the socket shows how it exited
 	return &Prepared{dir: dir, cmd: cmd, heard: heard, orders: orders}, nil
 }
 
 // Close ends the process.
 func (w *Prepared) Close() error { return errors.Join(w.orders.Close(), w.heard.Close()) }
 
-// Start lets the process serve the store, which is sealed by now; see [Start]. Nothing is left to be closed.
+// Start makes the process serve the store, which must be sealed by now; see [Start]. Close is not needed afterwards.
 func (w *Prepared) Start(ctx context.Context, containers []Container) (*Pager, error) {
 	if err := w.start(ctx, containers); err != nil {
-		_ = w.cmd.Process.Kill() // unless it has ended
+		_ = w.cmd.Process.Kill() // it may have exited already
 		return nil, fmt.Errorf("starting a pager: %w", err)
 	}
 	return &Pager{dir: w.dir}, nil
@@ -118,10 +118,10 @@ func (w *Prepared) start(ctx context.Context, containers []Container) error {
 	return nil
 }
 
-// Await reads the orders of a pager that was prepared: which containers it serves. None are the order to end.
+// Await reads the containers that a pre-started pager is to serve. An empty list means that the pager should exit.
 func Await(orders io.Reader) (containers []Container, err error) {
-	debug.FreeOSMemory() // before the memory is locked, which it would stay
-	secure()             // it takes its time only once, and as yet the pod runs
+	debug.FreeOSMemory() // before memory is locked, after which it could not be freed
+	secure()             // only the first call is slow, and the pod is still running now
 	text, err := io.ReadAll(io.LimitReader(orders, maxOrders))
 	if err != nil {
 		return nil, fmt.Errorf("waiting for the start of a pager: %w", err)
@@ -136,8 +136,8 @@ func Await(orders io.Reader) (containers []Container, err error) {
 	return containers, nil
 }
 
-// maxOrders bounds what a pager reads of its orders, in bytes.
+// maxOrders limits the size of the container list in bytes.
 const maxOrders = 1 << 20
 
-// ready is what a pager says once it serves.
+// ready is the line that a pager prints once it serves.
 const ready = "ready"

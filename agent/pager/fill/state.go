@@ -7,67 +7,67 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// How much a pager can hold.
+// The limits of a pager.
 const (
 	maxContainers = 64
-	maxConns      = 128  // of CRIU, at a time
-	maxSpaces     = 4096 // at a time: each process that was restored or has forked since
-	maxMoves      = 64   // of mappings, whose second message hasn't come
+	maxConns      = 128  // concurrent CRIU connections
+	maxSpaces     = 4096 // concurrent processes, restored or forked
+	maxMoves      = 64   // remaps whose second event is pending
 )
 
-// shared is what a pager leaves to its successor, in a memfd: what it has read and not yet done, and what its descriptors are. The
-// numbers of descriptors stay right, as the keeper shares the table.
+// shared is the state that survives a pager restart, in a memfd. It holds the unhandled event and the role of each descriptor.
+// Descriptor numbers stay valid because the watchdog shares the table.
 type shared struct {
 	Magic   uint32
-	Charge  uint32 // which keeper acts when the pager ends: they are numbered. noKeeper if none may
-	Quick   uint32 // starts since something was last done: see tooQuick
+	Charge  uint32 // number of the active watchdog, or noWatchdog
+	Quick   uint32 // restarts without progress; see tooQuick
 	Starts  uint32
 	Begun   uint32
 	Control int32 // where clients connect
 	Filled  uint64
 	Faults  uint64
 
-	// The mailbox. Event is not 0 from the read of a message until it is done. It has a number, so that what is done can be told
-	// from what isn't.
+	// The mailbox. Mail.Event is nonzero from when an event is read until it is handled. Events are numbered so that a replay
+	// can tell what was already done.
 	Number uint64
-	From   int32 // place in Spaces
+	From   int32 // index in Spaces
 	_      int32
 	Mail   message
 
 	Moves  [maxMoves]moved
-	Doors  [maxContainers]door
+	Doors  [maxContainers]restoreSocket
 	Conns  [maxConns]conn
 	Spaces [maxSpaces]place
 }
 
-// door is where CRIU connects for a container.
-type door struct {
+// restoreSocket is the socket on which CRIU connects for one container.
+type restoreSocket struct {
 	Fd       int32 // -1: there is none
 	Restored uint32
 }
 
-// conn is a connection of CRIU. Place 0 of the doors is that of the first container.
+// conn is a connection from CRIU. Door is the index of its container.
 type conn struct {
 	Used uint32
 	Fd   int32
 	Door int32
 }
 
-// place is a space that is served.
+// place records a space that is being served.
 type place struct {
 	Used uint32 // written last
 	Fd   int32
-	View int32  // its number in the store
+	View int32  // ID of its view in the store
 	_    int32  //
-	Born uint64 // number of the event by which it was forked
+	Born uint64 // number of the fork event that created it
 }
 
 const (
 	stateMagic = 0x64727631
-	noKeeper   = ^uint32(0)
+	noWatchdog = ^uint32(0)
 )
 
-// newState makes the memory that pagers share, and its descriptor.
+// newState creates the shared state and returns it with its descriptor.
 func newState() (*shared, int, error) {
 	fd, err := unix.MemfdCreate("pager", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -84,7 +84,7 @@ func newState() (*shared, int, error) {
 	return s, fd, nil
 }
 
-// openState maps the state that a pager has left.
+// openState maps the state of a previous pager.
 func openState(fd int) (*shared, error) {
 	s, err := mapState(fd)
 	if err == nil && s.Magic != stateMagic {
@@ -93,8 +93,8 @@ func openState(fd int) (*shared, error) {
 	return s, err
 }
 
-// mapState maps it and locks it: the kernel must be able to write an event there at any time, and a page that had to be fetched
-// first could come too late for one that is killed.
+// mapState maps and locks the state. The kernel must be able to write an event there at any time. If the page had to be faulted
+// in first, a kill during that fault could lose the event.
 func mapState(fd int) (*shared, error) {
 	size := int(unsafe.Sizeof(shared{}))
 	var stat unix.Stat_t

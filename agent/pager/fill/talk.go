@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// talk asks once. An error by which the pager isn't gone may pass until the next time.
+// talk sends a request once. The caller may retry unless the error means that the pager is gone.
 func (p *Pager) talk(ctx context.Context, r request, deadline time.Time) (answer, error) {
 	conn, stop, err := p.dial(ctx, r)
 	if err != nil {
@@ -44,12 +44,12 @@ func (p *Pager) stream(ctx context.Context, got func([]Fault) error) error {
 	}
 }
 
-// dial sends a request. stop ends the watch over ctx, whose end ends the connection.
+// dial connects and sends a request. The connection closes when ctx is done, unless stop is called first.
 func (p *Pager) dial(ctx context.Context, r request) (conn net.Conn, stop func() bool, err error) {
 	dialer := net.Dialer{}
 	conn, err = dialer.DialContext(ctx, "unixpacket", filepath.Join(p.dir, socketName))
 	if err != nil {
-		return nil, nil, p.fate(err)
+		return nil, nil, p.goneReason(err)
 	}
 	text, err := json.Marshal(r)
 	if err == nil {

@@ -29,13 +29,13 @@ type message struct {
 	Args  [3]uint64
 }
 
-// messageSize is that of all that is read at once: a message is done before the next one is read.
+// messageSize is the size of each read. A message is handled before the next one is read.
 const messageSize = int(unsafe.Sizeof(message{}))
 
-// userfault is a userfaultfd of another process, open without blocking.
+// userfault is a non-blocking userfaultfd of another process.
 type userfault int
 
-// read reads the next message into memory that outlives the process. It says whether there was one.
+// read reads the next message into memory that outlives the process, and reports whether there was one.
 func (u userfault) read(into *message) (bool, error) {
 	for {
 		n, _, errno := unix.Syscall(unix.SYS_READ, uintptr(u), uintptr(unsafe.Pointer(into)), uintptr(messageSize))
@@ -51,14 +51,14 @@ func (u userfault) read(into *message) (bool, error) {
 	}
 }
 
-// copy puts pages there and wakes who waits for them. It returns how many it has put; the error, if it is none, is
+// copy installs pages and wakes the threads that wait for them. It returns the number installed. If that is zero, the error is:
 //
-//   - EEXIST: the first of the rest is there already. Who waits for it sleeps on
-//   - ENOENT: the rest isn't within one registered mapping
-//   - EAGAIN: the mappings are being changed, of which an event tells; try again when it was read
-//   - ESRCH: the process has ended, or has called execve
+//   - EEXIST: the first page is already present; its waiters are not woken
+//   - ENOENT: the range is not within one registered mapping
+//   - EAGAIN: the mappings are changing; retry after reading the event
+//   - ESRCH: the process has exited or called execve
 //   - EFAULT: the content can't be read
-//   - ENOMEM: there is no memory for it
+//   - ENOMEM: out of memory
 func (u userfault) copy(to uint64, content []byte) (int, error) {
 	return u.put(to, uintptr(unsafe.Pointer(&content[0])), len(content))
 }
@@ -78,7 +78,7 @@ func (u userfault) put(to uint64, from uintptr, size int) (int, error) {
 	return 0, gone(errno)
 }
 
-// zero puts a page of zeros there. Its errors are those of copy.
+// zero installs a zero page. It returns the same errors as copy.
 func (u userfault) zero(at uint64) error {
 	arg := struct {
 		start, len, mode uint64
@@ -90,7 +90,7 @@ func (u userfault) zero(at uint64) error {
 	return nil
 }
 
-// gone is the error with one word for a process that has ended: kernels before 4.13 say ENOSPC.
+// gone normalizes the error for an exited process to ESRCH. Kernels before 4.13 return ENOSPC.
 func gone(errno unix.Errno) error {
 	if errno == unix.ENOSPC {
 		return unix.ESRCH
@@ -98,8 +98,8 @@ func gone(errno unix.Errno) error {
 	return errno
 }
 
-// probe says whether all of a range is within one registered mapping, without putting anything there: the kernel looks for the
-// mapping before it reads the content, which nobody can. The error is nil if it is, and else one of copy.
+// probe checks that a range lies within one registered mapping, without installing anything. It copies from unreadable memory,
+// and the kernel looks up the mapping before it reads the source. It returns nil or one of copy's errors.
 func (u userfault) probe(at uint64, size int, unreadable []byte) error {
 	_, err := u.put(at, uintptr(unsafe.Pointer(&unreadable[0])), size)
 	if errors.Is(err, unix.EFAULT) || errors.Is(err, unix.EEXIST) {
@@ -108,7 +108,7 @@ func (u userfault) probe(at uint64, size int, unreadable []byte) error {
 	return err
 }
 
-// wake lets all go on that wait for pages in that range; who still misses one faults again.
+// wake wakes the threads that wait for pages in the range. A thread whose page is still missing faults again.
 func (u userfault) wake(start, size uint64) error {
 	arg := struct{ start, len uint64 }{start, size}
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(u), uffdWake, uintptr(unsafe.Pointer(&arg))); errno != 0 {
@@ -117,8 +117,8 @@ func (u userfault) wake(start, size uint64) error {
 	return nil
 }
 
-// wakeAll wakes all that wait. How far addresses of processes reach differs between machines, and the kernel takes no range that
-// reaches further: the largest that it takes is the whole.
+// wakeAll wakes all blocked threads. The size of the user address space differs between machines and the kernel rejects a
+// larger range, so wakeAll tries the known sizes from the largest down.
 func (u userfault) wakeAll() error {
 	const lowest = 1 << 20 // above any vm.mmap_min_addr that is in use, and below any mapping
 	var err error

@@ -97,7 +97,7 @@ func (m *memory) hand(work string) error {
 	if _, _, errno := unix.Syscall(unix.SYS_IOCTL, fd, 0xc020aa00, uintptr(unsafe.Pointer(&register))); errno != 0 { // UFFDIO_REGISTER, missing
 		return errno
 	}
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(work, doorName), Net: "unix"})
+	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: filepath.Join(work, restoreSocketName), Net: "unix"})
 	if err != nil {
 		return err
 	}

@@ -12,14 +12,15 @@ import (
 )
 
 const (
-	// maxChunk is how many pages are filled in at once: so long a fault may have to wait.
+	// maxChunk is the most pages that are filled in at once. It bounds how long a fault waits.
 	maxChunk = 32
-	// punchEvery is after how many pages memory of the store is given back; punchLate is that while the pod has a [backlog], whose next fault would wait for it.
+	// punchEvery is the number of filled pages after which store memory is freed. punchLate replaces it during the [backlog]
+	// period, when freeing would delay the next fault.
 	punchEvery = 128
 	punchLate  = 16 << 20 / pager.PageSize
 )
 
-// idle says whether there is nothing to do before something happens.
+// idle reports whether there is no background work until the next event.
 func (p *process) idle() bool {
 	if p.store == nil {
 		return true
@@ -39,13 +40,13 @@ func (p *process) busy(s *space) bool {
 	return p.mayFill() && (s.near.Pages > 0 || !p.yielding && (!s.blank || len(s.come) > 0))
 }
 
-// mayFill says whether to fill in what nobody has asked for. Before the pod is known to run only so much: should it never run, the memory was
-// taken twice for nothing.
+// mayFill reports whether background filling is allowed. It is limited until the pod is known to run: filled pages take memory
+// twice, which is wasted if the pod never resumes.
 func (p *process) mayFill() bool {
 	return p.state.Begun != 0 || p.allRestored() && p.state.Filled < uint64(p.opts.Ahead)
 }
 
-// work does one piece of what nobody waits for.
+// work does one step of background work.
 func (p *process) work() {
 	p.refused, p.yielding = false, p.backlog.pressing(p.state.Begun != 0)
 	if p.store == nil || time.Now().Before(p.short) {
@@ -62,8 +63,8 @@ func (p *process) work() {
 	}
 }
 
-// pick chooses where to work. Children that were forked since come last: most end soon, and what they are given they don't share
-// with their parents any more.
+// pick chooses the space to work on. Forked children come last: most exit soon, and pages filled into them are not shared with
+// their parents.
 func (p *process) pick() *space {
 	for _, child := range []bool{false, true} {
 		for range p.top {
@@ -86,27 +87,27 @@ func (p *process) fill(s *space) {
 	}
 	done, err := p.put(s, piece)
 	if errors.Is(err, unix.ENOENT) && piece.Pages == 1 {
-		// Again: now it is sure that there is no mapping. In the first attempt it may just have been on its way elsewhere, of which
-		// the kernel tells then: EAGAIN.
+		// Retry to be sure that there is no mapping. It may have been in the middle of a remap, in which case the kernel now
+		// returns EAGAIN.
 		done, err = p.put(s, piece)
 	}
 	switch {
 	case err == nil:
 		p.state.Filled += uint64(done)
 		s.limit = min(2*s.limit, maxChunk)
-	case errors.Is(err, unix.EEXIST): // somebody was answered
+	case errors.Is(err, unix.EEXIST): // already filled in by a fault
 		done = 1
 	case errors.Is(err, unix.ENOENT) && piece.Pages > 1: // the end of a mapping
 		s.limit = max(piece.Pages/2, 1)
 	case errors.Is(err, unix.ENOENT):
 		done = 1
-	case errors.Is(err, unix.EAGAIN): // an event is to be read first
+	case errors.Is(err, unix.EAGAIN): // an event must be read first
 		p.refused = true
 		p.turn++
 	case errors.Is(err, unix.ENOMEM):
 		p.short = time.Now().Add(outOfMemory)
 	case errors.Is(err, unix.ESRCH):
-		p.bury(s)
+		p.releaseSpace(s)
 		return
 	default:
 		p.fail(fmt.Errorf("putting pages from %#x on into %s: %w", piece.Start, s.name, err))
@@ -118,7 +119,7 @@ func (p *process) fill(s *space) {
 	}
 }
 
-// put copies a piece from the store to where it belongs. The result is that of userfault.copy.
+// put copies a piece from the store into the process. It returns the result of userfault.copy.
 func (p *process) put(s *space, piece store.Piece) (int, error) {
 	content := p.content[:piece.Pages*pager.PageSize]
 	if err := p.store.Read(piece.Slot, content); err != nil {
@@ -127,7 +128,7 @@ func (p *process) put(s *space, piece store.Piece) (int, error) {
 	return s.fd.copy(piece.Start, content)
 }
 
-// piece is what is filled in next.
+// piece returns the pages to fill in next.
 func (s *space) piece() (store.Piece, bool) {
 	if piece, ok := s.first(s.near); ok {
 		return piece, true
@@ -145,13 +146,13 @@ func (s *space) piece() (store.Piece, bool) {
 	return store.Piece{}, false
 }
 
-// lacks says whether something of a run can be filled in.
+// lacks reports whether any page of r can be filled in.
 func (s *space) lacks(r pager.Run) bool {
 	_, ok := s.first(r)
 	return ok
 }
 
-// first is what of a run is filled in next.
+// first returns the next pages of r to fill in.
 func (s *space) first(r pager.Run) (store.Piece, bool) {
 	if r.Pages == 0 {
 		return store.Piece{}, false
@@ -160,7 +161,7 @@ func (s *space) first(r pager.Run) (store.Piece, bool) {
 	return piece, ok && piece.Start < r.End()
 }
 
-// filledTo notes that all before an address is done of what piece has given.
+// filledTo advances the cursor that piece last used to addr.
 func (s *space) filledTo(addr uint64) {
 	var r *pager.Run
 	switch {
@@ -175,39 +176,41 @@ func (s *space) filledTo(addr uint64) {
 	r.Start, r.Pages = addr, max(int(int64(r.End()-addr)/pager.PageSize), 0)
 }
 
-// filled is called when nothing more of a space can be filled in behind what was done last.
+// filled is called when no page after the cursor can be filled in.
 func (p *process) filled(s *space) {
 	switch {
 	case s.view.Left() == 0:
-		// While an event is to be read the kernel refuses: it may be of a child that lacks what this one has got meanwhile.
+		// The kernel returns EAGAIN while an event is unread. That event may be the fork of a child that still needs these
+		// pages.
 		if err := s.fd.probe(1<<20, pager.PageSize, p.unreadable); errors.Is(err, unix.EAGAIN) {
 			p.refused = true
 			p.turn++
 			return
 		}
-		p.bury(s)
+		p.releaseSpace(s)
 	case s.blank && p.store.Absent() == 0:
-		s.again() // what has arrived elsewhere than where it was missing
+		s.again() // to find pages that arrived under another address
 	case s.next > 0:
-		s.next = 0 // what was left out
+		s.next = 0 // to find skipped pages
 	default:
 		s.blank = true // until something arrives
 	}
 }
 
-// punch gives memory of the store back now and then.
+// punch periodically frees store memory.
 func (p *process) punch(done int) {
 	p.unpunched += done
 	if p.unpunched >= punchLate || p.unpunched >= punchEvery && !p.yielding {
-		p.giveBack()
+		p.freeFilled()
 	}
 }
 
-// giveBack frees in the store what the pod has got, once that runs: until then it may have to be restored again.
-func (p *process) giveBack() {
+// freeFilled frees the stored pages that the pod has received. It waits until the pod runs, because the restore may have to be
+// repeated before that.
+func (p *process) freeFilled() {
 	if p.state.Begun == 0 {
 		return
 	}
 	p.unpunched = 0
-	_ = p.store.Punch() // a full disk may have no room for a hole: that is freed with the store, and no reason to give the pod up
+	_ = p.store.Punch() // can fail on a full disk; harmless, since removing the store frees the space
 }

@@ -13,18 +13,19 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// What CRIU's restore says on lazy-pages.socket (criu/uffd.c): for each process an int32, its pid in its namespace, then one byte
-// with its userfaultfd; -pid alone for a zombie; and in the end that all is restored.
+// The protocol of CRIU's restore on lazy-pages.socket (criu/uffd.c). For each process, CRIU sends its namespace pid as an int32
+// and then one byte that carries the userfaultfd. For a zombie it sends only -pid. A final message marks the end of the
+// restore.
 const (
-	doorName = "lazy-pages.socket" // LAZY_PAGES_SOCK_NAME
-	finished = 0x52535446          // LAZY_PAGES_RESTORE_FINISHED
-	pidSize  = 4
+	restoreSocketName = "lazy-pages.socket" // LAZY_PAGES_SOCK_NAME
+	finished          = 0x52535446          // LAZY_PAGES_RESTORE_FINISHED
+	pidSize           = 4
 )
 
-// open makes the sockets: where CRIU connects for each container, and where clients do.
+// open creates one socket per container for CRIU, and the control socket for clients.
 func (p *process) open() error {
 	for i, c := range p.opts.Containers {
-		fd, err := listenAt(c.Work, doorName, unix.SOCK_STREAM)
+		fd, err := listenAt(c.Work, restoreSocketName, unix.SOCK_STREAM)
 		if err != nil {
 			return err
 		}
@@ -38,7 +39,7 @@ func (p *process) open() error {
 	return p.watchInherited()
 }
 
-// watchInherited watches the sockets and connections that are in the state.
+// watchInherited watches the sockets and connections recorded in the shared state.
 func (p *process) watchInherited() error {
 	errs := []error{p.watch(int(p.state.Control), p.receive)}
 	for i := range p.opts.Containers {
@@ -52,8 +53,7 @@ func (p *process) watchInherited() error {
 	return errors.Join(errs...)
 }
 
-// listenAt listens on a socket in a directory, whatever the length of its path: unix(7) allows 108 bytes. Nobody but root may
-// connect.
+// listenAt listens on a socket in dir, even if the path exceeds the 108 bytes that unix(7) allows. Only root may connect.
 func listenAt(dir, name string, kind int) (int, error) {
 	path := filepath.Join(dir, name)
 	at, err := unix.Open(dir, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
@@ -80,7 +80,7 @@ func listenAt(dir, name string, kind int) (int, error) {
 	return fd, nil
 }
 
-// accept takes a connection of CRIU. It may make several.
+// accept accepts a connection from CRIU, which may open several.
 func (p *process) accept(i int) {
 	for at := range p.state.Conns {
 		if p.state.Conns[at].Used != 0 {
@@ -88,7 +88,7 @@ func (p *process) accept(i int) {
 		}
 		fd, _, err := unix.Accept4(int(p.state.Doors[i].Fd), unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK)
 		if err != nil {
-			return // it has left
+			return // the peer has disconnected
 		}
 		c := &p.state.Conns[at]
 		c.Fd, c.Door = int32(fd), int32(i)
@@ -101,12 +101,12 @@ func (p *process) accept(i int) {
 	p.fail(fmt.Errorf("more than %d restores are under way", maxConns))
 }
 
-// watchConn is called once for whatever CRIU sends, not for as long as something can be read: of a process the pid comes first, and who
-// looked for the rest again and again would take the processor from the restore that is about to send it.
+// watchConn watches a CRIU connection in edge-triggered mode. The pid of a process arrives before its descriptor, and polling
+// for the rest would take CPU time from the restore that is about to send it.
 func (p *process) watchConn(at int) error {
 	return p.watchFor(unix.EPOLLIN|unix.EPOLLET, int(p.state.Conns[at].Fd), func() {
 		for {
-			heard, err := p.greet(at)
+			heard, err := p.readRestoreMessage(at)
 			if err != nil {
 				p.fail(fmt.Errorf("hearing of CRIU: %w", err))
 			}
@@ -117,9 +117,9 @@ func (p *process) watchConn(at int) error {
 	})
 }
 
-// greet takes what CRIU says next, if all of it is there, and says whether it was. It looks first and takes it when it is done: if the
-// pager is killed in between, its successor hears it again.
-func (p *process) greet(at int) (bool, error) {
+// readRestoreMessage handles the next message from CRIU and reports whether a complete one was available. It peeks at the
+// message and consumes it only after handling it, so the next pager reads it again if this one is killed.
+func (p *process) readRestoreMessage(at int) (bool, error) {
 	c := &p.state.Conns[at]
 	text, control := make([]byte, pidSize+1), make([]byte, unix.CmsgSpace(4))
 	n, got, _, _, err := unix.Recvmsg(int(c.Fd), text, control, unix.MSG_PEEK|unix.MSG_CMSG_CLOEXEC|unix.MSG_DONTWAIT)
@@ -128,7 +128,7 @@ func (p *process) greet(at int) (bool, error) {
 		return true, nil
 	case errors.Is(err, unix.EAGAIN):
 		return false, nil
-	case err != nil || n == 0: // it has ended, with its restore or before
+	case err != nil || n == 0: // CRIU has exited, with or without finishing the restore
 		c.Used = 0
 		p.forget(int(c.Fd))
 		return false, nil
@@ -151,14 +151,15 @@ func (p *process) greet(at int) (bool, error) {
 	case len(fds) != 1:
 		return false, errors.Join(fmt.Errorf("process %d came with %d userfaultfds", pid, len(fds)), p.take(c, 0, fds))
 	}
-	if err := p.meet(pager.Space{Container: p.opts.Containers[c.Door].Name, Pid: int(pid)}, &fds); err != nil {
+	if err := p.addProcess(pager.Space{Container: p.opts.Containers[c.Door].Name, Pid: int(pid)}, &fds); err != nil {
 		return false, errors.Join(err, p.take(c, 0, fds))
 	}
 	return true, p.take(c, pidSize+1, fds)
 }
 
-// meet serves a process that is being restored, unless it does so already. It takes the descriptor out of fds if it keeps it.
-func (p *process) meet(name pager.Space, fds *[]int) error {
+// addProcess starts serving a process that is being restored, unless it is already served. If it keeps the descriptor, it
+// removes it from fds.
+func (p *process) addProcess(name pager.Space, fds *[]int) error {
 	v := p.store.View(name)
 	for i := range p.state.Spaces {
 		at := &p.state.Spaces[i]
@@ -175,14 +176,14 @@ func (p *process) meet(name pager.Space, fds *[]int) error {
 	return p.adopt(fd, v, 0)
 }
 
-// same says whether two descriptors are of one open file: kcmp(2), KCMP_FILE.
+// same reports whether two descriptors refer to the same open file (KCMP_FILE in kcmp(2)).
 func same(a, b int) bool {
 	self := uintptr(os.Getpid())
 	r, _, errno := unix.Syscall6(unix.SYS_KCMP, self, self, 0, uintptr(a), uintptr(b), 0)
 	return errno == 0 && r == 0
 }
 
-// take takes so many bytes out of the connection, with the descriptors that come with them, and closes fds, which are copies.
+// take consumes n bytes from the connection, with any attached descriptors. It also closes fds, the copies made by peeking.
 func (p *process) take(c *conn, n int, fds []int) error {
 	for _, fd := range fds {
 		_ = unix.Close(fd)
@@ -213,7 +214,7 @@ func descriptorsIn(control []byte) ([]int, error) {
 	return all, nil
 }
 
-// restored is of how many containers CRIU has said that all their processes are there.
+// restored returns the number of containers that CRIU has reported as fully restored.
 func (p *process) restored() int {
 	n := 0
 	for i := range p.opts.Containers {

@@ -11,21 +11,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keeper is what a keeper works with: all of it is there before it is born, in memory of which it has a copy.
-type keeper struct {
-	state  *shared // the one thing that is no copy
+// watchdog holds everything that a watchdog needs. It is filled in before the fork, and the child gets a copy.
+type watchdog struct {
+	state  *shared // the only memory that is shared rather than copied
 	number uint32
-	pager  int32 // descriptor of the process that it watches
+	pager  int32 // pidfd of the watched process
 	path   *byte
 	args   **byte
 	env    **byte
 }
 
-// slowStart is the pause before a pager is started again that has ended several times at once: in nanoseconds.
+// slowStart is the delay in nanoseconds before restarting a pager that has repeatedly died right after starting.
 const slowStart = 1e9
 
-// program says what a keeper starts.
-func (k *keeper) program(args []string) error {
+// program sets the command that the watchdog runs.
+func (k *watchdog) program(args []string) error {
 	path, err := unix.BytePtrFromString("/proc/self/exe")
 	if err != nil {
 		return err
@@ -42,17 +42,17 @@ func (k *keeper) program(args []string) error {
 	return nil
 }
 
-// keep makes a keeper: a child of the calling process that shares its descriptors. It returns its process id. The keeper isn't in
-// charge before its number is in shared.Charge.
+// forkWatchdog forks a watchdog that shares the caller's descriptor table, and returns its pid. The watchdog is not active
+// until its number is in shared.Charge.
 //
-// It is a fork without exec of a program of many threads, as package syscall does it: the child has one thread, no runtime and no
-// signals, and may call the kernel and nothing else.
-func keep(k *keeper) (int, error) {
+// This forks a multithreaded program without exec, as package syscall does. The child has one thread, no Go runtime and blocked
+// signals, so it may only make raw system calls.
+func forkWatchdog(k *watchdog) (int, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var all, before uint64 = ^uint64(0), 0
 	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&all)), uintptr(unsafe.Pointer(&before)), 8, 0, 0)
-	pid, errno := born(k)
+	pid, errno := forkChild(k)
 	_, _, _ = unix.RawSyscall6(unix.SYS_RT_SIGPROCMASK, unix.SIG_SETMASK, uintptr(unsafe.Pointer(&before)), 0, 8, 0, 0)
 	if errno != 0 {
 		return 0, fmt.Errorf("making the pager's keeper: %w", errno)
@@ -60,27 +60,27 @@ func keep(k *keeper) (int, error) {
 	return int(pid), nil
 }
 
-// born returns in the parent alone.
+// forkChild forks and returns only in the parent.
 //
 //go:noinline
 //go:norace
 //go:nosplit
-func born(k *keeper) (uintptr, unix.Errno) {
+func forkChild(k *watchdog) (uintptr, unix.Errno) {
 	pid, _, errno := unix.RawSyscall6(unix.SYS_CLONE, unix.CLONE_FILES|uintptr(unix.SIGCHLD), 0, 0, 0, 0, 0)
 	if errno != 0 || pid != 0 {
 		return pid, errno
 	}
-	k.live()
+	k.supervise()
 	return 0, 0
 }
 
-// live is the life of a keeper: it watches the pager until another keeper is in charge, and starts a new one when it ends. That
-// one makes a keeper of its own and puts it in charge by one write: so one of two that wait for the same end acts, never both.
+// supervise is the watchdog's main loop. It restarts the pager whenever it exits, until another watchdog becomes active. The
+// new pager forks its own watchdog and activates it with a single write, so only one of the two reacts to an exit.
 //
 //go:noinline
 //go:norace
 //go:nosplit
-func (k *keeper) live() {
+func (k *watchdog) supervise() {
 	watched := k.pager
 	for {
 		if ended(watched) {
@@ -98,18 +98,18 @@ func (k *keeper) live() {
 	}
 }
 
-// start starts a pager and returns the descriptor of its process; one that can't be watched is tried again.
+// start starts a pager and returns its pidfd. If the fork fails, the caller's loop retries.
 //
 //go:norace
 //go:nosplit
-func (k *keeper) start() int32 {
+func (k *watchdog) start() int32 {
 	pid, _, errno := unix.RawSyscall6(unix.SYS_CLONE, unix.CLONE_FILES|uintptr(unix.SIGCHLD), 0, 0, 0, 0, 0)
 	if errno != 0 {
 		rest()
-		return k.pager // which has ended: live comes here again
+		return k.pager // that process has exited, so the loop calls start again
 	}
 	if pid == 0 {
-		k.become()
+		k.execPager()
 	}
 	fd, _, errno := unix.RawSyscall6(unix.SYS_PIDFD_OPEN, pid, 0, 0, 0, 0, 0)
 	if errno != 0 {
@@ -118,12 +118,12 @@ func (k *keeper) start() int32 {
 	return int32(fd)
 }
 
-// become turns the child into a pager. Its table of descriptors becomes its own in exec, with all that is in it: no descriptor may
-// close then. The signals are let through again, and none is waiting.
+// execPager executes the pager in the child. Exec unshares the descriptor table and must not close any descriptor, so
+// close-on-exec is cleared first. Signals are unblocked again; none is pending.
 //
 //go:norace
 //go:nosplit
-func (k *keeper) become() {
+func (k *watchdog) execPager() {
 	for fd := uintptr(3); fd < maxDescriptors; fd++ {
 		_, _, _ = unix.RawSyscall6(unix.SYS_FCNTL, fd, unix.F_SETFD, 0, 0, 0, 0)
 	}
@@ -133,7 +133,7 @@ func (k *keeper) become() {
 	exit(1)
 }
 
-// ended waits a moment for the end of a process, and says whether it has come.
+// ended waits briefly for a process to exit and reports whether it did.
 //
 //go:norace
 //go:nosplit
@@ -159,5 +159,5 @@ func exit(code uintptr) {
 	}
 }
 
-// putInCharge makes the keeper with that number the one that acts.
-func putInCharge(s *shared, number uint32) { atomic.StoreUint32(&s.Charge, number) }
+// activateWatchdog activates the watchdog with the given number.
+func activateWatchdog(s *shared, number uint32) { atomic.StoreUint32(&s.Charge, number) }

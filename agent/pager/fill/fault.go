@@ -12,28 +12,28 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// owed is a page that somebody waits for and that couldn't be put there yet.
+// owed is a page fault that could not be resolved yet.
 type owed struct {
 	space *space
 	addr  uint64
 }
 
-// waiting is one whose content is absent from the store.
+// waiting is a page fault whose content has not reached the store.
 type waiting struct {
 	owed
 	slot pager.Slot
 	told bool
 }
 
-// around is what is filled in next when a page was asked for: who needs that will soon need its neighbours, and each that is there by then
-// saves two switches between processes. The kernel does the same for mapped files, with as much (fault_around_bytes, mm/memory.c).
-// While the pod has a [backlog] that takes a second fault there.
+// around is the size of the block that is filled next after a fault. The neighbouring pages are likely to be needed soon, and
+// each avoided fault saves two context switches. The kernel uses the same size for mapped files (fault_around_bytes,
+// mm/memory.c). During the [backlog] period, a block is filled only after its second fault.
 const around = 64 << 10
 
-// outOfMemory is how long to wait when there is none.
+// outOfMemory is the delay before a retry when memory is short.
 const outOfMemory = 10 * time.Millisecond
 
-// answer puts a page there that somebody waits for: what the store has, or zeros.
+// answer resolves a page fault with the page from the store, or with zeros.
 func (p *process) answer(s *space, addr uint64) {
 	slot, known := s.view.Lookup(addr)
 	if known && !p.store.Present(slot) {
@@ -60,7 +60,7 @@ func (p *process) answer(s *space, addr uint64) {
 			s.view.Drop(addr, 1)
 		}
 		p.wake(s, addr)
-	case errors.Is(err, unix.ENOENT): // the mapping has changed since; who still needs it faults again
+	case errors.Is(err, unix.ENOENT): // the mapping has changed; a thread that still needs the page faults again
 		p.wake(s, addr)
 	case errors.Is(err, unix.EAGAIN):
 		p.owed = append(p.owed, owed{s, addr})
@@ -68,7 +68,7 @@ func (p *process) answer(s *space, addr uint64) {
 		p.short = time.Now().Add(outOfMemory)
 		p.owed = append(p.owed, owed{s, addr})
 	case errors.Is(err, unix.ESRCH):
-		p.bury(s)
+		p.releaseSpace(s)
 	default:
 		p.fail(fmt.Errorf("putting page %#x into %s: %w", addr, s.name, err))
 	}
@@ -80,8 +80,8 @@ func (p *process) wake(s *space, addr uint64) {
 	}
 }
 
-// settle tries again what is owed.
-func (p *process) settle() {
+// retryFaults retries the unresolved faults.
+func (p *process) retryFaults() {
 	all := p.owed
 	p.owed = nil
 	for _, o := range all {
@@ -91,7 +91,7 @@ func (p *process) settle() {
 	}
 }
 
-// await notes that somebody waits for a page whose content isn't there.
+// await records a fault whose content has not arrived.
 func (p *process) await(s *space, addr uint64, slot pager.Slot) {
 	for _, w := range p.waiting {
 		if w.space == s && w.addr == addr {
@@ -101,7 +101,7 @@ func (p *process) await(s *space, addr uint64, slot pager.Slot) {
 	p.waiting = append(p.waiting, waiting{owed: owed{s, addr}, slot: slot})
 }
 
-// recheck answers those who wait for what is there now, or isn't owed any more.
+// recheck resolves the waiting faults whose content has arrived or is no longer needed.
 func (p *process) recheck() {
 	for _, w := range slices.Clone(p.waiting) {
 		if p.spaces[w.space.place] != w.space {
