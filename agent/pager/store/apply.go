@@ -7,8 +7,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// apply carries out an operation of the stream of memory. What a source that keeps to the rules of slots can't have sent is an
-// error: the table and the contents would disagree.
+// apply applies one operation of the memory stream. An operation that breaks the rules for slots is an error, because the table
+// and the contents would no longer match.
 func (s *Store) apply(op batch.Op) error {
 	s.drafted = false
 	switch op.Kind {
@@ -42,7 +42,7 @@ func (s *Store) apply(op batch.Op) error {
 	}
 }
 
-// pages stores the contents of a run of pages, in slots that follow one another.
+// pages stores the content of a run of pages in consecutive slots.
 func (s *Store) pages(r pager.Run, first pager.Slot, content []byte) error {
 	if err := s.vacate(r, first); err != nil {
 		return err
@@ -59,7 +59,7 @@ func (s *Store) pages(r pager.Run, first pager.Slot, content []byte) error {
 	return s.writeShared(r, content)
 }
 
-// delta stores a page whose content is that of another slot, or that which its own slot had, but for a patch.
+// delta stores a page that is encoded as a patch against a base slot, which may be its own.
 func (s *Store) delta(op batch.Op) error {
 	if op.Base != pager.Zero && (!s.slots.holds(op.Base) || *s.slots.hash(op.Base) == batch.Missing()) {
 		return fmt.Errorf("%w: a change to slot %d, which has no content", batch.ErrCorrupt, op.Base)
@@ -80,7 +80,7 @@ func (s *Store) delta(op batch.Op) error {
 	return s.pages(op.Run, op.Slot, page)
 }
 
-// refs gives a run of pages slots whose content is there.
+// refs points a run of pages to slots that already have content.
 func (s *Store) refs(r pager.Run, first pager.Slot) error {
 	for i := range r.Pages {
 		if slot := first + pager.Slot(i); !s.slots.holds(slot) {
@@ -93,7 +93,7 @@ func (s *Store) refs(r pager.Run, first pager.Slot) error {
 	return s.copyShared(r, first)
 }
 
-// absent gives a run of pages slots whose content comes after the store is sealed.
+// absent points a run of pages to slots whose content arrives after the store is sealed.
 func (s *Store) absent(r pager.Run, first pager.Slot) error {
 	if r.Space.Apart() {
 		return fmt.Errorf("%w: pages of shared memory %s come too late", batch.ErrCorrupt, r.Space)
@@ -107,7 +107,7 @@ func (s *Store) absent(r pager.Run, first pager.Slot) error {
 	return s.set(r, from(first))
 }
 
-// check compares the table with what it should add up to.
+// check compares the table's sum with the source's.
 func (s *Store) check(want batch.Sum) error {
 	if s.sum != want {
 		return fmt.Errorf("what has arrived of the pod's memory, %d pages, isn't what its source has, %d pages: their sums differ", s.sum.Entries, want.Entries)
@@ -115,13 +115,13 @@ func (s *Store) check(want batch.Sum) error {
 	return nil
 }
 
-// from numbers slots from first on.
+// from returns a function that yields consecutive slots, starting at first.
 func from(first pager.Slot) func(i int) pager.Slot {
 	return func(i int) pager.Slot { return first + pager.Slot(i) }
 }
 
-// vacate makes the slots from first on ready for the pages of a run: within the limit, and nobody's. Those that the pages have
-// themselves may be among them.
+// vacate prepares the slots starting at first for the pages of r. They must be within the limit, and no page outside r may
+// refer to them.
 func (s *Store) vacate(r pager.Run, first pager.Slot) error {
 	end := int64(first) + int64(r.Pages)
 	if end > int64(s.maxSlot())+1 {
@@ -137,7 +137,7 @@ func (s *Store) vacate(r pager.Run, first pager.Slot) error {
 	return nil
 }
 
-// set gives the pages of a run their slots.
+// set assigns slots to the pages of r.
 func (s *Store) set(r pager.Run, slot func(i int) pager.Slot) error {
 	sp := s.table.spaces[r.Space]
 	if sp == nil {
@@ -170,7 +170,7 @@ func (s *Store) set(r pager.Run, slot func(i int) pager.Slot) error {
 	return nil
 }
 
-// forget makes the pages of a run unknown.
+// forget removes the pages of r from the table.
 func (s *Store) forget(r pager.Run) {
 	if sp := s.table.spaces[r.Space]; sp != nil {
 		s.table.clear(sp, r, func(part []entry, addr uint64) {
@@ -182,7 +182,7 @@ func (s *Store) forget(r pager.Run) {
 	}
 }
 
-// keep and drop count what an entry that comes or goes means for its slot and for the sum.
+// keep and drop update the slot's reference count and the sum when an entry is added or removed.
 func (s *Store) keep(sp *space, e entry, addr uint64) {
 	hash := s.zero
 	if e != zero {
@@ -209,7 +209,7 @@ func (s *Store) drop(sp *space, e entry, addr uint64) {
 	s.sum.Remove(s.hasher, sp.key, addr, hash)
 }
 
-// write and read go by system calls: on a file system that is full a write to a mapping would be a SIGBUS.
+// write and read use system calls, because a write through a mapping raises SIGBUS on a full file system.
 func (s *Store) write(first pager.Slot, content []byte) error {
 	if _, err := s.file.WriteAt(content, int64(first)*pager.PageSize); err != nil {
 		return explain(fmt.Errorf("storing pages: %w", err), s.dir)

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// bitmap is a bit a number in a mapped file that several processes may share.
+// bitmap is a bit array in a mapped file that several processes may share.
 type bitmap struct {
 	data  []byte
 	words []uint32
@@ -17,8 +17,8 @@ type bitmap struct {
 
 func bitmapSize(n int) int { return (n + 31) / 32 * 4 }
 
-// createBitmap makes the file of n bits, all 0. Its blocks are allocated: a write to a mapping would otherwise be a SIGBUS once
-// the file system is full.
+// createBitmap creates a file of n zero bits. It allocates the blocks, because a write through a mapping raises SIGBUS on a
+// full file system.
 func createBitmap(path string, n int) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
 	if err != nil {
@@ -28,14 +28,14 @@ func createBitmap(path string, n int) error {
 	return reserve(f, int64(max(bitmapSize(n), 4)))
 }
 
-// reserve makes a file that large, with all its blocks.
+// reserve extends f to size and allocates all its blocks.
 func reserve(f *os.File, size int64) error {
 	for {
 		switch err := unix.Fallocate(int(f.Fd()), 0, 0, size); err {
 		case nil:
 			return nil
 		case unix.EINTR:
-		case unix.EOPNOTSUPP: // on NFS, say
+		case unix.EOPNOTSUPP: // for example on NFS
 			_, err := f.WriteAt(make([]byte, size), 0)
 			return err
 		default:
@@ -60,12 +60,12 @@ func (b *bitmap) get(i uint32) bool {
 	return atomic.LoadUint32(&b.words[i/32])&(1<<(i%32)) != 0
 }
 
-// set sets bit i and says whether it was 0.
+// set sets bit i and reports whether it was 0.
 func (b *bitmap) set(i uint32) bool {
 	return atomic.OrUint32(&b.words[i/32], 1<<(i%32))&(1<<(i%32)) == 0
 }
 
-// count is how many bits are set.
+// count returns the number of set bits.
 func (b *bitmap) count() int {
 	n := 0
 	for i := range b.words {
@@ -74,7 +74,7 @@ func (b *bitmap) count() int {
 	return n
 }
 
-// countIn is how many of the bits from..to-1 are set.
+// countIn returns the number of set bits in [from, to).
 func (b *bitmap) countIn(from, to uint32) int {
 	n := 0
 	for i := from; i < to; {

@@ -10,8 +10,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// The file of a table is a header, then the records of the spaces, the extents, the entries and the names, each an array. It
-// is mapped, not read, so that a table of any size opens at once and takes no memory of its own.
+// A table file is a header followed by four arrays: space records, extents, entries and names. It is mapped rather than read,
+// so a table of any size opens quickly and needs no extra memory.
 const (
 	magic   = 0x656c626174767264 // "drvtable"
 	version = 1
@@ -23,17 +23,17 @@ type header struct {
 	Spaces   uint32
 	Extents  uint32
 	Entries  uint32
-	Slots    uint32 // one more than the highest
+	Slots    uint32 // highest slot plus one
 	Names    uint32 // bytes
-	Absent   uint32 // slots that had no content when it was sealed
+	Absent   uint32 // slots without content when the store was sealed
 	_        uint32
-	Checksum uint64 // xxh3 of all the file, this field being 0
+	Checksum uint64 // xxh3 of the whole file with this field set to 0
 }
 
-// spaceRecord is a space: its extents and its entries are adjacent each. Spaces stand in order of container and pid.
+// spaceRecord describes a space. Its extents and its entries are each contiguous. Records are sorted by container and pid.
 type spaceRecord struct {
 	Pid         int64
-	Name        uint32 // of the container: where it begins among the names
+	Name        uint32 // offset of the container's name in the names
 	NameLen     uint32
 	FirstExtent uint32
 	Extents     uint32
@@ -61,7 +61,7 @@ func (h *header) size() int {
 	return headerSize + int(h.Spaces)*spaceSize + int(h.Extents)*extentSize + int(h.Entries)*entrySize + int(h.Names)
 }
 
-// layout is the arrays of a file of a table.
+// layout holds the arrays of a table file.
 type layout struct {
 	header  *header
 	spaces  []spaceRecord
@@ -70,8 +70,8 @@ type layout struct {
 	names   []byte
 }
 
-// at is the value at an offset of a mapping. It is aligned: a mapping begins a page, and the arrays lie in order of falling
-// alignment.
+// at returns a pointer to the value at offset in a mapping. It is aligned because a mapping starts on a page boundary and the
+// arrays are ordered by decreasing alignment.
 func at[T any](data []byte, offset int) *T { return (*T)(unsafe.Pointer(&data[offset])) }
 
 func array[T any](data []byte, offset int, n uint32) []T {
@@ -81,7 +81,7 @@ func array[T any](data []byte, offset int, n uint32) []T {
 	return unsafe.Slice(at[T](data, offset), n)
 }
 
-// over cuts data, whose header is right, into its arrays.
+// over splits data, whose header must be valid, into its arrays.
 func over(data []byte) layout {
 	h := at[header](data, 0)
 	l, offset := layout{header: h}, headerSize
@@ -95,7 +95,7 @@ func over(data []byte) layout {
 	return l
 }
 
-// parts are the bytes of the file, one part after the other.
+// parts returns the sections of the file in order.
 func (l layout) parts() [][]byte {
 	return [][]byte{bytesOf(unsafe.Slice(l.header, 1)), bytesOf(l.spaces), bytesOf(l.extents), bytesOf(l.entries), l.names}
 }
@@ -118,7 +118,8 @@ func (l layout) checksum() uint64 {
 	return h.Sum64()
 }
 
-// parse checks data and cuts it into its arrays. It goes by the checksum: the file is our own and never crosses the wire.
+// parse validates data and splits it into its arrays. The checksum is enough, because the file is written locally and never
+// sent.
 func parse(data []byte) (layout, error) {
 	if len(data) < headerSize {
 		return layout{}, fmt.Errorf("it has %d bytes, fewer than its header", len(data))

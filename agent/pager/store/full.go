@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FullError says that a store had no room for what was to be stored. Nothing but this store is concerned.
+// FullError reports that a store ran out of space. Other stores are not affected.
 type FullError struct {
 	Dir   string
-	Limit int64 // bytes of contents that the store may take, if that was the reason
-	Err   error // what the file system said, if that was it
+	Limit int64 // the store's limit in bytes, if that was exceeded
+	Err   error // the file system's error, if that was full
 }
 
-// Error is why, and what to do: it crosses to the source of the move as text.
+// Error includes the fix, because the error reaches the source of the move as text.
 func (e *FullError) Error() string {
 	why := fmt.Sprintf("the pod's memory needs more than the %d MiB that the page store %s may take", e.Limit>>20, e.Dir)
 	if e.Err != nil {
@@ -23,7 +23,7 @@ func (e *FullError) Error() string {
 	return why + ": " + e.Cure()
 }
 
-// Cure is what the operator of the target can do about it.
+// Cure returns the fix to suggest to the target's operator.
 func (e *FullError) Cure() string {
 	if e.Err != nil {
 		return "free some of it, or set pageStore.dir to a directory on a larger one (df shows their sizes), then move the pod again"
@@ -31,10 +31,10 @@ func (e *FullError) Cure() string {
 	return "raise pageStore.limit at the target, or move the pod to a node with more room"
 }
 
-// Unwrap returns what the file system said.
+// Unwrap returns the file system's error.
 func (e *FullError) Unwrap() error { return e.Err }
 
-// explain makes a *FullError of what the file system says if it is full.
+// explain converts an out-of-space or quota error to a *FullError.
 func explain(err error, dir string) error {
 	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
 		return &FullError{Dir: dir, Err: err}

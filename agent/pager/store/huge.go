@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// hugeFlags are those of memfd_create(2) for pages of that size, in bytes.
+// hugeFlags returns the memfd_create(2) flags for a page size in bytes.
 func hugeFlags(size int64) int {
 	if size == pager.PageSize {
 		return 0
@@ -22,12 +22,12 @@ func hugeFlags(size int64) int {
 	return unix.MFD_HUGETLB | bits.TrailingZeros64(uint64(size))<<unix.MFD_HUGE_SHIFT
 }
 
-// hugeFile is a memfd of huge pages, of which the kernel has neither write(2) nor holes that are smaller than a page.
+// hugeFile is a memfd of huge pages. The kernel supports neither write(2) on it nor holes smaller than a page.
 type hugeFile struct {
 	*os.File
 	page    int64            // bytes
-	taken   map[int64]bool   // from the host's pool, by their offsets
-	windows map[int64][]byte // mappings, by their offsets
+	taken   map[int64]bool   // offsets of the pages allocated from the host's pool
+	windows map[int64][]byte // mappings by offset
 }
 
 func newHugeFile(f *os.File, page int64) *hugeFile {
@@ -49,7 +49,7 @@ func (f *hugeFile) WriteAt(content []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// take gets a page from the host's pool before it is touched: if there were none, that would be a SIGBUS.
+// take allocates a page from the host's pool before it is touched. Touching it with an empty pool would raise SIGBUS.
 func (f *hugeFile) take(offset int64) error {
 	if f.taken[offset] {
 		return nil
@@ -62,7 +62,8 @@ func (f *hugeFile) take(offset int64) error {
 	return err
 }
 
-// mapped is the memory from an offset on, at least to the end of its page. It stays mapped: to map it takes ten times as long as to write 4 KiB.
+// mapped returns the memory from offset to at least the end of its page. Mappings are cached, because creating one takes ten
+// times as long as writing 4 KiB.
 func (f *hugeFile) mapped(offset int64) ([]byte, error) {
 	size := max(f.page, 1<<30)
 	first := offset - offset%size
@@ -76,18 +77,18 @@ func (f *hugeFile) mapped(offset int64) ([]byte, error) {
 	return f.windows[first][offset-first:], nil
 }
 
-// unmap lets go of its mappings. f may be nil.
+// unmap removes the mappings. f may be nil.
 func (f *hugeFile) unmap() {
 	if f == nil {
 		return
 	}
 	for first, window := range f.windows {
-		_ = unix.Munmap(window) // never fails for all of a mapping of ours
+		_ = unix.Munmap(window) // never fails for a whole mapping that we created
 		delete(f.windows, first)
 	}
 }
 
-// punch gives back the pages that are in a range, and clears what it has of others.
+// punch frees the pages that lie fully in a range and zeroes the rest of the range.
 func (f *hugeFile) punch(offset, length int64) error {
 	if err := (smallFile{f.File}).punch(offset, length); err != nil {
 		return err
@@ -100,7 +101,7 @@ func (f *hugeFile) punch(offset, length int64) error {
 		}
 		for end := at + size; at < end; at += pager.PageSize {
 			n, err := f.ReadAt(content[:], at)
-			if slices.ContainsFunc(content[:n], func(b byte) bool { return b != 0 }) { // Linux 5.19 has done that
+			if slices.ContainsFunc(content[:n], func(b byte) bool { return b != 0 }) { // Linux 5.19 and later have zeroed it
 				clear(content[:])
 				_, err = f.WriteAt(content[:], at)
 			}
@@ -112,7 +113,7 @@ func (f *hugeFile) punch(offset, length int64) error {
 	return nil
 }
 
-// parts are offset and length of what each page has of a range.
+// parts splits a range at page boundaries and yields the offset and length of each part.
 func (f *hugeFile) parts(offset, length int64) iter.Seq2[int64, int64] {
 	return func(yield func(int64, int64) bool) {
 		for end := offset + length; offset < end; {

@@ -12,10 +12,10 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Image reads one image from r, a stream of its own, and writes it to w, with what it shares with the pod's memory taken from the
-// store. It waits until the memory has arrived that it needs, and so it must not be called by who is to call Receive. It returns
-// the size of the image and its SHA-256, having compared that with the source's; what w has after an error is of no use. How much it may
-// write is for w to limit. It may be called while others are, until the store is sealed or closed.
+// Image reads one image stream from r and writes the image to w. Pages that the image shares with the pod's memory come from
+// the store. Image blocks until those have arrived, so it must not run on the goroutine that calls Receive. It returns the size
+// and the SHA-256 of the image, both verified against the source's. After an error, discard what was written. Limiting the size
+// is up to w. Image may be called concurrently until the store is sealed or closed.
 func (s *Store) Image(r io.Reader, w io.Writer) (size int64, digest []byte, err error) {
 	sum := sha256.New()
 	if size, err = s.image(r, w, sum); err != nil {
@@ -24,14 +24,14 @@ func (s *Store) Image(r io.Reader, w io.Writer) (size int64, digest []byte, err 
 	return size, sum.Sum(nil), nil
 }
 
-// kit is what the receiving of an image needs of memory. There are hundreds, and most are small.
+// kit holds the reusable buffers for receiving an image. A dump has hundreds of images, mostly small.
 type kit struct {
 	decoder *batch.Decoder
 	out     *bufio.Writer
-	pages   []byte // of copyPages; nil until they are needed
+	pages   []byte // holds copyPages pages; allocated on first use
 }
 
-// kit returns one that is free, to read from r and write to w.
+// kit returns a pooled or new kit that reads from r and writes to w.
 func (s *Store) kit(r io.Reader, w io.Writer) (*kit, error) {
 	if k, ok := s.kits.Get().(*kit); ok {
 		k.decoder.Reset(r)
@@ -81,7 +81,7 @@ func (s *Store) image(r io.Reader, w io.Writer, digest hash.Hash) (int64, error)
 // copyPages is how many pages of an image are copied at once.
 const copyPages = 64
 
-// copy writes the content of n slots from first on; of Zero, n pages of zeros.
+// copy writes the content of n slots starting at first, or n zero pages if first is Zero.
 func (s *Store) copy(w io.Writer, first pager.Slot, n uint64, k *kit) error {
 	if k.pages == nil {
 		k.pages = make([]byte, copyPages*pager.PageSize)
@@ -103,7 +103,7 @@ func (s *Store) copy(w io.Writer, first pager.Slot, n uint64, k *kit) error {
 	return nil
 }
 
-// counter counts what it passes on.
+// counter counts the bytes written through it.
 type counter struct {
 	w io.Writer
 	n int64

@@ -10,14 +10,14 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// layout brings the table, which has so many entries, into the form of its file. The arrays of l are used again.
+// layout converts the table, which has the given number of entries, to its file format. It reuses the arrays of l.
 func (t *table) layout(l *layout, entries uint64) error {
 	if entries > math.MaxUint32 {
 		return errors.New("the table has more than 4 G entries")
 	}
 	l.header = &header{Magic: magic, Version: version}
 	l.spaces, l.extents, l.entries, l.names = l.spaces[:0], l.extents[:0], l.entries[:0], l.names[:0]
-	if cap(l.entries) < int(entries) { // with room for what the next rounds add
+	if cap(l.entries) < int(entries) { // with spare capacity for later rounds
 		l.entries = make([]pager.Slot, 0, entries+entries/64)
 	}
 	for _, s := range slices.SortedFunc(maps.Keys(t.spaces), compare) {
@@ -36,13 +36,13 @@ func (t *table) layout(l *layout, entries uint64) error {
 	return nil
 }
 
-// placed is a leaf and where it belongs.
+// placed is a leaf and its key.
 type placed struct {
 	key  uint64
 	leaf uint32
 }
 
-// inOrder returns the leaves of a space. From one round to the next they are mostly the same.
+// inOrder returns the leaves of a space sorted by key. The result is cached, because it rarely changes between rounds.
 func (sp *space) inOrder() []placed {
 	differs := func(p placed) bool { n, there := sp.leaves[p.key]; return !there || n != p.leaf }
 	if len(sp.sorted) == len(sp.leaves) && !slices.ContainsFunc(sp.sorted, differs) {
@@ -56,7 +56,7 @@ func (sp *space) inOrder() []placed {
 	return sp.sorted
 }
 
-// add appends the pages of a leaf that begins at addr. The extents of its space begin at first.
+// add appends the pages of the leaf at addr. first is the index of its space's first extent.
 func (l *layout) add(from *leaf, addr uint64, first int) {
 	for i := 0; i < leafPages; i++ {
 		if from[i] == unknown {

@@ -9,21 +9,22 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// bootID names the present boot of the host: proc_sys_kernel(5).
+// bootID identifies the current boot of the host; see proc_sys_kernel(5).
 const bootID = "/proc/sys/kernel/random/boot_id"
 
-// Lend readies a sealed store for a restore. If another one has had it, it owes all of its pages again, and what else is in its directory is
-// removed: nobody may have it open then, and nothing of it may have been punched. Whoever is killed in it leaves a store that can be lent again.
+// Lend prepares a sealed store for a restore. If an earlier restore used the store, all pages become pending again and other
+// files in the directory are removed. In that case the store must not be open or have been punched. If Lend is interrupted, it
+// can be called again.
 func Lend(dir string) error {
-	if err := lend(dir); err != nil {
+	if err := prepareRestore(dir); err != nil {
 		return fmt.Errorf("readying the page store: %w", err)
 	}
 	return nil
 }
 
-func lend(dir string) error {
-	lent := filepath.Join(dir, bootFile)
-	if _, err := os.Stat(lent); err == nil {
+func prepareRestore(dir string) error {
+	bootPath := filepath.Join(dir, bootFile)
+	if _, err := os.Stat(bootPath); err == nil {
 		if err := rewind(dir); err != nil {
 			return err
 		}
@@ -32,10 +33,10 @@ func lend(dir string) error {
 	if err != nil {
 		return err
 	}
-	return durable.Replace(lent, boot, 0o600)
+	return durable.Replace(bootPath, boot, 0o600)
 }
 
-// OutlivedHost says whether the host went down since a store was lent. One that is on a disk then owes memory to processes that are gone.
+// OutlivedHost reports whether the host has rebooted since [Lend]. If so, the processes that the store was serving are gone.
 func OutlivedHost(dir string) bool {
 	began, err := os.ReadFile(filepath.Join(dir, bootFile))
 	now, failed := os.ReadFile(bootID)
@@ -54,7 +55,7 @@ func rewind(dir string) error {
 	}
 	for _, f := range files {
 		switch f.Name() {
-		case pagesFile, tableFile, presentFile, goneFile, bootFile: // without the last, the next restore would take this for done
+		case pagesFile, tableFile, presentFile, goneFile, bootFile: // keep bootFile, or an interrupted rewind would not be repeated
 		default:
 			if err := os.Remove(filepath.Join(dir, f.Name())); err != nil {
 				return err

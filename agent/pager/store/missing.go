@@ -7,9 +7,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Missing is the first run of pages, in the order of the table and from its entry from on, whose content isn't there: at most limit
-// of them, where they were when the store was sealed, and the entry behind the last. Unless all is set, pages are left out that the
-// process of the table doesn't want any more; one that was forked since may.
+// Missing returns the first run of at most limit pages without content, in table order starting at entry from. Addresses are
+// those at the time of sealing. next is the entry after the run. Unless all is set, Missing skips pages that the restored
+// process no longer needs, although a forked child may still need them.
 func (s *Sealed) Missing(from uint32, limit int, all bool) (run pager.Run, next uint32, ok bool) {
 	wanted := func(entry uint32) bool {
 		return !s.Present(s.table.entries[entry]) && (all || !s.gone.get(entry))
@@ -39,7 +39,7 @@ func (s *Sealed) Missing(from uint32, limit int, all bool) (run pager.Run, next 
 	return pager.Run{}, 0, false
 }
 
-// Origin is where the page of a slot was when the store was sealed, as its entry in the table, from which on Missing may be asked.
+// Origin returns the first table entry that refers to slot, for use as the start of Missing.
 func (s *Sealed) Origin(slot pager.Slot) (entry uint32, ok bool) {
 	i := slices.Index(s.table.entries, slot)
 	return uint32(max(i, 0)), i >= 0

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// countOwed counts each page that the view owes as one that has its slot. The caller holds changing.
+// countOwed adds a reference to the slot of each pending page of the view. The caller holds changing.
 func (v *View) countOwed(refs *pager.Counts) {
 	gone, base := v.bits()
 	for _, r := range v.runs {
@@ -21,7 +21,7 @@ func (v *View) countOwed(refs *pager.Counts) {
 	}
 }
 
-// count counts the references to all slots, and finds those that have none. The caller holds changing.
+// count builds the reference counts on first use and collects the unreferenced slots. The caller holds changing.
 func (s *Sealed) count() {
 	if s.refs != nil {
 		return
@@ -39,15 +39,15 @@ func (s *Sealed) count() {
 	}
 }
 
-// release takes back a reference to a slot, once they are counted. The caller holds changing.
+// release drops a reference to a slot, if the counts have been built. The caller holds changing.
 func (s *Sealed) release(slot pager.Slot) {
 	if s.refs != nil && s.refs.Drop(slot) {
 		s.idle = append(s.idle, slot)
 	}
 }
 
-// Punch gives the memory of contents back that no view owes any more. It may be called at any time; how often is for the caller
-// to choose, between system calls and memory. The first call takes the longer the more memory there is, some 5 ms a GiB.
+// Punch frees the content that no view needs any more. It may be called at any time; calling it more often trades system calls
+// for memory. The first call takes about 5 ms per GiB.
 func (s *Sealed) Punch() error {
 	s.changing.Lock()
 	s.count()
@@ -63,7 +63,7 @@ func (s *Sealed) Punch() error {
 		const mode = unix.FALLOC_FL_PUNCH_HOLE | unix.FALLOC_FL_KEEP_SIZE
 		err := unix.Fallocate(int(s.file.Fd()), mode, int64(idle[0])*pager.PageSize, int64(n)*pager.PageSize)
 		if err == unix.EOPNOTSUPP {
-			return nil // then it is given back when the store is removed
+			return nil // the space is freed when the store is removed
 		}
 		if err != nil && err != unix.EINTR {
 			return fmt.Errorf("giving back pages of the store: %w", err)

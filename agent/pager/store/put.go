@@ -6,9 +6,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Put adds the content of pages that were absent, as they stood in space when the store was sealed: a whole number of pages from
-// addr on. It writes what is absent of them and leaves alone what is there or isn't known, so it may be called again with the
-// same. When it returns, Present says so in every process that has the store open.
+// Put stores the content of absent pages. content is a whole number of pages at addr, their address in space when the store was
+// sealed. Put skips pages that are present or unknown, so it is idempotent. When it returns, Present reports the pages in every
+// process that has the store open.
 func (s *Sealed) Put(space pager.Space, addr uint64, content []byte) error {
 	i, ok := s.search(space)
 	if !ok {

@@ -11,11 +11,11 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Receive stores what comes from r until the stream ends. Another one of the same sender may follow, which goes on from there. But after a
-// stream that was cut off nobody knows what of its last frame was applied: the move begins anew with another store. It returns early if ctx
-// ends only when r does too: the caller closes it.
+// Receive stores the stream from r until it ends. The same sender may continue with another stream. If a stream is cut off, the
+// sender cannot know how much was applied, so the move must restart with a new store. Cancelling ctx does not interrupt a read:
+// the caller must close r too.
 //
-// An error is one of this stream and leaves the store to be removed. A *FullError says that there was no room.
+// After an error the store can only be removed. A *FullError means that it ran out of space.
 func (s *Store) Receive(ctx context.Context, r io.Reader) error {
 	s.mu.Lock()
 	if s.begun && (!s.ended || s.failed != nil) {
@@ -35,14 +35,14 @@ func (s *Store) Receive(ctx context.Context, r io.Reader) error {
 	return err
 }
 
-// Replay is Receive of a stream that others follow. What the store is then is written down only after them.
+// Replay is like Receive for a stream that others will follow. It skips writing the table files after each round.
 func (s *Store) Replay(ctx context.Context, r io.Reader) error {
 	s.replaying = true
 	defer func() { s.replaying = false }()
 	return s.Receive(ctx, r)
 }
 
-// Expect says that another stream follows, for whose content images wait.
+// Expect announces another stream, so that images wait for its content.
 func (s *Store) Expect() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,7 +50,7 @@ func (s *Store) Expect() {
 }
 
 func (s *Store) receive(ctx context.Context, r io.Reader) error {
-	d, err := batch.NewDecoder(r, math.MaxUint32-1) // the limit is ours, with an error of its own
+	d, err := batch.NewDecoder(r, math.MaxUint32-1) // the store checks its own limit, with a better error
 	if err != nil {
 		return err
 	}
@@ -79,7 +79,7 @@ func (s *Store) receive(ctx context.Context, r io.Reader) error {
 	return ctx.Err()
 }
 
-// unexpected makes an end where none may be an error.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -87,7 +87,7 @@ func unexpected(err error) error {
 	return err
 }
 
-// progress lets images go on that wait for that many frames.
+// progress records the number of applied frames and wakes the images that wait for them.
 func (s *Store) progress(frames uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -97,7 +97,7 @@ func (s *Store) progress(frames uint64) {
 	}
 }
 
-// await waits until so many frames of the stream are done.
+// await blocks until the given number of frames have been applied.
 func (s *Store) await(frames uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -11,9 +11,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Seal completes a store whose stream has ended, if it adds up to sum: from now on it can be opened, by any process, and whatever
-// becomes of this one. Every content was hashed when it arrived, and the table was written when the last round had ended: so this
-// takes no longer the more memory there is.
+// Seal verifies the store against sum and finishes it. The stream must have ended. Any process can then open the store, even
+// after this one exits. Seal's duration does not depend on the amount of memory, because pages were hashed on arrival and the
+// table was written after the last round.
 func (s *Store) Seal(sum batch.Sum) error {
 	s.mu.Lock()
 	ended, failed := s.ended, s.failed
@@ -30,9 +30,8 @@ func (s *Store) Seal(sum batch.Sum) error {
 	return nil
 }
 
-// seal gives the files of the table their names, the table itself last: there is a sealed store when there is a table. Nothing
-// is synced: it has to outlive the agent, which a written file does. After the loss of the host there would be no pod to be
-// restored from it.
+// seal renames the table files into place. The table comes last, because its presence marks the store as sealed. Nothing is
+// synced: the files only have to survive an agent restart, and after a host crash there is no pod to restore from them.
 func (s *Store) seal() error {
 	if !s.drafted {
 		if err := s.draft(); err != nil {
@@ -52,8 +51,8 @@ func (s *Store) seal() error {
 	return nil
 }
 
-// draft writes the files of the table under other names. It is done after each round, though only the last one's are needed: then the
-// pod stands still, and to write files again that have their memory already takes a fifth of the time.
+// draft writes the table files under temporary names. It runs after every round although only the last result is used. The pod
+// is frozen for the last round, and rewriting files whose memory is already allocated takes a fifth of the time.
 func (s *Store) draft() error {
 	l := &s.layout
 	if err := s.table.layout(l, s.sum.Entries); err != nil {
@@ -61,7 +60,7 @@ func (s *Store) draft() error {
 	}
 	l.header.Slots, l.header.Absent = s.slots.end, s.slots.absentees
 	l.header.Checksum = l.checksum()
-	if err := os.Truncate(s.file.Name(), int64(l.header.Slots)*pager.PageSize); err != nil { // absent slots may be at its end
+	if err := os.Truncate(s.file.Name(), int64(l.header.Slots)*pager.PageSize); err != nil { // the last slots may be absent
 		return err
 	}
 	if err := writeGone(s.path(goneFile+newSuffix), l.entries); err != nil {
@@ -98,7 +97,8 @@ func writeTable(path string, l *layout) error {
 	return errors.Join(f.Truncate(int64(l.header.size())), f.Close())
 }
 
-// writeGone makes the file of what isn't owed: at first pages of zeros, which is what a page is of which nothing is known.
+// writeGone creates the bitmap of pages that are not pending. Initially these are the zero pages, since an unknown page reads
+// as zeros anyway.
 func writeGone(path string, entries []pager.Slot) error {
 	return writeBitmap(path, len(entries), func(b *bitmap) {
 		for i, slot := range entries {
@@ -109,7 +109,7 @@ func writeGone(path string, entries []pager.Slot) error {
 	})
 }
 
-// writeBitmap makes a file of n bits, of which those are 1 that fill sets.
+// writeBitmap creates a file of n bits and calls fill to set them.
 func writeBitmap(path string, n int, fill func(*bitmap)) error {
 	if err := createBitmap(path, n); err != nil {
 		return err

@@ -25,30 +25,29 @@ const (
 	wipedFile   = "wiped"
 	bootFile    = "boot"
 	viewPrefix  = "view-"
-	newSuffix   = ".new" // of a file that isn't whole yet
+	newSuffix   = ".new" // marks an incomplete file
 )
 
-// Sealed is a store that is complete: the table is final, and what content is there doesn't change. The pager answers faults
-// from it; after a post-copy resume the agent has it open at the same time and adds what was absent. Its methods may be called
-// concurrently.
+// Sealed is a finished store: its table is final, and content that is present never changes. The pager serves faults from it.
+// After a post-copy resume, the agent also has it open to add the absent pages. It is safe for concurrent use.
 type Sealed struct {
 	dir     string
 	table   layout
 	mapping []byte   // of the table
 	file    *os.File // of the contents
-	present *bitmap  // a bit a slot; nil if all content is there
-	gone    *bitmap  // a bit an entry
+	present *bitmap  // one bit per slot; nil if all content is present
+	gone    *bitmap  // one bit per entry
 
-	changing sync.Mutex    // held by who changes what is owed; taken before mu
-	refs     *pager.Counts // guarded by changing; nil until they are first needed
-	idle     []pager.Slot  // guarded by changing: slots to which nothing refers any more and whose memory wasn't given back
+	changing sync.Mutex    // held while changing which pages are pending; lock before mu
+	refs     *pager.Counts // guarded by changing; built on first use
+	idle     []pager.Slot  // guarded by changing: unreferenced slots that have not been punched yet
 
 	mu    sync.RWMutex
 	views map[int]*View // guarded by mu
-	next  int           // guarded by mu: the number of the next view
+	next  int           // guarded by mu: ID of the next view
 }
 
-// Open opens the sealed store in dir. The error is fs.ErrNotExist if there is none, or one that wasn't sealed. The caller closes it.
+// Open opens the sealed store in dir. It returns fs.ErrNotExist if the store is missing or unsealed. The caller must close it.
 func Open(dir string) (*Sealed, error) {
 	s := &Sealed{dir: dir, views: map[int]*View{}}
 	if err := s.open(); err != nil {
@@ -79,7 +78,7 @@ func (s *Sealed) open() (err error) {
 	return s.openViews()
 }
 
-// Complete says whether the store in dir had all contents when it was sealed. To know only that it needn't be opened.
+// Complete reports whether the store in dir had all content when it was sealed. It reads only the table's header.
 func Complete(dir string) (bool, error) {
 	f, err := os.Open(filepath.Join(dir, tableFile))
 	if err != nil {
@@ -93,7 +92,7 @@ func Complete(dir string) (bool, error) {
 	return head.Absent == 0, nil
 }
 
-// Close unmaps and closes all that is open. What was returned of the mappings must not be touched any more.
+// Close unmaps and closes all files. Values that point into the mappings must not be used afterwards.
 func (s *Sealed) Close() error {
 	var errs []error
 	for _, v := range s.views {
@@ -114,7 +113,7 @@ func (s *Sealed) Close() error {
 	return errors.Join(errs...)
 }
 
-// Spaces are the address spaces of which the store knows pages, in order of container and pid.
+// Spaces returns the address spaces in the store, sorted by container and pid.
 func (s *Sealed) Spaces() []pager.Space {
 	spaces := make([]pager.Space, len(s.table.spaces))
 	for i, rec := range s.table.spaces {
@@ -123,8 +122,7 @@ func (s *Sealed) Spaces() []pager.Space {
 	return spaces
 }
 
-// Covers says whether the store was given every page of r when it was sealed, whatever has become of them since; if it wasn't,
-// which is the first.
+// Covers reports whether the table had every page of r when the store was sealed. If not, it returns the first missing address.
 func (s *Sealed) Covers(r pager.Run) (missing uint64, ok bool) {
 	i, known := s.search(r.Space)
 	if !known {
@@ -141,7 +139,7 @@ func (s *Sealed) Covers(r pager.Run) (missing uint64, ok bool) {
 	return 0, true
 }
 
-// Touches says whether the store was given any page of r when it was sealed.
+// Touches reports whether the table had any page of r when the store was sealed.
 func (s *Sealed) Touches(r pager.Run) bool {
 	i, known := s.search(r.Space)
 	if !known {
@@ -152,11 +150,11 @@ func (s *Sealed) Touches(r pager.Run) bool {
 	return n < len(extents) && extents[n].Start < r.End()
 }
 
-// Entries is how many pages of all spaces the store knew when it was sealed.
+// Entries returns the number of pages in the table, across all spaces.
 func (s *Sealed) Entries() int { return int(s.table.header.Entries) }
 
-// Read reads the contents of adjacent slots, as many as into holds. That of a slot that isn't present, or that no view owes any more, reads
-// as zeros. (The contents aren't mapped: whoever looks at thousands that lie anywhere would wait for a page fault of his own each time.)
+// Read fills into with the content of consecutive slots. A slot that is absent, or that no view needs any more, may read as
+// zeros. The contents are not mapped, because reading thousands of scattered slots would cost a page fault each.
 func (s *Sealed) Read(slot pager.Slot, into []byte) error {
 	if _, err := s.file.ReadAt(into, int64(slot)*pager.PageSize); err != nil {
 		return fmt.Errorf("reading the page store: %w", err)
@@ -164,12 +162,12 @@ func (s *Sealed) Read(slot pager.Slot, into []byte) error {
 	return nil
 }
 
-// Present says whether the content of a slot is there. It can become true only by Put, in this process or in another.
+// Present reports whether the content of a slot has arrived. Only Put, in any process, can make it true after sealing.
 func (s *Sealed) Present(slot pager.Slot) bool {
 	return s.present == nil || s.present.get(uint32(slot))
 }
 
-// Absent is how many slots have no content yet.
+// Absent returns the number of slots that have no content yet.
 func (s *Sealed) Absent() int {
 	if s.present == nil {
 		return 0
@@ -177,10 +175,10 @@ func (s *Sealed) Absent() int {
 	return int(s.table.header.Slots) - s.present.count()
 }
 
-// Remove removes a store, sealed or not, or what is left of one. It is no error if there is none. Who has it open keeps what is
-// mapped until he closes it.
+// Remove removes a store, whether it is sealed, unsealed or partly removed. A missing store is not an error. A process that has
+// it open keeps its mappings until it closes the store.
 func Remove(dir string) error {
-	// These first: whoever is killed after them leaves no store, and next to nothing.
+	// Remove these first, so that an interrupted removal leaves no valid store and uses almost no space.
 	for _, name := range []string{tableFile, pagesFile} {
 		if err := os.Remove(filepath.Join(dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTDIR) {
 			return fmt.Errorf("removing the page store: %w", err)

@@ -12,14 +12,14 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/sysv"
 )
 
-// segment has the pages of a segment of System V memory. No file can take the place of one, so it is made where the pod will look for it. While
-// that can't be, a memfd stands in.
+// segment holds the pages of a System V segment. A file cannot replace a segment, so the segment is created directly in the
+// pod's IPC namespace. Until that is possible, the pages go to a memfd.
 type segment struct {
 	smallFile
-	placed bool // it is the segment itself
+	placed bool // the file is the real segment
 }
 
-// PlaceSegments makes the segments that aren't there yet in the pod's IPC namespace, which is at that path and has no process.
+// PlaceSegments creates the remaining segments in the pod's IPC namespace at path ipc, which must have no processes yet.
 func (m *Shared) PlaceSegments(ipc string) error {
 	m.places.IPC = ipc
 	for of, s := range m.segments {
@@ -33,13 +33,13 @@ func (m *Shared) PlaceSegments(ipc string) error {
 		if err := moveSparse(f, s.File); err != nil {
 			return errors.Join(fmt.Errorf("filling System V segment %d: %w", of.ID, err), f.Close())
 		}
-		_ = s.Close() // nothing is left in it
+		_ = s.Close() // it is empty now
 		s.File, s.placed = f, true
 	}
 	return nil
 }
 
-// place makes a segment in the pod's namespace, instead of one that an earlier attempt has left.
+// place creates a segment in the pod's namespace, replacing any that an earlier attempt left.
 func (m *Shared) place(of pager.Segment) (f *os.File, err error) {
 	if m.ipc == nil {
 		if m.ipc, err = sysv.Open(m.places.IPC); err != nil {
@@ -52,13 +52,14 @@ func (m *Shared) place(of pager.Segment) (f *os.File, err error) {
 	return m.ipc.Make(of)
 }
 
-// beginSegment makes one, or what stands in: also while another has its key, of whose end the source has yet to tell.
+// beginSegment creates a segment or a temporary memfd for it. The memfd is also used while the key still belongs to a segment
+// whose removal the source has not reported yet.
 func (m *Shared) beginSegment(of pager.Segment) (sharedFile, error) {
 	if of.Size <= 0 {
 		return nil, fmt.Errorf("%w: System V segment %d has no size", batch.ErrCorrupt, of.ID)
 	}
 	if m.places.IPC != "" {
-		if f, err := m.place(of); err == nil { // else PlaceSegments tries again, and says why
+		if f, err := m.place(of); err == nil { // otherwise PlaceSegments retries and reports the error
 			m.segments[of] = &segment{smallFile{f}, true}
 			return m.segments[of], nil
 		}
@@ -71,7 +72,7 @@ func (m *Shared) beginSegment(of pager.Segment) (sharedFile, error) {
 	return m.segments[of], nil
 }
 
-// endSegment removes one that the pod has removed.
+// endSegment removes a segment that the pod has removed.
 func (m *Shared) endSegment(of pager.Segment) error {
 	s := m.segments[of]
 	if s == nil {

@@ -8,16 +8,16 @@ import (
 // slabSlots is how many slots are allocated at once.
 const slabSlots = 4096
 
-// slots says of each slot what it holds and how many pages have it.
+// slots tracks the content hash and reference count of each slot.
 type slots struct {
-	hashes []*[slabSlots]batch.Hash // of the contents; 0 if there never was any
+	hashes []*[slabSlots]batch.Hash // 0 if the slot never had content
 	refs   pager.Counts
-	end    uint32 // one more than the highest that was ever used
+	end    uint32 // highest slot ever used plus one
 
-	absentees uint32 // how many are absent
+	absentees uint32 // number of absent slots
 }
 
-// grow makes the slots below end known.
+// grow allocates the slots below end.
 func (s *slots) grow(end uint32) {
 	for uint64(len(s.hashes))*slabSlots < uint64(end) {
 		s.hashes = append(s.hashes, new([slabSlots]batch.Hash))
@@ -28,13 +28,13 @@ func (s *slots) grow(end uint32) {
 
 func (s *slots) hash(n pager.Slot) *batch.Hash { return &s.hashes[n/slabSlots][n%slabSlots] }
 
-// holds says whether a slot has a content, or will have one.
+// holds reports whether a slot has content or will get it later.
 func (s *slots) holds(n pager.Slot) bool { return uint32(n) < s.end && *s.hash(n) != (batch.Hash{}) }
 
-// absent says whether there are pages that wait for the content of a slot.
+// absent reports whether any page is waiting for the slot's content.
 func (s *slots) absent(n pager.Slot) bool { return *s.hash(n) == batch.Missing() && s.refs.Of(n) > 0 }
 
-// keep counts one more page that has a slot, drop one less. They return the hash of what it holds.
+// keep adds a reference to a slot and drop removes one. Both return the hash of its content.
 func (s *slots) keep(n pager.Slot) batch.Hash {
 	hash := *s.hash(n)
 	if s.refs.Of(n) == 0 && hash == batch.Missing() {

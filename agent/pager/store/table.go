@@ -7,11 +7,11 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// leafPages is how many adjacent pages share a leaf of the table. Memory comes in runs, so leaves are mostly full: a page
-// costs its four bytes and little more.
+// leafPages is the number of adjacent pages in a leaf of the table. Memory is mostly contiguous, so most leaves are full and a
+// page costs little more than four bytes.
 const leafPages = 64
 
-// entry is what the table knows of a page: one more than its slot, so that 0 is nothing, and 1 a page of zeros.
+// entry is a page's slot plus one, so that 0 means unknown and 1 means a zero page.
 type entry uint32
 
 const unknown, zero entry = 0, 1
@@ -20,28 +20,28 @@ func (e entry) slot() pager.Slot { return pager.Slot(e - 1) }
 
 func entryOf(s pager.Slot) entry { return entry(s) + 1 }
 
-// leaf has the entries of leafPages pages from a multiple of that on.
+// leaf holds the entries of an aligned block of leafPages pages.
 type leaf [leafPages]entry
 
 // slabLeaves is how many leaves are allocated at once.
 const slabLeaves = 256
 
-// table says which page has which slot. Leaves are numbered and lie in slabs without pointers, so that the garbage collector
-// has nothing to look at; those that become empty are used again.
+// table maps pages to slots. Leaves are numbered and stored in pointer-free slabs, which the garbage collector does not scan.
+// Empty leaves are reused.
 type table struct {
 	spaces map[pager.Space]*space
 	slabs  []*[slabLeaves]leaf
-	used   uint32   // leaves of the slabs that were ever given out
-	free   []uint32 // of those, the empty ones
+	used   uint32   // number of leaves ever allocated from the slabs
+	free   []uint32 // allocated leaves that are empty
 	limit  uint32   // leaves
 }
 
 // space is the part of the table that belongs to an address space.
 type space struct {
 	key    batch.SpaceKey
-	leaves map[uint64]uint32 // number of a leaf by number of its first page / leafPages
-	sorted []placed          // as they were when the table was last written
-	memfd  sharedFile        // that has the pages too; of shared memory
+	leaves map[uint64]uint32 // leaf numbers, keyed by page number / leafPages
+	sorted []placed          // the leaves when the table was last written
+	memfd  sharedFile        // for shared memory, the file that also receives the pages
 }
 
 func newTable(limit uint32) *table { return &table{spaces: map[pager.Space]*space{}, limit: limit} }
@@ -65,8 +65,7 @@ func (t *table) take() (uint32, error) {
 	return t.used - 1, nil
 }
 
-// fill calls f with the parts of leaves that make up r, and the address of the first page of each. Leaves that aren't there are
-// made.
+// fill calls f with each part of a leaf that r covers and the address of its first page. It creates missing leaves.
 func (t *table) fill(sp *space, r pager.Run, f func(part []entry, addr uint64)) error {
 	for key, end := first(r), last(r); key <= end; key++ {
 		n, ok := sp.leaves[key]
@@ -82,7 +81,7 @@ func (t *table) fill(sp *space, r pager.Run, f func(part []entry, addr uint64)) 
 	return nil
 }
 
-// clear calls f as fill does, with the leaves that are there, in any order, and makes the pages unknown afterwards.
+// clear calls f like fill, but only for existing leaves and in any order. It then marks the pages unknown.
 func (t *table) clear(sp *space, r pager.Run, f func(part []entry, addr uint64)) {
 	visit := func(key uint64) {
 		n, ok := sp.leaves[key]
@@ -104,18 +103,18 @@ func (t *table) clear(sp *space, r pager.Run, f func(part []entry, addr uint64))
 		}
 		return
 	}
-	for key := range sp.leaves { // a mapping of terabytes, and a few pages in it
+	for key := range sp.leaves { // for a sparse mapping of terabytes
 		if low <= key && key <= high {
 			visit(key)
 		}
 	}
 }
 
-// first and last are the keys of the leaves of a run, which isn't empty.
+// first and last return the keys of the first and last leaf of a non-empty run.
 func first(r pager.Run) uint64 { return r.Start / pager.PageSize / leafPages }
 func last(r pager.Run) uint64  { return (r.End()/pager.PageSize - 1) / leafPages }
 
-// part is what of leaf n, which has that key, belongs to r, and where it begins.
+// part returns the entries that r covers in leaf n, which has the given key, and the address of the first.
 func (t *table) part(n uint32, key uint64, r pager.Run) ([]entry, uint64) {
 	from := max(r.Start/pager.PageSize, key*leafPages)
 	to := min(r.End()/pager.PageSize, (key+1)*leafPages)

@@ -11,33 +11,31 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// View is what the store owes to one address space of the restored pod: the pages of the table less those that the space has
-// been given or has discarded, at the addresses at which it has them now. A forked process begins with a copy of its parent's.
-// What a view has become outlives the processes that have the store open, kill -9 of them included. Its methods may be called
-// concurrently.
+// View tracks the pending pages of one address space of the restored pod, at their current addresses. A page of the table is
+// pending (owed) until the process receives or discards it. A forked process starts with a copy of its parent's view. Views are
+// kept in files and survive kill -9 of the processes that have the store open. A View is safe for concurrent use.
 type View struct {
 	store *Sealed
 	id    int
-	rec   int // the space from whose entries it has its pages
+	rec   int // index of the table's space that the pages come from
 
-	// Guarded by store.mu; who changes them holds store.changing too.
-	runs   []extent // in order; replaced, never changed
+	// Guarded by store.mu; writers also hold store.changing.
+	runs   []extent // sorted; replaced but never modified
 	event  uint64   // see Move
-	own    *bitmap  // a bit an entry of rec, in a file of the view's own; nil if they are those of store.gone
+	own    *bitmap  // one bit per entry of rec, in the view's own file; nil if the view uses store.gone
 	mapped []byte   // that file
 
 	left atomic.Int64
 }
 
-// Piece is a run of pages that are adjacent in the address space and in the store.
+// Piece is a run of pages that is contiguous both in the address space and in the store.
 type Piece struct {
-	Start uint64 // address of the first
+	Start uint64 // address of the first page
 	Slot  pager.Slot
 	Pages int
 }
 
-// View is the view of a space, the same one at each call. Of a space of which nothing is known it is an empty one, number -1,
-// which stays empty.
+// View returns the view of a space, the same one on every call. For an unknown space it returns an empty view with ID -1.
 func (s *Sealed) View(space pager.Space) *View {
 	if i, ok := s.search(space); ok {
 		return s.ByID(i)
@@ -45,18 +43,18 @@ func (s *Sealed) View(space pager.Space) *View {
 	return &View{store: s, id: noView}
 }
 
-// noView is the number of an empty view.
+// noView is the ID of an empty view.
 const noView = -1
 
-// ByID is the view of that number, which may have been made by another process before this one opened the store; nil if there is
-// none, as when a forked process has ended.
+// ByID returns the view with that ID, including one that another process created before this one opened the store. It returns
+// nil if there is none, for example after a forked process has exited.
 func (s *Sealed) ByID(id int) *View {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.views[id]
 }
 
-// search is the number of a space in the table.
+// search returns the index of a space in the table.
 func (s *Sealed) search(space pager.Space) (int, bool) {
 	return slices.BinarySearchFunc(s.table.spaces, space, func(rec spaceRecord, space pager.Space) int {
 		return compare(s.table.name(rec), space)
@@ -68,14 +66,14 @@ func compare(a, b pager.Space) int {
 	return cmp.Or(cmp.Compare(a.Container, b.Container), cmp.Compare(a.Pid, b.Pid))
 }
 
-// ID is the number of the view in its store.
+// ID returns the view's ID in its store.
 func (v *View) ID() int { return v.id }
 
-// Left is how many pages the view still owes.
+// Left returns the number of pending pages.
 func (v *View) Left() int { return int(v.left.Load()) }
 
-// Lookup is the slot of the page at addr, a multiple of the page size; false if the space has it already, has discarded it, or
-// never had it: then it is zeros.
+// Lookup returns the slot of the pending page at the page-aligned addr. It returns false if the process already has the page,
+// has discarded it or never had it; a fault there gets zeros.
 func (v *View) Lookup(addr uint64) (pager.Slot, bool) {
 	v.store.mu.RLock()
 	defer v.store.mu.RUnlock()
@@ -90,12 +88,12 @@ func (v *View) Lookup(addr uint64) (pager.Slot, bool) {
 	return v.store.table.entries[entry], true
 }
 
-// Next is the first run of pages at or behind addr that the view owes and whose content is there, at most limit pages of it.
+// Next returns the first run of at most limit pending pages at or after addr whose content is present.
 func (v *View) Next(addr uint64, limit int) (Piece, bool) {
 	return v.search(addr, limit, v.store.Present)
 }
 
-// NextOwed is the first page at or behind addr that the view owes, whether its content is there or not.
+// NextOwed returns the first pending page at or after addr, whether or not its content is present.
 func (v *View) NextOwed(addr uint64) (uint64, bool) {
 	piece, ok := v.search(addr, 1, func(pager.Slot) bool { return true })
 	return piece.Start, ok
@@ -128,12 +126,12 @@ func (v *View) search(addr uint64, limit int, pick func(pager.Slot) bool) (Piece
 	return Piece{}, false
 }
 
-// find is the first run that ends behind addr.
+// find returns the index of the first run that ends after addr.
 func (v *View) find(addr uint64) int {
 	return sort.Search(len(v.runs), func(i int) bool { return v.runs[i].end() > addr })
 }
 
-// bits is the bitmap of what is gone, and the entry of its bit 0.
+// bits returns the bitmap of pages that are no longer pending, and the entry that its bit 0 stands for.
 func (v *View) bits() (*bitmap, uint32) {
 	if v.own != nil {
 		return v.own, v.record().FirstEntry
@@ -148,22 +146,22 @@ func (v *View) isGone(entry uint32) bool {
 	return b.get(entry - base)
 }
 
-// Drop notes that the pages from addr on aren't owed any more: the space has been given them, or has discarded them. Only after
-// a page was given may it be dropped. It may be called again for the same pages.
+// Drop marks pages starting at addr as no longer pending, because the process has received or discarded them. Call it only
+// after the pages are installed. It is idempotent.
 func (v *View) Drop(addr uint64, pages int) {
 	v.store.changing.Lock()
 	defer v.store.changing.Unlock()
 	v.drop(addr, addr+uint64(pages)*pager.PageSize)
 }
 
-// DropAll is Drop of all pages.
+// DropAll drops all pages.
 func (v *View) DropAll() {
 	v.store.changing.Lock()
 	defer v.store.changing.Unlock()
 	v.drop(0, math.MaxUint64)
 }
 
-// drop is Drop between two addresses. The caller holds changing.
+// drop drops the pages in [from, to). The caller holds changing.
 func (v *View) drop(from, to uint64) {
 	s := v.store
 	b, base := v.bits()
@@ -181,7 +179,7 @@ func (v *View) drop(from, to uint64) {
 	}
 }
 
-// cut is the part of an extent between two addresses.
+// cut returns the part of e in [from, to).
 func (e extent) cut(from, to uint64) extent {
 	if from > e.Start {
 		skip := uint32((min(from, e.end()) - e.Start) / pager.PageSize)
@@ -193,9 +191,8 @@ func (e extent) cut(from, to uint64) extent {
 	return e
 }
 
-// Move follows mremap: the pages from one address on are at another from now on, and what was there isn't owed any more. A view
-// does it once an event: event is a number that grows, and one that isn't above that of the last Move changes nothing, so that
-// what a pager was doing when it was killed can be done again.
+// Move applies an mremap: it moves pages to a new address and drops the pages that were there. event must increase with each
+// call. Move ignores an event that is not greater than the last, so a restarted pager can safely replay it.
 func (v *View) Move(from, to uint64, pages int, event uint64) error {
 	s, size := v.store, uint64(pages)*pager.PageSize
 	s.changing.Lock()
@@ -210,7 +207,7 @@ func (v *View) Move(from, to uint64, pages int, event uint64) error {
 		moved.Start += to - from
 		runs = append(runs, moved)
 		for _, rest := range []extent{r.cut(0, from), r.cut(from+size, math.MaxUint64)} {
-			// What was at the new place was dropped, and makes room.
+			// Cut out the destination range, whose pages were dropped above.
 			runs = append(runs, rest.cut(0, to), rest.cut(to+size, math.MaxUint64))
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Space is the space of the table from which the view has its pages: of a forked process that of the ancestor that was restored.
+// Space returns the table's space that the view's pages come from. For a forked process it is that of the restored ancestor.
 func (v *View) Space() pager.Space {
 	if v.id < 0 {
 		return pager.Space{}
@@ -19,7 +19,7 @@ func (v *View) Space() pager.Space {
 	return v.store.table.name(v.record())
 }
 
-// Forked are the views that Fork has made and that haven't ended.
+// Forked returns the views that Fork created and that have not ended.
 func (s *Sealed) Forked() []*View {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -32,8 +32,7 @@ func (s *Sealed) Forked() []*View {
 	return all
 }
 
-// End is DropAll of a process that has ended or lacks nothing any more; of a forked one nothing is left of the view, which must not
-// be used any more.
+// End drops all pages of a process that has exited or needs no more pages. A forked view is deleted and must not be used again.
 func (v *View) End() error {
 	if v.id < 0 {
 		return nil

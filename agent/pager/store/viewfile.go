@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The file of a view is a header, its runs, and its bits.
+// A view file is a header, followed by the view's runs and its bitmap.
 type viewHeader struct {
 	Magic uint64
 	Event uint64
@@ -25,7 +25,7 @@ const (
 	viewHeaderSize = int(unsafe.Sizeof(viewHeader{}))
 )
 
-// Fork is the view of a child that was forked at this moment: it owes what this one owes, but see [Sealed.WipeOnFork].
+// Fork returns the view for a newly forked child. It has the same pending pages as v, except those of [Sealed.WipeOnFork].
 func (v *View) Fork() (*View, error) {
 	if v.id == noView {
 		return v, nil
@@ -53,8 +53,7 @@ func (v *View) Fork() (*View, error) {
 	return child, nil
 }
 
-// save gives v these runs and the bits of another view (or its own), in a new file that replaces the one it has. The caller
-// holds changing.
+// save replaces v's file with one that holds runs and the bitmap of from, which may be v itself. The caller holds changing.
 func (v *View) save(from *View, runs []extent, event uint64) error {
 	rec := v.record()
 	bits := viewHeaderSize + len(runs)*extentSize
@@ -93,7 +92,7 @@ func (v *View) save(from *View, runs []extent, event uint64) error {
 
 func (v *View) path() string { return filepath.Join(v.store.dir, viewPrefix+strconv.Itoa(v.id)) }
 
-// openViews opens the views of all spaces as they are, and those of forked processes.
+// openViews opens the views of the table's spaces and of forked processes.
 func (s *Sealed) openViews() error {
 	for i, rec := range s.table.spaces {
 		s.views[i] = &View{store: s, id: i, rec: i, runs: s.table.extentsOf(rec)}
@@ -107,7 +106,7 @@ func (s *Sealed) openViews() error {
 		digits, isView := strings.CutPrefix(entry.Name(), viewPrefix)
 		id, err := strconv.Atoi(digits)
 		if !isView || err != nil {
-			continue // not a view, or one that was never finished
+			continue // not a view, or an incomplete one
 		}
 		v := &View{store: s, id: id}
 		if err := v.load(filepath.Join(s.dir, entry.Name())); err != nil {
@@ -155,7 +154,7 @@ func (v *View) close() error {
 	return unix.Munmap(data)
 }
 
-// countLeft sets how many pages the view owes.
+// countLeft recounts the pending pages.
 func (v *View) countLeft() {
 	b, base := v.bits()
 	left := 0

@@ -8,8 +8,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Whole writes all that the store has received as one stream, by which another store becomes what this one is. What its sender sends next
-// goes on from there.
+// Whole writes the store as a single stream that reproduces it in another store. The sender's next stream can be applied on
+// top.
 func (s *Store) Whole(w io.Writer) error {
 	if err := s.whole(w); err != nil {
 		return fmt.Errorf("writing out the page store: %w", err)
@@ -26,12 +26,12 @@ func (s *Store) whole(w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	told := make([]bool, s.slots.end)
+	encoded := make([]bool, s.slots.end)
 	for _, rec := range l.spaces {
 		for _, e := range l.extentsOf(rec) {
 			for i := range e.Pages {
 				page := pager.Run{Space: l.name(rec), Start: e.Start + uint64(i)*pager.PageSize, Pages: 1}
-				if err := s.tell(enc, page, l.entries[e.First+i], told); err != nil {
+				if err := s.encodePage(enc, page, l.entries[e.First+i], encoded); err != nil {
 					return err
 				}
 			}
@@ -43,15 +43,15 @@ func (s *Store) whole(w io.Writer) error {
 	return enc.Flush()
 }
 
-// tell writes what a page has. The content of a slot is told once.
-func (s *Store) tell(enc *batch.Encoder, page pager.Run, slot pager.Slot, told []bool) error {
+// encodePage encodes one page. Each slot's content is written once; later pages refer to it.
+func (s *Store) encodePage(enc *batch.Encoder, page pager.Run, slot pager.Slot, encoded []bool) error {
 	switch {
 	case slot == pager.Zero:
 		return enc.Zeros(page)
-	case told[slot]:
+	case encoded[slot]:
 		return enc.Refs(page, slot)
 	}
-	told[slot] = true
+	encoded[slot] = true
 	if err := s.read(slot, s.scratch[:]); err != nil {
 		return err
 	}

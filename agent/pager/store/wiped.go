@@ -11,9 +11,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// WipeOnFork notes pages that are zeros in a child, whatever its parent has there (MADV_WIPEONFORK, madvise(2)): generators of random numbers
-// rely on that. The kernel wipes what the parent has got, but asks for the rest as for any other page. The addresses are those of the table. It is
-// called before the pod runs, and holds for all who have the store open.
+// WipeOnFork records pages that must read as zeros in a child (MADV_WIPEONFORK, madvise(2)). Random number generators rely on
+// this. The kernel wipes the pages that the parent already has, but the others fault like any missing page. Addresses are those
+// in the table. Call it before the pod runs; it applies to every process that has the store open.
 func (s *Sealed) WipeOnFork(runs []pager.Run) error {
 	var wiped []extent
 	for _, r := range runs {
@@ -37,7 +37,7 @@ func (s *Sealed) WipeOnFork(runs []pager.Run) error {
 	return nil
 }
 
-// wiped are the extents that WipeOnFork has noted. Their entries stay the same wherever a process moves its mappings.
+// wiped returns the extents recorded by WipeOnFork. Their entry numbers stay valid when a process remaps memory.
 func (s *Sealed) wiped() ([]extent, error) {
 	data, err := os.ReadFile(filepath.Join(s.dir, wipedFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -49,7 +49,7 @@ func (s *Sealed) wiped() ([]extent, error) {
 	return array[extent](data, 0, uint32(len(data)/extentSize)), nil
 }
 
-// wipe has the view of a new child, of which nothing is counted yet, owe none of these extents.
+// wipe drops these extents from the view of a new child, before its references are counted.
 func (v *View) wipe(wiped []extent) {
 	rec := v.record()
 	for _, e := range wiped {
