@@ -5,7 +5,8 @@ import (
 	"io"
 )
 
-// Pack sends what write writes to w as a stream of [Data] alone: packed where that pays. linkRate is as in [EncoderOptions].
+// Pack sends the output of write to w as a stream of [Data] operations, compressed where that saves time. linkRate is as in
+// [EncoderOptions].
 func Pack(w io.Writer, linkRate func() float64, write func(io.Writer) error) error {
 	e, err := NewEncoder(w, EncoderOptions{LinkRate: linkRate})
 	if err != nil {
@@ -26,7 +27,7 @@ func (w dataWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Unpack lets read read what [Pack] has sent. It gets [ErrCorrupt] for a stream that has anything else.
+// Unpack calls read with a reader of the data that [Pack] sent. The reader returns [ErrCorrupt] for any other operation.
 func Unpack(r io.Reader, read func(io.Reader) error) error {
 	d, err := NewDecoder(r, 0)
 	if err != nil {
@@ -38,7 +39,7 @@ func Unpack(r io.Reader, read func(io.Reader) error) error {
 
 type dataReader struct {
 	d    *Decoder
-	rest []byte // of the last operation
+	rest []byte // unread content of the last operation
 }
 
 func (r *dataReader) Read(b []byte) (int, error) {

@@ -14,15 +14,15 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Decoder reads a stream that an [Encoder] has written. It holds less than 1 MiB, whatever it reads, and allocates nothing for
-// an operation, except once for the name of a space. It isn't safe for concurrent use.
+// Decoder reads a stream written by an [Encoder]. It uses less than 1 MiB for any input. It does not allocate per operation,
+// except once for the name of each space. It isn't safe for concurrent use.
 type Decoder struct {
 	in       *bufio.Reader
 	zstd     *zstd.Decoder
 	maxSlot  pager.Slot
 	seed     uint64
 	begun    bool
-	frames   uint64 // read whole
+	frames   uint64 // frames read completely
 	buffer   []byte // the frame
 	unpacked []byte
 	ops      []byte // of the frame, unread
@@ -33,7 +33,7 @@ type Decoder struct {
 	err      error
 }
 
-// NewDecoder returns a decoder that reads from r, through a buffer, and refuses slots beyond maxSlot. Close frees what it holds.
+// NewDecoder returns a buffered decoder that reads from r and rejects slots above maxSlot. The caller must close it.
 func NewDecoder(r io.Reader, maxSlot pager.Slot) (*Decoder, error) {
 	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxMemory(MaxContent),
 		zstd.WithDecoderMaxWindow(MaxContent), zstd.WithDecodeAllCapLimit(true))
@@ -46,17 +46,17 @@ func NewDecoder(r io.Reader, maxSlot pager.Slot) (*Decoder, error) {
 	}, nil
 }
 
-// Reset begins to read another stream, from r, as a new decoder would that takes longer to make.
+// Reset starts reading a new stream from r. It is cheaper than creating a decoder.
 func (d *Decoder) Reset(r io.Reader) {
 	d.in.Reset(r)
 	clear(d.spaces)
 	*d = Decoder{in: d.in, zstd: d.zstd, maxSlot: d.maxSlot, spaces: d.spaces, buffer: d.buffer[:headerSize], unpacked: d.unpacked}
 }
 
-// Close frees what the decoder holds. It doesn't close what it reads from.
+// Close frees the decoder's resources. It doesn't close the underlying reader.
 func (d *Decoder) Close() { d.zstd.Close() }
 
-// Hasher returns that of the stream, whose seed comes first on it: it waits for that.
+// Hasher returns the stream's hasher. It blocks until the preamble with the seed has arrived.
 func (d *Decoder) Hasher() (Hasher, error) {
 	if !d.begun {
 		if err := d.begin(); err != nil {
@@ -66,8 +66,8 @@ func (d *Decoder) Hasher() (Hasher, error) {
 	return NewHasher(d.seed), nil
 }
 
-// Frames is how many frames have been read and all their operations returned, so that n-th included is done when Next is called
-// again. It is what an image waits for, [After].
+// Frames returns the number of frames whose operations have all been returned by Next. An image waits for this count; see
+// [After].
 func (d *Decoder) Frames() uint64 {
 	if d.inFrame && len(d.ops) == 0 {
 		return d.frames + 1
@@ -75,8 +75,8 @@ func (d *Decoder) Frames() uint64 {
 	return d.frames
 }
 
-// Next returns the next operation. It returns io.EOF at the end of the stream, which may come between any two frames,
-// io.ErrUnexpectedEOF within one, and [ErrCorrupt] if what it reads is none. After an error there is nothing more.
+// Next returns the next operation. It returns io.EOF if the stream ends between frames, io.ErrUnexpectedEOF if it ends within a
+// frame, and [ErrCorrupt] for invalid input. Errors are final.
 func (d *Decoder) Next() (Op, error) {
 	for d.err == nil {
 		if !d.begun {
@@ -112,7 +112,7 @@ func (d *Decoder) begin() error {
 	return nil
 }
 
-// nextFrame ends the frame that was read, and reads the next one.
+// nextFrame finishes the current frame and reads the next one.
 func (d *Decoder) nextFrame() error {
 	if d.inFrame {
 		d.inFrame = false
@@ -158,7 +158,7 @@ func (d *Decoder) nextFrame() error {
 	return nil
 }
 
-// readError keeps io.EOF as it is: it is the end, not a failure.
+// readError wraps err, except for io.EOF, which is the normal end of a stream.
 func readError(what string, err error) error {
 	if err == io.EOF { //nolint:errorlint // what io.ReadFull returns is bare
 		return err

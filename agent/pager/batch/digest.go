@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// A page is hashed in blocks, so that its hash also tells which of them have changed when the former content is long gone.
+// A page is hashed in blocks, so that two hashes show which blocks changed without the old content.
 const (
 	blocks    = 4
 	blockSize = pager.PageSize / blocks
@@ -17,47 +17,47 @@ const (
 	restBits  = 64
 )
 
-// Hash stands for a page's content where one is compared with another. It is made of the seeded xxh3-128 of each KiB: 40 bits of each,
-// and 64 bits into which the other halves of all of them go. So a change to a single KiB is missed once in 2^104, and one to a
-// further KiB of the same page once in 2^40: then the page is wrong at the target, and the [Sum] says so. The seed is new for each move
-// and unknown to the pod, so that nobody can prepare two pages of one hash.
+// Hash identifies a page's content. It is built from the seeded xxh3-128 of each KiB: 40 bits per KiB, plus 64 bits that
+// combine the upper halves of all four. A change to a single KiB is missed with probability 2^-104. A change to another KiB of
+// the same page is missed with probability 2^-40; the page is then wrong on the target, which the [Sum] detects. The seed is
+// new for each move and unknown to the pod, so collisions cannot be prepared.
 type Hash [(blocks*blockBits + restBits) / 8]byte
 
-// block is what of the hash is that of a block alone.
+// block returns the part of the hash that depends only on block i.
 func (h *Hash) block(i int) [blockBits / 8]byte { return [blockBits / 8]byte(h[i*blockBits/8:]) }
 
-// Rest is the part that all of the page goes into.
+// Rest returns the part of the hash that depends on the whole page.
 func (h *Hash) Rest() uint64 { return binary.LittleEndian.Uint64(h[blocks*blockBits/8:]) }
 
-// Hasher takes the hashes of one move.
+// Hasher computes the hashes of one move.
 type Hasher struct{ seed uint64 }
 
-// NewHasher returns a hasher of seed, which both ends must share: the stream's preamble carries it.
+// NewHasher returns a hasher with the given seed. Both ends must use the same seed, so the stream's preamble carries it.
 func NewHasher(seed uint64) Hasher { return Hasher{seed} }
 
-// Seed is what NewHasher was given.
+// Seed returns the hasher's seed.
 func (h Hasher) Seed() uint64 { return h.seed }
 
-// Page is the hash of a page of pager.PageSize bytes.
+// Page returns the hash of a page of pager.PageSize bytes.
 func (h Hasher) Page(content []byte) (page Hash) {
-	const odd = 0x9e3779b97f4a7c15 // 2^64 by the golden ratio: any odd number with many bits will do
+	const odd = 0x9e3779b97f4a7c15 // 2^64 divided by the golden ratio; any odd number with many set bits works
 	rest := uint64(0)
 	for i := range blocks {
 		sum := xxh3.Hash128Seed(content[i*blockSize:][:blockSize], h.seed)
-		binary.LittleEndian.PutUint64(page[i*blockBits/8:], sum.Lo) // what is too much of it is written over
+		binary.LittleEndian.PutUint64(page[i*blockBits/8:], sum.Lo) // the excess bytes are overwritten next
 		rest = rest*odd + sum.Hi
 	}
 	binary.LittleEndian.PutUint64(page[blocks*blockBits/8:], rest)
 	return page
 }
 
-// Zero is the hash of a page of zeros.
+// Zero returns the hash of a page of zeros.
 func (h Hasher) Zero() Hash {
 	var zeros [pager.PageSize]byte
 	return h.Page(zeros[:])
 }
 
-// Missing returns the hash that stands in a [Sum] for that of a page that is [Absent]. It stays so when the content comes.
+// Missing returns the placeholder hash of an [Absent] page in a [Sum]. It is not replaced when the content arrives.
 func Missing() (h Hash) {
 	for i := range h {
 		h[i] = 0xff
@@ -65,7 +65,7 @@ func Missing() (h Hash) {
 	return h
 }
 
-// SpaceKey is what a space contributes to the entries of its pages in a [Sum]. It is made once a space.
+// SpaceKey is the hash of a space, used in the [Sum] entries of its pages. It is computed once per space.
 type SpaceKey uint64
 
 // Space returns the key of a space.
@@ -74,15 +74,15 @@ func (h Hasher) Space(s pager.Space) SpaceKey {
 	return SpaceKey(xxh3.HashSeed(append(b, s.Container...), h.seed))
 }
 
-// Sum says which pages there are and what they hold: the number of entries of a table, and the sum, modulo 2^128, of the
-// xxh3-128 of each entry (space, address, hash of the page). So it has no order, and is kept up to date entry by entry. Pages
-// that are zero are entries; pages that were freed are none.
+// Sum is a checksum of a page table: the number of entries, and the sum modulo 2^128 of the xxh3-128 of each entry (space,
+// address, page hash). It is independent of order and can be updated incrementally. Zero pages are entries; freed pages are
+// not.
 type Sum struct {
 	Entries uint64
 	Hi, Lo  uint64
 }
 
-// Add takes an entry in.
+// Add adds an entry.
 func (s *Sum) Add(h Hasher, space SpaceKey, address uint64, page Hash) {
 	e := h.entry(space, address, page)
 	var carry uint64
@@ -91,7 +91,7 @@ func (s *Sum) Add(h Hasher, space SpaceKey, address uint64, page Hash) {
 	s.Entries++
 }
 
-// Remove takes an entry out that was added.
+// Remove removes an entry that was added.
 func (s *Sum) Remove(h Hasher, space SpaceKey, address uint64, page Hash) {
 	e := h.entry(space, address, page)
 	var borrow uint64

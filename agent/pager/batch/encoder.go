@@ -9,27 +9,26 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// maxOp bounds what one operation takes among the operations of a frame.
+// maxOp is the largest encoded size of an operation, without its content.
 const maxOp = 1 + 5*binary.MaxVarintLen64 + MaxName
 
-// EncoderOptions are those of an [Encoder].
+// EncoderOptions configures an [Encoder].
 type EncoderOptions struct {
 	Seed uint64 // of the page hashes
-	// LinkRate is what the link carries, in bytes a second, or 0 if that isn't known. On a link that is faster than packing
-	// nothing is packed. It is asked once a frame. Nil: not known.
+	// LinkRate returns the link's throughput in bytes per second, or 0 if it is unknown. It is called once per frame and may be
+	// nil. Nothing is compressed if the link is faster than the compressor.
 	LinkRate func() float64
 }
 
-// Encoder writes operations as a stream. Adjacent pages with adjacent slots become one run, however many calls they came in.
-// What it is given it copies; a frame is one call of Write. After an error it is of no use any more. It isn't safe for
-// concurrent use.
+// Encoder writes operations to a stream. It merges adjacent pages with adjacent slots into one run, even across calls. It
+// copies its input and writes each frame with one call of Write. Errors are final. It isn't safe for concurrent use.
 type Encoder struct {
 	w       io.Writer
 	seed    uint64
 	packer  *packer
 	spaces  numbers
 	frames  uint64 // written
-	content []byte // of the frame to come
+	content []byte // of the next frame
 	ops     []byte
 	frame   []byte
 	run     open
@@ -37,7 +36,7 @@ type Encoder struct {
 	err     error
 }
 
-// open is a run that the next call may lengthen.
+// open is a run that the next call may extend.
 type open struct {
 	kind  Kind // 0: there is none
 	space uint32
@@ -46,7 +45,7 @@ type open struct {
 	slot  uint64
 }
 
-// follows tells whether first comes after the slots of the run: after zeros only zeros do.
+// follows reports whether first continues the run's slots. Only zeros continue a run of zeros.
 func (o *open) follows(first pager.Slot) bool {
 	if o.slot == uint64(pager.Zero) || first == pager.Zero {
 		return o.slot == uint64(first)
@@ -57,7 +56,7 @@ func (o *open) follows(first pager.Slot) bool {
 // cursor is where the last operation of a frame ended.
 type cursor struct{ page, slot uint64 }
 
-// NewEncoder returns an encoder that writes to w, from the first [Encoder.Flush] or full frame on.
+// NewEncoder returns an encoder for w. It writes nothing until a frame is full or [Encoder.Flush] is called.
 func NewEncoder(w io.Writer, o EncoderOptions) (*Encoder, error) {
 	p, err := newPacker(o.LinkRate)
 	if err != nil {
@@ -66,24 +65,24 @@ func NewEncoder(w io.Writer, o EncoderOptions) (*Encoder, error) {
 	return &Encoder{w: w, seed: o.Seed, packer: p, frame: appendPreamble(nil, o.Seed)}, nil
 }
 
-// Reset begins another stream, which goes to w. A new encoder would need memory of its own, near to a MiB.
+// Reset starts a new stream to w. It reuses the encoder's buffers of almost 1 MiB.
 func (e *Encoder) Reset(w io.Writer) {
 	*e = Encoder{
 		w: w, seed: e.seed, packer: e.packer, content: e.content[:0], ops: e.ops[:0], frame: appendPreamble(e.frame[:0], e.seed),
 	}
 }
 
-// Pages gives the pages of r this content, and the slots from first on.
+// Pages sends the content of the pages of r, to be stored in consecutive slots starting at first.
 func (e *Encoder) Pages(r pager.Run, first pager.Slot, content []byte) error {
 	for len(content) > 0 {
-		room := (MaxContent - len(e.content)) / pager.PageSize
-		if room == 0 {
+		fit := (MaxContent - len(e.content)) / pager.PageSize
+		if fit == 0 {
 			if err := e.Flush(); err != nil {
 				return err
 			}
 			continue
 		}
-		n := min(room, len(content)/pager.PageSize)
+		n := min(fit, len(content)/pager.PageSize)
 		if err := e.extend(Pages, pager.Run{Space: r.Space, Start: r.Start, Pages: n}, first); err != nil {
 			return err
 		}
@@ -93,7 +92,7 @@ func (e *Encoder) Pages(r pager.Run, first pager.Slot, content []byte) error {
 	return e.err
 }
 
-// Delta gives the page at address the slot s, whose content becomes that of base changed by a patch of [AppendPatch].
+// Delta sends the page at address as a patch from [AppendPatch] against slot base, to be stored in slot s.
 func (e *Encoder) Delta(space pager.Space, address uint64, s, base pager.Slot, patch []byte) error {
 	if err := e.begin(len(patch)); err != nil {
 		return err
@@ -111,19 +110,20 @@ func (e *Encoder) Delta(space pager.Space, address uint64, s, base pager.Slot, p
 	return nil
 }
 
-// Refs gives the pages of r the slots from first on, whose content the target has.
+// Refs points the pages of r to consecutive slots starting at first, whose content the target already has.
 func (e *Encoder) Refs(r pager.Run, first pager.Slot) error { return e.extend(Refs, r, first) }
 
-// Zeros says that the pages of r are zero.
+// Zeros marks the pages of r as zero.
 func (e *Encoder) Zeros(r pager.Run) error { return e.extend(Zeros, r, 0) }
 
-// Freed says that the pages of r are there no more.
+// Freed marks the pages of r as gone.
 func (e *Encoder) Freed(r pager.Run) error { return e.extend(Freed, r, 0) }
 
-// Absent gives the pages of r the slots from first on, whose content the target has to ask for.
+// Absent points the pages of r to consecutive slots starting at first, whose content the target must fetch later.
 func (e *Encoder) Absent(r pager.Run, first pager.Slot) error { return e.extend(Absent, r, first) }
 
-// Same says that an image goes on with so many pages, [MaxRun] at most, which are what the slots from first on hold; of Zero, that all are zero.
+// Same appends up to [MaxRun] pages to an image, taken from consecutive slots starting at first. If first is Zero, all are
+// zero.
 func (e *Encoder) Same(first pager.Slot, pages int) error {
 	if o := &e.run; o.kind == Same && o.follows(first) && o.pages+uint64(pages) <= MaxRun {
 		e.run.pages += uint64(pages)
@@ -136,7 +136,7 @@ func (e *Encoder) Same(first pager.Slot, pages int) error {
 	return nil
 }
 
-// Data is what comes next in an image.
+// Data appends literal bytes to an image.
 func (e *Encoder) Data(content []byte) error {
 	for len(content) > 0 {
 		n := min(MaxContent-len(e.content), len(content))
@@ -164,9 +164,9 @@ func (e *Encoder) End(size int64, digest [32]byte) error {
 	return nil
 }
 
-// Ended says that space is gone, and all its pages.
+// Ended marks space and all its pages as gone.
 func (e *Encoder) Ended(space pager.Space) error {
-	number, err := e.number(space) // which a stream before this one may have told of
+	number, err := e.number(space) // the space may be known only from an earlier stream
 	if err != nil {
 		return err
 	}
@@ -177,13 +177,13 @@ func (e *Encoder) Ended(space pager.Space) error {
 	return nil
 }
 
-// Sum tells what the target's table must add up to.
+// Sum sends the expected checksum of the target's table.
 func (e *Encoder) Sum(s Sum) error { return e.plain(SumIs, 0, s.Entries, s.Hi, s.Lo) }
 
-// After says, in an image, that what follows needs the first n frames of the memory's stream, [Encoder.Frames].
+// After marks that the rest of an image depends on the first n frames of the memory stream; see [Encoder.Frames].
 func (e *Encoder) After(n uint64) error { return e.plain(After, 0, n) }
 
-// Frames is how many frames there are when all that the encoder was given so far has been written.
+// Frames returns the number of frames in the stream, including the one not yet flushed.
 func (e *Encoder) Frames() uint64 {
 	if e.run.kind != 0 || len(e.ops) > 0 {
 		return e.frames + 1
@@ -191,7 +191,7 @@ func (e *Encoder) Frames() uint64 {
 	return e.frames
 }
 
-// plain appends an operation that has only numbers, and needs room for so many bytes of content.
+// plain appends an operation that has only numeric fields, and ensures that the frame has space for content bytes.
 func (e *Encoder) plain(k Kind, content int, fields ...uint64) error {
 	if err := e.begin(content); err != nil {
 		return err
@@ -203,7 +203,7 @@ func (e *Encoder) plain(k Kind, content int, fields ...uint64) error {
 	return nil
 }
 
-// extend lengthens the open run, or closes it and opens another. A run that is too long for one becomes several.
+// extend extends the open run, or closes it and opens another. It splits a run that is longer than MaxRun.
 func (e *Encoder) extend(k Kind, r pager.Run, first pager.Slot) error {
 	for ; r.Pages > MaxRun; r.Pages -= MaxRun {
 		if err := e.extend(k, pager.Run{Space: r.Space, Start: r.Start, Pages: MaxRun}, first); err != nil {
@@ -228,7 +228,7 @@ func (e *Encoder) extend(k Kind, r pager.Run, first pager.Slot) error {
 	return nil
 }
 
-// begin closes the open run and makes room for one more operation, and a run that may be opened, with so much content.
+// begin closes the open run. It flushes the frame unless there is space for one operation, one run and content bytes.
 func (e *Encoder) begin(content int) error {
 	e.close()
 	if len(e.ops)+2*maxOp > MaxOps || len(e.content)+content > MaxContent {
@@ -237,7 +237,7 @@ func (e *Encoder) begin(content int) error {
 	return e.err
 }
 
-// close writes the open run among the operations.
+// close encodes the open run.
 func (e *Encoder) close() {
 	o := e.run
 	if o.kind == 0 {
@@ -268,7 +268,7 @@ func (e *Encoder) appendSlot(slot, slots uint64) {
 	e.last.slot = slot + slots
 }
 
-// number is the number of a space, which the target is told before its first use.
+// number returns the number of a space, and defines it in the stream on first use.
 func (e *Encoder) number(s pager.Space) (uint32, error) {
 	if n, known := e.spaces.of(s); known {
 		return n, e.err
@@ -293,13 +293,13 @@ func (e *Encoder) number(s pager.Space) (uint32, error) {
 	return n, nil
 }
 
-// Flush writes what the encoder has, as one frame. It writes nothing if that is nothing.
+// Flush writes the buffered operations, if any, as one frame.
 func (e *Encoder) Flush() error {
 	e.close()
 	if e.err != nil || len(e.ops) == 0 {
 		return e.err
 	}
-	start := len(e.frame) // of the first frame the preamble is before it
+	start := len(e.frame) // the preamble precedes the first frame
 	e.frame = slices.Grow(e.frame, headerSize+len(e.content)+len(e.ops))[:start+headerSize]
 	h := header{content: len(e.content), ops: len(e.ops)}
 	e.frame, h.packing = e.packer.pack(e.frame, e.content)

@@ -15,15 +15,15 @@ const (
 	digestSize   = 32 // of SHA-256
 )
 
-// header is that of a frame.
+// header is the header of a frame.
 type header struct {
-	content int // bytes of the content
-	stored  int // as it is in the frame
+	content int // uncompressed bytes of content
+	stored  int // bytes of content as stored in the frame
 	ops     int // bytes of the operations
 	packing byte
 }
 
-// seal fills in the header of frame, which has room for it at its start.
+// seal writes the header and checksum into the space reserved at the start of frame.
 func (h header) seal(frame []byte, number uint64) {
 	binary.LittleEndian.PutUint32(frame[8:], uint32(h.content))
 	binary.LittleEndian.PutUint32(frame[12:], uint32(h.stored))
@@ -32,7 +32,7 @@ func (h header) seal(frame []byte, number uint64) {
 	binary.LittleEndian.PutUint64(frame, xxh3.HashSeed(frame[8:], number))
 }
 
-// openHeader reads a header and holds it to its limits.
+// openHeader parses a header and checks its limits.
 func openHeader(b []byte) (header, error) {
 	content, stored, ops := binary.LittleEndian.Uint32(b[8:]), binary.LittleEndian.Uint32(b[12:]), binary.LittleEndian.Uint32(b[16:])
 	h := header{content: int(content), stored: int(stored), ops: int(ops), packing: b[20]}

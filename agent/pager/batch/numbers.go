@@ -2,11 +2,11 @@ package batch
 
 import "github.com/drover-mesh/drover/agent/pager"
 
-// numbers gives spaces their numbers on the wire.
+// numbers assigns the numbers that identify spaces on the wire.
 type numbers struct {
 	given map[pager.Space]uint32
 	free  []uint32
-	last  pager.Space // asked for last: pages come in long rows of one space
+	last  pager.Space // cached, because consecutive pages mostly belong to one space
 	lastN uint32
 	valid bool
 }
@@ -22,7 +22,7 @@ func (n *numbers) of(s pager.Space) (number uint32, known bool) {
 	return number, known
 }
 
-// assign gives s the number that was released last, or a new one. ok is false if there is none.
+// assign gives s the most recently released number, or a new one. ok is false if all numbers are in use.
 func (n *numbers) assign(s pager.Space) (number uint32, ok bool) {
 	if n.given == nil {
 		n.given = map[pager.Space]uint32{}

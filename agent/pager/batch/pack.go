@@ -7,41 +7,41 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Packings of a frame's content.
+// Compression methods of a frame's content.
 const (
 	unpacked byte = 0
 	packed   byte = 1 // one zstd frame
 )
 
 const (
-	// pieces of pieceSize bytes of a content are packed to find out whether all of it is worth packing. On random data this
-	// takes some µs, where packing 256 KiB of it takes 80.
+	// A sample of pieces * pieceSize bytes shows whether a frame is worth compressing. On random data the sample takes a few
+	// µs, while 256 KiB takes 80 µs.
 	pieces    = 4
 	pieceSize = 4096
 
-	// tiny is the size in bytes below which packing takes longer than any link would for what it saves. A dump has such an image for each
-	// TCP connection.
+	// tiny is the size in bytes below which compression costs more time than it saves on any link. A dump has one image this
+	// small for each TCP connection.
 	tiny = 512
 
-	// remeasure is after how many contents that weren't packed, because the link is faster, one is: to see whether it still is.
+	// remeasure is how often, in frames, the compressor is timed again while the link is faster.
 	remeasure = 32
 
-	// maxShunned bounds how many full contents are not even looked at after some that didn't shrink: memory comes in long stretches of
-	// one kind, and to pack in vain takes as long as to encrypt.
-	maxShunned = 16
+	// maxSkip is the most full frames that are sent unsampled after a series of incompressible ones. Memory has long stretches
+	// of similar data, and a wasted attempt costs as much as encryption.
+	maxSkip = 16
 
-	// worth is how small the packed content has to be for it: below 15/16 of what it was.
+	// Compressed content is used only if it is smaller than 15/16 of the original.
 	worthNumerator, worthDenominator = 15, 16
 )
 
-// packer decides of each content whether to pack it, and does.
+// packer compresses the frames for which that saves time.
 type packer struct {
 	zstd     *zstd.Encoder
 	linkRate func() float64
-	rate     float64 // of packing, in bytes a second, as measured; 0 before the first
-	passed   int     // contents that weren't packed since, because the link is faster
-	vain     int     // full contents in a row that were looked at, and didn't shrink
-	shunned  int     // so many are not looked at from now on
+	rate     float64 // measured compression speed in bytes per second; 0 until measured
+	passed   int     // frames skipped since the last measurement because the link is faster
+	misses   int     // consecutive full frames that were tried and didn't shrink
+	shunned  int     // number of upcoming full frames to skip
 	now      func() time.Time
 	sample   []byte
 	tried    []byte
@@ -50,14 +50,14 @@ type packer struct {
 func newPacker(linkRate func() float64) (*packer, error) {
 	enc, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 		zstd.WithWindowSize(MaxContent), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true),
-		zstd.WithAllLitEntropyCompression(true)) // numbers and short strings repeat bytes, if nothing longer
+		zstd.WithAllLitEntropyCompression(true)) // helps with numbers and short strings that have no long matches
 	if err != nil {
 		return nil, fmt.Errorf("make a zstd encoder: %w", err)
 	}
 	return &packer{zstd: enc, linkRate: linkRate, now: time.Now}, nil
 }
 
-// pack appends content to b, packed if that pays: if the link is slower than packing is, and the content shrinks.
+// pack appends content to b. It compresses the content if the link is slower than the compressor and the content shrinks.
 func (p *packer) pack(b, content []byte) ([]byte, byte) {
 	if len(content) < tiny || p.linkIsFaster() {
 		return append(b, content...), unpacked
@@ -70,14 +70,14 @@ func (p *packer) pack(b, content []byte) ([]byte, byte) {
 		return append(b, content...), unpacked
 	}
 	b, packing := p.try(b, content)
-	if p.vain++; packing == packed {
-		p.vain = 0
+	if p.misses++; packing == packed {
+		p.misses = 0
 	}
-	p.shunned = min(p.vain/2, maxShunned)
+	p.shunned = min(p.misses/2, maxSkip)
 	return b, packing
 }
 
-// try packs content if a sample of it shrinks, and all of it does.
+// try compresses content if a sample shrinks, and keeps the result if it is small enough.
 func (p *packer) try(b, content []byte) ([]byte, byte) {
 	if !p.shrinks(content) {
 		return append(b, content...), unpacked
@@ -105,7 +105,7 @@ func (p *packer) linkIsFaster() bool {
 	return false
 }
 
-// measured takes the time of one packing into the mean, which follows the last ten or so.
+// measured adds one measurement to a moving average over about ten.
 func (p *packer) measured(n int, took time.Duration) {
 	rate := float64(n) / max(took.Seconds(), 1e-9)
 	if p.rate == 0 {
@@ -115,10 +115,10 @@ func (p *packer) measured(n int, took time.Duration) {
 	p.rate += (rate - p.rate) / 10
 }
 
-// shrinks packs a sample.
+// shrinks reports whether a sample of content compresses well.
 func (p *packer) shrinks(content []byte) bool {
 	if len(content) <= pieces*pieceSize {
-		return true // as cheap as a sample
+		return true // compressing all of it is as cheap as a sample
 	}
 	p.sample = p.sample[:0]
 	for i := range pieces {

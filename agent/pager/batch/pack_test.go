@@ -67,13 +67,13 @@ func TestPackingGoesOnSoonAfterAStretchThatDoesNotShrink(t *testing.T) {
 	p, err := newPacker(nil)
 	require.NoError(t, err)
 	random, text := randomBytes(MaxContent), bytes.Repeat([]byte("drover, "), MaxContent/8)
-	for p.shunned < maxShunned {
+	for p.shunned < maxSkip {
 		p.pack(nil, random)
-		require.Less(t, p.vain, 100)
+		require.Less(t, p.misses, 100)
 	}
 	_, packing := p.pack(nil, text[:1000])
 	require.Equal(t, packed, packing, "what a frozen pod waits for")
-	for range maxShunned {
+	for range maxSkip {
 		_, packing = p.pack(nil, text)
 		require.Equal(t, unpacked, packing)
 	}

@@ -16,7 +16,7 @@ var (
 	errContent = errors.New("more content than the frame has")
 )
 
-// op reads one operation off the frame's.
+// op parses the frame's next operation.
 func (d *Decoder) op() (Op, error) {
 	op := Op{Kind: Kind(d.ops[0])}
 	d.ops = d.ops[1:]
@@ -121,7 +121,7 @@ func (d *Decoder) same(op *Op) error {
 	if op.N == 0 || op.N > MaxRun {
 		return errRun
 	}
-	if first > uint64(d.maxSlot) || (first > 0 && first+op.N-1 > uint64(d.maxSlot)) { // zeros are any number of one slot
+	if first > uint64(d.maxSlot) || (first > 0 && first+op.N-1 > uint64(d.maxSlot)) { // a run of zeros uses only slot 0
 		return errSlot
 	}
 	op.Slot, d.last.slot = pager.Slot(first), first+op.N
@@ -148,7 +148,7 @@ func (d *Decoder) define() error {
 	return nil
 }
 
-// runAndSlots reads a run and the first of its slots, all of which are within the limit and none of which is that of zeros.
+// runAndSlots parses a run and its first slot. All its slots must be nonzero and within the limit.
 func (d *Decoder) runAndSlots(op *Op) error {
 	var err error
 	if op.Run, err = d.run(); err != nil {
@@ -166,7 +166,7 @@ func (d *Decoder) runAndSlots(op *Op) error {
 	return nil
 }
 
-// slotStart reads where the next slots start. It isn't checked yet.
+// slotStart parses the first slot of a run. The caller checks it.
 func (d *Decoder) slotStart() (uint64, error) {
 	distance, n := binary.Varint(d.ops)
 	if n <= 0 {

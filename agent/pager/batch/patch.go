@@ -8,17 +8,18 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// errPatch says that a patch is none.
+// errPatch means that a patch is invalid.
 var errPatch = errors.New("patch reaches beyond its page")
 
-// minGap is how many equal bytes end a run of changed ones: below, a run of their own costs as much as they do.
+// minGap is the number of equal bytes that ends a run of changed bytes. Skipping a shorter gap saves nothing.
 const minGap = 4
 
-// AppendPatch appends to b what makes page out of base, both of pager.PageSize bytes: at most some bytes more than a page.
+// AppendPatch appends to b a patch that turns base into page, both of pager.PageSize bytes. The patch is at most a few bytes
+// larger than a page.
 //
-// A patch is a sequence of (bytes to leave, bytes to change, the new bytes), both numbers as uvarints, up to the last changed
-// byte: what remains of the XOR of the two when its zeros are left out, as QEMU's XBZRLE does (docs/devel/migration in QEMU's
-// sources), but with the bytes themselves, which pack better than their XOR.
+// A patch is a sequence of (bytes to skip, bytes to change, the new bytes) up to the last changed byte, with both counts as
+// uvarints. This is like QEMU's XBZRLE (docs/devel/migration in QEMU's sources). It stores the new bytes rather than their XOR
+// with the old ones, because they compress better.
 func AppendPatch(b, base, page []byte) []byte {
 	base, page = base[:pager.PageSize], page[:pager.PageSize]
 	done := 0
@@ -40,8 +41,8 @@ func AppendPatch(b, base, page []byte) []byte {
 	}
 }
 
-// AppendBlocks is AppendPatch for a base of which only the hash is known: the blocks by which that differs from the page's. Nothing is
-// appended if none does.
+// AppendBlocks is like AppendPatch when only the hash of the base is known. The patch holds the blocks whose hashes differ, and
+// is empty if none do.
 func AppendBlocks(b []byte, base, hash Hash, page []byte) []byte {
 	done := 0
 	for i := 0; i < blocks; i++ {
@@ -57,14 +58,14 @@ func AppendBlocks(b []byte, base, hash Hash, page []byte) []byte {
 	return b
 }
 
-// appendChange appends the bytes that a page has at from, where all before done is told.
+// appendChange appends the changed bytes at offset from. done is the offset where the previous change ended.
 func appendChange(b []byte, done, from int, changed []byte) []byte {
 	b = binary.AppendUvarint(b, uint64(from-done))
 	b = binary.AppendUvarint(b, uint64(len(changed)))
 	return append(b, changed...)
 }
 
-// equal counts the bytes that a and b, of one length, have in common at their start.
+// equal returns the length of the common prefix of a and b, which have the same length.
 func equal(a, b []byte) int {
 	n := 0
 	for ; n+8 <= len(a); n += 8 {
@@ -78,13 +79,13 @@ func equal(a, b []byte) int {
 	return n
 }
 
-// Apply changes page, of pager.PageSize bytes, by a patch. It writes nowhere else. If the patch is none, page is undefined; those
-// of a [Decoder] are valid.
+// Apply applies a patch to page, which has pager.PageSize bytes, and never writes outside it. An invalid patch leaves page
+// undefined. Patches from a [Decoder] are always valid.
 func Apply(page, patch []byte) error {
 	return walkPatch(patch, func(at int, changed []byte) { copy(page[at:pager.PageSize], changed) })
 }
 
-// walkPatch calls each for every run of changed bytes, none of which ends beyond a page.
+// walkPatch calls each for every run of changed bytes, after checking that the run lies within a page.
 func walkPatch(patch []byte, each func(at int, changed []byte)) error {
 	at := 0
 	for len(patch) > 0 {
