@@ -5,7 +5,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// change tells the target that a page has another content, in the cheapest way, and returns its slot from now on.
+// change sends a changed page in the cheapest encoding and returns its new slot.
 func (t *transfer) change(p page, h batch.Hash, content []byte) (pager.Slot, error) {
 	if h == t.slots.hash(pager.Zero) {
 		t.round.Zero++
@@ -25,7 +25,7 @@ func (t *transfer) change(p page, h batch.Hash, content []byte) (pager.Slot, err
 	return t.sendContent(p, h, content)
 }
 
-// sendContent sends a content that the target hasn't: what of the page has changed, if that is less than all of it.
+// sendContent sends content that the target lacks, as a patch if that is smaller than the page.
 func (t *transfer) sendContent(p page, h batch.Hash, content []byte) (x pager.Slot, err error) {
 	t.patch = t.patch[:0]
 	if p.slot != none {
@@ -41,7 +41,7 @@ func (t *transfer) sendContent(p page, h batch.Hash, content []byte) (x pager.Sl
 		}
 	}
 	if x = p.slot; t.slots.only(x) {
-		t.slots.change(x, h) // in place: what was adjacent stays so
+		t.slots.change(x, h) // in place, so that adjacent slots stay adjacent
 	} else {
 		if x, err = t.slots.add(h); err != nil {
 			return 0, err
@@ -56,7 +56,7 @@ func (t *transfer) sendContent(p page, h batch.Hash, content []byte) (x pager.Sl
 	return x, t.encoder.Pages(p.run(), x, content)
 }
 
-// free takes out of the table the pages of run that are in it.
+// free removes the pages of run from the table.
 func (t *transfer) free(run pager.Run) error {
 	sp := t.spaces[run.Space]
 	if sp == nil {
@@ -71,7 +71,7 @@ func (t *transfer) free(run pager.Run) error {
 	})
 }
 
-// end takes a space out of the table.
+// end removes a space from the table.
 func (t *transfer) end(of pager.Space) error {
 	sp := t.spaces[of]
 	if sp == nil {

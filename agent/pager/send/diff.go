@@ -10,16 +10,16 @@ import (
 type page struct {
 	space  pager.Space
 	number uint64
-	slot   pager.Slot // that it had; none if it is new
-	again  bool       // it had changed before
+	slot   pager.Slot // its previous slot; none for a new page
+	again  bool       // it has changed before
 }
 
 func (p page) run() pager.Run {
 	return pager.Run{Space: p.space, Start: p.number * pager.PageSize, Pages: 1}
 }
 
-// settle compares what was read with what the target has, and sends the difference.
-func (t *transfer) settle(c *chunk) error {
+// sendChanges compares what was read with what the target has, and sends the difference.
+func (t *transfer) sendChanges(c *chunk) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	at := 0
@@ -59,7 +59,7 @@ func (t *transfer) settle(c *chunk) error {
 	return nil
 }
 
-// space returns the table of a space, made if need be.
+// space returns the table of a space, creating it if needed.
 func (s *Sender) space(of pager.Space) *space {
 	sp := s.spaces[of]
 	if sp == nil {
@@ -69,18 +69,18 @@ func (s *Sender) space(of pager.Space) *space {
 	return sp
 }
 
-// tellSum tells what the target's table must add up to now.
-func (t *transfer) tellSum() error {
+// sendSum sends the current checksum of the table.
+func (t *transfer) sendSum() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.encoder.Sum(t.sum)
 }
 
-// tellLast is tellSum of a frozen pod. The table is the work of many rounds, and a page that it lacked would read as zeros: so it is compared with
-// what the last scan has counted.
-func (t *transfer) tellLast(scan pager.Scan) error {
+// sendFinalSum sends the final checksum. It first compares the table's size with the last scan's page count, because the table
+// was built over many rounds and a missing page would read as zeros.
+func (t *transfer) sendFinalSum(scan pager.Scan) error {
 	if t.sum.Entries != uint64(scan.Present) {
 		return fmt.Errorf("the pod has %d pages, and %d were sent", scan.Present, t.sum.Entries)
 	}
-	return t.tellSum()
+	return t.sendSum()
 }

@@ -6,15 +6,15 @@ import (
 	"sync"
 )
 
-// digester takes the SHA-256 of an image, of a large one beside all else that is done with it: that takes less long.
+// digester computes the SHA-256 of an image. For a large image it hashes in the background while the data is sent.
 type digester struct {
 	sum     hash.Hash
-	buffers [2][]byte // of imagePiece; nil until they are needed
+	buffers [2][]byte // imagePiece bytes each; allocated on first use
 	turn    int
 	taking  sync.WaitGroup
 }
 
-// buffer returns a buffer to read into. The one before stays readable until it is asked for the next.
+// buffer returns the buffer to read into. The previous one may be read until the next call.
 func (d *digester) buffer() []byte {
 	if d.buffers[d.turn] == nil {
 		d.buffers[d.turn] = make([]byte, imagePiece)
@@ -22,7 +22,7 @@ func (d *digester) buffer() []byte {
 	return d.buffers[d.turn]
 }
 
-// take adds b, which was read into the buffer.
+// take hashes b, which was read into the buffer.
 func (d *digester) take(b []byte) {
 	d.taking.Wait()
 	add := func() { _, _ = d.sum.Write(b) } // never fails
@@ -34,7 +34,7 @@ func (d *digester) take(b []byte) {
 	d.turn = 1 - d.turn
 }
 
-// end returns the digest. Another image may follow.
+// end returns the digest and resets d for the next image.
 func (d *digester) end() (digest [sha256.Size]byte) {
 	d.taking.Wait()
 	d.sum.Sum(digest[:0])

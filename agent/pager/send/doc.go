@@ -1,9 +1,8 @@
-// Package send is the source's end of the memory's way to the target: it decides which pages have to cross, and how.
+// Package send is the source side of a memory transfer. It decides which pages to send and how to encode them.
 //
-// It knows what the target has. Of each page it remembers the slot, of each slot the hash of the content and how many pages
-// have it; so a page that is as it was costs nothing, and one whose content the target has anywhere (the copy that a fork has
-// made, memory that two processes share, the same page of a library twice) costs a reference. A slot that no page has any more
-// is given out again, so what the target stores is bounded by the different pages that the pod has. Of a page that
-// has changed the KiBs cross that have: its hash tells them. Of one that changes again and again the last content is kept too, and
-// only the bytes cross.
+// The sender mirrors the target's state: the slot of each page, and the content hash and reference count of each slot. An
+// unchanged page costs nothing. A page whose content the target already has, such as a copy made by fork or memory that two
+// processes share, costs only a reference. Unreferenced slots are reused, so the target stores no more than the pod's distinct
+// pages. For a changed page, the hash shows which KiB blocks changed, and only those are sent. For a page that changes often,
+// the sender also caches the last content and sends only the changed bytes.
 package send

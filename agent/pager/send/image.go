@@ -14,13 +14,13 @@ import (
 // imagePiece is how much of an image is read at a time, in bytes.
 const imagePiece = batch.MaxContent
 
-// Image sends an image file, which r reads, as a stream of its own to w: what of it is in pages that the target has crosses as
-// references. So the memory that a dump puts into its images costs no more than its last changes, without anybody knowing their
-// format; it has to lie at multiples of the page size, as it does in CRIU's pages-*.img. It returns the size and the SHA-256 of
-// the file. The target can use the references as soon as it has the frames of the main stream that the image names.
+// Image sends the image file from r to w as a separate stream, and returns its size and SHA-256. Pages that the target already
+// has are sent as references, so memory that a dump includes in its images is not sent twice. This needs no knowledge of the
+// image format, but the pages must be at page-aligned offsets, as in CRIU's pages-*.img. The target resolves the references
+// once it has the frames of the memory stream that the image names.
 //
-// Image may be called by several goroutines, and beside a transfer, whose changes it sees as they are made: an image of memory
-// that is sent before [Sender.Final] has ended may carry contents that Final sends too. Before the freeze it makes no references.
+// Image may be called concurrently, also during a transfer, whose changes it sees as they happen. An image sent before
+// [Sender.Final] returns may repeat content that Final sends. Before the freeze, Image sends no references.
 func (s *Sender) Image(ctx context.Context, r io.Reader, w io.Writer) (size int64, digest [sha256.Size]byte, err error) {
 	k, err := s.kit(w)
 	if err != nil {
@@ -40,13 +40,13 @@ func (s *Sender) Image(ctx context.Context, r io.Reader, w io.Writer) (size int6
 	return size, digest, nil
 }
 
-// kit is what the sending of an image needs of memory. There are hundreds, and most are small.
+// kit holds the reusable buffers for sending an image. A dump has hundreds of images, mostly small.
 type kit struct {
 	encoder  *batch.Encoder
 	digester digester
 }
 
-// kit returns one that is free, to write to w.
+// kit returns a pooled or new kit that writes to w.
 func (s *Sender) kit(w io.Writer) (*kit, error) {
 	if k, ok := s.kits.Get().(*kit); ok {
 		k.encoder.Reset(w)
@@ -56,7 +56,7 @@ func (s *Sender) kit(w io.Writer) (*kit, error) {
 	return &kit{encoder: enc, digester: digester{sum: sha256.New()}}, err
 }
 
-// image is an image on its way.
+// image is an image that is being sent.
 type image struct {
 	*Sender
 	encoder *batch.Encoder
@@ -82,13 +82,13 @@ func (i *image) send(ctx context.Context, r io.Reader, d *digester) (size int64,
 	}
 }
 
-// piece sends what was read, page by page where the target may have it.
+// piece sends part of an image, with references for the pages that the target has.
 func (i *image) piece(b []byte) error {
 	if len(b) < pager.PageSize {
 		return i.encoder.Data(b)
 	}
 	pages := len(b) / pager.PageSize
-	slots, after := i.look(b[:pages*pager.PageSize])
+	slots, after := i.findSlots(b[:pages*pager.PageSize])
 	if after > i.after {
 		i.after = after
 		if err := i.encoder.After(after); err != nil {
@@ -112,8 +112,8 @@ func (i *image) piece(b []byte) error {
 	return i.encoder.Data(b[pages*pager.PageSize:])
 }
 
-// look finds the slots that have the pages of b, and how many frames bring them.
-func (i *image) look(b []byte) (found [imagePiece / pager.PageSize]pager.Slot, after uint64) {
+// findSlots returns the slots that hold the pages of b, and the number of frames that the target needs for them.
+func (i *image) findSlots(b []byte) (found [imagePiece / pager.PageSize]pager.Slot, after uint64) {
 	var hashes [imagePiece / pager.PageSize]batch.Hash
 	pages := len(b) / pager.PageSize
 	for n := range pages {

@@ -7,29 +7,29 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// index finds the slot of a content by its hash: a table with open addressing and linear probing. Beside each slot lies a byte of
-// its hash, so that looking costs one line of cache, and hardly ever the hash of another slot.
+// index maps a content hash to its slot. It is a hash table with open addressing and linear probing. Each entry has a one-byte
+// tag from the hash, so a lookup touches one cache line and rarely compares the hash of a wrong slot.
 type index struct {
-	tags  []uint8 // vacant, removed, or of the hash
+	tags  []uint8 // vacant, removed, or derived from the hash
 	slots []pager.Slot
 	live  int
-	used  int // not vacant
+	used  int // entries that are not vacant
 }
 
 const (
 	vacant  uint8 = 0
 	removed uint8 = 1
-	tags          = 254 // other values of a tag
+	tags          = 254 // number of other tag values
 
 	smallestIndex = 1024
-	// slack is the part of its entries that an index has room for at least when it was made anew: so it isn't full again at once.
+	// A rebuilt index has at least 1/slack spare capacity, so that it is not full again immediately.
 	slack = 64
 )
 
-// fullAt is how many places of n are used at most.
+// fullAt returns the most entries that may be used in a table of size n.
 func fullAt(n int) int { return n - n/8 }
 
-// place is where the search for h begins, and what its tag is.
+// place returns the first position to probe for h, and its tag.
 func (ix *index) place(h batch.Hash) (at int, tag uint8) {
 	word := h.Rest()
 	hi, _ := bits.Mul64(word, uint64(len(ix.tags)))
@@ -55,7 +55,7 @@ func (ix *index) find(h batch.Hash, of *slots) (pager.Slot, bool) {
 	return 0, false
 }
 
-// insert adds x, whose content has the hash h and no other slot.
+// insert adds slot x with hash h, which must not be in the index yet.
 func (ix *index) insert(h batch.Hash, x pager.Slot, of *slots) {
 	ix.reserve(1, of)
 	ix.put(h, x)
@@ -73,7 +73,7 @@ func (ix *index) put(h batch.Hash, x pager.Slot) {
 	ix.live++
 }
 
-// remove takes x out. It may not be there: the contents of missing pages never are.
+// remove removes x if it is in the index. The slots of absent pages never are.
 func (ix *index) remove(h batch.Hash, x pager.Slot) {
 	if ix.live == 0 {
 		return
@@ -84,7 +84,7 @@ func (ix *index) remove(h batch.Hash, x pager.Slot) {
 		}
 		ix.tags[at] = removed
 		ix.live--
-		if ix.tags[ix.next(at)] == vacant { // nobody looks on beyond it
+		if ix.tags[ix.next(at)] == vacant { // no probe continues past it
 			ix.tags[at] = vacant
 			ix.used--
 		}
@@ -92,12 +92,13 @@ func (ix *index) remove(h batch.Hash, x pager.Slot) {
 	}
 }
 
-// reserve makes room for n more. That takes time in proportion to all that is there, and memory only if what was removed doesn't leave enough.
+// reserve ensures capacity for n more entries. A rebuild takes time proportional to the size of the index. It allocates only if
+// clearing the removed entries does not free enough.
 func (ix *index) reserve(n int, of *slots) {
 	if ix.used+n <= fullAt(len(ix.tags)) {
 		return
 	}
-	indexed := make([]uint64, len(of.free)) // a bit for each slot
+	indexed := make([]uint64, len(of.free)) // one bit per slot
 	for at, tag := range ix.tags {
 		if x := ix.slots[at]; tag > removed {
 			indexed[x/64] |= 1 << (x % 64)
@@ -109,7 +110,7 @@ func (ix *index) reserve(n int, of *slots) {
 	}
 	clear(ix.tags)
 	ix.live, ix.used = 0, 0
-	for i, word := range indexed { // in the order in which their hashes lie in memory
+	for i, word := range indexed { // in slot order, so that the hashes are read sequentially
 		for ; word != 0; word &= word - 1 {
 			x := pager.Slot(i*64 + bits.TrailingZeros64(word))
 			ix.put(of.hash(x), x)

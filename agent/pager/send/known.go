@@ -8,21 +8,22 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Known is what the target has of a pod's memory: with it another process can go on with sending that, see [Options].
+// Known is a snapshot of what the target has of a pod's memory. Another process can continue sending from it; see [Options].
 type Known struct {
 	Seed   uint64
-	Hashes []byte // of the contents, by slot, each of the size of a batch.Hash
+	Hashes []byte // the batch.Hash of each slot, concatenated
 	Spaces []KnownSpace
 }
 
-// KnownSpace is what of a space the target has.
+// KnownSpace is what the target has of one space.
 type KnownSpace struct {
 	Space pager.Space
-	Bases []uint64     // number of the first page of each MiB, over its pages
-	Slots []pager.Slot // of the pages of each, one after the other; none for one that isn't there
+	Bases []uint64     // for each 1 MiB leaf, the number of its first page / leafPages
+	Slots []pager.Slot // the slots of each leaf, concatenated; none for a missing page
 }
 
-// Known returns what the target has when it has taken all that was sent so far. It is for the time after [Sender.Final], and fails after an error.
+// Known returns the target's state once it has applied everything sent so far. Call it after [Sender.Final]. It fails if a
+// transfer has failed.
 func (s *Sender) Known() (Known, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,7 +48,7 @@ func (s *Sender) Known() (Known, error) {
 	return k, nil
 }
 
-// Pages are those that the target has.
+// Pages returns the pages that the target has.
 func (k Known) Pages() (runs []pager.Run) {
 	for _, sp := range k.Spaces {
 		for i, x := range sp.Slots {
@@ -65,7 +66,7 @@ func (k Known) Pages() (runs []pager.Run) {
 	return runs
 }
 
-// valid says whether it can be used: it comes from a disk.
+// valid reports whether k is consistent. It is checked because k is loaded from disk.
 func (k Known) valid() bool {
 	size := len(batch.Hash{})
 	if len(k.Hashes) < size || len(k.Hashes)%size != 0 || k.Seed == 0 {
@@ -84,7 +85,7 @@ func (k Known) valid() bool {
 	return true
 }
 
-// recall begins with what the target has.
+// recall initializes the sender from k.
 func (s *Sender) recall(k Known) error {
 	if !k.valid() {
 		return errors.New("what is known of the target makes no sense")

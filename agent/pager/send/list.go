@@ -5,7 +5,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// list names pages whose content the target lacks, without looking at them.
+// list announces pages as absent without reading them.
 func (t *transfer) list(written []pager.Run, want func(*leaf, int) bool) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -31,7 +31,7 @@ func (t *transfer) list(written []pager.Run, want func(*leaf, int) bool) error {
 	})
 }
 
-// listOne names one page that was read and isn't what the target has.
+// listOne announces as absent one page that was read and differs from the target's copy.
 func (t *transfer) listOne(p page) (pager.Slot, error) {
 	x, err := t.slots.addMissing(1)
 	if err != nil {

@@ -7,42 +7,42 @@ import (
 )
 
 const (
-	// A measurement takes rateWindow, and rateBytes at least: four times as many as a receiver may be late with telling of.
+	// A measurement covers at least rateWindow and rateBytes. rateBytes is four times what a receiver may leave unacknowledged.
 	rateWindow = 250 * time.Millisecond
 	rateBytes  = 1 << 20
-	// A write has waited for a link that was down if it took standstill, and sudden times as long as it should.
-	standstill = time.Second
-	sudden     = 10
+	// A write is treated as a link outage if it took at least standstill, and sudden times longer than expected.
+	outageAfter = time.Second
+	sudden      = 10
 )
 
-// meter tells what a link carries by how much of what is written to it has arrived: its buffers take megabytes at once, however slow it
-// is. All but rate is for one goroutine at a time.
+// meter measures a link's throughput from the bytes that have arrived. Written bytes would mislead, because even a slow link
+// buffers megabytes at once. Only rate is safe for concurrent use.
 type meter struct {
 	measured atomic.Uint64 // float64
 
-	stood   bool // the last write seemed to wait for a link that was down: if the next does too, that has become slow
-	untaken int  // bytes that were on their way after it
+	stalled bool // the last write looked like an outage; if the next does too, the link has become slow
+	untaken int  // bytes in flight after the last write
 
-	since time.Time     // of the present window; zero: none has begun
-	bytes int           // that have arrived in it
-	busy  time.Duration // that writes took
+	since time.Time     // start of the current window; zero if there is none
+	bytes int           // bytes that arrived in the window
+	busy  time.Duration // time spent in writes
 }
 
-// rate is in bytes a second; 0 if it isn't known.
+// rate returns bytes per second, or 0 if it is unknown.
 func (m *meter) rate() float64 { return math.Float64frombits(m.measured.Load()) }
 
-// forget is called when there is another connection.
+// forget resets the meter for a new connection.
 func (m *meter) forget() {
 	m.set(0)
 	m.begin(time.Time{})
 }
 
-// wrote takes in a write of n bytes, after which so many were still on their way.
+// wrote records a write of n bytes, after which untaken bytes were still in flight.
 func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
-	took, rate, before := ended.Sub(begun), m.rate(), m.stood
+	took, rate, before := ended.Sub(begun), m.rate(), m.stalled
 	m.bytes, m.busy, m.untaken = m.bytes+m.untaken+n-untaken, m.busy+took, untaken
-	m.stood = took >= standstill && (rate == 0 || took.Seconds() > sudden*float64(n)/rate)
-	if m.stood && !before || m.since.IsZero() {
+	m.stalled = took >= outageAfter && (rate == 0 || took.Seconds() > sudden*float64(n)/rate)
+	if m.stalled && !before || m.since.IsZero() {
 		m.begin(ended)
 		return
 	}
@@ -54,14 +54,15 @@ func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
 	if limits && !enough { // a slow link takes longer to measure
 		return
 	}
-	// While the link has mostly nothing to do, all that shows is that it carries this much at least.
+	// If the link was mostly idle, the measurement is only a lower bound.
 	if got := float64(m.bytes) / window.Seconds(); enough && (limits || got > rate) {
 		m.set(smoothed(rate, got))
 	}
 	m.begin(ended)
 }
 
-// smoothed is what is believed after a measurement. One lost packet holds up a third of a window, so it takes several, unless all has changed.
+// smoothed returns the estimate after a new measurement. One lost packet stalls a third of a window, so measurements are
+// averaged unless the rate has changed by more than a factor of two.
 func smoothed(rate, got float64) float64 {
 	if got < rate/2 || got > 2*rate {
 		return got

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// outletBuffers is how many frames are on their way to the writer.
+// outletBuffers is the most frames that are queued for the writer.
 const outletBuffers = 3
 
-// outlet writes in a goroutine of its own, so that pages are read and packed meanwhile, and measures how fast they are taken.
+// outlet writes in its own goroutine, so that pages are read and compressed in parallel. It also measures the throughput.
 type outlet struct {
 	w     io.Writer
-	taken atomic.Int64 // bytes that w took
+	taken atomic.Int64 // bytes written to w
 	meter meter
 
 	full  chan []byte
 	empty chan []byte
 	ended chan struct{} // closed when the writing goroutine has ended
-	err   error         // of w; to be read after ended
+	err   error         // the write error; read only after ended is closed
 }
 
 func newOutlet(w io.Writer) *outlet {
@@ -31,20 +31,20 @@ func newOutlet(w io.Writer) *outlet {
 	return o
 }
 
-// redirect has it write to w from now on, of whose speed nothing is known. Nothing is being written.
+// redirect switches to w and resets the measured rate. No write may be in progress.
 func (o *outlet) redirect(w io.Writer) {
 	o.w = w
 	o.meter.forget()
 }
 
-// start begins to write. stop must follow. When ctx ends a write that waits is broken off if the writer has deadlines, as
-// connections have; else whoever owns the writer has to close it. failed is called when the writer fails.
+// start starts the writing goroutine; the caller must call stop. When ctx is done, a blocked write is interrupted if the writer
+// supports deadlines. Otherwise its owner has to close it. failed is called on a write error.
 func (o *outlet) start(ctx context.Context, failed context.CancelCauseFunc) {
 	o.full, o.ended, o.err = make(chan []byte, outletBuffers), make(chan struct{}), nil
 	full, ended := o.full, o.ended
 	release := context.AfterFunc(ctx, func() {
 		if d, ok := o.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
-			_ = d.SetWriteDeadline(time.Unix(1, 0)) // it is being given up
+			_ = d.SetWriteDeadline(time.Unix(1, 0)) // the connection is being abandoned
 		}
 	})
 	go func() {
@@ -77,7 +77,7 @@ func (o *outlet) run(ctx context.Context, full <-chan []byte, failed context.Can
 	}
 }
 
-// untaken is how many bytes the writer has taken that have not arrived yet, if it tells.
+// untaken returns the bytes in flight, or 0 if the writer does not report them.
 func (o *outlet) untaken() int {
 	if w, ok := o.w.(interface{ Untaken() int }); ok {
 		return w.Untaken()
@@ -85,14 +85,14 @@ func (o *outlet) untaken() int {
 	return 0
 }
 
-// Write hands over a copy of b. It waits while too much is on its way.
+// Write queues a copy of b. It blocks while the queue is full.
 func (o *outlet) Write(b []byte) (int, error) {
 	buffer := <-o.empty
 	o.full <- append(buffer, b...)
 	return len(b), nil
 }
 
-// stop waits until all is written.
+// stop waits until everything is written.
 func (o *outlet) stop() error {
 	close(o.full)
 	<-o.ended

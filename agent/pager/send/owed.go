@@ -2,8 +2,8 @@ package send
 
 import "github.com/drover-mesh/drover/agent/pager"
 
-// owed are pages that were named by a scan but couldn't be read then. The next scan need not name them again, if all that
-// happened was that they couldn't be read for a while.
+// owed holds the pages that a scan reported but that couldn't be read. They must be retried, because the next scan may not
+// report them again.
 type owed map[pager.Space]map[uint64]struct{}
 
 func (o owed) add(s pager.Space, page uint64) {
@@ -13,7 +13,7 @@ func (o owed) add(s pager.Space, page uint64) {
 	o[s][page] = struct{}{}
 }
 
-// forget takes out the pages of r.
+// forget removes the pages of r.
 func (o owed) forget(r pager.Run) {
 	first, end := r.Start/pager.PageSize, r.End()/pager.PageSize
 	for page := range o[r.Space] {

@@ -9,18 +9,18 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// chunkPages fit into a processor's own cache, from when they are read until they are hashed.
+// chunkPages is small enough for a chunk to stay in a core's cache between reading and hashing.
 const chunkPages = 64
 
-// chunk is what is read at a time: runs of up to chunkPages pages altogether.
+// chunk is the unit of reading: runs with a total of up to chunkPages pages.
 type chunk struct {
 	runs    []pager.Run
 	pages   int
-	content []byte // of all runs, one after the other
+	content []byte // of all runs, concatenated
 	hashes  []batch.Hash
 	gone    []bool // pages that vanished before they were read
 	err     error
-	done    chan struct{} // has one element when it is read and hashed
+	done    chan struct{} // receives a value once the chunk is read and hashed
 }
 
 func newChunk() *chunk {
@@ -48,7 +48,7 @@ func (c *chunk) read(ctx context.Context, r Reader, h batch.Hasher) error {
 				c.hashes[at+i] = h.Page(into[i*pager.PageSize:][:pager.PageSize])
 				c.gone[at+i] = false
 			}
-			if pages < rest.Pages { // the next one has vanished; those behind it perhaps not
+			if pages < rest.Pages { // the next page has vanished, but later ones may still exist
 				c.gone[at+pages] = true
 				pages++
 			}
@@ -59,16 +59,16 @@ func (c *chunk) read(ctx context.Context, r Reader, h batch.Hasher) error {
 	return nil
 }
 
-// readers are the goroutines that read and hash. Chunks come back in the order in which they were given.
+// readers is a pool of goroutines that read and hash. Chunks are returned in the order in which they were submitted.
 type readers struct {
 	cancel context.CancelFunc
 	work   chan *chunk
-	flight []*chunk // given, in order
+	flight []*chunk // submitted chunks, in order
 	spare  []*chunk
 	wait   sync.WaitGroup
 }
 
-// startReaders starts n readers, which own nothing but the chunks they were given. close ends them.
+// startReaders starts n readers, which modify only the chunks submitted to them. close stops them.
 func startReaders(ctx context.Context, n int, spare []*chunk, r Reader, h batch.Hasher) *readers {
 	ctx, cancel := context.WithCancel(ctx)
 	rs := &readers{cancel: cancel, work: make(chan *chunk, len(spare)), spare: spare}
@@ -83,33 +83,33 @@ func startReaders(ctx context.Context, n int, spare []*chunk, r Reader, h batch.
 	return rs
 }
 
-// give lets a chunk be read.
-func (rs *readers) give(c *chunk) {
+// submit submits a chunk for reading.
+func (rs *readers) submit(c *chunk) {
 	rs.flight = append(rs.flight, c)
 	rs.work <- c
 }
 
-// oldest waits for the chunk that was given first of those in flight.
+// oldest waits for the oldest chunk in flight and returns it.
 func (rs *readers) oldest() (*chunk, error) {
 	c := rs.flight[0]
 	rs.flight = rs.flight[:copy(rs.flight, rs.flight[1:])]
-	<-c.done // also when ctx has ended: a read takes no time worth mentioning
+	<-c.done // even if ctx is done, because a read is quick
 	return c, c.err
 }
 
-func (rs *readers) giveBack(c *chunk) {
+func (rs *readers) recycle(c *chunk) {
 	c.runs, c.pages = c.runs[:0], 0
 	rs.spare = append(rs.spare, c)
 }
 
-// close ends the readers and returns all chunks.
+// close stops the readers and returns all chunks.
 func (rs *readers) close() []*chunk {
 	rs.cancel()
 	close(rs.work)
 	rs.wait.Wait()
 	for _, c := range rs.flight {
 		<-c.done
-		rs.giveBack(c)
+		rs.recycle(c)
 	}
 	rs.flight = nil
 	return rs.spare

@@ -8,21 +8,21 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Round tells what a round took. Of the pages that were written Sent, Zero, Refs and Deltas crossed; the others were as before.
+// Round holds the statistics of a round. Written pages that are not counted in Sent, Zero, Refs or Deltas were unchanged.
 type Round struct {
-	Scanned int // pages there are
-	Written int // of those, the pages that may have been written since the round before, and so were looked at
-	Sent    int // pages whose content crossed whole
-	Zero    int // pages that have become zero: a flag
-	Refs    int // pages whose content the target had in another place: a reference
-	Deltas  int // pages that crossed as what of them has changed
-	Absent  int // pages that were listed, without content: [Sender.Absent]
+	Scanned int // pages present
+	Written int // pages that may have been written since the previous round and were checked
+	Sent    int // pages sent in full
+	Zero    int // pages that became zero, sent as a flag
+	Refs    int // pages sent as a reference to content that the target has
+	Deltas  int // pages sent as a patch
+	Absent  int // pages announced without content; see [Sender.Absent]
 	Freed   int // pages that are gone
 	Bytes   int64
 	Took    time.Duration
 }
 
-// Round scans the memory of the running pod and sends what has changed. It returns when the writer has taken it all.
+// Round scans the memory of the running pod and sends the changes. It returns once everything is written.
 func (s *Sender) Round(ctx context.Context) (Round, error) {
 	return s.transfer(ctx, s.options.Readers, func(ctx context.Context, t *transfer) error {
 		scan, err := t.scan(ctx)
@@ -35,20 +35,20 @@ func (s *Sender) Round(ctx context.Context) (Round, error) {
 		if err := t.finish(); err != nil {
 			return err
 		}
-		if err := t.tellSum(); err != nil {
+		if err := t.sendSum(); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.slots.index.reserve(s.slots.index.live/headroom, s.slots) // now, not while the pod stands still
+		s.slots.index.reserve(s.slots.index.live/headroom, s.slots) // grow now rather than during the freeze
 		return nil
 	})
 }
 
-// headroom is the part of the index that is kept free for the final transfer.
+// The index keeps 1/headroom spare capacity for the final transfer.
 const headroom = 16
 
-// Final sends, while the pod is frozen, all that has changed since the last round, and what it must add up to.
+// Final sends the changes since the last round and the table's checksum. The pod must be frozen.
 func (s *Sender) Final(ctx context.Context) (Round, batch.Sum, error) {
 	round, err := s.transfer(ctx, finalReaders, func(ctx context.Context, t *transfer) error {
 		scan, err := t.lastScan(ctx)
@@ -61,21 +61,22 @@ func (s *Sender) Final(ctx context.Context) (Round, batch.Sum, error) {
 		if err := t.finish(); err != nil {
 			return err
 		}
-		return t.tellLast(scan)
+		return t.sendFinalSum(scan)
 	})
 	return round, s.sum, err
 }
 
-// Absent tells, while the pod is frozen, what the target lacks, and what the table adds up to: pages get their slots, but
-// their content stays here until it is asked for; but that of shared memory is sent, as a restore needs all of it. Of what isn't known to have changed only what is unequal is listed; a page that
-// was never sent is listed without being read.
+// Absent replaces Final for post-copy. While the pod is frozen, it sends the list of pages that the target lacks and the
+// table's checksum. These pages get slots, but their content stays on the source until it is fetched. Shared memory is sent in
+// full, because the restore needs it. If the scan is not exact, pages sent earlier are listed only if their content differs. A
+// page that was never sent is listed without being read.
 func (s *Sender) Absent(ctx context.Context) (Round, batch.Sum, error) {
 	round, err := s.transfer(ctx, finalReaders, func(ctx context.Context, t *transfer) error {
 		scan, err := t.lastScan(ctx)
 		if err != nil {
 			return err
 		}
-		written, shared := apart(t.withOwed(scan))
+		written, shared := splitShared(t.withOwed(scan))
 		if err := t.send(shared, all); err != nil {
 			return err
 		}
@@ -97,13 +98,13 @@ func (s *Sender) Absent(ctx context.Context) (Round, batch.Sum, error) {
 		if err != nil {
 			return err
 		}
-		return t.tellLast(scan)
+		return t.sendFinalSum(scan)
 	})
 	return round, s.sum, err
 }
 
-// apart takes the pages of shared memory out.
-func apart(written []pager.Run) (rest, shared []pager.Run) {
+// splitShared separates the pages of shared memory from the rest.
+func splitShared(written []pager.Run) (rest, shared []pager.Run) {
 	for _, r := range written {
 		if r.Space.Apart() {
 			shared = append(shared, r)

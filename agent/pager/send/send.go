@@ -11,28 +11,29 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// Reader is the memory of a pod.
+// Reader reads the memory of a pod.
 type Reader interface {
-	// Scan finds what may have been written since the scan before.
+	// Scan returns the pages that may have been written since the previous scan.
 	Scan(ctx context.Context) (pager.Scan, error)
-	// Read reads the pages of r into into, of their size, and returns the bytes read, whole pages from the start of the run:
-	// fewer if the next one has vanished meanwhile. While the pod runs a page may be torn: it is written again after the scan
-	// that has named it. Read is called by as many goroutines as [Options] say.
+	// Read reads the pages of r into a buffer of the same size. It returns the bytes read, always whole pages from the start of
+	// the run; a short count means that the next page has vanished. A page may be torn while the pod runs, but then the next
+	// scan reports it again. Read is called concurrently; see [Options].
 	Read(r pager.Run, into []byte) (int, error)
 }
 
-// Options are those of a [Sender].
+// Options configures a [Sender].
 type Options struct {
-	// Readers is how many goroutines read and hash while the pod runs: 1 or 2. The final transfer always takes 2. Default: 1.
+	// Readers is the number of goroutines that read and hash while the pod runs: 1 or 2. The final transfer always uses 2.
+	// Default: 1.
 	Readers int
-	// Seed of the page hashes. Default: a random one, as it has to be but in tests.
+	// Seed is the seed of the page hashes. Only tests should set it. Default: random.
 	Seed uint64
-	// LinkRate is what the link carries in bytes a second, 0 if that isn't known. Default: as the sender measures it.
+	// LinkRate returns the link's throughput in bytes per second, or 0 if it is unknown. Default: the sender's own measurement.
 	LinkRate func() float64
-	// MaxSlot bounds the slots: the pages that the target keeps. Default: as many as there can be.
+	// MaxSlot limits the number of distinct pages that the target stores. Default: no limit.
 	MaxSlot pager.Slot
-	// Known is what the target has already: [Sender.Known] of another process. Seed is its then, and the reader has to know of these pages, so that
-	// it says which of them are gone. Default: nothing.
+	// Known is what the target already has, from [Sender.Known] in another process. It overrides Seed. The reader must know
+	// about these pages, so that it reports those that are gone. Default: nothing.
 	Known *Known
 }
 
@@ -42,20 +43,20 @@ const (
 	chunks         = 2 * finalReaders // being read or sent
 )
 
-// Sender sends the memory of one pod to one target. Its methods but [Sender.Image] are called one after the other.
+// Sender sends the memory of one pod to one target. Only [Sender.Image] may be called concurrently with a transfer.
 type Sender struct {
 	reader  Reader
 	options Options
 	hasher  batch.Hasher
 	outlet  *outlet
-	chunks  []*chunk // while no transfer has them
+	chunks  []*chunk // the chunks between transfers
 	scans   int
 	owed    owed
-	frozen  bool // the last scan was
+	frozen  bool // the pod was frozen for the last scan
 	broken  error
 	kits    sync.Pool // of kit, for images
 
-	mu      sync.Mutex // for what follows: images look at it
+	mu      sync.Mutex // guards the fields below, which images also read
 	encoder *batch.Encoder
 	slots   *slots
 	spaces  map[pager.Space]*space
@@ -64,9 +65,9 @@ type Sender struct {
 	patch   []byte
 }
 
-// New returns a sender of the memory that r reads, whose stream goes to w. w stays the caller's; it should have
-// SetWriteDeadline, as connections have, or be closed when the context of a transfer ends: a write that waits is not broken off
-// otherwise. One with buffers should say by Untaken() int how many bytes are on their way: else its link seems faster than it is.
+// New returns a sender that reads memory from r and writes the stream to w. The caller still owns w. To interrupt a blocked
+// write, w must have SetWriteDeadline or be closed when a transfer's context is done. A buffered w should report its bytes in
+// flight with a method Untaken() int; otherwise the link rate is overestimated.
 func New(r Reader, w io.Writer, o Options) (*Sender, error) {
 	if o.Readers == 0 {
 		o.Readers = defaultReaders
@@ -105,20 +106,20 @@ func New(r Reader, w io.Writer, o Options) (*Sender, error) {
 	return s, err
 }
 
-// Continue begins another stream, which goes to w. What the streams before it have told still counts. It is for a pod that goes on here
-// after [Sender.Final], and is sent again later; no image is on its way any more.
+// Continue starts a new stream to w that builds on the earlier ones. Use it when the pod resumes on the source after
+// [Sender.Final] and is sent again later. No image may be in progress.
 func (s *Sender) Continue(w io.Writer) {
 	s.outlet.redirect(w)
 	s.frozen = false
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.encoder.Reset(s.outlet)
-	s.slots.letGo()
+	s.slots.releaseHeld()
 }
 
-// Bytes is how many bytes the writer has taken so far. It may be called at any time.
+// Bytes returns the number of bytes written so far. It may be called at any time.
 func (s *Sender) Bytes() int64 { return s.outlet.taken.Load() }
 
-// LinkRate is how many bytes a second the writer takes if it is kept busy; 0 while that isn't known. It may be called
-// at any time.
+// LinkRate returns the measured throughput of the writer in bytes per second, or 0 if it is unknown. It may be called at any
+// time.
 func (s *Sender) LinkRate() float64 { return s.outlet.meter.rate() }

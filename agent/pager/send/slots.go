@@ -8,25 +8,25 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// errFull says that the target can't keep more different pages.
+// errFull means that the target's limit of distinct pages is reached.
 var errFull = errors.New("the pod has more different pages than the target keeps")
 
-// Slots come in pieces of this many, so that their hashes grow without being copied.
+// Hashes are allocated in pieces of this many slots, so that growing does not copy them.
 const (
 	pieceBits = 10
 	piece     = 1 << pieceBits
 )
 
-// slots is what the target has of contents: of each slot the hash, and how many pages have it.
+// slots mirrors the target's slots: the content hash and reference count of each.
 type slots struct {
 	hashes [][]batch.Hash
 	counts pager.Counts
 	index  index
-	high   pager.Slot // the first that was never given out
+	high   pager.Slot // the lowest slot that was never allocated
 	max    pager.Slot
-	free   []uint64 // a bit for each slot below high that is free
+	free   []uint64 // one bit per slot below high, set if the slot is free
 	freed  int
-	lowest int // no word of free before it has a bit
+	lowest int // all words of free before this index are 0
 	hold   bool
 }
 
@@ -40,15 +40,15 @@ func newSlots(zero batch.Hash, most pager.Slot) *slots {
 
 func (s *slots) hash(x pager.Slot) batch.Hash { return s.hashes[x>>pieceBits][x%piece] }
 
-// find returns the slot that has a content.
+// find returns the slot that holds the content with hash h.
 func (s *slots) find(h batch.Hash) (pager.Slot, bool) { return s.index.find(h, s) }
 
-// only tells whether x can be given another content because one page alone has it.
+// only reports whether x may be overwritten because a single page refers to it.
 func (s *slots) only(x pager.Slot) bool {
 	return !s.hold && x != pager.Zero && x != none && s.counts.Of(x) == 1
 }
 
-// add gives out the lowest slot, for one page of content h.
+// add allocates the lowest free slot for one page with hash h.
 func (s *slots) add(h batch.Hash) (pager.Slot, error) {
 	x, err := s.take()
 	if err != nil {
@@ -60,7 +60,7 @@ func (s *slots) add(h batch.Hash) (pager.Slot, error) {
 	return x, nil
 }
 
-// addMissing gives out n new adjacent slots, each for one page whose content nobody knows.
+// addMissing allocates n new consecutive slots, each for one page of unknown content.
 func (s *slots) addMissing(n int) (first pager.Slot, err error) {
 	if uint64(s.high)+uint64(n)-1 > uint64(s.max) {
 		return 0, errFull
@@ -76,29 +76,29 @@ func (s *slots) addMissing(n int) (first pager.Slot, err error) {
 	return first, nil
 }
 
-// change gives x, which one page alone has, another content.
+// change replaces the hash of x, which a single page refers to.
 func (s *slots) change(x pager.Slot, h batch.Hash) {
 	s.index.remove(s.hash(x), x)
 	s.hashes[x>>pieceBits][x%piece] = h
 	s.index.insert(h, x, s)
 }
 
-// refer counts one more page that has x.
+// refer adds a reference to x.
 func (s *slots) refer(x pager.Slot) {
 	if x != pager.Zero {
 		s.counts.Add(x)
 	}
 }
 
-// drop counts one page less that has x. After the last one the slot is free; while they are held it stays in the index, as its content
-// remains what it is.
+// drop removes a reference to x and frees the slot after the last one. While hold is set, the slot stays in the index, because
+// its content remains valid.
 func (s *slots) drop(x pager.Slot) {
 	if x != pager.Zero && x != none && s.counts.Drop(x) && !s.hold {
 		s.release(x)
 	}
 }
 
-// release makes x free, which no page has.
+// release frees the unreferenced slot x.
 func (s *slots) release(x pager.Slot) {
 	s.index.remove(s.hash(x), x)
 	word := int(x / 64)
@@ -107,8 +107,8 @@ func (s *slots) release(x pager.Slot) {
 	s.lowest = min(s.lowest, word)
 }
 
-// letGo ends hold: what pages have left meanwhile is free.
-func (s *slots) letGo() {
+// releaseHeld clears hold and frees the slots that became unreferenced while it was set.
+func (s *slots) releaseHeld() {
 	s.hold = false
 	for x := pager.Zero + 1; x < s.high; x++ {
 		if s.counts.Of(x) == 0 && s.free[x/64]&(1<<(x%64)) == 0 {
@@ -117,7 +117,8 @@ func (s *slots) letGo() {
 	}
 }
 
-// recall fills new slots with the contents of those below high. Then refer counts the pages that have them, and recalled ends it.
+// recall loads the hashes of the slots below high into an empty s. The caller then calls refer for each page, and finally
+// recalled.
 func (s *slots) recall(high pager.Slot, hash func(pager.Slot) batch.Hash) {
 	s.grow(high - 1)
 	s.high = high
@@ -155,7 +156,7 @@ func (s *slots) take() (pager.Slot, error) {
 	return s.high - 1, nil
 }
 
-// grow makes room for slots up to x.
+// grow allocates storage for the slots up to x.
 func (s *slots) grow(x pager.Slot) {
 	for int(x>>pieceBits) >= len(s.hashes) {
 		s.hashes = append(s.hashes, make([]batch.Hash, piece))

@@ -7,26 +7,26 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// none is the slot of a page that isn't there.
+// none is the slot of a missing page.
 const none = ^pager.Slot(0)
 
 // leafPages is how many pages a leaf has: 1 MiB.
 const leafPages = 256
 
-// leaf is what is known of 1 MiB of a space.
+// leaf is the table for 1 MiB of a space.
 type leaf struct {
 	slots   [leafPages]pager.Slot
-	changed [leafPages / 64]uint64 // a bit a page: it has, since it was first sent
+	changed [leafPages / 64]uint64 // one bit per page, set if it has changed since it was first sent
 }
 
 // space is the table of one space: its leaves, in order.
 type space struct {
 	key    batch.SpaceKey
-	bases  []uint64 // number of the first page of each leaf, over leafPages
+	bases  []uint64 // for each leaf, the number of its first page / leafPages
 	leaves []*leaf
 }
 
-// at returns the leaf that has the page, and the page's place in it. It is nil if nothing of it is known.
+// at returns the leaf that holds page, or nil if there is none, and the page's index in it.
 func (s *space) at(page uint64) (*leaf, int) {
 	base := page / leafPages
 	if i, found := s.search(base); found {
@@ -35,7 +35,7 @@ func (s *space) at(page uint64) (*leaf, int) {
 	return nil, int(page % leafPages)
 }
 
-// make returns the leaf that has the page.
+// make returns the leaf that holds page, creating it if needed.
 func (s *space) make(page uint64) *leaf {
 	base := page / leafPages
 	i, found := s.search(base)
@@ -50,7 +50,7 @@ func (s *space) make(page uint64) *leaf {
 	return l
 }
 
-// search looks at the end first, where a space grows.
+// search finds the leaf for base. It checks the end first, because that is where a space usually grows.
 func (s *space) search(base uint64) (int, bool) {
 	if n := len(s.bases); n > 0 && s.bases[n-1] < base {
 		return n, false
@@ -58,8 +58,8 @@ func (s *space) search(base uint64) (int, bool) {
 	return slices.BinarySearch(s.bases, base)
 }
 
-// sweep calls each for the known pages from first to the one before end, in order, and forgets leaves that are empty then. each
-// returns the slot that the page has from now on.
+// sweep calls each for the known pages in [first, end), in order, and removes leaves that become empty. each returns the page's
+// new slot.
 func (s *space) sweep(first, end uint64, each func(page uint64, x pager.Slot) (pager.Slot, error)) error {
 	from, _ := s.search(first / leafPages)
 	to := from

@@ -8,8 +8,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// transfer does one round: body between the start of reading and writing and their end. After an error the sender is of no use:
-// nobody knows what the target has.
+// transfer runs one round: it starts the readers and the writer, calls body, and stops them. An error makes the sender
+// unusable, because the target's state is then unknown.
 func (s *Sender) transfer(ctx context.Context, readers int, body func(context.Context, *transfer) error) (Round, error) {
 	if s.broken != nil {
 		return Round{}, fmt.Errorf("send memory pages: the stream was broken off before: %w", s.broken)
@@ -28,30 +28,30 @@ func (s *Sender) transfer(ctx context.Context, readers int, body func(context.Co
 		cancel(err)
 	}
 	if failed := s.outlet.stop(); failed != nil {
-		err = failed // the first of all, whatever else it has led to
+		err = failed // the root cause of any other error
 	}
 	s.broken = err
 	t.round.Bytes, t.round.Took = s.outlet.taken.Load()-before, time.Since(begun)
 	return t.round, err
 }
 
-// flush sends what the encoder still has.
+// flush sends the encoder's buffered operations.
 func (s *Sender) flush() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.encoder.Flush()
 }
 
-// transfer is a round on its way.
+// transfer is a round in progress.
 type transfer struct {
 	*Sender
 	readers *readers
-	chunk   *chunk // being filled with what is to be read; nil: none is
+	chunk   *chunk // collects the next runs to read; may be nil
 	round   Round
-	listing bool // what has changed is listed, not sent
+	listing bool // changed pages are announced as absent instead of sent
 }
 
-// scan scans, and takes out of the table what is gone.
+// scan scans the memory and removes freed pages and ended spaces from the table.
 func (t *transfer) scan(ctx context.Context) (pager.Scan, error) {
 	scan, err := t.reader.Scan(ctx)
 	if err != nil {
@@ -82,7 +82,7 @@ func (t *transfer) scan(ctx context.Context) (pager.Scan, error) {
 	return scan, nil
 }
 
-// lastScan is scan while the pod is frozen. From then on no slot gets another content, since images refer to them.
+// lastScan scans the frozen pod. From then on no slot is overwritten, because images refer to the slots.
 func (t *transfer) lastScan(ctx context.Context) (pager.Scan, error) {
 	t.frozen = true
 	t.mu.Lock()
@@ -91,7 +91,7 @@ func (t *transfer) lastScan(ctx context.Context) (pager.Scan, error) {
 	return t.scan(ctx)
 }
 
-// withOwed is what to look at: what the scan has found, and what couldn't be read the last time.
+// withOwed returns the scan's written pages plus those that couldn't be read last time.
 func (t *transfer) withOwed(scan pager.Scan) []pager.Run {
 	if len(t.owed) == 0 {
 		return scan.Written
@@ -101,15 +101,15 @@ func (t *transfer) withOwed(scan pager.Scan) []pager.Run {
 	return written
 }
 
-// send reads the pages of written that want picks, and sends what of them has changed.
+// send reads the pages of written that want selects, and sends those that changed.
 func (t *transfer) send(written []pager.Run, want func(*leaf, int) bool) error {
 	return t.pick(written, want, t.read)
 }
 
-// all picks every page.
+// all selects every page.
 func all(*leaf, int) bool { return true }
 
-// pick calls do for the runs of pages that want picks, none of which is in two leaves.
+// pick calls do for each run of pages that want selects, split at leaf boundaries.
 func (t *transfer) pick(written []pager.Run, want func(*leaf, int) bool, do func(pager.Run) error) error {
 	for _, run := range written {
 		sp := t.spaces[run.Space]
@@ -137,12 +137,12 @@ func (t *transfer) pick(written []pager.Run, want func(*leaf, int) bool, do func
 	return nil
 }
 
-// read has a run read, and settles meanwhile what was read before.
+// read queues a run for reading. When no chunk is free, it first sends the changes in the oldest one.
 func (t *transfer) read(run pager.Run) error {
 	for run.Pages > 0 {
 		if t.chunk == nil {
 			if len(t.readers.spare) == 0 {
-				if err := t.settleOldest(); err != nil {
+				if err := t.sendOldest(); err != nil {
 					return err
 				}
 			}
@@ -154,32 +154,32 @@ func (t *transfer) read(run pager.Run) error {
 		t.chunk.pages += n
 		run.Start, run.Pages = run.Start+uint64(n)*pager.PageSize, run.Pages-n
 		if t.chunk.pages == chunkPages {
-			t.readers.give(t.chunk)
+			t.readers.submit(t.chunk)
 			t.chunk = nil
 		}
 	}
 	return nil
 }
 
-// finish settles all that is being read.
+// finish waits for all queued reads and sends their changes.
 func (t *transfer) finish() error {
 	if t.chunk != nil {
-		t.readers.give(t.chunk)
+		t.readers.submit(t.chunk)
 		t.chunk = nil
 	}
 	for len(t.readers.flight) > 0 {
-		if err := t.settleOldest(); err != nil {
+		if err := t.sendOldest(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (t *transfer) settleOldest() error {
+func (t *transfer) sendOldest() error {
 	c, err := t.readers.oldest()
 	if err == nil {
-		err = t.settle(c)
+		err = t.sendChanges(c)
 	}
-	t.readers.giveBack(c)
+	t.readers.recycle(c)
 	return err
 }
