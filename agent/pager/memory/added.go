@@ -8,8 +8,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// CheckAdded makes sure that of these pages of a frozen process, which somebody has found after the last scan, that has missed none but such of
-// zeros. The kernel adds those also to frozen processes, where it makes a huge page of small ones and of gaps between them (mm/khugepaged.c).
+// CheckAdded verifies that the last scan missed no data in found, a list of a frozen process's pages that was made after that
+// scan. Extra pages are accepted if they are zero. The kernel adds such pages even to a frozen process when it collapses small
+// pages and the gaps between them into a huge page (mm/khugepaged.c).
 func (m *Memory) CheckAdded(of pager.Space, found iter.Seq[pager.Run]) error {
 	var content []byte
 	for _, s := range m.unseen(of, found) {
@@ -30,7 +31,7 @@ func (m *Memory) CheckAdded(of pager.Space, found iter.Seq[pager.Run]) error {
 	return nil
 }
 
-// noteSeen lets CheckAdded go on while a scan still looks at shared memory.
+// noteSeen publishes the processes' pages, so that CheckAdded can run while the scan is still busy with shared memory.
 func (m *Memory) noteSeen() {
 	seen := map[pager.Space][]span{}
 	for id, s := range m.spaces {
@@ -39,7 +40,7 @@ func (m *Memory) noteSeen() {
 	m.seen.Store(&seen)
 }
 
-// unseen is what of these pages the last scan hasn't found.
+// unseen returns the pages of found that the last scan did not find.
 func (m *Memory) unseen(of pager.Space, found iter.Seq[pager.Run]) []span {
 	var seen []span
 	if spaces := m.seen.Load(); spaces != nil {

@@ -15,7 +15,7 @@ import (
 
 const gib = 1 << 30 / pager.PageSize
 
-// fill gives a program a GiB of what doesn't compress.
+// fill gives a program 1 GiB of incompressible memory.
 func (p *program) fill() uint64 {
 	p.t.Helper()
 	a := p.do("map %d", gib)
@@ -23,7 +23,7 @@ func (p *program) fill() uint64 {
 	return a
 }
 
-// readAll reads all of it by so many threads, and gives how many pages.
+// readAll reads all runs with the given number of threads and returns the number of pages.
 func readAll(b testing.TB, m *Memory, list []pager.Run, threads int) int {
 	b.Helper()
 	const chunk = 1 << 20 / pager.PageSize
@@ -56,15 +56,15 @@ func readAll(b testing.TB, m *Memory, list []pager.Run, threads int) int {
 	return pages
 }
 
-// cpuTime is the processor time of this process so far, which other work on the machine changes little.
+// cpuTime returns the CPU time of this process, which other load on the machine barely affects.
 func cpuTime(b *testing.B) time.Duration {
 	var t unix.Timespec
 	require.NoError(b, unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t))
 	return time.Duration(t.Nano())
 }
 
-// BenchmarkFrozen is the processor time for a frozen pod of a GiB: with hash tracking, everything is read; with write protection, what
-// was written. Hashing comes on top.
+// BenchmarkFrozen measures the CPU time for a frozen pod of 1 GiB, excluding hashing. Hash tracking reads everything; write
+// protection reads only the written pages.
 func BenchmarkFrozen(b *testing.B) {
 	for _, how := range []Tracking{Hash, WriteProtect} {
 		for _, dirty := range []int{0, gib / 100, gib / 10} {
@@ -113,7 +113,7 @@ func BenchmarkFrozen(b *testing.B) {
 	}
 }
 
-// BenchmarkWriter is what a program that does nothing but overwrite 1 KiB at random in a GiB loses while it is looked at.
+// BenchmarkWriter measures how much scanning slows a program that only overwrites random KiB blocks in 1 GiB.
 func BenchmarkWriter(b *testing.B) {
 	const ms = 4000
 	p := start(b)

@@ -11,17 +11,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// births counts the processes and threads that are born in a PID namespace, from when it is opened.
+// births counts the processes and threads created in a PID namespace since it was opened.
 //
-// The kernel calls sched_process_fork when the new one is in its parent's cgroup, and before it runs (kernel_clone in kernel/fork.c of its
-// source). So who isn't counted yet, and not listed in the cgroup either, has not run.
+// The kernel calls sched_process_fork after the new task has joined its parent's cgroup and before it runs (kernel_clone in
+// kernel/fork.c). A task that is neither counted nor listed in the cgroup has therefore not run yet.
 type births struct {
 	count *ebpf.Map
 	at    link.Link
 	seen  uint64
 }
 
-// openBirths counts in the PID namespace that a process is in.
+// openBirths starts counting in the PID namespace of a process.
 func openBirths(pid int) (*births, error) {
 	info, err := os.Stat(fmt.Sprintf("/proc/%d/ns/pid", pid))
 	if err != nil {
@@ -66,16 +66,16 @@ func (b *births) open(namespace *syscall.Stat_t) (err error) {
 	return err
 }
 
-// soFar is how many were born.
+// soFar returns the current count.
 func (b *births) soFar() (n uint64, err error) {
 	err = b.count.Lookup(uint32(0), &n)
 	return n, err
 }
 
-// close ends the counting, as the kernel does by itself when nobody has the descriptors: there is nothing to say of an error.
+// close stops counting. Errors are ignored, because the kernel also stops once the descriptors are closed.
 func (b *births) close() {
 	if b.at != nil {
 		_ = b.at.Close()
 	}
-	_ = b.count.Close() // also of nil
+	_ = b.count.Close() // safe on nil
 }

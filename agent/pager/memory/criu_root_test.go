@@ -35,7 +35,7 @@ func startOdd(t *testing.T, cgroup string) (root int) {
 	dir := t.TempDir()
 	cmd := exec.Command("sh", "-c", fmt.Sprintf("echo $$ >%s/cgroup.procs; exec %s odd %s </dev/null >/dev/null 2>&1", cgroup, build(t), dir))
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
-	cmd.Env = append(os.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0") // or the kernel writes to its memory when it wants
+	cmd.Env = append(os.Environ(), "GLIBC_TUNABLES=glibc.pthread.rseq=0") // otherwise the kernel may write to its memory at any time
 	require.NoError(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = unix.Kill(-cmd.Process.Pid, unix.SIGKILL)
@@ -49,7 +49,7 @@ func startOdd(t *testing.T, cgroup string) (root int) {
 	return cmd.Process.Pid
 }
 
-// dumped is what CRIU's images say of a process's own pages.
+// dumped holds a process's private pages according to CRIU's images.
 type dumped struct {
 	all, lazy []span
 	content   map[uint64][]byte
@@ -83,7 +83,8 @@ func readImages(t *testing.T, dir string, pid int) dumped {
 	return d
 }
 
-// A lazy page of CRIU's that is missed here would read as zero after the move. The processes are dumped while they are tracked.
+// A page that CRIU restores lazily but a scan misses would read as zeros after the move. The processes are dumped while
+// tracked.
 func TestPagesAreThoseThatCRIUDumps(t *testing.T) {
 	ways(t, func(t *testing.T, how Tracking) { comparedWithCRIU(t, how, nil) })
 	t.Run("without PAGEMAP_SCAN", func(t *testing.T) { comparedWithCRIU(t, Hash, newEntryWalker(t)) })
@@ -141,8 +142,8 @@ func comparedWithCRIU(t *testing.T, how Tracking, w walker) {
 	}
 }
 
-// code is where a process has its code. CRIU dumps the vDSO to compare it, and while it dumps it writes a system call into
-// another page, which is a copy of the process's own from then on.
+// code returns the executable ranges of a process. CRIU dumps the vDSO to compare it. It also writes a system call into another
+// code page during the dump, which makes that page private.
 func code(t *testing.T, pid int) []span {
 	t.Helper()
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))

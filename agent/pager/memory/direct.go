@@ -10,13 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A disk writes to memory without any page table: a process reads a file past the page cache (O_DIRECT), as databases do. The kernel
-// notes a write when it hands the page to the disk (mm/gup.c), and what arrives after the page was protected anew, or its soft-dirty bit
-// cleared, goes unnoticed. So pages are read only when nothing is on its way any more that was when they were protected.
+// Direct I/O (O_DIRECT), which databases use, lets a disk write to memory without going through the page tables. The kernel
+// records the write when it hands the page to the disk (mm/gup.c). Data that arrives after the page was write-protected again,
+// or its soft-dirty bit was cleared, goes unnoticed. Pages are therefore read only after the I/O that was in flight at that
+// time has completed.
 
-// settleDirect comes after a scan has protected pages, and before they are read. If the pod can't stand still for a moment, the next
-// scan gives once more what this one gives.
-func (r *round) settleDirect(ctx context.Context) error {
+// awaitDirectIO pauses the pod briefly so that direct I/O completes. It runs after a scan has protected pages and before they
+// are read. If the pod can't be paused, the next scan reports this scan's pages again.
+func (r *round) awaitDirectIO(ctx context.Context) error {
 	var direct []*space
 	for _, s := range r.spaces {
 		if _, none := s.tracker.(hash); !none && !r.frozen && r.alive[s.id] && s.readsDirectly() {
@@ -40,7 +41,7 @@ func (r *round) settleDirect(ctx context.Context) error {
 	return nil
 }
 
-// readsDirectly tells whether a process has such a file open. What can't be found out counts as one.
+// readsDirectly reports whether a process has a file open with O_DIRECT. If in doubt, it returns true.
 func (s *space) readsDirectly() bool {
 	dir, err := os.Open(s.task + "fd")
 	if err != nil {
@@ -54,7 +55,7 @@ func (s *space) readsDirectly() bool {
 	for _, name := range names {
 		var first [1]byte
 		if n, err := unix.Readlinkat(int(dir.Fd()), name, first[:]); n == 0 || err != nil || first[0] != '/' {
-			continue // a socket, or another thing that no disk is behind; or closed just now
+			continue // not a file (a socket, for example), or just closed
 		}
 		if info, err := os.ReadFile(s.task + "fdinfo/" + name); !errors.Is(err, os.ErrNotExist) && isDirect(info) {
 			return true
@@ -63,7 +64,7 @@ func (s *space) readsDirectly() bool {
 	return false
 }
 
-// isDirect reads the flags of an open file, in octal: proc_pid_fdinfo(5).
+// isDirect checks the octal flags of an open file for O_DIRECT; see proc_pid_fdinfo(5).
 func isDirect(info []byte) bool {
 	for line := range bytes.Lines(info) {
 		if text, ok := bytes.CutPrefix(line, []byte("flags:")); ok {

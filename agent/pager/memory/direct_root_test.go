@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Whoever follows the scans of a process while a disk writes to its memory has that memory in the end.
+// A copy built from the scans is correct even if a disk writes to the memory meanwhile.
 func TestMemoryToWhichADiskWrites(t *testing.T) {
 	const pages = 32 << 20 / pager.PageSize
 	file := filepath.Join(t.TempDir(), "file")

@@ -23,7 +23,7 @@ const (
 
 // entryWalker reads /proc/PID/pagemap, for kernels without PAGEMAP_SCAN.
 type entryWalker struct {
-	zero    uint64 // frame of the zero page, 0 if it isn't known
+	zero    uint64 // frame of the zero page; 0 if unknown
 	entries []uint64
 }
 
@@ -31,15 +31,15 @@ func (w *entryWalker) walk(pagemap int, of mapping, _ uint64, visit func(span, u
 	return w.each(pagemap, of, func(page span, _ uint64) { visit(page, pagePresent) })
 }
 
-// each calls visit for the same pages as walk, one by one, with their entries.
+// each calls visit for the same pages as walk, one at a time and with their entries.
 func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry uint64)) (uint64, error) {
 	not := uint64(entryGuard)
-	if !of.anonymous { // or it is the huge zero page, which CRIU dumps here: since July 2024 kernels give it that bit
+	if !of.anonymous { // in anonymous memory this bit marks the huge zero page (since July 2024), which CRIU dumps
 		not |= entryFile
 	}
 	for of.start < of.end {
 		n, err := w.fill(pagemap, of.span)
-		if err != nil || n == 0 { // none behind the end of an address space that is gone
+		if err != nil || n == 0 { // n is 0 if the address space is gone
 			return of.start, err
 		}
 		for _, e := range w.entries[:n] {
@@ -54,7 +54,7 @@ func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry 
 	return of.end, nil
 }
 
-// isZero tells the zero page; without the privilege to see frames, all of them show as 0.
+// isZero reports whether an entry maps the zero page. Without the privilege to see frames, all frames read as 0.
 func (w *entryWalker) isZero(entry uint64) bool {
 	return entry&entryPresent != 0 && w.zero != 0 && entry&entryFrame == w.zero
 }
@@ -64,8 +64,8 @@ func (w *entryWalker) fill(pagemap int, of span) (int, error) {
 	return readEntries(pagemap, of.start, w.entries[:min(of.pages(), len(w.entries))])
 }
 
-// readEntries reads those of the pages from an address on, and gives how many: none of an address space that is gone (pagemap_read in
-// fs/proc/task_mmu.c).
+// readEntries reads the entries of the pages starting at from and returns their number. That is 0 if the address space is gone
+// (pagemap_read in fs/proc/task_mmu.c).
 func readEntries(pagemap int, from uint64, into []uint64) (int, error) {
 	const size = 8
 	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(into))), len(into)*size)
@@ -106,8 +106,9 @@ const (
 	flagZeroPage = 1 << 24
 )
 
-// isZeroPage says whether a frame is that of the zero page for ever. Some kernels give a page that was only read a frame of its own,
-// which is another process's once it is unmapped; so is that of the huge zero page. What isn't known to be zero is read.
+// isZeroPage reports whether a frame is permanently the zero page. Some kernels give a page that was only read its own frame,
+// which another process can get once it is unmapped. The frame of the huge zero page can be reused too. Pages that are not
+// known to be zero are read.
 func isZeroPage(frame uint64) bool {
 	all, err := unix.Open("/proc/kpageflags", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

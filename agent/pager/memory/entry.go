@@ -8,15 +8,16 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// entry is the page at which CRIU has a process execute code of its own for a moment, when it dumps it: the first of the lowest mapping with code
-// (get_exec_start in criu/parasite-syscall.c). What the last scan has found is read while that goes on. So the scan keeps that page as it was.
-// It matters where a program has made code itself, below its own: other code isn't among the pages.
+// entry is a copy of the page that CRIU briefly overwrites with its own code during a dump: the first page of the lowest
+// executable mapping (get_exec_start in criu/parasite-syscall.c). The last scan's pages are read during the dump, so the scan
+// saves this page first. This matters only if a program has generated code below its own text, because file-backed code is not
+// among the pages.
 type entry struct {
 	address uint64
 	content []byte
 }
 
-// keepEntry reads that page.
+// keepEntry saves the entry page.
 func (s *space) keepEntry(mappings []mapping) {
 	s.entry = entry{}
 	i := slices.IndexFunc(mappings, func(m mapping) bool { return m.code })

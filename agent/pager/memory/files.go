@@ -13,8 +13,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// meetFiles looks at the files in memory, whoever has them open. What is mapped of a file that has no name any more counts to the
-// processes that map it.
+// meetFiles discovers the in-memory files, whether or not a process has them open. The mapped pages of a deleted file count as
+// pages of the processes that map it.
 func (r *round) meetFiles() error {
 	for name, dir := range r.memory.files.Dirs {
 		if err := r.meetTmpfs(name, dir); err != nil {
@@ -29,7 +29,7 @@ func (r *round) meetFiles() error {
 	return nil
 }
 
-// meetTmpfs goes no further than its directory: the pod changes meanwhile what is in it.
+// meetTmpfs discovers the files of one tmpfs. It uses an os.Root, because the pod can change the tree during the walk.
 func (r *round) meetTmpfs(name, dir string) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -38,16 +38,16 @@ func (r *round) meetTmpfs(name, dir string) error {
 	defer root.Close()
 	return fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
-			return passing(err)
+			return ignoreNotExist(err)
 		}
 		info, err := entry.Info()
 		if err != nil || !info.Mode().IsRegular() || !r.memory.files.Pick(info) {
-			return passing(err)
+			return ignoreNotExist(err)
 		}
 		st := info.Sys().(*syscall.Stat_t)
 		key := keyOf(st.Dev, st.Ino)
 		o := r.memory.objects[key]
-		if o != nil && !o.named { // it had no name when a process was seen that maps it
+		if o != nil && !o.named { // it had no name when a mapping of it was first seen
 			r.leave(key, o)
 			o = nil
 		}
@@ -56,26 +56,26 @@ func (r *round) meetTmpfs(name, dir string) error {
 				return err
 			}
 			o.id = pager.File(name, int(key.inode))
-			r.enterApart(key, o)
+			r.addShared(key, o)
 		}
 		r.see(o)
 		return nil
 	})
 }
 
-// passing is nil for the error of a file that has just gone.
-func passing(err error) error {
+// ignoreNotExist returns nil if err means that the file has just been removed, and err otherwise.
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// openFile opens a file; nil if that has gone, or is another one by now.
+// openFile opens a file. It returns nil if the file is gone or was replaced.
 func openFile(root *os.Root, path string, key objectKey) (*object, error) {
 	f, err := root.OpenFile(path, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
-		return nil, passing(err)
+		return nil, ignoreNotExist(err)
 	}
 	defer f.Close()
 	var st unix.Stat_t

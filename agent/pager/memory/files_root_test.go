@@ -14,7 +14,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// A file in memory is seen once, whoever maps it, until it has no name any more: then it is the memory of those who do.
+// An in-memory file is reported once, however many processes map it. Once it is deleted, it counts as memory of those
+// processes.
 func TestFilesInMemoryStandForThemselves(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "drover-memory-")
 	require.NoError(t, err)

@@ -8,13 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// anonymousHuge is what the kernel calls memory of MAP_ANONYMOUS|MAP_HUGETLB: HUGETLB_ANON_FILE in include/linux/hugetlb.h.
+// anonymousHuge is the kernel's name for MAP_ANONYMOUS|MAP_HUGETLB memory: HUGETLB_ANON_FILE in include/linux/hugetlb.h.
 const anonymousHuge = "/anon_hugepage"
 
-// hugeSizes are those of huge pages that processors have, in bytes: include/uapi/asm-generic/hugetlb_encode.h.
+// hugeSizes are the possible huge page sizes in bytes: include/uapi/asm-generic/hugetlb_encode.h.
 var hugeSizes = [...]uint64{64 << 10, 2 << 20, 32 << 20, 512 << 20, 1 << 30, 16 << 30}
 
-// addHugeDevices notes where the kernel has huge pages that are shared without a file: on a device for each size that it knows.
+// addHugeDevices adds the devices of shared huge pages to sizes. The kernel has one for each size that it supports.
 func addHugeDevices(sizes map[uint64]uint64) {
 	for _, size := range hugeSizes {
 		if device, err := sharedDevice(unix.MFD_HUGETLB | bits.TrailingZeros64(size)<<unix.MFD_HUGE_SHIFT); err == nil {
@@ -23,8 +23,8 @@ func addHugeDevices(sizes map[uint64]uint64) {
 	}
 }
 
-// hugePages finds the pages of an object that has huge ones, and that size in bytes. lseek(2) takes all of it for data, and to touch a hole
-// would take a page of the host's pool; but not where a userfaultfd refuses what is missing.
+// hugePages returns the allocated pages of a huge-page object of size bytes. lseek(2) reports all of it as data, and touching a
+// hole would take a page from the host's pool. So the pages are touched under a userfaultfd that makes access to a hole fail.
 func (o *object) hugePages(size uint64) (present []span, err error) {
 	const sigbus, registerMissing = 1 << 7, 1 << 0 // UFFD_FEATURE_SIGBUS, UFFDIO_REGISTER_MODE_MISSING
 	pages, err := unix.Mmap(o.fd, 0, int(size), unix.PROT_READ, unix.MAP_PRIVATE|unix.MAP_NORESERVE)

@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// Of huge pages that processes share those are read that were written, and holes stay holes.
+// Only the written pages of shared huge-page memory are read, and holes stay holes.
 func TestSharedHugePagesAreFollowed(t *testing.T) {
 	const huge, all = isolation.HugePage / pager.PageSize, 16
 	isolation.HugePages(t, all+1)

@@ -10,39 +10,39 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Write-protect tracking needs a userfaultfd that was made by the process whose memory it watches. So each process is stopped by
-// ptrace for a tenth of a millisecond and made to call userfaultfd and close, on an instruction of its vDSO; pidfd_getfd(2) takes
-// the descriptor in between. No byte of its memory is changed.
+// Write-protect tracking needs a userfaultfd created by the tracked process itself. Each process is therefore stopped with
+// ptrace for about 0.1 ms and made to call userfaultfd and close, using a system call instruction in its vDSO. pidfd_getfd(2)
+// copies the descriptor between the two calls. The process's memory is not modified.
 //
-// Who dies with a process in such a state leaves it with wrong registers. That must not be us: ptrace is the work of a child of
-// ours, a bare copy of one thread, which ends what it began whatever becomes of us. It shares our descriptors, so that what it
-// takes is ours, or gone with it when we are gone.
+// If the tracer died during this, the process would be left with the wrong registers. So the tracer is a forked child with a
+// single thread, which finishes even if this process dies. It shares our descriptor table, so the descriptors that it takes are
+// ours, and are closed once both processes have exited.
 
-// victim is a process in which a userfaultfd is to be made.
+// victim is a process in which to create a userfaultfd.
 type victim struct {
-	thread  int64  // of the process, any
+	thread  int64  // any thread of the process
 	pidfd   int64  // of the process
 	syscall uint64 // address of a system call instruction
 
 	done  int64 // set last
-	fd    int64 // the userfaultfd in this process; -1
-	errno int64 // why not
+	fd    int64 // the userfaultfd in this process, or -1
+	errno int64 // the error if fd is -1
 }
 
-// operation is the memory shared with the child; it isn't Go's.
+// operation is shared with the child. It lives outside the Go heap.
 type operation struct {
 	count   int64
-	next    int64 // the victim to go on with
+	next    int64 // index of the next victim
 	scratch scratch
 	victims [256]victim
 }
 
-// patience is how long a child may keep us waiting. It takes longer only if someone freezes the pod in these moments: the child
-// waits then for the thaw.
-const patience = 2 * time.Second
+// injectTimeout is how long to wait for the child. It takes longer only if the pod is frozen meanwhile, because the child then
+// waits for the thaw.
+const injectTimeout = 2 * time.Second
 
-// operate makes userfaultfds in these processes, as many as there is room for. What it gives for one that it has given up on is
-// an error in its entry. The caller closes the descriptors.
+// operate creates a userfaultfd in each process, up to the capacity of an operation. A failure for one process is recorded in
+// its entry. The caller closes the descriptors.
 func operate(on []victim) ([]victim, error) {
 	memory, err := unix.Mmap(-1, 0, int(unsafe.Sizeof(operation{})), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED|unix.MAP_ANONYMOUS)
 	if err != nil {
@@ -64,7 +64,7 @@ func operate(on []victim) ([]victim, error) {
 		}
 		finished <- err
 	}()
-	late := time.NewTimer(patience)
+	late := time.NewTimer(injectTimeout)
 	defer late.Stop()
 	select {
 	case err = <-finished:
@@ -76,10 +76,10 @@ func operate(on []victim) ([]victim, error) {
 	}
 }
 
-// abandon awaits the end of an operation that nobody waits for any more.
+// abandon waits for an operation that has timed out and releases its resources.
 func abandon(op *operation, memory []byte, finished <-chan error) {
 	if <-finished != nil {
-		return // nobody knows how far it came
+		return // the child's progress is unknown
 	}
 	for _, v := range op.victims[:op.count] {
 		if v.fd >= 0 {
@@ -89,8 +89,8 @@ func abandon(op *operation, memory []byte, finished <-chan error) {
 	_ = unix.Munmap(memory)
 }
 
-// fork starts a child for the victims from op.next on and waits for its end. It ends early rather than to leave a process
-// waiting that it could not stop at once.
+// fork starts a child for the victims from op.next on and waits for it to exit. The child exits early if a process does not
+// stop promptly, so that the process is not left waiting.
 func fork(op *operation) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -133,7 +133,7 @@ func clone(op *operation) (pid int, errno unix.Errno) {
 		op.next++
 		v.done = 1
 		if !stopped {
-			break // our end detaches
+			break // exiting detaches from the process
 		}
 	}
 	for {

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	isolation.Main(m, "memory", play)
 }
 
-// build compiles the program that the tests look into.
+// build compiles the program that the tests scan.
 func build(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "program")
@@ -179,7 +179,7 @@ func scan(t testing.TB, m *Memory) pager.Scan {
 	return s
 }
 
-// pagesAt lists the pages of runs in a range of a space, as numbers from its start.
+// pagesAt returns the pages of the runs that lie in a range of a space, numbered from the range's start.
 func pagesAt(list []pager.Run, of pager.Space, start uint64, pages int) []int {
 	var in []int
 	for _, r := range list {

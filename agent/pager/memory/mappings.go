@@ -12,30 +12,30 @@ import (
 type mapping struct {
 	span
 	private   bool
-	anonymous bool // and what is discarded of it leaves no trace in the page table: not so for huge pages of hugetlbfs
-	ownHuge   bool // private and anonymous huge pages, though the kernel shows a file for them
-	code      bool // may be executed
+	anonymous bool // its discarded pages leave no trace in the page table; false for hugetlbfs
+	ownHuge   bool // private anonymous huge pages, although the kernel shows a file for them
+	code      bool // executable
 	offset    uint64
-	object    objectKey // what is mapped; zero for private anonymous memory
+	object    objectKey // the mapped object; zero for private anonymous memory
 }
 
-// objectKey identifies what is mapped: the numbers that the kernel shows for it.
+// objectKey identifies a mapped object by the numbers that the kernel reports for it.
 type objectKey struct {
 	device  uint64 // major<<32 | minor
 	inode   uint64
-	systemV bool // a segment, whose id is in inode; other shared memory may have the same number, on the same device
+	systemV bool // inode is a segment's id, which other shared memory on the same device may also have
 }
 
-// mapsReader reads lists of mappings; its buffer is used again.
+// mapsReader reads lists of mappings and reuses its buffers.
 type mapsReader struct {
 	buffer   []byte
 	mappings []mapping
 }
 
-// read lists the mappings of the address space that the open maps file belongs to, in the order of their addresses: none if
-// that is gone. The list is good until the next call.
+// read returns the mappings in the open maps file fd, sorted by address, or none if the address space is gone. The result is
+// valid until the next call.
 func (r *mapsReader) read(fd int) ([]mapping, error) {
-	const chunk = 64 << 10 // the kernel gives at most a page a call; room for it is made ahead
+	const chunk = 64 << 10 // the kernel returns at most a page per call, so grow the buffer first
 	r.buffer, r.mappings = r.buffer[:0], r.mappings[:0]
 	for {
 		if cap(r.buffer)-len(r.buffer) < chunk/2 {
@@ -63,7 +63,8 @@ func (r *mapsReader) read(fd int) ([]mapping, error) {
 	return r.mappings, nil
 }
 
-// parseMapping reads "start-end perms offset major:minor inode name". It isn't ok for what the kernel put there.
+// parseMapping parses "start-end perms offset major:minor inode name". ok is false for the kernel's own mappings, such as the
+// vDSO.
 func parseMapping(line []byte) (m mapping, ok bool) {
 	var major, minor uint64
 	m.start, line = number(line, 16)
@@ -92,7 +93,7 @@ func parseMapping(line []byte) (m mapping, ok bool) {
 	return m, true
 }
 
-// number reads a number, and what follows behind the character that ends it.
+// number parses a number and returns it with the text after its delimiter.
 func number(line []byte, base uint64) (uint64, []byte) {
 	var n uint64
 	for i, c := range line {

@@ -60,7 +60,7 @@ func TestThousandsOfMappingsAreRead(t *testing.T) {
 	require.Equal(t, span{2 * (n - 1) << 12, (2*(n-1) + 1) << 12}, list[n-1].span)
 }
 
-// TestMappingsThatRepeatThemselves: a list that is read while it changes may show a mapping again, grown.
+// TestMappingsThatRepeatThemselves covers a list that changes while it is read, and so shows a grown mapping twice.
 func TestMappingsThatRepeatThemselves(t *testing.T) {
 	list := readMaps(t, `00600000-00601000 rw-p 00000000 00:00 0
 00600000-00602000 rw-p 00000000 00:00 0

@@ -13,97 +13,99 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/sysv"
 )
 
-// Container is one of the pod's.
+// Container is a container of the pod.
 type Container struct {
 	Name   string
 	Pid    int    // of its first process, on the host
-	Cgroup string // absolute directory of its freezer cgroup, which holds, with those below it, all of its processes
+	Cgroup string // absolute path of its freezer cgroup, whose subtree holds all its processes
 }
 
 // Tracking is how written pages are found.
 type Tracking string
 
-// The ways of tracking.
+// The tracking methods.
 const (
-	Auto         Tracking = "auto"          // hash until [Memory.Watch] is called, then the first of the others that the kernel has
-	WriteProtect Tracking = "write-protect" // the kernel notes first writes: Linux 6.7, amd64
-	SoftDirty    Tracking = "soft-dirty"    // the kernel notes writes, if it has CONFIG_MEM_SOFT_DIRTY
-	Hash         Tracking = "hash"          // not at all: all pages are given as written, and whoever reads them compares
+	Auto         Tracking = "auto"          // Hash until [Memory.Watch] is called, then the first other method that the kernel supports
+	WriteProtect Tracking = "write-protect" // the kernel records the first write to each page: Linux 6.7, amd64
+	SoftDirty    Tracking = "soft-dirty"    // the kernel records writes; needs CONFIG_MEM_SOFT_DIRTY
+	Hash         Tracking = "hash"          // no tracking: all pages are reported as written, and the caller compares their content
 )
 
-// Options say how memory is looked at.
+// Options configures a [Memory].
 type Options struct {
 	Tracking Tracking // empty is Auto
-	Apart    bool     // memory that processes share without a file has a space of its own: [pager.Shared]
-	Huge     bool     // with Apart: also if it has huge pages
-	Files    Files    // with Apart: have spaces of their own too
-	Segments Segments // with Apart: so do these
-	// Hurry is called before processes are stopped for a moment, and what it returns afterwards: one that has little processor time
-	// needs more of it for that. Nil does nothing.
+	Apart    bool     // give each memfd and anonymous shared object its own space: [pager.Shared]
+	Huge     bool     // with Apart: include objects with huge pages
+	Files    Files    // with Apart: the files that get their own spaces
+	Segments Segments // with Apart: the segments that get their own spaces
+	// Hurry lifts CPU limits before processes are briefly stopped, because a throttled process needs more CPU time for that.
+	// The function that it returns is called afterwards. It may be nil.
 	Hurry func() (done func())
-	// Pause has the pod stand still for a moment, if it can soon: then nothing that it reads from a disk is on its way any more. The error
-	// says that it may stand still yet.
+	// Pause freezes the pod briefly, if that is possible soon, so that its disk reads in flight complete. An error means that
+	// the pod may still be frozen.
 	Pause func(context.Context) (still bool, err error)
-	// Spare tells how much memory the host has left, in bytes: to note who writes to memory that is shared takes some of it. Nil is any.
+	// Spare returns the host's available memory in bytes, because tracking writes to shared memory uses some. Nil means no
+	// limit.
 	Spare func() int64
-	// Looked is called by each scan when the processes' own memory was looked through: a frozen pod may be dumped from then on. Nil does nothing.
+	// Looked is called during each scan once the processes' private memory is scanned. A frozen pod may be dumped from then on.
+	// It may be nil.
 	Looked func()
-	// Known are pages that somebody knows of who has looked at the same processes before: those that are gone are given as freed.
+	// Known lists the pages that an earlier reader found in the same processes. Those that are gone are reported as freed.
 	Known []pager.Run
 	Log   *slog.Logger // nothing is logged when nil
 }
 
-// Files are files in memory: [pager.File].
+// Files selects in-memory files; see [pager.File].
 type Files struct {
-	Dirs map[string]string         // the directories in which tmpfs are mounted, by the names of those
-	Pick func(of fs.FileInfo) bool // says which regular files are meant; the others are left to somebody else
+	Dirs map[string]string         // mount points by tmpfs name
+	Pick func(of fs.FileInfo) bool // selects the regular files to scan
 }
 
-// Segments are those of System V memory, but for those of huge pages: [pager.Segment].
+// Segments selects System V segments, except those with huge pages; see [pager.Segment].
 type Segments struct {
-	Namespace string // the path of the pod's IPC namespace; "" leaves all of them to the processes that map them
-	From      int64  // so does a smaller size, in bytes
+	Namespace string // path of the pod's IPC namespace; if empty, segments count as pages of the processes that map them
+	From      int64  // segments smaller than this many bytes do too
 }
 
-// Memory is the memory of a pod. Read may be called at any time, by several goroutines at once; the others wait for each other.
+// Memory reads the memory of a pod. Read may be called at any time and concurrently; the other methods are serialized.
 type Memory struct {
 	containers []Container
 	log        *slog.Logger
-	method     *method // of tracking; nil is hash
-	hurry      func() func()
+	method     *method // the tracking method; nil means Hash
+	liftLimits func() func()
 	pause      func(context.Context) (bool, error)
 	spare      func() int64
 	looked     func()
-	least      int         // pages from which on it pays
+	least      int         // the fewest pages for which tracking is worthwhile
 	stands     atomic.Bool // see Stands
 
-	mu       sync.RWMutex // held to read while the spaces are in use, to write while they are changed
+	mu       sync.RWMutex // read-locked while the spaces are used, write-locked while they change
 	spaces   map[pager.Space]*space
 	objects  map[objectKey]*object
-	shared   map[pager.Space]*object // those that have spaces of their own
-	rested   map[pager.Space][]span  // the pages that those had at the last scan before Rest, and what was known before Open
-	apart    map[uint64]uint64       // the devices that those are on, with the size of their pages; nil if there are to be none
+	shared   map[pager.Space]*object // the objects that have their own spaces
+	rested   map[pager.Space][]span  // their pages at the last scan before Rest, and Options.Known
+	apart    map[uint64]uint64       // page sizes by device for such objects; nil if they are disabled
 	files    Files
 	segments Segments
-	ipc      *sysv.Namespace // of those; nil if there are to be none
+	ipc      *sysv.Namespace // nil if segments get no spaces of their own
 	walker   walker
-	births   map[string]*births // in containers, from when it was needed on
-	lost     []pager.Space      // ended, by a scan that failed
+	births   map[string]*births // by container; opened on first use
+	lost     []pager.Space      // spaces that ended during a failed scan
 	scans    uint64
 	present  int  // pages, at the last scan
-	tracked  bool // by the method, from the next scan on
+	tracked  bool // the next scan uses the tracking method
 
-	// seen are the pages that the last scan has found, from when it has looked at the processes on.
+	// seen holds the processes' pages from the last scan. It is set as soon as the processes are scanned.
 	seen atomic.Pointer[map[pager.Space][]span]
 }
 
-// ErrClosed is the error of everything done after Close.
+// ErrClosed is returned by operations after Close.
 var ErrClosed = errors.New("the pod's memory was closed")
 
 // Open prepares to read the memory of these containers. It touches none of their processes yet.
 func Open(ctx context.Context, of []Container, o Options) (*Memory, error) {
 	m := &Memory{
-		containers: of, log: o.Log, hurry: o.Hurry, pause: o.Pause, spare: o.Spare, looked: o.Looked, births: make(map[string]*births),
+		containers: of, log: o.Log, liftLimits: o.Hurry, pause: o.Pause, spare: o.Spare, looked: o.Looked, births: make(map[string]*births),
 		spaces: make(map[pager.Space]*space), objects: make(map[objectKey]*object), shared: make(map[pager.Space]*object), rested: make(map[pager.Space][]span),
 	}
 	if m.log == nil {
@@ -130,9 +132,9 @@ func Open(ctx context.Context, of []Container, o Options) (*Memory, error) {
 	return m, ctx.Err()
 }
 
-// Read reads whole pages of a run, as many as into holds, and gives the number of bytes. It stops short of a page that is not
-// there any more: the next Scan will have it in Freed, if it was more than a moment; what lies behind it may still be read. It
-// doesn't allocate; into is best some hundred KiB up to a MiB.
+// Read reads as many whole pages of r as fit in into, and returns the number of bytes. It stops before a page that has
+// vanished. The next Scan reports that page in Freed unless it reappears, and the pages after it may still be readable. Read
+// doesn't allocate. It is fastest with a buffer of a few hundred KiB up to 1 MiB.
 func (m *Memory) Read(r pager.Run, into []byte) (int, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -150,7 +152,7 @@ func (m *Memory) Read(r pager.Run, into []byte) (int, error) {
 	return s.read(r.Start, into), nil
 }
 
-// Ended tells that the process of a space has ended, since the last scan or before: nothing of it can be read ever again.
+// Ended reports whether the process of a space has exited, so that none of its pages can be read again.
 func (m *Memory) Ended(of pager.Space) bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -161,8 +163,9 @@ func (m *Memory) Ended(of pager.Space) bool {
 	return s == nil || s.ended()
 }
 
-// Rest ends the kernel's tracking until [Memory.Watch] is called again: nothing in the pod reminds of it meanwhile. It works on frozen
-// processes, and needs nothing of them, but takes some 20 ms a GiB that is tracked, in each process that maps it: it has no place within a downtime.
+// Rest stops the kernel's write tracking until [Memory.Watch] is called again, and leaves no trace of it in the pod. It also
+// works on frozen processes. It takes about 20 ms per tracked GiB in each process that maps it, so don't call it during the
+// downtime.
 func (m *Memory) Rest() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -172,7 +175,7 @@ func (m *Memory) Rest() error {
 		errs = append(errs, s.release())
 		s.tries = 0
 	}
-	for key, o := range m.objects { // what the pod frees of them would stay otherwise
+	for key, o := range m.objects { // an open descriptor would keep memory that the pod frees allocated
 		if m.shared[o.id] == o {
 			m.rested[o.id] = o.present
 			delete(m.shared, o.id)
@@ -190,8 +193,8 @@ func (m *Memory) Rest() error {
 	return nil
 }
 
-// Close is Rest for good, and closes all files. Done again it does nothing. A dump of processes that are still tracked is no other, and
-// those that have ended cost nothing.
+// Close stops tracking permanently and closes all files. It is idempotent. It need not be called before a dump: tracking does
+// not affect the dump, and closing is free once the processes have exited.
 func (m *Memory) Close() error {
 	err := m.Rest()
 	m.mu.Lock()

@@ -11,41 +11,41 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// object is something that processes map together: anonymous shared memory, a memfd, System V memory, a file on tmpfs. It is read
-// by a descriptor of its own, since no single process has to have touched all of it.
+// object is memory that several processes can map: anonymous shared memory, a memfd, a System V segment or a file on tmpfs. It
+// is read through its own descriptor, because there may be no single process that has touched all of it.
 type object struct {
-	fd   int    // -1 if it isn't memory but a file on a disk, or a device
-	seen uint64 // the last scan that met it
+	fd   int    // -1 for a file on disk or a device
+	seen uint64 // the last scan that found it
 
-	id      pager.Space // if it has one of its own
-	present []span      // then, at the last scan
-	page    uint64      // then, unless it is named: the size of its pages, in bytes
-	named   bool        // then: it is a file that was found by its name
+	id      pager.Space // its own space, if it has one
+	present []span      // with id: its pages at the last scan
+	page    uint64      // with id, unless named: its page size in bytes
+	named   bool        // with id: it is a file that was found by name
 
-	anonymous   bool // nobody has it open: who writes to it maps it
-	followed    bool // in this scan
+	anonymous   bool // no process has it open, so it can be written only through mappings
+	followed    bool // its sharers are tracked in this scan
 	last, now   sharers
 	sentinel    sentinel
 	attachments attachments // of a segment
 }
 
-// segment is where a space stands for an object, or for a part of one.
+// segment is a range of a space whose pages are read from an object.
 type segment struct {
 	span
 	offset uint64
 	object *object
 }
 
-// openObject opens what a process has mapped there; proc_pid_map_files(5) leads also to what has no name any more.
+// openObject opens the object behind a mapping. proc_pid_map_files(5) also works for deleted files.
 func openObject(pid int, m mapping) (*object, error) {
 	path := fmt.Sprintf("/proc/%d/map_files/%x-%x", pid, m.start, m.end)
 	var at unix.Statfs_t
-	look, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
+	pathFd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
-	defer unix.Close(look)
-	if err := unix.Fstatfs(look, &at); err != nil {
+	defer unix.Close(pathFd)
+	if err := unix.Fstatfs(pathFd, &at); err != nil {
 		return nil, err
 	}
 	if at.Type != unix.TMPFS_MAGIC && at.Type != unix.HUGETLBFS_MAGIC {
@@ -58,7 +58,7 @@ func openObject(pid int, m mapping) (*object, error) {
 	return &object{fd: fd}, nil
 }
 
-// pages calls visit for the parts of a range of the object that hold something: lseek(2), SEEK_DATA.
+// pages calls visit for the parts of a range that hold data; see SEEK_DATA in lseek(2).
 func (o *object) pages(from, to uint64, visit func(from, to uint64)) error {
 	for from < to {
 		data, err := unix.Seek(o.fd, int64(from), unix.SEEK_DATA)
@@ -69,7 +69,7 @@ func (o *object) pages(from, to uint64, visit func(from, to uint64)) error {
 			return err
 		}
 		hole, err := unix.Seek(o.fd, data, unix.SEEK_HOLE)
-		if errors.Is(err, unix.ENXIO) { // made shorter just now
+		if errors.Is(err, unix.ENXIO) { // just truncated
 			return nil
 		}
 		if err != nil {
@@ -95,7 +95,7 @@ func (s *segment) read(from uint64, into []byte) int {
 	return s.object.read(s.offset+from-s.start, into)
 }
 
-// read reads whole pages; behind the end of the object there are zeros, as in the last page of a file.
+// read reads whole pages. It pads the object's last page with zeros.
 func (o *object) read(offset uint64, into []byte) int {
 	n := 0
 	for n < len(into) {
@@ -116,7 +116,7 @@ func (o *object) read(offset uint64, into []byte) int {
 	return end
 }
 
-// sharedAt is the segment that an address is in.
+// sharedAt returns the segment that contains address, or nil.
 func (s *space) sharedAt(address uint64) *segment {
 	if i := s.segmentBehind(address); i < len(s.shared) && s.shared[i].start <= address {
 		return &s.shared[i]
@@ -124,7 +124,7 @@ func (s *space) sharedAt(address uint64) *segment {
 	return nil
 }
 
-// privateUntil is where the next segment begins.
+// privateUntil returns the start of the next segment.
 func (s *space) privateUntil(address uint64) uint64 {
 	if i := s.segmentBehind(address); i < len(s.shared) {
 		return s.shared[i].start
@@ -132,7 +132,7 @@ func (s *space) privateUntil(address uint64) uint64 {
 	return math.MaxUint64
 }
 
-// segmentBehind is the index of the first segment that ends behind an address.
+// segmentBehind returns the index of the first segment that ends after address.
 func (s *space) segmentBehind(address uint64) int {
 	i, _ := slices.BinarySearchFunc(s.shared, address, func(seg segment, at uint64) int {
 		if seg.end <= at {

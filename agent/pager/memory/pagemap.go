@@ -21,10 +21,10 @@ const (
 	pageGuard     = 1 << 8 // Linux 6.15
 )
 
-// walker finds the pages with content in a range of an address space. Its buffers are used again: one caller at a time.
+// walker finds the pages with content in a range of an address space. It reuses its buffers and isn't safe for concurrent use.
 type walker interface {
-	// walk calls visit for runs of pages that are present or swapped, hold something, and are the process's own; in order. An error
-	// means that nothing more is known from where on: the visits before it are good.
+	// walk calls visit, in order, for runs of private pages that have content and are present or swapped. After an error, from
+	// is where the walk stopped; the earlier visits are valid.
 	walk(pagemap int, of mapping, flags uint64, visit func(s span, categories uint64)) (from uint64, err error)
 }
 
@@ -40,15 +40,16 @@ type scanArg struct {
 // ioctlPagemapScan is PAGEMAP_SCAN: _IOWR('f', 16, struct pm_scan_arg).
 const ioctlPagemapScan = 3<<30 | uintptr(unsafe.Sizeof(scanArg{}))<<16 | 'f'<<8 | 16
 
-// scanWalker asks by PAGEMAP_SCAN, since Linux 6.7: Documentation/admin-guide/mm/pagemap.rst.
+// scanWalker uses PAGEMAP_SCAN, available since Linux 6.7: Documentation/admin-guide/mm/pagemap.rst.
 type scanWalker struct {
-	guards  uint64 // pageGuard if the kernel knows it
+	guards  uint64 // pageGuard if the kernel supports it
 	regions []pageRegion
 }
 
 func (w *scanWalker) walk(pagemap int, of mapping, flags uint64, visit func(span, uint64)) (uint64, error) {
-	// What CRIU dumps: should_dump_page and pmc_fill in its criu/mem.c and criu/pagemap-cache.c. For pageFile the kernel has to look at
-	// the struct page of each, while all else stands in the page table (pagemap_page_category in fs/proc/task_mmu.c of its source).
+	// Select what CRIU dumps (should_dump_page in criu/mem.c, pmc_fill in criu/pagemap-cache.c). pageFile is slower, because
+	// the kernel must read each struct page, while the other categories are in the page table (pagemap_page_category in
+	// fs/proc/task_mmu.c).
 	not := pageZero | w.guards
 	if !of.anonymous {
 		not |= pageFile
@@ -59,8 +60,9 @@ func (w *scanWalker) walk(pagemap int, of mapping, flags uint64, visit func(span
 	}, visit)
 }
 
-// stride is how much is protected at once, in bytes. The kernel holds the mappings of the process meanwhile, and to protect a page of a
-// virtual machine can take a microsecond: whoever wants to change them waits for this long at most, and with him all who come after.
+// stride is the most bytes that one call write-protects. The kernel locks the process's mappings during the call, and a page
+// can take a microsecond in a virtual machine. stride bounds how long a thread that changes mappings is blocked, along with
+// those queued behind it.
 const stride = 16 << 20
 
 func (w *scanWalker) scan(pagemap int, of span, arg scanArg, visit func(span, uint64)) (uint64, error) {
@@ -71,7 +73,7 @@ func (w *scanWalker) scan(pagemap int, of span, arg scanArg, visit func(span, ui
 		arg.maxPages = stride / pager.PageSize
 	}
 	for arg.start < of.end {
-		// The kernel has a buffer of its own of up to this many.
+		// The kernel allocates its own buffer for up to this many regions.
 		arg.vecLen = min((arg.end-arg.start)/pager.PageSize+2, uint64(len(w.regions)))
 		n, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(pagemap), ioctlPagemapScan, uintptr(unsafe.Pointer(&arg)))
 		if errno == unix.EINTR {
@@ -85,8 +87,8 @@ func (w *scanWalker) scan(pagemap int, of span, arg scanArg, visit func(span, ui
 		}
 		next := arg.walkEnd
 		if n > 0 {
-			// A walk that has come to its end says where the kernel last emptied its own buffer, of 512 regions (do_pagemap_scan leaves
-			// walk_end as it is then): it has given, and protected, all up to its last region.
+			// After a complete walk, walk_end is where the kernel last flushed its buffer of 512 regions (do_pagemap_scan
+			// doesn't update it at the end). Everything up to the last region has been reported and protected.
 			next = max(next, w.regions[n-1].end)
 		}
 		if next <= arg.start {
@@ -97,7 +99,7 @@ func (w *scanWalker) scan(pagemap int, of span, arg scanArg, visit func(span, ui
 	return of.end, nil
 }
 
-// newWalker takes the best that the kernel has.
+// newWalker returns the best walker that the kernel supports.
 func newWalker() (walker, error) {
 	self, err := unix.Open("/proc/self/pagemap", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {

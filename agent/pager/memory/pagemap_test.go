@@ -14,8 +14,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// TestEachPageIsSeenOnce has more runs of pages than the kernel collects at a time. They come after the walker: then one of them may have
-// the frame of what it had looked at to get to know the zero page.
+// TestEachPageIsSeenOnce uses more runs of pages than the kernel collects at a time. They are mapped after the walker is
+// created, so one may reuse the frame that the walker probed to find the zero page.
 func TestEachPageIsSeenOnce(t *testing.T) {
 	t.Run("by PAGEMAP_SCAN", func(t *testing.T) {
 		w, err := newWalker()
@@ -53,7 +53,8 @@ func seenOnce(t *testing.T, w walker) {
 	require.True(t, slices.Equal(want, got), "in order, and none twice")
 }
 
-// TestEntriesLikeThoseOfFiles: the huge zero page has one in anonymous memory, where CRIU leaves it to be restored lazily.
+// TestEntriesLikeThoseOfFiles covers the huge zero page, which has the file bit in anonymous memory and which CRIU restores
+// lazily.
 func TestEntriesLikeThoseOfFiles(t *testing.T) {
 	w := &entryWalker{entries: make([]uint64, 8)}
 	all := span{0, 3 * pager.PageSize}
@@ -66,7 +67,7 @@ func TestEntriesLikeThoseOfFiles(t *testing.T) {
 	}
 }
 
-// pagemapOf is a file with these entries of the first pages, as /proc/PID/pagemap is.
+// pagemapOf returns a file in the format of /proc/PID/pagemap with the given entries.
 func pagemapOf(t *testing.T, entries ...uint64) (fd int) {
 	t.Helper()
 	var content []byte

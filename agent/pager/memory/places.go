@@ -2,24 +2,24 @@ package memory
 
 import "github.com/drover-mesh/drover/agent/pager"
 
-// placed is a run of pages that lie one behind the other in the host's memory too.
+// placed is a run of pages that are also physically contiguous.
 type placed struct {
 	span
-	at uint64 // what the page map shows of where the first is
+	at uint64 // physical location of the first page, from the page map
 }
 
 func (p placed) of(address uint64) uint64 { return p.at + (address-p.start)/pager.PageSize }
 
-// places remembers where the pages of a space are in the host's memory, or in its swap space.
+// places records where the pages of a space are in the host's memory or swap.
 type places struct {
 	before, now []placed // at the last scan, and in this one
-	next        int      // the first of before that may have what comes next
+	next        int      // index of the first run in before that may contain the next page
 }
 
-// begin comes before the pages of a scan.
+// begin starts a new scan.
 func (p *places) begin() { p.before, p.now, p.next = p.now, p.before[:0], 0 }
 
-// stays notes where a page is, and tells whether it was there at the last scan. Pages come in order.
+// stays records a page's location and reports whether it is the same as in the last scan. Pages must be passed in order.
 func (p *places) stays(page span, entry uint64) bool {
 	at := entry & (entryFrame | entryFile | entrySwapped)
 	if n := len(p.now); n > 0 && p.now[n-1].end == page.start && p.now[n-1].of(page.start) == at {

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// identity is what /proc/PID/status tells of a process.
+// identity holds fields of /proc/PID/status.
 type identity struct {
-	inner  int // its number in the innermost PID namespace
+	inner  int // pid in the innermost PID namespace
 	parent int
 	zombie bool
 }
@@ -44,14 +44,16 @@ func identify(pid int) (identity, error) {
 	return id, nil
 }
 
-// Vforked tells whether a process is between vfork and exec, for which its parent waits. One that has ended is not.
+// Vforked reports whether a process is between vfork and exec, which blocks its parent. It is false for a process that has
+// exited.
 func Vforked(pid int) bool {
 	id, err := identify(pid)
-	return err == nil && borrows(pid, id.parent)
+	return err == nil && sharesAddressSpace(pid, id.parent)
 }
 
-// borrows tells whether a process still uses the address space of another one, as between vfork and exec. Linux 3.5, kcmp(2).
-func borrows(pid, from int) bool {
+// sharesAddressSpace reports whether a process shares the address space of another, as between vfork and exec. It needs
+// kcmp(2), Linux 3.5.
+func sharesAddressSpace(pid, from int) bool {
 	const kcmpVM = 1 // KCMP_VM in include/uapi/linux/kcmp.h
 	order, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(pid), uintptr(from), kcmpVM, 0, 0, 0)
 	return errno == 0 && order == 0

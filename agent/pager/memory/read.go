@@ -6,7 +6,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// read reads whole pages from an address on, and gives how many bytes.
+// read reads whole pages starting at from and returns the number of bytes.
 func (s *space) read(from uint64, into []byte) int {
 	n := 0
 	for n < len(into) {
@@ -29,18 +29,18 @@ func (s *space) read(from uint64, into []byte) int {
 }
 
 const (
-	// atOnce is how many pages are read at a time: no more are copied for the pod if it forks just then.
+	// atOnce is the most pages that one call reads. It bounds the pages that are copied if the pod forks during the read.
 	atOnce = 256
-	// fewPages are read as fast by /proc/PID/mem as it could be found out whether they needn't be.
+	// fewPages is the size up to which reading /proc/PID/mem is as fast as checking whether process_vm_readv can be used.
 	fewPages = 4
 )
 
-// readPrivate reads up to atOnce pages of the address space itself. process_vm_readv(2) is the faster way, but it pins them, for which Linux since 5.19
-// gives the process a copy of its own of each that it shares since a fork (gup_must_unshare in mm/internal.h): a Redis that saves would need
-// twice its memory. /proc/PID/mem leaves them as they are, and also reads what has no permission to be read: proc_pid_mem(5).
+// readPrivate reads up to atOnce private pages. process_vm_readv(2) is faster but pins the pages. Since Linux 5.19, pinning
+// unshares every page that is shared after a fork (gup_must_unshare in mm/internal.h), so a Redis that is saving would need
+// twice its memory. /proc/PID/mem leaves the pages shared, and also reads pages without read permission; see proc_pid_mem(5).
 func (s *space) readPrivate(from uint64, into []byte) int {
 	n := 0
-	if pages := len(into) / pager.PageSize; pages > fewPages && s.hasAlone(from, pages) {
+	if pages := len(into) / pager.PageSize; pages > fewPages && s.isExclusive(from, pages) {
 		local := [1]unix.Iovec{{Base: &into[0]}}
 		local[0].SetLen(len(into))
 		remote := [1]unix.RemoteIovec{{Base: uintptr(from), Len: len(into)}}
@@ -58,8 +58,8 @@ func (s *space) readPrivate(from uint64, into []byte) int {
 	return n
 }
 
-// hasAlone tells that no other process maps any of these pages.
-func (s *space) hasAlone(from uint64, pages int) bool {
+// isExclusive reports whether no other process maps any of these pages.
+func (s *space) isExclusive(from uint64, pages int) bool {
 	var entries [atOnce]uint64
 	if n, err := readEntries(s.pagemap, from, entries[:pages]); err != nil || n < pages {
 		return false

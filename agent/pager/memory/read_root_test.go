@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Or else a pod that has forked could need twice its memory, only because it is looked at.
+// Otherwise, reading a pod that has forked could double its memory use.
 func TestPagesThatAreReadStayShared(t *testing.T) {
 	const pages = 2048
 	ways(t, func(t *testing.T, how Tracking) {

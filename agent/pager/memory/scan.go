@@ -12,9 +12,9 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Scan looks through the pod's memory. The first time it finds everything. What processes do meanwhile is no error: what is new
-// or was written behind its back is found the next time. When it fails, the next one gives all spaces as ended, and finds
-// everything anew.
+// Scan returns the changes in the pod's memory since the previous scan; the first scan reports everything. The processes may
+// keep running, and the next scan finds what they change meanwhile. After a failed scan, the next one reports all spaces as
+// ended and all pages as written.
 func (m *Memory) Scan(ctx context.Context) (pager.Scan, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -41,19 +41,19 @@ func (m *Memory) Scan(ctx context.Context) (pager.Scan, error) {
 	return r.found, nil
 }
 
-// round is one scan under way.
+// round is a scan in progress.
 type round struct {
 	memory  *Memory
-	began   unix.Timespec // before processes are listed: who is not, and writes to a segment, has attached it since
+	began   unix.Timespec // taken before processes are listed, so an unlisted process that writes to a segment attached it later
 	found   pager.Scan
-	spaces  []*space // in the order in which they are looked at
+	spaces  []*space // in scan order
 	frozen  bool
 	maps    mapsReader
 	alive   map[pager.Space]bool
-	covered map[*object][]span // offsets for which a space stands already
-	apart   []*object          // those that were met and have spaces of their own
-	quiet   map[string]bool    // containers in which no process or thread was born since the last scan
-	unsure  bool               // a disk may go on writing to what was looked at
+	covered map[*object][]span // the offsets of each object that a space already reports
+	apart   []*object          // the objects found that have their own spaces
+	quiet   map[string]bool    // containers without a new process or thread since the last scan
+	unsure  bool               // direct I/O may still be writing to scanned pages
 }
 
 func (r *round) scan(ctx context.Context) error {
@@ -77,7 +77,7 @@ func (r *round) scan(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if err := r.look(s); err != nil {
+		if err := r.scanSpace(s); err != nil {
 			return err
 		}
 	}
@@ -86,11 +86,11 @@ func (r *round) scan(ctx context.Context) error {
 		r.memory.looked()
 	}
 	r.askSharers(ctx)
-	if err := r.settleDirect(ctx); err != nil {
+	if err := r.awaitDirectIO(ctx); err != nil {
 		return err
 	}
 	for _, o := range r.apart {
-		if err := r.lookApart(o); err != nil {
+		if err := r.scanShared(o); err != nil {
 			return err
 		}
 	}
@@ -125,7 +125,7 @@ func (r *round) list(c Container) error {
 	}
 	for _, pid := range pids {
 		s := known[pid]
-		if s != nil && s.over() { // by exec, or another process has the number now
+		if s != nil && s.over() { // it has called exec, or the pid was reused
 			r.end(s)
 			s = nil
 		}
@@ -146,7 +146,7 @@ func (r *round) list(c Container) error {
 	return nil
 }
 
-// enter makes a new space one of the pod's, in place of one whose number it has inherited.
+// enter adds a new space and ends an exited one with the same pid. It returns false if that one is still alive.
 func (r *round) enter(s *space) bool {
 	if former := r.memory.spaces[s.id]; former != nil {
 		if !former.over() {
@@ -160,11 +160,11 @@ func (r *round) enter(s *space) bool {
 	return true
 }
 
-// look finds the pages of a space, and what became of them since the last scan.
-func (r *round) look(s *space) error {
+// scanSpace finds the pages of a space and their changes since the last scan.
+func (r *round) scanSpace(s *space) error {
 	mappings, err := r.maps.read(s.maps)
 	if gone(err) || err == nil && len(mappings) == 0 {
-		return nil // ended just now: it is not alive
+		return nil // the process has just exited
 	}
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func (r *round) look(s *space) error {
 		return fmt.Errorf("looking for shared memory that %v has open: %w", s.id, err)
 	}
 	for _, at := range mappings {
-		apart := r.isApart(at)
+		apart := r.hasOwnSpace(at)
 		if apart {
 			err = r.meet(at.object, fmt.Sprintf("/proc/%d/map_files/%x-%x", s.pid, at.start, at.end))
 		}
@@ -194,7 +194,7 @@ func (r *round) look(s *space) error {
 			err = r.shared(s, at, v.see)
 		}
 		if gone(err) {
-			r.alive[s.id] = false // ended while we looked
+			r.alive[s.id] = false // the process exited during the scan
 			return nil
 		}
 		if err != nil {
@@ -216,13 +216,13 @@ func (r *round) look(s *space) error {
 	return nil
 }
 
-// shared looks at a mapping of something shared, and makes the space stand for as much of it as none does yet.
+// shared scans a shared mapping. The space reports the parts of the object that no other mapping has reported yet.
 func (r *round) shared(s *space, at mapping, visit func(span, state)) error {
 	o := r.memory.objects[at.object]
 	if o == nil {
 		var err error
 		if o, err = openObject(s.pid, at); err != nil {
-			return nil // unmapped just now, or the process has ended
+			return nil // just unmapped, or the process has exited
 		}
 		r.memory.objects[at.object] = o
 	}
@@ -245,7 +245,7 @@ func (r *round) shared(s *space, at mapping, visit func(span, state)) error {
 	return nil
 }
 
-// forgetRested ends the spaces of objects that nobody has had since Rest.
+// forgetRested ends the spaces from before Rest that this scan did not find.
 func (r *round) forgetRested() {
 	for id := range r.memory.rested {
 		r.found.Ended = append(r.found.Ended, id)
@@ -253,7 +253,7 @@ func (r *round) forgetRested() {
 	clear(r.memory.rested)
 }
 
-// leave forgets an object that nobody has any more.
+// leave drops an object that the pod no longer has.
 func (r *round) leave(key objectKey, o *object) {
 	o.close()
 	delete(r.memory.objects, key)
@@ -263,7 +263,7 @@ func (r *round) leave(key objectKey, o *object) {
 	}
 }
 
-// end forgets a space.
+// end drops a space and reports it as ended.
 func (r *round) end(s *space) {
 	if err := s.release(); err != nil {
 		r.memory.log.Debug("ending the write tracking of a process that is gone", "space", s.id, "error", err)
@@ -273,7 +273,7 @@ func (r *round) end(s *space) {
 	r.found.Ended = append(r.found.Ended, s.id)
 }
 
-// view is what is seen of a space in one scan.
+// view collects the pages of a space during one scan.
 type view struct{ present, written, unknown []span }
 
 func (v *view) see(s span, is state) {

@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// ways runs a test with each way of tracking that there is. All kernels on which we test have write protection, and few have soft-dirty bits too.
+// ways runs a test with each available tracking method. All test kernels have write protection; few have soft-dirty bits.
 func ways(t *testing.T, test func(t *testing.T, how Tracking)) {
 	all := []Tracking{Hash, WriteProtect}
 	if _, err := newSoftDirty(); err == nil {
@@ -36,7 +36,7 @@ func TestWrittenPagesAreFound(t *testing.T) {
 	p.do("set %d 3 2", a+10*pager.PageSize)
 	p.do("read %d 3", a+20*pager.PageSize) // written by the kernel
 	p.do("set %d 3 2", a+60*pager.PageSize)
-	p.do("sum %d 50", a) // what was never written may get a page by being read: kernels differ
+	p.do("sum %d 50", a) // on some kernels, reading an unwritten address allocates a page
 	second := scan(t, m)
 	require.Equal(t, []int{10, 11, 12, 20, 21, 22, 60, 61, 62}, pagesAt(second.Written, p.space(), a, 100))
 	p.do("set %d 1 2", a+10*pager.PageSize)
@@ -85,7 +85,7 @@ func TestMemoryThatComesAndGoesIsFollowed(t *testing.T) {
 	})
 }
 
-// What somebody knows who has looked before is told to be gone.
+// Pages in Options.Known that no longer exist are reported as freed.
 func TestKnownPagesThatAreGoneAreFreed(t *testing.T) {
 	p := start(t)
 	a := p.do("map 100")
@@ -133,14 +133,14 @@ func TestProcessesThatComeAndGoAreFollowed(t *testing.T) {
 		p.do("set %d 100 1", a)
 		scan(t, m)
 		p.do("set %d 1 1", a)
-		if found = scan(t, m); how == WriteProtect { // soft-dirty bits tell what was written since they were cleared
+		if found = scan(t, m); how == WriteProtect { // soft-dirty bits show all writes since they were cleared
 			require.Equal(t, until(1), pagesAt(found.Written, p.space(), a, 100))
 		}
 		require.Empty(t, found.Ended)
 	})
 }
 
-// A process between vfork and exec has its parent's memory; the parent can't be made to do anything.
+// A process between vfork and exec uses its parent's memory, and no system call can be injected into the parent.
 func TestBorrowedMemoryIsItsOwners(t *testing.T) {
 	p := start(t)
 	m := p.open(WriteProtect)
@@ -177,7 +177,7 @@ func TestSharedMemoryIsSeenOnce(t *testing.T) {
 		require.Eventually(t, func() bool {
 			found := scan(t, m)
 			require.Empty(t, pagesAt(found.Written, spaceOf(t, child), a, 100))
-			return len(pagesAt(found.Written, p.space(), a, 100)) == 15 // also what only the child has touched
+			return len(pagesAt(found.Written, p.space(), a, 100)) == 15 // including pages that only the child has touched
 		}, second, tick)
 		into := make([]byte, 100*pager.PageSize)
 		n, err := m.Read(pager.Run{Space: p.space(), Start: a, Pages: 100}, into)

@@ -7,15 +7,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sentinel is a mapping of an object in this process. Pages that a process removes from the object (madvise(2), MADV_REMOVE) and then only reads
-// are zero, and look as if nobody had written them. The kernel takes them from everybody who has mapped them, also from here, where
-// nobody reads them again.
+// sentinel is our own mapping of an object, used to detect removed pages. If a process removes pages (MADV_REMOVE in
+// madvise(2)) and then only reads them, they are zero but don't appear as written. The kernel unmaps removed pages from every
+// process, and nothing faults them back into this mapping.
 type sentinel struct {
-	pages   []byte // never looked into
+	pages   []byte // never accessed
 	pagemap int    // of this process
 }
 
-// lost finds which pages of an object of that size, in bytes, are not in place here any more.
+// lost returns those of the given pages that are no longer mapped in the sentinel. size is the object's size in bytes.
 func (s *sentinel) lost(w walker, object int, size uint64, pages []span) (lost []span, err error) {
 	if uint64(len(s.pages)) != size {
 		s.close()
@@ -31,8 +31,8 @@ func (s *sentinel) lost(w walker, object int, size uint64, pages []span) (lost [
 	return minus(pages, kept), err
 }
 
-// renew puts pages in place again, and gives them with what is around them. The kernel may map that too, up to a huge page, and so hide that some
-// of it was taken away just now.
+// renew maps the lost pages again and returns them with their surroundings. The kernel may map up to a huge page around them,
+// which would hide a removal that has just happened there.
 func (s *sentinel) renew(lost []span) (around []span, err error) {
 	const huge = 2 << 20
 	base, size := s.base(), uint64(len(s.pages))
@@ -67,7 +67,7 @@ func (s *sentinel) open(object, size int) (err error) {
 
 func (s *sentinel) close() {
 	if s.pages != nil {
-		_ = unix.Munmap(s.pages) // never fails for all of a mapping of ours
+		_ = unix.Munmap(s.pages) // never fails for a whole mapping that we created
 		unix.Close(s.pagemap)
 		s.pages = nil
 	}

@@ -12,16 +12,17 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// The kernel notes writes to shared memory for each process, not for the memory. So a scan
-//  1. chooses the objects that are worth it, and counts who was born (chooseFollowed),
-//  2. notes who maps them (follow),
-//  3. asks each of those what it has written (askSharers),
-//  4. adds what was taken out of the object itself (writtenTo, and the sentinel).
+// The kernel tracks writes to shared memory per process, not per object. So a scan
+//   - chooses the objects that are worth tracking and counts new tasks (chooseFollowed),
+//   - records which processes map them (follow),
+//   - collects the pages that each of those has written (askSharers),
+//   - adds the pages that were removed from the object itself (writtenTo and the sentinel).
 //
-// The answers hold if the same processes map it at the same places as in the scan before, and nobody was born since, nor has attached it. Else all of it is read.
+// The result is valid if the same processes map the object at the same addresses as in the previous scan, and no task was
+// created or has attached it since. Otherwise the whole object is read.
 //
-// What this can't see is a process that maps the same memory a second time (mremap(2) with an old size of 0, or by /proc/PID/map_files),
-// writes there, and unmaps it again, all of it between two scans.
+// One case goes undetected: between two scans, a process maps the same memory a second time (mremap(2) with an old size of 0,
+// or through /proc/PID/map_files), writes to it and unmaps it again.
 
 // sharer is a mapping of an object in a process.
 type sharer struct {
@@ -30,19 +31,19 @@ type sharer struct {
 	offset uint64
 }
 
-// sharers is what a scan has found of those who could write to an object.
+// sharers is what a scan found about the mappings that can write to an object.
 type sharers struct {
 	all      []sharer
-	watched  bool   // the kernel notes what they write from this scan on
-	written  []span // in the object
-	complete bool   // written is all since the scan before
+	watched  bool   // the kernel tracks their writes from this scan on
+	written  []span // offsets in the object
+	complete bool   // written has every write since the previous scan
 }
 
-// leastFollowed is how many pages an object has to have for its sharers to be followed: to read less takes less.
+// leastFollowed is the fewest pages for which an object's sharers are tracked. Reading a smaller object is faster.
 const leastFollowed = 16 << 20 / pager.PageSize
 
-// chooseFollowed says of which objects the sharers are followed. It comes before processes are listed, so that who is not listed and writes
-// counts as born since.
+// chooseFollowed selects the objects whose sharers are tracked. It runs before processes are listed, so that an unlisted writer
+// counts as a new task.
 func (r *round) chooseFollowed() {
 	m := r.memory
 	if m.method == nil || m.method.name != WriteProtect || !m.tracked {
@@ -51,7 +52,7 @@ func (r *round) chooseFollowed() {
 	few := len(m.spaces) <= mostProcesses*runtime.GOMAXPROCS(0)
 	var followed []*object
 	for _, o := range m.objects {
-		if o.followed = few && o.anonymous && (o.now.watched || count(o.present) >= leastFollowed && m.hasRoom(o)); o.followed {
+		if o.followed = few && o.anonymous && (o.now.watched || count(o.present) >= leastFollowed && m.hasMemoryFor(o)); o.followed {
 			followed = append(followed, o)
 		}
 	}
@@ -60,7 +61,7 @@ func (r *round) chooseFollowed() {
 	}
 	for _, c := range m.containers {
 		var err error
-		if r.quiet[c.Name], err = m.bornIn(c); err != nil {
+		if r.quiet[c.Name], err = m.noNewTasks(c); err != nil {
 			m.log.Debug("memory that processes share is read whole", "container", c.Name, "error", err)
 			for _, o := range followed {
 				o.followed = false
@@ -70,19 +71,20 @@ func (r *round) chooseFollowed() {
 	}
 }
 
-// mostProcesses is how many a pod may have for each processor: to ask more takes a frozen pod longer than to read all. BenchmarkSharers.
+// mostProcesses is the most processes per CPU for which sharers are tracked. Querying more takes longer than reading all memory
+// of the frozen pod; see BenchmarkSharers.
 const mostProcesses = 20
 
-// hasRoom tells whether the host has the memory that it takes to follow an object: each process then has an entry for each of its pages, touched
-// or not.
-func (m *Memory) hasRoom(o *object) bool {
+// hasMemoryFor reports whether the host has enough free memory to track an object. Each process then needs a page table entry
+// for every page of it, touched or not.
+func (m *Memory) hasMemoryFor(o *object) bool {
 	const entry, part = 8, 8
 	pages := o.present[len(o.present)-1].end / pager.PageSize
 	return m.spare == nil || int64(pages)*int64(len(m.spaces))*entry <= m.spare()/part
 }
 
-// bornIn tells whether nobody was born in a container since it was called last.
-func (m *Memory) bornIn(c Container) (quiet bool, err error) {
+// noNewTasks reports whether a container has had no new task since the last call.
+func (m *Memory) noNewTasks(c Container) (quiet bool, err error) {
 	b, known := m.births[c.Name]
 	if !known {
 		if b, err = openBirths(c.Pid); err != nil {
@@ -95,14 +97,14 @@ func (m *Memory) bornIn(c Container) (quiet bool, err error) {
 	return known && b.seen == before, err
 }
 
-// follow notes that a process maps an object.
+// follow records that a process maps an object.
 func (r *round) follow(s *space, at mapping) {
 	if o := r.memory.objects[at.object]; o != nil && o.followed {
 		o.now.all = append(o.now.all, sharer{space: s, span: at.span, offset: at.offset})
 	}
 }
 
-// askSharers finds what has become of the objects that are followed since the scan before, and has the kernel note what will.
+// askSharers collects the writes to the tracked objects since the previous scan, and rearms the tracking.
 func (r *round) askSharers(ctx context.Context) {
 	untracked := func(s sharer) bool { _, ok := s.space.tracker.(*writeProtect); return !ok }
 	born := func(s sharer) bool { return !r.quiet[s.space.id.Container] }
@@ -112,7 +114,7 @@ func (r *round) askSharers(ctx context.Context) {
 		}
 		same := o.last.watched && slices.Equal(o.now.all, o.last.all) && !slices.ContainsFunc(o.now.all, born) && !o.attachments.since
 		if r.frozen && !same {
-			continue // all of it is read
+			continue // the whole object is read
 		}
 		err := r.ask(ctx, &o.now, max(stride, o.page))
 		if err != nil {
@@ -123,7 +125,7 @@ func (r *round) askSharers(ctx context.Context) {
 	}
 }
 
-// ask asks all sharers of an object: those of a frozen pod on all processors, as the pod can't use them.
+// ask queries all sharers of an object. For a frozen pod it uses all CPUs, since the pod can't.
 func (r *round) ask(ctx context.Context, of *sharers, step uint64) error {
 	const regions = 512 // not on the stack, which may move while the kernel writes there
 	walkers := sync.Pool{New: func() any { return &scanWalker{regions: make([]pageRegion, regions)} }}
@@ -150,7 +152,8 @@ func (r *round) ask(ctx context.Context, of *sharers, step uint64) error {
 	return asking.Wait()
 }
 
-// writtenTo gives which pages of an object were written since the last scan, if that is known. It has the sentinel stand for all of them again.
+// writtenTo returns the pages of an object that were written since the last scan, if they are known. It also renews the
+// sentinel.
 func (r *round) writtenTo(o *object, size uint64, present []span) (written []span, known bool) {
 	if !o.now.watched {
 		return nil, false

@@ -16,7 +16,7 @@ import (
 
 const sharedPages = 2 * leastFollowed
 
-// followed has a program and its child share memory, and lets them be watched.
+// followed starts a program that shares memory with its child, and tracks both.
 func followed(t *testing.T) (p *program, m *Memory, a uint64, child int) {
 	p = startIn(t, unix.CLONE_NEWPID)
 	m = p.openAs(Options{Tracking: WriteProtect, Apart: true})
@@ -27,7 +27,7 @@ func followed(t *testing.T) (p *program, m *Memory, a uint64, child int) {
 	return p, m, a, child
 }
 
-// writtenShared is which pages of /dev/zero the next scan gives.
+// writtenShared returns the pages of /dev/zero that the next scan reports as written.
 func writtenShared(t *testing.T, m *Memory) []int {
 	t.Helper()
 	found := scan(t, m).Written
@@ -37,7 +37,7 @@ func writtenShared(t *testing.T, m *Memory) []int {
 func TestWritesToSharedMemoryAreFound(t *testing.T) {
 	p, m, a, _ := followed(t)
 	p.do("set %d 3 7", a+100*pager.PageSize)
-	p.do("sum %d 1000", a) // reading is no matter
+	p.do("sum %d 1000", a) // reads don't count
 	require.Equal(t, "100-102", ranges(writtenShared(t, m)))
 	require.Empty(t, writtenShared(t, m))
 	p.do("set %d 2 7", a+(sharedPages-50)*pager.PageSize)
@@ -62,7 +62,7 @@ func ranges(pages []int) (text string) {
 	return strings.TrimSpace(text)
 }
 
-// When a writer may have gone unseen all is read.
+// If a writer may have been missed, the whole object is read.
 func TestSharedMemoryIsReadWhole(t *testing.T) {
 	at := func(a uint64, page int) uint64 { return a + uint64(page)*pager.PageSize }
 	for name, hide := range map[string]func(p *program, a uint64, child int){
@@ -80,7 +80,7 @@ func TestSharedMemoryIsReadWhole(t *testing.T) {
 			p.do("sum %d 3", at(a, 700))
 		},
 	} {
-		look := func(t *testing.T, frozen bool) {
+		check := func(t *testing.T, frozen bool) {
 			p, m, a, child := followed(t)
 			hide(p, a, child)
 			if frozen {
@@ -92,12 +92,12 @@ func TestSharedMemoryIsReadWhole(t *testing.T) {
 				require.Eventually(t, func() bool { return len(writtenShared(t, m)) == 0 }, second, tick)
 			}
 		}
-		t.Run(name, func(t *testing.T) { look(t, false) })
-		t.Run(name+", then frozen", func(t *testing.T) { look(t, true) })
+		t.Run(name, func(t *testing.T) { check(t, false) })
+		t.Run(name+", then frozen", func(t *testing.T) { check(t, true) })
 	}
 }
 
-// What the kernel takes from a process that has written it counts as written, also with all of a page table.
+// A written page still counts as written after the kernel unmaps it from the writer, even with its whole page table.
 func TestSharedMemoryThatProcessesLetGo(t *testing.T) {
 	for name, advice := range map[string]int{"discarded": unix.MADV_DONTNEED, "reclaimed": unix.MADV_PAGEOUT} {
 		for _, pages := range []int{10, sharedPages} {
@@ -112,7 +112,7 @@ func TestSharedMemoryThatProcessesLetGo(t *testing.T) {
 	}
 }
 
-// What a pod removes takes no memory again because somebody looks at it.
+// Scanning does not reallocate pages that the pod has removed.
 func TestRemovedSharedMemoryStaysSo(t *testing.T) {
 	p, m, a, _ := followed(t)
 	p.do("advise %d 100 %d", a+700*pager.PageSize, unix.MADV_REMOVE)
@@ -132,7 +132,7 @@ func TestRemovedSharedMemoryStaysSo(t *testing.T) {
 	}
 }
 
-// Whoever follows the scans has in the end what the processes share.
+// A copy built from the scans matches the shared memory.
 func TestSharedMemoryIsFollowed(t *testing.T) {
 	p, m, a, _ := followed(t)
 	for i := range 5 {
@@ -189,7 +189,7 @@ func TestBirthsAreCounted(t *testing.T) {
 	require.EqualValues(t, 5, born)
 }
 
-// BenchmarkSharers tells what a scan of a frozen pod takes of which ten processes share 512 MiB.
+// BenchmarkSharers measures the scan of a frozen pod in which ten processes share 512 MiB.
 func BenchmarkSharers(b *testing.B) {
 	const pages = 512 << 20 / pager.PageSize
 	p := startIn(b, unix.CLONE_NEWPID)

@@ -10,20 +10,20 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// softDirty asks the kernel's soft-dirty bits: Documentation/admin-guide/mm/soft-dirty.rst. Looking at them and clearing them are
-// two things, and a write may come between. So they are cleared once, before all pages are looked at, and tell from then on what
-// was written since that, not since the last scan. When that has become much they are cleared again, and all pages are unknown
-// once more; never in a frozen pod, where that would be read while it waits.
+// softDirty tracks writes with the kernel's soft-dirty bits: Documentation/admin-guide/mm/soft-dirty.rst. Reading and clearing
+// the bits is not atomic, so a write in between would be lost. They are therefore cleared once, before a full scan, and then
+// show all writes since that time rather than since the last scan. When many pages are dirty, the bits are cleared again and
+// all pages become unknown. That never happens for a frozen pod, which would have to wait while all pages are read.
 //
-// The bits tell of pages, not of addresses. Where a mapping is moved the kernel may move its page tables as they are (move_normal_pmd in
-// mm/mremap.c of its source), and where memory was discarded and then read it puts the huge zero page: both are clean, and not what was there
-// before. So what is clean has to be in the same place as at the last scan.
+// The bits belong to pages, not addresses. On mremap the kernel may move page tables unchanged (move_normal_pmd in
+// mm/mremap.c), and memory that is discarded and then read gets the huge zero page. Both look clean although the content at the
+// address has changed. So a page counts as clean only if its physical location is the same as in the last scan.
 type softDirty struct {
 	pid     int
-	entries *entryWalker // PAGEMAP_SCAN doesn't tell places
+	entries *entryWalker // PAGEMAP_SCAN doesn't report physical locations
 	places  places
 	fresh   bool // just cleared
-	total   int  // pages seen since a scan began, and how many of them were dirty
+	total   int  // pages seen in this scan, and how many of them were dirty
 	dirty   int
 }
 
@@ -42,7 +42,7 @@ func (t *softDirty) pages(_ walker, pagemap int, of mapping, visit func(span, st
 
 func (t *softDirty) release() error { return nil }
 
-// begin prepares for the next look at all pages.
+// begin prepares for the next scan.
 func (t *softDirty) begin(frozen bool) error {
 	const much = 4 // a quarter
 	again := !frozen && !t.fresh && t.dirty > t.total/much
@@ -69,8 +69,8 @@ func clearSoftDirty(pid int) error {
 	return err
 }
 
-// newSoftDirty tells whether the kernel can: then a page of ours that was just written has the bit. Nothing is cleared for that, as others may
-// be trying at the same time.
+// newSoftDirty returns the method if the kernel supports it, which it checks on a page that it has just written. It doesn't
+// clear any bits, because other callers may be checking at the same time.
 func newSoftDirty() (*method, error) {
 	w, err := openEntryWalker()
 	if err != nil {
@@ -100,7 +100,7 @@ func newSoftDirty() (*method, error) {
 	}
 	track := func(spaces []*space) error {
 		for _, s := range spaces {
-			s.tracker = &softDirty{pid: s.pid, entries: w, dirty: 1} // so that it begins anew
+			s.tracker = &softDirty{pid: s.pid, entries: w, dirty: 1} // so that the first scan clears the bits
 		}
 		return nil
 	}

@@ -14,16 +14,16 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-const hugePages = 2 << 20 / pager.PageSize // of those that a huge one has
+const hugePages = 2 << 20 / pager.PageSize // small pages per huge page
 
-// aligned maps so many pages from the beginning of what a page table has.
+// aligned maps pages starting at a page table boundary.
 func (p *program) aligned(pages int) uint64 {
 	p.t.Helper()
 	const huge = hugePages * pager.PageSize
 	return (p.do("map %d", pages+hugePages) + huge - 1) &^ (huge - 1)
 }
 
-// The kernel moves whole page tables, and what was written of them long ago is in another place then.
+// The kernel moves whole page tables, so clean pages can appear at a new address.
 func TestMemoryThatTakesThePlaceOfOtherIsFound(t *testing.T) {
 	ways(t, func(t *testing.T, how Tracking) {
 		p := start(t)
@@ -47,7 +47,7 @@ func TestMemoryThatTakesThePlaceOfOtherIsFound(t *testing.T) {
 	})
 }
 
-// What was discarded and only read since is zero, in a huge page at once.
+// Memory that is discarded and then read is zero, a whole huge page at a time.
 func TestMemoryThatWasDiscardedAndReadIsFound(t *testing.T) {
 	ways(t, func(t *testing.T, how Tracking) {
 		p := start(t)

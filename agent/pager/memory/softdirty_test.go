@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// Pages without the bit that aren't the ones of before have come there by a way that the kernel doesn't note.
+// A clean page at a new physical location got there in a way that the kernel doesn't record.
 func TestCleanPagesInOtherPlacesMayBeOthers(t *testing.T) {
 	const page = pager.PageSize
 	tracker := &softDirty{entries: &entryWalker{entries: make([]uint64, 3)}}

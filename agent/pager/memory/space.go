@@ -10,30 +10,29 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// space is the address space of a process. Its files stay those of this address space when the process calls exec, and read as
-// empty from then on.
+// space is the address space of a process. After an exec, its files still refer to the old address space and read as empty.
 type space struct {
 	id  pager.Space
 	pid int // on the host
-	// task is the directory in /proc of a thread that lives: the first may have ended.
+	// task is the /proc directory of a live thread, since the main thread may have exited.
 	task string
 
 	process, maps, pagemap, mem int // descriptors; process is a pidfd
 
 	tracker tracker
-	tries   int    // how often tracking it was tried
+	tries   int    // attempts to start tracking
 	present []span // at the last scan
-	given   []span // as written, by the last scan
-	again   []span // to be given once more
+	given   []span // reported as written by the last scan
+	again   []span // to be reported again
 	shared  []segment
 	entry   entry
 }
 
-// openSpace opens the address space of a process. There is none, and no error, if the process has ended or has not yet got one
-// of its own.
+// openSpace opens the address space of a process. It returns nil and no error if the process has exited or still uses its
+// parent's address space.
 func openSpace(container string, pid int) (*space, error) {
 	id, err := identify(pid)
-	if gone(err) || id.zombie && !threaded(pid) || err == nil && borrows(pid, id.parent) {
+	if gone(err) || id.zombie && !threaded(pid) || err == nil && sharesAddressSpace(pid, id.parent) {
 		return nil, nil
 	}
 	if err != nil {
@@ -55,7 +54,7 @@ func (s *space) open(id identity) (err error) {
 		return err
 	}
 	dir := fmt.Sprintf("/proc/%d/", s.pid)
-	if id.zombie { // its first thread has ended, others live
+	if id.zombie { // its main thread has exited, but others are alive
 		task, err := liveTask(dir)
 		if err != nil {
 			return err
@@ -63,7 +62,8 @@ func (s *space) open(id identity) (err error) {
 		dir = task
 	}
 	s.task = dir
-	// Each is of the address space that the process has just then. By the first it is seen to have got another, so none may be of an older one.
+	// Each file binds to the current address space when it is opened. maps is used to detect an exec, so it is opened first: no
+	// other file may refer to an older address space.
 	for _, file := range []struct {
 		name string
 		fd   *int
@@ -75,13 +75,13 @@ func (s *space) open(id identity) (err error) {
 	return nil
 }
 
-// threaded tells whether a process has more threads than its first.
+// threaded reports whether a process has more than one thread.
 func threaded(pid int) bool {
 	tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	return err == nil && len(tasks) > 1
 }
 
-// liveTask is the directory of a thread that has an address space.
+// liveTask returns the directory of a thread that has an address space.
 func liveTask(dir string) (string, error) {
 	tasks, err := os.ReadDir(dir + "task")
 	if err != nil {
@@ -96,26 +96,27 @@ func liveTask(dir string) (string, error) {
 	return "", unix.ESRCH
 }
 
-// gone tells the errors of a process that has ended.
+// gone reports whether err means that the process has exited.
 func gone(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ESRCH)
 }
 
-// lives tells that the process has not ended, so that its number means no other one.
+// lives reports whether the process still exists, so that its pid has not been reused.
 func (s *space) lives() bool {
 	return unix.PidfdSendSignal(s.process, 0, nil, 0) == nil
 }
 
-// ended tells that the address space is gone, also that of a process which nobody has waited for yet.
+// ended reports whether the address space is gone, which includes a zombie.
 func (s *space) ended() bool {
 	var first [1]uint64
 	n, err := readEntries(s.pagemap, 0, first[:])
 	return err == nil && n == 0
 }
 
-// over tells that its mappings can't be listed any more: it is gone, or the thread is by which it was opened.
+// over reports whether the mappings can no longer be listed: the address space is gone, or the thread through which it was
+// opened has exited.
 func (s *space) over() bool {
-	var first [1]byte // the kernel describes no more of them than are asked for
+	var first [1]byte // the kernel formats only as many mappings as are read
 	n, err := unix.Pread(s.maps, first[:], 0)
 	return errors.Is(err, unix.ESRCH) || err == nil && n == 0
 }

@@ -6,12 +6,12 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// span is a range of addresses, of whole pages. Lists of spans are sorted, and neither overlap nor touch.
+// span is a page-aligned address range. Lists of spans are sorted, and their spans neither overlap nor touch.
 type span struct{ start, end uint64 }
 
 func (s span) pages() int { return int((s.end - s.start) / pager.PageSize) }
 
-// add puts a span behind the last one of a list.
+// add appends s to a list and merges it with the last span if they touch.
 func add(list []span, s span) []span {
 	if n := len(list); n > 0 && list[n-1].end == s.start {
 		list[n-1].end = s.end
@@ -20,7 +20,7 @@ func add(list []span, s span) []span {
 	return append(list, s)
 }
 
-// minus is what of a is not in b.
+// minus returns the parts of a that are not in b.
 func minus(a, b []span) []span {
 	var left []span
 	for _, s := range a {
@@ -40,7 +40,7 @@ func minus(a, b []span) []span {
 	return left
 }
 
-// either is what is in a or in b.
+// either returns the union of a and b.
 func either(a, b []span) []span {
 	if len(a) == 0 || len(b) == 0 {
 		return append(a, b...)
@@ -62,10 +62,10 @@ func either(a, b []span) []span {
 	return all
 }
 
-// both is what is in a and in b.
+// both returns the intersection of a and b.
 func both(a, b []span) []span { return minus(a, minus(a, b)) }
 
-// bridged is a list without the gaps that are no larger than so many bytes.
+// bridged merges the spans that are at most gap bytes apart.
 func bridged(list []span, gap uint64) (all []span) {
 	for _, s := range list {
 		if n := len(all); n > 0 && s.start-all[n-1].end <= gap {
@@ -85,7 +85,7 @@ func count(list []span) int {
 	return n
 }
 
-// runs gives the spans of a space as such.
+// runs appends the spans of a space to a list of runs.
 func runs(to []pager.Run, of pager.Space, list []span) []pager.Run {
 	to = slices.Grow(to, len(list))
 	for _, s := range list {

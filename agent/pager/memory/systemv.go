@@ -7,7 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/sysv"
 )
 
-// meetSegments looks at the System V segments, whoever is attached to them.
+// meetSegments discovers the System V segments, whether or not they are attached.
 func (r *round) meetSegments() error {
 	m := r.memory
 	if m.ipc == nil {
@@ -18,7 +18,8 @@ func (r *round) meetSegments() error {
 		return err
 	}
 	for _, s := range all {
-		// One that was never attached holds nothing yet, and with kernel.shm_rmid_forced it would end with our look at it.
+		// A segment that was never attached is empty, and with kernel.shm_rmid_forced our attaching and detaching would destroy
+		// it.
 		if s.Size < m.segments.From || s.Attached == 0 && !r.frozen {
 			continue
 		}
@@ -38,11 +39,12 @@ func (r *round) meetSegments() error {
 	return nil
 }
 
-// meetSegment has one looked at; nil if it has gone, or is left to the processes that map it.
+// meetSegment adds a segment to this scan. It returns nil if the segment is gone or counts as pages of the processes that map
+// it.
 func (r *round) meetSegment(s pager.Segment) (*object, error) {
 	key := objectKey{inode: uint64(s.ID), systemV: true}
 	o := r.memory.objects[key]
-	if o == nil || o.id != s.Space() { // it loses its key when it is removed, though it lives on
+	if o == nil || o.id != s.Space() { // a removed segment loses its key but lives on while attached
 		fresh, err := openSegment(r.memory.ipc, s)
 		if fresh == nil || err != nil {
 			return nil, err
@@ -51,17 +53,17 @@ func (r *round) meetSegment(s pager.Segment) (*object, error) {
 			r.leave(key, o)
 		}
 		o = fresh
-		r.enterApart(key, o)
+		r.addShared(key, o)
 	}
 	r.see(o)
 	return o, nil
 }
 
-// openSegment opens one; nil if it has gone, or has huge pages.
+// openSegment opens a segment. It returns nil if the segment is gone or has huge pages.
 func openSegment(in *sysv.Namespace, s pager.Segment) (*object, error) {
 	f, err := in.File(s.ID)
 	if err != nil {
-		return nil, passing(err)
+		return nil, ignoreNotExist(err)
 	}
 	defer f.Close()
 	var on unix.Statfs_t
@@ -75,10 +77,10 @@ func openSegment(in *sysv.Namespace, s pager.Segment) (*object, error) {
 	return &object{fd: fd, id: s.Space(), page: pager.PageSize, anonymous: true}, nil
 }
 
-// attachments tell whether a process may have attached a segment between two scans, written to it, and detached it again.
+// attachments detects whether a process may have attached a segment, written to it and detached it between two scans.
 type attachments struct {
-	last, looked int64 // when it was attached last, and when the scan began that has found that; seconds
-	since        bool  // somebody may have, between the last two looks
+	last, looked int64 // in seconds: the last attach, and the start of the scan that saw it
+	since        bool  // it may have been attached between the last two scans
 }
 
 func (a *attachments) note(last, now int64) {

@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// withSegments starts a program that has System V memory to itself. Its segments of ten pages and more stand for themselves.
+// withSegments starts a program in its own IPC namespace. Segments of ten or more pages get their own spaces.
 func withSegments(t *testing.T, how Tracking) (*program, *Memory) {
 	p := startIn(t, unix.CLONE_NEWPID|unix.CLONE_NEWIPC)
 	of := Segments{Namespace: fmt.Sprintf("/proc/%d/ns/ipc", p.cmd.Process.Pid), From: 10 * pager.PageSize}
@@ -72,7 +72,7 @@ func TestWritesToSegmentsAreFound(t *testing.T) {
 	p.do("set %d 3 7", a+100*pager.PageSize)
 	require.Equal(t, "100-102", ranges(written()))
 
-	for range 2 { // the kernel notes seconds: also twice in the same one
+	for range 2 { // attach times are in seconds, so attach twice within one
 		b := p.do("attach %d", s.ID)
 		p.do("set %d 3 9", b+700*pager.PageSize)
 		p.do("detach %d", b)

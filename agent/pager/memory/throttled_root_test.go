@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// throttled puts a program into a cgroup of which set says how much of a processor it has.
+// throttled puts a program into a cgroup and returns a function that sets its CPU limit.
 func (p *program) throttled() (set func(cores float64)) {
 	p.t.Helper()
 	const period = 100_000
@@ -39,7 +39,7 @@ func (p *program) throttled() (set func(cores float64)) {
 	}
 }
 
-// A pod that has hardly any processor time is watched all the same, and soon, as it gets more for that moment.
+// Tracking starts promptly even for a heavily throttled pod, because its limit is lifted briefly.
 func TestThrottledPodIsWatched(t *testing.T) {
 	p := start(t)
 	p.do("threads 4")

@@ -15,21 +15,21 @@ type state int
 const (
 	unknown state = iota // it may have been written
 	clean                // it was not written
-	written              // it was
+	written              // it was written
 )
 
-// tracker finds the pages of an address space that have content, and what was written.
+// tracker finds the pages of an address space that have content, and which of them were written.
 type tracker interface {
-	// begin comes before the pages of a space are asked for.
+	// begin is called before each scan of the space.
 	begin(frozen bool) error
-	// pages calls visit for the pages with content of a private mapping, in order, and starts anew to watch them. What is
-	// unmapped meanwhile is left out.
+	// pages calls visit, in order, for the pages with content in a private mapping, and rearms their tracking. It skips ranges
+	// that are unmapped meanwhile.
 	pages(w walker, pagemap int, of mapping, visit func(span, state)) error
-	// release leaves nothing behind in the process, which may stand still, or have ended.
+	// release removes the tracking from the process, which may be frozen or have exited.
 	release() error
 }
 
-// hash is the tracking that knows nothing.
+// hash is the tracker that reports every page as unknown.
 type hash struct{}
 
 func (hash) pages(w walker, pagemap int, of mapping, visit func(span, state)) error {
@@ -40,18 +40,18 @@ func (hash) pages(w walker, pagemap int, of mapping, visit func(span, state)) er
 func (hash) begin(bool) error { return nil }
 func (hash) release() error   { return nil }
 
-// method is a way of tracking that the kernel has.
+// method is a kernel mechanism for tracking writes.
 type method struct {
 	name Tracking
-	// track gives those of the spaces that it can a tracker, at once. A space that stays without is given as unknown.
+	// track gives a tracker to as many of the spaces as it can. The pages of the others are reported as unknown.
 	track func(spaces []*space) error
 }
 
-// worthwhile is how much memory a pod has to have for tracking to pay, in pages. To read and hash less takes some 10 ms of a
-// frozen pod, and it is spared the page faults of tracking: benchmarks BenchmarkFrozen and BenchmarkWriter.
+// worthwhile is the fewest pages for which a pod is tracked. Reading and hashing less takes about 10 ms of downtime and spares
+// the pod the page faults of tracking; see BenchmarkFrozen and BenchmarkWriter.
 const worthwhile = 64 << 20 / pager.PageSize
 
-// choose finds the way of tracking.
+// choose selects the tracking method.
 func (m *Memory) choose(t Tracking) error {
 	var err error
 	m.tracked = true
@@ -80,10 +80,10 @@ func (m *Memory) choose(t Tracking) error {
 	return nil
 }
 
-// attempts is how often tracking of a space is tried.
+// attempts is the most attempts to start tracking a space.
 const attempts = 3
 
-// track has the spaces tracked that are not and can be. What can't be is given as unknown.
+// track starts tracking the untracked spaces where possible. The pages of the others are reported as unknown.
 func (r *round) track() {
 	m := r.memory
 	r.frozen = m.stands.Swap(false) || m.frozen()
@@ -100,34 +100,35 @@ func (r *round) track() {
 	if len(untracked) == 0 {
 		return
 	}
-	if m.hurry != nil {
-		defer m.hurry()()
+	if m.liftLimits != nil {
+		defer m.liftLimits()()
 	}
 	if err := m.method.track(untracked); err != nil {
 		m.log.Debug("some processes are not tracked, and read whole", "method", m.method.name, "error", err)
 	}
 }
 
-// Blind tells that scans can't say what was written, and would if [Memory.Watch] were called.
+// Blind reports whether scans can't tell which pages were written, but could after [Memory.Watch].
 func (m *Memory) Blind() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.method != nil && !m.tracked && m.present >= m.least
 }
 
-// Watch has the kernel note from the next scan on what is written. Each page then costs the pod a page fault at its first write after
-// a scan: little on bare metal, some ten microseconds on virtual machines whose page tables their host keeps. So it is best called
-// when the pod is about to be frozen.
+// Watch turns on the kernel's write tracking from the next scan on. The first write to each page after a scan then costs a page
+// fault. That is cheap on bare metal, but takes about ten microseconds in a virtual machine whose page tables the host
+// maintains. So call Watch shortly before the freeze.
 func (m *Memory) Watch() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.tracked = true
 }
 
-// Stands says that the pod stands still for all of the next scan, whatever its cgroups tell: CRIU thaws them when it holds the processes.
+// Stands declares that the pod is stopped during the next scan, whatever its cgroups report. CRIU thaws the cgroups once it has
+// seized the processes.
 func (m *Memory) Stands() { m.stands.Store(true) }
 
-// frozen tells whether a container is: files of cgroup v1 and of v2.
+// frozen reports whether any container is frozen, under cgroup v1 or v2.
 func (m *Memory) frozen() bool {
 	for _, c := range m.containers {
 		if state, err := os.ReadFile(filepath.Join(c.Cgroup, "freezer.state")); err == nil && !strings.HasPrefix(string(state), "THAWED") {

@@ -21,7 +21,7 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// tracked tells whether the writes to a program's memory are found.
+// tracked reports whether writes to a program's memory are detected.
 func (p *program) tracked(m *Memory) bool {
 	p.t.Helper()
 	a := p.do("map 4")
@@ -78,7 +78,7 @@ func TestReleaseLeavesNothingInTheProcess(t *testing.T) {
 	}
 }
 
-// A frozen process can't be told to do anything: what is new then is given as unknown, at once.
+// A frozen process can't run injected calls, so its new memory is reported as unknown without waiting.
 func TestFrozenPodIsScanned(t *testing.T) {
 	p := start(t)
 	m := p.open(WriteProtect)
@@ -94,7 +94,7 @@ func TestFrozenPodIsScanned(t *testing.T) {
 	require.Empty(t, scan(t, m).Freed)
 }
 
-// A dump looks at them beside the last scan.
+// The dump reads the mappings concurrently with the last scan.
 func TestMappingsOfAFrozenPodStayAsTheyAre(t *testing.T) {
 	p := start(t)
 	m := p.open(WriteProtect)
@@ -154,7 +154,7 @@ func TestSeccompIsNoHindrance(t *testing.T) {
 	m := p.open(WriteProtect)
 	require.True(t, p.tracked(m))
 	require.NoError(t, m.Close())
-	untouched(t, p.cmd.Process.Pid) // and lives
+	untouched(t, p.cmd.Process.Pid) // and is still alive
 }
 
 func (p *program) state() byte {
@@ -178,7 +178,7 @@ func TestStoppedProcessStaysStopped(t *testing.T) {
 	require.True(t, p.tracked(m), "the next time")
 }
 
-// Somebody else's tracer is left alone.
+// A process that already has a tracer is left alone.
 func TestTracedProcessIsReadWhole(t *testing.T) {
 	p := start(t)
 	a := p.do("map 10")
@@ -198,7 +198,7 @@ func TestTracedProcessIsReadWhole(t *testing.T) {
 	require.False(t, p.tracked(m))
 }
 
-// kill -9 at any moment: the program goes on with its own registers and without our tracking.
+// After a kill -9 of the tracker at any moment, the program continues with its own registers and without tracking.
 func TestProgramGoesOnWhenWeAreKilled(t *testing.T) {
 	p := start(t)
 	p.do("threads 3")
@@ -221,7 +221,7 @@ func TestProgramGoesOnWhenWeAreKilled(t *testing.T) {
 		p.do("set %d 2000 %d", a, i)
 		require.EqualValues(t, 2000*i, p.do("sum %d 2000", a))
 	}
-	require.Eventually(t, func() bool { // the child that ends what it has begun
+	require.Eventually(t, func() bool { // the tracing child finishes its work first
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
 		return err == nil && strings.Contains(string(status), "TracerPid:\t0\n")
 	}, second, tick)
@@ -277,7 +277,7 @@ func TestProcessesThatEndMeanwhile(t *testing.T) {
 	}
 }
 
-// The kernel leaves marks at pages whose mapping was moved or has merged with another, by which they look clean while they are written.
+// After a mapping is moved or merged, the kernel leaves marks on its pages that make them look clean although they are written.
 func TestMovedPagesAreWatched(t *testing.T) {
 	const page = pager.PageSize
 	p := start(t)

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// canInject tells that this file knows the processor.
+// canInject reports that system calls can be injected on this architecture.
 const canInject = true
 
 // syscallInstruction is SYSCALL.
@@ -15,7 +15,7 @@ var syscallInstruction = [...]byte{0x0f, 0x05}
 // userCode64 is __USER_CS, the code segment of 64-bit programs: arch/x86/include/asm/segment.h in the kernel's source.
 const userCode64 = 0x33
 
-// How wait4 shows stops: ptrace(2).
+// Stop statuses as wait4 reports them; see ptrace(2).
 const (
 	stopped     = 0x7f // the low byte
 	stopTrap    = unix.PTRACE_EVENT_STOP<<16 | int(unix.SIGTRAP)<<8 | stopped
@@ -23,13 +23,13 @@ const (
 	stopSignal  = int(unix.SIGSTOP)<<8 | stopped
 )
 
-// scratch is what the child remembers of the process in its hands.
+// scratch is the child's state for the process that it is tracing.
 type scratch struct {
 	saved, regs unix.PtraceRegs
 	mask, full  uint64
 	word        uint64
 	status      int32
-	suspended   bool // somebody sent it SIGSTOP meanwhile
+	suspended   bool // it received SIGSTOP meanwhile
 	rseq        struct {
 		pointer                     uint64
 		size, signature, flags, pad uint32
@@ -45,7 +45,7 @@ func ptrace(request int, thread int64, address uintptr, data unsafe.Pointer) uni
 	return errno
 }
 
-// treat makes the userfaultfd, and tells whether the process could be stopped. It runs in the child.
+// treat creates the userfaultfd and reports whether the process could be stopped. It runs in the child.
 //
 //go:nosplit
 //go:norace
@@ -60,7 +60,7 @@ func treat(v *victim, s *scratch) (halted bool) {
 		v.errno = int64(unix.EAGAIN)
 		return false
 	}
-	if errno = examine(v, s); errno == 0 { // only now: its own system calls must never pass its filter by
+	if errno = examine(v, s); errno == 0 { // only now, so that the process's own system calls never bypass its seccomp filter
 		const options = unix.PTRACE_O_SUSPEND_SECCOMP | unix.PTRACE_O_TRACESYSGOOD
 		_, _, errno = unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_SETOPTIONS, uintptr(v.thread), 0, options, 0, 0)
 	}
@@ -76,8 +76,7 @@ func treat(v *victim, s *scratch) (halted bool) {
 	return true
 }
 
-// interrupt brings a running process to a stop in the kernel's signal handling, where a system call that it was in can still be
-// restarted.
+// interrupt stops a running process in the kernel's signal handling, where an interrupted system call can still be restarted.
 //
 //go:nosplit
 //go:norace
@@ -91,19 +90,19 @@ func interrupt(v *victim, s *scratch) bool {
 		pid, _, errno := unix.RawSyscall6(unix.SYS_WAIT4, uintptr(v.thread), uintptr(unsafe.Pointer(&s.status)), unix.WNOHANG|unix.WALL, 0, 0, 0)
 		switch {
 		case errno != 0 || pid != 0 && s.status&0xff != stopped:
-			return false // ended
+			return false // exited
 		case pid == 0:
 			_, _, _ = unix.RawSyscall(unix.SYS_NANOSLEEP, uintptr(unsafe.Pointer(&s.pause)), 0, 0)
 		case int(s.status)>>16 == unix.PTRACE_EVENT_STOP:
 			return true
-		default: // a signal on its way to the process
+		default: // forward a signal to the process
 			_, _, _ = unix.RawSyscall6(unix.SYS_PTRACE, unix.PTRACE_CONT, uintptr(v.thread), 0, uintptr(s.status>>8&0xff), 0, 0)
 		}
 	}
 	return false
 }
 
-// examine tells what speaks against letting this thread make a system call now.
+// examine returns an error if it is not safe to inject a system call into this thread now.
 //
 //go:nosplit
 //go:norace
@@ -117,7 +116,7 @@ func examine(v *victim, s *scratch) unix.Errno {
 	if s.saved.Cs != userCode64 {
 		return unix.EOPNOTSUPP // a 32-bit program
 	}
-	// Its own system calls might not be for the kernel: Documentation/admin-guide/syscall-user-dispatch.rst.
+	// Its system calls might be redirected to user space: Documentation/admin-guide/syscall-user-dispatch.rst.
 	if ptrace(unix.PTRACE_GET_SYSCALL_USER_DISPATCH_CONFIG, v.thread, unsafe.Sizeof(s.dispatch), unsafe.Pointer(&s.dispatch)) == 0 && s.dispatch.mode != 0 {
 		return unix.EOPNOTSUPP
 	}
@@ -125,13 +124,13 @@ func examine(v *victim, s *scratch) unix.Errno {
 		return unix.EAGAIN
 	}
 	if !peek(v, s, v.syscall) || byte(s.word) != syscallInstruction[0] || byte(s.word>>8) != syscallInstruction[1] {
-		return unix.EAGAIN // it has become another program since that was found
+		return unix.EAGAIN // it has called exec since the instruction was found
 	}
 	return ptrace(unix.PTRACE_GETSIGMASK, v.thread, unsafe.Sizeof(s.mask), unsafe.Pointer(&s.mask))
 }
 
-// critical tells a thread in a restartable sequence, which the kernel would take for left as soon as it runs elsewhere: struct
-// rseq and struct rseq_cs in include/uapi/linux/rseq.h.
+// critical reports whether the thread is in a restartable sequence. If it ran code elsewhere, the kernel would assume that it
+// had left the sequence. See struct rseq and struct rseq_cs in include/uapi/linux/rseq.h.
 //
 //go:nosplit
 //go:norace
@@ -160,7 +159,7 @@ func peek(v *victim, s *scratch, address uint64) bool {
 	return ptrace(unix.PTRACE_PEEKDATA, v.thread, uintptr(address), unsafe.Pointer(&s.word)) == 0
 }
 
-// takeUserfaultfd has the process make a userfaultfd, takes it, and has the process close its own.
+// takeUserfaultfd makes the process create a userfaultfd, copies it, and makes the process close its own.
 //
 //go:nosplit
 //go:norace
@@ -185,8 +184,8 @@ func takeUserfaultfd(v *victim, s *scratch) {
 	}
 }
 
-// inject lets the stopped process make a system call, and gives its result. The process stands at the end of the call then, or
-// has died.
+// inject runs a system call in the stopped process and returns its result. Afterwards the process is stopped at the exit of the
+// call, or has died.
 //
 //go:nosplit
 //go:norace
@@ -196,7 +195,7 @@ func inject(v *victim, s *scratch, number, argument uint64) (result int64, ok bo
 	if ptrace(unix.PTRACE_SETREGS, v.thread, 0, unsafe.Pointer(&s.regs)) != 0 {
 		return 0, false
 	}
-	for range 2 { // to where the call begins, and to where it ends
+	for range 2 { // to the entry of the call, then to its exit
 		if !proceed(v, s, unix.PTRACE_SYSCALL, stopSyscall) {
 			return 0, false
 		}
@@ -207,7 +206,7 @@ func inject(v *victim, s *scratch, number, argument uint64) (result int64, ok bo
 	return int64(s.regs.Rax), true
 }
 
-// restore lets the process go on where it was.
+// restore resumes the process where it was interrupted.
 //
 //go:nosplit
 //go:norace
@@ -223,8 +222,9 @@ func restore(v *victim, s *scratch) {
 	}
 }
 
-// proceed lets the process run to a stop by that status, or, for 0, to one of ptrace's own making. It waits as long as that takes: without its registers the process
-// must not be let go. All signals are blocked but two: SIGKILL ends the wait, and SIGSTOP is kept for later.
+// proceed runs the process until it stops with the given status or, if that is 0, with PTRACE_EVENT_STOP. There is no timeout,
+// because the process must not be released before its registers are restored. Only two signals are not blocked: SIGKILL ends
+// the wait, and SIGSTOP is delivered later.
 //
 //go:nosplit
 //go:norace
@@ -243,7 +243,7 @@ func proceed(v *victim, s *scratch, how, stop int) bool {
 			return true
 		case status == stopSignal:
 			s.suspended = true
-		case stop != 0 && status>>16 == 0: // a fault, which would come again and again
+		case stop != 0 && status>>16 == 0: // a fault, which would repeat forever
 			return false
 		}
 	}

@@ -4,7 +4,7 @@ package memory
 
 import "golang.org/x/sys/unix"
 
-// canInject tells that there is no treat for this processor yet: its pods are read whole each time.
+// canInject reports that system calls can't be injected on this architecture yet, so write-protect tracking is unavailable.
 const canInject = false
 
 var syscallInstruction [1]byte

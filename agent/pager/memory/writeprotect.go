@@ -16,13 +16,13 @@ import (
 
 // From include/uapi/linux/userfaultfd.h and fs.h in the kernel's source.
 const (
-	userModeOnly   = 1 // UFFD_USER_MODE_ONLY: any process may make one
+	userModeOnly   = 1 // UFFD_USER_MODE_ONLY: needs no privilege
 	uffdAPI        = 0xaa
 	uffdFeatures   = 1<<0 | 1<<13 | 1<<15 // PAGEFAULT_FLAG_WP, WP_UNPOPULATED, WP_ASYNC: Linux 6.7
 	uffdRegisterWP = 1 << 1               // UFFDIO_REGISTER_MODE_WP
 	uffdProtect    = 1 << 0               // UFFDIO_WRITEPROTECT_MODE_WP
 
-	scanProtect = 1 << 0 // PM_SCAN_WP_MATCHING: write-protect what is given
+	scanProtect = 1 << 0 // PM_SCAN_WP_MATCHING: write-protect the reported pages
 	scanCheck   = 1 << 1 // PM_SCAN_CHECK_WPASYNC: fail where that can't be done
 )
 
@@ -40,18 +40,18 @@ const (
 	ioctlUffdProtect  = 3<<30 | uintptr(unsafe.Sizeof(uffdioProtect{}))<<16 | uffdAPI<<8 | 0x06
 )
 
-// writeProtect has the kernel note first writes, by write-protecting the pages once they have been given. The kernel lifts the
-// protection by itself; nobody waits for us. It ends when the userfaultfd is closed, whoever does that.
+// writeProtect tracks writes by write-protecting pages after they are reported. The kernel lifts the protection by itself on
+// the first write, so the pod never waits for us. Tracking ends when the userfaultfd is closed, for whatever reason.
 //
-// Mappings that are new, or were moved, don't belong to the userfaultfd: the scan refuses them, they are registered then, and
-// all that they hold counts as unknown.
+// New and remapped mappings are not registered with the userfaultfd, so the scan fails on them. They are then registered, and
+// all their pages count as unknown.
 type writeProtect struct {
 	uffd  int
 	flags uint64 // of scans
 }
 
 func (t *writeProtect) pages(w walker, pagemap int, of mapping, visit func(span, state)) error {
-	if !of.anonymous { // of files there are few pages; and page faults of registered mappings of files are slower
+	if !of.anonymous { // file mappings have few private pages, and registering them slows their faults
 		return hash{}.pages(w, pagemap, of, visit)
 	}
 	from, err := w.walk(pagemap, of, t.flags, func(s span, is uint64) {
@@ -64,7 +64,7 @@ func (t *writeProtect) pages(w walker, pagemap int, of mapping, visit func(span,
 	switch {
 	case errors.Is(err, unix.EPERM) && from == of.start:
 		return t.register(w, pagemap, of, visit)
-	case errors.Is(err, unix.EPERM): // mapped anew just now; what may have been protected of it is told here
+	case errors.Is(err, unix.EPERM): // just remapped; report the rest, since some of it may have been protected
 		of.start = from
 		return guess(w, pagemap, of, 0, visit)
 	}
@@ -72,24 +72,25 @@ func (t *writeProtect) pages(w walker, pagemap int, of mapping, visit func(span,
 }
 
 func (t *writeProtect) register(w walker, pagemap int, of mapping, visit func(span, state)) error {
-	// The mappings of a frozen pod stay as they are: one that is registered may merge with the next, and a dump has begun to look at them.
+	// Don't register the mappings of a frozen pod. A registered mapping may merge with its neighbour, and the dump is already
+	// reading them.
 	flags := t.flags
 	if flags&scanProtect == 0 || !t.watch(of.span) {
-		flags = 0 // or somebody else's userfaultfd, or unmapped meanwhile
+		flags = 0 // frozen, registered with another userfaultfd, or just unmapped
 	}
 	return guess(w, pagemap, of, flags, visit)
 }
 
-// watch has the userfaultfd watch a mapping in which no page is protected.
+// watch registers a mapping with the userfaultfd and leaves all its pages unprotected.
 //
-// Pages that were moved there (mremap) may have the mark of protected ones and be writable all the same: before Linux 6.13 (CVE-2025-21696),
-// and where mappings merge. A scan would take them for clean for ever, so that the mark is taken away first.
+// Pages moved there by mremap may be marked as protected although they are writable. This happens before Linux 6.13
+// (CVE-2025-21696) and when mappings merge. A scan would report them as clean forever, so the mark is cleared first.
 func (t *writeProtect) watch(of span) bool {
 	r := uffdioRegister{start: of.start, length: of.end - of.start, mode: uffdRegisterWP}
 	if ioctl(t.uffd, ioctlUffdRegister, unsafe.Pointer(&r)) != nil {
 		return false
 	}
-	const sparse = 1 << 30 // most of it isn't there yet, or has no mark
+	const sparse = 1 << 30 // most of the range is unpopulated or unmarked
 	if t.protect(of, 0, sparse) == nil {
 		return true
 	}
@@ -97,7 +98,7 @@ func (t *writeProtect) watch(of span) bool {
 	return false
 }
 
-// guess gives all that is there.
+// guess reports all pages of the mapping as unknown.
 func guess(w walker, pagemap int, of mapping, flags uint64, visit func(span, state)) error {
 	see := func(s span, _ uint64) { visit(s, unknown) }
 	from, err := w.walk(pagemap, of, flags, see)
@@ -108,14 +109,15 @@ func guess(w walker, pagemap int, of mapping, flags uint64, visit func(span, sta
 	return err
 }
 
-// takeWritten finds what a process may have written of a mapping that others have too, and has what it writes from now on noted, for step bytes at once.
+// takeWritten returns the pages of a shared mapping that a process may have written, and protects them again, step bytes at a
+// time.
 //
-// What isn't written has a mark, whether the process has touched it or not. What the kernel takes away from the process keeps the mark only if it
-// has one, and a process that has ended has none, so that nothing that was written seems clean.
+// Every unwritten page has a mark, whether or not the process has touched it. A page that the kernel unmaps keeps the mark only
+// if it had one, and an exited process has no marks. So a written page never looks clean.
 func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span, step uint64) (written []span, err error) {
 	var clean []span
 	_, err = w.scan(pagemap, of, scanArg{
-		flags: scanCheck, categoryInverted: pageWritten, categoryMask: pageWritten, categoryAnyOf: pagePresent | pageSwapped, // as a mark without a page
+		flags: scanCheck, categoryInverted: pageWritten, categoryMask: pageWritten, categoryAnyOf: pagePresent | pageSwapped, // a mark without a page counts as swapped
 	}, func(s span, _ uint64) { clean = add(clean, s) })
 	written = minus([]span{of}, clean)
 	if t.flags&scanProtect == 0 {
@@ -127,8 +129,8 @@ func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span, step uin
 	if err != nil {
 		return nil, err
 	}
-	// A page that is written between the two calls is among these already, or stays without a mark and is found the next time.
-	written = bridged(written, 16*pager.PageSize) // a call takes as long as some pages
+	// A page written between the two calls is either in written already, or stays unmarked and is found by the next scan.
+	written = bridged(written, 16*pager.PageSize) // a call costs as much as several pages
 	for _, s := range written {
 		if err := t.protect(s, uffdProtect, step); err != nil {
 			return nil, err
@@ -137,8 +139,8 @@ func (t *writeProtect) takeWritten(w *scanWalker, pagemap int, of span, step uin
 	return written, nil
 }
 
-// begin spares a frozen pod the protection, which takes longer than to look: nothing is written that it would tell of, and
-// should the pod go on, what was written before is given once more.
+// begin turns off protection for a frozen pod, because protecting takes longer than scanning and a frozen pod writes nothing.
+// If the pod resumes, the earlier writes are reported again.
 func (t *writeProtect) begin(frozen bool) error {
 	if t.flags = scanCheck; !frozen {
 		t.flags |= scanProtect
@@ -153,7 +155,7 @@ func (t *writeProtect) release() error {
 	return nil
 }
 
-// newWriteProtect tells whether the kernel can, by trying it on ourselves.
+// newWriteProtect returns the method if the kernel supports it, which it tests on this process.
 func newWriteProtect(w walker) (*method, error) {
 	if _, ok := w.(*scanWalker); !ok {
 		return nil, errors.New("this kernel has no PAGEMAP_SCAN (Linux 6.7)")
@@ -172,7 +174,7 @@ func newWriteProtect(w walker) (*method, error) {
 	return &method{name: WriteProtect, track: trackWriteProtect}, nil
 }
 
-// newUserfaultfd makes one for this process.
+// newUserfaultfd creates a userfaultfd for this process.
 func newUserfaultfd() (int, error) {
 	fd, _, errno := unix.Syscall(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|unix.O_NONBLOCK|userModeOnly, 0, 0)
 	if errno != 0 {
@@ -181,7 +183,7 @@ func newUserfaultfd() (int, error) {
 	return int(fd), nil
 }
 
-// protect write-protects a range, or lifts that if mode is 0, so much of it at once.
+// protect write-protects a range, or unprotects it if mode is 0, step bytes at a time.
 func (t *writeProtect) protect(of span, mode, step uint64) error {
 	for ; of.start < of.end; of.start += step {
 		p := uffdioProtect{start: of.start, length: min(of.end-of.start, step), mode: mode}
@@ -233,7 +235,7 @@ func trackWriteProtect(spaces []*space) error {
 	return errors.Join(errs...)
 }
 
-// adopt has the userfaultfds made, and gives each to its space.
+// adopt creates the userfaultfds and gives each to its space.
 func adopt(spaces []*space, victims []victim) error {
 	results, err := operate(victims)
 	errs := []error{err}
@@ -252,9 +254,9 @@ func adopt(spaces []*space, victims []victim) error {
 	return errors.Join(errs...)
 }
 
-// findSyscall finds a system call instruction in a process's vDSO, of which its auxiliary vector tells: getauxval(3).
+// findSyscall finds a system call instruction in a process's vDSO, whose address is in the auxiliary vector; see getauxval(3).
 func findSyscall(s *space) (uint64, error) {
-	const sysinfoEhdr, entry, size = 33, 16, 8192 // AT_SYSINFO_EHDR; a pair of words; at least that of any vDSO
+	const sysinfoEhdr, entry, size = 33, 16, 8192 // AT_SYSINFO_EHDR; a pair of words; bytes of the vDSO to search
 	vector, err := os.ReadFile(fmt.Sprintf("/proc/%d/auxv", s.pid))
 	if err != nil {
 		return 0, err
@@ -276,7 +278,7 @@ func findSyscall(s *space) (uint64, error) {
 	return 0, errors.New("no system call instruction found in its vDSO")
 }
 
-// thread is one of the process: at the first try its first one, then others, which may be easier to stop.
+// thread returns the thread to stop: the main thread on the first attempt, then others, which may be easier to stop.
 func (s *space) thread() int64 {
 	tasks, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", s.pid))
 	if err != nil || len(tasks) == 0 {

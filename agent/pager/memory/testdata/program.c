@@ -1,4 +1,4 @@
-// The program that the root tests look into. It does what it is told on its standard input, a line each, and answers a line.
+// The program that the root tests scan. It reads one command per line from standard input and answers each with a line.
 // Numbers are decimal; values are written to the first word of pages.
 #define _GNU_SOURCE
 #include <errno.h>
@@ -53,11 +53,11 @@ static void deep(int n)
 	frame[0] = 0;
 }
 
-// odd leaves nothing out.
+// odd creates every kind of memory.
 static void odd(const char *dir)
 {
 	char path[256], *p, *q;
-	syscall(SYS_close_range, 3, ~0U, 0); // what it inherited from who started the tests
+	syscall(SYS_close_range, 3, ~0U, 0); // descriptors inherited from the test runner
 	p = map(64, MAP_PRIVATE | MAP_ANONYMOUS); // every other page; then no permission
 	for (int i = 0; i < 64; i += 2)
 		set(p + i * PAGE, 1, 100 + i);
@@ -139,7 +139,7 @@ static void odd(const char *dir)
 	idle(NULL);
 }
 
-// saturate writes pages as fast as it can, for so long, and tells how many; at random, like a hash table.
+// saturate writes random pages as fast as it can for a given time, like a hash table, and returns the count.
 static uint64_t saturate(char *p, size_t pages, long ms)
 {
 	struct timespec from, now;
@@ -166,7 +166,7 @@ static void *reads(void *arg)
 	return arg;
 }
 
-// churn writes a page here and there, for ever, and lets go of some now and then.
+// churn writes scattered pages forever and occasionally discards some.
 static void churn(char *p, size_t pages, uint64_t x)
 {
 	for (;;) {
@@ -187,7 +187,7 @@ int main(int argc, char **argv)
 	char line[256], word[32];
 	if (argc > 2)
 		odd(argv[2]);
-	prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); // it has the pages that it is told to touch, whatever the host prefers
+	prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0); // so that only the touched pages are present, whatever the host default
 	setvbuf(stdout, NULL, _IOLBF, 0);
 	printf("ready %d\n", getpid());
 	while (fgets(line, sizeof line, stdin)) {

@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// sharedIn lists the spaces of shared memory that runs are of, by name.
+// sharedIn returns the shared spaces in a list of runs, by name.
 func sharedIn(list []pager.Run) map[string]pager.Space {
 	in := map[string]pager.Space{}
 	for _, r := range list {
@@ -49,7 +49,7 @@ func TestSharedMemoryStandsForItself(t *testing.T) {
 			zero = sharedIn(found.Written)["/dev/zero"]
 			require.Empty(t, pagesAt(found.Written, spaceOf(t, child), a, 100))
 			require.Empty(t, pagesAt(found.Written, p.space(), a, 100))
-			return len(pagesAt(found.Written, zero, 0, 100)) == 15 // also what only the child has touched
+			return len(pagesAt(found.Written, zero, 0, 100)) == 15 // including pages that only the child has touched
 		}, second, tick)
 		require.EqualValues(t, 2, p.word(m, zero, 24))
 		p.do("unmap %d 100", a)
@@ -57,7 +57,7 @@ func TestSharedMemoryStandsForItself(t *testing.T) {
 		require.Equal(t, append(until(10), from(20, 25)...), pagesAt(found.Written, zero, 0, 100), "the child has it")
 		require.Empty(t, found.Freed)
 
-		fd := p.do("memfd 50") // that nobody has mapped; its last page isn't whole
+		fd := p.do("memfd 50") // not mapped, with a partial last page
 		found = scan(t, m)
 		memfd := sharedIn(found.Written)["m"]
 		require.Equal(t, []int{0}, pagesAt(found.Written, memfd, 0, 100), "it is known, though it is empty")
@@ -72,7 +72,7 @@ func TestSharedMemoryStandsForItself(t *testing.T) {
 	})
 }
 
-// Memory that the pod frees while nobody looks isn't kept by that, and is told to have ended.
+// Memory that the pod frees between scans is not kept allocated, and is reported as ended.
 func TestSharedMemoryIsLetGo(t *testing.T) {
 	p := start(t)
 	m := p.openAs(Options{Tracking: Hash, Apart: true})
@@ -110,7 +110,7 @@ func sharedSpaces(found pager.Scan) (all []pager.Space) {
 	return all
 }
 
-// BenchmarkOpenFiles tells what it takes to look for shared memory among open files.
+// BenchmarkOpenFiles measures the search for shared memory among open files.
 func BenchmarkOpenFiles(b *testing.B) {
 	p := start(b)
 	m := p.openAs(Options{Tracking: Hash, Apart: true})

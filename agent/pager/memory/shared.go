@@ -12,15 +12,15 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// What the kernel calls memory that is shared without a file: mm/memfd.c and mm/shmem.c.
+// The kernel's names for shared memory without a file on disk: mm/memfd.c and mm/shmem.c.
 const (
 	memfdPrefix = "/memfd:"
-	zeroPrefix  = "/dev/ze" // as long, of anonymous
+	zeroPrefix  = "/dev/ze" // the prefix of anonymous with the length of memfdPrefix
 	anonymous   = "/dev/zero"
 	deleted     = " (deleted)"
 )
 
-// sharedDevices are those that the kernel shows for memory that is shared without a file, with the size of their pages.
+// sharedDevices returns the devices that the kernel reports for memfds and anonymous shared memory, with their page sizes.
 func sharedDevices(huge bool) (map[uint64]uint64, error) {
 	device, err := sharedDevice(0)
 	sizes := map[uint64]uint64{device: pager.PageSize}
@@ -30,7 +30,7 @@ func sharedDevices(huge bool) (map[uint64]uint64, error) {
 	return sizes, err
 }
 
-// sharedDevice is that of a memfd with those flags.
+// sharedDevice returns the device of a memfd with the given flags.
 func sharedDevice(flags int) (uint64, error) {
 	fd, err := unix.MemfdCreate("probe", unix.MFD_CLOEXEC|flags)
 	if err != nil {
@@ -44,20 +44,21 @@ func sharedDevice(flags int) (uint64, error) {
 	return keyOf(st.Dev, st.Ino).device, nil
 }
 
-// keyOf identifies an open file as its mappings do.
+// keyOf returns the key under which an open file appears in mappings.
 func keyOf(device, inode uint64) objectKey {
 	return objectKey{device: uint64(unix.Major(device))<<32 | uint64(unix.Minor(device)), inode: inode}
 }
 
-// isApart tells whether a mapping is of something that has a space of its own. Files and segments that have were met before.
-func (r *round) isApart(at mapping) bool {
+// hasOwnSpace reports whether a mapping is of an object that has its own space. Files and segments must already have been
+// discovered.
+func (r *round) hasOwnSpace(at mapping) bool {
 	if o := r.memory.objects[at.object]; o != nil && (o.named || at.object.systemV) {
 		return r.memory.shared[o.id] == o
 	}
 	return at.object.inode != 0 && r.memory.apart[at.object.device] != 0 && !at.ownHuge
 }
 
-// meetOpen looks for memfds among what a process has open: it needn't have mapped them.
+// meetOpen discovers the memfds that a process has open, since it need not have mapped them.
 func (r *round) meetOpen(s *space) error {
 	if r.memory.apart == nil {
 		return nil
@@ -75,7 +76,7 @@ func (r *round) meetOpen(s *space) error {
 	for _, name := range names {
 		n, err := unix.Readlinkat(int(dir.Fd()), name, link[:])
 		if err != nil || string(link[:n]) != memfdPrefix && string(link[:n]) != zeroPrefix {
-			continue // or closed just now
+			continue // another kind of file, or just closed
 		}
 		var st unix.Stat_t
 		if unix.Fstatat(int(dir.Fd()), name, &st, 0) != nil {
@@ -95,27 +96,27 @@ func (r *round) meetOpen(s *space) error {
 	return nil
 }
 
-// meet has an object looked at that has a space of its own. What has gone from the path is no error.
+// meet adds an object that has its own space to this scan. It is not an error if path has disappeared.
 func (r *round) meet(key objectKey, path string) error {
 	o := r.memory.objects[key]
 	if o == nil {
 		var err error
-		if o, err = openApart(key, path, r.memory.apart[key.device]); o == nil || err != nil {
+		if o, err = openShared(key, path, r.memory.apart[key.device]); o == nil || err != nil {
 			return err
 		}
-		r.enterApart(key, o)
+		r.addShared(key, o)
 	}
 	r.see(o)
 	return nil
 }
 
-func (r *round) enterApart(key objectKey, o *object) {
+func (r *round) addShared(key objectKey, o *object) {
 	r.memory.objects[key], r.memory.shared[o.id] = o, o
 	o.present = r.memory.rested[o.id]
 	delete(r.memory.rested, o.id)
 }
 
-// see has an object looked at once a scan, after all processes that may map it.
+// see queues an object once per scan. It is scanned after all processes that may map it.
 func (r *round) see(o *object) {
 	if o.seen != r.memory.scans {
 		o.seen = r.memory.scans
@@ -124,8 +125,9 @@ func (r *round) see(o *object) {
 	}
 }
 
-// openApart opens what is at a path of /proc, and has pages of that size; nil if that is something else by now, or nothing.
-func openApart(key objectKey, path string, page uint64) (*object, error) {
+// openShared opens the object at a path in /proc, which has the given page size. It returns nil if the path is gone or now
+// refers to something else.
+func openShared(key objectKey, path string, page uint64) (*object, error) {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, nil
@@ -147,16 +149,16 @@ func openApart(key objectKey, path string, page uint64) (*object, error) {
 	return o, nil
 }
 
-// lookApart finds the pages of an object, and which of them were written, if its sharers tell. The first one always counts as there, so that the
-// space is known also of an object without any.
-func (r *round) lookApart(o *object) error {
+// scanShared finds the pages of an object and, if its sharers are tracked, which were written. The first page always counts as
+// present, so that the target also learns about an empty object.
+func (r *round) scanShared(o *object) error {
 	var st unix.Stat_t
 	if err := unix.Fstat(o.fd, &st); err != nil {
 		return err
 	}
 	size := uint64(st.Size+pager.PageSize-1) &^ (pager.PageSize - 1)
 	var present []span
-	if r.frozen && o.now.complete { // to look for holes takes as long as to ask two sharers
+	if r.frozen && o.now.complete { // searching for holes takes as long as querying two sharers
 		present = both(either(o.present, o.now.written), []span{{0, size}})
 	} else if size > 0 {
 		var err error
@@ -176,7 +178,7 @@ func (r *round) lookApart(o *object) error {
 	return nil
 }
 
-// held is what of an object of that size, in bytes, is no hole; and its first page.
+// held returns the first page and all allocated pages of an object of size bytes.
 func (r *round) held(o *object, size uint64) ([]span, error) {
 	if o.page > pager.PageSize {
 		pages, err := o.hugePages(size)
@@ -184,7 +186,7 @@ func (r *round) held(o *object, size uint64) ([]span, error) {
 			return either([]span{{0, o.page}}, pages), nil
 		}
 		r.memory.log.Debug("huge pages are read with their holes", "space", o.id, "error", err)
-		o.now.watched = false // the sentinel would fill them
+		o.now.watched = false // the sentinel would fill the holes
 	}
 	var pages []span
 	err := o.pages(0, size, func(from, to uint64) { pages = add(pages, span{from, to}) })
