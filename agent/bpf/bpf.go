@@ -1,5 +1,5 @@
-// Package bpf loads small programs that read the structures of the running kernel, whichever it is. The packages below it ask by such
-// programs what no system call tells in time.
+// Package bpf loads small BPF programs that read the running kernel's structures, whatever its version. Its subpackages use
+// them for information that no system call provides quickly enough.
 package bpf
 
 import (
@@ -11,14 +11,15 @@ import (
 	"github.com/cilium/ebpf/btf"
 )
 
-// Kernel knows the types of the kernel, which take some MiB: it isn't kept when programs are loaded. The zero Kernel is ready.
+// Kernel caches the kernel's BTF types. They take several MiB, so discard it once the programs are loaded. The zero value is
+// ready to use.
 type Kernel struct {
 	types btf.Cache
-	err   error // of the first field that it hasn't
+	err   error // from the first field that was not found
 }
 
-// Read gives the instructions that follow pointers from the one in a register, and leave the last field in another. Fields are named as
-// "file.f_inode". If one isn't there, Load fails.
+// Read returns instructions that follow a chain of pointers from the register from, and load the last field into the register
+// to. Fields are named like "file.f_inode". If a field doesn't exist, Load fails.
 func (k *Kernel) Read(to, from asm.Register, fields ...string) (code asm.Instructions) {
 	for _, name := range fields {
 		at, size, err := k.find(name)
@@ -51,7 +52,7 @@ func (k *Kernel) find(name string) (at int16, _ asm.Size, err error) {
 	return int16(m.Offset.Bytes()), asm.DWord, err
 }
 
-// member finds a field, also within those that have no name.
+// member finds a field, including one inside an anonymous struct or union.
 func member(in btf.Type, field string) (_ btf.Member, has bool) {
 	var members []btf.Member
 	switch in := btf.UnderlyingType(in).(type) {
@@ -79,7 +80,7 @@ func (k *Kernel) Load(name string, as ebpf.AttachType, at string, code asm.Instr
 	}
 	loaded, err := ebpf.NewCollectionWithOptions(&ebpf.CollectionSpec{Programs: map[string]*ebpf.ProgramSpec{name: {
 		Name: name, Type: ebpf.Tracing, AttachType: as, AttachTo: at, Instructions: code,
-		License: "Dual MIT/GPL", // of the instructions: the kernel shows its structures to no others
+		License: "Dual MIT/GPL", // of the instructions; the kernel lets only GPL-compatible programs read its structures
 	}}}, ebpf.CollectionOptions{Cache: &k.types})
 	if err != nil {
 		return nil, fmt.Errorf("loading a program for %s: %w", at, err)

@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/bpf"
 )
 
-// mapping is what the program writes of each.
+// mapping is the record that the program writes for each mapping.
 type mapping struct{ start, end, flags uint64 }
 
 const mappingSize = int(unsafe.Sizeof(mapping{}))
@@ -24,10 +24,10 @@ const mappingSize = int(unsafe.Sizeof(mapping{}))
 // bpf_iter__task_vma (kernel/bpf/task_iter.c).
 func load() (*ebpf.Program, error) {
 	var k bpf.Kernel
-	const meta, vma, seq = 0, 16, 0 // offsets in that, and in struct bpf_iter_meta
+	const meta, vma, seq = 0, 16, 0 // offsets in bpf_iter__task_vma and bpf_iter_meta
 	code := asm.Instructions{
 		asm.LoadMem(asm.R2, asm.R1, vma, asm.DWord),
-		asm.JEq.Imm(asm.R2, 0, "end"), // behind the last one
+		asm.JEq.Imm(asm.R2, 0, "end"), // after the last mapping
 	}
 	for i, field := range []string{"vm_start", "vm_end", "vm_flags"} {
 		code = append(code, k.Read(asm.R3, asm.R2, "vm_area_struct."+field)...)
@@ -61,14 +61,14 @@ func (r *Reader) list(pid int) ([]mapping, error) {
 			return nil, err
 		}
 		m := mapping{binary.NativeEndian.Uint64(b[:]), binary.NativeEndian.Uint64(b[8:]), binary.NativeEndian.Uint64(b[16:])}
-		if err != nil || m.end <= last { // some kernels begin again, for ever
+		if err != nil || m.end <= last { // some kernels restart the iteration endlessly
 			return all, nil
 		}
 		all, last = append(all, m), m.end
 	}
 }
 
-// iterate opens what the program writes of one task. cilium/ebpf can only have it run over all that there are.
+// iterate opens the program's output for one task. cilium/ebpf can only iterate over all tasks.
 func (r *Reader) iterate(pid int) (*os.File, error) {
 	task := struct{ tid, pid, pidfd, _ uint32 }{tid: uint32(pid)} // union bpf_iter_link_info of linux/bpf.h
 	link, err := create(unix.BPF_LINK_CREATE, &struct {
@@ -83,7 +83,7 @@ func (r *Reader) iterate(pid int) (*os.File, error) {
 	return create(unix.BPF_ITER_CREATE, &struct{ link, _ uint32 }{link: uint32(link.Fd())})
 }
 
-// create is a command of bpf(2) that opens something.
+// create runs a bpf(2) command that returns a descriptor.
 func create[Attributes any](command uintptr, a *Attributes) (*os.File, error) {
 	fd, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(a)), unsafe.Sizeof(*a))
 	if errno != 0 {

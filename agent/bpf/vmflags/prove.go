@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sample is a way to get a mapping with a flag.
+// sample describes how to create a mapping with a given flag.
 type sample struct {
 	name          string
 	flags, advice int // of mmap(2) and madvise(2)
@@ -24,8 +24,8 @@ const (
 	guardInstall = 102  // MADV_GUARD_INSTALL
 )
 
-// prove makes mappings with the flags that a restore sets again, and looks whether they are told right: which bit means what is no
-// promise of the kernel's.
+// prove creates a mapping for each flag that a restore sets, and checks that the flag is reported correctly. The meaning of the
+// bits is not a stable kernel interface.
 func (r *Reader) prove() error {
 	if _, err := r.list(math.MaxInt32); err == nil {
 		return errors.New("this kernel lists those of all processes at once (before Linux 6.1)")
@@ -43,11 +43,11 @@ func (r *Reader) prove() error {
 	if r.try(sample{"gu", private, guardInstall}) != nil {
 		r.assumed |= maybeGuard
 	}
-	_, err := r.Of(os.Getpid()) // what every process has
+	_, err := r.Of(os.Getpid()) // checks the mappings that every process has
 	return err
 }
 
-// try looks for the flag of a sample. The error is errors.ErrUnsupported if the kernel makes no such mapping.
+// try checks that the flag of a sample is reported. It returns errors.ErrUnsupported if the kernel can't create such a mapping.
 func (r *Reader) try(s sample) error {
 	page, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, s.flags|unix.MAP_ANONYMOUS)
 	if err != nil {

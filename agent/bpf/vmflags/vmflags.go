@@ -1,5 +1,6 @@
-// Package vmflags tells the flags of a process's mappings in a time that doesn't grow with its memory. CRIU has them from /proc/PID/smaps
-// otherwise, for which the kernel looks at every page: 12 ms a GiB in each process that maps it, while the pod stands still.
+// Package vmflags reads the flags of a process's mappings in a time that doesn't depend on its memory size. Otherwise CRIU
+// reads them from /proc/PID/smaps, for which the kernel visits every page. That adds 12 ms of downtime per GiB for each process
+// that maps it.
 package vmflags
 
 import (
@@ -11,16 +12,17 @@ import (
 	"github.com/cilium/ebpf"
 )
 
-// ErrUnknown says that a mapping has a flag of which only /proc/PID/smaps can tell what it means.
+// ErrUnknown means that a mapping has an unrecognized flag. Only /proc/PID/smaps can name it.
 var ErrUnknown = errors.New("a mapping has a flag that isn't known")
 
-// Reader asks the kernel. Its methods may be called concurrently.
+// Reader reads the flags of mappings from the kernel. It is safe for concurrent use.
 type Reader struct {
 	program *ebpf.Program
-	assumed uint64 // flags that this kernel doesn't keep, and that any mapping may deserve
+	assumed uint64 // flags that this kernel doesn't record, so every mapping is assumed to have them
 }
 
-// Open makes a Reader, and tries it on this process. That takes Linux 6.1 with BTF, root, and some 50 ms. The caller closes it.
+// Open creates a Reader and tests it on this process, which takes about 50 ms. It needs root and Linux 6.1 with BTF. The caller
+// must close the Reader.
 func Open() (*Reader, error) {
 	program, err := load()
 	if err != nil {
@@ -33,11 +35,11 @@ func Open() (*Reader, error) {
 	return r, nil
 }
 
-// Close frees it.
+// Close unloads the program.
 func (r *Reader) Close() error { return r.program.Close() }
 
-// Of returns a line for each mapping of a process, in order: its addresses as in /proc/PID/maps, and its flags as behind "VmFlags:" in
-// /proc/PID/smaps. All that may hold guard pages have "gu", on any kernel.
+// Of returns one line per mapping of a process, in order. A line has the addresses as in /proc/PID/maps and the flags as after
+// "VmFlags:" in /proc/PID/smaps. On any kernel, every mapping that may hold guard pages has "gu".
 //
 //	7f4c00a00000-7f4c00c00000 rd wr mr mw me ac
 func (r *Reader) Of(pid int) (lines []byte, err error) {
@@ -58,13 +60,13 @@ func (r *Reader) Of(pid int) (lines []byte, err error) {
 // maybeGuard is VM_MAYBE_GUARD, since Linux 6.19.
 const maybeGuard = 1 << 11
 
-// appendNames appends what the flags are called, each behind a space: VM_* in include/linux/mm.h of the kernel's source, and
-// show_smap_vma_flags in fs/proc/task_mmu.c. Those that depend on the processor, as shadow stacks do, are left to the kernel.
+// appendNames appends the name of each flag, preceded by a space. See VM_* in the kernel's include/linux/mm.h and
+// show_smap_vma_flags in fs/proc/task_mmu.c. Architecture-specific flags, such as shadow stacks, yield ErrUnknown.
 func appendNames(b []byte, flags uint64) ([]byte, error) {
 	names := [64]string{
 		"rd", "wr", "ex", "sh", "mr", "mw", "me", "ms", "gd", "um", "pf", "gu", "uw", "lo", "io", "sr",
 		"rr", "dc", "de", "lf", "ac", "nr", "ht", "sf", 25: "wf", "dd", "sd", "mm", "hg", "nh", "mg",
-		40: "dp", 42: "sl", 63: "sl", // the last until Linux 6.16
+		40: "dp", 42: "sl", 63: "sl", // bit 63 until Linux 6.16
 	}
 	for ; flags != 0; flags &= flags - 1 {
 		bit := bits.TrailingZeros64(flags)

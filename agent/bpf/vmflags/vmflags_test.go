@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestMain is also a process with more mappings than the kernel lists at once, of many kinds, that stands still.
+// TestMain also acts as a stopped process with many kinds of mappings, more than the kernel lists at once.
 func TestMain(m *testing.M) {
 	if os.Getenv("VMFLAGS_SAMPLES") == "" {
 		os.Exit(m.Run())
@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	flags := []int{private, unix.MAP_SHARED, private | unix.MAP_NORESERVE, private | unix.MAP_LOCKED, droppable}
 	for i := range 5000 {
 		if page, err := unix.Mmap(-1, 0, 4096, i%4, flags[i%len(flags)]|unix.MAP_ANONYMOUS); err == nil {
-			_ = unix.Madvise(page, advice[i%len(advice)]) // not all go together
+			_ = unix.Madvise(page, advice[i%len(advice)]) // some combinations are invalid
 		}
 	}
 	_ = unix.Kill(os.Getpid(), unix.SIGSTOP)

@@ -9,30 +9,31 @@ import (
 )
 
 const (
-	// block is how exactly writes are noted, in bytes.
+	// block is the granularity of tracking, in bytes.
 	block = 4096
-	// maxNotes bounds what is kept of one time: some 10 MiB, for 64 GiB that are written all over.
+	// maxNotes limits the records of one interval. They take about 10 MiB and cover 64 GiB of written data.
 	maxNotes = 1 << 18
-	// givesData is the bit of a command of ioctl(2) that has something to say: _IOC_WRITE of asm-generic/ioctl.h.
+	// givesData is set in an ioctl(2) command that passes data to the kernel: _IOC_WRITE in asm-generic/ioctl.h.
 	givesData = 1 << 30
 )
 
-// Changes are those of the files of a file system during some time. Of the zero Changes nothing is known: all may have changed.
+// Changes holds the changes to a file system's files during an interval. The zero value means that anything may have changed.
 type Changes struct {
 	files map[uint64]*file // by inode
 	notes int
 }
 
-// file is what has changed of one.
+// file holds the changes to one file.
 type file struct {
-	written map[int64]uint64 // a bit for each of 64 blocks
-	rest    int64            // from where on all may have
+	written map[int64]uint64 // one bit per block, 64 blocks per word
+	rest    int64            // everything from this offset on may have changed
 }
 
-// Inodes are those of the files that may have changed, if that is known.
+// Inodes returns the inodes of the files that may have changed, if they are known.
 func (c Changes) Inodes() (_ iter.Seq[uint64], known bool) { return maps.Keys(c.files), c.files != nil }
 
-// Of tells what of a file may have changed: these ranges of whole blocks, in order, each from one offset up to another; and all from rest on.
+// Of returns the parts of a file that may have changed: sorted [start, end) byte ranges of whole blocks, and everything from
+// offset rest on.
 func (c Changes) Of(inode uint64) (ranges [][2]int64, rest int64) {
 	f := c.files[inode]
 	switch {
@@ -57,7 +58,7 @@ func (c Changes) Of(inode uint64) (ranges [][2]int64, rest int64) {
 func (c *Changes) add(e event) {
 	switch {
 	case c.files == nil:
-	case c.notes > maxNotes, e.operation == ioctl && e.value&givesData != 0: // which may name any other file
+	case c.notes > maxNotes, e.operation == ioctl && e.value&givesData != 0: // its argument may refer to any other file
 		*c = Changes{}
 	case e.operation == ioctl:
 	case e.operation == writeIter && e.value >= 0:
@@ -86,7 +87,7 @@ func (c *Changes) file(inode uint64) *file {
 	return f
 }
 
-// lasts says that the file may go on changing, of which nothing tells: by stores, or by a write that was only begun.
+// lasts reports whether the file may keep changing without further events, through a writable mapping or an asynchronous write.
 func (e event) lasts() bool {
 	const queued = -529 // EIOCBQUEUED of include/linux/errno.h
 	return e.operation == pageMkwrite || e.operation == writeIter && e.value == queued

@@ -10,21 +10,22 @@ import (
 	"github.com/drover-mesh/drover/agent/bpf"
 )
 
-// An operation is a way into a file system by which the content of a file can change: Documentation/filesystems/vfs.rst. The kernel calls
-// each by a pointer, so no compiler has merged it into its callers.
+// An operation is a file system entry point that can change a file's content: Documentation/filesystems/vfs.rst. The kernel
+// calls each through a pointer, so none is inlined.
 type operation uint64
 
 const (
 	writeIter   operation = iota // every write, also direct, asynchronous and spliced ones
-	fallocate                    // makes holes, and moves what is behind them
+	fallocate                    // punches holes and shifts data
 	setattr                      // truncates
-	pageMkwrite                  // lets a process store through a mapping
+	pageMkwrite                  // makes a mapped page writable
 	remapRange                   // clones
-	ioctl                        // swaps extents of two files, among much else
-	evictInode                   // frees the number for another file
+	ioctl                        // can swap the extents of two files
+	evictInode                   // frees the inode number for reuse
 )
 
-// functionsOf are those of a file system for each operation that it has, by its type in statfs(2): fs/ext4/file.c and fs/xfs/xfs_file.c.
+// functionsOf returns the kernel function for each operation of a file system, given its statfs(2) type. See fs/ext4/file.c and
+// fs/xfs/xfs_file.c.
 func functionsOf(fs int64) map[operation]string {
 	switch fs {
 	case unix.EXT4_SUPER_MAGIC:
@@ -41,23 +42,23 @@ func functionsOf(fs int64) map[operation]string {
 	return nil
 }
 
-// event is what a program tells when an operation is over.
+// event is the record that a program emits when an operation returns.
 type event struct {
 	operation operation
 	inode     uint64
-	value     int64 // of writeIter its result, of fallocate its offset, of ioctl its command
-	end       int64 // of writeIter: where it has come to
+	value     int64 // writeIter: the result; fallocate: the offset; ioctl: the command
+	end       int64 // writeIter: the file position afterwards
 }
 
 const eventSize = 32
 
 // Registers of a program.
 const (
-	arguments                  = asm.R1 // of the function, and behind them its result
+	arguments                  = asm.R1 // of the traced function, followed by its result
 	theInode, theValue, theEnd = asm.R6, asm.R7, asm.R8
 )
 
-// read gives the instructions that find the fields of an event.
+// read returns the instructions that load the fields of an event.
 func (o operation) read(k *bpf.Kernel) asm.Instructions {
 	argument := func(to asm.Register, n int16, fields ...string) asm.Instructions {
 		return append(asm.Instructions{asm.LoadMem(to, arguments, 8*n, asm.DWord)}, k.Read(to, to, fields...)...)
@@ -81,7 +82,7 @@ func (o operation) read(k *bpf.Kernel) asm.Instructions {
 	}
 }
 
-// program tells of the operation on a device in events, and counts in lost how often there was no room.
+// program returns a program that reports the operation on device to events, and counts in lost the events that did not fit.
 func (o operation) program(k *bpf.Kernel, device uint64, events, lost *ebpf.Map) asm.Instructions {
 	const minorBits = 20 // of the kernel's own dev_t: include/linux/kdev_t.h
 	return slices.Concat(

@@ -1,5 +1,5 @@
-// Package writes tells which blocks of a file system's files are written, so that of a database's gigabytes only those have to be read. It
-// takes ext4 or XFS, root, and Linux 5.12 with BTF and ftrace. Whatever it can't be sure of it gives as changed.
+// Package writes tracks which blocks of a file system's files are written, so that only those blocks of a large database file
+// have to be read. It needs ext4 or XFS, root, and Linux 5.12 with BTF and ftrace. When in doubt, it reports data as changed.
 package writes
 
 import (
@@ -20,13 +20,13 @@ import (
 	"github.com/drover-mesh/drover/agent/bpf"
 )
 
-// A ring of ringSize bytes that is read every readEvery has room for half a million writes a second.
+// A ring of ringSize bytes that is drained every readEvery can take half a million writes per second.
 const (
 	ringSize  = 1 << 20
 	readEvery = 50 * time.Millisecond
 )
 
-// Log notes the changes of one file system. Nothing of it outlives its process.
+// Log records the changes to one file system. It leaves nothing behind when its process exits.
 type Log struct {
 	opened   []io.Closer
 	programs []*ebpf.Program
@@ -38,14 +38,14 @@ type Log struct {
 	ring    *ringbuf.Reader
 	changes Changes
 	lasting map[uint64]event // by inode
-	broken  bool             // tracing was switched off, or the ring can't be read
-	missed  uint64           // events, until the last Take
+	broken  bool             // tracing was turned off, or the ring can't be read
+	missed  uint64           // events missed as of the last Take
 }
 
-// Open begins to note the changes of the file system that a directory is on. The caller closes the Log.
+// Open starts recording the changes to the file system that holds dir. The caller must close the Log.
 //
-// It doesn't see writes that are under way by then, nor stores to mapped pages that are dirty: so what [Log.Take] says counts from when
-// writers have stood still once, and the file system was synced.
+// It misses writes that are already in progress, and stores to mapped pages that are already dirty. The results of [Log.Take]
+// are therefore reliable only after the writers have been paused once and the file system has been synced.
 func Open(dir string) (*Log, error) {
 	l := &Log{closing: make(chan struct{}), lasting: map[uint64]event{}}
 	if err := l.open(dir); err != nil {
@@ -76,14 +76,15 @@ func (l *Log) open(dir string) error {
 	return l.prove(sample, st.Ino)
 }
 
-// isMemory says that files of a device may be mapped past the page cache, which goes other ways: Documentation/filesystems/dax.rst.
+// isMemory reports whether the device supports DAX, whose mappings bypass the page cache and the traced functions:
+// Documentation/filesystems/dax.rst.
 func isMemory(device uint64) bool {
 	dir := fmt.Sprintf("/sys/dev/block/%d:%d", unix.Major(device), unix.Minor(device))
 	return isSet(dir+"/queue/dax") || isSet(dir+"/../queue/dax") // of a partition
 }
 
 func isSet(path string) bool {
-	text, _ := os.ReadFile(path) // what isn't there isn't set
+	text, _ := os.ReadFile(path) // a missing file means not set
 	return string(text) == "1\n"
 }
 
@@ -101,7 +102,7 @@ func (l *Log) attach(functions map[operation]string, device uint64) error {
 		return err
 	}
 	l.opened = append(l.opened, l.ring)
-	l.ring.SetDeadline(time.Unix(1, 0)) // it never waits
+	l.ring.SetDeadline(time.Unix(1, 0)) // reads never block
 	var k bpf.Kernel
 	for o, function := range functions {
 		program, err := k.Load("writes", ebpf.AttachTraceFExit, function, o.program(&k, device, events, l.lost))
@@ -118,7 +119,7 @@ func (l *Log) attach(functions map[operation]string, device uint64) error {
 	return nil
 }
 
-// prove writes to a new file, and looks whether that is noted.
+// prove writes to a new file and checks that the write is recorded.
 func (l *Log) prove(fd int, inode uint64) error {
 	l.Take()
 	if _, err := unix.Pwrite(fd, []byte("ab"), 3*block-1); err != nil {
@@ -130,7 +131,7 @@ func (l *Log) prove(fd int, inode uint64) error {
 	return nil
 }
 
-// Close ends it.
+// Close stops recording.
 func (l *Log) Close() (err error) {
 	close(l.closing)
 	l.reading.Wait()
@@ -140,8 +141,8 @@ func (l *Log) Close() (err error) {
 	return err
 }
 
-// Take returns what has changed since the last Take, by operations that are over. After a Take of which nothing is known the file system has to be
-// synced before the next one.
+// Take returns the changes made by the operations that have completed since the last Take. If the changes are unknown, the file
+// system must be synced before the next Take.
 func (l *Log) Take() Changes {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -152,13 +153,13 @@ func (l *Log) Take() Changes {
 	taken := l.changes
 	l.changes = Changes{files: map[uint64]*file{}}
 	if missed, err := l.countMissed(); err != nil || missed != l.missed || l.broken {
-		l.missed, l.changes = missed, Changes{} // a page may have become writable, and stays so until that sync
+		l.missed, l.changes = missed, Changes{} // a page may have become writable, and stays writable until the sync
 		return Changes{}
 	}
 	return taken
 }
 
-// countMissed counts the events for which there was no room, and those for which a program didn't run, since it was interrupted by itself.
+// countMissed counts the events that did not fit in the ring, and those skipped because a program would have recursed.
 func (l *Log) countMissed() (n uint64, err error) {
 	if err := l.lost.Lookup(uint32(0), &n); err != nil {
 		return 0, err
@@ -173,7 +174,7 @@ func (l *Log) countMissed() (n uint64, err error) {
 	return n, nil
 }
 
-// follow keeps the ring from getting full.
+// follow drains the ring periodically so that it doesn't fill up.
 func (l *Log) follow() {
 	tick := time.NewTicker(readEvery)
 	defer tick.Stop()
@@ -189,14 +190,14 @@ func (l *Log) follow() {
 	}
 }
 
-// read takes all that is in the ring by now. l.mu is held.
+// read drains the ring. The caller holds l.mu.
 func (l *Log) read() {
 	l.broken = l.broken || !isSet("/proc/sys/kernel/ftrace_enabled")
 	var r ringbuf.Record
 	word := func(i int) uint64 { return binary.NativeEndian.Uint64(r.RawSample[8*i:]) }
 	for left := l.ring.AvailableBytes(); left > 0; left -= unix.BPF_RINGBUF_HDR_SZ + eventSize {
 		err := l.ring.ReadInto(&r)
-		if errors.Is(err, os.ErrDeadlineExceeded) { // of the read before
+		if errors.Is(err, os.ErrDeadlineExceeded) { // left over from the previous read
 			err = l.ring.ReadInto(&r)
 		}
 		if err != nil {

@@ -1,6 +1,6 @@
 //go:build hosts
 
-// These run on the guests of test/hosts: containers and many virtual machines of CI services may not trace their kernel.
+// These tests run on the guests of test/hosts, because containers and many CI virtual machines may not trace their kernel.
 
 package writes
 
@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// disk mounts a new file system, and notes its changes.
+// disk mounts a new file system and records its changes.
 func disk(t *testing.T, kind string) (string, *Log) {
 	t.Helper()
 	image, dir := filepath.Join(t.TempDir(), "disk"), t.TempDir()
@@ -40,7 +40,7 @@ func inodeOf(t *testing.T, name string) uint64 {
 	return st.Ino
 }
 
-// ways are those to change a file at an offset of whole blocks, by content that is also in the file other.
+// ways returns the ways to change a file at a block-aligned offset, with content that is also in the file other.
 func ways(name string, other int, content []byte) map[string]func(fd int, at int64) error {
 	write := func(flags int, part []byte, off int64) func(int, int64) error {
 		return func(fd int, at int64) error {
@@ -68,7 +68,7 @@ func ways(name string, other int, content []byte) map[string]func(fd int, at int
 	}
 }
 
-// requireNoted fails if a byte of a file differs from what it was, and isn't said to.
+// requireNoted fails if a changed byte of a file was not reported.
 func requireNoted(t *testing.T, c Changes, name string, before []byte, how string) {
 	t.Helper()
 	now, err := os.ReadFile(name)
