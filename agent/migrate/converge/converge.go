@@ -2,18 +2,18 @@ package converge
 
 import "time"
 
-// Answer is what is done about a pod that does not converge: rounds don't get shorter, and what is left does not fit the budget.
+// Answer is the policy for a pod that does not converge: its rounds don't get shorter, and the rest does not fit the budget.
 type Answer string
 
 // The answers.
 const (
-	AnswerThrottle Answer = "throttle" // it gets less and less processor time, until it converges or has the floor
-	AnswerFreeze   Answer = "freeze"   // the downtime is longer than the budget
-	AnswerHybrid   Answer = "hybrid"   // it is resumed at the target first, and what is left follows
-	AnswerFail     Answer = "fail"     // it stays where it is
+	AnswerThrottle Answer = "throttle" // reduce its CPU time step by step until it converges or reaches the floor
+	AnswerFreeze   Answer = "freeze"   // accept a downtime longer than the budget
+	AnswerHybrid   Answer = "hybrid"   // resume it on the target and send the rest afterwards
+	AnswerFail     Answer = "fail"     // fail the move and leave the pod on the source
 )
 
-// Answers are all answers, the default first.
+// Answers returns all answers, the default first.
 func Answers() []Answer { return []Answer{AnswerThrottle, AnswerFreeze, AnswerHybrid, AnswerFail} }
 
 // Defaults of Limits.
@@ -22,11 +22,11 @@ const (
 	Floor  = 0.1
 )
 
-// Limits is what a user asks for. Zero values are defaults.
+// Limits holds the user's settings. Zero values select the defaults.
 type Limits struct {
 	Budget time.Duration // how long the transfer under the freeze may take
 	Answer Answer
-	Floor  float64 // cores that a throttled pod keeps at least, or a tenth of what it used if that is less
+	Floor  float64 // cores that a throttled pod keeps, or a tenth of its earlier usage if that is less
 }
 
 func (l Limits) orDefaults() Limits {
@@ -42,46 +42,47 @@ func (l Limits) orDefaults() Limits {
 	return l
 }
 
-// Round is what a round has measured. A round begins with a scan that finds the pages written since the one before, sends
-// those whose content is new, and ends when the link has taken them.
+// Round holds the measurements of a pre-copy round. A round scans for the pages written since the previous one, sends those
+// that changed, and ends when they have been written to the link.
 type Round struct {
-	Sent  int           // pages that it sent
-	Bytes int64         // that they took on the wire
-	Since time.Duration // in which they were written: from the scan before to that of this round. 0 in the first
-	Took  time.Duration // from its scan to its end: since then the pod has been writing again
-	Rate  float64       // of the link in bytes a second; 0: Bytes over Took
-	Cut   bool          // the link was down for some of it
+	Sent  int           // pages sent
+	Bytes int64         // their size on the wire
+	Since time.Duration // time between the previous scan and this one; 0 in the first round
+	Took  time.Duration // time from the scan to the end of the round, in which the pod kept writing
+	Rate  float64       // link rate in bytes per second; 0 means Bytes / Took
+	Cut   bool          // the link was down for part of the round
 
-	Present int           // pages that the pod has, those of zeros left out
-	Images  int64         // bytes that cross under the freeze whatever the pod writes
-	Scan    time.Duration // that the last scan under the freeze takes
-	Blind   bool          // what was written was found by reading everything, and the kernel could note it
-	Cores   float64       // that the pod used during the round; 0 if nobody knows
+	Present int           // the pod's pages, not counting zero pages
+	Images  int64         // bytes sent during the freeze regardless of what the pod writes
+	Scan    time.Duration // duration of the final scan during the freeze
+	Blind   bool          // dirty pages were found by reading all memory, although the kernel could track them
+	Cores   float64       // the pod's CPU usage during the round; 0 if unknown
 }
 
 // Action is what to do next.
 type Action string
 
-// The actions. All but the first three end the rounds. Who has throttled the pod lifts that once it is frozen, or the move over.
+// The actions. All but the first three end the rounds. The caller lifts any throttle once the pod is frozen or the move is
+// over.
 const (
 	Again    Action = "again"    // another round
-	Watch    Action = "watch"    // another round, from whose scan on the kernel notes what the pod writes
-	Throttle Action = "throttle" // give the pod Decision.Cores from now on, and another round
+	Watch    Action = "watch"    // another round, with the kernel's write tracking on from its scan
+	Throttle Action = "throttle" // limit the pod to Decision.Cores and run another round
 	Freeze   Action = "freeze"   // freeze it and send what is left
-	Hybrid   Action = "hybrid"   // freeze it, and send what is left after it has been resumed at the target
-	Fail     Action = "fail"     // give the move up
+	Hybrid   Action = "hybrid"   // freeze it, and send the rest after it has resumed on the target
+	Fail     Action = "fail"     // fail the move
 )
 
-// Decision is what to do after a round, and what it was decided by.
+// Decision is the action to take after a round, with the figures behind it.
 type Decision struct {
 	Do    Action
-	Cores float64 // with Throttle: for all of the pod's processes together. Otherwise those it is throttled to; 0 is no throttle
-	Share float64 // Cores as part of what it used before it was throttled; 1 is no throttle
+	Cores float64 // the CPU limit of the whole pod, new with Throttle; 0 means none
+	Share float64 // Cores as a fraction of the usage before throttling; 1 means no throttle
 
-	Estimate  time.Duration // of the transfer under the freeze, if that came now
-	Dirty     int           // pages that are expected to have been written since the round's scan
-	DirtyRate float64       // how fast the pod writes, in bytes a second as they cross the wire
+	Estimate  time.Duration // duration of the final transfer if the pod were frozen now
+	Dirty     int           // estimated pages written since the round's scan
+	DirtyRate float64       // the pod's write rate, in bytes on the wire per second
 	LinkRate  float64       // bytes a second
-	Diverges  bool          // it was decided so because the rounds don't get shorter
-	Why       string        // for people, a clause
+	Diverges  bool          // the decision was made because the rounds don't get shorter
+	Why       string        // the reason, as a clause for users
 }

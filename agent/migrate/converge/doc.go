@@ -1,6 +1,6 @@
-// Package converge decides how the rounds of a move end: whether what a pod has written since the last round is sent in another
-// one while it runs, or under the freeze; and what becomes of a pod that writes its memory faster than the link carries it.
+// Package converge decides when the pre-copy rounds of a move end. After each round it chooses between another round and the
+// freeze. It also decides what to do with a pod that dirties memory faster than the link can send it.
 //
-// Everything in it is pure: what a round has measured goes in, what to do comes out. There is no clock, and no limit of time:
-// who carries the rounds out gives up by its context. The rounds end nevertheless, whatever the pod does ([Policy.Next]).
+// The package is pure: a round's measurements go in and a decision comes out. It has no clock and no timeout; the caller uses
+// its context for that. The number of rounds is still bounded, whatever the pod does (see [Policy.Next]).
 package converge

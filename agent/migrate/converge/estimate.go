@@ -7,34 +7,34 @@ import (
 
 const (
 	pageSize = 4096
-	// enoughBytes and enoughPages are what a round must have sent for its rate, and its bytes a page, to mean anything: less
-	// is headers and round trips. The values of the round before hold then.
+	// enoughBytes and enoughPages are the least that a round must send for its rate and its bytes per page to be meaningful. A
+	// smaller round is dominated by headers and round trips, so the previous values are kept.
 	enoughBytes = 256 << 10
 	enoughPages = 16
-	// apart is how much longer one interval must be than another to tell how the number of written pages grows.
-	apart = 1.25
+	// minRatio is the least ratio between two intervals from which the growth of the dirty set is estimated.
+	minRatio = 1.25
 )
 
-// estimator foretells the transfer under the freeze.
+// estimator predicts the duration of the final transfer.
 type estimator struct {
 	rate    float64 // bytes a second
 	perPage float64 // bytes on the wire
-	// How many pages were written in which time, in the round before. Zero: unknown.
+	// The previous round's interval and the pages written in it. Zero means unknown.
 	since   time.Duration
 	written float64
 }
 
-// left is what is left to send if the pod is frozen now.
+// left is what remains to be sent if the pod is frozen now.
 type left struct {
 	pages float64
-	dirty time.Duration // they take
-	fixed time.Duration // everything else takes: no round makes it shorter
+	dirty time.Duration // time to send the pages
+	fixed time.Duration // time for everything else, which no round shortens
 }
 
 func (l left) total() time.Duration { return l.dirty + l.fixed }
 
-// look takes a round into account.
-func (e *estimator) look(r Round) left {
+// observe updates the estimates with a round and returns what is left.
+func (e *estimator) observe(r Round) left {
 	rate := r.Rate
 	if rate <= 0 && r.Took > 0 {
 		rate = float64(r.Bytes) / r.Took.Seconds()
@@ -55,12 +55,12 @@ func (e *estimator) look(r Round) left {
 	return left{pages: pages, dirty: e.transfer(pages * e.perPage), fixed: r.Scan + e.transfer(float64(r.Images))}
 }
 
-// forget drops what is known of how the pod writes: it does otherwise from now on.
+// forget discards the observed write pattern, because it has changed.
 func (e *estimator) forget() { e.since, e.written = 0, 0 }
 
-// dirty foretells how many pages have been written since the round's scan. The number grows slower and slower the longer it is
-// looked at, since pages are written again: so for a shorter time than was looked at the line through two observations is never
-// below it, and for pages written evenly, or all of them all the time, exactly right. With one observation that is the bound.
+// dirty estimates the pages written since the round's scan. The dirty set grows ever more slowly, because pages are rewritten.
+// For a time shorter than the observed ones, the line through two observations is therefore an upper bound. It is exact if
+// pages are written evenly, or all of them constantly. With only one observation, that count is the bound.
 func (e *estimator) dirty(r Round) float64 {
 	if r.Since <= 0 {
 		return float64(r.Present)
@@ -70,14 +70,14 @@ func (e *estimator) dirty(r Round) float64 {
 		return found * share
 	}
 	slope := 0.0 // pages a second
-	if e.since.Seconds() > apart*r.Since.Seconds() && e.written > found {
+	if e.since.Seconds() > minRatio*r.Since.Seconds() && e.written > found {
 		slope = (e.written - found) / (e.since - r.Since).Seconds()
 	}
 	return max(found*share, found-slope*(r.Since-r.Took).Seconds())
 }
 
-// writes is how often pages were written to find so many of them, if each is as likely as any other: more than once each when it
-// is nearly all of them.
+// writes estimates the page writes that explain the round's dirty pages, assuming that writes are uniformly random. If nearly
+// all pages are dirty, each was written more than once.
 func writes(r Round) float64 {
 	found, all := float64(r.Sent), float64(r.Present)
 	if found < 1 || all < 1 {
@@ -86,7 +86,7 @@ func writes(r Round) float64 {
 	return max(found, -all*math.Log(max(1-found/all, 1/all)))
 }
 
-// transfer is how long so many bytes take.
+// transfer returns the time to send the given bytes.
 func (e *estimator) transfer(bytes float64) time.Duration {
 	switch {
 	case bytes <= 0:

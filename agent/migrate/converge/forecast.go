@@ -5,39 +5,39 @@ import (
 	"time"
 )
 
-// Look is what a short look at a pod has found.
+// Look holds the results of briefly sampling a pod.
 type Look struct {
-	Present int           // pages that it has, those of zeros left out
-	Written int           // of which so many were written
-	Over    time.Duration // in this time
-	Hot     int           // of those, so many were written
-	Within  time.Duration // already in this shorter one; 0: nobody has looked
-	Shared  int           // of those that it has, so many are in memory that processes can share
-	Behind  time.Duration // the target has them as they were so long ago; 0: it has none
-	Rate    float64       // of the link, bytes a second
-	Images  int64         // bytes that cross under the freeze whatever it writes
-	Cores   float64       // that it used; 0 if nobody knows
-	Scan    time.Duration // that a scan takes
+	Present int           // the pod's pages, not counting zero pages
+	Written int           // pages written during Over
+	Over    time.Duration // the sampling interval
+	Hot     int           // pages already written during Within
+	Within  time.Duration // a shorter interval; 0 if it was not sampled
+	Shared  int           // present pages that are in shared memory
+	Behind  time.Duration // age of the target's copy of the pages; 0 if it has none
+	Rate    float64       // link rate in bytes per second
+	Images  int64         // bytes sent during the freeze regardless of what the pod writes
+	Cores   float64       // the pod's CPU usage; 0 if unknown
+	Scan    time.Duration // duration of a scan
 }
 
-// Takes is for how long so many bytes cross.
+// Takes returns the time to send the given bytes.
 func (l Look) Takes(bytes int64) time.Duration {
 	return time.Duration(float64(bytes) / max(l.Rate, 1) * float64(time.Second))
 }
 
-// Outlook is what rounds would come to.
+// Outlook is the predicted result of the pre-copy rounds.
 type Outlook struct {
 	Rounds    int
-	Bytes     int64         // all of them, and what is left
-	Took      time.Duration // the rounds
-	Left      time.Duration // of the transfer under the freeze
-	Converges bool          // it fits the budget, and nothing had to be done about the pod
-	Then      Decision      // that ended the rounds
+	Bytes     int64         // sent in all rounds and the final transfer
+	Took      time.Duration // duration of the rounds
+	Left      time.Duration // duration of the final transfer
+	Converges bool          // the rounds end without throttling or diverging
+	Then      Decision      // the decision that ended the rounds
 	DirtyRate float64       // bytes a second
 }
 
-// Forecast lets a [Policy] decide about a pod that goes on writing as it was seen to, and in longer times all over its memory: of one that
-// writes the same pages over and over it expects the worse.
+// Forecast simulates a [Policy] for a pod that keeps writing as it was sampled. It assumes that the writes eventually spread
+// over all memory, so it is pessimistic for a pod that rewrites the same pages.
 func Forecast(l Limits, look Look) Outlook {
 	rate := func(pages int, in time.Duration) float64 { return float64(pages) * pageSize / max(in.Seconds(), 1e-3) }
 	out := Outlook{DirtyRate: max(rate(look.Written, look.Over), rate(look.Hot, look.Within))}
@@ -64,30 +64,30 @@ func Forecast(l Limits, look Look) Outlook {
 			out.Converges = !throttled && !out.Then.Diverges
 			return out
 		}
-		// What has been written since the round's scan was written before a throttle that is decided now.
+		// The next round's pages were written before any throttle that is decided now.
 		sent, since = look.writtenIn(took, share), took
 		share = out.Then.Share
 	}
 }
 
-// writtenIn is how many different pages are written in some time by a pod with a share of its processor time.
+// writtenIn estimates the distinct pages that the pod writes in d with the given share of its CPU time.
 func (l Look) writtenIn(d time.Duration, share float64) int {
 	d = time.Duration(share * float64(d))
 	return int(math.Round(max(l.evenly(d), l.atLeast(d))))
 }
 
-// evenly is how many are written in some time if each is as likely as any other.
+// evenly estimates the pages written in d if writes are uniformly random.
 func (l Look) evenly(d time.Duration) float64 {
 	all := float64(l.Present)
 	if all == 0 || l.Over <= 0 {
 		return 0
 	}
-	idle := max(1-float64(l.Written)/all, 1e-6) // part of the pages that weren't written
+	idle := max(1-float64(l.Written)/all, 1e-6) // fraction of the pages that weren't written
 	return all * (1 - math.Pow(idle, d.Seconds()/l.Over.Seconds()))
 }
 
-// atLeast is the line through both looks. The number grows slower and slower, so it is never below that: by far not for pages that
-// are written all the time, which no round makes fewer.
+// atLeast interpolates between the two samples. The dirty set grows ever more slowly, so this is a lower bound. It matters for
+// pages that are written constantly, which no round reduces.
 func (l Look) atLeast(d time.Duration) float64 {
 	switch {
 	case l.Within <= 0 || d >= l.Over:

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// writer writes pages of its own, each as likely as any other.
+// writer writes its own set of pages uniformly at random.
 type writer struct {
-	pages, rate float64       // pages a second, with all the processor time that it wants
+	pages, rate float64       // pages per second when not throttled
 	every, busy time.Duration // it writes during the first part of each period; 0: always
 }
 
-// active is for how long it writes between two moments.
+// active returns how long the writer is active between two times.
 func (w writer) active(from, to time.Duration) time.Duration {
 	if w.every == 0 {
 		return to - from
@@ -21,20 +21,20 @@ func (w writer) active(from, to time.Duration) time.Duration {
 	return until(to) - until(from)
 }
 
-// pod is a simulated one, moving over a simulated link.
+// pod is a simulated pod on a simulated link.
 type pod struct {
 	present int
 	writers []writer
 	cores   float64
 	link    float64 // bytes a second
 	images  int64
-	noise   *rand.Rand // of what it writes and the link carries; nil is none
+	noise   *rand.Rand // varies the write rate and the link rate; nil means no noise
 
 	now   time.Duration
 	share float64
 }
 
-// written is how many different pages are written between two moments.
+// written returns the distinct pages written between two times.
 func (p *pod) written(from, to time.Duration, share float64) float64 {
 	sum := 0.0
 	for _, w := range p.writers {
@@ -54,7 +54,7 @@ func (p *pod) transfer(bytes float64) time.Duration {
 	return time.Duration(bytes / p.link * float64(time.Second))
 }
 
-// moved is how the rounds of a move went.
+// moved is the result of a simulated move.
 type moved struct {
 	rounds    int
 	steps     []float64     // shares that it was throttled to
@@ -63,7 +63,7 @@ type moved struct {
 	last      Decision
 }
 
-// move goes through the rounds; tell hears of each. It gives up after limit of them.
+// move runs at most limit rounds and reports each to tell.
 func (p *pod) move(l Limits, limit int, tell func(int, Round, Decision)) (m moved) {
 	policy := New(l)
 	p.share = 1
@@ -101,11 +101,11 @@ func (p *pod) move(l Limits, limit int, tell func(int, Round, Decision)) (m move
 	return m
 }
 
-// converges tells whether rounds get shorter, by a good deal each, until half of the budget is left: what is written in the time
-// of a round takes less than that time to send. Nothing of the policy is in this.
+// converges reports whether each round is much shorter than the last, until half of the budget is left. It is independent of
+// the policy: it compares a round's duration with the time to send what is written during it.
 func (p *pod) converges(budget time.Duration, share float64) bool {
 	fixed := p.transfer(float64(p.images))
-	if fixed > budget/4 || budget < p.transfer(20*pageSize) { // nobody writes half a page
+	if fixed > budget/4 || budget < p.transfer(20*pageSize) { // pages are indivisible
 		return false
 	}
 	for took := 2 * p.transfer(float64(p.present)*pageSize); took > budget/4; took = took * 9 / 10 {

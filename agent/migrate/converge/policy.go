@@ -6,33 +6,35 @@ import (
 )
 
 const (
-	// little is an estimate that no round is worth making shorter.
+	// little is an estimate so short that another round is pointless.
 	little = 5 * time.Millisecond
-	// worthwhile is what an estimate within the budget must come down to for yet another round: rounds that short cost nothing,
-	// and what they take off the downtime clients notice.
+	// worthwhile is the factor to which an estimate within the budget must shrink to justify another round. Such short rounds
+	// are cheap, and clients notice the downtime that they save.
 	worthwhile = 2.0 / 3
-	// progress is what one beyond the budget must come down to for rounds to get shorter at all.
+	// progress is the factor to which an estimate over the budget must shrink to count as progress.
 	progress = 0.9
-	// Rounds that make no progress are borne until they have taken staleTime together, or are staleRounds: memory is often
-	// written in bursts.
+	// Rounds without progress are tolerated until they add up to staleTime or staleRounds, because memory is often written in
+	// bursts.
 	staleTime   = 2 * time.Second
 	staleRounds = 5
-	// A pod that writes more than it did is another one to judge anew: worse times its best, chances times.
+	// If the estimate rises above worse times its best, the pod's behaviour has changed and the evaluation restarts. That
+	// happens at most chances times.
 	worse   = 2
 	chances = 3
-	// A round in which the link was down says nothing of the pod, nor does the one that catches up. Beyond so many the link is what it is.
-	excuses = 10
-	// A step of throttling aims at aim of what the link carries, so that rounds get shorter by as much; it takes mildest of the
-	// processor time at least, and harshest at most.
+	// A round with a link outage says nothing about the pod, nor does the round that catches up. Up to excuses such rounds are
+	// ignored.
+	maxOutages = 10
+	// A throttling step aims for a dirty rate of aim times the link rate, so that rounds shrink by that factor. It multiplies
+	// the pod's CPU time by a factor between harshest and mildest.
 	aim      = 0.5
 	mildest  = 0.7
 	harshest = 0.1
-	// A pod that uses little and writes much all the same keeps a part of that, one in lowest; and least cores, which is the
-	// smallest quota of a cgroup (1 ms of each 100).
+	// A pod that writes a lot with little CPU time keeps 1/lowest of its usage. It always keeps least cores, the smallest
+	// cgroup quota (1 ms per 100 ms).
 	lowest = 10
 	least  = 0.01
-	// Once its writes are noted, the first to each page takes a page fault: some times the processor time of the write itself. A pod that
-	// is throttled has more from then on, or its clients would wait.
+	// With write tracking, the first write to each page causes a fault that costs several times the write itself. The limit of
+	// a throttled pod is then multiplied by faulting, so that its clients don't stall.
 	faulting = 3
 )
 
@@ -41,32 +43,32 @@ type Policy struct {
 	limits Limits
 	est    estimator
 
-	begun   bool          // there was a round
-	best    time.Duration // the least that pages have been estimated at since the pod was judged anew
+	begun   bool          // the first round is done
+	best    time.Duration // the lowest estimate for the dirty pages since the evaluation restarted
 	stale   int           // rounds without progress
-	wasted  time.Duration // that they took
-	chances int           // how often it may be judged anew still
-	cuts    int           // rounds that were excused
+	wasted  time.Duration // their total duration
+	chances int           // remaining restarts of the evaluation
+	cuts    int           // rounds ignored because of a link outage
 
-	used     float64 // cores, before it was throttled
-	cores    float64 // that it has; 0 is no throttle
-	settling bool    // what the next round sends was written before the throttle, before writes are noted, or while the link was down
+	used       float64 // cores used before throttling
+	cores      float64 // the current limit; 0 means no throttle
+	catchingUp bool    // the next round sends pages written before the throttle, before tracking began, or during an outage
 }
 
-// New begins a move.
+// New returns the policy for a new move.
 func New(l Limits) *Policy { return &Policy{limits: l.orDefaults(), chances: chances} }
 
-// Anew begins to judge something else of the same pod, which is throttled as it is.
+// Anew returns a fresh policy for another transfer of the same pod. It keeps the current throttle.
 func (p *Policy) Anew() *Policy {
 	next := New(p.limits)
 	next.used, next.cores = p.used, p.cores
 	return next
 }
 
-// Next decides what to do after a round. At some round it ends them: every other one makes the best estimate a tenth shorter,
-// down to little, or is one of a bounded number that don't; and there are only so many steps to throttle the pod by.
+// Next decides what to do after a round. The rounds always end: each one either lowers the best estimate by a tenth, down to
+// little, or is one of a bounded number that don't. The number of throttling steps is bounded too.
 func (p *Policy) Next(r Round) Decision {
-	l := p.est.look(r)
+	l := p.est.observe(r)
 	d := Decision{
 		Do: Again, Cores: p.cores, Share: p.share(),
 		Estimate: l.total(), Dirty: int(l.pages), LinkRate: p.est.rate,
@@ -75,7 +77,7 @@ func (p *Policy) Next(r Round) Decision {
 		d.DirtyRate = writes(r) * p.est.perPage / r.Since.Seconds()
 	}
 	p.judge(&d, r, l)
-	if p.noting(r) && (d.Do == Freeze || d.Do == Hybrid) {
+	if p.shouldTrack(r) && (d.Do == Freeze || d.Do == Hybrid) {
 		d.Do = Watch // a frozen pod must not wait until all of its memory is read
 	}
 	if d.Do == Watch && p.cores > 0 {
@@ -86,29 +88,29 @@ func (p *Policy) Next(r Round) Decision {
 }
 
 func (p *Policy) judge(d *Decision, r Round, l left) {
-	fits := l.total() <= p.limits.Budget || l.dirty <= max(little, l.fixed/10) // else it never will: the rest takes longer
+	fits := l.total() <= p.limits.Budget || l.dirty <= max(little, l.fixed/10) // or the fixed part dominates, so more rounds can't help
 	switch {
 	case !p.begun:
-		p.begun, p.best, p.settling = true, l.dirty, r.Cut
+		p.begun, p.best, p.catchingUp = true, l.dirty, r.Cut
 		d.Why = "first full copy"
 		return
 	case fits && l.dirty <= little:
 		d.Do, d.Why = Freeze, "converged"
 		return
-	case r.Cut && p.cuts < excuses:
-		p.cuts, p.settling = p.cuts+1, true
+	case r.Cut && p.cuts < maxOutages:
+		p.cuts, p.catchingUp = p.cuts+1, true
 		d.Why = "the link was down for a while"
 		return
-	case p.settling:
-		p.settle(l)
+	case p.catchingUp:
+		p.reevaluate(l)
 		d.Why = "catching up on earlier writes"
 		return
 	}
 	last := p.best
 	p.count(r, l)
 	switch {
-	case p.noting(r) && p.reads(r):
-		d.Do, d.Why, p.settling = Watch, "scanning all memory takes longer than sending the dirty pages", true
+	case p.shouldTrack(r) && p.reads(r):
+		d.Do, d.Why, p.catchingUp = Watch, "scanning all memory takes longer than sending the dirty pages", true
 	case fits && float64(l.dirty) > worthwhile*float64(last):
 		d.Do, d.Why = Freeze, "converged; another round would gain little"
 	case fits:
@@ -129,16 +131,16 @@ func (p *Policy) judge(d *Decision, r Round, l left) {
 	}
 }
 
-// settle begins to judge a pod anew that has just been throttled, or caught up with.
-func (p *Policy) settle(l left) {
-	p.settling = false
+// reevaluate restarts the evaluation after a throttling step or a round that caught up.
+func (p *Policy) reevaluate(l left) {
+	p.catchingUp = false
 	p.est.forget()
 	p.restart(l.dirty)
 }
 
 func (p *Policy) restart(from time.Duration) { p.best, p.stale, p.wasted = from, 0, 0 }
 
-// count notes whether the round has brought anything.
+// count records whether the round made progress.
 func (p *Policy) count(r Round, l left) {
 	if float64(l.dirty) <= progress*float64(p.best) {
 		p.restart(l.dirty)
@@ -150,16 +152,16 @@ func (p *Policy) count(r Round, l left) {
 
 func (p *Policy) stuck() bool { return p.stale >= staleRounds || p.wasted >= staleTime }
 
-// noting says whether the kernel could note what is written, and that would pay. Not so for a pod that is throttled, unless it is the reading
-// that takes longer than the budget: the processor time that it would need for its page faults it could also use to write.
-func (p *Policy) noting(r Round) bool {
+// shouldTrack reports whether the kernel's write tracking is available and worth turning on. For a throttled pod it is
+// worthwhile only if reading memory exceeds the budget: the extra CPU time for page faults would also let the pod write more.
+func (p *Policy) shouldTrack(r Round) bool {
 	return r.Blind && (p.cores == 0 || r.Took > p.limits.Budget && p.reads(r))
 }
 
-// reads says whether a round took its time to find out what was written, and not to send it.
+// reads reports whether a round spent most of its time finding dirty pages rather than sending them.
 func (p *Policy) reads(r Round) bool { return float64(r.Bytes)/p.est.rate < r.Took.Seconds()/2 }
 
-// diverge answers to rounds that don't get shorter.
+// diverge applies the configured Answer when rounds don't get shorter.
 func (p *Policy) diverge(d *Decision, r Round) {
 	d.Diverges = true
 	d.Why = "not converging: the pod dirties memory as fast as the link sends it"
@@ -178,7 +180,7 @@ func (p *Policy) diverge(d *Decision, r Round) {
 	}
 }
 
-// throttle takes processor time from the pod, if it has any to give.
+// throttle lowers the pod's CPU limit and reports whether that was possible.
 func (p *Policy) throttle(d *Decision, r Round) bool {
 	uses := r.Cores
 	if p.cores > 0 && (uses == 0 || uses > p.cores) {
@@ -203,7 +205,7 @@ func (p *Policy) throttle(d *Decision, r Round) bool {
 	if d.DirtyRate > 0 {
 		factor = min(max(aim*d.LinkRate/d.DirtyRate, harshest), mildest)
 	}
-	p.cores, p.settling = max(uses*factor, floor, least), true
+	p.cores, p.catchingUp = max(uses*factor, floor, least), true
 	d.Do, d.Cores, d.Share = Throttle, p.cores, p.share()
 	return true
 }

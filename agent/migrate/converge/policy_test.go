@@ -13,7 +13,8 @@ import (
 // bounded is more rounds than any move should take.
 const bounded = 400
 
-// anyPod is one of some kilobytes to 64 GiB that writes evenly, in a hot set, or in bursts, on a link from 1 Mbit/s to 40 Gbit/s.
+// anyPod returns a random pod of a few KiB to 64 GiB on a link of 1 Mbit/s to 40 Gbit/s. It writes evenly, in a hot set, or in
+// bursts.
 func anyPod(dice *rand.Rand, bursts bool) *pod {
 	between := func(low, high float64) float64 { return math.Exp(math.Log(low) + dice.Float64()*math.Log(high/low)) }
 	p := &pod{present: int(between(10, 16<<20)), cores: between(0.02, 32), link: between(125e3, 5e9)}
@@ -77,7 +78,7 @@ func TestRoundsEndWhateverThePodDoes(t *testing.T) {
 	})
 }
 
-// Whatever rounds send that no policy could know, such as a kernel that counts wrongly or a clock that stands still.
+// The rounds end even with absurd measurements, such as wrong page counts or a stopped clock.
 func TestRoundsEndWhateverIsMeasured(t *testing.T) {
 	forSeeds(t, func(t *testing.T, dice *rand.Rand) {
 		p := New(anyLimits(dice))
@@ -141,7 +142,7 @@ func TestAPodThatCouldConvergeIsThrottledUntilItDoes(t *testing.T) {
 	require.Greater(t, tried, 100)
 }
 
-// A pod never stands still for longer than was foretold.
+// The final transfer never takes longer than estimated.
 func TestEstimatesAreBounds(t *testing.T) {
 	forSeeds(t, func(t *testing.T, dice *rand.Rand) {
 		p, l := anyPod(dice, false), anyLimits(dice)
@@ -165,7 +166,7 @@ func TestForecastsEnd(t *testing.T) {
 	require.Equal(t, 2, Forecast(Limits{}, Look{}).Rounds, "of a pod of which nothing is known")
 }
 
-// Few pages that are written all the time take as long in each round, whatever else the pod has.
+// A few constantly written pages take the same time in every round, whatever the pod's size.
 func TestForecastsSeeAHotSet(t *testing.T) {
 	const rate, soon, later = 18.75e6, 50 * time.Millisecond, 500 * time.Millisecond
 	for hot, converges := range map[float64]bool{100: true, 1500: false} {
@@ -178,7 +179,7 @@ func TestForecastsSeeAHotSet(t *testing.T) {
 	}
 }
 
-// One that writes evenly does what was foretold.
+// A pod that writes evenly behaves as forecast.
 func TestForecastsComeTrue(t *testing.T) {
 	const rate = 18.75e6 // 150 Mbit/s
 	for _, c := range []struct {
@@ -196,8 +197,7 @@ func TestForecastsComeTrue(t *testing.T) {
 	}
 }
 
-// A pod whose memory was read whole in each round is not frozen before the kernel has noted, for one round, what it writes.
-// The pod writes a twentieth of what the link carries. A round that has waited for the link may leave as much as the one before it.
+// The pod writes at a twentieth of the link rate. A round that waited for the link may leave as much as the one before it.
 func TestACutLinkIsNotTakenForDivergence(t *testing.T) {
 	const rate, all = 10 << 20, 1 << 13 // pages
 	move := func(in int, down time.Duration, told bool) Action {
@@ -234,8 +234,7 @@ func TestWritesAreWatchedBeforeTheFreeze(t *testing.T) {
 	require.Equal(t, Freeze, p.Next(r).Do)
 }
 
-// Rounds of a large pod that take their time to read it don't get shorter, however much it is throttled: they do when the kernel notes what
-// it writes.
+// If reading a large pod dominates its rounds, throttling doesn't shorten them, but write tracking does.
 func TestWritesAreWatchedBeforeAThrottle(t *testing.T) {
 	p := New(Limits{})
 	r := Round{Sent: 1 << 20, Bytes: 4 << 30, Took: 4 * time.Minute, Rate: 18 << 20, Present: 1 << 20, Blind: true, Cores: 0.1}
@@ -253,7 +252,7 @@ func TestWritesAreWatchedBeforeAThrottle(t *testing.T) {
 	require.NotEqual(t, Throttle, p.Next(r).Do)
 }
 
-// With more processor time for page faults it would write faster than the link carries again.
+// With more CPU time for page faults, the pod would again write faster than the link can send.
 func TestThrottledPodIsNotWatchedForTheTimeThatSendingTakes(t *testing.T) {
 	p := New(Limits{})
 	p.begun, p.used, p.cores, p.best = true, 1, 0.2, time.Nanosecond
@@ -262,7 +261,7 @@ func TestThrottledPodIsNotWatchedForTheTimeThatSendingTakes(t *testing.T) {
 	require.InDelta(t, 0.2, d.Cores, 1e-9)
 }
 
-// A throttled pod has hardly time for the page faults that come with the noting of its writes.
+// A throttled pod has little CPU time for the page faults of write tracking.
 func TestThrottledPodsAreWatchedOnlyIfThatPays(t *testing.T) {
 	for took, want := range map[time.Duration]Decision{
 		Budget / 2: {Do: Freeze, Cores: 0.1, Share: 0.1},
@@ -277,7 +276,7 @@ func TestThrottledPodsAreWatchedOnlyIfThatPays(t *testing.T) {
 	}
 }
 
-// PostgreSQL with 512 MiB of shared buffers: to look through its processes takes longer than the budget, whatever they write.
+// PostgreSQL with 512 MiB of shared buffers: scanning its processes takes longer than the budget, whatever they write.
 func TestAPodIsNotThrottledForTheTimeThatAScanTakes(t *testing.T) {
 	r := Round{Sent: 170, Bytes: 700 << 10, Since: 190 * time.Millisecond, Took: 190 * time.Millisecond, Rate: 16 << 20, Present: 150_000, Scan: 150 * time.Millisecond, Cores: 0.3}
 	for answer, want := range map[Answer]Action{AnswerThrottle: Freeze, AnswerFail: Fail} {
