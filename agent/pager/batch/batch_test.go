@@ -17,7 +17,7 @@ import (
 
 const maxSlot = 1 << 20
 
-// script makes random operations, tells them to an encoder, and keeps what a decoder must make of them, page by page.
+// script sends random operations to an encoder, and records the expected decoder output page by page.
 type script struct {
 	rng  *rand.Rand
 	e    *batch.Encoder
@@ -116,7 +116,7 @@ func (s *script) step() error {
 	}
 }
 
-// read is what a decoder makes of a stream, in the words of script.
+// read decodes a stream into the notation of script.
 func read(t *testing.T, stream io.Reader) (got []string, err error) {
 	t.Helper()
 	d, err := batch.NewDecoder(stream, maxSlot)

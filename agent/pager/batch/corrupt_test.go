@@ -32,7 +32,7 @@ func stream(tb testing.TB, seed uint64, steps int) []byte {
 	return b.Bytes()
 }
 
-// preamble of a stream, in bytes; header of a frame.
+// Sizes in bytes of a stream's preamble and a frame's header.
 const preamble, header = 16, 24
 
 func TestAChangedByteIsAnError(t *testing.T) {
@@ -45,7 +45,7 @@ func TestAChangedByteIsAnError(t *testing.T) {
 			at = i
 		}
 		if at >= 8 && at < preamble {
-			continue // the seed is any number: with another no sum is right
+			continue // any seed is valid; a wrong one shows only in the sum
 		}
 		b[at] ^= byte(1 + rng.IntN(255))
 		_, err := read(t, bytes.NewReader(b))
@@ -102,7 +102,7 @@ func TestAnotherVersionIsRefused(t *testing.T) {
 	require.ErrorContains(t, err, "version 3: this agent reads 2")
 }
 
-// frame is a stream of one frame with these operations and this content, sealed as it has to be.
+// frame returns a stream of one frame with the given operations and content, and a valid checksum.
 func frame(ops, content []byte) []byte {
 	b := append([]byte("drvpage\x02"), make([]byte, 8)...)
 	b = append(b, make([]byte, header)...)
@@ -114,7 +114,7 @@ func frame(ops, content []byte) []byte {
 	return append(bytes.Clone(b[:preamble]), f...)
 }
 
-// op is the bytes of an operation: numbers with a sign are signed fields.
+// op encodes an operation. Signed numbers become signed fields.
 func op(kind byte, fields ...any) []byte {
 	b := []byte{kind}
 	for _, f := range fields {
@@ -180,7 +180,7 @@ func TestWhatIsBeyondTheLimitsIsRefused(t *testing.T) {
 	}
 }
 
-// TestAFrameThatUnpacksToMoreThanItSaysIsRefused takes a frame that packs well, and says that it is small.
+// TestAFrameThatUnpacksToMoreThanItSaysIsRefused understates the size of a frame that compresses well.
 func TestAFrameThatUnpacksToMoreThanItSaysIsRefused(t *testing.T) {
 	var b bytes.Buffer
 	e, err := batch.NewEncoder(&b, batch.EncoderOptions{})
@@ -214,7 +214,7 @@ func FuzzDecoder(f *testing.F) {
 	f.Add(frame(op(18, 1, u(4)), nil)[preamble:])
 	f.Fuzz(func(t *testing.T, frames []byte) {
 		b := append([]byte("drvpage\x02"), make([]byte, 8)...)
-		for number := uint64(0); len(frames) >= header; number++ { // the checksums are right: what is behind them is tested
+		for number := uint64(0); len(frames) >= header; number++ { // fix the checksums, to reach the code behind that check
 			stored, ops := binary.LittleEndian.Uint32(frames[12:]), binary.LittleEndian.Uint32(frames[16:])
 			size := min(uint64(header)+uint64(stored)+uint64(ops), uint64(len(frames)))
 			one := bytes.Clone(frames[:size])
@@ -225,12 +225,12 @@ func FuzzDecoder(f *testing.F) {
 	})
 }
 
-// decodeAll holds a decoder to what it promises of whatever it reads.
+// decodeAll checks the decoder's guarantees on arbitrary input.
 func decodeAll(t *testing.T, b []byte) {
 	d, err := batch.NewDecoder(bytes.NewReader(b), maxSlot)
 	require.NoError(t, err)
 	defer d.Close()
-	page := bytes.Repeat([]byte{0xa5}, 3*pager.PageSize) // what lies around a page isn't written
+	page := bytes.Repeat([]byte{0xa5}, 3*pager.PageSize) // to detect writes outside the page
 	for {
 		op, err := d.Next()
 		if err != nil {
@@ -266,7 +266,7 @@ func FuzzPatch(f *testing.F) {
 	})
 }
 
-// endless repeats a stream's frames; their numbers go on.
+// endless repeats a stream's frames with increasing frame numbers.
 type endless struct {
 	e      *batch.Encoder
 	rest   bytes.Buffer
@@ -307,7 +307,7 @@ func TestNothingIsAllocatedForAPage(t *testing.T) {
 		}
 	}
 	steps()
-	// The race detector has the pools forget what they hold, now and then: one a frame is none a page all the same.
+	// The race detector randomly empties pools. One allocation per frame is still far fewer than one per page.
 	require.Less(t, testing.AllocsPerRun(3, steps), 100.0, "allocations for 100 frames with 64 pages each")
 }
 

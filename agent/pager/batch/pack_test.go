@@ -31,7 +31,7 @@ func TestWhatDoesNotShrinkIsLeftAsItIs(t *testing.T) {
 	require.Less(t, len(b), len(text)/10)
 	require.Equal(t, "before", string(b[:6]))
 
-	// A content of which only the parts that no sample sees are random is packed, and found to be large.
+	// Content that is random everywhere except in the samples is compressed, and then found to be too large.
 	mixed := bytes.Clone(random)
 	for i := range pieces {
 		clear(mixed[(len(mixed)-pieceSize)/(pieces-1)*i:][:pieceSize])
@@ -56,7 +56,7 @@ func TestALinkFasterThanPackingGetsContentsAsTheyAre(t *testing.T) {
 		_, packing = p.pack(nil, text)
 		require.Equal(t, unpacked, packing, "packing takes twice as long as the link")
 	}
-	took /= 100 // the processor has got more time
+	took /= 100 // more CPU time has become available
 	_, packing = p.pack(nil, text)
 	require.Equal(t, packed, packing, "the rate of packing is measured again")
 	_, packing = p.pack(nil, text)
@@ -80,11 +80,11 @@ func TestPackingGoesOnSoonAfterAStretchThatDoesNotShrink(t *testing.T) {
 	for range 3 {
 		_, packing = p.pack(nil, text)
 		require.Equal(t, packed, packing)
-		p.pack(nil, random) // a single one changes nothing
+		p.pack(nil, random) // one incompressible frame changes nothing
 	}
 }
 
-// BenchmarkIncompressible is what finding out costs: 2 % of a core at 125 MB/s are 42 µs a content.
+// BenchmarkIncompressible measures the cost of sampling. 2 % of a core at 125 MB/s is 42 µs per frame.
 func BenchmarkIncompressible(b *testing.B) {
 	p, err := newPacker(nil)
 	require.NoError(b, err)

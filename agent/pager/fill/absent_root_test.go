@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// supply is the agent of a target that resumed a pod before all of its memory was there: it puts into the store what is waited for.
+// supply plays the target's agent after a post-copy resume: it puts faulted pages into the store.
 func supply(ctx context.Context, t *testing.T, v *victim, p *Pager, s *store.Sealed) <-chan error {
 	done := make(chan error, 1)
 	go func() {
@@ -42,7 +42,7 @@ func TestPagesThatArriveLater(t *testing.T) {
 		defer s.Close()
 		v.restore(set.work)
 		require.NoError(t, p.Begin(t.Context()))
-		// Nothing absent is there before somebody brings it.
+		// An absent page is not filled in before it is supplied.
 		g := progress(t, p)
 		for g.Waiting == 0 {
 			nap(1e6)
@@ -57,7 +57,7 @@ func TestPagesThatArriveLater(t *testing.T) {
 					g = works(t, p, g)
 				}
 				nap(moment(5e6))
-				_ = unix.Kill(g.Pid, unix.SIGKILL) // it may have ended, as all is done
+				_ = unix.Kill(g.Pid, unix.SIGKILL) // it may have completed
 				g = successor(t, p, g)
 			}
 		}

@@ -29,7 +29,7 @@ func TestTellsWhatHasBecomeOfAPager(t *testing.T) {
 	require.ErrorIs(t, p.Faults(t.Context(), nil), ErrNone)
 	require.NoError(t, p.Cancel(t.Context()))
 
-	// A socket on which nobody listens: those who did are dead.
+	// Nothing listens on the socket, as if the pager and its watchdog were dead.
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	require.NoError(t, err)
 	require.NoError(t, unix.Bind(fd, &unix.SockaddrUnix{Name: filepath.Join(dir, socketName)}))

@@ -29,7 +29,7 @@ import (
 
 // runGuest is a process that CRIU dumps and restores. It churns until there is a file `end` in its directory.
 func runGuest(dir, size string) error {
-	// What whoever runs the tests has open may be where CRIU can't find it.
+	// CRIU may be unable to dump descriptors inherited from the test runner.
 	if err := closeInherited(map[int32]bool{}); err != nil {
 		return err
 	}
@@ -71,7 +71,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// guest is that process, in a cgroup by which it is frozen.
+// guest is a runGuest process in a freezer cgroup.
 type guest struct {
 	t           *testing.T
 	dir, cgroup string
@@ -130,7 +130,7 @@ func (g *guest) until(what string, is func() bool) {
 	}
 }
 
-// end has it check all its memory.
+// end makes the guest check all its memory.
 func (g *guest) end() {
 	g.t.Helper()
 	require.NoError(g.t, os.WriteFile(filepath.Join(g.dir, "end"), nil, 0o600))
@@ -138,7 +138,7 @@ func (g *guest) end() {
 	require.Contains(g.t, g.said(), "right")
 }
 
-// dump brings the guest's memory into a store, as a move does, and all else into images. The guest is dead then.
+// dump sends the guest's memory to a store, as a move does, and dumps the rest to images. This kills the guest.
 func (g *guest) dump() setting {
 	t := g.t
 	t.Helper()
@@ -175,7 +175,7 @@ func (g *guest) dump() setting {
 	return set
 }
 
-// restore starts it again from the images, and with a pager for its memory.
+// restore restores the guest from the images, with a pager for its memory.
 func (g *guest) restore() {
 	require.NoError(g.t, os.WriteFile(g.cgroup+"/freezer.state", []byte("THAWED"), 0))
 	g.criu("restore", "--restore-detached", "--lazy-pages")
@@ -199,8 +199,8 @@ func (g *guest) criu(args ...string) {
 	g.t.Logf("criu %s: %v", args[0], time.Since(start))
 }
 
-// TestRestoresWithCRIU dumps a process that forks, discards and moves memory all the time, restores it with its memory missing, and
-// kills pager and keeper while that comes.
+// TestRestoresWithCRIU dumps a process that constantly forks, discards and remaps memory. It restores it lazily and kills the
+// pager and the watchdog while the pages are filled in.
 func TestRestoresWithCRIU(t *testing.T) {
 	g := startGuest(t, 16384)
 	nap(moment(300 * time.Millisecond))

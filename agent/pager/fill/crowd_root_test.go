@@ -32,7 +32,7 @@ func TestHugePages(t *testing.T) {
 	v.end()
 }
 
-// TestFaultsAndRate shows how long faults take while other pages are filled in, and how fast those are.
+// TestFaultsAndRate measures the fault latency during background filling, and the filling rate.
 func TestFaultsAndRate(t *testing.T) {
 	const pages = 1 << 30 / pager.PageSize
 	for _, kind := range []string{"touch", "burst"} {

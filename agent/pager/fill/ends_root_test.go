@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// TestSaysThatMemoryIsLost kills both at once: what is missing reads as zeros then, which nobody may take for a success.
+// TestSaysThatMemoryIsLost kills the pager and the watchdog together. Missing pages then read as zeros, which must be reported.
 func TestSaysThatMemoryIsLost(t *testing.T) {
 	v := startVictim(t, "idle", 1000)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -38,7 +38,7 @@ func TestSaysThatMemoryIsLost(t *testing.T) {
 	require.Error(t, v.cmd.Wait(), "the test can't tell zeros from what should be there")
 }
 
-// TestKeeperIsReplaced kills one keeper after the other.
+// TestKeeperIsReplaced kills several watchdogs in turn.
 func TestKeeperIsReplaced(t *testing.T) {
 	v := startVictim(t, "idle", 1000)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -58,7 +58,7 @@ func TestKeeperIsReplaced(t *testing.T) {
 	v.end()
 }
 
-// TestGivesUpWhatAlwaysKillsIt kills pagers before they have done anything: the descriptors stay, and it is said.
+// TestGivesUpWhatAlwaysKillsIt kills pagers before they make progress. The descriptors stay open and the failure is reported.
 func TestGivesUpWhatAlwaysKillsIt(t *testing.T) {
 	v := startVictim(t, "idle", 100)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -66,7 +66,7 @@ func TestGivesUpWhatAlwaysKillsIt(t *testing.T) {
 	v.restore(set.work)
 	g := progress(t, p)
 	killed := 0
-	for ; g.Failed == ""; killed++ { // one that has lived for a second, on a busy machine, doesn't count
+	for ; g.Failed == ""; killed++ { // on a busy machine a pager may live for a second, which resets the count
 		require.Less(t, killed, 100*tooQuick)
 		require.NoError(t, unix.Kill(g.Pid, unix.SIGKILL))
 		g = successorOf(t, p, g)
@@ -77,7 +77,7 @@ func TestGivesUpWhatAlwaysKillsIt(t *testing.T) {
 	found, err := Open(t.Context(), p.dir)
 	require.ErrorIs(t, err, ErrLost, "so the agent ends the pod")
 	require.NotNil(t, found, "and this pager")
-	// Whoever needs a page waits, and doesn't read zeros.
+	// A thread that needs a page blocks instead of reading zeros.
 	require.NoError(t, v.in.Close())
 	ended := make(chan error, 1)
 	go func() { ended <- v.cmd.Wait() }()
@@ -90,7 +90,7 @@ func TestGivesUpWhatAlwaysKillsIt(t *testing.T) {
 	<-ended
 }
 
-// TestProcessesThatEnd has the pager find out that a process was killed.
+// TestProcessesThatEnd checks that the pager notices a killed process.
 func TestProcessesThatEnd(t *testing.T) {
 	v := startVictim(t, "idle", 5000)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -103,7 +103,8 @@ func TestProcessesThatEnd(t *testing.T) {
 	noViews(t, set.dir)
 }
 
-// TestHearsOfCRIUInPieces speaks as CRIU may: in pieces, of zombies, over several connections, of a container without processes.
+// TestHearsOfCRIUInPieces covers CRIU's protocol: split messages, zombies, several connections and a container without
+// processes.
 func TestHearsOfCRIUInPieces(t *testing.T) {
 	v := startVictim(t, "idle", 1000)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -120,7 +121,7 @@ func TestHearsOfCRIUInPieces(t *testing.T) {
 	require.NoError(t, p.Begin(t.Context()))
 	conn, err := net.Dial("unix", filepath.Join(other, restoreSocketName))
 	require.NoError(t, err)
-	require.NoError(t, conn.Close()) // one that says nothing
+	require.NoError(t, conn.Close()) // a connection that sends nothing
 	conn, err = net.Dial("unix", filepath.Join(other, restoreSocketName))
 	require.NoError(t, err)
 	zombie := int32(-7)
@@ -141,7 +142,7 @@ func TestHearsOfCRIUInPieces(t *testing.T) {
 	v.end()
 }
 
-// TestSaysWhyItCantStart is what an agent reads then.
+// TestSaysWhyItCantStart checks the error that the agent gets when a pager can't start.
 func TestSaysWhyItCantStart(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)

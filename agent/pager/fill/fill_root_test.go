@@ -17,7 +17,7 @@ func TestAnswersFaults(t *testing.T) {
 	set := newSetting(t, v.base, v.pages, v.pages)
 	p := startPager(t, set)
 	v.restore(set.work)
-	v.end() // which looks at all of it
+	v.end() // touches every page
 	g := progress(t, p)
 	require.Equal(t, 1, g.Restored)
 	require.Equal(t, v.pages/16*15, g.Filled)
@@ -54,7 +54,7 @@ func TestFillsInWhatNobodyAskedFor(t *testing.T) {
 	require.ErrorIs(t, err, ErrNone)
 }
 
-// TestFillsInAhead has a pod that is restored and not let run yet: it is given so much, and no more.
+// TestFillsInAhead checks that a pod that is restored but not resumed gets only Options.Ahead pages.
 func TestFillsInAhead(t *testing.T) {
 	const ahead = 1000
 	v := startVictim(t, "idle", 5000)

@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// To follow a fork takes room where the store is. There is none, but for what the pod has got already.
+// Handling a fork needs free space in the store. Here the only space that can be freed is that of pages the pod already has.
 func TestMakesRoomForAFork(t *testing.T) {
 	const present = punchEvery / 2
 	at := t.TempDir()

@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// successor waits until another process is the pager, with a keeper of its own.
+// successor waits until a new pager is running with its own watchdog.
 func successor(t *testing.T, p *Pager, than Progress) Progress {
 	t.Helper()
 	g := successorOf(t, p, than)
@@ -21,7 +21,7 @@ func successor(t *testing.T, p *Pager, than Progress) Progress {
 	return g
 }
 
-// successorOf is successor of one that may have failed.
+// successorOf is like successor, but the new pager may have failed.
 func successorOf(t *testing.T, p *Pager, than Progress) Progress {
 	t.Helper()
 	for deadline := time.Now().Add(within); ; nap(time.Millisecond) {
@@ -34,7 +34,7 @@ func successorOf(t *testing.T, p *Pager, than Progress) Progress {
 	}
 }
 
-// works waits until a pager has answered faults since: one that is killed again and again before it has done anything gives up.
+// works waits until the pager has served more faults. A pager gives up if it is repeatedly killed without progress.
 func works(t *testing.T, p *Pager, since Progress) Progress {
 	t.Helper()
 	for deadline := time.Now().Add(within); ; nap(time.Millisecond) {
@@ -70,7 +70,7 @@ func noViews(t *testing.T, dir string) {
 	}
 }
 
-// TestOutlivesItsKillings kills pager or keeper at random moments, of which some are while one takes over from another.
+// TestOutlivesItsKillings kills the pager or the watchdog at random times, including during a takeover.
 func TestOutlivesItsKillings(t *testing.T) {
 	v := startVictim(t, "churn", 16384)
 	set := newSetting(t, v.base, v.pages, v.pages)
@@ -93,7 +93,7 @@ func TestOutlivesItsKillings(t *testing.T) {
 		if rand.IntN(4) == 0 {
 			pid = g.Keeper
 		}
-		_ = unix.Kill(pid, unix.SIGKILL) // it may have ended, as all is done
+		_ = unix.Kill(pid, unix.SIGKILL) // it may have completed
 		g = successor(t, p, g)
 	}
 	t.Logf("%+v", g)
@@ -103,7 +103,7 @@ func TestOutlivesItsKillings(t *testing.T) {
 	noViews(t, set.dir)
 }
 
-// TestMovesThatFollowEachOther has two threads move memory while the pager is late.
+// TestMovesThatFollowEachOther has two threads remap memory while the pager lags behind.
 func TestMovesThatFollowEachOther(t *testing.T) {
 	v := startVictim(t, "chase", 4*block)
 	set := newSetting(t, v.base, v.pages, v.pages)

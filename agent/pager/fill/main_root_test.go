@@ -13,9 +13,9 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// The tests' binary is also the pager, and the process whose memory is missing.
+// The test binary also acts as the pager and as the restored process.
 func TestMain(m *testing.M) {
-	if err := unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0); err != nil { // as whoever has CRIU restore lazily must: agent/criu/hugepages.go
+	if err := unix.Prctl(unix.PR_SET_THP_DISABLE, 1, 0, 0, 0); err != nil { // required for a lazy restore; see agent/criu/hugepages.go
 		panic(err)
 	}
 	isolation.Main(m, "pager", func(role string) int {

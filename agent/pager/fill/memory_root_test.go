@@ -11,14 +11,14 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// memory is a part of a process that knows what must be in it. Each page is zeros or made of its tag.
+// memory is a region with known expected content. Each page is zero or derived from its tag.
 type memory struct {
 	base  unsafe.Pointer
 	tags  unsafe.Pointer // of the pages, one word each; 0 is zeros
 	pages int
 }
 
-// unmapped memory is nobody's yet.
+// newMemory maps a new region of the given number of pages.
 func newMemory(pages int) (*memory, error) {
 	base, err := unix.MmapPtr(-1, 0, nil, uintptr(pages)*pager.PageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS|unix.MAP_NORESERVE)
 	if err != nil {
@@ -34,7 +34,7 @@ func (m *memory) at(i int) unsafe.Pointer { return unsafe.Add(m.base, i*pager.Pa
 //go:nosplit
 func (m *memory) tag(i int) *uint64 { return (*uint64)(unsafe.Add(m.tags, i*8)) }
 
-// word is the word at place w of a page with that tag.
+// word returns word w of a page with the given tag.
 //
 //go:nosplit
 func word(tag uint64, w int) uint64 {
@@ -44,7 +44,7 @@ func word(tag uint64, w int) uint64 {
 	return (tag + uint64(w)) * 0x9e3779b97f4a7c15
 }
 
-// right says whether page i is what it must be.
+// right reports whether page i has the expected content.
 //
 //go:norace
 //go:nosplit
@@ -58,7 +58,7 @@ func (m *memory) right(i int) bool {
 	return true
 }
 
-// write makes the page what that tag says.
+// write fills page i according to tag.
 func (m *memory) write(i int, tag uint64) {
 	p := m.at(i)
 	for w := range pager.PageSize / 8 {
@@ -67,7 +67,7 @@ func (m *memory) write(i int, tag uint64) {
 	*m.tag(i) = tag
 }
 
-// fill is the content of a page with that tag.
+// content returns the content of a page with the given tag.
 func content(tag uint64) []byte {
 	page := make([]byte, pager.PageSize)
 	for w := range pager.PageSize / 8 {
@@ -110,7 +110,7 @@ func (m *memory) renew(i, pages int) unix.Errno {
 	return errno
 }
 
-// move moves pages over others, and has new memory where they were.
+// move remaps pages over others and maps new memory in their old place.
 //
 //go:norace
 //go:nosplit
@@ -130,7 +130,7 @@ func (m *memory) move(from, to, pages int, flags uintptr) unix.Errno {
 	return m.renew(from, pages)
 }
 
-// inChild forks and has the child check and change its memory, and fork again as often as deep says. Its exit code says how that went.
+// inChild forks a child that checks and changes its memory, and forks again up to deep times. Its exit code is the result.
 //
 //go:noinline
 //go:norace
@@ -171,7 +171,7 @@ func (m *memory) childhood(seed uint64, deep int) uintptr {
 	}
 }
 
-// childsDeed checks something, discards or moves something.
+// childsDeed checks, discards or remaps some pages.
 //
 //go:norace
 //go:nosplit
@@ -194,5 +194,5 @@ func (m *memory) childsDeed(seed uint64) uintptr {
 	return 0
 }
 
-// block is how many pages are moved at once: so no mapping ever ends within one.
+// block is the number of pages that are remapped together, so that no mapping ends within a block.
 const block = 8

@@ -11,8 +11,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/store"
 )
 
-// One thread frees pages 0 to 3, and another one moves page 8 to 1, as free and realloc do. Which is told of first no test can choose: so these
-// messages are made up.
+// One thread frees pages 0 to 3 and another remaps page 8 to 1, as free and realloc do. A test can't control the order of the
+// kernel's events, so these are synthetic.
 func TestUnmapThatIsToldLate(t *testing.T) {
 	const base = 1 << 32
 	at := func(page uint64) uint64 { return base + page*pager.PageSize }

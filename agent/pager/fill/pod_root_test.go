@@ -25,12 +25,12 @@ import (
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
-// within bounds whatever a test waits for.
+// within is the timeout of every wait in the tests.
 const within = time.Minute
 
 var victimSpace = pager.Space{Container: "app", Pid: victimPid}
 
-// victim is the process whose memory is missing, as the test sees it.
+// victim is the test's handle on the process whose memory is missing.
 type victim struct {
 	t     *testing.T
 	cmd   *exec.Cmd
@@ -71,7 +71,7 @@ func (v *victim) restore(work string) {
 	require.Equal(v.t, "restored", v.line())
 }
 
-// end has it check all its memory, and returns what it has said.
+// end makes the victim check all its memory, and returns its output.
 func (v *victim) end() []string {
 	v.t.Helper()
 	require.NoError(v.t, v.in.Close())
@@ -87,7 +87,7 @@ func (v *victim) end() []string {
 // setting is a store and a work directory.
 type setting struct{ dir, work string }
 
-// newSetting makes the store of a process of so many pages. Pages from absent on are known and have no content.
+// newSetting creates the store for a process of the given size. Pages from index absent on are listed without content.
 func newSetting(t *testing.T, base uint64, pages, absent int) setting {
 	t.Helper()
 	at, err := os.MkdirTemp("/run", "fill")
@@ -96,7 +96,7 @@ func newSetting(t *testing.T, base uint64, pages, absent int) setting {
 	return newSettingAt(t, at, base, pages, absent)
 }
 
-// newSettingAt is newSetting in a directory that is there.
+// newSettingAt is like newSetting in an existing directory.
 func newSettingAt(t *testing.T, at string, base uint64, pages, absent int) setting {
 	t.Helper()
 	set := setting{filepath.Join(at, "store"), filepath.Join(at, "work")}
@@ -141,7 +141,7 @@ func newSettingAt(t *testing.T, at string, base uint64, pages, absent int) setti
 		}
 		add(base+uint64(first)*pager.PageSize, first < absent, tags...)
 	}
-	add(1<<30, true, 1<<40) // what isn't lazy is in the store too
+	add(1<<30, true, 1<<40) // the store also holds pages that aren't lazy
 	require.NoError(t, e.Sum(sum))
 	require.NoError(t, e.Flush())
 	require.NoError(t, near.Close())
@@ -150,7 +150,7 @@ func newSettingAt(t *testing.T, at string, base uint64, pages, absent int) setti
 	return set
 }
 
-// startPager starts the pager of a test; at its end there is none.
+// startPager starts a pager and stops it when the test ends.
 func startPager(t *testing.T, set setting, flags ...string) *Pager {
 	t.Helper()
 	self, err := os.Executable()
@@ -187,11 +187,11 @@ func wait(t *testing.T, p *Pager) {
 	require.NoError(t, p.Wait(ctx))
 }
 
-// nap lets a moment pass.
+// nap sleeps for d.
 func nap(d time.Duration) {
 	t := unix.NsecToTimespec(int64(d))
 	_ = unix.Nanosleep(&t, nil)
 }
 
-// moment is a random one.
+// moment returns a random duration below most.
 func moment(most time.Duration) time.Duration { return time.Duration(rand.Int64N(int64(most))) }

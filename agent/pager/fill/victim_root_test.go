@@ -27,8 +27,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
-// runVictim is a process that stands for one that CRIU restores. It says where its memory is; told a work directory, it hands that
-// memory to the pager there as CRIU does, and does what its kind is until its input ends. Then it checks all of its memory.
+// runVictim imitates a process that CRIU restores. It prints the address of its memory, reads a work directory, and hands the
+// memory to the pager there as CRIU does. It runs the workload kind until its input ends, and then checks all its memory.
 func runVictim(kind, size string) error {
 	pages, err := strconv.Atoi(size)
 	if err != nil {
@@ -73,7 +73,7 @@ func runVictim(kind, size string) error {
 	return nil
 }
 
-// tagOf is what page i is at first. Every 16th is zeros.
+// tagOf returns the initial tag of page i. Every 16th page is zero.
 func tagOf(i int) uint64 {
 	if i%16 == 15 {
 		return 0
@@ -120,7 +120,7 @@ func (m *memory) idle(ended <-chan struct{}) error {
 	return nil
 }
 
-// fork has a child that ends at once, when it is told to.
+// fork waits for a signal and then forks a child that exits immediately.
 func (m *memory) fork(ended <-chan struct{}) error {
 	signalled := make(chan os.Signal, 1)
 	signal.Notify(signalled, unix.SIGUSR1)
@@ -146,8 +146,8 @@ func forkAndExit() (uintptr, unix.Errno) {
 	return pid, errno
 }
 
-// chase moves a block to where nothing is, and another one to its place at once, in two threads. The first move is told of before the second,
-// and that its old place is empty only afterwards.
+// chase remaps a block to a free range while a second thread remaps another block into its place. The first remap's unmap event
+// arrives after the second remap event.
 func (m *memory) chase(ended <-chan struct{}) error {
 	const first, second, free = 0, block, 2 * block
 	size := uintptr(block * pager.PageSize)
@@ -210,7 +210,7 @@ func (m *memory) churn(ended <-chan struct{}) error {
 			m.write(i, next)
 		case 2:
 			errno = m.advise(i, min(1+r.IntN(5), m.pages-i), unix.MADV_DONTNEED)
-		case 3: // may go on reading as it was until it is written
+		case 3: // may keep its old content until it is written
 			if errno = m.advise(i, 1, unix.MADV_FREE); errno == 0 {
 				m.write(i, next)
 			}
@@ -255,7 +255,7 @@ func reap(pid uintptr, options int) error {
 	return nil
 }
 
-// crowd is hundreds of threads that want the same pages at once, and then each others'.
+// crowd runs hundreds of threads that fault on the same pages at once, and then on each other's.
 func (m *memory) crowd(ended <-chan struct{}) error {
 	const threads = 200
 	var wg sync.WaitGroup
@@ -288,11 +288,11 @@ func (m *memory) crowd(ended <-chan struct{}) error {
 	return cmp.Or(errs...)
 }
 
-// touch measures how long it takes to be given a page, from behind, while others are filled in from the beginning.
+// touch measures fault latency from the end of the memory, while the pager fills it from the start.
 func (m *memory) touch(ended <-chan struct{}) error {
 	runtime.LockOSThread()
 	var took []time.Duration
-	var sum uint64 // or nothing would be read
+	var sum uint64 // keeps the reads from being optimized away
 	for i := m.pages - 1; i > 0; i -= 7 {
 		select {
 		case <-ended:
@@ -312,8 +312,7 @@ func (m *memory) touch(ended <-chan struct{}) error {
 	return nil
 }
 
-// burst measures how long it takes to be given thousands of pages that lie anywhere, one after the other: a program that goes on with what
-// has waited for it.
+// burst measures thousands of consecutive faults on random pages, like a program that processes its backlog.
 func (m *memory) burst(ended <-chan struct{}) error {
 	runtime.LockOSThread()
 	const pages = 4000

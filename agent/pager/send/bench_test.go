@@ -17,7 +17,7 @@ import (
 
 const gibibyte = 1 << 30
 
-// flat is one space with one mapping, all of it different pages that are made when they are read.
+// flat is one space with one mapping of distinct pages, which are generated when they are read.
 type flat struct {
 	pages   int
 	text    bool
@@ -78,7 +78,7 @@ func BenchmarkRound(b *testing.B) {
 	b.Run("fastLink", func(b *testing.B) { benchmarkRound(b, true, 10e9) })
 }
 
-// BenchmarkUnchanged is a round of a pod whose writes the kernel doesn't tell, and which hasn't written.
+// BenchmarkUnchanged measures a round for an idle pod without write tracking.
 func BenchmarkUnchanged(b *testing.B) {
 	f := newFlat(gibibyte/pager.PageSize, false)
 	f.exact = false
@@ -94,7 +94,7 @@ func BenchmarkUnchanged(b *testing.B) {
 	}
 }
 
-// BenchmarkFinal is the final transfer of 1 GiB of which 1,000 pages, here and there, were written.
+// BenchmarkFinal measures the final transfer of 1 GiB with 1,000 scattered dirty pages.
 func BenchmarkFinal(b *testing.B) {
 	for b.Loop() {
 		b.StopTimer()
@@ -152,8 +152,8 @@ func BenchmarkImage(b *testing.B) {
 	})
 }
 
-// TestTheTablesAreSmall holds what a sender remembers of different pages, 41 bytes each, to little more than 1 % of them, whatever part of its
-// tables is in use: the heap has other things too.
+// TestTheTablesAreSmall checks that the sender's 41 bytes per distinct page stay near 1 % of the memory, however full its
+// tables are. It allows for other data on the heap.
 func TestTheTablesAreSmall(t *testing.T) {
 	f := newFlat(16<<20/pager.PageSize, false)
 	s, err := send.New(f, io.Discard, send.Options{})
@@ -182,7 +182,7 @@ func TestTheTablesAreSmall(t *testing.T) {
 	runtime.KeepAlive(s)
 }
 
-// BenchmarkSmallImage is one of the hundreds that a pod of several processes has.
+// BenchmarkSmallImage sends a small image, of which a pod with several processes has hundreds.
 func BenchmarkSmallImage(b *testing.B) {
 	s, err := send.New(newFlat(1, false), io.Discard, send.Options{})
 	require.NoError(b, err)

@@ -13,10 +13,10 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// busy is a pod of one process, of whose memory clients overwrite a KiB at a time, anywhere, as time goes by.
+// busy is a single-process pod whose clients overwrite a random KiB at regular intervals.
 type busy struct {
 	memory  []byte
-	every   time.Duration // one is overwritten
+	every   time.Duration // interval between writes
 	next    time.Time
 	random  *rand.ChaCha8
 	at      *rand.Rand
@@ -33,7 +33,7 @@ func newBusy(size int, every time.Duration) *busy {
 	return b
 }
 
-// live does what was due until now.
+// live performs the writes that are due.
 func (b *busy) live() {
 	for ; !b.next.After(time.Now()); b.next = b.next.Add(b.every) {
 		at := b.at.IntN(len(b.memory) - 1<<10)
@@ -59,7 +59,7 @@ func (b *busy) Read(r pager.Run, into []byte) (int, error) {
 	return copy(into, b.memory[r.Start:r.End()]), nil
 }
 
-// link takes so many bytes a second.
+// link is a writer with a rate in bytes per second.
 type link float64
 
 func (l link) Write(b []byte) (int, error) {
@@ -67,8 +67,8 @@ func (l link) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestWhatIsOverwrittenCostsLittleMore overwrites 1,000 KiBs a second while the memory crosses 150 Mbit/s. How much that is beside the
-// memory depends on neither's size.
+// TestWhatIsOverwrittenCostsLittleMore overwrites 1,000 KiB blocks per second while the memory is sent at 150 Mbit/s. The
+// relative overhead doesn't depend on the memory's size.
 func TestWhatIsOverwrittenCostsLittleMore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 16 << 20

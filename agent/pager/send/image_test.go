@@ -12,7 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// sentImage is an image as it crossed.
+// sentImage is an image and its encoded stream.
 type sentImage struct {
 	content, stream []byte
 }
@@ -55,7 +55,7 @@ func TestImagesCrossAsReferencesToWhatTheTargetHas(t *testing.T) {
 	var before sentImage
 	m := move(t, p, 1, send.Options{}, func(s *send.Sender) {
 		before = sendImage(t, s, memory)
-		// What changes now has to stay out of the slots that images refer to.
+		// Later changes must not overwrite the slots that images refer to.
 		for range 500 {
 			p.mutate()
 		}
@@ -76,7 +76,7 @@ func TestImagesCrossAsReferencesToWhatTheTargetHas(t *testing.T) {
 	require.Less(t, len(images[5].stream), len(memory)*4/5)
 }
 
-// TestImagesRunBesideTheFinalTransfer sends one while Final goes on.
+// TestImagesRunBesideTheFinalTransfer sends an image while Final runs.
 func TestImagesRunBesideTheFinalTransfer(t *testing.T) {
 	seeds := uint64(5)
 	if testing.Short() {

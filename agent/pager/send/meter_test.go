@@ -12,10 +12,10 @@ type metered struct {
 	meter
 	link float64 // bytes a second
 	now  time.Time
-	dry  time.Time // when the link will have sent all
+	dry  time.Time // when the link will have sent everything
 }
 
-// round writes frames, each of which takes so long to make.
+// round writes frames that each take the given time to produce.
 func (c *metered) round(frames int, each time.Duration) {
 	const frame, buffered = 256 << 10, 2 << 20
 	takes := func(n float64) time.Duration { return time.Duration(n / c.link * float64(time.Second)) }
@@ -60,7 +60,7 @@ func TestMeterTellsWhatTheLinkCarries(t *testing.T) {
 
 func TestMeterTellsAtLeastWhatHasCrossed(t *testing.T) {
 	c := &metered{link: 1e9}
-	c.round(10, time.Second) // little but zeros
+	c.round(10, time.Second) // mostly zeros
 	c.round(60, 10*time.Millisecond)
 	require.InEpsilon(t, 100*256<<10, c.rate(), 0.2)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// slow takes 10 ms for whatever it is given, and a minute more for what begins with 1.
+// slow takes 10 ms per write, plus a minute if the data begins with 1.
 type slow struct{}
 
 func (slow) Write(b []byte) (int, error) {
@@ -36,7 +36,7 @@ func TestTheRateOfTheLinkIsKeptAcrossRounds(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, o.stop())
 			cancel(nil)
-			time.Sleep(time.Minute) // isn't the link's
+			time.Sleep(time.Minute) // idle time doesn't count against the link
 			require.InDelta(t, 100*frame, o.meter.rate(), 1, "after a round of %d frames", frames)
 		}
 		require.EqualValues(t, 61*frame+3, o.taken.Load())

@@ -22,11 +22,11 @@ type pod struct {
 	mu       sync.Mutex
 	rng      *rand.Rand
 	exact    bool // its scans know what was written
-	restless bool // it writes while it is read
+	restless bool // it writes while it is being read
 	frozen   bool
 	spaces   map[pager.Space]pages
 	written  map[pager.Space]map[uint64]bool // since the last scan
-	seen     map[pager.Space]map[uint64]bool // there at the last scan
+	seen     map[pager.Space]map[uint64]bool // present at the last scan
 	ended    map[pager.Space]bool            // since the last scan
 	hidden   map[pager.Space]map[uint64]bool // can't be read for a while
 	reads    int
@@ -118,7 +118,7 @@ func (p *pod) step() {
 			}
 			p.begin(child, of)
 		}
-	case kind < 8: // ends
+	case kind < 8: // exits
 		if len(p.spaces) > 2 {
 			delete(p.spaces, s)
 			delete(p.written, s)
@@ -130,9 +130,9 @@ func (p *pod) step() {
 		}
 	case kind < 16:
 		p.write(s, n, make([]byte, pager.PageSize))
-	case kind < 20: // writes what is there already
+	case kind < 20: // rewrites the same content
 		p.write(s, n, p.spaces[s][n])
-	case kind < 23 && p.exact: // hides pages for as long as until the next scan
+	case kind < 23 && p.exact: // hides a page until the next scan
 		p.hidden[s][n] = true
 	case kind < 35:
 		p.write(s, n, p.content())
@@ -154,7 +154,7 @@ func (p *pod) write(s pager.Space, n uint64, content []byte) {
 	p.written[s][n] = true
 }
 
-// content is zero, one of a few, text or random.
+// content returns a page that is zero, one of a few fixed pages, text or random.
 func (p *pod) content() []byte {
 	b := make([]byte, pager.PageSize)
 	switch p.rng.IntN(5) {
@@ -212,7 +212,7 @@ func (p *pod) Scan(context.Context) (pager.Scan, error) {
 	return scan, nil
 }
 
-// Read reads as the kernel does: page by page, while others write. What was hidden shows again at some time.
+// Read reads page by page during concurrent writes, as the kernel does. Hidden pages reappear later.
 func (p *pod) Read(r pager.Run, into []byte) (int, error) {
 	done := 0
 	for ; done < r.Pages; done++ {

@@ -15,7 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// move sends a pod's memory in rounds, with changes between and during them, and returns what the target makes of it.
+// move sends a pod's memory in rounds, with changes between and during them, and returns the resulting target.
 func move(t *testing.T, p *pod, rounds int, o send.Options, last func(*send.Sender)) *target {
 	t.Helper()
 	m := newTarget()
@@ -23,7 +23,7 @@ func move(t *testing.T, p *pod, rounds int, o send.Options, last func(*send.Send
 	return m
 }
 
-// moveTo is move to a target that may have something already.
+// moveTo is like move with a target that may already have pages.
 func moveTo(t *testing.T, m *target, p *pod, rounds int, o send.Options, last func(*send.Sender)) {
 	t.Helper()
 	read, write := io.Pipe()
@@ -76,7 +76,7 @@ func requireEqual(t *testing.T, p *pod, m *target) {
 	}
 }
 
-// forgetful is a pod whose scans count pages that they don't give.
+// forgetful is a pod whose scans count pages that they don't report.
 type forgetful struct{ *pod }
 
 func (f forgetful) Scan(ctx context.Context) (pager.Scan, error) {
@@ -122,7 +122,7 @@ func TestTheTargetHasTheMemoryOfTheFreeze(t *testing.T) {
 	}
 }
 
-// What a process knows of the target another one can go on with.
+// A second process can continue from the first one's Known.
 func TestAnotherProcessGoesOn(t *testing.T) {
 	for seed := range uint64(2) {
 		p, m := newPod(seed, true), newTarget()
@@ -149,7 +149,7 @@ func TestAnotherProcessGoesOn(t *testing.T) {
 		for s, of := range p.spaces {
 			require.Equal(t, len(of), there[s])
 		}
-		p.frozen, p.exact = false, false // whoever looks at the pod anew can't tell what was written
+		p.frozen, p.exact = false, false // a new reader can't tell what was written
 		moveTo(t, m, p, 1, send.Options{Known: known}, func(s *send.Sender) {
 			p.frozen = true
 			_, _, err := s.Final(t.Context())
@@ -214,7 +214,7 @@ func TestARoundEndsWithItsContext(t *testing.T) {
 	for range 400 {
 		p.mutate()
 	}
-	ours, theirs := net.Pipe() // has deadlines, and takes nothing that nobody reads
+	ours, theirs := net.Pipe() // supports deadlines, and blocks until the data is read
 	defer ours.Close()
 	defer theirs.Close()
 	s, err := send.New(p, ours, send.Options{})
@@ -271,7 +271,7 @@ func TestAPageThatIsNotThereThoughThePodStandsStillFailsTheMove(t *testing.T) {
 	require.ErrorContains(t, err, "isn't there, though the pod stands still")
 }
 
-// vanishing is a pod that has no page of those that its scan names.
+// vanishing is a pod whose scanned pages can't be read.
 type vanishing struct{ *pod }
 
 func (vanishing) Read(pager.Run, []byte) (int, error) { return 0, nil }

@@ -12,8 +12,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// TestSlotsAreWhatAMapWouldSay does random things to slots and to maps. All hashes begin their search at few places, and many
-// have the same tag, so that rows of them are long.
+// TestSlotsAreWhatAMapWouldSay compares slots with maps under random operations. The hashes share few start positions and tags,
+// so that probe sequences are long.
 func TestSlotsAreWhatAMapWouldSay(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	hash := func(n uint64) (h batch.Hash) {
@@ -22,12 +22,12 @@ func TestSlotsAreWhatAMapWouldSay(t *testing.T) {
 		return h
 	}
 	s := newSlots(hash(0), 5000)
-	has, count := map[uint64]pager.Slot{}, make([]int, 5000) // content: slot; slot: pages
+	has, count := map[uint64]pager.Slot{}, make([]int, 5000) // slot by content; page count by slot
 	content := map[pager.Slot]uint64{}
 	peak := 0
 	for step := range 20000 {
 		n := 1 + rng.Uint64N(1000)
-		if step > 14000 { // less and less, and rebuilt in place
+		if step > 14000 { // the index shrinks and is rebuilt in place
 			n = 1 + rng.Uint64N(200)
 		}
 		x, found := s.find(hash(n))
@@ -69,7 +69,7 @@ func TestSlotsAreWhatAMapWouldSay(t *testing.T) {
 	}
 }
 
-// It has an entry for every page of a pod: there must not be two of it for a while.
+// The index has an entry for every page of a pod, so a rebuild must not need a second copy.
 func TestIndexMakesRoomInPlace(t *testing.T) {
 	const pages = 10_000
 	hasher, page := batch.NewHasher(1), make([]byte, pager.PageSize)

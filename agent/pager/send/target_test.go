@@ -10,15 +10,15 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// target is a model of the other end: what a store makes of a stream.
+// target is a model of the store that receives a stream.
 type target struct {
 	slots   map[pager.Slot][]byte
 	absent  map[pager.Slot]bool
 	table   map[pager.Space]map[uint64]pager.Slot
 	refs    map[pager.Slot]int
-	highest pager.Slot // that was ever given out
-	live    int        // slots that pages have
-	peak    int        // most that ever were live
+	highest pager.Slot // highest slot ever used
+	live    int        // slots in use
+	peak    int        // maximum of live
 	sums    int
 	frames  func() uint64
 	hasher  batch.Hasher
@@ -30,7 +30,7 @@ func newTarget() *target {
 	}
 }
 
-// receive reads a stream until its end. What it had before counts.
+// receive applies a stream on top of the target's current state.
 func (m *target) receive(r io.Reader) error {
 	d, err := batch.NewDecoder(r, 1<<20)
 	if err != nil {
@@ -78,7 +78,7 @@ func (m *target) do(op batch.Op) error {
 			delete(m.absent, x)
 		case batch.Delta:
 			page := make([]byte, pager.PageSize)
-			copy(page, m.slots[op.Base]) // that of zeros has none
+			copy(page, m.slots[op.Base]) // the zero slot has no content
 			if err := batch.Apply(page, op.Content); err != nil {
 				return err
 			}
@@ -145,7 +145,7 @@ func (m *target) sum() (sum batch.Sum) {
 	return sum
 }
 
-// image puts an image together.
+// image reassembles an image.
 func (m *target) image(r io.Reader) (content []byte, after uint64, size int64, digest []byte, err error) {
 	d, err := batch.NewDecoder(r, 1<<20)
 	if err != nil {

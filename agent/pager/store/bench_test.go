@@ -62,7 +62,7 @@ func BenchmarkReceive(b *testing.B) {
 	}
 }
 
-// shapes are ways in which pages may lie: the slot of page i, of n, and its place in the address space.
+// shapes are page layouts: the slot of each of n pages, and its position in the address space.
 var shapes = []struct {
 	name  string
 	order func(rng *rand.Rand, n int) []int
@@ -82,7 +82,7 @@ func inOrder(_ *rand.Rand, n int) []int {
 	return order
 }
 
-// big is a store with n pages, whose contents are left out: their hashes are made up.
+// big returns a store of n pages with fake hashes and no content.
 func big(b *testing.B, n int, order []int, place func(i int) int) *Store {
 	s := inMemory(b, 8*gib)
 	require.NoError(b, s.vacate(run(web, 0, 1), pager.Slot(n)))
@@ -97,7 +97,7 @@ func big(b *testing.B, n int, order []int, place func(i int) int) *Store {
 	return s
 }
 
-// processor is the processor time that the program has used: on a busy machine the figure to go by.
+// processor returns the CPU time used so far, which is more reliable than wall time on a busy machine.
 func processor(b *testing.B) time.Duration {
 	var u unix.Rusage
 	require.NoError(b, unix.Getrusage(unix.RUSAGE_SELF, &u))
@@ -162,7 +162,7 @@ func BenchmarkSealed(b *testing.B) {
 	}
 }
 
-// heap is what the program holds in memory.
+// heap returns the size of the live heap.
 func heap() int64 {
 	runtime.GC()
 	var m runtime.MemStats

@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// small is a directory on a tmpfs of so many bytes.
+// small returns a directory on a tmpfs of the given size.
 func small(t *testing.T, bytes string) string {
 	dir := t.TempDir()
 	require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+bytes), "this test needs root: sudo go test -tags root")
@@ -25,7 +25,7 @@ func small(t *testing.T, bytes string) string {
 	return dir
 }
 
-// TestFileSystemThatIsFull fills a small tmpfs at each of the things that a store does. Each is an error, never a signal.
+// TestFileSystemThatIsFull runs out of space in each of a store's operations. The result must be an error, never a signal.
 func TestFileSystemThatIsFull(t *testing.T) {
 	dir := small(t, "1m")
 	s, err := Create(filepath.Join(dir, "store"), 64*mib)
@@ -39,7 +39,7 @@ func TestFileSystemThatIsFull(t *testing.T) {
 	require.NoError(t, s.Close())
 	require.NoError(t, Remove(s.dir))
 
-	// The contents have room, what comes with the seal hasn't. Where that has room too, what comes after it hasn't.
+	// The contents fit, but the files of the seal don't. With fewer pages those fit too, and later operations fail.
 	sealed := 0
 	for pages := 256; pages > 200; pages-- {
 		s, err := Create(filepath.Join(dir, "store"), 64*mib)

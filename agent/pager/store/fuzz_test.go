@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// FuzzReceive feeds a store with anything. The seal of a frame is put right, so that what is behind it is reached too.
+// FuzzReceive feeds a store arbitrary input. It fixes the frames' checksums, so that the code behind that check is reached.
 func FuzzReceive(f *testing.F) {
 	f.Add(wire(f, func(e *batch.Encoder) error {
 		return errors.Join(e.Pages(run(web, 0x1000, 2), 1, append(page('a'), page('c')...)), e.Refs(run(db, 0, 2), 1),
@@ -55,7 +55,7 @@ func FuzzReceive(f *testing.F) {
 	})
 }
 
-// reseal puts the checksums of all frames right.
+// reseal recomputes the checksums of all frames.
 func reseal(stream []byte) {
 	const preamble, head = 16, 24
 	for at, frame := preamble, uint64(0); at+head <= len(stream); frame++ {

@@ -45,12 +45,12 @@ func TestSharedHugePagesAreReadyWhenTheyAreSealed(t *testing.T) {
 	}
 }
 
-// It is an error, not a signal. No host has pages of a GiB to spare unless it was booted so.
+// Running out of huge pages is an error, not a signal. A host has no spare 1 GiB pages unless it was booted with them.
 func TestHostWithoutHugePages(t *testing.T) {
 	m := newShared(Places{})
 	defer m.Close()
 	f, err := m.begin(pager.Shared("buffers", 42).Sized(1 << 30))
-	if err == nil { // or it doesn't know them at all
+	if err == nil { // otherwise the kernel doesn't support this size
 		for at := int64(0); err == nil && at < 64<<30; at += 1 << 30 {
 			_, err = f.WriteAt(page('a'), at)
 		}

@@ -13,12 +13,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestKilledWhileItSeals kills a process with SIGKILL in the middle of its first seal, and of a later one. Either there is a store
-// that is right, or there is none.
+// TestKilledWhileItSeals sends SIGKILL to a process during its first seal and during a later one. The store must be either
+// valid or missing.
 func TestKilledWhileItSeals(t *testing.T) {
 	every := 1
 	if testing.Short() {
-		every = 5 // of the kinds that a fourth of the rounds are, each
+		every = 5 // still covers each of the four kinds of round
 	}
 	for round := 0; round < 16; round += every {
 		dir := filepath.Join(t.TempDir(), "store")
@@ -32,7 +32,7 @@ func TestKilledWhileItSeals(t *testing.T) {
 		for range 1 + round%4 {
 			require.True(t, lines.Scan())
 		}
-		if round%4 == 0 { // when a file of the first seal is there
+		if round%4 == 0 { // kill once a file of the first seal exists
 			name := []string{goneFile, presentFile, tableFile + newSuffix, tableFile}[round/4]
 			for !exists(dir, name) && !exists(dir, tableFile) {
 				runtime.Gosched()

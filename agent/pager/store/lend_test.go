@@ -89,7 +89,7 @@ func TestStoreThatIsLentAgainOwesAll(t *testing.T) {
 	require.ErrorIs(t, Lend(filepath.Join(o.dir, "none")), os.ErrNotExist)
 }
 
-// Who looks at a store while it is lent sees what one that is killed there would leave.
+// A concurrent reader sees the same states that an interrupted Lend would leave.
 func TestStoreThatIsBeingLentHasNotOutlivedItsHost(t *testing.T) {
 	o := sparse(t)
 	require.NoError(t, o.Close())

@@ -11,7 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// sealing, in the environment of the test's own program, makes it seal a store in that directory again and again.
+// sealing is the environment variable that makes the test binary seal a store in the given directory repeatedly.
 const sealing = "DROVER_TEST_SEALING"
 
 func TestMain(m *testing.M) {
@@ -47,7 +47,7 @@ func sealForEver(dir string) error {
 	}
 }
 
-// much is how many pages a store that is killed knows: enough for its table to be written in many pieces.
+// much is the number of pages in the killed store, enough for its table to be written in many pieces.
 const much = 100_000
 
 func writeMuch(e *batch.Encoder) error {

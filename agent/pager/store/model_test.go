@@ -13,15 +13,15 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// model is a pod's memory and what its source has told of it, as simply as can be: a page is a number, from which its content
-// follows, 0 being zeros.
+// model is a minimal model of a pod's memory and of what the source has sent. A page is a number that determines its content; 0
+// is zeros.
 type model struct {
 	rng    *rand.Rand
 	src    *source
 	pages  map[pager.Space]map[uint64]uint64
 	slotOf map[uint64]pager.Slot // of a content
 	holds  map[pager.Slot]uint64
-	refs   map[uint64]int // pages that have a content
+	refs   map[uint64]int // number of pages with each content
 	free   []pager.Slot
 	next   pager.Slot
 }
@@ -30,7 +30,7 @@ func newModel(rng *rand.Rand, src *source) *model {
 	return &model{rng: rng, src: src, pages: map[pager.Space]map[uint64]uint64{}, slotOf: map[uint64]pager.Slot{}, holds: map[pager.Slot]uint64{}, refs: map[uint64]int{}, next: 1}
 }
 
-// contentOf is the page that a number stands for. Those that differ only in the low byte differ only in their first bytes.
+// contentOf returns the page for a number. Numbers that differ only in the low byte give pages that differ only at the start.
 func contentOf(n uint64) []byte {
 	b := make([]byte, pager.PageSize)
 	binary.LittleEndian.PutUint64(b, n>>8)
@@ -41,7 +41,7 @@ func contentOf(n uint64) []byte {
 	return b
 }
 
-// put makes a page have a content, in the model and, by what a source would send, in the store.
+// put sets a page's content in the model and sends the change to the store as a source would.
 func (m *model) put(s pager.Space, addr, n uint64) {
 	t := m.src.t
 	old, known := m.pages[s][addr]
@@ -68,7 +68,7 @@ func (m *model) put(s pager.Space, addr, n uint64) {
 		m.next++
 	}
 	base, isThere := m.slotOf[old], m.refs[old] > 0
-	if known && old != 0 && !isThere { // its slot was given up just now, perhaps to this page
+	if known && old != 0 && !isThere { // its slot was just freed, and perhaps reused for this page
 		for s, c := range m.holds {
 			if c == old {
 				base, isThere = s, true
@@ -100,11 +100,11 @@ func (m *model) forget(s pager.Space, addr uint64) {
 	}
 }
 
-// step does one thing that may happen in a pod.
+// step applies one random change to the pod.
 func (m *model) step(spaces []pager.Space) {
 	t, rng := m.src.t, m.rng
 	s := spaces[rng.IntN(len(spaces))]
-	// Addresses in three places, one of them near the end of what there may be.
+	// Use three address ranges, one of them near the highest address.
 	base := []uint64{0, 0x7f00_0000_0000, batch.MaxAddress - 400*pager.PageSize}[rng.IntN(3)]
 	page := rng.IntN(300)
 	addr := base + uint64(page)*pager.PageSize
@@ -123,7 +123,7 @@ func (m *model) step(spaces []pager.Space) {
 	case p < 97:
 		pages := 1 + rng.IntN(100)
 		if rng.IntN(4) == 0 {
-			pages = int(min((batch.MaxAddress-addr)/pager.PageSize, 4*batch.MaxRun)) // more is said in pieces
+			pages = int(min((batch.MaxAddress-addr)/pager.PageSize, 4*batch.MaxRun)) // a longer run is split
 		}
 		require.NoError(t, m.src.Freed(run(s, addr, pages)))
 		for a := range m.pages[s] {
@@ -157,7 +157,7 @@ func manySpaces(n int) []pager.Space {
 	return spaces
 }
 
-// agree compares a view with what it should owe.
+// agree compares a view with the expected pending pages.
 func agree(t testing.TB, o *Sealed, v *View, want map[uint64]uint64) {
 	t.Helper()
 	got := 0

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/batch"
 )
 
-// wire is a stream that was written beforehand.
+// wire returns an encoded stream.
 func wire(t testing.TB, write func(*batch.Encoder) error) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -88,7 +88,7 @@ func TestLimitIsToldBeforeAnythingIsWritten(t *testing.T) {
 func TestStreamThatEndsEarly(t *testing.T) {
 	stream := wire(t, func(e *batch.Encoder) error { return e.Pages(run(web, 0, 4), 1, bytes.Repeat(page('a'), 4)) })
 	for n := 0; n < len(stream); n += 1 + n/3 {
-		if n == 16 { // between two frames: an end like another
+		if n == 16 { // between two frames, which is a valid end
 			continue
 		}
 		s := newStore(t, mib)
@@ -122,7 +122,7 @@ func TestSumThatDiffers(t *testing.T) {
 	}
 }
 
-// TestAChangeThatThePatchLacksIsNoticed has a source take a block for unchanged that isn't, as it does when the block's hashes collide.
+// TestAChangeThatThePatchLacksIsNoticed omits a changed block from a patch, as a source would after a hash collision.
 func TestAChangeThatThePatchLacksIsNoticed(t *testing.T) {
 	now := page('a')
 	now[0], now[3000] = 'b', 'b'

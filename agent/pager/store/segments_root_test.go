@@ -25,7 +25,7 @@ func newIPC(t *testing.T) string {
 	return fmt.Sprintf("/proc/%d/ns/ipc", holder.Process.Pid)
 }
 
-// segmentsIn is what each segment of a namespace holds.
+// segmentsIn returns the content of each segment in a namespace.
 func segmentsIn(t *testing.T, ipc string) map[pager.Segment][]byte {
 	in, err := sysv.Open(ipc)
 	require.NoError(t, err)
@@ -45,7 +45,7 @@ func segmentsIn(t *testing.T, ipc string) map[pager.Segment][]byte {
 
 func TestSegmentsAreMadeInThePodsNamespace(t *testing.T) {
 	ended := pager.Segment{ID: 0, Key: -5, Size: pager.PageSize}
-	heir := pager.Segment{ID: 32771, Key: -5, Size: 2 * pager.PageSize} // comes while the other has its key
+	heir := pager.Segment{ID: 32771, Key: -5, Size: 2 * pager.PageSize} // arrives while the other still has the key
 	private := pager.Segment{ID: 7, Size: 3*pager.PageSize - 100}
 	want := map[pager.Segment][]byte{heir: append(page('b'), page(0)...), private: append(make([]byte, 2*pager.PageSize), page('c')...)}
 	for _, when := range []string{"before", "after", "again"} {
@@ -63,7 +63,7 @@ func TestSegmentsAreMadeInThePodsNamespace(t *testing.T) {
 			require.NoError(t, src.Sum(sum))
 			require.NoError(t, src.end())
 			o, m := sealed(t, s, sum), s.Shared()
-			if when == "again" { // by an agent after the one that has received them
+			if when == "again" { // as after an agent restart
 				require.NoError(t, m.Close())
 				var err error
 				m, err = o.Shared(at)

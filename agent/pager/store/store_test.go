@@ -58,7 +58,7 @@ func (s *source) sync() {
 	require.NoError(s.t, s.store.await(s.Frames()))
 }
 
-// end ends the stream as it should end, and returns what Receive says.
+// end ends the stream cleanly and returns the result of Receive.
 func (s *source) end() error {
 	require.NoError(s.t, s.Flush())
 	require.NoError(s.t, s.conn.Close())
@@ -169,7 +169,7 @@ func TestImageTakesPagesFromTheStore(t *testing.T) {
 
 func sha(b []byte) [32]byte { return sha256.Sum256(b) }
 
-// read is the content of a slot.
+// read returns the content of a slot.
 func read(t testing.TB, s *Sealed, slot pager.Slot) []byte {
 	t.Helper()
 	content := make([]byte, pager.PageSize)

@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// pod is the memory of a pod, as the sender reads it. Its pages are numbers as in a model.
+// pod is the memory of a pod as the sender reads it. Pages are numbers, as in model.
 type pod struct {
 	rng     *rand.Rand
 	pages   map[pager.Space]map[uint64]uint64
@@ -111,7 +111,7 @@ func (p *pod) live(steps int, spaces []pager.Space) {
 	}
 }
 
-// TestSenderAndStore moves memory that changes all the time, and images beside it, by the sender itself.
+// TestSenderAndStore uses the real sender to transfer constantly changing memory along with images.
 func TestSenderAndStore(t *testing.T) {
 	spaces := manySpaces(6)
 	seeds := uint64(6)
@@ -136,7 +136,7 @@ func TestSenderAndStore(t *testing.T) {
 		}
 		p.live(60, spaces)
 
-		var image []byte // as one of shared memory: some of it is what processes have
+		var image []byte // like an image of shared memory, with some pages that processes also have
 		for _, pages := range p.pages {
 			for _, n := range pages {
 				image = append(image, contentOf(n)...)
@@ -175,7 +175,7 @@ func TestSenderAndStore(t *testing.T) {
 	}
 }
 
-// pull gets what is absent, as an agent does after a resume.
+// pull fetches the absent pages, as an agent does after a resume.
 func pull(t *testing.T, o *Sealed, p *pod) {
 	for _, space := range o.Spaces() {
 		for {

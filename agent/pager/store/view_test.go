@@ -30,7 +30,7 @@ func TestViewsAreWhatTheModelIs(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 9))
 		spaces := manySpaces(5)
 		o, m := filled(t, rng, spaces, 120)
-		owed := map[int]map[uint64]uint64{} // by number of a view
+		owed := map[int]map[uint64]uint64{} // by view ID
 		for i, space := range o.Spaces() {
 			owed[i] = withoutZeros(m.pages[space])
 		}
@@ -59,7 +59,7 @@ func TestViewsAreWhatTheModelIs(t *testing.T) {
 			case p < 75:
 				event++
 				to := addr + uint64(rng.IntN(500))*pager.PageSize
-				if to < addr+size { // mremap refuses what overlaps
+				if to < addr+size { // mremap rejects overlapping ranges
 					to += size
 				}
 				require.NoError(t, v.Move(addr, to, pages, event))
@@ -87,7 +87,7 @@ func TestViewsAreWhatTheModelIs(t *testing.T) {
 				}
 			case p < 94:
 				require.NoError(t, o.Punch())
-			default: // the pager is killed, and another one goes on
+			default: // the pager is killed and replaced
 				o = open(t, o.dir)
 			}
 			for id, want := range owed {
@@ -168,7 +168,7 @@ func TestAbsentPagesArrive(t *testing.T) {
 	require.True(t, ok)
 	require.False(t, filler.Present(slot))
 
-	// What is there already stays, also if the source sends it again; what isn't known is left alone.
+	// Present pages are not overwritten, and unknown pages are ignored.
 	content := append(append(page('X'), page('b')...), append(page('c'), page('d')...)...)
 	require.NoError(t, agent.Put(web, 0x1000, content[:3*pager.PageSize]))
 	require.NoError(t, agent.Put(db, 0x1000, content))
@@ -177,7 +177,7 @@ func TestAbsentPagesArrive(t *testing.T) {
 	require.Equal(t, page('a'), read(t, filler, 1))
 	require.Equal(t, 1, filler.Absent())
 
-	// An agent that was restarted goes on.
+	// A restarted agent continues.
 	agent = open(t, agent.dir)
 	piece, ok = agent.View(web).nextAbsent(0, 64)
 	require.True(t, ok)

@@ -10,8 +10,8 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/send"
 )
 
-// A pod that goes on after each final transfer is sent in one stream after the other. A store that has begun with another one as a whole has
-// the same in the end.
+// A pod that resumes after each final transfer is sent in consecutive streams. A store that starts from another store's Whole
+// output ends up with the same content.
 func TestStreamsThatFollowEachOther(t *testing.T) {
 	spaces := manySpaces(4)
 	seeds := uint64(10)
