@@ -32,7 +32,7 @@ func stream(tb testing.TB, seed uint64, steps int) []byte {
 	return b.Bytes()
 }
 
-// Sizes in bytes of a stream's preamble and a frame's header.
+// preamble and header are the sizes in bytes of a stream preamble and a frame header.
 const preamble, header = 16, 24
 
 func TestAChangedByteIsAnError(t *testing.T) {

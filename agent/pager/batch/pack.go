@@ -41,7 +41,7 @@ type packer struct {
 	rate     float64 // measured compression speed in bytes per second; 0 until measured
 	passed   int     // frames skipped since the last measurement because the link is faster
 	misses   int     // consecutive full frames that were tried and didn't shrink
-	shunned  int     // number of upcoming full frames to skip
+	toSkip   int     // number of upcoming full frames to skip
 	now      func() time.Time
 	sample   []byte
 	tried    []byte
@@ -65,15 +65,15 @@ func (p *packer) pack(b, content []byte) ([]byte, byte) {
 	if len(content) < MaxContent { // the end of a round, or small changes
 		return p.try(b, content)
 	}
-	if p.shunned > 0 {
-		p.shunned--
+	if p.toSkip > 0 {
+		p.toSkip--
 		return append(b, content...), unpacked
 	}
 	b, packing := p.try(b, content)
 	if p.misses++; packing == packed {
 		p.misses = 0
 	}
-	p.shunned = min(p.misses/2, maxSkip)
+	p.toSkip = min(p.misses/2, maxSkip)
 	return b, packing
 }
 

@@ -67,7 +67,7 @@ func TestPackingGoesOnSoonAfterAStretchThatDoesNotShrink(t *testing.T) {
 	p, err := newPacker(nil)
 	require.NoError(t, err)
 	random, text := randomBytes(MaxContent), bytes.Repeat([]byte("drover, "), MaxContent/8)
-	for p.shunned < maxSkip {
+	for p.toSkip < maxSkip {
 		p.pack(nil, random)
 		require.Less(t, p.misses, 100)
 	}

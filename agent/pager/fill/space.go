@@ -30,13 +30,13 @@ type space struct {
 }
 
 // adopt records a space in the shared state and starts serving it.
-func (p *process) adopt(fd int, v *store.View, forkChild uint64) error {
+func (p *process) adopt(fd int, v *store.View, forkEvent uint64) error {
 	for i := range p.state.Spaces {
 		at := &p.state.Spaces[i]
 		if at.Used != 0 {
 			continue
 		}
-		at.Fd, at.View, at.Born = int32(fd), int32(v.ID()), forkChild
+		at.Fd, at.View, at.Born = int32(fd), int32(v.ID()), forkEvent
 		at.Used = 1
 		return p.serve(i)
 	}

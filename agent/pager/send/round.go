@@ -45,7 +45,7 @@ func (s *Sender) Round(ctx context.Context) (Round, error) {
 	})
 }
 
-// The index keeps 1/headroom spare capacity for the final transfer.
+// headroom sets the spare capacity of the index for the final transfer: 1/headroom of its entries.
 const headroom = 16
 
 // Final sends the changes since the last round and the table's checksum. The pod must be frozen.
