@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -120,7 +121,7 @@ func (m *mesh) try(site string, stdin []byte, args ...string) (string, error) {
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(stdin), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("on %s: %w: %s", site, err, &stderr)
+		return "", fmt.Errorf("%w: %s", err, &stderr)
 	}
 	return string(out), nil
 }
@@ -129,7 +130,7 @@ func (m *mesh) try(site string, stdin []byte, args ...string) (string, error) {
 func (m *mesh) feed(site string, stdin []byte, args ...string) string {
 	m.t.Helper()
 	out, err := m.try(site, stdin, args...)
-	require.NoError(m.t, err, "drover %v", args)
+	require.NoError(m.t, err, "drover %v on %s", args, site)
 	return out
 }
 
@@ -175,7 +176,8 @@ func (m *mesh) start(site string, b binary) {
 		require.NoError(t, err)
 		seen := map[string]string{}
 		for _, n := range nodes {
-			seen[n.Name] = string(n.State) + " " + n.Version
+			version, _, _ := strings.Cut(n.Version, "+level.") // the release shows how a newer node advertises its level
+			seen[n.Name] = string(n.State) + " " + version
 		}
 		require.Equal(t, want, seen, "as %s sees them", status.Node)
 	})

@@ -6,13 +6,18 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"os/exec"
+	"slices"
+	"strings"
 	"testing"
+	"unicode"
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
@@ -21,14 +26,14 @@ import (
 const archive = "/run/saved.tar.zst"
 
 // The release makes a mesh of three servers and a plain node. The nodes are upgraded one by one, and one goes back,
-// while a client counts in a Redis over one TCP connection.
+// while a client counts in a Redis over one TCP connection. At the end the mesh's feature level is raised.
 func TestRollingUpgrade(t *testing.T) {
 	old, current := openBinary(t, *oldPath), openBinary(t, *newPath)
 	require.NotEqual(t, old.version, current.version, "the test tells the two builds apart by their versions")
 	image, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, "redis-server")
 	require.NoError(t, err)
 	logging.Disable() // the Redis client logs each time that it may not open a second connection
-	m := newMesh(t, 4, current)
+	m := newMesh(t, 5, current)
 
 	m.step("the release makes the mesh, two pods and a checkpoint")
 	m.add("ams", old, "mesh", "init", "prod")
@@ -49,6 +54,7 @@ func TestRollingUpgrade(t *testing.T) {
 
 	m.step("the pod moves from old to new and from new to old, in each mode")
 	m.replace("fra", current)
+	m.requireUpgradeRefused("fra", "ams", "nyc", "sin")
 	for _, mode := range []string{"pre-copy", "stop-copy", "post-copy", "hybrid"} {
 		c.move("ams", "fra", mode)
 		c.move("fra", "ams", mode)
@@ -75,9 +81,48 @@ func TestRollingUpgrade(t *testing.T) {
 	m.replace("nyc", old)
 	c.requireAnswers()
 	c.move("nyc", "sin", "pre-copy")
+	m.requireUpgradeRefused("ams", "nyc")
+
+	m.step("the feature level rises once every node has the new version")
+	m.replace("nyc", current)
+	m.await(func(t *assert.CollectT, _ *api.Client, status api.Status) {
+		require.True(t, status.UpgradeAvailable, "as %s sees it", status.Node)
+		require.Zero(t, status.FeatureLevel, "it must not rise by itself")
+	})
+	m.run("sin", "mesh", "upgrade")
+	m.await(func(t *assert.CollectT, _ *api.Client, status api.Status) {
+		require.EqualValues(t, state.MaxFeatureLevel, status.FeatureLevel, "as %s sees it", status.Node)
+	})
+
+	m.step("the release can no longer join; the new version can, with the same token")
+	join := m.invite("ams")
+	m.install("syd", old)
+	_, err = m.try("syd", nil, join...)
+	require.ErrorContains(t, err, "node syd is too old")
+	m.add("syd", current, join...)
+	c.move("sin", "syd", "pre-copy")
 
 	c.requireNothingLost()
 	m.requireNoCrash()
+}
+
+// requireUpgradeRefused requires that drover mesh upgrade on a node is refused, and names exactly the old nodes.
+func (m *mesh) requireUpgradeRefused(on string, old ...string) {
+	m.t.Helper()
+	m.await(func(t *assert.CollectT, _ *api.Client, status api.Status) {
+		if !slices.Contains(old, status.Node) {
+			require.Equal(t, old, status.NodesToUpgrade, "as %s sees it", status.Node)
+		}
+	})
+	_, err := m.try(on, nil, "mesh", "upgrade")
+	var exit *exec.ExitError
+	require.ErrorAs(m.t, err, &exit)
+	require.Equal(m.t, 6, exit.ExitCode(), err)
+	words := strings.FieldsFunc(err.Error(), func(r rune) bool { return !unicode.IsLetter(r) })
+	for site := range m.members {
+		require.Equal(m.t, slices.Contains(old, site), slices.Contains(words, site), "whether it names %s: %v", site, err)
+	}
+	m.t.Logf("refused: %v", err)
 }
 
 // redis runs a command in a Redis pod on ams, once that listens, and requires the answer.
