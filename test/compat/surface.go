@@ -47,7 +47,7 @@ func describe(ctx context.Context, dir string) (*surface, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(scratch)
+	defer func() { _ = os.RemoveAll(scratch) }()
 	cli := binary(filepath.Join(scratch, "drover"))
 	build := exec.CommandContext(ctx, "go", "build", "-buildvcs=false", "-ldflags=-s -w", "-o", string(cli), "./cmd/drover")
 	build.Dir = dir
