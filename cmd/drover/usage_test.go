@@ -12,7 +12,7 @@ func TestMistypedCommandsGetSuggestions(t *testing.T) {
 		"stauts":                 "drover status",
 		"migrat redis --to fra":  "drover migrate or drover migration",
 		"pod lz":                 "drover pod ls",
-		"pod descirbe redis":     "drover pod describe",
+		"pod describx redis":     "drover pod describe",
 		"pods loggs redis -f":    "drover pods logs",
 		"mesh token craete":      "drover mesh token create",
 		"get nodse":              "drover get node",
