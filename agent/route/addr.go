@@ -27,8 +27,9 @@ func macOf(kind byte, addr netip.Addr) net.HardwareAddr {
 	return net.HardwareAddr{0x02, kind, a[0], a[1], a[2], a[3]}
 }
 
-// nodeIn is the address of a node in the network of dst. In IPv4 that is its underlay address. In IPv6 it has one in the network of
-// the pods that ends by it: what hosts send to pods, and of errors that they tell them, comes from there.
+// nodeIn returns a node's address in the network of dst. In IPv4 that is its underlay address. In IPv6 it is an address in the
+// pod network that ends with the underlay address. Hosts use it as the source of the packets and ICMP errors that they send to
+// pods.
 func nodeIn(dst, underlay netip.Addr) netip.Addr {
 	if dst.Is4() {
 		return underlay
@@ -39,8 +40,8 @@ func nodeIn(dst, underlay netip.Addr) netip.Addr {
 	return netip.AddrFrom16(six)
 }
 
-// nextHop is the neighbour that packets to dst go to. In IPv6 a node has a link-local address on the overlay: the kernel takes that
-// as a gateway whatever other routes there are.
+// nextHop returns the neighbour that packets to dst go to. In IPv6 it is the node's link-local address on the overlay, which
+// the kernel accepts as a gateway regardless of other routes.
 func nextHop(dst, via netip.Addr) netip.Addr {
 	if dst.Is4() || via.Is6() {
 		return via
@@ -54,8 +55,8 @@ func inIPv4(addr netip.Addr) netip.Addr {
 	return netip.AddrFrom4([4]byte(six[12:]))
 }
 
-// own is an address as a device gets it: that no other device has it is known, so nothing waits for the kernel to find out, and it
-// leads to no further addresses.
+// own returns addr in the form used to assign it to a device. The address is known to be unique, so duplicate address detection
+// is skipped. No prefix route is added.
 func own(addr netip.Addr) *netlink.Addr {
 	a := &netlink.Addr{IPNet: netOf(addr)}
 	if addr.Is6() {
@@ -64,15 +65,15 @@ func own(addr netip.Addr) *netlink.Addr {
 	return a
 }
 
-// give makes an address a device's, and returns when packets for it are taken.
-func give(h *netlink.Handle, link netlink.Link, addr netip.Addr) error {
+// assignAddr adds an address to a device and returns once the kernel accepts packets for it.
+func assignAddr(h *netlink.Handle, link netlink.Link, addr netip.Addr) error {
 	if err := h.AddrReplace(link, own(addr)); err != nil {
 		return err
 	}
 	return inUse(h, addr)
 }
 
-// inUse waits until packets for an address are taken. In IPv6 the kernel sees to that a moment after it has answered
+// inUse waits until the kernel accepts packets for an address. In IPv6 that happens shortly after the netlink reply
 // (net/ipv6/addrconf.c, addrconf_dad_work).
 func inUse(h *netlink.Handle, addr netip.Addr) error {
 	if addr.Is4() {
@@ -94,7 +95,7 @@ func familyOf(addr netip.Addr) int {
 	return netlink.FAMILY_V6
 }
 
-// everywhere is the network of all addresses of the same family.
+// everywhere returns the default route's destination for the family of addr.
 func everywhere(addr netip.Addr) *net.IPNet { return prefixOf(netip.PrefixFrom(addr, 0).Masked()) }
 
 // vethName is the name of a pod's host device: at most 15 bytes, as the kernel demands.
@@ -115,12 +116,12 @@ func addrOf(ip net.IP) netip.Addr {
 	return addr.Unmap()
 }
 
-// netOf is one address as a network, the form that netlink wants.
+// netOf returns addr as a single-address network, the form that netlink takes.
 func netOf(addr netip.Addr) *net.IPNet { return prefixOf(netip.PrefixFrom(addr, addr.BitLen())) }
 
 func prefixOf(p netip.Prefix) *net.IPNet {
 	return &net.IPNet{IP: ipOf(p.Addr()), Mask: net.CIDRMask(p.Bits(), p.Addr().BitLen())}
 }
 
-// DeviceOf is the name of a pod's device on the host's side, whether it is there or not.
+// DeviceOf returns the name of a pod's host-side device, whether or not the device exists.
 func DeviceOf(uid string) string { return vethName(uid) }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adopt reads back the places that an earlier Router made, and the pods that were sent on.
+// adopt reads back the endpoints that an earlier Router created, and the forwarding routes of pods that have left.
 func (r *Router) adopt(context.Context) error {
 	links, err := r.host.LinkList()
 	if err != nil {
@@ -26,7 +26,7 @@ func (r *Router) adopt(context.Context) error {
 		ep := &endpoint{uid: rec.uid, addrs: rec.addrs, device: attrs.Index, state: rec.state}
 		ep.path = filepath.Join(r.cfg.NamesDir, namePrefix+rec.uid)
 		if ep.ns, err = openNamespace(ep.path); errors.Is(err, os.ErrNotExist) {
-			continue // half made or half removed: PreparePod and RemovePod clear it
+			continue // partly created or removed: PreparePod and RemovePod clean it up
 		} else if err != nil {
 			return err
 		}

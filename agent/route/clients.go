@@ -14,24 +14,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clientsTable is what the kernel's packet filter has of this package.
+// clientsTable is this package's nftables table on the host.
 const clientsTable = "drover-clients"
 
-// clients is what the packet filter does for hosts outside the mesh.
+// clients is the packet filter configuration for hosts outside the mesh.
 type clients struct {
-	known bool // the table is there, and what follows is so
+	known bool // the table is installed and matches the fields below
 	cidr6 netip.Prefix
 	ports []published
-	again time.Time // when the ports are tried again, as they could not be set
+	again time.Time // when to retry the host ports, if installing them failed
 }
 
-// portsAgain is how long this host is left as it is that can't pass on host ports: nobody loads a module for them every ten seconds.
-const portsAgain = time.Minute
+// portsRetry is the retry interval on a host that cannot forward host ports, so that a kernel module load is not attempted
+// every ten seconds.
+const portsRetry = time.Minute
 
-// seeToClients gives packets of hosts outside the mesh this node's address if they have come to a host port of a pod, or begin something
-// with a pod and Config.Gateway says so. So the pod's answers come back here, wherever it is, and have the client's address again.
-// Pods run without.
-func (r *Router) seeToClients(x index) {
+// reconcileClients installs source NAT to this node's address for packets from outside the mesh. It applies to packets that
+// arrive at a host port and, with Config.Gateway, to new connections to a pod. The pod's replies then return to this node,
+// wherever the pod runs, and are translated back. Errors are only logged, because pods can run without these rules.
+func (r *Router) reconcileClients(x index) {
 	trouble := ""
 	if err := r.setClients(x); err != nil {
 		trouble = err.Error()
@@ -42,7 +43,7 @@ func (r *Router) seeToClients(x index) {
 	r.trouble = trouble
 }
 
-// setClients looks each time whether the table is there: who loads a host's own packet filter anew often flushes all others first.
+// setClients checks on every call that the table exists, because reloading a host's firewall often flushes the whole ruleset.
 func (r *Router) setClients(x index) error {
 	now := r.clients
 	next := clients{known: true, cidr6: x.cidr6, ports: x.ports}
@@ -57,8 +58,8 @@ func (r *Router) setClients(x index) error {
 	if err != nil && len(x.ports) == 0 {
 		return err
 	}
-	if err != nil { // nft_socket or nft_fib may be missing: it is a gateway all the same
-		next.again = time.Now().Add(portsAgain)
+	if err != nil { // nft_socket or nft_fib may be missing; the node can still be a gateway
+		next.again = time.Now().Add(portsRetry)
 		if other := r.addClients(x, nil); other != nil {
 			return errors.Join(err, other)
 		}
@@ -67,35 +68,35 @@ func (r *Router) setClients(x index) error {
 	return errors.Join(err, r.forgetFlows(now.ports, next.ports))
 }
 
-// Flushed tells flushed whenever somebody has removed a table of the host's packet filter, until ctx ends. Maybe it was this package's,
-// without which this node ends the connections of clients: then a Set can't wait.
+// Flushed signals on flushed whenever an nftables table is deleted on the host, until ctx ends. The caller should then call Set
+// at once: without this package's table, the node resets client connections.
 func (r *Router) Flushed(ctx context.Context, flushed chan<- struct{}) error {
 	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
 	if err != nil {
 		return fmt.Errorf("watching the packet filter: %w", err)
 	}
-	m := nftables.NewMonitor() // one for deletions alone never learns that a transaction is complete
+	m := nftables.NewMonitor() // a monitor of deletions only never sees a transaction complete
 	changes, err := conn.AddGenerationalMonitor(m)
 	if err != nil {
 		return fmt.Errorf("watching the packet filter: %w", err)
 	}
-	stop := context.AfterFunc(ctx, func() { _ = m.Close() }) // nobody is left to hear of an error
+	stop := context.AfterFunc(ctx, func() { _ = m.Close() }) // no caller is left to take an error
 	defer stop()
-	tell := func() {
+	notify := func() {
 		select {
 		case flushed <- struct{}{}:
-		default: // it knows
+		default: // a signal is already pending
 		}
 	}
 	for c := range changes {
 		if slices.ContainsFunc(c.Changes, func(e *nftables.MonitorEvent) bool { return e.Type == nftables.MonitorEventTypeDelTable }) {
-			tell()
+			notify()
 		}
 	}
 	if ctx.Err() != nil {
 		return nil
 	}
-	tell() // there may have been more changes than the kernel could tell of
+	notify() // the kernel may have dropped events
 	return errors.New("watching the packet filter: the kernel tells nothing any more")
 }
 
@@ -108,7 +109,7 @@ func (r *Router) hasClients() (bool, error) {
 	return slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == clientsTable }), err
 }
 
-// filter is a change of the table, all at once.
+// filter is one atomic change to an nftables table.
 type filter struct {
 	conn  *nftables.Conn
 	table *nftables.Table
@@ -124,8 +125,8 @@ func (f filter) rule(c *nftables.Chain, parts ...[]expr.Any) {
 	f.conn.AddRule(&nftables.Rule{Table: f.table, Chain: c, Exprs: slices.Concat(parts...)})
 }
 
-// addClients makes the table. For each network of pods it has this, where NODE is this node's address in it, and FLAGS stands for
-// tcp flags & (fin|syn|rst|ack), and for host ports what [Router.addHostPorts] says:
+// addClients creates the table. It has the rules below for each pod network, and those of [Router.addHostPorts]. NODE is this
+// node's address in that network, and FLAGS stands for tcp flags & (fin|syn|rst|ack).
 //
 //	chain clients { type nat hook postrouting priority srcnat - 1
 //	  iifname != "drover-vx" ip saddr != PODS ip daddr PODS FLAGS == syn snat to NODE
@@ -141,16 +142,19 @@ func (f filter) rule(c *nftables.Chain, parts ...[]expr.Any) {
 //	  ip saddr PODS tcp ct state invalid drop
 //	}
 //
-// clients has these rules on a gateway alone. It comes before a host's own masquerade, by which connections end when their way out
-// changes. What pods have asked for has other flags, or comes to a port that the kernel has chosen.
+// Only a gateway has these rules in "clients". The chain runs before the host's own masquerade rule, which would end
+// connections when their outgoing device changes. Replies to pods' own requests do not match: they have other TCP flags, or go
+// to an ephemeral port.
 //
-// What was sent on to a pod that comes here is seen again. Nothing but answers to clients leaves the overlay for elsewhere. And an
-// answer so late that it isn't translated any more comes to this node, which would end the connection.
+// "again" skips tracking for packets that this node sent to a pod and that return because the pod is moving here. "answers"
+// lets only replies to clients leave the overlay for other networks. "strays" drops replies that are too late to be translated:
+// they would be delivered to this node, which would reset the connection.
 //
-// Where no client gets this node's address answers alone has a rule, which drops all. So nothing has the kernel track connections.
+// If no client is translated, the only rule is one in "answers" that drops everything leaving the overlay, so connection
+// tracking stays off.
 //
-// With VXLAN alone this is there too, where PORT is the overlay's: what a pod sends there would count as another node's packet, here or
-// where it comes to by this node's address.
+// With VXLAN and no tunnels, the table also has the rules below, where PORT is the overlay's port. Without them, a packet that
+// a pod sends to that port would pass as a node's packet, either here or on a node that it reaches with this node's address.
 //
 //	chain forged { type filter hook input priority filter
 //	  iifname { "drv*", "drover-vx" } udp dport PORT drop
@@ -165,7 +169,7 @@ func (r *Router) addClients(x index, ports []published) error {
 	}
 	f := filter{conn, &nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet}}
 	conn.AddTable(f.table)
-	conn.DelTable(f.table) // the former one
+	conn.DelTable(f.table) // discard the previous rules
 	conn.AddTable(f.table)
 	answers := f.chain("answers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0)
 	leaves := func(pods netip.Prefix) []expr.Any {
@@ -209,7 +213,7 @@ func (r *Router) addClients(x index, ports []published) error {
 	return nil
 }
 
-// networks are those of pods.
+// networks returns the pod networks.
 func (r *Router) networks(x index) []netip.Prefix {
 	if x.cidr6.IsValid() {
 		return []netip.Prefix{r.cfg.PodCIDR, x.cidr6}
@@ -217,12 +221,12 @@ func (r *Router) networks(x index) []netip.Prefix {
 	return []netip.Prefix{r.cfg.PodCIDR}
 }
 
-// removeClients ends the translation.
+// removeClients removes the table, and with it the NAT for clients.
 func (r *Router) removeClients() error {
 	return wrap(removeTable(r.ns, clientsTable), "translating clients no more")
 }
 
-// removeTable removes a table of the packet filter. Without it, or without nf_tables, it does nothing.
+// removeTable removes an nftables table. It does nothing if the table is missing or the kernel lacks nf_tables.
 func removeTable(ns netns.NsHandle, name string) error {
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {

@@ -9,10 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Cutover is the source's side of a pod's move, with all that it needs opened ahead: each of its operations from Divert on takes a
-// fraction of a millisecond, and doing one twice is harmless. A migration calls them in this order, see the methods:
-// FinishHandshakes, Divert, Drain, ShutEgress at the source, then Release at the target; to go back OpenEgress, Undivert, Admit at the source, and
-// only then RemovePod at the target.
+// Cutover is the source's side of a pod's move. It opens everything it needs in advance, so each operation from Divert on takes
+// a fraction of a millisecond. The operations are idempotent.
+//
+// A migration calls FinishHandshakes, Divert, Drain and ShutEgress at the source, then Release at the target. To abort, it
+// calls OpenEgress, Undivert and Admit at the source, and only then RemovePod at the target.
 type Cutover struct {
 	r      *Router
 	ep     *endpoint
@@ -20,8 +21,8 @@ type Cutover struct {
 	eth0   int
 }
 
-// Cutover readies the move of a pod that stands here to another node, which must be a peer; with no node it is only good for
-// the way back, OpenEgress and Undivert, which need no peer.
+// Cutover prepares the move of a local pod to node, which must be a peer. If node is empty, the result can only undo a move,
+// with OpenEgress and Undivert.
 func (r *Router) Cutover(uid, node string) (*Cutover, error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -47,8 +48,8 @@ func (r *Router) Cutover(uid, node string) (*Cutover, error) {
 	return c, nil
 }
 
-// Divert sends on to the target what this host has or gets for the pod. It lasts until Undivert, also beyond Close, this
-// process and RemovePod.
+// Divert forwards the pod's packets from this host to the target. It stays in effect until Undivert, and survives Close, the
+// exit of this process and RemovePod.
 func (c *Cutover) Divert() error {
 	if !c.target.IsValid() {
 		return fmt.Errorf("diverting pod %s: no node was named", c.ep.uid)
@@ -56,12 +57,12 @@ func (c *Cutover) Divert() error {
 	return c.ep.use(func() error { return c.r.divert(c.ep, c.target) })
 }
 
-// Undivert makes the pod's packets go to it again.
+// Undivert routes the pod's packets to the local pod again.
 func (c *Cutover) Undivert() error {
 	return c.ep.use(func() error { return c.r.divert(c.ep, netip.Addr{}) })
 }
 
-// divert sends the pod's packets on to a node, or to the pod. The caller holds op.
+// divert routes the pod's packets to another node, or to the local pod if to is the zero address. The caller holds op.
 func (r *Router) divert(ep *endpoint, to netip.Addr) error {
 	if err := r.note(ep, func(s *state) { s.diverted = to }); err != nil {
 		return err
@@ -69,8 +70,8 @@ func (r *Router) divert(ep *endpoint, to netip.Addr) error {
 	return r.setPods(ep)
 }
 
-// ShutEgress makes the pod's kernel drop what its sockets send, at route look-up, where a packet isn't counted as sent
-// (a packet lost later costs the restored socket a time-out). The pod still reaches itself.
+// ShutEgress makes the pod's kernel drop outgoing packets at route lookup, before they count as sent. A packet lost any later
+// would cost the restored socket a retransmission timeout. The pod can still reach itself.
 func (c *Cutover) ShutEgress() error {
 	return c.ep.use(c.ep.shut)
 }
@@ -83,7 +84,7 @@ func (ep *endpoint) shut() error {
 	return wrap(errors.Join(errs...), "shutting the egress of pod %s", ep.uid)
 }
 
-// OpenEgress undoes ShutEgress. What is withheld of the pod stays so.
+// OpenEgress undoes ShutEgress. Packets queued by Withhold stay queued.
 func (c *Cutover) OpenEgress() error {
 	return c.ep.use(func() error { return wrap(c.ep.open(c.eth0), "opening the egress of pod %s", c.ep.uid) })
 }

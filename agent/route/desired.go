@@ -6,13 +6,13 @@ import (
 	"net/netip"
 )
 
-// Desired is what the mesh has agreed, as this host knows it.
+// Desired is this host's view of the mesh's committed state.
 type Desired struct {
 	Peers []Peer // other nodes; this node may be among them
 	Pods  []Pod  // every pod of the mesh, once for each of its addresses
-	// PodCIDR6 has the IPv6 addresses of pods, /64 or larger. If it isn't valid they have none.
+	// PodCIDR6 is the IPv6 pod network, /64 or larger. If it is not valid, pods have no IPv6 addresses.
 	PodCIDR6 netip.Prefix
-	// Tunnels are the devices that carry what the overlay has for nodes, by their names, see Config.Tunnelled.
+	// Tunnels maps a node name to the device that carries overlay traffic to that node. See Config.Tunnelled.
 	Tunnels map[string]string
 }
 
@@ -26,18 +26,18 @@ type Peer struct {
 type Pod struct {
 	UID  string
 	Addr netip.Addr
-	Node string // owner; "" or this node's name means here. A pod of a node that is no peer is unreachable.
-	// HostPorts are those of every host, at which what comes from outside the mesh goes on to the pod. No other pod may have the same.
+	Node string // owner; "" or this node's name means here. The pod is unreachable if its owner is not a peer.
+	// HostPorts are forwarded to the pod by every host, for traffic from outside the mesh. No two pods may share a host port.
 	HostPorts []HostPort
 }
 
-// HostPort is a port of hosts that leads to a port of a pod.
+// HostPort maps a port on the hosts to a port of a pod.
 type HostPort struct {
 	Port, To uint16
 	Protocol uint8 // unix.IPPROTO_TCP or unix.IPPROTO_UDP
 }
 
-// index is a checked Desired, arranged for look-up.
+// index is a validated Desired, arranged for lookup.
 type index struct {
 	cidr6   netip.Prefix
 	peers   map[string]netip.Addr // underlay by node, without this node
@@ -84,33 +84,33 @@ func (d Desired) index(cfg Config) (index, error) {
 	return x, errors.Join(errs...)
 }
 
-// hop is where packets go next: to a neighbour on a device. The zero value is nowhere.
+// hop is a next hop: a neighbour on a device. The zero value means no route.
 type hop struct {
 	device int
 	via    netip.Addr // not valid: the destination itself is the neighbour
 }
 
-// standing is how a pod stands at this host: the zero value says that it does not.
-type standing struct {
+// localState is a pod's state on this host. The zero value means that the pod is not here.
+type localState struct {
 	device   int        // its host device
-	relay    netip.Addr // a release is under way: the neighbour whose turn it is
-	diverted netip.Addr // underlay of the node that its packets go on to
-	sentOn   netip.Addr // it has left, diverted to there
+	relay    netip.Addr // during a release, the relay neighbour in use
+	diverted netip.Addr // underlay address of the node that its packets are forwarded to
+	sentOn   netip.Addr // the same, after a diverted pod was removed
 }
 
-// left is what a pod leaves at this host when its place is removed: where its packets went they go on going.
-func (s standing) left() standing { return standing{sentOn: s.diverted} }
+// left returns the state that remains after the pod's endpoint is removed: diverted packets are still forwarded.
+func (s localState) left() localState { return localState{sentOn: s.diverted} }
 
-// remember is the same without what concerns no pod of the mesh any more.
-func (x index) remember(addr netip.Addr, s standing) standing {
+// remember returns s without its forwarding address if no pod of the mesh has addr any more.
+func (x index) remember(addr netip.Addr, s localState) localState {
 	if _, known := x.owners[addr]; !known {
 		s.sentOn = netip.Addr{}
 	}
 	return s
 }
 
-// hops decides a pod's routes, by the table in the package's documentation. It is pure.
-func (x index) hops(addr netip.Addr, overlay int, s standing) (here, mesh hop) {
+// hops computes a pod's routes, following the table in the package documentation. It is a pure function.
+func (x index) hops(addr netip.Addr, overlay int, s localState) (here, mesh hop) {
 	owner, known := x.owners[addr]
 	toOwner := hop{}
 	if underlay, ok := x.peers[owner]; ok && overlay != 0 {

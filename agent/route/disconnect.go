@@ -11,12 +11,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrCannotDisconnect says that this host's kernel can't end connections of others: it was built without
+// ErrCannotDisconnect means that the kernel cannot close other processes' connections, because it was built without
 // CONFIG_INET_DIAG_DESTROY.
 var ErrCannotDisconnect = errors.New("this kernel can't end TCP connections from outside: it lacks CONFIG_INET_DIAG_DESTROY")
 
-// Layout of struct inet_diag_req_v2 and struct inet_diag_msg (linux/inet_diag.h): four bytes, in the request the mask of
-// states, then the same struct inet_diag_sockid, which tells a connection from all others.
+// Layout of struct inet_diag_req_v2 and struct inet_diag_msg (linux/inet_diag.h). Both start with four bytes, followed in the
+// request by the state mask. Then comes struct inet_diag_sockid, which identifies a connection.
 const (
 	diagRequest  = 20 // SOCK_DIAG_BY_FAMILY
 	diagReqSize  = 56
@@ -26,14 +26,14 @@ const (
 	diagIDTarget = 20 // within the ID: the peer's address, 16 bytes
 )
 
-// disconnectRounds bounds how often Disconnect looks again: what a listener has just accepted is new.
+// disconnectRounds limits how often Disconnect rescans for connections that a listener has just accepted.
 const disconnectRounds = 5
 
-// Disconnect ends every TCP connection of the pod, which need not run, and returns how many there were. It shuts the egress
-// first, so that no peer hears of it; from OpenEgress on one that sends something is told that there is no such connection.
-// Listeners stay, and so do connections of the pod with itself: both of their ends are what they were.
+// Disconnect closes every TCP connection of the pod and returns their number. The pod does not have to be running. Egress is
+// shut first, so peers are not notified; after OpenEgress, a peer that sends data gets a reset. Listeners are kept. So are the
+// pod's connections to itself, because their two ends are still consistent.
 //
-// It is for a pod whose peers have gone on with a later life of it. Twice is once.
+// Use it for a pod restored to an earlier state than its peers have seen. It is idempotent.
 func (c *Cutover) Disconnect() (ended int, err error) {
 	err = c.ep.use(func() error {
 		if err := c.ep.shut(); err != nil {
@@ -99,8 +99,8 @@ func (d tcpDiag) request(kind, flags int, body []byte) *nl.NetlinkRequest {
 	return req
 }
 
-// connections are all but listeners, attempts of peers that have come to nothing yet, and what is over: that includes sockets which only
-// have a port, as those that CRIU has restored still do when their connection was ended.
+// connections lists TCP sockets, except listeners, incomplete incoming handshakes and closed sockets. Sockets that are only
+// bound to a port count as closed: a socket that CRIU restored stays bound after its connection is destroyed.
 func (d tcpDiag) connections(family uint8) ([]connectionID, error) {
 	const synReceived, timeWait, closed, newSynReceived, boundInactive = 3, 6, 7, 12, 13 // net/tcp_states.h
 	body := diagBody(family)
@@ -119,7 +119,7 @@ func (d tcpDiag) connections(family uint8) ([]connectionID, error) {
 	return ids, nil
 }
 
-// destroy ends a connection; one that is gone has ended.
+// destroy closes a connection. It is not an error if the connection is already gone.
 func (d tcpDiag) destroy(family uint8, id connectionID) error {
 	body := diagBody(family)
 	copy(body[diagReqID:], id[:])
@@ -133,7 +133,7 @@ func (d tcpDiag) destroy(family uint8, id connectionID) error {
 	return err
 }
 
-// diagBody is a request about TCP.
+// diagBody returns the body of a sock_diag request for TCP.
 func diagBody(family uint8) []byte {
 	body := make([]byte, diagReqSize)
 	body[0], body[1] = family, unix.IPPROTO_TCP

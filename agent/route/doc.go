@@ -1,43 +1,46 @@
-// Package route gives every pod of the mesh one address that works the same at every site, and moves that address
-// between hosts without losing a packet. It programs the kernel by netlink; the kernel forwards, also while no agent runs.
+// Package route gives every pod of the mesh one address that works the same at every site, and moves that address between hosts
+// without losing a packet. It programs the kernel through netlink. The kernel does the forwarding, even while no agent runs.
 //
 // # What a pod sees
 //
-// A network namespace with one device eth0, its address as /32, a fixed MAC, and a default route over the link-local
-// gateway 169.254.1.1, whose neighbour entry is permanent: nothing in it depends on the host, so nothing changes in a move. With IPv6 it has
-// the same once more: an address as /128, which can be used at once, and the gateway fe80::1.
+// A pod has a network namespace with one device, eth0, which has a /32 address and a fixed MAC. The default route uses the
+// link-local gateway 169.254.1.1, whose neighbour entry is permanent. None of this depends on the host, so a move changes
+// nothing. With IPv6 the pod also has a /128 address, usable at once, and the gateway fe80::1.
 //
 // # What a host has
 //
-// A VXLAN device without learning, one forwarding entry and one permanent neighbour a peer, and three routing tables of
-// its own; other tables are never touched.
+// A host has a VXLAN device with learning off, one forwarding entry and one permanent neighbour per peer, and three routing
+// tables. The package never changes tables that are not its own.
 //
-//   - TableHere answers for packets that arrive from the overlay, and for those alone: pods that stand here, and pods that
-//     were sent on from here. All other pods are unreachable, and the packet filter drops what would leave for elsewhere. So a packet crosses the overlay a second time only where a Divert
-//     said so, and two hosts that disagree about an owner can't pass a packet to and fro. A gateway lets answers to its clients pass.
-//   - TableMesh answers for everybody else: every pod, by its owner. The rest of the pod CIDR is unreachable.
-//   - TablePeers answers for pods that speak to a peer's host: over the overlay, so that no pod address shows on the underlay.
+//   - TableHere routes only packets that arrive from the overlay. It covers local pods and pods that were diverted from here.
+//     All other pods are unreachable, and the packet filter drops packets for other networks, except a gateway's replies to its
+//     clients. A packet therefore crosses the overlay a second time only after a Divert, and two hosts that disagree about an
+//     owner cannot form a routing loop.
+//   - TableMesh routes all other packets for a pod to the pod's owner. The rest of the pod CIDR is unreachable.
+//   - TablePeers routes packets from pods to peer hosts over the overlay, so that no pod address appears on the underlay.
 //
-// The first two have IPv6 routes too, if pods have such addresses. The underlay has IPv4 alone; in IPv6 each host has an address on the
-// overlay that is made of its IPv4 address, see nodeIn, by which pods and hosts speak to each other. It stands in TableMesh.
+// The first two tables also have IPv6 routes if pods have IPv6 addresses. The underlay is IPv4 only. For IPv6 traffic between
+// pods and hosts, each host has an overlay address derived from its IPv4 address (see nodeIn), with a route in TableMesh.
 //
-// # Who may say what
+// # Who writes which routes
 //
-// Two parties program routes, and neither writes what the other says:
+// Two groups of methods program routes, and neither overwrites the other:
 //
-//   - Set takes what the mesh has agreed: the peers, and the owner of each pod. It decides TableMesh and TablePeers.
-//   - PreparePod, Hold, Release, Divert, Undivert and RemovePod say what stands at this host. Set repairs that, and never
-//     changes it, so it may run at any time in a move.
+//   - Set applies the mesh's committed state: the peers and the owner of each pod. It determines TableMesh and TablePeers.
+//   - PreparePod, Hold, Release, Divert, Undivert and RemovePod change the state of local pods. Set repairs the routes for that
+//     state but never changes it, so Set may run at any time during a move.
 //
-// A pod that stands here is in one of three states, kept in the alias of its host device, which outlives the agent and
-// every flush of routes and neighbours: base, held (packets for it queue in the kernel) or diverted (they go on to another
-// node). Open reads them back. Only the sending on for a pod that has left is a route alone: if somebody flushes it,
-// nodes with an old view lose packets until they hear of the move.
+// A local pod is in one of three states: base, held (its incoming packets queue in the kernel) or diverted (they are forwarded
+// to another node). The state is stored in the alias of the pod's host device, which survives the agent and any flush of routes
+// and neighbours. Open reads it back. Only the forwarding for a pod that has left is stored as a route alone. If that route is
+// flushed, nodes with a stale view lose packets until they learn of the move.
 //
-//	stands here  state     from the overlay  from here, owner here  from here, owner elsewhere
-//	yes          base      device            device                 owner
-//	yes          held      device, queued    device, queued         owner
-//	yes          diverted  other node        other node             owner
-//	sent on      -         owner, or if that is here yet: other node owner
-//	no           -         unreachable       unreachable            owner
+//	local pod  state     from the overlay  from here, owner here  from here, owner elsewhere
+//	yes        base      device            device                 owner
+//	yes        held      device, queued    device, queued         owner
+//	yes        diverted  other node        other node             owner
+//	has left   -         owner (*)         other node             owner
+//	no         -         unreachable       unreachable            owner
+//
+// (*) The other node, as long as this host is still the owner.
 package route

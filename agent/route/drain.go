@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Queues is what a pod's sockets hold, in bytes but for Waiting.
+// Queues is the data queued in a pod's sockets. All fields except Waiting are in bytes.
 type Queues struct {
 	Unread  uint64 // TCP and UDP: arrived, and not yet read by the pod
 	Unsent  uint64 // TCP: written, and not yet sent for the first time
@@ -18,23 +18,25 @@ type Queues struct {
 	Waiting uint64 // TCP: connections that are not accepted yet
 }
 
-// settled says that nothing would be lost or late if the pod were frozen now: UDP's receive queues are not part of its image.
+// settled reports whether the pod could be frozen now without losing or delaying data. UDP receive queues are not part of a
+// checkpoint.
 func (q Queues) settled() bool { return q.Unread == 0 && q.Unsent == 0 && q.Waiting == 0 }
 
-// States of TCP sockets (net/tcp_states.h). The queue of one that listens counts connections, not bytes.
+// States of TCP sockets (net/tcp_states.h). A listener's queue counts connections, not bytes.
 const tcpSynReceived, tcpListen = 3, 10
 
-// drainPoll is the pause between two looks at the sockets; one look takes up to 0.5 ms (it walks the hash tables of all connections).
+// drainPoll is the interval between socket scans. A scan takes up to 0.5 ms, because it walks the hash tables of all
+// connections.
 const drainPoll = 200 * time.Microsecond
 
-// Drain lets the running pod empty its sockets, whose traffic Divert leads away by now, and returns what is left in them: after
-// nothing is, or after limit, which is no error. A sender with a full congestion window never gets there, so the limit should
-// be some milliseconds.
+// Drain waits for the running pod to empty its sockets after Divert, and returns what is still queued. Reaching limit is not an
+// error. A sender with a full congestion window never drains, so limit should be a few milliseconds.
 func (c *Cutover) Drain(ctx context.Context, limit time.Duration) (Queues, error) {
 	return c.await(ctx, limit, Queues.settled)
 }
 
-// AwaitAccepted is as much of Drain as a pod needs that goes on here: CRIU refuses a connection that is not accepted yet.
+// AwaitAccepted is the part of Drain needed by a pod that keeps running here. It waits until the accept queues are empty,
+// because CRIU refuses to dump a connection that has not been accepted.
 func (c *Cutover) AwaitAccepted(ctx context.Context, limit time.Duration) error {
 	_, err := c.await(ctx, limit, func(q Queues) bool { return q.Waiting == 0 })
 	return err
@@ -64,7 +66,7 @@ func (c *Cutover) await(ctx context.Context, limit time.Duration, enough func(Qu
 	}
 }
 
-// queues sums up the pod's sockets, by sock_diag.
+// queues sums the queues of the pod's sockets, using sock_diag.
 func (ep *endpoint) queues() (q Queues, err error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		tcp, err := ep.pod.SocketDiagTCPInfo(family)

@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// endpoint is a pod's place at this host: its namespace and its pair of devices.
+// endpoint is a pod's network on this host: its namespace and its veth pair.
 type endpoint struct {
 	uid    string
 	addrs  []netip.Addr // one or two, of different families
@@ -26,26 +26,26 @@ type endpoint struct {
 	ns  netns.NsHandle
 	pod *netlink.Handle // inside ns
 
-	op   sync.Mutex // held by one operation of Hold, Release, Divert, ... at a time, see use
+	op   sync.Mutex // serializes Hold, Release, Divert and the other operations; see use
 	gone bool       // removed, or the Router is closed; guarded by op
 
-	deferred *deferred // nil while the pod gets new connections; guarded by op
+	deferred *deferred // nil unless new connections are deferred; guarded by op
 
-	// Guarded by Router.mu; changed by who holds op as well.
+	// Guarded by Router.mu. Writers also hold op.
 	state
-	relay netip.Addr // a release is under way: the neighbour whose turn it is, for packets of its family
+	relay netip.Addr // during a release, the relay neighbour in use for its address family
 }
 
-// state is what a move has made of a pod's place.
+// state is the migration state of an endpoint.
 type state struct {
-	held     bool       // packets for the pod queue
-	diverted netip.Addr // they go on to the node with this underlay address
-	gate     byte       // at which what the pod sends waits, 1 or 2; 0: it leaves. See Withhold
-	behind   bool       // some of it waits at the other gate, since before the last Turn
+	held     bool       // incoming packets are queued
+	diverted netip.Addr // incoming packets are forwarded to the node with this underlay address
+	gate     byte       // the gate that queues outgoing packets, 1 or 2; 0 for none. See Withhold
+	behind   bool       // the other gate still holds packets from before the last Turn
 }
 
-// use runs an operation on the place, alone. One that has gone is refused: netlink handles that are closed would fall back
-// to the namespace of the caller.
+// use runs f with exclusive access to the endpoint. It fails if the endpoint is gone, because a closed netlink handle would
+// fall back to the caller's namespace.
 func (ep *endpoint) use(f func() error) error {
 	ep.op.Lock()
 	defer ep.op.Unlock()
@@ -55,7 +55,7 @@ func (ep *endpoint) use(f func() error) error {
 	return f()
 }
 
-// close is the last use of the place in this process. The caller holds op.
+// close releases this process's handles for the endpoint. The caller holds op.
 func (ep *endpoint) close() error {
 	ep.gone = true
 	ep.endDeferring()
@@ -63,11 +63,13 @@ func (ep *endpoint) close() error {
 	return wrap(ep.ns.Close(), "closing the namespace of pod %s", ep.uid)
 }
 
-// PreparePod makes the pod's place at this host and returns the path of its network namespace: address, route and devices are up,
-// with no duplicate address detection and no ARP. From then on packets that arrive over the overlay for the pod go to it; this
-// host's own follow the owner, see Set. With hold they queue instead, until Release. A place that is there already is
-// completed, and held if hold is set; one whose pod is diverted is refused, since its pod is yet to be removed. Needs one Set before.
-// The pod has an IPv4 address, an IPv6 address, or one of each, in the same order at every host.
+// PreparePod creates the pod's network on this host and returns the path of its namespace. The address, route and devices are
+// up on return, without duplicate address detection or ARP. From then on, packets for the pod that arrive over the overlay go
+// to it, while this host's own packets go to the owner (see Set). With hold, packets for the pod queue until Release.
+//
+// An existing endpoint is completed, and held if hold is set. A diverted endpoint is refused, because its pod has to be removed
+// first. Set must have been called once. addrs is an IPv4 address, an IPv6 address or one of each, in the same order on every
+// host.
 func (r *Router) PreparePod(ctx context.Context, uid string, addrs []netip.Addr, hold bool) (string, error) {
 	if err := r.checkAddrs(uid, addrs); err != nil {
 		return "", err
@@ -121,7 +123,7 @@ func (r *Router) checkAddrs(uid string, addrs []netip.Addr) error {
 	return nil
 }
 
-// ready refuses work for a caller that has left, or on a closed Router. The caller holds making.
+// ready returns an error if ctx has ended or the Router is closed. The caller holds making.
 func (r *Router) ready(ctx context.Context) error {
 	if r.closed {
 		return errors.New("the router is closed")
@@ -129,7 +131,8 @@ func (r *Router) ready(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// makeEndpoint makes a place, in an order such that no packet reaches an unheld pod that should be held. mu is not held.
+// makeEndpoint creates an endpoint. Its steps are ordered so that no packet reaches a pod that should be held. The caller does
+// not hold mu.
 func (r *Router) makeEndpoint(uid string, addrs []netip.Addr, mtu int, hold bool) (_ *endpoint, err error) {
 	name := namePrefix + uid
 	path := filepath.Join(r.cfg.NamesDir, name)
@@ -181,7 +184,7 @@ func (r *Router) makeEndpoint(uid string, addrs []netip.Addr, mtu int, hold bool
 	return ep, r.setPods(ep)
 }
 
-// add notes a place. The caller holds mu, or has the Router for itself.
+// add registers an endpoint. The caller holds mu or has exclusive access to the Router.
 func (r *Router) add(ep *endpoint) {
 	r.pods[ep.uid] = ep
 	for _, addr := range ep.addrs {
@@ -190,7 +193,7 @@ func (r *Router) add(ep *endpoint) {
 	}
 }
 
-// finish completes a place; everything in it may have been done before.
+// finish completes the setup of an endpoint. Every step is idempotent.
 func (r *Router) finish(ep *endpoint) error {
 	host := vethName(ep.uid)
 	link, err := r.host.LinkByIndex(ep.device)
@@ -206,21 +209,21 @@ func (r *Router) finish(ep *endpoint) error {
 	if err != nil {
 		return err
 	}
-	// Without ARP the pod can't change its own neighbour entry, and so not end a hold.
+	// With ARP off, the pod cannot change its neighbour entry, which would end a hold.
 	if err := r.host.LinkSetARPOff(link); err != nil {
 		return fmt.Errorf("switching ARP off: %w", err)
 	}
 	if err := r.host.LinkSetUp(link); err != nil {
 		return fmt.Errorf("raising its host device: %w", err)
 	}
-	if err := errors.Join(r.mend(ep), ep.finishInside()); err != nil {
+	if err := errors.Join(r.repair(ep), ep.finishInside()); err != nil {
 		return err
 	}
 	return running(r.host, ep.device)
 }
 
-// running waits until the device transmits. The second end of a pair to be raised does so at once, the first only after the
-// kernel's link watch has seen its carrier (net/core/link_watch.c), and drops packets until then.
+// running waits until the device transmits. The second end of a veth pair to come up transmits at once. The first drops packets
+// until the kernel's link watch has seen its carrier (net/core/link_watch.c).
 func running(h *netlink.Handle, device int) error {
 	return await(func() error {
 		link, err := h.LinkByIndex(device)
@@ -234,21 +237,21 @@ func running(h *netlink.Handle, device int) error {
 	})
 }
 
-// await tries again until something has come about that the kernel does at once, but not before it answers.
+// await retries until try succeeds. It is for changes that the kernel completes shortly after its netlink reply.
 func await(try func() error) error {
-	const patience = 5 * time.Second
+	const timeout = 5 * time.Second
 	for begin := time.Now(); ; time.Sleep(time.Millisecond) {
 		err := try()
 		if err == nil {
 			return nil
 		}
-		if time.Since(begin) > patience {
-			return fmt.Errorf("after %v: %w", patience, err)
+		if time.Since(begin) > timeout {
+			return fmt.Errorf("after %v: %w", timeout, err)
 		}
 	}
 }
 
-// finishInside completes the inside of the pod's namespace.
+// finishInside completes the setup inside the pod's namespace.
 func (ep *endpoint) finishInside() error {
 	if err := inside(ep.ns, func() error { return writeAll(podSysctls(ep.six())) }); err != nil {
 		return err
@@ -274,9 +277,9 @@ func (ep *endpoint) finishInside() error {
 	return running(ep.pod, eth0.Attrs().Index)
 }
 
-// finishAddress gives the pod an address, and the way out for it.
+// finishAddress assigns an address to the pod and adds its default route.
 func (ep *endpoint) finishAddress(addr netip.Addr, eth0 netlink.Link) error {
-	if err := give(ep.pod, eth0, addr); err != nil {
+	if err := assignAddr(ep.pod, eth0, addr); err != nil {
 		return fmt.Errorf("setting its address %v: %w", addr, err)
 	}
 	err := ep.pod.NeighSet(&netlink.Neigh{
@@ -286,13 +289,13 @@ func (ep *endpoint) finishAddress(addr netip.Addr, eth0 netlink.Link) error {
 		return fmt.Errorf("setting its gateway's neighbour: %w", err)
 	}
 	err = ep.pod.RouteAdd(ep.egress(addr, eth0.Attrs().Index))
-	if err != nil && !errors.Is(err, unix.EEXIST) { // whichever there is: a shut egress stays shut
+	if err != nil && !errors.Is(err, unix.EEXIST) { // keep an existing route, so that a shut egress stays shut
 		return fmt.Errorf("setting its default route: %w", err)
 	}
 	return nil
 }
 
-// six says whether the pod has an IPv6 address.
+// six reports whether the pod has an IPv6 address.
 func (ep *endpoint) six() bool { return slices.ContainsFunc(ep.addrs, netip.Addr.Is6) }
 
 func (ep *endpoint) eth0() (netlink.Link, error) {
@@ -300,12 +303,12 @@ func (ep *endpoint) eth0() (netlink.Link, error) {
 	return link, wrap(err, "reading its eth0")
 }
 
-// egress is the default route for one of the pod's addresses. The gateway is on-link, so that no second route leads out.
+// egress returns the default route for one of the pod's addresses. The gateway is on-link, so no second route leads out.
 func (ep *endpoint) egress(addr netip.Addr, eth0 int) *netlink.Route {
 	return &netlink.Route{Dst: everywhere(addr), LinkIndex: eth0, Gw: ipOf(ep.exit(addr)), Flags: int(netlink.FLAG_ONLINK)}
 }
 
-// clear removes what stands in the way of a new place: halves that an agent left when it was killed.
+// clear removes a pod's host device and namespace, including partial ones left by an agent that was killed.
 func (r *Router) clear(uid, path string) error {
 	link, err := r.host.LinkByName(vethName(uid))
 	switch {
@@ -323,14 +326,14 @@ func (r *Router) clear(uid, path string) error {
 	return removeNamespace(path)
 }
 
-// isHostDevice tells a pod's host device from another of its name.
+// isHostDevice distinguishes a pod's host device from a foreign device with the same name.
 func isHostDevice(link netlink.Link) bool {
 	return link.Type() == "veth" && bytes.Equal(link.Attrs().HardwareAddr, gatewayMAC())
 }
 
-// RemovePod takes the pod's place away. Its egress is shut before anything else happens, so that no RST or FIN of its sockets leaves, whether its processes live or not; to kill them before, call
-// ShutEgress first. A pod that was diverted leaves a route behind that sends on what nodes with an old view send here, until a Set doesn't
-// know the pod any more. Removing what isn't here is no error.
+// RemovePod removes the pod's network. It shuts egress first, so that the pod's sockets send no RST or FIN, whether or not its
+// processes are alive. To kill the processes earlier, call ShutEgress first. A diverted pod leaves behind a route that forwards
+// packets from nodes with a stale view, until Set no longer lists the pod. Removing an unknown pod is not an error.
 func (r *Router) RemovePod(ctx context.Context, uid string) error {
 	r.making.Lock()
 	defer r.making.Unlock()
@@ -354,7 +357,7 @@ func (r *Router) RemovePod(ctx context.Context, uid string) error {
 		delete(r.pods, uid)
 		var err error
 		for _, addr := range ep.addrs {
-			left := r.standing(addr).left()
+			left := r.localState(addr).left()
 			delete(r.at, addr)
 			r.leave(addr, left)
 			err = errors.Join(err, r.setPodLocked(addr, nil))

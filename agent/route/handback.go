@@ -8,17 +8,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A move that is aborted gives the pod's packets back in order and ahead of new ones, in these steps:
+// An aborted move returns the pod's packets in order and ahead of new ones, in these steps:
 //
-//	source  CallBack   what comes for the pod waits here from now on
-//	target  HandBack   what still comes there follows, to the end of that queue; what was held is taken out
-//	source  Deliver    what was held goes to the pod
-//	source  Release    and then what has come since
+//	source  CallBack   queues new packets for the pod at the source
+//	target  HandBack   forwards later packets to the end of that queue, and extracts the held packets
+//	source  Deliver    delivers the held packets to the pod
+//	source  Release    delivers the packets that have arrived since
 //
-// In this order no packet goes to and fro between the two.
+// This order prevents a routing loop between the two nodes.
 
-// CallBack undoes Divert, with the pod held until Release. It says whether the other node may have packets of it: also if an
-// agent before this one has called them back and not released the pod.
+// CallBack undoes Divert and holds the pod until Release. It reports whether the other node may have packets for the pod. That
+// is also true if an earlier agent process called CallBack and did not release the pod.
 func (c *Cutover) CallBack() (away bool, err error) {
 	c.r.mu.Lock()
 	away = c.ep.diverted.IsValid() || c.ep.held
@@ -35,9 +35,9 @@ func (c *Cutover) CallBack() (away bool, err error) {
 // handBackLimit bounds how long HandBack waits for a packet that the kernel has counted.
 const handBackLimit = time.Second
 
-// HandBack takes out, in order, the packets that are held for a pod, which must never run here any more, and leads what comes
-// for it from now on to its owner, also after RemovePod. The owner must have called them back. A pod that isn't held, or isn't
-// here, has none. With an error the packets that are missing are lost.
+// HandBack extracts the packets held for a pod, in order, and forwards later packets to the pod's owner, even after RemovePod.
+// The pod must never run here afterwards, and the owner must have called CallBack. HandBack returns no packets if the pod is
+// not held or not here. After an error, the packets not returned are lost.
 func (r *Router) HandBack(uid, owner string) (Packets, error) {
 	ep, err := r.endpoint(uid)
 	if errors.Is(err, ErrNoPod) {
@@ -60,7 +60,7 @@ func (r *Router) HandBack(uid, owner string) (Packets, error) {
 	return held, wrap(err, "handing the packets of pod %s back", uid)
 }
 
-// Drop takes out what is held for a pod that won't come, for nobody, and says how many packets are lost by that.
+// Drop discards the packets held for a pod that will not arrive, and returns their number.
 func (r *Router) Drop(uid string) (lost int, err error) {
 	ep, err := r.endpoint(uid)
 	if errors.Is(err, ErrNoPod) {
@@ -74,8 +74,9 @@ func (r *Router) Drop(uid string) (lost int, err error) {
 	return lost, wrap(err, "dropping the packets of pod %s", uid)
 }
 
-// takeOut empties the queue of a hold. The queue belongs to the pod's host device, so its packets can only go into the namespace, where
-// they are read from the other end of the pair. Nothing there answers: the address is gone, and so is the way out.
+// takeOut empties the queue of a hold. The queue belongs to the pod's host device, so its packets can only go into the
+// namespace. takeOut captures them there, on the other end of the veth pair. It first removes the address and shuts egress, so
+// nothing replies.
 func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	r.mu.Lock()
 	held := ep.held
@@ -99,7 +100,7 @@ func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.passAll(ep); err != nil { // all of them have gone over when this returns
+	if err := r.passAll(ep); err != nil { // all packets have crossed the veth when this returns
 		return nil, err
 	}
 	after, err := r.transmitted(ep)
@@ -110,7 +111,7 @@ func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	return all, errors.Join(err, r.note(ep, func(s *state) { s.held = false }))
 }
 
-// transmitted counts the packets that the pod's host device has given to it.
+// transmitted returns the number of packets that the host device has sent to the pod.
 func (r *Router) transmitted(ep *endpoint) (uint64, error) {
 	link, err := r.host.LinkByIndex(ep.device)
 	if err != nil {
@@ -122,7 +123,7 @@ func (r *Router) transmitted(ep *endpoint) (uint64, error) {
 	return link.Attrs().Statistics.TxPackets, nil
 }
 
-// Deliver gives packets to a pod that stands here, past those that are held for it.
+// Deliver sends packets to a local pod, ahead of any that are held for it.
 func (r *Router) Deliver(uid string, all Packets) error {
 	ep, err := r.endpoint(uid)
 	if err != nil || len(all) == 0 {
@@ -133,13 +134,13 @@ func (r *Router) Deliver(uid string, all Packets) error {
 		if err != nil {
 			return err
 		}
-		defer r.closing.Go(tap.close) // what is held waits for this to return
+		defer r.closing.Go(tap.close) // close in the background: held packets wait until Deliver returns
 		return wrap(tap.write(all), "giving pod %s its packets back", uid)
 	})
 }
 
-// leaveAddress takes the pod's addresses from its device. Others take their place first: without any the kernel would
-// remove the routes and neighbours as well.
+// leaveAddress removes the pod's addresses from its device. It adds placeholders first, because the kernel also removes the
+// routes and neighbours of a device that loses its last address.
 func (ep *endpoint) leaveAddress() error {
 	eth0, err := ep.eth0()
 	if err != nil {

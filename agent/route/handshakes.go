@@ -15,28 +15,30 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A dump has only those TCP connections that a process has open. One that is half open, waits to be accepted, or was closed and still
-// sends would be unknown at the target, which answers its next segment by a reset. So these get the time to end while the pod still runs,
-// and no others begin meanwhile: the pod's kernel drops the SYNs, and the host keeps a copy of each, for wherever the pod goes on.
+// A dump contains only the TCP connections that a process has open. The target would not know a connection that is half open,
+// waits to be accepted, or is closed but still sending, and would answer its next segment with a reset. Such connections
+// therefore get time to finish while the pod still runs. No new ones start meanwhile: the pod's kernel drops SYNs, and the host
+// keeps a copy of each to deliver wherever the pod resumes.
 
 const (
-	// deferTable drops them, in the pod's namespace.
+	// deferTable is the nftables table in the pod's namespace that drops the SYNs.
 	deferTable = "drover-defer"
-	// deferSlack is how much longer than it waits an agent has them dropped, to come to Divert. Then that ends by itself: the agent may be dead.
+	// deferSlack is how long SYNs are still dropped after the wait limit, which gives the agent time to call Divert. The rule
+	// then expires by itself, in case the agent has died.
 	deferSlack = time.Second
-	// handshakePoll is the pause between two looks at the sockets.
+	// handshakePoll is the interval between socket scans.
 	handshakePoll = 2 * time.Millisecond
 )
 
-// deferred are the SYNs that a pod was kept from.
+// deferred holds the SYNs that were kept from a pod.
 type deferred struct {
 	tap  tap
-	syns Packets // those that were read of it so far
+	syns Packets // read from the tap so far
 }
 
-// FinishHandshakes defers new connections to the running pod, and waits until its processes have all others open, or those are over. It returns
-// how many are left after limit, which is no error: they will be reset. The deferred ones are among what Unread returns; if the pod
-// stays, Admit gives them to it.
+// FinishHandshakes defers new connections to the running pod, and waits until every other connection is either open in a
+// process or finished. It returns how many remain after limit. That is not an error, but those connections will be reset.
+// Unread returns the deferred SYNs; if the pod stays here, Admit delivers them.
 func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (left int, err error) {
 	end := time.Now().Add(limit)
 	ticker := time.NewTicker(handshakePoll)
@@ -48,7 +50,7 @@ func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (le
 			if left, listens, err = c.ep.unowned(); err != nil || !listens || c.ep.deferred != nil {
 				return err
 			}
-			again = true // one may have begun since the look
+			again = true // a handshake may have started since the scan
 			return c.r.deferSYNs(c.ep, limit+deferSlack)
 		})
 		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
@@ -68,8 +70,9 @@ func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (le
 	}
 }
 
-// unowned counts the TCP connections that no process has open, and to which a move would do harm. A handshake that has had a time-out
-// isn't waited for, nor what is withheld of a pod: it won't leave. The caller holds op.
+// unowned counts the TCP connections that no process has open and that a move would break. It skips handshakes that have
+// already timed out once. While egress is withheld it counts only accept queues, because outgoing packets cannot leave. The
+// caller holds op.
 func (ep *endpoint) unowned() (n int, listens bool, err error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		all, err := ep.pod.SocketDiagTCPInfo(family)
@@ -89,7 +92,7 @@ func (ep *endpoint) unowned() (n int, listens bool, err error) {
 	return n, listens, nil
 }
 
-// deferSYNs begins to copy them, then to drop them: one that is seen twice does no harm. The caller holds op.
+// deferSYNs starts copying SYNs before it starts dropping them, because a duplicate SYN is harmless. The caller holds op.
 func (r *Router) deferSYNs(ep *endpoint, lasts time.Duration) error {
 	t, err := openTap(r.ns, ep.device, synsToPod()...)
 	if err != nil {
@@ -110,7 +113,8 @@ func (r *Router) deferSYNs(ep *endpoint, lasts time.Duration) error {
 	return wrap(conn.Flush(), "dropping SYNs (nf_tables)")
 }
 
-// synsToPod is [opens] for the frames that a pod's host device sends. Offsets: RFC 791, section 3.1; RFC 8200, section 3; RFC 9293, section 3.1.
+// synsToPod is the BPF equivalent of [opens], for frames sent by a pod's host device. Offsets: RFC 791, section 3.1; RFC 8200,
+// section 3; RFC 9293, section 3.1.
 func synsToPod() []bpf.Instruction {
 	const ip, flags = 14, 13
 	return []bpf.Instruction{
@@ -139,7 +143,7 @@ func synsToPod() []bpf.Instruction {
 	}
 }
 
-// deferredSYNs returns all so far; the slice is the caller's. The caller holds op.
+// deferredSYNs returns all SYNs deferred so far. The caller holds op and owns the returned slice.
 func (ep *endpoint) deferredSYNs() (Packets, error) {
 	if ep.deferred == nil {
 		return nil, nil
@@ -149,7 +153,8 @@ func (ep *endpoint) deferredSYNs() (Packets, error) {
 	return slices.Clone(ep.deferred.syns), wrap(err, "reading the SYNs that were deferred")
 }
 
-// Admit undoes FinishHandshakes, also that of an earlier process, whose SYNs their senders have to repeat.
+// Admit undoes FinishHandshakes, even if an earlier process called it. In that case the copies are lost, and the senders have
+// to retransmit their SYNs.
 func (r *Router) Admit(uid string) error {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -166,7 +171,7 @@ func (r *Router) Admit(uid string) error {
 	})
 }
 
-// endDeferring forgets the SYNs. The caller holds op.
+// endDeferring discards the deferred SYNs. The caller holds op.
 func (ep *endpoint) endDeferring() {
 	if ep.deferred != nil {
 		ep.deferred.tap.close()

@@ -9,9 +9,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// Hold makes the kernel queue what goes to the pod, up to holdBytes, until Release. The queue is that of the pod's neighbour
-// entry, made INCOMPLETE by hand: unlike one that the kernel made so, it has no timer that ends it (net/core/neighbour.c,
-// __neigh_update), and being marked as externally learned it is not collected either.
+// Hold makes the kernel queue packets for the pod, up to holdBytes, until Release. It uses the queue of the pod's neighbour
+// entry, which it sets to INCOMPLETE. Unlike an entry that the kernel put in that state, this one has no timer
+// (net/core/neighbour.c, __neigh_update). It is marked as externally learned, so it is not garbage-collected either.
 func (r *Router) Hold(uid string) error {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -29,11 +29,12 @@ func (r *Router) Hold(uid string) error {
 	})
 }
 
-// Release hands the queue to the pod, and then lets packets pass; none is lost, and they stay in order
-// as far as the kernel's queues per CPU keep it. A neighbour's queue
-// alone would not keep it: packets that come while the kernel works it off overtake it. So they go to the queue of a second
-// neighbour meanwhile, then to a third's, each shorter than the one before, until the last holds a packet or none.
-// A pod that isn't held stays as it is.
+// Release delivers the queued packets to the pod and then lets new ones pass. No packet is lost, and order is kept as far as
+// the kernel's per-CPU queues keep it. Release does nothing if the pod is not held.
+//
+// A single neighbour queue would reorder packets, because new ones overtake it while the kernel flushes it. New packets
+// therefore go to a second neighbour's queue meanwhile, then to a third's. Each queue is shorter than the one before, until the
+// last holds at most one packet.
 func (r *Router) Release(uid string) error {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -65,10 +66,11 @@ func (r *Router) releaseAddress(ep *endpoint, addr netip.Addr) error {
 	err := untilQuick(func() error {
 		return errors.Join(turn(addr, relays[0]), turn(relays[0], relays[1]), turn(relays[1], addr))
 	})
-	return errors.Join(err, r.pass(ep, addr)) // at once: what waits there by now can be overtaken
+	return errors.Join(err, r.pass(ep, addr)) // at once: packets queued there can be overtaken
 }
 
-// untilQuick repeats what empties a queue while new packets wait in another, until it took so little time that hardly any do.
+// untilQuick calls empty, which flushes one queue while new packets collect in another. It repeats, at most four times in all,
+// until a call is so fast that almost none have collected.
 func untilQuick(empty func() error) error {
 	const quick, attempts = 2 * time.Millisecond, 4
 	for n := 1; ; n++ {
@@ -79,7 +81,7 @@ func untilQuick(empty func() error) error {
 	}
 }
 
-// Holds says whether packets for the pod queue here.
+// Holds reports whether packets for the pod are queued here.
 func (r *Router) Holds(uid string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -87,7 +89,7 @@ func (r *Router) Holds(uid string) bool {
 	return ep != nil && ep.held
 }
 
-// relay leads the packets for one of the pod's addresses over a neighbour, or over the address itself.
+// relay routes packets for one of the pod's addresses through the neighbour via, which may be the address itself.
 func (r *Router) relay(ep *endpoint, addr, via netip.Addr) error {
 	if via == addr {
 		via = netip.Addr{}
@@ -98,8 +100,8 @@ func (r *Router) relay(ep *endpoint, addr, via netip.Addr) error {
 	return r.setPodLocked(addr, nil)
 }
 
-// passAll opens the neighbours of the pod's own addresses, and the relays' for what an interrupted release left there. The relays
-// stay until the device goes: a packet that has found its route over one may still be on its way.
+// passAll opens the neighbours of the pod's addresses. It also opens the relays, in case an interrupted release left packets
+// there. The relays stay until the device is removed, because a packet already routed through one may still be in flight.
 func (r *Router) passAll(ep *endpoint) error {
 	var errs []error
 	for _, addr := range ep.addrs {
@@ -118,7 +120,7 @@ func (r *Router) queue(ep *endpoint, key netip.Addr) error {
 	return wrap(r.host.NeighSet(&n), "making neighbour %v queue", key)
 }
 
-// pass makes a neighbour forward: first what it queued, before netlink answers.
+// pass makes a neighbour forward packets. The kernel flushes the neighbour's queue before netlink replies.
 func (r *Router) pass(ep *endpoint, key netip.Addr) error {
 	n := ep.neighbour(key)
 	return wrap(r.host.NeighSet(&n), "making neighbour %v permanent", key)
@@ -128,7 +130,7 @@ func (ep *endpoint) neighbour(key netip.Addr) netlink.Neigh {
 	return netlink.Neigh{LinkIndex: ep.device, Family: familyOf(key), State: netlink.NUD_PERMANENT, IP: ipOf(key), HardwareAddr: podMAC(ep.addrs[0])}
 }
 
-// note changes the pod's state and records it in the alias of its device, ahead of what is done about it.
+// note changes the pod's state and records it in the device alias. Callers record a state before they act on it.
 func (r *Router) note(ep *endpoint, change func(*state)) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -142,9 +144,10 @@ func (r *Router) note(ep *endpoint, change func(*state)) error {
 	return nil
 }
 
-// mend puts the pod's neighbour entries back as its state wants them. It leaves a held pod's entry alone if somebody opened it: the
-// packets are gone from it, and the next Release comes right. The caller holds op, or has the place for itself.
-func (r *Router) mend(ep *endpoint) error {
+// repair restores the pod's neighbour entries to match its state. If someone else has opened a held pod's entry, repair leaves
+// it open: the packets have already left, and the next Release corrects the state. The caller holds op or has exclusive access
+// to the endpoint.
+func (r *Router) repair(ep *endpoint) error {
 	r.mu.Lock()
 	held := ep.held
 	r.mu.Unlock()

@@ -165,7 +165,7 @@ func (w *world) attach(name string, i int) *place {
 		require.NoError(w.t, end.p.nl.LinkSetUp(link))
 		require.NoError(w.t, inUse(end.p.nl, addr6))
 		asks := netip.AddrFrom16([16]byte{0: 0xfe, 1: 0x80, 14: byte(i), 15: end.last}) // a router asks for its neighbours from such an address alone
-		require.NoError(w.t, give(end.p.nl, link, asks))
+		require.NoError(w.t, assignAddr(end.p.nl, link, asks))
 	}
 	for end, device := range map[*place]string{w.wan: gateway, p: "wan"} {
 		link, err := end.nl.LinkByName(device)

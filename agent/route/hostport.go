@@ -13,13 +13,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// published is a host port, and the address of the pod to which it leads.
+// published is a host port and the pod address that it forwards to.
 type published struct {
 	HostPort
 	pod netip.Addr
 }
 
-// addHostPorts adds for each host port, where NODE is this node's address:
+// addHostPorts adds these rules for each host port, where NODE is this node's address:
 //
 //	chain ports { type nat hook prerouting priority dstnat + 1
 //	  socket transparent <= 1 accept
@@ -29,8 +29,8 @@ type published struct {
 //	  iifname != "drover-vx" ip saddr != PODS ip daddr POD tcp dport TO ct status dnat snat to NODE
 //	}
 //
-// The first rule is of packets for which there is a socket here, whatever it says of that: nobody's way to a node's SSH server shall
-// end in a pod. What others on this host pass on to somewhere comes before.
+// The first rule matches every packet that has a local socket, transparent or not, so that a pod can never take over a port
+// such as the node's SSH port. Other software's DNAT rules on this host run first.
 func (r *Router) addHostPorts(f filter, clients *nftables.Chain, networks []netip.Prefix, ports []published) {
 	chain := f.chain("ports", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, -1)
 	f.rule(chain, []expr.Any{
@@ -51,7 +51,7 @@ func (r *Router) addHostPorts(f filter, clients *nftables.Chain, networks []neti
 	}
 }
 
-// local is of packets to any address of this host.
+// local matches packets to any address of this host.
 func local() []expr.Any {
 	return []expr.Any{
 		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
@@ -67,8 +67,8 @@ func (p published) passOn(h header) []expr.Any {
 	}
 }
 
-// forgetFlows has the kernel decide anew where datagrams to host ports go that were others, or lead elsewhere, or came while there was no
-// table: it remembers that for as long as they keep coming.
+// forgetFlows deletes stale conntrack entries for UDP host ports: the port was added, removed or changed, or the flow began
+// while the table was missing. The kernel would otherwise keep such an entry as long as datagrams keep arriving.
 func (r *Router) forgetFlows(before, now []published) error {
 	all := slices.Concat(before, now)
 	if len(all) == 0 {
@@ -76,7 +76,7 @@ func (r *Router) forgetFlows(before, now []published) error {
 	}
 	h, err := netlink.NewHandleAt(r.ns, unix.NETLINK_NETFILTER)
 	if errors.Is(err, unix.EPROTONOSUPPORT) {
-		return nil // this kernel tracks nothing
+		return nil // this kernel has no connection tracking
 	} else if err != nil {
 		return fmt.Errorf("opening netlink: %w", err)
 	}
@@ -97,7 +97,7 @@ func (r *Router) forgetFlows(before, now []published) error {
 	return nil
 }
 
-// strayFlow is of datagrams to this host, by ports that are or were host ports, that don't go to whom these lead now.
+// strayFlow matches UDP flows to a current or former host port of this host that do not go to the port's current pod.
 type strayFlow struct {
 	here     map[netip.Addr]bool
 	all, now []published

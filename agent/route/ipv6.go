@@ -9,32 +9,32 @@ import (
 	"slices"
 )
 
-// ErrNoIPv6 says that this host's kernel can't do IPv6.
+// ErrNoIPv6 means that this host's kernel does not support IPv6.
 var ErrNoIPv6 = errors.New("this host's kernel has no IPv6: it was booted with ipv6.disable=1, or built without")
 
-// HasIPv6 says whether this host's kernel can do IPv6. Devices on which it is switched off don't count.
+// HasIPv6 reports whether this host's kernel supports IPv6, even if it is disabled on some devices.
 func HasIPv6() bool {
 	_, err := os.Stat(filepath.Join(settings, "ipv6"))
 	return err == nil
 }
 
-// withoutIPv6 is d for a host that can't do it.
+// withoutIPv6 returns d without its IPv6 network and addresses.
 func (d Desired) withoutIPv6() Desired {
 	d.PodCIDR6 = netip.Prefix{}
 	d.Pods = slices.DeleteFunc(slices.Clone(d.Pods), func(p Pod) bool { return p.Addr.Is6() })
 	return d
 }
 
-// cidr6 has the IPv6 addresses of pods, as the last Set said. If it isn't valid they have none.
+// cidr6 returns the IPv6 pod network from the last Set. It is not valid if pods have no IPv6 addresses.
 func (r *Router) cidr6() netip.Prefix {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.desired.cidr6
 }
 
-// forwardIPv6 makes the host a router for IPv6, in the network namespace of the calling thread. The kernel takes that for a reason to forget
-// what it has learnt from other routers, the host's own way out maybe, and to listen to them no more, except on devices whose accept_ra is
-// 2. So it is made that where it listened.
+// forwardIPv6 enables IPv6 forwarding in the calling thread's network namespace. The kernel then drops routes learned from
+// router advertisements, possibly the host's default route, and ignores further advertisements, except on devices with
+// accept_ra=2. forwardIPv6 therefore sets that value first on the devices that accepted advertisements.
 func forwardIPv6(log *slog.Logger) error {
 	if setting("ipv6/conf/all/forwarding") == "1" {
 		return nil

@@ -9,9 +9,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What follows is what rules of the packet filter are made of.
+// This file has the expressions that nftables rules are built from.
 
-// header says where an IP header has its addresses, in bytes.
+// header gives the offsets and size of the addresses in an IP header, in bytes.
 type header struct{ nfproto, from, to, size uint32 }
 
 func headerOf(pods netip.Prefix) header {
@@ -25,7 +25,7 @@ func (h header) family() []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyNFPROTO, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{byte(h.nfproto)}}}
 }
 
-// outside is of packets that begin outside the mesh.
+// outside matches packets that originate outside the mesh.
 func (h header) outside(pods netip.Prefix) []expr.Any {
 	return slices.Concat(h.family(), overlay(expr.CmpOpNeq), h.source(expr.CmpOpNeq, pods))
 }
@@ -51,19 +51,19 @@ func (h header) translate(to netip.Addr) []expr.Any {
 	return []expr.Any{&expr.Immediate{Register: 1, Data: to.AsSlice()}, &expr.NAT{Type: expr.NATTypeSourceNAT, Family: h.nfproto, RegAddrMin: 1}}
 }
 
-// overlay compares the device by which a packet came with the overlay's.
+// overlay compares a packet's input device with the overlay device.
 func overlay(op expr.CmpOp) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: op, Register: 1, Data: deviceName(Device)}}
 }
 
-// deviceName is a name as the kernel has it.
+// deviceName pads a device name to the kernel's fixed size.
 func deviceName(name string) []byte {
 	padded := make([]byte, unix.IFNAMSIZ)
 	copy(padded, name)
 	return padded
 }
 
-// from is of packets that came by a device whose name begins so.
+// from matches packets whose input device name starts with prefix.
 func from(prefix string) []expr.Any {
 	return []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte(prefix)}}
 }
@@ -75,7 +75,7 @@ func protocol(number byte) []expr.Any {
 // Flags of TCP: RFC 9293, section 3.1.
 const tcpFIN, tcpSYN, tcpRST, tcpACK = 0x01, 0x02, 0x04, 0x10
 
-// opens is of packets that begin a TCP connection.
+// opens matches packets that open a TCP connection.
 func opens() []expr.Any {
 	return append(protocol(unix.IPPROTO_TCP),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
@@ -84,7 +84,7 @@ func opens() []expr.Any {
 	)
 }
 
-// to compares the port to which a packet of TCP or UDP goes.
+// to compares the destination port of a TCP or UDP packet.
 func to(proto uint8, op expr.CmpOp, port uint16) []expr.Any {
 	return append(protocol(proto),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
@@ -92,27 +92,27 @@ func to(proto uint8, op expr.CmpOp, port uint16) []expr.Any {
 	)
 }
 
-// asks is of datagrams to a port that a program has chosen: the kernel's own choice begins at firstChosen.
+// asks matches datagrams to a port below the ephemeral range, which starts at firstChosen.
 func asks() []expr.Any { return to(unix.IPPROTO_UDP, expr.CmpOpLt, firstChosen) }
 
-// firstChosen is the first port of net.ipv4.ip_local_port_range, unless somebody has changed it.
+// firstChosen is the first port of the default net.ipv4.ip_local_port_range.
 const firstChosen = 32768
 
-// What the kernel notes of a connection that it translates: IPS_SRC_NAT and IPS_DST_NAT, linux/netfilter/nf_conntrack_common.h.
+// Conntrack status bits of a NATed connection: IPS_SRC_NAT and IPS_DST_NAT, linux/netfilter/nf_conntrack_common.h.
 const (
 	sourceTranslated      = 1 << 4
 	destinationTranslated = 1 << 5
 )
 
-// translatedAs is of packets whose connection is translated in that way (CmpOpNeq), or isn't (CmpOpEq).
+// translatedAs matches packets whose connection has the given kind of NAT (CmpOpNeq) or lacks it (CmpOpEq).
 func translatedAs(way uint32, op expr.CmpOp) []expr.Any { return tracked(expr.CtKeySTATUS, way, op) }
 
-// untracked is of TCP segments that the kernel's tracking takes for those of no connection, as they come too late.
+// untracked matches TCP segments that conntrack marks as invalid, such as those that arrive too late.
 func untracked() []expr.Any {
 	return append(protocol(unix.IPPROTO_TCP), tracked(expr.CtKeySTATE, expr.CtStateBitINVALID, expr.CmpOpNeq)...)
 }
 
-// tracked compares bits of what the kernel's tracking says of a packet with none.
+// tracked compares bits of a packet's conntrack data with zero.
 func tracked(key expr.CtKey, bits uint32, op expr.CmpOp) []expr.Any {
 	return []expr.Any{
 		&expr.Ct{Key: key, Register: 1},

@@ -14,8 +14,8 @@ import (
 // nsfsMagic is the file system type of a bound namespace (linux/magic.h).
 const nsfsMagic = 0x6e736673
 
-// inside runs f on a thread of its own in the network namespace. /proc/sys/net shows the namespace of the thread that
-// opens it, so f may write sysctls. The thread ends with f.
+// inside runs f on a dedicated thread in the network namespace. /proc/sys/net shows the namespace of the thread that opens it,
+// so f may write sysctls. The thread exits when f returns.
 func inside(ns netns.NsHandle, f func() error) error {
 	done := make(chan error)
 	go func() {
@@ -77,7 +77,7 @@ func shareDir(dir string) error {
 	return wrap(unix.Mount("", dir, "none", unix.MS_SHARED|unix.MS_REC, ""), "sharing %s", dir)
 }
 
-// removeNamespace takes the name away; the namespace itself lives until its last process or open file is gone.
+// removeNamespace unbinds the namespace from path. The namespace itself lives until its last process or open file is gone.
 func removeNamespace(path string) error {
 	err := unix.Unmount(path, unix.MNT_DETACH)
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOENT) {
@@ -105,7 +105,7 @@ func openNamespace(path string) (netns.NsHandle, error) {
 	return ns, nil
 }
 
-// wrap adds what was being done to an error, if there is one.
+// wrap adds context to err. It returns nil if err is nil.
 func wrap(err error, format string, args ...any) error {
 	if err == nil {
 		return nil

@@ -2,30 +2,30 @@ package route
 
 import "net/netip"
 
-// The numbers under which the kernel keeps what is ours. Routes, rules and devices with them belong to drover: what it
-// did not put there it removes.
+// Identifiers of drover's kernel objects. drover owns every route, rule and device that has one of them, and removes those that
+// it did not create.
 const (
-	// Protocol marks our routes and rules; the values 5 to 255 are the user's (linux/rtnetlink.h), and 88 is free in
+	// Protocol marks our routes and rules. The values 5 to 255 are for user space (linux/rtnetlink.h), and 88 is free in
 	// iproute2's rt_protos.
 	Protocol = 88
 
-	// The tables, and the priorities of the rules that consult them, equal for whoever reads `ip rule`. They lie behind
-	// the kernel's local table (0), so that the host's own addresses win, and before main (32766).
+	// The routing tables. Each rule's priority equals its table's number, which makes `ip rule` easier to read. The rules come
+	// after the kernel's local table (0), so that the host's own addresses win, and before main (32766).
 	TableHere  = 8800
 	TableMesh  = 8801
 	TablePeers = 8802
 
-	// TableTunnels is for the overlay's own packets, where tunnels carry those.
+	// TableTunnels routes the overlay's encapsulated packets when tunnels carry them.
 	TableTunnels = 8803
 
-	// Device is the overlay's.
+	// Device is the name of the overlay device.
 	Device = "drover-vx"
 
-	// vethPrefix begins the name of every pod's host device, namePrefix that of its network namespace.
+	// vethPrefix starts the name of every pod's host device. namePrefix starts the name of its network namespace.
 	vethPrefix = "drv"
 	namePrefix = "drover-"
 
-	// tunnelPrefix begins the names of the devices below the overlay, if there are any: package tunnel.
+	// tunnelPrefix starts the names of the tunnel devices under the overlay. See package tunnel.
 	tunnelPrefix = "drover-wg"
 
 	// overhead is what VXLAN over IPv4 adds to a packet: 20 IP, 8 UDP, 8 VXLAN, 14 Ethernet.
@@ -35,12 +35,12 @@ const (
 	// overhead): two seconds of 200 Mbit/s. The oldest packet is dropped when it is full.
 	holdBytes = 64 << 20
 
-	// DefaultVNI and DefaultPort are the overlay's unless Config says otherwise; the port is IANA's for VXLAN.
+	// DefaultVNI and DefaultPort apply to the overlay unless Config overrides them. The port is IANA's port for VXLAN.
 	DefaultVNI  = 4088
 	DefaultPort = 4789
 )
 
-// What follows are link-local addresses of the family of a pod's address. No device has them.
+// The functions below return link-local addresses in the family of a pod's address. Only standIn is ever assigned to a device.
 
 // gateway is every pod's default gateway: the pod's neighbour entry for it is permanent.
 func gateway(addr netip.Addr) netip.Addr { return linkLocal(addr, 1) }
@@ -50,10 +50,10 @@ func relays(addr netip.Addr) [2]netip.Addr {
 	return [2]netip.Addr{linkLocal(addr, 2), linkLocal(addr, 3)}
 }
 
-// standIn takes the place of the pod's address when that is taken away.
+// standIn is the placeholder that replaces the pod's address when that is removed.
 func standIn(addr netip.Addr) netip.Addr { return linkLocal(addr, 4) }
 
-// gates are the neighbours at which what a pod sends waits, within its namespace; see Withhold.
+// gates are the neighbours in the pod's namespace that queue its outgoing packets; see Withhold.
 func gates(addr netip.Addr) [2]netip.Addr {
 	return [2]netip.Addr{linkLocal(addr, 5), linkLocal(addr, 6)}
 }

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// setOverlay sees to the overlay device and its peers, and returns the device's index.
+// setOverlay reconciles the overlay device and its peers, and returns the device's index.
 func (r *Router) setOverlay(peers map[string]netip.Addr) (int, error) {
 	under, err := r.underlay()
 	if err != nil {
@@ -53,11 +53,11 @@ func (r *Router) setOverlay(peers map[string]netip.Addr) (int, error) {
 	return device, err
 }
 
-// setAddress gives the overlay device an address that it hasn't yet.
+// setAddress adds an address to the overlay device if it is missing.
 func (r *Router) setAddress(link netlink.Link, self netip.Addr) error {
 	all, err := r.host.AddrList(link, familyOf(self))
 	if err == nil && !slices.ContainsFunc(all, func(a netlink.Addr) bool { return addrOf(a.IP) == self }) {
-		err = give(r.host, link, self)
+		err = assignAddr(r.host, link, self)
 	}
 	return wrap(err, "giving %s the address %v", Device, self)
 }
@@ -71,7 +71,7 @@ func (r *Router) UnderlayMTU() (int, error) {
 	return mtuOf(link), nil
 }
 
-// mtuOf is a device's MTU, as far as IPv4 can use it.
+// mtuOf returns a device's MTU, capped at the largest IPv4 packet.
 func mtuOf(link netlink.Link) int { return min(link.Attrs().MTU, 65535) }
 
 // underlay is the device that has the underlay address.
@@ -124,7 +124,7 @@ func (r *Router) overlayDevice(want netlink.Link) (netlink.Link, error) {
 	return link, nil
 }
 
-// isOverlay tells our device from another of its name: by its kind and the make of its hardware address.
+// isOverlay distinguishes our device from a foreign one with the same name, by its type and its MAC prefix.
 func isOverlay(link netlink.Link) bool {
 	return (link.Type() == "vxlan" || link.Type() == "macvlan") && bytes.HasPrefix(link.Attrs().HardwareAddr, vtepMAC(netip.IPv4Unspecified())[:2])
 }
@@ -140,7 +140,7 @@ func sameOverlay(link, want netlink.Link) bool {
 	return link.Attrs().ParentIndex == want.Attrs().ParentIndex
 }
 
-// setForwarding makes the VXLAN forwarding entries those of the peers: hardware address to underlay address.
+// setForwarding reconciles the VXLAN forwarding entries, which map each peer's MAC to its underlay address.
 func (r *Router) setForwarding(device int, peers map[string]netip.Addr) error {
 	want := map[string]netip.Addr{}
 	for _, underlay := range peers {
@@ -169,10 +169,11 @@ func (r *Router) setForwarding(device int, peers map[string]netip.Addr) error {
 	return errors.Join(errs...)
 }
 
-// setNeighbours makes the overlay's neighbours of the family of self those of the peers. A peer's underlay address is its name there too,
-// see nextHop: next hops are on-link and per device, so no further addresses are needed.
+// setNeighbours reconciles the overlay's neighbour entries for the peers, in the address family of self. Each entry's address
+// is derived from the peer's underlay address (see nextHop). Next hops are on-link and per device, so no other addresses are
+// needed.
 func (r *Router) setNeighbours(device int, self netip.Addr, peers map[string]netip.Addr) error {
-	want := map[netip.Addr]netip.Addr{} // underlay address by name
+	want := map[netip.Addr]netip.Addr{} // underlay address by next hop
 	for _, underlay := range peers {
 		want[nextHop(self, underlay)] = underlay
 	}

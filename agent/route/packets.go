@@ -12,18 +12,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Packets are those that were held for a pod, in order. Each begins with a virtio_net_hdr, in which the kernel says what it has left
-// to the device, such as checksums and segmentation (packet(7), PACKET_VNET_HDR); then comes the Ethernet frame. A pod has the same
-// hardware address at each host, so a frame is good at all of them.
+// Packets are the packets that were held for a pod, in order. Each starts with a virtio_net_hdr, which describes pending
+// offloads such as checksums and segmentation (packet(7), PACKET_VNET_HDR). The Ethernet frame follows. A pod has the same MAC
+// on every host, so a frame is valid on any of them.
 type Packets [][]byte
 
 const (
 	vnetHeader = 10 // bytes, linux/virtio_net.h
-	// maxPacket is a segment that the kernel has yet to split, 64 KiB at most over IPv4, with its headers.
+	// maxPacket is the size of the largest unsegmented packet, 64 KiB over IPv4, with its headers.
 	maxPacket = vnetHeader + 14 + 64<<10
 )
 
-// Write writes all of them, to be read by ReadPackets.
+// Write encodes the packets for ReadPackets.
 func (all Packets) Write(w io.Writer) error {
 	for _, p := range all {
 		if err := binary.Write(w, binary.BigEndian, uint32(len(p))); err != nil {
@@ -36,7 +36,7 @@ func (all Packets) Write(w io.Writer) error {
 	return nil
 }
 
-// ReadPackets reads until the end of r, and refuses more than any host holds.
+// ReadPackets decodes packets until the end of r. It rejects more data than a hold can queue.
 func ReadPackets(r io.Reader) (all Packets, err error) {
 	for left := holdBytes; ; {
 		var size uint32
@@ -56,10 +56,10 @@ func ReadPackets(r io.Reader) (all Packets, err error) {
 	}
 }
 
-// tap sends and receives packets at a device, below the kernel's IP.
+// tap is a packet socket that sends and receives frames on a device, below the IP layer.
 type tap struct{ fd int }
 
-// openTap opens one that gets what a filter accepts; without one, all.
+// openTap opens a tap that receives the frames that filter accepts, or all frames if there is no filter.
 func openTap(ns netns.NsHandle, device int, filter ...bpf.Instruction) (t tap, err error) {
 	err = inside(ns, func() error {
 		const all = unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8 // in network order
@@ -93,7 +93,7 @@ func (t tap) attach(filter []bpf.Instruction) error {
 	return unix.SetsockoptSockFprog(t.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(program)), Filter: &program[0]})
 }
 
-// close waits for a grace period of the kernel's, 10 to 20 ms.
+// close blocks for a kernel grace period, 10 to 20 ms.
 func (t tap) close() { _ = unix.Close(t.fd) }
 
 // read returns the next n packets that come in.
@@ -119,7 +119,7 @@ func (t tap) read(n int, limit time.Duration) (all Packets, err error) {
 	return all, nil
 }
 
-// waiting returns the packets that have come, in either direction.
+// waiting returns the packets captured so far, in either direction, without blocking.
 func (t tap) waiting() (all Packets, err error) {
 	buf := make([]byte, maxPacket)
 	for {

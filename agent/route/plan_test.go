@@ -23,24 +23,24 @@ func TestHops(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		owner      string // "-" unknown
-		s          standing
+		s          localState
 		here, mesh hop
 	}{
-		{"here", "", standing{device: dev}, device, device},
-		{"here, by name", "ams", standing{device: dev}, device, device},
-		{"being released", "", standing{device: dev, relay: relays(pod)[0]}, hop{dev, relays(pod)[0]}, hop{dev, relays(pod)[0]}},
-		{"prepared at the target", "fra", standing{device: dev}, device, toFra},
-		{"diverted", "", standing{device: dev, diverted: fra}, toFra, toFra},
-		{"diverted, and activated there", "fra", standing{device: dev, diverted: fra}, toFra, toFra},
-		{"diverted, and moved on since", "nyc", standing{device: dev, diverted: fra}, toFra, toNyc},
-		{"diverted, not known yet", "-", standing{device: dev, diverted: fra}, toFra, toFra},
-		{"sent on, not known yet", "", standing{sentOn: fra}, toFra, toFra},
-		{"sent on", "fra", standing{sentOn: fra}, toFra, toFra},
-		{"sent on, and moved on since", "nyc", standing{sentOn: fra}, toNyc, toNyc},
-		{"elsewhere", "fra", standing{}, none, toFra},
-		{"ours, but lost", "", standing{}, none, none},
-		{"not known yet", "-", standing{device: dev}, device, none},
-		{"at a node that is no peer", "xxx", standing{}, none, none},
+		{"here", "", localState{device: dev}, device, device},
+		{"here, by name", "ams", localState{device: dev}, device, device},
+		{"being released", "", localState{device: dev, relay: relays(pod)[0]}, hop{dev, relays(pod)[0]}, hop{dev, relays(pod)[0]}},
+		{"prepared at the target", "fra", localState{device: dev}, device, toFra},
+		{"diverted", "", localState{device: dev, diverted: fra}, toFra, toFra},
+		{"diverted, and activated there", "fra", localState{device: dev, diverted: fra}, toFra, toFra},
+		{"diverted, and moved on since", "nyc", localState{device: dev, diverted: fra}, toFra, toNyc},
+		{"diverted, not known yet", "-", localState{device: dev, diverted: fra}, toFra, toFra},
+		{"sent on, not known yet", "", localState{sentOn: fra}, toFra, toFra},
+		{"sent on", "fra", localState{sentOn: fra}, toFra, toFra},
+		{"sent on, and moved on since", "nyc", localState{sentOn: fra}, toNyc, toNyc},
+		{"elsewhere", "fra", localState{}, none, toFra},
+		{"ours, but lost", "", localState{}, none, none},
+		{"not known yet", "-", localState{device: dev}, device, none},
+		{"at a node that is no peer", "xxx", localState{}, none, none},
 	} {
 		d := Desired{Peers: []Peer{{"ams", here}, {"fra", fra}, {"nyc", nyc}}}
 		if c.owner != "-" {

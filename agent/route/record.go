@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// record is what the alias of a pod's host device says; it outlives the agent, and flushes of routes and neighbours.
+// record is the content of the alias of a pod's host device. It survives the agent and flushes of routes and neighbours.
 type record struct {
 	uid   string
 	addrs []netip.Addr

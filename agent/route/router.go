@@ -17,28 +17,28 @@ import (
 
 // Errors that callers may want to tell apart.
 var (
-	// ErrNoPod says that no pod of that uid stands at this host.
+	// ErrNoPod means that this host has no pod with that uid.
 	ErrNoPod = errors.New("no such pod at this host")
-	// ErrForeign says that something of that name exists and is not drover's.
+	// ErrForeign means that an object with that name exists and does not belong to drover.
 	ErrForeign = errors.New("exists and is not drover's")
 )
 
-// Config says where a Router works.
+// Config configures a Router.
 type Config struct {
 	Node     string       // name of this node
 	Underlay netip.Addr   // IPv4 address of this host that its peers reach; tunnels start and end there
 	PodCIDR  netip.Prefix // IPv4; all pod addresses of the mesh
 	VNI      int          // VXLAN network identifier; 0 means DefaultVNI
 	Port     int          // UDP port of the overlay; 0 means DefaultPort
-	// Tunnelled is what tunnels below the overlay add to a packet, in bytes, or 0 if there are none. If there are, packets of the
-	// overlay leave this host by the devices that Set names, and by no others.
+	// Tunnelled is the per-packet overhead of the tunnels under the overlay, in bytes, or 0 if there are none. With tunnels,
+	// overlay packets leave this host only through the devices passed to Set.
 	Tunnelled int
-	// Gateway says that hosts outside the mesh may come here for pods wherever these are: the pods see this node's address, and answer by it.
+	// Gateway lets hosts outside the mesh reach any pod through this node. Pods see this node's address and reply through it.
 	Gateway bool
-	// Ethernet says that all nodes are on one, which then carries the packets of pods as they are, in place of VXLAN.
+	// Ethernet means that all nodes share one Ethernet segment, which carries pod packets directly instead of over VXLAN.
 	Ethernet bool
 	NetNS    string       // path of the host's network namespace; "" means that of the thread that calls Open
-	NamesDir string       // where pods' namespaces are bound; "" means /run/netns, where `ip netns` looks. Nobody else may use names with "drover-" there.
+	NamesDir string       // where pod namespaces are bound; "" means /run/netns, as for `ip netns`. Names with "drover-" are reserved.
 	Log      *slog.Logger // nil discards
 }
 
@@ -86,24 +86,24 @@ type Router struct {
 	making  sync.Mutex // held while a pod's devices are made or removed
 	closed  bool       // guarded by setting and making together
 	clients clients    // guarded by setting
-	trouble string     // with clients, guarded by setting
+	trouble string     // last error from setClients; guarded by setting
 
-	closing sync.WaitGroup // of taps, for which nobody else should wait
+	closing sync.WaitGroup // taps being closed in the background
 
-	// mu guards the state below, and is held while the routes of one pod are written (some 0.1 ms), so that they always
-	// follow from the state.
+	// mu guards the state below. It is held while one pod's routes are written (about 0.1 ms), so that the routes always match
+	// the state.
 	mu      sync.Mutex
 	desired index                // of the last Set
 	overlay int                  // index of the overlay device, 0 before the first Set
 	mtu     int                  // of the overlay and of every pod's devices
-	pods    map[string]*endpoint // what stands here, by uid
+	pods    map[string]*endpoint // local pods by uid
 	at      map[netip.Addr]*endpoint
-	sentOn  map[netip.Addr]netip.Addr // where pods that left by a Divert went: what comes for them is sent on
+	sentOn  map[netip.Addr]netip.Addr // forwarding address of each pod that left after a Divert
 }
 
-// Open readies a Router for the host and reads back from the kernel what an earlier one left; it programs no route yet. It sets
-// net.ipv4.ip_forward to 1, net.netfilter.nf_conntrack_tcp_be_liberal to 1, and net.ipv4.conf.all.rp_filter to 0, whose value each device has
-// from then on. The caller closes it.
+// Open creates a Router for the host and reads back the kernel state that an earlier Router left. It programs no routes yet. It
+// sets net.ipv4.ip_forward and net.netfilter.nf_conntrack_tcp_be_liberal to 1. It sets net.ipv4.conf.all.rp_filter to 0, after
+// copying the old value to each device. The caller closes the Router.
 func Open(ctx context.Context, cfg Config) (*Router, error) {
 	if err := cfg.complete(); err != nil {
 		return nil, err
@@ -139,8 +139,8 @@ func (r *Router) enter() (err error) {
 	return nil
 }
 
-// forwarding sets the switches of the whole host, that for IPv6 if pods have it. They are left so by Teardown: others may rely on them
-// by then.
+// forwarding sets the host-wide sysctls, including IPv6 forwarding if pods use IPv6. Teardown does not reset them, because
+// other software may rely on them by then.
 func (r *Router) forwarding(context.Context) error {
 	return inside(r.ns, func() error {
 		if r.cidr6().IsValid() {
@@ -151,8 +151,8 @@ func (r *Router) forwarding(context.Context) error {
 		if err := filterByDevice(); err != nil {
 			return err
 		}
-		// A host that a pod returns to has seen nothing of what its connections have carried meanwhile, and would call the rest invalid, which
-		// firewalld and kube-proxy drop.
+		// When a pod returns to a host, conntrack there has missed part of the pod's connections. It would mark the remaining
+		// packets as invalid, and firewalld and kube-proxy drop those.
 		if err := (sysctl{"netfilter/nf_conntrack_tcp_be_liberal", "1"}).write(); err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (r *Router) forwarding(context.Context) error {
 	})
 }
 
-// Close releases what the Router holds in this process. The data plane stays, and goes on forwarding.
+// Close releases the Router's resources in this process. The data plane stays and keeps forwarding.
 func (r *Router) Close() error {
 	r.setting.Lock()
 	defer r.setting.Unlock()
@@ -183,8 +183,8 @@ func (r *Router) Close() error {
 	return errors.Join(append(errs, r.ns.Close())...)
 }
 
-// Teardown takes away all that this package ever puts into the host: pods' devices and namespaces (their traffic stops at
-// once, and no RST or FIN leaves), routes, rules, and the overlay device. The switches that Open and Set turned stay.
+// Teardown removes everything that this package creates on the host: pod devices and namespaces, routes, rules and the overlay
+// device. Pod traffic stops at once, and no RST or FIN is sent. The sysctls set by Open and Set stay.
 func (r *Router) Teardown(ctx context.Context) error {
 	r.setting.Lock()
 	defer r.setting.Unlock()
@@ -193,14 +193,14 @@ func (r *Router) Teardown(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	for _, ep := range r.pods {
-		ep.diverted = netip.Addr{} // nothing is sent on any more
+		ep.diverted = netip.Addr{} // leave no forwarding route behind
 	}
 	r.mu.Unlock()
 	var errs []error
 	for _, ep := range r.endpoints() {
 		errs = append(errs, r.RemovePod(ctx, ep.uid))
 	}
-	errs = append(errs, r.removeHalves())
+	errs = append(errs, r.removeOrphans())
 	r.mu.Lock()
 	r.desired, r.overlay, r.mtu, r.sentOn = index{}, 0, 0, map[netip.Addr]netip.Addr{}
 	r.mu.Unlock()
@@ -208,8 +208,8 @@ func (r *Router) Teardown(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// removeHalves removes devices without a namespace and names without a device, left by an agent that was killed.
-func (r *Router) removeHalves() error {
+// removeOrphans removes devices without a namespace and namespaces without a device, left by an agent that was killed.
+func (r *Router) removeOrphans() error {
 	links, err := r.host.LinkList()
 	errs := []error{err}
 	for _, link := range links {
@@ -235,7 +235,7 @@ func (r *Router) endpoints() []*endpoint {
 	return all
 }
 
-// endpoint finds the pod that stands here.
+// endpoint looks up a local pod.
 func (r *Router) endpoint(uid string) (*endpoint, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// filterByDevice gives each device the reverse path filter that the host has for all of them, drover's own devices none, and all of them
-// together none. The host is as well protected as before, and what moves is not dropped: the kernel takes the larger of both settings
-// (include/linux/inetdevice.h, IN_DEV_RPFILTER), and even the loose filter, which Ubuntu has for all, drops what comes by a device without
-// an address (net/ipv4/fib_frontend.c, __fib_validate_source), as drover's are.
+// filterByDevice moves the host-wide reverse path filter setting to the individual devices, and turns it off on drover's own.
+// The host stays as well protected as before, and pod traffic is not dropped. This is needed because the kernel uses the larger
+// of the two settings (include/linux/inetdevice.h, IN_DEV_RPFILTER). Even the loose filter, Ubuntu's default, drops packets
+// that arrive on a device without an address (net/ipv4/fib_frontend.c, __fib_validate_source), and drover's devices have none.
 func filterByDevice() error {
 	filter := func(device string) sysctl { return sysctl{path: "ipv4/conf/" + device + "/rp_filter"} }
 	all := filter("all")

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// rules say who consults which of our tables; the priority of each is the table's number.
+// rules returns the policy routing rules for our tables. Each rule's priority is its table's number.
 func (r *Router) rules() []*netlink.Rule {
 	here, mesh, peers := netlink.NewRule(), netlink.NewRule(), netlink.NewRule()
 	here.Table, here.IifName = TableHere, Device
@@ -18,7 +18,7 @@ func (r *Router) rules() []*netlink.Rule {
 	all := []*netlink.Rule{here, mesh, peers}
 	if r.cfg.Tunnelled > 0 {
 		tunnels, port := netlink.NewRule(), uint16(r.cfg.Port)
-		tunnels.Table, tunnels.IifName = TableTunnels, "lo" // what this host itself sends
+		tunnels.Table, tunnels.IifName = TableTunnels, "lo" // locally generated packets
 		tunnels.IPProto, tunnels.Dport = unix.IPPROTO_UDP, netlink.NewRulePortRange(port, port)
 		all = append(all, tunnels)
 	}
@@ -34,7 +34,7 @@ func (r *Router) rules() []*netlink.Rule {
 	return all
 }
 
-// setRules adds the rules that are missing, and removes those that have our protocol, or lead to our tables, and are not among them.
+// setRules adds missing rules, and removes unwanted rules that have our protocol or point to our tables.
 func (r *Router) setRules() error {
 	have, err := r.ourRules()
 	if err != nil {
@@ -60,7 +60,7 @@ func (r *Router) ourRules() ([]netlink.Rule, error) {
 	var ours []netlink.Rule
 	for _, family := range []int{netlink.FAMILY_V4, netlink.FAMILY_V6} {
 		all, err := r.host.RuleList(family)
-		if errors.Is(err, unix.EAFNOSUPPORT) { // nor can there be rules
+		if errors.Is(err, unix.EAFNOSUPPORT) { // the family is unsupported, so it has no rules
 			continue
 		} else if err != nil {
 			return nil, fmt.Errorf("listing rules: %w", err)

@@ -34,8 +34,8 @@ func TestNoOrderOfEventsMakesALoop(t *testing.T) {
 func TestTheSimulationFindsALoop(t *testing.T) {
 	s := newRouted(t, 1)
 	a, b := s.nodes[0], s.nodes[1]
-	s.place(a, standing{device: simDevice, diverted: b.underlay})
-	s.place(b, standing{device: simDevice, diverted: a.underlay})
+	s.place(a, localState{device: simDevice, diverted: b.underlay})
+	s.place(b, localState{device: simDevice, diverted: a.underlay})
 	_, looped := s.follow(a)
 	require.True(t, looped)
 }
@@ -70,7 +70,7 @@ type routedNode struct {
 	underlay   netip.Addr
 	heard      int // of the log
 	index      index
-	standing   standing
+	localState localState
 	here, mesh hop
 	leaving    bool // its copy of the pod is to be destroyed once it has heard of the pod's new owner
 }
@@ -92,7 +92,7 @@ func newRouted(t *testing.T, seed uint64) *routed {
 	for _, n := range s.nodes {
 		s.hear(n)
 	}
-	s.place(s.nodes[0], standing{device: simDevice})
+	s.place(s.nodes[0], localState{device: simDevice})
 	return s
 }
 
@@ -107,7 +107,7 @@ func (s *routed) step() {
 	case n.leaving && n.heard == len(s.log):
 		s.note("%s removes its copy", n.cfg.Node)
 		n.leaving = false
-		s.place(n, n.standing.left())
+		s.place(n, n.localState.left())
 	case s.move != nil:
 		s.move.next()
 	default:
@@ -146,20 +146,20 @@ func (s *routed) set(n *routedNode, pods []Pod) {
 	require.NoError(s.t, err)
 	s.note("%s sets routes for %v", n.cfg.Node, pods)
 	n.index = x
-	s.place(n, x.remember(pod, n.standing))
+	s.place(n, x.remember(pod, n.localState))
 }
 
 // place is what each operation ends with: the routes that follow.
-func (s *routed) place(n *routedNode, now standing) {
-	n.standing = now
+func (s *routed) place(n *routedNode, now localState) {
+	n.localState = now
 	n.here, n.mesh = n.index.hops(pod, simOverlay, now)
 }
 
 // restart loses what an agent only remembers. What the alias of the pod's device and the kernel's routes say is read back.
 func (s *routed) restart(n *routedNode) {
 	s.note("the agent of %s restarts", n.cfg.Node)
-	if n.standing.device == 0 {
-		n.standing = standing{sentOn: n.here.via}
+	if n.localState.device == 0 {
+		n.localState = localState{sentOn: n.here.via}
 	}
 	s.hear(n)
 }
@@ -167,7 +167,7 @@ func (s *routed) restart(n *routedNode) {
 // begin starts a move from the pod's owner to n.
 func (s *routed) begin(n *routedNode) {
 	source := s.owner()
-	if n == source || n.standing.device != 0 || source.heard < len(s.log) {
+	if n == source || n.localState.device != 0 || source.heard < len(s.log) {
 		return // what an earlier move left there is still being removed, or the owner doesn't know yet that it is one
 	}
 	s.note("%s moves to %s, which holds", source.cfg.Node, n.cfg.Node)
@@ -175,7 +175,7 @@ func (s *routed) begin(n *routedNode) {
 	m.next = func() { s.divert(m) }
 	s.move = m
 	s.learn(n)
-	s.place(n, standing{device: simDevice})
+	s.place(n, localState{device: simDevice})
 }
 
 func (s *routed) owner() *routedNode {
@@ -194,7 +194,7 @@ func (s *routed) divert(m *routedMove) {
 		return
 	}
 	s.note("%s diverts", m.source.cfg.Node)
-	s.place(m.source, standing{device: simDevice, diverted: m.target.underlay})
+	s.place(m.source, localState{device: simDevice, diverted: m.target.underlay})
 	m.next = func() {
 		switch s.dice.IntN(3) {
 		case 0:
@@ -223,7 +223,7 @@ func (s *routed) complete(m *routedMove) {
 func (s *routed) callBack(m *routedMove) {
 	s.learn(m.source)
 	s.note("%s calls its packets back", m.source.cfg.Node)
-	s.place(m.source, standing{device: simDevice})
+	s.place(m.source, localState{device: simDevice})
 	m.next = func() { s.discard(m, s.dice.IntN(4) > 0) }
 }
 
@@ -232,11 +232,11 @@ func (s *routed) discard(m *routedMove, asked bool) {
 	s.learn(m.target)
 	if asked {
 		s.note("%s hands back", m.target.cfg.Node)
-		s.place(m.target, standing{device: simDevice, diverted: m.source.underlay})
+		s.place(m.target, localState{device: simDevice, diverted: m.source.underlay})
 	}
 	m.next = func() {
 		s.note("%s discards", m.target.cfg.Node)
-		s.place(m.target, m.target.standing.left())
+		s.place(m.target, m.target.localState.left())
 		s.move = nil
 	}
 }
@@ -283,7 +283,7 @@ func (s *routed) converge() {
 		s.learn(n)
 		if n.leaving {
 			n.leaving = false
-			s.place(n, n.standing.left())
+			s.place(n, n.localState.left())
 		}
 		s.check(false)
 	}
@@ -291,10 +291,10 @@ func (s *routed) converge() {
 
 // remove removes the pod from the mesh, which leaves nothing anywhere.
 func (s *routed) remove() {
-	s.place(s.owner(), s.owner().standing.left())
+	s.place(s.owner(), s.owner().localState.left())
 	for _, n := range s.nodes {
 		s.set(n, nil)
 		require.Equal(s.t, [2]hop{}, [2]hop{n.here, n.mesh}, "seed %d: left at %s", s.seed, n.cfg.Node)
-		require.Equal(s.t, standing{}, n.standing, "seed %d: left at %s", s.seed, n.cfg.Node)
+		require.Equal(s.t, localState{}, n.localState, "seed %d: left at %s", s.seed, n.cfg.Node)
 	}
 }

@@ -12,16 +12,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Status is what the kernel has at the moment.
+// Status is the current state of the data plane.
 type Status struct {
 	Overlay Overlay
 	Peers   []Peer      // with a tunnel; sorted by node
-	Pods    []PodStatus // that stand here; sorted by uid
+	Pods    []PodStatus // local pods, sorted by uid
 	Routes  int         // in our tables
-	SentOn  int         // pods that left, whose packets are sent on
+	SentOn  int         // pods that have left and whose packets are forwarded
 }
 
-// Overlay is the overlay device. The zero value says that there is none.
+// Overlay describes the overlay device. The zero value means that there is none.
 type Overlay struct {
 	Device             string
 	VNI, Port, MTU     int
@@ -30,19 +30,19 @@ type Overlay struct {
 	TxPackets, TxBytes uint64
 }
 
-// PodStatus is a pod's place at this host.
+// PodStatus describes a pod's network on this host.
 type PodStatus struct {
 	UID       string
 	Addrs     []netip.Addr
 	NetNS     string // path
 	Device    string // host device
-	Owner     string // node, as the last Set said; "" if it didn't know the pod
+	Owner     string // node according to the last Set; "" if Set did not list the pod
 	Held      bool
-	Diverted  netip.Addr // underlay address of the node that its packets go on to, if any
+	Diverted  netip.Addr // underlay address of the node that its packets are forwarded to, if any
 	EgressCut bool       // see ShutEgress
 }
 
-// Status reads it; for people, and for tests of health.
+// Status reads the current state, for display and for health checks.
 func (r *Router) Status(ctx context.Context) (Status, error) {
 	var s Status
 	have, err := r.kernelRoutes()
@@ -96,7 +96,7 @@ func overlayStatus(link netlink.Link) Overlay {
 	return o
 }
 
-// egressCut says whether the pod's default route leads nowhere.
+// egressCut reports whether the pod lacks a usable default route.
 func (ep *endpoint) egressCut() (bool, error) {
 	all, err := ep.pod.RouteList(nil, familyOf(ep.addrs[0]))
 	if err != nil {

@@ -6,8 +6,8 @@ import (
 	"fmt"
 )
 
-// Sweep takes away what Routers have put into the host, as Teardown does, without a Router: for a host that is to be as it was
-// before it had an agent. Of cfg only NetNS, NamesDir and Log count. Done again it does nothing.
+// Sweep does what Teardown does without an open Router, to reset a host to its state before it had an agent. It uses only
+// NetNS, NamesDir and Log from cfg. It is idempotent.
 func Sweep(ctx context.Context, cfg Config) error {
 	cfg.defaults()
 	r := newRouter(cfg)

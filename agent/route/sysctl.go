@@ -11,9 +11,10 @@ import (
 // sysctl is one setting, by its path below /proc/sys/net.
 type sysctl struct{ path, value string }
 
-// write sets it in the network namespace of the calling thread, see inside. A setting that this kernel lacks (IPv6 or MPTCP
-// not built in) is no error: what it would switch off isn't there. One that is so already is written all the same: a device whose own was
-// never written gets what others say later about those to come (net/ipv4/devinet.c, devinet_copy_dflt_conf).
+// write applies the setting in the calling thread's network namespace (see inside). A setting that the kernel lacks (IPv6 or
+// MPTCP not built in) is not an error, because the feature to disable is absent. A value that is already correct is written
+// anyway: a device whose value was never written inherits later changes to the default (net/ipv4/devinet.c,
+// devinet_copy_dflt_conf).
 func (s sysctl) write() error {
 	now := setting(s.path)
 	if now == "" {
@@ -27,9 +28,9 @@ func (s sysctl) write() error {
 
 const settings = "/proc/sys/net"
 
-// setting is what one has in the network namespace of the calling thread, or "" if there is none by that path.
+// setting returns a sysctl's value in the calling thread's network namespace, or "" if it does not exist.
 func setting(path string) string {
-	now, _ := os.ReadFile(filepath.Join(settings, path)) // they are readable for everybody
+	now, _ := os.ReadFile(filepath.Join(settings, path)) // sysctls are world-readable
 	return strings.TrimSpace(string(now))
 }
 
@@ -41,9 +42,9 @@ func writeAll(all []sysctl) error {
 	return errors.Join(errs...)
 }
 
-// deviceSysctls are for the overlay and for every pod's host device. Sources are not checked against routes, because a pod
-// that is on the move sends from where no route leads to it. Nothing announces itself or sends redirects, and losing the carrier
-// for a moment ends no hold.
+// deviceSysctls returns the settings for the overlay and for every pod's host device. Reverse path filtering is off, because a
+// moving pod sends from a place that no route points to yet. Redirects are off, and a brief loss of carrier does not end a
+// hold.
 func deviceSysctls(device string, ipv6 bool) []sysctl {
 	conf := "ipv4/conf/" + device
 	return append([]sysctl{
@@ -55,8 +56,9 @@ func deviceSysctls(device string, ipv6 bool) []sysctl {
 	}, ipv6Sysctls(device, ipv6)...)
 }
 
-// ipv6Sysctls switch IPv6 off, or leave a device with the addresses alone that it is given: it makes none, not even a link-local one, and
-// believes no router, least of all a pod. They are for a device that isn't up yet.
+// ipv6Sysctls returns settings that either disable IPv6 or limit a device to the addresses assigned to it. The device then
+// generates no address, not even a link-local one, and ignores router advertisements, which a pod could send. Apply them before
+// the device is up.
 func ipv6Sysctls(device string, on bool) []sysctl {
 	conf := "ipv6/conf/" + device
 	if !on {
@@ -64,7 +66,7 @@ func ipv6Sysctls(device string, on bool) []sysctl {
 	}
 	return []sysctl{
 		{conf + "/addr_gen_mode", "1"}, // IN6_ADDR_GEN_MODE_NONE
-		{conf + "/forwarding", "0"},    // that of all counts. A router joins groups, and says so by packets that HandBack would count
+		{conf + "/forwarding", "0"},    // only "all" matters. A router sends multicast joins, which HandBack would count
 		{conf + "/accept_ra", "0"},
 		{conf + "/accept_redirects", "0"},
 		{conf + "/ndisc_evict_nocarrier", "0"},
@@ -72,8 +74,9 @@ func ipv6Sysctls(device string, on bool) []sysctl {
 	}
 }
 
-// overlaySysctls are for the overlay alone. A packet of this host may come back over it: when a node with a diverted route sends it on to a
-// pod that stands here. And on a shared Ethernet it must not answer for the host's address: the overlay lets nobody in but nodes.
+// overlaySysctls returns the settings for the overlay device only. The device accepts this host's own packets, which come back
+// when a node diverts them to a local pod. On a shared Ethernet it must not answer ARP for the host's address, because the
+// overlay is only for nodes.
 func overlaySysctls(device string) []sysctl {
 	conf := "ipv4/conf/" + device
 	return []sysctl{{conf + "/accept_local", "1"}, {conf + "/arp_ignore", "1"}}

@@ -11,11 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Set makes the host's overlay, rules and routes those that follow from d and from what stands here. It writes only what
-// differs, so calling it twice is harmless, and calling it from time to time repairs what others changed. It may run at any
-// moment of a move: the states that PreparePod, Hold and Divert made stay. It does all it can and returns the errors of the
-// rest, joined; a d that contradicts itself changes nothing. If pods have IPv6 addresses, Set makes the host forward IPv6,
-// if its kernel can; else it leaves those out.
+// Set reconciles the host's overlay, rules and routes with d and with the local pods. It writes only what differs, so it is
+// idempotent, and periodic calls repair outside changes. It may run at any time during a move, because it keeps the states set
+// by PreparePod, Hold and Divert. It applies as much as it can and returns the joined errors. An inconsistent d changes
+// nothing. If pods have IPv6 addresses, Set enables IPv6 forwarding, or ignores those addresses if the kernel lacks IPv6.
 func (r *Router) Set(ctx context.Context, d Desired) error {
 	if !HasIPv6() {
 		d = d.withoutIPv6()
@@ -37,11 +36,11 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 	if err := r.forwarding(ctx); err != nil {
 		return err
 	}
-	r.seeToClients(next)
+	r.reconcileClients(next)
 	errs := []error{r.setRules()}
 	stale, err := r.setTunnels(next, peers)
 	if err = errors.Join(err, errs[0]); err != nil && r.cfg.Tunnelled > 0 {
-		return err // nothing may leave in the clear
+		return err // never send unencrypted
 	}
 	overlay, err := r.setOverlay(peers)
 	if err != nil {
@@ -59,7 +58,7 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 		errs = append(errs, r.setPod(addr, have))
 	}
 	for _, ep := range r.endpoints() {
-		err := ep.use(func() error { return r.mend(ep) })
+		err := ep.use(func() error { return r.repair(ep) })
 		if !errors.Is(err, ErrNoPod) { // removed meanwhile
 			errs = append(errs, err)
 		}
@@ -70,7 +69,7 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 	return errors.Join(errs...)
 }
 
-// reached are the peers, and the nodes that packets of pods here are diverted to, should one have left the peers.
+// reached returns the peers, plus any former peer that a local pod is still diverted to.
 func (r *Router) reached() map[string]netip.Addr {
 	all := map[string]netip.Addr{}
 	known := map[netip.Addr]bool{}
@@ -85,7 +84,7 @@ func (r *Router) reached() map[string]netip.Addr {
 	return all
 }
 
-// concerned are the addresses that have or should have a pod's routes.
+// concerned returns the pod addresses that have or should have routes.
 func (r *Router) concerned(have routes) map[netip.Addr]bool {
 	all := map[netip.Addr]bool{}
 	for key := range have {
@@ -106,13 +105,13 @@ func (r *Router) concerned(have routes) map[netip.Addr]bool {
 	return all
 }
 
-// routeKey is what the kernel tells routes of a table apart by.
+// routeKey holds the fields by which the kernel identifies a route.
 type routeKey struct {
 	table, metric, tos int
 	dst                netip.Prefix
 }
 
-// pod says that the route is a pod's: that is how setPod writes them.
+// pod reports whether the key has the form that setPod uses for pod routes.
 func (k routeKey) pod() bool {
 	return k.table != TablePeers && k.metric == 0 && k.tos == 0 && k.dst.IsSingleIP()
 }
@@ -124,7 +123,7 @@ func keyOf(rt *netlink.Route) routeKey {
 	return routeKey{table: rt.Table, metric: rt.Priority, tos: rt.Tos, dst: netip.PrefixFrom(addrOf(rt.Dst.IP), bits)}
 }
 
-// kernelRoutes reads our tables, but for that of the tunnels.
+// kernelRoutes reads our tables, except TableTunnels.
 func (r *Router) kernelRoutes() (routes, error) { return r.routesOf(TableHere, TableMesh, TablePeers) }
 
 func (r *Router) routesOf(tables ...int) (routes, error) {
@@ -147,8 +146,8 @@ func (r *Router) routesOf(tables ...int) (routes, error) {
 	return ours, nil
 }
 
-// asWritten takes out of an IPv6 route what the kernel adds to it: a metric (IP6_RT_PRIO_USER), and lo as the device of one that leads
-// nowhere.
+// asWritten removes what the kernel adds to an IPv6 route: a metric (IP6_RT_PRIO_USER), and lo as the device of an unreachable
+// route.
 func asWritten(rt *netlink.Route) {
 	if rt.Priority == 1024 {
 		rt.Priority = 0
@@ -158,12 +157,12 @@ func asWritten(rt *netlink.Route) {
 	}
 }
 
-// route is the one that leads to dst by h. Packets that this host itself sends bear its address in that network.
+// route returns the route to dst through h. Packets that this host sends use its address in that network as their source.
 func (r *Router) route(table int, dst netip.Addr, h hop) *netlink.Route {
 	rt := &netlink.Route{Table: table, Dst: netOf(dst), LinkIndex: h.device, Protocol: Protocol, Type: unix.RTN_UNICAST}
 	if h.via.IsValid() {
 		rt.Gw, rt.Flags = ipOf(nextHop(dst, h.via)), int(netlink.FLAG_ONLINK)
-	} else if dst.Is4() { // IPv6 knows no scopes of routes
+	} else if dst.Is4() { // IPv6 routes have no scope
 		rt.Scope = netlink.SCOPE_LINK
 	}
 	if table != TableHere {
@@ -197,10 +196,10 @@ func (r *Router) drop(rt *netlink.Route) error {
 	return wrap(err, "removing the route to %v from table %d", rt.Dst, rt.Table)
 }
 
-// setFixed sees to the routes that are no pod's, and removes what isn't ours from our tables.
+// setFixed reconciles the routes that do not belong to a pod, and removes foreign routes from our tables.
 func (r *Router) setFixed(have routes, overlay int, x index) error {
 	all, all6 := netip.PrefixFrom(netip.IPv4Unspecified(), 0), netip.PrefixFrom(netip.IPv6Unspecified(), 0)
-	if r.clients.known { // it drops what leaves the overlay. A route would also drop clients: their way back is looked up as if by the overlay
+	if r.clients.known { // the filter drops overlay egress. A route would also drop clients, whose return path is looked up as overlay input
 		all, all6 = r.cfg.PodCIDR, x.cidr6
 	}
 	want := []*netlink.Route{unreachable(TableHere, all), unreachable(TableMesh, r.cfg.PodCIDR)}
@@ -211,7 +210,7 @@ func (r *Router) setFixed(have routes, overlay int, x index) error {
 		want = append(want, r.route(TablePeers, underlay, hop{overlay, underlay}))
 		if x.cidr6.IsValid() {
 			node := r.route(TableMesh, nodeIn(x.cidr6.Addr(), underlay), hop{overlay, underlay})
-			node.Priority = 1 // so that it is told from a pod's
+			node.Priority = 1 // distinguishes it from a pod route
 			want = append(want, node)
 		}
 	}
@@ -229,15 +228,15 @@ func (r *Router) setFixed(have routes, overlay int, x index) error {
 	return errors.Join(errs...)
 }
 
-// setPod writes a pod's routes as they follow from the state now; have is what the kernel had a moment ago, or nil.
+// setPod writes a pod's routes from the current state. have is a recent listing of the kernel's routes, or nil.
 func (r *Router) setPod(addr netip.Addr, have routes) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.leave(addr, r.desired.remember(addr, r.standing(addr)))
+	r.leave(addr, r.desired.remember(addr, r.localState(addr)))
 	return r.setPodLocked(addr, have)
 }
 
-// setPods is setPod for all addresses of a pod that stands here.
+// setPods calls setPod for each address of a local pod.
 func (r *Router) setPods(ep *endpoint) error {
 	var errs []error
 	for _, addr := range ep.addrs {
@@ -247,11 +246,11 @@ func (r *Router) setPods(ep *endpoint) error {
 }
 
 func (r *Router) setPodLocked(addr netip.Addr, have routes) error {
-	here, mesh := r.desired.hops(addr, r.overlay, r.standing(addr))
+	here, mesh := r.desired.hops(addr, r.overlay, r.localState(addr))
 	return errors.Join(r.lead(TableHere, addr, here, have), r.lead(TableMesh, addr, mesh, have))
 }
 
-// lead makes the table's route to addr lead over h, or away if h is nowhere.
+// lead points the table's route to addr at h, or deletes the route if h is zero.
 func (r *Router) lead(table int, addr netip.Addr, h hop, have routes) error {
 	if h != (hop{}) {
 		return r.put(r.route(table, addr, h), have)
@@ -265,8 +264,8 @@ func (r *Router) lead(table int, addr netip.Addr, h hop, have routes) error {
 	return r.drop(rt)
 }
 
-// leave notes what a pod that stands here no more has left. The caller holds mu.
-func (r *Router) leave(addr netip.Addr, s standing) {
+// leave records or clears the forwarding address of a pod that has left. The caller holds mu.
+func (r *Router) leave(addr netip.Addr, s localState) {
 	if s.sentOn.IsValid() {
 		r.sentOn[addr] = s.sentOn
 	} else {
@@ -274,13 +273,13 @@ func (r *Router) leave(addr netip.Addr, s standing) {
 	}
 }
 
-// standing is how the pod of that address stands here. The caller holds mu.
-func (r *Router) standing(addr netip.Addr) standing {
+// localState returns the state on this host of the pod with that address. The caller holds mu.
+func (r *Router) localState(addr netip.Addr) localState {
 	ep := r.at[addr]
 	if ep == nil {
-		return standing{sentOn: r.sentOn[addr]}
+		return localState{sentOn: r.sentOn[addr]}
 	}
-	s := standing{device: ep.device, diverted: ep.diverted}
+	s := localState{device: ep.device, diverted: ep.diverted}
 	if ep.relay.IsValid() && ep.relay.Is4() == addr.Is4() {
 		s.relay = ep.relay
 	}

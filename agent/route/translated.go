@@ -9,11 +9,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ctEstablished is the state of a connection in the kernel's tracking, linux/netfilter/nf_conntrack_tcp.h.
+// ctEstablished is the conntrack state of an established connection (linux/netfilter/nf_conntrack_tcp.h).
 const ctEstablished = 3
 
-// Translated returns the far ends of the pod's TCP connections whose addresses this host translates (NAT), by rules that are not
-// drover's. Such a connection doesn't outlive a move: the translation stays here, and another host knows nothing of it.
+// Translated returns the remote ends of the pod's TCP connections that this host NATs with rules other than drover's. Such a
+// connection does not survive a move, because the NAT state stays on this host.
 func (r *Router) Translated(uid string) ([]netip.AddrPort, error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -21,7 +21,7 @@ func (r *Router) Translated(uid string) ([]netip.AddrPort, error) {
 	}
 	h, err := netlink.NewHandleAt(r.ns, unix.NETLINK_NETFILTER)
 	if errors.Is(err, unix.EPROTONOSUPPORT) {
-		return nil, nil // this kernel tracks nothing
+		return nil, nil // this kernel has no connection tracking
 	} else if err != nil {
 		return nil, fmt.Errorf("opening netlink: %w", err)
 	}
@@ -30,7 +30,7 @@ func (r *Router) Translated(uid string) ([]netip.AddrPort, error) {
 	for _, addr := range ep.addrs {
 		all, err := h.ConntrackTableList(netlink.ConntrackTable, netlink.InetFamily(familyOf(addr)))
 		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EOPNOTSUPP) {
-			return nil, nil // the same
+			return nil, nil // as above
 		}
 		if err != nil && !errors.Is(err, netlink.ErrDumpInterrupted) {
 			return nil, fmt.Errorf("listing tracked connections: %w", err)
@@ -44,8 +44,8 @@ func (r *Router) Translated(uid string) ([]netip.AddrPort, error) {
 	return ends, nil
 }
 
-// translated returns the far end of an established TCP connection of that address, if the address is translated in it. One that has come by a
-// host port is to the pod one with this node, whom its answers find from everywhere.
+// translated returns the remote end of f if f is an established TCP connection in which addr is NATed. Connections through a
+// host port do not count: the pod sees this node as its peer, and its replies reach this node from anywhere.
 func translated(f *netlink.ConntrackFlow, addr, node netip.Addr) (end netip.AddrPort, ok bool) {
 	if tcp, ok := f.ProtoInfo.(*netlink.ProtoInfoTCP); !ok || tcp.State != ctEstablished {
 		return end, false

@@ -8,9 +8,9 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// setTunnels leads what the overlay sends to each peer into the peer's tunnel. Behind that route is another that leads nowhere, for
-// as long as there is no tunnel: its device goes when the process ends that is one. It returns the routes that nobody needs once the
-// overlay has forgotten peers that have left.
+// setTunnels routes the overlay's packets for each peer into that peer's tunnel. A lower-priority unreachable route applies
+// while there is no tunnel, since a user-space tunnel's device disappears when its process exits. setTunnels returns the routes
+// to delete after the overlay has dropped former peers.
 func (r *Router) setTunnels(x index, peers map[string]netip.Addr) (stale routes, err error) {
 	if r.cfg.Tunnelled == 0 {
 		return nil, nil

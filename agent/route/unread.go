@@ -10,8 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Unread copies the datagrams that the processes of a frozen pod have not read, and the SYNs that were deferred. They are not part of its images: Deliver
-// gives them to it at the target, but for those that came in fragments. What the pod has sent to itself is not among them.
+// Unread copies the datagrams that a frozen pod has not read, and the deferred SYNs. They are not part of the checkpoint.
+// Deliver passes them to the pod at the target, except datagrams that arrived in fragments. Datagrams that the pod sent to
+// itself are left out.
 func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -28,7 +29,7 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	}
 	var all Packets
 	unread := ep.use(func() (err error) { all, err = ep.deferredSYNs(); return err })
-	err = borrow(pids, sockets, func(fd int, s *netlink.Socket) error {
+	err = withSockets(pids, sockets, func(fd int, s *netlink.Socket) error {
 		defer unix.Close(fd) //nolint:errcheck // only read
 		return peekAll(fd, func(from netip.AddrPort, data []byte) {
 			if to, ok := ep.addressFor(from.Addr()); ok {
@@ -39,7 +40,7 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	return all, wrap(errors.Join(unread, err), "reading what pod %s has not read", uid)
 }
 
-// addressFor is the pod's address to which another host sends; false if the pod itself does.
+// addressFor returns the pod address that the sender from would use. It returns false if the sender is the pod itself.
 func (ep *endpoint) addressFor(from netip.Addr) (to netip.Addr, ok bool) {
 	for _, addr := range ep.addrs {
 		if from == addr || from.IsLoopback() {
@@ -52,11 +53,11 @@ func (ep *endpoint) addressFor(from netip.Addr) (to netip.Addr, ok bool) {
 	return to, ok
 }
 
-// peekAll shows each datagram in a socket's queue, where it stays.
+// peekAll calls show for each datagram in a socket's queue without removing it.
 func peekAll(fd int, show func(from netip.AddrPort, data []byte)) error {
 	before, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF)
 	if err == nil {
-		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF, 0) // so that each look goes on behind the one before
+		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF, 0) // each peek continues after the previous one
 	}
 	if err != nil {
 		return fmt.Errorf("moving on in a queue: %w", err)
@@ -68,7 +69,7 @@ func peekAll(fd int, show func(from netip.AddrPort, data []byte)) error {
 		if errors.Is(err, unix.EAGAIN) {
 			return nil
 		}
-		if err != nil { // of what the pod has sent, as a rule: it comes before the datagrams, once
+		if err != nil { // usually a pending error from an earlier send, reported once before the datagrams
 			if failed++; failed > 10 {
 				return fmt.Errorf("looking into a queue: %w", err)
 			}
@@ -89,7 +90,7 @@ func peekAll(fd int, show func(from netip.AddrPort, data []byte)) error {
 	}
 }
 
-// joined is the size of each of several datagrams that the kernel hands over as one to who has asked for that; 0 if there is one: udp(7), UDP_GRO.
+// joined returns the segment size if the kernel coalesced several datagrams (udp(7), UDP_GRO), and otherwise 0.
 func joined(control []byte) int {
 	all, _ := unix.ParseSocketControlMessage(control)
 	for _, m := range all {
@@ -100,7 +101,7 @@ func joined(control []byte) int {
 	return 0
 }
 
-// datagram is the packet of one, as it comes to the pod whose first address that is.
+// datagram builds the frame for a UDP datagram to a pod. The pod argument is the pod's first address.
 func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 	be := binary.BigEndian
 	p := make([]byte, vnetHeader, vnetHeader+14+40+8+len(data))
@@ -120,14 +121,14 @@ func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 	udp = append(append(udp, 0, 0), data...)
 	pseudo := append(be.AppendUint16(addresses, unix.IPPROTO_UDP), byte(length>>8), byte(length))
 	sum := checksum(append(pseudo, udp...))
-	if sum == 0 { // which would say that there is none
+	if sum == 0 { // 0 would mean no checksum
 		sum = 0xffff
 	}
 	be.PutUint16(udp[6:], sum)
 	return append(p, udp...)
 }
 
-// checksum is that of RFC 1071.
+// checksum computes the Internet checksum (RFC 1071).
 func checksum(b []byte) uint16 {
 	var sum uint32
 	for i := 0; i+1 < len(b); i += 2 {

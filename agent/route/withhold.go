@@ -10,24 +10,24 @@ import (
 	"github.com/vishvananda/netlink"
 )
 
-// What a pod sends can wait in its namespace until there is a copy of the pod elsewhere that has sent it as well: then nobody has seen
-// what the loss of this host would take back. It goes in turns:
+// A pod's outgoing packets can be queued in its namespace until another node has a checkpoint taken after they were sent.
+// Clients then never see output that the loss of this host would roll back. The steps are:
 //
-//	Withhold   before the pod runs: what it sends waits at a gate
-//	Turn       while it is frozen for a copy: what it has sent stays there, what it sends from now on waits at the other gate
-//	Pass       that copy is safe: what had been sent before it was made leaves, in order
-//	Unwithhold nobody will go on from a copy any more: all of it leaves, and what comes after it
+//	Withhold   before the pod runs: outgoing packets queue at a gate
+//	Turn       while it is frozen for a checkpoint: queued packets stay, and new ones queue at the other gate
+//	Pass       once that checkpoint is safe: packets sent before it leave, in order
+//	Unwithhold when no checkpoint will be restored any more: all queued and future packets leave
 //
-// A gate is a neighbour of the pod's eth0 that queues, as that of a hold does (see Hold), and the pod's default route leads over it. So
-// without an agent everything waits, and nothing leaves. What waits still belongs to the sockets that have sent it: TCP doesn't send it
-// again, and no socket can have more of it than its send buffer holds.
+// A gate is a neighbour entry on the pod's eth0 that queues packets like a hold (see Hold). The pod's default route points to
+// it, so nothing leaves while no agent runs. Queued packets are still charged to their sockets: TCP does not retransmit them,
+// and a socket cannot queue more than its send buffer.
 
-// Withhold makes what the pod sends wait, from now on. Twice is once.
+// Withhold starts queuing the pod's outgoing packets. It is idempotent.
 func (r *Router) Withhold(uid string) error {
 	return r.atGate(uid, "withholding what pod %s sends", func(ep *endpoint, eth0 int) error {
 		err := inside(ep.ns, func() error {
 			return writeAll([]sysctl{
-				{"ipv4/conf/eth0/arp_evict_nocarrier", "0"}, // IPv6's is off already
+				{"ipv4/conf/eth0/arp_evict_nocarrier", "0"}, // already off for IPv6
 				{"ipv4/neigh/eth0/unres_qlen_bytes", fmt.Sprint(holdBytes)}, {"ipv6/neigh/eth0/unres_qlen_bytes", fmt.Sprint(holdBytes)},
 			})
 		})
@@ -45,8 +45,9 @@ func (r *Router) Withhold(uid string) error {
 	})
 }
 
-// Turn parts what the pod has sent from what it will send. Call it when the pod is frozen for a copy, and none of its sockets has been read:
-// what its kernel still says for them waits for the next one. If something waits still for an earlier copy, then this one lets out only that.
+// Turn separates the packets that the pod has sent from those it will send. Call it when the pod is frozen for a checkpoint,
+// before any socket is dumped. Packets that the kernel sends for those sockets afterwards wait for the next checkpoint. If
+// packets are still waiting for an earlier checkpoint, Turn does nothing, and the next Pass releases only those.
 func (r *Router) Turn(uid string) error {
 	return r.atGate(uid, "parting what pod %s has sent from what it will", r.turn)
 }
@@ -65,7 +66,7 @@ func (r *Router) turn(ep *endpoint, eth0 int) error {
 	return ep.lead(eth0)
 }
 
-// Pass lets out what was sent before the last Turn, in order.
+// Pass releases the packets sent before the last Turn, in order.
 func (r *Router) Pass(uid string) error {
 	return r.atGate(uid, "letting out what pod %s has sent", func(ep *endpoint, eth0 int) error { return r.passBehind(ep, eth0) })
 }
@@ -81,19 +82,19 @@ func (r *Router) passBehind(ep *endpoint, eth0 int) error {
 	return r.note(ep, func(s *state) { s.behind = false })
 }
 
-// Unwithhold lets out all that the pod has sent, in order, and what it sends from now on. Twice is once.
+// Unwithhold releases all queued outgoing packets, in order, and stops queuing. It is idempotent.
 func (r *Router) Unwithhold(uid string) error {
 	return r.atGate(uid, "letting out all that pod %s sends", func(ep *endpoint, eth0 int) error {
 		if ep.gate == 0 {
 			return nil
 		}
-		// What comes to a gate that opens overtakes what waits there.
+		// New packets overtake the queue of a gate while it opens.
 		err := untilQuick(func() error { return errors.Join(r.passBehind(ep, eth0), r.turn(ep, eth0), r.passBehind(ep, eth0)) })
 		gate := ep.gate
 		if err := errors.Join(err, ep.openGate(gate, eth0)); err != nil {
 			return err
 		}
-		// An agent that ends before this is noted does it again.
+		// If the agent exits before this is recorded, the next one repeats the steps.
 		if err := r.note(ep, func(s *state) { s.gate = 0 }); err != nil {
 			return err
 		}
@@ -101,7 +102,8 @@ func (r *Router) Unwithhold(uid string) error {
 	})
 }
 
-// DialBeside connects from within the pod's namespace: what the pod answers there isn't withheld. It is as [net.Dialer.DialContext].
+// DialBeside is like [net.Dialer.DialContext], but dials from inside the pod's namespace, so the pod's replies are not
+// withheld.
 func (r *Router) DialBeside(ctx context.Context, uid, network, address string) (conn net.Conn, err error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -119,7 +121,7 @@ func (r *Router) DialBeside(ctx context.Context, uid, network, address string) (
 	return conn, err
 }
 
-// atGate runs an operation on what leaves a pod.
+// atGate runs an operation on a pod's egress.
 func (r *Router) atGate(uid, what string, f func(ep *endpoint, eth0 int) error) error {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -136,7 +138,7 @@ func (r *Router) atGate(uid, what string, f func(ep *endpoint, eth0 int) error) 
 
 func other(gate byte) byte { return 3 - gate }
 
-// exit is where the pod's default route leads.
+// exit returns the next hop of the pod's default route.
 func (ep *endpoint) exit(addr netip.Addr) netip.Addr {
 	if ep.gate == 0 {
 		return gateway(addr)
@@ -144,7 +146,7 @@ func (ep *endpoint) exit(addr netip.Addr) netip.Addr {
 	return gates(addr)[ep.gate-1]
 }
 
-// lead has the pod's default route follow its state, unless the egress is shut.
+// lead updates the pod's default route to match its state, unless egress is shut.
 func (ep *endpoint) lead(eth0 int) error {
 	if shut, err := ep.egressCut(); shut || err != nil {
 		return err
@@ -152,7 +154,7 @@ func (ep *endpoint) lead(eth0 int) error {
 	return ep.open(eth0)
 }
 
-// shutGate makes a gate queue.
+// shutGate makes a gate queue packets.
 func (ep *endpoint) shutGate(gate byte, eth0 int) error {
 	return ep.eachGate(gate, eth0, func(n *netlink.Neigh) error {
 		n.State, n.Flags, n.HardwareAddr = netlink.NUD_INCOMPLETE, netlink.NTF_EXT_LEARNED, nil
@@ -160,7 +162,7 @@ func (ep *endpoint) shutGate(gate byte, eth0 int) error {
 	})
 }
 
-// openGate lets out what waits at a gate, and then what comes to it.
+// openGate flushes a gate's queue and lets later packets pass.
 func (ep *endpoint) openGate(gate byte, eth0 int) error {
 	return ep.eachGate(gate, eth0, ep.pod.NeighSet)
 }

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datagramSockets are the pod's UDP sockets, by their inodes.
+// datagramSockets returns the pod's UDP sockets by inode.
 func (ep *endpoint) datagramSockets() (map[uint32]*netlink.Socket, error) {
 	sockets := map[uint32]*netlink.Socket{}
 	err := ep.use(func() error {
@@ -30,20 +30,21 @@ func (ep *endpoint) datagramSockets() (map[uint32]*netlink.Socket, error) {
 	return sockets, err
 }
 
-// borrow finds the processes' descriptors of sockets, by their inodes, and calls use with one of each, which closes it.
-func borrow(pids []int, sockets map[uint32]*netlink.Socket, use func(fd int, s *netlink.Socket) error) error {
+// withSockets finds the given sockets, by inode, among the processes' file descriptors. It calls use with one duplicate
+// descriptor per socket, which use must close.
+func withSockets(pids []int, sockets map[uint32]*netlink.Socket, use func(fd int, s *netlink.Socket) error) error {
 	var errs []error
 	for _, pid := range pids {
 		if len(sockets) > 0 {
-			errs = append(errs, borrowOf(pid, sockets, use))
+			errs = append(errs, withSocketsOf(pid, sockets, use))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func borrowOf(pid int, sockets map[uint32]*netlink.Socket, use func(int, *netlink.Socket) error) error {
+func withSocketsOf(pid int, sockets map[uint32]*netlink.Socket, use func(int, *netlink.Socket) error) error {
 	process, err := unix.PidfdOpen(pid, 0)
-	if errors.Is(err, unix.ESRCH) { // it has ended
+	if errors.Is(err, unix.ESRCH) { // the process has exited
 		return nil
 	} else if err != nil {
 		return fmt.Errorf("opening process %d: %w", pid, err)
@@ -57,7 +58,7 @@ func borrowOf(pid int, sockets map[uint32]*netlink.Socket, use func(int, *netlin
 		return err
 	}
 	defer fds.Close()
-	names, err := fds.Readdirnames(-1) // by their numbers: a server opens what it listens at before its connections
+	names, err := fds.Readdirnames(-1) // in numeric order: a server opens its listeners before its connections
 	errs := []error{err}
 	for _, name := range names {
 		if len(sockets) == 0 {

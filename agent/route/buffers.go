@@ -10,15 +10,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Room is what a pod's UDP sockets have more of for a while, see MakeRoom.
-type Room struct{ sockets []roomy }
+// Room is a temporary enlargement of a pod's UDP receive buffers. See MakeRoom.
+type Room struct{ sockets []grownSocket }
 
-// roomy is a socket of the pod, with the size that its receive buffer had.
-type roomy struct{ fd, size int }
+// grownSocket is a socket of the pod and the original size of its receive buffer.
+type grownSocket struct{ fd, size int }
 
-// MakeRoom lets the pod's UDP sockets take at once what Release hands to them: it comes faster than any program reads, and a
-// receive buffer of the usual size has room for some hundred datagrams. pids are the pod's processes. The caller closes the
-// Room, also after an error, which costs datagrams at most.
+// MakeRoom enlarges the pod's UDP receive buffers to fit the burst from Release. The burst arrives faster than any program
+// reads, and a default buffer holds only a few hundred datagrams. pids are the pod's processes. The caller closes the Room even
+// after an error. At worst, an error causes dropped datagrams.
 func (r *Router) MakeRoom(uid string, pids []int) (*Room, error) {
 	room := &Room{}
 	ep, err := r.endpoint(uid)
@@ -27,12 +27,12 @@ func (r *Router) MakeRoom(uid string, pids []int) (*Room, error) {
 	}
 	all, err := ep.datagramSockets()
 	if err == nil {
-		err = borrow(pids, all, func(fd int, _ *netlink.Socket) error { return room.widen(fd) })
+		err = withSockets(pids, all, func(fd int, _ *netlink.Socket) error { return room.widen(fd) })
 	}
 	return room, wrap(err, "making room for what pod %s is to get", uid)
 }
 
-// widen changes a socket, which is the Room's from then on.
+// widen enlarges a socket's receive buffer. The Room takes ownership of fd.
 func (room *Room) widen(fd int) error {
 	size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
 	if err == nil {
@@ -41,11 +41,11 @@ func (room *Room) widen(fd int) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("changing a receive buffer: %w", err), unix.Close(fd))
 	}
-	room.sockets = append(room.sockets, roomy{fd, size})
+	room.sockets = append(room.sockets, grownSocket{fd, size})
 	return nil
 }
 
-// Close gives each socket the size back that it had, once it was read empty, or after limit.
+// Close restores each socket's original buffer size once the socket is empty, or after limit.
 func (room *Room) Close(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
