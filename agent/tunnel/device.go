@@ -18,15 +18,15 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 )
 
-// keepalive is how often a peer is sent something, in case that nothing else is: a tunnel through address translation stays open, and
-// two ends shake hands as soon as they know of each other. It is what wg(8) recommends.
+// keepalive is the persistent keepalive interval that wg(8) recommends. It keeps a tunnel through NAT open, and makes two ends
+// handshake as soon as they know each other.
 const keepalive = 25 * time.Second
 
-// queue is how many packets wait for a device. What was held of a pod leaves at once, and a device that is a process has to get its turn
-// first: of the usual 500 most would be lost.
+// queue is the length of a device's transmit queue. A pod's held packets leave in one burst, and a user-space device has to be
+// scheduled first, so the default of 500 would drop most of them.
 const queue = 8192
 
-// setDevice makes an end's device and configures it.
+// setDevice creates and configures an end's device.
 func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 	name := e.device()
 	if err := t.ensure(ctx, name); err != nil {
@@ -51,19 +51,19 @@ func (t *Tunnels) setDevice(ctx context.Context, e *end, mtu int) error {
 			return fmt.Errorf("configuring it: %w", err)
 		}
 	}
-	met := map[string]meeting{}
+	met := map[string]peerTimes{}
 	for _, p := range device.Peers {
 		key := p.PublicKey.String()
-		met[key] = meeting{since: e.met[key].since, last: p.LastHandshakeTime}
+		met[key] = peerTimes{since: e.met[key].since, last: p.LastHandshakeTime}
 		if e.met[key].since.IsZero() {
-			met[key] = meeting{since: time.Now(), last: p.LastHandshakeTime}
+			met[key] = peerTimes{since: time.Now(), last: p.LastHandshakeTime}
 		}
 	}
 	e.met = met
 	return raise(name, mtu)
 }
 
-// ensure makes the device if it isn't there.
+// ensure creates the device if it does not exist.
 func (t *Tunnels) ensure(ctx context.Context, name string) error {
 	_, err := netlink.LinkByName(name)
 	if !errors.As(err, &netlink.LinkNotFoundError{}) {
@@ -79,7 +79,8 @@ func (t *Tunnels) ensure(ctx context.Context, name string) error {
 	return start(ctx, append(slices.Clone(t.cfg.Program), "--device", name))
 }
 
-// change is what a device lacks. Peers that are as they should be are not touched: that would end their sessions.
+// change returns the configuration that a device is missing. It leaves correct peers alone, because an update would end their
+// sessions.
 func (e *end) change(device *wgtypes.Device, peers []Peer) (c wgtypes.Config, needed bool) {
 	if device.PrivateKey != e.private {
 		c.PrivateKey = &e.private
@@ -116,7 +117,8 @@ func (e *end) change(device *wgtypes.Device, peers []Peer) (c wgtypes.Config, ne
 	return c, c.PrivateKey != nil || c.ListenPort != nil || len(c.Peers) > 0
 }
 
-// raise lets a device carry packets. What comes out of it has the address by which its sender is reached without it.
+// raise brings a device up. Reverse path filtering is off, because decrypted packets have the sender's underlay address, which
+// is normally routed outside the tunnel.
 func raise(name string, mtu int) error {
 	link, err := netlink.LinkByName(name)
 	if err != nil {
@@ -144,16 +146,16 @@ func raise(name string, mtu int) error {
 	return netlink.LinkSetUp(link)
 }
 
-// watch says when the process ends that is the device: a connection to it does.
+// watch signals Due when the process of a user-space device exits. It detects that through a connection to the control socket.
 func (t *Tunnels) watch(e *end) error {
-	if e.life != nil {
+	if e.control != nil {
 		return nil
 	}
 	conn, err := net.Dial("unix", filepath.Join(controls, e.device()+".sock"))
 	if err != nil {
 		return fmt.Errorf("reaching its process: %w", err)
 	}
-	e.life = conn
+	e.control = conn
 	t.watches.Go(func() {
 		_, err := io.Copy(io.Discard, conn)
 		if errors.Is(err, net.ErrClosed) {
@@ -161,7 +163,7 @@ func (t *Tunnels) watch(e *end) error {
 		}
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		if e.life == conn {
+		if e.control == conn {
 			e.unwatch()
 			t.checked = time.Time{}
 		}
@@ -171,8 +173,8 @@ func (t *Tunnels) watch(e *end) error {
 }
 
 func (e *end) unwatch() {
-	if e.life != nil {
-		_ = e.life.Close() // nothing was written
-		e.life = nil
+	if e.control != nil {
+		_ = e.control.Close() // nothing was written
+		e.control = nil
 	}
 }

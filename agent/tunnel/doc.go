@@ -1,10 +1,11 @@
-// Package tunnel encrypts what nodes send each other for their pods, by WireGuard: the kernel's where it has it, else the one in
-// user space, in a process that outlives the agent. It makes a device that takes packets for the underlay addresses of peers; what
-// is routed into it is its caller's matter.
+// Package tunnel encrypts pod traffic between nodes with WireGuard. It uses the kernel's implementation if there is one, and
+// otherwise a user-space process that outlives the agent. The package creates a device that accepts packets for the peers'
+// underlay addresses. The caller decides what is routed into it.
 //
-// A tunnel has two ends of the same generation, whose public keys stand in the committed state. To change keys each node makes an end
-// of the next generation beside the old one, and sends to a peer by the newest over which the two have shaken hands: so each has
-// the other's key before it is used, and nothing is lost. An old end goes when nobody has any use for it.
+// A tunnel has two ends of the same key generation, whose public keys are in the committed state. To rotate keys, each node
+// creates an end of the next generation beside the old one. It sends to each peer through the newest end that has completed a
+// handshake. Both sides therefore know a key before it is used, and no packet is lost. An old end is removed once no node uses
+// it.
 //
-// Packets of the overlay that come to this host by another way than a tunnel are dropped: anybody could have sent them.
+// Overlay packets that reach this host outside a tunnel are dropped, because anyone could have sent them.
 package tunnel

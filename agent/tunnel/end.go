@@ -19,30 +19,30 @@ import (
 )
 
 const (
-	// devicePrefix begins the names of the devices.
+	// devicePrefix starts the name of every tunnel device.
 	devicePrefix = "drover-wg"
-	// slots is how many ends there can be at a time.
+	// slots is the number of ends that can exist at once.
 	slots = 2
 )
 
 // end is this host's end of the tunnels of one generation.
 type end struct {
 	state.Tunnel
-	slot    int // tells its device, its file and its port from those of the other
+	slot    int // selects the device, key file and port
 	private wgtypes.Key
 
-	left bool               // this node sends by the newer one
-	met  map[string]meeting // by the other's public key
-	life net.Conn           // to the process that is the device; nil if the kernel is, or it has ended
+	left    bool                 // this node has switched to the newer end
+	met     map[string]peerTimes // by the peer's public key
+	control net.Conn             // to the user-space process; nil for a kernel device, or after the process exits
 }
 
-// meeting is what is known of another node's end: since when this one knows its key, and when they shook hands last.
-type meeting struct{ since, last time.Time }
+// peerTimes records when a peer's key was first seen on the device, and the time of the last handshake.
+type peerTimes struct{ since, last time.Time }
 
 func newEnd(cfg Config, slot int, generation uint64, private wgtypes.Key) *end {
 	return &end{
 		Tunnel: state.Tunnel{Generation: generation, Key: private.PublicKey().String(), Port: cfg.Port + uint16(slot)},
-		slot:   slot, private: private, met: map[string]meeting{},
+		slot:   slot, private: private, met: map[string]peerTimes{},
 	}
 }
 
@@ -54,7 +54,7 @@ func (e *end) file(dir string) string { return keyFile(dir, e.slot) }
 
 func keyFile(dir string, slot int) string { return filepath.Join(dir, fmt.Sprintf("%d.json", slot)) }
 
-// saved is an end as it is on the disk.
+// saved is the on-disk form of an end.
 type saved struct {
 	Generation uint64 `json:"generation"`
 	Private    string `json:"private"` // in base64
@@ -98,7 +98,7 @@ func loadEnds(cfg Config) (all []*end, err error) {
 	return all, nil
 }
 
-// remove takes the end away.
+// remove deletes the end's device and key file.
 func (e *end) remove(dir string) error {
 	if err := removeDevice(e.device()); err != nil {
 		return err
@@ -109,7 +109,7 @@ func (e *end) remove(dir string) error {
 	return nil
 }
 
-// removeDevice removes a tunnel's device, and with it the process that is one. One that isn't there is fine.
+// removeDevice removes a tunnel's device, which also ends its user-space process. A missing device is not an error.
 func removeDevice(name string) error {
 	link, err := netlink.LinkByName(name)
 	if errors.As(err, &netlink.LinkNotFoundError{}) {
@@ -124,7 +124,7 @@ func removeDevice(name string) error {
 	return nil
 }
 
-// Sweep removes all that Tunnels have put into this host's network, for a host that is to be as it was before. Done again it does nothing.
+// Sweep removes everything that Tunnels added to this host's network. It is idempotent.
 func Sweep() error {
 	errs := []error{unguard()}
 	for slot := range slots {

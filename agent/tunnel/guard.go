@@ -11,15 +11,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// guardTable is what the kernel's packet filter has of this package.
+// guardTable is this package's nftables table.
 const guardTable = "drover-tunnel"
 
-// keepOthersOff drops what comes for the overlay by another way than a tunnel:
+// dropUntunnelled installs a rule that drops overlay packets that arrive outside a tunnel:
 //
 //	iifname != "drover-wg*" udp dport VXLAN @th,96,24 VNI drop
 //
-// Who loads a host's own packet filter anew often flushes all others first; so it is looked for each time.
-func (t *Tunnels) keepOthersOff() error {
+// It checks on every call that the table exists, because reloading a host's firewall often flushes the whole ruleset.
+func (t *Tunnels) dropUntunnelled() error {
 	if t.guarded {
 		if there, err := guarded(); there || err != nil {
 			return err
@@ -30,7 +30,7 @@ func (t *Tunnels) keepOthersOff() error {
 	if err == nil {
 		table := &nftables.Table{Name: guardTable, Family: nftables.TableFamilyIPv4}
 		conn.AddTable(table)
-		conn.DelTable(table) // of an earlier agent; all of this is one transaction
+		conn.DelTable(table) // discard an earlier agent's rules, in the same transaction
 		conn.AddTable(table)
 		chain := conn.AddChain(&nftables.Chain{
 			Name: "input", Table: table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: nftables.ChainPriorityFilter,

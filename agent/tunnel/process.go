@@ -21,17 +21,17 @@ import (
 	"github.com/drover-mesh/drover/agent/tunnel/offload"
 )
 
-// controls is where processes that are WireGuard devices are configured, by wg(8) too.
+// controls is the directory of the control sockets of user-space WireGuard devices. wg(8) uses it too.
 const controls = "/var/run/wireguard"
 
 const (
-	// ready is what a process says once it is the device.
+	// ready is the line that the process prints once its device works.
 	ready = "ready"
-	// startWithin bounds how long that may take.
+	// startWithin is the timeout for that line.
 	startWithin = 10 * time.Second
 )
 
-// start starts a process that is a device, in a session of its own, and returns when it is. It outlives the caller.
+// start runs a user-space device process in its own session and waits until it is ready. The process outlives the caller.
 func start(ctx context.Context, command []string) error {
 	heard, said, err := os.Pipe()
 	if err != nil {
@@ -40,14 +40,14 @@ func start(ctx context.Context, command []string) error {
 	defer heard.Close()
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = said, said, "/"
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // nothing of what is meant for the agent alone, such as NOTIFY_SOCKET
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH")} // omit the agent's own variables, such as NOTIFY_SOCKET
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	err = cmd.Start()
 	_ = said.Close()
 	if err != nil {
 		return fmt.Errorf("starting its process: %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // how it ends is seen by its socket
+	go func() { _ = cmd.Wait() }() // watch detects the exit through the control socket
 	if err := heard.SetReadDeadline(time.Now().Add(startWithin)); err != nil {
 		return errors.Join(err, cmd.Process.Kill())
 	}
@@ -60,10 +60,11 @@ func start(ctx context.Context, command []string) error {
 	return nil
 }
 
-// Run is the life of a process that is a WireGuard device of that name. It writes one line to its standard output when it takes
-// packets, and ends when the device is removed.
+// Run is the main function of a user-space WireGuard device with the given name. It prints one line to standard output when it
+// is ready, and returns when the device is removed.
 func Run(name string) error {
-	// All pods of this host hang on it; where that isn't permitted it may be ended when memory is short, and is started again.
+	// All pods on this host depend on this process. If the write is not permitted, the OOM killer may end it, and the agent
+	// restarts it.
 	_ = os.WriteFile("/proc/self/oom_score_adj", []byte("-1000"), 0)
 	link, err := tun.CreateTUN(name, device.DefaultMTU)
 	if err != nil {
@@ -96,7 +97,7 @@ func Run(name string) error {
 	}
 }
 
-// serve lets the device be configured.
+// serve handles configuration requests for the device.
 func serve(listener net.Listener, d *device.Device) error {
 	for {
 		c, err := listener.Accept()
@@ -107,7 +108,7 @@ func serve(listener net.Listener, d *device.Device) error {
 	}
 }
 
-// detach tells whoever has started the process that it is ready, and leaves their pipe.
+// detach tells the parent process that the device is ready, and closes the pipe to it.
 func detach() error {
 	if _, err := fmt.Println(ready); err != nil {
 		return err

@@ -20,29 +20,29 @@ import (
 // Overhead is what a tunnel adds to a packet, in bytes: 20 of IPv4, 8 of UDP, 32 of WireGuard (its paper, section 5.4.6).
 const Overhead = 60
 
-// Config says what this host's ends are.
+// Config configures this host's tunnel ends.
 type Config struct {
-	Dir     string       // of the private keys: root's alone
-	Port    uint16       // UDP; ends take turns at this one and the next
+	Dir     string       // holds the private keys; root only
+	Port    uint16       // UDP; generations alternate between this port and the next
 	VXLAN   uint16       // UDP port of the overlay that the tunnels carry
 	VNI     uint32       // its network identifier
-	Program []string     // command that is a tunnel in user space, with `--device NAME` behind it: see Run
-	Log     *slog.Logger // of what no error tells
+	Program []string     // command that runs a user-space tunnel; `--device NAME` is appended. See Run
+	Log     *slog.Logger // for events that are not returned as errors
 }
 
 // Peer is another node.
 type Peer struct {
 	Node     string
-	Underlay netip.Addr     // IPv4, also of what comes out of the tunnel from there
-	Tunnels  []state.Tunnel // as it has told the mesh
+	Underlay netip.Addr     // IPv4; also the source address of its packets inside the tunnel
+	Tunnels  []state.Tunnel // as published in the committed state
 }
 
-// Tunnels are this host's ends. Their devices outlive them.
+// Tunnels manages this host's tunnel ends. The devices remain after Close.
 type Tunnels struct {
 	cfg Config
 	due chan struct{}
 
-	// What is done to the kernel; tests only think of it.
+	// Kernel operations, which tests replace.
 	guard func() error
 	set   func(ctx context.Context, e *end, mtu int) error
 
@@ -50,15 +50,15 @@ type Tunnels struct {
 	ends    []*end // the older first
 	peers   []Peer // of the last Set
 	by      map[string]string
-	checked time.Time // when all was last compared with what it should be; zero if it is known not to be
+	checked time.Time // time of the last successful reconcile; zero if one is needed
 	guarded bool
 	watches sync.WaitGroup
 }
 
-// Open reads the keys of this host, or makes the first.
+// Open loads this host's keys, or generates the first key.
 func Open(cfg Config) (*Tunnels, error) {
 	t := &Tunnels{cfg: cfg, due: make(chan struct{}, 1)}
-	t.guard, t.set = t.keepOthersOff, t.setDevice
+	t.guard, t.set = t.dropUntunnelled, t.setDevice
 	var err error
 	if t.ends, err = loadEnds(cfg); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func (t *Tunnels) Close() error {
 	return nil
 }
 
-// Ends are those that peers may send to, for the committed state.
+// Ends returns the ends that peers may send to, for publishing in the committed state.
 func (t *Tunnels) Ends() []state.Tunnel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -93,7 +93,7 @@ func (t *Tunnels) Ends() []state.Tunnel {
 	return all
 }
 
-// Due says that Set should be called soon: a process has ended that was a tunnel, or keys are to be changed.
+// Due signals that Set should be called soon, because a tunnel process has exited or a key rotation has started.
 func (t *Tunnels) Due() <-chan struct{} { return t.due }
 
 func (t *Tunnels) wake() {
@@ -103,7 +103,7 @@ func (t *Tunnels) wake() {
 	}
 }
 
-// Changing says whether keys are being changed, which goes on at each Set, and which peers have not come to its end.
+// Changing reports whether a key rotation is in progress, and which peers have not finished it. Each Set advances the rotation.
 func (t *Tunnels) Changing() (going bool, behind []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -116,18 +116,18 @@ func (t *Tunnels) Changing() (going bool, behind []string) {
 	return len(t.ends) > 1, behind
 }
 
-// Settled says that there is nothing to do for the moment: no key is being changed, and the last Set found or made all as it should be.
+// Settled reports whether no key rotation is in progress and the last Set succeeded.
 func (t *Tunnels) Settled() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.ends) == 1 && !t.checked.IsZero()
 }
 
-// silence is how long hands may not have been shaken before a tunnel counts as broken: WireGuard does so every two minutes, and gives
-// a session up after three.
+// silence is how long a tunnel may go without a handshake before it counts as broken. WireGuard handshakes every two minutes
+// and drops a session after three.
 const silence = 200 * time.Second
 
-// Silent names the peers from which nothing comes by a tunnel.
+// Silent returns the peers whose tunnels have had no recent handshake.
 func (t *Tunnels) Silent() (nodes []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -145,7 +145,7 @@ func (t *Tunnels) Silent() (nodes []string) {
 	return nodes
 }
 
-// Rotate begins a change of all nodes' keys.
+// Rotate starts a key rotation on all nodes.
 func (t *Tunnels) Rotate() error {
 	if going, behind := t.Changing(); going || len(behind) > 0 {
 		return fmt.Errorf("they are being changed already, which waits for %s", strings.Join(behind, ", "))
@@ -156,11 +156,11 @@ func (t *Tunnels) Rotate() error {
 	return t.begin(t.ends[len(t.ends)-1].Generation + 1)
 }
 
-// checkEvery is how long devices are believed to be as they were left.
+// checkEvery is how long Set assumes that the devices are unchanged.
 const checkEvery = 5 * time.Second
 
-// Set makes the tunnels reach these peers, and no others, and returns the device by which to send to each, if there is one yet. mtu is
-// that of the devices. Calling it again is harmless, mends what is broken, and brings a change of keys forward.
+// Set reconciles the tunnels with exactly these peers. It returns the device to use for each peer that has one yet. mtu is the
+// devices' MTU. Calling Set again is harmless, repairs broken devices and advances a key rotation.
 func (t *Tunnels) Set(ctx context.Context, mtu int, peers []Peer) (map[string]string, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -190,7 +190,7 @@ func samePeer(a, b Peer) bool {
 	return a.Node == b.Node && a.Underlay == b.Underlay && slices.Equal(a.Tunnels, b.Tunnels)
 }
 
-// follow makes an end of the newest generation that there is.
+// follow creates an end of the newest generation that any peer has.
 func (t *Tunnels) follow() error {
 	newest := uint64(0)
 	for _, p := range t.peers {
@@ -204,7 +204,8 @@ func (t *Tunnels) follow() error {
 	return t.begin(newest)
 }
 
-// choose says which peer is sent to by which end: by the newest over which there was a handshake, else by the oldest that both have.
+// choose picks the end to use for each peer: the newest that has completed a handshake, or else the oldest that both sides
+// have.
 func (t *Tunnels) choose() {
 	for _, p := range t.peers {
 		var chosen *end
@@ -220,7 +221,7 @@ func (t *Tunnels) choose() {
 	}
 }
 
-// end is the peer's of that generation.
+// end returns the peer's end of that generation.
 func (p Peer) end(generation uint64) (state.Tunnel, bool) {
 	i := slices.IndexFunc(p.Tunnels, func(x state.Tunnel) bool { return x.Generation == generation })
 	if i < 0 {
@@ -229,7 +230,7 @@ func (p Peer) end(generation uint64) (state.Tunnel, bool) {
 	return p.Tunnels[i], true
 }
 
-// retire leaves the older end when this node sends nothing by it any more, and removes it when no other node does.
+// retire stops publishing the older end once this node no longer sends through it, and removes it once no peer does.
 func (t *Tunnels) retire() error {
 	if len(t.ends) < 2 {
 		return nil
@@ -253,7 +254,7 @@ func (t *Tunnels) retire() error {
 	return nil
 }
 
-// begin makes an end of that generation.
+// begin creates an end of that generation with a new key.
 func (t *Tunnels) begin(generation uint64) error {
 	slot := 0
 	if len(t.ends) > 0 {

@@ -50,7 +50,7 @@ func (m *mesh) set(n *node, e *end) error {
 			keys[other.Key] = true
 			for _, o := range m.nodes {
 				if o.name == p.Node && o.devices[e.Generation][e.Key] {
-					e.met[other.Key] = meeting{last: time.Now()}
+					e.met[other.Key] = peerTimes{last: time.Now()}
 				}
 			}
 		}

@@ -1,6 +1,6 @@
-// Package offload spares WireGuard in user space a system call for each packet of VXLAN. The kernel hands over what a pod sends in
-// pieces of up to 64 KiB, which are cut here, behind VXLAN's headers instead of before; and consecutive packets that arrive are given
-// to it as one. That takes Linux 6.17. WireGuard's own device does so for packets that are in no VXLAN.
+// Package offload saves user-space WireGuard a system call per VXLAN packet. The kernel passes a pod's output in packets of up
+// to 64 KiB, and this package segments the TCP payload inside the VXLAN headers. It also coalesces consecutive incoming packets
+// into one. This needs Linux 6.17. WireGuard's own TUN device does the same, but only for packets outside VXLAN.
 package offload
 
 import (
@@ -14,28 +14,28 @@ import (
 	"golang.zx2c4.com/wireguard/tun"
 )
 
-// What x/sys doesn't have yet of linux/if_tun.h and linux/virtio_net.h.
+// Constants from linux/if_tun.h and linux/virtio_net.h that x/sys does not have yet.
 const (
 	tunnelGSO     = 0x180 // TUN_F_UDP_TUNNEL_GSO, TUN_F_UDP_TUNNEL_GSO_CSUM
 	gsoTunnelIPv4 = 0x20  // VIRTIO_NET_HDR_GSO_UDP_TUNNEL_IPV4
 )
 
-// headerSize is that of struct virtio_net_hdr_v1_hash_tunnel, which stands before each packet in little endian.
+// headerSize is the size of struct virtio_net_hdr_v1_hash_tunnel, which precedes each packet and is little-endian.
 const headerSize = 24
 
-// device is a TUN device over which both ends speak of several packets as one.
+// device is a TUN device with segmentation and coalescing of VXLAN packets.
 type device struct {
 	tun.Device
 	raw syscall.RawConn
-	in  [headerSize + 1<<16]byte // of Read, of which there is one at a time
+	in  [headerSize + 1<<16]byte // buffer for Read, which is never called concurrently
 
-	writing sync.Mutex // each peer's packets come from a goroutine of its own
-	header  [headerSize]byte
-	out     [][]byte
-	apart   bool // this kernel wants packets one by one
+	writing    sync.Mutex // each peer's packets are written by a separate goroutine
+	header     [headerSize]byte
+	out        [][]byte
+	noCoalesce bool // the kernel rejects coalesced packets
 }
 
-// Over returns a device that is as fast as this kernel allows; native itself if that is all that there is. native must not be up yet.
+// Over wraps native with tunnel offloads, or returns native itself if the kernel lacks them. native must not be up yet.
 func Over(native tun.Device) (tun.Device, error) {
 	raw, err := native.File().SyscallConn()
 	if err != nil {
@@ -72,7 +72,7 @@ func (d *device) Read(bufs [][]byte, sizes []int, offset int) (int, error) {
 		return 1, nil
 	}
 	if kind != unix.VIRTIO_NET_HDR_GSO_TCPV4|gsoTunnelIPv4 {
-		return 0, nil // nothing but VXLAN is to be led here
+		return 0, nil // only VXLAN is routed to this device
 	}
 	return cut(packet, int(size), bufs, sizes, offset), nil
 }
@@ -83,11 +83,11 @@ func (d *device) Write(bufs [][]byte, offset int) (written int, err error) {
 	defer d.writing.Unlock()
 	for len(bufs) > 0 {
 		n := 1
-		if !d.apart {
+		if !d.noCoalesce {
 			n = join(bufs, offset)
 		}
 		if e := d.put(bufs[:n], offset); e != nil {
-			d.apart = d.apart || n > 1 && errors.Is(e, unix.EINVAL)
+			d.noCoalesce = d.noCoalesce || n > 1 && errors.Is(e, unix.EINVAL)
 			err = errors.Join(err, e)
 		} else {
 			written += n
@@ -97,7 +97,7 @@ func (d *device) Write(bufs [][]byte, offset int) (written int, err error) {
 	return written, err
 }
 
-// put writes packets that can be joined as one.
+// put writes packets that can be coalesced as a single packet.
 func (d *device) put(bufs [][]byte, offset int) error {
 	clear(d.header[:])
 	d.out = append(d.out[:0], d.header[:], bufs[0][offset:])
@@ -112,9 +112,10 @@ func (d *device) put(bufs [][]byte, offset int) error {
 		lengthen(bufs[0][offset:], length, last[tcp+flagsAt]&psh)
 		le := binary.LittleEndian
 		d.header[0], d.header[1] = unix.VIRTIO_NET_HDR_F_NEEDS_CSUM, unix.VIRTIO_NET_HDR_GSO_TCPV4|gsoTunnelIPv4
-		// Where UDP's header is the kernel finds by itself (ip_rcv_core), but it refuses what leaves no room for Ethernet before IPv4.
+		// The kernel finds the UDP header by itself (ip_rcv_core), but rejects an offset that leaves no room for an Ethernet
+		// header.
 		const udp = 14 + ipv4
-		for i, value := range []int{data, size, tcp, checksumAt, 0, 0, 0, 0, 0, udp, outer} { // each of two bytes, from the third on
+		for i, value := range []int{data, size, tcp, checksumAt, 0, 0, 0, 0, 0, udp, outer} { // 16-bit fields, from offset 2
 			le.PutUint16(d.header[2+2*i:], uint16(value))
 		}
 	}

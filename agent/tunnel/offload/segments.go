@@ -8,18 +8,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A packet of VXLAN with TCP in it: IPv4, UDP, VXLAN, Ethernet, then the pod's own IPv4 and TCP.
+// Layout of a VXLAN packet that carries TCP: IPv4, UDP, VXLAN, Ethernet, then the pod's own IPv4 and TCP.
 const (
 	ipv4       = 20                // bytes of an IPv4 header without options
 	outer      = ipv4 + 8 + 8 + 14 // where the pod's packet begins
 	flagsAt    = 13                // in TCP's header (RFC 9293, section 3.1)
-	checksumAt = 16                // there too
+	checksumAt = 16                // in TCP's header
 	fin        = 0x01
 	psh        = 0x08
 	ack        = 0x10
 )
 
-// parts says where the pod's TCP header begins, and its data; 0 if p isn't such a packet, or has options that hardly any has.
+// parts returns the offsets of the pod's TCP header and payload. It returns 0 if p is not TCP in VXLAN, is a fragment or has IP
+// options.
 func parts(p []byte) (tcp, data int) {
 	tcp = outer + ipv4
 	if len(p) < tcp+20 || p[0] != 0x45 || p[9] != unix.IPPROTO_UDP || p[outer-2] != 0x08 || p[outer-1] != 0x00 ||
@@ -34,7 +35,8 @@ func parts(p []byte) (tcp, data int) {
 
 func fragment(ip []byte) bool { return binary.BigEndian.Uint16(ip[6:])&0x3fff != 0 }
 
-// cut makes packets with size bytes of data each out of a larger one, and returns how many. What is cut wrongly would be lost anyway.
+// cut splits a large packet into segments with size bytes of payload each, and returns their number. A packet that it cannot
+// split correctly would be lost anyway.
 func cut(in []byte, size int, bufs [][]byte, sizes []int, offset int) int {
 	tcp, data := parts(in)
 	if tcp == 0 || size == 0 {
@@ -62,8 +64,8 @@ func cut(in []byte, size int, bufs [][]byte, sizes []int, offset int) int {
 	return n
 }
 
-// setLengths makes the headers say how long a packet is. UDP's checksum is 0, which is none: what is in it has its own, and
-// a tunnel lets nothing be changed.
+// setLengths writes a packet's length into its headers. It sets the UDP checksum to 0, meaning none: the payload has its own
+// checksum, and the tunnel protects integrity.
 func setLengths(p []byte, length int) {
 	for _, at := range [...]int{0, outer} {
 		ip := p[at : at+ipv4]
@@ -74,11 +76,11 @@ func setLengths(p []byte, length int) {
 	binary.BigEndian.PutUint32(p[ipv4+4:], uint32(length-ipv4)<<16)
 }
 
-// most is how long packets may become that are joined: IPv4 has two bytes for it.
-const most = 1<<16 - 1
+// maxJoined is the largest size of a coalesced packet, limited by IPv4's 16-bit length field.
+const maxJoined = 1<<16 - 1
 
-// join says how many of the first packets are consecutive data of one connection, with headers that don't differ otherwise: one at
-// least. It is what the kernel does with packets of other devices (net/ipv4/tcp_offload.c, tcp_gro_receive).
+// join returns how many leading packets carry consecutive data of one connection and have otherwise equal headers. The result
+// is at least 1. The kernel does the same for other devices (net/ipv4/tcp_offload.c, tcp_gro_receive).
 func join(bufs [][]byte, offset int) int {
 	first := bufs[0][offset:]
 	tcp, data := parts(first)
@@ -90,7 +92,7 @@ func join(bufs [][]byte, offset int) int {
 		p := bufs[i][offset:]
 		_, d := parts(p)
 		more := len(p) - d
-		if d != data || more == 0 || more > size || length+more > most || len(before)-data < size || before[tcp+flagsAt]&psh != 0 ||
+		if d != data || more == 0 || more > size || length+more > maxJoined || len(before)-data < size || before[tcp+flagsAt]&psh != 0 ||
 			binary.BigEndian.Uint32(p[tcp+4:]) != number+uint32(length-data) || !alike(first, p, tcp, data) || !plain(p, tcp) {
 			return i
 		}
@@ -99,20 +101,20 @@ func join(bufs [][]byte, offset int) int {
 	return len(bufs)
 }
 
-// plain says that a packet's TCP is nothing but data, and undamaged.
+// plain reports whether a packet is an ordinary TCP data segment with a valid checksum.
 func plain(p []byte, tcp int) bool {
 	return p[tcp+flagsAt]&^psh == ack && fold(sum(p[tcp:], pseudo(p[outer:]))) == 0xffff
 }
 
-// alike compares all of the headers that must not differ: all but lengths, checksums, IPv4's identification, TCP's sequence number and PSH.
+// alike reports whether two packets have equal headers, ignoring lengths, checksums, IPv4 IDs, the TCP sequence number and PSH.
 func alike(a, b []byte, tcp, data int) bool {
 	same := func(from, to int) bool { return bytes.Equal(a[from:to], b[from:to]) }
 	return same(0, 2) && same(6, 10) && same(12, ipv4+4) && same(ipv4+8, outer+2) && same(outer+6, outer+10) && same(outer+12, tcp+4) &&
 		same(tcp+8, tcp+flagsAt) && same(tcp+flagsAt+1, tcp+checksumAt) && same(tcp+checksumAt+2, data)
 }
 
-// lengthen makes a packet's headers those of one that is length bytes long. Its TCP checksum is then that of the pseudo-header, to which
-// the kernel adds the rest if it ever has to.
+// lengthen updates a packet's headers for a new total length. It sets the TCP checksum to the pseudo-header sum, which the
+// kernel completes if needed.
 func lengthen(p []byte, length int, push byte) {
 	setLengths(p, length)
 	tcp := outer + ipv4
@@ -120,7 +122,7 @@ func lengthen(p []byte, length int, push byte) {
 	binary.BigEndian.PutUint16(p[tcp+checksumAt:], fold(pseudo(p[outer:])))
 }
 
-// finish completes a checksum that the kernel has left at that of the pseudo-header.
+// finish completes a partial checksum, which covers only the pseudo-header.
 func finish(p []byte, start, at int) bool {
 	if start+at+2 > len(p) {
 		return false
