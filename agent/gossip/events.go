@@ -6,19 +6,20 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// events is a Mesh as memberlist calls it, under memberlist's lock: these methods never block and never call back.
+// events adapts a Mesh to memberlist's callbacks. They run under memberlist's lock, so they never block or call into
+// memberlist.
 type events Mesh
 
-// NotifyAlive refuses nodes that can't be understood.
+// NotifyAlive rejects nodes whose metadata cannot be decoded.
 func (e *events) NotifyAlive(n *memberlist.Node) error {
 	_, err := decodeMeta(n.Meta)
 	return err
 }
 
-// NotifyJoin notes a member that is new, or back.
+// NotifyJoin records a new or returning member.
 func (e *events) NotifyJoin(n *memberlist.Node) { e.put(n, "node joined") }
 
-// NotifyUpdate notes that a member describes itself anew.
+// NotifyUpdate records a member's new metadata.
 func (e *events) NotifyUpdate(n *memberlist.Node) { e.put(n, "node changed") }
 
 func (e *events) put(n *memberlist.Node, what string) {
@@ -33,10 +34,10 @@ func (e *events) put(n *memberlist.Node, what string) {
 		e.log.Info(what, "node", n.Name, "site", member.Site, "address", member.Addr.String())
 	}
 	e.members[n.Name] = member
-	(*Mesh)(e).become(n.Name, Alive)
+	(*Mesh)(e).setState(n.Name, Alive)
 }
 
-// NotifyLeave notes that a member has left, or that memberlist has given it up: see [Mesh.keepAsking].
+// NotifyLeave records that a member has left or that memberlist has declared it dead. See [Mesh.verifyFailures].
 func (e *events) NotifyLeave(n *memberlist.Node) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -44,32 +45,32 @@ func (e *events) NotifyLeave(n *memberlist.Node) {
 	case e.members[n.Name].State != Alive:
 	case n.Name == e.config.Node, e.leaving[n.Name]:
 		e.log.Info("node left", "node", n.Name)
-		(*Mesh)(e).become(n.Name, Left)
+		(*Mesh)(e).setState(n.Name, Left)
 	default:
-		e.doubted[n.Name] = true
+		e.suspected[n.Name] = true
 		(*Mesh)(e).changed()
 	}
 }
 
-// NotifyConflict complains about a second node of one name.
+// NotifyConflict logs that two nodes have the same name.
 func (e *events) NotifyConflict(existing, other *memberlist.Node) {
-	e.complain.conflict(e.config.Node, existing, other)
+	e.limited.conflict(e.config.Node, existing, other)
 }
 
-// delegate carries the node's metadata, and its last word: memberlist doesn't tell its users whether a member left or
-// died, so a node that leaves says so.
+// delegate supplies the node's metadata and receives leave messages. memberlist does not tell its users whether a member left
+// or died, so a leaving node announces it.
 type delegate struct {
 	mesh *Mesh
 	meta []byte
 }
 
-// leavingMessage is followed by the name of the node that leaves.
+// leavingMessage is the first byte of a leave message. The node's name follows.
 const leavingMessage = 1
 
-// NodeMeta returns what encodeMeta made, which fits.
+// NodeMeta returns the encoded metadata. encodeMeta has already checked its size.
 func (d *delegate) NodeMeta(int) []byte { return d.meta }
 
-// NotifyMsg takes a node's word that it leaves.
+// NotifyMsg handles a node's leave message.
 func (d *delegate) NotifyMsg(b []byte) {
 	if len(b) < 2 || b[0] != leavingMessage {
 		return
@@ -80,25 +81,25 @@ func (d *delegate) NotifyMsg(b []byte) {
 	member, ok := d.mesh.members[name]
 	switch {
 	case !ok || name == d.mesh.config.Node:
-	case member.State == Dead, d.mesh.doubted[name]: // the news that it is gone was faster
-		d.mesh.become(name, Left)
+	case member.State == Dead, d.mesh.suspected[name]: // memberlist's event arrived first
+		d.mesh.setState(name, Left)
 	case member.State == Alive:
 		d.mesh.leaving[name] = true
 	}
 }
 
-// GetBroadcasts has nothing to send along.
+// GetBroadcasts returns nothing, because drover has no broadcasts.
 func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
 
-// LocalState has nothing to send along.
+// LocalState returns nothing, because drover exchanges no extra state.
 func (d *delegate) LocalState(bool) []byte { return nil }
 
-// MergeRemoteState ignores what a later version may send along.
+// MergeRemoteState ignores any state that a later version may send.
 func (d *delegate) MergeRemoteState([]byte, bool) {}
 
-// sayLeaving tells every member that this node leaves, those taken for dead too: they may be about to refute it. One
-// that misses the message, a datagram, will take this node for dead.
-func (m *Mesh) sayLeaving() {
+// announceLeave sends the leave message to every member. That includes Dead members, which may be about to refute their state.
+// The message is a datagram, and a member that misses it will consider this node dead.
+func (m *Mesh) announceLeave() {
 	message := append([]byte{leavingMessage}, m.config.Node...)
 	for _, member := range m.Members() {
 		if member.Node == m.config.Node || member.State == Left {

@@ -1,5 +1,5 @@
-// Package gossip finds the other nodes of the mesh and tells who is there, where its QUIC listens and who is gone. It
-// is memberlist (SWIM with hashicorp's extensions), encrypted and tuned for links between sites.
+// Package gossip discovers the other nodes of the mesh and reports their QUIC addresses and whether they are alive. It uses
+// memberlist (SWIM with HashiCorp's extensions), encrypted and tuned for links between sites.
 package gossip
 
 import (
@@ -21,31 +21,31 @@ import (
 // KeySize is the size of a gossip key in bytes: AES-256.
 const KeySize = 32
 
-// Config says who this node is and how it finds others.
+// Config identifies this node and says how it finds its peers.
 type Config struct {
 	Node    string         // unique in the mesh
-	Site    string         // where it stands
-	QUIC    netip.AddrPort // where peers reach its QUIC
+	Site    string         // the node's location
+	QUIC    netip.AddrPort // the QUIC address that peers connect to
 	Version string         // of the agent; may be empty
 
-	Bind netip.AddrPort   // UDP and TCP; peers reach it there too. Port 0 takes any
+	Bind netip.AddrPort   // UDP and TCP; also the advertised address. Port 0 picks a free port
 	Join []netip.AddrPort // gossip addresses of any peers; its own may be among them
 	Key  []byte           // KeySize bytes, the same on each node
-	// Known returns further addresses, those of the nodes of the day; it may be nil.
+	// Known returns more addresses to join: those of the mesh's current nodes. It may be nil.
 	Known func() []netip.AddrPort
 	Log   *slog.Logger
 
-	tune func(*memberlist.Config) // shorter times in tests
+	tune func(*memberlist.Config) // lets tests shorten the timeouts
 }
 
-// State says how a member fares.
+// State is the liveness of a member.
 type State string
 
-// The states of a member. A member that failed to answer for some seconds, and wasn't vouched for, is Dead.
+// The states of a member. A member is Dead after it has failed both direct and indirect probes for several seconds.
 const (
 	Alive State = "alive"
 	Dead  State = "dead"
-	Left  State = "left" // it said so
+	Left  State = "left" // announced its leave
 )
 
 // Member is a node of the mesh, as it describes itself.
@@ -60,22 +60,22 @@ type Member struct {
 
 // Mesh is this node's membership. All methods may be called concurrently.
 type Mesh struct {
-	config   Config
-	log      *slog.Logger
-	complain *complaints
-	list     *memberlist.Memberlist
-	stop     context.CancelFunc // ends dials and joining
-	running  sync.WaitGroup     // the goroutines that join and ask
+	config  Config
+	log     *slog.Logger
+	limited *limitedLog
+	list    *memberlist.Memberlist
+	stop    context.CancelFunc // cancels dials and joins
+	running sync.WaitGroup     // the goroutines that join and probe
 
-	mu       sync.Mutex
-	members  map[string]Member
-	leaving  map[string]bool // said that they leave
-	doubted  map[string]bool // given up by memberlist, and Alive until they have been asked
-	watchers map[chan struct{}]bool
+	mu        sync.Mutex
+	members   map[string]Member
+	leaving   map[string]bool // members that have announced their leave
+	suspected map[string]bool // declared dead by memberlist, but Alive until a probe fails
+	watchers  map[chan struct{}]bool
 }
 
-// Open joins the mesh and returns at once: peers are looked for in the background until some are found, and again
-// whenever peers were lost. When ctx ends that stops; Close is still needed.
+// Open starts gossip and returns at once. It looks for peers in the background until it finds some, and again whenever peers
+// are lost. That stops when ctx ends, but the caller must still call Close.
 func Open(ctx context.Context, config Config) (*Mesh, error) {
 	if len(config.Key) != KeySize {
 		return nil, fmt.Errorf("the gossip key has %d bytes, not %d", len(config.Key), KeySize)
@@ -86,26 +86,26 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 	}
 	ctx, stop := context.WithCancel(ctx)
 	m := &Mesh{
-		config:   config,
-		log:      config.Log,
-		complain: newComplaints(config.Log),
-		stop:     stop,
-		members:  make(map[string]Member),
-		leaving:  make(map[string]bool),
-		doubted:  make(map[string]bool),
-		watchers: make(map[chan struct{}]bool),
+		config:    config,
+		log:       config.Log,
+		limited:   newLimitedLog(config.Log),
+		stop:      stop,
+		members:   make(map[string]Member),
+		leaving:   make(map[string]bool),
+		suspected: make(map[string]bool),
+		watchers:  make(map[chan struct{}]bool),
 	}
 	if err := m.listen(ctx, meta); err != nil {
 		stop()
 		return nil, fmt.Errorf("gossiping on %s: %w", config.Bind, err)
 	}
-	m.running.Go(func() { m.keepJoined(ctx) })
-	m.running.Go(func() { m.keepAsking(ctx) })
+	m.running.Go(func() { m.runJoins(ctx) })
+	m.running.Go(func() { m.verifyFailures(ctx) })
 	return m, nil
 }
 
 func (m *Mesh) listen(ctx context.Context, meta []byte) error {
-	logger := log.New(&logWriter{log: m.log, complain: m.complain}, "", 0)
+	logger := log.New(&logWriter{log: m.log, limited: m.limited}, "", 0)
 	net, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{
 		BindAddrs: []string{m.config.Bind.Addr().String()},
 		BindPort:  int(m.config.Bind.Port()),
@@ -124,8 +124,8 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.Transport = &transport{NetTransport: net, ctx: ctx}
 	c.Delegate = &delegate{mesh: m, meta: meta}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)
-	// A mesh has tens of nodes, not thousands: probing twice as often as memberlist's WAN default costs little, and a
-	// dead node is found in about 17 s. A probe may still take 2 s, which is a slow satellite link and a loss.
+	// A mesh has tens of nodes, not thousands, so probing twice as often as memberlist's WAN default costs little. A dead node
+	// is detected in about 17 s. A probe may still take 2 s, enough for a slow satellite link and one lost packet.
 	c.ProbeInterval, c.ProbeTimeout = 2500*time.Millisecond, 2*time.Second
 	c.TCPTimeout = 10 * time.Second
 	c.DeadNodeReclaimTime = 30 * time.Second // a host may come back with another address
@@ -143,14 +143,14 @@ func (m *Mesh) Bind() netip.AddrPort {
 	return addrPort(m.list.LocalNode())
 }
 
-// Members returns all nodes heard of since Open, also those gone, sorted by name. This node is among them.
+// Members returns all nodes seen since Open, sorted by name. It includes this node and nodes that are dead or have left.
 func (m *Mesh) Members() []Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.SortedFunc(maps.Values(m.members), func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
 }
 
-// Addr returns where the QUIC of a node listens. A dead node has its last address: it may be only gossip that is cut.
+// Addr returns a node's QUIC address. For a dead node it returns the last known address, because only gossip may be blocked.
 func (m *Mesh) Addr(node string) (netip.AddrPort, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -161,8 +161,8 @@ func (m *Mesh) Addr(node string) (netip.AddrPort, error) {
 	return member.Addr, nil
 }
 
-// Watch returns a channel that says "something changed" after any change of Members, the first time at once. Changes
-// that the receiver is late for are one. It is closed when ctx ends.
+// Watch returns a channel that is signalled once at the start and after every change of Members. Signals coalesce if the
+// receiver is slow. The channel is closed when ctx ends.
 func (m *Mesh) Watch(ctx context.Context) <-chan struct{} {
 	c := make(chan struct{}, 1)
 	c <- struct{}{}
@@ -178,13 +178,13 @@ func (m *Mesh) Watch(ctx context.Context) <-chan struct{} {
 	return c
 }
 
-// become settles how a member fares. The caller holds m.mu.
-func (m *Mesh) become(node string, s State) {
+// setState sets a member's state. The caller holds m.mu.
+func (m *Mesh) setState(node string, s State) {
 	member := m.members[node]
 	member.State = s
 	m.members[node] = member
 	delete(m.leaving, node)
-	delete(m.doubted, node)
+	delete(m.suspected, node)
 	m.changed()
 }
 
@@ -198,16 +198,16 @@ func (m *Mesh) changed() {
 	}
 }
 
-// leavePatience is how long Close waits for its word of leaving to get out.
-const leavePatience = 2 * time.Second
+// leaveTimeout is how long Close waits for its leave broadcast to be sent.
+const leaveTimeout = 2 * time.Second
 
-// Close tells the others that this node leaves, and stops. It takes at most about two such patiences.
+// Close announces that this node is leaving and stops gossip. It takes at most about twice leaveTimeout.
 func (m *Mesh) Close() error {
 	m.stop()
 	m.running.Wait()
-	m.sayLeaving()
+	m.announceLeave()
 	var errs error
-	if err := m.list.Leave(leavePatience); err != nil {
+	if err := m.list.Leave(leaveTimeout); err != nil {
 		m.log.Info("left the mesh without being heard: the others will find out", "error", err)
 	}
 	if err := m.list.Shutdown(); err != nil {

@@ -343,7 +343,7 @@ func FuzzDecodeMeta(f *testing.F) {
 
 func TestLogLevels(t *testing.T) {
 	log := &lines{}
-	w := &logWriter{log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})), complain: newComplaints(slog.New(slog.DiscardHandler))}
+	w := &logWriter{log: slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})), limited: newLimitedLog(slog.New(slog.DiscardHandler))}
 	for line, want := range map[string]string{
 		"[DEBUG] memberlist: a\n": "level=DEBUG msg=a",
 		"[INFO] memberlist: b\n":  "level=INFO msg=b",

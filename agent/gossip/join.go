@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// firstRetry is the first wait of a node that found nobody; it doubles up to retryAlone.
+	// firstRetry is the first backoff of a node that found no peer. It doubles up to retryAlone.
 	firstRetry = 500 * time.Millisecond
 	retryAlone = 10 * time.Second
-	// retryLost is how often one of the peers that should be there, but aren't, is tried. memberlist itself gives up
-	// the dead after a minute, so that a mesh cut in two for longer would stay so.
+	// retryLost is how often one missing peer is retried. memberlist forgets dead members after a minute, so a longer partition
+	// would otherwise never heal.
 	retryLost = 20 * time.Second
 )
 
-// keepJoined joins until somebody is found, again when this node is alone, and one of the missing now and then.
-func (m *Mesh) keepJoined(ctx context.Context) {
+// runJoins retries all addresses while this node has no live peer. Otherwise it periodically retries one missing peer.
+func (m *Mesh) runJoins(ctx context.Context) {
 	retry := firstRetry
 	for {
 		missing, alone := m.missing()
@@ -40,7 +40,7 @@ func (m *Mesh) keepJoined(ctx context.Context) {
 	}
 }
 
-// sleep waits until it is time, or this node becomes alone. It is false when ctx has ended.
+// sleep waits until wait has passed or this node loses its last peer. It returns false if ctx has ended.
 func (m *Mesh) sleep(ctx context.Context, wait time.Duration) bool {
 	_, was := m.missing()
 	watch, stop := context.WithTimeout(ctx, wait)
@@ -53,8 +53,7 @@ func (m *Mesh) sleep(ctx context.Context, wait time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// missing returns the gossip addresses where a peer was or should be and no live one is, and whether there are no live
-// peers at all.
+// missing returns the known gossip addresses that have no live peer, and whether there is no live peer at all.
 func (m *Mesh) missing() (addrs []netip.AddrPort, alone bool) {
 	addrs = slices.Clone(m.config.Join)
 	if m.config.Known != nil {
@@ -82,6 +81,6 @@ func (m *Mesh) join(ctx context.Context, addr netip.AddrPort) {
 		return
 	}
 	if _, err := m.list.Join([]string{addr.String()}); err != nil && ctx.Err() == nil {
-		m.complain.join(addr, err)
+		m.limited.join(addr, err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 // logWriter turns memberlist's lines, such as "[WARN] memberlist: Refuting a suspect message (from: ams)", into records.
 type logWriter struct {
-	log      *slog.Logger
-	complain *complaints
+	log     *slog.Logger
+	limited *limitedLog
 }
 
 // Write logs one line.
@@ -24,18 +24,18 @@ func (w *logWriter) Write(p []byte) (int, error) {
 	line = strings.TrimPrefix(line, "memberlist: ")
 	switch {
 	case strings.HasPrefix(line, "Conflicting address for "):
-		level = slog.LevelDebug // complaints.conflict says it better
+		level = slog.LevelDebug // limitedLog.conflict logs a clearer message
 	case isWrongKey(line) && strings.Contains(line, "from="):
 		_, from, _ := strings.Cut(line, "from=")
-		w.complain.wrongKey(from)
+		w.limited.wrongKey(from)
 		level = slog.LevelDebug
 	}
 	w.log.Log(context.Background(), level, line, "part", "memberlist")
 	return len(p), nil
 }
 
-// cutLevel takes memberlist's level off a line. Its errors are other nodes' and the network's, which it gets over:
-// warnings.
+// cutLevel removes memberlist's level prefix from a line. Errors become warnings, because they are caused by other nodes or the
+// network and memberlist recovers from them.
 func cutLevel(line string) (slog.Level, string) {
 	for _, l := range []struct {
 		prefix string
@@ -54,8 +54,8 @@ func cutLevel(line string) (slog.Level, string) {
 	return slog.LevelInfo, line
 }
 
-// isWrongKey recognises what memberlist says of a message that it can't decrypt (security.go, decryptPayload), or that
-// isn't encrypted at all (net.go).
+// isWrongKey recognises memberlist's errors for a message that it cannot decrypt (security.go, decryptPayload) or that is not
+// encrypted (net.go).
 func isWrongKey(text string) bool {
 	text = strings.ToLower(text)
 	return strings.Contains(text, "no installed keys could decrypt") ||
@@ -63,38 +63,38 @@ func isWrongKey(text string) bool {
 		strings.Contains(text, "decrypt packet failed")
 }
 
-// quietTime is how long a complaint isn't repeated.
+// quietTime is the minimum interval between repeats of a log message.
 const quietTime = time.Minute
 
-// complaints are log lines that would come with every packet: each is said once a minute.
-type complaints struct {
-	log  *slog.Logger
-	mu   sync.Mutex
-	said map[string]time.Time
+// limitedLog logs problems that would recur with every packet, each at most once a minute.
+type limitedLog struct {
+	log    *slog.Logger
+	mu     sync.Mutex
+	logged map[string]time.Time
 }
 
-func newComplaints(log *slog.Logger) *complaints {
-	return &complaints{log: log, said: make(map[string]time.Time)}
+func newLimitedLog(log *slog.Logger) *limitedLog {
+	return &limitedLog{log: log, logged: make(map[string]time.Time)}
 }
 
-// due says whether a complaint is to be made now.
-func (c *complaints) due(key string) bool {
+// due reports whether the message with this key should be logged now.
+func (c *limitedLog) due(key string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := time.Now()
-	for k, t := range c.said {
+	for k, t := range c.logged {
 		if now.Sub(t) > quietTime {
-			delete(c.said, k)
+			delete(c.logged, k)
 		}
 	}
-	if _, ok := c.said[key]; ok {
+	if _, ok := c.logged[key]; ok {
 		return false
 	}
-	c.said[key] = now
+	c.logged[key] = now
 	return true
 }
 
-func (c *complaints) wrongKey(from string) {
+func (c *limitedLog) wrongKey(from string) {
 	host := from
 	if addr, err := netip.ParseAddrPort(from); err == nil {
 		host = addr.Addr().String() // its port changes
@@ -104,7 +104,7 @@ func (c *complaints) wrongKey(from string) {
 	}
 }
 
-func (c *complaints) join(addr netip.AddrPort, err error) {
+func (c *limitedLog) join(addr netip.AddrPort, err error) {
 	if isWrongKey(err.Error()) {
 		if c.due("join " + addr.String()) {
 			c.log.Warn("could not join: the peer gossips with another key; copy gossip.key of this mesh to both nodes", "peer", addr.String())
@@ -116,7 +116,7 @@ func (c *complaints) join(addr netip.AddrPort, err error) {
 	}
 }
 
-func (c *complaints) conflict(self string, existing, other *memberlist.Node) {
+func (c *limitedLog) conflict(self string, existing, other *memberlist.Node) {
 	a, b := addrPort(existing).String(), addrPort(other).String()
 	if !c.due("conflict " + existing.Name + a + b) {
 		return

@@ -9,15 +9,15 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// metadata is what a node tells of itself beside its name and gossip address.
+// metadata is what a node advertises besides its name and gossip address.
 type metadata struct {
 	Site    string
 	QUIC    netip.AddrPort
 	Version string
 }
 
-// metaFormat begins every encoding. Later versions may append fields, which this one ignores; what it couldn't
-// understand would begin with another byte.
+// metaFormat is the first byte of the encoding. Later versions may append fields, which this version ignores. An incompatible
+// encoding would start with a different byte.
 const metaFormat = 1
 
 var errMeta = errors.New("metadata that this version doesn't understand")

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// transport is memberlist's own, but its dials end with a context, so that Close doesn't wait for hosts that are off.
+// transport is memberlist's transport with cancellable dials, so that Close does not wait for hosts that are down.
 type transport struct {
 	*memberlist.NetTransport
 	ctx context.Context //nolint:containedctx // memberlist passes none
