@@ -1,8 +1,8 @@
-// Package drill lets faults strike at an exact place: an agent that was configured for it stops at named points of a
-// move until it is let go. It is for laboratories and drills; an agent without a directory of points has none.
+// Package drill injects faults at exact points: an agent configured for drills pauses at named points of a move until it is
+// released. It is meant for labs and drills. An agent without a drill directory never pauses.
 //
-// A file in the directory arms the point of that name. An agent that comes by makes NAME.hit and waits until NAME is
-// gone. What armed it may do in between whatever it likes: kill the agent, cut a link, fill a disk.
+// A file in the directory arms the point of that name. An agent that reaches the point creates NAME.hit and waits until NAME is
+// removed. Meanwhile the drill can inject any fault: kill the agent, cut a link, fill a disk.
 package drill
 
 import (
@@ -15,20 +15,20 @@ import (
 	"time"
 )
 
-// Suffix of the file that says that an agent has come to an armed point.
+// Suffix ends the name of the file that shows that an agent has reached an armed point.
 const Suffix = ".hit"
 
-// look is how often a point is looked at while an agent waits there. An inotify instance takes longer to close.
-const look = 2 * time.Millisecond
+// pollInterval is how often a paused agent checks its point. Closing an inotify instance would take longer than this.
+const pollInterval = 2 * time.Millisecond
 
-// Points are those of one agent. The nil Points are never armed.
+// Points are the pause points of one agent. A nil *Points is never armed.
 type Points struct {
 	dir string
 	log *slog.Logger
 }
 
-// Open returns the points of a directory, nil for "". Who can write there can make the agent wait for ever, so the
-// directory must be root's and nobody else's to write.
+// Open returns the points in dir, or nil if dir is "". Anyone who can write there can pause the agent forever, so the directory
+// must be owned by root and writable only by root.
 func Open(dir string, log *slog.Logger) (*Points, error) {
 	if dir == "" {
 		return nil, nil
@@ -53,8 +53,7 @@ func Open(dir string, log *slog.Logger) (*Points, error) {
 	return &Points{dir: dir, log: log}, nil
 }
 
-// Reach says that the agent has come to a point. It returns at once unless that is armed; else when it is not any
-// more, or ctx ends.
+// Reach marks that the agent has reached a point. If the point is armed, Reach blocks until it is disarmed or ctx ends.
 func (p *Points) Reach(ctx context.Context, point string) {
 	if p == nil || !p.armed(point) {
 		return
@@ -64,7 +63,7 @@ func (p *Points) Reach(ctx context.Context, point string) {
 		p.log.Error("nobody hears that a point of a drill was reached", "point", point, "err", err)
 		return
 	}
-	tick := time.NewTicker(look)
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for p.armed(point) {
 		select {

@@ -28,10 +28,10 @@ func reach(ctx context.Context, p *Points, point string) <-chan struct{} {
 
 func awaitFile(t *testing.T, path string) {
 	t.Helper()
-	require.Eventually(t, func() bool { _, err := os.Lstat(path); return err == nil }, patience, look)
+	require.Eventually(t, func() bool { _, err := os.Lstat(path); return err == nil }, patience, pollInterval)
 }
 
-const patience = 1000 * look
+const patience = 1000 * pollInterval
 
 func TestWithoutADirectoryThereAreNoPoints(t *testing.T) {
 	p, err := Open("", slog.New(slog.DiscardHandler))

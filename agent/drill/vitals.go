@@ -11,17 +11,17 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// VitalsFile is where an agent with points tells once a second what it uses that can't be seen from outside.
+// VitalsFile is the file to which an agent with a drill directory writes its Go runtime statistics once a second.
 const VitalsFile = "vitals.json"
 
-// Vitals are what an agent's process uses.
+// Vitals is the resource usage of an agent's process.
 type Vitals struct {
 	PID        int    `json:"pid"` // in its own namespace
 	Goroutines int    `json:"goroutines"`
-	Heap       uint64 `json:"heap_bytes"` // that is reachable, or not collected yet
+	Heap       uint64 `json:"heap_bytes"` // reachable, or not yet collected
 }
 
-// Tell writes the vitals until ctx ends. It returns at once without points.
+// Tell writes VitalsFile until ctx ends. It returns at once if p is nil.
 func (p *Points) Tell(ctx context.Context) {
 	if p == nil {
 		return
@@ -30,7 +30,7 @@ func (p *Points) Tell(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
-		if err := tell(path); err != nil {
+		if err := writeVitals(path); err != nil {
 			p.log.Error("telling the vitals", "err", err)
 		}
 		select {
@@ -41,7 +41,7 @@ func (p *Points) Tell(ctx context.Context) {
 	}
 }
 
-func tell(path string) error {
+func writeVitals(path string) error {
 	var memory runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	text, err := json.Marshal(Vitals{PID: os.Getpid(), Goroutines: runtime.NumGoroutine(), Heap: memory.HeapAlloc})
