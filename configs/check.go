@@ -25,13 +25,13 @@ var (
 // maxSocket is the longest path that fits a socket address (sun_path in linux/un.h has 108 bytes, the last is 0).
 const maxSocket = 107
 
-// checker reports what is wrong with the values of one configuration, at the place where each stands.
+// checker reports invalid values in a configuration, each with its position in the file.
 type checker struct {
 	doc  *document
 	want map[string]string
 }
 
-// check reports values that are well formed but can't be. Fields that reading found wrong are left alone.
+// check reports values that are well formed but invalid. It skips fields that already failed to decode.
 func (c *Config) check(doc *document) {
 	for _, p := range doc.problems {
 		if p.Field == "" {
@@ -97,7 +97,8 @@ func (k checker) addresses(c *Config) {
 	unique(k, "join", c.Join)
 }
 
-// servers checks who votes: the list makes a new mesh, a role alone takes part in one that is there.
+// servers checks the fields that decide which nodes vote. A list of servers bootstraps a new mesh; a role alone joins an
+// existing one.
 func (k checker) servers(c *Config) {
 	k.oneOf("role", string(c.role()), string(Server), string(Plain))
 	for i, s := range c.Servers {
@@ -143,7 +144,7 @@ func (k checker) podCIDR(c *Config) {
 // reachable asserts that peers can send to a.
 func (k checker) reachable(field string, a netip.AddrPort) {
 	if !a.IsValid() {
-		return // it is missing, or was found wrong
+		return // missing, or already reported
 	}
 	k.assert(a.Port() != 0, field, "%s has the port 0", a)
 	k.assert(!a.Addr().IsUnspecified(), field, "peers can't reach %s", a.Addr())
@@ -189,28 +190,28 @@ func (k checker) required(field string, ok bool) {
 	}
 }
 
-// assert reports that field is wrong unless ok or a problem with the field is known.
+// assert reports a problem with field, unless ok is true or the field already has a problem.
 func (k checker) assert(ok bool, field, why string, args ...any) {
 	if !ok && !k.known(field) {
 		k.doc.report(k.place(field), field, field+": "+fmt.Sprintf(why, args...), k.want[base(field)])
 	}
 }
 
-// place is where the field stands; a derived one stands nowhere.
+// place returns the field's position in the file, or nil for a derived field.
 func (k checker) place(field string) *token.Token { return k.doc.places[field] }
 
-// known says whether the field, or the list that it is in, is reported already.
+// known reports whether the field, or the list that contains it, already has a problem.
 func (k checker) known(field string) bool {
 	return slices.ContainsFunc(k.doc.problems, func(p Problem) bool { return p.Field == field || p.Field == base(field) || base(p.Field) == field })
 }
 
-// base is the field without an index: join of join[0].
+// base strips the index from a field: join[0] becomes join.
 func base(field string) string {
 	name, _, _ := strings.Cut(field, "[")
 	return name
 }
 
-// wants collects the tags that say what is valid, by path.
+// wants collects the `want` tags, which describe valid values, by field path.
 func wants(t reflect.Type, path string) map[string]string {
 	all := make(map[string]string)
 	for i := range t.NumField() {

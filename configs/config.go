@@ -1,5 +1,5 @@
-// Package configs reads the configuration of an agent, strictly: whatever it doesn't know or can't accept is an error
-// that shows the line and says what would be valid.
+// Package configs reads an agent's configuration strictly. An unknown field or invalid value is an error that shows the line
+// and says what would be valid.
 package configs
 
 import (
@@ -16,8 +16,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// Config is the configuration of an agent; the tag want says what is valid, for error messages. docs/configuration.md is
-// generated from the fields' comments, these tags and Default: go test ./configs -run Reference -update.
+// Config is the configuration of an agent. The `want` tag describes a field's valid values for error messages.
+// docs/configuration.md is generated from the fields' comments, these tags and Default: go test ./configs -run Reference
+// -update.
 type Config struct {
 	// Node is the node's name. It is unique in the mesh and must match the node's certificate. Required.
 	Node string `yaml:"node" want:"a name of at most 63 lower-case letters, digits and '-', such as ams"`
@@ -81,21 +82,21 @@ type Config struct {
 	BulkRate Rate `yaml:"bulkRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
 	Log      Log  `yaml:"log"`
 
-	// Drill is the directory of the points at which the agent stops, see package drill. It is for labs and drills, and
-	// stands in no list of fields.
+	// Drill is the directory of the agent's pause points; see package drill. It is only for labs and drills, and is omitted
+	// from lists of fields.
 	Drill string `yaml:"drill" want:"the absolute path of a directory that is root's" hidden:"true"`
 }
 
-// A Role is what a node has to do with the agreement of the mesh.
+// A Role is a node's part in Raft consensus.
 type Role string
 
 // The roles of a node.
 const (
-	Server Role = "server" // keeps the log, and votes
-	Plain  Role = "plain"  // asks the servers
+	Server Role = "server" // stores the Raft log and votes
+	Plain  Role = "plain"  // is a client of the servers
 )
 
-// The drivers of control groups, as other container engines call them.
+// The cgroup drivers, named as in other container engines.
 const (
 	Cgroupfs = "cgroupfs" // the agent makes directories
 	Systemd  = "systemd"  // the agent asks systemd for slices and scopes
@@ -112,7 +113,7 @@ type Overlay struct {
 	Port uint16 `yaml:"port" want:"a UDP port from 1 to 65535"`
 }
 
-// overlayPort is the one that IANA, or custom, has for a backend.
+// overlayPort returns a backend's standard or conventional port.
 func overlayPort(b state.Backend) uint16 {
 	if b == state.WireGuard {
 		return 51820
@@ -120,7 +121,7 @@ func overlayPort(b state.Backend) uint16 {
 	return 4789
 }
 
-// PageStore is where the memory of pods is kept that move to this node, until they have it.
+// PageStore configures where the memory of incoming pods is stored until they have loaded it.
 type PageStore struct {
 	// Dir is where the memory of incoming pods is collected. It must hold nothing else, and defaults to `pages` in `runDir`.
 	Dir string `yaml:"dir" want:"the absolute path of a directory, on a tmpfs or on disk"`
@@ -128,7 +129,7 @@ type PageStore struct {
 	Limit Size `yaml:"limit" want:"a size of 1MiB or more such as 512MiB or 1.5GiB, for each move; \"\" is unlimited"`
 }
 
-// Registries says how this node asks registries for images.
+// Registries configures how this node pulls images.
 type Registries struct {
 	// AuthFile is the credentials for images that the node pulls by itself. It defaults to those of the agent's user.
 	AuthFile string `yaml:"authFile" want:"the absolute path of a file with credentials, as docker login writes it"`
@@ -136,10 +137,10 @@ type Registries struct {
 	Insecure []string `yaml:"insecure" want:"registries, with their ports, such as [registry.example.org:5000]"`
 }
 
-// IsInsecure says whether a registry may be spoken to in the clear.
+// IsInsecure reports whether a registry may use plain HTTP or an untrusted certificate.
 func (r Registries) IsInsecure(host string) bool { return slices.Contains(r.Insecure, host) }
 
-// Log says what is logged and how.
+// Log configures logging.
 type Log struct {
 	// Level is the lowest level that is logged.
 	Level string `yaml:"level" want:"debug, info, warn or error"`
@@ -147,13 +148,13 @@ type Log struct {
 	Format string `yaml:"format" want:"text or json"`
 }
 
-// Default returns the configuration of an empty file: it lacks what only the operator knows.
+// Default returns the configuration of an empty file. The fields that the operator must provide are unset.
 func Default() Config {
 	return Config{
-		// A server that is rebooted, firmware and file system check and all, should be back sooner: to let it in anew is
-		// harmless, but means work. Until another one fails too, there is no hurry.
+		// Long enough for a reboot, including firmware and a file system check. Adding the server back is harmless but takes
+		// work, and removing it is not urgent until a second server fails.
 		DeadServerAfter: Duration(10 * time.Minute),
-		// A pod of a lost host is down for little more than that; one of a host that is cut off for less goes on.
+		// A pod on a lost host is down for little more than this. A pod on a host that is partitioned for less keeps running.
 		Lease: Duration(6 * time.Second),
 
 		PodCIDR:      netip.MustParsePrefix("10.88.0.0/16"),
@@ -166,17 +167,17 @@ func Default() Config {
 	}
 }
 
-// Assumed is Default with what follows from it: what holds for a host whose configuration is gone.
+// Assumed returns Default with the derived fields filled in. It is for a host whose configuration file is gone.
 func Assumed() Config {
 	c := Default()
 	c.derive()
 	return c
 }
 
-// maxFile bounds what is read; a real configuration has some hundred bytes.
+// maxFile limits the file size. A real configuration has a few hundred bytes.
 const maxFile = 64 << 10
 
-// Load reads and checks the configuration at path. If it is wrong the error is an *Error with everything that is wrong.
+// Load reads and validates the configuration at path. If it is invalid, the error is an *Error that lists every problem.
 func Load(path string) (Config, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -193,7 +194,7 @@ func Load(path string) (Config, error) {
 	return Parse(filepath.Base(path), data)
 }
 
-// Parse is Load for a file of that name whose content is data.
+// Parse is like Load, but takes the file's name and content.
 func Parse(name string, data []byte) (Config, error) {
 	c := Default()
 	doc := read(data, &c)
@@ -246,7 +247,7 @@ func (c *Config) cgroupParent() string {
 	return cmp.Or(c.CgroupParent, "/drover")
 }
 
-// Logger returns a logger that writes to w as l says.
+// Logger returns a logger that writes to w with l's level and format.
 func (l Log) Logger(w io.Writer) *slog.Logger {
 	var level slog.Level
 	_ = level.UnmarshalText([]byte(l.Level)) // checked by Load; otherwise info

@@ -13,13 +13,13 @@ import (
 	"github.com/goccy/go-yaml/token"
 )
 
-// document is a configuration while it is read: where each field stands, and what is wrong so far.
+// document is the state of decoding a configuration: each field's position, and the problems found so far.
 type document struct {
 	places   map[string]*token.Token // by path, such as overlay.vni and join[0]
 	problems []Problem
 }
 
-// read fills c with what data says and leaves alone what it doesn't mention.
+// read decodes data into c. Fields that data does not mention keep their values.
 func read(data []byte, c *Config) *document {
 	d := &document{places: make(map[string]*token.Token)}
 	file, err := parser.ParseBytes(data, 0)
@@ -51,7 +51,7 @@ func (d *document) syntax(err error) {
 	d.report(nil, "", "not YAML: "+err.Error(), "")
 }
 
-// report notes a problem at tk, or at none if it is nil.
+// report records a problem at tk, which may be nil.
 func (d *document) report(tk *token.Token, field, why, valid string) {
 	p := Problem{Field: field, Why: why, Valid: valid}
 	if tk != nil && tk.Position != nil {
@@ -60,7 +60,7 @@ func (d *document) report(tk *token.Token, field, why, valid string) {
 	d.problems = append(d.problems, p)
 }
 
-// decode stores what node says into v. want says what is valid there.
+// decode stores the value of node in v. want describes the valid values.
 func (d *document) decode(path string, node ast.Node, v reflect.Value, want string) {
 	tk := node.GetToken()
 	if path != "" {
@@ -71,7 +71,7 @@ func (d *document) decode(path string, node ast.Node, v reflect.Value, want stri
 		if strings.HasSuffix(path, "]") {
 			wrong()
 		}
-		return // "join:" with nothing behind it says nothing
+		return // an empty value, as in "join:", keeps the default
 	}
 	if text, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		s, isString := node.(*ast.StringNode)
@@ -153,7 +153,7 @@ func (d *document) decodeStruct(path string, node ast.Node, v reflect.Value) {
 	}
 }
 
-// decodeMap stores names and their texts. Each stands at path[name].
+// decodeMap decodes a map of strings. Each entry's path is path[name].
 func (d *document) decodeMap(path string, node ast.Node, v reflect.Value, want string) {
 	mapping, ok := node.(*ast.MappingNode)
 	if !ok {
@@ -185,7 +185,7 @@ func (d *document) unknown(key *token.Token, path, name string, valid []string) 
 	d.report(key, join(path, name), why, strings.Join(valid, ", "))
 }
 
-// found says what a node is, for people.
+// found describes an invalid node for an error message.
 func found(node ast.Node) string {
 	switch n := node.(type) {
 	case *ast.StringNode:

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// Duration is a time.Duration that is written as Go writes them. 0 is written "", and means never.
+// Duration is a time.Duration in Go's syntax. 0 is written as "" and means never.
 type Duration time.Duration
 
-// UnmarshalText reads what time.ParseDuration does, and "".
+// UnmarshalText accepts "" and anything that time.ParseDuration accepts.
 func (d *Duration) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*d = 0
@@ -19,7 +19,7 @@ func (d *Duration) UnmarshalText(text []byte) error {
 	return err
 }
 
-// String is the duration without the units that are nought, such as "10m".
+// String formats the duration without trailing zero units, such as "10m".
 func (d Duration) String() string {
 	if d == 0 {
 		return ""

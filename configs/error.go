@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// Error is all that is wrong with a configuration, in the order of its lines.
+// Error lists all problems of a configuration, in line order.
 type Error struct {
 	File     string
 	Problems []Problem
 }
 
-// Problem is one thing that is wrong.
+// Problem is one mistake in a configuration.
 type Problem struct {
-	Line, Column int    // from 1; 0 if the problem is that something isn't there
+	Line, Column int    // 1-based; 0 if the problem is a missing field
 	Source       string // the line
 	Field        string // path of the field, such as overlay.vni
 	Why          string

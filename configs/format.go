@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Format returns a configuration file that Parse reads as c. It says what a host has of its own, and of the rest only
-// what differs from the default.
+// Format returns a configuration file that Parse reads as c. It writes the host-specific fields, and other fields only if they
+// differ from the default.
 func (c Config) Format() []byte {
 	var b bytes.Buffer
 	line := func(field, value string) { fmt.Fprintf(&b, "%s: %s\n", field, value) }
@@ -78,7 +78,7 @@ func (c Config) Format() []byte {
 	return b.Bytes()
 }
 
-// text is a YAML string; what YAML might take for something else stands in quotes.
+// text formats a YAML string, quoting it if YAML might read it as another type.
 func text(s string) string {
 	const letters = "abcdefghijklmnopqrstuvwxyz"
 	if s != "" && strings.Trim(s, letters+"0123456789-") == "" && strings.Contains(letters, s[:1]) && !slices.Contains(words, s) {
@@ -87,7 +87,7 @@ func text(s string) string {
 	return fmt.Sprintf("%q", s)
 }
 
-// addrPort needs no quotes without brackets.
+// addrPort formats an address. Only IPv6 addresses need quotes, because of their brackets.
 func addrPort(a netip.AddrPort) string {
 	if a.Addr().Is4() {
 		return a.String()
@@ -95,7 +95,7 @@ func addrPort(a netip.AddrPort) string {
 	return text(a.String())
 }
 
-// words are names that YAML 1.1 or 1.2 takes for booleans or null.
+// words are the strings that YAML 1.1 or 1.2 reads as booleans or null.
 var words = []string{"true", "false", "yes", "no", "on", "off", "y", "n", "null"}
 
 func list[T any](values []T, name func(T) string) string {

@@ -12,7 +12,7 @@ type Rate int64
 
 var errRate = errors.New("not a rate")
 
-// ParseRate reads a rate as tc(8) writes them: a number of bits a second with one of the units bit, kbit, mbit and gbit, which are
+// ParseRate parses a rate in the syntax of tc(8): bits per second, with one of the units bit, kbit, mbit and gbit, which are
 // powers of 1000. "" is unlimited.
 func ParseRate(s string) (Rate, error) {
 	if s == "" {
@@ -40,13 +40,13 @@ func ParseRate(s string) (Rate, error) {
 	return 0, errRate
 }
 
-// UnmarshalText is ParseRate.
+// UnmarshalText calls ParseRate.
 func (r *Rate) UnmarshalText(text []byte) (err error) {
 	*r, err = ParseRate(string(text))
 	return err
 }
 
-// String is the rate in the largest unit that keeps it whole, or "".
+// String formats the rate in the largest unit that gives a whole number. It returns "" for 0.
 func (r Rate) String() string {
 	bits := int64(r) * 8
 	switch {

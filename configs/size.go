@@ -8,7 +8,7 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// Size is a number of bytes. 0 is one that wasn't given.
+// Size is a number of bytes. 0 means unset.
 type Size int64
 
 var errSize = errors.New("not a size")
@@ -34,13 +34,13 @@ func ParseSize(s string) (Size, error) {
 	return Size(bytes), nil
 }
 
-// UnmarshalText is ParseSize.
+// UnmarshalText calls ParseSize.
 func (s *Size) UnmarshalText(text []byte) (err error) {
 	*s, err = ParseSize(string(text))
 	return err
 }
 
-// String is the size in the largest unit that keeps it whole, or "".
+// String formats the size in the largest unit that gives a whole number. It returns "" for 0.
 func (s Size) String() string {
 	if s == 0 {
 		return ""
