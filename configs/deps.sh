@@ -98,6 +98,7 @@ nft       nftables      CRIU locks the network with its library; the tests inspe
 git       git           the build reads its version from it
 mkfs.ext4 e2fsprogs     it formats the disks of the lab and the tests
 mkfs.xfs  xfsprogs      the tests need a file system with reflinks
+iptables-nft iptables   the tests of doctor write firewall rules as Docker does
 gcc       gcc           the race detector of go test needs a C compiler
 '
 programs_hosts='
@@ -118,7 +119,7 @@ version_of() {
 	conmon) conmon --version | awk '{print $3; exit}' ;;
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
-	nft) nft --version | awk '{print $2; exit}' ;;
+	nft | iptables-nft) $1 --version | awk '{print $2; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
 	mke2fs | mkfs.ext4) $1 -V 2>&1 | awk '{print $2; exit}' ;;
