@@ -244,13 +244,15 @@ build_criu() {
 	mkdir -p "$tmp/criu"
 	criu_fetch_pinned || criu_fetch_newest
 	tar -xJf "$tmp/criu.orig.tar.xz" -C "$tmp/criu" --strip-components=1
-	local change
+	# `criu --version` prints this as its Git ID, which tells the agent what the patches are.
+	local change id=
 	for change; do
+		id=${id:-drover}+$(basename "$change" .patch)
 		patch --quiet -d "$tmp/criu" -p1 <"$change" || die criu "$change does not apply"
 	done
 	say criu "compiling with $# patches (about a minute)"
 	# CRIU's makefiles would pick up variables of drover's make, such as ARCH.
-	env -i PATH="$PATH" TMPDIR="$tmp" make -C "$tmp/criu" -j"$(nproc)" criu >"$tmp/make.log" 2>&1 9>&- || {
+	env -i PATH="$PATH" TMPDIR="$tmp" make -C "$tmp/criu" -j"$(nproc)" criu GITID="${id:-0}" >"$tmp/make.log" 2>&1 9>&- || {
 		tail -n 30 "$tmp/make.log" >&2
 		die criu "the build failed (see above)"
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -64,6 +65,21 @@ type Features struct {
 	Conntrack     int    // buckets in the kernel's conntrack table; a dump walks them twice, at about 20 ns each
 	KernelRelease string
 	TimeNS        bool // clocks can continue from where they were
+
+	patches string // see HasPatch
+}
+
+// HasPatch reports whether CRIU was built with configs/criu/NAME.patch. It is false for builds that don't list their patches;
+// only Patched and the options tell what those have.
+func (f Features) HasPatch(name string) bool {
+	return slices.Contains(strings.Split(f.patches, "+"), name)
+}
+
+// parsePatches returns the patches in the output of `criu --version`, where configs/deps.sh puts them as the Git ID.
+func parsePatches(text string) string {
+	_, rest, _ := strings.Cut(text, "GitID: drover+")
+	names, _, _ := strings.Cut(rest, "\n")
+	return names
 }
 
 // Usable returns nil if a pod can be dumped and restored here, or else the reason.
@@ -85,6 +101,7 @@ func Probe(ctx context.Context, program string) (Features, error) {
 	out, err := probe(ctx, program, "--version")
 	if err == nil {
 		f.Version, err = ParseVersion(out)
+		f.patches = parsePatches(out)
 	}
 	if err != nil {
 		return f, fmt.Errorf("probing CRIU: %w; run `drover doctor`", err)

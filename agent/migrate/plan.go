@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 	"github.com/drover-mesh/drover/state"
@@ -62,6 +63,8 @@ type Plan struct {
 	Chunks bool `json:"chunks,omitempty"`
 	// Standby names the standby at the target that the memory transfer builds on, or is "" if all memory is sent.
 	Standby string `json:"standby,omitempty"`
+	// Preserves is the kinds of state that both ends can keep. It is set by preflight.
+	Preserves preserve.Set `json:"preserves,omitempty"`
 }
 
 // Omissions say which kinds of memory, besides private memory, are left out of the images when memory is sent as pages.

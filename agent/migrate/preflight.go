@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 	"github.com/drover-mesh/drover/state"
 )
@@ -16,6 +17,8 @@ type Facts struct {
 	Host     HostFacts `json:"host"` // the current host; the pod's processes may rely on any of its features
 	Refusals []Refusal `json:"refusals,omitempty"`
 	Warnings []string  `json:"warnings,omitempty"` // what the move will not preserve
+	// Uses is the state that only some nodes can keep. Older releases don't report it.
+	Uses []preserve.Use `json:"uses,omitempty"`
 
 	Processes   int   `json:"processes"`
 	Descriptors int   `json:"descriptors"`
@@ -86,6 +89,8 @@ type HostFacts struct {
 	CRIU     [3]int   `json:"criu"`      // version: major, minor, patch
 	Runtime  string   `json:"runtime"`   // version of runc
 	TimeNS   bool     `json:"time_ns"`   // the kernel has time namespaces
+	// Preserves is the kinds of state that its agent and CRIU can keep. It is nil for older releases.
+	Preserves preserve.Set `json:"preserves,omitzero"`
 }
 
 // Offer is the target's answer to Facts.
@@ -107,6 +112,8 @@ type Offer struct {
 	Cgroups bool `json:"cgroups,omitempty"`
 	// Standby repeats the one from the Facts if the target has its memory and accepts the changes since then.
 	Standby string `json:"standby,omitempty"`
+	// Preserves is the kinds of state that the target can keep. It is nil for older releases.
+	Preserves preserve.Set `json:"preserves,omitzero"`
 }
 
 // Refusal is one reason why a pod can't move, and what an operator can do about it.
@@ -188,10 +195,24 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 		})
 	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
+	ahead.addLosses()
 	if p.Mode != StopCopy && offer.NoPages != "" {
 		ahead.withoutPages()
 	}
 	return ahead, nil
+}
+
+// addLosses warns of the pod's state that an older agent or an unpatched CRIU at either end would lose, or refuses the move.
+func (p *Preflight) addLosses() {
+	source := preserve.End{Node: p.Plan.Source, Kinds: p.Facts.Host.Preserves}
+	target := preserve.End{Node: p.Plan.Target, Kinds: p.Offer.Preserves}
+	for _, loss := range preserve.Losses(p.Facts.Uses, source, target) {
+		if loss.Refuse {
+			p.Offer.Refusals = append(p.Offer.Refusals, Refusal{Node: loss.Node, Reason: loss.Reason, Cure: loss.Fix})
+		} else {
+			p.Offer.Warnings = append(p.Offer.Warnings, loss.String())
+		}
+	}
 }
 
 // withoutPages falls back to stop-copy, or refuses the move if the user asked for something that stop-copy would not
@@ -246,6 +267,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 		d.plan.Omissions = d.offer.Omissions
 	}
 	d.plan.Chunks = d.offer.Chunks
+	d.plan.Preserves = ahead.Facts.Host.Preserves.Intersect(d.offer.Preserves)
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // otherwise the pod would be frozen while its memory is compared
 		d.plan.Standby = d.offer.Standby

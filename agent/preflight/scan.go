@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // A transient obstacle, such as a process that is being created or a connection that is being accepted, is refused only if
@@ -42,6 +44,7 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		}
 	}
 	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))
+	sc.report.Warnings, sc.report.Uses = sc.warnings(), sc.usedKinds()
 	sc.report.Took = time.Since(start)
 	return sc.report, nil
 }
@@ -109,6 +112,8 @@ type scanner struct {
 	scans        bool // the kernel has PAGEMAP_SCAN
 	reservations bool // see Target.Reservations
 	findings     []finding
+	warned       []finding                    // see warn
+	uses         map[preserve.Kind][]*process // see relies
 	report       Report
 }
 
@@ -127,6 +132,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations,
+		uses:   map[preserve.Kind][]*process{},
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {

@@ -3,6 +3,8 @@ package preflight
 import (
 	"fmt"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // Target is the pod to inspect.
@@ -50,6 +52,8 @@ func (r Refusal) Who() string {
 // Report is the result of a scan.
 type Report struct {
 	Refusals    []Refusal
+	Warnings    []string       // what no move keeps
+	Uses        []preserve.Use // what only some nodes keep
 	Processes   int
 	Descriptors int
 	Memory      int64 // upper bound on the size of a dump, in bytes

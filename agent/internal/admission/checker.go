@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
@@ -52,9 +53,12 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	if err != nil {
 		return migrate.Offer{}, err
 	}
-	out := &findings{node: ck.Node.Name, offer: migrate.Offer{Cgroups: true, Chunks: true}}
+	out := &findings{node: ck.Node.Name, offer: migrate.Offer{Cgroups: true, Chunks: true, Preserves: here.Preserves}}
 	if err := features.Usable(); err != nil {
 		out.refuse("run drover doctor there", "%v", err)
+	}
+	if f.Host.Preserves == nil && p.Source != p.Target { // a newer source compares the two ends itself
+		out.warn("%s", preserve.Unchecked(p.Source))
 	}
 	out.programs(f.Host, here)
 	out.kernel(f.Host, here)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
@@ -53,6 +54,7 @@ func (n *Node) Facts(ctx context.Context, oci ociRuntime) (migrate.HostFacts, er
 	}
 	f := migrate.HostFacts{
 		Arch: runtime.GOARCH, Kernel: features.KernelRelease, PageSize: os.Getpagesize(), CRIU: features.Version, TimeNS: features.TimeNS,
+		Preserves: preserve.Supported(features.HasPatch),
 	}
 	if f.CPU, err = criu.DumpCPU(ctx, ""); err != nil {
 		return f, err

@@ -1,0 +1,132 @@
+// Package preserve knows the kinds of process state that a move keeps only if the agents and CRIUs at its ends are new enough.
+//
+// Each node reports the [Set] of kinds that it can keep. Preflight reports a [Use] for each kind that a pod has. [Losses]
+// compares them, and the move warns of the result or is refused.
+//
+// To add a kind, declare it in kinds.go, add its rule there, and call relies in package preflight where a process has such state.
+package preserve
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Kind names a kind of state.
+type Kind string
+
+// rule says what a kind needs, and what happens without it.
+type rule struct {
+	kind   Kind
+	patch  string // the patch in configs/criu that it needs, without ".patch"; "" if the agent alone keeps it
+	what   string // completes "nginx (pid 7) has ..."
+	effect string // what the program sees if the state is lost, such as "they are lost"
+	refuse bool   // the move is refused instead of warned of
+}
+
+// Set is the kinds that a node can keep. It is nil if the agent is too old to say.
+type Set []Kind
+
+// Supported returns the kinds that this agent can keep, given the patches of its CRIU.
+func Supported(hasPatch func(name string) bool) Set { return supported(rules(), hasPatch) }
+
+func supported(rules []rule, hasPatch func(name string) bool) Set {
+	s := Set{}
+	for _, r := range rules {
+		if r.patch == "" || hasPatch(r.patch) {
+			s = append(s, r.kind)
+		}
+	}
+	return s
+}
+
+// Patches returns the CRIU patches that some kind needs.
+func Patches() []string {
+	var names []string
+	for _, r := range rules() {
+		if r.patch != "" && !slices.Contains(names, r.patch) {
+			names = append(names, r.patch)
+		}
+	}
+	return names
+}
+
+// Has reports whether the set contains a kind.
+func (s Set) Has(k Kind) bool { return slices.Contains(s, k) }
+
+// Intersect returns the kinds that are in both sets.
+func (s Set) Intersect(other Set) Set {
+	return slices.DeleteFunc(slices.Clone(s), func(k Kind) bool { return !other.Has(k) })
+}
+
+// Use says that a pod has state of some kind.
+type Use struct {
+	Kind Kind   `json:"kind"`
+	Who  string `json:"who"` // such as "nginx (pid 7) in container web", or "the pod"
+}
+
+// End is one end of a move.
+type End struct {
+	Node  string
+	Kinds Set
+}
+
+// Loss is state that one end of a move can't keep.
+type Loss struct {
+	Node   string // the end that can't keep it
+	Reason string
+	Fix    string
+	Refuse bool // the pod would not work without it
+}
+
+// String formats the loss as a warning.
+func (l Loss) String() string { return l.Reason + " (" + l.Fix + ")" }
+
+// Losses returns what a pod with these uses loses in a move between the ends.
+func Losses(uses []Use, ends ...End) []Loss { return losses(rules(), uses, ends) }
+
+func losses(rules []rule, uses []Use, ends []End) []Loss {
+	var all []Loss
+	for _, use := range uses {
+		at := slices.IndexFunc(rules, func(r rule) bool { return r.kind == use.Kind })
+		lacking := slices.DeleteFunc(slices.Clone(ends), func(e End) bool { return e.Kinds.Has(use.Kind) })
+		if len(lacking) == 0 {
+			continue
+		}
+		r := rule{what: "state of the kind " + string(use.Kind), effect: "it is lost"} // from the checkpoint of a newer agent
+		if at >= 0 {
+			r = rules[at]
+		}
+		var nodes, fixes []string
+		for _, e := range lacking {
+			nodes, fixes = append(nodes, e.Node), append(fixes, r.fix(e))
+		}
+		all = append(all, Loss{
+			Node: nodes[0], Refuse: r.refuse, Fix: strings.Join(slices.Compact(fixes), "; "),
+			Reason: fmt.Sprintf("%s has %s, which %s can't keep: %s", use.Who, r.what, strings.Join(slices.Compact(nodes), " and "), r.effect),
+		})
+	}
+	return all
+}
+
+func (r rule) fix(e End) string {
+	switch {
+	case r.patch == "":
+		return "upgrade drover on " + e.Node
+	case e.Kinds == nil:
+		return "upgrade drover and drover-criu on " + e.Node
+	}
+	return "install the current drover-criu on " + e.Node
+}
+
+// Unchecked warns that a source is too old to keep any of the kinds, or to look for them.
+func Unchecked(source string) string {
+	var what []string
+	for _, r := range rules() {
+		if !r.refuse { // an old source refuses those itself
+			what = append(what, r.what)
+		}
+	}
+	return fmt.Sprintf("%s runs an older drover; if the pod has any of these, they are lost: %s (upgrade drover and drover-criu on %s)",
+		source, strings.Join(slices.Compact(what), "; "), source)
+}

@@ -1,0 +1,57 @@
+package preflight
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+)
+
+// maxWarnings limits the warnings of one scan. Reasons can name files, and a pod can have any number of those.
+const maxWarnings = 20
+
+// warn records that a process has state which no move keeps, but which does not prevent a move.
+func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
+	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix})
+}
+
+// relies records that a process has state which only some nodes can keep. p is nil if the state belongs to the whole pod.
+func (sc *scanner) relies(p *process, kind preserve.Kind) {
+	if !slices.Contains(sc.uses[kind], p) {
+		sc.uses[kind] = append(sc.uses[kind], p)
+	}
+}
+
+// warnings returns one line for each reason and container.
+func (sc *scanner) warnings() []string {
+	slices.SortStableFunc(sc.warned, sc.order)
+	var lines []string
+	all := refusals(sc.warned)
+	for i, r := range all {
+		if i == maxWarnings {
+			return append(lines, fmt.Sprintf("%d more warnings are not shown", len(all)-i))
+		}
+		line := fmt.Sprintf("%s in container %s: %s", r.Who(), r.Container, r.Reason)
+		if r.Cure != "" {
+			line += " (" + r.Cure + ")"
+		}
+		lines = append(lines, line)
+	}
+	return lines
+}
+
+// usedKinds returns one entry for each kind that the pod relies on, and names the first process that does.
+func (sc *scanner) usedKinds() []preserve.Use {
+	var all []preserve.Use
+	for _, kind := range slices.Sorted(maps.Keys(sc.uses)) {
+		users := slices.DeleteFunc(sc.uses[kind], func(p *process) bool { return p == nil })
+		who := "the pod"
+		if len(users) > 0 {
+			first := Refusal{Process: users[0].name, PID: users[0].nsPID, Others: make([]int, len(users)-1)}
+			who = first.Who() + " in container " + users[0].container.Name
+		}
+		all = append(all, preserve.Use{Kind: kind, Who: who})
+	}
+	return all
+}
