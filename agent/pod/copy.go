@@ -125,16 +125,7 @@ func copyIn(descriptors *os.File, at string, h *tar.Header, content io.Reader) e
 		_ = os.Remove(at)
 		return os.Symlink(h.Linkname, at)
 	case tar.TypeReg:
-		f, err := openInside(descriptors, at, unix.O_WRONLY|unix.O_TRUNC)
-		if to, dangles := os.Readlink(at); dangles == nil && errors.Is(err, fs.ErrNotExist) {
-			if !filepath.IsAbs(to) {
-				to = filepath.Join(filepath.Dir(at), to)
-			}
-			return copyIn(descriptors, to, h, content)
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			f, err = os.OpenFile(at, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
-		}
+		f, err := createInside(descriptors, at, mode)
 		if err != nil {
 			return err
 		}
@@ -145,6 +136,30 @@ func copyIn(descriptors *os.File, at string, h *tar.Header, content io.Reader) e
 		return os.Chtimes(at, h.ModTime, h.ModTime)
 	}
 	return fmt.Errorf("%s: only files, directories and symbolic links can be copied", h.Name)
+}
+
+// maxLinks is how many symbolic links the kernel follows in one path; see path_resolution(7).
+const maxLinks = 40
+
+// createInside truncates or creates a regular file in the container that this thread has entered. It follows dangling
+// links itself, because O_CREAT without O_EXCL could open a device or a FIFO.
+func createInside(descriptors *os.File, at string, mode fs.FileMode) (*os.File, error) {
+	for range maxLinks + 1 {
+		f, err := openInside(descriptors, at, unix.O_WRONLY|unix.O_TRUNC)
+		if !errors.Is(err, fs.ErrNotExist) {
+			return f, err
+		}
+		target, err := os.Readlink(at)
+		if err != nil {
+			return os.OpenFile(at, os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+		}
+		if !filepath.IsAbs(target) {
+			dir, _ := filepath.Split(at)
+			target = dir + target // not filepath.Join: only the kernel can resolve ".." after a link
+		}
+		at = target
+	}
+	return nil, &os.PathError{Op: "open", Path: at, Err: unix.ELOOP}
 }
 
 // openInside opens a regular file in the container that this thread has entered.

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 // A pod may put a device node or a FIFO at the destination of a copy, or where user names are looked up.
 func TestCopyOpensNothingButFiles(t *testing.T) {
 	r, s := newRuntime(t, `mkdir /made; cd /made; echo old content > file; chown 54321:54321 file; ln -s file link
+ln -s missing/../cycle cycle; ln -s loop loop; mkdir -p /other/dir; ln -s /other/dir dir; ln -s dir/../new dangling
 mknod device c 1 3; mkfifo fifo; rm /etc/passwd /etc/group; mkfifo /etc/passwd /etc/group; echo up; sleep 1000`)
 	start(t, r, s)
 	logged(t, r, "up")
@@ -31,6 +33,10 @@ mknod device c 1 3; mkfifo fifo; rm /etc/passwd /etc/group; mkfifo /etc/passwd /
 	require.ErrorContains(t, copyTo("fifo"), "/made/fifo is not a regular file")
 	require.NoError(t, copyTo("link"))
 	require.NoError(t, copyTo("another"))
+	require.NoError(t, copyTo("dangling"))
+	require.FileExists(t, s.Containers[0].Root+"/other/new", ".. applies after the link before it")
+	require.ErrorIs(t, copyTo("cycle"), unix.ENOENT)
+	require.ErrorIs(t, copyTo("loop"), unix.ELOOP)
 
 	var out bytes.Buffer
 	done := make(chan error, 1)
@@ -52,5 +58,7 @@ mknod device c 1 3; mkfifo fifo; rm /etc/passwd /etc/group; mkfifo /etc/passwd /
 		require.NoError(t, err)
 		content[h.Name] = string(data)
 	}
-	require.Equal(t, map[string]string{"made": "", "made/another": "new", "made/file": "new", "made/link": ""}, content)
+	require.Equal(t, map[string]string{
+		"made": "", "made/another": "new", "made/file": "new", "made/link": "", "made/cycle": "", "made/loop": "", "made/dir": "", "made/dangling": "",
+	}, content)
 }
