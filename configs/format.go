@@ -71,10 +71,20 @@ func (c Config) Format() []byte {
 	if s := c.PageStore; s.Limit != 0 || c.pageStore() != (&Config{RunDir: c.RunDir}).pageStore() {
 		line("pageStore", fmt.Sprintf("{dir: %s, limit: %s}", text(s.Dir), text(s.Limit.String())))
 	}
+	unless(d.DiskLimit.String(), "diskLimit", c.DiskLimit.String())
+	unless(d.KeepLimit.String(), "keepLimit", c.KeepLimit.String())
+	if r := c.Registries; r.AuthFile != "" || len(r.Insecure) > 0 {
+		b.WriteString("registries:\n")
+		unless("", "  authFile", r.AuthFile)
+		if len(r.Insecure) > 0 {
+			line("  insecure", list(r.Insecure, text))
+		}
+	}
 	unless("", "bulkRate", c.BulkRate.String())
 	if c.Log != d.Log {
 		line("log", fmt.Sprintf("{level: %s, format: %s}", c.Log.Level, c.Log.Format))
 	}
+	unless("", "drill", c.Drill)
 	return b.Bytes()
 }
 

@@ -2,26 +2,24 @@ package configs
 
 import (
 	"net/netip"
+	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
-func TestFormatIsWhatParseReads(t *testing.T) {
-	for name, yaml := range map[string]string{
-		"minimal": minimal,
-		"joined":  "node: fra\naddress: 10.77.2.1:7400\nrole: plain\njoin: [10.77.1.1:7946, \"[fd00::1]:1\"]\n",
-		"all": `node: "1"
+const everyField = `node: "1"
 site: "no"
 address: 10.77.1.1:1
 gossip: 10.77.1.2:2
+join: [10.77.2.1:7946]
 servers: ["1", "true", x-1]
 deadServerAfter: 1h30m
 lease: 20s
 podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
-overlay: {vni: 7, port: 8}
+overlay: {backend: wireguard, vni: 7, port: 8}
 gateway: true
 labels: {disk: ssd, example.org/a_B: "1.5", empty: "", t: "true"}
 identity: /x/a "b" é
@@ -33,7 +31,34 @@ cgroupParent: /a:b/c@d.slice
 pageStore: {dir: /x/pages, limit: 1.5GiB}
 bulkRate: 2.5gbit
 log: {level: debug, format: json}
-`,
+diskLimit: 100GiB
+keepLimit: 1.5GiB
+registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost]}
+drill: /x/drills
+`
+
+// A new field fails this test until everyField has it, and then the next test until Format writes it.
+func TestEveryFieldIsSet(t *testing.T) {
+	c, err := Parse("agent.yaml", []byte(everyField))
+	require.NoError(t, err)
+	var compare func(got, standard reflect.Value)
+	compare = func(got, standard reflect.Value) {
+		for field, value := range got.Fields() {
+			if other := standard.FieldByIndex(field.Index); field.Tag.Get("want") == "" {
+				compare(value, other)
+			} else {
+				assert.NotEqual(t, other.Interface(), value.Interface(), field.Name)
+			}
+		}
+	}
+	compare(reflect.ValueOf(c), reflect.ValueOf(Default()))
+}
+
+func TestFormatIsWhatParseReads(t *testing.T) {
+	for name, yaml := range map[string]string{
+		"minimal": minimal,
+		"joined":  "node: fra\naddress: 10.77.2.1:7400\nrole: plain\njoin: [10.77.1.1:7946, \"[fd00::1]:1\"]\n",
+		"all": everyField,
 	} {
 		want, err := Parse("agent.yaml", []byte(yaml))
 		require.NoError(t, err, name)
