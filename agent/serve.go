@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
 	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/watchdog"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -66,6 +67,7 @@ func (a *agent) serve(ctx context.Context) error {
 	a.servePeers(running, g, arrivals, p)
 	run(func(ctx context.Context) { a.runEnrolment(ctx, p.reader.CaughtUp()) })
 	run(drills.Tell)
+	run(a.runWatchdog)
 	run(func(ctx context.Context) {
 		p.fence.Run(ctx, func(uid string) bool { return p.restorer.Gated(arrivals.Of(uid)) || p.resumer.Gated(uid) })
 	})
@@ -174,6 +176,17 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 		loops.Go(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
 	}
 	a.router.Run(ctx, self.Name, a.quorum, a.log)
+}
+
+// runWatchdog counts the agent as healthy while it answers drover status. That takes the locks of its main components, and asks
+// no other node.
+func (a *agent) runWatchdog(ctx context.Context) {
+	client := api.NewClient(a.config.Socket)
+	defer client.Close()
+	watchdog.Run(ctx, func(ctx context.Context) error {
+		_, err := client.GetStatus(ctx)
+		return err
+	}, a.logFor("watchdog"))
 }
 
 func (a *agent) notify(state string) {

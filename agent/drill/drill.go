@@ -2,7 +2,8 @@
 // released. It is meant for labs and drills. An agent without a drill directory never pauses.
 //
 // A file in the directory arms the point of that name. An agent that reaches the point creates NAME.hit and waits until NAME is
-// removed. Meanwhile the drill can inject any fault: kill the agent, cut a link, fill a disk.
+// removed. Meanwhile the drill can inject any fault: kill the agent, cut a link, fill a disk. If it creates NAME.panic,
+// the waiting goroutine removes that file and panics.
 package drill
 
 import (
@@ -66,6 +67,9 @@ func (p *Points) Reach(ctx context.Context, point string) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for p.armed(point) {
+		if os.Remove(filepath.Join(p.dir, point+".panic")) == nil {
+			panic("a drill asked for a panic at " + point)
+		}
 		select {
 		case <-ctx.Done():
 			return

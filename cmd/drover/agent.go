@@ -23,6 +23,9 @@ Pods keep running when the agent stops, crashes or is upgraded. The next agent t
 		Example: "  drover agent\n  drover agent --config /etc/drover/agent.yaml",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := abortOnCrash(); err != nil {
+				return err
+			}
 			settings, err := configs.Load(config)
 			if err != nil {
 				return err

@@ -58,6 +58,7 @@ func single() []fault {
 	return []fault{
 		{name: "source-agent", strike: func(ctx context.Context, t *trial) error { return t.kill(ctx, t.source) }},
 		{name: "target-agent", strike: func(ctx context.Context, t *trial) error { return t.kill(ctx, t.target) }},
+		{name: "panic", strike: panicAgent},
 		{name: "leader", strike: killLeader},
 		{name: "criu", fits: hasCRIU, strike: killCRIU},
 		{name: "source-host", loses: source, least: 3 * time.Second, most: 3 * time.Second,
@@ -93,6 +94,25 @@ func hasCRIU(p point) bool {
 
 func (t *trial) kill(ctx context.Context, site string) error {
 	return t.ground.SignalAgent(ctx, site, unix.SIGKILL)
+}
+
+// panicAgent makes the agent that waits at the point panic there. Unlike SIGKILL, this runs the goroutine's deferred calls.
+func panicAgent(ctx context.Context, t *trial) error {
+	site := t.site(t.point.end())
+	before, err := t.ground.Agent(ctx, site)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(t.ground.DrillDir(site), string(t.point)+".panic"), nil, 0o600); err != nil {
+		return err
+	}
+	return until(ctx, settleWithin, func(ctx context.Context) error {
+		now, err := t.ground.Agent(ctx, site)
+		if err == nil && now.Ended == before.Ended {
+			err = fmt.Errorf("the agent of %s has not ended", site)
+		}
+		return err
+	})
 }
 
 func killLeader(ctx context.Context, t *trial) error {

@@ -131,6 +131,8 @@ func (l *Lab) awaitAgent(ctx context.Context, o Options, site string) error {
 		switch {
 		case statusErr != nil:
 			return errors.Join(err, statusErr)
+		case !status.Keep && !status.Running:
+			return fmt.Errorf("ended and is not restarted (%s)", status.LastExit)
 		case status.Restarts >= maxRestarts:
 			return fmt.Errorf("crashed %d times (%s)", status.Restarts, status.LastExit)
 		}

@@ -21,8 +21,8 @@ import (
 const stopTimeout = 30 * time.Second
 
 // StartAgent starts a site's agent, as systemctl would, and returns when it answers on its socket.
-// From then on it is restarted whenever it ends. One that ends at once is not tried again, and the
-// error has the end of its log.
+// From then on it is restarted whenever it ends, except with exit code 2. One that ends at once is not tried
+// again, and the error has the end of its log.
 func (l *Lab) StartAgent(ctx context.Context, site string) error {
 	before, err := l.Agent(ctx, site)
 	if err != nil {

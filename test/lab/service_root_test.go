@@ -89,3 +89,16 @@ func TestAgentIsStoppedGently(t *testing.T) {
 		return err == nil && !status.Running && strings.Contains(status.LastExit, "SIGKILL")
 	})
 }
+
+// As under the systemd unit, every end but exit code 2 leads to a restart.
+func TestAgentWithInvalidConfigurationIsNotRestarted(t *testing.T) {
+	noLeaks(t, "t-invalid")
+	o := testOptions("t-invalid")
+	o.Bare, o.AgentCommand = true, []string{"/bin/sh", "-c", "[ -e /run/again ] && exit 2; : > /run/again; exit 1"}
+	l := up(t, o)
+	require.NoError(t, l.KeepAgent(t.Context(), "ams", true))
+	eventually(t, "it was restarted once, and stays down", func() bool {
+		status, err := l.Agent(t.Context(), "ams")
+		return err == nil && status == AgentStatus{Restarts: 1, Ended: 2, LastExit: "exit code 2"}
+	})
+}

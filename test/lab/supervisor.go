@@ -17,8 +17,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// restartDelay is what systemd waits too with the agent's unit.
-const restartDelay = time.Second
+// The restart rule of the agent's systemd unit.
+const (
+	restartDelay      = time.Second // RestartSec
+	noRestartExitCode = 2           // RestartPreventExitStatus: the configuration is invalid
+)
 
 // AgentStatus is what a site's supervisor says about its agent.
 type AgentStatus struct {
@@ -119,12 +122,18 @@ func (s *supervisor) reap() (agent bool) {
 			s.status.Running, s.status.PID = false, 0
 			s.status.Ended++
 			s.status.LastExit = describe(status)
+			if status.ExitStatus() == noRestartExitCode {
+				s.status.Keep = false
+			}
 			s.log.Info("agent ended", "pid", pid, "how", s.status.LastExit)
 		}
 	}
 }
 
 func describe(status unix.WaitStatus) string {
+	if status.CoreDump() {
+		return "killed by " + unix.SignalName(status.Signal()) + " (core dumped)"
+	}
 	if status.Signaled() {
 		return "killed by " + unix.SignalName(status.Signal())
 	}

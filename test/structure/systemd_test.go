@@ -23,6 +23,7 @@ var unitWants = []struct{ section, name, value, why string }{
 	{"Service", "Restart", "always", "a frozen pod would wait for ever"},
 	{"Service", "RestartSec", "1", "a frozen pod would wait for long"},
 	{"Service", "RestartPreventExitStatus", "2", "a wrong configuration would be tried every second"},
+	{"Service", "WatchdogSec", "60s", "an agent that hangs would never be restarted"},
 	{"Service", "OOMPolicy", "continue", "systemd would stop the agent when the kernel takes a CRIU"},
 	{"Service", "OOMScoreAdjust", "-900", "the kernel would kill the agent before its pods"},
 	{"Service", "LimitNOFILE", "1024:1048576", "CRIU could not open what a pod has open, or containers would have an unusual limit"},
