@@ -112,6 +112,8 @@ func (e envelope) command() (Command, error) {
 		return strict[KeepStandby](e.Body)
 	case KindDropStandby:
 		return strict[DropStandby](e.Body)
+	case KindRecordWarnings:
+		return strict[RecordWarnings](e.Body)
 	case KindRaiseFeatureLevel:
 		c, err := strict[RaiseFeatureLevel](e.Body)
 		return c, cmp.Or(err, c.Level.checkKnown())

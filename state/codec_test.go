@@ -22,6 +22,7 @@ func everyCommand() []Command {
 		CreateToken{"t-1", testImage, true, "ams", 1, time.Unix(1, 0).UTC(), time.Unix(2, 0).UTC()},
 		UseToken{"t-1", testImage, "ams", testImage, time.Unix(1, 0).UTC(), LevelUpgrades},
 		RaiseFeatureLevel{LevelUpgrades},
+		RecordWarnings{"m-1", "one\ntwo"},
 		RevokeToken{"t-1", "why"},
 		LabelNode{"ams", map[string]string{"disk": "ssd"}, []string{"rack"}, true},
 		CordonNode{"ams", true},

@@ -43,6 +43,7 @@ const (
 	KindDropStandby      Kind = "DropStandby"
 
 	KindRaiseFeatureLevel Kind = "RaiseFeatureLevel"
+	KindRecordWarnings    Kind = "RecordWarnings"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

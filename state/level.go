@@ -17,9 +17,11 @@ const (
 	LevelBase FeatureLevel = 0
 	// LevelUpgrades adds feature levels themselves: [RaiseFeatureLevel] and [UseToken.FeatureLevel].
 	LevelUpgrades FeatureLevel = 1
+	// LevelWarnings adds [RecordWarnings] and [Migration.Warnings].
+	LevelWarnings FeatureLevel = 2
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelUpgrades
+	MaxFeatureLevel = LevelWarnings
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

@@ -44,6 +44,8 @@ type Migration struct {
 	Drain bool `json:"drain,omitempty"`
 	// Reason tells the user why the migration was aborted, returned or failed over.
 	Reason string `json:"reason,omitempty"`
+	// Warnings tells the user what the migration does not keep, one warning per line. See [RecordWarnings].
+	Warnings string `json:"warnings,omitempty"`
 }
 
 // String names the migration for messages: "migration m-1 from ams to fra".

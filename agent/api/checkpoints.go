@@ -36,6 +36,7 @@ type Checkpoint struct {
 	Taken    time.Time `json:"taken"`
 	PausedMS float64   `json:"paused_ms"` // for how long the pod stood still
 	Size     int64     `json:"size"`      // bytes
+	Warnings Warnings  `json:"warnings"`  // what it has not kept of the pod
 }
 
 type checkpointsHandler struct{ *handler }
@@ -204,9 +205,12 @@ func (c *Client) ImportCheckpoint(ctx context.Context, name, node string, archiv
 }
 
 func checkpointToProto(c Checkpoint) *droverv1.Checkpoint {
-	return &droverv1.Checkpoint{Name: c.Name, Pod: c.Pod, Node: c.Node, Taken: timeToProto(c.Taken), PausedMs: c.PausedMS, Size: c.Size}
+	return &droverv1.Checkpoint{Name: c.Name, Pod: c.Pod, Node: c.Node, Taken: timeToProto(c.Taken), PausedMs: c.PausedMS, Size: c.Size, Warnings: c.Warnings.List()}
 }
 
 func checkpointFromProto(c *droverv1.Checkpoint) Checkpoint {
-	return Checkpoint{Name: c.GetName(), Pod: c.GetPod(), Node: c.GetNode(), Taken: timeFromProto(c.GetTaken()), PausedMS: c.GetPausedMs(), Size: c.GetSize()}
+	return Checkpoint{
+		Name: c.GetName(), Pod: c.GetPod(), Node: c.GetNode(), Taken: timeFromProto(c.GetTaken()), PausedMS: c.GetPausedMs(), Size: c.GetSize(),
+		Warnings: JoinWarnings(c.GetWarnings()),
+	}
 }

@@ -105,6 +105,7 @@ func same(s string) string { return s }
 func migrationToProto(m Migration) *droverv1.Migration {
 	out := &droverv1.Migration{
 		Id: m.ID, Pod: m.Pod, From: m.From, To: m.To, Epoch: m.Epoch, Phase: string(m.Phase), Reason: m.Reason, Step: m.Step,
+		Warnings: m.Warnings.List(),
 	}
 	if m.Report != nil {
 		out.Report = reportToProto(*m.Report)
@@ -115,7 +116,7 @@ func migrationToProto(m Migration) *droverv1.Migration {
 func migrationFromProto(m *droverv1.Migration) Migration {
 	out := Migration{
 		ID: m.GetId(), Pod: m.GetPod(), From: m.GetFrom(), To: m.GetTo(), Epoch: m.GetEpoch(),
-		Phase: MigrationPhase(m.GetPhase()), Reason: m.GetReason(), Step: m.GetStep(),
+		Phase: MigrationPhase(m.GetPhase()), Reason: m.GetReason(), Step: m.GetStep(), Warnings: JoinWarnings(m.GetWarnings()),
 	}
 	if m.GetReport() != nil {
 		r := reportFromProto(m.GetReport())
@@ -135,7 +136,7 @@ func moveFromProto(m *droverv1.MigrationStarted) Move {
 func eventToProto(e Event) *droverv1.MigrationEvent {
 	return &droverv1.MigrationEvent{
 		Step: e.Step, Node: e.Node, State: string(e.State), Ms: e.MS, BytesDone: e.BytesDone, BytesTotal: e.BytesTotal, Note: e.Note,
-		Round: roundToProto(e.Round), RemainingPages: e.Remaining, CpuPct: e.CPUPct,
+		Round: roundToProto(e.Round), RemainingPages: e.Remaining, CpuPct: e.CPUPct, Warnings: e.Warnings.List(),
 	}
 }
 
@@ -143,7 +144,7 @@ func eventFromProto(e *droverv1.MigrationEvent) Event {
 	return Event{
 		Step: e.GetStep(), Node: e.GetNode(), State: StepState(e.GetState()), MS: e.GetMs(), BytesDone: e.GetBytesDone(),
 		BytesTotal: e.GetBytesTotal(), Note: e.GetNote(), Round: roundFromProto(e.GetRound()), Remaining: e.GetRemainingPages(),
-		CPUPct: e.GetCpuPct(),
+		CPUPct: e.GetCpuPct(), Warnings: JoinWarnings(e.GetWarnings()),
 	}
 }
 
@@ -153,7 +154,7 @@ func reportToProto(r Report) *droverv1.MigrationReport {
 		BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes,
 		Steps:  each(r.Steps, func(s Step) *droverv1.MigrationStep { return &droverv1.MigrationStep{Name: s.Name, Ms: s.MS} }),
 		Rounds: int32(r.Rounds), ThrottledMs: r.ThrottledMS, LowestCpuPct: r.LowestCPUPct, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
-		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS,
+		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS, Warnings: r.Warnings.List(),
 	}
 }
 
@@ -164,6 +165,7 @@ func reportFromProto(r *droverv1.MigrationReport) Report {
 		Steps:  each(r.GetSteps(), func(s *droverv1.MigrationStep) Step { return Step{Name: s.GetName(), MS: s.GetMs()} }),
 		Rounds: int(r.GetRounds()), ThrottledMS: r.GetThrottledMs(), LowestCPUPct: r.GetLowestCpuPct(), MemoryBytes: r.GetMemoryBytes(),
 		SavedBytes: r.GetSavedBytes(), FilesBytes: r.GetFilesBytes(), FilesFrozenBytes: r.GetFilesFrozenBytes(), FilesFrozenMS: r.GetFilesFrozenMs(),
+		Warnings: JoinWarnings(r.GetWarnings()),
 	}
 }
 

@@ -105,15 +105,16 @@ type Status struct {
 
 // Migration is a migration as committed, with what its source and target know besides.
 type Migration struct {
-	ID     string         `json:"id"`
-	Pod    string         `json:"pod"`
-	From   string         `json:"from"`
-	To     string         `json:"to"`
-	Epoch  uint64         `json:"epoch"`
-	Phase  MigrationPhase `json:"phase"`
-	Reason string         `json:"reason"`
-	Step   string         `json:"step"`             // that runs now; "" if unknown
-	Report *Report        `json:"report,omitempty"` // once it is done; only its source knows it
+	ID       string         `json:"id"`
+	Pod      string         `json:"pod"`
+	From     string         `json:"from"`
+	To       string         `json:"to"`
+	Epoch    uint64         `json:"epoch"`
+	Phase    MigrationPhase `json:"phase"`
+	Reason   string         `json:"reason"`
+	Step     string         `json:"step"`             // that runs now; "" if unknown
+	Report   *Report        `json:"report,omitempty"` // once it is done; only its source knows it
+	Warnings Warnings       `json:"warnings"`         // what the move does not keep
 }
 
 // MigrationPhase is a migration's place in its life, as committed.
@@ -148,11 +149,12 @@ type Event struct {
 	State      StepState `json:"state"`
 	MS         float64   `json:"ms"` // since the step began
 	BytesDone  int64     `json:"bytes_done"`
-	BytesTotal int64     `json:"bytes_total"`     // 0 is unknown
-	Note       string    `json:"note"`            // for people, one line
-	Round      *Round    `json:"round,omitempty"` // a round of memory that has ended; only of the step precopy
-	CPUPct     float64   `json:"cpu_pct"`         // that the pod has from now on of the processor time that it used: it was throttled, or with 100 let go; 0: no news
-	Remaining  int64     `json:"remaining_pages"` // that the pod runs without, after a resume that did not wait for them
+	BytesTotal int64     `json:"bytes_total"`        // 0 is unknown
+	Note       string    `json:"note"`               // for people, one line
+	Round      *Round    `json:"round,omitempty"`    // a round of memory that has ended; only of the step precopy
+	CPUPct     float64   `json:"cpu_pct"`            // that the pod has from now on of the processor time that it used: it was throttled, or with 100 let go; 0: no news
+	Remaining  int64     `json:"remaining_pages"`    // that the pod runs without, after a resume that did not wait for them
+	Warnings   Warnings  `json:"warnings,omitempty"` // that a finished step has found; they are also the end of Note
 }
 
 // StepState is what an Event says of its step.
@@ -189,6 +191,8 @@ type Report struct {
 	FilesBytes       int64   `json:"files_bytes"`        // of the pod's own files, sent while it ran
 	FilesFrozenBytes int64   `json:"files_frozen_bytes"` // of them sent while it was frozen
 	FilesFrozenMS    float64 `json:"files_frozen_ms"`    // from the end of the dump until the target had them
+
+	Warnings Warnings `json:"warnings"` // what the move has not kept
 }
 
 // Step is one step of a finished migration.

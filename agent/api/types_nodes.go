@@ -96,6 +96,7 @@ type DrainedPod struct {
 	Nodes    []NodeReason `json:"nodes"`            // for each node why it isn't suited, if none is
 	Refusals []Refusal    `json:"refusals"`         // what of the pod itself keeps it from moving
 	Report   *Report      `json:"report,omitempty"` // of the move
+	Warnings Warnings     `json:"warnings"`         // what the move has not kept, or would not keep
 }
 
 // NodeReason says why a node isn't suited for a pod.

@@ -39,6 +39,7 @@ type Departure struct {
 	watching sync.Mutex // held while watch is called
 
 	// State that a step leaves for later steps.
+	checked     Preflight
 	offer       Offer
 	warming     *task[any] // ramps up the congestion window while both ends prepare
 	upper       Upper
@@ -70,6 +71,8 @@ type Departure struct {
 	now      runningStep
 	steps    []StepTime // the completed steps
 	notes    string     // for the running step
+	warnings []string   // of all steps
+	warned   int        // how many of them were reported
 	failed   *Error     // nil until something fails
 
 	begun          time.Time
@@ -135,7 +138,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 		Throttled:   d.throttled,
 		LowestShare: d.lowestShare,
 		MemoryBytes: d.memoryBytes, SavedBytes: d.savedBytes,
-		Files: d.files,
+		Files: d.files, Warnings: d.warnings,
 	}, nil
 }
 

@@ -32,6 +32,9 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if d.dump, err = d.source.Dump(ctx, d.plan); err != nil {
 		return err
 	}
+	if err := d.checkFindings(); err != nil {
+		return err
+	}
 	d.images = begin(ctx, d.sendImages) // the first images exist while the pod still runs; the target starts CRIU from them
 	if err := d.awaitReady(ctx); err != nil {
 		return err

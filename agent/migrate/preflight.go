@@ -16,7 +16,9 @@ import (
 type Facts struct {
 	Host     HostFacts `json:"host"` // the current host; the pod's processes may rely on any of its features
 	Refusals []Refusal `json:"refusals,omitempty"`
-	Warnings []string  `json:"warnings,omitempty"` // what the move will not preserve
+	Warnings []string  `json:"warnings,omitempty"` // about the pod's connections
+	// NotKept warns of process state that no move or checkpoint keeps. Older releases don't report it.
+	NotKept []string `json:"not_kept,omitempty"`
 	// Uses is the state that only some nodes can keep. Older releases don't report it.
 	Uses []preserve.Use `json:"uses,omitempty"`
 
@@ -195,24 +197,12 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 		})
 	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
-	ahead.addLosses()
+	lost, refusals := ahead.losses(facts.Uses)
+	ahead.Offer.Warnings, ahead.Offer.Refusals = slices.Concat(offer.Warnings, lost), slices.Concat(offer.Refusals, refusals)
 	if p.Mode != StopCopy && offer.NoPages != "" {
 		ahead.withoutPages()
 	}
 	return ahead, nil
-}
-
-// addLosses warns of the pod's state that an older agent or an unpatched CRIU at either end would lose, or refuses the move.
-func (p *Preflight) addLosses() {
-	source := preserve.End{Node: p.Plan.Source, Kinds: p.Facts.Host.Preserves}
-	target := preserve.End{Node: p.Plan.Target, Kinds: p.Offer.Preserves}
-	for _, loss := range preserve.Losses(p.Facts.Uses, source, target) {
-		if loss.Refuse {
-			p.Offer.Refusals = append(p.Offer.Refusals, Refusal{Node: loss.Node, Reason: loss.Reason, Cure: loss.Fix})
-		} else {
-			p.Offer.Warnings = append(p.Offer.Warnings, loss.String())
-		}
-	}
 }
 
 // withoutPages falls back to stop-copy, or refuses the move if the user asked for something that stop-copy would not
@@ -236,7 +226,9 @@ func (p *Preflight) withoutPages() {
 func (p Preflight) Refusals() []Refusal { return slices.Concat(p.Facts.Refusals, p.Offer.Refusals) }
 
 // Warnings returns the warnings of both ends. The caller owns the slice.
-func (p Preflight) Warnings() []string { return slices.Concat(p.Facts.Warnings, p.Offer.Warnings) }
+func (p Preflight) Warnings() []string {
+	return slices.Concat(p.Facts.NotKept, p.Facts.Warnings, p.Offer.Warnings)
+}
 
 // MissingBytes returns the compressed size of the layers that the target lacks.
 func (p Preflight) MissingBytes() int64 {
@@ -257,8 +249,9 @@ func (d *Departure) preflight(ctx context.Context) error {
 		return &RefusedError{Target: d.plan.Target, Refusals: refusals}
 	}
 	d.warming = begin(ctx, func(ctx context.Context) (any, error) { return nil, d.warm(ctx) })
-	d.offer = ahead.Offer
-	d.notes = strings.Join(append([]string{d.offer.Note}, ahead.Warnings()...), "; ")
+	d.checked, d.offer = ahead, ahead.Offer
+	d.notes = d.offer.Note
+	d.warn(ahead.Warnings()...)
 	if ahead.Plan.Mode != d.plan.Mode {
 		d.choose(ahead.Plan.Mode)
 	}

@@ -28,6 +28,8 @@ type Progress struct {
 	Elapsed time.Duration // since the step started
 	Bytes   int64         // sent by this step so far
 	Note    string        // for the user
+	// Warnings has those that a finished step has found, one per line. They are also the end of Note.
+	Warnings string
 
 	Round *Round // set when a round has ended
 	// Share is the fraction of its former CPU usage that the pod is allowed from now on. 1 means that the throttle was
@@ -64,6 +66,7 @@ type Report struct {
 	MemoryBytes int64         // size of its non-zero pages at the freeze; 0 if they weren't counted
 	SavedBytes  int64         // what the rounds saved compared with sending each page raw
 	Files       FilesSent
+	Warnings    []string // what the move has not kept
 }
 
 // FilesSent is the cost of transferring the pod's own files.

@@ -69,6 +69,10 @@ func (d *Departure) leave(err error) {
 	}
 	if err == nil {
 		d.steps = append(d.steps, StepTime{p.Step, p.Elapsed})
+		if found := d.warnings[d.warned:]; len(found) > 0 {
+			p.Warnings, p.Note = strings.Join(found, "\n"), strings.TrimPrefix(p.Note+"; "+strings.Join(found, "; "), "; ")
+			d.warned = len(d.warnings)
+		}
 		d.report(p)
 		return
 	}

@@ -42,6 +42,7 @@ func (c *cli) checkpointCreate() *cobra.Command {
 			}
 			return c.print(result, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s is on %s, %s; %s was paused for %s\n", result.Name, result.Node, units.Size(result.Size), result.Pod, pauseOf(result))
+				(&ui.Screen{Out: w}).Warnings(result.Warnings)
 				return err
 			})
 		}),

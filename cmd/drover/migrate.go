@@ -92,7 +92,7 @@ func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o
 			return err
 		},
 		undo:     func(ctx context.Context) { c.cancel(ctx, client, pod) },
-		exitHint: "check where the pod is with drover pod get " + pod + " shows where it runs",
+		exitHint: "drover pod get " + pod + " shows where it runs",
 	})
 	if err != nil {
 		return err

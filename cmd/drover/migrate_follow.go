@@ -82,7 +82,7 @@ func finishedMove(ctx context.Context, client *api.Client, id string, lost error
 	if m, err := client.GetMigration(ctx, last.ID); err == nil && m.Report != nil {
 		return *m.Report, nil
 	}
-	what, fix := "moving "+last.Pod+" to "+last.To, "check where the pod is with drover pod get "+last.Pod+" shows where it runs"
+	what, fix := "moving "+last.Pod+" to "+last.To, "drover pod get "+last.Pod+" shows where it runs"
 	switch last.Phase {
 	case "":
 		return api.Report{}, lost

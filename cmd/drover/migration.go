@@ -86,6 +86,9 @@ func describeMigration(w io.Writer, m api.Migration) error {
 		{"ID", m.ID}, {"Pod", m.Pod}, {"From", m.From}, {"To", m.To}, {"Epoch", fmt.Sprint(m.Epoch)},
 		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Reason", m.Reason},
 	}
+	for _, warning := range m.Warnings.List() {
+		pairs = append(pairs, [2]string{"Warning", warning})
+	}
 	if r := m.Report; r != nil {
 		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
 			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})

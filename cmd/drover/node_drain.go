@@ -189,6 +189,7 @@ func (p *drainProgress) Ended(d api.DrainedPod) {
 			p.Line("  %s", strings.ReplaceAll(d.Cure, "\n", "\n  "))
 		}
 	}
+	p.Warnings(d.Warnings)
 	p.show()
 }
 

@@ -32,7 +32,9 @@ type Checkpoint struct {
 	// For how long the pod stood still.
 	PausedMs float64 `protobuf:"fixed64,5,opt,name=paused_ms,json=pausedMs,proto3" json:"paused_ms,omitempty"`
 	// In bytes.
-	Size          int64 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	Size int64 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
+	// What it has not kept of the pod.
+	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -107,6 +109,13 @@ func (x *Checkpoint) GetSize() int64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *Checkpoint) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type CreateCheckpointRequest struct {
@@ -745,7 +754,7 @@ var File_checkpoints_proto protoreflect.FileDescriptor
 const file_checkpoints_proto_rawDesc = "" +
 	"\n" +
 	"\x11checkpoints.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\n" +
-	"pods.proto\"\xa9\x01\n" +
+	"pods.proto\"\xc5\x01\n" +
 	"\n" +
 	"Checkpoint\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
@@ -753,7 +762,8 @@ const file_checkpoints_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x120\n" +
 	"\x05taken\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\x12\x1b\n" +
 	"\tpaused_ms\x18\x05 \x01(\x01R\bpausedMs\x12\x12\n" +
-	"\x04size\x18\x06 \x01(\x03R\x04size\"?\n" +
+	"\x04size\x18\x06 \x01(\x03R\x04size\x12\x1a\n" +
+	"\bwarnings\x18\a \x03(\tR\bwarnings\"?\n" +
 	"\x17CreateCheckpointRequest\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"Q\n" +

@@ -659,7 +659,9 @@ type MigrationEvent struct {
 	RemainingPages int64 `protobuf:"varint,9,opt,name=remaining_pages,json=remainingPages,proto3" json:"remaining_pages,omitempty"`
 	// What the pod has from now on, in percent of the processor time that it used: it was throttled, or with 100 let go
 	// again. 0 is no news.
-	CpuPct        float64 `protobuf:"fixed64,10,opt,name=cpu_pct,json=cpuPct,proto3" json:"cpu_pct,omitempty"`
+	CpuPct float64 `protobuf:"fixed64,10,opt,name=cpu_pct,json=cpuPct,proto3" json:"cpu_pct,omitempty"`
+	// The warnings that a finished step has found. They are also the end of the note.
+	Warnings      []string `protobuf:"bytes,11,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -762,6 +764,13 @@ func (x *MigrationEvent) GetCpuPct() float64 {
 		return x.CpuPct
 	}
 	return 0
+}
+
+func (x *MigrationEvent) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 // MigrationRound is a round of memory, and what was decided after it.
@@ -954,8 +963,10 @@ type MigrationReport struct {
 	FilesBytes       int64   `protobuf:"varint,16,opt,name=files_bytes,json=filesBytes,proto3" json:"files_bytes,omitempty"`
 	FilesFrozenBytes int64   `protobuf:"varint,17,opt,name=files_frozen_bytes,json=filesFrozenBytes,proto3" json:"files_frozen_bytes,omitempty"`
 	FilesFrozenMs    float64 `protobuf:"fixed64,18,opt,name=files_frozen_ms,json=filesFrozenMs,proto3" json:"files_frozen_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// What the move has not kept.
+	Warnings      []string `protobuf:"bytes,19,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MigrationReport) Reset() {
@@ -1114,6 +1125,13 @@ func (x *MigrationReport) GetFilesFrozenMs() float64 {
 	return 0
 }
 
+func (x *MigrationReport) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 type CancelRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A pod's name, or a migration's id.
@@ -1216,7 +1234,9 @@ type Migration struct {
 	// The step that runs now; only known to source and target.
 	Step string `protobuf:"bytes,8,opt,name=step,proto3" json:"step,omitempty"`
 	// Only once it is done, and only known to the source.
-	Report        *MigrationReport `protobuf:"bytes,9,opt,name=report,proto3" json:"report,omitempty"`
+	Report *MigrationReport `protobuf:"bytes,9,opt,name=report,proto3" json:"report,omitempty"`
+	// What the move does not keep.
+	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1310,6 +1330,13 @@ func (x *Migration) GetStep() string {
 func (x *Migration) GetReport() *MigrationReport {
 	if x != nil {
 		return x.Report
+	}
+	return nil
+}
+
+func (x *Migration) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1546,7 +1573,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\tR\x02to\x12\x12\n" +
-	"\x04mode\x18\x05 \x01(\tR\x04mode\"\xa5\x02\n" +
+	"\x04mode\x18\x05 \x01(\tR\x04mode\"\xc1\x02\n" +
 	"\x0eMigrationEvent\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +
@@ -1560,7 +1587,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x05round\x18\b \x01(\v2\x19.drover.v1.MigrationRoundR\x05round\x12'\n" +
 	"\x0fremaining_pages\x18\t \x01(\x03R\x0eremainingPages\x12\x17\n" +
 	"\acpu_pct\x18\n" +
-	" \x01(\x01R\x06cpuPct\"\xe7\x01\n" +
+	" \x01(\x01R\x06cpuPct\x12\x1a\n" +
+	"\bwarnings\x18\v \x03(\tR\bwarnings\"\xe7\x01\n" +
 	"\x0eMigrationRound\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x05R\x06number\x12\x14\n" +
 	"\x05pages\x18\x02 \x01(\x03R\x05pages\x12\x14\n" +
@@ -1575,7 +1603,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03why\x18\t \x01(\tR\x03why\"3\n" +
 	"\rMigrationStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xb5\x04\n" +
+	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xd1\x04\n" +
 	"\x0fMigrationReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1599,11 +1627,12 @@ const file_migrations_proto_rawDesc = "" +
 	"\vfiles_bytes\x18\x10 \x01(\x03R\n" +
 	"filesBytes\x12,\n" +
 	"\x12files_frozen_bytes\x18\x11 \x01(\x03R\x10filesFrozenBytes\x12&\n" +
-	"\x0ffiles_frozen_ms\x18\x12 \x01(\x01R\rfilesFrozenMs\"#\n" +
+	"\x0ffiles_frozen_ms\x18\x12 \x01(\x01R\rfilesFrozenMs\x12\x1a\n" +
+	"\bwarnings\x18\x13 \x03(\tR\bwarnings\"#\n" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +
-	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\xdd\x01\n" +
+	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\xf9\x01\n" +
 	"\tMigration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1613,7 +1642,9 @@ const file_migrations_proto_rawDesc = "" +
 	"\x05phase\x18\x06 \x01(\tR\x05phase\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
 	"\x04step\x18\b \x01(\tR\x04step\x122\n" +
-	"\x06report\x18\t \x01(\v2\x1a.drover.v1.MigrationReportR\x06report\"\x17\n" +
+	"\x06report\x18\t \x01(\v2\x1a.drover.v1.MigrationReportR\x06report\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\"\x17\n" +
 	"\x15ListMigrationsRequest\"N\n" +
 	"\x16ListMigrationsResponse\x124\n" +
 	"\n" +

@@ -1250,7 +1250,9 @@ type DrainedPod struct {
 	// Of the move.
 	Report *MigrationReport `protobuf:"bytes,8,opt,name=report,proto3" json:"report,omitempty"`
 	// What of the pod itself keeps it from moving.
-	Refusals      []*Refusal `protobuf:"bytes,9,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	Refusals []*Refusal `protobuf:"bytes,9,rep,name=refusals,proto3" json:"refusals,omitempty"`
+	// What the move has not kept, or would not keep.
+	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1344,6 +1346,13 @@ func (x *DrainedPod) GetReport() *MigrationReport {
 func (x *DrainedPod) GetRefusals() []*Refusal {
 	if x != nil {
 		return x.Refusals
+	}
+	return nil
+}
+
+func (x *DrainedPod) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
 	}
 	return nil
 }
@@ -1866,7 +1875,7 @@ const file_nodes_proto_rawDesc = "" +
 	"\n" +
 	"DrainEvent\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12/\n" +
-	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventR\x05event\"\x99\x02\n" +
+	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventR\x05event\"\xb5\x02\n" +
 	"\n" +
 	"DrainedPod\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
@@ -1877,7 +1886,9 @@ const file_nodes_proto_rawDesc = "" +
 	"\x04cure\x18\x06 \x01(\tR\x04cure\x12+\n" +
 	"\x05nodes\x18\a \x03(\v2\x15.drover.v1.NodeReasonR\x05nodes\x122\n" +
 	"\x06report\x18\b \x01(\v2\x1a.drover.v1.MigrationReportR\x06report\x12.\n" +
-	"\brefusals\x18\t \x03(\v2\x12.drover.v1.RefusalR\brefusals\"2\n" +
+	"\brefusals\x18\t \x03(\v2\x12.drover.v1.RefusalR\brefusals\x12\x1a\n" +
+	"\bwarnings\x18\n" +
+	" \x03(\tR\bwarnings\"2\n" +
 	"\n" +
 	"NodeReason\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +

@@ -57,9 +57,7 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	if err := features.Usable(); err != nil {
 		out.refuse("run drover doctor there", "%v", err)
 	}
-	if f.Host.Preserves == nil && p.Source != p.Target { // a newer source compares the two ends itself
-		out.warn("%s", preserve.Unchecked(p.Source))
-	}
+	out.preserved(p, f, here)
 	out.programs(f.Host, here)
 	out.kernel(f.Host, here)
 	out.cpu(ctx, f.Host, here)
@@ -121,6 +119,22 @@ func (out *findings) refuse(fix, reason string, args ...any) {
 
 func (out *findings) warn(format string, args ...any) {
 	out.offer.Warnings = append(out.offer.Warnings, fmt.Sprintf(format, args...))
+}
+
+// preserved checks that this node can keep the pod's state. In a move, a current source does that itself.
+func (out *findings) preserved(p migrate.Plan, f migrate.Facts, here migrate.HostFacts) {
+	switch {
+	case p.Source == p.Target: // a restore from a checkpoint
+		for _, loss := range preserve.Losses(f.Uses, preserve.End{Node: out.node, Kinds: here.Preserves}) {
+			if loss.Refuse {
+				out.refuse(loss.Fix, "%s", loss.Reason)
+			} else {
+				out.warn("%s", loss)
+			}
+		}
+	case f.Host.Preserves == nil:
+		out.warn("%s", preserve.Unchecked(p.Source))
+	}
 }
 
 // programs compares the CRIU and runc versions of the source and this node.

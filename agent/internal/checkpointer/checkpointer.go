@@ -20,8 +20,10 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -59,6 +61,13 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	facts, err := cp.Source.Facts(ctx, pod)
 	if err != nil {
 		return c, api.Errorf(api.FailedPrecondition, what, "%w", err)
+	}
+	for _, loss := range preserve.Losses(facts.Uses, preserve.End{Node: cp.Node.Name, Kinds: facts.Host.Preserves}) {
+		if loss.Refuse {
+			facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: loss.Node, Reason: loss.Reason, Cure: loss.Fix})
+		} else {
+			facts.NotKept = append(facts.NotKept, loss.String())
+		}
 	}
 	if len(facts.Refusals) > 0 {
 		e := api.Errorf(api.FailedPrecondition, what, "the pod could not be restored from it")
@@ -102,6 +111,13 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	}
 	cp.Log.Log(ctx, level, "took a checkpoint", "pod", pod.Name, "checkpoint", c.Name, "bytes", c.Size(), "paused_ms", c.Paused.Milliseconds())
 	return c, nil
+}
+
+// Warnings returns what a checkpoint has not kept of its pod.
+func Warnings(c checkpoint.Checkpoint) []string {
+	var facts migrate.Facts
+	_ = json.Unmarshal(c.Needs, &facts) // a restore reports a checkpoint that can't be read
+	return facts.NotKept
 }
 
 // ResumeInterrupted resumes a pod that an earlier agent froze for a checkpoint.

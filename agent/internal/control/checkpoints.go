@@ -50,7 +50,10 @@ func (h *Checkpoints) CreateCheckpoint(ctx context.Context, pod, name string) (a
 }
 
 func (h *Checkpoints) describeCheckpoint(c checkpoint.Checkpoint) api.Checkpoint {
-	return api.Checkpoint{Name: c.Name, Pod: c.Pod.Name, Node: h.Node.Name, Taken: c.Taken, PausedMS: api.Milliseconds(c.Paused), Size: c.Size()}
+	return api.Checkpoint{
+		Name: c.Name, Pod: c.Pod.Name, Node: h.Node.Name, Taken: c.Taken, PausedMS: api.Milliseconds(c.Paused), Size: c.Size(),
+		Warnings: api.JoinWarnings(checkpointer.Warnings(c)),
+	}
 }
 
 // ListCheckpoints implements [api.Checkpoints].

@@ -131,8 +131,12 @@ func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration
 
 // migration converts the record of a move to its API form.
 func (h *Migrations) migration(m state.Migration) api.Migration {
-	return api.Migration{
+	out := api.Migration{
 		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
-		Reason: m.Reason, Report: h.Moves.Report(m.ID), Step: h.Moves.Step(m.ID),
+		Reason: m.Reason, Report: h.Moves.Report(m.ID), Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings),
 	}
+	if out.Report != nil { // the record has none while the mesh is at an older feature level
+		out.Warnings = out.Report.Warnings
+	}
+	return out
 }

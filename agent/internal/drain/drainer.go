@@ -261,18 +261,18 @@ func (dr *Drainer) moveAway(ctx context.Context, p state.Pod, target string, pro
 	return report, ctx.Err() == nil && targetSpecific(x.Err()), err
 }
 
-// checkMove runs the preflight checks of a move. It reports whether another target might take the pod.
-func (dr *Drainer) checkMove(ctx context.Context, p state.Pod, target string) (bool, error) {
+// checkMove runs the preflight checks of a move. It returns the warnings, or whether another target might take the pod.
+func (dr *Drainer) checkMove(ctx context.Context, p state.Pod, target string) (api.Warnings, bool, error) {
 	result, err := dr.Moves.Check(ctx, p, target, api.MoveOptions{})
 	if err != nil {
-		return api.AsError(err).Code == api.Unavailable, err
+		return "", api.AsError(err).Code == api.Unavailable, err
 	}
 	if len(result.Refusals) == 0 {
-		return false, nil
+		return api.JoinWarnings(result.Warnings), false, nil
 	}
 	e := api.Errorf(api.FailedPrecondition, fmt.Sprintf("moving %s to %s", p.Name, target), "it can't move")
 	e.Refusals = result.Refusals
-	return !slices.ContainsFunc(result.Refusals, func(r api.Refusal) bool { return r.Node != target }), e
+	return "", !slices.ContainsFunc(result.Refusals, func(r api.Refusal) bool { return r.Node != target }), e
 }
 
 // targetSpecific reports whether a move failed before it touched the pod, for a reason that may not apply to another target.

@@ -32,7 +32,7 @@ type drain struct {
 	// move returns when the move is done or undone. elsewhere means that another target might take the pod.
 	move func(ctx context.Context, p state.Pod, target string, progress api.Progress) (report api.Report, elsewhere bool, err error)
 	// check is the dry-run counterpart of move. If it is nil, a dry run relies on choose alone.
-	check func(ctx context.Context, p state.Pod, target string) (elsewhere bool, err error)
+	check func(ctx context.Context, p state.Pod, target string) (warnings api.Warnings, elsewhere bool, err error)
 	// changes fires when the result of pods may have changed.
 	changes <-chan struct{}
 
@@ -129,7 +129,7 @@ func (d *drain) movePod(ctx, moving context.Context, p state.Pod) api.DrainedPod
 		return elsewhere, err
 	})
 	if out.To != "" {
-		out.Outcome, out.Report = api.DrainMoved, &report
+		out.Outcome, out.Report, out.Warnings = api.DrainMoved, &report, report.Warnings
 	}
 	return out
 }
@@ -200,14 +200,15 @@ func (d *drain) dryRun(ctx context.Context) []api.DrainedPod {
 		free = append(free, p.Pod)
 	}
 	for _, p := range free {
-		x := d.try(ctx, p, func(target string) (bool, error) {
-			if d.check == nil {
-				return false, nil
+		var warnings api.Warnings
+		x := d.try(ctx, p, func(target string) (elsewhere bool, err error) {
+			if d.check != nil {
+				warnings, elsewhere, err = d.check(ctx, p, target)
 			}
-			return d.check(ctx, p, target)
+			return elsewhere, err
 		})
 		if x.To != "" {
-			x.Outcome = api.DrainWouldMove
+			x.Outcome, x.Warnings = api.DrainWouldMove, warnings
 		} else {
 			d.release(p)
 		}

@@ -386,24 +386,25 @@ func TestDrainDryRun(t *testing.T) {
 func TestDrainDryRunAsksTargets(t *testing.T) {
 	m := newDrainMesh(t, podsAt("ams", "a", "b", "c")...)
 	d := m.drain("ams", 1)
-	d.check = func(_ context.Context, p state.Pod, target string) (bool, error) {
+	d.check = func(_ context.Context, p state.Pod, target string) (api.Warnings, bool, error) {
 		e := api.Errorf(api.FailedPrecondition, "moving "+p.Name+" to "+target, "it can't move")
 		switch p.Name + target {
 		case "afra":
 			e.Refusals = []api.Refusal{{Node: "fra", Reason: "no room", Cure: "free some"}}
-			return true, e
+			return "", true, e
 		case "bnyc", "bfra":
 			e.Refusals = []api.Refusal{{Node: "ams", Process: "db", Reason: "it has an io_uring"}}
-			return false, e
+			return "", false, e
 		case "cnyc", "cfra":
-			return true, api.Errorf(api.Unavailable, "", "nothing heard for 5s")
+			return "", true, api.Errorf(api.Unavailable, "", "nothing heard for 5s")
 		}
-		return false, nil
+		return api.Warnings(target + " is older"), false, nil
 	}
 	all := d.dryRun(t.Context())
 	require.Equal(t, []string{
 		"a would-move nyc", "b stays  | moving b to fra: it can't move", "c stays  | no node fits | fra: nothing heard for 5s | nyc: nothing heard for 5s",
 	}, outcomes(all))
+	require.Equal(t, api.Warnings("nyc is older"), all[0].Warnings)
 	require.Equal(t, "it has an io_uring", all[1].Refusals[0].Reason)
 	require.Equal(t, map[string]string{"u-a": "nyc"}, d.planned)
 	require.Equal(t, "no room (free some)", summarize(&api.Error{Refusals: []api.Refusal{{Reason: "no room", Cure: "free some"}}}))

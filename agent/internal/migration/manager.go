@@ -130,7 +130,11 @@ func (m *Manager) byPod(uid string) *Move {
 // run moves a pod. The caller has locked the pod, and run unlocks it.
 func (m *Manager) run(move *Move) {
 	m.Probes.Stop(move.plan.Pod.UID)
+	var recording sync.WaitGroup
+	ended := make(chan struct{})
+	recording.Go(func() { m.recordWarnings(move, ended) })
 	move.report, move.err = move.departure.Run(m.Tasks.Context(), move.requestCtx)
+	close(ended)
 	failed, ok := errors.AsType[*migrate.Error](move.err)
 	if ok && failed.Step == string(decide.Reserve) { // the target may have had no space for the standby's memory
 		m.Standbys.Forget(move.plan.Pod.UID)
@@ -141,6 +145,7 @@ func (m *Manager) run(move *Move) {
 		m.Owner.Unlock(move.plan.Pod.UID)
 		move.cancel()
 	}
+	recording.Wait()
 	m.end(move)
 }
 

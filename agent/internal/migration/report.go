@@ -20,6 +20,7 @@ func reportOf(r migrate.Report) api.Report {
 		Rounds: r.Rounds, ThrottledMS: api.Milliseconds(r.Throttled), LowestCPUPct: percent(cmp.Or(r.LowestShare, 1)),
 		MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
 		FilesBytes: r.Files.Bytes, FilesFrozenBytes: r.Files.FrozenBytes, FilesFrozenMS: api.Milliseconds(r.Files.FrozenTime),
+		Warnings: api.JoinWarnings(r.Warnings),
 	}
 	for _, s := range r.Steps {
 		out.Steps = append(out.Steps, api.Step{Name: s.Name, MS: api.Milliseconds(s.Took)})
@@ -34,7 +35,7 @@ func eventOf(p migrate.Progress) api.Event {
 	}
 	e := api.Event{
 		Step: p.Step, Node: p.Node, State: states[p.Status], MS: api.Milliseconds(p.Elapsed), BytesDone: p.Bytes, Note: p.Note,
-		CPUPct: percent(p.Share), Remaining: p.Left,
+		CPUPct: percent(p.Share), Remaining: p.Left, Warnings: api.Warnings(p.Warnings),
 	}
 	if r := p.Round; r != nil {
 		e.Round = &api.Round{

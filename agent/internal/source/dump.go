@@ -16,13 +16,16 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/preflight"
 )
 
 // dump is the dump of a pod. It runs one CRIU dump for each live container, in lockstep. No dump reads a socket until all have
 // seized their processes, and none releases them until all are done. The images thus show the traffic between containers at a
 // single moment.
 type dump struct {
+	found           preflight.Report // of the scan before the dump
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func()) // suspends the CPU priority of pods during Run
@@ -92,6 +95,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	if refusals := s.refusals(found); len(refusals) > 0 {
 		return nil, &migrate.RefusedError{Target: p.Target, Refusals: refusals}
 	}
+	d.found = found
 	if p.Mode != migrate.StopCopy && p.Target != p.Source { // for a standby, the standby node does this check
 		why, err := s.exceedsLimitUnshared(p.Pod, found.Private)
 		if err != nil {
@@ -120,6 +124,11 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	}
 	go d.forward(watchCtx, images)
 	return d, nil
+}
+
+// Findings returns what the scan before the dump has found.
+func (d *dump) Findings() (notKept []string, uses []preserve.Use) {
+	return d.found.Warnings, d.found.Uses
 }
 
 // omitted says which memory the images leave out, because it is sent as pages or is in a parent's image.

@@ -37,7 +37,7 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 		return migrate.Facts{}, err
 	}
 	facts := migrate.Facts{
-		Cgroups: c.SeesCgroups, Uses: found.Uses,
+		Cgroups: c.SeesCgroups, Uses: found.Uses, NotKept: found.Warnings,
 		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
 		ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
@@ -61,7 +61,7 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Warnings = slices.Concat(found.Warnings, facts.Warnings, outputCommitWarnings(p))
+	facts.Warnings = append(facts.Warnings, outputCommitWarnings(p)...)
 	if facts.Host, err = s.Node.Facts(ctx, s.Driver); err != nil {
 		return migrate.Facts{}, err
 	}

@@ -33,15 +33,23 @@ func (p *Progress) Event(e api.Event) {
 		}
 		p.Overwrite(strings.TrimRight(fmt.Sprintf("  %-9s  %8s  %s", e.Step, "...", Transferred(e)), " "))
 	case api.StepDone:
-		note := e.Note
+		note := strings.TrimSuffix(strings.TrimSuffix(e.Note, strings.Join(e.Warnings.List(), "; ")), "; ")
 		if note == "" && e.BytesDone >= minShownBytes {
 			note = units.Size(e.BytesDone)
 		}
 		p.Line("  %-9s  %8s  %s", e.Step, Milliseconds(e.MS), note)
+		p.Warnings(e.Warnings)
 	case api.StepFailed:
 		p.Line("  %-9s  %8s  failed on %s: %s", e.Step, Milliseconds(e.MS), e.Node, e.Note)
 	case api.StepUndone:
 		p.Line("  %-9s  %8s  %s", e.Step, "undone", e.Note)
+	}
+}
+
+// Warnings prints a line for each warning.
+func (s *Screen) Warnings(warnings api.Warnings) {
+	for _, w := range warnings.List() {
+		s.Line("  warning: %s", w)
 	}
 }
 
