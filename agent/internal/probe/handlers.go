@@ -5,11 +5,18 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"strconv"
 
 	"github.com/drover-mesh/drover/agent/pod"
+)
+
+// The kubelet's limits for an HTTP probe (pkg/probe/http in kubernetes/kubernetes).
+const (
+	maxBody      = 10 << 10 // bytes of the response that are read
+	maxRedirects = 10
 )
 
 // dialer opens a probe's connection, like [net.Dialer.DialContext].
@@ -27,23 +34,21 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 	if err != nil {
 		return err
 	}
-	req.Header.Set("User-Agent", "drover-probe")
-	for _, h := range p.Headers {
-		if http.CanonicalHeaderKey(h.Name) == "Host" {
-			req.Host = h.Value
-			continue
-		}
-		req.Header.Add(h.Name, h.Value)
-	}
+	req.Header = probeHeader(p.Headers)
+	req.Host = req.Header.Get("Host")
 	client := http.Client{
 		Transport: &http.Transport{
-			DisableKeepAlives: true,
-			DialContext:       dial,
-			TLSClientConfig:   &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // like the kubelet: probes don't authenticate
+			DisableKeepAlives:  true,
+			DisableCompression: true,
+			DialContext:        dial,
+			TLSClientConfig:    &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // like the kubelet: probes don't authenticate
 		},
-		CheckRedirect: func(next *http.Request, _ []*http.Request) error {
+		CheckRedirect: func(next *http.Request, via []*http.Request) error {
 			if next.URL.Hostname() != host {
 				return http.ErrUseLastResponse
+			}
+			if len(via) >= maxRedirects {
+				return fmt.Errorf("stopped after %d redirects", maxRedirects)
 			}
 			return nil
 		},
@@ -52,11 +57,31 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 	if err != nil {
 		return err
 	}
-	resp.Body.Close()
+	defer resp.Body.Close()
+	if _, err := io.Copy(io.Discard, io.LimitReader(resp.Body, maxBody)); err != nil {
+		return fmt.Errorf("GET %s: reading the response: %w", url, err)
+	}
 	if resp.StatusCode < 200 || resp.StatusCode >= 400 {
 		return fmt.Errorf("GET %s: %s", url, resp.Status)
 	}
 	return nil
+}
+
+// probeHeader returns the manifest's headers, plus defaults for those that it lacks. An empty value removes a default.
+func probeHeader(requested []pod.Header) http.Header {
+	header := http.Header{}
+	for _, h := range requested {
+		header.Add(h.Name, h.Value)
+	}
+	for name, value := range map[string]string{"User-Agent": "drover-probe", "Accept": "*/*"} {
+		if header[name] == nil {
+			header.Set(name, value)
+		}
+	}
+	if header.Get("Accept") == "" { // net/http does this for User-Agent
+		header.Del("Accept")
+	}
+	return header
 }
 
 // probeTCP runs a TCP probe, which passes if the connection is accepted.
