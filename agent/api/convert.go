@@ -67,14 +67,14 @@ func standbyFromProto(s *droverv1.Standby) *Standby {
 func containerToProto(c Container) *droverv1.Container {
 	return &droverv1.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, Layers: c.Layers, State: c.State, Pid: int32(c.PID), ExitCode: int32(c.ExitCode),
-		Restarts: int32(c.Restarts), Ready: c.Ready,
+		Restarts: int32(c.Restarts), Ready: c.Ready, ExitReason: c.ExitReason,
 	}
 }
 
 func containerFromProto(c *droverv1.Container) Container {
 	return Container{
 		Name: c.GetName(), Init: c.GetInit(), Image: c.GetImage(), Layers: each(c.GetLayers(), same), State: c.GetState(), PID: int(c.GetPid()),
-		ExitCode: int(c.GetExitCode()), Restarts: int(c.GetRestarts()), Ready: c.GetReady(),
+		ExitCode: int(c.GetExitCode()), Restarts: int(c.GetRestarts()), Ready: c.GetReady(), ExitReason: c.GetExitReason(),
 	}
 }
 

@@ -59,6 +59,8 @@ type Container struct {
 	ExitCode int      `json:"exit_code"` // of one that has exited
 	Restarts int      `json:"restarts"`
 	Ready    bool     `json:"ready"` // it runs, and its probes say that it can serve
+
+	ExitReason string `json:"exit_reason,omitempty"` // OOMKilled if its last exit was for lack of memory, also once it has restarted
 }
 
 // PodPhase is what a pod does now.

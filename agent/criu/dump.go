@@ -40,6 +40,7 @@ type DumpOptions struct {
 	NetNS         string            // its network namespace, which is not dumped
 	Freezer       Freezer           // its cgroup
 	External      map[string]string // mount points that are not dumped -> the names under which a restore finds their sources
+	Skipped       []string          // mount points that are neither dumped nor restored
 	Descriptors   []string          // what its standard streams refer to, in runc's notation
 	Watched       []string          // watched files that CRIU can find only by path
 	Images        string            // an empty directory, for the images only
@@ -270,7 +271,7 @@ func dumpRequest(o DumpOptions) (*rpc.CriuOpts, []*os.File, error) {
 		// path.
 		GhostLimit: new(uint32(1 << 30)), LinkRemap: new(true), ForceIrmap: new(true), IrmapScanPaths: o.Watched,
 		NetworkLock: &lock, ManageCgroups: new(false), ManageCgroupsMode: &cgroups,
-		External: []string{fmt.Sprintf("net[%d]:%s", netns.Ino, externalNet)},
+		External: []string{fmt.Sprintf("net[%d]:%s", netns.Ino, externalNet)}, SkipMnt: o.Skipped,
 	}
 	for at, name := range o.External {
 		opts.ExtMnt = append(opts.ExtMnt, &rpc.ExtMountMap{Key: new(at), Val: new(name)})

@@ -66,7 +66,7 @@ func (r *Restore) launch(ctx context.Context) error {
 		"--runtime-opt=--work-path", "--runtime-opt="+o.Work,
 		"--runtime-opt=--tcp-established", "--runtime-opt=--file-locks", "--runtime-opt=--no-subreaper")
 	cmd := exec.Command(o.Command[0], args...)
-	cmd.Env, cmd.Dir = append(append([]string{}, o.Env...), gateVariable+"="+o.Work), "/"
+	cmd.Env, cmd.Dir = append(append([]string{}, o.Env...), gateVariable+"="+o.Work), o.Work // conmon may write to its directory
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", filepath.Base(o.Command[0]), err, strings.TrimSpace(string(out)))

@@ -15,10 +15,9 @@ const nobody = 65534
 
 // bundle builds the OCI configuration of a container.
 //
-// It has few mounts on purpose, because everything that CRIU dumps and restores adds downtime. /dev is not a mount: its
-// nodes are in the root file system and move with it, as do /etc/hosts and similar files. /dev/shm and volumes are
-// created outside and bind-mounted, so that CRIU does not run tar and gzip for each. Directories that Docker masks are
-// read-only instead, since each mask would be another tmpfs.
+// It has few mounts on purpose, because everything that CRIU dumps and restores adds downtime. /dev is in the root file
+// system and moves with it, as do /etc/hosts and similar files. /dev/shm and volumes are created outside and
+// bind-mounted, so that CRIU does not run tar and gzip for each. See also prepareRoot and maskDirectories.
 func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error) {
 	containerSpec, err := s.containerSpec(c)
 	if err != nil {
@@ -37,13 +36,9 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 	if err != nil {
 		return nil, err
 	}
-	binds, err := r.binds(s, c)
+	mounts, err := r.mounts(s, c, restored)
 	if err != nil {
 		return nil, err
-	}
-	mounts := append(kernelMounts(), binds...)
-	if !restored {
-		mounts = append(mounts, r.newCgroupMounts(s.UID, c.Name, binds)...)
 	}
 	caps := security.capabilities
 	bundle := &specs.Spec{
@@ -53,8 +48,8 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 			Args: args, Env: env, Cwd: workingDir(containerSpec.WorkingDir, c.Image.WorkingDir), User: user,
 			Capabilities:    &specs.LinuxCapabilities{Bounding: caps, Effective: caps, Permitted: caps},
 			NoNewPrivileges: security.noNewPrivs,
-			// Don't inherit the agent's low score: under memory pressure a pod must be killed before the agent.
-			OOMScoreAdj: ptr(0),
+			// runc fails if it may not lower the score, so start does that.
+			OOMScoreAdj: ptr(max(s.oomScore(c.Name), 0)),
 		},
 		Mounts:      mounts,
 		Annotations: map[string]string{"org.criu.config": r.container(s.UID, c.Name).criuConfig()},
@@ -67,8 +62,28 @@ func (r *Runtime) bundle(s Spec, c Container, restored bool) (*specs.Spec, error
 			ReadonlyPaths:     readOnlyPaths(),
 		},
 	}
+	if cgroup.Unified(cgroup.Root) && hasController(cgroup.Root, "memory") {
+		bundle.Linux.Resources.Unified = map[string]string{"memory.oom.group": "1"} // an OOM kill ends the whole container
+	}
 	bundle.Linux.Seccomp, err = r.seccomp(security.seccomp, bundle)
 	return bundle, err
+}
+
+// mounts returns the mounts of a container. A restore needs only those that come from outside.
+func (r *Runtime) mounts(s Spec, c Container, restored bool) ([]specs.Mount, error) {
+	binds, err := r.binds(s, c)
+	if err != nil {
+		return nil, err
+	}
+	mounts := append(kernelMounts(), binds...)
+	if restored {
+		return mounts, nil
+	}
+	queues := specs.Mount{Destination: "/dev/mqueue", Type: "mqueue", Source: "mqueue", Options: []string{"nosuid", "noexec", "nodev"}}
+	if exists("/proc/sys/fs/mqueue") && !hidden(queues.Destination, binds) {
+		mounts = append(mounts, queues)
+	}
+	return append(mounts, r.newCgroupMounts(s.UID, c.Name, binds)...), nil
 }
 
 // workingDir returns the first directory that is set. A relative one is taken from the root.
@@ -102,17 +117,7 @@ func kernelMounts() []specs.Mount {
 	}
 }
 
-// maskedFiles returns those of Docker's masked paths that are files, plus the name of the kernel's clock source. If
-// that names the CPU's cycle counter, Redis and Valkey read the counter directly (src/monotonic.c). No namespace
-// offsets it, so their clock would jump after a move.
-func maskedFiles() []string {
-	return []string{
-		"/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug",
-		"/sys/devices/system/clocksource/clocksource0/current_clocksource",
-	}
-}
-
-// readOnlyPaths returns Docker's read-only paths, plus those of its masked paths that are directories. Through
+// readOnlyPaths returns Docker's read-only paths, plus the masked directories, for containers without masks. Through
 // /proc/scsi, root can detach the host's disks without any capability (proc_scsi_write in drivers/scsi/scsi_proc.c).
 func readOnlyPaths() []string {
 	return []string{

@@ -62,6 +62,9 @@ func (c cgroups) container(uid, name string) string {
 	if c.driver == Systemd {
 		return filepath.Join(c.pod(uid), "drover-"+uid+"-"+name+".scope")
 	}
+	if name == "tasks" && !cgroup.Unified(cgroup.Root) { // every v1 cgroup has a file of that name
+		name = "_tasks"
+	}
 	return filepath.Join(c.pod(uid), name)
 }
 

@@ -26,6 +26,7 @@ type ContainerCheckpoint struct {
 	Root        string            // its root file system
 	Freezer     Freezer           // its cgroup
 	External    map[string]string // mount points that are not dumped -> the names under which a restore finds their sources
+	Masks       []string          // mount points that are not dumped either, because Finish makes them again
 	Descriptors []string          // what file descriptors 0, 1 and 2 refer to, in runc's notation
 }
 
@@ -44,6 +45,9 @@ type ContainerRecord struct {
 	Ended    bool      `json:"ended,omitempty"`
 	ExitCode int       `json:"exit_code,omitempty"` // when Ended
 	Exited   time.Time `json:"exited,omitzero"`     // when Ended
+
+	Startup   string `json:"startup,omitempty"`    // the state of its startup probe; older releases drop it
+	OOMKilled bool   `json:"oom_killed,omitempty"` // its last exit was for lack of memory
 }
 
 // Checkpoint returns what is needed to dump the pod.
@@ -63,6 +67,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	for _, one := range status.Containers {
 		c.Record.Containers = append(c.Record.Containers, ContainerRecord{
 			Name: one.Name, Live: one.Pid != 0, Starts: one.Starts, Ended: one.Phase == Exited, ExitCode: one.ExitCode, Exited: one.Exited,
+			Startup: one.Startup, OOMKilled: one.OOMKilled,
 		})
 		if one.Phase == Running && one.Pid == 0 {
 			return Checkpoint{}, fmt.Errorf("container %s of pod %s is exiting", one.Name, s.Name)
@@ -85,7 +90,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 		c.Cgroups = c.Cgroups || external[cgroupPoint] != ""
 		c.Containers = append(c.Containers, ContainerCheckpoint{
 			Name: one.Name, Pid: one.Pid, Root: container.Root, Freezer: r.Freezer(uid, one.Name),
-			External: external, Descriptors: state.Descriptors,
+			External: external, Masks: existingMasks(one.Pid), Descriptors: state.Descriptors,
 		})
 	}
 	return c, nil

@@ -3,6 +3,7 @@ package pod
 import (
 	"encoding/json"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 )
@@ -20,6 +21,7 @@ type Container struct {
 type ImageConfig struct {
 	Entrypoint, Cmd, Env         []string
 	User, WorkingDir, StopSignal string
+	Volumes                      map[string]struct{} `json:",omitempty"` // directories that are always writable
 }
 
 // ParseImageConfig reads the config object of an OCI image. Empty input or null gives the zero ImageConfig.
@@ -57,6 +59,9 @@ func (p containerPaths) config() string     { return filepath.Join(p.bundle, "co
 func (p containerPaths) log() string        { return filepath.Join(p.bundle, "log") }
 func (p containerPaths) gate() string       { return filepath.Join(p.bundle, "gate.sh") }
 func (p containerPaths) starts() string     { return filepath.Join(p.bundle, "starts") }
+func (p containerPaths) startup() string    { return filepath.Join(p.bundle, "startup") }
+func (p containerPaths) oom() string        { return filepath.Join(p.bundle, "oom") } // named by conmon
+func (p containerPaths) lastOOM() string    { return filepath.Join(p.bundle, "last-oom") }
 func (p containerPaths) criuConfig() string { return filepath.Join(p.run, "criu.conf") }
 func (p containerPaths) pid() string        { return filepath.Join(p.run, "pid") }
 func (p containerPaths) conmonPid() string  { return filepath.Join(p.run, "conmon.pid") }
@@ -74,13 +79,22 @@ func (r *Runtime) pod(uid string) podPaths {
 
 // The names under run start with an underscore, so that they can't clash with the directory of a container.
 func (p podPaths) spec() string                 { return filepath.Join(p.bundles, "spec.json") }
-func (p podPaths) limitsLifted() string         { return filepath.Join(p.bundles, "unsettled") }
-func (p podPaths) throttled() string            { return filepath.Join(p.bundles, "throttled") }
+func (p podPaths) limitsLifted() string         { return p.marker("unsettled") }
+func (p podPaths) throttled() string            { return p.marker("throttled") }
 func (p podPaths) creating() string             { return filepath.Join(p.run, "_creating") }
 func (p podPaths) shm() string                  { return filepath.Join(p.run, "_shm") }
 func (p podPaths) namespaces() string           { return filepath.Join(p.run, "_ns") }
 func (p podPaths) namespace(kind string) string { return filepath.Join(p.namespaces(), kind) }
 func (p podPaths) memory(volume string) string  { return filepath.Join(p.run, "_volumes", volume) }
+
+// marker returns the path of a marker file beside the containers' bundles. Older releases look for it under its plain
+// name, so it gets an underscore only if a container has that name.
+func (p podPaths) marker(name string) string {
+	if info, err := os.Lstat(filepath.Join(p.bundles, name)); err == nil && info.IsDir() {
+		name = "_" + name
+	}
+	return filepath.Join(p.bundles, name)
+}
 
 // subPath returns where a container's subPath mount is staged. mount is the index of the volume mount.
 func (p podPaths) subPath(container, mount string) string {

@@ -10,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -187,28 +186,10 @@ func (r *Runtime) inside(uid, container string, f func(descriptors *os.File) err
 	if status.Pid == 0 {
 		return fmt.Errorf("%w: it is %s", ErrNotRunning, status.Phase)
 	}
-	namespace, err := os.Open(fmt.Sprintf("/proc/%d/ns/mnt", status.Pid))
-	if err != nil {
-		return err
-	}
-	defer namespace.Close()
 	descriptors, err := os.Open(descriptorsDir)
 	if err != nil {
 		return err
 	}
 	defer descriptors.Close()
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
-		err := unix.Unshare(unix.CLONE_FS)
-		if err == nil {
-			err = unix.Setns(int(namespace.Fd()), unix.CLONE_NEWNS)
-		}
-		if err != nil {
-			done <- fmt.Errorf("entering its mount namespace: %w", err)
-			return
-		}
-		done <- f(descriptors)
-	}()
-	return <-done
+	return inMountNamespace(status.Pid, func() error { return f(descriptors) })
 }

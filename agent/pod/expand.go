@@ -54,6 +54,19 @@ func (s Spec) environment(c *corev1.Container, image ImageConfig) (list []string
 	return env, values
 }
 
+// expandLiterals expands a probe's command as the kubelet does: with the values that the manifest spells out. A variable
+// that has a valueFrom is empty (ExpandContainerCommandOnlyStatic in kubernetes/kubernetes).
+func expandLiterals(command []string, env []corev1.EnvVar) (expanded []string) {
+	values := map[string]string{}
+	for _, v := range env {
+		values[v.Name] = v.Value
+	}
+	for _, word := range command {
+		expanded = append(expanded, expand(word, values))
+	}
+	return expanded
+}
+
 // variables is a list of NAME=value, in the order in which the names were first set.
 type variables []string
 

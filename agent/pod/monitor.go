@@ -31,6 +31,7 @@ func (r *Runtime) command(s Spec, container string) []string {
 		"--runtime-arg=--log-format", "--runtime-arg=json",
 		"--bundle", p.bundle, "--container-pidfile", p.pid(), "--conmon-pidfile", p.conmonPid(),
 		"--log-path", "k8s-file:"+p.log(), "--log-size-max", fmt.Sprint(maxLog), "--exit-dir", r.exits(), "--full-attach",
+		"--persist-dir", p.bundle,
 	)
 	for _, option := range r.cgroups.runtimeOptions() {
 		args = append(args, "--runtime-arg="+option)
@@ -43,7 +44,7 @@ func (r *Runtime) monitor(ctx context.Context, s Spec, container string) error {
 	p := r.container(s.UID, container)
 	args := r.command(s, container)
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = detached.Environ()
+	cmd.Env, cmd.Dir = detached.Environ(), p.bundle // conmon may write to its directory
 	cmd.SysProcAttr = &unix.SysProcAttr{Setsid: true}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("conmon: %w: %s", err, lastLine(string(out)))
@@ -87,14 +88,16 @@ func lastRuncError(log string) string {
 	return reason
 }
 
-func readPid(path string) (int, error) {
+func readPid(path string) (int, error) { return readNumber(path) }
+
+func readNumber(path string) (int, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
 		return 0, err
 	}
-	var pid int
-	_, err = fmt.Sscan(string(data), &pid)
-	return pid, err
+	var n int
+	_, err = fmt.Sscan(string(data), &n)
+	return n, err
 }
 
 // alive reports whether a process is running, or might be. A zombie is not alive.

@@ -71,6 +71,23 @@ func bindNamespaces(p podPaths, hostname string) error {
 	return nil
 }
 
+// inMountNamespace runs f in the mount namespace of a process.
+func inMountNamespace(pid int, f func() error) error {
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
+		err := unix.Unshare(unix.CLONE_FS)
+		if err == nil {
+			err = enter(fmt.Sprintf("/proc/%d/ns/mnt", pid), unix.CLONE_NEWNS)
+		}
+		if err == nil {
+			err = f()
+		}
+		done <- err
+	}()
+	return <-done
+}
+
 func removeNamespaces(p podPaths) error {
 	for _, kind := range sharedNamespaces() {
 		if err := unmount(p.namespace(kind)); err != nil {

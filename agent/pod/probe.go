@@ -56,13 +56,13 @@ func (m *Manifest) Probes(container string) Probes {
 		return Probes{}
 	}
 	return Probes{
-		Startup:   newProbe(c.StartupProbe, c.Ports),
-		Liveness:  newProbe(c.LivenessProbe, c.Ports),
-		Readiness: newProbe(c.ReadinessProbe, c.Ports),
+		Startup:   newProbe(c.StartupProbe, c),
+		Liveness:  newProbe(c.LivenessProbe, c),
+		Readiness: newProbe(c.ReadinessProbe, c),
 	}
 }
 
-func newProbe(requested *corev1.Probe, ports []corev1.ContainerPort) *Probe {
+func newProbe(requested *corev1.Probe, c *corev1.Container) *Probe {
 	if requested == nil {
 		return nil
 	}
@@ -79,14 +79,14 @@ func newProbe(requested *corev1.Probe, ports []corev1.ContainerPort) *Probe {
 	}
 	switch {
 	case requested.Exec != nil:
-		p.Exec = requested.Exec.Command
+		p.Exec = expandLiterals(requested.Exec.Command, c.Env)
 	case requested.TCPSocket != nil:
-		port, _ := portOf(requested.TCPSocket.Port, ports)
+		port, _ := portOf(requested.TCPSocket.Port, c.Ports)
 		p.TCP = &TCPProbe{Host: requested.TCPSocket.Host, Port: port}
 	case requested.HTTPGet != nil:
 		get := requested.HTTPGet
 		p.HTTP = &HTTPProbe{Scheme: "http", Host: get.Host, Path: "/"}
-		p.HTTP.Port, _ = portOf(get.Port, ports)
+		p.HTTP.Port, _ = portOf(get.Port, c.Ports)
 		if get.Scheme == corev1.URISchemeHTTPS {
 			p.HTTP.Scheme = "https"
 		}

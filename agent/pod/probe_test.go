@@ -26,3 +26,10 @@ func TestProbesWithKubernetesDefaults(t *testing.T) {
 	require.Equal(t, &HTTPProbe{Scheme: "http", Port: 80, Path: "/ok"}, m.Probes("redis").Liveness.HTTP)
 	require.Equal(t, &HTTPProbe{Scheme: "http", Port: 80, Path: "/"}, m.Probes("redis").Readiness.HTTP)
 }
+
+func TestExecProbeExpandsLiteralVariables(t *testing.T) {
+	m := parse(t, with("", `    env: [{name: USER, value: app}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
+    livenessProbe: {exec: {command: [check, "-U$(USER)", "-h$(IP)", "$(OTHER)", "$$(USER)"]}}
+`))
+	require.Equal(t, []string{"check", "-Uapp", "-h", "$(OTHER)", "$(USER)"}, m.Probes("redis").Liveness.Exec)
+}

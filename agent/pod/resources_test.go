@@ -56,3 +56,19 @@ func TestSwapIsLimitedWhereTheKernelCan(t *testing.T) {
 		require.Equal(t, test.want, limitsSwap(dir), test.file)
 	}
 }
+
+func TestOOMScoreByQualityOfService(t *testing.T) {
+	const other = "\n  - {name: other, image: redis}"
+	for resources, want := range map[string]int{
+		"{}":                              1000,
+		"{limits: {cpu: 1, memory: 1Gi}}": -899,
+		"{limits: {cpu: 1, memory: 1Gi}}" + other:                  750,
+		"{limits: {memory: 1Gi}}":                                  750,
+		"{limits: {cpu: 1, memory: 2Gi}, requests: {memory: 1Gi}}": 750,
+		"{requests: {cpu: 1}}":                                     999,
+		"{requests: {memory: 8Gi}}":                                3,
+	} {
+		m := parse(t, with("", "    resources: "+resources+"\n"))
+		require.Equal(t, want, m.oomScore(m.container("redis"), 4<<30), resources)
+	}
+}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
 )
 
@@ -89,8 +91,10 @@ func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 	if s.Hostname == "" {
 		s.Hostname = s.Manifest.Hostname()
 	}
-	if err := os.MkdirAll(r.pod(s.UID).bundles, 0o700); err != nil {
-		return err
+	for _, c := range s.Containers { // first, because the marker's name depends on them
+		if err := os.MkdirAll(r.container(s.UID, c.Name).bundle, 0o700); err != nil {
+			return err
+		}
 	}
 	if err := os.WriteFile(r.pod(s.UID).limitsLifted(), nil, 0o600); err != nil {
 		return err
@@ -125,6 +129,25 @@ func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, erro
 	return out, err == nil, err
 }
 
+// Finish completes the containers that CRIU has restored, before they resume. It calls OwnStreams, and sets their masks
+// and OOM scores. Finish is idempotent.
+func (r *Runtime) Finish(uid string) error {
+	s, err := r.spec(uid)
+	if err != nil {
+		return err
+	}
+	for _, c := range s.Containers {
+		pids, err := cgroup.Remaining(r.Freezer(uid, c.Name).Path())
+		if i := slices.IndexFunc(pids, isInit); i >= 0 {
+			err = errors.Join(maskDirectories(pids[i]), resetOOMScores(pids, s.oomScore(c.Name)))
+		}
+		if err != nil {
+			return fmt.Errorf("restoring pod %s: container %s: %w", s.Name, c.Name, err)
+		}
+	}
+	return r.OwnStreams(uid)
+}
+
 // Renew durably records the epoch that the pod on this node belongs to; see Spec.
 func (r *Runtime) Renew(uid string, epoch uint64) error {
 	s, err := r.spec(uid)
@@ -145,9 +168,13 @@ func (r *Runtime) Recall(uid string, record Record) error {
 	return nil
 }
 
-// writeHistory writes a container's start count and exit code to the files that normally hold them.
+// writeHistory writes a container's history to the files that normally hold it.
 func (p containerPaths) writeHistory(history ContainerRecord) error {
-	if err := writeJSON(p.starts(), history.Starts); err != nil {
+	err := errors.Join(
+		writeJSON(p.starts(), history.Starts), p.writeStartup(history.Starts, history.Startup),
+		setMarker(p.oom(), history.Ended && history.OOMKilled), setMarker(p.lastOOM(), !history.Ended && history.OOMKilled),
+	)
+	if err != nil {
 		return err
 	}
 	if !history.Ended {

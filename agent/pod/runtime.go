@@ -111,9 +111,12 @@ func (r *Runtime) Create(_ context.Context, s Spec) error {
 		s.Hostname = s.Manifest.Hostname()
 	}
 	p := r.pod(s.UID)
-	err := errors.Join(os.RemoveAll(p.limitsLifted()), os.RemoveAll(p.throttled()))
+	err := errors.Join(os.RemoveAll(p.limitsLifted()), os.RemoveAll(p.throttled()), s.checkStopSignals())
 	if err == nil {
 		err = r.create(s, true)
+	}
+	if err == nil {
+		err = r.adoptNamedVolumes(s)
 	}
 	if err == nil {
 		err = r.applyFSGroup(s)
@@ -245,7 +248,7 @@ func (r *Runtime) Reset(ctx context.Context, uid string) error {
 	}
 	for _, c := range s.Containers {
 		p := r.container(uid, c.Name)
-		if err := errors.Join(os.RemoveAll(p.exit), os.RemoveAll(p.starts())); err != nil {
+		if err := errors.Join(os.RemoveAll(p.exit), os.RemoveAll(p.starts()), os.RemoveAll(p.lastOOM())); err != nil {
 			return err
 		}
 	}
@@ -296,11 +299,14 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 	if err := r.discard(ctx, uid, container); err != nil {
 		return err
 	}
-	p := r.container(uid, container)
-	if err := os.Remove(p.exit); err != nil && !errors.Is(err, os.ErrNotExist) { // left by an earlier run
+	history := ContainerRecord{Starts: status.Starts + 1, OOMKilled: status.OOMKilled}
+	if s.Manifest.Probes(container).Startup != nil {
+		history.Startup = StartupPending
+	}
+	if err := r.container(uid, container).writeHistory(history); err != nil {
 		return err
 	}
-	if err := writeJSON(p.starts(), status.Starts+1); err != nil {
+	if err := r.prepareRoot(s, s.container(container)); err != nil {
 		return err
 	}
 	if err := r.prepareStart(s, s.container(container)); err != nil {
@@ -309,7 +315,7 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 	if err := r.monitor(ctx, s, container); err != nil {
 		return err
 	}
-	if err := r.setPodWeight(ctx, s); err != nil {
+	if err := errors.Join(r.finishCreated(s, s.container(container)), r.setPodWeight(ctx, s)); err != nil {
 		return errors.Join(err, r.discard(ctx, uid, container))
 	}
 	if err := r.run(ctx, "start", containerID(uid, container)); err != nil {
@@ -319,6 +325,15 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 		awaitProgram(ctx, status.Pid)
 	}
 	return nil
+}
+
+// finishCreated completes a container that runc has created, before its program runs.
+func (r *Runtime) finishCreated(s Spec, c Container) error {
+	pid, err := readPid(r.container(s.UID, c.Name).pid())
+	if err != nil {
+		return err
+	}
+	return errors.Join(os.Remove(filepath.Join(c.Root, devAlias)), maskDirectories(pid), setOOMScore(pid, s.oomScore(c.Name)))
 }
 
 // awaitProgram waits briefly for runc's init process to exec the container's program. Until then the process has host

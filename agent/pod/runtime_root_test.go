@@ -264,7 +264,7 @@ func TestPodOutlivesItsAgent(t *testing.T) {
 	}
 	score, err := os.ReadFile(fmt.Sprintf("/proc/%d/oom_score_adj", all[0].Containers[0].Pid))
 	require.NoError(t, err)
-	require.Equal(t, "0\n", string(score))
+	require.Equal(t, "1000\n", string(score))
 	require.NoError(t, r.Kill(limited(t), uid))
 	_, status := ended(t, r)
 	require.Equal(t, 137, status.ExitCode)

@@ -49,6 +49,9 @@ type ContainerStatus struct {
 	ExitCode int       // when Exited; 128 + n after signal n; -1 if the exit was not observed
 	Exited   time.Time // when Exited
 	Starts   int       // how many times it was started, on all nodes
+
+	Startup   string // StartupPending, StartupPassed or ""
+	OOMKilled bool   // its last exit was for lack of memory; it may have restarted since
 }
 
 // containerState is the part of runc's state.json that this package reads. It is the same from runc 1.0 to 1.3
@@ -113,6 +116,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	if data, err := os.ReadFile(p.starts()); err == nil {
 		_, _ = fmt.Sscan(string(data), &status.Starts) // a corrupt file counts as 0
 	}
+	status.Startup, status.OOMKilled = p.readStartup(status.Starts), exists(p.lastOOM())
 	state, err := r.state(p)
 	if err == nil {
 		start, ok, err := detached.StartTime(state.Pid)
@@ -137,6 +141,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 		if info, err := os.Stat(p.exit); err == nil {
 			status.Exited = info.ModTime()
 		}
+		status.OOMKilled = status.ExitCode != 0 && r.oomKilled(s.UID, name)
 	} else if monitor, _ := readPid(p.conmonPid()); state.Pid > 0 && isMonitor(monitor, containerID(s.UID, name)) {
 		status.Phase = Running // the monitor is about to write the exit code
 	} else if state.Pid > 0 {

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -106,7 +105,8 @@ func (s Spec) terminate(ctx context.Context, live []ContainerStatus, grace time.
 	limit, cancel := context.WithTimeout(ctx, grace)
 	defer cancel()
 	for _, c := range live {
-		if err := unix.Kill(c.Pid, s.container(c.Name).stopSignal()); err != nil && !errors.Is(err, unix.ESRCH) {
+		signal, _ := s.container(c.Name).stopSignal() // an older release may have accepted an unknown one
+		if err := unix.Kill(c.Pid, signal); err != nil && !errors.Is(err, unix.ESRCH) {
 			return err
 		}
 	}
@@ -126,21 +126,6 @@ func (s Spec) container(name string) Container {
 		}
 	}
 	return Container{}
-}
-
-// stopSignal returns the image's stop signal, or SIGTERM.
-func (c Container) stopSignal() unix.Signal {
-	name := strings.ToUpper(c.Image.StopSignal)
-	if n, err := strconv.Atoi(name); err == nil && n > 0 && n <= 64 {
-		return unix.Signal(n)
-	}
-	if !strings.HasPrefix(name, "SIG") {
-		name = "SIG" + name
-	}
-	if signal := unix.SignalNum(name); signal != 0 {
-		return signal
-	}
-	return unix.SIGTERM
 }
 
 // containerDirs lists the containers that may have something on this node. It does not use the spec, because a
@@ -275,6 +260,9 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 		}
 	}
 	r.states.forget(p.runcState())
+	if r.oomKilled(uid, container) {
+		_ = setMarker(p.oom(), true) // a full disk must not prevent a removal
+	}
 	if err := cgroup.At(r.cgroups.container(uid, container)).Remove(); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -38,14 +39,14 @@ func (m *Manifest) sysctls() map[string]string {
 // that fills the segment detaches, before the pod has attached again.
 const shmRmidForced = "kernel.shm_rmid_forced"
 
-// applySysctls sets the manifest's sysctls in the pod's namespaces, which each node creates anew. shmRmidForced is set
-// only once the restore is over.
+// applySysctls sets the default sysctls and the manifest's in the pod's namespaces, which each node creates anew.
+// shmRmidForced is set only once the restore is over.
 func (r *Runtime) applySysctls(s Spec, settled bool) error {
 	values := s.Manifest.sysctls()
 	if !settled {
 		delete(values, shmRmidForced)
 	}
-	if len(values) == 0 {
+	if len(values) == 0 && !exists(s.NetNS) { // Start reports that
 		return nil
 	}
 	done := make(chan error)
@@ -63,11 +64,25 @@ func setSysctls(values map[string]string, namespaces map[string]int) error {
 			return err
 		}
 	}
+	// As in containerd and Docker, every user may bind any port and ping. In a user namespace the kernel rejects groups
+	// that are not mapped.
+	if err := setSysctl("net.ipv4.ping_group_range", "0 2147483647"); err != nil && !errors.Is(err, unix.EINVAL) {
+		return err
+	}
+	if err := setSysctl("net.ipv4.ip_unprivileged_port_start", "0"); err != nil {
+		return err
+	}
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		path := filepath.Join("/proc/sys", strings.ReplaceAll(name, ".", "/"))
-		if err := os.WriteFile(path, []byte(values[name]), 0); err != nil {
-			return fmt.Errorf("setting sysctl %s to %q: %w", name, values[name], err)
+		if err := setSysctl(name, values[name]); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+func setSysctl(name, value string) error {
+	if err := os.WriteFile(filepath.Join("/proc/sys", strings.ReplaceAll(name, ".", "/")), []byte(value), 0); err != nil {
+		return fmt.Errorf("setting sysctl %s to %q: %w", name, value, err)
 	}
 	return nil
 }

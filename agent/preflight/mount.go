@@ -66,6 +66,9 @@ func (sc *scanner) checkMounts(c *container) {
 			sc.countMemory(c, m)
 			continue
 		}
+		if m.kind == "mqueue" {
+			sc.checkQueues(c, m)
+		}
 		const fix = "unmount it, or make it a volume of the pod"
 		switch {
 		case c.migrates(m):
@@ -79,6 +82,14 @@ func (sc *scanner) checkMounts(c *container) {
 		if m.master != "" && !c.any(func(o mount) bool { return o.shared == m.master }) && !c.migrates(m) {
 			sc.refuseContainer(c, "make the mount private (mount --make-private)", "it receives the host's mounts under %s", m.point)
 		}
+	}
+}
+
+// checkQueues refuses a POSIX message queue that still exists, even if no process has it open (criu/filesystems.c,
+// dump_empty_fs).
+func (sc *scanner) checkQueues(c *container, m mount) {
+	if queues, _ := os.ReadDir(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point)); len(queues) > 0 {
+		sc.refuseContainer(c, "use another kind of queue, or remove it from "+m.point, "it has the POSIX message queue /%s", queues[0].Name())
 	}
 }
 

@@ -33,6 +33,7 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 		s, ok := known.byInode[ino]
 		protocol := e.protocol()
 		sc.report.IPv6 = sc.report.IPv6 || strings.HasSuffix(protocol, "v6")
+		sc.checkOpenPorts(e.process, protocol, s.port)
 		if !sc.checkProtocol(e.process, protocol, ok) || !ok {
 			continue
 		}

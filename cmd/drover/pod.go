@@ -204,17 +204,23 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 	fmt.Fprintln(w)
 	var rows [][]string
 	for _, one := range p.Containers {
-		name, pid, code := one.Name, "", ""
+		name, pid, code, restarts := one.Name, "", "", fmt.Sprint(one.Restarts)
 		if one.Init {
 			name += " (init)"
 		}
 		if one.PID != 0 {
 			pid = fmt.Sprint(one.PID)
 		}
-		if one.State == "Exited" {
-			code = fmt.Sprint(one.ExitCode)
+		reason := ""
+		if one.ExitReason != "" {
+			reason = " (" + one.ExitReason + ")"
 		}
-		rows = append(rows, []string{name, one.State, code, fmt.Sprint(one.Restarts), pid, one.Image})
+		if one.State == "Exited" {
+			code = fmt.Sprint(one.ExitCode) + reason
+		} else {
+			restarts += reason
+		}
+		rows = append(rows, []string{name, one.State, code, restarts, pid, one.Image})
 	}
 	return ui.Table(w, []string{"CONTAINER", "STATE", "EXIT CODE", "RESTARTS", "PID", "IMAGE"}, rows)
 }

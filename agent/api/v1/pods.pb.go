@@ -531,7 +531,9 @@ type Container struct {
 	ExitCode int32  `protobuf:"varint,7,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`
 	Restarts int32  `protobuf:"varint,8,opt,name=restarts,proto3" json:"restarts,omitempty"`
 	// It runs, and its probes say that it can serve.
-	Ready         bool `protobuf:"varint,9,opt,name=ready,proto3" json:"ready,omitempty"`
+	Ready bool `protobuf:"varint,9,opt,name=ready,proto3" json:"ready,omitempty"`
+	// OOMKilled if its last exit was for lack of memory, also once it has restarted; otherwise empty.
+	ExitReason    string `protobuf:"bytes,10,opt,name=exit_reason,json=exitReason,proto3" json:"exit_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -627,6 +629,13 @@ func (x *Container) GetReady() bool {
 		return x.Ready
 	}
 	return false
+}
+
+func (x *Container) GetExitReason() string {
+	if x != nil {
+		return x.ExitReason
+	}
+	return ""
 }
 
 type RunRequest struct {
@@ -1345,7 +1354,7 @@ const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\b \x01(\tR\n" +
 	"checkpoint\x120\n" +
-	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xd8\x01\n" +
+	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xf9\x01\n" +
 	"\tContainer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04init\x18\x02 \x01(\bR\x04init\x12\x14\n" +
@@ -1355,7 +1364,10 @@ const file_pods_proto_rawDesc = "" +
 	"\x03pid\x18\x06 \x01(\x05R\x03pid\x12\x1b\n" +
 	"\texit_code\x18\a \x01(\x05R\bexitCode\x12\x1a\n" +
 	"\brestarts\x18\b \x01(\x05R\brestarts\x12\x14\n" +
-	"\x05ready\x18\t \x01(\bR\x05ready\"<\n" +
+	"\x05ready\x18\t \x01(\bR\x05ready\x12\x1f\n" +
+	"\vexit_reason\x18\n" +
+	" \x01(\tR\n" +
+	"exitReason\"<\n" +
 	"\n" +
 	"RunRequest\x12\x1a\n" +
 	"\bmanifest\x18\x01 \x01(\fR\bmanifest\x12\x12\n" +

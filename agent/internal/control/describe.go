@@ -84,6 +84,7 @@ func addressesOf(p state.Pod) (all []string) {
 func describeContainer(c state.Container, s pod.ContainerStatus) api.Container {
 	out := api.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1),
+		ExitReason: supervisor.ExitReason(s),
 	}
 	for _, d := range c.Layers {
 		out.Layers = append(out.Layers, string(d))

@@ -56,6 +56,7 @@ type Container struct {
 	Root        string // its root file system
 	Cgroup      Cgroup
 	External    map[string]string // mount points that are not dumped, with the names by which a restore finds their sources
+	Skipped     []string          // mount points that are not dumped either, because [Restorer.Finish] makes them again
 	Descriptors []string          // what stdin, stdout and stderr were opened on, in runc's notation
 }
 
@@ -68,7 +69,7 @@ type Cgroup interface {
 }
 
 // History records what a pod's containers have done so far. It moves with the pod and is stored in checkpoints, so its
-// JSON form must not change.
+// JSON form may only gain optional fields.
 type History struct {
 	Containers []ContainerHistory `json:"containers"`
 	// IPC names the container whose images hold the System V objects that all containers share.
@@ -83,7 +84,13 @@ type ContainerHistory struct {
 	Ended    bool      `json:"ended,omitempty"`
 	ExitCode int       `json:"exit_code,omitempty"` // if Ended
 	Exited   time.Time `json:"exited,omitzero"`     // if Ended
+
+	Startup   string `json:"startup,omitempty"`    // the state of its startup probe; older releases drop it
+	OOMKilled bool   `json:"oom_killed,omitempty"` // its last exit was for lack of memory
 }
+
+// StartupPassed is the value of [ContainerHistory.Startup] once the probe has passed.
+const StartupPassed = "passed"
 
 // The name of a [Dir] is one of these prefixes, followed by the name of the container or volume in the manifest.
 const (

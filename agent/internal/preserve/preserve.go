@@ -22,6 +22,7 @@ type rule struct {
 	what   string // completes "nginx (pid 7) has ..."
 	effect string // what the program sees if the state is lost, such as "they are lost"
 	refuse bool   // the move is refused instead of warned of
+	target bool   // only an older target loses it
 }
 
 // Set is the kinds that a node can keep. It is nil if the agent is too old to say.
@@ -123,7 +124,7 @@ func (r rule) fix(e End) string {
 func Unchecked(source string) string {
 	var what []string
 	for _, r := range rules() {
-		if !r.refuse { // an old source refuses those itself
+		if !r.refuse && !r.target { // an old source refuses the former itself
 			what = append(what, r.what)
 		}
 	}

@@ -22,7 +22,7 @@ import (
 const pollInterval = time.Second
 
 // Manager runs the probes of this node's containers. Probes stop while a pod moves, and start again with no failures counted
-// wherever it runs next. A move thus never causes a restart.
+// wherever it runs next; a startup probe that has passed does not. A move thus never causes a restart.
 type Manager struct {
 	Runtime *pod.Runtime
 	State   cluster.State
@@ -99,13 +99,13 @@ func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
 		}
 		want[id] = true
 		if now == nil {
-			m.startWorker(ctx, s, c.Name, run, p)
+			m.startWorker(ctx, s, c, run, p)
 		}
 	}
 }
 
 // startWorker starts to probe a container, unless its pod is locked.
-func (m *Manager) startWorker(ctx context.Context, s state.Pod, container, run string, p pod.Probes) {
+func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerStatus, run string, p pod.Probes) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.Owner.Busy(s.UID) {
@@ -116,15 +116,24 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, container, run s
 	if m.active == nil {
 		m.active = map[string]*target{}
 	}
-	m.active[host.RootID(s.UID, container)] = tgt
-	w := worker{manager: m, pod: s, container: container, preexisting: !m.scanned, log: m.Log.With("pod", s.Name, "container", container)}
-	w.probe = func(ctx context.Context, p *pod.Probe) error {
-		release, err := m.limiter.acquire(ctx, &tgt.inFlight, p)
+	m.active[host.RootID(s.UID, c.Name)] = tgt
+	w := worker{
+		manager: m, pod: s, container: c.Name, startup: c.Startup, preexisting: !m.scanned, log: m.Log.With("pod", s.Name, "container", c.Name),
+	}
+	w.probe = func(ctx context.Context, probe *pod.Probe) error {
+		release, err := m.limiter.acquire(ctx, &tgt.inFlight, probe)
 		if err != nil {
 			return err
 		}
 		defer release()
-		return w.probeOnce(ctx, p)
+		if err := w.probeOnce(ctx, probe); err != nil || probe != p.Startup {
+			return err
+		}
+		// Record it before the release, so that a checkpoint can't miss it.
+		if err := m.Runtime.PassStartup(s.UID, c.Name, c.Starts); err != nil {
+			w.log.Error("the startup probe may run again after a move or an agent restart", "err", err)
+		}
+		return nil
 	}
 	go func() {
 		defer close(tgt.done)

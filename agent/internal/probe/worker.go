@@ -19,17 +19,17 @@ type worker struct {
 	manager     *Manager
 	pod         state.Pod
 	container   string
-	preexisting bool // the container started before this agent
+	startup     string // the state of its startup probe when the worker began
+	preexisting bool   // the container started before this agent
 	log         *slog.Logger
 	probe       func(ctx context.Context, p *pod.Probe) error // runs the probe once
 }
 
-// run runs the startup probe, and then the readiness and liveness probes concurrently. It returns when all have ended.
+// run runs the startup probe unless it has passed, and then the readiness and liveness probes concurrently. It returns when
+// all have ended.
 func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
-	if p.Startup != nil {
-		if passed := w.awaitStartup(ctx, "startup", p.Startup); !passed {
-			return
-		}
+	if p.Startup != nil && w.startup == pod.StartupPending && !w.awaitStartup(ctx, p.Startup) {
+		return
 	}
 	ready(p.Readiness == nil)
 	var wg sync.WaitGroup
@@ -37,18 +37,22 @@ func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
 	if p.Readiness != nil {
 		wg.Go(func() { w.watch(ctx, p.Readiness, func(passed bool, _ error) bool { ready(passed); return true }) })
 	}
-	if p.Liveness != nil {
-		wg.Go(func() {
-			w.watch(ctx, p.Liveness, func(passed bool, why error) bool { return passed || !w.kill(ctx, "liveness", p.Liveness, why) })
-		})
+	if p.Liveness == nil {
+		return
 	}
+	if p.Startup != nil && w.startup == "" {
+		// An older agent started the container, and the probe may have passed long ago. So a failure proves nothing. But the
+		// container may also still be starting, so the liveness probe waits for a result.
+		w.watch(ctx, p.Startup, func(bool, error) bool { return false })
+	}
+	w.watch(ctx, p.Liveness, func(passed bool, why error) bool { return passed || !w.kill(ctx, "liveness", p.Liveness, why) })
 }
 
-// awaitStartup repeats a probe until it passes. If it fails, the container is killed.
-func (w worker) awaitStartup(ctx context.Context, kind string, p *pod.Probe) (passed bool) {
+// awaitStartup repeats the startup probe until it passes. If it fails, the container is killed.
+func (w worker) awaitStartup(ctx context.Context, p *pod.Probe) (passed bool) {
 	w.watch(ctx, p, func(ok bool, why error) bool {
 		passed = ok
-		return !ok && !w.kill(ctx, kind, p, why)
+		return !ok && !w.kill(ctx, "startup", p, why)
 	})
 	return passed
 }

@@ -147,7 +147,7 @@ func (s *Source) startContainer(ctx, watchCtx context.Context, images, work stri
 		return nil, err
 	}
 	options := criu.DumpOptions{
-		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External,
+		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External, Skipped: c.Skipped,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
 		Lazy: omit.private, LeaveLocked: omit.LockedPages, LeaveShared: omit.SharedPages, LeaveHuge: omit.HugePages, LeaveForked: omit.ForkedPages,
 		Apart: layout.Detach, Flags: s.Flags,

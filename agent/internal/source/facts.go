@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/preflight"
 	"github.com/drover-mesh/drover/state"
@@ -117,7 +118,13 @@ func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (
 			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),
 		})
 	}
-	return preflight.Scan(ctx, t)
+	found, err := preflight.Scan(ctx, t)
+	for _, one := range c.History.Containers {
+		if one.Live && one.Startup == driver.StartupPassed {
+			found.Uses = append(found.Uses, preserve.Use{Kind: preserve.PassedStartupProbe, Who: "container " + one.Name})
+		}
+	}
+	return found, err
 }
 
 func (s *Source) refusals(found preflight.Report) []migrate.Refusal {

@@ -77,7 +77,18 @@ func DescribeExit(c pod.ContainerStatus) string {
 	if c.Init {
 		kind = "init container"
 	}
+	if c.OOMKilled {
+		return fmt.Sprintf("%s %s ran out of memory (%s, exit code %d)", kind, c.Name, ExitReason(c), c.ExitCode)
+	}
 	return fmt.Sprintf("%s %s exited with code %d", kind, c.Name, c.ExitCode)
+}
+
+// ExitReason returns Kubernetes' word for why a container last exited, or "" if its exit code says it all.
+func ExitReason(c pod.ContainerStatus) string {
+	if c.OOMKilled {
+		return "OOMKilled"
+	}
+	return ""
 }
 
 // create sets up a pod's network, files and bundles. It starts nothing.
@@ -124,7 +135,7 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		if !su.backOffs.due(host.RootID(p.UID, c.Name), c.Exited, now) {
 			return false
 		}
-		su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode)
+		su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode, "reason", DescribeExit(c))
 		return true
 	})
 	if len(start) > 0 {

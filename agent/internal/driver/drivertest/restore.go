@@ -25,8 +25,8 @@ func (s *subject) dumpAndRemove() checkpoint {
 		dir := filepath.Join(images, c.Name)
 		require.NoError(s, os.Mkdir(dir, 0o700))
 		dump, err := criu.StartDump(s.Context(), criu.DumpOptions{
-			Pid: c.Pid, Root: c.Root, NetNS: l.NetNS, Freezer: c.Cgroup, External: c.External, Descriptors: c.Descriptors,
-			Images: dir, Work: s.TempDir(), Apart: l.Detach,
+			Pid: c.Pid, Root: c.Root, NetNS: l.NetNS, Freezer: c.Cgroup, External: c.External, Skipped: c.Skipped,
+			Descriptors: c.Descriptors, Images: dir, Work: s.TempDir(), Apart: l.Detach,
 		})
 		require.NoError(s, err)
 		nothing := func() error { return nil }

@@ -37,7 +37,8 @@ func (d *Driver) Layout(uid string) (driver.Layout, error) {
 	l := driver.Layout{NetNS: c.NetNS, IPC: c.IPC, Tmpfs: c.Memory, History: driver.History{IPC: c.Record.IPC}, SeesCgroups: c.Cgroups, Detach: c.Apart}
 	for _, one := range c.Containers {
 		l.Containers = append(l.Containers, driver.Container{
-			Name: one.Name, Pid: one.Pid, Root: one.Root, Cgroup: one.Freezer, External: one.External, Descriptors: one.Descriptors,
+			Name: one.Name, Pid: one.Pid, Root: one.Root, Cgroup: one.Freezer, External: one.External, Skipped: one.Masks,
+			Descriptors: one.Descriptors,
 		})
 	}
 	for _, one := range c.Record.Containers {

@@ -62,7 +62,7 @@ func (d *Driver) StageEarly(ctx context.Context, p state.Pod, netns string) (dri
 }
 
 // Finish implements [driver.Restorer].
-func (d *Driver) Finish(uid string) error { return d.runtime.OwnStreams(uid) }
+func (d *Driver) Finish(uid string) error { return d.runtime.Finish(uid) }
 
 // SetEpoch implements [driver.Restorer].
 func (d *Driver) SetEpoch(uid string, epoch uint64) error {
