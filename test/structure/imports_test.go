@@ -22,6 +22,7 @@ type importRule struct {
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/units"},
+	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
 	{dir: "state/quorum", module: []string{"state$"}, thirdParty: []string{"github.com/hashicorp/", "github.com/anishathalye/porcupine"}},
@@ -62,7 +63,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/units":
+	case local == "internal/units", local == "internal/inodes":
 		return true
 	case isLocal:
 		return local == own || !r.only && strings.HasPrefix(local, own+"/") || slices.ContainsFunc(r.module, func(m string) bool {

@@ -1,0 +1,81 @@
+//go:build root
+
+package inodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+)
+
+func copyFiles(_ context.Context, from, to string) error { return os.CopyFS(to, os.DirFS(from)) }
+
+func TestImageLifetime(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	file := filepath.Join(dir, "table")
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	require.NoError(t, os.WriteFile(file, []byte("rows"), 0o600))
+	t.Cleanup(func() { Unmount(dir) })
+	requireFile := func() {
+		t.Helper()
+		content, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.Equal(t, "rows", string(content))
+	}
+	layout, device := Layout{Inodes: minInodes, Root: 70001}, Device(dir)
+	requireLayout := func() {
+		t.Helper()
+		requireFile()
+		has, err := LayoutOf(dir)
+		require.NoError(t, err)
+		require.Equal(t, layout, has)
+	}
+
+	full := errors.New("the disk is full")
+	require.ErrorIs(t, Ensure(t.Context(), dir, layout, func(context.Context, string, string) error { return full }), full)
+	require.False(t, OnImage(dir))
+	requireFile()
+
+	require.NoError(t, Ensure(t.Context(), dir, layout, copyFiles))
+	requireLayout()
+	require.Equal(t, device, Device(dir))
+
+	require.NoError(t, Unmount(dir)) // as a reboot does
+	require.Error(t, os.MkdirAll(dir, 0o700), "an older agent must not start the pod with an empty volume")
+	require.NoError(t, Mount(dir))
+	requireLayout()
+	require.Equal(t, device, Device(dir))
+
+	layout = Layout{Inodes: 2 * minInodes, Root: minInodes + 1} // from a host with a larger disk
+	require.NoError(t, Ensure(t.Context(), dir, layout, copyFiles))
+	requireLayout()
+
+	held, err := os.Open(file)
+	require.NoError(t, err)
+	cached, last := filepath.Join(t.TempDir(), "cached"), Device(dir)
+	require.NoError(t, Extract(dir, cached))
+	image, err := os.Open(cached)
+	require.NoError(t, err)
+	require.ErrorIs(t, lock(image), unix.EWOULDBLOCK, "it must not be mounted twice")
+	require.NoError(t, errors.Join(image.Close(), held.Close()))
+	require.NoError(t, Install(dir, cached))
+	requireLayout()
+
+	require.NoError(t, Remove(dir))
+	require.NoFileExists(t, file)
+	require.Eventually(t, func() bool { // udev may have them open for a moment
+		Sweep()
+		for _, device := range []uint64{device, last} {
+			if _, err := os.Stat(fmt.Sprint("/sys/block/loop", unix.Minor(device))); err == nil {
+				return false
+			}
+		}
+		return true
+	}, releaseTimeout, releaseTimeout/1000)
+}
