@@ -57,6 +57,10 @@ func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 		return err
 	}
 	a.placer, a.upper, a.in = newPlacer(t, true), upper, frames
+	if a.numbers, err = openNumbers(t); err != nil {
+		return err
+	}
+	defer a.numbers.close()
 	if err := a.begin(); err != nil {
 		return err
 	}
@@ -73,6 +77,9 @@ func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 		if err := a.step(); err != nil {
 			return err
 		}
+	}
+	if err := a.renumberAll(ctx, upper); err != nil {
+		return err
 	}
 	if err := a.finish(); err != nil {
 		return err

@@ -56,7 +56,7 @@ func (p *packer) shipContent(e *entry, r record) error {
 	now.followed = r.born != 0 && time.Since(time.Unix(0, r.born)) > tick // an open file's inode number can't be reused
 	e.keep = keep
 	p.due = e
-	if !keep || now.entry != had.entry {
+	if !keep || now.entry != had.entry || p.hints.KeepInodes { // the sum does not cover the inode number
 		if err := p.begin(); err != nil {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 
 // Copy replaces the content of an upper with a copy of another directory. The upper must not be mounted, nor the source change
 // meanwhile. Holes are preserved, and blocks are shared where the file system supports it, as XFS and Btrfs do. Copy does not
-// sync to disk: see SyncFS.
+// sync to disk: see SyncFS. On an image of package inodes, files get the inode numbers that [Apply] noted, or else their own.
 func Copy(ctx context.Context, from, to string) error {
 	upper, err := filepath.EvalSymlinks(to)
 	if err == nil {
@@ -44,6 +44,10 @@ func copyTree(ctx context.Context, from, upper string) error {
 		return err
 	}
 	c := copier{from: source, to: newPlacer(target, true), names: make(map[uint64]string)}
+	if c.to.numbers, err = openNumbers(target); err != nil {
+		return err
+	}
+	defer c.to.numbers.close()
 	for _, name := range all.order {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -51,6 +55,9 @@ func copyTree(ctx context.Context, from, upper string) error {
 		if err := c.file(ctx, name, all.files[name]); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
+	}
+	if err := c.to.renumberAll(ctx, upper); err != nil {
+		return err
 	}
 	return c.to.finish()
 }
@@ -72,6 +79,9 @@ func (c *copier) file(ctx context.Context, name string, r record) error {
 	e := &entry{path: name, rdev: r.rdev}
 	if err := c.from.complete(e, r); err != nil {
 		return err
+	}
+	if c.to.numbers != nil && !e.isDevice() {
+		e.ino = c.from.notedInode(name, r)
 	}
 	return c.to.place(e, func(to *os.File) error {
 		from, err := c.from.openRecorded(name, r)

@@ -12,10 +12,12 @@ type entry struct {
 	uid    uint32
 	gid    uint32
 	rdev   uint64
+	ino    uint64 // the inode number that programs know it by; 0 if it need not be kept
 	size   int64
 	mtime  unix.Timespec
 	xattrs []xattr
 }
 
-func (e *entry) kind() uint32 { return e.mode & unix.S_IFMT }
-func (e *entry) isDir() bool  { return !e.hard && e.kind() == unix.S_IFDIR }
+func (e *entry) kind() uint32   { return e.mode & unix.S_IFMT }
+func (e *entry) isDevice() bool { return e.kind() == unix.S_IFCHR || e.kind() == unix.S_IFBLK }
+func (e *entry) isDir() bool    { return !e.hard && e.kind() == unix.S_IFDIR }

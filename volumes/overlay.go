@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -169,9 +170,15 @@ func (s *Store) mount(root Root, lowers []state.Digest) error {
 // (Documentation/filesystems/overlayfs.rst). They turn off the index of file handles, layer-dependent inode numbers,
 // metadata-only copy-up and directory redirects.
 func overlayOptions(root Root, lowers []string) (string, error) {
+	// An upper on an image is on another file system than the layers. Without xino, files and directories would then report
+	// different devices, and directories would get temporary inode numbers. Files of the upper keep their own with it.
+	xino := "off"
+	if inodes.OnImage(root.Upper) {
+		xino = "on"
+	}
 	options := "lowerdir=" + strings.Join(lowers, ":") +
 		",upperdir=" + escapeOption(root.Upper) + ",workdir=" + escapeOption(root.Work) +
-		",index=off,xino=off,metacopy=off,redirect_dir=nofollow"
+		",index=off,xino=" + xino + ",metacopy=off,redirect_dir=nofollow"
 	if len(options) >= os.Getpagesize() { // mount(2) takes one page
 		return "", fmt.Errorf("%w: the kernel takes no more names of layers than fit into %d bytes", ErrTooLarge, os.Getpagesize())
 	}
@@ -250,6 +257,9 @@ func (s *Store) Unmount(uid string) error {
 			if err != nil {
 				return fmt.Errorf("unmounting %s: %w", root.Path, err)
 			}
+		}
+		if inodes.OnImage(root.Work) { // what overlayfs has left there takes inode numbers that the pod's files may need
+			return removeTree(filepath.Join(root.Work, "work"))
 		}
 		return nil
 	})

@@ -68,7 +68,7 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 		now.has = newContents()
 	}
 	p := &packer{
-		tree: t, ctx: ctx, hints: hints, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool),
+		tree: t, upper: upper, ctx: ctx, hints: hints, out: frames, since: since, now: now, has: now.has, names: make(map[uint64]string), kept: make(map[string]bool),
 		ahead: readAhead{opened: make(map[string]*os.File)}, chunks: chunks{has: now.has},
 	}
 	p.stats.Scanned = len(now.files)
@@ -83,6 +83,7 @@ func packScanned(ctx context.Context, w io.Writer, upper string, since, now Mani
 
 type packer struct {
 	*tree
+	upper  string
 	ctx    context.Context
 	out    *frameWriter
 	hints  Hints
@@ -272,7 +273,7 @@ func (p *packer) shipEntry(e *entry, r record) error {
 	had, ok := p.has.files[e.path]
 	p.has.files[e.path] = now
 	old := p.since.files[e.path]
-	if ok && had.entry == now.entry && !r.linked() && !old.linked() {
+	if ok && had.entry == now.entry && !r.linked() && !old.linked() && !p.hints.KeepInodes {
 		return nil
 	}
 	return p.entry(e)
@@ -291,6 +292,9 @@ func (p *packer) shipLink(name, first string) error {
 
 func (p *packer) entry(e *entry) error {
 	p.stats.Shipped++
+	if p.hints.KeepInodes && !e.hard {
+		e.ino = p.shownInode(e)
+	}
 	return p.out.frame(frameEntry, e.encode(nil))
 }
 

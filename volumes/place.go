@@ -17,7 +17,8 @@ type placer struct {
 	*tree
 	fromUpper bool // an upper may have overlayfs's attribute for opaque directories
 	dirs      map[string]*dirState
-	dirBytes  int64 // total length of the names in dirs
+	dirBytes  int64    // total length of the names in dirs
+	numbers   *numbers // nil unless the tree is on an image
 }
 
 // maxDirBytes limits the total length of the directory names held until finish, which allows about two million. A single entry
@@ -52,6 +53,13 @@ func (p *placer) place(e *entry, write func(*os.File) error) error {
 			return err
 		}
 	}
+	if err := p.put(e, write); err != nil || e.ino == 0 || e.hard {
+		return err
+	}
+	return p.noteInode(e)
+}
+
+func (p *placer) put(e *entry, write func(*os.File) error) error {
 	if e.isDir() {
 		return p.placeDir(e)
 	}
@@ -79,7 +87,7 @@ func (p *placer) place(e *entry, write func(*os.File) error) error {
 	if e.hard {
 		return p.link(e, parent, base)
 	}
-	if err := create(e, parent, base, write); err != nil {
+	if err := p.numbers.create(e, parent, base, write); err != nil {
 		return fmt.Errorf("making %s: %w", e.path, err)
 	}
 	if err := setMetadata(procPath(parent, base), e, false); err != nil {
@@ -164,7 +172,7 @@ func (p *placer) placeDir(e *entry) error {
 	if err != nil {
 		return err
 	}
-	existed, err := makeDir(parent, base)
+	existed, err := p.numbers.makeDir(e, parent, base)
 	if err != nil {
 		return fmt.Errorf("making directory %s: %w", e.path, err)
 	}

@@ -171,7 +171,8 @@ func minSpace(kind byte, size int) int64 {
 	return name
 }
 
-// encode appends the entry: numbers as varints, strings with their length before them.
+// encode appends the entry: numbers as varints, strings with their length before them. Only devices have a device number, so
+// other files carry their inode number in its place. Older receivers ignore it there.
 func (e *entry) encode(b []byte) []byte {
 	var how uint64
 	switch {
@@ -180,7 +181,11 @@ func (e *entry) encode(b []byte) []byte {
 	case e.keep:
 		how = 2
 	}
-	for _, n := range []uint64{uint64(e.mode), how, uint64(e.uid), uint64(e.gid), e.rdev, uint64(e.size), uint64(e.mtime.Nsec)} { //nolint:unconvert // int32 on some architectures
+	number := e.ino
+	if e.isDevice() {
+		number = e.rdev
+	}
+	for _, n := range []uint64{uint64(e.mode), how, uint64(e.uid), uint64(e.gid), number, uint64(e.size), uint64(e.mtime.Nsec)} { //nolint:unconvert // int32 on some architectures
 		b = binary.AppendUvarint(b, n)
 	}
 	b = binary.AppendVarint(b, int64(e.mtime.Sec)) //nolint:unconvert // as above
@@ -202,6 +207,9 @@ func decodeEntry(b []byte) (*entry, error) {
 	how := d.uint()
 	e.hard, e.keep = how == 1, how == 2
 	e.uid, e.gid, e.rdev = d.uint32(), d.uint32(), d.uint()
+	if !e.isDevice() {
+		e.ino, e.rdev = e.rdev, 0
+	}
 	e.size = int64(d.uint())
 	nsec := d.uint()
 	e.mtime = unix.Timespec{Sec: d.int(), Nsec: int64(nsec)}

@@ -31,6 +31,9 @@ type Hints struct {
 	// NoCopies sends chunks even if the receiver has them in other files. It is for receivers that don't support copy frames,
 	// and for rounds whose duration must not depend on how much the receiver has.
 	NoCopies bool
+	// KeepInodes sends the inode number of each file that is compared. To set it after the first round, make that round compare
+	// all files: see [Manifest.Doubt].
+	KeepInodes bool
 }
 
 // A Watch packs a directory in time proportional to the number of changed files, not of all files. It learns which files
