@@ -41,11 +41,21 @@ func LeftFile(mount string, inode int) string {
 // Call it when all containers that share them are dumped but CRIU has not detached yet, because CRIU's temporary links
 // to some files exist only then.
 func PackTmpfs(images string, dirs map[string]string, leave func(fs.FileInfo) bool) error {
+	return PackTmpfsWithInodes(images, dirs, leave, func(string) (uint64, error) { return 0, nil })
+}
+
+// PackTmpfsWithInodes is [PackTmpfs] for files that must keep their inode numbers. highest returns the highest such number
+// for a name in dirs, at most [MaxTmpfsInode]. [UnpackTmpfs] copies those files even if their content was left out.
+func PackTmpfsWithInodes(images string, dirs map[string]string, leave func(fs.FileInfo) bool, highest func(name string) (uint64, error)) error {
 	for mount, dir := range dirs {
 		if untouched(dir) {
 			continue
 		}
-		if err := pack(filepath.Join(images, tmpfsImage(mount)), dir, leave); err != nil {
+		keep, err := highest(mount)
+		if err == nil {
+			err = pack(filepath.Join(images, tmpfsImage(mount)), dir, leave, keep)
+		}
+		if err != nil {
 			return fmt.Errorf("dumping %s: %w", mount, err)
 		}
 	}
@@ -65,10 +75,11 @@ type packer struct {
 	*tar.Writer
 	root  *os.Root
 	leave func(fs.FileInfo) bool
+	keep  uint64            // see keepRecord
 	names map[uint64]string // first name of each hard-linked file, by inode; a semaphore has several while it is dumped
 }
 
-func pack(image, dir string, leave func(fs.FileInfo) bool) error {
+func pack(image, dir string, leave func(fs.FileInfo) bool, keep uint64) error {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -80,7 +91,7 @@ func pack(image, dir string, leave func(fs.FileInfo) bool) error {
 	}
 	defer f.Close()
 	buffered := bufio.NewWriterSize(f, 1<<18)
-	p := packer{Writer: tar.NewWriter(buffered), root: root, leave: leave, names: map[uint64]string{}}
+	p := packer{Writer: tar.NewWriter(buffered), root: root, leave: leave, keep: keep, names: map[uint64]string{}}
 	return errors.Join(fs.WalkDir(root.FS(), ".", p.entry), p.Close(), buffered.Flush())
 }
 
@@ -115,8 +126,12 @@ func (p packer) entry(path string, entry fs.DirEntry, err error) error {
 	if st.Nlink > 1 && !info.IsDir() {
 		p.names[st.Ino] = path
 	}
+	header.PAXRecords = map[string]string{numberRecord: fmt.Sprint(st.Ino)}
+	if path == "." {
+		header.PAXRecords[keepRecord] = fmt.Sprint(p.keep)
+	}
 	if p.leave != nil && info.Mode().IsRegular() && p.leave(info) {
-		header.PAXRecords = map[string]string{inodeRecord: fmt.Sprint(st.Ino), lengthRecord: fmt.Sprint(header.Size)}
+		header.PAXRecords[inodeRecord], header.PAXRecords[lengthRecord] = fmt.Sprint(st.Ino), fmt.Sprint(header.Size)
 		header.Size = 0
 	}
 	if err := p.WriteHeader(header); err != nil || !info.Mode().IsRegular() {
@@ -153,17 +168,21 @@ func UnpackTmpfs(images string, dirs map[string]string, shared string) error {
 // unpack does not trust the image: an entry whose path leaves dir, by .. or a link, is an error.
 //
 // left returns the path of content that was left out.
-func unpack(image io.Reader, dir string, left func(inode int) string) error {
+func unpack(image io.ReadSeeker, dir string, left func(inode int) string) error {
+	if err := clearFiles(dir); err != nil {
+		return err
+	}
+	drafts, err := reserveInodes(image, dir)
+	if err != nil {
+		return err
+	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if err := clearFiles(root); err != nil {
-		return err
-	}
 	r := tar.NewReader(bufio.NewReaderSize(image, 1<<18))
-	for {
+	for index := 0; ; index++ {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -171,23 +190,47 @@ func unpack(image io.Reader, dir string, left func(inode int) string) error {
 		if err != nil {
 			return err
 		}
-		if err := unpackEntry(root, h, r, left); err != nil {
+		drafted, err := useDraft(root, drafts[index], filepath.Clean(h.Name))
+		if err == nil {
+			err = unpackEntry(root, h, r, left, drafted)
+		}
+		if err != nil {
 			return fmt.Errorf("%s: %w", h.Name, err)
 		}
 	}
 }
 
+// useDraft gives an entry the file that [reserveInodes] has made for it, if any, unless its name is taken.
+func useDraft(root *os.Root, draft, name string) (used bool, err error) {
+	if draft == "" {
+		return false, nil
+	}
+	if _, err := root.Lstat(name); err == nil {
+		return false, root.Remove(draft)
+	}
+	return true, root.Rename(draft, name)
+}
+
 // clearFiles removes what an earlier attempt left. Directories stay, because a container may have one of them mounted.
-func clearFiles(root *os.Root) error {
+func clearFiles(dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
 	return fs.WalkDir(root.FS(), ".", func(path string, entry fs.DirEntry, err error) error {
-		if err != nil || entry.IsDir() {
+		if err != nil || entry.IsDir() && !strings.HasPrefix(path, draftPrefix) {
 			return err
 		}
-		return root.Remove(path)
+		if err := root.Remove(path); err != nil || !entry.IsDir() {
+			return err
+		}
+		return fs.SkipDir
 	})
 }
 
-func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int) string) error {
+// unpackEntry creates a file, or only fills it if it is drafted.
+func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int) string, drafted bool) error {
 	name := filepath.Clean(h.Name)
 	mode := h.FileInfo().Mode()
 	var err error
@@ -200,13 +243,16 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 			}
 		}
 	case tar.TypeSymlink:
-		if err := root.Symlink(h.Linkname, name); err != nil {
+		if err := root.Symlink(h.Linkname, name); err != nil && !drafted {
 			return err
 		}
 		return root.Lchown(name, h.Uid, h.Gid)
 	case tar.TypeLink:
 		return root.Link(h.Linkname, name)
 	case tar.TypeFifo:
+		if drafted {
+			break
+		}
 		var parent *os.File
 		if parent, err = root.Open(filepath.Dir(name)); err == nil {
 			err = unix.Mkfifoat(int(parent.Fd()), filepath.Base(name), 0o600)
@@ -214,11 +260,11 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		}
 	case tar.TypeReg:
 		if h.PAXRecords[inodeRecord] != "" {
-			err = takeFile(root, name, h, left)
+			err = takeFile(root, name, h, left, drafted)
 			break
 		}
 		var f *os.File
-		if f, err = root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err == nil {
+		if f, err = openNew(root, name, drafted); err == nil {
 			err = errors.Join(writeSparse(f, content, h.Size), f.Close())
 		}
 	default:
@@ -234,6 +280,13 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		return err
 	}
 	return root.Chtimes(name, h.ModTime, h.ModTime)
+}
+
+func openNew(root *os.Root, name string, drafted bool) (*os.File, error) {
+	if drafted {
+		return root.OpenFile(name, os.O_WRONLY, 0)
+	}
+	return root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 }
 
 // writeSparse writes size bytes and skips pages of zeros, because a sparse file may be larger than its tmpfs.
@@ -252,9 +305,9 @@ func writeSparse(f *os.File, content io.Reader, size int64) error {
 	return f.Truncate(size)
 }
 
-// takeFile links a file whose content was left out to its name. It is usually on the same tmpfs; otherwise it is
-// copied.
-func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) error {
+// takeFile links a file whose content was left out to its name. It is usually on the same tmpfs; otherwise, or if the
+// name is drafted, it is copied.
+func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string, drafted bool) error {
 	inode, err := strconv.Atoi(h.PAXRecords[inodeRecord])
 	if err != nil {
 		return err
@@ -269,8 +322,8 @@ func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) 
 	}
 	defer parent.Close()
 	err = unix.Linkat(unix.AT_FDCWD, left(inode), int(parent.Fd()), filepath.Base(name), unix.AT_SYMLINK_FOLLOW)
-	if errors.Is(err, unix.EXDEV) || errors.Is(err, unix.ENOENT) && exists(left(inode)) { // ENOENT: a memfd can't be linked
-		err = copyFile(root, name, left(inode))
+	if drafted || errors.Is(err, unix.EXDEV) || errors.Is(err, unix.ENOENT) && exists(left(inode)) { // ENOENT: a memfd can't be linked
+		err = copyFile(root, name, left(inode), drafted)
 	}
 	if err != nil {
 		return fmt.Errorf("taking its content from the received pages: %w", err)
@@ -283,13 +336,13 @@ func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string) 
 }
 
 // copyFile copies a file and preserves its holes.
-func copyFile(root *os.Root, name, from string) error {
+func copyFile(root *os.Root, name, from string, drafted bool) error {
 	in, err := os.Open(from)
 	if err != nil {
 		return err
 	}
 	defer in.Close()
-	out, err := root.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
+	out, err := openNew(root, name, drafted)
 	if err != nil {
 		return err
 	}

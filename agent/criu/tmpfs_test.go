@@ -86,7 +86,7 @@ func TestTmpfsEntriesStayInside(t *testing.T) {
 				require.NoError(t, w.WriteHeader(&h))
 			}
 			require.NoError(t, w.Close())
-			require.Error(t, unpack(&image, t.TempDir(), nil))
+			require.Error(t, unpack(bytes.NewReader(image.Bytes()), t.TempDir(), nil))
 			left, err := os.ReadDir(outside)
 			require.NoError(t, err)
 			require.Empty(t, left)
