@@ -26,6 +26,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -109,6 +110,10 @@ func (a *agent) makeDirs() error {
 	if err := paging.MountTmpfs(a.config.RunDir, a.config.PageStore.Dir); err != nil {
 		a.log.Warn("could not give the page store its own tmpfs; large pods may have to move here in stop-copy mode", "err", err)
 	}
+	if err := inodes.Usable(); err != nil {
+		a.log.Warn("files of pods can't keep their inode numbers on this node; open SQLite databases become read-only when they move here", "err", err)
+	}
+	inodes.Sweep()
 	return migrate.MakeJournals(a.node.StatePath(node.JournalsDir))
 }
 

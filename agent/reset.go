@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/volumes"
 )
 
@@ -51,6 +52,7 @@ func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 		}
 		errs = append(errs, clearOut(dir))
 	}
+	inodes.Sweep()
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("resetting the host: %w", err)
 	}

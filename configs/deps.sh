@@ -96,7 +96,7 @@ mmdebstrap mmdebstrap   it builds the root file systems of the demo and the test
 ip        iproute2      the tests inspect the network with it
 nft       nftables      CRIU locks the network with its library; the tests inspect its tables
 git       git           the build reads its version from it
-mkfs.ext4 e2fsprogs     it formats the disks of the lab and the tests
+mkfs.ext4 e2fsprogs     it formats the images that keep inode numbers, and the disks of the lab
 mkfs.xfs  xfsprogs      the tests need a file system with reflinks
 iptables-nft iptables   the tests of doctor write firewall rules as Docker does
 gcc       gcc           the race detector of go test needs a C compiler

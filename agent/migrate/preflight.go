@@ -21,6 +21,8 @@ type Facts struct {
 	NotKept []string `json:"not_kept,omitempty"`
 	// Uses is the state that only some nodes can keep. Older releases don't report it.
 	Uses []preserve.Use `json:"uses,omitempty"`
+	// Numbered has the directories that keep their inode numbers, by name. The value is the device number to keep, or 0.
+	Numbered map[string]uint64 `json:"numbered,omitempty"`
 
 	Processes   int   `json:"processes"`
 	Descriptors int   `json:"descriptors"`

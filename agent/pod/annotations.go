@@ -22,6 +22,10 @@ const (
 	familyKey     = keyPrefix + "ip-family"       // restricts the pod to one of the mesh's address families
 )
 
+// fileIdentityKey says whether files keep their inode and device numbers. It is outside keyPrefix, where older agents would
+// reject it, and with it the pod.
+const fileIdentityKey = "storage." + keyPrefix + "file-identity"
+
 // maxBudget is the largest downtime budget that makes sense.
 const maxBudget = time.Hour
 
@@ -41,10 +45,11 @@ func annotationChecks() map[string]func(value string) string {
 			}
 			return ""
 		},
-		outputKey:     checkOneOf("true", "false"),
-		familyKey:     checkOneOf(string(state.IPv4), string(state.IPv6)),
-		modeKey:       checkOneOf("stop-copy", "pre-copy", "post-copy", "hybrid"),
-		divergenceKey: checkOneOf("throttle", "freeze", "hybrid", "fail"),
+		outputKey:       checkOneOf("true", "false"),
+		familyKey:       checkOneOf(string(state.IPv4), string(state.IPv6)),
+		fileIdentityKey: checkOneOf("keep", "off"),
+		modeKey:         checkOneOf("stop-copy", "pre-copy", "post-copy", "hybrid"),
+		divergenceKey:   checkOneOf("throttle", "freeze", "hybrid", "fail"),
 		budgetKey: func(value string) string {
 			if d, err := time.ParseDuration(value); err != nil || d <= 0 || d > maxBudget {
 				return fmt.Sprintf("%q is not a positive duration of at most an hour, such as 100ms or 2s", value)
@@ -74,6 +79,9 @@ func (m *Manifest) Moving() Moving {
 	budget, _ := time.ParseDuration(m.pod.Annotations[budgetKey]) // absent, or already validated
 	return Moving{Mode: m.pod.Annotations[modeKey], OnDivergence: m.pod.Annotations[divergenceKey], Budget: budget}
 }
+
+// FileIdentity returns "keep", "off", or "" if the annotations leave the choice to drover.
+func (m *Manifest) FileIdentity() string { return m.pod.Annotations[fileIdentityKey] }
 
 // IPFamily returns the address family that the annotations restrict the pod to, or "".
 func (m *Manifest) IPFamily() state.IPFamily { return state.IPFamily(m.pod.Annotations[familyKey]) }
@@ -135,5 +143,5 @@ func (e *ManifestError) validateAnnotations(m *Manifest) {
 
 func reservedKeys(all map[string]string) []string {
 	keys := slices.Sorted(maps.Keys(all))
-	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, keyPrefix) })
+	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, keyPrefix) && key != fileIdentityKey })
 }

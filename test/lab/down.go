@@ -12,6 +12,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/inodes"
 )
 
 // downTimeout bounds a clean-up whose caller has run out of time already.
@@ -81,6 +83,7 @@ func destroy(ctx context.Context, name string, children []*exec.Cmd) error {
 	if err := awaitLoops(ctx, dir); err != nil {
 		return fmt.Errorf("removing lab %q: %w", name, err)
 	}
+	inodes.Sweep()
 	if err := os.RemoveAll(dir); err != nil {
 		return fmt.Errorf("removing lab %q: %w", name, err)
 	}

@@ -29,6 +29,7 @@ import (
 type podDriver interface {
 	driver.Inventory
 	driver.Checker
+	driver.Files
 }
 
 // Checker checks whether this node can take a pod.
@@ -80,6 +81,9 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 		out.unpatched(f, node.ReadMemory().Total)
 	}
 	out.limits(f)
+	if err := ck.checkIdentity(out, p, f); err != nil {
+		return out.offer, err
+	}
 	if !features.PagemapScan && p.Source != p.Target { // a pod that is restored from a local checkpoint may have no other node
 		out.reserved(f)
 	}

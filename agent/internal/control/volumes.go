@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -44,6 +45,9 @@ func (h *Volumes) ListVolumes(ctx context.Context) ([]api.Volume, error) {
 // LookAtVolume implements [api.Backend].
 func (h *Volumes) LookAtVolume(_ context.Context, name string) (c api.VolumeCopy, err error) {
 	dir := h.Node.VolumeDir(name)
+	if err := inodes.Mount(dir); err != nil {
+		return c, err
+	}
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		if dir, c.KeptSince, err = h.Cache.Volume(name); err != nil || dir == "" {
 			return c, err
@@ -84,5 +88,5 @@ func (h *Volumes) RemoveVolume(ctx context.Context, name string) error {
 	if err := h.Proposer.Commit(ctx, what, state.DeleteVolume{Name: name, Node: h.Node.Name}); err != nil {
 		return err
 	}
-	return disk.RemoveTree(h.Node.StatePath(node.NamedVolumes, name))
+	return disk.RemoveVolume(h.Node.VolumeDir(name))
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/volumes"
 )
 
@@ -34,12 +35,14 @@ func ReplaceTree(ctx context.Context, dst, src string) error {
 	if _, err := os.Lstat(src); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err := RemoveTree(dst); err != nil {
-		return err
-	}
-	err := os.Rename(src, dst)
-	if !errors.Is(err, unix.EXDEV) && !errors.Is(err, fs.ErrExist) { // dst still exists if it is a mount point
-		return err
+	if !inodes.OnImage(dst) { // there the directory itself must keep its inode number
+		if err := RemoveTree(dst); err != nil {
+			return err
+		}
+		err := os.Rename(src, dst)
+		if !errors.Is(err, unix.EXDEV) && !errors.Is(err, fs.ErrExist) { // dst still exists if it is a mount point
+			return err
+		}
 	}
 	if err := os.MkdirAll(dst, 0o700); err != nil {
 		return err
@@ -56,6 +59,14 @@ func RemoveTree(dir string) error {
 		return err
 	}
 	return nil
+}
+
+// RemoveVolume removes the data directory of a volume, and the directory that holds it and its image.
+func RemoveVolume(data string) error {
+	if err := inodes.Unmount(data); err != nil {
+		return err
+	}
+	return RemoveTree(filepath.Dir(data))
 }
 
 // ghostFile matches the temporary name that CRIU gives a deleted but open file during a restore (criu/files-reg.c).

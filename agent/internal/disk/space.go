@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/inodes"
 )
 
 // Reserve is how many bytes must stay free after an incoming pod's data is stored.
@@ -44,11 +46,11 @@ type FileSystem struct {
 	Device uint64
 }
 
-// Of returns the file system that holds dir, or would hold it if it were created.
+// Of returns the file system that holds dir, or would hold it if it were created. For an image it returns the one under it.
 func Of(dir string) (FileSystem, error) {
 	var st unix.Stat_t
 	err := unix.Stat(dir, &st)
-	if errors.Is(err, fs.ErrNotExist) && dir != filepath.Dir(dir) {
+	if (errors.Is(err, fs.ErrNotExist) || err == nil && inodes.IsImage(st.Dev)) && dir != filepath.Dir(dir) {
 		return Of(filepath.Dir(dir))
 	}
 	if err != nil {

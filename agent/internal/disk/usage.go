@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/inodes"
 )
 
 // Usage returns the bytes that a directory tree occupies, and the number of files of any type in it.
@@ -28,7 +30,8 @@ type Tally struct {
 
 type inode struct{ device, number uint64 }
 
-// NewTally returns a tally that skips directories on other devices than the given one; 0 means any.
+// NewTally returns a tally that skips directories on other devices than the given one; 0 means any. It counts
+// the files on mounted images, whose own file is hidden.
 func NewTally(device uint64) *Tally { return &Tally{device: device, seen: map[inode]bool{}} }
 
 // Bytes returns the total so far.
@@ -50,7 +53,7 @@ func (t *Tally) walk(ctx context.Context, parent int, name string, top bool) err
 		return ignoreRace(&fs.PathError{Op: "stat", Path: name, Err: err})
 	}
 	id, isDir := inode{st.Dev, st.Ino}, st.Mode&unix.S_IFMT == unix.S_IFDIR
-	if t.seen[id] || isDir && t.device != 0 && st.Dev != t.device {
+	if t.seen[id] || isDir && t.device != 0 && st.Dev != t.device && !inodes.IsImage(st.Dev) {
 		return nil
 	}
 	if top || !isDir && st.Nlink > 1 {

@@ -35,6 +35,7 @@ type Info struct {
 type Settings struct {
 	Mode, OnDivergence string
 	Budget             time.Duration    // the downtime budget
+	FileIdentity       string           // see package identity
 	MemoryLimits       map[string]int64 // in bytes, for each container that has one
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/frame"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport/wire"
 	"github.com/drover-mesh/drover/volumes"
@@ -20,6 +21,8 @@ type Destination struct {
 	Dirs      map[string]string // paths, by directory name
 	LogFile   func(container string) string
 	ApplyTree func(ctx context.Context, r io.Reader, dir string) error // applies a snapshot, as volumes.Apply does
+	// Number is called before a snapshot with inode numbers is applied; see [Number].
+	Number func(ctx context.Context, dir string, l inodes.Layout) error
 }
 
 // Apply applies a generation to the pod's files on this node.
@@ -38,7 +41,7 @@ func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader)
 	if err != nil {
 		return 0, err
 	}
-	in := &meteredReader{check: func() error { return s.Quota.Admit(ctx, 0, "the pod's files") }}
+	in := &meteredReader{check: func() error { return cmp.Or(checkImages(to.Dirs), s.Quota.Admit(ctx, 0, "the pod's files")) }}
 	to.ApplyTree = func(ctx context.Context, r io.Reader, dir string) error {
 		return volumes.ApplyCounted(ctx, r, dir, in.count)
 	}
@@ -53,7 +56,7 @@ func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader)
 // destination returns the locations of a pod's files on this node.
 func (s *Syncer) destination(p state.Pod) (Destination, error) {
 	dirs, err := s.Driver.MakeDirs(p)
-	return Destination{Paths(dirs), func(container string) string { return s.Driver.LogFile(p.UID, container) }, volumes.Apply}, err
+	return Destination{Paths(dirs), func(container string) string { return s.Driver.LogFile(p.UID, container) }, volumes.Apply, Number}, err
 }
 
 // Paths maps the names of directories to their paths.
@@ -82,7 +85,12 @@ func (d Destination) sections(ctx context.Context, p state.Pod, r io.Reader) err
 		}
 		switch {
 		case t == frame.Tree && d.Dirs[s.Name] != "":
-			err = d.ApplyTree(ctx, r, d.Dirs[s.Name])
+			if s.Inodes != nil {
+				err = d.Number(ctx, d.Dirs[s.Name], *s.Inodes)
+			}
+			if err == nil {
+				err = d.ApplyTree(ctx, r, d.Dirs[s.Name])
+			}
 		case t == frame.Log && hasContainer(p, s.Name):
 			err = WriteLog(d.LogFile(s.Name), s.Offset, frame.NewBody(r, nil))
 		default:

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/frame"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/transport/wire"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -36,6 +37,8 @@ func PackToFile(ctx context.Context, path string, pack func(context.Context, io.
 type section struct {
 	Name   string `json:"name"`             // a directory's name, or the container of a log
 	Offset int64  `json:"offset,omitempty"` // byte offset in the log; data from there on is replaced
+	// Inodes is set for a directory whose snapshot has inode numbers. Older agents ignore both.
+	Inodes *inodes.Layout `json:"inodes,omitempty"`
 }
 
 // filesWindow is the zstd window size in bytes. Both ends keep that much in memory.

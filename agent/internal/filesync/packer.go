@@ -15,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/frame"
+	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport/wire"
 	"github.com/drover-mesh/drover/volumes"
@@ -40,6 +41,8 @@ type Packer struct {
 	packed bool
 	// lastPause is when the pod was last paused, so that no write was in progress.
 	lastPause time.Time
+	policy    identity.Policy
+	numbered  map[string]*numberedDir // by name; nil before the first generation
 }
 
 // logMark records which log file was packed, and up to which size.
@@ -139,8 +142,11 @@ func (p *Packer) scanFrozen() ([]driver.Dir, inUse, error) {
 	return dirs, used, err
 }
 
-// inUse finds the files that the pod can write unnoticed.
+// inUse finds the files that the pod can write unnoticed, and those whose inode numbers it relies on.
 func (p *Packer) inUse(dirs []driver.Dir) (inUse, error) {
+	if err := p.chooseNumbered(dirs); err != nil {
+		return inUse{}, err
+	}
 	many := slices.ContainsFunc(dirs, func(t driver.Dir) bool { return p.watches[t.Name] != nil && p.Last[t.Name].Files() >= manyFiles })
 	return p.syncer.filesInUse(p.pod, many)
 }
@@ -199,10 +205,12 @@ func syncDirs(dirs []driver.Dir) error {
 }
 
 func (p *Packer) packDir(ctx context.Context, w io.Writer, t driver.Dir, used inUse) (err error) {
-	if err := wire.WriteMessage(w, frame.Tree, section{Name: t.Name}); err != nil {
+	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: p.Legacy, NoCopies: p.Legacy || p.DedupRounds <= 0}
+	header := section{Name: t.Name}
+	p.numbered[t.Name].describe(&header, &hints, p.Last[t.Name])
+	if err := wire.WriteMessage(w, frame.Tree, header); err != nil {
 		return err
 	}
-	hints := volumes.Hints{Force: used.mappedIn(t), Open: used.open, NoRenames: p.Legacy, NoCopies: p.Legacy || p.DedupRounds <= 0}
 	if v := p.watches[t.Name]; v != nil {
 		p.Last[t.Name], err = v.pack(ctx, w, p.Last[t.Name], hints)
 	} else {

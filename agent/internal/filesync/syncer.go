@@ -15,6 +15,7 @@ import (
 type podDriver interface {
 	driver.Inspector
 	driver.Files
+	driver.Manifests
 	driver.Priority
 }
 

@@ -30,6 +30,7 @@ import (
 //	replicas/UID/followed.json  the replica's position
 //	replicas/UID/memory         see memory.go
 //	replicas/UID/NAME           one of the pod's directories
+//	replicas/UID/NAME.inodes    see inodes.go
 //	replicas/UID/log/CONTAINER  a container's log
 //
 // A replica can't go back to an earlier standby. It must advance only to standbys that the mesh has committed.
@@ -179,7 +180,7 @@ func (rs *Store) apply(ctx context.Context, c checkpoint.Checkpoint, generation 
 		return err
 	}
 	defer f.Close()
-	to := filesync.Destination{Dirs: filesync.Paths(dirs), LogFile: func(container string) string { return rs.logFile(c.Pod.UID, container) }, ApplyTree: volumes.Reapply}
+	to := filesync.Destination{Dirs: filesync.Paths(dirs), LogFile: func(container string) string { return rs.logFile(c.Pod.UID, container) }, ApplyTree: volumes.Reapply, Number: saveLayout}
 	if err := to.Apply(ctx, c.Pod, f); err != nil {
 		return err
 	}
@@ -218,6 +219,9 @@ func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error
 		from := filepath.Join(rs.root(), p.UID, t.Name)
 		if _, err := os.Lstat(from); err != nil {
 			return fmt.Errorf("files of the standby are lost: %w", err)
+		}
+		if err := prepare(ctx, t.Path, from); err != nil {
+			return err
 		}
 		if err := disk.ReplaceTree(ctx, t.Path, from); err != nil {
 			return err
@@ -286,7 +290,11 @@ func (rs *Store) CopyTo(ctx context.Context, p state.Pod, dirs []driver.Dir) err
 	mu.Lock()
 	defer mu.Unlock()
 	for _, t := range dirs {
-		if err := volumes.Copy(ctx, filepath.Join(rs.root(), p.UID, t.Name), t.Path); err != nil {
+		from := filepath.Join(rs.root(), p.UID, t.Name)
+		if err := prepare(ctx, t.Path, from); err != nil {
+			return err
+		}
+		if err := volumes.Copy(ctx, from, t.Path); err != nil {
 			return err
 		}
 	}

@@ -114,7 +114,11 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	if omit.SharedPages {
 		sentAsPages = memsync.SentAsPages
 	}
-	d.packTmpfs = func() error { return criu.PackTmpfs(d.parts[0].dir, c.Tmpfs, sentAsPages) }
+	highestInode, err := s.tmpfsInodes(p.Pod, c)
+	if err != nil {
+		return nil, err
+	}
+	d.packTmpfs = func() error { return criu.PackTmpfsWithInodes(d.parts[0].dir, c.Tmpfs, sentAsPages, highestInode) }
 	for _, container := range c.Containers {
 		part, err := s.startContainer(ctx, watchCtx, filepath.Join(images, container.Name), filepath.Join(work, container.Name), c, container, found.Watched[container.Name], omit)
 		if err != nil {

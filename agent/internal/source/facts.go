@@ -63,6 +63,9 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 		return migrate.Facts{}, err
 	}
 	facts.Warnings = append(facts.Warnings, outputCommitWarnings(p)...)
+	if err := s.assessIdentity(p, c, &facts); err != nil {
+		return migrate.Facts{}, err
+	}
 	if facts.Host, err = s.Node.Facts(ctx, s.Driver); err != nil {
 		return migrate.Facts{}, err
 	}

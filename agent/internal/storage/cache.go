@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -16,13 +17,15 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
 
 const (
-	maxAge     = 24 * time.Hour // cached files are removed after this time
-	sweepEvery = time.Minute
+	maxAge      = 24 * time.Hour // cached files are removed after this time
+	sweepEvery  = time.Minute
+	imageSuffix = ".ext4"
 )
 
 // Cache keeps the files of pods that have left this node, or whose move to it was aborted. A later move here then sends only
@@ -30,7 +33,7 @@ const (
 // is removed after a day, when disk space is low, or when its pod is deleted.
 //
 //	kept/UID/pod.json  describes the entry; written first
-//	kept/UID/NAME      one of the pod's directories
+//	kept/UID/NAME      one of the pod's directories; NAME.ext4 if it is an image of package inodes
 type Cache struct {
 	Dir    string
 	layers *volumes.Store
@@ -91,17 +94,26 @@ func (c *Cache) Put(dirs []driver.Dir, p CachedPod) error {
 	}
 	for _, d := range dirs {
 		to := filepath.Join(dir, d.Name)
-		if _, err := os.Lstat(to); err == nil {
+		if exists(to) || exists(to+imageSuffix) {
 			continue // already cached; whatever is at the old path was created later
 		}
 		if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 			return err
 		}
-		if err := os.Rename(d.Path, to); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		err := inodes.Extract(d.Path, to+imageSuffix)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = os.Rename(d.Path, to)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }
 
 // Restore moves the cached files of an incoming pod into place, and removes its cache entry.
@@ -109,7 +121,15 @@ func (c *Cache) Restore(ctx context.Context, uid string, dirs []driver.Dir) erro
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, d := range dirs {
-		if err := disk.ReplaceTree(ctx, d.Path, filepath.Join(c.Dir, uid, d.Name)); err != nil {
+		from := filepath.Join(c.Dir, uid, d.Name)
+		if exists(from + imageSuffix) {
+			if err := inodes.Install(d.Path, from+imageSuffix); err != nil {
+				c.log.Warn("could not use the cached files of a pod; they are sent in full", "dir", d.Path, "err", err)
+				if err := inodes.Remove(d.Path); err != nil {
+					return err
+				}
+			}
+		} else if err := disk.ReplaceTree(ctx, d.Path, from); err != nil {
 			return err
 		}
 	}
@@ -157,6 +177,9 @@ func (c *Cache) Volume(name string) (dir string, since time.Time, err error) {
 	for _, p := range all {
 		if sub := p.Volumes[name]; sub != "" {
 			dir, since = filepath.Join(c.Dir, p.UID, sub), p.At
+			if exists(dir + imageSuffix) {
+				dir += imageSuffix
+			}
 		}
 	}
 	return dir, since, err
@@ -214,6 +237,9 @@ func (c *Cache) sweep(v state.View, now time.Time) error {
 func (c *Cache) Verify(ctx context.Context, uid string) (read int64, err error) {
 	dirs, err := filepath.Glob(filepath.Join(c.Dir, uid, "*", "*"))
 	for _, dir := range dirs {
+		if strings.HasSuffix(dir, imageSuffix) { // only a mount can read it; ext4 checks it then
+			continue
+		}
 		if err := volumes.DropCache(ctx, dir); err != nil {
 			return read, err
 		}

@@ -84,7 +84,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	}
 	if left {
 		for _, name := range p.Needs.Volumes {
-			if err := disk.RemoveTree(t.Node.StatePath(node.NamedVolumes, name)); err != nil {
+			if err := disk.RemoveVolume(t.Node.VolumeDir(name)); err != nil {
 				return err
 			}
 		}

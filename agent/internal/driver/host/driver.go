@@ -48,6 +48,9 @@ func ignoreNotFound(err error) error {
 
 // Create mounts a pod's root file systems and writes its bundles. Nothing runs yet.
 func (d *Driver) Create(ctx context.Context, p state.Pod, netns string) error {
+	if err := d.makeImages(ctx, p); err != nil {
+		return err
+	}
 	spec, err := d.spec(ctx, p, netns, d.layers.Mount)
 	if err != nil {
 		return err

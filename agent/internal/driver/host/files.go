@@ -9,9 +9,11 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -47,7 +49,7 @@ func (d *Driver) MakeDirs(p state.Pod) ([]driver.Dir, error) {
 		return nil, err
 	}
 	for _, c := range p.Containers {
-		root, err := d.layers.Prepare(context.Background(), RootID(p.UID, c.Name), c.Layers)
+		root, err := d.root(context.Background(), p.UID, c, d.layers.Prepare)
 		if err != nil {
 			return nil, err
 		}
@@ -73,11 +75,25 @@ func (d *Driver) Unmount(p state.Pod) error {
 // RemoveDirs implements [driver.Remover].
 func (d *Driver) RemoveDirs(p state.Pod) error {
 	for _, c := range p.Containers {
-		if err := d.layers.RemoveRoot(RootID(p.UID, c.Name)); err != nil {
+		upper, err := d.layers.Upper(RootID(p.UID, c.Name))
+		if err == nil {
+			err = inodes.Unmount(upper)
+		}
+		if err == nil {
+			err = d.layers.RemoveRoot(RootID(p.UID, c.Name))
+		}
+		if err != nil {
 			return err
 		}
 	}
-	return os.RemoveAll(d.node.StatePath(node.EmptyDirs, p.UID))
+	emptyDirs := d.node.StatePath(node.EmptyDirs, p.UID)
+	names, _ := os.ReadDir(emptyDirs) // the removal reports what is wrong with it
+	for _, name := range names {
+		if err := inodes.Unmount(filepath.Join(emptyDirs, name.Name(), "data")); err != nil {
+			return err
+		}
+	}
+	return os.RemoveAll(emptyDirs)
 }
 
 // volumes returns the pod's volumes that drover keeps on disk: neither in-memory volumes nor host paths.
@@ -101,6 +117,9 @@ func (d *Driver) makeVolumes(uid string, m *pod.Manifest) ([]driver.Dir, error) 
 		mode := os.FileMode(0o777) // the mode that the kubelet gives an emptyDir
 		if dir.Claim != "" {
 			mode = 0o755
+		}
+		if err := inodes.Mount(dir.Path); err != nil {
+			return nil, err
 		}
 		if err := makeDir(dir.Path, mode); err != nil {
 			return nil, err
@@ -127,6 +146,41 @@ func makeDir(dir string, mode os.FileMode) error {
 // rootFunc provides a container's root file system: [volumes.Store.Mount], or [volumes.Store.Prepare], which doesn't mount it.
 type rootFunc func(ctx context.Context, id string, layers []state.Digest) (volumes.Root, error)
 
+// root calls rootOf once the image of a container's writable layer is mounted, if it has one.
+func (d *Driver) root(ctx context.Context, uid string, c state.Container, rootOf rootFunc) (volumes.Root, error) {
+	upper, err := d.layers.Upper(RootID(uid, c.Name))
+	if err == nil {
+		err = inodes.Mount(upper)
+	}
+	if err != nil {
+		return volumes.Root{}, err
+	}
+	return rootOf(ctx, RootID(uid, c.Name), c.Layers)
+}
+
+// makeImages puts the volumes of a pod that keeps the identity of its files on images, so that their device numbers never change.
+// That would not help a root file system: it shows the device number of its overlay.
+func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil || identity.Policy(m.FileIdentity()) != identity.Keep || inodes.Usable() != nil { // the agent has logged why
+		return err
+	}
+	dirs, err := d.makeVolumes(p.UID, m)
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		layout, err := inodes.LayoutOf(dir.Path)
+		if err == nil {
+			err = inodes.Ensure(ctx, dir.Path, layout, volumes.Copy)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // spec creates the pod's directories and describes the pod to the runtime.
 func (d *Driver) spec(ctx context.Context, p state.Pod, netns string, rootOf rootFunc) (pod.Spec, error) {
 	m, err := pod.ParseManifest(p.Manifest)
@@ -142,7 +196,7 @@ func (d *Driver) spec(ctx context.Context, p state.Pod, netns string, rootOf roo
 		s.Volumes[strings.TrimPrefix(dir.Name, driver.VolumePrefix)] = dir.Path
 	}
 	for _, c := range p.Containers {
-		root, err := rootOf(ctx, RootID(p.UID, c.Name), c.Layers)
+		root, err := d.root(ctx, p.UID, c, rootOf)
 		if err != nil {
 			return s, err
 		}

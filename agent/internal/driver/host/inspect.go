@@ -70,7 +70,7 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 		return driver.Settings{}, err
 	}
 	moving := m.Moving()
-	s := driver.Settings{Mode: moving.Mode, OnDivergence: moving.OnDivergence, Budget: moving.Budget, MemoryLimits: map[string]int64{}}
+	s := driver.Settings{Mode: moving.Mode, OnDivergence: moving.OnDivergence, Budget: moving.Budget, FileIdentity: m.FileIdentity(), MemoryLimits: map[string]int64{}}
 	for _, c := range m.Containers() {
 		if limit, ok := m.MemoryLimit(c.Name); ok {
 			s.MemoryLimits[c.Name] = limit

@@ -90,7 +90,7 @@ func (d *Driver) removeGhostFiles(ctx context.Context, p state.Pod) error {
 		}
 	}
 	for _, c := range p.Containers {
-		root, err := d.layers.Mount(ctx, RootID(p.UID, c.Name), c.Layers)
+		root, err := d.root(ctx, p.UID, c, d.layers.Mount)
 		if err == nil {
 			err = disk.RemoveGhostFiles(root.Upper, root.Path) // through the overlay, which forbids changes under it
 		}

@@ -1,0 +1,94 @@
+package filesync
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/identity"
+	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// chooseNumbered finds the directories that must keep their inode numbers from this generation on. It runs for each generation,
+// because a pod can open a database at any time.
+func (p *Packer) chooseNumbered(dirs []driver.Dir) error {
+	dirs = slices.DeleteFunc(slices.Clone(dirs), func(dir driver.Dir) bool { return p.numbered[dir.Name] != nil })
+	if len(dirs) == 0 {
+		return nil
+	}
+	if p.numbered == nil {
+		settings, err := p.syncer.Driver.Settings(p.pod)
+		if err != nil {
+			return err
+		}
+		p.policy, p.numbered = identity.Policy(settings.FileIdentity), map[string]*numberedDir{}
+	}
+	databases, err := identity.Databases(p.syncer.Driver, p.pod, dirs)
+	if err != nil {
+		return err
+	}
+	for _, dir := range dirs {
+		if !p.policy.Keeps(dir, databases) {
+			continue
+		}
+		layout, err := inodes.LayoutOf(dir.Path)
+		if err != nil {
+			return err
+		}
+		p.numbered[dir.Name] = &numberedDir{layout: layout}
+	}
+	return nil
+}
+
+// numberedDir is a directory whose inode numbers are sent.
+type numberedDir struct {
+	layout inodes.Layout
+	begun  bool // a generation has had the numbers of all files
+}
+
+// describe adds the numbers to the next generation of a directory. n is nil for other directories.
+func (n *numberedDir) describe(s *section, hints *volumes.Hints, last volumes.Manifest) {
+	if n == nil {
+		return
+	}
+	s.Inodes, hints.KeepInodes = &n.layout, true
+	if !n.begun {
+		last.Doubt(time.Time{})
+		hints.Open, n.begun = nil, true
+	}
+}
+
+// Number puts a directory of an incoming pod on an image, on which its files can get their inode numbers back. On a host that
+// can't have images it does nothing; preflight has warned of that.
+func Number(ctx context.Context, dir string, l inodes.Layout) error {
+	if !inodes.OnImage(dir) && inodes.Usable() != nil {
+		return nil
+	}
+	return inodes.Ensure(ctx, dir, l, volumes.Copy)
+}
+
+// checkImages fails if the disk under an image is almost full. The image itself would accept more, and fail to write it later.
+func checkImages(dirs map[string]string) error {
+	for _, dir := range dirs {
+		if !inodes.OnImage(dir) {
+			continue
+		}
+		if err := volumes.SyncFS(dir); err != nil {
+			return err
+		}
+		under, err := disk.Of(dir)
+		if err != nil {
+			return err
+		}
+		if free, err := disk.Free(under.Dir); err != nil {
+			return err
+		} else if free < disk.Reserve {
+			return fmt.Errorf("disk is almost full: %d MiB are left for %s, and %d MiB must stay free", free>>20, dir, disk.Reserve>>20)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,199 @@
+// Package identity finds the open files whose inode and device numbers a pod may rely on, decides which of its directories keep
+// their inode numbers in a move, and warns of the rest.
+package identity
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/moby/sys/mountinfo"
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/process"
+	"github.com/drover-mesh/drover/state"
+)
+
+// File is a regular file that a process of a pod has open, in one of the directories that move with the pod.
+type File struct {
+	Who     string     // the process and its container
+	Path    string     // in the container
+	Dir     driver.Dir // that holds it
+	Inode   uint64
+	SQLite  bool // an SQLite database that is open for writing
+	Locked  bool
+	Log     bool // it is open only for appending
+	Deleted bool
+}
+
+// OpenFiles lists the files that a pod has open in dirs. It leaves out files of the image that the pod has not changed.
+func OpenFiles(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
+	return (&finder{dirs: dirs}).find(cgroups, p)
+}
+
+// Databases is OpenFiles for SQLite databases only, which is faster.
+func Databases(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
+	return (&finder{dirs: dirs, onlySQLite: true}).find(cgroups, p)
+}
+
+type finder struct {
+	dirs       []driver.Dir
+	onlySQLite bool
+	mounts     map[string][]*mountinfo.Info // by container
+	found      []File
+	seen       map[use]bool
+}
+
+// use is one way in which a file is open. Servers with many processes have each many times.
+type use struct {
+	device, inode uint64
+	flags         int64
+	locked        bool
+}
+
+func (f *finder) find(cgroups process.Cgroups, p state.Pod) ([]File, error) {
+	f.mounts, f.seen = map[string][]*mountinfo.Info{}, map[use]bool{}
+	err := process.Each(cgroups, p, func(container string, pid int) error {
+		fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		for _, fd := range fds {
+			if err := f.add(container, pid, fd.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) { // closed meanwhile
+				return err
+			}
+		}
+		return err
+	})
+	return f.found, err
+}
+
+func (f *finder) add(container string, pid int, fd string) error {
+	link := fmt.Sprintf("/proc/%d/fd/%s", pid, fd)
+	var st unix.Stat_t
+	if unix.Stat(link, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || f.onlySQLite && st.Size%sqlitePage != 0 {
+		return nil
+	}
+	info, err := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%s", pid, fd))
+	if err != nil {
+		return err
+	}
+	flags, _ := strconv.ParseInt(field(info, "flags"), 8, 64)
+	u := use{st.Dev, st.Ino, flags, field(info, "lock") != ""}
+	if f.seen[u] {
+		return nil
+	}
+	f.seen[u] = true
+	file := File{Inode: st.Ino, Locked: u.locked, Log: flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_WRONLY|unix.O_APPEND, Deleted: st.Nlink == 0}
+	if file.Path, err = os.Readlink(link); err != nil {
+		return nil //nolint:nilerr // closed meanwhile, or its path is too long for a dump
+	}
+	file.Path = strings.TrimSuffix(file.Path, " (deleted)")
+	leased := bytes.Contains(info, []byte(" LEASE ")) // opening the file would break the lease
+	file.SQLite = flags&unix.O_ACCMODE == unix.O_RDWR && !file.Deleted && !leased && isSQLite(link, file.Path, st.Size)
+	if f.onlySQLite && !file.SQLite {
+		return nil
+	}
+	mount, err := f.mount(container, pid, field(info, "mnt_id"))
+	if mount == nil {
+		return err
+	}
+	if file.Dir = f.holder(container, mount, file, &st); file.Dir.Name == "" {
+		return nil
+	}
+	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	file.Who = fmt.Sprintf("%s in container %s", bytes.TrimSpace(name), container)
+	f.found = append(f.found, file)
+	return err
+}
+
+// field returns the value of the first line "name: value" of proc_pid_fdinfo(5).
+func field(info []byte, name string) string {
+	for line := range strings.Lines(string(info)) {
+		if value, ok := strings.CutPrefix(line, name+":"); ok {
+			return strings.TrimSpace(value)
+		}
+	}
+	return ""
+}
+
+// See "The Database Header" in https://sqlite.org/fileformat.html.
+const (
+	sqliteMagic = "SQLite format 3\x00"
+	sqlitePage  = 512 // the smallest page size
+)
+
+// isSQLite recognizes a database by its header. One that is still empty, or encrypted, has none, so the name counts too.
+func isSQLite(link, path string, size int64) bool {
+	switch ext := filepath.Ext(path); {
+	case size%sqlitePage != 0:
+		return false
+	case ext == ".sqlite", ext == ".sqlite3", ext == ".db3":
+		return true
+	case size == 0:
+		return ext == ".db"
+	}
+	f, err := os.OpenFile(link, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME, 0)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	var header [len(sqliteMagic)]byte
+	_, err = io.ReadFull(f, header[:])
+	return err == nil && string(header[:]) == sqliteMagic
+}
+
+// mount returns a container's mount with that ID, or nil.
+func (f *finder) mount(container string, pid int, id string) (*mountinfo.Info, error) {
+	if f.mounts[container] == nil {
+		table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
+		if errors.Is(err, unix.EINVAL) { // the process is exiting
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		defer table.Close()
+		if f.mounts[container], err = mountinfo.GetMountsFromReader(table, nil); err != nil {
+			return nil, err
+		}
+	}
+	if at := slices.IndexFunc(f.mounts[container], func(m *mountinfo.Info) bool { return strconv.Itoa(m.ID) == id }); at >= 0 {
+		return f.mounts[container][at], nil
+	}
+	return nil, nil
+}
+
+// holder returns the directory that holds a file, or the zero Dir.
+func (f *finder) holder(container string, m *mountinfo.Info, file File, st *unix.Stat_t) driver.Dir {
+	for _, dir := range f.dirs {
+		var here unix.Stat_t
+		switch {
+		case dir.IsRoot():
+			if m.Mountpoint == "/" && dir.Name == driver.RootPrefix+container && (file.Deleted || unix.Lstat(dir.Path+file.Path, &here) == nil) {
+				return dir
+			}
+		case unix.Stat(dir.Path, &here) != nil || here.Dev != st.Dev:
+		case file.Deleted || holds(dir.Path, filepath.Join(m.Root, strings.TrimPrefix(file.Path, m.Mountpoint)), st.Ino):
+			return dir
+		}
+	}
+	return driver.Dir{}
+}
+
+// holds reports whether dir holds a file, given the file's path from the root of their file system.
+func holds(dir, path string, inode uint64) bool {
+	for more := true; more; {
+		_, path, more = strings.Cut(path, "/")
+		var st unix.Stat_t
+		if more && unix.Lstat(filepath.Join(dir, path), &st) == nil && st.Ino == inode {
+			return true
+		}
+	}
+	return false
+}
