@@ -68,6 +68,7 @@ func (a *agent) serve(ctx context.Context) error {
 	run(func(ctx context.Context) { a.runEnrolment(ctx, p.reader.CaughtUp()) })
 	run(drills.Tell)
 	run(a.runWatchdog)
+	run(p.backend.Nodes.Reachable.Run)
 	run(func(ctx context.Context) {
 		p.fence.Run(ctx, func(uid string) bool { return p.restorer.Gated(arrivals.Of(uid)) || p.resumer.Gated(uid) })
 	})

@@ -159,7 +159,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
 	b.Nodes = &control.Nodes{
 		Node: n, Drainer: b.Drainer, Gossip: a.gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,
-		Reader: reader, Readiness: ready, Transport: a.transport,
+		Reachable: cluster.NewReachability(a.transport, a.members.Alive), Reader: reader, Readiness: ready, Transport: a.transport,
 	}
 	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.transport}
 	b.Mesh = &control.Mesh{

@@ -58,7 +58,7 @@ func TestFormatIsWhatParseReads(t *testing.T) {
 	for name, yaml := range map[string]string{
 		"minimal": minimal,
 		"joined":  "node: fra\naddress: 10.77.2.1:7400\nrole: plain\njoin: [10.77.1.1:7946, \"[fd00::1]:1\"]\n",
-		"all": everyField,
+		"all":     everyField,
 	} {
 		want, err := Parse("agent.yaml", []byte(yaml))
 		require.NoError(t, err, name)

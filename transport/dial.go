@@ -162,7 +162,7 @@ func (t *Transport) session(ctx context.Context, r route) (s *session, known boo
 		t.dialled[r] = d
 		t.wg.Go(func() {
 			defer close(d.done)
-			d.session, d.err = t.connect(r)
+			d.session, d.err = t.connect(t.ctx, r) // the connection outlives the Dial that triggered it
 		})
 	}
 	t.mu.Unlock()
@@ -183,13 +183,13 @@ func (d *dialling) failed() bool {
 	}
 }
 
-// connect dials a connection. It uses the transport's context, because the connection outlives the Dial that triggered it.
-func (t *Transport) connect(r route) (*session, error) {
+// connect dials a connection.
+func (t *Transport) connect(ctx context.Context, r route) (*session, error) {
 	addr, err := t.config.Resolve(r.node)
 	if err != nil {
 		return nil, fmt.Errorf("its address is not known: %w", err)
 	}
-	ctx, cancel := context.WithTimeoutCause(t.ctx, dialTimeout, fmt.Errorf("no answer from %s within %v", addr, dialTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, fmt.Errorf("no answer from %s within %v", addr, dialTimeout))
 	defer cancel()
 	start := time.Now()
 	conn, err := t.quic.Dial(ctx, net.UDPAddrFromAddrPort(addr), t.identity.Load().tlsConfig(r.node, t.revoked), quicConfig(maxStreams))
@@ -209,4 +209,15 @@ func (t *Transport) connect(r route) (*session, error) {
 	t.wg.Go(s.acceptStreams) // see DialBack
 	t.config.Log.Debug("connected", "peer", r.node, "address", addr, "lane", r.lane, "took", time.Since(start))
 	return s, nil
+}
+
+// Probe makes a connection to a node and closes it at once. The handshake sends full packets in both directions, and updates
+// [Transport.RTT]. It takes at most five seconds.
+func (t *Transport) Probe(ctx context.Context, node string) error {
+	s, err := t.connect(ctx, route{node, controlLane})
+	if err != nil {
+		return errors.New(explain(err))
+	}
+	s.close("it was only a probe")
+	return nil
 }

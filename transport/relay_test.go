@@ -16,7 +16,8 @@ type relay struct {
 	target *net.UDPAddr
 	link   linkSpec
 	cut    atomic.Bool
-	to     direction // from the dialling side to the target
+	mtu    atomic.Int64 // larger IP packets are dropped; 0: none are
+	to     direction    // from the dialling side to the target
 	from   direction
 	wg     sync.WaitGroup
 
@@ -102,6 +103,9 @@ func (r *relay) forward(in *net.UDPConn, count *direction, to func(from netip.Ad
 		}
 		p := to(from)
 		if p == nil || r.cut.Load() {
+			continue
+		}
+		if mtu := r.mtu.Load(); mtu > 0 && int64(n)+28 > mtu {
 			continue
 		}
 		count.bytes.Add(int64(n) + 28)

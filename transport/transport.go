@@ -40,6 +40,12 @@ const (
 	maxStreams              = 4096 // open streams per connection and direction
 )
 
+// packetSize is the UDP payload of a full packet: the least that QUIC allows (RFC 9000, section 14). It fits a path of 1280 bytes
+// with IPv4 or IPv6. Path MTU discovery is off, because quic-go never lowers a size that it has found. After a change to a
+// narrower route, heartbeats would keep a connection open while all its data is lost. Packets of 1452 bytes would carry only 1%
+// more payload over the same link.
+const packetSize = 1200
+
 // connectionIDLength makes it unlikely that a new connection ID collides with one from before a restart, which must still get a
 // stateless reset. quic-go's default is 4.
 const connectionIDLength = 8
@@ -137,6 +143,8 @@ func quicConfig(incomingStreams int64) *quic.Config {
 		HandshakeIdleTimeout:           dialTimeout,
 		MaxIdleTimeout:                 idleTimeout,
 		EnableDatagrams:                true, // the heartbeat
+		InitialPacketSize:              packetSize,
+		DisablePathMTUDiscovery:        true,
 		InitialStreamReceiveWindow:     initialStreamWindow,
 		InitialConnectionReceiveWindow: initialConnectionWindow,
 		MaxStreamReceiveWindow:         maxStreamWindow,

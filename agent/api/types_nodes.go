@@ -18,6 +18,9 @@ type Node struct {
 	Capacity  Resources         `json:"capacity"`  // zero is unknown
 	Requested Resources         `json:"requested"` // by its pods, and by those that come or go just now
 	Labels    map[string]string `json:"labels"`    // all: its own, those of its configuration and of operators
+
+	// Unreachable says why the asked node can't connect to this one, although gossip says that it is alive.
+	Unreachable string `json:"unreachable,omitempty"`
 }
 
 // Resources are an amount of what pods request and nodes have.

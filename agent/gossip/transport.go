@@ -2,11 +2,17 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"net"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"golang.org/x/sys/unix"
 )
+
+// maxPayload limits UDP packets and TCP segments, so that they fit a path of 1280 bytes even if it drops larger ones silently.
+const maxPayload = 1200
 
 // transport is memberlist's transport with cancellable dials, so that Close does not wait for hosts that are down.
 type transport struct {
@@ -16,11 +22,17 @@ type transport struct {
 
 // DialTimeout implements memberlist.Transport.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	d := net.Dialer{Timeout: timeout}
+	d := net.Dialer{Timeout: timeout, Control: limitSegments}
 	return d.DialContext(t.ctx, "tcp", addr)
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return t.DialTimeout(a.Addr, timeout)
+}
+
+// limitSegments sets the maximum segment size. The SYN announces it, so it applies to both directions.
+func limitSegments(_, _ string, socket syscall.RawConn) (err error) {
+	controlErr := socket.Control(func(fd uintptr) { err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_MAXSEG, maxPayload) })
+	return errors.Join(controlErr, err)
 }

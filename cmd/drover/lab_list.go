@@ -134,6 +134,7 @@ func printLinks(w io.Writer, links []lab.LinkStatus) error {
 		return fmt.Sprintf("%gms", l.DelayMS)
 	})
 	t.column("RATE", func(l lab.LinkStatus) string { return wan.Rate(l.RateBit).String() })
+	t.columnIfAny("MTU", func(l lab.LinkStatus) string { return number(l.MTU) })
 	t.column("LOSS", func(l lab.LinkStatus) string { return share(l.Loss) })
 	t.columnIfAny("REORDER", func(l lab.LinkStatus) string {
 		switch {

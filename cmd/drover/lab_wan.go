@@ -50,7 +50,8 @@ func newLabWANSet(flags *labFlags) *cobra.Command {
   duplicate=0.1%     share of packets that arrive twice
   corrupt=0.1%       share of packets with a flipped bit
   rate=50mbit        or unlimited
-  queue=65536        queue size in bytes; 0 means one bandwidth-delay product, at least 65536`,
+  queue=65536        queue size in bytes; 0 means one bandwidth-delay product, at least 65536
+  mtu=1280           drop larger IP packets, without an ICMP message; 0 means no limit`,
 		Example: `  drover lab wan set ams fra delay=80ms jitter=5ms loss=0.5% rate=50mbit
   drover lab wan set ams fra reorder=1% --one-way     # only what ams sends to fra`,
 		Args: argCount(3, unlimited),

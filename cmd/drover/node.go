@@ -29,7 +29,8 @@ func (c *cli) nodeList() *cobra.Command {
 		Use:   "ls",
 		Short: "List nodes",
 		Long: `Lists the nodes as this agent sees them. CPU and MEMORY show the share of a node's capacity that its pods request.
-SchedulingDisabled means that the node is cordoned.`,
+SchedulingDisabled means that the node is cordoned. Unreachable means that it answers gossip, but this agent cannot
+connect to it; drover status says why.`,
 		Example: "  drover node ls\n  drover node ls -o wide --show-labels",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
@@ -76,7 +77,9 @@ func (c *cli) nodeTable(w io.Writer, nodes []api.Node, labels bool) error {
 // nodeStatus returns a node's status in kubectl's terms.
 func nodeStatus(n api.Node) string {
 	status := "NotReady"
-	if n.State == api.NodeAlive {
+	if n.Unreachable != "" {
+		status = "Unreachable"
+	} else if n.State == api.NodeAlive {
 		status = "Ready"
 	}
 	if n.Cordoned {

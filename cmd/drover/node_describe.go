@@ -92,7 +92,9 @@ func nodePods(n api.NodeDetails) (rows [][]string) {
 
 func nodeConditions(n api.NodeDetails) [][]string {
 	ready := []string{"Ready", "False", "gossip reports it as " + string(n.State)}
-	if n.State == api.NodeAlive {
+	if n.Unreachable != "" {
+		ready[2] += ", but this agent cannot connect to it: " + n.Unreachable
+	} else if n.State == api.NodeAlive {
 		ready[1] = "True"
 	}
 	schedulable := []string{"Schedulable", "True", "accepts new pods and moves"}

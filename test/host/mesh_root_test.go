@@ -251,7 +251,7 @@ func (m *mesh) healLinks(t *testing.T) {
 	require.NoError(t, err)
 	c, cut, loss := normal, false, 0.0
 	for _, l := range links {
-		require.NoError(t, m.WAN().SetOneWay(ctx, l.From, l.To, wan.Change{Delay: &c.Delay, Rate: &c.Rate, Loss: &loss, Cut: &cut}))
+		require.NoError(t, m.WAN().SetOneWay(ctx, l.From, l.To, wan.Change{Delay: &c.Delay, Rate: &c.Rate, Loss: &loss, MTU: &c.MTU, Cut: &cut}))
 	}
 }
 

@@ -57,6 +57,7 @@ type LinkStatus struct {
 	Duplicate  float64      `json:"duplicate"`
 	Corrupt    float64      `json:"corrupt"`
 	Queue      int64        `json:"queue_bytes"`
+	MTU        int          `json:"mtu"`
 	Cut        bool         `json:"cut"`
 	Counters   wan.Counters `json:"counters"`
 }
@@ -69,7 +70,7 @@ func NewLinkStatus(l wan.LinkStatus) LinkStatus {
 		From: l.From, To: l.To,
 		DelayMS: ms(c.Delay), JitterMS: ms(c.Jitter), Unordered: c.Unordered, Reorder: c.Reorder, HoldBackMS: ms(c.HoldBack),
 		RateBit: int64(c.Rate), Loss: c.Loss, Duplicate: c.Duplicate, Corrupt: c.Corrupt, Queue: c.QueueBytes(), Cut: c.Cut,
-		Counters: l.Counters,
+		MTU: c.MTU, Counters: l.Counters,
 	}
 }
 

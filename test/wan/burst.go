@@ -17,7 +17,7 @@ const (
 
 // single says whether a link has to see each packet by itself.
 func (c Conditions) single() bool {
-	return c.Loss+c.Reorder+c.Duplicate+c.Corrupt > 0 || c.Jitter > 0 || c.Rate > 0 && c.Rate < fast
+	return c.Loss+c.Reorder+c.Duplicate+c.Corrupt > 0 || c.Jitter > 0 || c.MTU > 0 || c.Rate > 0 && c.Rate < fast
 }
 
 // allowBursts lets the kernel hand over packets of one connection together, as it does to a network card that splits them, or has it split

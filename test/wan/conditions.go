@@ -21,8 +21,12 @@ type Conditions struct {
 	Corrupt   float64       `json:"corrupt"`      // share of packets of which one bit is turned
 	Rate      Rate          `json:"rate_bit"`     // bits a second, 0 = unlimited
 	Queue     int64         `json:"queue_bytes"`  // most bytes that wait for transmission; 0 = one bandwidth-delay product
+	MTU       int           `json:"mtu"`          // larger IP packets are lost, without an ICMP message; 0 = no limit
 	Cut       bool          `json:"cut"`          // nothing arrives, not even what is on its way
 }
+
+// minMTU is the smallest MTU of IPv4 (RFC 791).
+const minMTU = 68
 
 // Validate reports what is out of range.
 func (c Conditions) Validate() error {
@@ -47,6 +51,8 @@ func (c Conditions) Validate() error {
 		return fmt.Errorf("rate %d bit/s: want 0 (unlimited) or more", c.Rate)
 	case c.Queue < 0:
 		return fmt.Errorf("queue of %d bytes: want 0 (one bandwidth-delay product) or more", c.Queue)
+	case c.MTU != 0 && c.MTU < minMTU:
+		return fmt.Errorf("MTU of %d bytes: want 0 (no limit), or %d or more", c.MTU, minMTU)
 	case c.Reorder > 0 && c.HoldBack == 0:
 		return fmt.Errorf("reorder %v with a hold-back of 0 reorders nothing: want for example 1%%/10ms", c.Reorder)
 	}
@@ -74,6 +80,7 @@ type Change struct {
 	Corrupt   *float64       `json:"corrupt,omitempty"`
 	Rate      *Rate          `json:"rate_bit,omitempty"`
 	Queue     *int64         `json:"queue_bytes,omitempty"`
+	MTU       *int           `json:"mtu,omitempty"`
 	Cut       *bool          `json:"cut,omitempty"`
 }
 
@@ -89,6 +96,7 @@ func (ch Change) Apply(c Conditions) Conditions {
 	set(&c.Corrupt, ch.Corrupt)
 	set(&c.Rate, ch.Rate)
 	set(&c.Queue, ch.Queue)
+	set(&c.MTU, ch.MTU)
 	set(&c.Cut, ch.Cut)
 	return c
 }

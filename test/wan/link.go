@@ -11,7 +11,7 @@ type Fate int
 // The fates of a packet that enters a link.
 const (
 	Carried  Fate = iota // it arrives, unless the link is cut before
-	Lost                 // by the random loss
+	Lost                 // by the random loss, or it exceeds the MTU
 	Overflow             // the queue was full
 	Severed              // the link is cut
 )
@@ -82,7 +82,7 @@ func (l *Link) Enqueue(now time.Duration, size int) Passage {
 	if c.Cut {
 		return Passage{Fate: Severed}
 	}
-	if falls(l.dice.loss, c.Loss) {
+	if falls(l.dice.loss, c.Loss) || c.MTU > 0 && size > c.MTU {
 		return Passage{Fate: Lost}
 	}
 	took := c.Rate.transmission(int64(size))

@@ -65,6 +65,13 @@ func TestLinkLosesByItsSeed(t *testing.T) {
 	require.NotEqual(t, first, lost(2))
 }
 
+func TestLinkLosesWhatExceedsItsMTU(t *testing.T) {
+	l := NewLink(Conditions{MTU: 1280}, 1, 1)
+	require.Equal(t, Carried, l.Enqueue(0, 1280).Fate)
+	require.Equal(t, Lost, l.Enqueue(0, 1281).Fate)
+	require.True(t, l.Conditions().single(), "a burst of small packets would count as one large packet")
+}
+
 func TestLinkChangesAtRunTime(t *testing.T) {
 	l := NewLink(Conditions{Rate: 12e6, Delay: 50 * ms}, 1, 1)
 	for range 10 {

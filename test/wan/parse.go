@@ -36,11 +36,11 @@ func ParseConditions(s string) (Conditions, error) {
 }
 
 // keys are what ParseChange knows, in the order of its messages.
-const keys = "delay, jitter, unordered, reorder, loss, duplicate, corrupt, rate, queue"
+const keys = "delay, jitter, unordered, reorder, loss, duplicate, corrupt, rate, queue, mtu"
 
 // ParseChange reads KEY=VALUE words: delay=40ms and jitter=5ms (one way), unordered=yes|no,
 // reorder=1%[/10ms] (share, and how long they are held back), loss, duplicate and corrupt=0.1%,
-// rate=50mbit, queue=65536 (bytes). A key that is given twice is an error.
+// rate=50mbit, queue=65536 and mtu=1280 (bytes). A key that is given twice is an error.
 func ParseChange(words []string) (Change, error) {
 	var change Change
 	seen := map[string]bool{}
@@ -77,6 +77,8 @@ func (ch *Change) parse(key, value string) (err error) {
 		ch.Rate, err = pointer(ParseRate(value))
 	case "queue":
 		ch.Queue, err = pointer(strconv.ParseInt(value, 10, 64))
+	case "mtu":
+		ch.MTU, err = pointer(strconv.Atoi(value))
 	default:
 		err = fmt.Errorf("unknown key: want one of %s", keys)
 	}

@@ -53,6 +53,10 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		} else {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s is %s", n.Name, n.State))
 		}
+		if n.Unreachable != "" {
+			s.Problems = append(s.Problems, fmt.Sprintf("node %s answers gossip, but not at %s (%s): allow that UDP port in both directions, "+
+				"and check that the path's MTU is at least 1280", n.Name, n.Address, n.Unreachable))
+		}
 	}
 	for _, p := range v.Pods() {
 		s.PodsTotal++

@@ -26,6 +26,7 @@ type Nodes struct {
 	Pods       *Pods
 	Proposer   *cluster.Proposer
 	Quorum     *quorum.Quorum
+	Reachable  *cluster.Reachability
 	Reader     *cluster.Reader
 	Readiness  func() cluster.Readiness
 	Transport  *transport.Transport
@@ -61,6 +62,9 @@ func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string
 	}
 	if s, ok := states[n.Name]; ok {
 		x.State = s
+	}
+	if x.State == api.NodeAlive {
+		x.Unreachable = h.Reachable.Problem(n.Name)
 	}
 	return x
 }
