@@ -103,6 +103,11 @@ type Status struct {
 	LatestFeatureLevel uint32   `json:"latest_feature_level"` // the highest that any node supports; 0 from an agent that predates levels
 	UpgradeAvailable   bool     `json:"upgrade_available"`    // see [Upgrader]
 	NodesToUpgrade     []string `json:"nodes_to_upgrade"`     // those that keep the mesh from rising to LatestFeatureLevel
+
+	// These are set only on one of three or more servers.
+	LeaseMS     float64 `json:"lease_ms,omitempty"`      // the lease that this server grants as the leader
+	ServerRTTms float64 `json:"server_rtt_ms,omitempty"` // the longest round trip to another server
+	SafeLeaseMS float64 `json:"safe_lease_ms,omitempty"` // the shortest lease that outlasts an election at that round trip
 }
 
 // Migration is a migration as committed, with what its source and target know besides.

@@ -60,6 +60,10 @@ type Config struct {
 	Systemd     bool         // systemd creates the cgroups of pods
 	Installer   string       // command that installs the programs that are missing or too old
 	PatchedCRIU string       // command that installs the CRIU with drover's patches
+
+	// Lease is the lease of this host's agent, and SafeLease the shortest that outlasts an election at ServerRTT. They are 0
+	// unless the agent runs and is a server.
+	Lease, SafeLease, ServerRTT time.Duration
 }
 
 // conflictLevel is the level of a conflict with a mesh-wide setting. Without a configuration the setting is only a default,
@@ -118,7 +122,7 @@ type Device struct {
 func Examine(ctx context.Context, host Host, cfg Config) Report {
 	checks := []func(context.Context, Host, Config) []Finding{
 		checkPrivileges, checkConfiguration, checkArchitecture, checkCRIU, checkRuntime, checkSystemd, checkCgroups, checkKernel,
-		checkSysctls, checkStorage, checkSwap, checkNetwork, checkPort, checkPodNetwork, checkFirewall, checkClock,
+		checkSysctls, checkStorage, checkSwap, checkNetwork, checkPort, checkPodNetwork, checkFirewall, checkClock, checkLease,
 	}
 	report := Report{}
 	for _, check := range checks {

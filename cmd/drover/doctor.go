@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +36,7 @@ The exit code is 6 if a check fails.`,
 			if err := ui.CheckFormat(output); err != nil {
 				return err
 			}
-			settings, err := doctorConfig(file)
+			settings, err := doctorConfig(cmd.Context(), file)
 			if err != nil {
 				return err
 			}
@@ -48,7 +50,7 @@ The exit code is 6 if a check fails.`,
 
 // doctorConfig returns the settings that the agent would use with file. The default file may be missing. If it is invalid, that
 // becomes a finding instead of an error.
-func doctorConfig(file string) (doctor.Config, error) {
+func doctorConfig(ctx context.Context, file string) (doctor.Config, error) {
 	config, err, invalid := configs.Default(), error(nil), error(nil)
 	if file != "" {
 		if config, err = configs.Load(file); err != nil {
@@ -63,7 +65,23 @@ func doctorConfig(file string) (doctor.Config, error) {
 	settings := hostSettings(config)
 	settings.File, settings.Wrong = file, invalid
 	settings.Installer, settings.PatchedCRIU = "apt install runc conmon util-linux", installCRIU(packagedDeps)
+	askAgent(ctx, config.Socket, &settings)
 	return settings, nil
+}
+
+// askAgent adds what only a running agent has measured. A host need not have one.
+func askAgent(ctx context.Context, socket string, settings *doctor.Config) {
+	if socket == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	client := api.NewClient(socket)
+	defer client.Close()
+	if s, err := client.GetStatus(ctx); err == nil {
+		duration := func(ms float64) time.Duration { return time.Duration(ms) * time.Millisecond }
+		settings.Lease, settings.SafeLease, settings.ServerRTT = duration(s.LeaseMS), duration(s.SafeLeaseMS), duration(s.ServerRTTms)
+	}
 }
 
 // hostSettings extracts the settings that the host checks depend on.

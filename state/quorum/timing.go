@@ -20,7 +20,7 @@ type timing struct {
 }
 
 // wan suits round trips of up to about 200 ms. A leader sends a heartbeat every 100 to 200 ms and waits for each response, so two
-// can be lost before a follower suspects it.
+// can be lost before a follower suspects it. Slower links need a longer lease, see [SafeLease].
 func wan() timing {
 	return timing{
 		heartbeat: 1200 * time.Millisecond,
@@ -32,6 +32,18 @@ func wan() timing {
 		retry:     100 * time.Millisecond,
 		snapshot:  time.Minute,
 	}
+}
+
+// electionTrips is how many round trips pass between the suspicion of a leader and a lease from the next one: a pre-vote, a
+// vote, the new leader's first entry, the renewal and its check of the leadership, and three for new connections and retries.
+const electionTrips = 8
+
+// SafeLease returns the shortest lease, in whole seconds, that outlasts the loss of the leader if servers are rtt apart. With a
+// shorter one, healthy nodes freeze their pods during the election. A split vote can take longer still.
+func SafeLease(rtt time.Duration) time.Duration {
+	election := 2*wan().heartbeat + electionTrips*rtt
+	lease := election * 3 / 2 // a third has passed when a renewal is due, see state.RenewEvery
+	return (lease + time.Second - 1).Truncate(time.Second)
 }
 
 // beat is how often a server sends its info to followers.

@@ -163,8 +163,14 @@ type StatusResponse struct {
 	UpgradeAvailable bool `protobuf:"varint,20,opt,name=upgrade_available,json=upgradeAvailable,proto3" json:"upgrade_available,omitempty"`
 	// The nodes that keep the mesh from rising to latest_feature_level.
 	NodesToUpgrade []string `protobuf:"bytes,21,rep,name=nodes_to_upgrade,json=nodesToUpgrade,proto3" json:"nodes_to_upgrade,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The lease that this server grants as the leader. This and the next two fields are set only on one of three or more voters.
+	LeaseMs float64 `protobuf:"fixed64,22,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// The longest round trip from this server to another.
+	ServerRttMs float64 `protobuf:"fixed64,23,opt,name=server_rtt_ms,json=serverRttMs,proto3" json:"server_rtt_ms,omitempty"`
+	// The shortest lease that outlasts an election at that round trip.
+	SafeLeaseMs   float64 `protobuf:"fixed64,24,opt,name=safe_lease_ms,json=safeLeaseMs,proto3" json:"safe_lease_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -344,6 +350,27 @@ func (x *StatusResponse) GetNodesToUpgrade() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetLeaseMs() float64 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetServerRttMs() float64 {
+	if x != nil {
+		return x.ServerRttMs
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetSafeLeaseMs() float64 {
+	if x != nil {
+		return x.SafeLeaseMs
+	}
+	return 0
+}
+
 var File_mesh_proto protoreflect.FileDescriptor
 
 const file_mesh_proto_rawDesc = "" +
@@ -352,7 +379,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xc3\x05\n" +
+	"\x12RotateKeysResponse\"\xa6\x06\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -380,7 +407,10 @@ const file_mesh_proto_rawDesc = "" +
 	"\rfeature_level\x18\x12 \x01(\rR\ffeatureLevel\x120\n" +
 	"\x14latest_feature_level\x18\x13 \x01(\rR\x12latestFeatureLevel\x12+\n" +
 	"\x11upgrade_available\x18\x14 \x01(\bR\x10upgradeAvailable\x12(\n" +
-	"\x10nodes_to_upgrade\x18\x15 \x03(\tR\x0enodesToUpgrade2\x90\x01\n" +
+	"\x10nodes_to_upgrade\x18\x15 \x03(\tR\x0enodesToUpgrade\x12\x19\n" +
+	"\blease_ms\x18\x16 \x01(\x01R\aleaseMs\x12\"\n" +
+	"\rserver_rtt_ms\x18\x17 \x01(\x01R\vserverRttMs\x12\"\n" +
+	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs2\x90\x01\n" +
 	"\x04Mesh\x12=\n" +
 	"\x06Status\x12\x18.drover.v1.StatusRequest\x1a\x19.drover.v1.StatusResponse\x12I\n" +
 	"\n" +

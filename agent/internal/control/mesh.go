@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -75,6 +76,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
 			"until a majority of the servers is reachable")
 	}
+	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
 	if q.Waiting != "" {
 		s.Problems = append(s.Problems, q.Waiting)
 	}
@@ -82,6 +84,22 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Migrations = append(s.Migrations, h.Migrations.migration(m))
 	}
 	return s, nil
+}
+
+// checkLease compares a server's lease with the time that an election takes. Fewer than three servers can't replace a leader.
+func checkLease(s *api.Status, lease time.Duration, rtt func(node string) time.Duration) {
+	if len(s.Servers) < 3 || !slices.Contains(s.Servers, s.Node) {
+		return
+	}
+	farthest := slices.MaxFunc(s.Servers, func(a, b string) int { return cmp.Compare(rtt(a), rtt(b)) })
+	trip := rtt(farthest).Round(time.Millisecond)
+	safe := quorum.SafeLease(trip)
+	s.LeaseMS, s.ServerRTTms, s.SafeLeaseMS = api.Milliseconds(lease), api.Milliseconds(trip), api.Milliseconds(safe)
+	if lease < safe {
+		s.Problems = append(s.Problems, fmt.Sprintf("the lease of %s is too short for the round trip of %s to server %s: if the leader is lost, "+
+			"pods with a failover policy freeze on healthy nodes during the election. Set lease to %s or more on all servers",
+			lease, trip, farthest, safe))
+	}
 }
 
 // brokenTunnels describes the live nodes that can't be reached through their tunnels.
