@@ -51,7 +51,7 @@ type blob struct {
 // open requests the unread rest of the blob.
 func (b *blob) open() error {
 	ctx, cancel := context.WithCancelCause(b.ctx)
-	idle := time.AfterFunc(b.remote.retry.idle, func() { cancel(errIdle) })
+	idle := time.AfterFunc(b.remote.retry.idle+maxWait, func() { cancel(errIdle) })
 	header := http.Header{}
 	if b.at > 0 {
 		header.Set("Range", fmt.Sprintf("bytes=%d-%d", b.at, b.descriptor.Size-1))

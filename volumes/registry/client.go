@@ -34,7 +34,7 @@ func newTransport(insecure bool) *base {
 	}
 	b := &base{http: t, plain: insecure}
 	again := transport.Backoff{Duration: 200 * time.Millisecond, Factor: 3, Jitter: 0.1, Steps: 3}
-	b.RoundTripper = transport.NewRetry(guard{b}, transport.WithRetryBackoff(again), transport.WithRetryStatusCodes(
+	b.RoundTripper = transport.NewRetry(obeyRetryAfter{guard{b}}, transport.WithRetryBackoff(again), transport.WithRetryStatusCodes(
 		http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout))
 	return b
 }

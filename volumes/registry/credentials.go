@@ -4,14 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
+	"strings"
 
 	"github.com/docker/cli/cli/config"
 	"github.com/docker/cli/cli/config/configfile"
+	"github.com/docker/cli/cli/config/credentials"
+	"github.com/docker/cli/cli/config/types"
 	"github.com/google/go-containerregistry/pkg/authn"
-	"github.com/google/go-containerregistry/pkg/name"
 
 	"github.com/drover-mesh/drover/volumes/oci"
 )
@@ -21,8 +25,9 @@ type Credentials authn.AuthConfig
 
 // FindCredentials looks up the credentials for a name's registry in the files that Docker and Podman use. It reads authFile if
 // given, or else the file that REGISTRY_AUTH_FILE names. Without either it tries, in order, $DOCKER_CONFIG/config.json or
-// ~/.docker/config.json, $XDG_RUNTIME_DIR/containers/auth.json and ~/.config/containers/auth.json. A file may name credential
-// helpers, which are run as programs. Finding no credentials is not an error.
+// ~/.docker/config.json, $XDG_RUNTIME_DIR/containers/auth.json or root's /run/containers/0/auth.json, and
+// containers/auth.json in $XDG_CONFIG_HOME or ~/.config. A file may name credential helpers, which are run as programs.
+// Finding no credentials is not an error.
 func FindCredentials(n oci.Name, authFile string) (Credentials, error) {
 	if authFile == "" {
 		authFile = os.Getenv("REGISTRY_AUTH_FILE")
@@ -57,8 +62,13 @@ func authFiles(given string) []string {
 	}
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
 		files = append(files, filepath.Join(dir, "containers", "auth.json"))
+	} else if os.Getuid() == 0 { // as after sudo podman login
+		files = append(files, "/run/containers/0/auth.json")
 	}
-	if home != "" {
+	switch dir := os.Getenv("XDG_CONFIG_HOME"); {
+	case dir != "":
+		files = append(files, filepath.Join(dir, "containers", "auth.json"))
+	case home != "":
 		files = append(files, filepath.Join(home, ".config", "containers", "auth.json"))
 	}
 	return files
@@ -73,24 +83,56 @@ func readAuthFile(path string) (*configfile.ConfigFile, error) {
 	return config.LoadFromReader(f)
 }
 
-// find returns the credentials for the longest prefix of the name that the file has.
+// find returns the credentials for the longest namespace of the name that the file has, or else those for its registry.
 func find(file *configfile.ConfigFile, n oci.Name) (Credentials, error) {
-	var keys []string
-	for key := n.Registry + "/" + n.Repository; key != "."; key = path.Dir(key) {
-		keys = append(keys, key)
-	}
-	if n.Registry == "docker.io" {
-		keys = append(keys, authn.DefaultAuthKey, name.DefaultRegistry)
-	}
-	for _, key := range keys {
-		c, err := file.GetAuthConfig(key)
-		if err != nil {
-			return Credentials{}, fmt.Errorf("credentials for %s: %w", n.Registry, err)
-		}
-		found := Credentials{Username: c.Username, Password: c.Password, IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken}
-		if found != (Credentials{}) {
-			return found, nil
+	for scope := n.Registry + "/" + n.Repository; strings.Contains(scope, "/"); scope = path.Dir(scope) {
+		if auth, ok := stored(file, scope); ok {
+			return credentialsOf(auth), nil
 		}
 	}
-	return Credentials{}, nil
+	// docker/cli asks the helpers and DOCKER_AUTH_CONFIG. It must not match the keys of the file: it would take any namespace
+	// for the whole registry, and knows Docker Hub only by its URL.
+	helpers := *file
+	helpers.AuthConfigs = nil
+	auth, err := helpers.GetAuthConfig(n.Registry)
+	if helper := file.CredentialHelpers[dockerHub]; n.Registry == dockerHub && helper != "" {
+		auth, err = credentials.NewNativeStore(&helpers, helper).Get(dockerHub)
+	}
+	if err != nil {
+		return Credentials{}, fmt.Errorf("credentials for %s: %w", n.Registry, err)
+	}
+	if credentialsOf(auth) == (Credentials{}) {
+		auth, _ = stored(file, n.Registry)
+	}
+	return credentialsOf(auth), nil
+}
+
+func credentialsOf(c types.AuthConfig) Credentials {
+	return Credentials{Username: c.Username, Password: c.Password, IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken}
+}
+
+// stored returns the entry of the file for a registry or a namespace. An exact key wins over other spellings.
+func stored(file *configfile.ConfigFile, scope string) (types.AuthConfig, bool) {
+	for _, key := range append([]string{scope}, slices.Sorted(maps.Keys(file.AuthConfigs))...) {
+		if auth := file.AuthConfigs[key]; scopeOf(key) == scope && credentialsOf(auth) != (Credentials{}) {
+			return auth, true
+		}
+	}
+	return types.AuthConfig{}, false
+}
+
+const dockerHub = "docker.io"
+
+// scopeOf returns the registry or namespace that a key of "auths" stands for. Podman writes those as they are
+// (containers-auth.json(5)). Docker writes a host or the URL of its API.
+func scopeOf(key string) string {
+	rest := strings.TrimPrefix(strings.TrimPrefix(key, "https://"), "http://")
+	host, namespace, _ := strings.Cut(rest, "/")
+	if rest != key || namespace == "v1/" || namespace == "v2/" {
+		namespace = ""
+	}
+	if host == "index.docker.io" || host == "registry-1.docker.io" {
+		host = dockerHub
+	}
+	return path.Join(host, namespace)
 }

@@ -28,7 +28,7 @@ func TestCredentialsAreFoundWhereDockerAndPodmanHaveThem(t *testing.T) {
 	clean := func(t *testing.T) (home string) {
 		home = t.TempDir()
 		t.Setenv("HOME", home)
-		for _, name := range []string{"DOCKER_CONFIG", "XDG_RUNTIME_DIR", "REGISTRY_AUTH_FILE"} {
+		for _, name := range []string{"DOCKER_CONFIG", "XDG_RUNTIME_DIR", "XDG_CONFIG_HOME", "DOCKER_AUTH_CONFIG", "REGISTRY_AUTH_FILE"} {
 			t.Setenv(name, "")
 		}
 		return home
@@ -60,6 +60,25 @@ func TestCredentialsAreFoundWhereDockerAndPodmanHaveThem(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, found)
 	})
+	t.Run("keys", func(t *testing.T) {
+		home := clean(t)
+		t.Setenv("XDG_CONFIG_HOME", filepath.Join(home, "xdg"))
+		for _, c := range []struct {
+			key, image string
+			want       Credentials
+		}{
+			{"docker.io", "team/app", ann}, {"index.docker.io", "redis", ann}, {"registry-1.docker.io", "redis", ann},
+			{"docker.io/team", "team/app", ann}, {"docker.io/team", "redis", Credentials{}},
+			{"https://example.org/v2/", "example.org/a", ann}, {"example.org/v1/", "example.org/a", ann},
+			{"example.org/other", "example.org/team/app", Credentials{}}, {"example.org/te", "example.org/team/app", Credentials{}},
+			{"example.org:5000", "example.org/a", Credentials{}},
+		} {
+			write(filepath.Join(home, "xdg/containers/auth.json"), hosts(c.key))
+			found, err := FindCredentials(parse(c.image), "")
+			require.NoError(t, err)
+			require.Equal(t, c.want, found, "key %s for %s", c.key, c.image)
+		}
+	})
 	t.Run("environment", func(t *testing.T) {
 		home := clean(t)
 		write(filepath.Join(home, ".docker/config.json"), hosts("other.org"))
@@ -89,5 +108,9 @@ func TestCredentialsAreFoundWhereDockerAndPodmanHaveThem(t *testing.T) {
 		found, err := FindCredentials(parse("example.org/a"), "")
 		require.NoError(t, err)
 		require.Equal(t, Credentials{IdentityToken: "t0k3n"}, found)
+		write(filepath.Join(home, ".docker/config.json"), `{"credHelpers":{"docker.io":"test"}}`)
+		found, err = FindCredentials(parse("redis"), "")
+		require.NoError(t, err)
+		require.Equal(t, Credentials{IdentityToken: "t0k3n"}, found, "Podman's key for Docker Hub")
 	})
 }

@@ -58,7 +58,10 @@ func kindOf(err error) error {
 	var hostname x509.HostnameError
 	var invalid x509.CertificateInvalidError
 	var record tls.RecordHeaderError
+	var later *retryLaterError
 	switch {
+	case errors.As(err, &later):
+		return kindOfStatus(later.status)
 	case errors.As(err, &said):
 		return kindOfStatus(said.StatusCode)
 	case errors.Is(err, errPlain), errors.As(err, &authority), errors.As(err, &hostname), errors.As(err, &invalid), errors.As(err, &record),
@@ -76,7 +79,9 @@ func kindOfStatus(status int) error {
 		return ErrNotFound
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		return ErrDenied
-	case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
+	case status == http.StatusTooManyRequests:
+		return rateLimited{}
+	case status >= http.StatusInternalServerError:
 		return ErrUnreachable
 	}
 	return nil
@@ -84,6 +89,9 @@ func kindOfStatus(status int) error {
 
 // permanent reports whether the same request would fail again.
 func permanent(err error) bool {
+	if _, ok := errors.AsType[*retryLaterError](err); ok {
+		return true
+	}
 	kind := kindOf(err)
 	said := (*transport.Error)(nil)
 	return errors.Is(kind, ErrNotFound) || errors.Is(kind, ErrDenied) || errors.Is(kind, ErrUntrusted) || errors.As(err, &said) && kind == nil
