@@ -84,12 +84,6 @@ func holding(t *testing.T, layer []byte) func(f *forgery) {
 	}
 }
 
-func withXattr(name, value string) tarFile {
-	f := directory("d")
-	f.PAXRecords = map[string]string{"SCHILY.xattr." + name: value}
-	return f
-}
-
 func TestBadImagesAreRefused(t *testing.T) {
 	whole := sampleTar(t)
 	blobOf := func(f *forgery, i int) string { return "blobs/sha256/" + hexOf(digestOf(f.layers[i])) }
@@ -120,8 +114,11 @@ func TestBadImagesAreRefused(t *testing.T) {
 			f.manifest = func(m *v1.Manifest) { m.Layers[0].MediaType += "+encrypted" }
 		}, `+encrypted": only tar, plain or packed with gzip or zstd, is known`},
 		"a layer that only its vendor has": {func(f *forgery) {
-			f.manifest = func(m *v1.Manifest) { m.Layers[0].MediaType = types.DockerForeignLayer }
-		}, "may not be distributed"},
+			f.manifest = func(m *v1.Manifest) {
+				m.Layers[0].MediaType, m.Layers[0].URLs = types.DockerForeignLayer, []string{"https://example.org/layer"}
+			}
+			f.files = func(dir string) { require.NoError(t, os.Remove(filepath.Join(dir, blobOf(f, 0)))) }
+		}, "names other URLs for this layer"},
 		"a digest that is none": {func(f *forgery) {
 			f.raw = func(m []byte) []byte { return bytes.Replace(m, []byte("sha256:"), []byte("md5:"), 1) }
 		}, "its manifest can't be read"},
@@ -190,20 +187,13 @@ func TestBadImagesAreRefused(t *testing.T) {
 		}, "layout of version"},
 
 		"a way out of the root":        {holding(t, tarOf(t, regular("../x", "x"))), `layer entry "../x" would land outside`},
-		"a way out by a link":          {holding(t, tarOf(t, symlink("a", "/"), regular("a/etc/x", "x"))), "a is a symbolic link"},
 		"a hard link to elsewhere":     {holding(t, tarOf(t, hardLink("x", "../../etc/passwd"))), "which lies outside its root"},
-		"a hard link through a link":   {holding(t, tarOf(t, symlink("s", "/etc"), hardLink("x", "s/passwd"))), "s is a symbolic link"},
+		"a hard link through a link":   {holding(t, tarOf(t, symlink("s", "/etc"), hardLink("x", "s/passwd"))), "which is no file of this layer"},
 		"a hard link to a layer below": {holding(t, tarOf(t, hardLink("x", "etc/passwd"))), "which is no file of this layer"},
-		"overlayfs's redirection":      {holding(t, tarOf(t, withXattr("trusted.overlay.redirect", "/etc"))), "sets trusted.overlay.redirect"},
-		"overlayfs's opaque mark":      {holding(t, tarOf(t, withXattr("trusted.overlay.opaque", "y"))), "sets trusted.overlay.opaque"},
 		"overlayfs's whiteout":         {holding(t, tarOf(t, tarFile{Header: tar.Header{Name: "x", Typeflag: tar.TypeChar}})), "character device 0:0"},
 		"a whiteout of dots":           {holding(t, tarOf(t, regular("a/.wh...", ""))), "whiteout of no possible name"},
 		"a whiteout of nothing":        {holding(t, tarOf(t, regular("a/.wh.", ""))), "whiteout of no possible name"},
-		"a whiteout with content":      {holding(t, tarOf(t, regular("a/.wh.x", "x"))), "is no empty file"},
-		"a whiteout that is a link":    {holding(t, tarOf(t, symlink("a/.wh.x", "y"))), "is no empty file"},
 		"a file in a whiteout":         {holding(t, tarOf(t, regular("a/.wh.x/y", ""))), "in a directory with the name of an OCI whiteout"},
-		"a whiteout out of the root":   {holding(t, tarOf(t, symlink("a", "/etc"), regular("a/.wh.passwd", ""))), "a is a symbolic link"},
-		"AUFS's own":                   {holding(t, tarOf(t, regular(".wh..wh.plnk", ""))), "AUFS's own"},
 		"too many files": {holding(t, func() []byte {
 			var files []tarFile
 			for i := range 21 {
@@ -236,6 +226,12 @@ func TestBadImagesAreRefused(t *testing.T) {
 	}
 	_, err := newStore(t).Load(t.Context(), LoadOptions{}, bytes.NewReader(forge(t, func(*forgery) {})))
 	require.NoError(t, err, "nothing is wrong with what is spoiled here")
+
+	restricted := forge(t, func(f *forgery) {
+		f.manifest = func(m *v1.Manifest) { m.Layers[0].MediaType = types.OCIRestrictedLayer }
+	})
+	_, err = newStore(t).Load(t.Context(), LoadOptions{}, bytes.NewReader(restricted))
+	require.NoError(t, err, "a non-distributable layer that is there")
 }
 
 func TestBadArchivesAreRefused(t *testing.T) {

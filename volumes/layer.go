@@ -131,7 +131,11 @@ func (s *Store) receive(ctx context.Context, tmp *scratch, in *input, plain io.R
 	if end.zeros < 1024 {
 		return "", fmt.Errorf("%w: the tar is cut short: it has no end marker", ErrCorrupt)
 	}
-	return state.Digest("sha256:" + hex.EncodeToString(hash.Sum(nil))), nil
+	digest := state.Digest("sha256:" + hex.EncodeToString(hash.Sum(nil)))
+	if d := notes.dropped; d.count > 0 {
+		s.log.Warn("left out extended attributes that an image layer can't have", "layer", digest.Short(), "count", d.count, "first", d.first)
+	}
+	return digest, nil
 }
 
 // publish moves the layer in tmp into place. It calls then under the same lock, so that the layer can't be removed in between.

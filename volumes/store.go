@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -23,6 +24,7 @@ type Store struct {
 	keep   time.Duration // how long an unused layer stays
 	needs  func() ([]state.Digest, error)
 	space  func(ctx context.Context, bytes int64) error // checks for free disk space; nil: no check
+	log    *slog.Logger
 }
 
 // An Option configures OpenStore.
@@ -30,6 +32,9 @@ type Option func(*Store)
 
 // WithLimits sets the limits for each imported layer.
 func WithLimits(l Limits) Option { return func(s *Store) { s.limits = l.withDefaults() } }
+
+// WithLog sets the logger for warnings about the layers that are imported.
+func WithLog(log *slog.Logger) Option { return func(s *Store) { s.log = log } }
 
 // WithNeeds registers a function that lists the layers needed outside the store. They are protected like the layers of images.
 func WithNeeds(needs func() ([]state.Digest, error)) Option {
@@ -60,6 +65,7 @@ func OpenStore(dir string, options ...Option) (*Store, error) {
 		return nil, fmt.Errorf("opening store: %w", err)
 	}
 	s := &Store{limits: Limits{}.withDefaults(), keep: keepUnused, needs: func() ([]state.Digest, error) { return nil, nil }}
+	s.log = slog.New(slog.DiscardHandler)
 	for _, option := range options {
 		option(s)
 	}

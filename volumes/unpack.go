@@ -3,12 +3,15 @@ package volumes
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -65,24 +68,28 @@ func unpack(ctx context.Context, r io.Reader, dir string, limits Limits, kind ta
 	p := newPlacer(t, false)
 	p.dirs["."] = &dirState{entry: *impliedDir("."), implied: true}
 	var marks whiteouts
-	if err := p.unpack(ctx, r, limits, kind, &marks); err != nil {
+	var dropped droppedXattrs
+	err = eachEntry(ctx, r, limits, kind, &marks, func(e *entry, content io.Reader) error {
+		dropped.filter(e)
+		return p.place(e, func(f *os.File) error { return copySparse(f, content, e.size) })
+	})
+	if err != nil {
 		return layerNotes{}, err
 	}
+	if err := p.remove(aufsLinks); err != nil {
+		return layerNotes{}, err
+	}
+	maps.DeleteFunc(p.dirs, func(name string, _ *dirState) bool { return inAUFSLinks(name) })
 	if err := marks.place(p); err != nil {
 		return layerNotes{}, err
 	}
-	return layerNotes{Implied: p.implied(), Hiding: slices.Sorted(maps.Keys(marks.hiding))}, p.finish()
+	return layerNotes{Implied: p.implied(), Hiding: slices.Sorted(maps.Keys(marks.hiding)), dropped: dropped}, p.finish()
 }
 
-func (p *placer) unpack(ctx context.Context, r io.Reader, limits Limits, kind tarKind, marks *whiteouts) error {
-	return eachEntry(ctx, r, limits, kind, marks, func(e *entry, content io.Reader) error {
-		return p.place(e, func(f *os.File) error { return copySparse(f, content, e.size) })
-	})
-}
-
-// eachEntry calls do for each entry of a tar, except whiteouts, which it collects in marks.
+// eachEntry calls do for each entry of a tar, except whiteouts, which it collects in marks. Paths that lead through the
+// symbolic links of earlier entries are resolved.
 func eachEntry(ctx context.Context, r io.Reader, limits Limits, kind tarKind, marks *whiteouts, do func(e *entry, content io.Reader) error) error {
-	archive := tar.NewReader(r)
+	archive, links := tar.NewReader(r), newLayerLinks()
 	for entries := 0; ; entries++ {
 		if err := ctx.Err(); err != nil {
 			return context.Cause(ctx)
@@ -110,12 +117,18 @@ func eachEntry(ctx context.Context, r io.Reader, limits Limits, kind tarKind, ma
 		if err := limits.spend(e); err != nil {
 			return err
 		}
+		if err := links.resolve(e); err != nil {
+			return err
+		}
 		marked, err := marks.take(e, kind)
 		if err != nil {
 			return err
 		}
 		if marked {
 			continue
+		}
+		if err := links.record(e); err != nil {
+			return err
 		}
 		if err := do(e, archive); err != nil {
 			return err
@@ -125,7 +138,7 @@ func eachEntry(ctx context.Context, r io.Reader, limits Limits, kind tarKind, ma
 
 // tarEntry translates a header; nil means that it describes no file.
 func tarEntry(h *tar.Header) (*entry, error) {
-	name, err := cleanName(h.Name)
+	name, err := tarName(h.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +165,7 @@ func tarEntry(h *tar.Header) (*entry, error) {
 		}
 	case tar.TypeLink:
 		e.hard = true
-		if e.link, err = cleanName(h.Linkname); err != nil {
+		if e.link, err = tarName(h.Linkname); err != nil {
 			return nil, &RefusedError{Entry: name, Reason: fmt.Sprintf("is a hard link to %q, which lies outside its root", shorten(h.Linkname)), cause: err}
 		}
 	case tar.TypeChar:
@@ -170,6 +183,41 @@ func tarEntry(h *tar.Header) (*entry, error) {
 		return nil, &RefusedError{Entry: name, Reason: fmt.Sprintf("has a type (%q) that no file system has", h.Typeflag)}
 	}
 	return e, tarXattrs(e, h)
+}
+
+// tarName is cleanName, but accepts a ".." that stays inside the root. Like other engines, it resolves that lexically.
+func tarName(name string) (string, error) {
+	if clean := path.Clean(strings.TrimLeft(name, "/")); len(name) <= maxPath && filepath.IsLocal(clean) {
+		name = clean
+	}
+	return cleanName(name)
+}
+
+// droppedXattrs counts the attributes that were left out of a layer.
+type droppedXattrs struct {
+	count int
+	first string
+}
+
+// filter removes the attributes that must not or can't be set on e: those by which overlayfs finds its files, those of other
+// operating systems, and those that Linux does not allow on its type (xattr(7)).
+func (d *droppedXattrs) filter(e *entry) {
+	e.xattrs = slices.DeleteFunc(e.xattrs, func(x xattr) bool {
+		var keep bool
+		switch namespace, name, _ := strings.Cut(x.name, "."); namespace {
+		case "user":
+			keep = name != "" && (e.kind() == unix.S_IFREG || e.isDir())
+		case "trusted", "security":
+			keep = name != "" && !strings.HasPrefix(x.name, overlayPrefix)
+		case "system":
+			keep = name == "posix_acl_access" && e.kind() != unix.S_IFLNK || name == "posix_acl_default" && e.isDir()
+		}
+		if !keep {
+			d.count++
+			d.first = cmp.Or(d.first, shorten(x.name)+" of "+shorten(e.path))
+		}
+		return !keep
+	})
 }
 
 func tarXattrs(e *entry, h *tar.Header) error {

@@ -15,33 +15,23 @@ import (
 func TestUnsafeEntriesAreRefusedByName(t *testing.T) {
 	outside := filepath.Join(t.TempDir(), "outside")
 	require.NoError(t, os.Mkdir(outside, 0o755))
-	withXattr := func(name, value string) tarFile {
-		f := directory("d")
-		f.PAXRecords = map[string]string{"SCHILY.xattr." + name: value}
-		return f
-	}
 	for name, c := range map[string]struct {
 		files []tarFile
 		want  string
 	}{
-		"dots":                   {[]tarFile{regular("../x", "x")}, `layer entry "../x" would land outside its root`},
-		"dots inside":            {[]tarFile{regular("etc/../../x", "x")}, `layer entry "etc/../../x" would land outside its root`},
-		"through a link":         {[]tarFile{directory("etc"), symlink("etc/x", outside), regular("etc/x/passwd", "x")}, `layer entry "etc/x/passwd" would land outside its root: etc/x is a symbolic link`},
-		"through a link inside":  {[]tarFile{directory("etc"), symlink("lib", "etc"), regular("lib/passwd", "x")}, `layer entry "lib/passwd" would land outside its root: lib is a symbolic link`},
-		"directory in a link":    {[]tarFile{symlink("a", outside), directory("a/b/c")}, `layer entry "a/b/c" would land outside its root: a is a symbolic link`},
-		"where a directory was":  {[]tarFile{directory("c"), regular("c/x", "x"), symlink("c", outside), regular("c/y", "y")}, `layer entry "c/y" would land outside its root: c is a symbolic link`},
-		"through a file":         {[]tarFile{regular("a", "x"), regular("a/b", "x")}, `layer entry "a/b" has no place: a is not a directory`},
-		"link to outside":        {[]tarFile{hardLink("x", "../../etc/passwd")}, `layer entry "x" is a hard link to "../../etc/passwd", which lies outside its root`},
-		"link to absolute":       {[]tarFile{hardLink("x", "/etc/passwd")}, `layer entry "x" is a hard link to "etc/passwd", which is no file of this layer`},
-		"link through a link":    {[]tarFile{symlink("s", outside), hardLink("x", "s/secret")}, `layer entry "x" is a hard link to "s/secret", which would land outside its root: s is a symbolic link`},
-		"link to directory":      {[]tarFile{directory("d"), hardLink("x", "d")}, `layer entry "x" is a hard link to "d", which is no file of this layer`},
-		"root is a link":         {[]tarFile{symlink("./", outside)}, `layer entry "." is the root`},
-		"redirect":               {[]tarFile{withXattr("trusted.overlay.redirect", "/etc")}, `layer entry "d" sets trusted.overlay.redirect`},
-		"opaque in a user's tar": {[]tarFile{withXattr("trusted.overlay.opaque", "y")}, `layer entry "d" sets trusted.overlay.opaque`},
-		"long element":           {[]tarFile{regular(strings.Repeat("x", 256), "")}, `256 bytes`},
-		"long name":              {[]tarFile{directory(strings.Repeat("xxx/", 1500))}, `6000 bytes`},
-		"whiteout file":          {[]tarFile{regular("etc/.wh.passwd", "")}, `layer entry "etc/.wh.passwd" is an OCI whiteout`},
-		"unknown type":           {[]tarFile{{Header: tar.Header{Name: "x", Typeflag: 'Z'}}}, `layer entry "x" has a type`},
+		"dots":                {[]tarFile{regular("../x", "x")}, `layer entry "../x" would land outside its root`},
+		"dots inside":         {[]tarFile{regular("etc/../../x", "x")}, `layer entry "etc/../../x" would land outside its root`},
+		"a loop of links":     {[]tarFile{symlink("a", "b"), symlink("b", "a"), regular("a/x", "x")}, `layer entry "a/x" has no place: too many levels`},
+		"through a file":      {[]tarFile{regular("a", "x"), regular("a/b", "x")}, `layer entry "a/b" has no place: a is not a directory`},
+		"link to outside":     {[]tarFile{hardLink("x", "../../etc/passwd")}, `layer entry "x" is a hard link to "../../etc/passwd", which lies outside its root`},
+		"link to absolute":    {[]tarFile{hardLink("x", "/etc/passwd")}, `layer entry "x" is a hard link to "etc/passwd", which is no file of this layer`},
+		"link through a link": {[]tarFile{symlink("s", outside), hardLink("x", "s/secret")}, `outside/secret", which is no file of this layer`},
+		"link to directory":   {[]tarFile{directory("d"), hardLink("x", "d")}, `layer entry "x" is a hard link to "d", which is no file of this layer`},
+		"root is a link":      {[]tarFile{symlink("./", outside)}, `layer entry "." is the root`},
+		"long element":        {[]tarFile{regular(strings.Repeat("x", 256), "")}, `256 bytes`},
+		"long name":           {[]tarFile{directory(strings.Repeat("xxx/", 1500))}, `6000 bytes`},
+		"whiteout file":       {[]tarFile{regular("etc/.wh.passwd", "")}, `layer entry "etc/.wh.passwd" is an OCI whiteout`},
+		"unknown type":        {[]tarFile{{Header: tar.Header{Name: "x", Typeflag: 'Z'}}}, `layer entry "x" has a type`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newStore(t)

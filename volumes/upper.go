@@ -26,6 +26,8 @@ import (
 type layerNotes struct {
 	Implied []string `json:"implied,omitempty"` // directories that the tar doesn't describe
 	Hiding  []string `json:"hiding,omitempty"`  // directories that hold whiteouts
+
+	dropped droppedXattrs // only for the log; not stored
 }
 
 func (n layerNotes) write(path string) error {
@@ -91,7 +93,11 @@ func (s *Store) makeUpper(upper string, lowers []state.Digest) error {
 	}
 	defer tree.close()
 	p := newPlacer(tree, true)
-	dirs, err := s.showing(lowers)
+	layers, err := s.notedStack(lowers)
+	if err != nil {
+		return err
+	}
+	dirs, err := layers.showing()
 	if err != nil {
 		return err
 	}
@@ -100,14 +106,16 @@ func (s *Store) makeUpper(upper string, lowers []state.Digest) error {
 			return err
 		}
 	}
+	if err := layers.restoreLinks(p); err != nil {
+		return err
+	}
 	if err := p.finish(); err != nil {
 		return err
 	}
 	return os.Rename(made, upper)
 }
 
-// showing returns the directories that an upper over these layers must have, parents first.
-func (s *Store) showing(lowers []state.Digest) ([]*entry, error) {
+func (s *Store) notedStack(lowers []state.Digest) (layerStack, error) {
 	var layers layerStack
 	for _, layer := range s.stack(lowers) {
 		notes, err := s.readNotes(layer)
@@ -116,12 +124,17 @@ func (s *Store) showing(lowers []state.Digest) ([]*entry, error) {
 		}
 		layers = append(layers, notedLayer{path: s.layerPath(layer), implied: set(notes.Implied), hiding: set(notes.Hiding)})
 	}
+	return layers, nil
+}
+
+// showing returns the directories that an upper over these layers must have, parents first.
+func (l layerStack) showing() ([]*entry, error) {
 	names := map[string]bool{".": true}
-	for _, layer := range layers {
+	for _, layer := range l {
 		noted := maps.Clone(layer.implied)
 		maps.Copy(noted, layer.hiding)
 		for dir := range noted {
-			d, err := layers.directory(dir)
+			d, err := l.directory(dir)
 			if err != nil {
 				return nil, err
 			}
@@ -132,7 +145,7 @@ func (s *Store) showing(lowers []state.Digest) ([]*entry, error) {
 	}
 	var dirs []*entry
 	for name := range names {
-		d, err := layers.directory(name)
+		d, err := l.directory(name)
 		if err != nil {
 			return nil, err
 		}

@@ -123,6 +123,9 @@ func (c *comparison) verdict() error {
 }
 
 func (c *comparison) entry(e *entry, content io.Reader) error {
+	if inAUFSLinks(e.path) {
+		return nil
+	}
 	delete(c.wrong, e.path)
 	if !e.isDir() { // it replaces a directory with all that was in it
 		for name := range c.wrong {

@@ -15,7 +15,13 @@ const (
 	whiteoutPrefix = ".wh."         // prefix of the hidden name
 	opaqueMark     = ".wh..wh..opq" // hides all lower content of its directory
 	aufsPrefix     = ".wh..wh."     // prefix of the internal files of AUFS, which introduced whiteouts
+	// aufsLinks is where AUFS keeps files that have hard links. It exists only while a layer is unpacked, for those links.
+	aufsLinks = ".wh..wh.plnk"
 )
+
+func inAUFSLinks(name string) bool {
+	return name == aufsLinks || strings.HasPrefix(name, aufsLinks+"/")
+}
 
 // whiteouts collects the whiteouts of a layer. They apply only to lower layers, wherever they appear in the tar, so they are
 // placed after all other entries.
@@ -25,10 +31,14 @@ type whiteouts struct {
 	hiding map[string]bool // directories in which whiteouts were made
 }
 
-// take records e and returns true if it is a whiteout.
+// take records e and returns true if it is a whiteout, which only its name decides. It also returns true for the internal
+// files of AUFS, which are skipped.
 func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
 	refuse := func(reason string) (bool, error) { return false, &RefusedError{Entry: e.path, Reason: reason} }
 	dir, base := path.Dir(e.path), path.Base(e.path)
+	if kind == layerTar && strings.HasPrefix(e.path, aufsPrefix) && e.path != opaqueMark {
+		return !inAUFSLinks(e.path), nil
+	}
 	if strings.HasPrefix(dir, whiteoutPrefix) || strings.Contains(dir, "/"+whiteoutPrefix) {
 		return refuse("lies in a directory with the name of an OCI whiteout")
 	}
@@ -39,12 +49,9 @@ func (w *whiteouts) take(e *entry, kind tarKind) (bool, error) {
 	switch {
 	case kind == rootTar: // it would silently become an ordinary file
 		return refuse("is an OCI whiteout: give the root file system as one flat tar, or the image as an OCI layout")
-	case e.hard || e.kind() != unix.S_IFREG || e.size != 0:
-		return refuse("has the name of an OCI whiteout and is no empty file")
 	case base == opaqueMark:
 		w.opaque = append(w.opaque, dir)
 	case strings.HasPrefix(base, aufsPrefix):
-		return refuse("is one of AUFS's own files")
 	case name == "" || name == "." || name == "..":
 		return refuse("is an OCI whiteout of no possible name")
 	default:

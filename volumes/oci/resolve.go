@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 
@@ -175,6 +176,9 @@ func (r *resolver) image(ctx context.Context, d v1.Descriptor) (*Image, error) {
 			Digest: config.Layers[i], Size: l.Size,
 			Open: func(ctx context.Context) (io.ReadCloser, error) {
 				blob, err := r.source.Blob(ctx, l)
+				if err != nil && len(l.URLs) > 0 {
+					return nil, fmt.Errorf("%w (the image names other URLs for this layer, which drover does not follow)", err)
+				}
 				if err != nil {
 					return nil, err
 				}
@@ -189,11 +193,8 @@ func (r *resolver) image(ctx context.Context, d v1.Descriptor) (*Image, error) {
 const maxLayer = 256 << 30
 
 func checkLayer(d v1.Descriptor) error {
-	switch {
-	case !d.MediaType.IsLayer():
+	if !d.MediaType.IsLayer() && d.MediaType != types.OCIUncompressedRestrictedLayer+"+zstd" {
 		return invalidf("its layer %s is of type %.100q: only tar, plain or packed with gzip or zstd, is known", d.Digest, d.MediaType)
-	case !d.MediaType.IsDistributable():
-		return invalidf("its layer %s may not be distributed (%s), and must be had from its vendor", d.Digest, d.MediaType)
 	}
 	return checkDescriptor(d, "layer", maxLayer)
 }

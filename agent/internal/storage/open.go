@@ -29,7 +29,9 @@ func Open(n *node.Node, limits Limits, log *slog.Logger) (Stores, error) {
 	if q.Checkpoints, err = checkpoint.Open(n.StatePath(node.CheckpointsDir)); err != nil {
 		return Stores{}, err
 	}
-	if q.Layers, err = volumes.OpenStore(n.StatePath(node.LayersDir), volumes.WithNeeds(q.checkpointLayers), volumes.WithRoom(q.admitLayers)); err != nil {
+	q.Layers, err = volumes.OpenStore(n.StatePath(node.LayersDir),
+		volumes.WithNeeds(q.checkpointLayers), volumes.WithRoom(q.admitLayers), volumes.WithLog(log.With("part", "images")))
+	if err != nil {
 		return Stores{}, err
 	}
 	q.Cache = newCache(n.StatePath(node.CacheDir), q.Layers, limits.Cache, log.With("part", "files"))
