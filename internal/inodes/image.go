@@ -41,9 +41,12 @@ func Usable() error {
 	return nil
 }
 
-// Ensure puts dir on an image that has the layout, unless it is on one. The directory must exist and not be in use. fill copies
-// its files to the new image. After a crash, dir is either as it was or on the complete image.
-func Ensure(ctx context.Context, dir string, l Layout, fill func(ctx context.Context, from, to string) error) error {
+// Fill copies the files of a directory to an empty one.
+type Fill func(ctx context.Context, from, to string) error
+
+// Ensure puts dir on an image that has the layout, unless it is on one. The directory must exist and not be in use. After a crash,
+// dir is either as it was or on the complete image.
+func Ensure(ctx context.Context, dir string, l Layout, fill Fill) error {
 	if err := l.check(); err != nil {
 		return err
 	}
@@ -56,7 +59,7 @@ func Ensure(ctx context.Context, dir string, l Layout, fill func(ctx context.Con
 	return nil
 }
 
-func replace(ctx context.Context, dir string, l Layout, fill func(ctx context.Context, from, to string) error) error {
+func replace(ctx context.Context, dir string, l Layout, fill Fill) error {
 	parent := filepath.Dir(dir)
 	old, err := os.Open(parent) // keeps an earlier image readable once it is unmounted
 	if err != nil {
@@ -82,13 +85,7 @@ func replace(ctx context.Context, dir string, l Layout, fill func(ctx context.Co
 	if err := mount(image, dir, draft); err != nil {
 		return err
 	}
-	err = furnish(draft, fdPath(old), name, l)
-	if err == nil {
-		err = fill(ctx, filepath.Join(fdPath(old), name), filepath.Join(draft, name))
-	}
-	if err == nil {
-		err = flush(draft)
-	}
+	err = populate(ctx, draft, fdPath(old), name, l, fill)
 	if err := errors.Join(err, Unmount(dir)); err != nil {
 		return err
 	}
@@ -122,9 +119,8 @@ func format(ctx context.Context, image *os.File, l Layout) error {
 	return nil
 }
 
-// furnish creates the directory name on a new image, and what stood beside it in old: copies of the small files that describe
-// it, and empty directories. Those get the lowest numbers, which no file of a pod has.
-func furnish(image, old, name string, l Layout) error {
+// populate fills a new image with the directory name, and with what stood beside that in old.
+func populate(ctx context.Context, image, old, name string, l Layout, fill Fill) error {
 	root, err := os.Open(image)
 	if err != nil {
 		return err
@@ -132,12 +128,24 @@ func furnish(image, old, name string, l Layout) error {
 	defer root.Close()
 	goal, err := OpenGoal(int(root.Fd()))
 	if goal == nil {
-		return errors.Join(err, errors.New("its loop device has another number than requested: load the loop module without max_part"))
+		return cmp.Or(err, errors.New("its loop device has another number than requested: load the loop module without max_part"))
 	}
 	defer goal.Close()
-	if err := errors.Join(root.Chmod(0o700), goal.Set(l.Root), os.Mkdir(filepath.Join(image, name), 0o700), goal.Set(firstInode)); err != nil {
+	if err := errors.Join(root.Chmod(0o700), goal.Set(l.Root), os.Mkdir(filepath.Join(image, name), 0o700)); err != nil {
 		return err
 	}
+	if err := fill(ctx, filepath.Join(old, name), filepath.Join(image, name)); err != nil {
+		return err
+	}
+	if err := errors.Join(goal.Set(firstInode), copyBeside(old, image)); err != nil {
+		return err
+	}
+	return unix.Syncfs(int(root.Fd())) // unlike unmounting, it reports errors, such as a full disk under the image
+}
+
+// copyBeside copies the small files that describe a directory, and creates the directories beside it empty. They get the same
+// low numbers on every host, so that no file of a pod can have those.
+func copyBeside(old, image string) error {
 	beside, err := os.ReadDir(old)
 	// Directories first, because some of the files come and go.
 	slices.SortStableFunc(beside, func(a, b fs.DirEntry) int { return cmp.Compare(b.Type(), a.Type()) })
@@ -148,20 +156,22 @@ func furnish(image, old, name string, l Layout) error {
 		case e.IsDir():
 			err = errors.Join(err, os.MkdirAll(to, 0o700))
 		case e.Type().IsRegular():
-			content, readErr := os.ReadFile(filepath.Join(old, e.Name()))
-			err = errors.Join(err, readErr, os.WriteFile(to, content, 0o600))
+			err = errors.Join(err, copySmall(filepath.Join(old, e.Name()), to))
 		}
 	}
 	return err
 }
 
-// flush writes an image's data. Unlike unmounting, it reports errors, such as a full disk under the image.
-func flush(dir string) error {
-	f, err := os.Open(dir)
+// copySmall copies a file, unless it is too large to be one of drover's. On an operator's own disk there may be others.
+func copySmall(from, to string) error {
+	if info, err := os.Stat(from); err != nil || info.Size() > 1<<20 {
+		return err
+	}
+	content, err := os.ReadFile(from)
 	if err != nil {
 		return err
 	}
-	return errors.Join(unix.Syncfs(int(f.Fd())), f.Close())
+	return os.WriteFile(to, content, 0o600)
 }
 
 // Install replaces dir with an image that [Extract] has put aside, and mounts it.
