@@ -1,0 +1,105 @@
+package backlog
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/cilium/ebpf/btf"
+)
+
+// field names a member of one of the kernel's structures.
+type field string
+
+const (
+	taskFiles  field = "task_struct.files"
+	filesTable field = "files_struct.fdt"
+	tableFiles field = "fdtable.fd"
+	fileObject field = "file.private_data"
+	socketSock field = "socket.sk"
+
+	sockCookie      field = "sock_common.skc_cookie"
+	sockQueue       field = "sock.sk_receive_queue"
+	sockPeerCred    field = "sock.sk_peer_cred"
+	credUID         field = "cred.euid"
+	credGID         field = "cred.egid"
+	unixDescriptors field = "unix_sock.scm_stat" // starts with the number of descriptors in flight
+	acceptQueue     field = "inet_connection_sock.icsk_accept_queue"
+	acceptQueueHead field = "request_sock_queue.rskq_accept_head"
+	requestNext     field = "request_sock.dl_next"
+	requestSock     field = "request_sock.sk"
+	tcpUnread       field = "tcp_sock.copied_seq"
+
+	skbNext      field = "sk_buff.next"
+	skbSock      field = "sk_buff.sk"
+	skbSequence  field = "sk_buff.cb" // for TCP, starts with the sequence number
+	skbLength    field = "sk_buff.len"
+	skbPaged     field = "sk_buff.data_len"
+	skbData      field = "sk_buff.data"
+	skbHead      field = "sk_buff.head"
+	skbEnd       field = "sk_buff.end"
+	skbFragCount field = "skb_shared_info.nr_frags"
+	skbFrags     field = "skb_shared_info.frags"
+
+	packetRing  field = "packet_sock.rx_ring"
+	ringBlocks  field = "packet_ring_buffer.pg_vec"
+	blockBuffer field = "pgv.buffer"
+	pipeBuffers field = "pipe_inode_info.bufs"
+	pipePage    field = "pipe_buffer.page"
+)
+
+// layout says where the running kernel has those fields.
+type layout struct {
+	offsets    map[field]uint64
+	pageStruct int64 // size of a struct page
+}
+
+func readLayout() (layout, error) {
+	types, err := btf.LoadKernelSpec()
+	if err != nil {
+		return layout{}, fmt.Errorf("the kernel needs CONFIG_DEBUG_INFO_BTF: %w", err)
+	}
+	var page *btf.Struct
+	if err := types.TypeByName("page", &page); err != nil {
+		return layout{}, fmt.Errorf("looking for the kernel's struct page: %w", err)
+	}
+	l := layout{offsets: map[field]uint64{}, pageStruct: int64(page.Size)}
+	for _, f := range []field{
+		taskFiles, filesTable, tableFiles, fileObject, socketSock, sockCookie, sockQueue, sockPeerCred, credUID, credGID, unixDescriptors,
+		acceptQueue, acceptQueueHead, requestNext, requestSock, tcpUnread, skbNext, skbSock, skbSequence, skbLength, skbPaged, skbData,
+		skbHead, skbEnd, skbFragCount, skbFrags, packetRing, ringBlocks, blockBuffer, pipeBuffers, pipePage,
+	} {
+		structure, member, _ := strings.Cut(string(f), ".")
+		candidates, _ := types.AnyTypesByName(structure) // a function or a variable can have the same name
+		found := false
+		for i := 0; i < len(candidates) && !found; i++ {
+			l.offsets[f], found = offset(candidates[i], member)
+		}
+		if !found {
+			return layout{}, fmt.Errorf("the kernel's BTF has no %s", f)
+		}
+	}
+	return l, nil
+}
+
+// offset finds a member, including one inside an anonymous struct or union.
+func offset(in btf.Type, name string) (_ uint64, found bool) {
+	var members []btf.Member
+	switch in := btf.UnderlyingType(in).(type) {
+	case *btf.Struct:
+		members = in.Members
+	case *btf.Union:
+		members = in.Members
+	}
+	for _, m := range members {
+		if m.Name == name {
+			return uint64(m.Offset.Bytes()), true
+		}
+		if m.Name != "" {
+			continue
+		}
+		if inner, found := offset(m.Type, name); found {
+			return uint64(m.Offset.Bytes()) + inner, true
+		}
+	}
+	return 0, false
+}
