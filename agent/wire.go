@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/admission"
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/control"
@@ -98,8 +99,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 
 	// Pods that leave, as a move, a checkpoint or a standby.
+	backlogs := &backlog.Reader{}
+	a.onClose(backlogs.Close)
 	from := &source.Source{
-		Node: n, Driver: pods, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
+		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
 		MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{

@@ -51,6 +51,8 @@ type DumpOptions struct {
 	LeaveShared   bool              // leave out shared anonymous memory and memfds; needs Features.SharedMemory
 	LeaveHuge     bool              // with LeaveShared: including huge pages; needs Features.SharedHuge
 	LeaveSegments int64             // leave out System V segments of at least this many bytes, unless they use huge pages; 0 is none; needs Features.Segments at both ends
+	LeavePeers    bool              // dump unix sockets without their peers in other containers; needs unix-sockets.patch
+	LeaveWaiting  bool              // leave out connections that wait to be accepted, and their data; needs unix-sockets.patch
 	Flags         Flags             `json:"-"` // saves CRIU from scanning every page; may be nil
 	Program       string            // the CRIU executable; when empty, the drover-criu package's or else the one in PATH
 	Apart         []string          // command prefix that lets CRIU outlive the caller; may be empty
@@ -272,6 +274,12 @@ func dumpRequest(o DumpOptions) (*rpc.CriuOpts, []*os.File, error) {
 		GhostLimit: new(uint32(1 << 30)), LinkRemap: new(true), ForceIrmap: new(true), IrmapScanPaths: o.Watched,
 		NetworkLock: &lock, ManageCgroups: new(false), ManageCgroupsMode: &cgroups,
 		External: []string{fmt.Sprintf("net[%d]:%s", netns.Ino, externalNet)}, SkipMnt: o.Skipped,
+	}
+	if o.LeavePeers {
+		opts.External = append(opts.External, "unix[peers]")
+	}
+	if o.LeaveWaiting {
+		opts.External, opts.TcpSkipInFlight = append(opts.External, "unix[waiting]"), new(true)
 	}
 	for at, name := range o.External {
 		opts.ExtMnt = append(opts.ExtMnt, &rpc.ExtMountMap{Key: new(at), Val: new(name)})

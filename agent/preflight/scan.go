@@ -111,6 +111,7 @@ type scanner struct {
 	events       bool // see Target.RouteEvents
 	scans        bool // the kernel has PAGEMAP_SCAN
 	reservations bool // see Target.Reservations
+	readsBacklog func() bool
 	findings     []finding
 	warned       []finding                    // see warn
 	uses         map[preserve.Kind][]*process // see relies
@@ -131,7 +132,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	}
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
-		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations,
+		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
 		uses:   map[preserve.Kind][]*process{},
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}

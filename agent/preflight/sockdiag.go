@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"net/netip"
 	"strings"
 	"syscall"
 
@@ -25,6 +26,7 @@ const (
 	unixName    = 0
 	unixPeer    = 2
 	unixPending = 3 // UNIX_DIAG_ICONS: clients that wait to be accepted
+	unixQueues  = 4 // UNIX_DIAG_RQLEN
 	unixShut    = 6
 
 	netlinkAll    = 0xff      // NDIAG_PROTO_ALL
@@ -47,6 +49,7 @@ type socket struct {
 	family, state, kind uint8
 	ino                 uint32
 	waiting             uint32 // for a listener, connections not yet accepted; for a netlink socket, unread bytes
+	internal            bool   // a TCP connection of the pod to itself
 
 	ulp  string // TCP upper-layer protocol, such as "tls"
 	md5  bool   // TCP MD5 signatures are on
@@ -57,6 +60,7 @@ type socket struct {
 	peer    uint32
 	pending []uint32
 	shut    uint8
+	unread  bool // its peer has not read all that it has sent
 
 	groups  int  // number of 32-bit words in its netlink group mask
 	routes  bool // it listens for route changes
@@ -67,10 +71,13 @@ type socket struct {
 type sockets struct {
 	byInode map[uint64]socket
 	waiting map[uint16][]socket // TCP connections not yet accepted, by their listener's port
+	// internal means that the pod is connected to itself over IP, or recently was.
+	internal bool
 }
 
-func (s sockets) add(x socket) {
+func (s *sockets) add(x socket) {
 	const closeWait = 8
+	s.internal = s.internal || x.internal
 	switch {
 	case x.ino != 0:
 		s.byInode[uint64(x.ino)] = x
@@ -81,7 +88,7 @@ func (s sockets) add(x socket) {
 
 // listSockets lists the sockets of a network namespace.
 func listSockets(ns netns.NsHandle) (sockets, error) {
-	all := sockets{map[uint64]socket{}, map[uint16][]socket{}}
+	all := sockets{byInode: map[uint64]socket{}, waiting: map[uint16][]socket{}}
 	conn, err := nl.GetNetlinkSocketAt(ns, netns.None(), unix.NETLINK_INET_DIAG)
 	if err != nil {
 		return all, fmt.Errorf("listing the pod's sockets: %w", err)
@@ -108,7 +115,8 @@ func listSockets(ns netns.NsHandle) (sockets, error) {
 	request = make([]byte, 20) // struct netlink_diag_req
 	request[0], request[1] = unix.AF_NETLINK, netlinkAll
 	nl.NativeEndian().PutUint32(request[8:], netlinkShow)
-	return all, diagDump(conn, request, parseNetlink, all.add)
+	err = diagDump(conn, request, parseNetlink, all.add)
+	return all, err
 }
 
 // diagDump sends one dump request. If the kernel lacks the diag module, the result is empty.
@@ -145,6 +153,11 @@ func parseInet(msg []byte) (socket, error) {
 		family: msg[0], state: msg[1], waiting: order.Uint32(msg[56:]), ino: order.Uint32(msg[68:]),
 		port: binary.BigEndian.Uint16(msg[4:]), ends: string(msg[4:40]),
 	}
+	local, remote := netip.AddrFrom16([16]byte(msg[8:])), netip.AddrFrom16([16]byte(msg[24:]))
+	if s.family == unix.AF_INET {
+		local, remote = netip.AddrFrom4([4]byte(msg[8:])), netip.AddrFrom4([4]byte(msg[24:]))
+	}
+	s.internal = !remote.IsUnspecified() && (remote == local || remote.IsLoopback())
 	attributes, err := nl.ParseRouteAttr(msg[header:])
 	if err != nil {
 		return s, err
@@ -196,6 +209,8 @@ func parseUnix(msg []byte) (socket, error) {
 			s.peer = order.Uint32(a.Value)
 		case a.Attr.Type == unixPending:
 			s.pending = words(a.Value, order)
+		case a.Attr.Type == unixQueues && len(a.Value) >= 8:
+			s.unread = order.Uint32(a.Value[4:]) > 0
 		case a.Attr.Type == unixShut && len(a.Value) > 0:
 			s.shut = a.Value[0]
 		}

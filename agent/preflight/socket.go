@@ -6,6 +6,8 @@ import (
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // protocols returns the protocols that CRIU dumps (criu/sockets.c, dump_socket; criu/sk-inet.c, can_dump_ipproto). The names
@@ -29,6 +31,7 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 	if err != nil {
 		return err
 	}
+	sc.report.TalksToItself = known.internal || len(sc.containers) > 1
 	for ino, e := range sc.ends {
 		s, ok := known.byInode[ino]
 		protocol := e.protocol()
@@ -44,6 +47,9 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 			sc.checkNetlink(e.process, s)
 		default:
 			sc.checkTCP(e.process, s, known)
+			if s.internal && strings.HasPrefix(protocol, "TCP") {
+				sc.relies(e.process, preserve.LoopbackTCP)
+			}
 		}
 	}
 	return nil
@@ -93,9 +99,21 @@ func (sc *scanner) checkTCP(p *process, s socket, known sockets) {
 	case s.state == tcpListen && s.waiting > 0:
 		// A busy server always has a backlog. Only a connection that stays in it is an obstacle.
 		for _, waiting := range known.waiting[s.port] {
+			if waiting.internal && sc.keepsWaiting(p) {
+				continue
+			}
 			sc.refuseIfSame(p, waiting.ends, "wait until the program accepts them", "it does not accept the connections that are waiting on port %d", s.port)
 		}
 	}
+}
+
+// keepsWaiting reports whether a dump can save a connection within the pod that waits to be accepted.
+func (sc *scanner) keepsWaiting(p *process) bool {
+	if sc.readsBacklog == nil || !sc.readsBacklog() {
+		return false
+	}
+	sc.relies(p, preserve.WaitingConnections)
+	return true
 }
 
 // checkNetlink checks a netlink socket (criu/sk-netlink.c, dump_one_netlink_fd).

@@ -17,6 +17,8 @@ type Target struct {
 	PagemapScan bool
 	// Reservations requests [Report.Reservation]. For a process with reservations, that costs about 10 ms per GiB in use.
 	Reservations bool
+	// ReadsBacklog reports whether a dump can save connections within the pod that are not accepted yet. If nil, it can't.
+	ReadsBacklog func() bool
 }
 
 // Container is one container of a pod. CRIU dumps each container separately.
@@ -73,6 +75,8 @@ type Report struct {
 	// ShadowStacks means that a process uses the CPU's shadow stack.
 	ShadowStacks bool
 	IPv6         bool // the pod has IPv6 sockets, such as a listener on [::]
+	// TalksToItself means that the pod has connections to itself, or may well have some when it is frozen.
+	TalksToItself bool
 	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.
 	Watched map[string][]string
 	Took    time.Duration

@@ -2,37 +2,57 @@ package preflight
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
-// checkUnix checks that a unix socket's peer is in the same container (criu/sk-unix.c, dump_one_unix_fd).
+// checkUnix checks that a unix socket's peer is in the pod (criu/sk-unix.c, dump_one_unix_fd; agent/internal/sockets).
 func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
+	if s.name != "" {
+		sc.report.TalksToItself = true
+		sc.relies(p, preserve.UnixIdentity)
+	}
 	switch {
 	case s.peer != 0:
 		sc.checkPeer(p, s, known)
 	case s.state == tcpEstablished && s.kind != unix.SOCK_DGRAM:
 		sc.checkWaiting(p, s, known)
-	case s.state == tcpListen && slices.Contains(s.pending, 0):
-		sc.refuseIfPersistent(p, "wait until the program accepts its connections", "a client of its unix socket %s disconnected before it was accepted", s.name)
+	case s.state == tcpListen && len(s.pending) > 0:
+		sc.checkInFlight(s, "a connection to its unix socket%s that is not accepted yet")
+		if slices.Contains(s.pending, 0) && !sc.keepsWaiting(p) {
+			sc.refuseIfPersistent(p, fixWaiting, "a client of its unix socket %s disconnected before it was accepted", s.name)
+		}
 	}
 }
 
-const fixUnix = "use TCP instead, or close the connection"
+const (
+	fixUnix    = "use TCP instead, or close the connection"
+	fixWaiting = "wait until the program accepts its connections, or use a kernel with CONFIG_DEBUG_INFO_BTF"
+)
+
+// holds reports whether a container has a socket open.
+func (sc *scanner) holds(c *container, ino uint64) bool {
+	return slices.ContainsFunc(sc.objects[object{"socket", ino}], func(q *process) bool { return q.container == c })
+}
 
 func (sc *scanner) checkPeer(p *process, s socket, known sockets) {
-	holders := sc.objects[object{"socket", uint64(s.peer)}]
-	if slices.ContainsFunc(holders, func(q *process) bool { return q.container == p.container }) {
+	if sc.holds(p.container, uint64(s.peer)) {
 		return
 	}
 	peer, here := known.byInode[uint64(s.peer)]
 	name := cmp.Or(peer.name, s.name)
-	if len(holders) > 0 {
-		q := holders[0]
-		sc.refuseIfPersistent(p, fixUnix, "it has a unix socket%s connected to %s (pid %d) of container %s, which is dumped separately",
-			named(name), q.name, q.nsPID, q.container.Name)
+	if _, inPod := sc.ends[uint64(s.peer)]; inPod {
+		sc.relies(p, preserve.SidecarSockets)
+		const where = "a unix socket%s that it shares with another container"
+		sc.checkInFlight(s, where)
+		if peer.peer != s.ino { // a datagram socket that many can send to
+			sc.checkInFlight(peer, where)
+		}
 		return
 	}
 	if !here {
@@ -41,22 +61,40 @@ func (sc *scanner) checkPeer(p *process, s socket, known sockets) {
 	sc.refuseIfPersistent(p, fixUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
 }
 
-// checkWaiting checks a connection that was not accepted yet, or whose peer is gone.
-func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
-	const both = 3 // RCV_SHUTDOWN and SEND_SHUTDOWN
-	if s.shut == both {
+// checkInFlight refuses descriptors that wait in a socket's queue. where is a format for the socket's name.
+func (sc *scanner) checkInFlight(s socket, where string) {
+	e, open := sc.ends[uint64(s.ino)]
+	if !open {
 		return
 	}
+	info, _ := e.process.fdinfo(e.descriptor.fd) // it may have been closed
+	if n := field(info, "scm_fds"); n != "" && n != "0" {
+		sc.refuseIfPersistent(e.process, "wait until the program has received them", "it has unread descriptors in "+where, named(s.name))
+	}
+}
+
+// checkWaiting checks a connection that was not accepted yet, or whose peer is gone.
+func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
 	for ino, listener := range known.byInode {
-		if slices.Contains(listener.pending, s.ino) {
-			holders := sc.objects[object{"socket", ino}]
-			if !slices.ContainsFunc(holders, func(q *process) bool { return q.container == p.container }) {
-				sc.refuseIfPersistent(p, fixUnix, "it is waiting to be accepted on the unix socket %s outside its container", listener.name)
-			}
+		if !slices.Contains(listener.pending, s.ino) {
+			continue
+		}
+		if _, inPod := sc.ends[ino]; !inPod {
+			sc.refuseIfPersistent(p, fixUnix, "it is waiting to be accepted on the unix socket %s outside the pod", listener.name)
 			return
 		}
+		if !sc.holds(p.container, ino) {
+			sc.relies(p, preserve.SidecarSockets)
+		}
+		if s.unread && !sc.keepsWaiting(p) {
+			sc.refuseIfSame(p, fmt.Sprint(s.ino), fixWaiting, "it has sent data to the unix socket %s, which has not accepted the connection", listener.name)
+		}
+		return
 	}
-	sc.refuseIfPersistent(p, "close the socket", "it has a unix connection whose other end is gone")
+	const both = 3 // RCV_SHUTDOWN and SEND_SHUTDOWN
+	if s.shut != both {
+		sc.refuseIfPersistent(p, "close the socket", "it has a unix connection whose other end is gone")
+	}
 }
 
 // outsideName looks up a socket's name in this process's network namespace.

@@ -179,7 +179,7 @@ func TestClean(t *testing.T) {
 // Containers are dumped apart from each other.
 func TestBetweenContainers(t *testing.T) {
 	for _, x := range []struct{ first, second, reason, from string }{
-		{"abstract listener", "abstract client", "a unix socket (@offender) connected to offender (pid 1) of container", "both"},
+		{"abstract listener", "descriptor sender", "it has unread descriptors in a unix socket (@offender) that it shares with another container", "a"},
 		{"memory giver", "memory taker", "it shares memory with offender (pid 1) of container a", "b"},
 		{"segment", "segment", "it is attached to System V shared memory, as is offender (pid 1) of container a", "b"},
 	} {
@@ -189,18 +189,27 @@ func TestBetweenContainers(t *testing.T) {
 			require.Empty(t, p.look(t).Refusals)
 			p.run(t, "b", x.second, options{})
 			refused := p.look(t).Refusals
-			if x.from == "both" {
-				require.Len(t, refused, 2, "%+v", refused)
-			} else {
-				require.Len(t, refused, 1, "%+v", refused)
-				require.Equal(t, x.from, refused[0].Container)
-			}
+			require.Len(t, refused, 1, "%+v", refused)
+			require.Equal(t, x.from, refused[0].Container)
 			for _, r := range refused {
 				t.Logf("%s: %s: %s", r.Container, r.Who(), r.Reason)
 				require.Contains(t, r.Reason, x.reason)
 			}
 		})
 	}
+}
+
+func TestAUnixSocketBetweenContainersIsReportedNotRefused(t *testing.T) {
+	p := newPod(t)
+	p.run(t, "a", "abstract listener", options{})
+	p.run(t, "b", "abstract client", options{})
+	report := p.look(t)
+	require.Empty(t, report.Refusals)
+	var uses []string
+	for _, use := range report.Uses {
+		uses = append(uses, string(use.Kind))
+	}
+	require.Contains(t, uses, "sidecar-sockets")
 }
 
 func itoa(n int) string { return strconv.Itoa(n) }

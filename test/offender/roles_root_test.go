@@ -43,6 +43,7 @@ func roles() map[string]func() error {
 		"receiver":             func() error { return receive("/outside") },
 		"abstract listener":    func() error { return listenUnix("\x00offender") },
 		"abstract client":      func() error { return client("\x00offender") },
+		"descriptor sender":    descriptorSender,
 		"memory giver":         memoryGiver,
 		"segment":              segment,
 		"memory taker":         func() error { return receive("\x00memory") },

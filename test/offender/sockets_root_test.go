@@ -83,6 +83,15 @@ func client(name string) error {
 	return unix.Connect(fd, &unix.SockaddrUnix{Name: name})
 }
 
+// descriptorSender passes a descriptor to the abstract listener, which never reads it.
+func descriptorSender() error {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+	if err := errors.Join(err, unix.Connect(fd, &unix.SockaddrUnix{Name: "\x00offender"})); err != nil {
+		return err
+	}
+	return unix.Sendmsg(fd, []byte{0}, unix.UnixRights(0), nil, 0)
+}
+
 // receive takes a descriptor from somebody, and keeps it.
 func receive(from string) error {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)

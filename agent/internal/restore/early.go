@@ -34,6 +34,7 @@ type earlyRestores struct {
 // earlyRestore is the restore of a pod that still runs at its source.
 type earlyRestore struct {
 	pod   driver.EarlyRestore
+	netns string
 	parts []*criu.Ready // one for each of its containers
 	begun chan struct{} // receives a value for each container whose CRIU has started, or won't
 }
@@ -225,11 +226,11 @@ func (rs *Restorer) stageEarly(ctx context.Context, p migrate.Plan) (*earlyResto
 	if err != nil || r == nil {
 		return nil, err
 	}
-	return rs.launchEarly(ctx, p, r)
+	return rs.launchEarly(ctx, p, r, netns)
 }
 
 // launchEarly launches each container of a staged restore. If one fails, it leaves nothing behind.
-func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.EarlyRestore) (_ *earlyRestore, err error) {
+func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.EarlyRestore, netns string) (_ *earlyRestore, err error) {
 	dir, work := rs.Node.MoveDir(p.ID), filepath.Join(rs.Node.MoveDir(p.ID), "restore")
 	workDirs, err := makeWorkDirs(work, r)
 	if err != nil {
@@ -238,7 +239,7 @@ func (rs *Restorer) launchEarly(ctx context.Context, p migrate.Plan, r driver.Ea
 	if err := writeOrder(work, r); err != nil {
 		return nil, err
 	}
-	out := &earlyRestore{pod: r, begun: make(chan struct{}, len(r.Bundles()))}
+	out := &earlyRestore{pod: r, netns: netns, begun: make(chan struct{}, len(r.Bundles()))}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, rs.dropEarly(context.WithoutCancel(ctx), p, out))
@@ -266,8 +267,7 @@ func (r *earlyRestore) launch(ctx context.Context, o criu.RestoreOptions) error 
 }
 
 // continueEarly continues an early restore once the images have arrived.
-func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *earlyRestore, history driver.History) (podRestore, error) {
-	var out podRestore
+func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *earlyRestore, history driver.History) (out podRestore, err error) {
 	workDirs := map[string]string{}
 	for _, c := range early.pod.Bundles() {
 		out.names = append(out.names, c.Name)
@@ -283,6 +283,9 @@ func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *ea
 		return out, err
 	}
 	if err := early.pod.Bind(); err != nil {
+		return out, err
+	}
+	if out.sockets, err = rs.prepareSockets(ctx, p, early.pod, early.netns, workDirs); err != nil {
 		return out, err
 	}
 	for i, name := range out.names {

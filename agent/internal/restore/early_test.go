@@ -41,7 +41,7 @@ func (oneContainer) Launch(driver.Bundle, func() error) error { return errors.Ne
 // The restore would take leftovers for those of a killed agent, and remove the pod's network with its held packets.
 func TestFailedEarlyLaunchLeavesNothing(t *testing.T) {
 	rs := &Restorer{Node: &node.Node{RunDir: t.TempDir()}}
-	_, err := rs.launchEarly(t.Context(), migrate.Plan{ID: "m1", Mode: migrate.StopCopy}, oneContainer{})
+	_, err := rs.launchEarly(t.Context(), migrate.Plan{ID: "m1", Mode: migrate.StopCopy}, oneContainer{}, "")
 	require.EqualError(t, err, "container main: runc is missing")
 	require.NoDirExists(t, filepath.Join(rs.Node.MoveDir("m1"), "restore"))
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -21,10 +22,11 @@ import (
 // runs. So an agent that finds the first container waiting may destroy all of them, and one that finds that it ran resumes the
 // rest.
 type podRestore struct {
-	parts  []*criu.Restore
-	names  []string     // the container of each part
-	finish func() error // completes what CRIU does not restore, once all containers are restored
-	check  func() error // verifies that all memory is here; nil if the memory is in the images
+	parts   []*criu.Restore
+	names   []string // the container of each part
+	sockets *sockets.Restore
+	finish  func() error // completes what CRIU does not restore, once all containers are restored
+	check   func() error // verifies that all memory is here; nil if the memory is in the images
 	// allow returns nil once this node's lease allows the pod to run.
 	allow func(ctx context.Context) error
 }
@@ -96,6 +98,7 @@ func (r podRestore) each(do func(*criu.Restore) error) error {
 
 // Wait implements [migrate.Restore].
 func (r podRestore) Wait(ctx context.Context) error {
+	defer r.sockets.Close()
 	checked := make(chan error, 1)
 	go func() {
 		if r.check == nil {
@@ -107,7 +110,7 @@ func (r podRestore) Wait(ctx context.Context) error {
 	if err := errors.Join(r.each(func(p *criu.Restore) error { return p.Restored(ctx) }), <-checked); err != nil {
 		return err
 	}
-	return r.finish()
+	return errors.Join(r.sockets.Finish(ctx), r.finish())
 }
 
 // Resume implements [migrate.Restore].

@@ -16,6 +16,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/pager/sysv"
@@ -63,6 +65,7 @@ func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restor
 	}
 	out, err := rs.begin(ctx, p, early, history)
 	if err != nil {
+		out.sockets.Close()
 		return nil, errors.Join(err, early.cancel(context.WithoutCancel(ctx)))
 	}
 	out.finish = func() error { return errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, history.IPC)) }
@@ -88,11 +91,11 @@ func (rs *Restorer) begin(ctx context.Context, p migrate.Plan, early *earlyResto
 	if err != nil {
 		return podRestore{}, err
 	}
-	return rs.startRestore(ctx, p, staged, history.IPC)
+	return rs.startRestore(ctx, p, staged, netns, history.IPC)
 }
 
 // startRestore starts CRIU for each container. ipc names the container whose images hold the pod's System V objects.
-func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.Restore, ipc string) (podRestore, error) {
+func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.Restore, netns, ipc string) (podRestore, error) {
 	var out podRestore
 	dir, lazy := rs.Node.MoveDir(p.ID), p.Mode != migrate.StopCopy
 	work := filepath.Join(dir, "restore")
@@ -115,6 +118,9 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 	if err := r.Bind(); err != nil {
 		return out, err
 	}
+	if out.sockets, err = rs.prepareSockets(ctx, p, r, netns, workDirs); err != nil {
+		return out, err
+	}
 	for _, c := range r.Bundles() {
 		o, err := rs.containerOptions(ctx, dir, workDirs, c, lazy)
 		if err != nil {
@@ -128,6 +134,20 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 		out.parts = append(out.parts, part)
 	}
 	return out, nil
+}
+
+// prepareSockets prepares the connections within the pod, which the CRIU of one container can't restore.
+func (rs *Restorer) prepareSockets(ctx context.Context, p migrate.Plan, r driver.Restore, netns string, workDirs map[string]string) (*sockets.Restore, error) {
+	features, err := rs.Node.Features(ctx)
+	if err != nil {
+		return nil, err
+	}
+	pod := sockets.Pod{NetNS: netns}
+	for _, c := range r.Bundles() {
+		images := filepath.Join(rs.Node.MoveDir(p.ID), "images", c.Name)
+		pod.Containers = append(pod.Containers, sockets.Container{Name: c.Name, Images: images, Work: workDirs[c.Name], Cgroup: c.Cgroup})
+	}
+	return sockets.Prepare(ctx, pod, preserve.Supported(features.HasPatch).Has(preserve.SidecarSockets))
 }
 
 // unpackTmpfs restores the pod's tmpfs files, which are stored with the images of its first container.

@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/preflight"
 )
@@ -26,6 +27,7 @@ import (
 // single moment.
 type dump struct {
 	found           preflight.Report // of the scan before the dump
+	sockets         *sockets.Dump    // nil unless the pod talks to itself
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func()) // suspends the CPU priority of pods during Run
@@ -107,6 +109,12 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 		}
 	}
 	omit := omitted{Omissions: p.Omissions, private: p.Mode != migrate.StopCopy}
+	if d.sockets, err = s.dumpSockets(ctx, p, c, found, images); err != nil {
+		return nil, err
+	}
+	if d.sockets != nil {
+		omit.peers, omit.waiting = d.sockets.Unix, d.sockets.Backlog != nil
+	}
 	if omit.SharedPages, err = s.MemSync.SharedAsPages(ctx, p); err != nil {
 		return nil, err
 	}
@@ -139,6 +147,8 @@ func (d *dump) Findings() (notKept []string, uses []preserve.Use) {
 type omitted struct {
 	migrate.Omissions
 	private bool
+
+	peers, waiting bool // sockets that are left to package sockets
 }
 
 // startContainer starts CRIU for a container. Its images are watched until watchCtx ends.
@@ -154,7 +164,7 @@ func (s *Source) startContainer(ctx, watchCtx context.Context, images, work stri
 		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External, Skipped: c.Skipped,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
 		Lazy: omit.private, LeaveLocked: omit.LockedPages, LeaveShared: omit.SharedPages, LeaveHuge: omit.HugePages, LeaveForked: omit.ForkedPages,
-		Apart: layout.Detach, Flags: s.Flags,
+		LeavePeers: omit.peers, LeaveWaiting: omit.waiting, Apart: layout.Detach, Flags: s.Flags,
 	}
 	if omit.SharedPages && omit.SegmentPages {
 		options.LeaveSegments = memsync.MinPagedSize
@@ -204,14 +214,20 @@ func (d *dump) forward(ctx context.Context, dir string) {
 }
 
 // Run implements [migrate.Dump].
-func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
+func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err error) {
 	d.ran = true
 	defer close(d.done)
 	defer d.suspendPriority()()
 	g, groupCtx := errgroup.WithContext(ctx)
-	locked := newBarrier(len(d.parts), onLock)
+	defer func() { err = errors.Join(err, d.sockets.Unlock()) }()
+	locked := newBarrier(len(d.parts), func() error {
+		if err := d.sockets.Lock(groupCtx); err != nil {
+			return err
+		}
+		return onLock()
+	})
 	dumped := newBarrier(len(d.parts), func() error {
-		if err := d.packTmpfs(); err != nil {
+		if err := errors.Join(d.packTmpfs(), d.sockets.Save()); err != nil {
 			return err
 		}
 		d.saveUnread()
@@ -219,7 +235,7 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) error {
 		for _, p := range d.parts { // CRIU writes no more images: it only releases the pod
 			p.finish()
 		}
-		return onDumped()
+		return errors.Join(onDumped(), d.sockets.Unlock()) // before CRIU probes the connections, which restarts them
 	})
 	for _, p := range d.parts {
 		g.Go(func() error {
@@ -263,7 +279,7 @@ func awaitDump(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	return nil
+	return sockets.Unlock(dir)
 }
 
 // barrier makes n goroutines wait for each other. The last to arrive runs do.

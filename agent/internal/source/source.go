@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
@@ -38,6 +39,7 @@ type podDriver interface {
 type Source struct {
 	Driver       podDriver
 	Node         *node.Node
+	Backlog      *backlog.Reader
 	Flags        criu.Flags
 	Freezer      *freeze.Freezer
 	FrozenCopies *memsync.FrozenCopies

@@ -1,0 +1,143 @@
+package sockets
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
+)
+
+// borrowed holds duplicates of a pod's sockets, by inode.
+type borrowed map[uint32]int
+
+// borrow duplicates those of the given sockets that the pod's processes have open. The pod must not be running.
+func (p Pod) borrow(inodes []uint32) (borrowed, error) {
+	wanted, found := map[string]uint32{}, borrowed{}
+	for _, inode := range inodes {
+		wanted[fmt.Sprintf("socket:[%d]", inode)] = inode
+	}
+	for _, c := range p.Containers {
+		if len(wanted) == 0 {
+			break
+		}
+		pids, err := cgroup.AllProcesses(c.Cgroup)
+		for i := 0; i < len(pids) && len(wanted) > 0 && err == nil; i++ {
+			if err = found.addFrom(pids[i], wanted); errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+				err = nil // one of CRIU's helpers has exited
+			}
+		}
+		if err != nil {
+			found.close()
+			return nil, fmt.Errorf("opening the sockets of container %s: %w", c.Name, err)
+		}
+	}
+	return found, nil
+}
+
+func (b borrowed) addFrom(pid int, wanted map[string]uint32) error {
+	process, err := unix.PidfdOpen(pid, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(process)
+	dir := fmt.Sprintf("/proc/%d/fd/", pid)
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		link, _ := os.Readlink(dir + e.Name())
+		inode, ok := wanted[link]
+		if !ok {
+			continue
+		}
+		number, _ := strconv.Atoi(e.Name())
+		fd, err := unix.PidfdGetfd(process, number, 0)
+		if err != nil {
+			return err
+		}
+		b[inode] = fd
+		delete(wanted, link)
+	}
+	return err
+}
+
+func (b borrowed) close() {
+	for _, fd := range b {
+		unix.Close(fd)
+	}
+}
+
+// hostPIDs returns the PIDs on the host of a container's processes, by their PIDs in the container.
+func (c *Container) hostPIDs() (map[uint32]int, error) {
+	pids, err := cgroup.AllProcesses(c.Cgroup)
+	all := map[uint32]int{}
+	for _, pid := range pids {
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		_, rest, _ := strings.Cut(string(status), "\nNSpid:")
+		var onHost, inside uint32
+		line, _, _ := strings.Cut(rest, "\n")
+		if _, err := fmt.Sscan(line, &onHost, &inside); err == nil { // CRIU itself has only one
+			all[inside] = pid
+		}
+	}
+	return all, err
+}
+
+func closeAll(fds ...int) {
+	for _, fd := range fds {
+		if fd >= 0 {
+			unix.Close(fd)
+		}
+	}
+}
+
+// withoutBlocking runs do while a socket is non-blocking.
+func withoutBlocking(fd int, do func() error) error {
+	flags, err := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
+	if err == nil {
+		err = unix.SetNonblock(fd, true)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(do(), unix.SetNonblock(fd, flags&unix.O_NONBLOCK != 0))
+}
+
+// withLargeBuffer runs do while a socket's buffer has no practical limit. option is SO_SNDBUF or SO_RCVBUF.
+func withLargeBuffer(fd, option int, do func() error) error {
+	force := map[int]int{unix.SO_SNDBUF: unix.SO_SNDBUFFORCE, unix.SO_RCVBUF: unix.SO_RCVBUFFORCE}[option]
+	locks, noLocks := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK) // since Linux 5.14
+	size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, option)
+	if err == nil {
+		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, math.MaxInt32/8)
+	}
+	if err != nil {
+		return fmt.Errorf("enlarging a socket's buffer: %w", err)
+	}
+	err = errors.Join(do(), unix.SetsockoptInt(fd, unix.SOL_SOCKET, force, size/2)) // the kernel doubles it
+	if noLocks != nil {
+		return err
+	}
+	return errors.Join(err, unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, locks)) // or it would no longer be tuned
+}
+
+// send sends one message, or all of data on a stream, however small the socket's buffer is. to and control may be nil.
+func send(fd int, data, control []byte, to unix.Sockaddr) error {
+	try := func() error {
+		for {
+			n, err := unix.SendmsgN(fd, data, control, to, unix.MSG_DONTWAIT|unix.MSG_NOSIGNAL)
+			if err != nil || n >= len(data) {
+				return os.NewSyscallError("sendmsg", err)
+			}
+			data = data[n:]
+		}
+	}
+	if err := try(); !errors.Is(err, unix.EAGAIN) && !errors.Is(err, unix.EMSGSIZE) {
+		return err
+	}
+	return withLargeBuffer(fd, unix.SO_SNDBUF, try)
+}
