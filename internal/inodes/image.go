@@ -41,6 +41,20 @@ func Usable() error {
 	return nil
 }
 
+// UsableFor returns why a directory, which need not exist yet, can't be on an image, or nil.
+func UsableFor(dir string) error {
+	var own, parent unix.Stat_t
+	if errors.Join(unix.Stat(dir, &own), unix.Stat(filepath.Dir(dir), &parent)) == nil {
+		if IsImage(own.Dev) {
+			return nil
+		}
+		if own.Dev != parent.Dev {
+			return fmt.Errorf("%s is a mount point (mount the disk one directory higher)", dir)
+		}
+	}
+	return Usable()
+}
+
 // Fill copies the files of a directory to an empty one.
 type Fill func(ctx context.Context, from, to string) error
 
@@ -51,6 +65,9 @@ func Ensure(ctx context.Context, dir string, l Layout, fill Fill) error {
 		return err
 	}
 	if has, err := LayoutOf(dir); err != nil || OnImage(dir) && has.Inodes >= l.Inodes && (l.Root == 0 || has.Root == l.Root) {
+		return err
+	}
+	if err := UsableFor(dir); err != nil {
 		return err
 	}
 	if err := replace(ctx, dir, l, fill); err != nil {

@@ -16,6 +16,14 @@ import (
 
 func copyFiles(_ context.Context, from, to string) error { return os.CopyFS(to, os.DirFS(from)) }
 
+// An image would replace the directory, and so empty the operator's disk.
+func TestAMountPointGetsNoImage(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	defer unix.Unmount(dir, 0)
+	require.ErrorContains(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes}, copyFiles), "is a mount point")
+}
+
 func TestImageLifetime(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	file := filepath.Join(dir, "table")

@@ -1,8 +1,6 @@
 package admission
 
 import (
-	"maps"
-	"slices"
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -14,18 +12,16 @@ func (ck *Checker) checkIdentity(out *findings, p migrate.Plan, f migrate.Facts)
 	if len(f.Numbered) == 0 {
 		return nil
 	}
-	if err := inodes.Usable(); err != nil {
-		out.warn("%s can't keep the inode numbers in %s, so SQLite databases there become read-only until they are opened again: %v",
-			ck.Node.Name, strings.Join(slices.Sorted(maps.Keys(f.Numbered)), ", "), err)
-		return nil
-	}
-	if p.Source == p.Target { // the pod's present copy is removed first, which frees its devices
-		return nil
-	}
 	dirs, err := ck.Driver.Dirs(p.Pod)
 	var changed []string
 	for _, dir := range dirs {
-		if device := f.Numbered[dir.Name]; device != 0 && device != inodes.Device(dir.Path) {
+		device, numbered := f.Numbered[dir.Name]
+		if !numbered {
+			continue
+		}
+		if err := inodes.UsableFor(dir.Path); err != nil {
+			out.warn("%s can't keep the inode numbers in %s, so SQLite databases there become read-only until they are opened again: %v", ck.Node.Name, dir.Name, err)
+		} else if device != 0 && device != inodes.Device(dir.Path) && p.Source != p.Target { // a local copy is removed first, which frees its device
 			changed = append(changed, dir.Name)
 		}
 	}

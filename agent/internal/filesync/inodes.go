@@ -62,10 +62,10 @@ func (n *numberedDir) describe(s *section, hints *volumes.Hints, last volumes.Ma
 	}
 }
 
-// Number puts a directory of an incoming pod on an image, on which its files can get their inode numbers back. On a host that
-// can't have images it does nothing; preflight has warned of that.
+// Number puts a directory of an incoming pod on an image, on which its files can get their inode numbers back. Where that is
+// not possible it does nothing; preflight has warned of that.
 func Number(ctx context.Context, dir string, l inodes.Layout) error {
-	if !inodes.OnImage(dir) && inodes.Usable() != nil {
+	if inodes.UsableFor(dir) != nil {
 		return nil
 	}
 	return inodes.Ensure(ctx, dir, l, volumes.Copy)

@@ -127,8 +127,8 @@ const (
 // changeOf returns what a move changes about an open file, or "" if nothing that deserves a warning. keepsInode is nil if its
 // directory does not keep inode numbers.
 func (p Policy) changeOf(f File, keepsInode func(uint64) bool, keepsDevice, inMemory bool) change {
-	// Programs don't compare their own logs, temporary files and shared memory, unless they lock them.
-	matters := f.Locked || !f.Log && !f.Deleted && !inMemory
+	// Programs don't compare their temporary files. Nor their own logs and shared memory, unless they lock them.
+	matters := !f.Deleted && (f.Locked || !f.Log && !inMemory)
 	switch {
 	case f.SQLite && keepsInode == nil:
 		return databaseOff

@@ -162,7 +162,7 @@ func (d *Driver) root(ctx context.Context, uid string, c state.Container, rootOf
 // That would not help a root file system: it shows the device number of its overlay.
 func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 	m, err := pod.ParseManifest(p.Manifest)
-	if err != nil || identity.Policy(m.FileIdentity()) != identity.Keep || inodes.Usable() != nil { // the agent has logged why
+	if err != nil || identity.Policy(m.FileIdentity()) != identity.Keep {
 		return err
 	}
 	dirs, err := d.makeVolumes(p.UID, m)
@@ -170,6 +170,9 @@ func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 		return err
 	}
 	for _, dir := range dirs {
+		if inodes.UsableFor(dir.Path) != nil { // the pod runs all the same, and preflight names the files that this affects
+			continue
+		}
 		layout, err := inodes.LayoutOf(dir.Path)
 		if err == nil {
 			err = inodes.Ensure(ctx, dir.Path, layout, volumes.Copy)

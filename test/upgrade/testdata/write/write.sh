@@ -3,8 +3,9 @@
 #
 # usage: write.sh COMMIT            all formats
 #        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
+#        write.sh COMMIT image      a volume on an ext4 image, which the first release does not have
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal]}
+commit=${1:?usage: write.sh COMMIT [journal|image]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -14,10 +15,17 @@ export CGO_ENABLED=0
 mkdir -p "$out"
 
 # pack NAME DIR keeps owners, modes, times and extended attributes, which Git would lose.
-pack() { tar --create --format=posix --xattrs --xattrs-include='*' --numeric-owner --sort=name -C "$2" . | gzip -9n >"$out/$1.tar.gz"; }
+pack() { tar --create --sparse --format=posix --xattrs --xattrs-include='*' --numeric-owner --sort=name -C "$2" . | gzip -9n >"$out/$1.tar.gz"; }
 
 # The writers of the journal and the Raft log use unexported code, so they are added to a copy of their packages.
 cp -a "$release" "$scratch/tree"
+if [ "${2-}" = image ]; then
+	cp -r "$here/image" "$scratch/tree/cmd/"
+	mkdir "$scratch/image"
+	unshare --mount --propagation private go -C "$scratch/tree" run -trimpath ./cmd/image "$scratch/image"
+	pack image "$scratch/image"
+	exit 0
+fi
 cp -r "$here/journal" "$here/stores" "$scratch/tree/cmd/"
 cp "$here/migrate.go" "$scratch/tree/agent/migrate/fixture.go"
 mkdir "$scratch/journal"
