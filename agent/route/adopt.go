@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// adopt reads back the endpoints that an earlier Router created, and the forwarding routes of pods that have left.
+// adopt reads back the endpoints and remnants that an earlier Router created, and the forwarding routes of pods that have left.
 func (r *Router) adopt(context.Context) error {
 	links, err := r.host.LinkList()
 	if err != nil {
@@ -20,11 +20,15 @@ func (r *Router) adopt(context.Context) error {
 	for _, link := range links {
 		attrs := link.Attrs()
 		rec, ok := parseRecord(attrs.Alias)
-		if !ok || attrs.Name != vethName(rec.uid) || !isHostDevice(link) {
+		if !ok || !rec.describes(link) {
 			continue
 		}
 		ep := &endpoint{uid: rec.uid, addrs: rec.addrs, device: attrs.Index, state: rec.state}
 		ep.path = filepath.Join(r.cfg.NamesDir, namePrefix+rec.uid)
+		left := attrs.Name != vethName(rec.uid)
+		if left {
+			ep.path = r.remnantPath(rec.remnant)
+		}
 		if ep.ns, err = openNamespace(ep.path); errors.Is(err, os.ErrNotExist) {
 			continue // partly created or removed: PreparePod and RemovePod clean it up
 		} else if err != nil {
@@ -33,7 +37,14 @@ func (r *Router) adopt(context.Context) error {
 		if ep.pod, err = netlink.NewHandleAt(ep.ns, unix.NETLINK_ROUTE, unix.NETLINK_INET_DIAG); err != nil {
 			return errors.Join(fmt.Errorf("opening netlink in the namespace of pod %s: %w", rec.uid, err), ep.ns.Close())
 		}
-		r.add(ep)
+		if left {
+			r.remnants[rec.remnant] = ep
+		} else {
+			r.add(ep)
+		}
+	}
+	if err := r.removeStrayRemnants(); err != nil {
+		return err
 	}
 	have, err := r.kernelRoutes()
 	if err != nil {
@@ -45,4 +56,10 @@ func (r *Router) adopt(context.Context) error {
 		}
 	}
 	return nil
+}
+
+// describes reports whether a device with this record is the host device of that pod, or of its remnant.
+func (rec record) describes(link netlink.Link) bool {
+	name := link.Attrs().Name
+	return isHostDevice(link) && (name == vethName(rec.uid) || rec.remnant != 0 && name == remnantDevice(rec.remnant))
 }

@@ -19,6 +19,7 @@ type Cutover struct {
 	ep     *endpoint
 	target netip.Addr
 	eth0   int
+	keeps  bool // see WillKeepClosing
 }
 
 // Cutover prepares the move of a local pod to node, which must be a peer. If node is empty, the result can only undo a move,
@@ -84,9 +85,11 @@ func (ep *endpoint) shut() error {
 	return wrap(errors.Join(errs...), "shutting the egress of pod %s", ep.uid)
 }
 
-// OpenEgress undoes ShutEgress. Packets queued by Withhold stay queued.
+// OpenEgress undoes ShutEgress and KeepClosing. Packets queued by Withhold stay queued.
 func (c *Cutover) OpenEgress() error {
-	return c.ep.use(func() error { return wrap(c.ep.open(c.eth0), "opening the egress of pod %s", c.ep.uid) })
+	return c.ep.use(func() error {
+		return wrap(errors.Join(c.ep.open(c.eth0), c.r.unkeep(c.ep)), "opening the egress of pod %s", c.ep.uid)
+	})
 }
 
 func (ep *endpoint) open(eth0 int) error {

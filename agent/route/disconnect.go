@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"slices"
 
 	"github.com/vishvananda/netlink/nl"
 	"github.com/vishvananda/netns"
@@ -61,7 +60,7 @@ func (ep *endpoint) disconnect() (ended int, err error) {
 				return ended, err
 			}
 			for _, id := range ids {
-				if peer := id.peer(family); peer.IsLoopback() || slices.Contains(ep.addrs, peer) {
+				if ep.internal(id.peer(family)) {
 					continue
 				}
 				if err := diag.destroy(family, id); err != nil {

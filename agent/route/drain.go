@@ -48,7 +48,7 @@ func (c *Cutover) await(ctx context.Context, limit time.Duration, enough func(Qu
 	defer ticker.Stop()
 	for {
 		var q Queues
-		err := c.ep.use(func() (err error) { q, err = c.ep.queues(); return err })
+		err := c.ep.use(func() (err error) { q, err = c.ep.queues(c.keeps); return err })
 		if err == nil && enough(q) {
 			return q, nil
 		}
@@ -67,7 +67,7 @@ func (c *Cutover) await(ctx context.Context, limit time.Duration, enough func(Qu
 }
 
 // queues sums the queues of the pod's sockets, using sock_diag.
-func (ep *endpoint) queues() (q Queues, err error) {
+func (ep *endpoint) queues(skipOrphans bool) (q Queues, err error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		tcp, err := ep.pod.SocketDiagTCPInfo(family)
 		if err != nil {
@@ -76,6 +76,9 @@ func (ep *endpoint) queues() (q Queues, err error) {
 		for _, s := range tcp {
 			if s.InetDiagMsg.State == tcpListen {
 				q.Waiting += uint64(s.InetDiagMsg.RQueue)
+				continue
+			}
+			if skipOrphans && s.InetDiagMsg.INode == 0 && s.InetDiagMsg.WQueue > 0 {
 				continue
 			}
 			q.Unread += uint64(s.InetDiagMsg.RQueue)

@@ -31,6 +31,9 @@ type endpoint struct {
 
 	deferred *deferred // nil unless new connections are deferred; guarded by op
 
+	detoursAdded bool      // by this process; guarded by op
+	detoursEnd   time.Time // when the last detour expires; zero if unknown; guarded by op
+
 	// Guarded by Router.mu. Writers also hold op.
 	state
 	relay netip.Addr // during a release, the relay neighbour in use for its address family
@@ -38,10 +41,13 @@ type endpoint struct {
 
 // state is the migration state of an endpoint.
 type state struct {
-	held     bool       // incoming packets are queued
-	diverted netip.Addr // incoming packets are forwarded to the node with this underlay address
-	gate     byte       // the gate that queues outgoing packets, 1 or 2; 0 for none. See Withhold
-	behind   bool       // the other gate still holds packets from before the last Turn
+	held       bool       // incoming packets are queued
+	diverted   netip.Addr // incoming packets are forwarded to the node with this underlay address
+	gate       byte       // the gate that queues outgoing packets, 1 or 2; 0 for none. See Withhold
+	behind     bool       // the other gate still holds packets from before the last Turn
+	hasDetours bool       // some of its connections are finished by remnants; see AddDetours
+	remnant    uint32     // the ID of the remnant that this endpoint is or will become, or 0; see KeepClosing
+	epoch      uint64     // with remnant: the pod's epoch after it left
 }
 
 // use runs f with exclusive access to the endpoint. It fails if the endpoint is gone, because a closed netlink handle would
@@ -333,7 +339,8 @@ func isHostDevice(link netlink.Link) bool {
 
 // RemovePod removes the pod's network. It shuts egress first, so that the pod's sockets send no RST or FIN, whether or not its
 // processes are alive. To kill the processes earlier, call ShutEgress first. A diverted pod leaves behind a route that forwards
-// packets from nodes with a stale view, until Set no longer lists the pod. Removing an unknown pod is not an error.
+// packets from nodes with a stale view, until Set no longer lists the pod. After KeepClosing it may also leave a remnant.
+// Removing an unknown pod is not an error.
 func (r *Router) RemovePod(ctx context.Context, uid string) error {
 	r.making.Lock()
 	defer r.making.Unlock()
@@ -353,6 +360,10 @@ func (r *Router) RemovePod(ctx context.Context, uid string) error {
 		if err := ep.shut(); err != nil {
 			r.cfg.Log.Warn("removing a pod's network without having shut its egress", "pod", uid, "err", err)
 		}
+		kept, lost := r.detach(ep)
+		if lost != nil {
+			r.cfg.Log.Warn("could not keep the closed connections of a pod that has left; they are lost", "pod", uid, "err", lost)
+		}
 		r.mu.Lock()
 		delete(r.pods, uid)
 		var err error
@@ -363,6 +374,9 @@ func (r *Router) RemovePod(ctx context.Context, uid string) error {
 			err = errors.Join(err, r.setPodLocked(addr, nil))
 		}
 		r.mu.Unlock()
+		if kept {
+			return errors.Join(err, removeNamespace(ep.path))
+		}
 		return errors.Join(err, r.clear(uid, ep.path), ep.close())
 	})
 	return wrap(err, "removing the network of pod %s", uid)

@@ -94,7 +94,7 @@ func (f *flow) send(out net.Conn, every time.Duration) {
 			return
 		case <-tick.C:
 		}
-		for ; n < uint64(time.Since(begin)/every); n++ {
+		for due := uint64(time.Since(begin) / every); n < due; n++ { // a busy machine may never catch up
 			f.next.Store(n + 1)
 			binary.BigEndian.PutUint64(buf, n)
 			_, _ = out.Write(buf)

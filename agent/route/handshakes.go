@@ -34,7 +34,12 @@ const (
 type deferred struct {
 	tap  tap
 	syns Packets // read from the tap so far
+	// closed are the connections that stay behind. A SYN of theirs was copied before SYNs were dropped, and would end the detour.
+	closed map[Connection]bool
 }
+
+// WillKeepClosing announces [Router.KeepClosing], so that FinishHandshakes and Drain do not wait for the connections that will stay.
+func (c *Cutover) WillKeepClosing() { c.keeps = true }
 
 // FinishHandshakes defers new connections to the running pod, and waits until every other connection is either open in a
 // process or finished. It returns how many remain after limit. That is not an error, but those connections will be reset.
@@ -47,7 +52,7 @@ func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (le
 		again := false
 		err := c.ep.use(func() (err error) {
 			var listens bool
-			if left, listens, err = c.ep.unowned(); err != nil || !listens || c.ep.deferred != nil {
+			if left, listens, err = c.ep.unowned(c.keeps); err != nil || !listens || c.ep.deferred != nil {
 				return err
 			}
 			again = true // a handshake may have started since the scan
@@ -73,7 +78,7 @@ func (c *Cutover) FinishHandshakes(ctx context.Context, limit time.Duration) (le
 // unowned counts the TCP connections that no process has open and that a move would break. It skips handshakes that have
 // already timed out once. While egress is withheld it counts only accept queues, because outgoing packets cannot leave. The
 // caller holds op.
-func (ep *endpoint) unowned() (n int, listens bool, err error) {
+func (ep *endpoint) unowned(keepsClosing bool) (n int, listens bool, err error) {
 	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 		all, err := ep.pod.SocketDiagTCPInfo(family)
 		if err != nil {
@@ -84,7 +89,9 @@ func (ep *endpoint) unowned() (n int, listens bool, err error) {
 			case s.State == tcpListen:
 				n, listens = n+int(s.RQueue), true
 			case s.INode != 0 || ep.gate != 0:
-			case s.State == tcpSynReceived && s.Retrans == 0, one.TCPInfo != nil && one.TCPInfo.Notsent_bytes > 0:
+			case s.State == tcpSynReceived && s.Retrans == 0:
+				n++
+			case one.TCPInfo != nil && one.TCPInfo.Notsent_bytes > 0 && !keepsClosing && !ep.internal(addrOf(s.ID.Destination)): // see FlushOrphans
 				n++
 			}
 		}
@@ -149,7 +156,7 @@ func (ep *endpoint) deferredSYNs() (Packets, error) {
 		return nil, nil
 	}
 	more, err := ep.deferred.tap.waiting()
-	ep.deferred.syns = append(ep.deferred.syns, more...)
+	ep.deferred.syns = slices.DeleteFunc(append(ep.deferred.syns, more...), func(syn []byte) bool { return ep.deferred.closed[synConnection(syn)] })
 	return slices.Clone(ep.deferred.syns), wrap(err, "reading the SYNs that were deferred")
 }
 

@@ -30,11 +30,15 @@ func inside(ns netns.NsHandle, f func() error) error {
 }
 
 // makeNamespace makes a network namespace that is bound to dir/name, as `ip netns add` does.
-func makeNamespace(dir, name string) (err error) {
+func makeNamespace(dir, name string) error {
 	if err := shareDir(dir); err != nil {
 		return err
 	}
-	path := filepath.Join(dir, name)
+	return bindNamespace(filepath.Join(dir, name), func() error { return wrap(unix.Unshare(unix.CLONE_NEWNET), "making a network namespace") })
+}
+
+// bindNamespace calls enter on a dedicated thread, and binds that thread's network namespace to path.
+func bindNamespace(path string, enter func() error) (err error) {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDONLY, 0o444)
 	if err != nil {
 		return fmt.Errorf("naming a network namespace: %w", err)
@@ -48,8 +52,8 @@ func makeNamespace(dir, name string) (err error) {
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread()
-		if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
-			done <- fmt.Errorf("making a network namespace: %w", err)
+		if err := enter(); err != nil {
+			done <- err
 			return
 		}
 		if err := unix.Mount("/proc/thread-self/ns/net", path, "none", unix.MS_BIND, ""); err != nil {

@@ -1,6 +1,7 @@
 package route
 
 import (
+	"fmt"
 	"net/netip"
 	"strconv"
 	"strings"
@@ -29,6 +30,12 @@ func (rec record) String() string {
 	}
 	if rec.behind {
 		s += " behind"
+	}
+	if rec.hasDetours {
+		s += " detours"
+	}
+	if rec.remnant != 0 {
+		s += fmt.Sprintf(" remnant=%08x epoch=%d", rec.remnant, rec.epoch)
 	}
 	return s
 }
@@ -59,10 +66,18 @@ func parseRecord(alias string) (rec record, ok bool) {
 			rec.gate = value[0] - '0'
 		case "behind":
 			rec.behind = true
+		case "detours":
+			rec.hasDetours = true
+		case "remnant":
+			var id uint64
+			id, err = strconv.ParseUint(value, 16, 32)
+			rec.remnant = uint32(id)
+		case "epoch":
+			rec.epoch, err = strconv.ParseUint(value, 10, 64)
 		}
 		if err != nil {
 			return record{}, false
 		}
 	}
-	return rec, len(rec.addrs) > 0 && uidPattern.MatchString(rec.uid) && (rec.gate != 0 || !rec.behind)
+	return rec, len(rec.addrs) > 0 && uidPattern.MatchString(rec.uid) && (rec.gate != 0 || !rec.behind) && (rec.remnant != 0 || rec.epoch == 0)
 }

@@ -88,17 +88,21 @@ type Router struct {
 	clients clients    // guarded by setting
 	trouble string     // last error from setClients; guarded by setting
 
-	closing sync.WaitGroup // taps being closed in the background
+	closing sync.WaitGroup // sockets being closed in the background
+
+	redirecting sync.Mutex // held while the overlay device's filters are reconciled
+	noRedirects bool       // it is known to have none; guarded by redirecting
 
 	// mu guards the state below. It is held while one pod's routes are written (about 0.1 ms), so that the routes always match
 	// the state.
-	mu      sync.Mutex
-	desired index                // of the last Set
-	overlay int                  // index of the overlay device, 0 before the first Set
-	mtu     int                  // of the overlay and of every pod's devices
-	pods    map[string]*endpoint // local pods by uid
-	at      map[netip.Addr]*endpoint
-	sentOn  map[netip.Addr]netip.Addr // forwarding address of each pod that left after a Divert
+	mu       sync.Mutex
+	desired  index                // of the last Set
+	overlay  int                  // index of the overlay device, 0 before the first Set
+	mtu      int                  // of the overlay and of every pod's devices
+	pods     map[string]*endpoint // local pods by uid
+	at       map[netip.Addr]*endpoint
+	sentOn   map[netip.Addr]netip.Addr // forwarding address of each pod that left after a Divert
+	remnants map[uint32]*endpoint      // by ID
 }
 
 // Open creates a Router for the host and reads back the kernel state that an earlier Router left. It programs no routes yet. It
@@ -121,7 +125,9 @@ func Open(ctx context.Context, cfg Config) (*Router, error) {
 }
 
 func newRouter(cfg Config) *Router {
-	return &Router{cfg: cfg, pods: map[string]*endpoint{}, at: map[netip.Addr]*endpoint{}, sentOn: map[netip.Addr]netip.Addr{}}
+	return &Router{
+		cfg: cfg, pods: map[string]*endpoint{}, at: map[netip.Addr]*endpoint{}, sentOn: map[netip.Addr]netip.Addr{}, remnants: map[uint32]*endpoint{},
+	}
 }
 
 func (r *Router) enter() (err error) {
@@ -170,9 +176,9 @@ func (r *Router) Close() error {
 		return nil
 	}
 	r.closed = true
+	pods := append(r.endpoints(), r.allRemnants()...)
 	r.mu.Lock()
-	pods := r.pods
-	r.pods = map[string]*endpoint{}
+	r.pods, r.remnants = map[string]*endpoint{}, map[uint32]*endpoint{}
 	r.mu.Unlock()
 	var errs []error
 	for _, ep := range pods {
@@ -200,7 +206,10 @@ func (r *Router) Teardown(ctx context.Context) error {
 	for _, ep := range r.endpoints() {
 		errs = append(errs, r.RemovePod(ctx, ep.uid))
 	}
-	errs = append(errs, r.removeOrphans())
+	errs = append(errs, r.removeOrphans()) // the devices of remnants too, so that these send no reset
+	for _, ep := range r.allRemnants() {
+		errs = append(errs, ep.use(func() error { return r.removeRemnant(ep) }))
+	}
 	r.mu.Lock()
 	r.desired, r.overlay, r.mtu, r.sentOn = index{}, 0, 0, map[netip.Addr]netip.Addr{}
 	r.mu.Unlock()
@@ -213,7 +222,7 @@ func (r *Router) removeOrphans() error {
 	links, err := r.host.LinkList()
 	errs := []error{err}
 	for _, link := range links {
-		if rec, ok := parseRecord(link.Attrs().Alias); ok && link.Attrs().Name == vethName(rec.uid) && isHostDevice(link) {
+		if rec, ok := parseRecord(link.Attrs().Alias); ok && rec.describes(link) {
 			errs = append(errs, wrap(r.host.LinkDel(link), "removing device %s", link.Attrs().Name))
 		}
 	}
