@@ -144,7 +144,9 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 
 	// The control API.
 	var b control.Backend
-	b.Drainer = &drain.Drainer{Node: n, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready}
+	b.Drainer = &drain.Drainer{
+		Node: n, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+	}
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
 	}

@@ -156,7 +156,8 @@ func reportToProto(r Report) *droverv1.MigrationReport {
 		BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes,
 		Steps:  each(r.Steps, func(s Step) *droverv1.MigrationStep { return &droverv1.MigrationStep{Name: s.Name, Ms: s.MS} }),
 		Rounds: int32(r.Rounds), ThrottledMs: r.ThrottledMS, LowestCpuPct: r.LowestCPUPct, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
-		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS, Warnings: r.Warnings.List(),
+		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS,
+		ClosingConnections: uint32(r.ClosingConnections), Warnings: r.Warnings.List(),
 	}
 }
 
@@ -167,7 +168,8 @@ func reportFromProto(r *droverv1.MigrationReport) Report {
 		Steps:  each(r.GetSteps(), func(s *droverv1.MigrationStep) Step { return Step{Name: s.GetName(), MS: s.GetMs()} }),
 		Rounds: int(r.GetRounds()), ThrottledMS: r.GetThrottledMs(), LowestCPUPct: r.GetLowestCpuPct(), MemoryBytes: r.GetMemoryBytes(),
 		SavedBytes: r.GetSavedBytes(), FilesBytes: r.GetFilesBytes(), FilesFrozenBytes: r.GetFilesFrozenBytes(), FilesFrozenMS: r.GetFilesFrozenMs(),
-		Warnings: JoinWarnings(r.GetWarnings()),
+		ClosingConnections: int(r.GetClosingConnections()),
+		Warnings:           JoinWarnings(r.GetWarnings()),
 	}
 }
 

@@ -75,11 +75,23 @@ func drainedFromProto(p *droverv1.DrainedPod) DrainedPod {
 }
 
 func drainReportToProto(r DrainReport) *droverv1.DrainReport {
-	return &droverv1.DrainReport{Node: r.Node, Cordoned: r.Cordoned, Pods: each(r.Pods, drainedToProto), Stopped: r.Stopped}
+	return &droverv1.DrainReport{Node: r.Node, Cordoned: r.Cordoned, Pods: each(r.Pods, drainedToProto), Stopped: r.Stopped, Closing: each(r.Closing, closingToProto)}
 }
 
 func drainReportFromProto(r *droverv1.DrainReport) DrainReport {
-	return DrainReport{Node: r.GetNode(), Cordoned: r.GetCordoned(), Pods: each(r.GetPods(), drainedFromProto), Stopped: r.GetStopped()}
+	out := DrainReport{Node: r.GetNode(), Cordoned: r.GetCordoned(), Pods: each(r.GetPods(), drainedFromProto), Stopped: r.GetStopped()}
+	for _, p := range r.GetClosing() {
+		out.Closing = append(out.Closing, closingFromProto(p))
+	}
+	return out
+}
+
+func closingToProto(p ClosingPod) *droverv1.ClosingPod {
+	return &droverv1.ClosingPod{Pod: p.Pod, Connections: uint32(p.Connections), Bytes: p.Bytes, Peers: p.Peers, Finished: p.Finished}
+}
+
+func closingFromProto(p *droverv1.ClosingPod) ClosingPod {
+	return ClosingPod{Pod: p.GetPod(), Connections: int(p.GetConnections()), Bytes: p.GetBytes(), Peers: each(p.GetPeers(), same), Finished: p.GetFinished()}
 }
 
 func explanationToProto(x Explanation) *droverv1.ExplainResponse {

@@ -44,7 +44,7 @@ func TestMigrateStreams(t *testing.T) {
 		ID: "m1", Pod: "redis", From: "fra", To: "nyc", Mode: "stop-copy", DowntimeMS: 842.125, TotalMS: 1600, BytesSent: 17 << 20,
 		FrozenBytes: 16 << 20, Steps: []api.Step{{Name: "freeze", MS: 3.5}},
 		Rounds: 4, ThrottledMS: 812.5, LowestCPUPct: 34, MemoryBytes: 1 << 30, SavedBytes: 99 << 20,
-		FilesBytes: 5 << 20, FilesFrozenBytes: 6 << 10, FilesFrozenMS: 7.5,
+		FilesBytes: 5 << 20, FilesFrozenBytes: 6 << 10, FilesFrozenMS: 7.5, ClosingConnections: 3,
 	}
 	events := []api.Event{
 		{Step: "presync", Node: "fra", State: api.StepStarted},

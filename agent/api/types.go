@@ -199,6 +199,9 @@ type Report struct {
 	FilesFrozenBytes int64   `json:"files_frozen_bytes"` // of them sent while it was frozen
 	FilesFrozenMS    float64 `json:"files_frozen_ms"`    // from the end of the dump until the target had them
 
+	// ClosingConnections is how many connections stay behind: the pod had closed them, and the source finishes them.
+	ClosingConnections int `json:"closing_connections"`
+
 	Warnings Warnings `json:"warnings"` // what the move has not kept
 }
 

@@ -122,9 +122,22 @@ const (
 type DrainReport struct {
 	Node     string       `json:"node"`
 	Cordoned bool         `json:"cordoned"`
-	Pods     []DrainedPod `json:"pods"`    // those that had their turn, in the order of their ends
-	Stopped  string       `json:"stopped"` // why it ended before each pod had its turn; "" if it did not
+	Pods     []DrainedPod `json:"pods"`              // those that had their turn, in the order of their ends
+	Stopped  string       `json:"stopped"`           // why it ended before each pod had its turn; "" if it did not
+	Closing  []ClosingPod `json:"closing,omitempty"` // as they were when the last move had ended
 }
+
+// ClosingPod is a pod that has left a node, which was still sending the data of connections that the pod had closed.
+type ClosingPod struct {
+	Pod         string   `json:"pod"`
+	Connections int      `json:"connections"`
+	Bytes       int64    `json:"bytes"`    // not yet acknowledged
+	Peers       []string `json:"peers"`    // address and port of the first few
+	Finished    bool     `json:"finished"` // they ended while the drain waited
+}
+
+// StepClosing is the step of a drain's events about a [ClosingPod].
+const StepClosing = "closing"
 
 // Stayed returns how many pods were not moved.
 func (r DrainReport) Stayed() int {

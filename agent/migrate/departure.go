@@ -87,6 +87,7 @@ type Departure struct {
 	lowestShare    float64
 	memoryBytes    int64
 	savedBytes     int64
+	closing        int                    // connections that stay behind
 	left           atomic.Int64           // pages that the running pod still lacks
 	memoryLost     atomic.Pointer[string] // why the pod can't continue at the target
 }
@@ -138,7 +139,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 		Throttled:   d.throttled,
 		LowestShare: d.lowestShare,
 		MemoryBytes: d.memoryBytes, SavedBytes: d.savedBytes,
-		Files: d.files, Warnings: d.warnings,
+		Files: d.files, Warnings: d.warnings, Closing: d.closing,
 	}, nil
 }
 

@@ -29,6 +29,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if d.cutover, err = d.source.Cutover(ctx, d.plan.Pod, d.plan.Target); err != nil {
 		return err
 	}
+	d.announceClosing()
 	if d.dump, err = d.source.Dump(ctx, d.plan); err != nil {
 		return err
 	}
@@ -106,6 +107,7 @@ func (d *Departure) final(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	d.noteClosing()
 	d.frozenBytes = d.target.Sent() - d.sentFrozen
 	manifest.Uppers = d.uppers
 	if d.moveCtx.Err() != nil { // last chance: after this the target continues by itself

@@ -67,6 +67,7 @@ type Report struct {
 	SavedBytes  int64         // what the rounds saved compared with sending each page raw
 	Files       FilesSent
 	Warnings    []string // what the move has not kept
+	Closing     int      // connections that the pod had closed, and that the source finishes
 }
 
 // FilesSent is the cost of transferring the pod's own files.

@@ -98,6 +98,9 @@ func describeMigration(w io.Writer, m api.Migration) error {
 		if r.FilesBytes > 0 {
 			pairs = append(pairs, [2]string{"Files", fmt.Sprintf("%s, and %s in %s while paused", units.Size(r.FilesBytes), units.Size(r.FilesFrozenBytes), ui.Milliseconds(r.FilesFrozenMS))})
 		}
+		if r.ClosingConnections > 0 {
+			pairs = append(pairs, [2]string{"Left behind", ui.Count(r.ClosingConnections, "closed connection")})
+		}
 		if r.ThrottledMS > 0 {
 			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its CPU time", ui.Duration(r.ThrottledMS), r.LowestCPUPct)})
 		}

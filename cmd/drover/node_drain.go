@@ -20,7 +20,8 @@ func (c *cli) nodeDrain() *cobra.Command {
 		Use:   "drain NODE",
 		Short: "Cordon a node and live-migrate all its pods away",
 		Long: `Cordons a node and moves each of its pods to the best node available at that moment. If a pod cannot move, drover
-reports why and continues with the others.
+reports why and continues with the others. It then waits, for at most ten minutes, until the node has sent the
+remaining data of connections that the pods had closed.
 
 Ctrl-C rolls back the running moves and starts no new ones. A second Ctrl-C, or a lost terminal, exits at once and
 lets the running moves finish. The node stays cordoned until drover node undrain.
@@ -112,7 +113,7 @@ func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Cli
 	switch {
 	case o.DryRun:
 		_, err = fmt.Fprintln(w, "This was a dry run: nothing was changed.")
-	case r.Stayed() > 0:
+	case r.Stayed() > 0, r.Cordoned && r.Stopped != "":
 	case r.Cordoned && len(r.Pods) == 0:
 		_, err = fmt.Fprintf(w, "%s is drained: it has no pods.\n", r.Node)
 	case r.Cordoned:
@@ -150,8 +151,12 @@ func (p *drainProgress) Started(m api.Move) {
 	p.show()
 }
 
-// Event updates a move's step in the status line. Failures and rollbacks get a permanent line.
+// Event updates a move's step in the status line. Failures, rollbacks and closing connections get a permanent line.
 func (p *drainProgress) Event(pod string, e api.Event) {
+	if e.Step == api.StepClosing {
+		p.Line("%s: %s", pod, e.Note)
+		return
+	}
 	to, _, _ := strings.Cut(p.steps[pod], ": ")
 	switch e.State {
 	case api.StepStarted, api.StepProgress:

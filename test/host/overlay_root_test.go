@@ -22,6 +22,7 @@ func TestPacketsOfPodsAreEncrypted(t *testing.T) {
 	m := overlaid(t, tunnelName, state.WireGuard)
 	heard := m.overhear(t, "fra")
 	pod, counter := m.redis(t, "ams", 1<<16)
+	readClosed := m.closedReply(t, pod)
 	six := m.overIPv6(t, pod)
 	_, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra")
 	require.NoError(t, err)
@@ -32,6 +33,7 @@ func TestPacketsOfPodsAreEncrypted(t *testing.T) {
 		m.kill(t, s.Name)
 	}
 	m.requireCounting(t, counter)
+	readClosed()
 	m.requireCounting(t, counter)
 	for _, s := range m.Sites() {
 		require.NoError(t, m.KeepAgent(t.Context(), s.Name, true))

@@ -964,9 +964,11 @@ type MigrationReport struct {
 	FilesFrozenBytes int64   `protobuf:"varint,17,opt,name=files_frozen_bytes,json=filesFrozenBytes,proto3" json:"files_frozen_bytes,omitempty"`
 	FilesFrozenMs    float64 `protobuf:"fixed64,18,opt,name=files_frozen_ms,json=filesFrozenMs,proto3" json:"files_frozen_ms,omitempty"`
 	// What the move has not kept.
-	Warnings      []string `protobuf:"bytes,19,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Warnings []string `protobuf:"bytes,19,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// Connections that the pod had closed, and that the source finishes.
+	ClosingConnections uint32 `protobuf:"varint,20,opt,name=closing_connections,json=closingConnections,proto3" json:"closing_connections,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *MigrationReport) Reset() {
@@ -1130,6 +1132,13 @@ func (x *MigrationReport) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *MigrationReport) GetClosingConnections() uint32 {
+	if x != nil {
+		return x.ClosingConnections
+	}
+	return 0
 }
 
 type CancelRequest struct {
@@ -1603,7 +1612,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03why\x18\t \x01(\tR\x03why\"3\n" +
 	"\rMigrationStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\xd1\x04\n" +
+	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\x82\x05\n" +
 	"\x0fMigrationReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1628,7 +1637,8 @@ const file_migrations_proto_rawDesc = "" +
 	"filesBytes\x12,\n" +
 	"\x12files_frozen_bytes\x18\x11 \x01(\x03R\x10filesFrozenBytes\x12&\n" +
 	"\x0ffiles_frozen_ms\x18\x12 \x01(\x01R\rfilesFrozenMs\x12\x1a\n" +
-	"\bwarnings\x18\x13 \x03(\tR\bwarnings\"#\n" +
+	"\bwarnings\x18\x13 \x03(\tR\bwarnings\x12/\n" +
+	"\x13closing_connections\x18\x14 \x01(\rR\x12closingConnections\"#\n" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +

@@ -1424,7 +1424,8 @@ type DrainReport struct {
 	Cordoned bool                   `protobuf:"varint,2,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
 	Pods     []*DrainedPod          `protobuf:"bytes,3,rep,name=pods,proto3" json:"pods,omitempty"`
 	// Why it ended before each pod had its turn; empty if it did not.
-	Stopped       string `protobuf:"bytes,4,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped       string        `protobuf:"bytes,4,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Closing       []*ClosingPod `protobuf:"bytes,5,rep,name=closing,proto3" json:"closing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1487,6 +1488,93 @@ func (x *DrainReport) GetStopped() string {
 	return ""
 }
 
+func (x *DrainReport) GetClosing() []*ClosingPod {
+	if x != nil {
+		return x.Closing
+	}
+	return nil
+}
+
+// ClosingPod is a pod that has left a node, which was still sending the data of connections that the pod had closed.
+type ClosingPod struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Pod         string                 `protobuf:"bytes,1,opt,name=pod,proto3" json:"pod,omitempty"`
+	Connections uint32                 `protobuf:"varint,2,opt,name=connections,proto3" json:"connections,omitempty"`
+	// Not yet acknowledged.
+	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Address and port of the first few.
+	Peers []string `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
+	// They ended while the drain waited.
+	Finished      bool `protobuf:"varint,5,opt,name=finished,proto3" json:"finished,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClosingPod) Reset() {
+	*x = ClosingPod{}
+	mi := &file_nodes_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClosingPod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClosingPod) ProtoMessage() {}
+
+func (x *ClosingPod) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClosingPod.ProtoReflect.Descriptor instead.
+func (*ClosingPod) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ClosingPod) GetPod() string {
+	if x != nil {
+		return x.Pod
+	}
+	return ""
+}
+
+func (x *ClosingPod) GetConnections() uint32 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *ClosingPod) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ClosingPod) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *ClosingPod) GetFinished() bool {
+	if x != nil {
+		return x.Finished
+	}
+	return false
+}
+
 type CancelDrainRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1496,7 +1584,7 @@ type CancelDrainRequest struct {
 
 func (x *CancelDrainRequest) Reset() {
 	*x = CancelDrainRequest{}
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1508,7 +1596,7 @@ func (x *CancelDrainRequest) String() string {
 func (*CancelDrainRequest) ProtoMessage() {}
 
 func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1521,7 +1609,7 @@ func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainRequest.ProtoReflect.Descriptor instead.
 func (*CancelDrainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{21}
+	return file_nodes_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CancelDrainRequest) GetNode() string {
@@ -1539,7 +1627,7 @@ type CancelDrainResponse struct {
 
 func (x *CancelDrainResponse) Reset() {
 	*x = CancelDrainResponse{}
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1639,7 @@ func (x *CancelDrainResponse) String() string {
 func (*CancelDrainResponse) ProtoMessage() {}
 
 func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1652,7 @@ func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainResponse.ProtoReflect.Descriptor instead.
 func (*CancelDrainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{22}
+	return file_nodes_proto_rawDescGZIP(), []int{23}
 }
 
 type ExplainRequest struct {
@@ -1581,7 +1669,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1593,7 +1681,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1606,7 +1694,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{23}
+	return file_nodes_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ExplainRequest) GetPod() string {
@@ -1647,7 +1735,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1747,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1760,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{24}
+	return file_nodes_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExplainResponse) GetPod() string {
@@ -1725,7 +1813,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1825,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1838,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{25}
+	return file_nodes_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Candidate) GetNode() string {
@@ -1902,12 +1990,20 @@ const file_nodes_proto_rawDesc = "" +
 	"\n" +
 	"NodeReason\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\x82\x01\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xb3\x01\n" +
 	"\vDrainReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bcordoned\x18\x02 \x01(\bR\bcordoned\x12)\n" +
 	"\x04pods\x18\x03 \x03(\v2\x15.drover.v1.DrainedPodR\x04pods\x12\x18\n" +
-	"\astopped\x18\x04 \x01(\tR\astopped\"(\n" +
+	"\astopped\x18\x04 \x01(\tR\astopped\x12/\n" +
+	"\aclosing\x18\x05 \x03(\v2\x15.drover.v1.ClosingPodR\aclosing\"\x88\x01\n" +
+	"\n" +
+	"ClosingPod\x12\x10\n" +
+	"\x03pod\x18\x01 \x01(\tR\x03pod\x12 \n" +
+	"\vconnections\x18\x02 \x01(\rR\vconnections\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x14\n" +
+	"\x05peers\x18\x04 \x03(\tR\x05peers\x12\x1a\n" +
+	"\bfinished\x18\x05 \x01(\bR\bfinished\"(\n" +
 	"\x12CancelDrainRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x15\n" +
 	"\x13CancelDrainResponse\"N\n" +
@@ -1950,7 +2046,7 @@ func file_nodes_proto_rawDescGZIP() []byte {
 	return file_nodes_proto_rawDescData
 }
 
-var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_nodes_proto_goTypes = []any{
 	(*Resources)(nil),           // 0: drover.v1.Resources
 	(*Node)(nil),                // 1: drover.v1.Node
@@ -1973,65 +2069,67 @@ var file_nodes_proto_goTypes = []any{
 	(*DrainedPod)(nil),          // 18: drover.v1.DrainedPod
 	(*NodeReason)(nil),          // 19: drover.v1.NodeReason
 	(*DrainReport)(nil),         // 20: drover.v1.DrainReport
-	(*CancelDrainRequest)(nil),  // 21: drover.v1.CancelDrainRequest
-	(*CancelDrainResponse)(nil), // 22: drover.v1.CancelDrainResponse
-	(*ExplainRequest)(nil),      // 23: drover.v1.ExplainRequest
-	(*ExplainResponse)(nil),     // 24: drover.v1.ExplainResponse
-	(*Candidate)(nil),           // 25: drover.v1.Candidate
-	nil,                         // 26: drover.v1.Node.LabelsEntry
-	nil,                         // 27: drover.v1.LabelNodeRequest.SetEntry
-	(*Migration)(nil),           // 28: drover.v1.Migration
-	(*MigrationStarted)(nil),    // 29: drover.v1.MigrationStarted
-	(*MigrationEvent)(nil),      // 30: drover.v1.MigrationEvent
-	(*MigrationReport)(nil),     // 31: drover.v1.MigrationReport
-	(*Refusal)(nil),             // 32: drover.v1.Refusal
+	(*ClosingPod)(nil),          // 21: drover.v1.ClosingPod
+	(*CancelDrainRequest)(nil),  // 22: drover.v1.CancelDrainRequest
+	(*CancelDrainResponse)(nil), // 23: drover.v1.CancelDrainResponse
+	(*ExplainRequest)(nil),      // 24: drover.v1.ExplainRequest
+	(*ExplainResponse)(nil),     // 25: drover.v1.ExplainResponse
+	(*Candidate)(nil),           // 26: drover.v1.Candidate
+	nil,                         // 27: drover.v1.Node.LabelsEntry
+	nil,                         // 28: drover.v1.LabelNodeRequest.SetEntry
+	(*Migration)(nil),           // 29: drover.v1.Migration
+	(*MigrationStarted)(nil),    // 30: drover.v1.MigrationStarted
+	(*MigrationEvent)(nil),      // 31: drover.v1.MigrationEvent
+	(*MigrationReport)(nil),     // 32: drover.v1.MigrationReport
+	(*Refusal)(nil),             // 33: drover.v1.Refusal
 }
 var file_nodes_proto_depIdxs = []int32{
-	26, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
+	27, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
 	0,  // 1: drover.v1.Node.capacity:type_name -> drover.v1.Resources
 	0,  // 2: drover.v1.Node.requested:type_name -> drover.v1.Resources
 	1,  // 3: drover.v1.ListNodesResponse.nodes:type_name -> drover.v1.Node
 	1,  // 4: drover.v1.GetNodeResponse.node:type_name -> drover.v1.Node
 	6,  // 5: drover.v1.GetNodeResponse.pods:type_name -> drover.v1.NodePod
-	28, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
+	29, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
 	0,  // 7: drover.v1.NodePod.requested:type_name -> drover.v1.Resources
-	27, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
+	28, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
 	1,  // 9: drover.v1.LabelNodeResponse.node:type_name -> drover.v1.Node
 	1,  // 10: drover.v1.CordonNodeResponse.node:type_name -> drover.v1.Node
 	16, // 11: drover.v1.DrainResponse.plan:type_name -> drover.v1.DrainPlan
-	29, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
+	30, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
 	17, // 13: drover.v1.DrainResponse.event:type_name -> drover.v1.DrainEvent
 	18, // 14: drover.v1.DrainResponse.ended:type_name -> drover.v1.DrainedPod
 	20, // 15: drover.v1.DrainResponse.report:type_name -> drover.v1.DrainReport
-	30, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
+	31, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
 	19, // 17: drover.v1.DrainedPod.nodes:type_name -> drover.v1.NodeReason
-	31, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
-	32, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
+	32, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
+	33, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
 	18, // 20: drover.v1.DrainReport.pods:type_name -> drover.v1.DrainedPod
-	25, // 21: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
-	2,  // 22: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
-	4,  // 23: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
-	7,  // 24: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
-	9,  // 25: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
-	11, // 26: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
-	13, // 27: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
-	14, // 28: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
-	21, // 29: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
-	23, // 30: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
-	3,  // 31: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
-	5,  // 32: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
-	8,  // 33: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
-	10, // 34: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
-	12, // 35: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
-	15, // 36: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
-	15, // 37: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
-	22, // 38: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
-	24, // 39: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
-	31, // [31:40] is the sub-list for method output_type
-	22, // [22:31] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	21, // 21: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
+	26, // 22: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
+	2,  // 23: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
+	4,  // 24: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
+	7,  // 25: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
+	9,  // 26: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
+	11, // 27: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
+	13, // 28: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
+	14, // 29: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
+	22, // 30: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
+	24, // 31: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
+	3,  // 32: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
+	5,  // 33: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
+	8,  // 34: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
+	10, // 35: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
+	12, // 36: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
+	15, // 37: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
+	15, // 38: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
+	23, // 39: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
+	25, // 40: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
+	32, // [32:41] is the sub-list for method output_type
+	23, // [23:32] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_nodes_proto_init() }
@@ -2054,7 +2152,7 @@ func file_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_nodes_proto_rawDesc), len(file_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/migration"
+	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -30,6 +31,7 @@ type Drainer struct {
 	Quorum    *quorum.Quorum
 	Reader    *cluster.Reader
 	Readiness func() cluster.Readiness
+	Router    *network.Router
 
 	runs runs
 }
@@ -87,7 +89,7 @@ func (d *runs) running() bool {
 	return d.current != nil
 }
 
-// DrainNode cordons this node and moves its pods to other nodes.
+// DrainNode cordons this node and moves its pods to other nodes. It then waits for the connections that they have left behind.
 func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error) {
 	what := "draining " + node
 	v, err := dr.Reader.ViewWithNode(ctx, what, node)
@@ -121,6 +123,12 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	}
 	d.move, d.check = dr.moveAway, dr.checkMove
 	r := dr.execute(run, moving, d, node, o)
+	giveUp := func() bool { return o.DryRun || r.Stayed() > 0 || uncordoned() }
+	if r.Closing, err = awaitClosing(run, dr.closing, giveUp, node, progress); err != nil {
+		r.Stopped = err.Error()
+	} else if unfinished(r) > 0 && !o.DryRun && run.Err() != nil {
+		r.Stopped = context.Cause(run).Error()
+	}
 	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"
 	}

@@ -250,6 +250,9 @@ func nodeReasons(noTarget *api.Error) []api.NodeReason {
 // drainError returns nil if the drain moved all pods. Otherwise the error says how to continue or undo it.
 func drainError(what string, r api.DrainReport, again, undo string) error {
 	tally := fmt.Sprintf("not moved: %d of %d pods", r.Stayed(), len(r.Pods))
+	if n := unfinished(r); n > 0 {
+		tally += fmt.Sprintf("; pods whose closed connections still need the node: %d", n)
+	}
 	switch {
 	case r.Stopped != "":
 		return api.Errorf(api.Aborted, what, "%s; %s", r.Stopped, tally).WithCure(again + " continues it\n" + undo)

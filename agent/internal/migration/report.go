@@ -18,7 +18,7 @@ func reportOf(r migrate.Report) api.Report {
 		ID: r.Plan.ID, Pod: r.Plan.Pod.Name, From: r.Plan.Source, To: r.Plan.Target, Mode: string(r.Plan.Mode),
 		DowntimeMS: api.Milliseconds(r.Downtime), TotalMS: api.Milliseconds(r.Total), BytesSent: r.BytesSent, FrozenBytes: r.FrozenBytes,
 		Rounds: r.Rounds, ThrottledMS: api.Milliseconds(r.Throttled), LowestCPUPct: percent(cmp.Or(r.LowestShare, 1)),
-		MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
+		ClosingConnections: r.Closing, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
 		FilesBytes: r.Files.Bytes, FilesFrozenBytes: r.Files.FrozenBytes, FilesFrozenMS: api.Milliseconds(r.Files.FrozenTime),
 		Warnings: api.JoinWarnings(r.Warnings),
 	}

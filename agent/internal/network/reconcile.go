@@ -74,8 +74,11 @@ func (r *Router) Apply(ctx context.Context, node string, v state.View) error {
 	return r.apply(ctx, planOf(node, v))
 }
 
-// Run reconciles a node's routes and tunnels with the committed state until ctx ends.
+// Run reconciles a node's routes, tunnels and remnants with the committed state until ctx ends.
 func (r *Router) Run(ctx context.Context, node string, mesh cluster.State, log *slog.Logger) {
+	var tending sync.WaitGroup
+	defer tending.Wait()
+	tending.Go(func() { r.tendRemnants(ctx, mesh, log) })
 	reconcile(ctx, node, mesh, r, log)
 }
 

@@ -2,6 +2,7 @@ package preserve
 
 // A kind's name travels between agents and is stored in checkpoints, so it never changes.
 const (
+	ClosingConnections Kind = "closing-connections"
 	InodeNumbers       Kind = "inode-numbers"
 	LoopbackTCP        Kind = "loopback-tcp"
 	OpenPorts          Kind = "open-ports"
@@ -14,6 +15,7 @@ const (
 // rules returns every kind of state that some nodes can't keep, in alphabetical order.
 func rules() []rule {
 	return []rule{
+		{kind: ClosingConnections, what: "connections that it has closed with unsent data", effect: "they are reset"},
 		{kind: InodeNumbers, what: "files whose inode numbers must stay the same", effect: "the numbers change, and SQLite refuses to write to an open database"},
 		{kind: LoopbackTCP, what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},

@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -33,6 +34,8 @@ type dump struct {
 	suspendPriority func() (done func()) // suspends the CPU priority of pods during Run
 	packTmpfs       func() error         // writes the images of the pod's tmpfs mounts
 	saveUnread      func()               // saves the pod's unread packets, if any, and sends that image to last
+	closing         *network.Closing     // takes care of orphaned sockets
+	keepClosing     func()               // starts to keep them, and sends that image to last
 	last            chan migrate.Image   // closed when the dump is complete
 	stop            context.CancelFunc   // stops the image watchers
 	ran             bool                 // Run was called
@@ -82,8 +85,10 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 		return nil, err
 	}
 	watchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 1)}
+	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 2)}
 	d.suspendPriority = s.Freezer.SuspendPriority
+	d.closing = s.Packets.NewClosing(p)
+	d.keepClosing = func() { d.closing.Keep(images, d.last) }
 	d.saveUnread = func() { s.Packets.SaveUnread(p.Pod, images, d.last) }
 	defer func() {
 		if err != nil {
@@ -196,12 +201,16 @@ func (d *dump) forward(ctx context.Context, dir string) {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 	watchers.Go(func() {
-		select {
-		case i, ok := <-d.last:
-			if ok {
+		for {
+			select {
+			case i, ok := <-d.last:
+				if !ok {
+					return
+				}
 				send(i)
+			case <-ctx.Done():
+				return
 			}
-		case <-ctx.Done():
 		}
 	})
 	for _, p := range d.parts {
@@ -220,17 +229,23 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 	defer d.suspendPriority()()
 	g, groupCtx := errgroup.WithContext(ctx)
 	defer func() { err = errors.Join(err, d.sockets.Unlock()) }()
+	defer d.closing.Wait()
 	locked := newBarrier(len(d.parts), func() error {
 		if err := d.sockets.Lock(groupCtx); err != nil {
 			return err
 		}
-		return onLock()
+		if err := onLock(); err != nil {
+			return err
+		}
+		d.keepClosing()
+		return nil
 	})
 	dumped := newBarrier(len(d.parts), func() error {
 		if err := errors.Join(d.packTmpfs(), d.sockets.Save()); err != nil {
 			return err
 		}
 		d.saveUnread()
+		d.closing.Wait()
 		close(d.last)
 		for _, p := range d.parts { // CRIU writes no more images: it only releases the pod
 			p.finish()
@@ -249,6 +264,9 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 	}
 	return errors.Join(g.Wait(), ctx.Err())
 }
+
+// Closing returns what became of the connections that the pod had closed.
+func (d *dump) Closing() migrate.Closing { return d.closing.Wait() }
 
 // Cancel implements [migrate.Dump].
 func (d *dump) Cancel() error {

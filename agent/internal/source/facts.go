@@ -59,6 +59,11 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 		facts.Refusals = append(facts.Refusals, migrate.Refusal{Node: s.Node.Name, Reason: p.Needs.Pinned, Cure: fix})
 	}
 	facts.Refusals = append(facts.Refusals, s.refusals(found)...)
+	closing, err := s.Packets.ClosingUses(p)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	facts.Uses = append(facts.Uses, closing...)
 	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
 		return migrate.Facts{}, err
 	}

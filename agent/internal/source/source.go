@@ -81,7 +81,7 @@ const handshakeTimeout = 400 * time.Millisecond
 func (c cutover) FinishHandshakes(ctx context.Context) error {
 	left, err := c.Cutover.FinishHandshakes(ctx, handshakeTimeout)
 	if ctx.Err() == nil && (left > 0 || err != nil) {
-		c.log.Warn("connections that are not yet accepted, or are closed with unsent data, may be reset", "connections", left, "err", err)
+		c.log.Warn("connections that are not yet accepted may be reset, and with an older target also those that are closed with unsent data", "connections", left, "err", err)
 	}
 	return ctx.Err()
 }

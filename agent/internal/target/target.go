@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,7 +106,25 @@ func (tr *Target) Ready(ctx context.Context, p migrate.Plan) { tr.Restorer.Ready
 
 // Restore implements [migrate.Destination].
 func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
-	return tr.Restorer.Restore(ctx, p)
+	r, err := tr.Restorer.Restore(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return restoreWithDetours{r, func() error { return tr.Packets.AddDetours(p) }}, nil
+}
+
+// restoreWithDetours redirects the pod's closing connections while CRIU restores it.
+type restoreWithDetours struct {
+	migrate.Restore
+	addDetours func() error
+}
+
+// Wait implements [migrate.Restore].
+func (r restoreWithDetours) Wait(ctx context.Context) error {
+	added := make(chan error, 1)
+	go func() { added <- r.addDetours() }()
+	err := r.Restore.Wait(ctx)
+	return cmp.Or(err, <-added)
 }
 
 // Cancel implements [migrate.Destination].

@@ -72,8 +72,12 @@ func Transferred(e api.Event) string {
 
 // Summary describes a finished move in one line.
 func Summary(r api.Report) string {
-	return fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
+	line := fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
 		r.Pod, r.To, Milliseconds(r.DowntimeMS), units.Size(r.BytesSent), Duration(r.TotalMS))
+	if r.ClosingConnections > 0 {
+		line += fmt.Sprintf(" %s finishes %s.", r.From, Count(r.ClosingConnections, "closed connection"))
+	}
+	return line
 }
 
 // Silent is a Progress that shows nothing.
