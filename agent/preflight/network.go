@@ -55,6 +55,9 @@ func (sc *scanner) checkNetwork() error {
 	return sc.checkRules(first, ns)
 }
 
+// detourTable is the table that package route adds to a pod, and that a move does carry.
+const detourTable = "drover-detours"
+
 // checkRules finds firewall rules inside the pod.
 func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 	const fix, reason = "remove them, or filter outside the pod", "the pod's network has %s rules, which would be lost"
@@ -66,7 +69,7 @@ func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 	if err != nil && !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.EPROTONOSUPPORT) { // the kernel lacks nf_tables
 		return fmt.Errorf("listing the pod's packet filters: %w", err)
 	}
-	if len(tables) > 0 {
+	if slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name != detourTable }) {
 		sc.refuseContainer(c, fix, reason, "nftables")
 	}
 	for _, list := range []string{"ip_tables_names", "ip6_tables_names"} {
