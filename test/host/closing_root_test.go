@@ -158,7 +158,7 @@ func TestABusyFileServerResetsNoDownload(t *testing.T) {
 	require.NoError(t, busy.Wait())
 	require.Positive(t, finished.Load())
 
-	t.Cleanup(func() { m.do(t, "ams", "node", "undrain", "fra") })
+	defer m.do(t, "ams", "node", "undrain", "fra")
 	stdout, stderr, exit := m.drover(t, "ams", "node", "drain", "fra", "--timeout", "1s")
 	require.Equal(t, 5, exit, stderr)
 	require.Contains(t, stdout, "nginx: fra is still sending")
