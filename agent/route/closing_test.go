@@ -339,32 +339,6 @@ func TestHundredsOfConnectionsStayBehind(t *testing.T) {
 	require.Zero(t, s.inside.counter("Tcp OutRsts"))
 }
 
-func TestDataThatAPodSentToItselfIsFlushed(t *testing.T) {
-	s := newFileServer(t, false)
-	var downloads []net.Conn
-	for _, to := range []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback(), podAddr(5)} {
-		downloads = append(downloads, s.download(s.inside, to, filePort))
-	}
-	lost, err := s.ams.r.FlushOrphans(uidOf(5), func() []int { return nil })
-	require.NoError(t, err)
-	require.Len(t, lost, len(downloads), "no process has the receivers")
-
-	lost, err = s.ams.r.FlushOrphans(uidOf(5), func() []int { return []int{os.Getpid()} })
-	require.NoError(t, err)
-	require.Empty(t, lost)
-	for _, c := range downloads {
-		raw, err := c.(*net.TCPConn).SyscallConn()
-		require.NoError(t, err)
-		require.NoError(t, raw.Control(func(fd uintptr) {
-			queued, _ := unix.IoctlGetInt(int(fd), unix.SIOCINQ)
-			size, _ := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF)
-			require.Equal(t, []int{len(s.file), 2 * 16384}, []int{queued, size})
-		}))
-	}
-	require.Zero(t, s.move(s.fra))
-	s.finish(downloads...)
-}
-
 func TestTheSYNOfAClosedConnectionIsNotDeliveredAgain(t *testing.T) {
 	s := newFileServer(t, false)
 	cut := s.ams.cutover(5, s.fra)

@@ -91,7 +91,7 @@ func (ep *endpoint) unowned(keepsClosing bool) (n int, listens bool, err error) 
 			case s.INode != 0 || ep.gate != 0:
 			case s.State == tcpSynReceived && s.Retrans == 0:
 				n++
-			case one.TCPInfo != nil && one.TCPInfo.Notsent_bytes > 0 && !keepsClosing && !ep.internal(addrOf(s.ID.Destination)): // see FlushOrphans
+			case one.TCPInfo != nil && one.TCPInfo.Notsent_bytes > 0 && !keepsClosing && !ep.internal(addrOf(s.ID.Destination)): // a dump delivers the data of internal ones
 				n++
 			}
 		}

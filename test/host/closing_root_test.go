@@ -186,11 +186,3 @@ func (w closingWatcher) Event(_ string, e api.Event) {
 		w.waits()
 	}
 }
-
-func TestDataThatAPodSentToItselfSurvivesTheClose(t *testing.T) {
-	m := begin(t)
-	s := m.script(t, "ams", scriptPod("closed_loopback"))
-	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
-	s.move("ams", api.MoveOptions{})
-	s.finish()
-}

@@ -10,7 +10,6 @@ import (
 	"sync"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/process"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
@@ -20,7 +19,6 @@ import (
 const detoursImage = "detours.json"
 
 // Closing takes care of a frozen pod's orphaned sockets. Its work runs beside the dump, so that the freeze does not get longer.
-// Call its methods in their order here, one at a time.
 type Closing struct {
 	b       *Buffer
 	plan    migrate.Plan
@@ -31,26 +29,9 @@ type Closing struct {
 // NewClosing prepares for the dump of a move or a checkpoint.
 func (b *Buffer) NewClosing(p migrate.Plan) *Closing { return &Closing{b: b, plan: p} }
 
-// Flush starts to deliver what the pod has sent to itself on connections that it has closed. That must end before CRIU reads a
-// socket.
-func (c *Closing) Flush() {
-	pod := c.plan.Pod
-	c.work.Go(func() {
-		lost, err := c.b.Router.FlushOrphans(pod.UID, func() []int { return process.IDs(c.b.Driver, pod) })
-		if err != nil {
-			c.b.Log.Warn("could not deliver the data of connections inside a pod", "pod", pod.Name, "err", err)
-		}
-		if len(lost) > 0 {
-			c.outcome.Warnings = append(c.outcome.Warnings, fmt.Sprintf(
-				"%d connections inside the pod were closed with unsent data, which is lost; one is from port %d to %v", len(lost), lost[0].Port, lost[0].Peer))
-		}
-	})
-}
-
-// Keep waits for Flush. In a move, it then starts to keep the other orphans on this node, and to send the image that lists them.
-// The pod's egress must be shut.
+// Keep starts to keep the orphans on this node, and to send the image that lists them. The pod's egress must be shut. It does
+// nothing in a checkpoint.
 func (c *Closing) Keep(images string, send chan<- migrate.Image) {
-	c.work.Wait()
 	if c.plan.Source == c.plan.Target {
 		return
 	}
