@@ -213,6 +213,19 @@ def one_container():
     equal("a listener's credentials", peer_credentials(connect(names[1])), credentials(os.getpid(), ME))
 
 
+def forked_client():
+    """A server still sees the PID of a client in its own container."""
+    listener = listen(f"\0parent-{ME}")
+    if (child := os.fork()) == 0:
+        os.closerange(3, 1000)
+        with connect(f"\0parent-{ME}") as s:
+            select.select([s], [], [])
+            os._exit(0)
+    s = listener.accept()[0]
+    yield PAUSE
+    equal("a forked client", peer_credentials(s), credentials(child, ME))
+
+
 def tcp(host: str, port: int, end: str = ""):
     """A loopback connection whose buffers are full in both directions. Either container may then shut it down or close it."""
     family = AF_INET6 if ":" in host else AF_INET
@@ -259,6 +272,7 @@ CASES = {
     "unix": lambda: [
         connection("/disk/stream"), connection("/memory/stream", own="/memory/client"), connection("\0stream", own="\0client"),
         connection("relative"), connection("/disk/packets", SOCK_SEQPACKET), half_closed(), syslog(), passed_pair(), one_container(),
+        forked_client(),
     ],
     "tcp": lambda: [
         tcp("127.0.0.1", 7000), tcp("::1", 7001), tcp(own_address(), 7002), tcp("127.0.0.1", 7003, "shutdown by client"),
