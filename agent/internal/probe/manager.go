@@ -42,7 +42,7 @@ var _ driver.Probes = (*Manager)(nil)
 // target is a container that is being probed.
 type target struct {
 	uid    string
-	run    string // identifies the container's run: its start count and the pod's epoch
+	run    string // identifies the container's run: its start count, the pod's epoch, and its PID, since a stop resets the count
 	cancel context.CancelFunc
 	done   chan struct{}
 
@@ -89,7 +89,7 @@ func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
 		if c.Phase != pod.Running || c.Pid == 0 || p == (pod.Probes{}) {
 			continue
 		}
-		id, run := host.RootID(s.UID, c.Name), fmt.Sprintf("%d in epoch %d", c.Starts, s.Epoch)
+		id, run := host.RootID(s.UID, c.Name), fmt.Sprintf("%d in epoch %d, pid %d", c.Starts, s.Epoch, c.Pid)
 		m.mu.Lock()
 		now := m.active[id]
 		m.mu.Unlock()

@@ -1,5 +1,6 @@
 """Checks that what the runtime set up for a container stays: /dev, masks, OOM scores, sysctls and a passed startup probe."""
 
+import ctypes
 import os
 import select
 import socket
@@ -38,7 +39,9 @@ def as_root() -> None:
         kinds = [stat.S_IFMT(os.stat(f"/dev/{name}").st_mode) for name in ("fifo", "null")]
         harness.equal("file types in /dev", kinds, [stat.S_IFIFO, stat.S_IFCHR])
         harness.equal("the root is read-only", os.statvfs("/").f_flag & os.ST_RDONLY, os.ST_RDONLY)
-        harness.equal("/dev/mqueue is a mount", os.path.ismount("/dev/mqueue"), True)
+        os.close(ctypes.CDLL(None).mq_open(b"/queue", os.O_CREAT | os.O_RDWR, 0o600, None))
+        harness.equal("/dev/mqueue", os.listdir("/dev/mqueue"), ["queue"])
+        os.unlink("/dev/mqueue/queue")
         harness.equal("masked paths", (os.listdir("/sys/firmware"), Path("/proc/interrupts").read_text()), ([], ""))
         scores = [int(Path(f"/proc/{pid}/oom_score_adj").read_text()) for pid in (os.getpid(), child.pid)]
         harness.equal("OOM scores", scores, [1000, 500])
