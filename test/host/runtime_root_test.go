@@ -52,7 +52,9 @@ func TestRuntimeSetupSurvivesMovesRestartsAndCheckpoints(t *testing.T) {
 	s.during(func() {
 		ams := m.clients["ams"]
 		queue := "/proc/" + m.processes(t, "ams", s.pod.UID, "*tasks")[0] + "/root/dev/mqueue/jobs"
-		require.NoError(t, os.WriteFile(queue, nil, 0o600))
+		f, err := os.Create(queue)
+		require.NoError(t, err)
+		require.NoError(t, f.Close())
 		_, stderr, _ := m.drover(t, "ams", "migrate", "runtime", "--to", "fra")
 		require.Contains(t, stderr, "it has the POSIX message queue /jobs")
 		require.NoError(t, os.Remove(queue))
