@@ -42,8 +42,8 @@ const (
 
 // packetSize is the UDP payload of a full packet: the least that QUIC allows (RFC 9000, section 14). It fits a path of 1280 bytes
 // with IPv4 or IPv6. Path MTU discovery is off, because quic-go never lowers a size that it has found. After a change to a
-// narrower route, heartbeats would keep a connection open while all its data is lost. Packets of 1452 bytes would carry only 1%
-// more payload over the same link.
+// narrower route, heartbeats would keep a connection open while all its data is lost. Compared with packets of 1452 bytes, this
+// costs 1% of a link's capacity, and a fifth more packets for the CPU to process.
 const packetSize = 1200
 
 // connectionIDLength makes it unlikely that a new connection ID collides with one from before a restart, which must still get a
