@@ -45,18 +45,13 @@ func TestPrograms(t *testing.T) {
 	for _, p := range programs.All() {
 		t.Run(p.Name, func(t *testing.T) { rows = append(rows, movedTwice(t, p)) })
 	}
+	t.Run("consumer", func(t *testing.T) { rows = append(rows, movedUnderAStream(t)...) })
 	writeMatrix(t, rows)
 }
 
 func movedTwice(t *testing.T, p programs.Program) row {
 	m := take(t) // what its clients notice is measured
-	image, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, p.Packages...)
-	require.NoError(t, err)
-	for _, site := range []string{"ams", "fra"} {
-		require.NoError(t, m.load(t.Context(), site, p.Name, image))
-	}
-	manifest, err := manifests.Of(p.Name)
-	require.NoError(t, err)
+	image, manifest := m.loadProgram(t, p, "ams", "fra")
 	pod := m.run(t, "ams", manifest)
 	client := m.dialProgram(t, p, net.JoinHostPort(pod.Address, p.Port))
 	beats := startBeats(client)
@@ -75,6 +70,49 @@ func movedTwice(t *testing.T, p programs.Program) row {
 		out.Resets, out.StateOK = 1, false
 	}
 	return out
+}
+
+// movedUnderAStream moves a consumer that has 100 MiB of state, while its broker stays and messages keep coming. It returns a row
+// for each mode.
+func movedUnderAStream(t *testing.T) (rows []row) {
+	m := take(t)
+	broker, consumer := programs.RabbitMQ(), programs.Program{Name: "consumer", Packages: []string{"python3-pika"}}
+	_, manifest := m.loadProgram(t, broker, "nyc")
+	address := m.run(t, "nyc", manifest).Address
+	image, manifest := m.loadProgram(t, consumer, "ams", "fra")
+	broker.Dial = programs.DialStream
+	beats := startBeats(m.dialProgram(t, broker, net.JoinHostPort(address, broker.Port)))
+	defer beats.end()
+	m.run(t, "ams", bytes.Replace(manifest, []byte("BROKER_ADDRESS"), []byte(address), 1))
+	const settled = 1000 // answers after which the consumer has caught up with the stream
+	for _, mode := range []string{"pre-copy", "stop-copy"} {
+		out := row{Program: "consumer, " + mode, Version: version(t, image, consumer.Packages[0]), StateOK: true}
+		for _, to := range []string{"fra", "ams"} {
+			require.NoError(t, beats.await(settled), "before the move to %s", to)
+			beats.longest()
+			_, err := m.clients[to].Migrate(t.Context(), consumer.Name, to, api.MoveOptions{Mode: mode}, &watcher{t: t})
+			require.NoError(t, err)
+			require.NoError(t, beats.await(settled), "after the move to %s", to)
+			out.Moves++
+			out.ClientGapMS = max(out.ClientGapMS, api.Milliseconds(beats.longest()))
+		}
+		rows = append(rows, out)
+	}
+	require.NoError(t, beats.end())
+	return rows
+}
+
+// loadProgram gives sites the image of a program, and returns the image's file and the manifest.
+func (m *mesh) loadProgram(t *testing.T, p programs.Program, sites ...string) (image string, manifest []byte) {
+	t.Helper()
+	image, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, p.Packages...)
+	require.NoError(t, err)
+	for _, site := range sites {
+		require.NoError(t, m.load(t.Context(), site, p.Name, image))
+	}
+	manifest, err = manifests.Of(p.Name)
+	require.NoError(t, err)
+	return image, manifest
 }
 
 // dialProgram connects from outside of the mesh, once the program is up.
