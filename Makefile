@@ -29,6 +29,10 @@ RELEASE ?= 786edb9
 # An older Go fetches the toolchain that go.mod names, through the module proxy.
 export GOTOOLCHAIN ?= auto
 
+# The binary, the tests, the linters and whatever the tests build use the same settings, so each package is compiled only once.
+export CGO_ENABLED := 0
+export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null)) -trimpath
+
 # Where the pinned linters and code generators are kept, so that they outlive `make clean` and a clone.
 TOOLS ?= $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/drover/tools
 export TOOLS
@@ -40,7 +44,7 @@ ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $@: needs root: it makes names
 # https://go.dev/doc/gc-guide#Linux_transparent_huge_pages; a //go:debug line can't say this one.
 SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
-BUILD = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
+BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
@@ -70,8 +74,8 @@ deb: build ## pack build/drover_*.deb and the patched CRIU as build/drover-criu_
 
 cross: ## build and vet all packages and their tests for arm64
 	@echo "cross: go build and go vet for arm64"
-	@GOARCH=arm64 CGO_ENABLED=0 $(GO) build -trimpath ./...
-	@GOARCH=arm64 CGO_ENABLED=0 $(GO) vet -trimpath -tags root ./...
+	@GOARCH=arm64 $(GO) build ./...
+	@GOARCH=arm64 $(GO) vet -tags root ./...
 
 test-package: ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
 	@$(ROOT_ONLY)
@@ -89,7 +93,7 @@ demo: ## move a live Redis around three sites on this machine
 
 check: build lint ## build, vet, lint, unit and simulation tests with the race detector and few seeds; no root
 	@echo "check: tests with the race detector, and few seeds where they are random"
-	@$(GO) test -race -short -timeout 20m ./...
+	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
 
 test: ## every test but matrix, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
@@ -97,7 +101,7 @@ test: ## every test but matrix, test-hosts, test-upgrade and test-package: those
 	@configs/deps.sh checkpointctl
 	@$(MAKE) build
 	@echo "test: without root, with the race detector"
-	@$(GO) test -race -short -timeout 20m ./...
+	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
 	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
 	@$(GO) test -tags root -p 2 $(ROOT_TESTS) $$(configs/test-packages.sh)
 	@echo "test: on meshes of three emulated hosts, some 7 minutes"
@@ -107,7 +111,7 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 	@$(ROOT_ONLY)
 	@configs/deps.sh test-hosts
 	@$(MAKE) build
-	@CGO_ENABLED=0 $(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
+	@$(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
 
 test-upgrade: ## make a mesh with RELEASE=786edb9, upgrade it node by node under a client, move a pod both ways, take a node back
 	@$(ROOT_ONLY)
