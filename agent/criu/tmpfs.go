@@ -134,6 +134,9 @@ func (p packer) entry(path string, entry fs.DirEntry, err error) error {
 		header.PAXRecords[inodeRecord], header.PAXRecords[lengthRecord] = fmt.Sprint(st.Ino), fmt.Sprint(header.Size)
 		header.Size = 0
 	}
+	if err := packXattrs(p.root, header); err != nil {
+		return err
+	}
 	if err := p.WriteHeader(header); err != nil || !info.Mode().IsRegular() {
 		return err
 	}
@@ -182,14 +185,16 @@ func unpack(image io.ReadSeeker, dir string, left func(inode int) string) error 
 	}
 	defer root.Close()
 	r := tar.NewReader(bufio.NewReaderSize(image, 1<<18))
+	var headers []*tar.Header
 	for index := 0; ; index++ {
 		h, err := r.Next()
 		if errors.Is(err, io.EOF) {
-			return nil
+			return unpackAttributes(root, headers)
 		}
 		if err != nil {
 			return err
 		}
+		headers = append(headers, h)
 		drafted, err := useDraft(root, drafts[index], filepath.Clean(h.Name))
 		if err == nil {
 			err = unpackEntry(root, h, r, left, drafted)
@@ -276,10 +281,7 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 	if err := root.Lchown(name, h.Uid, h.Gid); err != nil {
 		return err
 	}
-	if err := root.Chmod(name, mode&(fs.ModePerm|fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky)); err != nil {
-		return err
-	}
-	return root.Chtimes(name, h.ModTime, h.ModTime)
+	return root.Chmod(name, mode&(fs.ModePerm|fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky))
 }
 
 func openNew(root *os.Root, name string, drafted bool) (*os.File, error) {
