@@ -5,12 +5,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
-	"os"
 	"unsafe"
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
-	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/bpf"
 )
@@ -48,7 +46,7 @@ func load() (*ebpf.Program, error) {
 
 // list runs the program over the mappings of a process.
 func (r *Reader) list(pid int) ([]mapping, error) {
-	f, err := r.iterate(pid)
+	f, err := bpf.IterateThread(r.program, pid)
 	if err != nil {
 		return nil, err
 	}
@@ -66,28 +64,4 @@ func (r *Reader) list(pid int) ([]mapping, error) {
 		}
 		all, last = append(all, m), m.end
 	}
-}
-
-// iterate opens the program's output for one task. cilium/ebpf can only iterate over all tasks.
-func (r *Reader) iterate(pid int) (*os.File, error) {
-	task := struct{ tid, pid, pidfd, _ uint32 }{tid: uint32(pid)} // union bpf_iter_link_info of linux/bpf.h
-	link, err := create(unix.BPF_LINK_CREATE, &struct {
-		program, _, attachType, _ uint32
-		info                      unsafe.Pointer
-		infoSize, _               uint32
-	}{program: uint32(r.program.FD()), attachType: unix.BPF_TRACE_ITER, info: unsafe.Pointer(&task), infoSize: uint32(unsafe.Sizeof(task))})
-	if err != nil {
-		return nil, err
-	}
-	defer link.Close()
-	return create(unix.BPF_ITER_CREATE, &struct{ link, _ uint32 }{link: uint32(link.Fd())})
-}
-
-// create runs a bpf(2) command that returns a descriptor.
-func create[Attributes any](command uintptr, a *Attributes) (*os.File, error) {
-	fd, _, errno := unix.Syscall(unix.SYS_BPF, command, uintptr(unsafe.Pointer(a)), unsafe.Sizeof(*a))
-	if errno != 0 {
-		return nil, os.NewSyscallError("bpf", errno)
-	}
-	return os.NewFile(fd, "bpf"), nil
 }
