@@ -4,6 +4,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
+	"github.com/drover-mesh/drover/agent/internal/landlock"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
@@ -54,6 +56,8 @@ type agent struct {
 	runtime *pod.Runtime
 	router  *network.Router
 	flags   criu.Flags // nil if the kernel can't report the flags of mappings cheaply
+
+	landlocked func(tid int) bool // nil if the kernel can't tell
 
 	knownPeers  *cluster.KnownPeers
 	revocations *enroll.Revocations
@@ -124,6 +128,12 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 	} else {
 		a.flags = flags
 		a.onClose(flags.Close)
+	}
+	if detector, err := landlock.Open(); err == nil {
+		a.landlocked = detector.Restricted
+		a.onClose(detector.Close)
+	} else if !errors.Is(err, errors.ErrUnsupported) {
+		a.log.Info("moves will not warn of Landlock rules that they lose", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
 	}
 	if a.stores, err = storage.Open(a.node, storage.Limits{Disk: int64(c.DiskLimit), Cache: int64(c.KeepLimit)}, a.log); err != nil {
 		return err

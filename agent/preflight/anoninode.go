@@ -5,17 +5,14 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 const (
 	reasonIOURing = "it uses io_uring"
 	fixIOURing    = "disable io_uring in the program's configuration (Node.js: UV_USE_IO_URING=0; PostgreSQL: io_method=worker; MariaDB: innodb_use_native_aio=0)"
 )
-
-// supportedAnonInode reports whether CRIU dumps an anonymous inode unconditionally (criu/files.c, dump_one_file).
-func supportedAnonInode(name string) bool {
-	return name == "eventfd" || name == "signalfd"
-}
 
 // unsupportedAnonInodes explains the anonymous inodes that CRIU can't dump. name is a prefix of the kernel's name.
 var unsupportedAnonInodes = []struct{ name, reason, fix string }{
@@ -39,6 +36,8 @@ func (sc *scanner) checkAnonymous(p *process, d descriptor, name string) error {
 	switch name {
 	case "eventpoll":
 		return sc.checkPoll(p, d)
+	case "eventfd":
+		return sc.checkEventfd(p, d)
 	case "timerfd":
 		return sc.checkTimer(p, d)
 	case "inotify":
@@ -47,8 +46,7 @@ func (sc *scanner) checkAnonymous(p *process, d descriptor, name string) error {
 		return sc.checkFanotify(p, d)
 	case "pidfd": // before Linux 6.9
 		return sc.checkPidfd(p, d)
-	}
-	if supportedAnonInode(name) {
+	case "signalfd":
 		return nil
 	}
 	for _, u := range unsupportedAnonInodes {
@@ -59,6 +57,15 @@ func (sc *scanner) checkAnonymous(p *process, d descriptor, name string) error {
 	}
 	sc.refuse(p, "close the descriptor", "it has a descriptor of type %q, which CRIU does not support", name)
 	return nil
+}
+
+// checkEventfd finds a semaphore, which Linux shows since 6.5, or a count of more than 32 bits.
+func (sc *scanner) checkEventfd(p *process, d descriptor) error {
+	info, err := p.fdinfo(d.fd)
+	if field(info, "eventfd-semaphore") == "1" || len(field(info, "eventfd-count")) > len("ffffffff") {
+		sc.relies(p, preserve.EventDescriptors)
+	}
+	return err
 }
 
 // checkPidfd checks that a pidfd refers to a process in the container (criu/pidfd.c, dump_one_pidfd).
@@ -87,6 +94,9 @@ func (sc *scanner) checkTimer(p *process, d descriptor) error {
 	info, err := p.fdinfo(d.fd)
 	if err != nil {
 		return err
+	}
+	if set, _ := strconv.ParseInt(field(info, "settime flags"), 8, 64); set&unix.TFD_TIMER_CANCEL_ON_SET != 0 {
+		sc.relies(p, preserve.Timers)
 	}
 	clock, err := strconv.Atoi(field(info, "clockid"))
 	if err == nil && clock != unix.CLOCK_REALTIME && clock != unix.CLOCK_MONOTONIC && clock != unix.CLOCK_BOOTTIME {

@@ -3,11 +3,15 @@ package preflight
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // descriptor is an open file of a process.
@@ -49,9 +53,13 @@ func (sc *scanner) checkDescriptor(p *process, d descriptor) error {
 		if err != nil {
 			return err
 		}
+		if f.is(unix.S_IFDIR) {
+			sc.checkListing(p, d)
+		}
 		return sc.checkFile(p, f, d.link, fmt.Sprintf("/proc/%d/fd/%d", p.pid, d.fd))
 	case kind == "socket": // checkSockets checks them all at once
 		ino := bracketed(rest)
+		sc.checkOwner(p, d)
 		sc.addHolder("socket", ino, p)
 		if _, ok := sc.ends[ino]; !ok {
 			sc.ends[ino] = socketRef{p, d}
@@ -103,6 +111,7 @@ func bracketed(text string) uint64 {
 func (sc *scanner) checkPipe(p *process, d descriptor, ino uint64) error {
 	p.container.pipes[ino] = true
 	sc.addHolder("pipe", ino, p)
+	sc.checkOwner(p, d)
 	info, err := p.fdinfo(d.fd)
 	if err != nil {
 		return err
@@ -111,6 +120,37 @@ func (sc *scanner) checkPipe(p *process, d descriptor, ino uint64) error {
 		sc.refuse(p, "create pipes without O_DIRECT", "it has a pipe in packet mode")
 	}
 	return nil
+}
+
+// checkOwner finds a pipe or socket that does not belong to root. The agent itself restores the owner of the standard streams.
+func (sc *scanner) checkOwner(p *process, d descriptor) {
+	if d.fd <= unix.Stderr || slices.Contains(sc.uses[preserve.InodeOwners], p) {
+		return
+	}
+	var st unix.Stat_t
+	if unix.Stat(p.link(d.fd), &st) == nil && st.Uid != 0 {
+		sc.relies(p, preserve.InodeOwners)
+	}
+}
+
+// checkListing warns of a directory that has been read in part. The position has another meaning in the directory's copy.
+func (sc *scanner) checkListing(p *process, d descriptor) {
+	info, _ := p.fdinfo(d.fd)
+	position, _ := strconv.ParseInt(field(info, "pos"), 10, 64)
+	if position == 0 || strings.HasPrefix(d.link, "/proc") {
+		return
+	}
+	dir, err := os.OpenFile(p.link(d.fd), unix.O_DIRECTORY|unix.O_NOATIME, 0)
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+	if _, err := dir.Seek(position, io.SeekStart); err != nil {
+		return
+	}
+	if rest, _ := dir.Readdirnames(1); len(rest) > 0 {
+		sc.warn(p, "move the pod when the listing has ended", "it is listing the directory %s, and may miss or repeat entries", d.link)
+	}
 }
 
 func (sc *scanner) checkPipes(c *container) {

@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // checkPoll checks the files in an epoll set. A file that the process has closed stays in the set while another process has it
@@ -17,9 +19,12 @@ func (sc *scanner) checkPoll(p *process, d descriptor) error {
 	}
 	seen := map[int]int{} // occurrences of each descriptor number, which may have been reused
 	for line := range strings.Lines(string(info)) {
-		var fd int
-		if n, _ := fmt.Sscanf(line, "tfd: %d", &fd); n != 1 {
+		var fd, events int
+		if n, _ := fmt.Sscanf(line, "tfd: %d events: %x", &fd, &events); n != 2 {
 			continue
+		}
+		if events&unix.EPOLLONESHOT != 0 {
+			sc.relies(p, preserve.EventDescriptors)
 		}
 		nth := seen[fd]
 		seen[fd]++

@@ -1,9 +1,13 @@
 package preflight
 
 import (
+	"io/fs"
+	"path/filepath"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // maxGhost is the largest deleted file, in bytes, that a process may have open. The dump raises CRIU's own limit to this.
@@ -60,6 +64,21 @@ func (sc *scanner) checkFile(p *process, f file, path, link string) error {
 		sc.report.Memory += f.size // it is sent with the memory
 	}
 	return nil
+}
+
+// checkAttributes looks for ACLs and extended attributes among the first files of a tmpfs.
+func (sc *scanner) checkAttributes(dir string) {
+	left, buffer := 1000, make([]byte, 4096)
+	_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error { // the pod may remove files meanwhile
+		size, _ := unix.Llistxattr(path, buffer)
+		if names := string(buffer[:max(size, 0)]); strings.Contains(names, "user.") || strings.Contains(names, "posix_acl") {
+			sc.relies(nil, preserve.TmpfsAttributes)
+		}
+		if left--; left == 0 {
+			return fs.SkipAll
+		}
+		return nil
+	})
 }
 
 // isInternal reports whether path is a kernel-internal file that has no mount.

@@ -130,6 +130,7 @@ func (sc *scanner) countMemory(c *container, m mount) {
 		return
 	}
 	sc.counted[m.dev] = true
+	sc.checkAttributes(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point))
 	var st unix.Statfs_t
 	if err := unix.Statfs(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point), &st); err == nil {
 		sc.report.Memory += int64(st.Blocks-st.Bfree) * st.Bsize

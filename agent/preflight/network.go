@@ -52,6 +52,9 @@ func (sc *scanner) checkNetwork() error {
 			sc.refuseContainer(first, "remove it, or create it outside the pod", "the pod's network has the device %s (%s), which would be lost", a.Name, link.Type())
 		}
 	}
+	if err := sc.checkNetworkConfig(handle); err != nil {
+		return fmt.Errorf("listing the pod's addresses and routes: %w", err)
+	}
 	return sc.checkRules(first, ns)
 }
 

@@ -112,6 +112,7 @@ type scanner struct {
 	scans        bool // the kernel has PAGEMAP_SCAN
 	reservations bool // see Target.Reservations
 	readsBacklog func() bool
+	landlocked   func(tid int) bool
 	findings     []finding
 	warned       []finding                    // see warn
 	uses         map[preserve.Kind][]*process // see relies
@@ -133,7 +134,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
-		uses:   map[preserve.Kind][]*process{},
+		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
@@ -152,7 +153,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			for _, check := range []func(*process) error{sc.checkTask, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
+			for _, check := range []func(*process) error{sc.checkTask, sc.checkSettings, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
 				if err := check(p); err != nil && !isGone(err) {
 					return nil, fmt.Errorf("container %s: %s: %w", c.Name, p.name, err)
 				}
@@ -163,6 +164,9 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc.checkSharing()
 	sc.checkAttached()
 	sc.checkWatches()
+	if err := sc.checkIPC(); err != nil {
+		return nil, err
+	}
 	if err := sc.checkNetwork(); err != nil {
 		return nil, err
 	}

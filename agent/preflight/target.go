@@ -19,6 +19,8 @@ type Target struct {
 	Reservations bool
 	// ReadsBacklog reports whether a dump can save connections within the pod that are not accepted yet. If nil, it can't.
 	ReadsBacklog func() bool
+	// Landlocked reports whether Landlock restricts a thread. It is nil if this node can't tell.
+	Landlocked func(tid int) bool
 }
 
 // Container is one container of a pod. CRIU dumps each container separately.

@@ -16,6 +16,11 @@ func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix})
 }
 
+// warnPod is warn for state that belongs to the whole pod.
+func (sc *scanner) warnPod(fix, reason string, args ...any) {
+	sc.warned = append(sc.warned, finding{container: sc.containers[0], reason: fmt.Sprintf(reason, args...), fix: fix})
+}
+
 // relies records that a process has state which only some nodes can keep. p is nil if the state belongs to the whole pod.
 func (sc *scanner) relies(p *process, kind preserve.Kind) {
 	if !slices.Contains(sc.uses[kind], p) {
@@ -32,7 +37,10 @@ func (sc *scanner) warnings() []string {
 		if i == maxWarnings {
 			return append(lines, fmt.Sprintf("%d more warnings are not shown", len(all)-i))
 		}
-		line := fmt.Sprintf("%s in container %s: %s", r.Who(), r.Container, r.Reason)
+		line := r.Reason
+		if r.Process != "" {
+			line = fmt.Sprintf("%s in container %s: %s", r.Who(), r.Container, r.Reason)
+		}
 		if r.Cure != "" {
 			line += " (" + r.Cure + ")"
 		}

@@ -63,6 +63,7 @@ func offenders() []offender {
 		{name: "traced from outside", role: "idle", after: traces, reason: "it is traced by exe (pid ", slow: true},
 		{name: "vfork", after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
 		{name: "shared directories", reason: "it shares its directories", criu: "Can't make FS id"},
+		{name: "thread's descriptors", reason: "a descriptor table of its own", criu: lost},
 		{name: "first thread ended", reason: "its main thread has exited", criu: "Zombies with threads"},
 		{name: "deadline", options: mighty(), reason: "SCHED_DEADLINE", criu: lost},
 
@@ -171,6 +172,7 @@ func TestClean(t *testing.T) {
 			report := p.look(t)
 			t.Logf("%d processes, %d descriptors, %d MiB in %v", report.Processes, report.Descriptors, report.Memory>>20, report.Took)
 			require.Empty(t, report.Refusals)
+			require.Empty(t, report.Warnings)
 			require.NoError(t, c.dump(t))
 		})
 	}

@@ -3,11 +3,19 @@ package preserve
 // A kind's name travels between agents and is stored in checkpoints, so it never changes.
 const (
 	ClosingConnections Kind = "closing-connections"
+	EventDescriptors   Kind = "event-descriptors"
 	InodeNumbers       Kind = "inode-numbers"
+	InodeOwners        Kind = "inode-owners"
 	LoopbackTCP        Kind = "loopback-tcp"
 	OpenPorts          Kind = "open-ports"
 	PassedStartupProbe Kind = "passed-startup-probe"
+	ProcessSettings    Kind = "process-settings"
+	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
+	StoppedProcesses   Kind = "stopped-processes"
+	SystemVState       Kind = "system-v-state"
+	Timers             Kind = "timers"
+	TmpfsAttributes    Kind = "tmpfs-attributes"
 	UnixIdentity       Kind = "unix-identity"
 	WaitingConnections Kind = "waiting-connections"
 )
@@ -16,11 +24,42 @@ const (
 func rules() []rule {
 	return []rule{
 		{kind: ClosingConnections, what: "connections that it has closed with unsent data", effect: "they are reset"},
+		{
+			kind: EventDescriptors, patch: "event-descriptors",
+			what: "an eventfd semaphore, a large eventfd count or an EPOLLONESHOT entry", effect: "events are lost or repeated",
+		},
 		{kind: InodeNumbers, what: "files whose inode numbers must stay the same", effect: "the numbers change, and SQLite refuses to write to an open database"},
+		{
+			kind: InodeOwners, patch: "inode-owners",
+			what: "pipes or sockets that belong to a user other than root", effect: "it can no longer reopen such a pipe, or share a port with such a socket",
+		},
 		{kind: LoopbackTCP, what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
+		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
+		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
+		{
+			kind: ProcessSettings, patch: "process-settings",
+			what: "settings such as CPU affinity, I/O priority or timer slack", effect: "they are reset",
+		},
+		{
+			kind: SemaphoreUndo, patch: "process-settings",
+			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",
+		},
 		{kind: SidecarSockets, patch: "unix-sockets", what: "a unix socket connected to another container", effect: "the restore would fail", refuse: true},
+		{
+			kind: StoppedProcesses, patch: "stopped-tasks", refuse: true,
+			what: "a stopped state under cgroup v1", effect: "the dump would hang; continue the process with SIGCONT",
+		},
+		{
+			kind: SystemVState, patch: "xsi-state",
+			what: "System V queues or semaphores", effect: "queue sizes and sem_otime are reset",
+		},
+		{
+			kind: Timers, patch: "timers",
+			what: "a timerfd that watches for changes of the wall clock", effect: "it can fire early",
+		},
+		{kind: TmpfsAttributes, what: "ACLs or extended attributes in a tmpfs", effect: "they are lost"},
 		{kind: UnixIdentity, patch: "unix-sockets", what: "named unix sockets", effect: "their peers appear as root, and without an address"},
 		{kind: WaitingConnections, patch: "unix-sockets", what: "connections that wait to be accepted", effect: "they would be lost", refuse: true},
 	}

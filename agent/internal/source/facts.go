@@ -122,6 +122,7 @@ func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (
 	}
 	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations}
 	t.ReadsBacklog = func() bool { return s.Backlog.Check() == nil }
+	t.Landlocked = s.Landlocked
 	for _, one := range c.Containers {
 		t.Containers = append(t.Containers, preflight.Container{
 			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),

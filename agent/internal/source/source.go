@@ -43,6 +43,7 @@ type Source struct {
 	Flags        criu.Flags
 	Freezer      *freeze.Freezer
 	FrozenCopies *memsync.FrozenCopies
+	Landlocked   func(tid int) bool // see [preflight.Target]
 	Layers       *volumes.Store
 	MemSync      *memsync.Syncer
 	Packets      *network.Buffer

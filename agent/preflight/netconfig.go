@@ -1,0 +1,52 @@
+package preflight
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// checkNetworkConfig warns of what a pod with CAP_NET_ADMIN has added to its network. The target creates only one address and
+// one default route per family.
+func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
+	lost := func(format string, args ...any) {
+		sc.warnPod("add it again after the move", "the pod's network has %s, which will be lost", fmt.Sprintf(format, args...))
+	}
+	var errs []error
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		addresses, err := h.AddrList(nil, family)
+		errs = append(errs, err)
+		addresses = slices.DeleteFunc(addresses, func(a netlink.Addr) bool { return !a.IP.IsGlobalUnicast() })
+		if len(addresses) > 1 {
+			var all []string
+			for _, a := range addresses {
+				all = append(all, a.IP.String())
+			}
+			lost("an address besides its own (%s)", all)
+		}
+		routes, err := h.RouteListFiltered(family, &netlink.Route{}, netlink.RT_FILTER_TABLE) // of all tables
+		errs = append(errs, err)
+		for _, r := range routes {
+			if r.Protocol != unix.RTPROT_KERNEL && r.Dst != nil && r.Family == family && !r.Dst.IP.IsUnspecified() {
+				lost("a route to %s", r.Dst)
+			}
+		}
+		rules, _ := h.RuleList(family) // it fails on a kernel without policy routing
+		for _, r := range rules {
+			const local, main = 0, 32766 // the priorities of the kernel's own rules; one more follows main
+			if r.Priority > local && r.Priority < main {
+				lost("a routing rule (priority %d)", r.Priority)
+			}
+		}
+	}
+	qdiscs, err := h.QdiscList(nil)
+	for _, q := range qdiscs {
+		if q.Attrs().Parent == netlink.HANDLE_ROOT && q.Attrs().Handle != 0 { // default ones have no handle
+			lost("a queueing discipline (%s)", q.Type())
+		}
+	}
+	return errors.Join(slices.DeleteFunc(append(errs, err), func(err error) bool { return errors.Is(err, netlink.ErrDumpInterrupted) })...)
+}
