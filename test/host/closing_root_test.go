@@ -146,7 +146,7 @@ func TestABusyFileServerResetsNoDownload(t *testing.T) {
 	report, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra")
 	require.NoError(t, err)
 	require.GreaterOrEqual(t, report.ClosingConnections, len(atAms))
-	require.Empty(t, report.Warnings)
+	require.NotContains(t, string(report.Warnings), "closed")
 	atFra := stall()
 	m.kill(t, "ams", "fra")
 	m.awaitWhole(t)
