@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/landlock"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -55,7 +56,8 @@ type agent struct {
 	stores  storage.Stores
 	runtime *pod.Runtime
 	router  *network.Router
-	flags   criu.Flags // nil if the kernel can't report the flags of mappings cheaply
+	flags   criu.Flags          // nil if the kernel can't report the flags of mappings cheaply
+	kernel  *kernelstate.Reader // nil if the kernel is too old
 
 	landlocked func(tid int) bool // nil if the kernel can't tell
 
@@ -134,6 +136,11 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 		a.onClose(detector.Close)
 	} else if !errors.Is(err, errors.ErrUnsupported) {
 		a.log.Info("moves will not warn of Landlock rules that they lose", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
+	}
+	if a.kernel, err = kernelstate.Open(); err != nil {
+		a.log.Info("moves will disturb sleeping calls and lose pending socket errors", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
+	} else {
+		a.onClose(a.kernel.Close)
 	}
 	if a.stores, err = storage.Open(a.node, storage.Limits{Disk: int64(c.DiskLimit), Cache: int64(c.KeepLimit)}, a.log); err != nil {
 		return err

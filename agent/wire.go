@@ -103,7 +103,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.onClose(backlogs.Close)
 	from := &source.Source{
 		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
-		Landlocked: a.landlocked, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
+		Kernel: a.kernel, Landlocked: a.landlocked, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{
 		Node: n, Driver: pods, State: mesh, Checkpoints: checkpoints, FileSync: fileSync, Freezer: freezer, MemSync: memSync,

@@ -22,13 +22,25 @@ type Kernel struct {
 // to. Fields are named like "file.f_inode". If a field doesn't exist, Load fails.
 func (k *Kernel) Read(to, from asm.Register, fields ...string) (code asm.Instructions) {
 	for _, name := range fields {
-		at, size, err := k.find(name)
-		if err != nil && k.err == nil {
-			k.err = fmt.Errorf("looking for the kernel's %s: %w", name, err)
-		}
+		at, size := k.Field(name)
 		code, from = append(code, asm.LoadMem(to, from, at, size)), to
 	}
 	return code
+}
+
+// Field returns the offset and size of a field such as "file.f_inode" or "file.f_path.dentry". If it doesn't exist, Load fails.
+func (k *Kernel) Field(name string) (at int16, size asm.Size) {
+	at, size, err := k.find(name)
+	if err != nil && k.err == nil {
+		k.err = fmt.Errorf("looking for the kernel's %s: %w", name, err)
+	}
+	return at, size
+}
+
+// Has reports whether a field exists.
+func (k *Kernel) Has(name string) bool {
+	_, _, err := k.find(name)
+	return err == nil
 }
 
 func (k *Kernel) find(name string) (at int16, _ asm.Size, err error) {
@@ -36,14 +48,18 @@ func (k *Kernel) find(name string) (at int16, _ asm.Size, err error) {
 	if err != nil {
 		return 0, 0, err
 	}
-	structure, field, _ := strings.Cut(name, ".")
+	structure, path, _ := strings.Cut(name, ".")
 	var in *btf.Struct
 	if err := types.TypeByName(structure, &in); err != nil {
 		return 0, 0, err
 	}
-	m, has := member(in, field)
-	if !has {
-		return 0, 0, btf.ErrNotFound
+	m := btf.Member{Type: in}
+	for field := range strings.SplitSeq(path, ".") {
+		inner, has := member(m.Type, field)
+		if !has {
+			return 0, 0, btf.ErrNotFound
+		}
+		m.Type, m.Offset = inner.Type, m.Offset+inner.Offset
 	}
 	bytes, err := btf.Sizeof(m.Type)
 	if bytes == asm.Word.Sizeof() {

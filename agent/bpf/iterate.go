@@ -10,7 +10,18 @@ import (
 
 // IterateThread opens the output of an iterator program for one thread. cilium/ebpf can only iterate over all threads.
 func IterateThread(program *ebpf.Program, tid int) (*os.File, error) {
-	task := struct{ tid, pid, pidfd, _ uint32 }{tid: uint32(tid)} // union bpf_iter_link_info of linux/bpf.h
+	return iterate(program, tasks{tid: uint32(tid)})
+}
+
+// IterateProcess is like IterateThread, for all threads of one process.
+func IterateProcess(program *ebpf.Program, pid int) (*os.File, error) {
+	return iterate(program, tasks{pid: uint32(pid)})
+}
+
+// tasks is union bpf_iter_link_info of linux/bpf.h.
+type tasks struct{ tid, pid, _, _ uint32 }
+
+func iterate(program *ebpf.Program, task tasks) (*os.File, error) {
 	link, err := create(unix.BPF_LINK_CREATE, &struct {
 		program, _, attachType, _ uint32
 		info                      unsafe.Pointer

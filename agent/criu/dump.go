@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 )
 
 const (
@@ -35,27 +36,28 @@ type Freezer interface {
 
 // DumpOptions say what to dump, and where. Directories must be absolute and exist.
 type DumpOptions struct {
-	Pid           int               // the pod's init process
-	Root          string            // its root file system
-	NetNS         string            // its network namespace, which is not dumped
-	Freezer       Freezer           // its cgroup
-	External      map[string]string // mount points that are not dumped -> the names under which a restore finds their sources
-	Skipped       []string          // mount points that are neither dumped nor restored
-	Descriptors   []string          // what its standard streams refer to, in runc's notation
-	Watched       []string          // watched files that CRIU can find only by path
-	Images        string            // an empty directory, for the images only
-	Work          string            // a separate directory for the dump's log and marker
-	Lazy          bool              // leave out private anonymous memory, except stacks; read it while the pod is frozen
-	LeaveLocked   bool              // with Lazy: leave out locked memory too; needs Features.LazyLocked at both ends
-	LeaveForked   bool              // write file pages that a process shares with its parent only once; needs Features.Forked at both ends
-	LeaveShared   bool              // leave out shared anonymous memory and memfds; needs Features.SharedMemory
-	LeaveHuge     bool              // with LeaveShared: including huge pages; needs Features.SharedHuge
-	LeaveSegments int64             // leave out System V segments of at least this many bytes, unless they use huge pages; 0 is none; needs Features.Segments at both ends
-	LeavePeers    bool              // dump unix sockets without their peers in other containers; needs unix-sockets.patch
-	LeaveWaiting  bool              // leave out connections that wait to be accepted, and their data; needs unix-sockets.patch
-	Flags         Flags             `json:"-"` // saves CRIU from scanning every page; may be nil
-	Program       string            // the CRIU executable; when empty, the drover-criu package's or else the one in PATH
-	Apart         []string          // command prefix that lets CRIU outlive the caller; may be empty
+	Pid           int                 // the pod's init process
+	Root          string              // its root file system
+	NetNS         string              // its network namespace, which is not dumped
+	Freezer       Freezer             // its cgroup
+	External      map[string]string   // mount points that are not dumped -> the names under which a restore finds their sources
+	Skipped       []string            // mount points that are neither dumped nor restored
+	Descriptors   []string            // what its standard streams refer to, in runc's notation
+	Watched       []string            // watched files that CRIU can find only by path
+	Images        string              // an empty directory, for the images only
+	Work          string              // a separate directory for the dump's log and marker
+	Lazy          bool                // leave out private anonymous memory, except stacks; read it while the pod is frozen
+	LeaveLocked   bool                // with Lazy: leave out locked memory too; needs Features.LazyLocked at both ends
+	LeaveForked   bool                // write file pages that a process shares with its parent only once; needs Features.Forked at both ends
+	LeaveShared   bool                // leave out shared anonymous memory and memfds; needs Features.SharedMemory
+	LeaveHuge     bool                // with LeaveShared: including huge pages; needs Features.SharedHuge
+	LeaveSegments int64               // leave out System V segments of at least this many bytes, unless they use huge pages; 0 is none; needs Features.Segments at both ends
+	LeavePeers    bool                // dump unix sockets without their peers in other containers; needs unix-sockets.patch
+	LeaveWaiting  bool                // leave out connections that wait to be accepted, and their data; needs unix-sockets.patch
+	Flags         Flags               `json:"-"` // saves CRIU from scanning every page; may be nil
+	Kernel        *kernelstate.Reader `json:"-"` // keeps the deadlines of sleeping calls, and socket errors; may be nil
+	Program       string              // the CRIU executable; when empty, the drover-criu package's or else the one in PATH
+	Apart         []string            // command prefix that lets CRIU outlive the caller; may be empty
 }
 
 // Dump is a dump in progress.
@@ -168,7 +170,7 @@ func (d *Dump) run(ctx context.Context, onLock, onDumped func() error) error {
 		case "":
 			return nil
 		case "network-lock":
-			err = errors.Join(d.writeFlags(), call(onLock)) // in this order: onLock may wait for work that runs meanwhile
+			err = errors.Join(d.writeFlags(), d.writeKernelState(), call(onLock)) // in this order: onLock may wait for work that runs meanwhile
 		case "post-dump":
 			err = d.dumped(ctx, onDumped)
 		}

@@ -106,6 +106,7 @@ func (sc *scanner) checkDevice(p *process, f file, path string) bool {
 	case major == majorMemory && minor != 1 && minor != 2 && minor != 4: // all except /dev/mem, /dev/kmem and /dev/port
 		return false
 	case major == majorAux && minor <= 2, major >= majorPTYMaster && major < majorPTYEnd: // terminals; the mount check catches those of the host
+		sc.relies(p, preserve.Terminals)
 		return false
 	case major == majorMisc && minor == minorTUN:
 		// criu/tun.c restores the device with the network namespace, but drover creates a new namespace on the target.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
@@ -112,6 +113,7 @@ type scanner struct {
 	scans        bool // the kernel has PAGEMAP_SCAN
 	reservations bool // see Target.Reservations
 	readsBacklog func() bool
+	kernel       *kernelstate.Reader // may be nil
 	landlocked   func(tid int) bool
 	findings     []finding
 	warned       []finding                    // see warn
@@ -134,7 +136,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
-		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked,
+		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked, kernel: t.Kernel,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {
@@ -153,7 +155,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			for _, check := range []func(*process) error{sc.checkTask, sc.checkSettings, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
+			for _, check := range []func(*process) error{sc.checkTask, sc.checkCPUTime, sc.checkSettings, sc.checkNamespaces, sc.checkDescriptors, sc.checkMappings} {
 				if err := check(p); err != nil && !isGone(err) {
 					return nil, fmt.Errorf("container %s: %s: %w", c.Name, p.name, err)
 				}

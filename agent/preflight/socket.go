@@ -37,6 +37,9 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 		protocol := e.protocol()
 		sc.report.IPv6 = sc.report.IPv6 || strings.HasSuffix(protocol, "v6")
 		sc.checkOpenPorts(e.process, protocol, s.port)
+		if slices.ContainsFunc([]string{"TCP", "UDP", "RAW", "PING"}, func(ip string) bool { return strings.HasPrefix(protocol, ip) }) {
+			sc.relies(e.process, preserve.SocketState)
+		}
 		if !sc.checkProtocol(e.process, protocol, ok) || !ok {
 			continue
 		}
@@ -52,7 +55,7 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 			}
 		}
 	}
-	return nil
+	return sc.checkSocketState(known)
 }
 
 // protocol returns the kernel's name for the socket's protocol, or "" if the socket was closed.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
@@ -21,6 +22,8 @@ type Target struct {
 	ReadsBacklog func() bool
 	// Landlocked reports whether Landlock restricts a thread. It is nil if this node can't tell.
 	Landlocked func(tid int) bool
+	// Kernel finds the pending errors of sockets. It may be nil.
+	Kernel *kernelstate.Reader
 }
 
 // Container is one container of a pod. CRIU dumps each container separately.

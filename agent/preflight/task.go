@@ -6,6 +6,9 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/waits"
 )
 
 // ioWorker marks the io_uring kernel threads of a process (PF_IO_WORKER in linux/sched.h).
@@ -59,6 +62,9 @@ func (sc *scanner) checkThread(p *process, tid int) error {
 		return err
 	}
 	sc.countPID(p, tid)
+	if waits.Fragile(tid) {
+		sc.relies(p, preserve.Waits)
+	}
 	switch {
 	case s.flags&ioWorker != 0: // criu/seize.c treats them as threads of the process, and can't stop them
 		sc.refuse(p, fixIOURing, reasonIOURing)

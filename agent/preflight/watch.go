@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // watch is a file that is watched by inotify or fanotify.
@@ -52,7 +54,11 @@ func (sc *scanner) checkInotify(p *process, d descriptor) error {
 		if strings.HasPrefix(line, "inotify wd:") {
 			sc.report.Watches++
 			sc.noteWatch(p, line, "inotify")
+			sc.relies(p, preserve.Inotify)
 		}
+	}
+	if p.unread(d.fd) {
+		sc.warn(p, fixUnreadEvents, "it has unread inotify events; it gets IN_Q_OVERFLOW in their place")
 	}
 	return nil
 }
@@ -72,7 +78,28 @@ func (sc *scanner) checkFanotify(p *process, d descriptor) error {
 			sc.refuse(p, "watch directories or mounts instead", "it watches a whole file system with fanotify")
 		}
 	}
+	if p.unread(d.fd) {
+		sc.warn(p, fixUnreadEvents, "it has unread fanotify events, which are lost")
+	}
 	return nil
+}
+
+const fixUnreadEvents = "wait until the program reads them"
+
+// unread reports whether a descriptor has queued events. It is false if the process or the descriptor is gone.
+func (p *process) unread(fd int) bool {
+	pidfd, err := unix.PidfdOpen(p.pid, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(pidfd)
+	queue, err := unix.PidfdGetfd(pidfd, fd, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(queue)
+	bytes, err := unix.IoctlGetUint32(queue, unix.TIOCINQ) // FIONREAD
+	return err == nil && bytes > 0
 }
 
 func (sc *scanner) noteWatch(p *process, line, by string) {

@@ -13,8 +13,8 @@ import (
 // Room is a temporary enlargement of a pod's UDP receive buffers. See MakeRoom.
 type Room struct{ sockets []grownSocket }
 
-// grownSocket is a socket of the pod and the original size of its receive buffer.
-type grownSocket struct{ fd, size int }
+// grownSocket is a socket of the pod and the original size of its receive buffer. Setting a size also changes SO_BUF_LOCK.
+type grownSocket struct{ fd, size, lock int }
 
 // MakeRoom enlarges the pod's UDP receive buffers to fit the burst from Release. The burst arrives faster than any program
 // reads, and a default buffer holds only a few hundred datagrams. pids are the pod's processes. The caller closes the Room even
@@ -34,6 +34,7 @@ func (r *Router) MakeRoom(uid string, pids []int) (*Room, error) {
 
 // widen enlarges a socket's receive buffer. The Room takes ownership of fd.
 func (room *Room) widen(fd int) error {
+	lock, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK) // since Linux 5.15
 	size, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUF)
 	if err == nil {
 		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, holdBytes)
@@ -41,7 +42,7 @@ func (room *Room) widen(fd int) error {
 	if err != nil {
 		return errors.Join(fmt.Errorf("changing a receive buffer: %w", err), unix.Close(fd))
 	}
-	room.sockets = append(room.sockets, grownSocket{fd, size})
+	room.sockets = append(room.sockets, grownSocket{fd, size, lock})
 	return nil
 }
 
@@ -65,6 +66,7 @@ func (room *Room) Close(ctx context.Context, limit time.Duration) error {
 		}
 		// The kernel doubles what it is given, socket(7).
 		err := unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, s.size/2)
+		_ = unix.SetsockoptInt(s.fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, s.lock)
 		errs = append(errs, wrap(err, "restoring a receive buffer"), unix.Close(s.fd))
 	}
 	room.sockets = nil

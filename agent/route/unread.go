@@ -55,6 +55,11 @@ func (ep *endpoint) addressFor(from netip.Addr) (to netip.Addr, ok bool) {
 
 // peekAll calls show for each datagram in a socket's queue without removing it.
 func peekAll(fd int, show func(from netip.AddrPort, data []byte)) error {
+	// The error queue counts as unread too, and a peek would clear the socket's pending error.
+	state := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
+	if _, err := unix.Poll(state, 0); err == nil && state[0].Revents&unix.POLLIN == 0 {
+		return nil
+	}
 	before, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF)
 	if err == nil {
 		err = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_PEEK_OFF, 0) // each peek continues after the previous one

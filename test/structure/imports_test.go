@@ -35,7 +35,7 @@ var importRules = []importRule{
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", module: []string{"agent/internal/preserve$", "durable", "state$"}},
 	{dir: "agent/internal", module: []string{"agent/", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
-	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/detached$", "agent/internal/preserve$", "durable", "state$"}, thirdParty: anything},
+	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", module: []string{"agent/api"}, thirdParty: anything},
 	{dir: "cmd/*", module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/waits"
 )
 
 // A Freezer freezes, thaws and kills the processes of a cgroup.
@@ -64,8 +66,23 @@ func (f Freezer) BeginFreeze() error {
 	return nil
 }
 
-// Thaw resumes the processes. It is idempotent.
-func (f Freezer) Thaw() error {
+// Thaw resumes the processes, which repeat the system calls that the freezer has interrupted. It is idempotent.
+func (f Freezer) Thaw() error { return waits.Thaw(f.frozenThreads(), f.thaw) }
+
+// frozenThreads lists the cgroup's threads if a freeze was requested. If it can't, thaw will report why.
+func (f Freezer) frozenThreads() []int {
+	requested, list := "freezer.self_freezing", "tasks"
+	if f.v2 {
+		requested, list = "cgroup.freeze", "cgroup.threads"
+	}
+	if state, _ := os.ReadFile(filepath.Join(f.dir, requested)); string(state) != "1\n" {
+		return nil
+	}
+	threads, _ := readIDs(f.dir, list)
+	return threads
+}
+
+func (f Freezer) thaw() error {
 	if err := f.request("THAWED", "0"); err != nil {
 		return fmt.Errorf("thawing the pod: %w", err)
 	}
@@ -119,7 +136,7 @@ func (f Freezer) KillAndWait(ctx context.Context) error {
 		if err != nil || left == 0 {
 			return err
 		}
-		if err := f.Thaw(); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := f.thaw(); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 		if err := ctx.Err(); err != nil {

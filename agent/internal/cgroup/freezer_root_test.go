@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 func TestMain(m *testing.M) { isolation.Main(m, "cgroup", nil) }
 
 // A host with v1 controllers also has the v2 freezer, in the hierarchy named unified.
-func TestFreezerOfBothVersions(t *testing.T) {
+func bothFreezers() map[string]Freezer {
 	v2 := "/sys/fs/cgroup"
 	freezers := map[string]Freezer{}
 	if !Unified(v2) {
@@ -27,7 +28,44 @@ func TestFreezerOfBothVersions(t *testing.T) {
 		v2 += "/unified"
 	}
 	freezers["v2"] = Freezer{dir: filepath.Join(v2, isolation.Name()+"-freezer"), v2: true}
-	for name, f := range freezers {
+	return freezers
+}
+
+func TestThawRepeatsInterruptedCalls(t *testing.T) {
+	for name, f := range bothFreezers() {
+		t.Run(name, func(t *testing.T) {
+			require.NoError(t, os.Mkdir(f.dir, 0o755))
+			defer func() { require.NoError(t, unix.Rmdir(f.dir)) }()
+			// cat would retry after EINTR. Perl's sysread does not.
+			pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+			require.NoError(t, err)
+			ours, theirs := os.NewFile(uintptr(pair[0]), "ours"), os.NewFile(uintptr(pair[1]), "theirs")
+			defer ours.Close()
+			defer theirs.Close()
+			require.NoError(t, unix.SetsockoptTimeval(pair[1], unix.SOL_SOCKET, unix.SO_RCVTIMEO, &unix.Timeval{Sec: 600}))
+			var output strings.Builder
+			cmd := exec.CommandContext(t.Context(), "perl", "-e", `print sysread(STDIN, $_, 77) // $!`)
+			cmd.Stdin, cmd.Stdout = theirs, &output
+			require.NoError(t, cmd.Start())
+			require.NoError(t, os.WriteFile(filepath.Join(f.dir, "cgroup.procs"), []byte(fmt.Sprint(cmd.Process.Pid)), 0))
+			require.Eventually(t, func() bool {
+				call, _ := os.ReadFile(fmt.Sprintf("/proc/%d/syscall", cmd.Process.Pid))
+				return strings.Contains(string(call), " 0x4d ") // 77
+			}, time.Minute, time.Millisecond)
+			for range 10 {
+				require.NoError(t, f.Freeze(t.Context()))
+				require.NoError(t, f.Thaw())
+			}
+			_, err = ours.WriteString("abc")
+			require.NoError(t, err)
+			require.NoError(t, cmd.Wait())
+			require.Equal(t, "3", output.String())
+		})
+	}
+}
+
+func TestFreezerOfBothVersions(t *testing.T) {
+	for name, f := range bothFreezers() {
 		t.Run(name, func(t *testing.T) {
 			require.NoError(t, os.Mkdir(f.dir, 0o755))
 			defer func() { require.NoError(t, unix.Rmdir(f.dir)) }()

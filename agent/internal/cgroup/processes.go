@@ -15,8 +15,10 @@ import (
 
 // Processes lists the processes in a cgroup directory, without those of its children. It leaves out processes that are
 // not visible in the caller's PID namespace. If the cgroup does not exist, Gone is true of the error.
-func Processes(dir string) ([]int, error) {
-	list, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+func Processes(dir string) ([]int, error) { return readIDs(dir, "cgroup.procs") }
+
+func readIDs(dir, file string) ([]int, error) {
+	list, err := os.ReadFile(filepath.Join(dir, file))
 	if err != nil {
 		return nil, fmt.Errorf("listing processes: %w", err)
 	}

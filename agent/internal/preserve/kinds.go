@@ -6,18 +6,22 @@ const (
 	EventDescriptors   Kind = "event-descriptors"
 	InodeNumbers       Kind = "inode-numbers"
 	InodeOwners        Kind = "inode-owners"
+	Inotify            Kind = "inotify"
 	LoopbackTCP        Kind = "loopback-tcp"
 	OpenPorts          Kind = "open-ports"
 	PassedStartupProbe Kind = "passed-startup-probe"
 	ProcessSettings    Kind = "process-settings"
 	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
+	SocketState        Kind = "socket-state"
 	StoppedProcesses   Kind = "stopped-processes"
 	SystemVState       Kind = "system-v-state"
+	Terminals          Kind = "terminals"
 	Timers             Kind = "timers"
 	TmpfsAttributes    Kind = "tmpfs-attributes"
 	UnixIdentity       Kind = "unix-identity"
 	WaitingConnections Kind = "waiting-connections"
+	Waits              Kind = "waits"
 )
 
 // rules returns every kind of state that some nodes can't keep, in alphabetical order.
@@ -33,6 +37,7 @@ func rules() []rule {
 			kind: InodeOwners, patch: "inode-owners",
 			what: "pipes or sockets that belong to a user other than root", effect: "it can no longer reopen such a pipe, or share a port with such a socket",
 		},
+		{kind: Inotify, patch: "inotify-overflow", what: "inotify watches", effect: "unread events are lost without IN_Q_OVERFLOW"},
 		{kind: LoopbackTCP, what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
@@ -47,6 +52,7 @@ func rules() []rule {
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",
 		},
 		{kind: SidecarSockets, patch: "unix-sockets", what: "a unix socket connected to another container", effect: "the restore would fail", refuse: true},
+		{kind: SocketState, patch: "socket-state", what: "options of IP sockets", effect: "the less common options, multicast memberships and pending errors are lost"},
 		{
 			kind: StoppedProcesses, patch: "stopped-tasks", refuse: true,
 			what: "a stopped state under cgroup v1", effect: "the dump would hang; continue the process with SIGCONT",
@@ -55,6 +61,7 @@ func rules() []rule {
 			kind: SystemVState, patch: "xsi-state",
 			what: "System V queues or semaphores", effect: "queue sizes and sem_otime are reset",
 		},
+		{kind: Terminals, patch: "terminals", what: "pseudo-terminals", effect: "only a session's leader keeps its controlling terminal, and unread data is garbled"},
 		{
 			kind: Timers, patch: "timers",
 			what: "a timerfd that watches for changes of the wall clock", effect: "it can fire early",
@@ -62,5 +69,6 @@ func rules() []rule {
 		{kind: TmpfsAttributes, what: "ACLs or extended attributes in a tmpfs", effect: "they are lost"},
 		{kind: UnixIdentity, patch: "unix-sockets", what: "named unix sockets", effect: "their peers appear as root, and without an address"},
 		{kind: WaitingConnections, patch: "unix-sockets", what: "connections that wait to be accepted", effect: "they would be lost", refuse: true},
+		{kind: Waits, patch: "waits", what: "sleeping calls such as nanosleep or poll", effect: "they fail with EINTR"},
 	}
 }

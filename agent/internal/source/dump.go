@@ -169,7 +169,7 @@ func (s *Source) startContainer(ctx, watchCtx context.Context, images, work stri
 		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External, Skipped: c.Skipped,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
 		Lazy: omit.private, LeaveLocked: omit.LockedPages, LeaveShared: omit.SharedPages, LeaveHuge: omit.HugePages, LeaveForked: omit.ForkedPages,
-		LeavePeers: omit.peers, LeaveWaiting: omit.waiting, Apart: layout.Detach, Flags: s.Flags,
+		LeavePeers: omit.peers, LeaveWaiting: omit.waiting, Apart: layout.Detach, Flags: s.Flags, Kernel: s.Kernel,
 	}
 	if omit.SharedPages && omit.SegmentPages {
 		options.LeaveSegments = memsync.MinPagedSize

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/criu"
@@ -67,7 +68,7 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Warnings = append(facts.Warnings, outputCommitWarnings(p)...)
+	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p), s.kernelWarnings(found))
 	if err := s.assessIdentity(p, c, &facts); err != nil {
 		return migrate.Facts{}, err
 	}
@@ -113,6 +114,20 @@ func outputCommitWarnings(p state.Pod) []string {
 	return []string{"the pod has drover.dev/output-commit: its clients get no response during the move, and until its new node has sent a full standby"}
 }
 
+// kernelWarnings warns of state that even a patched CRIU loses on this node.
+func (s *Source) kernelWarnings(found preflight.Report) (lines []string) {
+	const fix = " (use Linux 6.1 or newer on amd64, with CONFIG_DEBUG_INFO_BTF)"
+	for _, use := range found.Uses {
+		switch {
+		case use.Kind == preserve.Waits && (s.Kernel == nil || runtime.GOARCH != "amd64"):
+			lines = append(lines, use.Who+" has sleeping calls whose deadlines "+s.Node.Name+" can't read: they end late or fail with EINTR"+fix)
+		case use.Kind == preserve.SocketState && s.Kernel == nil:
+			lines = append(lines, use.Who+" has sockets whose pending errors "+s.Node.Name+" can't read: if there are any, they are lost"+fix)
+		}
+	}
+	return lines
+}
+
 // scan runs the preflight scan of a pod. With reservations it also measures reserved address space, which matters only before a
 // move starts.
 func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (preflight.Report, error) {
@@ -120,7 +135,7 @@ func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (
 	if err != nil {
 		return preflight.Report{}, err
 	}
-	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations}
+	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations, Kernel: s.Kernel}
 	t.ReadsBacklog = func() bool { return s.Backlog.Check() == nil }
 	t.Landlocked = s.Landlocked
 	for _, one := range c.Containers {

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -41,6 +42,7 @@ type Source struct {
 	Node         *node.Node
 	Backlog      *backlog.Reader
 	Flags        criu.Flags
+	Kernel       *kernelstate.Reader // nil if the kernel is too old
 	Freezer      *freeze.Freezer
 	FrozenCopies *memsync.FrozenCopies
 	Landlocked   func(tid int) bool // see [preflight.Target]

@@ -4,6 +4,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/waits"
 )
 
 // canInject reports that system calls can be injected on this architecture.
@@ -112,6 +114,9 @@ func examine(v *victim, s *scratch) unix.Errno {
 	}
 	if errno := ptrace(unix.PTRACE_GETREGS, v.thread, 0, unsafe.Pointer(&s.saved)); errno != 0 {
 		return errno
+	}
+	if waits.Repeat(&s.saved) { // at once, in case nothing is injected
+		ptrace(unix.PTRACE_SETREGS, v.thread, 0, unsafe.Pointer(&s.saved))
 	}
 	if s.saved.Cs != userCode64 {
 		return unix.EOPNOTSUPP // a 32-bit program

@@ -1,0 +1,40 @@
+//go:build root
+
+package host
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
+)
+
+// The three scripts share a pod because that is faster. The checkpoint shows that a dump leaves the original unharmed, and the
+// second move that a restored pod can be dumped like any other.
+func TestSocketsTerminalsAndEventsAreKept(t *testing.T) {
+	m := begin(t)
+	s := m.script(t, "ams", []byte(`
+apiVersion: v1
+kind: Pod
+metadata: {name: task-state}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 0
+  containers:
+  - name: sockets
+    image: python
+    command: [python3, -B, /scripts/socket_state.py]
+    securityContext: {capabilities: {add: [NET_RAW, NET_ADMIN]}}
+  - {name: terminals, image: python, command: [python3, -B, /scripts/terminals.py]}
+  - {name: events, image: python, command: [python3, -B, /scripts/events.py]}
+`))
+	s.checkpoint()
+	warnings := string(s.move("fra", api.MoveOptions{}).Warnings)
+	s.move("ams", api.MoveOptions{Mode: "stop-copy"})
+	s.finish()
+	for _, want := range []string{"unread inotify events", "MSG_ERRQUEUE", "RLIMIT_CPU", "timer on a CPU-time clock"} {
+		require.Contains(t, warnings, want)
+	}
+	require.NotContains(t, warnings, "can't keep")
+}
