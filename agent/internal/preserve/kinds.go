@@ -40,8 +40,6 @@ func rules() []rule {
 		{kind: Inotify, patch: "inotify-overflow", what: "inotify watches", effect: "unread events are lost without IN_Q_OVERFLOW"},
 		{kind: LoopbackTCP, what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
-		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
-		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
 		{
 			kind: ProcessSettings, patch: "process-settings",
