@@ -266,13 +266,18 @@ func mount(image *os.File, dir, at string) error {
 	if err := lock(image); err != nil {
 		return err
 	}
+	var host unix.Statfs_t
+	if err := unix.Fstatfs(int(image.Fd()), &host); err != nil {
+		return err
+	}
+	flags := uintptr(host.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC | unix.MS_NOATIME) // as the operator chose for the disk
 	loop, err := attach(image, dir)
 	if err != nil {
 		return err
 	}
 	defer loop.Close()
 	// discard returns the space of deleted files to the host. noinit_itable keeps the kernel from filling the image with zeros.
-	if err := unix.Mount(loop.Name(), at, "ext4", 0, "discard,noinit_itable,errors=remount-ro"); err != nil {
+	if err := unix.Mount(loop.Name(), at, "ext4", flags, "discard,noinit_itable,errors=remount-ro"); err != nil {
 		return fmt.Errorf("mounting %s: %w", loop.Name(), err)
 	}
 	return nil

@@ -24,6 +24,20 @@ func TestAMountPointGetsNoImage(t *testing.T) {
 	require.ErrorContains(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes}, copyFiles), "is a mount point")
 }
 
+func TestAnImageHasTheMountFlagsOfItsDisk(t *testing.T) {
+	disk := t.TempDir()
+	require.NoError(t, unix.Mount("tmpfs", disk, "tmpfs", unix.MS_NOEXEC, ""))
+	defer unix.Unmount(disk, unix.MNT_DETACH)
+	dir := filepath.Join(disk, "data")
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	require.NoError(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes}, copyFiles))
+	defer Unmount(dir)
+	var st unix.Statfs_t
+	require.NoError(t, unix.Statfs(dir, &st))
+	require.EqualValues(t, unix.EXT4_SUPER_MAGIC, st.Type)
+	require.NotZero(t, st.Flags&unix.ST_NOEXEC)
+}
+
 func TestImageLifetime(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	file := filepath.Join(dir, "table")
