@@ -14,6 +14,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 func TestParseMounts(t *testing.T) {
@@ -108,7 +110,7 @@ func TestReservations(t *testing.T) {
 
 func TestShadowStacks(t *testing.T) {
 	for features, has := range map[string]bool{"": false, "shstk": true, "shstk wrss": true} {
-		sc := &scanner{report: Report{Private: map[string]int64{}}}
+		sc := &scanner{uses: map[preserve.Kind][]*process{}, report: Report{Private: map[string]int64{}}}
 		s, err := readStatus(os.Getpid())
 		require.NoError(t, err)
 		s["x86_Thread_features"] = features
