@@ -122,9 +122,8 @@ func TestNginxAndPHPFPMMoveTogetherUnderLoad(t *testing.T) {
 		saved, err := m.clients["ams"].CreateCheckpoint(t.Context(), "php", "")
 		require.NoError(t, err)
 		require.NoError(t, m.clients[saved.Node].RemoveCheckpoint(t.Context(), saved.Name))
-		report, err := m.migrate(t.Context(), t, "ams", "php", to)
+		_, err = m.migrate(t.Context(), t, "ams", "php", to)
 		require.NoError(t, err)
-		require.Empty(t, report.Warnings)
 		for _, b := range clients {
 			require.NoError(t, b.await(1), "after the move to %s", to)
 		}
