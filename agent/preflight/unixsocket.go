@@ -58,7 +58,8 @@ func (sc *scanner) checkPeer(p *process, s socket, known sockets) {
 	if !here {
 		name = cmp.Or(sc.outsideName(s.peer), name)
 	}
-	sc.refuseIfPersistent(p, fixUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
+	// A peer that was accepted during the scan looks the same, so only one socket that stays like this counts.
+	sc.refuseIfSame(p, fmt.Sprint(s.ino), fixUnix, "it has a unix socket%s connected to a process outside the pod", named(name))
 }
 
 // checkInFlight refuses descriptors that wait in a socket's queue. where is a format for the socket's name.
@@ -69,7 +70,7 @@ func (sc *scanner) checkInFlight(s socket, where string) {
 	}
 	info, _ := e.process.fdinfo(e.descriptor.fd) // it may have been closed
 	if n := field(info, "scm_fds"); n != "" && n != "0" {
-		sc.refuseIfPersistent(e.process, "wait until the program has received them", "it has unread descriptors in "+where, named(s.name))
+		sc.refuseIfSame(e.process, fmt.Sprint(s.ino), "wait until the program has received them", "it has unread descriptors in "+where, named(s.name))
 	}
 }
 
@@ -93,7 +94,7 @@ func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
 	}
 	const both = 3 // RCV_SHUTDOWN and SEND_SHUTDOWN
 	if s.shut != both {
-		sc.refuseIfPersistent(p, "close the socket", "it has a unix connection whose other end is gone")
+		sc.refuseIfSame(p, fmt.Sprint(s.ino), "close the socket", "it has a unix connection whose other end is gone")
 	}
 }
 
