@@ -48,8 +48,14 @@ func (r *Restore) reconnect() error {
 			err = errors.Join(err, disconnect(fd))
 		}
 	}
-	for _, l := range listeners { // the queue may have been overfull
-		err = errors.Join(err, unix.Listen(fds[l.inode], math.MaxInt32))
+	// The queue may have been overfull. And no handshake may stay deferred: after CRIU's window probe, the kernel would reject the
+	// timestamps of the client's data.
+	deferrals := map[uint32]int{}
+	for _, l := range listeners {
+		fd := fds[l.inode]
+		seconds, getErr := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT)
+		deferrals[l.inode] = seconds
+		err = errors.Join(err, getErr, unix.Listen(fd, math.MaxInt32), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, 0))
 	}
 	if err := errors.Join(err, unlockLoopback(r.pod.NetNS)); err != nil {
 		return err
@@ -68,7 +74,8 @@ func (r *Restore) reconnect() error {
 		return nil
 	})
 	for _, l := range listeners {
-		err = errors.Join(err, unix.Listen(fds[l.inode], int(l.unsent)))
+		fd := fds[l.inode]
+		err = errors.Join(err, unix.Listen(fd, int(l.unsent)), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, deferrals[l.inode]))
 	}
 	return err
 }
