@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -138,13 +137,23 @@ func isSQLite(link, path string, size int64) bool {
 	case size == 0:
 		return ext == ".db"
 	}
-	f, err := os.OpenFile(link, os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME, 0)
+	// The pod may have reused the descriptor for a pipe or a device. O_PATH holds the file without opening it.
+	held, err := unix.Open(link, unix.O_PATH|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return false
+	}
+	defer unix.Close(held)
+	var st unix.Stat_t
+	if unix.Fstat(held, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
+		return false
+	}
+	f, err := os.OpenFile(fmt.Sprint("/proc/self/fd/", held), os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME, 0)
 	if err != nil {
 		return false
 	}
 	defer f.Close()
 	var header [len(sqliteMagic)]byte
-	_, err = io.ReadFull(f, header[:])
+	_, err = f.ReadAt(header[:], 0)
 	return err == nil && string(header[:]) == sqliteMagic
 }
 

@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -64,4 +65,18 @@ func TestSQLiteIsRecognized(t *testing.T) {
 		require.NoError(t, os.WriteFile(path, c.content, 0o600))
 		require.Equal(t, c.want, isSQLite(path, path, int64(len(c.content))), name)
 	}
+}
+
+// A pod closes a file during the scan, and a pipe gets its descriptor.
+func TestSQLiteCheckLeavesAPipeAlone(t *testing.T) {
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	defer r.Close()
+	_, err = w.WriteString(sqliteMagic)
+	require.NoError(t, err)
+	require.False(t, isSQLite(fmt.Sprint("/proc/self/fd/", r.Fd()), "state", sqlitePage))
+	require.NoError(t, w.Close())
+	n, err := r.Read(make([]byte, sqlitePage))
+	require.NoError(t, err)
+	require.Equal(t, len(sqliteMagic), n)
 }
