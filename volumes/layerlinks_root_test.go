@@ -78,3 +78,17 @@ func TestLowerLinksStayInTheRoot(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+func TestHardLinksBelowALowerLinkStayLinked(t *testing.T) {
+	needRoot(t)
+	s := newStore(t)
+	image := imageOf(t, tarOf(t, directory("usr/"), symlink("l", "usr"), symlink("m", "usr")),
+		tarOf(t, regular("l/a", "1"), hardLink("l/b", "l/a"), regular("m/b", "2"), hardLink("m/c", "l/a")))
+	loaded, err := load(t, s, "x", bytes.NewReader(tarDir(t, layoutOf(t, map[string]any{"x:1": image}))))
+	require.NoError(t, err)
+	root := mounted(t, s, "pod-1", loaded.Layers)
+	require.Equal(t, "l?L--------- m?L--------- usr/ usr/a=1 usr/b=2 usr/c=1", show(t, root.Path))
+	var st unix.Stat_t
+	require.NoError(t, unix.Lstat(filepath.Join(root.Path, "usr/c"), &st))
+	require.EqualValues(t, 2, st.Nlink)
+}

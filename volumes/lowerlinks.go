@@ -19,8 +19,9 @@ import (
 // instead of the link. The upper gets the link back, and copies of the files where the link leads.
 func (l layerStack) restoreLinks(p *placer) error {
 	for i, layer := range slices.Backward(l) {
+		copies := linkedCopies{names: map[uint64][]string{}, inode: map[string]uint64{}}
 		for _, dir := range slices.Sorted(maps.Keys(layer.implied)) {
-			if err := l.restoreLink(p, i, dir); err != nil {
+			if err := l.restoreLink(p, copies, i, dir); err != nil {
 				return err
 			}
 		}
@@ -39,7 +40,7 @@ func (l layerStack) restoreLinks(p *placer) error {
 }
 
 // restoreLink does nothing unless dir, which layer i implies, is a link in the image and leads to a directory or to nothing.
-func (l layerStack) restoreLink(p *placer, i int, dir string) error {
+func (l layerStack) restoreLink(p *placer, copies linkedCopies, i int, dir string) error {
 	link, at, err := l.lookup(dir)
 	if err != nil || link == nil || link.kind() != unix.S_IFLNK || at < i {
 		return err
@@ -57,6 +58,7 @@ func (l layerStack) restoreLink(p *placer, i int, dir string) error {
 	if there, _, err := l.lookup(to); err != nil || there != nil && !there.isDir() {
 		return err
 	}
+	delete(copies.inode, link.path)
 	if err := p.place(link, nil); err != nil {
 		return err
 	}
@@ -65,12 +67,12 @@ func (l layerStack) restoreLink(p *placer, i int, dir string) error {
 		if err != nil || l[i].implied[name] {
 			return err
 		}
-		return l.copyThroughLinks(p, i, name)
+		return l.copyThroughLinks(p, copies, i, name)
 	})
 }
 
 // copyThroughLinks copies a file of layer i to where its path leads, unless a higher layer has replaced or deleted it there.
-func (l layerStack) copyThroughLinks(p *placer, i int, name string) error {
+func (l layerStack) copyThroughLinks(p *placer, copies linkedCopies, i int, name string) error {
 	dir, err := followLinks(path.Dir(name), l[i:].readlink)
 	if err != nil {
 		return err
@@ -85,10 +87,20 @@ func (l layerStack) copyThroughLinks(p *placer, i int, name string) error {
 	if err != nil || e == nil {
 		return err
 	}
+	delete(copies.inode, to)
 	if e.path = to; e.kind() == unix.S_IFCHR && e.rdev == 0 {
 		// A whiteout with nothing to hide would be listed as a file. What it hides may be such a copy, too.
 		if hidden, _, err := l.lookup(to); err != nil || hidden == nil {
 			return errors.Join(err, p.delete(to))
+		}
+	}
+	var st unix.Stat_t
+	if err := unix.Lstat(filepath.Join(l[i].path, name), &st); err != nil {
+		return err
+	}
+	if e.kind() == unix.S_IFREG && st.Nlink > 1 {
+		if earlier := copies.add(p, st.Ino, to); earlier != "" {
+			return p.place(&entry{path: to, hard: true, link: earlier}, nil)
 		}
 	}
 	return p.place(e, func(f *os.File) error {
@@ -99,6 +111,25 @@ func (l layerStack) copyThroughLinks(p *placer, i int, name string) error {
 		defer from.Close()
 		return copySparse(f, from, e.size)
 	})
+}
+
+// linkedCopies records where the hard-linked files of one layer were copied to, so that each is copied only once.
+type linkedCopies struct {
+	names map[uint64][]string // by inode number in the layer; some may have been replaced since
+	inode map[string]uint64   // by name, until it is replaced
+}
+
+// add records a new name of a file. It returns an earlier name that is still in place, or "".
+func (c linkedCopies) add(p *placer, inode uint64, name string) (earlier string) {
+	names := c.names[inode]
+	for ; len(names) > 0; names = names[:len(names)-1] {
+		if last := names[len(names)-1]; c.inode[last] == inode && p.has(last) {
+			earlier = last
+			break
+		}
+	}
+	c.names[inode], c.inode[name] = append(names, name), inode
+	return earlier
 }
 
 func (l layerStack) readlink(name string) (string, error) {
