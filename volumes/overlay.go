@@ -259,7 +259,10 @@ func (s *Store) Unmount(uid string) error {
 			}
 		}
 		if inodes.OnImage(root.Work) { // what overlayfs has left there takes inode numbers that the pod's files may need
-			return removeTree(filepath.Join(root.Work, "work"))
+			// An image that has failed is read-only, and its pod must still be removable.
+			if err := removeTree(filepath.Join(root.Work, "work")); !errors.Is(err, unix.EROFS) && !errors.Is(err, unix.EIO) {
+				return err
+			}
 		}
 		return nil
 	})
