@@ -63,6 +63,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 
 	// What all work on pods builds on.
 	pods := host.New(n, a.runtime, layers)
+	pods.Log = log
 	reader := cluster.NewReader(mesh)
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
@@ -86,7 +87,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}
 	memSync := &memsync.Syncer{Node: n, Driver: pods, Freezer: freezer, Pagers: pagers, Log: log}
 	frozenCopies := new(memsync.FrozenCopies)
-	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota}
+	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota, Log: log}
 	remover := &teardown.Teardown{
 		Node: n, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
 	}

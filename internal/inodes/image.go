@@ -43,13 +43,14 @@ func Usable() error {
 
 // UsableFor returns why a directory, which need not exist yet, can't be on an image, or nil.
 func UsableFor(dir string) error {
-	var own, parent unix.Stat_t
-	if errors.Join(unix.Stat(dir, &own), unix.Stat(filepath.Dir(dir), &parent)) == nil {
-		if IsImage(own.Dev) {
-			return nil
-		}
-		if own.Dev != parent.Dev {
-			return fmt.Errorf("%s is a mount point (mount the disk one directory higher)", dir)
+	if OnImage(dir) {
+		return nil
+	}
+	// An image would empty a disk that is mounted at dir, and hide the free space of one that is mounted at its parent.
+	for _, at := range []string{dir, filepath.Dir(dir)} {
+		var own, above unix.Stat_t
+		if errors.Join(unix.Stat(at, &own), unix.Stat(filepath.Dir(at), &above)) == nil && own.Dev != above.Dev && !IsImage(own.Dev) {
+			return fmt.Errorf("%s is a mount point (mount the disk at %s instead)", at, filepath.Dir(filepath.Dir(dir)))
 		}
 	}
 	return Usable()
@@ -64,7 +65,7 @@ func Ensure(ctx context.Context, dir string, l Layout, fill Fill) error {
 	if err := l.check(); err != nil {
 		return err
 	}
-	if has, err := LayoutOf(dir); err != nil || OnImage(dir) && has.Inodes >= l.Inodes && (l.Root == 0 || has.Root == l.Root) {
+	if done, err := Matches(dir, l); err != nil || done {
 		return err
 	}
 	if err := UsableFor(dir); err != nil {
@@ -74,6 +75,12 @@ func Ensure(ctx context.Context, dir string, l Layout, fill Fill) error {
 		return fmt.Errorf("giving %s a file system of its own: %w", dir, err)
 	}
 	return nil
+}
+
+// Matches reports whether dir is on an image that has the layout, so that [Ensure] has nothing to copy.
+func Matches(dir string, l Layout) (bool, error) {
+	has, err := LayoutOf(dir)
+	return err == nil && OnImage(dir) && has.Inodes >= l.Inodes && (l.Root == 0 || has.Root == l.Root), err
 }
 
 func replace(ctx context.Context, dir string, l Layout, fill Fill) error {

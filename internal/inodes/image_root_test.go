@@ -22,14 +22,15 @@ func TestAMountPointGetsNoImage(t *testing.T) {
 	require.NoError(t, unix.Mount("tmpfs", dir, "tmpfs", 0, ""))
 	defer unix.Unmount(dir, 0)
 	require.ErrorContains(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes}, copyFiles), "is a mount point")
+	require.ErrorContains(t, UsableFor(filepath.Join(dir, "data")), dir+" is a mount point", "an image would hide the disk")
 }
 
 func TestAnImageHasTheMountFlagsOfItsDisk(t *testing.T) {
 	disk := t.TempDir()
 	require.NoError(t, unix.Mount("tmpfs", disk, "tmpfs", unix.MS_NOEXEC, ""))
 	defer unix.Unmount(disk, unix.MNT_DETACH)
-	dir := filepath.Join(disk, "data")
-	require.NoError(t, os.Mkdir(dir, 0o700))
+	dir := filepath.Join(disk, "volume", "data")
+	require.NoError(t, os.MkdirAll(dir, 0o700))
 	require.NoError(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes}, copyFiles))
 	defer Unmount(dir)
 	var st unix.Statfs_t

@@ -31,7 +31,10 @@ func (s *Syncer) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
 	if err != nil {
 		return err
 	}
-	return to.Apply(ctx, p, r)
+	if err := to.Apply(ctx, p, r); err != nil {
+		return err
+	}
+	return syncImages(to.Dirs)
 }
 
 // ApplyWithinLimit is [Syncer.Apply], but fails when the node exceeds its disk limit. Use it for a pod that can keep running
@@ -50,6 +53,9 @@ func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader)
 		err := to.sections(ctx, p, in)
 		return cmp.Or(in.err, err)
 	})
+	if err == nil && anyImageShortOfSpace(to.Dirs) { // the next sync may come only after the pod has resumed
+		err = checkImages(to.Dirs)
+	}
 	return in.total, err
 }
 

@@ -68,7 +68,7 @@ func Number(ctx context.Context, dir string, l inodes.Layout) error {
 	if inodes.UsableFor(dir) != nil {
 		return nil
 	}
-	return inodes.Ensure(ctx, dir, l, volumes.Copy)
+	return disk.EnsureImage(ctx, dir, l)
 }
 
 // checkImages fails if the disk under an image is almost full. The image itself would accept more, and fail to write it later.
@@ -91,4 +91,29 @@ func checkImages(dirs map[string]string) error {
 		}
 	}
 	return nil
+}
+
+// syncImages writes out the directories that are on images. Only that shows whether the disk under them had room.
+func syncImages(dirs map[string]string) error {
+	for _, dir := range dirs {
+		if !inodes.OnImage(dir) {
+			continue
+		}
+		if err := volumes.SyncFS(dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ampleSpace is far more than a move leaves unwritten on an image. With that much free, the pause need not wait for a sync.
+const ampleSpace = 1 << 30
+
+func anyImageShortOfSpace(dirs map[string]string) bool {
+	for _, dir := range dirs {
+		if inodes.OnImage(dir) && disk.CheckImageRoom(dir, ampleSpace) != nil {
+			return true
+		}
+	}
+	return false
 }

@@ -62,3 +62,38 @@ func TestInodeNumbersAreKeptFromALaterGeneration(t *testing.T) {
 	require.False(t, inodes.OnImage(dir(nyc)))
 	require.Len(t, numbers(nyc), manyFiles)
 }
+
+// An image accepts writes although the disk under it is full.
+func TestAFullDiskUnderAnImageFailsBeforeThePodRuns(t *testing.T) {
+	p := state.Pod{Name: "db", UID: "u-full", Manifest: []byte(`{"apiVersion": "v1", "kind": "Pod",
+		"metadata": {"name": "db", "annotations": {"storage.drover.dev/file-identity": "keep"}},
+		"spec": {"containers": [{"name": "db", "image": "db"}], "volumes": [{"name": "data", "emptyDir": {}}]}}`)}
+	ams := nodetest.New(t, "ams")
+	_, err := ams.Driver.MakeDirs(p)
+	require.NoError(t, err)
+	packer := syncer(ams).NewPacker(p)
+	var first, second bytes.Buffer
+	require.NoError(t, packer.PackFrozen(t.Context(), &first))
+	require.NoError(t, os.WriteFile(ams.Node.StatePath(node.EmptyDirs, "u-full/data/data/table"), bytes.Repeat([]byte{1}, 1<<20), 0o600))
+	require.NoError(t, packer.PackFrozen(t.Context(), &second))
+
+	for _, kind := range []string{"restore", "move"} {
+		t.Run(kind, func(t *testing.T) {
+			fra := nodetest.New(t, "fra")
+			under := fra.Node.StatePath(node.EmptyDirs)
+			require.NoError(t, os.MkdirAll(under, 0o700))
+			require.NoError(t, syscall.Mount("disk", under, "tmpfs", 0, "size=160m"))
+			t.Cleanup(func() { require.NoError(t, syscall.Unmount(under, syscall.MNT_DETACH)) }) // the loop device lets go of it later
+			t.Cleanup(func() { require.NoError(t, fra.Driver.RemoveDirs(p)) })
+			require.NoError(t, syncer(fra).Apply(t.Context(), p, bytes.NewReader(first.Bytes())))
+			require.ErrorIs(t, os.WriteFile(filepath.Join(under, "filler"), make([]byte, 160<<20), 0o600), syscall.ENOSPC)
+			var err error
+			if kind == "move" {
+				_, err = syncer(fra).ApplyWithinLimit(t.Context(), p, bytes.NewReader(second.Bytes()))
+			} else {
+				err = syncer(fra).Apply(t.Context(), p, bytes.NewReader(second.Bytes()))
+			}
+			require.Error(t, err)
+		})
+	}
+}

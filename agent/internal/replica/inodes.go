@@ -7,9 +7,11 @@ import (
 	"io/fs"
 	"os"
 
+	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/state"
 )
 
 // layoutSuffix names the file beside a replica's directory that says that it keeps its inode numbers. A replica is on no image:
@@ -42,8 +44,29 @@ func readLayout(dir string) (l *inodes.Layout, err error) {
 // prepare puts the directory that will get a replica's files on an image, if they need one.
 func prepare(ctx context.Context, to, from string) error {
 	l, err := readLayout(from)
-	if l == nil || err != nil {
+	if l == nil || err != nil || inodes.UsableFor(to) != nil {
+		return err
+	}
+	size, _, errFrom := disk.Usage(from)
+	replaced, _, errTo := disk.Usage(to)
+	if err := errors.Join(errFrom, errTo); err != nil {
+		return err
+	}
+	if err := disk.CheckImageRoom(to, size-replaced); err != nil {
 		return err
 	}
 	return filesync.Number(ctx, to, *l)
+}
+
+// prepareOrUsePlain is prepare for a failover, which must not fail for lack of space: a plain directory needs only a rename.
+func (rs *Store) prepareOrUsePlain(ctx context.Context, p state.Pod, to, from string) error {
+	err := prepare(ctx, to, from)
+	if !errors.Is(err, disk.ErrNoRoom) {
+		return err
+	}
+	rs.Log.Warn("the inode and device numbers of a pod's files change in this failover; restart the pod if it uses SQLite", "pod", p.Name, "err", err)
+	if inodes.OnImage(to) {
+		return inodes.Remove(to)
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ package replica
 
 import (
 	"bytes"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -13,11 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/nodetest"
 	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -63,4 +66,24 @@ func TestAFailoverKeepsInodeNumbers(t *testing.T) {
 	require.NoFileExists(t, file(fra.Node))
 	require.NoError(t, fra.Cache.Restore(t.Context(), p.UID, dirs))
 	require.Equal(t, inode(ams), inode(fra.Node), "the image was cached")
+}
+
+func TestNoRoomForAnImage(t *testing.T) {
+	root := t.TempDir()
+	agenttest.MountDisk(t, root, 140<<20)
+	from, to := filepath.Join(root, "replica"), filepath.Join(root, "volume", "data")
+	require.NoError(t, disk.EmptyDirs(from, to))
+	require.NoError(t, os.WriteFile(filepath.Join(from, "table"), make([]byte, 8<<20), 0o600))
+	require.NoError(t, saveLayout(t.Context(), from, inodes.Layout{Inodes: 1 << 24}))
+	require.ErrorIs(t, prepare(t.Context(), to, from), disk.ErrNoRoom, "a move fails")
+
+	var log bytes.Buffer
+	rs := &Store{Log: slog.New(slog.NewTextHandler(&log, nil))}
+	require.NoError(t, rs.prepareOrUsePlain(t.Context(), state.Pod{Name: "db"}, to, from), "a failover goes on")
+	require.Contains(t, log.String(), "numbers of a pod's files change")
+	require.NoError(t, disk.ReplaceTree(t.Context(), to, from))
+
+	require.ErrorIs(t, disk.EnsureImage(t.Context(), to, inodes.Layout{Inodes: 1 << 24}), disk.ErrNoRoom)
+	require.False(t, inodes.OnImage(to))
+	require.FileExists(t, filepath.Join(to, "table"))
 }

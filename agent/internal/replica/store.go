@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -41,6 +43,7 @@ type Store struct {
 	Checkpoints  *checkpoint.Store
 	PageReceiver *paging.Receiver
 	Quota        *storage.Quota
+	Log          *slog.Logger
 
 	mu    sync.Mutex
 	locks map[string]*sync.Mutex // by UID; held while a replica is changed
@@ -220,7 +223,7 @@ func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error
 		if _, err := os.Lstat(from); err != nil {
 			return fmt.Errorf("files of the standby are lost: %w", err)
 		}
-		if err := prepare(ctx, t.Path, from); err != nil {
+		if err := rs.prepareOrUsePlain(ctx, p, t.Path, from); err != nil {
 			return err
 		}
 		if err := disk.ReplaceTree(ctx, t.Path, from); err != nil {
@@ -296,6 +299,11 @@ func (rs *Store) CopyTo(ctx context.Context, p state.Pod, dirs []driver.Dir) err
 		}
 		if err := volumes.Copy(ctx, from, t.Path); err != nil {
 			return err
+		}
+		if inodes.OnImage(t.Path) { // a full disk under it shows only in a sync
+			if err := volumes.SyncFS(t.Path); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ package host
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -15,6 +16,8 @@ import (
 
 // Driver implements [driver.Driver] with package pod for containers and package volumes for root file systems.
 type Driver struct {
+	Log *slog.Logger // New sets one that discards
+
 	node    *node.Node
 	runtime *pod.Runtime
 	layers  *volumes.Store
@@ -24,7 +27,7 @@ var _ driver.Driver = (*Driver)(nil)
 
 // New returns the driver for the pods of a runtime.
 func New(n *node.Node, runtime *pod.Runtime, layers *volumes.Store) *Driver {
-	return &Driver{node: n, runtime: runtime, layers: layers}
+	return &Driver{Log: slog.New(slog.DiscardHandler), node: n, runtime: runtime, layers: layers}
 }
 
 // notFoundError makes the runtime's "not found" error match the contract's. It keeps the text, which may say why.

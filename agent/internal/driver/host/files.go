@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -175,9 +176,11 @@ func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 		}
 		layout, err := inodes.LayoutOf(dir.Path)
 		if err == nil {
-			err = inodes.Ensure(ctx, dir.Path, layout, volumes.Copy)
+			err = disk.EnsureImage(ctx, dir.Path, layout)
 		}
-		if err != nil {
+		if errors.Is(err, disk.ErrNoRoom) {
+			d.Log.Warn("a volume stays a plain directory, so its device number changes in the next move", "pod", p.Name, "dir", dir.Name, "err", err)
+		} else if err != nil {
 			return err
 		}
 	}
