@@ -21,9 +21,11 @@ const (
 // lockLoopback keeps a pod from sending TCP segments to itself. They are dropped on output, so the kernel knows that they were
 // not sent, and sends them without a timeout after the next ACK.
 func lockLoopback(netNS string) error {
-	err := changeRules(netNS, func(conn *nftables.Conn, table *nftables.Table) {
+	// The table goes first, alone: a kernel without nf_tables answers a batch once, and Flush waits for an answer to each message.
+	addTable := func(conn *nftables.Conn, table *nftables.Table) { conn.AddTable(table) }
+	err := changeRules(netNS, addTable, func(conn *nftables.Conn, table *nftables.Table) {
 		chain := conn.AddChain(&nftables.Chain{
-			Name: "output", Table: conn.AddTable(table), Type: nftables.ChainTypeFilter,
+			Name: "output", Table: table, Type: nftables.ChainTypeFilter,
 			Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
 		})
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
@@ -51,7 +53,8 @@ func unlockLoopback(netNS string) error {
 	return nil
 }
 
-func changeRules(netNS string, change func(*nftables.Conn, *nftables.Table)) error {
+// changeRules commits each change in turn. It does nothing on a kernel without nf_tables, of which preflight has warned.
+func changeRules(netNS string, changes ...func(*nftables.Conn, *nftables.Table)) error {
 	ns, err := netns.GetFromPath(netNS)
 	if err != nil {
 		return err
@@ -59,10 +62,22 @@ func changeRules(netNS string, change func(*nftables.Conn, *nftables.Table)) err
 	defer ns.Close()
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)), nftables.AsLasting())
 	if err != nil {
-		return err
+		return ignoreUnsupported(err)
 	}
 	// Closing waits 10 to 20 ms for a kernel grace period, which the frozen pod should not.
 	defer func() { go conn.CloseLasting() }() //nolint:errcheck // the change has been committed or refused
-	change(conn, &nftables.Table{Name: lockTable, Family: nftables.TableFamilyINet})
-	return conn.Flush()
+	for _, change := range changes {
+		change(conn, &nftables.Table{Name: lockTable, Family: nftables.TableFamilyINet})
+		if err := conn.Flush(); err != nil {
+			return ignoreUnsupported(err)
+		}
+	}
+	return nil
+}
+
+func ignoreUnsupported(err error) error {
+	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) {
+		return nil
+	}
+	return err
 }
