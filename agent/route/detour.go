@@ -37,16 +37,28 @@ type Detour struct {
 // ReadDetours decodes and checks a JSON list of detours.
 func ReadDetours(r io.Reader) (all []Detour, err error) {
 	const maxEntry = 160 // bytes
-	if err := json.NewDecoder(io.LimitReader(r, maxDetours*maxEntry)).Decode(&all); err != nil {
-		return nil, fmt.Errorf("reading the list of closing connections: %w", err)
+	const reading = "reading the list of closing connections"
+	list := json.NewDecoder(io.LimitReader(r, maxDetours*maxEntry))
+	if start, err := list.Token(); err != nil || start == nil { // null is an empty list
+		return nil, wrap(err, reading)
+	} else if start != json.Delim('[') {
+		return nil, errors.New(reading + ": it is not a JSON array")
 	}
-	if len(all) > maxDetours {
-		return nil, fmt.Errorf("the list of closing connections has %d entries; the limit is %d", len(all), maxDetours)
-	}
-	for _, d := range all {
+	for list.More() { // one at a time, because an entry can be much larger than its text
+		if len(all) == maxDetours {
+			return nil, fmt.Errorf("the list of closing connections has more than %d entries", maxDetours)
+		}
+		var d Detour
+		if err := list.Decode(&d); err != nil {
+			return nil, wrap(err, reading)
+		}
 		if !d.Peer.IsValid() || !d.Node.Is4() || d.Left < time.Millisecond || d.Left > RemnantLife {
 			return nil, fmt.Errorf("the list of closing connections has an invalid entry for port %d", d.Port)
 		}
+		all = append(all, d)
+	}
+	if _, err := list.Token(); err != nil {
+		return nil, wrap(err, reading)
 	}
 	return all, nil
 }

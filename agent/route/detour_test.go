@@ -3,10 +3,24 @@ package route
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
+
+func TestReadDetoursStopsAtTheFirstBadEntry(t *testing.T) {
+	const entry = `{"peer":"192.0.2.9:4000","port":80,"node":"192.0.2.1","remnant":7,"left":1000000}`
+	all, err := ReadDetours(strings.NewReader("[" + entry + "," + entry + "]"))
+	require.NoError(t, err)
+	require.Len(t, all, 2)
+	_, err = ReadDetours(strings.NewReader("[" + entry))
+	require.Error(t, err, "the list is cut short")
+	empty := strings.NewReader("[" + strings.Repeat("{},", 1<<20) + "{}]")
+	_, err = ReadDetours(empty)
+	require.ErrorContains(t, err, "invalid entry")
+	require.Greater(t, empty.Len(), 1<<20, "the rest is not read")
+}
 
 func FuzzReadDetours(f *testing.F) {
 	f.Add([]byte(`[{"peer":"[fd00::1]:4000","port":80,"node":"192.0.2.1","remnant":7,"left":600000000000}]`))

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/checkpoint-restore/go-criu/v8/crit/images/fown"
@@ -73,6 +74,14 @@ func TestTheFirstRecordStillOpens(t *testing.T) {
 			{Client: netip.MustParseAddrPort("[::1]:40000"), Server: netip.MustParseAddrPort("[::1]:9000"), Data: []byte("three"), Shutdown: true},
 		},
 	}, r)
+}
+
+func TestARecordWithTooManyValuesIsNotDecoded(t *testing.T) {
+	p := Pod{Containers: []Container{{Images: t.TempDir()}}}
+	require.NoError(t, os.WriteFile(p.recordPath(), []byte(`{"tcp_waiting":[`+strings.Repeat("{},", maxRecordValues)+`{}]}`), 0o600))
+	r, _, err := p.readRecord()
+	require.ErrorContains(t, err, "too many connections")
+	require.Empty(t, r.TCPWaiting)
 }
 
 func FuzzImages(f *testing.F) {

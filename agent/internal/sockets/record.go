@@ -1,6 +1,7 @@
 package sockets
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,20 @@ const recordImage = "sockets.json"
 
 // maxRecordSize limits that image, in bytes.
 const maxRecordSize = 256 << 20
+
+// maxRecordValues limits the values in that image, because a decoded value can be 30 times as large as its text.
+const maxRecordValues = 1 << 20
+
+// checkRecordSize applies both limits. Commas separate the values, and no string in a record contains one.
+func checkRecordSize(text []byte) error {
+	if len(text) > maxRecordSize {
+		return fmt.Errorf("the connections that wait to be accepted hold too much data: the limit is %d MiB", maxRecordSize>>20)
+	}
+	if bytes.Count(text, []byte(",")) >= maxRecordValues {
+		return errors.New("too many connections and messages wait to be accepted")
+	}
+	return nil
+}
 
 // record is what CRIU's images lack. Checkpoints store it.
 type record struct {
@@ -47,8 +62,8 @@ func (p Pod) writeRecord(r record) error {
 	if err != nil {
 		return err
 	}
-	if len(text) > maxRecordSize {
-		return fmt.Errorf("the connections that wait to be accepted hold too much data: %d MiB", len(text)>>20)
+	if err := checkRecordSize(text); err != nil {
+		return err
 	}
 	return os.WriteFile(p.recordPath(), text, 0o600)
 }
@@ -62,7 +77,14 @@ func (p Pod) readRecord() (r record, found bool, err error) {
 		return r, false, err
 	}
 	defer f.Close()
-	if err := json.NewDecoder(io.LimitReader(f, maxRecordSize)).Decode(&r); err != nil {
+	text, err := io.ReadAll(io.LimitReader(f, maxRecordSize+1))
+	if err == nil {
+		err = checkRecordSize(text)
+	}
+	if err == nil {
+		err = json.Unmarshal(text, &r)
+	}
+	if err != nil {
 		return r, false, fmt.Errorf("reading %s: %w", f.Name(), err)
 	}
 	return r, true, nil
