@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -24,6 +25,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
@@ -94,6 +96,7 @@ func (a *agent) open(ctx context.Context) error {
 		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
 	}
 	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir}
+	a.node.KernelLacks = sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log) })
 	if err := a.makeDirs(); err != nil {
 		return err
 	}

@@ -54,7 +54,7 @@ func (n *Node) Facts(ctx context.Context, oci ociRuntime) (migrate.HostFacts, er
 	}
 	f := migrate.HostFacts{
 		Arch: runtime.GOARCH, Kernel: features.KernelRelease, PageSize: os.Getpagesize(), CRIU: features.Version, TimeNS: features.TimeNS,
-		Preserves: preserve.Supported(features.HasPatch),
+		Preserves: n.preserves(features),
 	}
 	if f.CPU, err = criu.DumpCPU(ctx, ""); err != nil {
 		return f, err
@@ -64,4 +64,13 @@ func (n *Node) Facts(ctx context.Context, oci ociRuntime) (migrate.HostFacts, er
 	}
 	f.Runtime, err = oci.RuntimeVersion(ctx)
 	return f, err
+}
+
+// preserves returns the kinds of state that this node's agent, CRIU and kernel can keep.
+func (n *Node) preserves(features criu.Features) preserve.Set {
+	kinds := preserve.Supported(features.HasPatch)
+	if n.KernelLacks == nil {
+		return kinds
+	}
+	return slices.DeleteFunc(kinds, n.KernelLacks().Has)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
@@ -31,4 +32,12 @@ func TestThisHostDescribesItself(t *testing.T) {
 	require.Less(t, len(data), 4<<10)
 	kept, _ := m.View().Node("ams")
 	require.Equal(t, "ssd", kept.Labels()["disk"])
+}
+
+func TestAMissingKernelModuleIsNamedInTheWarning(t *testing.T) {
+	n := &Node{KernelLacks: func() preserve.Set { return preserve.Set{preserve.ClosingConnections} }}
+	uses := []preserve.Use{{Kind: preserve.ClosingConnections}, {Kind: preserve.LoopbackTCP}}
+	lost := preserve.Losses(uses, preserve.End{Node: "fra", Kinds: n.preserves(criu.Features{})})
+	require.Len(t, lost, 1)
+	require.Contains(t, lost[0].Fix, "nft_dup_netdev on fra")
 }

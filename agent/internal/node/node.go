@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/durable"
 )
 
@@ -39,6 +40,8 @@ type Node struct {
 	Name     string
 	StateDir string // survives a reboot
 	RunDir   string // does not
+	// KernelLacks returns the kinds of state that need a missing kernel module. It may be nil.
+	KernelLacks func() preserve.Set
 
 	mu       sync.Mutex
 	features *criu.Features

@@ -27,7 +27,10 @@ const (
 // rules returns every kind of state that some nodes can't keep, in alphabetical order.
 func rules() []rule {
 	return []rule{
-		{kind: ClosingConnections, what: "connections that it has closed with unsent data", effect: "they are reset"},
+		{
+			kind: ClosingConnections, modules: "the kernel modules sch_ingress, cls_u32, act_mirred, nf_tables and nft_dup_netdev",
+			what: "connections that it has closed with unsent data", effect: "they are reset",
+		},
 		{
 			kind: EventDescriptors, patch: "event-descriptors",
 			what: "an eventfd semaphore, a large eventfd count or an EPOLLONESHOT entry", effect: "events are lost or repeated",
@@ -38,7 +41,10 @@ func rules() []rule {
 			what: "pipes or sockets that belong to a user other than root", effect: "it can no longer reopen such a pipe, or share a port with such a socket",
 		},
 		{kind: Inotify, patch: "inotify-overflow", what: "inotify watches", effect: "unread events are lost without IN_Q_OVERFLOW"},
-		{kind: LoopbackTCP, what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails"},
+		{
+			kind: LoopbackTCP, modules: "the kernel module nf_tables",
+			what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails",
+		},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
 		{

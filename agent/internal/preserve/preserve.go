@@ -17,12 +17,13 @@ type Kind string
 
 // rule says what a kind needs, and what happens without it.
 type rule struct {
-	kind   Kind
-	patch  string // the patch in configs/criu that it needs, without ".patch"; "" if the agent alone keeps it
-	what   string // completes "nginx (pid 7) has ..."
-	effect string // what the program sees if the state is lost, such as "they are lost"
-	refuse bool   // the move is refused instead of warned of
-	target bool   // only an older target loses it
+	kind    Kind
+	patch   string // the patch in configs/criu that it needs, without ".patch"; "" if the agent alone keeps it
+	modules string // the kernel modules that it needs, if any
+	what    string // completes "nginx (pid 7) has ..."
+	effect  string // what the program sees if the state is lost, such as "they are lost"
+	refuse  bool   // the move is refused instead of warned of
+	target  bool   // only an older target loses it
 }
 
 // Set is the kinds that a node can keep. It is nil if the agent is too old to say.
@@ -112,6 +113,8 @@ func losses(rules []rule, uses []Use, ends []End) []Loss {
 
 func (r rule) fix(e End) string {
 	switch {
+	case r.modules != "" && e.Kinds != nil:
+		return "install " + r.modules + " on " + e.Node + ", and restart its agent"
 	case r.patch == "":
 		return "upgrade drover on " + e.Node
 	case e.Kinds == nil:
