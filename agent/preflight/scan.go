@@ -33,9 +33,11 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		}
 		if sc != nil {
 			next.carryCounts(sc.findings)
+			next.keepPersistent(sc.passing)
 		}
 		sc = next
-		if attempt == attempts-1 || !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
+		usesUnconfirmed := len(sc.passing) > 0 && attempt < confirmations-1
+		if attempt == attempts-1 || !usesUnconfirmed && !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
 			break
 		}
 		select {
@@ -43,6 +45,9 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		case <-ctx.Done():
 			return Report{}, ctx.Err()
 		}
+	}
+	for _, use := range sc.passing {
+		sc.relies(use.process, use.kind)
 	}
 	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))
 	sc.report.Warnings, sc.report.Uses = sc.warnings(), sc.usedKinds()
@@ -118,6 +123,8 @@ type scanner struct {
 	findings     []finding
 	warned       []finding                    // see warn
 	uses         map[preserve.Kind][]*process // see relies
+	passing      []passingUse                 // see reliesIfSame
+	kept         preserve.Set                 // see Target.Kept
 	report       Report
 }
 
@@ -136,7 +143,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
-		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked, kernel: t.Kernel,
+		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked, kernel: t.Kernel, kept: t.Kept,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {

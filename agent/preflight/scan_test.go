@@ -1,11 +1,15 @@
 package preflight
 
 import (
+	"encoding/binary"
 	"os"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 func TestTransientFindingsAreNotRefusals(t *testing.T) {
@@ -33,6 +37,36 @@ func TestTransientFindingsAreNotRefusals(t *testing.T) {
 	see(func(*scanner) {})
 	see(stays)
 	assert.True(t, sc.findings[0].unconfirmed(), "it was away meanwhile")
+}
+
+func TestOnlyConnectionsThatPersistAreUses(t *testing.T) {
+	see := func(kept preserve.Set, connections ...string) *scanner {
+		sc := &scanner{kept: kept, uses: map[preserve.Kind][]*process{}}
+		for _, c := range connections {
+			sc.reliesIfSame(&process{}, c, preserve.SidecarSockets)
+		}
+		return sc
+	}
+	sc := see(nil, "stays", "new")
+	sc.keepPersistent(see(nil, "gone", "stays").passing)
+	require.Empty(t, sc.uses)
+	require.Len(t, sc.passing, 1)
+	require.Equal(t, "stays", sc.passing[0].of)
+
+	sc = see(preserve.Set{preserve.SidecarSockets}, "new")
+	require.Empty(t, sc.passing, "both ends keep it, so no further scan is needed")
+	require.Len(t, sc.uses, 1)
+}
+
+func TestOnlyARecentTimeWaitIsAConnectionWithinThePod(t *testing.T) {
+	for left, want := range map[uint32]bool{59_900: true, 50_000: false} {
+		msg := make([]byte, 72)
+		msg[0], msg[1], msg[8], msg[24] = unix.AF_INET, tcpTimeWait, 127, 127
+		binary.NativeEndian.PutUint32(msg[52:], left)
+		s, err := parseInet(msg)
+		require.NoError(t, err)
+		require.Equal(t, want, s.internal, "%d ms left", left)
+	}
 }
 
 func TestRefusalsMergeProcesses(t *testing.T) {

@@ -41,6 +41,7 @@ const (
 const (
 	tcpEstablished = 1
 	tcpSynReceived = 3
+	tcpTimeWait    = 6
 	tcpListen      = 10
 )
 
@@ -158,6 +159,11 @@ func parseInet(msg []byte) (socket, error) {
 		local, remote = netip.AddrFrom4([4]byte(msg[8:])), netip.AddrFrom4([4]byte(msg[24:]))
 	}
 	s.internal = !remote.IsUnspecified() && (remote == local || remote.IsLoopback())
+	// TIME_WAIT lasts 60 s. Only its first second is a sign of short connections so frequent that the freeze may meet one.
+	const recent = 59_000 // ms left
+	if s.state == tcpTimeWait && order.Uint32(msg[52:]) < recent {
+		s.internal = false
+	}
 	attributes, err := nl.ParseRouteAttr(msg[header:])
 	if err != nil {
 		return s, err

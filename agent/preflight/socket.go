@@ -102,7 +102,7 @@ func (sc *scanner) checkTCP(p *process, s socket, known sockets) {
 	case s.state == tcpListen && s.waiting > 0:
 		// A busy server always has a backlog. Only a connection that stays in it is an obstacle.
 		for _, waiting := range known.waiting[s.port] {
-			if waiting.internal && sc.keepsWaiting(p) {
+			if waiting.internal && sc.keepsWaiting(p, waiting.ends) {
 				continue
 			}
 			sc.refuseIfSame(p, waiting.ends, "wait until the program accepts them", "it does not accept the connections that are waiting on port %d", s.port)
@@ -110,12 +110,12 @@ func (sc *scanner) checkTCP(p *process, s socket, known sockets) {
 	}
 }
 
-// keepsWaiting reports whether a dump can save a connection within the pod that waits to be accepted.
-func (sc *scanner) keepsWaiting(p *process) bool {
+// keepsWaiting reports whether a dump can save a connection within the pod that waits to be accepted. of identifies it.
+func (sc *scanner) keepsWaiting(p *process, of string) bool {
 	if sc.readsBacklog == nil || !sc.readsBacklog() {
 		return false
 	}
-	sc.relies(p, preserve.WaitingConnections)
+	sc.reliesIfSame(p, of, preserve.WaitingConnections)
 	return true
 }
 

@@ -20,6 +20,8 @@ type Target struct {
 	Reservations bool
 	// ReadsBacklog reports whether a dump can save connections within the pod that are not accepted yet. If nil, it can't.
 	ReadsBacklog func() bool
+	// Kept has kinds that both ends are known to keep. Connections of these kinds are reported without a check that they persist.
+	Kept preserve.Set
 	// Landlocked reports whether Landlock restricts a thread. It is nil if this node can't tell.
 	Landlocked func(tid int) bool
 	// Kernel finds the pending errors of sockets. It may be nil.

@@ -24,7 +24,7 @@ func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
 		sc.checkWaiting(p, s, known)
 	case s.state == tcpListen && len(s.pending) > 0:
 		sc.checkInFlight(s, "a connection to its unix socket%s that is not accepted yet")
-		if slices.Contains(s.pending, 0) && !sc.keepsWaiting(p) {
+		if slices.Contains(s.pending, 0) && !sc.keepsWaiting(p, fmt.Sprint(s.ino)) {
 			sc.refuseIfPersistent(p, fixWaiting, "a client of its unix socket %s disconnected before it was accepted", s.name)
 		}
 	}
@@ -47,7 +47,7 @@ func (sc *scanner) checkPeer(p *process, s socket, known sockets) {
 	peer, here := known.byInode[uint64(s.peer)]
 	name := cmp.Or(peer.name, s.name)
 	if _, inPod := sc.ends[uint64(s.peer)]; inPod {
-		sc.relies(p, preserve.SidecarSockets)
+		sc.reliesIfSame(p, fmt.Sprint(s.ino), preserve.SidecarSockets)
 		const where = "a unix socket%s that it shares with another container"
 		sc.checkInFlight(s, where)
 		if peer.peer != s.ino { // a datagram socket that many can send to
@@ -85,9 +85,9 @@ func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
 			return
 		}
 		if !sc.holds(p.container, ino) {
-			sc.relies(p, preserve.SidecarSockets)
+			sc.reliesIfSame(p, fmt.Sprint(s.ino), preserve.SidecarSockets)
 		}
-		if s.unread && !sc.keepsWaiting(p) {
+		if s.unread && !sc.keepsWaiting(p, fmt.Sprint(s.ino)) {
 			sc.refuseIfSame(p, fmt.Sprint(s.ino), fixWaiting, "it has sent data to the unix socket %s, which has not accepted the connection", listener.name)
 		}
 		return

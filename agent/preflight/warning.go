@@ -28,6 +28,31 @@ func (sc *scanner) relies(p *process, kind preserve.Kind) {
 	}
 }
 
+// passingUse is state that may go away by itself.
+type passingUse struct {
+	kind    preserve.Kind
+	of      string // identifies the instance
+	process *process
+}
+
+// reliesIfSame is relies for state that can refuse a move, and so counts only if every scan finds the same instance of it.
+func (sc *scanner) reliesIfSame(p *process, of string, kind preserve.Kind) {
+	if sc.kept.Has(kind) {
+		sc.relies(p, kind)
+		return
+	}
+	sc.passing = append(sc.passing, passingUse{kind, of, p})
+}
+
+// keepPersistent drops the passing uses that the previous scan did not have.
+func (sc *scanner) keepPersistent(before []passingUse) {
+	seen := map[passingUse]bool{}
+	for _, u := range before {
+		seen[passingUse{kind: u.kind, of: u.of}] = true
+	}
+	sc.passing = slices.DeleteFunc(sc.passing, func(u passingUse) bool { return !seen[passingUse{kind: u.kind, of: u.of}] })
+}
+
 // warnings returns one line for each reason and container.
 func (sc *scanner) warnings() []string {
 	slices.SortStableFunc(sc.warned, sc.order)

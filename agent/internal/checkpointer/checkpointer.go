@@ -58,7 +58,7 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	unlock := sync.OnceFunc(func() { resumeProbes(); cp.Owner.Unlock(pod.UID) })
 	defer unlock()
 
-	facts, err := cp.Source.Facts(ctx, pod)
+	facts, err := cp.Source.CheckpointFacts(ctx, pod)
 	if err != nil {
 		return c, api.Errorf(api.FailedPrecondition, what, "%w", err)
 	}

@@ -15,7 +15,12 @@ import (
 
 // chooseNumbered finds the directories that must keep their inode numbers from this generation on. It runs for each generation,
 // because a pod can open a database at any time.
-func (p *Packer) chooseNumbered(dirs []driver.Dir) error {
+func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) (err error) {
+	var databases []identity.File
+	var noted bool
+	if frozen {
+		databases, noted = p.syncer.takeDatabases(p.pod.UID)
+	}
 	dirs = slices.DeleteFunc(slices.Clone(dirs), func(dir driver.Dir) bool { return p.numbered[dir.Name] != nil })
 	if len(dirs) == 0 {
 		return nil
@@ -27,9 +32,10 @@ func (p *Packer) chooseNumbered(dirs []driver.Dir) error {
 		}
 		p.policy, p.numbered = identity.Policy(settings.FileIdentity), map[string]*numberedDir{}
 	}
-	databases, err := identity.Databases(p.syncer.Driver, p.pod, dirs)
-	if err != nil {
-		return err
+	if !noted {
+		if databases, err = p.policy.Databases(p.syncer.Driver, p.pod, dirs); err != nil {
+			return err
+		}
 	}
 	for _, dir := range dirs {
 		if !p.policy.Keeps(dir, databases) {
@@ -42,6 +48,28 @@ func (p *Packer) chooseNumbered(dirs []driver.Dir) error {
 		p.numbered[dir.Name] = &numberedDir{layout: layout}
 	}
 	return nil
+}
+
+// NoteDatabases records the databases that a pod has open just before its dump. The next generation of the frozen pod uses them
+// instead of searching its descriptors.
+func (s *Syncer) NoteDatabases(uid string, databases []identity.File) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.databases == nil {
+		s.databases = map[string][]identity.File{}
+	}
+	s.databases[uid] = databases
+}
+
+// ForgetDatabases drops what was noted for a dump that failed.
+func (s *Syncer) ForgetDatabases(uid string) { s.takeDatabases(uid) }
+
+func (s *Syncer) takeDatabases(uid string) (databases []identity.File, noted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	databases, noted = s.databases[uid]
+	delete(s.databases, uid)
+	return databases, noted
 }
 
 // numberedDir is a directory whose inode numbers are sent.

@@ -64,7 +64,7 @@ func (p *Packer) Pack(ctx context.Context, w io.Writer, lift func() (restore fun
 	if err != nil {
 		return err
 	}
-	used, err := p.inUse(dirs)
+	used, err := p.inUse(dirs, false)
 	if err != nil {
 		return err
 	}
@@ -138,13 +138,13 @@ func (p *Packer) scanFrozen() ([]driver.Dir, inUse, error) {
 	if err != nil {
 		return nil, inUse{}, err
 	}
-	used, err := p.inUse(dirs)
+	used, err := p.inUse(dirs, true)
 	return dirs, used, err
 }
 
 // inUse finds the files that the pod can write unnoticed, and those whose inode numbers it relies on.
-func (p *Packer) inUse(dirs []driver.Dir) (inUse, error) {
-	if err := p.chooseNumbered(dirs); err != nil {
+func (p *Packer) inUse(dirs []driver.Dir, frozen bool) (inUse, error) {
+	if err := p.chooseNumbered(dirs, frozen); err != nil {
 		return inUse{}, err
 	}
 	many := slices.ContainsFunc(dirs, func(t driver.Dir) bool { return p.watches[t.Name] != nil && p.Last[t.Name].Files() >= manyFiles })

@@ -2,9 +2,11 @@ package filesync
 
 import (
 	"log/slog"
+	"sync"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
+	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -25,6 +27,9 @@ type Syncer struct {
 	Freezer *freeze.Freezer
 	Quota   *storage.Quota
 	Log     *slog.Logger
+
+	mu        sync.Mutex
+	databases map[string][]identity.File // by pod uid; see NoteDatabases
 }
 
 // Sync flushes an incoming pod's files to disk. Call it before the source's copy is destroyed.

@@ -43,6 +43,14 @@ func Databases(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File,
 	return (&finder{dirs: dirs, onlySQLite: true}).find(cgroups, p)
 }
 
+// Databases returns the open databases in dirs, or none if the policy does not depend on them.
+func (p Policy) Databases(cgroups process.Cgroups, pod state.Pod, dirs []driver.Dir) ([]File, error) {
+	if p == Off || p == Keep {
+		return nil, nil
+	}
+	return Databases(cgroups, pod, dirs)
+}
+
 type finder struct {
 	dirs       []driver.Dir
 	onlySQLite bool

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
@@ -95,7 +96,15 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 			err = errors.Join(err, d.Cancel())
 		}
 	}()
-	found, err := s.scan(ctx, c, false) // scan again: the pod has kept running since preflight
+	features, err := s.Node.Features(ctx)
+	if err != nil {
+		return nil, err
+	}
+	kinds := p.Preserves
+	if p.Source == p.Target { // a checkpoint or a standby
+		kinds = preserve.Supported(features.HasPatch)
+	}
+	found, err := s.scan(ctx, c, false, kinds) // scan again: the pod has kept running since preflight
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +123,10 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 		}
 	}
 	omit := omitted{Omissions: p.Omissions, private: p.Mode != migrate.StopCopy}
-	if d.sockets, err = s.dumpSockets(ctx, p, c, found, images); err != nil {
+	if features.HasPatch("waits") || features.HasPatch("socket-state") { // no other CRIU reads it
+		omit.kernel = s.Kernel
+	}
+	if d.sockets, err = s.dumpSockets(p, kinds, c, found, images); err != nil {
 		return nil, err
 	}
 	if d.sockets != nil {
@@ -127,7 +139,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	if omit.SharedPages {
 		sentAsPages = memsync.SentAsPages
 	}
-	highestInode, err := s.tmpfsInodes(p.Pod, c)
+	highestInode, err := s.findDatabases(p.Pod, c, found.Descriptors)
 	if err != nil {
 		return nil, err
 	}
@@ -154,6 +166,8 @@ type omitted struct {
 	private bool
 
 	peers, waiting bool // sockets that are left to package sockets
+
+	kernel *kernelstate.Reader // reads what CRIU can't; may be nil
 }
 
 // startContainer starts CRIU for a container. Its images are watched until watchCtx ends.
@@ -169,7 +183,7 @@ func (s *Source) startContainer(ctx, watchCtx context.Context, images, work stri
 		Pid: c.Pid, Root: c.Root, NetNS: layout.NetNS, Freezer: c.Cgroup, External: c.External, Skipped: c.Skipped,
 		Descriptors: c.Descriptors, Watched: watched, Images: images, Work: work,
 		Lazy: omit.private, LeaveLocked: omit.LockedPages, LeaveShared: omit.SharedPages, LeaveHuge: omit.HugePages, LeaveForked: omit.ForkedPages,
-		LeavePeers: omit.peers, LeaveWaiting: omit.waiting, Apart: layout.Detach, Flags: s.Flags, Kernel: s.Kernel,
+		LeavePeers: omit.peers, LeaveWaiting: omit.waiting, Apart: layout.Detach, Flags: s.Flags, Kernel: omit.kernel,
 	}
 	if omit.SharedPages && omit.SegmentPages {
 		options.LeaveSegments = memsync.MinPagedSize

@@ -19,6 +19,19 @@ import (
 
 // Facts implements [migrate.Source].
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	return s.facts(ctx, p, nil)
+}
+
+// CheckpointFacts is Facts for a checkpoint or a standby. It does not wait to see if a connection that this node keeps persists.
+func (s *Source) CheckpointFacts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	features, err := s.Node.Features(ctx)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	return s.facts(ctx, p, preserve.Supported(features.HasPatch))
+}
+
+func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (migrate.Facts, error) {
 	status, err := s.Driver.Status(p.UID)
 	if err != nil {
 		return migrate.Facts{}, err
@@ -30,7 +43,7 @@ func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) 
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	found, err := s.scan(ctx, c, true)
+	found, err := s.scan(ctx, c, true, kept)
 	if err != nil {
 		return migrate.Facts{}, err
 	}
@@ -129,15 +142,15 @@ func (s *Source) kernelWarnings(found preflight.Report) (lines []string) {
 }
 
 // scan runs the preflight scan of a pod. With reservations it also measures reserved address space, which matters only before a
-// move starts.
-func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool) (preflight.Report, error) {
+// move starts. For kept, see [preflight.Target].
+func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool, kept preserve.Set) (preflight.Report, error) {
 	features, err := s.Node.Features(ctx)
 	if err != nil {
 		return preflight.Report{}, err
 	}
 	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations, Kernel: s.Kernel}
 	t.ReadsBacklog = func() bool { return s.Backlog.Check() == nil }
-	t.Landlocked = s.Landlocked
+	t.Landlocked, t.Kept = s.Landlocked, kept
 	for _, one := range c.Containers {
 		t.Containers = append(t.Containers, preflight.Container{
 			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),

@@ -30,13 +30,33 @@ func (s *Source) assessIdentity(p state.Pod, c driver.Layout, f *migrate.Facts) 
 	return err
 }
 
-// tmpfsInodes returns a function that gives the highest inode number to keep in a tmpfs of a frozen pod. It looks at the pod
-// only when it is called, which it is not for an empty tmpfs.
-func (s *Source) tmpfsInodes(p state.Pod, c driver.Layout) (func(tmpfs string) (uint64, error), error) {
+// manyDescriptors is the number of descriptors from which a search for databases would lengthen the freeze by milliseconds.
+const manyDescriptors = 500
+
+// findDatabases returns a function that gives the highest inode number to keep in a tmpfs of a frozen pod. A pod with many
+// descriptors is searched now, for the file packer too. Any other is searched when frozen, and not at all for an empty tmpfs.
+func (s *Source) findDatabases(p state.Pod, c driver.Layout, descriptors int) (func(tmpfs string) (uint64, error), error) {
 	settings, err := s.Driver.Settings(p)
-	find := sync.OnceValues(func() ([]identity.File, error) { return identity.Databases(s.Driver, p, identity.InMemory(c.Tmpfs)) })
+	if err != nil {
+		return nil, err
+	}
+	policy, dirs := identity.Policy(settings.FileIdentity), identity.InMemory(c.Tmpfs)
+	find := sync.OnceValues(func() ([]identity.File, error) { return policy.Databases(s.Driver, p, dirs) })
+	s.FileSync.ForgetDatabases(p.UID)
+	if descriptors >= manyDescriptors {
+		onDisk, err := s.Driver.MakeDirs(p)
+		if err != nil {
+			return nil, err
+		}
+		dirs = slices.Concat(onDisk, dirs)
+		databases, err := find()
+		if err != nil {
+			return nil, err
+		}
+		s.FileSync.NoteDatabases(p.UID, databases)
+	}
 	return func(tmpfs string) (uint64, error) {
 		databases, err := find()
-		return identity.Policy(settings.FileIdentity).Highest(tmpfs, databases), err
-	}, err
+		return policy.Highest(tmpfs, databases), err
+	}, nil
 }

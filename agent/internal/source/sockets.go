@@ -1,7 +1,6 @@
 package source
 
 import (
-	"context"
 	"path/filepath"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -12,17 +11,11 @@ import (
 )
 
 // dumpSockets prepares to dump the connections within a pod. It returns nil if the pod has no sign of any.
-func (s *Source) dumpSockets(ctx context.Context, p migrate.Plan, layout driver.Layout, found preflight.Report, images string) (*sockets.Dump, error) {
+func (s *Source) dumpSockets(p migrate.Plan, kinds preserve.Set, layout driver.Layout, found preflight.Report, images string) (*sockets.Dump, error) {
 	if !found.TalksToItself {
 		return nil, nil
 	}
-	kinds := p.Preserves
 	if p.Source == p.Target { // a checkpoint or a standby
-		features, err := s.Node.Features(ctx)
-		if err != nil {
-			return nil, err
-		}
-		kinds = preserve.Supported(features.HasPatch)
 		for _, loss := range preserve.Losses(found.Uses, preserve.End{Node: s.Node.Name, Kinds: kinds}) {
 			if loss.Refuse {
 				return nil, &migrate.RefusedError{Target: p.Target, Refusals: []migrate.Refusal{{Node: loss.Node, Reason: loss.Reason, Cure: loss.Fix}}}

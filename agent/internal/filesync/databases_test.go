@@ -1,0 +1,28 @@
+package filesync
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/identity"
+	"github.com/drover-mesh/drover/state"
+)
+
+// The syncer has no driver, so a search of the pod's descriptors would panic.
+func TestTheFreezeDoesNotSearchForDatabasesWithoutNeed(t *testing.T) {
+	data, other := driver.Dir{Name: "data", Path: t.TempDir()}, driver.Dir{Name: "other", Path: t.TempDir()}
+	s := &Syncer{}
+	numbered := func(policy identity.Policy) map[string]*numberedDir {
+		pod := state.Pod{UID: "u", Containers: []state.Container{{Name: "app"}}}
+		p := &Packer{syncer: s, pod: pod, policy: policy, numbered: map[string]*numberedDir{}}
+		require.NoError(t, p.chooseNumbered([]driver.Dir{data, other}, true))
+		return p.numbered
+	}
+	require.Empty(t, numbered(identity.Off))
+	require.Len(t, numbered(identity.Keep), 2)
+	s.NoteDatabases("u", []identity.File{{Dir: data, SQLite: true}})
+	require.Contains(t, numbered(""), "data")
+	require.Empty(t, s.databases, "a note is used once")
+}
