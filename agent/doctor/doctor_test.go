@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -101,7 +102,7 @@ func perfect() *fakeHost {
 			"/proc/sys/net/ipv4/conf/default/send_redirects": "0",
 		},
 		programs: map[string]program{
-			"criu --version":      {"Version: 4.2.1\n", nil},
+			"criu --version":      {"Version: 4.2.1\n" + criuGitID(), nil},
 			"criu check":          {"Looks good.\n", nil},
 			"criu --help":         {"  --lazy-pages-external\n  on dump\n  --shmem-external --gate --skip-route-events --vmflags-dir --lazy-locked --lazy-pages-unlisted --forked-pages --sysv-external\n", nil},
 			"runc --version":      {runcVersion, nil},
@@ -150,7 +151,8 @@ func TestEachFlawIsFound(t *testing.T) {
 		{"no criu", h.lose("criu --version"), "criu", Fail, "not installed"},
 		{"old criu", h.run("criu --version", "Version: 3.17.1\n", nil), "criu", Fail, "3.17.1, older than 4.1"},
 		{"somewhat old criu", h.run("criu --version", "Version: 4.0\n", nil), "criu", Fail, "older than 4.1"},
-		{"criu of next year", h.run("criu --version", "Version: 5.0\n", nil), "criu", OK, "5.0"},
+		{"criu of next year", h.run("criu --version", "Version: 5.0\n"+criuGitID(), nil), "criu", OK, "5.0"},
+		{"criu of the first release", h.run("criu --version", "Version: 4.2.1\n", nil), "criu", Warn, "lacks patches that keep a program's state: event-descriptors"},
 		{"broken criu", h.run("criu --version", "error while loading shared libraries: libnet.so.1", errors.New("exit status 127")), "criu", Fail, "libnet.so.1"},
 		{"criu check", h.run("criu check", "Warn  (x)\nError (criu/cr-check.c:1): no timens\n", errors.New("exit status 1")), "criu", Fail, "no timens"},
 		{"criu that copies some", h.run("criu --help", "  --lazy-pages-external\n", nil), "criu", Warn, "lacks patches"},
@@ -283,3 +285,5 @@ func TestBareHostFailsWithoutPanic(t *testing.T) {
 	require.False(t, report.Ready)
 	require.GreaterOrEqual(t, report.Count(Fail), 6)
 }
+
+func criuGitID() string { return "GitID: drover+" + strings.Join(preserve.Patches(), "+") + "\n" }

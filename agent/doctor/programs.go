@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // oldestCRIU is the oldest CRIU that drover was tested with.
@@ -38,12 +40,19 @@ func checkCRIU(ctx context.Context, host Host, cfg Config) []Finding {
 			Cure: "criu check --all # lists what this kernel lacks; boot a kernel that has it",
 		}}
 	}
+	built := strings.FieldsFunc(out, func(r rune) bool { return r == '+' || r == '\n' }) // its Git ID lists its patches
 	out, _ = host.Run(ctx, "criu", "--help")
 	patches := []string{"--lazy-pages-external", "--shmem-external", "--gate", "--skip-route-events", "--vmflags-dir", "--lazy-locked", "--lazy-pages-unlisted", "--forked-pages", "--sysv-external"} // each patch adds an option; see configs/criu
 	if slices.ContainsFunc(patches, func(option string) bool { return !strings.Contains(out, option) }) {
 		return []Finding{{
 			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches that shorten downtime and let more programs move",
 			Why: why + "; without the patches, downtime grows by 0.1 ms per MiB, or by about 30 ms", Cure: cfg.PatchedCRIU,
+		}}
+	}
+	if missing := slices.DeleteFunc(preserve.Patches(), func(patch string) bool { return slices.Contains(built, patch) }); len(missing) > 0 {
+		return []Finding{{
+			Check: "criu", Level: Warn, Found: version + ", criu check passes, but it lacks patches that keep a program's state: " + strings.Join(missing, ", "),
+			Why: why + "; without the patches, moves warn of what they lose", Cure: cfg.PatchedCRIU,
 		}}
 	}
 	return []Finding{{Check: "criu", Level: OK, Found: version + ", criu check passes, has drover's patches", Why: why}}
