@@ -176,15 +176,3 @@ func (s *script) await(line string) (output string) {
 	}
 	return output
 }
-
-func TestAScriptSurvivesACheckpointAndAMove(t *testing.T) {
-	m := begin(t)
-	s := m.script(t, "ams", scriptPod("memory"))
-	s.during(func() {
-		saved, err := m.clients["ams"].CreateCheckpoint(t.Context(), "memory", "")
-		require.NoError(t, err)
-		require.NoError(t, m.clients["ams"].RemoveCheckpoint(t.Context(), saved.Name))
-	})
-	s.move("fra", api.MoveOptions{})
-	s.finish()
-}

@@ -11,7 +11,7 @@ import harness
 
 PLACES = ["/tmp", "/disk", "/named", "/part", "/memory", "/dev/shm"]
 JOURNALS = ["delete", "truncate", "persist", "memory", "wal", "off"]
-COPIED_UP = "/scripts/memory.py"  # any file of the image
+COPIED_UP = "/scripts/runtime.py"  # any file of the image
 
 
 def inodes(top: str) -> dict[str, int]:
