@@ -96,19 +96,28 @@ func layer(t *testing.T, entries ...tar.Header) []byte {
 // A layer's entries stay inside its root, or the layer is refused.
 func TestLayersThatReachOutAreRefused(t *testing.T) {
 	m := begin(t)
-	for name, tarball := range map[string][]byte{
-		"dots.tar":    layer(t, tar.Header{Name: "../../../../../../run/out", Typeflag: tar.TypeReg}),
-		"deeper.tar":  layer(t, tar.Header{Name: "a/", Typeflag: tar.TypeDir}, tar.Header{Name: "a/../../../../../run/out", Typeflag: tar.TypeReg}),
-		"symlink.tar": layer(t, tar.Header{Name: "a", Linkname: "/run", Typeflag: tar.TypeSymlink}, tar.Header{Name: "a/out", Typeflag: tar.TypeReg}),
-		"up.tar":      layer(t, tar.Header{Name: "a", Linkname: "../../../../../../run", Typeflag: tar.TypeSymlink}, tar.Header{Name: "a/out", Typeflag: tar.TypeReg}),
-		"hard.tar":    layer(t, tar.Header{Name: "a", Linkname: "../../../../../../etc/passwd", Typeflag: tar.TypeLink}),
-	} {
-		path := m.file(t, "ams", name, tarball)
-		m.requireRefused(t, "ams", []string{"image", "load", "evil", path}, 2, "nothing was stored")
+	requireNothingOutside := func() {
 		out, err := m.Path("ams", "/run/out")
 		require.NoError(t, err)
 		require.NoFileExists(t, out)
 		require.NoFileExists(t, "/run/out")
+	}
+	for name, tarball := range map[string][]byte{ // links are resolved as in a chroot
+		"symlink.tar": layer(t, tar.Header{Name: "a", Linkname: "/run", Typeflag: tar.TypeSymlink}, tar.Header{Name: "a/out", Typeflag: tar.TypeReg}),
+		"up.tar":      layer(t, tar.Header{Name: "a", Linkname: "../../../../../../run", Typeflag: tar.TypeSymlink}, tar.Header{Name: "a/out", Typeflag: tar.TypeReg}),
+	} {
+		m.do(t, "ams", "image", "load", "links", m.file(t, "ams", name, tarball))
+		requireNothingOutside()
+		m.do(t, "ams", "image", "rm", "links")
+	}
+	for name, tarball := range map[string][]byte{
+		"dots.tar":   layer(t, tar.Header{Name: "../../../../../../run/out", Typeflag: tar.TypeReg}),
+		"deeper.tar": layer(t, tar.Header{Name: "a/", Typeflag: tar.TypeDir}, tar.Header{Name: "a/../../../../../run/out", Typeflag: tar.TypeReg}),
+		"hard.tar":   layer(t, tar.Header{Name: "a", Linkname: "../../../../../../etc/passwd", Typeflag: tar.TypeLink}),
+	} {
+		path := m.file(t, "ams", name, tarball)
+		m.requireRefused(t, "ams", []string{"image", "load", "evil", path}, 2, "nothing was stored")
+		requireNothingOutside()
 	}
 	truncated := layer(t, tar.Header{Name: "a", Typeflag: tar.TypeReg})[:700]
 	m.requireRefused(t, "ams", []string{"image", "load", "evil", m.file(t, "ams", "cut.tar", truncated)}, 2)
