@@ -43,7 +43,9 @@ func doomedAgent() int {
 	reach := func(stage string) error {
 		if stage == o.Stop {
 			fmt.Println("here")
-			select {}
+			for {
+				_ = unix.Pause() // until it is killed
+			}
 		}
 		return nil
 	}
@@ -279,7 +281,7 @@ func TestFailedRestoreNamesTheCauseAndLeavesNothing(t *testing.T) {
 			}, "agic"},
 			"pages are cut": {func(t *testing.T, images string) {
 				require.NoError(t, os.Truncate(pagesOf(t, images, "pagemap-1.img"), page))
-			}, "stuck in a loop"},
+			}, "Can't read"},
 			"an image is missing": {func(t *testing.T, images string) {
 				require.NoError(t, os.Remove(filepath.Join(images, "core-1.img")))
 			}, "core-1.img"},

@@ -17,7 +17,8 @@ func DecisiveError(path string) string {
 	}
 	defer f.Close()
 	// The format from criu/include/log.h: (00.012345)  pid: Error (criu/file.c:123): what happened
-	line := regexp.MustCompile(`^(?:\([0-9.]+\)\s+)?(?:\d+: )?Error \(([^)]*)\): (.*)$`)
+	// The code that CRIU injects into a process writes "pie:" before the PID.
+	line := regexp.MustCompile(`^(?:\([0-9.]+\)\s+)?(?:pie: )?(?:\d+: )?Error \(([^)]*)\): (.*)$`)
 	missing := regexp.MustCompile(`No \S+\.img image$`)
 	consequence, absent := "", ""
 	scanner := bufio.NewScanner(f)
