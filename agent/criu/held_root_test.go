@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"runtime/pprof"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
@@ -75,6 +76,21 @@ func openSemaphore() ([]byte, error) {
 	return unix.Mmap(int(f.Fd()), 0, 32, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 }
 
+// registerRseq gives the calling thread an area for restartable sequences, as glibc does for all threads. The kernel writes to it
+// during a restore.
+func registerRseq() error {
+	const size = 32
+	area, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON)
+	if err != nil {
+		return err
+	}
+	_, _, errno := unix.RawSyscall6(unix.SYS_RSEQ, uintptr(unsafe.Pointer(&area[0])), size, 0, 0, 0, 0)
+	if errno != 0 && errno != unix.EINVAL { // with cgo, glibc has registered its own
+		return fmt.Errorf("rseq: %w", errno)
+	}
+	return nil
+}
+
 // statOfThread opens a /proc file of a thread other than the main one. The thread keeps running.
 func statOfThread() (*os.File, error) {
 	type result struct {
@@ -90,6 +106,7 @@ func statOfThread() (*os.File, error) {
 		} else {
 			r.file, r.err = os.Open("/proc/thread-self/stat")
 		}
+		r.err = errors.Join(r.err, registerRseq())
 		opened <- r
 		select {}
 	}()

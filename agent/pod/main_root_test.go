@@ -10,6 +10,8 @@ import (
 	"os"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
@@ -30,5 +32,7 @@ func doomedAgent() int {
 		}
 	}
 	fmt.Println("started", err)
-	select {}
+	for {
+		_ = unix.Pause() // until it is killed
+	}
 }
