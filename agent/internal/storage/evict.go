@@ -18,8 +18,11 @@ import (
 // pinTime is how long a pod's cached files are safe from eviction after an incoming move has asked for them.
 const pinTime = time.Hour
 
-// freeFraction sets how much of the disk the cache leaves free: one fifth.
-const freeFraction = 5
+// The cache leaves a fifth of the disk free. A large disk is not short of space until much later, so that is at most maxFree.
+const (
+	freeFraction = 5
+	maxFree      = 10 << 30
+)
 
 // An evictable is data that is kept only to speed up a later move: the files of a pod that has left, or an unused layer.
 type evictable struct {
@@ -87,13 +90,13 @@ func (c *Cache) Admit(uid string, need int64) (int64, error) {
 	return need, c.MakeSpace(need + disk.Reserve)
 }
 
-// keepDiskFree evicts the oldest data until 1/freeFraction of the disk is free.
+// keepDiskFree evicts the oldest data until enough of the disk is free.
 func (c *Cache) keepDiskFree() error {
 	var st unix.Statfs_t
 	if err := unix.Statfs(c.Dir, &st); err != nil {
 		return err
 	}
-	return c.MakeSpace(int64(st.Blocks) * st.Bsize / freeFraction)
+	return c.MakeSpace(min(int64(st.Blocks)*st.Bsize/freeFraction, maxFree))
 }
 
 // shrink evicts the oldest data until the rest is within the cache's limit.
