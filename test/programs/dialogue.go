@@ -74,12 +74,12 @@ func beatTail(d *dialogue, n int) error { return d.ask(fmt.Sprintln(n), fmt.Spri
 // memory, and its output differs from the echo of what was typed.
 func beatTmux(d *dialogue, n int) error {
 	if n == 1 {
-		if err := d.press("", "ready>"); err != nil {
+		if err := d.press("", "ready:"); err != nil {
 			return err
 		}
 	}
 	if err := d.press("n=$((n+1)); (echo job-$n. >/dev/tty; read -r)\r", fmt.Sprintf("job-%d.", n)); err != nil {
 		return err
 	}
-	return d.press("\x03", "ready>")
+	return d.press("\x03", "ready:")
 }

@@ -13,6 +13,6 @@ spec:
         - |
           mkdir -p /etc /tmp
           printf "root:x:0:0::/:/bin/bash\n" > /etc/passwd
-          printf "set -g status off\nset -g default-terminal screen\nset -g default-command 'bash --norc'\n" > /etc/tmux.conf
-          export TERM=xterm LANG=C.UTF-8 PS1='ready> '
+          printf "set -g status off\nset -g default-terminal screen\nset -g default-command 'PS1=ready: bash --norc'\n" > /etc/tmux.conf
+          export TERM=xterm LANG=C.UTF-8
           exec socat TCP-LISTEN:7000,fork EXEC:tmux,pty,setsid,ctty,stderr,rawer
