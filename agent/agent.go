@@ -95,8 +95,8 @@ func (a *agent) open(ctx context.Context) error {
 	if identity.Node != c.Node {
 		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
 	}
-	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir}
-	a.node.KernelLacks = sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log) })
+	lacks := sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log) })
+	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir, KernelLacks: lacks}
 	if err := a.makeDirs(); err != nil {
 		return err
 	}
