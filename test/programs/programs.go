@@ -47,7 +47,6 @@ func All() []Program {
 		{Name: "php", Packages: with("nginx", "php8.2-fpm", "php8.2-opcache"), Port: "80", Dial: dialHTTP},
 		{Name: "node", Packages: with("nodejs"), Port: "80", Dial: dialHTTP},
 		{Name: "dnsmasq", Packages: with("dnsmasq-base"), Port: "53", Dial: dialDNS},
-		{Name: "dovecot", Packages: with("dovecot-imapd"), Port: "143", Dial: dialIMAP},
 		{Name: "sqlite3", Packages: with("sqlite3", "socat"), Port: "7000", Dial: dialDialogue(beatSQLite)},
 		{Name: "tail", Packages: []string{"coreutils", "dash", "socat"}, Port: "7000", Dial: dialDialogue(beatTail)},
 		{Name: "tmux", Packages: with("tmux", "bash", "socat", "ncurses-base", "libc-bin"), Port: "7000", Dial: dialDialogue(beatTmux)},
