@@ -25,7 +25,7 @@ type offender struct {
 	reason  string                       // part of what preflight says
 	nobody  bool                         // none of the processes is to blame
 	more    int                          // how many other reasons there are, because of the same
-	criu    string                       // part of what CRIU says
+	criu    string                       // matches part of what CRIU says
 	slow    bool                         // CRIU runs into its time-out, and isn't asked
 }
 
@@ -40,7 +40,8 @@ func mighty() options {
 func offenders() []offender {
 	given := func(open func() (int, error)) options { return options{before: gives(open)} }
 	return []offender{
-		{name: "io_uring", reason: "it uses io_uring", criu: "Can't retrieve FDs"}, // the kernel lets no one have another's
+		// The kernel refuses to pass the descriptor. Both the sender and the receiver report that, in either order.
+		{name: "io_uring", reason: "it uses io_uring", criu: "send_fds failed|Can't retrieve FDs"},
 		{name: "io_uring mapped", reason: "it uses io_uring", criu: "io_uring"},
 		{name: "asynchronous I/O", reason: "it uses asynchronous I/O on /data", criu: lost},
 		{name: "MPTCP", reason: "it has an MPTCP socket", criu: "Unsupported proto 262"},
@@ -133,7 +134,8 @@ func TestOffenders(t *testing.T) {
 			if o.criu == lost {
 				require.NoError(t, err)
 			} else {
-				require.ErrorContains(t, err, o.criu)
+				require.Error(t, err)
+				require.Regexp(t, o.criu, err.Error())
 			}
 		})
 	}
