@@ -114,6 +114,12 @@ func (e envelope) command() (Command, error) {
 		return strict[DropStandby](e.Body)
 	case KindRecordWarnings:
 		return strict[RecordWarnings](e.Body)
+	case KindJoinCluster:
+		return strict[JoinCluster](e.Body)
+	case KindAdoptPod:
+		return strict[AdoptPod](e.Body)
+	case KindDescribePod:
+		return strict[DescribePod](e.Body)
 	case KindRaiseFeatureLevel:
 		c, err := strict[RaiseFeatureLevel](e.Body)
 		return c, cmp.Or(err, c.Level.checkKnown())

@@ -44,6 +44,9 @@ const (
 
 	KindRaiseFeatureLevel Kind = "RaiseFeatureLevel"
 	KindRecordWarnings    Kind = "RecordWarnings"
+	KindJoinCluster       Kind = "JoinCluster"
+	KindAdoptPod          Kind = "AdoptPod"
+	KindDescribePod       Kind = "DescribePod"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

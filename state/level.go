@@ -19,9 +19,11 @@ const (
 	LevelUpgrades FeatureLevel = 1
 	// LevelWarnings adds [RecordWarnings] and [Migration.Warnings].
 	LevelWarnings FeatureLevel = 2
+	// LevelKubernetes adds [JoinCluster], [AdoptPod] and [DescribePod], with [Node.Kubernetes] and [Pod.Kubernetes].
+	LevelKubernetes FeatureLevel = 3
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelWarnings
+	MaxFeatureLevel = LevelKubernetes
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

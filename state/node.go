@@ -42,6 +42,8 @@ type Node struct {
 	Set map[string]string `json:"set,omitempty"`
 	// Cordoned means that no pod may be started on the node or moved to it.
 	Cordoned bool `json:"cordoned,omitempty"`
+	// Kubernetes is set by [JoinCluster], and nil for a plain host.
+	Kubernetes *KubernetesNode `json:"kubernetes,omitempty"`
 }
 
 // A Tunnel is a node's WireGuard endpoint for pod traffic. Endpoints of the same generation are peers.
@@ -101,7 +103,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 		return r
 	}
 	before := m.t.nodes.at(n.Name)
-	n.Set, n.Cordoned = before.Set, before.Cordoned
+	n.Set, n.Cordoned, n.Kubernetes = before.Set, before.Cordoned, before.Kubernetes
 	m.putNode(n)
 	return Result{OK: true}
 }
@@ -167,6 +169,10 @@ func (v View) Closed(node, uid string, needs Needs) (reason string) {
 		return unknownNode(node)
 	case n.Cordoned:
 		return fmt.Sprintf("node %s is cordoned", node)
+	}
+	pod, _ := v.PodByUID(uid)
+	if why := n.wrongKind(pod.Kubernetes != nil); why != "" {
+		return fmt.Sprintf("node %s can't take the pod: %s", node, why)
 	}
 	if lack := n.shortage(v.allocation(node, uid).Requested, needs); lack != "" {
 		return fmt.Sprintf("node %s has no room: %s", node, lack)

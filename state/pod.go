@@ -39,6 +39,8 @@ type Pod struct {
 	// Origin says how the current incarnation began. It is nil for the first one.
 	Origin  *Origin   `json:"origin,omitempty"`
 	Created time.Time `json:"created"`
+	// Kubernetes is set for a pod that a kubelet runs, and nil for one that an agent runs.
+	Kubernetes *KubernetesPod `json:"kubernetes,omitempty"`
 }
 
 // Addrs returns all addresses of the pod, Addr first.

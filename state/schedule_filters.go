@@ -13,7 +13,7 @@ type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 
 // filters returns all filters, in the order in which their reasons are shown.
 func filters() []filter {
-	return []filter{notExcluded, ready, uncordoned, selected, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
+	return []filter{notExcluded, ready, sameKind, uncordoned, selected, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
 }
 
 func notExcluded(s scheduler, n Node, _ Allocation) []string {
@@ -31,6 +31,13 @@ func ready(s scheduler, n Node, _ Allocation) []string {
 		return nil
 	}
 	if why := s.Ready(n.Name); why != "" {
+		return []string{why}
+	}
+	return nil
+}
+
+func sameKind(s scheduler, n Node, _ Allocation) []string {
+	if why := n.wrongKind(s.Pod != nil && s.Pod.Kubernetes != nil); why != "" {
 		return []string{why}
 	}
 	return nil

@@ -17,12 +17,14 @@ type importRule struct {
 	only       bool     // the rule is for dir itself, not for what lies below it
 	module     []string // packages of this module, each with all below it; a trailing "$" leaves out those below, a trailing "/" the package itself
 	thirdParty []string // prefixes
+	kube       bool     // it may also import internal/kube and all below it
 }
 
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
+	{dir: "internal/kube", module: []string{"agent/api", "configs", "durable", "state$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
 	{dir: "state/quorum", module: []string{"state$"}, thirdParty: []string{"github.com/hashicorp/", "github.com/anishathalye/porcupine"}},
@@ -33,14 +35,14 @@ var importRules = []importRule{
 	{dir: "configs", module: []string{"state$"}, thirdParty: []string{"github.com/goccy/go-yaml", "sigs.k8s.io/yaml"}},
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
-	{dir: "agent/migrate", module: []string{"agent/internal/preserve$", "durable", "state$"}},
-	{dir: "agent/internal", module: []string{"agent/", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
+	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
+	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "state$"}, thirdParty: anything},
-	{dir: "agent", only: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
-	{dir: "cmd/internal", module: []string{"agent/api"}, thirdParty: anything},
-	{dir: "cmd/*", module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
+	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
-	{dir: "test", module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }
 
 // fit gives the part of dir that the rule's dir covers, "" if the rule isn't for dir.
@@ -64,6 +66,8 @@ func (r importRule) allows(own, path string, test bool) bool {
 	case test && (local == "test/isolation" || local == "test/volatile"): // what a test runs on, whatever it tests
 		return true
 	case local == "internal/units", local == "internal/inodes":
+		return true
+	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true
 	case isLocal:
 		return local == own || !r.only && strings.HasPrefix(local, own+"/") || slices.ContainsFunc(r.module, func(m string) bool {

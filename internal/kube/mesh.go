@@ -1,0 +1,51 @@
+package kube
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Mesh is this node's agent, as the controllers see it. Its errors are of type [*api.Error].
+type Mesh interface {
+	// View returns the mesh's committed state, and Watch signals that it may have changed, until ctx ends.
+	View() state.View
+	Watch(ctx context.Context) <-chan struct{}
+	// Move moves a pod of this node, and returns when both clusters are cleaned up. If a move with that ID has begun already, even
+	// under an earlier agent, Move follows it or returns its result; r.Pod may then be nil. The end of ctx does not cancel it.
+	Move(ctx context.Context, r Request, progress api.Progress) (api.Report, error)
+	// Cancel cancels a move away from this node, and does not wait. It has no effect after the point of no return.
+	Cancel(id string)
+	// DryRun checks and forecasts a move. It changes nothing.
+	DryRun(ctx context.Context, r Request) (api.Preflight, error)
+	// MeshPod returns the mesh's record of a Pod object on this node. A pod that has never moved has none.
+	MeshPod(pod types.UID) (state.Pod, bool)
+	// SetReady records whether that Pod object is Ready, for the Services of its former clusters.
+	SetReady(ctx context.Context, pod types.UID, ready bool) error
+}
+
+// Request asks for a move.
+type Request struct {
+	// ID is a DNS label that is never used for another move.
+	ID        string
+	Migration Reference
+	Pod       *corev1.Pod
+	// Cluster, Node and NodeSelector restrict the target. Cluster defaults to the pod's own. Of several nodes, the first that passes
+	// preflight is used.
+	Cluster, Node string
+	NodeSelector  map[string]string
+	Options       api.MoveOptions
+}
+
+// Node is what the agent of a Kubernetes node needs besides its configuration.
+type Node struct {
+	state.KubernetesNode
+	// Objects is called during moves.
+	Objects Cluster
+	// Run runs the controllers until ctx ends. It is called once the node has joined the mesh. An error stops the agent.
+	Run func(ctx context.Context, mesh Mesh) error
+}
