@@ -1,0 +1,53 @@
+cluster:
+  # The cluster's name in the mesh, as in --to-cluster. Required, and can't be changed later.
+  name: ""
+  # The IPv4 networks from which the cluster gives addresses to pods. Required, unless kubeadm has recorded them.
+  podCIDRs: []
+  # The URL at which nodes reach the API server. The default is the ClusterIP of the Service "kubernetes".
+  apiServer: ""
+
+mesh:
+  # Create a new mesh. Set this in the first cluster only; the others use kubectl drover join.
+  create: false
+  # These four apply only with create. The first nodes to join become the mesh's servers.
+  name: drover
+  servers: 3
+  overlay: vxlan
+  # The pod network of plain hosts in the mesh. It must not overlap that of any cluster.
+  podCIDR: 10.88.0.0/16
+  # The ports on each node's InternalIP: UDP for moves and Raft, and UDP and TCP for gossip.
+  port: 7400
+  gossipPort: 7946
+
+containerd:
+  # containerd, k3s or rke2. It chooses the defaults of the settings below.
+  distribution: containerd
+  # containerd's configuration file. With k3s and rke2, drover edits the template beside it.
+  config: ""
+  # The containerd and runc programs on the node.
+  binary: ""
+  runc: ""
+  # Runs on the node after the configuration has changed, for example [systemctl, restart, containerd].
+  restartCommand: []
+
+# The defaults are the directories in containerd's configuration.
+cni:
+  confDir: ""
+  binDir: ""
+
+# More fields of the agent's configuration, for example {bulkRate: 500mbit, log: {level: debug}}.
+agent: {}
+
+image:
+  # Push drover-image.tar to your registry and name it here, or import it on each node.
+  repository: localhost/drover
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# The nodes that run drover.
+nodeSelector:
+  kubernetes.io/os: linux
+tolerations:
+  - operator: Exists
