@@ -4,20 +4,21 @@ import (
 	"errors"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/exit"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/configs"
 )
 
 // The exit codes. The root command's help explains them.
 const (
-	exitOK          = 0
-	exitFailure     = 1
-	exitUsage       = 2
-	exitNotFound    = 3
-	exitUnavailable = 4
-	exitAborted     = 5
-	exitRefused     = 6
-	exitInterrupted = 130 // 128 + SIGINT, as in shells
+	exitOK          = exit.OK
+	exitFailure     = exit.Failure
+	exitUsage       = exit.Usage
+	exitNotFound    = exit.NotFound
+	exitUnavailable = exit.Unavailable
+	exitAborted     = exit.Aborted
+	exitRefused     = exit.Refused
+	exitInterrupted = exit.Interrupted
 )
 
 // errInterrupted means that the user interrupted the command. It is not printed.
@@ -43,20 +44,7 @@ func exitCode(err error) int {
 	if !ok {
 		return exitFailure
 	}
-	switch e.Code {
-	case api.InvalidArgument:
-		return exitUsage
-	case api.NotFound:
-		return exitNotFound
-	case api.Unavailable:
-		return exitUnavailable
-	case api.Aborted, api.Canceled:
-		return exitAborted
-	case api.FailedPrecondition, api.AlreadyExists:
-		return exitRefused
-	default:
-		return exitFailure
-	}
+	return exit.Code(e.Code)
 }
 
 // report writes an error to stderr, as text or in the structured output format.
