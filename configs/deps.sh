@@ -8,6 +8,7 @@
 #   criu            compile and install the patched CRIU, for hosts without the drover-criu package
 #   host            both, and what the build, the demo and the tests need
 #   test-hosts      what the QEMU tests need
+#   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
 #   criu-build      compile the patched CRIU without installing it, and print its directory
 #   criu-unpatched  the same without the patches
 #   mirror          print the URL of a Debian mirror
@@ -414,6 +415,74 @@ install_qemu() {
 	mv "$dir.new" "$dir"
 }
 
+# ---- Kubernetes for the lab -------------------------------------------------------------------------------
+
+kubernetes_pin=1.34.3
+# test/kubelab looks for the programs here. Nothing is installed on the host.
+kubernetes_dir=$tools/kubernetes
+
+# install_kubernetes [CONTAINERD]
+install_kubernetes() {
+	case ${1:-2} in 2 | 1.7) ;; *) die kubernetes "containerd $1 is not supported; use 2 or 1.7" ;; esac
+	alone "$kubernetes_dir/.lock"
+	scratch
+	local conda=
+	if [ -e "$kubernetes_dir/conda/.have-$kubernetes_pin" ]; then
+		say kubernetes "have $kubernetes_pin"
+	else
+		command -v micromamba >/dev/null ||
+			die kubernetes "it comes from conda-forge, and micromamba is missing; put that one static program in PATH (see \"Micromamba Installation\" in Mamba's manual) and run again"
+		say kubernetes "fetching $kubernetes_pin, Helm, CoreDNS and the CNI plugins from conda-forge (1 GB, once)"
+		kubernetes_from_conda >"$tmp/conda.log" 2>&1 9>&- &
+		conda=$!
+	fi
+	# conda-forge's etcd is too old for this API server.
+	unpack_debian forky containerd:containerd-2 etcd-server:etcd busybox-static:busybox
+	[ "${1:-2}" = 2 ] || unpack_debian trixie containerd:containerd-1.7
+	[ -z "$conda" ] || wait "$conda" || {
+		tail -n 20 "$tmp/conda.log" >&2
+		die kubernetes "micromamba failed (see above); is the network up?"
+	}
+}
+
+kubernetes_from_conda() {
+	rm -rf "$kubernetes_dir/conda"
+	micromamba create --yes --quiet --root-prefix "$kubernetes_dir/.mamba" --prefix "$kubernetes_dir/conda" --override-channels --channel conda-forge \
+		kubernetes-{server,node,client}=$kubernetes_pin kubernetes-helm cni-plugins coredns
+	rm -rf "$kubernetes_dir/.mamba"
+	touch "$kubernetes_dir/conda/.have-$kubernetes_pin"
+}
+
+# unpack_debian SUITE PACKAGE:DIRECTORY...: unpacks the missing packages of a Debian suite below $kubernetes_dir.
+# apt works with lists of its own, and verifies their signature.
+unpack_debian() {
+	local suite=$1 apt=$tmp/apt-$1 keyring=/usr/share/keyrings/debian-archive-keyring.gpg item missing=()
+	shift
+	for item; do [ -d "$kubernetes_dir/${item#*:}" ] || missing+=("$item"); done
+	[ ${#missing[@]} != 0 ] || return 0
+	say kubernetes "unpacking ${missing[*]%:*} from Debian $suite"
+	mkdir -p "$apt/lists/partial"
+	if [ ! -e $keyring ]; then
+		(cd "$apt" && apt-get "${apt_options[@]}" download debian-archive-keyring && dpkg-deb -x debian-archive-keyring_*.deb .) ||
+			die kubernetes "Debian's keys could not be downloaded; run apt-get update and try again"
+		keyring=$apt$keyring
+	fi
+	echo "deb [signed-by=$keyring] $(debian_mirror) $suite main" >"$apt/sources.list"
+	local own=("${apt_options[@]}" -o "Dir::Etc::SourceList=$apt/sources.list" -o Dir::Etc::SourceParts=/dev/null -o "Dir::State::Lists=$apt/lists"
+		-o "Dir::Cache=$apt" -o Dir::State::status=/dev/null -o Acquire::Languages=none -o Acquire::Check-Valid-Until=false)
+	(cd "$apt" && apt-get "${own[@]}" update && apt-get "${own[@]}" download "${missing[@]%:*}") >"$tmp/apt.log" 2>&1 9>&- || {
+		tail -n 20 "$tmp/apt.log" >&2
+		die kubernetes "could not download ${missing[*]%:*} (see above); is the network up?"
+	}
+	for item in "${missing[@]}"; do
+		rm -rf "$kubernetes_dir/.new"
+		dpkg-deb -x "$apt/${item%:*}"_*.deb "$kubernetes_dir/.new"
+		mv "$kubernetes_dir/.new" "$kubernetes_dir/${item#*:}"
+	done
+}
+
+# ---- Commands ---------------------------------------------------------------------------------------------
+
 install_test_hosts() {
 	programs=$programs_hosts
 	install_programs
@@ -452,11 +521,12 @@ criu-build) build_criu "$here"/criu/*.patch >&2; echo "$criu_built" ;;
 criu-unpatched) build_criu >&2; echo "$criu_built" ;;
 host) install_host ;;
 test-hosts) install_test_hosts ;;
+kubernetes) install_kubernetes "${2-}" ;;
 mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac

@@ -44,6 +44,9 @@ drover lab down removes everything. Needs root.`,
 	}
 	cmd.PersistentFlags().StringVar(&flags.name, "name", "lab", "lab `name`; several labs can run at once")
 	cmd.AddCommand(newLabUp(&flags), newLabDown(&flags), newLabList(&flags), newLabExec(&flags), newLabWAN(&flags), newLabDemo(&flags))
+	cmd.AddCommand(
+		newLabAdmin(&flags, "kubectl", "  drover lab kubectl east -- get nodes\n  drover lab kubectl east -- drover migrate web-0 --to-cluster west"),
+		newLabAdmin(&flags, "helm", "  drover lab helm east -- list --all-namespaces"))
 	cmd.AddCommand(newLabAgents(&flags)...)
 	cmd.AddCommand(newLabProcesses()...)
 	return cmd
@@ -53,25 +56,33 @@ func newLabUp(flags *labFlags) *cobra.Command {
 	var options lab.Options
 	var network string
 	var hosts labHosts
+	var kubernetes labKubernetes
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Start a lab, unless it is already running",
 		Example: `  drover lab up --sites 3 --wan 200mbit/50ms
   drover lab up --wan 200mbit/50ms,jitter=5ms,reorder=1%,loss=0.1%
   drover lab up --clock fra=+100000s --cpu-mask fra=avx2,bmi2 --disk ams=512mb
-  drover lab up --sites 5 --bare             # then set up the mesh with drover mesh init and join`,
+  drover lab up --sites 5 --bare             # then set up the mesh with drover mesh init and join
+  drover lab up --kubernetes                 # clusters east and west; needs make kubernetes
+  drover lab up --kubernetes --sites 4 --cluster east=ams,nyc --cluster west=fra --containerd 1.7`,
 		Args: noArgs,
-		PreRunE: func(*cobra.Command, []string) (err error) {
+		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			options.Name = flags.name
 			if options.Hosts, err = hosts.parse(options.Sites); err != nil {
 				return err
 			}
-			options.Conditions, err = wan.ParseConditions(network)
-			return err
+			if options.Conditions, err = wan.ParseConditions(network); err != nil {
+				return err
+			}
+			return kubernetes.parse(cmd, options)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 			defer stop()
+			if kubernetes.enabled {
+				return kubernetes.up(ctx, cmd)
+			}
 			l, err := lab.Up(ctx, options, func(line string) { fmt.Fprintln(cmd.ErrOrStderr(), line) })
 			if err != nil && ctx.Err() != nil {
 				return errInterrupted
@@ -111,8 +122,9 @@ func newLabUp(flags *labFlags) *cobra.Command {
 	cmd.Flags().TextVar(&options.PodCIDR6, "pod-cidr6", netip.Prefix{}, "IPv6 pod `network`, such as fd00:10:88::/64")
 	cmd.Flags().Uint64Var(&options.Seed, "seed", 1, "random `seed` of the WAN")
 	hosts.addFlags(cmd)
+	kubernetes.addFlags(cmd)
 	cmd.Flags().BoolVar(&options.Bare, "bare", false, "start only the hosts: no identities, configuration or agents")
-	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`")
+	cmd.Flags().DurationVar(&options.Timeout, "timeout", time.Minute, "give up and clean up after this `duration`; 5m with --kubernetes")
 	return cmd
 }
 

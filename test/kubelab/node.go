@@ -1,0 +1,187 @@
+package kubelab
+
+import (
+	"context"
+	"embed"
+	"fmt"
+	"net/netip"
+	"os"
+	"strings"
+	"text/template"
+
+	"golang.org/x/sys/unix"
+)
+
+// Services of a node, by the names that its systemctl knows. The last four run on the first node of a cluster only.
+const (
+	Containerd        = "containerd"
+	Kubelet           = "kubelet"
+	Proxy             = "kube-proxy"
+	Etcd              = "etcd"
+	APIServer         = "kube-apiserver"
+	ControllerManager = "kube-controller-manager"
+	Scheduler         = "kube-scheduler"
+)
+
+const (
+	systemPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	configDir  = "/etc/kubernetes"
+)
+
+//go:embed node
+var templates embed.FS
+
+// values are what the templates refer to.
+type values struct {
+	Cluster
+	Subnets                  map[string]netip.Prefix // by node
+	ServiceCIDR, DNSService  string
+	PauseImage, CoreDNSImage string
+
+	Node       string
+	Address    netip.Addr
+	Subnet     netip.Prefix
+	Peers      map[string]netip.Addr // the other nodes
+	Programs   []string
+	Tools      string
+	Containerd string
+	OpenFiles  uint64
+}
+
+func clusterValues(c Cluster) values {
+	v := values{Cluster: c, Subnets: map[string]netip.Prefix{}, ServiceCIDR: serviceCIDR, DNSService: dnsService, PauseImage: pauseImage, CoreDNSImage: coreDNSImage}
+	for _, node := range c.Nodes {
+		v.Subnets[node] = c.subnet(node)
+	}
+	return v
+}
+
+func render(name string, v values) (string, error) {
+	quote := func(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
+	t, err := template.New(name).Funcs(template.FuncMap{"quote": quote}).ParseFS(templates, "node/"+name)
+	if err != nil {
+		return "", err
+	}
+	var text strings.Builder
+	err = t.Execute(&text, v)
+	return text.String(), err
+}
+
+func (l *Lab) nodeValues(c Cluster, node string) (values, error) {
+	v := clusterValues(c)
+	v.Node, v.Subnet, v.Peers = node, c.subnet(node), map[string]netip.Addr{}
+	v.Programs, v.Tools, v.Containerd = l.plan.programs(), l.plan.Tools, l.plan.Containerd
+	for _, name := range c.Nodes {
+		site, err := l.Site(name)
+		if err != nil {
+			return v, err
+		}
+		v.Peers[name] = site.Address
+	}
+	v.Address = v.Peers[node]
+	delete(v.Peers, node)
+	// The kubelet fails if it can't set its limit, and raising the hard limit takes a capability that root may lack.
+	var limit unix.Rlimit
+	err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit)
+	v.OpenFiles = limit.Max
+	return v, err
+}
+
+// prepareNode gives a site the mounts, network and configuration of a node. It starts nothing.
+func (l *Lab) prepareNode(ctx context.Context, c Cluster, node string, cr *credentials) error {
+	v, err := l.nodeValues(c, node)
+	if err != nil {
+		return err
+	}
+	files := map[string]string{
+		configDir + "/pki/ca.crt":   cr.CA.Cert,
+		configDir + "/admin.conf":   kubeconfig(c.Name, login{cr, cr.Admin}),
+		configDir + "/kubelet.conf": kubeconfig(c.Name, login{cr, cr.kubelets[node]}),
+	}
+	for name, path := range map[string]string{
+		"setup.sh": configDir + "/setup.sh", "systemctl.sh": configDir + "/systemctl.sh", "kubelet.yaml": configDir + "/kubelet.yaml",
+		"containerd.toml": "/etc/containerd/config.toml", "cni.json": "/etc/cni/net.d/10-lab.conflist",
+	} {
+		if files[path], err = render(name, v); err != nil {
+			return err
+		}
+	}
+	services := nodeServices(v, l.plan.ProxyMode)
+	if node == c.Nodes[0] {
+		services = append(services, controlPlane(v)...)
+		for name, pair := range map[string]keyPair{"apiserver": cr.API, "admin": cr.Admin, "sa": cr.SA} {
+			files[configDir+"/pki/"+name+".crt"], files[configDir+"/pki/"+name+".key"] = pair.Cert, pair.Key
+		}
+	}
+	for _, argv := range services {
+		files[configDir+"/services/"+argv[0]] = "exec " + strings.Join(argv, " ") + "\n"
+	}
+	// The site's /etc is a private copy of the host's, which may belong to a cluster of its own.
+	if _, err := l.On(ctx, node, "rm", "-rf", configDir, "/etc/cni", "/etc/containerd"); err != nil {
+		return err
+	}
+	if err := l.writeFiles(node, 0o600, files); err != nil {
+		return fmt.Errorf("configuring node %s: %w", node, err)
+	}
+	_, err = l.On(ctx, node, "sh", configDir+"/setup.sh")
+	return err
+}
+
+// nodeServices returns the command lines of every node.
+func nodeServices(v values, proxyMode string) [][]string {
+	return [][]string{
+		{Containerd, "--log-level=warn"},
+		{Kubelet, "--config=" + configDir + "/kubelet.yaml", "--kubeconfig=" + configDir + "/kubelet.conf", "--node-ip=" + v.Address.String(),
+			"--housekeeping-interval=1m", "--v=2"},
+		// The size of the conntrack table belongs to the whole machine.
+		{Proxy, "--kubeconfig=" + configDir + "/admin.conf", "--proxy-mode=" + proxyMode, "--cluster-cidr=" + v.PodCIDR.String(),
+			"--conntrack-max-per-core=0", "--oom-score-adj=0"},
+	}
+}
+
+// controlPlane returns the command lines of a cluster's first node.
+func controlPlane(v values) [][]string {
+	const pki = configDir + "/pki/"
+	client := []string{"--kubeconfig=" + configDir + "/admin.conf", "--leader-elect=false", "--secure-port=0", "--kube-api-qps=200", "--kube-api-burst=400"}
+	return [][]string{
+		{Etcd, "--data-dir=/var/lib/etcd", "--unsafe-no-fsync", "--log-level=error", "--heartbeat-interval=200", "--election-timeout=1000"},
+		{APIServer, "--etcd-servers=http://127.0.0.1:2379", "--advertise-address=" + v.Address.String(), "--service-cluster-ip-range=" + serviceCIDR,
+			"--client-ca-file=" + pki + "ca.crt", "--tls-cert-file=" + pki + "apiserver.crt", "--tls-private-key-file=" + pki + "apiserver.key",
+			"--kubelet-client-certificate=" + pki + "admin.crt", "--kubelet-client-key=" + pki + "admin.key", "--kubelet-preferred-address-types=InternalIP",
+			"--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+			"--service-account-key-file=" + pki + "sa.key", "--service-account-signing-key-file=" + pki + "sa.key",
+			"--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged",
+			"--enable-priority-and-fairness=false", "--profiling=false"},
+		append([]string{ControllerManager, "--root-ca-file=" + pki + "ca.crt", "--service-account-private-key-file=" + pki + "sa.key",
+			"--node-monitor-period=2s",
+			"'--controllers=*,-cronjob,-horizontalpodautoscaling,-ttl,-csrapproving,-csrcleaner,-csrsigning,-replicationcontroller,-attachdetach'"}, client...),
+		append([]string{Scheduler}, client...),
+	}
+}
+
+// Systemctl starts, stops, restarts or kills services of a node. A service that is killed or exits is restarted after a second.
+func (l *Lab) Systemctl(ctx context.Context, node, verb string, services ...string) error {
+	_, err := l.On(ctx, node, append([]string{"systemctl", verb}, services...)...)
+	return err
+}
+
+// Log returns the last lines of a service's log.
+func (l *Lab) Log(node, service string, lines int) string {
+	path, err := l.Path(node, "/var/log/"+service+".log")
+	if err != nil {
+		return err.Error()
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return err.Error()
+	}
+	all := strings.Split(strings.TrimSpace(string(text)), "\n")
+	return strings.Join(all[max(0, len(all)-lines):], "\n")
+}
+
+func (l *Lab) withLogs(err error, node string, services ...string) error {
+	for _, service := range services {
+		err = fmt.Errorf("%w\nthe end of the log of %s on %s:\n%s", err, service, node, l.Log(node, service, 8))
+	}
+	return err
+}
