@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -26,12 +25,14 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -39,20 +40,24 @@ import (
 // Run runs an agent until ctx ends or an error occurs that no retry can fix. Pods and their network outlive it. Moves
 // that can still be aborted are aborted; the next agent continues the others.
 func Run(ctx context.Context, config configs.Config, version string, log *slog.Logger) error {
-	a := &agent{config: config, version: version, log: log}
+	return (&agent{config: config, version: version, log: log}).run(ctx)
+}
+
+func (a *agent) run(ctx context.Context) error {
 	defer a.close()
 	if err := a.open(ctx); err != nil {
-		return fmt.Errorf("starting the agent of %s: %w", config.Node, err)
+		return fmt.Errorf("starting the agent of %s: %w", a.config.Node, err)
 	}
 	return a.serve(ctx)
 }
 
 // agent holds the resources that a node opens at its start.
 type agent struct {
-	config  configs.Config
-	version string
-	log     *slog.Logger
-	closers []func() error // in the order of opening
+	config     configs.Config
+	version    string
+	log        *slog.Logger
+	kubernetes *kube.Node     // nil on a plain host
+	closers    []func() error // in the order of opening
 
 	node    *node.Node
 	stores  storage.Stores
@@ -148,7 +153,12 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 	if a.stores, err = storage.Open(a.node, storage.Limits{Disk: int64(c.DiskLimit), Cache: int64(c.KeepLimit)}, a.log); err != nil {
 		return err
 	}
-	if a.runtime, err = pod.Open(runtimeConfig(c, a.log)); err != nil {
+	if a.kubernetes != nil { // it runs no pod there, but provides the cgroup for processes that outlive the agent
+		a.runtime, err = reset.OpenBareRuntime(c, a.log)
+	} else {
+		a.runtime, err = pod.Open(reset.RuntimeConfig(c, a.log))
+	}
+	if err != nil {
 		return err
 	}
 	if a.router, err = network.Open(ctx, c, a.runtime.Apart(), a.log); err != nil {
@@ -156,13 +166,6 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 	}
 	a.onClose(a.router.Close)
 	return nil
-}
-
-func runtimeConfig(c configs.Config, log *slog.Logger) pod.Config {
-	return pod.Config{
-		StateDir: filepath.Join(c.StateDir, node.RuntimeDir), RunDir: c.RunDir,
-		CgroupDriver: pod.CgroupDriver(c.CgroupDriver), CgroupParent: c.CgroupParent, Log: log.With("part", "pod"),
-	}
 }
 
 func (a *agent) openMesh(ctx context.Context, identity *transport.Identity) (err error) {

@@ -55,7 +55,7 @@ func (a *agent) serve(ctx context.Context) error {
 	if err := arrivals.Recover(); err != nil { // those pods stay as they are, but must not hold up the others
 		a.log.Error("reading the journals of moves", "err", err)
 	}
-	finishMoves := p.moves.Recover()
+	finishMoves := p.recoverMoves(arrivals.Held)
 
 	socket, err := api.ListenUnix(a.config.Socket)
 	if err != nil {
@@ -77,7 +77,7 @@ func (a *agent) serve(ctx context.Context) error {
 			return p.recovery.FailMemoryLost(ctx, uid, why, arrivals.Held)
 		})
 	})
-	run(func(ctx context.Context) { a.join(ctx, p, finishMoves, arrivals.Held) })
+	g.Go(func() error { return a.join(running, p, finishMoves, arrivals.Held) })
 	run((&recovery.Failovers{Leader: a.quorum, Readiness: a.members.Readiness, Log: a.logFor("failover")}).Run)
 	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.members.Readiness) })
 
@@ -143,7 +143,7 @@ func (a *agent) runEnrolment(ctx context.Context, caughtUp <-chan struct{}) {
 
 // join registers this node, then runs everything that needs a current view of the mesh, until ctx ends. finishMoves starts
 // to finish the moves of the previous agent; arriving reports whether a pod is moving here.
-func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) {
+func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) error {
 	self := a.node.Describe(ctx, a.config, a.version, a.log)
 	self.Enrols = a.transport.Identity().Authority != nil
 	if a.router.Tunnels != nil {
@@ -151,7 +151,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	created, ok := p.proposer.Register(ctx, a.config, self)
 	if !ok {
-		return
+		return nil
 	}
 	p.reader.SetCaughtUp()
 	if err := a.router.Apply(ctx, self.Name, a.quorum.View()); err != nil {
@@ -159,24 +159,29 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	finishMoves() // in the background: a move whose target is lost stays open, and must not hold up other pods
 
-	var loops sync.WaitGroup
-	defer loops.Wait()
+	g, ctx := errgroup.WithContext(ctx)
+	run := func(loop func()) { g.Go(func() error { loop(); return nil }) }
 	if created {
-		loops.Go(func() { a.quorum.RaiseNewMesh(ctx) })
+		run(func() { a.quorum.RaiseNewMesh(ctx) })
 	}
-	loops.Go(func() { p.recovery.Run(ctx, arriving) })
-	loops.Go(func() { p.recovery.RunStartOver(ctx, arriving) })
-	loops.Go(func() { p.supervisor.Run(ctx, arriving) })
-	loops.Go(func() { p.stale.Run(ctx, arriving) })
-	loops.Go(func() { p.probes.Run(ctx) })
-	loops.Go(func() { p.standbys.Run(ctx) })
-	loops.Go(func() { p.standbys.RunReplicas(ctx) })
-	loops.Go(func() { a.stores.Cache.Run(ctx, a.quorum) }) // with an older view it would evict the files of pods that exist
-	loops.Go(func() { a.stores.Quota.Run(ctx) })
+	if a.kubernetes != nil {
+		g.Go(func() error { return a.runKubernetes(ctx, p.mover) })
+	} else {
+		run(func() { p.recovery.Run(ctx, arriving) })
+		run(func() { p.recovery.RunStartOver(ctx, arriving) })
+		run(func() { p.supervisor.Run(ctx, arriving) })
+		run(func() { p.stale.Run(ctx, arriving) })
+		run(func() { p.probes.Run(ctx) })
+		run(func() { p.standbys.Run(ctx) })
+		run(func() { p.standbys.RunReplicas(ctx) })
+	}
+	run(func() { a.stores.Cache.Run(ctx, a.quorum) }) // with an older view it would evict the files of pods that exist
+	run(func() { a.stores.Quota.Run(ctx) })
 	if a.router.Tunnels != nil {
-		loops.Go(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
+		run(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
 	}
-	a.router.Run(ctx, self.Name, a.quorum, a.log)
+	run(func() { a.router.Run(ctx, self.Name, a.quorum, a.log) })
+	return g.Wait()
 }
 
 // runWatchdog counts the agent as healthy while it answers drover status. That takes the locks of its main components, and asks

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
 	"github.com/drover-mesh/drover/agent/internal/images"
+	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -42,7 +43,8 @@ type parts struct {
 	fence      *fencing.Enforcer
 	pagers     *paging.Pagers
 	restorer   *restore.Restorer
-	target     *target.Target
+	target     migrate.Destination
+	mover      *kubemove.Mover // nil on a plain host
 	moves      *migration.Manager
 	pageServer *memsync.PageServer
 	standbys   *standby.Manager
@@ -62,8 +64,12 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	detach := a.runtime.Apart("KillSignal=SIGKILL")
 
 	// What all work on pods builds on.
-	pods := host.New(n, a.runtime, layers)
-	pods.Log = log
+	hostPods := host.New(n, a.runtime, layers)
+	hostPods.Log = log
+	pods, err := a.openDriver(hostPods)
+	if err != nil {
+		return nil, err
+	}
 	reader := cluster.NewReader(mesh)
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
@@ -95,7 +101,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	// The life cycle of host pods.
 	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Log: log}
 	podSupervisor := &supervisor.Supervisor{
-		Node: n, Driver: pods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
+		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
 		Router: a.router, Teardown: remover, Log: log,
 	}
 
@@ -104,7 +110,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.onClose(backlogs.Close)
 	from := &source.Source{
 		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
-		Kernel: a.kernel, Landlocked: a.landlocked, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
+		Kernel: a.kernel, Landlocked: a.landlocked, Attach: nil, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{
 		Node: n, Driver: pods, State: mesh, Checkpoints: checkpoints, FileSync: fileSync, Freezer: freezer, MemSync: memSync,
@@ -116,7 +122,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
-		Standbys: standbys, Tasks: moveTasks, Transport: a.transport,
+		Standbys: standbys, Tasks: moveTasks, Transport: a.transport, Kubernetes: nil,
 	}
 	pageServer := &memsync.PageServer{
 		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.transport.Rate, Log: log,
@@ -172,9 +178,13 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
 	}
 
-	return &parts{
+	p := &parts{
 		reader: reader, proposer: proposer, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
-		stale: stale, backend: b,
-	}, nil
+		stale: stale, backend: b, mover: nil,
+	}
+	if a.kubernetes != nil {
+		err = a.wireKubernetes(p, from, to, tasks)
+	}
+	return p, err
 }

@@ -18,12 +18,12 @@ const (
 // A KubernetesNode describes a node of a Kubernetes cluster. Such a node runs only the kubelet's pods. All addresses are IPv4.
 type KubernetesNode struct {
 	// Cluster is the cluster's name in the mesh, and ClusterUID the UID of its namespace kube-system.
-	Cluster    string `json:"cluster"`
-	ClusterUID string `json:"clusterUID"`
+	Cluster    string `json:"cluster,omitempty"`
+	ClusterUID string `json:"clusterUID,omitempty"`
 	// Name is the name of the Node object.
-	Name string `json:"name"`
+	Name string `json:"name,omitempty"`
 	// ClusterCIDRs are the networks from which the cluster gives addresses to pods.
-	ClusterCIDRs []netip.Prefix `json:"clusterCIDRs"`
+	ClusterCIDRs []netip.Prefix `json:"clusterCIDRs,omitempty"`
 	// PodCIDRs are this node's part of them. It is empty if the cluster's CNI doesn't divide them by node.
 	PodCIDRs []netip.Prefix `json:"podCIDRs,omitempty"`
 	// APIService is where the cluster's pods find its API server, and APIEndpoints is where that Service leads.

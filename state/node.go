@@ -69,6 +69,13 @@ type RegisterNode struct {
 // Kind implements [Command].
 func (RegisterNode) Kind() Kind { return KindRegisterNode }
 
+func (c RegisterNode) requires() (FeatureLevel, string) {
+	if c.Node.Kubernetes != nil {
+		return LevelKubernetes, "a Kubernetes node"
+	}
+	return LevelBase, ""
+}
+
 func (c RegisterNode) apply(m *Machine) Result {
 	n := c.Node
 	if reason := checkName("name of the node", n.Name); reason != "" {

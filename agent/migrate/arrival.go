@@ -106,13 +106,16 @@ func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) 
 		switch {
 		case p.Target != a.Node:
 			return p, false, fmt.Errorf("the move goes to %s, and this is %s", p.Target, a.Node)
+		case p.awaitsAdoption() && p.Source == peer:
+			pod = p.Pod
 		case !ok || pod.UID != p.Pod.UID || pod.Epoch < p.Pod.Epoch:
 			return p, false, nil
 		case p.Source != peer || pod.Node != peer || pod.Epoch != p.Pod.Epoch:
 			return p, false, fmt.Errorf("the mesh has pod %s at %s in epoch %d", pod.Name, pod.Node, pod.Epoch)
 		}
-		p.Pod = pod
-		return p, true, nil
+		move, err := verifiedMove(v, p, pod)
+		p.Pod, p.Kubernetes = pod, move
+		return p, true, err
 	})
 	if err == nil && p.After != "" {
 		err = a.awaitEarlier(ctx, p)
@@ -216,9 +219,11 @@ func (a *Arrivals) authorise(ctx context.Context, peer string, p Plan) (Plan, er
 		if s := pod.Standby; p.Standby != "" && (s == nil || s.Checkpoint != p.Standby) {
 			return p, false, fmt.Errorf("the mesh has no standby %s of pod %s", p.Standby, m.Pod)
 		}
+		move, err := verifiedMove(v, p, pod)
 		return Plan{
 			ID: m.ID, Pod: pod, Source: m.Source, Target: m.Target, Mode: p.Mode, Terms: p.Terms, After: p.After, Standby: p.Standby, Chunks: p.Chunks,
-		}, true, nil
+			Kubernetes: move,
+		}, true, err
 	})
 }
 

@@ -55,6 +55,7 @@ type Departure struct {
 	images      *task[[]File] // sends each image as soon as it is complete
 	readying    *task[any]    // waits for the target to start CRIU from the first images
 	postCopy    bool          // the remaining memory is sent after the pod resumes
+	replaced    bool          // the Pod object of a kubelet's pod has been replaced
 	cutover     Cutover
 	dump        Dump
 	milestones  Milestones

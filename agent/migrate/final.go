@@ -13,7 +13,10 @@ import (
 // connection: packets are buffered before any socket is dumped, sockets are drained before the freeze, and after that
 // the frozen pod's kernel can't answer.
 func (d *Departure) freeze(ctx context.Context) error {
-	var err error
+	err := d.replacePod(ctx) // in the modes without pre-copy
+	if err != nil {
+		return err
+	}
 	if d.plan.Mode == PostCopy {
 		d.postCopy = true
 		if err := d.openMemory(ctx); err != nil {

@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 	"github.com/drover-mesh/drover/agent/migrate/decide"
+	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -65,6 +66,8 @@ type Plan struct {
 	Standby string `json:"standby,omitempty"`
 	// Preserves is the kinds of state that both ends can keep. It is set by preflight.
 	Preserves preserve.Set `json:"preserves,omitempty"`
+	// Kubernetes describes the move of a kubelet's pod. It is nil for any other.
+	Kubernetes *kube.Move `json:"kubernetes,omitempty"`
 }
 
 // Omissions say which kinds of memory, besides private memory, are left out of the images when memory is sent as pages.
@@ -103,7 +106,7 @@ func (p Plan) Epoch() uint64 { return p.Pod.Epoch + 1 }
 func (p Plan) move() decide.Move {
 	return decide.Move{
 		ID: p.ID, Pod: p.Pod.Name, UID: p.Pod.UID, Epoch: p.Epoch(), Source: p.Source, Target: p.Target, Leased: p.Pod.NeedsLease(),
-		Memory: p.memory(), Last: p.Again == maxRetries,
+		Memory: p.memory(), Last: p.Again == maxRetries || p.Kubernetes != nil, // its objects may have changed
 	}
 }
 

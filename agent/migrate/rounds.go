@@ -18,6 +18,16 @@ func (d *Departure) precopy(ctx context.Context) error {
 	if err := d.openMemory(ctx); err != nil {
 		return err
 	}
+	if err := d.sendRounds(ctx); err != nil || !d.plan.Replaces() {
+		return err
+	}
+	if err := d.replacePod(ctx); err != nil {
+		return err
+	}
+	return d.sendRounds(ctx) // the pod has kept writing for those seconds
+}
+
+func (d *Departure) sendRounds(ctx context.Context) error {
 	policy := converge.New(d.plan.limits())
 	for {
 		r, err := d.round(ctx)

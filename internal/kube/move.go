@@ -31,6 +31,9 @@ type Move struct {
 	// Pod is the source's Pod object, with its status.
 	Pod *corev1.Pod `json:"pod"`
 
+	// Warnings are those of the source's checks.
+	Warnings []string `json:"warnings,omitempty"`
+
 	// The remaining fields are set by [Cluster.Plan].
 
 	// TargetName is the name of the target's Pod object. The namespace never changes.

@@ -19,10 +19,11 @@ var agentLayers = slices.Concat([]string{
 	"cluster", "ownership", "peer", "enroll",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub",
+	"driver/kubelet", "clusternet", "projected", "kubemove", "recreate",
 }, hostPodLayers, testLayers)
 
 // hostPodLayers may import agent/pod. All packages before them reach a pod only through package driver.
-var hostPodLayers = []string{"driver/host", "probe", "supervisor", "control"}
+var hostPodLayers = []string{"driver/host", "probe", "supervisor", "control", "reset"}
 
 // testLayers come last, so that only tests can import them.
 var testLayers = []string{"agenttest", "nodetest", "driver/drivertest"}

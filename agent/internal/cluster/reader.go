@@ -78,3 +78,12 @@ func (r *Reader) Pod(ctx context.Context, name string) (state.Pod, error) {
 	}
 	return p, nil
 }
+
+// HostPod is Pod for a request that only an agent's own pods support. instead says what to do with a kubelet's pod.
+func (r *Reader) HostPod(ctx context.Context, name, what, instead string) (state.Pod, error) {
+	p, err := r.Pod(ctx, name)
+	if err == nil && p.Kubernetes != nil {
+		err = api.Errorf(api.FailedPrecondition, what, "%s is a Kubernetes pod", name).WithCure(instead)
+	}
+	return p, err
+}

@@ -37,7 +37,7 @@ type Checkpoints struct {
 
 // CreateCheckpoint implements [api.Checkpoints].
 func (h *Checkpoints) CreateCheckpoint(ctx context.Context, pod, name string) (api.Checkpoint, error) {
-	p, err := h.Reader.Pod(ctx, pod)
+	p, err := h.Reader.HostPod(ctx, pod, "taking a checkpoint of pod "+pod, "checkpoints are not supported for those")
 	if err != nil {
 		return api.Checkpoint{}, err
 	}

@@ -28,7 +28,7 @@ type Containers struct {
 
 // container finds a pod of this node and one of its containers. An empty name selects the first regular container.
 func (h *Containers) container(ctx context.Context, what, name, container string) (state.Pod, string, error) {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, what, "use kubectl")
 	if err != nil {
 		return p, "", err
 	}

@@ -19,6 +19,9 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 	if n, ok := h.Quorum.View().Node(p.Node); ok {
 		out.Site = n.Site
 	}
+	if p.Kubernetes != nil {
+		return h.describeKubernetes(p, out)
+	}
 	here := p.Node == h.Node.Name
 	if here && p.Standby != nil {
 		out.Standby.Problem = h.Standbys.Problem(p.UID)
@@ -70,6 +73,22 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") +
 				": this node can't reach a majority of the servers, and another node may have taken over the pod"
 		}
+	}
+	return out
+}
+
+// describeKubernetes completes the description of a kubelet's pod. It is in the mesh only while its sandbox runs.
+func (h *Pods) describeKubernetes(p state.Pod, out api.Pod) api.Pod {
+	for _, c := range p.Containers {
+		out.Containers = append(out.Containers, api.Container{Name: c.Name, Init: c.Init, Image: c.Image, Ready: !c.Init && !p.Kubernetes.Unready})
+	}
+	switch {
+	case p.Node != h.Node.Name:
+		out.Reason = h.outageReason(p)
+	case p.Migration != "":
+		out.Phase = api.PodMigrating
+	default:
+		out.Phase, out.Reason = api.PodRunning, "the kubelet runs it as "+p.Kubernetes.Namespace+"/"+p.Kubernetes.Name
 	}
 	return out
 }

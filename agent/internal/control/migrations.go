@@ -24,7 +24,7 @@ type Migrations struct {
 
 // Migrate implements [api.Migrations].
 func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate")
 	if err != nil {
 		return api.Report{}, err
 	}
@@ -53,7 +53,7 @@ func (h *Migrations) FollowMigration(ctx context.Context, name string, progress 
 
 // Preflight implements [api.Migrations].
 func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveOptions) (api.Preflight, error) {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate --dry-run")
 	if err != nil {
 		return api.Preflight{}, err
 	}

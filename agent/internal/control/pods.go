@@ -129,7 +129,7 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 
 // ReplicatePod implements [api.Pods].
 func (h *Pods) ReplicatePod(ctx context.Context, name string, s *api.Standby) (api.Pod, error) {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "keeping a standby of pod "+name, "standbys and failover are not supported for those; use replicas")
 	if err != nil {
 		return api.Pod{}, err
 	}
@@ -154,7 +154,7 @@ func (h *Pods) ReplicatePod(ctx context.Context, name string, s *api.Standby) (a
 
 // RemovePod implements [api.Pods].
 func (h *Pods) RemovePod(ctx context.Context, name string) error {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "removing pod "+name, "use kubectl delete pod")
 	if err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (h *Pods) RemovePod(ctx context.Context, name string) error {
 
 // StopPod implements [api.Pods].
 func (h *Pods) StopPod(ctx context.Context, name string, grace time.Duration) error {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "stopping pod "+name, "use kubectl")
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (h *Pods) StopPod(ctx context.Context, name string, grace time.Duration) er
 
 // StartPod implements [api.Pods].
 func (h *Pods) StartPod(ctx context.Context, name string) error {
-	p, err := h.Reader.Pod(ctx, name)
+	p, err := h.Reader.HostPod(ctx, name, "starting pod "+name, "use kubectl")
 	if err != nil {
 		return err
 	}

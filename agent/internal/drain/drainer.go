@@ -96,6 +96,9 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	if err != nil {
 		return api.DrainReport{}, err
 	}
+	if n, _ := v.Node(node); n.Kubernetes != nil {
+		return api.DrainReport{}, api.Errorf(api.FailedPrecondition, what, "it is a Kubernetes node").WithCure("use kubectl drain " + n.Kubernetes.Name)
+	}
 	to := state.Request{To: o.To}
 	if d := state.Schedule(v, to); len(d.Nodes) == 0 {
 		return api.DrainReport{}, cluster.Unschedulable(what, v, to, d)

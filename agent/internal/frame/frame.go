@@ -25,6 +25,8 @@ const (
 	Standby
 	Arrived
 	Ready
+	Replace
+	AwaitEnd
 )
 
 const (

@@ -15,7 +15,16 @@ import (
 
 // Check asks both ends whether a pod of this node can move to the target. Nothing is reserved or changed.
 func (m *Manager) Check(ctx context.Context, p state.Pod, target string, o api.MoveOptions) (api.Preflight, error) {
-	result, err := m.preflight(ctx, p, target, o)
+	plan, err := m.Plan(p, target, o)
+	if err != nil {
+		return api.Preflight{}, err
+	}
+	return m.CheckPlan(ctx, plan)
+}
+
+// CheckPlan is Check for a plan that the caller has made.
+func (m *Manager) CheckPlan(ctx context.Context, plan migrate.Plan) (api.Preflight, error) {
+	result, err := m.preflight(ctx, plan)
 	if err != nil {
 		return api.Preflight{}, err
 	}
@@ -24,7 +33,16 @@ func (m *Manager) Check(ctx context.Context, p state.Pod, target string, o api.M
 
 // DryRun is like Check. If the move is possible, it also forecasts its duration and downtime.
 func (m *Manager) DryRun(ctx context.Context, p state.Pod, target string, o api.MoveOptions) (api.Preflight, error) {
-	result, err := m.preflight(ctx, p, target, o)
+	plan, err := m.Plan(p, target, o)
+	if err != nil {
+		return api.Preflight{}, err
+	}
+	return m.DryRunPlan(ctx, plan)
+}
+
+// DryRunPlan is DryRun for a plan that the caller has made.
+func (m *Manager) DryRunPlan(ctx context.Context, plan migrate.Plan) (api.Preflight, error) {
+	result, err := m.preflight(ctx, plan)
 	if err != nil {
 		return api.Preflight{}, err
 	}
@@ -38,12 +56,8 @@ func (m *Manager) DryRun(ctx context.Context, p state.Pod, target string, o api.
 	return out, nil
 }
 
-func (m *Manager) preflight(ctx context.Context, p state.Pod, target string, o api.MoveOptions) (migrate.Preflight, error) {
-	plan, err := m.plan(p, target, o)
-	if err != nil {
-		return migrate.Preflight{}, err
-	}
-	result, err := migrate.LookAhead(ctx, plan, m.Source, peer.Client{Node: target, Transport: m.Transport})
+func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Preflight, error) {
+	result, err := migrate.LookAhead(ctx, plan, m.sourceOf(plan), peer.Client{Node: plan.Target, Transport: m.Transport})
 	if err != nil {
 		return result, moveError(plan, err)
 	}
@@ -64,8 +78,8 @@ func preflightOf(result migrate.Preflight) api.Preflight {
 	return out
 }
 
-// plan returns the plan for moving a pod of this node. It fails if the options are invalid or the pod is stopped.
-func (m *Manager) plan(p state.Pod, target string, o api.MoveOptions) (migrate.Plan, error) {
+// Plan returns the plan for moving a pod of this node. It fails if the options are invalid or the pod is stopped.
+func (m *Manager) Plan(p state.Pod, target string, o api.MoveOptions) (migrate.Plan, error) {
 	mode, terms, err := options(m.Driver, p, o)
 	if err != nil {
 		return migrate.Plan{}, err

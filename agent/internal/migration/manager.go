@@ -50,6 +50,8 @@ type Manager struct {
 	Config    migrate.Config
 	Transport *transport.Transport
 	Standbys  *standby.Manager
+	// Kubernetes is set on a Kubernetes node.
+	Kubernetes kubernetesMoves
 
 	mu      sync.Mutex
 	running map[string]*Move // by id
@@ -58,12 +60,17 @@ type Manager struct {
 
 // Start starts the move of a pod of this node.
 func (m *Manager) Start(p state.Pod, target string, o api.MoveOptions) (*Move, error) {
-	what := fmt.Sprintf("moving %s to %s", p.Name, target)
-	plan, err := m.plan(p, target, o)
+	plan, err := m.Plan(p, target, o)
 	if err != nil {
 		return nil, err
 	}
-	if !m.Owner.Lock(p.UID) {
+	return m.StartPlan(plan)
+}
+
+// StartPlan is Start for a plan that the caller has made.
+func (m *Manager) StartPlan(plan migrate.Plan) (*Move, error) {
+	if !m.Owner.Lock(plan.Pod.UID) {
+		what := fmt.Sprintf("moving %s to %s", plan.Pod.Name, plan.Target)
 		return nil, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}
 	move := m.open(plan)
@@ -81,7 +88,7 @@ func (m *Manager) open(plan migrate.Plan) *Move {
 func (m *Manager) add(move *Move) *Move {
 	move.done, move.changed = make(chan struct{}), make(chan struct{})
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log)}
-	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.Source, m.Standbys, move.plan.Target}, to, move.publish)
+	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.running == nil {
@@ -100,7 +107,7 @@ func (m *Manager) AwaitDeparture(ctx context.Context, p state.Pod) error {
 		var done <-chan struct{} // nil if there is no move to wait for
 		if move := m.byPod(p.UID); move != nil {
 			done = move.done
-		} else if !m.Owner.Busy(p.UID) {
+		} else if !m.Owner.Busy(p.UID) && (m.Kubernetes == nil || !m.Kubernetes.Busy(p.UID)) {
 			return nil
 		}
 		err := fmt.Errorf("an earlier copy of pod %s is still being removed", p.Name)
@@ -177,6 +184,7 @@ func (m *Manager) Recover() (finish func()) {
 	all := make([]*Move, len(leftovers))
 	for i, l := range leftovers {
 		all[i] = m.open(l.Plan)
+		all[i].recovered = true
 		if err := m.Driver.Unthrottle(l.Plan.Pod.UID); err != nil { // this does not have to wait for a quorum
 			m.Config.Log.Warn("lifting the throttle of an earlier move", "move", l.Plan.ID, "err", err)
 		}
@@ -191,7 +199,7 @@ func (m *Manager) Recover() (finish func()) {
 func (m *Manager) recoverMove(move *Move, l migrate.Leftover) {
 	defer m.end(move)
 	p := l.Plan
-	next, err := l.Settle(m.Tasks.Context(), m.Config, lockingSource{m.Source, m.Owner})
+	next, err := l.Settle(m.Tasks.Context(), m.Config, lockingSource{m.sourceOf(p), m.Owner})
 	what := fmt.Sprintf("moving %s to %s", p.Pod.Name, p.Target)
 	move.err = api.Errorf(api.Unavailable, what, "the agent of %s has restarted", p.Source).
 		WithCure("drover pod get " + p.Pod.Name + " shows where it runs")
@@ -231,6 +239,17 @@ func (m *Manager) Follow(ctx context.Context, move *Move, progress api.Progress)
 	}
 	return api.Report{}, moveError(move.plan, move.err)
 }
+
+// Wait returns when a move has ended. If ctx ends first, it cancels the move and keeps waiting.
+func (m *Manager) Wait(ctx context.Context, move *Move) {
+	_, _ = m.Follow(ctx, move, unobserved{})
+}
+
+// unobserved is the progress of a move that nobody watches.
+type unobserved struct{}
+
+func (unobserved) Started(api.Move) {}
+func (unobserved) Event(api.Event)  {}
 
 // Find returns a running move by its id, by the id of the move that it retries, or by its pod's name.
 func (m *Manager) Find(name string) (*Move, bool) {

@@ -21,6 +21,7 @@ type Move struct {
 	done       chan struct{} // closed when report, err and next are set
 	report     migrate.Report
 	err        error
+	recovered  bool  // an earlier agent began it
 	next       *Move // the retry of this move, if an agent shutdown interrupted it
 
 	mu      sync.Mutex
@@ -100,3 +101,6 @@ func (m *Move) step() string {
 
 // Err returns the error of a move that has ended, or nil if it succeeded.
 func (m *Move) Err() error { return m.err }
+
+// Recovered reports whether an earlier agent began the move. Its result is then only in the mesh's record.
+func (m *Move) Recovered() bool { return m.recovered }

@@ -11,6 +11,21 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// kubernetesMoves adds what the moves of a kubelet's pods need.
+type kubernetesMoves interface {
+	// Source wraps the source of a move.
+	Source(p migrate.Plan, s migrate.Source) migrate.Source
+	// Busy reports whether a move of the pod has not been cleaned up yet.
+	Busy(uid string) bool
+}
+
+func (m *Manager) sourceOf(p migrate.Plan) migrate.Source {
+	if p.Kubernetes == nil || m.Kubernetes == nil {
+		return m.Source
+	}
+	return m.Kubernetes.Source(p, m.Source)
+}
+
 // standbySource is the source of a pod that may have a standby on its target. Then only the memory that has changed since
 // that standby is sent.
 type standbySource struct {

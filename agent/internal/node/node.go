@@ -2,6 +2,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -26,6 +27,8 @@ const (
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory
 	JournalsDir    = "moves"       // journals of moves
+
+	KubernetesMovesDir = "kubernetes-moves" // ID: what to clean up after a kubelet's pod has moved away, or has not
 )
 
 // The directories under the run directory. Their contents are useless after a reboot.
@@ -100,5 +103,20 @@ func Command(subcommand string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("finding the program for the %s: %w", subcommand, err)
 	}
-	return []string{self, subcommand}, nil
+	return []string{cmp.Or(sibling(self), self), subcommand}, nil
+}
+
+// SameVersion returns a path of this very version of drover, even if an upgrade has replaced its file.
+func SameVersion() string {
+	self, _ := os.Executable() // without a path there is no sibling
+	return cmp.Or(sibling(self), "/proc/self/exe")
+}
+
+// sibling returns the drover beside drover-node, or "" for any other program. drover-node has none of the helper subcommands: it
+// links a Kubernetes client, and so takes longer to start.
+func sibling(self string) string {
+	if filepath.Base(self) != "drover-node" {
+		return ""
+	}
+	return filepath.Join(filepath.Dir(self), "drover")
 }

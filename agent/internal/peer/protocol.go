@@ -31,6 +31,11 @@ import (
 //	ready      request{move}                              response
 //	take over  request{move, manifest}                    milestone... response
 //
+// The move of a kubelet's pod has two more: one replaces its Pod object after pre-copy, and one waits for the target's clean-up.
+//
+//	replace    request{move}                              response
+//	await end  request{move}                              response
+//
 // Any node of the mesh may fetch any layer, even outside a move.
 //
 //	fetch      request{digest}                            response body

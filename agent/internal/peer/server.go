@@ -151,6 +151,10 @@ func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type,
 		return s.images(ctx, conn, req.Move)
 	case frame.Ready:
 		return s.Arrivals.Ready(ctx, peer, req.Move)
+	case frame.Replace:
+		return s.Arrivals.Replace(ctx, peer, req.Move)
+	case frame.AwaitEnd:
+		return s.Arrivals.AwaitEnd(ctx, peer, req.Move)
 	case frame.TakeOver:
 		if req.Manifest == nil {
 			return errors.New("the take-over request has no manifest")

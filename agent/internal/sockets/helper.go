@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os/exec"
+
+	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
 // A socket remembers the process that connected it, and gives its peer a pidfd of that process (SO_PEERPIDFD). With SYS_PTRACE,
@@ -55,7 +57,7 @@ type helper struct {
 }
 
 func startHelper() (*helper, error) {
-	cmd := exec.Command("/proc/self/exe", HelperCommand) // this very version, even if an upgrade has replaced the file
+	cmd := exec.Command(node.SameVersion(), HelperCommand)
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {

@@ -32,15 +32,16 @@ type dump struct {
 	sockets         *sockets.Dump    // nil unless the pod talks to itself
 	parts           []*containerDump
 	images          chan migrate.Image
-	suspendPriority func() (done func()) // suspends the CPU priority of pods during Run
-	packTmpfs       func() error         // writes the images of the pod's tmpfs mounts
-	saveUnread      func()               // saves the pod's unread packets, if any, and sends that image to last
-	closing         *network.Closing     // takes care of orphaned sockets
-	keepClosing     func()               // starts to keep them, and sends that image to last
-	last            chan migrate.Image   // closed when the dump is complete
-	stop            context.CancelFunc   // stops the image watchers
-	ran             bool                 // Run was called
-	done            chan struct{}        // closed when Run has ended
+	suspendPriority func() (done func())        // suspends the CPU priority of pods during Run
+	packTmpfs       func() error                // writes the images of the pod's tmpfs mounts
+	saveUnread      func()                      // saves the pod's unread packets, if any, and sends that image to last
+	closing         *network.Closing            // takes care of orphaned sockets
+	keepClosing     func()                      // starts to keep them, and sends that image to last
+	attach          func(context.Context) error // saves the attachments, and sends those images to last
+	last            chan migrate.Image          // closed when the dump is complete
+	stop            context.CancelFunc          // stops the image watchers
+	ran             bool                        // Run was called
+	done            chan struct{}               // closed when Run has ended
 }
 
 // containerDump is the dump of one container.
@@ -91,6 +92,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	d.closing = s.Packets.NewClosing(p)
 	d.keepClosing = func() { d.closing.Keep(images, d.last) }
 	d.saveUnread = func() { s.Packets.SaveUnread(p.Pod, images, d.last) }
+	d.attach = func(ctx context.Context) error { return s.attach(ctx, p, images, d.last) }
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, d.Cancel())
@@ -153,6 +155,21 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	}
 	go d.forward(watchCtx, images)
 	return d, nil
+}
+
+func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send chan<- migrate.Image) error {
+	if s.Attach == nil {
+		return nil
+	}
+	names, err := s.Attach(ctx, p, dir)
+	for _, name := range names {
+		select {
+		case send <- migrate.Image{Name: name, Path: filepath.Join(dir, name)}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return err
 }
 
 // Findings returns what the scan before the dump has found.
@@ -244,6 +261,8 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 	g, groupCtx := errgroup.WithContext(ctx)
 	defer func() { err = errors.Join(err, d.sockets.Unlock()) }()
 	defer d.closing.Wait()
+	var attaching errgroup.Group
+	defer func() { _ = attaching.Wait() }() // a dump that fails has an error of its own
 	locked := newBarrier(len(d.parts), func() error {
 		if err := d.sockets.Lock(groupCtx); err != nil {
 			return err
@@ -252,10 +271,11 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 			return err
 		}
 		d.keepClosing()
+		attaching.Go(func() error { return d.attach(groupCtx) })
 		return nil
 	})
 	dumped := newBarrier(len(d.parts), func() error {
-		if err := errors.Join(d.packTmpfs(), d.sockets.Save()); err != nil {
+		if err := errors.Join(d.packTmpfs(), d.sockets.Save(), attaching.Wait()); err != nil {
 			return err
 		}
 		d.saveUnread()

@@ -52,7 +52,9 @@ type Source struct {
 	Router       *network.Router
 	Teardown     *teardown.Teardown
 	FileSync     *filesync.Syncer
-	Log          *slog.Logger
+	// Attach writes further images of a frozen pod to dir, and returns their names. It may be nil.
+	Attach func(ctx context.Context, p migrate.Plan, dir string) ([]string, error)
+	Log    *slog.Logger
 }
 
 var _ migrate.Source = (*Source)(nil)

@@ -64,7 +64,7 @@ func (tr *Target) seed(ctx context.Context, p state.Pod, dirs []driver.Dir) erro
 // ApplyUpper implements [migrate.Destination].
 func (tr *Target) ApplyUpper(ctx context.Context, p migrate.Plan, r io.Reader) error {
 	written, err := tr.FileSync.ApplyWithinLimit(ctx, p.Pod, r)
-	if err != nil {
+	if err != nil || p.Replaces() {
 		return err
 	}
 	if first := tr.Restorer.StartEarly(ctx, p); !first || p.Terms.FilesLast || written < syncThreshold {

@@ -92,6 +92,27 @@ func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
 	if err := errors.Join(tr.PageReceiver.Discard(ctx, p), tr.preloadPages(ctx, p)); err != nil { // drop old pages, then load the standby's
 		return err
 	}
+	if p.Replaces() {
+		return nil
+	}
+	return tr.prepareNetwork(ctx, p)
+}
+
+// PrepareLate does what Prepare and ApplyUpper leave out while a kubelet's pod has no sandbox here.
+func (tr *Target) PrepareLate(ctx context.Context, p migrate.Plan) error {
+	if err := tr.prepareNetwork(ctx, p); err != nil {
+		return err
+	}
+	tr.Restorer.StartEarly(ctx, p)
+	return tr.FileSync.Sync(p.Pod)
+}
+
+// AwaitDeparture returns when no earlier copy of the pod is being removed here.
+func (tr *Target) AwaitDeparture(ctx context.Context, p state.Pod) error {
+	return tr.Departures.AwaitDeparture(ctx, p)
+}
+
+func (tr *Target) prepareNetwork(ctx context.Context, p migrate.Plan) error {
 	if _, err := tr.Router.Prepare(ctx, p.Pod, true); err != nil {
 		return fmt.Errorf("preparing the pod's network: %w", err)
 	}

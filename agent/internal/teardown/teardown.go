@@ -71,7 +71,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 	if err := t.Driver.Unmount(p); err != nil {
 		return err
 	}
-	if left {
+	if left && p.Kubernetes == nil { // the files of a kubelet's pod are not ours to keep
 		if err := t.Replicas.Demote(p); err != nil {
 			return err
 		}

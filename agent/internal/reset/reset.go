@@ -1,4 +1,5 @@
-package agent
+// Package reset removes everything that an agent has made on its host.
+package reset
 
 import (
 	"context"
@@ -14,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/fence"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
@@ -22,13 +24,8 @@ import (
 	"github.com/drover-mesh/drover/volumes"
 )
 
-// Reset makes the host as it was before it had an agent: it ends the pods that are here, at once, and removes them with all of
-// their files, the images, the named volumes, what the agent knew of the mesh, and the devices, routes, mounts and control groups
-// that outlive an agent. The configuration, the identity, and the node's record in the mesh stay. It refuses while an agent runs. Done
-// again it does nothing.
-//
-// Of what it can't remove it goes on to the rest; the error names all of it.
-func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
+// Host resets this host; see agent.Reset.
+func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	if err := os.MkdirAll(filepath.Dir(c.Socket), 0o700); err != nil {
 		return fmt.Errorf("resetting the host: %w", err)
 	}
@@ -38,7 +35,7 @@ func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
 	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), tunnel.Sweep(), fence.NewMute(0).Sweep()}
-	runtime, err := openBareRuntime(c, log)
+	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)
 	}
@@ -68,13 +65,13 @@ func removeCgroups(ctx context.Context, c configs.Config) error {
 	)
 }
 
-// Leftovers names the pods that a Reset would end and remove.
+// Leftovers names the pods that Host would end and remove.
 func Leftovers(c configs.Config, log *slog.Logger) ([]string, error) {
 	names := []string{}
-	if _, err := os.Stat(runtimeConfig(c, log).StateDir); errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(RuntimeConfig(c, log).StateDir); errors.Is(err, fs.ErrNotExist) {
 		return names, nil
 	}
-	runtime, err := openBareRuntime(c, log)
+	runtime, err := OpenBareRuntime(c, log)
 	if err != nil {
 		return nil, err
 	}
@@ -88,9 +85,17 @@ func Leftovers(c configs.Config, log *slog.Logger) ([]string, error) {
 	return names, nil
 }
 
-// openBareRuntime opens the runtime also where its programs have been removed, and nothing can run any more.
-func openBareRuntime(c configs.Config, log *slog.Logger) (*pod.Runtime, error) {
-	settings := runtimeConfig(c, log)
+// RuntimeConfig returns the settings of the host's pod runtime.
+func RuntimeConfig(c configs.Config, log *slog.Logger) pod.Config {
+	return pod.Config{
+		StateDir: filepath.Join(c.StateDir, node.RuntimeDir), RunDir: c.RunDir,
+		CgroupDriver: pod.CgroupDriver(c.CgroupDriver), CgroupParent: c.CgroupParent, Log: log.With("part", "pod"),
+	}
+}
+
+// OpenBareRuntime opens the runtime also where its programs have been removed, and nothing can run any more.
+func OpenBareRuntime(c configs.Config, log *slog.Logger) (*pod.Runtime, error) {
+	settings := RuntimeConfig(c, log)
 	for name, program := range map[string]*string{"runc": &settings.Runc, "conmon": &settings.Conmon} {
 		if path, err := exec.LookPath(name); err == nil {
 			name = path

@@ -1,0 +1,28 @@
+package agent
+
+import (
+	"context"
+	"io"
+	"log/slog"
+
+	"github.com/drover-mesh/drover/agent/internal/reset"
+	"github.com/drover-mesh/drover/agent/internal/sockets"
+	"github.com/drover-mesh/drover/configs"
+)
+
+// Reset makes the host as it was before it had an agent: it ends the pods that are here, at once, and removes them with all of
+// their files, the images, the named volumes, what the agent knew of the mesh, and the devices, routes, mounts and control groups
+// that outlive an agent. The configuration, the identity, and the node's record in the mesh stay. It refuses while an agent runs. Done
+// again it does nothing.
+//
+// Of what it can't remove it goes on to the rest; the error names all of it.
+func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
+	return reset.Host(ctx, c, log)
+}
+
+// Leftovers names the pods that a Reset would end and remove.
+func Leftovers(c configs.Config, log *slog.Logger) ([]string, error) { return reset.Leftovers(c, log) }
+
+// RestoreSockets is the subcommand restore-sockets, which an agent runs to recreate the unix sockets between a pod's containers.
+// in and out are the pipes to that agent.
+func RestoreSockets(in io.Reader, out io.Writer) error { return sockets.Help(in, out) }

@@ -1,0 +1,71 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/kubemove"
+	"github.com/drover-mesh/drover/agent/internal/source"
+	"github.com/drover-mesh/drover/agent/internal/target"
+	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/kube"
+)
+
+// RunOnKubernetes is [Run] for a node of a Kubernetes cluster. It moves the kubelet's pods, and runs none of its own. If the mesh
+// refuses the cluster, the error is an api.Error with the code FailedPrecondition.
+func RunOnKubernetes(ctx context.Context, config configs.Config, version string, log *slog.Logger, node kube.Node) error {
+	return (&agent{config: config, version: version, log: log, kubernetes: &node}).run(ctx)
+}
+
+// openDriver returns the driver for this kind of node.
+func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) {
+	if a.kubernetes == nil {
+		return hostPods, nil
+	}
+	return nil, errors.ErrUnsupported
+}
+
+// wireKubernetes adds the Kubernetes steps to both ends of a move.
+func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target, tasks *task.Group) error {
+	k, log := a.kubernetes, a.logFor("kubernetes")
+	hooks := []kubemove.Hook{}
+	attachments := kubemove.Attachments{}
+	p.mover = &kubemove.Mover{
+		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: nil, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
+		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: nil, Transport: a.transport,
+		Tasks: tasks, Arriving: nil, Log: log,
+		Recreate: func(context.Context, kube.Move) error { return errors.ErrUnsupported },
+	}
+	p.target = &kubemove.Destination{
+		Target: to, Node: a.node, Driver: nil, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
+	}
+	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
+	return nil
+}
+
+// recoverMoves registers the outgoing moves of the previous agent. finish starts to finish them.
+func (p *parts) recoverMoves(arriving func(uid string) bool) (finish func()) {
+	finishMoves := p.moves.Recover()
+	if p.mover == nil {
+		return finishMoves
+	}
+	p.mover.Arriving = arriving
+	finishCleanUp := p.mover.Recover()
+	return func() { finishMoves(); finishCleanUp() }
+}
+
+// runKubernetes joins this node's cluster to the mesh, and runs the controllers until ctx ends.
+func (a *agent) runKubernetes(ctx context.Context, mover *kubemove.Mover) error {
+	if err := mover.Join(ctx, a.kubernetes.KubernetesNode); err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { mover.Run(ctx); return nil })
+	g.Go(func() error { return a.kubernetes.Run(ctx, mover) })
+	return g.Wait()
+}
