@@ -19,6 +19,8 @@ type Cluster interface {
 type Source interface {
 	// Plan fills in the rest of m, and checks that the pod may leave. It changes no object.
 	Plan(ctx context.Context, m *Move) (Findings, error)
+	// Begin runs after preflight, before any data is sent. Abort or Retire undoes it.
+	Begin(ctx context.Context, m Move) error
 	// Abort undoes what the move has changed here, after the pod has resumed. If the move has deleted the source's Pod object
 	// and that has not been created again, it only reports so.
 	Abort(ctx context.Context, m Move) (deleted bool, err error)
@@ -47,6 +49,7 @@ type Target interface {
 // Part is one concern of a [Cluster], such as claims or tokens. Its methods are called by those of the same name.
 type Part interface {
 	Plan(ctx context.Context, m *Move) (Findings, error)
+	Begin(ctx context.Context, m Move) error
 	Abort(ctx context.Context, m Move) error
 	Retire(ctx context.Context, m Move) error
 

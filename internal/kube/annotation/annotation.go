@@ -11,6 +11,8 @@ const (
 	AcceptFrom = "drover.dev/accept-from"
 	// Replicas, with the value "managed" on a workload, lets drover change its replicas when a pod moves between clusters.
 	Replicas = "drover.dev/replicas"
+	// NetworkPolicy, with the value "ignore" on a Namespace, lets pods move although a NetworkPolicy selects them.
+	NetworkPolicy = "drover.dev/network-policy"
 	// OnEviction, on a Pod, is "migrate" or "migrate-or-evict".
 	OnEviction = "drover.dev/on-eviction"
 )
@@ -18,3 +20,6 @@ const (
 // Move is set by drover on a Pod that it creates for a move, to the ID of that move. The runtime wrapper never starts such a pod
 // from its images unless the agent has recorded that the move is complete. Anyone who can create pods can set it, so it grants nothing.
 const Move = "drover.dev/move"
+
+// ReplacedBy is set by drover on a Pod just before a move deletes it to reuse its name, to the ID of that move.
+const ReplacedBy = "drover.dev/replaced-by"

@@ -20,6 +20,26 @@ rules:
   - {apiGroups: [""], resources: [configmaps], resourceNames: [kubeadm-config], verbs: [get]}
   # A pod that has left the cluster still reaches its API servers at these addresses.
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], resourceNames: [kubernetes], verbs: [get]}
+  # A move creates the target's Pod, hands it to its workload, and deletes the source's.
+  - {apiGroups: [""], resources: [pods], verbs: [get, list, create, patch, delete]}
+  # Preflight makes the scheduler's checks, and looks whether the pod's ConfigMaps and Secrets exist. It reads only their metadata.
+  - {apiGroups: [""], resources: [namespaces], verbs: [get, list]}
+  - {apiGroups: [""], resources: [configmaps, secrets], verbs: [get]}
+  - {apiGroups: [""], resources: [resourcequotas], verbs: [list]}
+  - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list]}
+  # Events say why a pod doesn't start.
+  - {apiGroups: [""], resources: [events], verbs: [list]}
+  # Only a move between clusters changes a workload, and only its replicas.
+  - {apiGroups: [apps], resources: [deployments, replicasets, statefulsets], verbs: [get, list, patch]}
+  - {apiGroups: [batch], resources: [jobs], verbs: [get, list]}
+  # Some clusters require this of whoever makes these objects the owners of a pod.
+  - {apiGroups: [apps, batch], resources: [replicasets/finalizers, statefulsets/finalizers, jobs/finalizers], verbs: [update]}
+  # A Reservation keeps a workload from starting a replacement. The policy enforces it.
+  - {apiGroups: [drover.dev], resources: [reservations], verbs: [get, create, patch, delete]}
+  - apiGroups: [admissionregistration.k8s.io]
+    resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
+    resourceNames: [drover-reservations]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
