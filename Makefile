@@ -49,6 +49,7 @@ BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
 .PHONY: power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
+.PHONY: deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -79,15 +80,20 @@ cross: ## build and vet all packages and their tests for arm64
 
 test-package: ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(GO) test -tags packaging -count 1 -timeout 30m -v ./test/package
 
 deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and why
 	@configs/deps.sh host
+	@if command -v micromamba >/dev/null; then configs/deps.sh kubernetes || echo "deps: continuing without Kubernetes, which only the lab needs"; \
+	else echo "deps: skipping Kubernetes for the lab, which needs micromamba; see configs/deps.sh kubernetes"; fi
+
+deps-host:
+	@configs/deps.sh host
 
 demo: ## move a live Redis around three sites on this machine
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	bin/drover lab demo $(ARGS)
 
@@ -95,9 +101,9 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 	@echo "check: tests with the race detector, and few seeds where they are random"
 	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
 
-test: ## every test but matrix, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+test: ## every test but matrix, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
-	@$(MAKE) deps tools
+	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
 	@$(MAKE) build
 	@echo "test: without root, with the race detector"
@@ -113,10 +119,23 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 	@$(MAKE) build
 	@$(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
 
+test-kubernetes: lab-kubernetes ## move the kubelet's pods on two real clusters; ARGS="-containerd 1.7 -proxy-mode iptables" for the other variants
+	@$(if $(findstring 1.7,$(ARGS)),configs/deps.sh kubernetes 1.7)
+	@$(GO) test -tags kubernetes -count 1 -timeout 60m -parallel 4 -v ./test/kubernetes $(ARGS)
+
+test-kubernetes-sample: lab-kubernetes ## the same for one pod, on one node in each cluster
+	@$(GO) test -tags kubernetes -count 1 -timeout 8m -v -run '^TestSample$$' ./test/kubernetes -sites 2
+
+# What drover lab up --kubernetes needs. The download runs while the programs compile.
+lab-kubernetes:
+	@$(ROOT_ONLY)
+	@$(MAKE) deps-host
+	@configs/deps.sh kubernetes & download=$$!; $(MAKE) build kubernetes; wait $$download
+
 test-upgrade: ## make a mesh with RELEASE=786edb9, upgrade it node by node under a client, move a pod both ways, take a node back
 	@$(ROOT_ONLY)
 	@old=$$(test/upgrade/release.sh $(RELEASE)); \
-	$(MAKE) deps build; \
+	$(MAKE) deps-host build; \
 	$(MAKE) -C "$$old" build VERSION=$(RELEASE); \
 	$(GO) test -tags upgrade -count 1 -timeout 15m -v -run '^TestRollingUpgrade$$' ./test/upgrade -old "$$old/bin/drover" -new "$(CURDIR)/bin/drover"
 
@@ -127,8 +146,8 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
-	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging ./...
-	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging ./...
+	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging,kubernetes ./...
+	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging,kubernetes ./...
 
 sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/drills.md)
 	@mkdir -p bin
@@ -146,14 +165,14 @@ vuln: ## look for known vulnerabilities in what is called (needs the network)
 
 matrix: ## move each of a table of programs by others there and back; prints it, and writes build/matrix.json
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	@echo "matrix: test/programs"
 	@DROVER_MATRIX=$(CURDIR)/build/matrix.json $(GO) test -tags root,matrix -count 1 -timeout 20m -v -run '^(TestPrograms|TestNginxAndPHPFPM.*)$$' ./test/host
 
 crash: ## strike moves at each step with each fault on a real mesh; writes build/crash.json (all: 40 minutes; CASES=10 SEED=1: 3)
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	@$(GO) build -o build/crash ./test/crash
 	@rm -rf build/crash-logs
@@ -161,7 +180,7 @@ crash: ## strike moves at each step with each fault on a real mesh; writes build
 
 soak: ## move pods and strike at random for MINUTES=60, and look whether anything grows; writes build/soak.json
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	@$(GO) build -o build/crash ./test/crash
 	@rm -rf build/soak-logs
@@ -169,19 +188,19 @@ soak: ## move pods and strike at random for MINUTES=60, and look whether anythin
 
 power: ## take the power from a node's store, and from the standbys that it keeps, CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root $(ROOT_TESTS) -timeout 60m -run '^TestPowerCuts$$' ./test/volatile ./agent
 
 bench: ## the benchmarks, side by side with what one would pick instead
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	@echo "bench: test/bench"
 	@$(GO) test -tags root -run '^$$' -bench . -benchmem -timeout 60m ./test/bench/...
 
 bench-table: ## measure twelve moves, 10 MiB to 4 GiB over three links, into the table of docs/BENCHMARKS.md (an hour)
 	@$(ROOT_ONLY)
-	@$(MAKE) deps
+	@$(MAKE) deps-host
 	@$(MAKE) build
 	bin/drover bench migrate --table docs/BENCHMARKS.md $(ARGS)
 

@@ -43,6 +43,7 @@ type plan struct {
 	Bin        string    `json:"bin"` // directory of drover and what make kubernetes builds
 	Containerd string    `json:"containerd"`
 	ProxyMode  string    `json:"proxy_mode"`
+	Drills     bool      `json:"drills"`
 }
 
 // Lab is a lab with Kubernetes clusters.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"text/template"
 
@@ -22,6 +24,9 @@ const (
 	ControllerManager = "kube-controller-manager"
 	Scheduler         = "kube-scheduler"
 )
+
+// Agent stands for drover's pod in [Lab.Log].
+const Agent = "drover"
 
 const (
 	systemPath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -167,15 +172,24 @@ func (l *Lab) Systemctl(ctx context.Context, node, verb string, services ...stri
 
 // Log returns the last lines of a service's log.
 func (l *Lab) Log(node, service string, lines int) string {
-	path, err := l.Path(node, "/var/log/"+service+".log")
+	pattern := "/var/log/" + service + ".log"
+	if service == Agent {
+		pattern = "/var/log/pods/" + Namespace + "_drover-*/drover/*.log"
+	}
+	pattern, err := l.Path(node, pattern)
 	if err != nil {
 		return err.Error()
 	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return err.Error()
+	paths, _ := filepath.Glob(pattern) // the pattern is valid
+	var text []byte
+	for _, path := range paths {
+		part, _ := os.ReadFile(path) // the kubelet may just have removed it
+		text = append(text, part...)
 	}
 	all := strings.Split(strings.TrimSpace(string(text)), "\n")
+	if service == Agent {
+		slices.Sort(all) // the lines of several containers, each beginning with its time
+	}
 	return strings.Join(all[max(0, len(all)-lines):], "\n")
 }
 

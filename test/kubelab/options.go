@@ -46,7 +46,7 @@ func (o Options) Validate() error {
 func (o Options) timeout() time.Duration { return cmp.Or(o.Lab.Timeout, 5*time.Minute) }
 
 func (o Options) plan() (plan, error) {
-	p := plan{Clusters: slices.Clone(o.Clusters), Containerd: cmp.Or(o.Containerd, "2"), ProxyMode: cmp.Or(o.ProxyMode, "nftables")}
+	p := plan{Clusters: slices.Clone(o.Clusters), Containerd: cmp.Or(o.Containerd, "2"), ProxyMode: cmp.Or(o.ProxyMode, "nftables"), Drills: o.Lab.Drills}
 	if p.Containerd != "2" && p.Containerd != "1.7" {
 		return p, fmt.Errorf("containerd %q: want 2 or 1.7", p.Containerd)
 	}

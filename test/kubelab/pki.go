@@ -26,8 +26,10 @@ type credentials struct {
 	kubelets           map[string]keyPair
 }
 
+func apiURL(address netip.Addr) string { return fmt.Sprintf("https://%s:6443", address) }
+
 func newCredentials(c Cluster, api netip.Addr) (*credentials, error) {
-	cr := &credentials{cluster: c.Name, server: fmt.Sprintf("https://%s:6443", api), kubelets: map[string]keyPair{}}
+	cr := &credentials{cluster: c.Name, server: apiURL(api), kubelets: map[string]keyPair{}}
 	ca := &x509.Certificate{Subject: pkix.Name{CommonName: c.Name}, IsCA: true, KeyUsage: x509.KeyUsageCertSign}
 	var caKey *ecdsa.PrivateKey
 	var err error

@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"time"
@@ -105,7 +102,7 @@ func (l *Lab) build(ctx context.Context, o Options, progress func(string)) error
 		return err
 	}
 	if !o.Lab.Bare {
-		if err := l.Install(ctx, progress); err != nil {
+		if err := l.install(ctx, progress); err != nil {
 			return err
 		}
 	}
@@ -134,7 +131,7 @@ func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *credentials, imag
 			return l.withLogs(err, node, Containerd)
 		}
 	}
-	if err := l.awaitAPIServer(ctx, cr); err != nil {
+	if err := Retry(ctx, func() error { _, err := l.Get(ctx, c.Name, "/readyz"); return err }); err != nil {
 		return l.withLogs(err, first, Etcd, APIServer)
 	}
 	progress(fmt.Sprintf("cluster %s: the API server is up at %s", c.Name, cr.server))
@@ -163,27 +160,4 @@ func (l *Lab) startCluster(ctx context.Context, c Cluster, cr *credentials, imag
 	}
 	progress(fmt.Sprintf("cluster %s is ready: nodes %s, pods in %s", c.Name, strings.Join(c.Nodes, ", "), c.PodCIDR))
 	return nil
-}
-
-// awaitAPIServer polls without kubectl, whose every start would take CPU time from the server.
-func (l *Lab) awaitAPIServer(ctx context.Context, cr *credentials) error {
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(cr.CA.Cert))
-	client := http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DialContext: l.Dialer(lab.ClientSite), TLSClientConfig: &tls.Config{RootCAs: roots}}}
-	defer client.CloseIdleConnections()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, cr.server+"/readyz", nil)
-	if err != nil {
-		return err
-	}
-	return Retry(ctx, func() error {
-		response, err := client.Do(request)
-		if err != nil {
-			return err
-		}
-		defer response.Body.Close()
-		if response.StatusCode != http.StatusOK {
-			return fmt.Errorf("the API server is not ready: %s", response.Status)
-		}
-		return nil
-	})
 }
