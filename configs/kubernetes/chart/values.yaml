@@ -5,6 +5,8 @@ cluster:
   podCIDRs: []
   # The URL at which nodes reach the API server. The default is the ClusterIP of the Service "kubernetes".
   apiServer: ""
+  # The TCP port on each node's InternalIP at which the API server calls the eviction webhook.
+  webhookPort: 7443
 
 mesh:
   # Create a new mesh. Set this in the first cluster only; the others use kubectl drover join.

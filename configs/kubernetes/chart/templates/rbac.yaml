@@ -40,6 +40,17 @@ rules:
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [drover-reservations]
     verbs: [get]
+  # The agents carry Migrations out, and create them for selectors and evictions. They patch only the finalizer.
+  - {apiGroups: [drover.dev], resources: [migrations], verbs: [get, list, watch, create, patch, delete]}
+  - {apiGroups: [drover.dev], resources: [migrations/status], verbs: [update]}
+  - {apiGroups: [""], resources: [events], verbs: [create, patch]}
+  # An agent watches the pods of its node, and the leader lists those of a selector.
+  - {apiGroups: [""], resources: [pods], verbs: [get, list, watch]}
+  # The leader keeps pods that have left the cluster behind their Services.
+  - {apiGroups: [""], resources: [namespaces, services], verbs: [list, watch]}
+  - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch, create, update, delete]}
+  # The agents tell the API server the certificate of the eviction webhook.
+  - {apiGroups: [admissionregistration.k8s.io], resources: [validatingwebhookconfigurations], resourceNames: [drover-eviction], verbs: [get, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -62,6 +73,9 @@ rules:
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-join], verbs: [get, update]}
   # An agent reports its status in an annotation of its pod.
   - {apiGroups: [""], resources: [pods], verbs: [patch]}
+  # The agents elect a leader, and renew the certificate of the eviction webhook.
+  - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader], verbs: [get, update]}
+  - {apiGroups: [""], resources: [secrets], resourceNames: [drover-eviction], verbs: [get, update]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

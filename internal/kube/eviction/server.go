@@ -1,0 +1,83 @@
+package eviction
+
+import (
+	"context"
+	"crypto/subtle"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
+
+	"github.com/drover-mesh/drover/internal/kube"
+)
+
+// How often an agent reads the credentials: normally, and after a failure.
+const (
+	syncEvery  = 30 * time.Second
+	retryEvery = 2 * time.Second
+)
+
+// Serve answers the API server on addr until ctx ends. The client must have no cache, and namespace is drover's own.
+func Serve(ctx context.Context, addr string, c client.Client, namespace string, mesh kube.Viewer, log *slog.Logger) error {
+	first, err := syncCredentials(ctx, c, namespace, time.Now())
+	if err != nil {
+		return err
+	}
+	var current atomic.Pointer[credentials]
+	current.Store(first)
+	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	hook := &admission.Webhook{Handler: webhook{client: c, mesh: mesh}}
+	server := &http.Server{
+		// Pods can reach this port too. Only the API server knows the path, so nobody else can start a move here.
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(current.Load().path)) != 1 {
+				http.NotFound(w, r)
+				return
+			}
+			hook.ServeHTTP(w, r)
+		}),
+		TLSConfig: &tls.Config{
+			MinVersion:     tls.VersionTLS13,
+			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &current.Load().certificate, nil },
+		},
+		ReadTimeout: 10 * time.Second, WriteTimeout: 2 * decideWithin, IdleTimeout: 2 * time.Minute,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+	}
+
+	ctx, stop := context.WithCancel(ctx)
+	var renewing sync.WaitGroup
+	defer renewing.Wait()
+	defer stop()
+	renewing.Go(func() {
+		defer server.Close()
+		for pause := syncEvery; ; {
+			select {
+			case <-time.After(pause):
+			case <-ctx.Done():
+				return
+			}
+			next, err := syncCredentials(ctx, c, namespace, time.Now())
+			if err == nil {
+				pause = syncEvery
+				current.Store(next)
+			} else if pause == syncEvery && ctx.Err() == nil {
+				pause = retryEvery
+				log.Warn("could not check the certificate of the eviction webhook; retrying", "error", err)
+			}
+		}
+	})
+	if err := server.ServeTLS(listener, "", ""); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}
