@@ -8,6 +8,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // nobody is the ID that the kernel shows for an unknown user or group (/proc/sys/kernel/overflowuid).
@@ -80,10 +81,10 @@ func (r *Runtime) mounts(s Spec, c Container, restored bool) ([]specs.Mount, err
 		return mounts, nil
 	}
 	queues := specs.Mount{Destination: "/dev/mqueue", Type: "mqueue", Source: "mqueue", Options: []string{"nosuid", "noexec", "nodev"}}
-	if exists("/proc/sys/fs/mqueue") && !hidden(queues.Destination, binds) {
+	if exists("/proc/sys/fs/mqueue") && !runc.Hidden(queues.Destination, binds) {
 		mounts = append(mounts, queues)
 	}
-	return append(mounts, r.newCgroupMounts(s.UID, c.Name, binds)...), nil
+	return append(mounts, r.cgroupView(s.UID, c.Name).Mounts(binds)...), nil
 }
 
 // workingDir returns the first directory that is set. A relative one is taken from the root.

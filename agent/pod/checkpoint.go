@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // Checkpoint holds what is needed to dump a pod.
@@ -87,7 +89,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 		if err != nil {
 			return Checkpoint{}, err
 		}
-		c.Cgroups = c.Cgroups || external[cgroupPoint] != ""
+		c.Cgroups = c.Cgroups || external[runc.CgroupPoint] != ""
 		c.Containers = append(c.Containers, ContainerCheckpoint{
 			Name: one.Name, Pid: one.Pid, Root: container.Root, Freezer: r.Freezer(uid, one.Name),
 			External: external, Masks: existingMasks(one.Pid), Descriptors: state.Descriptors,
@@ -107,13 +109,9 @@ func (r *Runtime) external(s Spec, c Container, pid int) (map[string]string, err
 	if err != nil {
 		return nil, err
 	}
-	cgroup, err := existingCgroupMounts(pid, binds)
+	all, err := runc.ExistingCgroupMounts(pid, binds)
 	if err != nil {
 		return nil, err
-	}
-	all := map[string]string{}
-	for _, m := range cgroup {
-		all[m.point] = m.name
 	}
 	for _, b := range binds {
 		all[b.Destination] = b.Destination // runc's naming: addCriuDumpMount in libcontainer

@@ -1,89 +1,27 @@
 package pod
 
 import (
-	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
-// startField is the field of runc's state that holds the start time of a container's init process (BaseState in
-// libcontainer).
-const startField = "init_process_start"
-
-// runcIn returns the runc command line for starting a process in a container's time namespace. A pod that has moved has
-// its own time namespace. runc before 1.2 does not support those, so runc itself is started inside it. There the init
-// process has a different start time, and runc would take it for another process. So runc gets a copy of its state with
-// that start time, in dir, which the caller owns.
+// runcIn returns the runc command line for starting a process in a container's time namespace. It may write to dir, which the
+// caller owns.
 func (r *Runtime) runcIn(uid, container, dir string) (command []string, err error) {
 	state, err := r.state(r.container(uid, container))
 	if err != nil {
 		return nil, err
 	}
-	shared, err := sharesClocks(state.Pid)
-	if err != nil || shared {
-		return []string{r.runc, "--root", r.runcRoot()}, err
-	}
-	enter := []string{"nsenter", fmt.Sprintf("--time=/proc/%d/ns/time", state.Pid), "--no-fork", "--"}
-	start, err := startTimeInside(enter, state.Pid)
-	if err != nil {
-		return nil, fmt.Errorf("entering the container's time namespace: %w", err)
-	}
 	root := filepath.Join(dir, "runc")
-	copied := filepath.Join(root, containerID(uid, container), "state.json")
-	if err := copyState(r.container(uid, container).runcState(), copied, start); err != nil {
-		return nil, fmt.Errorf("entering the container's time namespace: %w", err)
+	prefix, err := runc.InClocks(r.runcRoot(), containerID(uid, container), state.Pid, root)
+	if errors.Is(err, os.ErrProcessDone) {
+		return nil, ErrNotRunning
 	}
-	return append(enter, r.runc, "--root", root), nil
-}
-
-// sharesClocks reports whether a process is in the agent's time namespace. Kernels before 5.6 have only one.
-func sharesClocks(pid int) (bool, error) {
-	own, err := os.Readlink("/proc/self/ns/time")
-	if errors.Is(err, os.ErrNotExist) {
-		return true, nil
+	if prefix == nil {
+		root = r.runcRoot()
 	}
-	if err != nil {
-		return false, err
-	}
-	theirs, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/time", pid))
-	return own == theirs, err
-}
-
-// startTimeInside returns the start time of a process as seen by a command run under the prefix enter.
-func startTimeInside(enter []string, pid int) (uint64, error) {
-	args := append(enter[1:len(enter):len(enter)], "cat", fmt.Sprintf("/proc/%d/stat", pid))
-	stat, err := exec.Command(enter[0], args...).Output()
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", enter[0], err)
-	}
-	start, ok := detached.ParseStartTime(string(stat))
-	if !ok {
-		return 0, ErrNotRunning
-	}
-	return start, nil
-}
-
-// copyState copies runc's state of a container and replaces the start time of its init process.
-func copyState(from, to string, start uint64) error {
-	text, err := os.ReadFile(from)
-	if err != nil {
-		return err
-	}
-	var state map[string]json.RawMessage // keeps numbers exact
-	if err := json.Unmarshal(text, &state); err != nil {
-		return fmt.Errorf("%s: %w", from, err)
-	}
-	state[startField] = fmt.Appendf(nil, "%d", start)
-	if text, err = json.Marshal(state); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(to, text, 0o600)
+	return append(prefix, r.runc, "--root", root), err
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // A command run in a pod that has moved must see the pod's clocks. This test sets up what a restore leaves: a container
@@ -37,7 +38,7 @@ esac
 	require.True(t, ok)
 	require.InDelta(t, seen+500_000, state.Start, 1, "the namespace is 5000 s ahead")
 	path := r.container(uid, main).runcState()
-	require.NoError(t, copyState(path, path, seen))
+	require.NoError(t, runc.CopyState(path, path, seen))
 	r.runc = plain
 	require.NoError(t, r.run(limited(t), "start", containerID(uid, main)))
 

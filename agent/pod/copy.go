@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // CopyFrom writes a tar archive of a file or directory in a running container. If path itself is a symbolic link, it is
@@ -191,5 +193,5 @@ func (r *Runtime) inside(uid, container string, f func(descriptors *os.File) err
 		return err
 	}
 	defer descriptors.Close()
-	return inMountNamespace(status.Pid, func() error { return f(descriptors) })
+	return runc.InMountNamespace(status.Pid, func() error { return f(descriptors) })
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // writeEtcFiles writes a container's /etc/hosts, /etc/hostname and /etc/resolv.conf, as the kubelet does at every
@@ -55,11 +57,11 @@ func (s Spec) addresses() (all []string) {
 // writeInRoot replaces a file in a root file system, unless it already has that content. A symbolic link in its place
 // is replaced, not followed, because it points to a file that only a host would have.
 func writeInRoot(root, dir, name, content string) error {
-	at, err := openInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
+	at, err := runc.OpenInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
 	if errors.Is(err, os.ErrNotExist) {
 		// The image lacks the directory. Create it, but not its parents.
 		if err = makeInRoot(root, dir); err == nil {
-			at, err = openInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
+			at, err = runc.OpenInRoot(root, dir, unix.O_PATH|unix.O_DIRECTORY)
 		}
 	}
 	if err != nil {
@@ -88,7 +90,7 @@ func writeInRoot(root, dir, name, content string) error {
 }
 
 func makeInRoot(root, dir string) error {
-	at, err := openInRoot(root, path.Dir(dir), unix.O_PATH|unix.O_DIRECTORY)
+	at, err := runc.OpenInRoot(root, path.Dir(dir), unix.O_PATH|unix.O_DIRECTORY)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // applyFSGroup applies the pod's fsGroup, if it has one, to its volumes, as Kubernetes does
@@ -39,7 +41,7 @@ func chgrpTree(dir string, group int, unlessRoot bool) error {
 		if err != nil {
 			return err
 		}
-		if owner, bits := ownership(info); int(owner.Gid) == group && mode(info)&bits == bits {
+		if owner, bits := ownership(info); int(owner.Gid) == group && runc.Mode(info)&bits == bits {
 			return nil
 		}
 	}
@@ -72,7 +74,7 @@ func chgrpFile(path string, group int) error {
 			return err
 		}
 	}
-	if info.Mode()&fs.ModeSymlink != 0 || mode(info)&bits == bits {
+	if info.Mode()&fs.ModeSymlink != 0 || runc.Mode(info)&bits == bits {
 		return nil
 	}
 	// Use the mode from before the chown, which clears the set-ID bits.

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // runc masks a directory with a tmpfs, which CRIU would archive with tar during the freeze. And which of these
@@ -20,13 +22,11 @@ const (
 	interrupts = "/proc/interrupts"
 )
 
-// maskedFiles returns those of the kubelet's masked paths that are files, plus the name of the kernel's clock source. If
-// that names the CPU's cycle counter, Redis and Valkey read the counter directly (src/monotonic.c). No namespace
-// offsets it, so their clock would jump after a move.
+// maskedFiles returns those of the kubelet's masked paths that are files, plus the name of the kernel's clock source.
 func maskedFiles() []string {
 	return []string{
 		interrupts, "/proc/kcore", "/proc/keys", "/proc/latency_stats", "/proc/timer_list", "/proc/timer_stats", "/proc/sched_debug",
-		"/sys/devices/system/clocksource/clocksource0/current_clocksource",
+		runc.ClockSource,
 	}
 }
 
@@ -41,8 +41,8 @@ func maskedDirectories() []string {
 // an older release as it is. It is idempotent.
 func maskDirectories(pid int) error {
 	dirs := maskedDirectories()
-	return inMountNamespace(pid, func() error {
-		if masked, err := isMount(interrupts); !masked && (err == nil || errors.Is(err, unix.ENOENT)) {
+	return runc.InMountNamespace(pid, func() error {
+		if masked, err := runc.IsMount(interrupts); !masked && (err == nil || errors.Is(err, unix.ENOENT)) {
 			return nil
 		}
 		for _, dir := range dirs {

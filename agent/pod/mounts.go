@@ -7,15 +7,15 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 
 	securejoin "github.com/cyphar/filepath-securejoin"
 	specs "github.com/opencontainers/runtime-spec/specs-go"
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // binds returns a container's bind mounts: its volumes, and the pod's /dev/shm unless a volume replaces it. A dump
@@ -103,86 +103,11 @@ func (r *Runtime) bindSubPaths(s Spec, c Container) error {
 			continue
 		}
 		v, _ := s.Manifest.volume(m.Name)
-		if err := bindSubPath(r.volumeDir(s, v), m.SubPath, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
+		if err := runc.BindSubPath(r.volumeDir(s, v), m.SubPath, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
 			return fmt.Errorf("path %s of volume %s: %w", m.SubPath, v.Name, err)
 		}
 	}
 	return nil
-}
-
-// bindSubPath bind-mounts a path within dir at another place. If the path does not exist, it is created as a directory.
-func bindSubPath(dir, name, at string) error {
-	part, err := openBeneath(dir, name, unix.O_PATH)
-	if errors.Is(err, os.ErrNotExist) {
-		if err = mkdirBeneath(dir, name); err == nil {
-			part, err = openBeneath(dir, name, unix.O_PATH)
-		}
-	}
-	if errors.Is(err, unix.EXDEV) {
-		return errors.New("it leads out of the volume")
-	}
-	if err != nil {
-		return err
-	}
-	defer part.Close()
-	info, err := part.Stat()
-	if err != nil {
-		return err
-	}
-	if err := unmount(at); err != nil { // from an earlier start; the path may now lead elsewhere
-		return err
-	}
-	if err := os.RemoveAll(at); err != nil {
-		return err
-	}
-	if err := makeMountPoint(at, info.IsDir()); err != nil {
-		return err
-	}
-	return unix.Mount(fmt.Sprintf("/proc/self/fd/%d", part.Fd()), at, "", unix.MS_BIND, "")
-}
-
-// makeMountPoint creates an empty directory or file to mount on.
-func makeMountPoint(at string, dir bool) error {
-	if dir {
-		return os.MkdirAll(at, 0o700)
-	}
-	if err := os.MkdirAll(filepath.Dir(at), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(at, nil, 0o600)
-}
-
-// mkdirBeneath creates a directory and its parents within dir, with the mode of dir.
-func mkdirBeneath(dir, name string) error {
-	info, err := os.Stat(dir)
-	if err != nil {
-		return err
-	}
-	words := strings.Split(path.Clean(name), "/")
-	for i := range words {
-		at, err := openBeneath(dir, path.Join(".", path.Join(words[:i]...)), unix.O_PATH|unix.O_DIRECTORY)
-		if err != nil {
-			return err
-		}
-		err = unix.Mkdirat(int(at.Fd()), words[i], uint32(info.Mode().Perm()))
-		if err == nil {
-			err = unix.Fchmodat(int(at.Fd()), words[i], mode(info), 0) // overrides the umask
-		}
-		at.Close()
-		if err != nil && !errors.Is(err, unix.EEXIST) {
-			return err
-		}
-	}
-	return nil
-}
-
-// mode returns a file's permission bits in the kernel's form, including the set-group-ID bit.
-func mode(info fs.FileInfo) uint32 {
-	bits := uint32(info.Mode().Perm())
-	if info.Mode()&fs.ModeSetgid != 0 {
-		bits |= unix.S_ISGID
-	}
-	return bits
 }
 
 // prepareHostPath checks that a hostPath has the type that the manifest requires. A missing path without a type is

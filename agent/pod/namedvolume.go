@@ -7,6 +7,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // adoptNamedVolumes gives each new named volume the owner and mode of its mount point in the image, as Docker does, so
@@ -45,7 +47,7 @@ func adopt(volume, root, mountPath string) error {
 	if _, err := dir.Readdirnames(1); !errors.Is(err, io.EOF) {
 		return err
 	}
-	point, err := openInRoot(root, mountPath, unix.O_PATH|unix.O_DIRECTORY)
+	point, err := runc.OpenInRoot(root, mountPath, unix.O_PATH|unix.O_DIRECTORY)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

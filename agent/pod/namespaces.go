@@ -8,6 +8,8 @@ import (
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // sharedNamespaces returns the namespaces that a pod's containers share, other than the network. No container owns
@@ -25,7 +27,7 @@ func (r *Runtime) IPC(uid string) string { return r.pod(uid).namespace("ipc") }
 func makeNamespaces(p podPaths, hostname string) error {
 	missing := false
 	for _, kind := range sharedNamespaces() {
-		mounted, err := isMount(p.namespace(kind))
+		mounted, err := runc.IsMount(p.namespace(kind))
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
@@ -71,26 +73,9 @@ func bindNamespaces(p podPaths, hostname string) error {
 	return nil
 }
 
-// inMountNamespace runs f in the mount namespace of a process.
-func inMountNamespace(pid int, f func() error) error {
-	done := make(chan error)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
-		err := unix.Unshare(unix.CLONE_FS)
-		if err == nil {
-			err = enter(fmt.Sprintf("/proc/%d/ns/mnt", pid), unix.CLONE_NEWNS)
-		}
-		if err == nil {
-			err = f()
-		}
-		done <- err
-	}()
-	return <-done
-}
-
 func removeNamespaces(p podPaths) error {
 	for _, kind := range sharedNamespaces() {
-		if err := unmount(p.namespace(kind)); err != nil {
+		if err := runc.Unmount(p.namespace(kind)); err != nil {
 			return err
 		}
 	}

@@ -56,7 +56,7 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 			Name: history.Name, Command: r.command(s, history.Name), Env: detached.Environ(), MonitorPid: p.conmonPid(),
 			CRIUConfig: p.criuConfig(), Gate: p.gate(), Freezer: r.Freezer(s.UID, history.Name), RuntimeLog: p.runcLog(),
 			Root: s.container(history.Name).Root, Bound: p.criuRoot(), ReadOnly: readOnlyPaths(),
-			Mounts: r.cgroupSources(s.UID, history.Name),
+			Mounts: r.cgroupView(s.UID, history.Name).Sources(),
 		})
 	}
 	if len(out.Containers) == 0 {

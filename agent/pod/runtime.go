@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 const (
@@ -215,7 +216,7 @@ func mountTmpfs(dir string, size int64, flags uintptr) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	if mounted, err := isMount(dir); err != nil || mounted {
+	if mounted, err := runc.IsMount(dir); err != nil || mounted {
 		return err
 	}
 	options := "mode=1777"
@@ -233,7 +234,7 @@ func (r *Runtime) Ready(uid string) bool {
 	if _, err := os.Stat(r.pod(uid).creating()); err == nil {
 		return false
 	}
-	mounted, err := isMount(r.IPC(uid))
+	mounted, err := runc.IsMount(r.IPC(uid))
 	return err == nil && mounted
 }
 
@@ -333,7 +334,7 @@ func (r *Runtime) finishCreated(s Spec, c Container) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(os.Remove(filepath.Join(c.Root, devAlias)), maskDirectories(pid), setOOMScore(pid, s.oomScore(c.Name)))
+	return errors.Join(runc.Created(c.Root), maskDirectories(pid), setOOMScore(pid, s.oomScore(c.Name)))
 }
 
 // awaitProgram waits briefly for runc's init process to exec the container's program. Until then the process has host
@@ -365,12 +366,4 @@ func (r *Runtime) run(ctx context.Context, args ...string) error {
 func lastLine(text string) string {
 	text = strings.TrimSpace(text)
 	return text[strings.LastIndexByte(text, '\n')+1:]
-}
-
-func isMount(path string) (bool, error) {
-	var st unix.Statx_t
-	if err := unix.Statx(unix.AT_FDCWD, path, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_BASIC_STATS, &st); err != nil {
-		return false, err
-	}
-	return st.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0, nil
 }

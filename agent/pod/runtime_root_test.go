@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/internal/runc"
 	"github.com/drover-mesh/drover/test/isolation"
 )
 
@@ -50,7 +51,7 @@ func newRuntime(t *testing.T, script string) (*Runtime, Spec) {
 		require.NoError(t, err)
 		require.Empty(t, all)
 		require.Eventually(t, func() bool { return shell(t, "ps -eo args | grep '[c]onmon' || true") == "" }, testTimeout, 10*time.Millisecond, "a monitor is left")
-		require.NoError(t, unmount(r.emptyCgroups())) // it belongs to no pod
+		require.NoError(t, runc.Unmount(r.emptyCgroups())) // it belongs to no pod
 		mounts, err := os.ReadFile("/proc/self/mountinfo")
 		require.NoError(t, err)
 		require.False(t, strings.Contains(string(mounts), "drover-pod/"), "a mount is left")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // Freezer returns the freezer of a container's cgroup.
@@ -169,7 +170,7 @@ func (r *Runtime) RemoveShared(uid string) error {
 		return err
 	}
 	for _, at := range append(append(mounts, parts...), p.shm()) { // otherwise a removal would descend into them
-		if err := unmount(at); err != nil {
+		if err := runc.Unmount(at); err != nil {
 			return err
 		}
 	}
@@ -246,7 +247,7 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	}
 	// A failed restore leaves the root file system mounted in runc's directory, and runc would delete files through
 	// that mount.
-	if err := unmount(p.criuRoot()); err != nil {
+	if err := runc.Unmount(p.criuRoot()); err != nil {
 		return err
 	}
 	if _, err := os.Stat(p.runc); err == nil {
@@ -281,18 +282,4 @@ func isMonitor(pid int, id string) bool {
 	}
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && strings.Contains(string(line), "\x00--cid\x00"+id+"\x00")
-}
-
-// unmount removes every mount at a path. It does nothing if there is none.
-func unmount(path string) error {
-	for range 16 {
-		err := unix.Unmount(path, unix.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
-		if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("unmounting %s: %w", path, err)
-		}
-	}
-	return fmt.Errorf("unmounting %s: too many stacked mounts", path)
 }

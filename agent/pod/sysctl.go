@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // sysctls returns the sysctls that a pod may set: those that Kubernetes calls safe, and the namespaced System V IPC
@@ -60,7 +62,7 @@ func (r *Runtime) applySysctls(s Spec, settled bool) error {
 // setSysctls moves the calling thread into the namespaces, because /proc/sys shows those of the thread that opens it.
 func setSysctls(values map[string]string, namespaces map[string]int) error {
 	for path, kind := range namespaces {
-		if err := enter(path, kind); err != nil {
+		if err := runc.Enter(path, kind); err != nil {
 			return err
 		}
 	}
@@ -83,19 +85,6 @@ func setSysctls(values map[string]string, namespaces map[string]int) error {
 func setSysctl(name, value string) error {
 	if err := os.WriteFile(filepath.Join("/proc/sys", strings.ReplaceAll(name, ".", "/")), []byte(value), 0); err != nil {
 		return fmt.Errorf("setting sysctl %s to %q: %w", name, value, err)
-	}
-	return nil
-}
-
-// enter moves the calling thread into a namespace.
-func enter(path string, kind int) error {
-	ns, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer ns.Close()
-	if err := unix.Setns(int(ns.Fd()), kind); err != nil {
-		return fmt.Errorf("entering %s: %w", path, err)
 	}
 	return nil
 }

@@ -24,6 +24,7 @@ type importRule struct {
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
+	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/kube", module: []string{"agent/api", "configs", "durable", "state$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
@@ -65,7 +66,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/units", local == "internal/inodes":
+	case local == "internal/units", local == "internal/inodes", local == "internal/runc":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true

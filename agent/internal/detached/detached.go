@@ -8,10 +8,11 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // Environ returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can report
@@ -32,19 +33,8 @@ func StartTime(pid int) (ticks uint64, alive bool, err error) {
 	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
 		return 0, false, nil
 	}
-	ticks, alive = ParseStartTime(string(stat))
+	ticks, alive = runc.ParseStartTime(string(stat))
 	return ticks, alive, err
-}
-
-// ParseStartTime reads field 22 of proc_pid_stat(5). A zombie is not alive. This runs while a pod is frozen, so it
-// converts no other field.
-func ParseStartTime(stat string) (ticks uint64, alive bool) {
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // starts at field 3
-	if len(fields) < 20 || fields[0] == "Z" || fields[0] == "X" {
-		return 0, false
-	}
-	ticks, err := strconv.ParseUint(fields[19], 10, 64)
-	return ticks, err == nil
 }
 
 // Wait waits until a process has exited.
