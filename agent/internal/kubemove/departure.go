@@ -71,6 +71,9 @@ func (mv *Mover) depart(ctx context.Context, r kube.Request, p state.Pod) (*migr
 
 // protect keeps the kubelet away from a pod, and adopts it if this is its first move. It returns the pod's committed record.
 func (mv *Mover) protect(ctx context.Context, r kube.Request, m kube.Move, p state.Pod) (state.Pod, error) {
+	if err := mv.Cluster.Begin(ctx, m); err != nil {
+		return p, err
+	}
 	if err := mv.Driver.Protect(m); err != nil {
 		return p, err
 	}
