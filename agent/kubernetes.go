@@ -37,7 +37,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	attachments := kubemove.Attachments{}
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: nil, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
-		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: nil, Transport: a.transport,
+		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.transport,
 		Tasks: tasks, Arriving: nil, Log: log,
 		Recreate: func(context.Context, kube.Move) error { return errors.ErrUnsupported },
 	}

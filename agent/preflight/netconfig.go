@@ -19,7 +19,7 @@ func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
 		addresses, err := h.AddrList(nil, family)
 		errs = append(errs, err)
-		addresses = slices.DeleteFunc(addresses, func(a netlink.Addr) bool { return !a.IP.IsGlobalUnicast() })
+		addresses = slices.DeleteFunc(addresses, func(a netlink.Addr) bool { return !a.IP.IsGlobalUnicast() || a.Label == parkedDevice })
 		if len(addresses) > 1 {
 			var all []string
 			for _, a := range addresses {
@@ -30,7 +30,7 @@ func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
 		routes, err := h.RouteListFiltered(family, &netlink.Route{}, netlink.RT_FILTER_TABLE) // of all tables
 		errs = append(errs, err)
 		for _, r := range routes {
-			if r.Protocol != unix.RTPROT_KERNEL && r.Dst != nil && r.Family == family && !r.Dst.IP.IsUnspecified() {
+			if r.Protocol != unix.RTPROT_KERNEL && r.Dst != nil && r.Family == family && !r.Dst.IP.IsUnspecified() && !ofCNI(r, routes, addresses) {
 				lost("a route to %s", r.Dst)
 			}
 		}
@@ -49,4 +49,13 @@ func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
 		}
 	}
 	return errors.Join(slices.DeleteFunc(append(errs, err), func(err error) bool { return errors.Is(err, netlink.ErrDumpInterrupted) })...)
+}
+
+// ofCNI reports whether r is a route of a CNI plugin: a saved one, or one to the pod's gateway or to its own network. A pod has
+// those if its default route is not drover's, which is on-link.
+func ofCNI(r netlink.Route, all []netlink.Route, own []netlink.Addr) bool {
+	return r.Table == savedRoutes || slices.ContainsFunc(all, func(d netlink.Route) bool {
+		plugins := d.Table == unix.RT_TABLE_MAIN && d.Dst != nil && d.Dst.IP.IsUnspecified() && d.Gw != nil && d.Flags&unix.RTNH_F_ONLINK == 0
+		return plugins && (r.Dst.Contains(d.Gw) || slices.ContainsFunc(own, func(a netlink.Addr) bool { return r.Dst.Contains(a.IP) }))
+	})
 }

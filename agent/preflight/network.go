@@ -48,6 +48,9 @@ func (sc *scanner) checkNetwork() error {
 	first := sc.containers[0]
 	for _, link := range links {
 		a := link.Attrs()
+		if a.Name == parkedDevice && a.RawFlags&unix.IFF_UP == 0 {
+			continue
+		}
 		if !slices.Contains(standardDevices(), a.Name) && !slices.Contains(fallbackDevices(), a.Name) {
 			sc.refuseContainer(first, "remove it, or create it outside the pod", "the pod's network has the device %s (%s), which would be lost", a.Name, link.Type())
 		}
@@ -60,6 +63,9 @@ func (sc *scanner) checkNetwork() error {
 
 // detourTable is the table that package route adds to a pod, and that a move does carry.
 const detourTable = "drover-detours"
+
+// When package route attaches a kubelet's pod, it parks the CNI plugin's device and saves its routes in a table. The target has its own.
+const parkedDevice, savedRoutes = "parked0", 8800
 
 // checkRules finds firewall rules inside the pod.
 func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {

@@ -40,6 +40,7 @@ func (r *Router) adopt(context.Context) error {
 		if left {
 			r.remnants[rec.remnant] = ep
 		} else {
+			ep.waiting = ep.attached && ep.pluginInUse()
 			r.add(ep)
 		}
 	}

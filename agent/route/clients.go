@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"reflect"
 	"slices"
 	"time"
 
@@ -22,6 +23,7 @@ type clients struct {
 	known bool // the table is installed and matches the fields below
 	cidr6 netip.Prefix
 	ports []published
+	kube  clusters
 	again time.Time // when to retry the host ports, if installing them failed
 }
 
@@ -46,8 +48,8 @@ func (r *Router) reconcileClients(x index) {
 // setClients checks on every call that the table exists, because reloading a host's firewall often flushes the whole ruleset.
 func (r *Router) setClients(x index) error {
 	now := r.clients
-	next := clients{known: true, cidr6: x.cidr6, ports: x.ports}
-	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports)
+	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, kube: clusters{all: x.clusters.all, own: x.clusters.own}}
+	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports) && reflect.DeepEqual(now.kube, next.kube)
 	if same && (now.again.IsZero() || time.Now().Before(now.again)) {
 		if there, err := r.hasClients(); there || err != nil {
 			return err
@@ -183,6 +185,9 @@ func (r *Router) addClients(x index, ports []published) error {
 		f.rule(forged, overlay(expr.CmpOpEq), to(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), drop())
 		f.rule(answers, from(vethPrefix), slices.Concat(v4.family(), v4.destination(expr.CmpOpNeq, r.cfg.PodCIDR)), to(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), drop())
 	}
+	if err := f.admitClusters(answers, x.clusters); err != nil {
+		return err
+	}
 	if !r.cfg.Gateway && len(ports) == 0 {
 		for _, pods := range r.networks(x) {
 			f.rule(answers, leaves(pods), drop())
@@ -228,11 +233,15 @@ func (r *Router) removeClients() error {
 
 // removeTable removes an nftables table. It does nothing if the table is missing or the kernel lacks nf_tables.
 func removeTable(ns netns.NsHandle, name string) error {
+	return deleteTable(ns, &nftables.Table{Name: name, Family: nftables.TableFamilyINet})
+}
+
+func deleteTable(ns netns.NsHandle, table *nftables.Table) error {
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {
 		return err
 	}
-	conn.DelTable(&nftables.Table{Name: name, Family: nftables.TableFamilyINet})
+	conn.DelTable(table)
 	if err := conn.Flush(); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EPROTONOSUPPORT) && !errors.Is(err, unix.EINVAL) {
 		return err
 	}

@@ -127,12 +127,7 @@ func remnantTables() []*nftables.Table {
 func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) error {
 	tables := remnantTables()
 	out, in := filter{conn, conn.AddTable(tables[0])}, filter{conn, conn.AddTable(tables[1])}
-	in.rule(in.ingressChain(), []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseLLHeader, Offset: 6, Len: 6},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: remnantMAC(ep.remnant)},
-		&expr.Immediate{Register: 1, Data: []byte{unix.PACKET_HOST}},
-		&expr.Meta{Key: expr.MetaKeyPKTTYPE, SourceRegister: true, Register: 1},
-	})
+	ep.acceptDetours(in, "eth0")
 	output := out.chain("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, 0)
 	out.rule(output, []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: deviceName("lo")}}, accept())
 	sets := newFlowSets(out.table, nil)
@@ -148,6 +143,15 @@ func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) erro
 		elements[i] = nftables.SetElement{Key: o.key(), Timeout: RemnantLife}
 	}
 	return sets.fill(conn, elements)
+}
+
+func (ep *endpoint) acceptDetours(in filter, device string) {
+	in.rule(in.ingressChain(device), []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseLLHeader, Offset: 6, Len: 6},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: remnantMAC(ep.remnant)},
+		&expr.Immediate{Register: 1, Data: []byte{unix.PACKET_HOST}},
+		&expr.Meta{Key: expr.MetaKeyPKTTYPE, SourceRegister: true, Register: 1},
+	})
 }
 
 // eachBypass calls f with the routes that override the blackhole of a shut egress. Each covers half of an address family.

@@ -14,6 +14,8 @@ type Desired struct {
 	PodCIDR6 netip.Prefix
 	// Tunnels maps a node name to the device that carries overlay traffic to that node. See Config.Tunnelled.
 	Tunnels map[string]string
+	// ClusterNodes are the nodes that belong to Kubernetes clusters, in the same order on every call.
+	ClusterNodes []ClusterNode
 }
 
 // Peer is a node that can be reached.
@@ -29,6 +31,8 @@ type Pod struct {
 	Node string // owner; "" or this node's name means here. The pod is unreachable if its owner is not a peer.
 	// HostPorts are forwarded to the pod by every host, for traffic from outside the mesh. No two pods may share a host port.
 	HostPorts []HostPort
+	// Kubernetes means that the pod has its address from a cluster, and not from the mesh's pod network.
+	Kubernetes bool
 }
 
 // HostPort maps a port on the hosts to a port of a pod.
@@ -45,6 +49,8 @@ type index struct {
 	owners  map[netip.Addr]string // owner by pod address, "" for this node
 	uids    map[netip.Addr]string // uid by pod address
 	ports   []published
+
+	clusters clusters
 }
 
 func (d Desired) index(cfg Config) (index, error) {
@@ -64,7 +70,11 @@ func (d Desired) index(cfg Config) (index, error) {
 		}
 	}
 	for _, p := range d.Pods {
-		if err := checkPod(p.UID, p.Addr, cfg.PodCIDR, d.PodCIDR6); err != nil {
+		cidr := cfg.PodCIDR
+		if p.Kubernetes {
+			cidr = netip.PrefixFrom(netip.IPv4Unspecified(), 0)
+		}
+		if err := checkPod(p.UID, p.Addr, cidr, d.PodCIDR6); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -81,6 +91,7 @@ func (d Desired) index(cfg Config) (index, error) {
 			x.owners[p.Addr] = ""
 		}
 	}
+	x.clusters = d.clusters(cfg.Node, x.peers)
 	return x, errors.Join(errs...)
 }
 
@@ -90,12 +101,16 @@ type hop struct {
 	via    netip.Addr // not valid: the destination itself is the neighbour
 }
 
+// nowhere is the device of a hop that makes an address unreachable.
+const nowhere = -1
+
 // localState is a pod's state on this host. The zero value means that the pod is not here.
 type localState struct {
 	device   int        // its host device
 	relay    netip.Addr // during a release, the relay neighbour in use
 	diverted netip.Addr // underlay address of the node that its packets are forwarded to
 	sentOn   netip.Addr // the same, after a diverted pod was removed
+	attached bool       // the cluster sends to it, whether or not the mesh knows it
 }
 
 // left returns the state that remains after the pod's endpoint is removed: diverted packets are still forwarded.
@@ -129,8 +144,8 @@ func (x index) hops(addr netip.Addr, overlay int, s localState) (here, mesh hop)
 	switch {
 	case known && owner != "":
 		mesh = toOwner
-	case s.diverted.IsValid() || known:
+	case s.diverted.IsValid() || known || s.attached:
 		mesh = here
 	}
-	return here, mesh
+	return x.refuse(addr, here), x.refuse(addr, mesh)
 }

@@ -125,7 +125,7 @@ func (ep *endpoint) addDetourTable(conn *nftables.Conn, elements []nftables.SetE
 	}
 	f, sets := filter{conn, detourTable()}, detourSets()
 	conn.AddTable(f.table)
-	chain := f.ingressChain()
+	chain := f.ingressChain("eth0")
 	conn.FlushChain(chain) // an earlier agent may have added the rules
 	for _, s := range sets {
 		if err := conn.AddSet(s.Set, nil); err != nil {

@@ -36,11 +36,13 @@ type endpoint struct {
 
 	// Guarded by Router.mu. Writers also hold op.
 	state
-	relay netip.Addr // during a release, the relay neighbour in use for its address family
+	relay   netip.Addr // during a release, the relay neighbour in use for its address family
+	waiting bool       // AttachPod has not given it the pod's traffic yet, so it has no routes
 }
 
 // state is the migration state of an endpoint.
 type state struct {
+	attached   bool       // the namespace is a sandbox, with the device of a CNI plugin; see AttachPod
 	held       bool       // incoming packets are queued
 	diverted   netip.Addr // incoming packets are forwarded to the node with this underlay address
 	gate       byte       // the gate that queues outgoing packets, 1 or 2; 0 for none. See Withhold
@@ -162,21 +164,12 @@ func (r *Router) makeEndpoint(uid string, addrs []netip.Addr, mtu int, hold bool
 			err = errors.Join(err, ns.Close())
 		}
 	}()
-	veth := netlink.NewVeth(netlink.NewLinkAttrs())
-	veth.Name, veth.HardwareAddr, veth.MTU = vethName(uid), gatewayMAC(), mtu
-	veth.PeerName, veth.PeerHardwareAddr, veth.PeerNamespace, veth.PeerMTU = "eth0", podMAC(addrs[0]), netlink.NsFd(int(ns)), uint32(mtu)
-	if err := r.host.LinkAdd(veth); err != nil {
-		return nil, fmt.Errorf("making its devices: %w", err)
-	}
-	link, err := r.host.LinkByName(veth.Name)
-	if err != nil {
-		return nil, fmt.Errorf("reading its host device: %w", err)
-	}
 	st := state{held: hold}
-	if err := r.host.LinkSetAlias(link, record{uid, addrs, st}.String()); err != nil {
-		return nil, fmt.Errorf("recording its state: %w", err)
+	device, err := r.addVeth(record{uid, addrs, st}, ns, "eth0", mtu)
+	if err != nil {
+		return nil, err
 	}
-	ep := &endpoint{uid: uid, addrs: addrs, path: path, device: link.Attrs().Index, ns: ns, state: st}
+	ep := &endpoint{uid: uid, addrs: addrs, path: path, device: device, ns: ns, state: st}
 	if ep.pod, err = netlink.NewHandleAt(ns, unix.NETLINK_ROUTE, unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("opening netlink in its namespace: %w", err)
 	}
@@ -188,6 +181,21 @@ func (r *Router) makeEndpoint(uid string, addrs []netip.Addr, mtu int, hold bool
 	r.add(ep)
 	r.mu.Unlock()
 	return ep, r.setPods(ep)
+}
+
+// addVeth creates a pod's devices, of which peer is in ns, and returns the index of the host device.
+func (r *Router) addVeth(rec record, ns netns.NsHandle, peer string, mtu int) (int, error) {
+	veth := netlink.NewVeth(netlink.NewLinkAttrs())
+	veth.Name, veth.HardwareAddr, veth.MTU = vethName(rec.uid), gatewayMAC(), mtu
+	veth.PeerName, veth.PeerHardwareAddr, veth.PeerNamespace, veth.PeerMTU = peer, podMAC(rec.addrs[0]), netlink.NsFd(int(ns)), uint32(mtu)
+	if err := r.host.LinkAdd(veth); err != nil {
+		return 0, fmt.Errorf("making its devices: %w", err)
+	}
+	link, err := r.host.LinkByName(veth.Name)
+	if err != nil {
+		return 0, fmt.Errorf("reading its host device: %w", err)
+	}
+	return link.Attrs().Index, wrap(r.host.LinkSetAlias(link, rec.String()), "recording its state")
 }
 
 // add registers an endpoint. The caller holds mu or has exclusive access to the Router.
@@ -259,11 +267,11 @@ func await(try func() error) error {
 
 // finishInside completes the setup inside the pod's namespace.
 func (ep *endpoint) finishInside() error {
-	if err := inside(ep.ns, func() error { return writeAll(podSysctls(ep.six())) }); err != nil {
-		return err
-	}
 	eth0, err := ep.eth0()
 	if err != nil {
+		return err
+	}
+	if err := inside(ep.ns, func() error { return writeAll(podSysctls(eth0.Attrs().Name, ep.six())) }); err != nil {
 		return err
 	}
 	lo, err := ep.pod.LinkByName("lo")
@@ -304,7 +312,13 @@ func (ep *endpoint) finishAddress(addr netip.Addr, eth0 netlink.Link) error {
 // six reports whether the pod has an IPv6 address.
 func (ep *endpoint) six() bool { return slices.ContainsFunc(ep.addrs, netip.Addr.Is6) }
 
+// eth0 returns the pod's end of the veth pair. In a sandbox it can have another name.
 func (ep *endpoint) eth0() (netlink.Link, error) {
+	if ep.attached {
+		if link, err := ep.pod.LinkByName(spareName); err == nil {
+			return link, nil
+		}
+	}
 	link, err := ep.pod.LinkByName("eth0")
 	return link, wrap(err, "reading its eth0")
 }
@@ -329,7 +343,15 @@ func (r *Router) clear(uid, path string) error {
 			return fmt.Errorf("removing an old device: %w", err)
 		}
 	}
-	return removeNamespace(path)
+	return errors.Join(unparkAt(path), removeNamespace(path))
+}
+
+// clearUnknown calls clear for a pod without an endpoint.
+func (r *Router) clearUnknown(uid string) error {
+	if !uidPattern.MatchString(uid) {
+		return fmt.Errorf("pod uid %q is none", uid)
+	}
+	return wrap(r.clear(uid, filepath.Join(r.cfg.NamesDir, namePrefix+uid)), "removing the network of pod %s", uid)
 }
 
 // isHostDevice distinguishes a pod's host device from a foreign device with the same name.
@@ -341,7 +363,10 @@ func isHostDevice(link netlink.Link) bool {
 // processes are alive. To kill the processes earlier, call ShutEgress first. A diverted pod leaves behind a route that forwards
 // packets from nodes with a stale view, until Set no longer lists the pod. After KeepClosing it may also leave a remnant.
 // Removing an unknown pod is not an error.
-func (r *Router) RemovePod(ctx context.Context, uid string) error {
+func (r *Router) RemovePod(ctx context.Context, uid string) error { return r.remove(ctx, uid, nil) }
+
+// remove is RemovePod. If only is set, it removes no other endpoint of the pod.
+func (r *Router) remove(ctx context.Context, uid string, only *endpoint) error {
 	r.making.Lock()
 	defer r.making.Unlock()
 	if err := r.ready(ctx); err != nil {
@@ -350,11 +375,11 @@ func (r *Router) RemovePod(ctx context.Context, uid string) error {
 	r.mu.Lock()
 	ep := r.pods[uid]
 	r.mu.Unlock()
+	if only != nil && ep != only {
+		return nil
+	}
 	if ep == nil {
-		if !uidPattern.MatchString(uid) {
-			return fmt.Errorf("pod uid %q is none", uid)
-		}
-		return wrap(r.clear(uid, filepath.Join(r.cfg.NamesDir, namePrefix+uid)), "removing the network of pod %s", uid)
+		return r.clearUnknown(uid)
 	}
 	err := ep.use(func() error {
 		if err := ep.shut(); err != nil {
@@ -364,20 +389,31 @@ func (r *Router) RemovePod(ctx context.Context, uid string) error {
 		if lost != nil {
 			r.cfg.Log.Warn("could not keep the closed connections of a pod that has left; they are lost", "pod", uid, "err", lost)
 		}
-		r.mu.Lock()
-		delete(r.pods, uid)
-		var err error
-		for _, addr := range ep.addrs {
-			left := r.localState(addr).left()
-			delete(r.at, addr)
-			r.leave(addr, left)
-			err = errors.Join(err, r.setPodLocked(addr, nil))
-		}
-		r.mu.Unlock()
+		err := r.forget(ep)
 		if kept {
 			return errors.Join(err, removeNamespace(ep.path))
 		}
 		return errors.Join(err, r.clear(uid, ep.path), ep.close())
 	})
 	return wrap(err, "removing the network of pod %s", uid)
+}
+
+// forget unregisters an endpoint, and updates the routes to it. The caller holds op.
+func (r *Router) forget(ep *endpoint) (err error) {
+	r.mu.Lock()
+	delete(r.pods, ep.uid)
+	for _, addr := range ep.addrs {
+		left := r.localState(addr).left()
+		if ep.attached {
+			left = r.desired.remember(addr, left)
+		}
+		delete(r.at, addr)
+		r.leave(addr, left)
+		err = errors.Join(err, r.setPodLocked(addr, nil))
+	}
+	r.mu.Unlock()
+	if ep.attached {
+		err = errors.Join(err, r.setRules(), r.setProxies(map[netip.Addr]bool{ep.addrs[0]: true}))
+	}
+	return err
 }

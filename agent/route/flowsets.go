@@ -136,9 +136,13 @@ func (r *Router) removePodTables(ep *endpoint, tables ...*nftables.Table) error 
 }
 
 // ingressChain adds a chain that sees every frame that arrives in a pod's namespace.
-func (f filter) ingressChain() *nftables.Chain {
+func (f filter) ingressChain(device string) *nftables.Chain {
+	name := "ingress"
+	if device != "eth0" {
+		name += "-" + device
+	}
 	return f.conn.AddChain(&nftables.Chain{
-		Name: "ingress", Table: f.table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: "eth0",
+		Name: name, Table: f.table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: device,
 	})
 }
 

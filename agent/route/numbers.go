@@ -18,6 +18,14 @@ const (
 	// TableTunnels routes the overlay's encapsulated packets when tunnels carry them.
 	TableTunnels = 8803
 
+	// tableClusters routes the packets of attached pods to nodes, and to the pod networks of Kubernetes clusters.
+	tableClusters = 8804
+
+	// Names in a sandbox: of the CNI plugin's device while ours is eth0, and of ours while the plugin's is. savedRoutes is the
+	// table there that keeps the plugin's routes; no rule points to it.
+	parkedName, spareName = "parked0", "drover0"
+	savedRoutes           = 8800
+
 	// Device is the name of the overlay device.
 	Device = "drover-vx"
 

@@ -19,6 +19,9 @@ func (rec record) String() string {
 	for _, addr := range rec.addrs {
 		s += " addr=" + addr.String()
 	}
+	if rec.attached {
+		s += " attached"
+	}
 	if rec.held {
 		s += " held"
 	}
@@ -55,6 +58,8 @@ func parseRecord(alias string) (rec record, ok bool) {
 			var addr netip.Addr
 			addr, err = netip.ParseAddr(value)
 			rec.addrs = append(rec.addrs, addr)
+		case "attached":
+			rec.attached = true
 		case "held":
 			rec.held = true
 		case "diverted":

@@ -93,6 +93,11 @@ func (r *Router) detach(ep *endpoint) (kept bool, err error) {
 	if err := inside(ep.ns, func() error { return writeAll(patient) }); err != nil {
 		return false, err
 	}
+	if ep.attached {
+		if err := r.stepAside(ep); err != nil {
+			return false, err
+		}
+	}
 	if err := r.rename(ep.device, remnantDevice(ep.remnant)); err != nil {
 		return false, wrap(err, "renaming its device")
 	}

@@ -88,6 +88,10 @@ type Router struct {
 	clients clients    // guarded by setting
 	trouble string     // last error from setClients; guarded by setting
 
+	clusterFilter clusterFilter // guarded by setting
+	ruling        sync.Mutex    // held while the routing rules are reconciled
+	pausing       sync.Mutex    // held by unmasquerade
+
 	closing sync.WaitGroup // sockets being closed in the background
 
 	redirecting sync.Mutex // held while the overlay device's filters are reconciled
@@ -190,19 +194,30 @@ func (r *Router) Close() error {
 }
 
 // Teardown removes everything that this package creates on the host: pod devices and namespaces, routes, rules and the overlay
-// device. Pod traffic stops at once, and no RST or FIN is sent. The sysctls set by Open and Set stay.
+// device. Pod traffic stops at once, and no RST or FIN is sent. The sysctls set by Open and Set stay. An attached pod that has never
+// moved is detached.
 func (r *Router) Teardown(ctx context.Context) error {
 	r.setting.Lock()
 	defer r.setting.Unlock()
 	if r.closed {
 		return errors.New("tearing routes down: the router is closed")
 	}
+	var stayed []string
 	r.mu.Lock()
 	for _, ep := range r.pods {
+		if ep.attached && !ep.diverted.IsValid() && !ep.held {
+			stayed = append(stayed, ep.uid)
+		}
 		ep.diverted = netip.Addr{} // leave no forwarding route behind
 	}
 	r.mu.Unlock()
-	var errs []error
+	have, err := r.kernelRoutes()
+	errs, routed := []error{err}, r.concerned(have)
+	for _, uid := range stayed {
+		if err := r.DetachPod(ctx, uid); !errors.Is(err, errMoved) {
+			errs = append(errs, err)
+		}
+	}
 	for _, ep := range r.endpoints() {
 		errs = append(errs, r.RemovePod(ctx, ep.uid))
 	}
@@ -214,6 +229,8 @@ func (r *Router) Teardown(ctx context.Context) error {
 	r.desired, r.overlay, r.mtu, r.sentOn = index{}, 0, 0, map[netip.Addr]netip.Addr{}
 	r.mu.Unlock()
 	errs = append(errs, r.removeOverlay(), r.removeRules(), r.removeRoutes(), r.removeClients())
+	r.clusterFilter = clusterFilter{}
+	errs = append(errs, r.setProxies(routed), deleteTable(r.ns, clustersTable()))
 	return errors.Join(errs...)
 }
 

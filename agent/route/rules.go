@@ -22,6 +22,7 @@ func (r *Router) rules() []*netlink.Rule {
 		tunnels.IPProto, tunnels.Dport = unix.IPPROTO_UDP, netlink.NewRulePortRange(port, port)
 		all = append(all, tunnels)
 	}
+	all = append(all, r.clusterRules()...)
 	for _, rule := range all {
 		rule.Priority, rule.Family, rule.Protocol = rule.Table, netlink.FAMILY_V4, Protocol
 	}
@@ -36,6 +37,8 @@ func (r *Router) rules() []*netlink.Rule {
 
 // setRules adds missing rules, and removes unwanted rules that have our protocol or point to our tables.
 func (r *Router) setRules() error {
+	r.ruling.Lock()
+	defer r.ruling.Unlock()
 	have, err := r.ourRules()
 	if err != nil {
 		return err
@@ -84,7 +87,7 @@ func (r *Router) deleteRules(rules []netlink.Rule) error {
 
 func indexRule(rules []netlink.Rule, want *netlink.Rule) int {
 	for i, have := range rules {
-		if have.String() == want.String() && have.Family == want.Family && have.Protocol == want.Protocol && have.IifName == want.IifName && have.OifName == "" && have.Mark == 0 &&
+		if have.String() == want.String() && have.Family == want.Family && have.Protocol == want.Protocol && have.IifName == want.IifName && have.OifName == want.OifName && have.Mark == 0 &&
 			have.IPProto == want.IPProto && reflect.DeepEqual(have.Dport, want.Dport) {
 			return i
 		}

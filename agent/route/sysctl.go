@@ -84,14 +84,14 @@ func overlaySysctls(device string) []sysctl {
 
 // podSysctls are for the inside of a pod's namespace. MPTCP is off because CRIU can't dump it, and Go programs listen with
 // it by default.
-func podSysctls(ipv6 bool) []sysctl {
+func podSysctls(device string, ipv6 bool) []sysctl {
 	return append([]sysctl{
 		{"mptcp/enabled", "0"},
 		{"ipv4/conf/all/rp_filter", "0"},
-		{"ipv4/conf/eth0/rp_filter", "0"},
+		{"ipv4/conf/" + device + "/rp_filter", "0"},
 		{"ipv4/conf/all/send_redirects", "0"},
-		{"ipv4/conf/eth0/send_redirects", "0"},
-		{"ipv4/conf/eth0/accept_redirects", "0"},
-		{"ipv4/conf/eth0/arp_notify", "0"},
-	}, ipv6Sysctls("eth0", ipv6)...)
+		{"ipv4/conf/" + device + "/send_redirects", "0"},
+		{"ipv4/conf/" + device + "/accept_redirects", "0"},
+		{"ipv4/conf/" + device + "/arp_notify", "0"},
+	}, ipv6Sysctls(device, ipv6)...)
 }

@@ -37,7 +37,7 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 		return err
 	}
 	r.reconcileClients(next)
-	errs := []error{r.setRules()}
+	errs := []error{r.setRules(), r.removeVanished(ctx)}
 	stale, err := r.setTunnels(next, peers)
 	if err = errors.Join(err, errs[0]); err != nil && r.cfg.Tunnelled > 0 {
 		return err // never send unencrypted
@@ -50,13 +50,16 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 	if err != nil {
 		return err
 	}
-	errs = append(errs, r.setFixed(have, overlay, next))
-	for addr := range r.concerned(have) {
+	errs = append(errs, r.setClusterFilter(next.clusters, overlay), r.setFixed(have, overlay, next))
+	r.prepareArrivals(next, have)
+	concerned := r.concerned(have)
+	for addr := range concerned {
 		if ctx.Err() != nil {
 			return errors.Join(append(errs, ctx.Err())...)
 		}
 		errs = append(errs, r.setPod(addr, have))
 	}
+	errs = append(errs, r.setProxies(concerned))
 	for _, ep := range r.endpoints() {
 		err := ep.use(func() error { return r.repair(ep) })
 		if !errors.Is(err, ErrNoPod) { // removed meanwhile
@@ -113,7 +116,7 @@ type routeKey struct {
 
 // pod reports whether the key has the form that setPod uses for pod routes.
 func (k routeKey) pod() bool {
-	return k.table != TablePeers && k.metric == 0 && k.tos == 0 && k.dst.IsSingleIP()
+	return k.table != TablePeers && k.table != tableClusters && k.metric == 0 && k.tos == 0 && k.dst.IsSingleIP()
 }
 
 type routes map[routeKey]netlink.Route
@@ -124,7 +127,9 @@ func keyOf(rt *netlink.Route) routeKey {
 }
 
 // kernelRoutes reads our tables, except TableTunnels.
-func (r *Router) kernelRoutes() (routes, error) { return r.routesOf(TableHere, TableMesh, TablePeers) }
+func (r *Router) kernelRoutes() (routes, error) {
+	return r.routesOf(TableHere, TableMesh, TablePeers, tableClusters)
+}
 
 func (r *Router) routesOf(tables ...int) (routes, error) {
 	ours := routes{}
@@ -214,6 +219,11 @@ func (r *Router) setFixed(have routes, overlay int, x index) error {
 			want = append(want, node)
 		}
 	}
+	for network, underlay := range x.clusters.via {
+		rt := r.route(tableClusters, network.Addr(), hop{overlay, underlay})
+		rt.Dst = prefixOf(network)
+		want = append(want, rt)
+	}
 	keep := map[routeKey]bool{}
 	var errs []error
 	for _, rt := range want {
@@ -252,6 +262,9 @@ func (r *Router) setPodLocked(addr netip.Addr, have routes) error {
 
 // lead points the table's route to addr at h, or deletes the route if h is zero.
 func (r *Router) lead(table int, addr netip.Addr, h hop, have routes) error {
+	if h.device == nowhere {
+		return r.put(unreachable(table, netip.PrefixFrom(addr, addr.BitLen())), have)
+	}
 	if h != (hop{}) {
 		return r.put(r.route(table, addr, h), have)
 	}
@@ -276,10 +289,10 @@ func (r *Router) leave(addr netip.Addr, s localState) {
 // localState returns the state on this host of the pod with that address. The caller holds mu.
 func (r *Router) localState(addr netip.Addr) localState {
 	ep := r.at[addr]
-	if ep == nil {
+	if ep == nil || ep.waiting {
 		return localState{sentOn: r.sentOn[addr]}
 	}
-	s := localState{device: ep.device, diverted: ep.diverted}
+	s := localState{device: ep.device, diverted: ep.diverted, attached: ep.attached}
 	if ep.relay.IsValid() && ep.relay.Is4() == addr.Is4() {
 		s.relay = ep.relay
 	}
@@ -287,7 +300,7 @@ func (r *Router) localState(addr netip.Addr) localState {
 }
 
 func (r *Router) removeRoutes() error {
-	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels)
+	have, err := r.routesOf(TableHere, TableMesh, TablePeers, TableTunnels, tableClusters)
 	errs := []error{err}
 	for _, rt := range have {
 		errs = append(errs, r.drop(&rt))

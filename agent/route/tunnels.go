@@ -20,9 +20,9 @@ func (r *Router) setTunnels(x index, peers map[string]netip.Addr) (stale routes,
 		return nil, err
 	}
 	for _, underlay := range peers {
-		nowhere := unreachable(TableTunnels, netip.PrefixFrom(underlay, underlay.BitLen()))
-		nowhere.Priority = 1
-		want := []*netlink.Route{nowhere}
+		none := unreachable(TableTunnels, netip.PrefixFrom(underlay, underlay.BitLen()))
+		none.Priority = 1
+		want := []*netlink.Route{none}
 		if device := x.tunnels[underlay]; device != "" {
 			link, err := r.host.LinkByName(device)
 			if err == nil {

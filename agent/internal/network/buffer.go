@@ -81,8 +81,12 @@ func (b *Buffer) Release(ctx context.Context, p state.Pod, first func()) error {
 	return nil
 }
 
-// NATWarnings warns about connections that a move will break because this host applies NAT to them.
+// NATWarnings warns about connections that a move will break because this host applies NAT to them. Those of a kubelet's pod
+// are kept, by package clusternet.
 func (b *Buffer) NATWarnings(p state.Pod) ([]string, error) {
+	if p.Kubernetes != nil {
+		return nil, nil
+	}
 	remotes, err := b.Router.Translated(p.UID)
 	if err != nil || len(remotes) == 0 {
 		return nil, err

@@ -70,6 +70,9 @@ func (c *Closing) Wait() migrate.Closing {
 // ClosingUses reports whether a pod has closed connections with undelivered data, here or on a node that it has left.
 func (b *Buffer) ClosingUses(p state.Pod) ([]preserve.Use, error) {
 	orphans, leftBehind, err := b.Router.Orphans(p.UID)
+	if p.Kubernetes != nil && errors.Is(err, route.ErrNoPod) { // it is attached only when its first move begins
+		return nil, nil
+	}
 	if leftBehind == 0 && !slices.ContainsFunc(orphans, func(o route.Orphan) bool { return !o.Internal && o.Unacked > 0 }) {
 		return nil, err
 	}

@@ -19,6 +19,8 @@ import (
 type Router struct {
 	*route.Router
 	Tunnels *tunnel.Tunnels // carry the overlay; nil without encryption
+	// Sandbox returns the network namespace that the CNI has set up for a kubelet's pod. It is nil on a plain host.
+	Sandbox func(uid string) (netns string, err error)
 	first   sync.Once
 	ready   chan struct{} // closed by the first Set
 }
@@ -33,18 +35,31 @@ func (r *Router) Set(ctx context.Context, d route.Desired) error {
 }
 
 // Prepare waits for the first routes and calls [route.Router.PreparePod]. For a pod with output commit, it also withholds
-// outgoing packets.
+// outgoing packets. A kubelet's pod is attached instead.
 func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns string, err error) {
 	select {
 	case <-r.ready:
 	case <-ctx.Done():
 		return "", fmt.Errorf("waiting for this node's first routes: %w", ctx.Err())
 	}
+	if s.Kubernetes != nil {
+		return r.attach(ctx, s, hold)
+	}
 	netns, err = r.PreparePod(ctx, s.UID, s.Addrs(), hold)
 	if err == nil && s.CommitsOutput() {
 		err = r.Withhold(s.UID)
 	}
 	return netns, err
+}
+
+func (r *Router) attach(ctx context.Context, s state.Pod, hold bool) (netns string, err error) {
+	if r.Sandbox == nil {
+		return "", fmt.Errorf("pod %s needs a Kubernetes node", s.Name)
+	}
+	if netns, err = r.Sandbox(s.UID); err != nil {
+		return "", err
+	}
+	return r.AttachPod(ctx, s.UID, s.Addrs(), netns, hold)
 }
 
 // apply sets the tunnels and routes of a plan.
@@ -103,6 +118,11 @@ func desired(v state.View) route.Desired {
 	d := route.Desired{PodCIDR6: v.PodCIDR6()}
 	for _, n := range v.Nodes() {
 		d.Peers = append(d.Peers, route.Peer{Node: n.Name, Underlay: n.Addr.Addr()})
+		if k := n.Kubernetes; k != nil {
+			d.ClusterNodes = append(d.ClusterNodes, route.ClusterNode{
+				Node: n.Name, Cluster: k.Cluster, ClusterCIDRs: k.ClusterCIDRs, PodCIDRs: k.PodCIDRs, APIService: k.APIService, APIEndpoints: k.APIEndpoints,
+			})
+		}
 	}
 	protocols := map[state.IPProtocol]uint8{state.TCP: unix.IPPROTO_TCP, state.UDP: unix.IPPROTO_UDP}
 	for _, p := range v.Pods() {
@@ -111,7 +131,7 @@ func desired(v state.View) route.Desired {
 			ports = append(ports, route.HostPort{Port: port.Port, To: port.To, Protocol: protocols[port.Protocol]})
 		}
 		for _, addr := range p.Addrs() {
-			d.Pods = append(d.Pods, route.Pod{UID: p.UID, Addr: addr, Node: p.Node, HostPorts: ports})
+			d.Pods = append(d.Pods, route.Pod{UID: p.UID, Addr: addr, Node: p.Node, HostPorts: ports, Kubernetes: p.Kubernetes != nil})
 		}
 	}
 	return d

@@ -1,0 +1,203 @@
+// Package conntrack reads and writes the kernel's table of tracked IPv4 connections, including their NAT.
+package conntrack
+
+import (
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// Tuple identifies the packets of one direction of a connection.
+type Tuple struct {
+	Src netip.AddrPort `json:"src"`
+	Dst netip.AddrPort `json:"dst"`
+}
+
+// Inverse returns the tuple of the answers to t.
+func (t Tuple) Inverse() Tuple { return Tuple{t.Dst, t.Src} }
+
+// Flow is a tracked connection. Both tuples describe packets as they arrive at the host, before NAT.
+type Flow struct {
+	Protocol uint8  `json:"protocol"`
+	Orig     Tuple  `json:"orig"`
+	Reply    Tuple  `json:"reply"`
+	State    uint8  `json:"state,omitempty"` // of TCP
+	Timeout  uint32 `json:"timeout"`         // in seconds
+	Mark     uint32 `json:"mark,omitempty"`
+	// Passive means that the packets of both tuples pass unchanged, even if the tuples are not each other's inverse. Packets
+	// don't extend the timeout of such a flow.
+	Passive bool `json:"-"`
+}
+
+// DNAT reports whether the host changes the destination of the connection.
+func (f Flow) DNAT() bool { return !f.Passive && f.Orig.Dst != f.Reply.Src }
+
+// SNAT reports whether the host changes the source of the connection.
+func (f Flow) SNAT() bool { return !f.Passive && f.Orig.Src != f.Reply.Dst }
+
+// States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h).
+const (
+	Established = 3
+	TimeWait    = 7
+	Closed      = 8
+)
+
+// Attributes of ctnetlink, by the attribute that contains them (linux/netfilter/nfnetlink_conntrack.h).
+const (
+	ctaOrig, ctaReply, ctaStatus, ctaProtoInfo, ctaSNAT, ctaTimeout, ctaMark, ctaDNAT, ctaZone, ctaFilter = 1, 2, 3, 4, 6, 7, 8, 13, 18, 25
+
+	tupleIP, tupleProto                     = 1, 2
+	ipSrc, ipDst                            = 1, 2
+	protoNumber, protoSrcPort, protoDstPort = 1, 2, 3
+	protoInfoTCP                            = 1
+	tcpState, tcpFlagsOrig, tcpFlagsReply   = 1, 4, 5
+	natMinIP, natMaxIP, natProto            = 1, 2, 3
+	natMinPort, natMaxPort                  = 1, 2
+)
+
+// Status bits of a flow (linux/netfilter/nf_conntrack_common.h).
+const seenReply, assured, confirmed, fixedTimeout = 1 << 1, 1 << 2, 1 << 3, 1 << 10
+
+// tcpLiberal turns off the check of sequence numbers, which a new entry does not know.
+const tcpLiberal = 0x08
+
+// nest adds a nested attribute.
+func nest(e *netlink.AttributeEncoder, kind uint16, fill func(*netlink.AttributeEncoder)) {
+	e.Nested(kind, func(e *netlink.AttributeEncoder) error { fill(e); return nil })
+}
+
+func (t Tuple) encode(e *netlink.AttributeEncoder, kind uint16, protocol uint8) {
+	nest(e, kind, func(e *netlink.AttributeEncoder) {
+		nest(e, tupleIP, func(e *netlink.AttributeEncoder) {
+			e.Bytes(ipSrc, t.Src.Addr().AsSlice())
+			e.Bytes(ipDst, t.Dst.Addr().AsSlice())
+		})
+		nest(e, tupleProto, func(e *netlink.AttributeEncoder) {
+			e.Uint8(protoNumber, protocol)
+			e.Uint16(protoSrcPort, t.Src.Port())
+			e.Uint16(protoDstPort, t.Dst.Port())
+		})
+	})
+}
+
+func encodeNAT(e *netlink.AttributeEncoder, kind uint16, to netip.AddrPort) {
+	nest(e, kind, func(e *netlink.AttributeEncoder) {
+		e.Bytes(natMinIP, to.Addr().AsSlice())
+		e.Bytes(natMaxIP, to.Addr().AsSlice())
+		nest(e, natProto, func(e *netlink.AttributeEncoder) {
+			e.Uint16(natMinPort, to.Port())
+			e.Uint16(natMaxPort, to.Port())
+		})
+	})
+}
+
+// encode describes a new entry. It counts as answered, so that no NAT rule is applied to it.
+func (f Flow) encode(e *netlink.AttributeEncoder) {
+	reply, status := f.Orig.Inverse(), uint32(seenReply|assured|confirmed) // the kernel applies the NAT to the reply tuple
+	if f.Passive {
+		reply, status = f.Reply, status|fixedTimeout
+	}
+	f.Orig.encode(e, ctaOrig, f.Protocol)
+	reply.encode(e, ctaReply, f.Protocol)
+	e.Uint32(ctaStatus, status)
+	e.Uint32(ctaTimeout, f.Timeout)
+	e.Uint32(ctaMark, f.Mark)
+	if f.DNAT() {
+		encodeNAT(e, ctaDNAT, f.Reply.Src)
+	}
+	if f.SNAT() {
+		encodeNAT(e, ctaSNAT, f.Reply.Dst)
+	}
+	if f.Protocol == unix.IPPROTO_TCP {
+		nest(e, ctaProtoInfo, func(e *netlink.AttributeEncoder) {
+			nest(e, protoInfoTCP, func(e *netlink.AttributeEncoder) {
+				e.Uint8(tcpState, f.State)
+				e.Bytes(tcpFlagsOrig, []byte{tcpLiberal, tcpLiberal}) // flags and mask
+				e.Bytes(tcpFlagsReply, []byte{tcpLiberal, tcpLiberal})
+			})
+		})
+	}
+}
+
+// each calls f for every attribute below the current one, with the types of its parent and of itself. Only children of
+// containers are visited.
+func each(d *netlink.AttributeDecoder, f func(parent, kind uint16, d *netlink.AttributeDecoder)) {
+	d.Nested(func(d *netlink.AttributeDecoder) error {
+		for d.Next() {
+			if parent := d.Type(); d.TypeFlags()&netlink.Nested != 0 {
+				d.Nested(func(d *netlink.AttributeDecoder) error {
+					for d.Next() {
+						f(parent, d.Type(), d)
+					}
+					return nil
+				})
+			}
+		}
+		return nil
+	})
+}
+
+func decodeTuple(d *netlink.AttributeDecoder) (t Tuple, protocol uint8) {
+	var src, dst netip.Addr
+	var srcPort, dstPort uint16
+	each(d, func(parent, kind uint16, d *netlink.AttributeDecoder) {
+		switch [2]uint16{parent, kind} {
+		case [2]uint16{tupleIP, ipSrc}:
+			src, _ = netip.AddrFromSlice(d.Bytes())
+		case [2]uint16{tupleIP, ipDst}:
+			dst, _ = netip.AddrFromSlice(d.Bytes())
+		case [2]uint16{tupleProto, protoNumber}:
+			protocol = d.Uint8()
+		case [2]uint16{tupleProto, protoSrcPort}:
+			srcPort = d.Uint16()
+		case [2]uint16{tupleProto, protoDstPort}:
+			dstPort = d.Uint16()
+		}
+	})
+	return Tuple{netip.AddrPortFrom(src, srcPort), netip.AddrPortFrom(dst, dstPort)}, protocol
+}
+
+// decode reads an entry. ok is false unless it is a TCP or UDP flow in the default zone.
+func decode(attributes []byte) (f Flow, ok bool, err error) {
+	d, err := netlink.NewAttributeDecoder(attributes)
+	if err != nil {
+		return f, false, fmt.Errorf("reading a tracked connection: %w", err)
+	}
+	d.ByteOrder = binary.BigEndian
+	zoned := false
+	for d.Next() {
+		switch d.Type() {
+		case ctaOrig:
+			f.Orig, f.Protocol = decodeTuple(d)
+		case ctaReply:
+			f.Reply, _ = decodeTuple(d)
+		case ctaStatus:
+			f.Passive = d.Uint32()&fixedTimeout != 0
+		case ctaTimeout:
+			f.Timeout = d.Uint32()
+		case ctaMark:
+			f.Mark = d.Uint32()
+		case ctaZone:
+			zoned = true
+		case ctaProtoInfo:
+			each(d, func(parent, kind uint16, d *netlink.AttributeDecoder) {
+				if parent == protoInfoTCP && kind == tcpState {
+					f.State = d.Uint8()
+				}
+			})
+		}
+	}
+	if err := d.Err(); err != nil {
+		return f, false, fmt.Errorf("reading a tracked connection: %w", err)
+	}
+	return f, !zoned && f.Valid(), nil
+}
+
+// Valid reports whether f is a TCP or UDP flow between IPv4 addresses.
+func (f Flow) Valid() bool {
+	return (f.Protocol == unix.IPPROTO_TCP || f.Protocol == unix.IPPROTO_UDP) &&
+		f.Orig.Src.Addr().Is4() && f.Orig.Dst.Addr().Is4() && f.Reply.Src.Addr().Is4() && f.Reply.Dst.Addr().Is4()
+}
