@@ -100,6 +100,7 @@ git       git           the build reads its version from it
 mkfs.ext4 e2fsprogs     it formats the images that keep inode numbers, and the disks of the lab
 mkfs.xfs  xfsprogs      the tests need a file system with reflinks
 iptables-nft iptables   the tests of doctor write firewall rules as Docker does
+patchelf  patchelf      it makes the programs in the Kubernetes image use their own libraries
 gcc       gcc           the race detector of go test needs a C compiler
 '
 programs_hosts='
@@ -120,7 +121,7 @@ version_of() {
 	conmon) conmon --version | awk '{print $3; exit}' ;;
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
-	nft | iptables-nft) $1 --version | awk '{print $2; exit}' ;;
+	nft | iptables-nft | patchelf) $1 --version | awk '{print $2; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
 	mke2fs | mkfs.ext4) $1 -V 2>&1 | awk '{print $2; exit}' ;;

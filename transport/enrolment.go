@@ -42,6 +42,8 @@ type EnrolRequest struct {
 	Time time.Time `json:"time"`
 	// FeatureLevel is the highest level that a joining host supports. The first release doesn't send it, and ignores it.
 	FeatureLevel state.FeatureLevel `json:"featureLevel,omitempty"`
+	// Kubernetes is set if the joining host is a Kubernetes node, so that its cluster can be refused before a token is used.
+	Kubernetes *state.KubernetesNode `json:"kubernetes,omitempty"`
 }
 
 // requestCertificate makes a certificate request for a key.

@@ -32,6 +32,8 @@ type JoinConfig struct {
 	Addr  netip.AddrPort // QUIC address of any node of the mesh
 	Node  string         // name of the new node
 	Key   crypto.Signer  // Ed25519 key of the new node; it never leaves the host
+	// Kubernetes describes the new node if it is a Kubernetes node.
+	Kubernetes *state.KubernetesNode
 	// Waiting is called before each retry with the reason why the last attempt failed. It may be nil.
 	Waiting func(why string)
 }
@@ -175,7 +177,9 @@ func (j *joining) ask(ctx context.Context, addr netip.AddrPort) (EnrolAnswer, pr
 		return fail(err)
 	}
 	j.sent = true
-	request := EnrolRequest{Secret: j.Token.Secret[:], Node: j.Node, Request: j.request, Time: time.Now(), FeatureLevel: state.MaxFeatureLevel}
+	request := EnrolRequest{
+		Secret: j.Token.Secret[:], Node: j.Node, Request: j.request, Time: time.Now(), FeatureLevel: state.MaxFeatureLevel, Kubernetes: j.Kubernetes,
+	}
 	if err := request.Write(stream); err != nil {
 		return fail(err)
 	}

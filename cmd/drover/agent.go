@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent"
+	"github.com/drover-mesh/drover/cmd/internal/daemon"
 	"github.com/drover-mesh/drover/configs"
 )
 
@@ -23,15 +24,12 @@ Pods keep running when the agent stops, crashes or is upgraded. The next agent t
 		Example: "  drover agent\n  drover agent --config /etc/drover/agent.yaml",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := abortOnCrash(); err != nil {
+			if err := daemon.Prepare(cmd.Context()); err != nil {
 				return err
 			}
 			settings, err := configs.Load(config)
 			if err != nil {
 				return err
-			}
-			if os.Getenv("GOGC") == "" {
-				tuneGC(cmd.Context(), 100)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()

@@ -25,7 +25,7 @@ var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/opencontainers/runtime-spec"}},
-	{dir: "internal/kube", module: []string{"agent/api", "configs", "durable", "state$"}, thirdParty: anything},
+	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
 	{dir: "state/quorum", module: []string{"state$"}, thirdParty: []string{"github.com/hashicorp/", "github.com/anishathalye/porcupine"}},

@@ -127,6 +127,11 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	if err != nil {
 		return transport.EnrolAnswer{}, err
 	}
+	if r.Kubernetes != nil {
+		if err := e.admitsCluster(id, hash, r.Node, *r.Kubernetes); err != nil {
+			return transport.EnrolAnswer{}, err
+		}
+	}
 	use := state.UseToken{ID: id, Hash: hash, Node: r.Node, Key: digest, At: now, FeatureLevel: r.FeatureLevel}
 	result, err := e.State.Propose(ctx, use)
 	if err == nil && !result.OK && !e.State.View().Gate(use).OK {
@@ -147,6 +152,21 @@ func (e *Enroller) admit(ctx context.Context, who requester, r transport.EnrolRe
 	}
 	e.Log.Info("enrolled a node", "node", r.Node, "server", result.Enrolment.Server, "generation", result.Enrolment.Generation, "token", id, "from", who.from)
 	return a, nil
+}
+
+// admitsCluster refuses a Kubernetes node that could never take part, so that it leaves no record in the mesh. The reason describes
+// other clusters, so a host without a token of this mesh gets only the token's refusal.
+func (e *Enroller) admitsCluster(token string, hash state.Digest, node string, k state.KubernetesNode) error {
+	v := e.State.View()
+	if t, ok := v.Token(token); !ok || t.Hash != hash {
+		return nil
+	}
+	for _, r := range []state.Result{v.Gate(state.JoinCluster{}), v.AdmitsCluster(node, k)} {
+		if !r.OK {
+			return api.Errorf(api.FailedPrecondition, "", "%s", r.Reason).WithCure(r.Cure)
+		}
+	}
+	return nil
 }
 
 // refused returns the error for a token that the mesh has refused.

@@ -1,11 +1,22 @@
-package main
+// Package daemon sets up a process that runs an agent.
+package daemon
 
 import (
+	"context"
 	"fmt"
+	"os"
 	"runtime/debug"
 
 	"golang.org/x/sys/unix"
 )
+
+// Prepare sets how the process crashes and, unless GOGC is set, tunes its garbage collector until ctx ends.
+func Prepare(ctx context.Context) error {
+	if os.Getenv("GOGC") == "" {
+		tuneGC(ctx, 100)
+	}
+	return abortOnCrash()
+}
 
 // abortOnCrash makes a panic or a fatal runtime error end the process with SIGABRT. By default Go exits with code 2, which
 // the systemd unit takes for an invalid configuration and does not restart.

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+	"time"
+
+	"k8s.io/client-go/kubernetes"
+	"k8s.io/client-go/rest"
+
+	"github.com/drover-mesh/drover/agent"
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/daemon"
+	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/install"
+	"github.com/drover-mesh/drover/internal/kube/install/host"
+	"github.com/drover-mesh/drover/internal/kube/install/member"
+	"github.com/drover-mesh/drover/internal/kube/shim"
+)
+
+// plainConfig exists on a host that has joined a mesh with drover mesh init or join.
+const plainConfig = "/etc/drover/agent.yaml"
+
+// prepare installs drover's programs and containerd's handler. It needs no API server.
+func prepare(ctx context.Context, s install.Settings, log *slog.Logger) error {
+	if _, err := os.Stat(plainConfig); err == nil {
+		return fmt.Errorf("this host is a plain node of a mesh, as %s exists; run drover agent reset and drover mesh leave on it", plainConfig)
+	}
+	containerd, err := host.FindContainerd(s.Containerd, log)
+	if err != nil {
+		return err
+	}
+	if err := host.Stage(podPath(imageDir), shim.BinDir); err != nil {
+		return err
+	}
+	if err := containerd.LinkRunc(ctx, shim.RuncLink); err != nil {
+		return err
+	}
+	cni, err := containerd.CNI(ctx, s.CNI)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(cni.InstallPlugin(shim.BinDir), cni.Save(install.Dir)); err != nil {
+		return err
+	}
+	return containerd.AddHandler(context.WithoutCancel(ctx)) // a restart that is cut short could leave containerd down
+}
+
+// apiService returns the address that the kubelet gives the pod for the API server.
+func apiService() string {
+	return net.JoinHostPort(os.Getenv("KUBERNETES_SERVICE_HOST"), os.Getenv("KUBERNETES_SERVICE_PORT"))
+}
+
+// restConfig returns the connection of the pod's service account. client-go reads the token again when the kubelet rotates it.
+func restConfig(server string) *rest.Config {
+	return &rest.Config{
+		Host: cmp.Or(server, "https://"+apiService()), BearerTokenFile: podPath(accountDir + "/token"),
+		TLSClientConfig: rest.TLSClientConfig{CAFile: podPath(accountDir + "/ca.crt")},
+		UserAgent:       "drover-node/" + version, QPS: 50, Burst: 100,
+	}
+}
+
+// runAgent joins the mesh if necessary, and runs the agent until ctx ends.
+func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
+	if err := daemon.Prepare(ctx); err != nil {
+		return err
+	}
+	cni, err := host.LoadCNI(install.Dir)
+	if err != nil {
+		return err
+	}
+	connection := restConfig(s.Cluster.APIServer)
+	clients, err := kubernetes.NewForConfig(connection)
+	if err != nil {
+		return err
+	}
+	name, namespace := os.Getenv("NODE_NAME"), os.Getenv("POD_NAMESPACE")
+	reporter := member.NewReporter(clients, namespace, os.Getenv("POD_NAME"), name, podPath(statusFile), log)
+	m := &member.Member{Client: clients, Settings: s, Node: name, Namespace: namespace, Dir: install.Dir, Reporter: reporter, Log: log}
+	if service, err := netip.ParseAddrPort(apiService()); err == nil && service.Addr().Is4() {
+		m.APIService = service
+	}
+
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	loops.Go(func() { reporter.Run(ctx) })
+	loops.Go(func() { keepChained(ctx, cni, reporter) })
+
+	config, described, err := m.Start(ctx)
+	if err != nil {
+		return err
+	}
+	log = config.Log.Logger(os.Stderr)
+	webhook := netip.AddrPortFrom(config.Address.Addr(), s.Cluster.WebhookPort)
+	node, err := newNode(described, connection, namespace, webhook.String(), log)
+	if err != nil {
+		return err
+	}
+	controllers := node.Run
+	node.Run = func(ctx context.Context, mesh kube.Mesh) error {
+		reporter.Joined()
+		self := api.NewClient(config.Socket)
+		loops.Go(func() { defer self.Close(); m.Keep(ctx, self, mesh.View) })
+		return controllers(ctx, mesh)
+	}
+	return agent.RunOnKubernetes(ctx, config, version, log, node)
+}
+
+// keepChained adds drover's plugin to the CNI's configuration whenever it is missing, until ctx ends.
+func keepChained(ctx context.Context, cni host.CNI, reporter *member.Reporter) {
+	for {
+		reporter.Chained(cni.Chain(shim.BinDir))
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second):
+		}
+	}
+}

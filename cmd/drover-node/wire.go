@@ -1,0 +1,31 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+
+	"k8s.io/client-go/rest"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/cluster"
+	"github.com/drover-mesh/drover/internal/kube/controller"
+	"github.com/drover-mesh/drover/state"
+)
+
+// newNode builds the parts of the agent that talk to the API server. It does not contact that server.
+func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhookAddr string, log *slog.Logger) (kube.Node, error) {
+	objects, err := client.New(connection, client.Options{})
+	if err != nil {
+		return kube.Node{}, err
+	}
+	self := kube.Place{Cluster: k.Cluster, Node: k.Name}
+	return kube.Node{
+		KubernetesNode: k,
+		Objects:        cluster.New(objects, self, log.With("part", "cluster")),
+		Run: func(ctx context.Context, mesh kube.Mesh) error {
+			config := controller.Config{REST: connection, Self: self, Namespace: namespace, WebhookAddr: webhookAddr}
+			return controller.Run(ctx, config, mesh, log.With("part", "controller"))
+		},
+	}, nil
+}

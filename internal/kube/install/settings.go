@@ -1,0 +1,104 @@
+// Package install holds what the chart, the DaemonSet and the kubectl plugin agree on: the settings, the join Secret and the status
+// of a node. Package host changes a node's files, package member makes it a member of the mesh, and package admin has the
+// operations on a whole cluster.
+package install
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+
+	"sigs.k8s.io/yaml"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// The names of the chart's objects.
+const (
+	// Name is the name of the DaemonSet, and of the ConfigMap that has the settings under SettingsKey.
+	Name        = "drover"
+	SettingsKey = "settings.yaml"
+	// NameLabel is on every object of the chart, with the value Name.
+	NameLabel = "app.kubernetes.io/name"
+	// ComponentLabel has the value "node" on the DaemonSet's pods.
+	ComponentLabel = "app.kubernetes.io/component"
+)
+
+// What drover writes on a Node.
+const (
+	// RuntimeLabel is "true" once the node can run pods of the RuntimeClass.
+	RuntimeLabel = "drover.dev/runtime"
+	// MeshNodeAnnotation is the node's name in the mesh, once it has been admitted.
+	MeshNodeAnnotation = "drover.dev/mesh-node"
+)
+
+// The files of a node.
+const (
+	// Dir holds the node's identity and settings.
+	Dir = "/var/lib/drover/node"
+	// AgentConfig is the agent's configuration. It is written again at each start.
+	AgentConfig = Dir + "/agent.yaml"
+)
+
+// Settings are the chart's values that a node needs. values.yaml describes them.
+type Settings struct {
+	Cluster    Cluster    `json:"cluster"`
+	Mesh       Mesh       `json:"mesh"`
+	Containerd Containerd `json:"containerd"`
+	CNI        CNI        `json:"cni"`
+	// Agent has more fields of the agent's configuration.
+	Agent map[string]json.RawMessage `json:"agent"`
+}
+
+// Cluster describes the cluster.
+type Cluster struct {
+	Name        string         `json:"name"`
+	PodCIDRs    []netip.Prefix `json:"podCIDRs"`
+	APIServer   string         `json:"apiServer"`
+	WebhookPort uint16         `json:"webhookPort"`
+}
+
+// Mesh has the node's ports, and describes the mesh if this cluster creates it.
+type Mesh struct {
+	Create     bool          `json:"create"`
+	Name       string        `json:"name"`
+	Servers    int           `json:"servers"`
+	Overlay    state.Backend `json:"overlay"`
+	PodCIDR    netip.Prefix  `json:"podCIDR"`
+	Port       uint16        `json:"port"`
+	GossipPort uint16        `json:"gossipPort"`
+}
+
+// Containerd says where containerd is. Empty fields have the default of the distribution.
+type Containerd struct {
+	Distribution   string   `json:"distribution"`
+	Config         string   `json:"config"`
+	Binary         string   `json:"binary"`
+	Runc           string   `json:"runc"`
+	RestartCommand []string `json:"restartCommand"`
+}
+
+// CNI says where the CNI's files are. Empty fields come from containerd's configuration.
+type CNI struct {
+	ConfDir string `json:"confDir"`
+	BinDir  string `json:"binDir"`
+}
+
+const maxSettings = 64 << 10 // bytes
+
+// ParseSettings reads the content of [SettingsKey]. It ignores unknown fields, because during an upgrade an old pod can see the
+// settings of the new chart. Helm checks the values against the chart's schema.
+func ParseSettings(data []byte) (Settings, error) {
+	var s Settings
+	if len(data) > maxSettings {
+		return s, fmt.Errorf("the settings in the ConfigMap %s are larger than %d bytes", Name, maxSettings)
+	}
+	if err := yaml.Unmarshal(data, &s); err != nil {
+		return s, fmt.Errorf("reading the settings in the ConfigMap %s: %w", Name, err)
+	}
+	if s.Cluster.Name == "" {
+		return s, errors.New("the cluster has no name; set cluster.name")
+	}
+	return s, nil
+}
