@@ -102,6 +102,9 @@ demo: ## move a live Redis around three sites on this machine
 	@$(MAKE) build
 	bin/drover lab demo $(ARGS)
 
+demo-kubernetes: lab-kubernetes ## move a live Redis between two Kubernetes clusters on this machine
+	bin/drover lab demo --kubernetes $(ARGS)
+
 check: build lint ## build, vet, lint, unit and simulation tests with the race detector and few seeds; no root
 	@echo "check: tests with the race detector, and few seeds where they are random"
 	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...

@@ -449,7 +449,7 @@ install_kubernetes() {
 kubernetes_from_conda() {
 	rm -rf "$kubernetes_dir/conda"
 	micromamba create --yes --quiet --root-prefix "$kubernetes_dir/.mamba" --prefix "$kubernetes_dir/conda" --override-channels --channel conda-forge \
-		kubernetes-{server,node,client}=$kubernetes_pin kubernetes-helm cni-plugins coredns
+		kubernetes-{server,node,client}=$kubernetes_pin kubernetes-helm=4 cni-plugins=1.3 coredns
 	rm -rf "$kubernetes_dir/.mamba"
 	touch "$kubernetes_dir/conda/.have-$kubernetes_pin"
 }

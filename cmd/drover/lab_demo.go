@@ -14,12 +14,15 @@ import (
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/test/demo"
+	"github.com/drover-mesh/drover/test/kubedemo"
 	"github.com/drover-mesh/drover/test/wan"
+	"github.com/drover-mesh/drover/test/workload"
 )
 
 // newLabDemo moves a live Redis between the sites of a lab.
 func newLabDemo(flags *labFlags) *cobra.Command {
 	o := demo.Options{}
+	var kubernetes bool
 	network, fill := "200mbit/50ms", "8MiB"
 	cmd := &cobra.Command{
 		Use:   "demo",
@@ -28,8 +31,10 @@ func newLabDemo(flags *labFlags) *cobra.Command {
 as fast as it can, while the pod moves from site to site. Then the lab is removed.
 
 The demo succeeds only if every move succeeds, the connection survives, no increment is lost or duplicated, and
-the lab leaves nothing behind. Needs root.`,
-		Example: "  drover lab demo\n  drover lab demo --sites 5 --moves 10 --wan 50mbit/120ms,loss=0.5% --fill 64MiB\n  drover lab demo -o json > demo.json",
+the lab leaves nothing behind. Needs root.
+
+With --kubernetes, the pod moves between two Kubernetes clusters, and the client connects through a NodePort.`,
+		Example: "  drover lab demo\n  drover lab demo --sites 5 --moves 10 --wan 50mbit/120ms,loss=0.5% --fill 64MiB\n  drover lab demo -o json > demo.json\n  drover lab demo --kubernetes --moves 2",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var err error
@@ -52,6 +57,9 @@ the lab leaves nothing behind. Needs root.`,
 			if err := checkDemoPrograms(ctx, doctor.Real{}); err != nil {
 				return err
 			}
+			if kubernetes {
+				return runKubeDemo(ctx, cmd, kubedemo.Options{Name: o.Name, Conditions: o.Conditions, Moves: o.Moves, Fill: o.Fill})
+			}
 			r, err := demo.Run(ctx, o, newDemoScreen(screen, width))
 			if ui.Structured(outputOf(cmd)) {
 				if encodeErr := ui.Encode(cmd.OutOrStdout(), outputOf(cmd), r); encodeErr != nil {
@@ -70,6 +78,8 @@ the lab leaves nothing behind. Needs root.`,
 	cmd.Flags().IntVar(&o.Moves, "moves", 6, "`number` of moves")
 	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
 	cmd.Flags().StringVar(&fill, "fill", fill, "`size` of the random data in Redis")
+	cmd.Flags().BoolVar(&kubernetes, "kubernetes", false, "move the pod between two Kubernetes clusters; needs make kubernetes")
+	cmd.MarkFlagsMutuallyExclusive("kubernetes", "sites")
 	return cmd
 }
 
@@ -99,10 +109,13 @@ func showDemo(out io.Writer, r demo.Result) {
 			ui.Duration(m.TotalMS), units.Size(m.BytesSent), units.Size(m.FrozenBytes))
 	}
 	_ = t.Flush()
-	c := r.Client
-	fmt.Fprintf(out, "\nThe client used %d connection and saw %d resets. Of %d acknowledged increments, %d were lost and %d duplicated.\n",
-		c.Connections, c.Resets, c.Acknowledged, c.Lost, c.Duplicated)
+	showDemoClient(out, r.Client)
 	if len(r.Leaks) == 0 {
 		fmt.Fprintln(out, "The lab left nothing behind.")
 	}
+}
+
+func showDemoClient(out io.Writer, c workload.Count) {
+	fmt.Fprintf(out, "\nThe client used %d connection and saw %d resets. Of %d acknowledged increments, %d were lost and %d duplicated.\n",
+		c.Connections, c.Resets, c.Acknowledged, c.Lost, c.Duplicated)
 }
