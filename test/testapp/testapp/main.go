@@ -4,7 +4,6 @@ package main
 import (
 	"flag"
 	"fmt"
-	"log"
 	"net"
 	"net/http"
 	"os"
@@ -17,23 +16,35 @@ import (
 func main() {
 	offset := flag.Int("offset", 0, "added to both ports, for further containers of a pod")
 	flag.Parse()
-	// The listeners have Go's defaults, which include MPTCP where the kernel offers it, like those of real programs.
-	counter := fmt.Sprint(":", testapp.CounterPort+*offset)
+	if err := serve(*offset); err != nil {
+		fmt.Fprintln(os.Stderr, "testapp:", err)
+		os.Exit(1)
+	}
+}
+
+// serve listens with Go's defaults, as real programs do. They include MPTCP where the kernel offers it.
+func serve(offset int) error {
+	counter := fmt.Sprint(":", testapp.CounterPort+offset)
 	tcp, err := net.Listen("tcp", counter)
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
 	udp, err := net.ListenPacket("udp", counter)
 	if err != nil {
-		log.Fatal(err)
+		return err
 	}
 	s := testapp.NewServer()
-	terminate := make(chan os.Signal, 1)
+	terminate, failed := make(chan os.Signal, 1), make(chan error, 3)
 	signal.Notify(terminate, syscall.SIGTERM)
-	go func() { log.Fatal(s.ServeTCP(tcp)) }()
-	go func() { log.Fatal(s.ServeUDP(udp)) }()
-	go func() { log.Fatal(http.ListenAndServe(fmt.Sprint(":", testapp.HTTPPort+*offset), s)) }()
+	go func() { failed <- s.ServeTCP(tcp) }()
+	go func() { failed <- s.ServeUDP(udp) }()
+	go func() { failed <- http.ListenAndServe(fmt.Sprint(":", testapp.HTTPPort+offset), s) }()
 	fmt.Println("boot", s.Boot())
-	<-terminate
-	fmt.Println("terminated")
+	select {
+	case err := <-failed:
+		return err
+	case <-terminate:
+		fmt.Println("terminated")
+		return nil
+	}
 }
