@@ -20,8 +20,11 @@ import (
 const (
 	// statusEvery is the shortest time between two writes of a move's progress. Every agent of the cluster receives each.
 	statusEvery = 500 * time.Millisecond
-	// retryEvery is the pause before a failed request or a cancellation is repeated.
-	retryEvery = time.Second
+	// retryEvery is the pause before a failed request is repeated, and cancelEvery the same for a cancellation.
+	retryEvery  = time.Second
+	cancelEvery = 100 * time.Millisecond
+	// resumeTimeout is how long a restarted agent waits for the mesh to tell the outcome of a move.
+	resumeTimeout = 2 * time.Minute
 )
 
 // The causes of a cancellation.
@@ -83,7 +86,7 @@ func (mv *move) run(ctx context.Context) {
 }
 
 func (mv *move) carryOut(ctx context.Context) error {
-	m, mesh := mv.migration, mv.node.mesh
+	m := mv.migration
 	if queue := mv.queue(); queue != nil {
 		select {
 		case queue <- struct{}{}:
@@ -107,11 +110,19 @@ func (mv *move) carryOut(ctx context.Context) error {
 		return mv.dryRun(ctx, r)
 	}
 	mv.progress.begin(fmt.Sprintf("moving %s from %s", m.Spec.Pod, m.Status.Source))
-	report, err := mesh.Move(ctx, r, mv.progress)
-	if err == nil {
-		mv.progress.succeed(report)
+	for deadline := time.Now().Add(resumeTimeout); ; {
+		report, err := mv.node.mesh.Move(ctx, r, mv.progress)
+		if err == nil {
+			mv.progress.succeed(report)
+			return nil
+		}
+		// An agent that is stopping, or has just started, can't tell what became of the move. That is not its outcome.
+		unknown := api.AsError(err).Code == api.Unavailable && (m.Status.Phase == v1alpha1.Running || errors.Is(err, context.Canceled))
+		if !unknown || time.Now().After(deadline) || !sleep(ctx, retryEvery) {
+			return err
+		}
+		r.Pod = mv.pod(ctx)
 	}
-	return err
 }
 
 func (mv *move) dryRun(ctx context.Context, r kube.Request) error {
@@ -170,7 +181,7 @@ func (mv *move) forwardCancel(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		mv.node.mesh.Cancel(mv.migration.MoveID())
-		sleep(ctx, retryEvery/10)
+		sleep(ctx, cancelEvery)
 	}
 }
 
