@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,12 +39,13 @@ func pinImages(pod, source *corev1.Pod, node *corev1.Node) {
 	}
 }
 
-// compareImages checks that the containers of pod have the images that those of source run.
+// compareImages checks that the containers of pod have the images that those of source still run, as far as its status says.
 func compareImages(pod, source *corev1.Pod) error {
 	for _, container := range longRunning(pod) {
-		want, got := statusOf(source, container.Name).ImageID, statusOf(pod, container.Name).ImageID
+		running := statusOf(source, container.Name)
+		want, got := running.ImageID, statusOf(pod, container.Name).ImageID
 		// A digest in the spec settles it. The status may differ then: an image can have several, and the runtime reports any.
-		if got != "" && digestOf(got) != digestOf(want) && !strings.Contains(container.Image, "@") {
+		if running.State.Running != nil && got != "" && digestOf(got) != digestOf(want) && !strings.Contains(container.Image, "@") {
 			return fmt.Errorf("the image %s of container %s is %s on node %s, but the pod runs %s: give both nodes the same image",
 				container.Image, container.Name, digestOf(got), pod.Spec.NodeName, digestOf(want))
 		}
@@ -101,12 +103,12 @@ func (c *cluster) puller(ctx context.Context, m kube.Move) (*corev1.Pod, error) 
 func (c *cluster) finishPull(ctx context.Context, m kube.Move) error {
 	done, err := poll(ctx, pullTimeout, func() (bool, error) {
 		puller, err := c.puller(ctx, m)
-		if puller == nil || finished(puller) {
+		if puller == nil {
 			return true, err
 		}
-		return !slices.ContainsFunc(puller.Spec.Containers, func(container corev1.Container) bool {
+		return finished(puller) || !slices.ContainsFunc(puller.Spec.Containers, func(container corev1.Container) bool {
 			return awaitsImage(statusOf(puller, container.Name))
-		}), imageFailure(puller)
+		}), errors.Join(imageFailure(puller), compareImages(puller, m.Pod))
 	})
 	if err != nil {
 		return err
