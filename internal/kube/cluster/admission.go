@@ -30,8 +30,7 @@ func (c *cluster) checkAdmission(ctx context.Context, m kube.Move, pod *corev1.P
 		}
 		return admitted, nil
 	case apierrors.IsAlreadyExists(err):
-		// The Pod that an earlier move has left here may be kept for its token. Create releases that.
-		if old, err := c.findPod(ctx, m, pod.Name, keptByDrover); old != nil || err != nil {
+		if old, err := c.findPod(ctx, m, pod.Name, vanishing); old != nil || err != nil {
 			return pod, err
 		}
 		f.Refuse(fmt.Sprintf("cluster %s has a pod %s in namespace %s already", c.self.Cluster, pod.Name, pod.Namespace), "delete that pod, or wait until it has terminated")
@@ -50,8 +49,11 @@ func (c *cluster) checkAdmission(ctx context.Context, m kube.Move, pod *corev1.P
 	return pod, nil
 }
 
-func keptByDrover(pod *corev1.Pod) bool {
-	return !alive(pod) && len(pod.Finalizers) > 0 && !slices.ContainsFunc(pod.Finalizers, func(name string) bool { return !ownFinalizer(name) })
+// vanishing reports whether a Pod is about to be gone, like the one that a move away from this cluster has just retired. Create
+// waits for that, and the parts remove their own finalizers.
+func vanishing(pod *corev1.Pod) bool {
+	grace := pod.DeletionGracePeriodSeconds
+	return grace != nil && *grace <= retireGraceSeconds && !slices.ContainsFunc(pod.Finalizers, func(name string) bool { return !ownFinalizer(name) })
 }
 
 func ownFinalizer(name string) bool { return strings.HasPrefix(name, "drover.dev/") }

@@ -17,6 +17,9 @@ import (
 // readyTimeout is how long the source's Pod stays an endpoint of its Services while the clone is not Ready.
 const readyTimeout = 10 * time.Second
 
+// retireGraceSeconds is not 0, so that the kubelet unmounts the volumes before the source's Pod disappears.
+const retireGraceSeconds = 1
+
 // Plan implements [kube.Source].
 func (c *cluster) Plan(ctx context.Context, m *kube.Move) (kube.Findings, error) {
 	f := checkMovable(m.Pod)
@@ -117,7 +120,7 @@ func (c *cluster) Retire(ctx context.Context, m kube.Move) error {
 	if !alive(pod) {
 		return err
 	}
-	return c.deletePod(ctx, pod, 1) // nothing is left to shut down, but the kubelet still unmounts the volumes first
+	return c.deletePod(ctx, pod, retireGraceSeconds)
 }
 
 func (c *cluster) awaitReady(ctx context.Context, m kube.Move) error {
