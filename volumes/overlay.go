@@ -152,18 +152,27 @@ func (s *Store) mount(root Root, lowers []state.Digest) error {
 				return fmt.Errorf("something else (%s) is mounted at %s: unmount it: %w", m.FSType, root.Path, ErrInUse)
 			}
 		}
-		// The pod will change the upper, so no later snapshot can continue from the one applied last.
-		if err := os.Remove(roundFile(root.Upper)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+		var paths []string
+		for _, lower := range s.stack(lowers) {
+			paths = append(paths, s.layerPath(lower))
 		}
-		if err := s.mountOverlay(root, lowers); err != nil {
-			return err
-		}
-		if err := unix.Mount("", root.Path, "", unix.MS_PRIVATE, ""); err != nil {
-			return errors.Join(fmt.Errorf("making it private: %w", err), unix.Unmount(root.Path, unix.UMOUNT_NOFOLLOW))
-		}
-		return nil
+		return MountOverlay(root, paths)
 	})
+}
+
+// MountOverlay mounts a root file system on layers that need not be in a [Store]. lowers are their directories, topmost first.
+func MountOverlay(root Root, lowers []string) error {
+	// The pod will change the upper, so no later snapshot can continue from the one applied last.
+	if err := os.Remove(roundFile(root.Upper)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := mountOverlay(root, lowers); err != nil {
+		return err
+	}
+	if err := unix.Mount("", root.Path, "", unix.MS_PRIVATE, ""); err != nil {
+		return errors.Join(fmt.Errorf("making it private: %w", err), unix.Unmount(root.Path, unix.UMOUNT_NOFOLLOW))
+	}
+	return nil
 }
 
 // overlayOptions returns mount options that keep an upper independent of its host and its lowers
@@ -185,14 +194,14 @@ func overlayOptions(root Root, lowers []string) (string, error) {
 	return options, nil
 }
 
-func (s *Store) mountOverlay(root Root, lowers []state.Digest) error {
+func mountOverlay(root Root, lowers []string) error {
 	var paths []string
-	for _, lower := range s.stack(lowers) {
-		paths = append(paths, escapeOption(s.layerPath(lower)))
+	for _, lower := range lowers {
+		paths = append(paths, escapeOption(lower))
 	}
 	options, err := overlayOptions(root, paths)
 	if err != nil { // at about 40 layers; with shorter paths, more layers fit than an image may have
-		short, closeAll, openErr := s.openLayers(lowers)
+		short, closeAll, openErr := openLayers(lowers)
 		if openErr != nil {
 			return openErr
 		}
@@ -208,18 +217,18 @@ func (s *Store) mountOverlay(root Root, lowers []state.Digest) error {
 }
 
 // openLayers opens the layers and returns short /proc/self/fd paths for them.
-func (s *Store) openLayers(lowers []state.Digest) (paths []string, closeAll func(), err error) {
+func openLayers(lowers []string) (paths []string, closeAll func(), err error) {
 	var open []int
 	closeAll = func() {
 		for _, fd := range open {
 			_ = unix.Close(fd)
 		}
 	}
-	for _, lower := range s.stack(lowers) {
-		fd, err := unix.Open(s.layerPath(lower), unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+	for _, lower := range lowers {
+		fd, err := unix.Open(lower, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
 		if err != nil {
 			closeAll()
-			return nil, nil, fmt.Errorf("opening layer %s: %w", lower.Short(), err)
+			return nil, nil, fmt.Errorf("opening layer %s: %w", lower, err)
 		}
 		open = append(open, fd)
 		paths = append(paths, fmt.Sprintf("/proc/self/fd/%d", fd))

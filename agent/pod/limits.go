@@ -27,20 +27,15 @@ func (r *Runtime) Hurry(uid string) error {
 		err = os.WriteFile(r.pod(uid).limitsLifted(), nil, 0o600)
 	}
 	if err == nil {
-		err = liftCPULimits(r.cgroups.pod(uid))
+		err = cgroup.At(r.cgroups.pod(uid)).LiftCPU()
 	}
 	for _, c := range status.Live() {
-		err = errors.Join(err, liftCPULimits(r.cgroups.container(uid, c.Name)))
+		err = errors.Join(err, cgroup.At(r.cgroups.container(uid, c.Name)).LiftCPU())
 	}
 	if err != nil {
 		return fmt.Errorf("lifting the CPU limits of pod %s: %w", uid, err)
 	}
 	return nil
-}
-
-func liftCPULimits(path string) error {
-	g := cgroup.At(path)
-	return errors.Join(g.SetShares(cgroup.MaxShares), g.SetQuota(cgroup.NoQuota))
 }
 
 // Settle applies the containers' limits after Hurry or a restore; it waits until restored containers are running. It

@@ -99,7 +99,7 @@ func (g Group) Throttle(quota int64, children map[Group]int64) error {
 	if g.v2 {
 		return set(g.quotaFile(), fmt.Sprintf("%d %d", quota, period))
 	}
-	if err := set(filepath.Join(g.Dir("cpu"), "cpu.cfs_period_us"), strconv.FormatInt(period, 10)); err != nil {
+	if err := set(g.periodFile(), strconv.FormatInt(period, 10)); err != nil {
 		return err
 	}
 	return g.SetQuota(quota)

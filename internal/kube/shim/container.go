@@ -54,6 +54,7 @@ type Container struct {
 // The files of a container in [Container.RunFile].
 const (
 	OrdersFile  = "orders"      // FIFO from which the monitor reads each [Order]
+	StartedFile = "started"     // exists once the monitor has left the container's cgroup
 	AttemptFile = "runc.pid"    // the process ID of the latest runc restore, or why it didn't start
 	RuncLogFile = "runc.log"    // of that process
 	LimitsFile  = "limits.json" // the resources to apply after the restore

@@ -108,7 +108,10 @@ func (w Wrapper) start(container shim.Container) error {
 	if member, _ := moving.Member(container.Name); member.Once {
 		return container.Send(shim.Order{Exit: new(0)})
 	}
-	return moveToCgroup(container.Monitor, "")
+	if err := moveToCgroup(container.Monitor, ""); err != nil {
+		return err
+	}
+	return os.WriteFile(container.RunFile(shim.StartedFile), nil, 0o600)
 }
 
 // keepUpdate saves new resources for a container that has no limits yet. The agent applies them after the restore.
