@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/landlock"
@@ -56,8 +57,9 @@ type agent struct {
 	config     configs.Config
 	version    string
 	log        *slog.Logger
-	kubernetes *kube.Node     // nil on a plain host
-	closers    []func() error // in the order of opening
+	kubernetes *kube.Node      // nil on a plain host
+	kubelet    *kubelet.Driver // nil on a plain host
+	closers    []func() error  // in the order of opening
 
 	node    *node.Node
 	stores  storage.Stores

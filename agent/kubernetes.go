@@ -8,12 +8,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/shim"
 )
 
 // RunOnKubernetes is [Run] for a node of a Kubernetes cluster. It moves the kubelet's pods, and runs none of its own. If the mesh
@@ -27,7 +29,11 @@ func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) 
 	if a.kubernetes == nil {
 		return hostPods, nil
 	}
-	return nil, errors.ErrUnsupported
+	if a.kubelet, err = kubelet.New(a.node, shim.Dir, a.logFor("kubelet")); err != nil {
+		return nil, err
+	}
+	a.kubelet.Detach, a.router.Sandbox = a.runtime.Apart(), a.kubelet.Sandbox
+	return a.kubelet, nil
 }
 
 // wireKubernetes adds the Kubernetes steps to both ends of a move.
@@ -36,13 +42,13 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	hooks := []kubemove.Hook{}
 	attachments := kubemove.Attachments{}
 	p.mover = &kubemove.Mover{
-		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: nil, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
+		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
 		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.transport,
 		Tasks: tasks, Arriving: nil, Log: log,
 		Recreate: func(context.Context, kube.Move) error { return errors.ErrUnsupported },
 	}
 	p.target = &kubemove.Destination{
-		Target: to, Node: a.node, Driver: nil, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
+		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
 	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
 	return nil

@@ -32,6 +32,8 @@ import (
 
 // Driver implements [driver.Driver].
 type Driver struct {
+	Detach []string // see [driver.Layout]
+
 	node  *node.Node
 	store shim.Store
 	log   *slog.Logger
