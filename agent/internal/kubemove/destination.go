@@ -5,6 +5,7 @@ import (
 	"errors"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	"golang.org/x/sync/singleflight"
 
@@ -95,7 +96,24 @@ func (d *Destination) Prepare(ctx context.Context, p migrate.Plan) error {
 	return d.Target.Prepare(ctx, p)
 }
 
+// create creates the Pod object and waits for its placeholders. That can take minutes, and the pipeline never interrupts Prepare,
+// so create stops by itself when the move is aborted.
 func (d *Destination) create(ctx context.Context, m kube.Move) error {
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watching.Go(func() {
+		for changes := d.State.Watch(ctx); ctx.Err() == nil; {
+			if known, ok := d.State.View().Migration(m.ID); ok && !known.Phase.Open() {
+				cancel()
+			}
+			select {
+			case <-changes:
+			case <-ctx.Done():
+			}
+		}
+	})
 	if err := d.Cluster.Create(ctx, m); err != nil {
 		return err
 	}
@@ -116,12 +134,32 @@ func (d *Destination) Replace(ctx context.Context, p migrate.Plan) error {
 // Restore implements [migrate.Destination].
 func (d *Destination) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore, error) {
 	if d.Driver.Disturbed(p.Pod.UID) {
-		return nil, errors.New("the kubelet is stopping the new pod: it was deleted or evicted")
+		return nil, errDisturbed
 	}
 	if err := d.Attachments.Load(ctx, *p.Kubernetes, filepath.Join(d.Node.MoveDir(p.ID), "images")); err != nil {
 		return nil, err
 	}
-	return d.Target.Restore(ctx, p)
+	r, err := d.Target.Restore(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	return guardedRestore{r, func() bool { return d.Driver.Disturbed(p.Pod.UID) }}, nil
+}
+
+var errDisturbed = errors.New("the kubelet is stopping the new pod: it was deleted or evicted")
+
+// guardedRestore gives a pod back to its source rather than resume it in a Pod object that is about to go.
+type guardedRestore struct {
+	migrate.Restore
+	disturbed func() bool
+}
+
+// Resume implements [migrate.Restore].
+func (r guardedRestore) Resume(ctx context.Context) error {
+	if r.disturbed() {
+		return errDisturbed
+	}
+	return r.Restore.Resume(ctx)
 }
 
 // Forget implements [migrate.Destination]. The pod runs here, and the mesh has completed the move.
