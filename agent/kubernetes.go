@@ -10,6 +10,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/recreate"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -39,13 +41,15 @@ func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) 
 // wireKubernetes adds the Kubernetes steps to both ends of a move.
 func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target, tasks *task.Group) error {
 	k, log := a.kubernetes, a.logFor("kubernetes")
-	hooks := []kubemove.Hook{}
+	hooks := []kubemove.Hook{kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
 	attachments := kubemove.Attachments{}
+	recreator := &recreate.Recreator{
+		Driver: nil, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
+	}
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
 		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.transport,
-		Tasks: tasks, Arriving: nil, Log: log,
-		Recreate: func(context.Context, kube.Move) error { return errors.ErrUnsupported },
+		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Log: log,
 	}
 	p.target = &kubemove.Destination{
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,

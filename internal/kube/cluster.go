@@ -2,9 +2,13 @@ package kube
 
 import (
 	"context"
+	"errors"
 
 	corev1 "k8s.io/api/core/v1"
 )
+
+// ErrPodGone means that the Pod object from [Source.Recreate] will never run.
+var ErrPodGone = errors.New("its new Pod object was deleted, or the kubelet has rejected it")
 
 // Cluster makes the changes to API objects that a move needs. No method is called while the pod is frozen for its dump.
 //
@@ -24,8 +28,11 @@ type Source interface {
 	// Abort undoes what the move has changed here, after the pod has resumed. If the move has deleted the source's Pod object
 	// and that has not been created again, it only reports so.
 	Abort(ctx context.Context, m Move) (deleted bool, err error)
-	// Recreate creates the deleted Pod object again on the source node, marked with id as [annotation.Move].
+	// Recreate creates the deleted Pod object again on the source node, marked with id as [annotation.Move]. It does so
+	// only once: if that object has gone since, it returns [ErrPodGone]. No other pod gets the name until the next Abort.
 	Recreate(ctx context.Context, m Move, id string) error
+	// Abandon gives up a pod that can't be restored after all. It deletes what Recreate has created, if anything.
+	Abandon(ctx context.Context, m Move, id string) error
 	// Retire removes the source's Pod object, so that its workload starts no replacement and counts no failure. The pod runs on
 	// the target by then. Retire does not wait for the kubelet. It may run before, after or during [Target.Activate].
 	Retire(ctx context.Context, m Move) error

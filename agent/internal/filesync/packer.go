@@ -34,6 +34,8 @@ type Packer struct {
 	watches map[string]*volumeWatch
 	// Legacy means that the other node runs an older release; see [migrate.Offer.Chunks].
 	Legacy bool
+	// Skip names directories that are left out.
+	Skip []string
 	// DedupRounds is how many more generations omit chunks that the other node has in other files. A generation of a frozen pod
 	// never does, because the search takes time in proportion to all the data.
 	DedupRounds int
@@ -153,6 +155,9 @@ func (p *Packer) inUse(dirs []driver.Dir, frozen bool) (inUse, error) {
 
 func (p *Packer) pack(ctx context.Context, w io.Writer, dirs []driver.Dir, used inUse) error {
 	for _, t := range dirs {
+		if slices.Contains(p.Skip, t.Name) {
+			continue
+		}
 		if err := p.packDir(ctx, w, t, used); err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package kubemove
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"time"
@@ -164,7 +165,15 @@ func (mv *Mover) cleanUp(ctx context.Context, id string) error {
 // afterLeaving cleans up after a pod that runs on its target.
 func (mv *Mover) afterLeaving(ctx context.Context, r record) error {
 	mv.awaitTarget(ctx, r)
-	// Until the kubelet has stopped the sandbox, it may still send a probe or a hook to the pod's address.
+	if err := awaitSandboxEnd(ctx, r); err != nil {
+		return err
+	}
+	return finishHooks(ctx, mv.Hooks, r.Move, migrate.AsSource, true)
+}
+
+// awaitSandboxEnd waits until the kubelet has stopped the source's sandbox. Until then it may send a probe or a hook to the pod's
+// address.
+func awaitSandboxEnd(ctx context.Context, r record) error {
 	for deadline := time.Now().Add(cleanUpTimeout); time.Now().Before(deadline); {
 		if _, err := os.Lstat(r.Sandbox); err != nil {
 			break
@@ -173,12 +182,16 @@ func (mv *Mover) afterLeaving(ctx context.Context, r record) error {
 			return ctx.Err()
 		}
 	}
-	return finishHooks(ctx, mv.Hooks, r.Move, migrate.AsSource, true)
+	return nil
 }
 
 // afterStaying cleans up after a move that was undone. The pod runs here.
 func (mv *Mover) afterStaying(ctx context.Context, r record) error {
 	m := r.Move
+	// The pipeline can't have undone a move whose journal is unreadable. The pod may then run on the target.
+	if known, ok := mv.State.View().Migration(m.ID); ok && (known.Phase.Open() || known.Phase == state.Done) {
+		return fmt.Errorf("the mesh has not undone the move: it is %s", known.Phase)
+	}
 	unprotect := func() error {
 		return errors.Join(mv.Driver.Unprotect(m.UID), finishHooks(ctx, mv.Hooks, m, migrate.AsSource, false))
 	}
@@ -187,15 +200,8 @@ func (mv *Mover) afterStaying(ctx context.Context, r record) error {
 			return err
 		}
 	}
-	mv.awaitTarget(ctx, r)
-	deleted, err := mv.Cluster.Abort(ctx, m)
-	if err != nil {
+	if err := mv.abort(ctx, r); err != nil {
 		return err
-	}
-	if m.Replaces() {
-		if err := mv.recreate(ctx, m, deleted); err != nil {
-			return err
-		}
 	}
 	if err := unprotect(); err != nil {
 		return err
@@ -210,21 +216,27 @@ func (mv *Mover) afterStaying(ctx context.Context, r record) error {
 	return mv.reconcilePod(ctx, p)
 }
 
-// recreate gives the pod a new Pod object if the move has deleted its own. Once that has begun it must be finished, although the
-// API server has a Pod object again.
-func (mv *Mover) recreate(ctx context.Context, m kube.Move, deleted bool) error {
-	r, err := mv.records().get(m.ID)
-	if err == nil && deleted && !r.Recreating {
+// abort undoes the changes to this cluster. It gives the pod a new Pod object if the move has deleted its own. Once that has begun
+// it comes first: the pod may be frozen, and must wait neither for the target nor for the API server.
+func (mv *Mover) abort(ctx context.Context, r record) error {
+	if !r.Recreating {
+		mv.awaitTarget(ctx, r)
+		deleted, err := mv.Cluster.Abort(ctx, r.Move)
+		if err != nil || !deleted {
+			return err
+		}
 		r.Recreating = true
-		err = mv.records().put(r)
+		if err := mv.records().put(r); err != nil {
+			return err
+		}
 	}
-	if err != nil || !r.Recreating {
-		return err
-	}
-	if err := mv.Recreate(ctx, m); err != nil {
+	if err := mv.Recreate(ctx, r.Move, mv.records().workDir(r.Move.ID)); err != nil {
 		return wrap(err, "restoring the pod into a new Pod object")
 	}
-	_, err = mv.Cluster.Abort(ctx, m) // it can undo the rest only now
+	if err := awaitSandboxEnd(ctx, r); err != nil {
+		return err
+	}
+	_, err := mv.Cluster.Abort(ctx, r.Move) // it can undo the rest only now
 	return err
 }
 

@@ -44,8 +44,8 @@ type Mover struct {
 	Transport *transport.Transport
 	Tasks     *task.Group
 	// Recreate puts a pod that has resumed here into a new Pod object, after an aborted move has deleted its own. It is repeated
-	// until it succeeds.
-	Recreate func(ctx context.Context, m kube.Move) error
+	// until it succeeds, and may be called again after that. It keeps its progress in dir.
+	Recreate func(ctx context.Context, m kube.Move, dir string) error
 	// Arriving reports whether a move to this node still has work to do for the pod.
 	Arriving func(uid string) bool
 	Log      *slog.Logger

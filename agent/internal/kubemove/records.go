@@ -31,6 +31,9 @@ type records string
 
 func (dir records) path(id string) string { return filepath.Join(string(dir), id+".json") }
 
+// workDir is where [Mover.Recreate] keeps its files, for as long as the record exists.
+func (dir records) workDir(id string) string { return filepath.Join(string(dir), id+".recreate") }
+
 func (dir records) put(r record) error {
 	data, err := json.Marshal(r)
 	if err != nil {
@@ -62,7 +65,7 @@ func (dir records) remove(id string) error {
 	if err := os.Remove(dir.path(id)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return nil
+	return os.RemoveAll(dir.workDir(id))
 }
 
 // all returns the records that can be read. The error names the others.

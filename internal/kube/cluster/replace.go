@@ -101,10 +101,25 @@ func (c *cluster) keepName(ctx context.Context, m kube.Move) (deleted bool, err 
 
 // Recreate implements [kube.Source].
 func (c *cluster) Recreate(ctx context.Context, m kube.Move, id string) error {
-	if deleted, err := c.deletedByMove(ctx, m); !deleted {
+	deleted, err := c.deletedByMove(ctx, m)
+	if deleted {
+		err = c.createAgain(ctx, m, id)
+	}
+	if err != nil {
 		return err
 	}
+	pod, err := c.recreatedPod(ctx, m, id)
+	if err == nil && (!alive(pod) || finished(pod)) {
+		return kube.ErrPodGone
+	}
+	return err
+}
+
+func (c *cluster) createAgain(ctx context.Context, m kube.Move, id string) error {
 	if err := c.removeClone(ctx, m); err != nil {
+		return err
+	}
+	if err := c.eachPart(ctx, m, kube.Part.Abort); err != nil { // the pod needs its volumes back, even if the target is down
 		return err
 	}
 	node, err := c.node(ctx)
@@ -113,7 +128,27 @@ func (c *cluster) Recreate(ctx context.Context, m kube.Move, id string) error {
 	}
 	pod := copyPod(m.Pod, m.Pod.Name, c.self.Node, id)
 	pinImages(pod, m.Pod, node)
-	if err := c.createPod(ctx, m, pod); err != nil && !apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) {
+	err = c.createPod(ctx, m, pod)
+	if apierrors.HasStatusCause(err, corev1.NamespaceTerminatingCause) || apierrors.IsNotFound(err) {
+		return kube.ErrPodGone
+	} else if err != nil {
+		return err
+	}
+	// The old copy still runs, so the name stays reserved in case someone deletes the new Pod.
+	return c.writeReservation(ctx, m, reservation{PodName: m.Pod.Name})
+}
+
+func (c *cluster) recreatedPod(ctx context.Context, m kube.Move, id string) (*corev1.Pod, error) {
+	return c.findPod(ctx, m, m.Pod.Name, func(p *corev1.Pod) bool { return createdFor(p, id, c.self.Node) })
+}
+
+// Abandon implements [kube.Source].
+func (c *cluster) Abandon(ctx context.Context, m kube.Move, id string) error {
+	pod, err := c.recreatedPod(ctx, m, id)
+	if pod != nil {
+		err = c.deletePod(ctx, pod, 0)
+	}
+	if err != nil {
 		return err
 	}
 	return c.unreserve(ctx, m)
