@@ -48,7 +48,8 @@ spec:
     metadata:
       labels: {k8s-app: kube-dns}
     spec:
-      nodeName: {{index .Nodes 0}}
+      nodeSelector:
+        kubernetes.io/hostname: {{index .Nodes 0}}
       serviceAccountName: coredns
       containers:
         - name: coredns
