@@ -43,7 +43,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	hooks := []kubemove.Hook{kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
 	attachments := kubemove.Attachments{}
 	recreator := &recreate.Recreator{
-		Driver: nil, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
+		Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
 	}
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,

@@ -29,6 +29,7 @@ type podDriver interface {
 	Status(uid string) (driver.Status, error)
 	Sandbox(uid string) (netns string, err error)
 	Expect(m kube.Move) error
+	Unexpect(id string) error
 	Await(ctx context.Context, m kube.Move) error
 	Assign(m kube.Move) error
 	Disturbed(uid string) bool

@@ -180,13 +180,8 @@ func (j *job) release(ctx context.Context) error {
 
 // abandon removes the old copy and the new one, and only then the Pod object, so that the pod's workload may start another.
 func (j *job) abandon(ctx context.Context) error {
-	destroy := func() error { return j.Target.Destroy(ctx, j.plan) }
-	assign := func() error { return j.Driver.Assign(j.move) }
-	expect := func() error { return j.Driver.Expect(j.move) } // Assign needs it, also when this is repeated
-	for _, do := range []func() error{destroy, expect, assign, destroy} {
-		if err := do(); err != nil {
-			return err
-		}
+	if err := errors.Join(j.Target.Destroy(ctx, j.plan), j.Driver.Unexpect(j.move.ID)); err != nil {
+		return err
 	}
 	return errors.Join(j.Cluster.Abandon(ctx, j.aborted, j.move.ID), os.RemoveAll(filepath.Dir(j.imagesDir())))
 }
