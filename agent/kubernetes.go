@@ -6,6 +6,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/drover-mesh/drover/agent/internal/clusternet"
+	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
@@ -40,8 +42,19 @@ func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) 
 // wireKubernetes adds the Kubernetes steps to both ends of a move.
 func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target, tasks *task.Group) error {
 	k, log := a.kubernetes, a.logFor("kubernetes")
-	hooks := []kubemove.Hook{kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
-	attachments := kubemove.Attachments{}
+	shield, err := clusternet.OpenShield(a.node.RunPath("shield.json"), clusternet.KubeletCgroup)
+	if err != nil {
+		return err
+	}
+	tracked, err := conntrack.Open(0)
+	if err != nil {
+		return err
+	}
+	a.onClose(tracked.Close)
+	tasks.Go(func(ctx context.Context) { shield.Run(ctx, log) })
+	connections := &clusternet.Connections{Node: a.node.Name, Router: a.router, State: a.quorum, Table: tracked}
+	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
+	attachments := kubemove.Attachments{connections.Image()}
 	recreator := &recreate.Recreator{
 		Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
 	}

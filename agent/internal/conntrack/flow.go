@@ -38,11 +38,10 @@ func (f Flow) DNAT() bool { return !f.Passive && f.Orig.Dst != f.Reply.Src }
 // SNAT reports whether the host changes the source of the connection.
 func (f Flow) SNAT() bool { return !f.Passive && f.Orig.Src != f.Reply.Dst }
 
-// States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h).
+// States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). TimeWait and those after it have no socket to move.
 const (
 	Established = 3
 	TimeWait    = 7
-	Closed      = 8
 )
 
 // Attributes of ctnetlink, by the attribute that contains them (linux/netfilter/nfnetlink_conntrack.h).

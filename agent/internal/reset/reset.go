@@ -13,6 +13,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/fence"
+	"github.com/drover-mesh/drover/agent/internal/clusternet"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -34,7 +35,7 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 		return fmt.Errorf("resetting the host: %w", err)
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
-	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), tunnel.Sweep(), fence.NewMute(0).Sweep()}
+	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), clusternet.RemoveShield(), tunnel.Sweep(), fence.NewMute(0).Sweep()}
 	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)

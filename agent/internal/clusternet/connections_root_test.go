@@ -1,0 +1,256 @@
+//go:build root
+
+package clusternet
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/kube"
+)
+
+// namespace is a network namespace that is bound to path.
+type namespace struct {
+	t    *testing.T
+	path string
+}
+
+func newNamespace(t *testing.T) namespace {
+	n := namespace{t, filepath.Join(t.TempDir(), "net")}
+	require.NoError(t, os.WriteFile(n.path, nil, 0o600))
+	require.NoError(t, exec.Command("unshare", "--net="+n.path, "ip", "link", "set", "lo", "up").Run())
+	t.Cleanup(func() { require.NoError(t, unix.Unmount(n.path, unix.MNT_DETACH)) })
+	return n
+}
+
+func (n namespace) inside(f func() error) {
+	n.t.Helper()
+	ns, err := netns.GetFromPath(n.path)
+	require.NoError(n.t, err)
+	defer ns.Close()
+	done := make(chan error)
+	go func() {
+		runtime.LockOSThread() // the thread ends with the goroutine
+		if err := netns.Set(ns); err != nil {
+			done <- err
+			return
+		}
+		done <- f()
+	}()
+	require.NoError(n.t, <-done)
+}
+
+func (n namespace) run(format string, args ...any) {
+	n.t.Helper()
+	var out []byte
+	defer func() {
+		if n.t.Failed() {
+			n.t.Logf("%s", out)
+		}
+	}()
+	n.inside(func() (err error) {
+		out, err = exec.Command("sh", "-ec", fmt.Sprintf(format, args...)).CombinedOutput()
+		return err
+	})
+}
+
+// echo serves port 80, over TCP and UDP.
+func (n namespace) echo() {
+	n.inside(func() error {
+		tcp, err := net.Listen("tcp4", ":80")
+		if err != nil {
+			return err
+		}
+		n.t.Cleanup(func() { tcp.Close() })
+		go func() {
+			for c, err := tcp.Accept(); err == nil; c, err = tcp.Accept() {
+				go func() { defer c.Close(); io.Copy(c, struct{ io.Reader }{c}) }()
+			}
+		}()
+		udp, err := net.ListenPacket("udp4", ":80")
+		if err != nil {
+			return err
+		}
+		n.t.Cleanup(func() { udp.Close() })
+		go func() {
+			b := make([]byte, 16)
+			for size, from, err := udp.ReadFrom(b); err == nil; size, from, err = udp.ReadFrom(b) {
+				udp.WriteTo(b[:size], from)
+			}
+		}()
+		return nil
+	})
+}
+
+// testNode is a node with the rules of kube-proxy and of a CNI, and a pod that stays.
+type testNode struct {
+	namespace
+	router *route.Router
+	conns  *Connections
+	pod    namespace
+}
+
+// kubeProxy has these Services: 10.96.0.1 and the NodePorts 30001 and 30002 (policy Local) lead to the moving pod, and 10.96.0.2
+// and 10.96.0.3 to the pods that stay on ams and nyc. In west the same addresses lead elsewhere.
+const kubeProxy = `table ip proxy {
+	chain in { type nat hook prerouting priority dstnat
+		ip saddr 10.244.1.5 ip daddr 10.96.0.1 meta mark set 0x4000
+		ip daddr 10.96.0.0/16 dnat to ip daddr map { 10.96.0.1: %[1]s.1.5, 10.96.0.2: %[1]s.1.6, 10.96.0.3: %[1]s.2.6 }
+		fib daddr type local tcp dport 30001 meta mark set 0x4000 dnat to %[1]s.1.5:80
+		fib daddr type local tcp dport 30002 dnat to %[1]s.1.5:80
+	}
+	chain out { type nat hook postrouting priority srcnat
+		meta mark 0x4000 meta mark set 0 masquerade fully-random
+		ip saddr %[1]s.0.0/16 ip daddr != %[1]s.0.0/16 masquerade
+	}
+	chain on { type filter hook forward priority filter; ct state invalid drop; }
+}`
+
+func (n *testNode) sandbox(addr string) namespace {
+	box := newNamespace(n.t)
+	n.run("ip link add pod%[1]s up type veth peer eth0 netns %[2]s; ip address add 169.254.0.1 dev pod%[1]s scope link; ip route add %[1]s dev pod%[1]s", addr, box.path)
+	box.run("ip link set eth0 up; ip address add %s dev eth0; ip route add 169.254.0.1 dev eth0; ip route add default via 169.254.0.1", addr)
+	box.echo()
+	return box
+}
+
+func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
+	mesh, wan, nodes := testMesh(t), newNamespace(t), map[string]*testNode{}
+	wan.run("echo 1 >/proc/sys/net/ipv4/ip_forward; ip address add 10.77.0.1 dev lo") // it is also the world outside
+	wan.echo()
+	desired := route.Desired{}
+	for _, described := range mesh.View().Nodes() {
+		name, addr, k := described.Name, described.Addr.Addr(), described.Kubernetes
+		n, own := &testNode{namespace: newNamespace(t)}, k.PodCIDRs[0].Addr()
+		wan.run("ip link add %[1]s up type veth peer wan netns %[2]s; ip route add %[3]s dev %[1]s", name, n.path, addr)
+		n.run("ip link set wan up; ip address add %s dev wan; ip route add default via 10.77.0.1 dev wan onlink; nft '%s'", addr, fmt.Sprintf(kubeProxy, own.String()[:6]))
+		n.run("ip link add cni up type vxlan id 1 dstport 8472 local %s; ip address add %s dev cni", addr, own)
+		if other := map[string]int{"ams": 2, "nyc": 1}[name]; other != 0 {
+			n.run("bridge fdb append 0:0:0:0:0:0 dev cni dst 10.77.%[1]d.1; ip route add 10.244.%[1]d.0/24 via 10.244.%[1]d.0 dev cni onlink", other)
+		}
+		n.pod = n.sandbox(own.String()[:9] + "6")
+		names := t.TempDir()
+		var err error
+		n.router, err = route.Open(t.Context(), route.Config{Node: name, Underlay: addr, PodCIDR: mesh.View().PodCIDR(), NetNS: n.path, NamesDir: names})
+		require.NoError(t, err)
+		n.conns = &Connections{Node: name, Router: &network.Router{Router: n.router}, State: mesh}
+		n.inside(func() (err error) { n.conns.Table, err = conntrack.Open(0); return err })
+		t.Cleanup(func() { n.conns.Table.Close(); n.router.Close(); unix.Unmount(names, unix.MNT_DETACH) })
+		nodes[name], desired.Peers = n, append(desired.Peers, route.Peer{Node: name, Underlay: addr})
+		desired.ClusterNodes = append(desired.ClusterNodes, route.ClusterNode{Node: name, Cluster: k.Cluster, ClusterCIDRs: k.ClusterCIDRs, PodCIDRs: k.PodCIDRs})
+	}
+	m := kube.Move{UID: "m", Addr: testPod}
+	own := func(owner string) {
+		if owner != "" {
+			desired.Pods = []route.Pod{{UID: m.UID, Addr: m.Addr, Node: owner, Kubernetes: true}}
+		}
+		for _, n := range nodes {
+			require.NoError(t, n.router.Set(t.Context(), desired))
+		}
+	}
+	own("")
+	ams, pod := nodes["ams"], nodes["ams"].sandbox(m.Addr.String())
+	open := map[string]net.Conn{}
+	dial := func(from string, n namespace, protocol string, addresses ...string) {
+		for _, address := range addresses {
+			n.inside(func() error {
+				c, err := net.DialTimeout(protocol, address, 10*time.Second)
+				if err == nil {
+					open[fmt.Sprint(from, " to ", address, " ", protocol)] = c
+					t.Cleanup(func() { c.Close() })
+				}
+				return err
+			})
+		}
+	}
+	talk := func(when string) {
+		t.Helper()
+		for name, c := range open {
+			c.SetDeadline(time.Now().Add(10 * time.Second))
+			_, err := c.Write([]byte("x"))
+			require.NoError(t, err, "%s: %s", when, name)
+			_, err = c.Read(make([]byte, 1))
+			require.NoError(t, err, "%s: %s", when, name)
+		}
+	}
+	connect := func(when string) {
+		dial(when+" a pod on ams", ams.pod, "tcp", "10.244.1.5:80", "10.96.0.1:80")
+		dial(when+" a pod on nyc", nodes["nyc"].pod, "tcp", "10.244.1.5:80", "10.96.0.1:80")
+		dial(when+" a client", wan, "tcp", "10.77.1.1:30001", "10.77.2.1:30001", "10.77.1.1:30002")
+		dial(when+" the pod", pod, "tcp", "10.77.0.1:80")
+	}
+	useServices := func(when string) {
+		dial(when+" the pod", pod, "tcp", "10.96.0.1:80", "10.96.0.2:80", "10.96.0.3:80")
+		dial(when+" the pod", pod, "udp", "10.96.0.3:80", "10.77.0.1:80")
+	}
+	attach := func(n *testNode) {
+		_, err := n.router.AttachPod(t.Context(), m.UID, []netip.Addr{m.Addr}, pod.path, false)
+		require.NoError(t, err)
+	}
+	carry := func(source, target *testNode) {
+		image, err := source.conns.Image().Save(t.Context(), m)
+		require.NoError(t, err)
+		for range 2 {
+			require.NoError(t, target.conns.Image().Load(t.Context(), m, image))
+		}
+	}
+	finish := func(source, target *testNode, moved bool) {
+		require.NoError(t, source.conns.Finish(t.Context(), m, migrate.AsSource, moved))
+		require.NoError(t, target.conns.Finish(t.Context(), m, migrate.AsTarget, moved))
+	}
+
+	connect("first")
+	useServices("first")
+	talk("before")
+	found, err := ams.conns.Check(t.Context(), m, migrate.AsSource)
+	require.NoError(t, err)
+	require.Len(t, found.Warnings, 1)
+	require.Contains(t, found.Warnings[0], "3 of the pod's TCP connections will keep passing through node ams")
+	attach(ams)
+	own("ams")
+	talk("after the adoption")
+
+	// The same namespace is attached to one node after the other, so its sockets need no dump.
+	source := ams
+	for i, name := range []string{"nyc", "fra", "ams", "fra", "nyc"} {
+		target, when := nodes[name], fmt.Sprint("move ", i+1)
+		carry(source, target)
+		talk(when + " is rolled back")
+		finish(source, target, false)
+		talk(when + " was rolled back")
+
+		carry(source, target)
+		require.NoError(t, source.router.RemovePod(t.Context(), m.UID))
+		attach(target)
+		own(name)
+		talk(when + " is not cleaned up")
+		finish(source, target, true)
+		talk(when + " is cleaned up")
+		left, err := source.conns.Table.Of(m.Addr)
+		require.NoError(t, err)
+		for _, f := range left {
+			require.False(t, f.Passive || f.Mark != 0 || source.conns.topology(m).portable(f), "%s has left %+v", when, f)
+		}
+		if connect(when); name != "fra" {
+			useServices(when)
+		}
+		talk(when + " has new connections")
+		source = target
+	}
+}
