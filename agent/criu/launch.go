@@ -18,7 +18,7 @@ func (r *Restore) adapt() error {
 	if o.Lazy && !exists(r.path(lazySocket)) {
 		return fmt.Errorf("nobody listens on %s", r.path(lazySocket))
 	}
-	for _, fix := range []func(images string) error{fixTimers, fixTimestamps, dropMounts, dropProfiles, fixDroppable, clearShmRmidForced} {
+	for _, fix := range []func(images string) error{fixTimers, fixTimestamps, dropMounts, reviveMounts, dropProfiles, fixDroppable, clearShmRmidForced} {
 		if err := fix(o.Images); err != nil {
 			return err
 		}
