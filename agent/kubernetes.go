@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
+	"github.com/drover-mesh/drover/agent/internal/hometoken"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/recreate"
@@ -88,6 +89,11 @@ func (a *agent) runKubernetes(ctx context.Context, mover *kubemove.Mover) error 
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { mover.Run(ctx); return nil })
+	g.Go(func() error { a.kubernetes.Tokens.Run(ctx, a.kubernetes.Cluster, a.tokenExchange()); return nil })
 	g.Go(func() error { return a.kubernetes.Run(ctx, mover) })
 	return g.Wait()
+}
+
+func (a *agent) tokenExchange() hometoken.Exchange {
+	return hometoken.Exchange{State: a.quorum, Self: a.node.Name, Transport: a.transport, Readiness: a.members.Readiness, Tokens: a.kubernetes.Tokens}
 }

@@ -107,7 +107,10 @@ func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *mig
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(),
 		Packets:  peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack},
 		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.transport.RTT, Log: a.logFor("quorum")}.Request,
-		Log:      a.logFor("migrate"),
+		Log:      a.logFor("migrate"), Tokens: nil,
+	}
+	if a.kubernetes != nil {
+		server.Tokens = a.tokenExchange()
 	}
 	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
 		g.Go(func() error { return server.Serve(ctx, a.transport.Listener(kind)) })

@@ -8,8 +8,10 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/kube/claims"
 	"github.com/drover-mesh/drover/internal/kube/cluster"
 	"github.com/drover-mesh/drover/internal/kube/controller"
+	"github.com/drover-mesh/drover/internal/kube/tokens"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -20,9 +22,11 @@ func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhook
 		return kube.Node{}, err
 	}
 	self := kube.Place{Cluster: k.Cluster, Node: k.Name}
+	keeper := tokens.New(objects, namespace, log.With("part", "tokens"))
 	return kube.Node{
 		KubernetesNode: k,
-		Objects:        cluster.New(objects, self, log.With("part", "cluster")),
+		Objects:        cluster.New(objects, self, log.With("part", "cluster"), claims.New(objects, namespace), keeper),
+		Tokens:         keeper,
 		Run: func(ctx context.Context, mesh kube.Mesh) error {
 			config := controller.Config{REST: connection, Self: self, Namespace: namespace, WebhookAddr: webhookAddr}
 			return controller.Run(ctx, config, mesh, log.With("part", "controller"))

@@ -46,6 +46,8 @@ type Node struct {
 	state.KubernetesNode
 	// Objects is called during moves.
 	Objects Cluster
+	// Tokens is run by the agent, and answers other clusters through it.
+	Tokens Tokens
 	// Run runs the controllers until ctx ends. It is called once the node has joined the mesh. An error stops the agent.
 	Run func(ctx context.Context, mesh Mesh) error
 }

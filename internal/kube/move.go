@@ -31,6 +31,8 @@ type Move struct {
 	// Pod is the source's Pod object, with its status.
 	Pod *corev1.Pod `json:"pod"`
 
+	// APIClient means that the pod has a connection to the source's API server. It is set after [Cluster.Plan].
+	APIClient bool `json:"apiClient,omitempty"`
 	// Warnings are those of the source's checks.
 	Warnings []string `json:"warnings,omitempty"`
 

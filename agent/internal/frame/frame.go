@@ -27,6 +27,7 @@ const (
 	Ready
 	Replace
 	AwaitEnd
+	Token
 )
 
 const (

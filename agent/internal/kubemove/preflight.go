@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/hometoken"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/state"
@@ -134,10 +135,21 @@ func (mv *Mover) checkSource(ctx context.Context, m *kube.Move) (kube.Findings, 
 		found.Refuse(err.Error(), "only running pods that were created after drover was installed on their node can move")
 		return found, nil
 	}
+	if m.APIClient, err = mv.isAPIClient(m.UID); err != nil {
+		return found, err
+	}
 	found.Add(mv.Driver.CheckMove(*m))
 	more, err := checkHooks(ctx, mv.Hooks, *m, migrate.AsSource)
 	found.Add(more)
 	return found, err
+}
+
+func (mv *Mover) isAPIClient(uid string) (bool, error) {
+	sandbox, err := mv.Driver.Sandbox(uid)
+	if self, _ := mv.State.View().Node(mv.Node.Name); err == nil && self.Kubernetes != nil {
+		return hometoken.TalksToAPIServer(sandbox, *self.Kubernetes)
+	}
+	return false, err
 }
 
 // lookUp returns a request's pod as the mesh knows it, or would. The view must be current.

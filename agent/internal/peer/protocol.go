@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/frame"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 	"github.com/drover-mesh/drover/transport/wire"
@@ -35,6 +36,10 @@ import (
 //
 //	replace    request{move}                              response
 //	await end  request{move}                              response
+//
+// The node that runs such a pod outside its home cluster asks a node there for its service account token.
+//
+//	token      request{pod}                               response{token}
 //
 // Any node of the mesh may fetch any layer, even outside a move.
 //
@@ -66,6 +71,7 @@ type Request struct {
 	Left     int64             `json:"left,omitempty"`  // pages that the pod still lacks
 	After    int               `json:"after,omitempty"` // number of file generations before this one
 	Standby  string            `json:"standby,omitempty"`
+	Pod      string            `json:"pod,omitempty"` // its UID
 
 	// For a page request: the move's rate limit in bytes a second, and whether [batch.Pack] may compress the pages.
 	Rate   int64 `json:"rate,omitempty"`
@@ -80,6 +86,7 @@ type Request struct {
 type response struct {
 	Error string         `json:"error,omitempty"`
 	Offer *migrate.Offer `json:"offer,omitempty"`
+	Token kube.Token     `json:"token,omitzero"`
 	Gone  bool           `json:"gone,omitempty"` // the error is ErrCopyGone
 	// Packed means that the pages are compressed. Older releases never compress them.
 	Packed bool `json:"packed,omitempty"`

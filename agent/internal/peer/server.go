@@ -25,6 +25,7 @@ type Server struct {
 	Packets  packetBuffer
 	Standbys standbyReceiver
 	Uploads  *Uploads
+	Tokens   tokenIssuer           // nil on a plain host
 	Prepared func(context.Context) // optional; called after a successful response to a prepare request
 	Log      *slog.Logger
 }
@@ -155,6 +156,13 @@ func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type,
 		return s.Arrivals.Replace(ctx, peer, req.Move)
 	case frame.AwaitEnd:
 		return s.Arrivals.AwaitEnd(ctx, peer, req.Move)
+	case frame.Token:
+		if s.Tokens == nil {
+			return errors.New("this is not a Kubernetes node")
+		}
+		token, err := s.Tokens.Issue(ctx, peer, req.Pod)
+		resp.Token = token
+		return err
 	case frame.TakeOver:
 		if req.Manifest == nil {
 			return errors.New("the take-over request has no manifest")

@@ -91,6 +91,9 @@ type objectName struct{ kind, name string }
 // checkReferences refuses a pod whose ConfigMaps or Secrets are missing, for which the kubelet would wait. It reads no data.
 func (c *cluster) checkReferences(ctx context.Context, pod *corev1.Pod, f *kube.Findings) error {
 	for _, ref := range requiredObjects(pod) {
+		if ref.kind == "Secret" && strings.HasPrefix(ref.name, kube.TokenSecretPrefix) { // the move provides it
+			continue
+		}
 		object := &metav1.PartialObjectMetadata{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: ref.kind}}
 		if found, err := c.get(ctx, pod.Namespace, ref.name, object); err != nil {
 			return err

@@ -51,6 +51,12 @@ rules:
   - {apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch, create, update, delete]}
   # The agents tell the API server the certificate of the eviction webhook.
   - {apiGroups: [admissionregistration.k8s.io], resources: [validatingwebhookconfigurations], resourceNames: [drover-eviction], verbs: [get, update]}
+  # A claim on local storage is bound to its copy by replacing its volume. In another cluster it is created first.
+  - {apiGroups: [""], resources: [persistentvolumes], verbs: [get, create, update, delete]}
+  - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [get, create, patch, delete]}
+  # A pod in another cluster gets its home's token through a Secret. The policy in tokens.yaml limits this to such Secrets.
+  - {apiGroups: [""], resources: [secrets], verbs: [create, update, delete]}
+  - {apiGroups: [""], resources: [serviceaccounts/token], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -76,6 +82,8 @@ rules:
   # The agents elect a leader, and renew the certificate of the eviction webhook.
   - {apiGroups: [coordination.k8s.io], resources: [leases], resourceNames: [drover-leader], verbs: [get, update]}
   - {apiGroups: [""], resources: [secrets], resourceNames: [drover-eviction], verbs: [get, update]}
+  # The agents record the volumes that they are replacing, and the Secrets that they have made for tokens.
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, list, create, update, delete]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
