@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/hometoken"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/projected"
 	"github.com/drover-mesh/drover/agent/internal/recreate"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/target"
@@ -55,7 +56,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	tasks.Go(func(ctx context.Context) { shield.Run(ctx, log) })
 	connections := &clusternet.Connections{Node: a.node.Name, Router: a.router, State: a.quorum, Table: tracked}
 	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
-	attachments := kubemove.Attachments{connections.Image()}
+	attachments := kubemove.Attachments{connections.Image(), projected.Volumes{Driver: a.kubelet}}
 	recreator := &recreate.Recreator{
 		Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
 	}

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -198,7 +199,7 @@ func (v Volumes) Finish(_ context.Context, m kube.Move) error {
 		}
 		return nil
 	})
-	if errors.Is(err, fs.ErrNotExist) { // the pod has ended
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, driver.ErrNotFound) { // the pod has ended
 		return nil
 	}
 	return err
