@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -34,6 +35,10 @@ type State struct {
 	Requests []Request
 	// Files holds the content of each open file, read through its descriptor.
 	Files map[string]string
+	// Mapped holds the content of each mapped file, and Events counts inotify events by "PATH:NAME".
+	Mapped map[string]string
+	Events map[string]int
+	API    APIResult
 	// Dialed holds the results of the server's own clients, by address.
 	Dialed map[string]Result
 	// Corrupt is how many pages of the dirtied memory did not hold what was last written to them.
@@ -52,13 +57,17 @@ type Server struct {
 	state   State
 	unready bool
 	files   map[string]*os.File
+	mapped  map[string][]byte
+	events  map[string]int
 	clients map[string]*Client
 	idle    []net.Conn
 }
 
 // NewServer returns a server with a new boot ID.
 func NewServer() *Server {
-	return &Server{state: State{Boot: rand.Text()}, files: map[string]*os.File{}, clients: map[string]*Client{}}
+	return &Server{
+		state: State{Boot: rand.Text()}, files: map[string]*os.File{}, mapped: map[string][]byte{}, events: map[string]int{}, clients: map[string]*Client{},
+	}
 }
 
 // Boot returns the boot ID.
@@ -105,6 +114,9 @@ func (s *Server) ServeUDP(socket net.PacketConn) error {
 //
 //	/state                       the State, as JSON
 //	/do/open?path=P              opens a file and keeps it open; with &text=T it creates the file and appends T
+//	/do/map?path=P               maps a file
+//	/do/watch?path=P             watches a file or directory
+//	/do/api?path=P               keeps getting P from the API server
 //	/do/dial?to=HOST:PORT        starts a Client of another server
 //	/do/hold?to=HOST:PORT        opens a TCP connection and leaves it idle
 //	/do/dirty?mib=N&pages=R      allocates N MiB, and from then on rewrites R pages a second
@@ -122,6 +134,12 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = json.NewEncoder(w).Encode(s.State())
 	case "/do/open":
 		err = s.open(query.Get("path"), query.Get("text"))
+	case "/do/map":
+		err = s.mapFile(query.Get("path"))
+	case "/do/watch":
+		err = s.watch(query.Get("path"))
+	case "/do/api":
+		err = s.useAPI(query.Get("path"))
 	case "/do/dial":
 		var c *Client
 		if c, err = Connect(r.Context(), new(net.Dialer).DialContext, query.Get("to")); err == nil {
@@ -177,6 +195,10 @@ func (s *Server) State() State {
 		if state.Files[path] = string(content); err != nil {
 			state.Files[path] = err.Error()
 		}
+	}
+	state.Mapped, state.Events = map[string]string{}, maps.Clone(s.events)
+	for path, memory := range s.mapped {
+		state.Mapped[path] = string(memory)
 	}
 	for address, c := range s.clients {
 		state.Dialed[address] = c.Result()
