@@ -72,6 +72,9 @@ var requiredPrograms = []struct {
 func checkRuntime(ctx context.Context, host Host, cfg Config) []Finding {
 	var findings []Finding
 	for _, p := range requiredPrograms {
+		if cfg.Kubernetes && p.name == "conmon" {
+			continue
+		}
 		f := Finding{Check: p.name, Level: OK, Why: p.why}
 		out, err := host.Run(ctx, p.name, "--version")
 		switch version := versionNumber.FindString(out); {
@@ -108,6 +111,9 @@ func checkSeccomp(runc string) Finding {
 
 // checkSystemd requires systemd only if it creates the cgroups. Any version will do.
 func checkSystemd(ctx context.Context, host Host, cfg Config) []Finding {
+	if cfg.Kubernetes {
+		return nil
+	}
 	f := Finding{Check: "systemd", Level: OK, Why: "it starts the agent and, with cgroupDriver: systemd, creates pod cgroups"}
 	out, err := host.Run(ctx, "systemctl", "--version")
 	first, initErr := host.Read("/proc/1/comm")

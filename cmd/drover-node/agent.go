@@ -47,7 +47,7 @@ func prepare(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(cni.InstallPlugin(shim.BinDir), cni.Save(install.Dir)); err != nil {
+	if err := errors.Join(cni.Save(install.Dir), cni.InstallPlugin(shim.BinDir)); err != nil {
 		return err
 	}
 	return containerd.AddHandler(context.WithoutCancel(ctx)) // a restart that is cut short could leave containerd down

@@ -13,6 +13,8 @@ import (
 	"runtime"
 	"syscall"
 
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/internal/kube/install"
 	"github.com/drover-mesh/drover/internal/kube/install/host"
 )
@@ -46,7 +48,11 @@ func main() {
 		return
 	}
 	if !errors.Is(err, errReported) {
-		fmt.Fprintln(os.Stderr, err)
+		if e, ok := errors.AsType[*api.Error](err); ok {
+			ui.WriteError(os.Stderr, *e)
+		} else {
+			fmt.Fprintln(os.Stderr, err)
+		}
 		if len(os.Args) > 1 && os.Args[1] != "ready" {
 			_ = os.WriteFile(podPath(terminationLog), []byte(err.Error()), 0o644) // the log has it too
 		}
@@ -66,6 +72,12 @@ func run(ctx context.Context, args []string, log *slog.Logger) error {
 		return supervise(ctx, log)
 	case "ready":
 		return ready()
+	case "uninstall":
+		return uninstallHook(ctx)
+	case install.Serve:
+		return serve(ctx)
+	case install.Dial:
+		return dial(ctx, args[1:])
 	}
 	return onNode(ctx, imageProgram(), args...)
 }
@@ -88,5 +100,5 @@ func runOnNode(ctx context.Context, args []string, log *slog.Logger) error {
 	case "agent":
 		return runAgent(ctx, settings, log)
 	}
-	return fmt.Errorf("drover-node has no command %q", args[0])
+	return runTask(ctx, args, settings, log)
 }

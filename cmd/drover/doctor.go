@@ -13,6 +13,8 @@ import (
 	"github.com/drover-mesh/drover/agent/doctor"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/kube/install"
+	"github.com/drover-mesh/drover/internal/kube/shim"
 )
 
 func newDoctorCommand() *cobra.Command {
@@ -52,6 +54,14 @@ The exit code is 6 if a check fails.`,
 // becomes a finding instead of an error.
 func doctorConfig(ctx context.Context, file string) (doctor.Config, error) {
 	config, err, invalid := configs.Default(), error(nil), error(nil)
+	_, statErr := os.Stat(install.AgentConfig)
+	onKubernetes := statErr == nil && (file == "" || file == install.AgentConfig)
+	if onKubernetes { // check the CRIU and runc that the node's agent uses
+		file = install.AgentConfig
+		if err := os.Setenv("PATH", shim.BinDir+":"+os.Getenv("PATH")); err != nil {
+			return doctor.Config{}, err
+		}
+	}
 	if file != "" {
 		if config, err = configs.Load(file); err != nil {
 			return doctor.Config{}, err
@@ -64,7 +74,9 @@ func doctorConfig(ctx context.Context, file string) (doctor.Config, error) {
 	}
 	settings := hostSettings(config)
 	settings.File, settings.Wrong = file, invalid
-	settings.Installer, settings.PatchedCRIU = "apt install runc conmon util-linux", installCRIU(packagedDeps)
+	if settings.Kubernetes = onKubernetes; !onKubernetes {
+		settings.Installer, settings.PatchedCRIU = "apt install runc conmon util-linux", installCRIU(packagedDeps)
+	}
 	askAgent(ctx, config.Socket, &settings)
 	return settings, nil
 }

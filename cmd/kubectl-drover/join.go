@@ -24,11 +24,11 @@ import (
 
 // installation finds drover in the cluster: in the namespace of --namespace if that is given, and otherwise in any.
 func (c *cli) installation(ctx context.Context, namespace string) (*admin.Installation, error) {
-	cluster, err := c.client()
+	connection, err := c.restConfig()
 	if err != nil {
 		return nil, err
 	}
-	in, err := admin.Find(ctx, cluster, namespace)
+	in, err := admin.Find(ctx, connection, namespace)
 	if err == nil && !ui.Structured(c.output) {
 		in.Progress = func(text string) { fmt.Fprintln(c.err, ui.Printable(text, ' ')) }
 	}

@@ -116,7 +116,7 @@ Exit codes:
 	all.AuthOverrideFlags.ImpersonateGroups.BindStringArrayFlag(flags, &overrides.AuthInfo.ImpersonateGroups)
 	c.kubeconfig = clientcmd.NewNonInteractiveDeferredLoadingClientConfig(rules, overrides)
 
-	root.AddCommand(c.migrateCommand(), c.statusCommand(), c.cancelCommand(), c.joinCommand())
+	root.AddCommand(c.migrateCommand(), c.statusCommand(), c.cancelCommand(), c.joinCommand(), c.doctorCommand(), c.uninstallCommand())
 	return root
 }
 

@@ -12,27 +12,42 @@ import (
 
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/client-go/kubernetes/scheme"
+	typedcorev1 "k8s.io/client-go/kubernetes/typed/core/v1"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/util/retry"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
 	"github.com/drover-mesh/drover/internal/kube/install"
 )
 
 // Installation is drover in one cluster.
 type Installation struct {
-	client    client.Client
-	namespace string
-	Settings  install.Settings
+	client      client.Client
+	core        typedcorev1.CoreV1Interface // for logs
+	namespace   string
+	helmRelease string // "" without Helm
+	Settings    install.Settings
 	// Progress is told what an operation is doing or waiting for.
 	Progress func(string)
 }
 
 // Find finds drover in a cluster. With the namespace "", it looks in all namespaces.
-func Find(ctx context.Context, c client.Client, namespace string) (*Installation, error) {
+func Find(ctx context.Context, connection *rest.Config, namespace string) (*Installation, error) {
 	const what = "looking for drover"
+	types := runtime.NewScheme()
+	if err := errors.Join(scheme.AddToScheme(types), v1alpha1.AddToScheme(types)); err != nil {
+		return nil, err
+	}
+	c, err := client.New(connection, client.Options{Scheme: types})
+	if err != nil {
+		return nil, err
+	}
 	var maps corev1.ConfigMapList
-	err := c.List(ctx, &maps, client.InNamespace(namespace), client.MatchingLabels{install.NameLabel: install.Name},
+	err = c.List(ctx, &maps, client.InNamespace(namespace), client.MatchingLabels{install.NameLabel: install.Name},
 		client.MatchingFields{"metadata.name": install.Name})
 	switch {
 	case err != nil:
@@ -43,8 +58,13 @@ func Find(ctx context.Context, c client.Client, namespace string) (*Installation
 		return nil, api.Errorf(api.FailedPrecondition, what, "the namespaces %s and %s both have its ConfigMap", maps.Items[0].Namespace, maps.Items[1].Namespace).
 			WithCure("choose one with --namespace")
 	}
-	settings, err := install.ParseSettings([]byte(maps.Items[0].Data[install.SettingsKey]))
-	return &Installation{client: c, namespace: maps.Items[0].Namespace, Settings: settings, Progress: func(string) {}}, err
+	found := maps.Items[0]
+	in := &Installation{client: c, namespace: found.Namespace, helmRelease: found.Annotations["meta.helm.sh/release-name"], Progress: func(string) {}}
+	if in.core, err = typedcorev1.NewForConfig(connection); err != nil {
+		return nil, err
+	}
+	in.Settings, err = install.ParseSettings([]byte(found.Data[install.SettingsKey]))
+	return in, err
 }
 
 func (in *Installation) key(name string) client.ObjectKey {
@@ -100,7 +120,7 @@ func (in *Installation) changeInvitation(ctx context.Context, change func(*insta
 const pollInterval = 500 * time.Millisecond
 
 // await calls check until it is waiting for nothing, or fails. If ctx times out, the error says what it was waiting for.
-func (in *Installation) await(ctx context.Context, check func() (waitingFor string, err error)) error {
+func await(ctx context.Context, progress func(string), check func() (waitingFor string, err error)) error {
 	for last := "the API server"; ; {
 		waitingFor, err := check()
 		switch {
@@ -109,7 +129,7 @@ func (in *Installation) await(ctx context.Context, check func() (waitingFor stri
 			return err
 		case waitingFor != last:
 			last = waitingFor
-			in.Progress("waiting for " + waitingFor)
+			progress("waiting for " + waitingFor)
 		}
 		select {
 		case <-time.After(pollInterval):

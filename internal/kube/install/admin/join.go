@@ -14,7 +14,7 @@ import (
 // Invite returns an invitation to this cluster's mesh. It waits if the mesh is still being created.
 func (in *Installation) Invite(ctx context.Context) (invitation install.Invitation, err error) {
 	name := in.Settings.Cluster.Name
-	err = in.await(ctx, func() (string, error) {
+	err = await(ctx, in.Progress, func() (string, error) {
 		invitation, err = in.invitation(ctx)
 		switch {
 		case err != nil || invitation.Issuer != "":
@@ -62,7 +62,7 @@ func (in *Installation) Join(ctx context.Context, invitation install.Invitation)
 	if err != nil {
 		return nil, err
 	}
-	err = in.await(ctx, func() (string, error) {
+	err = await(ctx, in.Progress, func() (string, error) {
 		var complete bool
 		if nodes, complete, err = in.nodes(ctx); err != nil {
 			return "", err

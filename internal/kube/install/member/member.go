@@ -111,12 +111,14 @@ func (m *Member) Start(ctx context.Context) (configs.Config, state.KubernetesNod
 }
 
 // fixedFields are the fields of the agent's configuration that the chart's "agent" may not set.
-var fixedFields = []string{"node", "address", "gossip", "join", "role", "servers", "podCIDR", "podCIDR6", "overlay", "identity", "stateDir", "runDir", "socket"}
+var fixedFields = []string{
+	"node", "address", "gossip", "join", "role", "servers", "podCIDR", "podCIDR6", "overlay", "labels", "identity", "stateDir", "runDir", "socket",
+}
 
 // config returns the agent's configuration, and its text.
 func (m *Member) config(r record) (configs.Config, []byte, error) {
 	c := configs.Default()
-	c.Node, c.Identity = r.Name, m.identity()
+	c.Node, c.Identity, c.Labels = r.Name, m.identity(), map[string]string{install.ClusterLabel: r.Kubernetes.Cluster}
 	c.Address, c.Gossip = netip.AddrPortFrom(r.Addr, m.Settings.Mesh.Port), netip.AddrPortFrom(r.Addr, m.Settings.Mesh.GossipPort)
 	c.Join, c.PodCIDR, c.PodCIDR6 = r.Mesh.Gossip, r.Mesh.PodCIDR, r.Mesh.PodCIDR6
 	c.Overlay.Port = r.Mesh.OverlayPort

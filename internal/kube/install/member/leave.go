@@ -1,0 +1,126 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/kube/install"
+)
+
+// minServers is the fewest servers that must remain when one is removed. With only one, it may need the removed server's vote to
+// drop that server from Raft, and no longer accepts its certificate.
+const minServers = 2
+
+// membership divides the mesh's nodes into those of one cluster and the others.
+type membership struct {
+	own, others []string
+	status      api.Status
+}
+
+func readMembership(ctx context.Context, agent *api.Client, cluster string) (m membership, err error) {
+	nodes, err := agent.ListNodes(ctx)
+	if err != nil {
+		return m, err
+	}
+	for _, n := range nodes {
+		if n.Labels[install.ClusterLabel] == cluster {
+			m.own = append(m.own, n.Name)
+		} else {
+			m.others = append(m.others, n.Name)
+		}
+	}
+	m.status, err = agent.GetStatus(ctx)
+	return m, err
+}
+
+func (m membership) isServer(node string) bool { return slices.Contains(m.status.Servers, node) }
+
+// keepsQuorum reports whether the other nodes can do without the cluster's servers.
+func (m membership) keepsQuorum() bool {
+	remaining := slices.DeleteFunc(slices.Clone(m.status.Servers), func(s string) bool { return slices.Contains(m.own, s) })
+	return len(remaining) == len(m.status.Servers) || len(remaining) >= minServers
+}
+
+// Survey asks an agent what depends on its cluster.
+func Survey(ctx context.Context, agent *api.Client, cluster string) (s install.Survey, err error) {
+	m, err := readMembership(ctx, agent, cluster)
+	if err != nil {
+		return s, err
+	}
+	if !m.keepsQuorum() {
+		s.Stranded = m.others
+	}
+	for _, g := range m.status.Migrations {
+		if slices.Contains(m.own, g.From) || slices.Contains(m.own, g.To) {
+			s.Moves = append(s.Moves, g.Pod)
+		}
+	}
+	pods, err := agent.ListPods(ctx, false)
+	for _, p := range pods { // the name of a kubelet's pod is NAME.NAMESPACE.CLUSTER
+		if strings.Count(p.Name, ".") >= 2 && strings.HasSuffix(p.Name, "."+cluster) && !slices.Contains(m.own, p.Node) {
+			s.Away = append(s.Away, p.Name+" on "+p.Node)
+		}
+	}
+	return s, err
+}
+
+const (
+	removeTimeout = time.Minute
+	// The mesh hangs up on a node that it has removed, so the response to a node's own removal may be lost.
+	removeSelfTimeout = 5 * time.Second
+)
+
+// Leave revokes tokens, and removes a cluster's nodes from the mesh, the agent's own last. The cluster has no moved pods any more.
+func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []string) (install.Notes, error) {
+	var result install.Notes
+	m, err := readMembership(ctx, agent, cluster)
+	switch {
+	case err != nil || len(m.others) == 0: // the mesh ends with this cluster
+		return result, err
+	case !m.keepsQuorum():
+		result.Notes = []string{"the mesh has lost its servers, and still lists this cluster's nodes; see drover mesh recover --help"}
+		return result, nil
+	}
+	for _, id := range tokenIDs {
+		if _, err := agent.RevokeToken(ctx, id); err != nil && api.AsError(err).Code != api.NotFound {
+			return result, err
+		}
+	}
+	self := m.status.Node
+	for _, node := range m.own {
+		if node != self {
+			if err := removeNode(ctx, agent, node); err != nil {
+				return result, err
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, removeSelfTimeout)
+	defer cancel()
+	if _, err := agent.RemoveNode(ctx, self, api.RemoveNodeOptions{Force: true, DeletePods: true}); err != nil {
+		result.Notes = []string{fmt.Sprintf("the mesh did not confirm the removal of %s (%v); if another node still lists it, run there: drover node rm %[1]s", self, err)}
+	}
+	return result, nil
+}
+
+// removeNode returns when the node has lost its vote too. Removing the next server before that could cost the quorum.
+func removeNode(ctx context.Context, agent *api.Client, node string) error {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	for {
+		_, err := agent.RemoveNode(ctx, node, api.RemoveNodeOptions{Force: true, DeletePods: true})
+		if err == nil || api.AsError(err).Code == api.NotFound {
+			var m membership
+			if m.status, err = agent.GetStatus(ctx); err == nil && m.status.Leader != "" && !m.isServer(node) {
+				return nil
+			}
+			err = fmt.Errorf("node %s is removed, but still has a vote; see drover status", node)
+		}
+		if !sleep(ctx, retryDelay) {
+			return err
+		}
+	}
+}
