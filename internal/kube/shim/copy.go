@@ -53,8 +53,6 @@ type Member struct {
 	Name string `json:"name"`
 	// Once means that it is an init container that runs to completion.
 	Once bool `json:"once,omitempty"`
-	// Exit is its exit code, if it was not running when the latest move began.
-	Exit *int `json:"exit,omitempty"`
 	// Commands are those of its probes and hooks.
 	Commands [][]string `json:"commands,omitempty"`
 	Mounts   []Mount    `json:"mounts,omitempty"`

@@ -90,7 +90,7 @@ func (w Wrapper) placeholder(c call, container shim.Container) error {
 		return json.NewEncoder(os.Stdout).Encode([]int{container.Monitor})
 	case c.command == "state":
 		status := specs.StateRunning
-		if container.Send(shim.Order{}) != nil {
+		if !runs(container) {
 			status = specs.StateStopped
 		}
 		return json.NewEncoder(os.Stdout).Encode(specs.State{Version: specs.Version, ID: container.ID, Status: status, Pid: container.Monitor, Bundle: container.Bundle})

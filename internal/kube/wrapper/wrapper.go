@@ -80,7 +80,8 @@ func (w Wrapper) handle(c call, container shim.Container) error {
 		if err != nil {
 			return err
 		}
-		if moving.Guarded() || moving.Phase == shim.Left && c.command == "exec" {
+		// containerd kills a container that has exited before it deletes it, and reports the exit only after that.
+		if moving.Guarded() && (c.command != "kill" || runs(container)) || moving.Phase == shim.Left && c.command == "exec" {
 			return w.shield(c, moving, container)
 		}
 	case "start":
@@ -95,6 +96,15 @@ func (w Wrapper) handle(c call, container shim.Container) error {
 		return w.placeholder(c, container)
 	}
 	return w.become(c.all)
+}
+
+// runs reports whether the process that containerd takes for the container's init process may still exist.
+func runs(container shim.Container) bool {
+	if container.Monitor != 0 {
+		return !errors.Is(container.Send(shim.Order{}), shim.ErrNoMonitor)
+	}
+	s, err := runc.ReadState(container.RuncRoot, container.ID)
+	return s.Alive() || err != nil && !shim.Missing(err)
 }
 
 // shield answers a command that must not reach a pod that is moving, or has left.

@@ -117,7 +117,7 @@ func (l local) check(pod *corev1.Pod) (f kube.Findings) {
 		}
 	}
 	for _, m := range l.Members {
-		c, recorded := l.containers[m.Name]
+		c := l.containers[m.Name]
 		_, alive := c.State()
 		switch {
 		case c.Unmovable != "":
@@ -125,9 +125,9 @@ func (l local) check(pod *corev1.Pod) (f kube.Findings) {
 		case m.Once && alive:
 			f.Refuse(fmt.Sprintf("init container %s is still running", m.Name), "wait until the pod has started")
 		case m.Once:
-		case !recorded || !alive && m.Exit == nil:
+		case !alive:
 			f.Refuse(fmt.Sprintf("container %s is not running", m.Name), "wait until it runs")
-		case alive:
+		default:
 			f.Warnings = append(f.Warnings, changedFiles(c, latest)...)
 		}
 	}

@@ -44,9 +44,9 @@ func (d *Driver) Layout(uid string) (driver.Layout, error) {
 				return driver.Layout{}, fmt.Errorf("container %s: %w", m.Name, err)
 			}
 			layout.Containers, layout.History.IPC = append(layout.Containers, container), cmp.Or(layout.History.IPC, m.Name)
-		case m.Exit != nil:
-			history.Ended, history.ExitCode = true, *m.Exit
-		case !m.Once: // only the kubelet learns its exit code
+		case m.Once:
+			history.Ended = true
+		default: // only the kubelet learns its exit code
 			return driver.Layout{}, fmt.Errorf("container %s of pod %s/%s has just exited", m.Name, l.Namespace, l.Name)
 		}
 		layout.History.Containers = append(layout.History.Containers, history)

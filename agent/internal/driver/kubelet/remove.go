@@ -34,7 +34,7 @@ func (l local) kill(ctx context.Context) (err error) {
 		return nil
 	}
 	for _, c := range l.containers {
-		if err = errors.Join(err, dismiss(c, new(killed))); c.Cgroup != "" {
+		if err = errors.Join(err, dismiss(c)); c.Cgroup != "" {
 			err = errors.Join(err, freezerOf(c).KillAndWait(ctx))
 		}
 	}

@@ -74,7 +74,7 @@ func (d *Driver) StageEarly(_ context.Context, p state.Pod, _ string) (driver.Ea
 	}
 	var names []string
 	for _, m := range l.Members {
-		if !m.Once && m.Exit == nil {
+		if !m.Once {
 			names = append(names, m.Name)
 		}
 	}

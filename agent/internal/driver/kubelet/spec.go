@@ -32,7 +32,7 @@ func describe(c *shim.Copy, pod *corev1.Pod) error {
 	for i, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		sidecar := container.RestartPolicy != nil && *container.RestartPolicy == corev1.ContainerRestartPolicyAlways
 		m := shim.Member{
-			Name: container.Name, Once: i < len(pod.Spec.InitContainers) && !sidecar, Exit: exitCode(pod, container.Name), Commands: commands(container),
+			Name: container.Name, Once: i < len(pod.Spec.InitContainers) && !sidecar, Commands: commands(container),
 		}
 		for _, mount := range container.VolumeMounts {
 			m.Mounts = append(m.Mounts, shim.Mount{Volume: mount.Name, Destination: path.Join("/", mount.MountPath), SubPath: mount.SubPath})
@@ -66,16 +66,6 @@ func classify(v corev1.Volume) shim.Volume {
 		return shim.Volume{Name: v.Name, Kind: shim.Projected, Plugin: "projected"}
 	}
 	return shim.Volume{Name: v.Name}
-}
-
-// exitCode returns how a container has ended, or nil unless the pod's status says that it is not running.
-func exitCode(pod *corev1.Pod, container string) *int {
-	for _, s := range slices.Concat(pod.Status.InitContainerStatuses, pod.Status.ContainerStatuses) {
-		if ended := cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated); s.Name == container && s.State.Running == nil && ended != nil {
-			return new(int(ended.ExitCode))
-		}
-	}
-	return nil
 }
 
 // commands returns what the kubelet runs in a container for its probes and hooks.

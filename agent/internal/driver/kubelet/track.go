@@ -181,20 +181,15 @@ func (d *Driver) Unprotect(uid string) error {
 	if err != nil {
 		return ignoreNotFound(err)
 	}
-	// A container that was not running on the source ends here as it did there. A monitor that has a container ignores this.
-	for _, c := range arrived.lasting() {
-		member, _ := arrived.Member(c.Name)
-		err = errors.Join(err, dismiss(c, cmp.Or(member.Exit, new(killed))))
+	for _, c := range arrived.lasting() { // a placeholder whose container has died at its first moment must not pass for it
+		err = errors.Join(err, dismiss(c))
 	}
 	return errors.Join(err, os.RemoveAll(d.store.CopyPath(arrived.Copy, logsDir)))
 }
 
-// killed is the exit code after SIGKILL.
-const killed = 128 + int(unix.SIGKILL)
-
 // dismiss ends a placeholder under which no container runs.
-func dismiss(c shim.Container, code *int) error {
-	if err := c.Send(shim.Order{Exit: code}); !errors.Is(err, shim.ErrNoMonitor) {
+func dismiss(c shim.Container) error {
+	if err := c.Send(shim.Order{Exit: new(128 + int(unix.SIGKILL))}); !errors.Is(err, shim.ErrNoMonitor) {
 		return err
 	}
 	return nil
