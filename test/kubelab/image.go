@@ -33,6 +33,7 @@ type Image struct {
 	Layers     [][]byte // tar archives
 	Entrypoint []string
 	User       string
+	Volumes    map[string]struct{} // as VOLUME declares them
 }
 
 // Archive returns the images as docker save would, without compression.
@@ -48,7 +49,7 @@ func Archive(images ...Image) ([]byte, error) {
 		entry := tarball.Descriptor{RepoTags: []string{image.Name}}
 		config := v1.ConfigFile{
 			OS: "linux", Architecture: runtime.GOARCH, RootFS: v1.RootFS{Type: "layers"},
-			Config: v1.Config{Entrypoint: image.Entrypoint, User: image.User, Env: []string{"PATH=" + systemPath}},
+			Config: v1.Config{Entrypoint: image.Entrypoint, User: image.User, Volumes: image.Volumes, Env: []string{"PATH=" + systemPath}},
 		}
 		for _, layer := range image.Layers {
 			hash := add(layer)
