@@ -44,8 +44,8 @@ func TestMigrationValidation(t *testing.T) {
 		"at most one of node and nodeSelector": "pod: a, target: {node: b, nodeSelector: {c: d}}",
 		"spec.pod in body should match":        "pod: ../other/a",
 		`Unsupported value: "warp"`:            "pod: a, mode: warp",
-		`"soon": must be a duration`:           "pod: a, downtimeBudget: soon",
-		`"2h": must be a duration`:             "pod: a, downtimeBudget: 2h",
+		"must be a duration":                   "pod: a, downtimeBudget: soon",
+		"from 1ms to 1h":                       "pod: a, downtimeBudget: 2h",
 	}
 	var manifests []string
 	for _, spec := range invalid {
@@ -55,6 +55,7 @@ func TestMigrationValidation(t *testing.T) {
 	for want := range invalid {
 		require.ErrorContains(t, err, want)
 	}
+	require.Empty(t, e.kubectl(east, "get", "migrations", "--output=name"))
 
 	e.apply(east, migrationManifest("valid", "pod: none, downtimeBudget: 0.1s"))
 	require.ErrorContains(t, e.tryApply(east, migrationManifest("valid", "pod: other")), "spec is immutable")

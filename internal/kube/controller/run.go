@@ -58,7 +58,7 @@ type Config struct {
 // Run runs the controllers until ctx ends. It returns an error only for an invalid configuration: a controller that loses the
 // API server or the Lease starts again, and moves go on meanwhile.
 func Run(ctx context.Context, c Config, mesh kube.Mesh, log *slog.Logger) error {
-	logger := logr.FromSlogHandler(log.Handler())
+	logger := logr.FromSlogHandler(quiet{log.Handler()})
 	ctrllog.SetLogger(logger) // parts of the library use only their global logger
 	ctx = logr.NewContext(ctx, logger)
 	types := runtime.NewScheme()
