@@ -47,7 +47,7 @@ func (p *pod) tryEvict() error {
 func TestDrainMovesPodsThatOptIn(t *testing.T) {
 	e := newExclusiveEnv(t)
 	t.Cleanup(func() { e.kubectl(east, "uncordon", "ams") })
-	e.apply(east, evictablePod("bare", "migrate", "drover")+noDisruptions("bare")+evictablePod("unmovable", "migrate-or-evict", "null")+evictablePod("other", "", "drover")+`
+	e.apply(east, evictablePod("bare", "migrate", "drover")+evictablePod("unmovable", "migrate-or-evict", "null")+evictablePod("other", "", "drover")+`
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -75,6 +75,7 @@ spec:
 	e.get(east, migrationResource, &migrations)
 	require.Empty(t, migrations.Items)
 
+	e.apply(east, noDisruptions("bare"))
 	e.kubectl(east, drain...)
 	for _, p := range e.pods(east, "test="+e.ns, 2) {
 		require.Equal(t, "nyc", p.Spec.NodeName)
