@@ -34,7 +34,7 @@ func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) 
 	if a.kubernetes == nil {
 		return hostPods, nil
 	}
-	if a.kubelet, err = kubelet.New(a.node, shim.Dir, a.logFor("kubelet")); err != nil {
+	if a.kubelet, err = kubelet.New(shim.Dir, a.logFor("kubelet")); err != nil {
 		return nil, err
 	}
 	a.kubelet.Detach, a.router.Sandbox = a.runtime.Apart(), a.kubelet.Sandbox

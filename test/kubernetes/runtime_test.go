@@ -39,7 +39,7 @@ spec:
       image: $IMAGE
       command: [sh, -c, "echo init >>/disk/events; echo disk >/disk/file; echo memory >/memory/file"]
       volumeMounts: [{name: disk, mountPath: /disk}, {name: memory, mountPath: /memory}]
-    - {name: sidecar, image: $IMAGE, args: [-offset=1], restartPolicy: Always}
+    - {name: sidecar, image: $IMAGE, args: [-offset=1], restartPolicy: Always, resources: {limits: {memory: 100Mi}}}
   containers:
     - name: app
       image: $IMAGE
@@ -124,6 +124,16 @@ spec:
 	})
 	require.Equal(t, strings.Replace(seen, "postStart\n", "postStart\npostStart\n", 1), p.exec(view))
 	require.Equal(t, sidecar.Boot, p.at(1).state().Boot)
+
+	p.at(1).tryHTTP("/do/dirty?mib=300&pages=1") // it doesn't live to answer
+	e.eventually("the sidecar has restarted for lack of memory", func() error {
+		var now corev1.Pod
+		e.get(east, "pods/"+p.Name, &now)
+		if s := now.Status.InitContainerStatuses[1]; s.RestartCount != 1 || s.State.Running == nil || s.LastTerminationState.Terminated.Reason != "OOMKilled" {
+			return fmt.Errorf("its status is %+v", s)
+		}
+		return nil
+	})
 
 	restarted := p.state().Boot
 	p = e.pod(east, p.Name).migrate("--to-cluster", west)

@@ -139,7 +139,7 @@ func (l local) check(pod *corev1.Pod) (f kube.Findings) {
 	return f
 }
 
-// changedFiles warns of what a container has written to the files that each node provides anew. The kubelet writes them before it
+// changedFiles warns of what a container has written to the files that each node provides by itself. The kubelet writes them before it
 // starts a container, which it last did at started.
 func changedFiles(c shim.Container, started time.Time) (warnings []string) {
 	for _, file := range []string{"/etc/hosts", "/etc/hostname", "/etc/resolv.conf"} {

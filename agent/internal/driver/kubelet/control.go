@@ -232,7 +232,7 @@ func (d *Driver) restoreLimits(l local, all bool) error {
 func (d *Driver) ApplyLimits(ctx context.Context, uid string) error {
 	var l local
 	err := d.change(uid, func(c *local) error {
-		c.Ran = c.Ran || c.Phase == shim.Arriving // on a target, this is the first call after the pod has resumed
+		c.Ran = c.Ran || c.Phase == shim.Arriving && c.restored() // on a target, this is the first call after the pod has resumed
 		l = *c
 		return nil
 	})

@@ -23,7 +23,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"
@@ -34,7 +33,6 @@ import (
 type Driver struct {
 	Detach []string // see [driver.Layout]
 
-	node  *node.Node
 	store shim.Store
 	log   *slog.Logger
 
@@ -45,7 +43,7 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 // New returns the driver for the files in dir, which is normally [shim.Dir].
-func New(n *node.Node, dir string, log *slog.Logger) (*Driver, error) {
+func New(dir string, log *slog.Logger) (*Driver, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -53,7 +51,7 @@ func New(n *node.Node, dir string, log *slog.Logger) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Driver{node: n, store: shim.Store(dir), log: log}
+	d := &Driver{store: shim.Store(dir), log: log}
 	d.mountClaims()
 	return d, nil
 }

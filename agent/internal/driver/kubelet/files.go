@@ -58,8 +58,6 @@ func (d *Driver) dirs(l local) (all []driver.Dir) {
 		upper := l.containers[m.Name].Upper
 		if l.Phase == shim.Arriving {
 			_, upper, _ = d.store.Overlay(l.Copy, m.Name)
-		} else if _, alive := l.containers[m.Name].State(); !alive { // containerd may delete its layer at any time
-			continue
 		}
 		if !m.Once && upper != "" {
 			all = append(all, driver.Dir{Name: driver.RootPrefix + m.Name, Path: upper})

@@ -169,8 +169,9 @@ func (d *Driver) Unprotect(uid string) error {
 	var arrived local
 	err := d.change(uid, func(l *local) error {
 		if l.Phase == shim.Arriving {
-			if err := l.checkRestored(); err != nil {
-				return err
+			// Ending placeholders that still wait would start the pod from its images. A reboot leaves no sign of a restore.
+			if ended := len(l.containers) > 0 && l.sandboxPid() == 0; !ended && !l.Ran && !l.restored() {
+				return fmt.Errorf("pod %s/%s has not been restored", l.Namespace, l.Name)
 			}
 			l.Ran, l.Sandbox = true, l.sandbox.ID
 		}
@@ -194,12 +195,10 @@ func dismiss(c shim.Container) error {
 	return nil
 }
 
-// checkRestored fails if the placeholders still wait for their containers. Ending those would start the pod from its images.
-func (l local) checkRestored() error {
-	if _, err := os.Stat(l.sandbox.RunFile(restoredFile)); err == nil || l.pod != "" && l.sandboxPid() == 0 && len(l.containers) > 0 {
-		return nil
-	}
-	return fmt.Errorf("pod %s/%s has not been restored", l.Namespace, l.Name)
+// restored reports whether CRIU has restored the containers of an arriving pod in its present sandbox.
+func (l local) restored() bool {
+	_, err := os.Stat(l.sandbox.RunFile(restoredFile))
+	return err == nil && l.sandbox.ID != ""
 }
 
 // Expect tells the wrapper and the CNI plugin that the Pod object of a move will be created here.
