@@ -97,6 +97,7 @@ func TestNameStaysReservedUntilRecreate(t *testing.T) {
 		for range 2 {
 			require.NoError(t, r.source.Recreate(t.Context(), r.Move, "m-2"))
 			require.NoError(t, r.target.Discard(t.Context(), r.Move))
+			require.True(t, r.reserved(t), "the pod is not restored into the new Pod yet")
 		}
 		require.False(t, r.abort(t))
 		require.False(t, r.reserved(t))
@@ -124,7 +125,7 @@ func TestPodThatSomeoneElseDeletedIsNotRecreated(t *testing.T) {
 		}
 		require.ErrorIs(t, r.target.Create(t.Context(), r.Move), errSourceDeleted)
 		require.False(t, r.abort(t))
-		require.NoError(t, r.source.Recreate(t.Context(), r.Move, "m-2"))
+		require.ErrorIs(t, r.source.Recreate(t.Context(), r.Move, "m-2"), kube.ErrPodGone)
 		require.Empty(t, r.pod(t).Name)
 		require.False(t, r.reserved(t))
 	}

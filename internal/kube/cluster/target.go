@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -114,7 +116,11 @@ func (c *cluster) Discard(ctx context.Context, m kube.Move) error {
 		return err
 	}
 	if m.Replaces() {
-		_, err := c.keepName(ctx, m)
+		// Once the source has created its Pod again, only the source knows when the name can be freed.
+		recreated, err := c.findPod(ctx, m, m.Pod.Name, func(p *corev1.Pod) bool { return p.UID != m.Pod.UID && p.Spec.NodeName == m.Source.Node })
+		if recreated == nil && err == nil {
+			_, err = c.keepName(ctx, m)
+		}
 		if err := errors.Join(err, c.removePuller(ctx, m)); err != nil {
 			return err
 		}
