@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/netip"
 	"os"
 	"slices"
@@ -75,6 +76,31 @@ func (k *labKubernetes) parse(cmd *cobra.Command, sites lab.Options) error {
 type labStatus struct {
 	lab.Status
 	Clusters []kubelab.Cluster `json:"clusters,omitempty"`
+}
+
+// withClusters adds the clusters of those labs that have any.
+func withClusters(labs []lab.Status) []labStatus {
+	all := make([]labStatus, len(labs))
+	for i, status := range labs {
+		all[i].Status = status
+		if l, err := kubelab.Open(status.Name); err == nil {
+			all[i].Clusters = l.Clusters()
+		}
+	}
+	return all
+}
+
+func printClusters(w io.Writer, clusters []kubelab.Cluster) error {
+	if len(clusters) == 0 {
+		return nil
+	}
+	t := newSheet(clusters)
+	t.column("CLUSTER", func(c kubelab.Cluster) string { return c.Name })
+	t.column("NODES", func(c kubelab.Cluster) string { return strings.Join(c.Nodes, ",") })
+	t.column("POD NETWORK", func(c kubelab.Cluster) string { return c.PodCIDR.String() })
+	err := ui.Table(w, t.headings, t.rows)
+	fmt.Fprintln(w)
+	return err
 }
 
 func (k *labKubernetes) up(ctx context.Context, cmd *cobra.Command) error {

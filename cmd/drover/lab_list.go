@@ -34,12 +34,12 @@ func newLabList(flags *labFlags) *cobra.Command {
 				labs = onlyLab(labs, flags.name)
 			}
 			if ui.Structured(outputOf(cmd)) {
-				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), labs)
+				return ui.Encode(cmd.OutOrStdout(), outputOf(cmd), withClusters(labs))
 			}
 			if len(labs) == 0 {
 				fmt.Fprintln(cmd.OutOrStdout(), "no lab is running: start one with drover lab up")
 			}
-			for _, l := range labs {
+			for _, l := range withClusters(labs) {
 				if err := printLab(cmd.OutOrStdout(), l); err != nil {
 					return err
 				}
@@ -59,7 +59,7 @@ func onlyLab(labs []lab.Status, name string) []lab.Status {
 	return found
 }
 
-func printLab(w io.Writer, l lab.Status) error {
+func printLab(w io.Writer, l labStatus) error {
 	fmt.Fprintf(w, "LAB %s: %s, since %s\n", l.Name, l.State, l.Created.Local().Format(time.DateTime))
 	if l.Problem != "" {
 		fmt.Fprintln(w, l.Problem)
@@ -68,6 +68,9 @@ func printLab(w io.Writer, l lab.Status) error {
 		return err
 	}
 	fmt.Fprintln(w)
+	if err := printClusters(w, l.Clusters); err != nil {
+		return err
+	}
 	if len(l.Links) > manyLinks {
 		fmt.Fprintf(w, "%d links; to list them: drover lab wan --name %s [SITE-A SITE-B]\n\n", len(l.Links), l.Name)
 		return nil

@@ -1,11 +1,14 @@
 package main
 
 import (
+	"net/netip"
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/test/kubelab"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -33,5 +36,27 @@ func TestLabHostsAreParsed(t *testing.T) {
 	} {
 		_, err := bad.parse(3)
 		require.ErrorContains(t, err, ": want SITE=")
+	}
+}
+
+func TestLabKubernetesFlags(t *testing.T) {
+	parse := func(args ...string) (*labKubernetes, error) {
+		k, cmd := &labKubernetes{}, &cobra.Command{}
+		k.addFlags(cmd)
+		require.NoError(t, cmd.ParseFlags(args))
+		return k, k.parse(cmd, lab.Options{Sites: 3})
+	}
+	k, err := parse("--kubernetes", "--cluster=a=nyc,ams", "--cluster-cidr=a=10.9.0.0/16")
+	require.NoError(t, err)
+	require.Equal(t, []kubelab.Cluster{{Name: "a", Nodes: []string{"nyc", "ams"}, PodCIDR: netip.MustParsePrefix("10.9.0.0/16")}}, k.options.Clusters)
+
+	for want, args := range map[string][]string{
+		"--containerd needs --kubernetes": {"--containerd=1.7"},
+		"want NAME=SITE":                  {"--kubernetes", "--cluster=ams"},
+		"want the name of a cluster":      {"--kubernetes", "--cluster-cidr=north=10.9.0.0/16"},
+		`no site ""`:                      {"--kubernetes", "--cluster=a="},
+	} {
+		_, err := parse(args...)
+		require.ErrorContains(t, err, want)
 	}
 }

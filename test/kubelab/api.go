@@ -29,11 +29,10 @@ func (l *Lab) Get(ctx context.Context, cluster, path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	config, err := l.adminTLS(site.Name)
+	client, err := l.adminClient(site.Name)
 	if err != nil {
 		return nil, err
 	}
-	client := http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{DialContext: l.Dialer(lab.ClientSite), TLSClientConfig: config, DisableKeepAlives: true}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL(site.Address)+path, nil)
 	if err != nil {
 		return nil, err
@@ -53,7 +52,13 @@ func (l *Lab) Get(ctx context.Context, cluster, path string) ([]byte, error) {
 	return nil, fmt.Errorf("%s: %s: %s: %.300s", cluster, path, response.Status, bytes.TrimSpace(body))
 }
 
-func (l *Lab) adminTLS(node string) (*tls.Config, error) {
+// adminClient returns the client for the API server on a node.
+func (l *Lab) adminClient(node string) (*http.Client, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if client := l.clients[node]; client != nil {
+		return client, nil
+	}
 	pki, err := l.Path(node, configDir+"/pki")
 	if err != nil {
 		return nil, err
@@ -63,7 +68,24 @@ func (l *Lab) adminTLS(node string) (*tls.Config, error) {
 		return nil, err
 	}
 	ca, err := os.ReadFile(pki + "/ca.crt")
+	if err != nil {
+		return nil, err
+	}
 	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{admin}}
 	config.RootCAs.AppendCertsFromPEM(ca)
-	return config, err
+	if l.clients == nil {
+		l.clients = map[string]*http.Client{}
+	}
+	l.clients[node] = &http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{DialContext: l.Dialer(lab.ClientSite), TLSClientConfig: config, IdleConnTimeout: 10 * time.Second}}
+	return l.clients[node], nil
+}
+
+// Down takes the lab down.
+func (l *Lab) Down(ctx context.Context) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, client := range l.clients {
+		client.CloseIdleConnections() // a socket keeps its network namespace alive
+	}
+	return l.Lab.Down(ctx)
 }

@@ -13,12 +13,14 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
 	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/test/lab"
@@ -50,6 +52,9 @@ type plan struct {
 type Lab struct {
 	*lab.Lab
 	plan plan
+
+	mu      sync.Mutex
+	clients map[string]*http.Client // by node
 }
 
 // Open returns the running lab of that name.
@@ -179,7 +184,7 @@ func (l *Lab) writeFiles(site string, mode os.FileMode, files map[string]string)
 // Retry calls try until it succeeds or ctx ends, and then returns its last complete error.
 func Retry(ctx context.Context, try func() error) error {
 	var last error
-	for {
+	for pause := 100 * time.Millisecond; ; pause = min(pause*3/2, time.Second) {
 		err := try()
 		if err == nil {
 			return nil
@@ -190,7 +195,7 @@ func Retry(ctx context.Context, try func() error) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", context.Cause(ctx), last)
-		case <-time.After(400 * time.Millisecond):
+		case <-time.After(pause):
 		}
 	}
 }

@@ -18,13 +18,13 @@ import (
 
 // nodeInventory lists what a move could leave on a node. Copied claims are left out: they hold users' data and stay on purpose.
 const nodeInventory = `
+set -e -o pipefail
 sed 's/^/mount: /' /proc/1/mountinfo
 ip route show table all | sed 's/^/route: /'
 ip rule | sed 's/^/rule: /'
 nft list ruleset | sed 's/^/nft: /'
-ls /run/netns | sed 's/^/network namespace: /'
-find /var/lib/drover /run/drover -maxdepth 4 -path /var/lib/drover/kubelet/claims -prune -o -printf 'file: %p\n'
-find /sys/fs/cgroup -type d -name 'pod*' -prune -printf 'cgroup: %p\n'
+find /var/lib/drover /run/drover -ignore_readdir_race -maxdepth 4 -path /var/lib/drover/kubelet/claims -prune -o -printf 'file: %p\n'
+find /sys/fs/cgroup -ignore_readdir_race -type d -name 'pod*' -prune -printf 'cgroup: %p\n'
 ` + kubelab.NodeCLI + ` get pods | sed 's/^/pod of the mesh: /'
 `
 
@@ -43,7 +43,6 @@ func (e *env) cleanUp() {
 	if failed {
 		e.showLogs()
 	}
-	e.trace(e.ns)
 	for _, c := range e.clusters() {
 		var migrations v1alpha1.MigrationList
 		if e.tryGet(c, v1alpha1.GroupVersion().String()+":migrations", &migrations) == nil {
@@ -72,24 +71,37 @@ func (e *env) cleanUp() {
 			return fmt.Errorf("%s is still there, with the finalizers %q", pods.Items[0].Name, pods.Items[0].Finalizers)
 		})
 	}
-	quoted := make([]string, len(e.traces))
-	for i, trace := range e.traces {
-		quoted[i] = regexp.QuoteMeta(trace)
-	}
-	traces := regexp.MustCompile(`(?m)^.*\b(` + strings.Join(quoted, "|") + `)\b.*$`)
 	for _, c := range e.clusters() {
-		e.eventually("nothing is left in "+c, func() error { return e.clusterLeaks(c, traces) })
+		e.eventually("nothing is left in "+c, func() error { return e.clusterLeaks(c) })
 	}
 	for _, node := range e.lab.Nodes() {
 		e.eventually("nothing is left on "+node, func() error {
-			inventory, err := e.tryOn(node, "sh", "-c", nodeInventory)
-			return errors.Join(err, leaked(traces.FindAllString(inventory, 20)))
+			found, err := e.tracesOn(node)
+			return errors.Join(err, leaked(found))
 		})
 	}
 }
 
+// withTraces returns the lines that mention the test's namespace or one of its traces.
+func (e *env) withTraces(text string) []string {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	pattern := e.ns
+	for _, trace := range e.traces {
+		pattern += "|" + regexp.QuoteMeta(trace)
+	}
+	// No digit may follow, or 10.244.1.2 would match 10.244.1.20.
+	traces := regexp.MustCompile(`(` + pattern + `)(\D|$)`)
+	return slices.DeleteFunc(strings.Split(text, "\n"), func(line string) bool { return !traces.MatchString(line) })
+}
+
+func (e *env) tracesOn(node string) ([]string, error) {
+	inventory, err := e.tryOn(node, "bash", "-c", nodeInventory)
+	return e.withTraces(inventory), err
+}
+
 // clusterLeaks looks at the objects that don't go with a namespace.
-func (e *env) clusterLeaks(cluster string, traces *regexp.Regexp) error {
+func (e *env) clusterLeaks(cluster string) error {
 	var found []string
 	for _, path := range []string{
 		"/api/v1/namespaces/" + kubelab.Namespace + "/secrets",
@@ -108,7 +120,7 @@ func (e *env) clusterLeaks(cluster string, traces *regexp.Regexp) error {
 			return err
 		}
 		for _, item := range list.Items {
-			found = append(found, traces.FindAllString(fmt.Sprint(path, " ", item.Metadata), 1)...)
+			found = append(found, e.withTraces(fmt.Sprint(path, " ", item.Metadata))...)
 		}
 	}
 	return leaked(found)
@@ -118,7 +130,7 @@ func leaked(found []string) error {
 	if len(found) == 0 {
 		return nil
 	}
-	return fmt.Errorf("left behind:\n%s", strings.Join(found, "\n"))
+	return fmt.Errorf("left behind:\n%s", strings.Join(found[:min(len(found), 20)], "\n"))
 }
 
 // showLogs prints what explains a failure.

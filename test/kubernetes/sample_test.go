@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -44,5 +45,12 @@ spec:
 		require.Equal(t, "volumelayer", p.exec("cat /data/file /tmp/file"))
 		require.Zero(t, p.restarts())
 		source.gone()
+	}
+
+	// The leak check that ends each test must be able to see a moved pod.
+	found, err := e.tracesOn(p.Spec.NodeName)
+	require.NoError(t, err)
+	for _, kind := range []string{"mount", "route", "file", "cgroup", "pod of the mesh"} {
+		require.Contains(t, "\n"+strings.Join(found, "\n"), "\n"+kind+": ")
 	}
 }
