@@ -217,6 +217,7 @@ func TestAnAbortLeavesALocalClaimAsItWas(t *testing.T) {
 		name := p.startMigration("--to-cluster", to[0], "--to-node", to[1])
 		at.await()
 		e.requireVolumes(to[0], "interim "+to[1]+" Bound Retain")
+		copies := filepath.Dir(volumePath(e.volumes(to[0])[0]))
 		e.kubectl(east, "drover", "cancel", name)
 		at.release()
 
@@ -229,10 +230,7 @@ func TestAnAbortLeavesALocalClaimAsItWas(t *testing.T) {
 		p.do("open?path=/data/file&text=a")
 		require.Equal(t, boot, p.state().Boot)
 		e.eventually("the partial copy is gone", func() error {
-			left, err := e.tryOn(to[1], "sh", "-c", "ls -d "+shim.Dir+"/claims/*/data/data/file 2>/dev/null | xargs -r cat")
-			if left != "" {
-				return fmt.Errorf("it has %q", left)
-			}
+			_, err := e.tryOn(to[1], "test", "!", "-e", copies)
 			return err
 		})
 	}
