@@ -102,26 +102,3 @@ func (k *Keeper) records(ctx context.Context, match client.ListOption) (records 
 	}
 	return records, nil
 }
-
-// RemoveAll deletes drover's Secrets and releases the Pod objects that it holds. It is for uninstalling, once the agents are gone.
-func (k *Keeper) RemoveAll(ctx context.Context) error {
-	records, err := k.records(ctx, client.HasLabels{recordLabel})
-	if err != nil {
-		return err
-	}
-	for _, r := range records {
-		if err := k.remove(ctx, r); err != nil {
-			return err
-		}
-	}
-	var pods corev1.PodList
-	if err := k.client.List(ctx, &pods, client.HasLabels{Finalizer}); err != nil {
-		return err
-	}
-	for i := range pods.Items {
-		if err := k.setHold(ctx, &pods.Items[i], false); err != nil {
-			return err
-		}
-	}
-	return nil
-}

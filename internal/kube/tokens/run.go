@@ -48,11 +48,11 @@ func (k *Keeper) Run(ctx context.Context, cluster string, mesh kube.TokenMesh) {
 		case <-timer.C:
 		case <-k.wake:
 		case <-changes:
-			if k.travellers(mesh.View()) == seen {
+			if k.crossingPods(mesh.View()) == seen {
 				continue
 			}
 		}
-		seen = k.travellers(mesh.View())
+		seen = k.crossingPods(mesh.View())
 		next, err := k.pass(ctx, time.Now())
 		if err != nil && ctx.Err() == nil {
 			k.log.Warn("keeping the tokens of moved pods", "err", err)
@@ -61,16 +61,17 @@ func (k *Keeper) Run(ctx context.Context, cluster string, mesh kube.TokenMesh) {
 	}
 }
 
-// travellers describes the pods that are, or may soon be, outside their home. Other changes of the mesh cause no API requests.
-func (k *Keeper) travellers(v state.View) string {
+// crossingPods describes the pods that have crossed, or are crossing, this cluster's border. Other changes of the mesh cause no API requests.
+func (k *Keeper) crossingPods(v state.View) string {
 	var b strings.Builder
 	for _, pod := range v.Pods() {
 		if pod.Kubernetes == nil {
 			continue
 		}
 		move, _ := v.Migration(pod.Migration)
-		home, at, to := pod.Kubernetes.Home(), clusterOf(v, pod.Node), clusterOf(v, move.Target)
-		if (at != home || to != "" && to != home) && (k.cluster == home || k.cluster == at || k.cluster == to) {
+		clusters := slices.Concat(pod.Kubernetes.Clusters, []string{clusterOf(v, pod.Node), clusterOf(v, move.Target)})
+		foreign := func(c string) bool { return c != "" && c != pod.Kubernetes.Home() }
+		if slices.ContainsFunc(clusters, foreign) && slices.Contains(clusters, k.cluster) {
 			fmt.Fprintln(&b, pod.UID, pod.Node, pod.Migration)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
+	"slices"
 	"testing"
 	"time"
 
@@ -120,7 +121,21 @@ func (w *world) move(id, from, to string) {
 	w.passAll(0) // nothing is removed in the middle of a move
 	migration, _ := w.machine.View().Migration(id)
 	w.apply(state.Activate{Migration: id, Node: to, Epoch: migration.Epoch})
-	w.apply(state.Complete{Migration: id, Node: to})
+	w.applyAndWake(state.Complete{Migration: id, Node: to}, from, to, "east")
+	pod, _ := w.machine.View().PodByUID("u1")
+	k := *pod.Kubernetes
+	k.Clusters = append(slices.Clone(k.Clusters), to)
+	w.apply(state.DescribePod{UID: "u1", Epoch: pod.Epoch, Kubernetes: k})
+}
+
+// applyAndWake requires that a command makes Run look for work in those clusters.
+func (w *world) applyAndWake(c state.Command, clusters ...string) {
+	before := w.machine.View()
+	w.apply(c)
+	for _, name := range clusters {
+		k := w.keepers[name]
+		require.NotEqual(w.t, k.crossingPods(before), k.crossingPods(w.machine.View()), "%s misses %T", name, c)
+	}
 }
 
 func (w *world) passAll(after time.Duration) {
@@ -182,7 +197,7 @@ func TestAPodStaysAClientOfItsHome(t *testing.T) {
 func TestTheTokenIsRevokedWhenThePodEnds(t *testing.T) {
 	w := newWorld(t)
 	w.move("m1", "east", "west")
-	w.apply(state.DeletePod{Name: "web.ns.east", UID: "u1"})
+	w.applyAndWake(state.DeletePod{Name: "web.ns.east", UID: "u1"}, "east", "west")
 	w.passAll(0)
 	require.Empty(t, w.secrets())
 }
@@ -208,7 +223,7 @@ func TestAPodThatStartsAgainGetsItsPresentClustersToken(t *testing.T) {
 func TestAnAbortRevokesTheToken(t *testing.T) {
 	w := newWorld(t)
 	m, _ := w.begin("m1", "east", "west")
-	w.apply(state.Abort{Migration: "m1"})
+	w.applyAndWake(state.Abort{Migration: "m1"}, "east")
 	require.NoError(t, w.keepers["west"].Discard(t.Context(), m))
 	require.Equal(t, map[string]string{"east/drover-token-m1": ""}, w.secrets())
 	w.passAll(0)
