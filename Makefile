@@ -48,7 +48,7 @@ BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
-.PHONY: kubernetes power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
+.PHONY: kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 .PHONY: deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
@@ -60,6 +60,9 @@ kubernetes: build ## build bin/kubectl-drover, the DaemonSet's image bin/drover-
 	@echo "kubernetes: bin/drover-node, drover-runtime, drover-cni and kubectl-drover"
 	@$(BUILD) -o bin/ ./cmd/drover-node ./cmd/drover-runtime ./cmd/drover-cni ./cmd/kubectl-drover
 	@GO=$(GO) configs/package/image.sh $(VERSION) bin
+
+manifests: ## generate configs/kubernetes/drover.yaml from the Helm chart
+	@PATH="$(TOOLS)/kubernetes/conda/bin:$$PATH" configs/kubernetes/manifests.sh >configs/kubernetes/drover.yaml
 
 man: build ## write the manual pages to build/man
 	@echo "man: build/man"

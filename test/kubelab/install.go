@@ -69,13 +69,13 @@ func (l *Lab) install(ctx context.Context, progress func(string)) error {
 	return nil
 }
 
-// HelmInstall installs drover's chart on a cluster, with further arguments for Helm.
+// HelmInstall installs or upgrades drover's chart on a cluster, with further arguments for Helm.
 func (l *Lab) HelmInstall(ctx context.Context, cluster string, args ...string) error {
 	c, err := l.Cluster(cluster)
 	if err != nil {
 		return err
 	}
-	argv := []string{"helm", "install", "drover", filepath.Join(l.plan.Bin, chartFile), "--namespace", Namespace, "--create-namespace",
+	argv := []string{"helm", "upgrade", "--install", "drover", filepath.Join(l.plan.Bin, chartFile), "--namespace", Namespace, "--create-namespace",
 		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR)}
 	if l.plan.Drills {
 		argv = append(argv, "--set=agent.drill=/etc/drover/drills", "--set=agent.log.level=debug")
