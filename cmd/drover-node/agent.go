@@ -109,7 +109,7 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 	node.Run = func(ctx context.Context, mesh kube.Mesh) error {
 		reporter.Joined()
 		self := api.NewClient(config.Socket)
-		loops.Go(func() { defer self.Close(); m.Keep(ctx, self, mesh.View) })
+		loops.Go(func() { defer self.Close(); m.Keep(ctx, self, mesh) })
 		return controllers(ctx, mesh)
 	}
 	return agent.RunOnKubernetes(ctx, config, version, log, node)

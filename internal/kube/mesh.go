@@ -24,6 +24,8 @@ type Mesh interface {
 	DryRun(ctx context.Context, r Request) (api.Preflight, error)
 	// MeshPod returns the mesh's record of a Pod object on this node. A pod that has never moved has none.
 	MeshPod(pod types.UID) (state.Pod, bool)
+	// Join updates the mesh's description of this node.
+	Join(ctx context.Context, k state.KubernetesNode) error
 	// SetReady records whether that Pod object is Ready, for the Services of its former clusters.
 	SetReady(ctx context.Context, pod types.UID, ready bool) error
 }

@@ -103,7 +103,7 @@ func TestDaemonSetComesAndGoes(t *testing.T) {
 	const wrapper = "/var/lib/drover/bin/drover-runtime"
 	sum := e.on("fra", "sha256sum", wrapper)
 	e.on("fra", "sh", "-ec", `cp "$0" "$0.old"; echo >>"$0.old"; mv "$0.old" "$0"`, wrapper)
-	require.NoError(t, e.lab.HelmInstall(e.ctx(), west))
+	require.NoError(t, e.lab.HelmInstall(e.ctx(), west, "--reuse-values"))
 	e.awaitAgents()
 	require.Equal(t, sum, e.on("fra", "sha256sum", wrapper))
 	unharmed()

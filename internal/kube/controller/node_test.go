@@ -60,6 +60,8 @@ func (m *testMesh) DryRun(context.Context, kube.Request) (api.Preflight, error) 
 
 func (m *testMesh) MeshPod(uid types.UID) (state.Pod, bool) { return m.View().PodByUID(string(uid)) }
 
+func (m *testMesh) Join(context.Context, state.KubernetesNode) error { return nil }
+
 func (m *testMesh) SetReady(_ context.Context, _ types.UID, ready bool) error {
 	m.reported = append(m.reported, ready)
 	return nil

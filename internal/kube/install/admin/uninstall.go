@@ -240,6 +240,9 @@ func (in *Installation) cleanNodes(ctx context.Context, nodes, down []string) ([
 		if !slices.Contains(down, nodes[i]) {
 			result, err = runTask[install.Notes](ctx, in, nodes[i], install.TaskRemove)
 		}
+		if err != nil { // the task restarts containerd, which loses the exit code of a container that ends before it is back
+			result, err = runTask[install.Notes](ctx, in, nodes[i], install.TaskRemove)
+		}
 		if err == nil {
 			err = in.markNode(ctx, nodes[i], nil)
 		}

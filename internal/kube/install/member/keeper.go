@@ -29,16 +29,24 @@ type Agent interface {
 	RemoveNode(ctx context.Context, name string, o api.RemoveNodeOptions) (api.Removal, error)
 }
 
-// Keep lets nodes come and go without an operator, until ctx ends. It keeps the token in the join Secret valid, and removes the
-// cluster's former nodes from the mesh. Every node runs it; the Secret's resourceVersion decides between them.
-func (m *Member) Keep(ctx context.Context, agent Agent, view func() state.View) {
+// Mesh is the part of kube.Mesh that [Member.Keep] needs.
+type Mesh interface {
+	View() state.View
+	Join(ctx context.Context, k state.KubernetesNode) error
+}
+
+// Keep lets nodes come and go without an operator, until ctx ends. It keeps the token in the join Secret valid, removes the
+// cluster's former nodes from the mesh, and follows its API servers. Every node runs it; the Secret's resourceVersion decides
+// between them.
+func (m *Member) Keep(ctx context.Context, agent Agent, mesh Mesh) {
 	var gone []string
 	for {
 		pass, cancel := context.WithTimeout(ctx, keepEvery)
 		wait := keepEvery
-		err := m.renew(pass, agent, view)
+		err := m.renew(pass, agent, mesh.View)
 		if err == nil {
-			gone, err = m.removeGone(pass, agent, view(), gone)
+			gone, err = m.removeGone(pass, agent, mesh.View(), gone)
+			err = errors.Join(err, m.followAPIServers(pass, mesh))
 		} else {
 			wait = refusedDelay
 		}
@@ -50,6 +58,18 @@ func (m *Member) Keep(ctx context.Context, agent Agent, view func() state.View) 
 			return
 		}
 	}
+}
+
+// followAPIServers tells the mesh when the cluster's API servers have other addresses. Pods that have moved away are led to them.
+func (m *Member) followAPIServers(ctx context.Context, mesh Mesh) error {
+	endpoints, err := m.apiEndpoints(ctx)
+	self, _ := mesh.View().Node(meshName(m.Settings.Cluster.Name, m.Node))
+	if len(endpoints) == 0 || self.Kubernetes == nil || slices.Equal(endpoints, self.Kubernetes.APIEndpoints) {
+		return err
+	}
+	changed := *self.Kubernetes
+	changed.APIEndpoints = endpoints
+	return mesh.Join(ctx, changed)
 }
 
 // renew replaces a token that has half of its lifetime or uses behind it, or that came from outside the cluster.

@@ -39,9 +39,13 @@ func readMembership(ctx context.Context, agent *api.Client, cluster string) (m m
 
 func (m membership) isServer(node string) bool { return slices.Contains(m.status.Servers, node) }
 
+func (m membership) otherServers() []string {
+	return slices.DeleteFunc(slices.Clone(m.status.Servers), func(s string) bool { return slices.Contains(m.own, s) })
+}
+
 // keepsQuorum reports whether the other nodes can do without the cluster's servers.
 func (m membership) keepsQuorum() bool {
-	remaining := slices.DeleteFunc(slices.Clone(m.status.Servers), func(s string) bool { return slices.Contains(m.own, s) })
+	remaining := m.otherServers()
 	return len(remaining) == len(m.status.Servers) || len(remaining) >= minServers
 }
 
@@ -68,11 +72,7 @@ func Survey(ctx context.Context, agent *api.Client, cluster string) (s install.S
 	return s, err
 }
 
-const (
-	removeTimeout = time.Minute
-	// The mesh hangs up on a node that it has removed, so the response to a node's own removal may be lost.
-	removeSelfTimeout = 5 * time.Second
-)
+const removeTimeout = time.Minute
 
 // Leave revokes tokens, and removes a cluster's nodes from the mesh, the agent's own last. The cluster has no moved pods any more.
 func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []string) (install.Notes, error) {
@@ -98,12 +98,33 @@ func Leave(ctx context.Context, agent *api.Client, cluster string, tokenIDs []st
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, removeSelfTimeout)
-	defer cancel()
-	if _, err := agent.RemoveNode(ctx, self, api.RemoveNodeOptions{Force: true, DeletePods: true}); err != nil {
-		result.Notes = []string{fmt.Sprintf("the mesh did not confirm the removal of %s (%v); if another node still lists it, run there: drover node rm %[1]s", self, err)}
+	if !removeSelf(ctx, agent, self, m.otherServers()) {
+		result.Notes = []string{fmt.Sprintf("the mesh has not confirmed the removal of %s; if another node lists it, run there: drover node rm %[1]s", self)}
 	}
 	return result, nil
+}
+
+// removeSelf reports whether the agent's own node is removed. The mesh usually hangs up on the node before it responds. Then the
+// proof is that the remaining servers refuse its certificate.
+func removeSelf(ctx context.Context, agent *api.Client, self string, servers []string) bool {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	for {
+		attempt, cancel := context.WithTimeout(ctx, 2*retryDelay)
+		_, err := agent.RemoveNode(attempt, self, api.RemoveNodeOptions{Force: true, DeletePods: true})
+		cancel()
+		if err == nil || api.AsError(err).Code == api.NotFound {
+			return true
+		}
+		for _, server := range servers { // any request that the agent forwards will do
+			if _, err := agent.ListImages(ctx, server); err != nil && strings.Contains(err.Error(), "refused this node's certificate") {
+				return true
+			}
+		}
+		if !sleep(ctx, retryDelay) {
+			return false
+		}
+	}
 }
 
 // removeNode returns when the node has lost its vote too. Removing the next server before that could cost the quorum.

@@ -54,6 +54,8 @@ func (s *apiServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, `{"metadata": {"uid": "uid-1"}}`)
 	case name == "kubeadm-config":
 		io.WriteString(w, `{"data": {"ClusterConfiguration": "networking: {podSubnet: 'fd00::/48,10.244.0.0/16'}"}}`)
+	case name == "kubernetes":
+		io.WriteString(w, `{"ports": [{"port": 6443}], "endpoints": [{"addresses": ["192.0.2.9"]}]}`)
 	case name == "nodes":
 		io.WriteString(w, `{"items": [`+s.nodes+`]}`)
 	case name == "a" || name == "b":
@@ -240,6 +242,21 @@ func TestDeletedNodesLeaveTheMesh(t *testing.T) {
 	_, err = m.removeGone(t.Context(), agent, view, gone)
 	require.NoError(t, err)
 	require.Equal(t, []string{"removed", "", ""}, roles())
+}
+
+// testMesh applies commands at once.
+type testMesh struct{ *state.Machine }
+
+func (m testMesh) Join(_ context.Context, k state.KubernetesNode) error {
+	m.Apply(state.JoinCluster{Node: k.Name, Kubernetes: k})
+	return nil
+}
+
+func TestMeshLearnsOfNewAPIServers(t *testing.T) {
+	mesh := testMesh{meshOf(t, "east-a")}
+	require.NoError(t, newAPIServer(t).member(t, "a").followAPIServers(t.Context(), mesh))
+	node, _ := mesh.View().Node("east-a")
+	require.Equal(t, []netip.AddrPort{netip.MustParseAddrPort("192.0.2.9:6443")}, node.Kubernetes.APIEndpoints)
 }
 
 func TestMeshNamesDiffer(t *testing.T) {
