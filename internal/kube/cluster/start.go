@@ -13,17 +13,18 @@ import (
 )
 
 const (
-	// pullTimeout bounds the start of a pod about which the kubelet reports nothing wrong, as during a slow image pull.
+	// pullTimeout bounds the start of a pod in all, which only a slow image pull can reach.
 	pullTimeout = 10 * time.Minute
-	// problemTimeout is how long the kubelet may retry after it has reported a problem.
-	problemTimeout = 45 * time.Second
+	// startTimeout is how long the kubelet may take, or retry, when it is not pulling an image.
+	startTimeout = 90 * time.Second
 )
 
 // awaitStart waits until the kubelet has started the clone's containers, or explains why it doesn't.
 func (c *cluster) awaitStart(ctx context.Context, m kube.Move) error {
-	var problem string
-	var problemSince, eventsRead time.Time
-	done, err := poll(ctx, pullTimeout, func() (bool, error) {
+	var waitsFor string
+	var event corev1.Event
+	pulled, eventRead := time.Now(), time.Now()
+	_, err := poll(ctx, pullTimeout, func() (bool, error) {
 		pod, err := c.targetPod(ctx, m)
 		if err != nil {
 			return false, err
@@ -34,27 +35,24 @@ func (c *cluster) awaitStart(ctx context.Context, m kube.Move) error {
 		if err := startFailure(pod); err != nil {
 			return false, err
 		}
-		if notRunning(pod) == "" {
+		if waitsFor = notRunning(pod); waitsFor == "" {
 			return true, compareImages(pod, m.Pod)
 		}
-		if time.Since(eventsRead) > 2*time.Second {
-			eventsRead = time.Now()
-			if problem = c.startProblem(ctx, pod); problem == "" {
-				problemSince = eventsRead
+		if time.Since(eventRead) > 5*time.Second {
+			if event, eventRead = c.lastEvent(ctx, pod), time.Now(); event.Reason == "Pulling" {
+				pulled = eventRead
 			}
 		}
-		if problem != "" && problemSince.IsZero() {
-			problemSince = time.Now()
-		}
-		if problem != "" && time.Since(problemSince) > problemTimeout {
-			return false, fmt.Errorf("pod %s does not start on node %s: %s", pod.Name, c.self.Node, problem)
-		}
-		return false, nil
+		return time.Since(pulled) > startTimeout, nil
 	})
-	if err == nil && !done {
-		return fmt.Errorf("pod %s did not start on node %s within %s: check that node's kubelet", m.TargetName, c.self.Node, pullTimeout)
+	if err != nil || waitsFor == "" {
+		return err
 	}
-	return err
+	why := "the kubelet has reported nothing"
+	if event.Reason != "" {
+		why = "the last event is " + event.Reason + ": " + event.Message
+	}
+	return fmt.Errorf("container %s of pod %s did not start in time on node %s: %s", waitsFor, m.TargetName, c.self.Node, why)
 }
 
 // startFailure returns why the pod will never have all its placeholders running, or nil.
@@ -76,25 +74,16 @@ func startFailure(pod *corev1.Pod) error {
 	return nil
 }
 
-// startProblem returns what the kubelet is retrying for a pod, or "". Failed mounts and sandboxes show only in events.
-func (c *cluster) startProblem(ctx context.Context, pod *corev1.Pod) string {
-	for _, status := range statuses(pod) {
-		if w := status.State.Waiting; w != nil && w.Message != "" {
-			return fmt.Sprintf("container %s: %s: %s", status.Name, w.Reason, w.Message)
-		}
-	}
+// lastEvent returns the pod's last event, and prefers a warning within a second. Failed mounts and sandboxes show nowhere else.
+func (c *cluster) lastEvent(ctx context.Context, pod *corev1.Pod) (last corev1.Event) {
 	var events corev1.EventList
 	if err := c.api.List(ctx, &events, client.InNamespace(pod.Namespace), client.MatchingFields{"involvedObject.uid": string(pod.UID)}); err != nil {
 		c.log.Warn("can't read the events of a pod", "pod", pod.Name, "error", err)
 	}
-	var last corev1.Event
 	for _, event := range events.Items {
-		if !event.LastTimestamp.Before(&last.LastTimestamp) {
+		if last.LastTimestamp.Before(&event.LastTimestamp) || last.LastTimestamp.Equal(&event.LastTimestamp) && last.Type != corev1.EventTypeWarning {
 			last = event
 		}
 	}
-	if last.Type != corev1.EventTypeWarning {
-		return ""
-	}
-	return last.Reason + ": " + last.Message
+	return last
 }
