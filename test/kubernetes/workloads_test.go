@@ -306,3 +306,27 @@ spec:
 	require.Equal(t, p.UID, e.pod(east, "web").UID)
 	require.Zero(t, p.restarts())
 }
+
+// A pod that keeps its name must not lose its Pod object to a node that can't run it.
+func TestImageMissingOnTarget(t *testing.T) {
+	e := newEnv(t)
+	image := "localhost/" + e.ns + ":1"
+	e.on("ams", "ctr", "--namespace=k8s.io", "images", "tag", suite.image, image)
+	t.Cleanup(func() { e.on("ams", "ctr", "--namespace=k8s.io", "images", "remove", image) })
+	e.apply(east, fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: web}
+spec: {runtimeClassName: drover, nodeName: ams, containers: [{name: app, image: %q, imagePullPolicy: Never}]}
+`, image))
+	p := e.pod(east, "web")
+	boot := p.state().Boot
+
+	for _, target := range []string{"--to-node=nyc", "--to-cluster=west"} {
+		m, err := p.tryMigrate(target)
+		require.Error(t, err)
+		require.Contains(t, m.Status.Message, "can't get the image of container app: ErrImageNeverPull")
+		require.Equal(t, p.UID, e.pod(east, "web").UID)
+		require.Equal(t, boot, p.state().Boot)
+	}
+}
