@@ -157,16 +157,19 @@ func catchUp(to, from string) error {
 }
 
 // clearSubPaths removes the directories that the kubelet has created for each subPath of an in-memory volume, because the source
-// may have a file there.
+// may have a file there. That includes the kubelet's mount point, on which it could not bind a file when the container restarts.
 func (l local) clearSubPaths() {
 	if live, err := l.live(); err != nil || len(live) > 0 || l.Phase != shim.Arriving {
 		return
 	}
 	for _, member := range l.Members {
-		for _, m := range member.Mounts {
+		for i, m := range member.Mounts {
 			v := l.Volume(m.Volume)
 			if m.SubPath == "" || v.Kind != shim.Memory {
 				continue
+			}
+			if point := filepath.Join(l.kubeletDir, "volume-subpaths", v.Name, member.Name, strconv.Itoa(i)); runc.Unmount(point) == nil {
+				_ = os.Remove(point) // the kubelet creates it again
 			}
 			if root, err := os.OpenRoot(v.Path(l.kubeletDir)); err == nil {
 				if info, err := root.Lstat(m.SubPath); err == nil && info.IsDir() {
