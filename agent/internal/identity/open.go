@@ -192,7 +192,9 @@ func (f *finder) holder(container string, m *mountinfo.Info, file File, st *unix
 		var here unix.Stat_t
 		switch {
 		case dir.IsRoot():
-			if m.Mountpoint == "/" && dir.Name == driver.RootPrefix+container && (file.Deleted || unix.Lstat(dir.Path+file.Path, &here) == nil) {
+			// With a read-only root, each VOLUME of the image is bind-mounted onto itself.
+			inRoot := m.Mountpoint == "/" || m.FSType == "overlay" && m.Root == m.Mountpoint
+			if inRoot && dir.Name == driver.RootPrefix+container && (file.Deleted || unix.Lstat(dir.Path+file.Path, &here) == nil) {
 				return dir
 			}
 		case unix.Stat(dir.Path, &here) != nil || here.Dev != st.Dev:
