@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -83,8 +85,22 @@ func (h VolumeHold) Finish(_ context.Context, m kube.Move, end migrate.Role, _ b
 		err = errors.Join(err, os.RemoveAll(hold))
 		_ = os.Remove(filepath.Dir(hold)) // unless a container mounts a subPath
 	}
-	if err := errors.Join(err, os.RemoveAll(ownVolume(podDir))); err != nil {
+	if err := errors.Join(err, os.RemoveAll(ownVolume(podDir)), h.unmountLocal(m, podDir)); err != nil {
 		return err
 	}
 	return os.Remove(h.link(m))
+}
+
+// unmountLocal unmounts the local volumes of a Pod object that never starts again. A restarted kubelet tries that only once, and
+// the hold may have made it fail.
+func (h VolumeHold) unmountLocal(m kube.Move, podDir string) error {
+	c, err := h.Store.CopyOf(string(m.Pod.UID))
+	if err != nil || c.Phase != shim.Left {
+		return err
+	}
+	dirs, err := filepath.Glob(filepath.Join(podDir, "volumes", "kubernetes.io~local-volume", "*"))
+	for _, dir := range dirs {
+		_ = unix.Unmount(dir, unix.UMOUNT_NOFOLLOW) // usually the kubelet was first
+	}
+	return err
 }
