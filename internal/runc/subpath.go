@@ -1,14 +1,17 @@
 package runc
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
 )
 
@@ -117,4 +120,29 @@ func openat2(dir, name string, flags int, resolve uint64) (*os.File, error) {
 		}
 	}
 	return nil, &os.PathError{Op: "open", Path: path.Join(dir, name), Err: err}
+}
+
+// VolumeOfSubPath returns the directory whose subPath the kubelet has bind-mounted at bound, or "".
+func VolumeOfSubPath(bound, subPath string) string {
+	mounts, _ := mountinfo.GetMounts(nil)
+	i := slices.IndexFunc(mounts, func(m *mountinfo.Info) bool { return m.Mountpoint == bound })
+	if i < 0 {
+		return ""
+	}
+	root, ok := strings.CutSuffix(mounts[i].Root, strings.TrimSuffix(path.Join("/", subPath), "/"))
+	if !ok { // the path has a symbolic link
+		return ""
+	}
+	for _, m := range mounts {
+		below, err := filepath.Rel(m.Root, cmp.Or(root, "/"))
+		if err != nil || !filepath.IsLocal(below) || m.Major != mounts[i].Major || m.Minor != mounts[i].Minor {
+			continue
+		}
+		dir := filepath.Join(m.Mountpoint, below)
+		want, err := os.Stat(bound)
+		if have, other := os.Stat(filepath.Join(dir, subPath)); err == nil && other == nil && os.SameFile(want, have) {
+			return dir
+		}
+	}
+	return ""
 }

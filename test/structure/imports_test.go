@@ -24,7 +24,7 @@ type importRule struct {
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
-	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/opencontainers/runtime-spec"}},
+	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},

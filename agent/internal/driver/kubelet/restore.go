@@ -208,31 +208,11 @@ func (d *Driver) Finish(uid string) error {
 		if !alive {
 			return fmt.Errorf("container %s has exited during its restore", c.Name)
 		}
-		if err := runc.InMountNamespace(s.Pid, func() error { return mask(c.Masked) }); err != nil {
+		if err := runc.InMountNamespace(s.Pid, func() error { return runc.Mask(c.Masked) }); err != nil {
 			return fmt.Errorf("container %s: %w", c.Name, err)
 		}
 	}
 	return os.WriteFile(l.sandbox.RunFile(restoredFile), nil, 0o600)
-}
-
-// mask hides those of the paths that the kernel still shows.
-func mask(paths []string) error {
-	for _, at := range paths {
-		var in unix.Statfs_t
-		info, err := os.Stat(at)
-		if err != nil || unix.Statfs(at, &in) != nil || in.Type != unix.PROC_SUPER_MAGIC && in.Type != unix.SYSFS_MAGIC {
-			continue
-		}
-		if info.IsDir() {
-			err = unix.Mount("tmpfs", at, "tmpfs", unix.MS_RDONLY, "")
-		} else { // the source's kernel didn't have it
-			err = unix.Mount(os.DevNull, at, "", unix.MS_BIND, "")
-		}
-		if err != nil {
-			return fmt.Errorf("masking %s: %w", at, err)
-		}
-	}
-	return nil
 }
 
 // SetEpoch implements [driver.Restorer].
@@ -267,30 +247,9 @@ func (d *Driver) Reset(_ context.Context, p state.Pod) error {
 		runtime.LockOSThread() // never unlocked, so the thread exits and is not reused
 		err := runc.Enter(l.ipc(), unix.CLONE_NEWIPC)
 		if err == nil {
-			err = removeSysV()
+			err = runc.RemoveSysV()
 		}
 		done <- err
 	}()
 	return <-done
-}
-
-// removeSysV removes all System V objects from the IPC namespace of this thread.
-func removeSysV() error {
-	for kind, call := range map[string]uintptr{"shm": unix.SYS_SHMCTL, "msg": unix.SYS_MSGCTL, "sem": unix.SYS_SEMCTL} {
-		table, err := os.ReadFile("/proc/sysvipc/" + kind)
-		if err != nil && !shim.Missing(err) {
-			return err
-		}
-		for line := range strings.Lines(string(table)) {
-			var key, id int
-			if _, err := fmt.Sscan(line, &key, &id); err != nil { // the heading
-				continue
-			}
-			// IPC_RMID is 0, and semctl takes it one place later than the others.
-			if _, _, errno := unix.Syscall(call, uintptr(id), unix.IPC_RMID, unix.IPC_RMID); errno != 0 && errno != unix.EINVAL && errno != unix.EIDRM {
-				return fmt.Errorf("removing System V object %s %d: %w", kind, id, errno)
-			}
-		}
-	}
-	return nil
 }

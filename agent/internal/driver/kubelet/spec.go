@@ -1,19 +1,16 @@
 package kubelet
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path"
-	"path/filepath"
 	"slices"
-	"strings"
 
-	"github.com/moby/sys/mountinfo"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // The annotations with which a pod sets its own preferences for a move, as on plain hosts.
@@ -122,7 +119,7 @@ func (l local) locate(volume string) (string, bool) {
 				continue
 			}
 			if m.SubPath != "" {
-				dir = volumeOfSubPath(dir, m.SubPath)
+				dir = runc.VolumeOfSubPath(dir, m.SubPath)
 			}
 			if info, err := os.Stat(dir); err == nil && info.IsDir() {
 				return dir, true
@@ -130,29 +127,4 @@ func (l local) locate(volume string) (string, bool) {
 		}
 	}
 	return "", false
-}
-
-// volumeOfSubPath returns the directory whose subPath the kubelet has bind-mounted at bound, or "".
-func volumeOfSubPath(bound, subPath string) string {
-	mounts, _ := mountinfo.GetMounts(nil)
-	i := slices.IndexFunc(mounts, func(m *mountinfo.Info) bool { return m.Mountpoint == bound })
-	if i < 0 {
-		return ""
-	}
-	root, ok := strings.CutSuffix(mounts[i].Root, strings.TrimSuffix(path.Join("/", subPath), "/"))
-	if !ok { // the path has a symbolic link
-		return ""
-	}
-	for _, m := range mounts {
-		below, err := filepath.Rel(m.Root, cmp.Or(root, "/"))
-		if err != nil || !filepath.IsLocal(below) || m.Major != mounts[i].Major || m.Minor != mounts[i].Minor {
-			continue
-		}
-		dir := filepath.Join(m.Mountpoint, below)
-		want, err := os.Stat(bound)
-		if have, other := os.Stat(filepath.Join(dir, subPath)); err == nil && other == nil && os.SameFile(want, have) {
-			return dir
-		}
-	}
-	return ""
 }
