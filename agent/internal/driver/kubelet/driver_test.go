@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -210,16 +209,5 @@ func TestCheckSpec(t *testing.T) {
 		refusals := checkSpec(m).Refusals
 		require.Len(t, refusals, 1, name)
 		require.Contains(t, refusals[0].Reason, name)
-	}
-}
-
-func TestCatchUpFollowsARotatedLog(t *testing.T) {
-	to, from := filepath.Join(t.TempDir(), "to"), filepath.Join(t.TempDir(), "from")
-	require.NoError(t, os.WriteFile(to, nil, 0o600))
-	for _, content := range []string{"one\n", "one\ntwo\n", "one\ntwo\n", "three\n", "four and more\n", ""} {
-		require.NoError(t, errors.Join(os.WriteFile(from, []byte(content), 0o600), catchUp(to, from)))
-		have, err := os.ReadFile(to)
-		require.NoError(t, err)
-		require.Equal(t, content, string(have))
 	}
 }

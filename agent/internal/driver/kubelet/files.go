@@ -1,13 +1,10 @@
 package kubelet
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,6 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/inodes"
@@ -121,39 +119,10 @@ func (l local) kubeletLog(container string) string {
 // containerd appends what the restored container writes. The pod matters more than its logs, so a failure is only logged.
 func (d *Driver) showLogs(l local) {
 	for _, c := range l.lasting() {
-		if err := catchUp(l.kubeletLog(c.Name), d.store.CopyPath(l.Copy, logsDir, c.Name)); err != nil && !shim.Missing(err) {
+		if err := disk.CatchUp(l.kubeletLog(c.Name), d.store.CopyPath(l.Copy, logsDir, c.Name)); err != nil && !shim.Missing(err) {
 			d.log.Warn("could not keep the earlier lines of a container's log", "pod", l.Namespace+"/"+l.Name, "container", c.Name, "err", err)
 		}
 	}
-}
-
-// catchUp makes the file to equal to from. It only appends, unless from has been rotated since the last call.
-func catchUp(to, from string) error {
-	src, err := os.Open(from)
-	if err != nil {
-		return err
-	}
-	defer src.Close()
-	dst, err := os.OpenFile(to, os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	defer dst.Close()
-	size, err := dst.Seek(0, io.SeekEnd)
-	if err != nil {
-		return err
-	}
-	const compared = 256 // bytes; each line has a time in nanoseconds
-	have, want := make([]byte, min(size, compared)), make([]byte, min(size, compared))
-	_, err = dst.ReadAt(have, size-int64(len(have)))
-	if _, other := src.ReadAt(want, size-int64(len(want))); err != nil || other != nil || !bytes.Equal(have, want) {
-		size = 0
-	}
-	if err := dst.Truncate(size); err != nil {
-		return err
-	}
-	_, err = io.Copy(io.NewOffsetWriter(dst, size), io.NewSectionReader(src, size, math.MaxInt64))
-	return err
 }
 
 // clearSubPaths removes the directories that the kubelet has created for each subPath of an in-memory volume, because the source
