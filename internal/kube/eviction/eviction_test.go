@@ -3,6 +3,8 @@ package eviction
 import (
 	"crypto/x509"
 	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -136,5 +138,16 @@ func TestRenewalKeepsTheOldCertificateTrusted(t *testing.T) {
 		_, err := served.certificate.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: "drover-eviction.system.svc", CurrentTime: now})
 		require.NoError(t, err)
 		require.Equal(t, served.path, *config.Webhooks[0].ClientConfig.Service.Path)
+	}
+}
+
+func TestOnlyTheSecretPathIsServed(t *testing.T) {
+	var current atomic.Pointer[credentials]
+	current.Store(&credentials{path: "/secret"})
+	handler := atSecretPath(&current, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	for path, want := range map[string]int{"/secret": http.StatusOK, "/": http.StatusNotFound, "/secre": http.StatusNotFound} {
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, httptest.NewRequest(http.MethodPost, path, nil))
+		require.Equal(t, want, response.Code, path)
 	}
 }

@@ -36,16 +36,8 @@ func Serve(ctx context.Context, addr string, c client.Client, namespace string, 
 	if err != nil {
 		return err
 	}
-	hook := &admission.Webhook{Handler: webhook{client: c, mesh: mesh}}
 	server := &http.Server{
-		// Pods can reach this port too. Only the API server knows the path, so nobody else can start a move here.
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(current.Load().path)) != 1 {
-				http.NotFound(w, r)
-				return
-			}
-			hook.ServeHTTP(w, r)
-		}),
+		Handler: atSecretPath(&current, &admission.Webhook{Handler: webhook{client: c, mesh: mesh}}),
 		TLSConfig: &tls.Config{
 			MinVersion:     tls.VersionTLS13,
 			GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &current.Load().certificate, nil },
@@ -80,4 +72,15 @@ func Serve(ctx context.Context, addr string, c client.Client, namespace string, 
 		return err
 	}
 	return nil
+}
+
+// atSecretPath serves only the path of the credentials. Pods can reach the port too, but only the API server knows the path.
+func atSecretPath(current *atomic.Pointer[credentials], next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if subtle.ConstantTimeCompare([]byte(r.URL.Path), []byte(current.Load().path)) != 1 {
+			http.NotFound(w, r)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
