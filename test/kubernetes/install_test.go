@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -92,6 +93,8 @@ func TestDaemonSetComesAndGoes(t *testing.T) {
 
 	t.Log("the DaemonSet is deleted, and a pod of the RuntimeClass starts and stops")
 	agent = e.agentPID("fra")
+	upgrade := sync.OnceFunc(func() { require.NoError(t, e.lab.HelmInstall(e.ctx(), west, "--reuse-values")) })
+	t.Cleanup(upgrade)
 	e.kubectl(west, "delete", inDroverNamespace, "daemonset/drover")
 	ends(agent)
 	other := e.runPod("fra", "other")
@@ -103,7 +106,7 @@ func TestDaemonSetComesAndGoes(t *testing.T) {
 	const wrapper = "/var/lib/drover/bin/drover-runtime"
 	sum := e.on("fra", "sha256sum", wrapper)
 	e.on("fra", "sh", "-ec", `cp "$0" "$0.old"; echo >>"$0.old"; mv "$0.old" "$0"`, wrapper)
-	require.NoError(t, e.lab.HelmInstall(e.ctx(), west, "--reuse-values"))
+	upgrade()
 	e.awaitAgents()
 	require.Equal(t, sum, e.on("fra", "sha256sum", wrapper))
 	unharmed()
