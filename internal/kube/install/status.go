@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// StatusAnnotation, on a pod of the DaemonSet, is the node's [Status] in JSON.
+// StatusAnnotation is on each pod of the DaemonSet. It holds the [Status] of its node in JSON.
 const StatusAnnotation = "drover.dev/status"
 
 // Status says whether pods can move to and from a node.
