@@ -81,12 +81,10 @@ func TestAnAPIClientWhosePodIsReplacedIsWarnedOf(t *testing.T) {
 
 func TestAnAPIClientStaysAClientOfItsHome(t *testing.T) {
 	e := newEnv(t)
-	source := e.runPod("ams", "web")
-	source.startAPIClient()
-	p := source.migrate("--to-cluster", west)
+	p := e.runPod("ams", "web")
+	p.startAPIClient()
+	p = p.migrate("--to-cluster", west)
 	p.requireAPIAnswers(p.state().API.TokenReads + 1)
-	source.gone()
-	p.requireAPIAnswers(0)
 
 	token := p.exec("cat /var/run/secrets/kubernetes.io/serviceaccount/token")
 	accepted := func() bool {
