@@ -46,10 +46,15 @@ SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
 BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 
+# The packages that link the Kubernetes client. Compiling that once more for the race detector takes minutes, so only
+# make test-kubernetes does.
+WITH_CLIENT    = $(shell $(GO) list -f '{{range .Deps}}{{if eq . "k8s.io/client-go/rest"}}{{$$.ImportPath}}{{end}}{{end}}' ./...)
+WITHOUT_CLIENT = $(filter-out $(WITH_CLIENT),$(shell $(GO) list ./...))
+
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 
 .PHONY: kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
-.PHONY: deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -89,7 +94,7 @@ cross: ## build and vet all packages and their tests for arm64
 test-package: ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host
-	@$(GO) test -tags packaging -count 1 -timeout 30m -v ./test/package
+	@$(GO) test -tags packaging -count 1 -timeout 30m -v ./test/package $(ARGS)
 
 deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and why
 	@configs/deps.sh host
@@ -109,16 +114,19 @@ demo-kubernetes: lab-kubernetes ## move a live Redis between two Kubernetes clus
 	bin/drover lab demo --kubernetes $(ARGS)
 
 check: build lint ## build, vet, lint, unit and simulation tests with the race detector and few seeds; no root
-	@echo "check: tests with the race detector, and few seeds where they are random"
-	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
+	@$(MAKE) unit-tests
+
+unit-tests:
+	@echo "test: without root, with the race detector, and with few seeds where they are random"
+	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITHOUT_CLIENT)
+	@$(GO) test -short -timeout 20m $(WITH_CLIENT)
 
 test: ## every test but matrix, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
 	@$(MAKE) build
-	@echo "test: without root, with the race detector"
-	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m ./...
+	@$(MAKE) unit-tests
 	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
 	@$(GO) test -tags root -p 2 $(ROOT_TESTS) $$(configs/test-packages.sh)
 	@echo "test: on meshes of three emulated hosts, some 7 minutes"
@@ -132,6 +140,7 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 
 test-kubernetes: lab-kubernetes ## move the kubelet's pods on two real clusters; ARGS="-containerd 1.7 -proxy-mode iptables" for the other variants
 	@$(if $(findstring 1.7,$(ARGS)),configs/deps.sh kubernetes 1.7)
+	@CGO_ENABLED=1 $(GO) test -race $(WITH_CLIENT)
 	@$(GO) test -tags kubernetes -count 1 -timeout 60m -parallel 4 -v ./test/kubernetes $(ARGS)
 
 test-kubernetes-sample: lab-kubernetes ## the same for one pod, on one node in each cluster
