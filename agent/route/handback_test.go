@@ -140,6 +140,25 @@ func TestRoomForWhatWasHeld(t *testing.T) {
 	require.Equal(t, size, receiveBuffer(t, in))
 }
 
+func TestAPodCanBindAPortAgainWhileItsBuffersAreLarge(t *testing.T) {
+	w := newWorld(t, "ams")
+	ams := w.sites[0]
+	w.set(map[int]string{5: "ams"})
+	p5 := ams.pod(5, false)
+	var in *net.UDPConn
+	listen := func() (err error) {
+		in, err = net.ListenUDP("udp4", &net.UDPAddr{Port: flowPort})
+		return err
+	}
+	p5.inside(listen)
+	room, err := ams.r.MakeRoom(uidOf(5), []int{os.Getpid()})
+	require.NoError(t, err)
+	require.NoError(t, in.Close())
+	p5.inside(listen)
+	defer in.Close()
+	require.NoError(t, room.Close(t.Context(), 30*time.Second))
+}
+
 func receiveBuffer(t *testing.T, conn *net.UDPConn) (size int) {
 	t.Helper()
 	raw, err := conn.SyscallConn()

@@ -112,15 +112,6 @@ spec:
 		return err
 	})
 
-	// For a few seconds after a move the agent holds the pod's UDP sockets, and a new process could not bind their ports.
-	socket := "socket:[" + strings.TrimSpace(p.exec(`awk '$2 ~ /:1B58$/ {print $10}' /proc/net/udp*`)) + "]" // port 7000
-	e.eventually("the agent has let go of "+socket, func() error {
-		if open, _ := e.tryOn("ams", "ls", "-l", "/proc/"+e.agentPID("ams")+"/fd"); strings.Contains(open, socket) {
-			return errors.New("it holds it")
-		}
-		return nil
-	})
-
 	// A crash is reported with its exit code, and the container restarts from its image with its volumes.
 	p.do("exit?status=3")
 	e.eventually("the container has restarted", func() error {
