@@ -28,9 +28,14 @@ const fixtures = "testdata/786edb9"
 // unpack returns a fresh copy of a directory that the release wrote.
 func unpack(t *testing.T, name string) string {
 	t.Helper()
+	return unpackFrom(t, fixtures, name)
+}
+
+func unpackFrom(t *testing.T, from, name string) string {
+	t.Helper()
 	dir := t.TempDir()
 	out, err := exec.CommandContext(t.Context(), "tar", "--extract", "--preserve-permissions", "--numeric-owner", "--xattrs", "--xattrs-include=*",
-		"-C", dir, "-f", filepath.Join(fixtures, name+".tar.gz")).CombinedOutput()
+		"-C", dir, "-f", filepath.Join(from, name+".tar.gz")).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return dir
 }
@@ -118,8 +123,14 @@ func TestServerContinuesTheRaftLog(t *testing.T) {
 
 // Agents of the release refuse a field that they don't know, so a command must also encode to what it was.
 func TestEveryRaftCommandDecodes(t *testing.T) {
+	assert.Len(t, roundTripCommands(t, fixtures), 26)
+}
+
+// roundTripCommands checks that each command of a fixture encodes to what it was, and returns their kinds.
+func roundTripCommands(t *testing.T, from string) map[state.Kind]bool {
+	t.Helper()
 	kinds := map[state.Kind]bool{}
-	for line := range bytes.Lines(read(t, fixtures, "commands.jsonl")) {
+	for line := range bytes.Lines(read(t, from, "commands.jsonl")) {
 		id, command, err := state.Decode(line)
 		require.NoError(t, err)
 		again, err := state.Encode(id, command)
@@ -127,7 +138,7 @@ func TestEveryRaftCommandDecodes(t *testing.T) {
 		assert.JSONEq(t, string(line), string(again))
 		kinds[command.Kind()] = true
 	}
-	assert.Len(t, kinds, 26)
+	return kinds
 }
 
 func TestCheckpointOpens(t *testing.T) {

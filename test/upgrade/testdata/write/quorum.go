@@ -21,7 +21,7 @@ func WriteFixture(dir string, inSnapshot, inLog []state.Command) (state.View, er
 	}
 	config := wan().raft("ams", logger)
 	config.TrailingLogs = 2
-	m := newMachine(&board{})
+	m := withNew(newMachine)
 	address, transport := raft.NewInmemTransport("ams")
 	r, err := raft.NewRaft(config, m, d.store, d.store, d.snapshots, transport)
 	if err != nil {
@@ -54,3 +54,6 @@ func WriteFixture(dir string, inSnapshot, inLog []state.Command) (state.View, er
 	}
 	return m.view(), errors.Join(append(errs, r.Shutdown().Error(), d.Close())...)
 }
+
+// withNew calls f with a new value, without naming its type, which has been renamed since the first release.
+func withNew[T, R any](f func(*T) R) R { return f(new(T)) }

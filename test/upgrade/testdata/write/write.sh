@@ -4,8 +4,9 @@
 # usage: write.sh COMMIT            all formats
 #        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
 #        write.sh COMMIT image      a volume on an ext4 image, which the first release does not have
+#        write.sh COMMIT levels     the Raft log, snapshot and commands of feature levels 1 to 3
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -24,6 +25,15 @@ if [ "${2-}" = image ]; then
 	mkdir "$scratch/image"
 	unshare --mount --propagation private go -C "$scratch/tree" run -trimpath ./cmd/image "$scratch/image"
 	pack image "$scratch/image"
+	exit 0
+fi
+if [ "${2-}" = levels ]; then
+	cp -r "$here/levels" "$scratch/tree/cmd/"
+	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/levels/"
+	cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
+	go -C "$scratch/tree" run -trimpath ./cmd/levels "$scratch"
+	pack raft "$scratch/raft"
+	cp "$scratch/state.json" "$scratch/commands.jsonl" "$out"
 	exit 0
 fi
 cp -r "$here/journal" "$here/stores" "$scratch/tree/cmd/"

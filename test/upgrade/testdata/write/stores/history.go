@@ -1,17 +1,28 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"reflect"
 	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
 )
 
-var noon = time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
+func writeRaft(out string, inSnapshot, inLog []state.Command) {
+	view := must(quorum.WriteFixture(filepath.Join(out, "raft"), inSnapshot, inLog))
+	var snapshot, indented bytes.Buffer
+	check(view.Snapshot(&snapshot))
+	check(json.Indent(&indented, snapshot.Bytes(), "", " "))
+	check(os.WriteFile(filepath.Join(out, "state.json"), indented.Bytes(), 0o644))
+	check(os.WriteFile(filepath.Join(out, "commands.jsonl"), everyField(inLog, inSnapshot), 0o644))
+}
 
 func digest(digit string) state.Digest { return state.Digest("sha256:" + strings.Repeat(digit, 64)) }
 
@@ -102,36 +113,4 @@ func everyField(lists ...[]state.Command) []byte {
 		}
 	}
 	return lines
-}
-
-func fill(v reflect.Value, name string) {
-	for _, sample := range []any{
-		noon, json.RawMessage(`{"a":1}`), netip.MustParseAddr("10.88.0.2"), netip.MustParseAddrPort("10.77.1.1:7400"),
-		netip.MustParsePrefix("10.88.0.0/16"), map[string]string{"key": "value"},
-	} {
-		if reflect.TypeOf(sample) == v.Type() {
-			v.Set(reflect.ValueOf(sample))
-			return
-		}
-	}
-	switch {
-	case v.CanInt():
-		v.SetInt(7)
-	case v.CanUint():
-		v.SetUint(7)
-	case v.Kind() == reflect.Bool:
-		v.SetBool(true)
-	case v.Kind() == reflect.String:
-		v.SetString(name)
-	case v.Kind() == reflect.Pointer:
-		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem(), name)
-	case v.Kind() == reflect.Slice:
-		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-		fill(v.Index(0), name)
-	default:
-		for i := range v.NumField() {
-			fill(v.Field(i), v.Type().Field(i).Name)
-		}
-	}
 }

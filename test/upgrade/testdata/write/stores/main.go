@@ -3,43 +3,19 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"log"
 	"os"
 	"path/filepath"
 
-	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 	"github.com/drover-mesh/drover/volumes"
 )
 
-func check(err error) {
-	if err != nil {
-		log.Panic(err)
-	}
-}
-
-func must[T any](v T, err error) T {
-	check(err)
-	return v
-}
-
 func main() {
 	out := os.Args[1]
-	writeRaft(out)
+	writeRaft(out, append(founding(), history("snap", 1)...), history("log", 2))
 	writeVolumes(filepath.Join(out, "volumes"))
 	check(transport.InitMesh(filepath.Join(out, "identities"), "fixture", []string{"ams", "fra"}))
-}
-
-func writeRaft(out string) {
-	view := must(quorum.WriteFixture(filepath.Join(out, "raft"), append(founding(), history("snap", 1)...), history("log", 2)))
-	var snapshot, indented bytes.Buffer
-	check(view.Snapshot(&snapshot))
-	check(json.Indent(&indented, snapshot.Bytes(), "", " "))
-	check(os.WriteFile(filepath.Join(out, "state.json"), indented.Bytes(), 0o644))
-	check(os.WriteFile(filepath.Join(out, "commands.jsonl"), everyField(history("all", 1), founding()), 0o644))
 }
 
 // writeVolumes makes a store with an image of three layers, and a pod that has changed files of it.

@@ -1,0 +1,49 @@
+package upgrade
+
+import (
+	"bytes"
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
+)
+
+// levelFixtures holds what a mesh at feature level 3 wrote, see testdata/write/levels.
+const levelFixtures = "testdata/d3c8acb"
+
+// Names that begin with "snap" are only in the snapshot, and those with "log" only in the log.
+func TestRaftLogAndSnapshotOfLevel3Open(t *testing.T) {
+	found, err := quorum.Inspect(unpackFrom(t, levelFixtures, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	view := found.View
+	assert.Equal(t, state.LevelKubernetes, view.FeatureLevel())
+	for _, prefix := range []string{"snap-", "log-"} {
+		node, _ := view.Node(prefix + "west")
+		require.NotNil(t, node.Kubernetes, prefix)
+		assert.Equal(t, prefix+"west", node.Kubernetes.Cluster)
+		pod, _ := view.Pod(prefix + "web")
+		assert.Equal(t, &state.KubernetesPod{
+			Namespace: "shop", Name: "web-moved", Clusters: []string{prefix + "east", prefix + "west"}, Unready: true,
+		}, pod.Kubernetes)
+		move, _ := view.Migration(prefix + "web")
+		assert.Equal(t, "inode numbers change", move.Warnings)
+	}
+
+	var snapshot bytes.Buffer
+	require.NoError(t, view.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, levelFixtures, "state.json")), snapshot.String(), "a field of a record is lost")
+}
+
+func TestRaftCommandsOfLevels1To3Decode(t *testing.T) {
+	kinds := roundTripCommands(t, levelFixtures)
+	for _, kind := range []state.Kind{
+		state.KindRaiseFeatureLevel, state.KindRecordWarnings, state.KindJoinCluster, state.KindAdoptPod, state.KindDescribePod,
+		state.KindUseToken, state.KindRegisterNode, // these two have gained a field
+	} {
+		assert.Contains(t, kinds, kind)
+	}
+}
