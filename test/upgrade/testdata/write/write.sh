@@ -5,8 +5,9 @@
 #        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
 #        write.sh COMMIT image      a volume on an ext4 image, which the first release does not have
 #        write.sh COMMIT levels     the Raft log, snapshot and commands of feature levels 1 to 3
+#        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|kubernetes]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -34,6 +35,17 @@ if [ "${2-}" = levels ]; then
 	go -C "$scratch/tree" run -trimpath ./cmd/levels "$scratch"
 	pack raft "$scratch/raft"
 	cp "$scratch/state.json" "$scratch/commands.jsonl" "$out"
+	exit 0
+fi
+if [ "${2-}" = kubernetes ]; then
+	for package in agent/internal/kubemove agent/internal/driver/kubelet internal/kube/install/member agent/migrate; do
+		cp "$here/kubernetes/${package##*/}"/* "$scratch/tree/$package/"
+	done
+	cp "$here/migrate.go" "$scratch/tree/agent/migrate/fixture.go"
+	mkdir "$scratch/tree/agent/fixture" "$scratch/kubernetes"
+	cp "$here/kubernetes/main/main.go" "$here/stores/fill.go" "$scratch/tree/agent/fixture/"
+	go -C "$scratch/tree" run -trimpath ./agent/fixture "$scratch/kubernetes"
+	pack kubernetes "$scratch/kubernetes"
 	exit 0
 fi
 cp -r "$here/journal" "$here/stores" "$scratch/tree/cmd/"

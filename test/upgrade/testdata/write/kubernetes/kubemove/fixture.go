@@ -1,0 +1,8 @@
+package kubemove
+
+// WriteFixture saves in dir the record that fill has filled in.
+func WriteFixture(dir string, fill func(pointer any)) error {
+	var r record
+	fill(&r)
+	return records(dir).put(r)
+}
