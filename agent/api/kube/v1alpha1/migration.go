@@ -8,7 +8,7 @@ import (
 // Finalizer holds a deleted Migration until its move is rolled back or finished.
 const Finalizer = "drover.dev/move"
 
-// EvictionLabel, with the value "true", marks a Migration that drover created in place of an eviction.
+// EvictionLabel has the value "true" on a Migration that drover created in place of an eviction.
 const EvictionLabel = "drover.dev/eviction"
 
 // MaxPods is how many pods a selector may match.
