@@ -97,6 +97,6 @@ func (b bufferSetting) restore(fd int) error {
 		return err
 	}
 	err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, b.size/2)
-	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, b.lock)
+	_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_BUF_LOCK, b.lock) // fails before Linux 5.15
 	return err
 }

@@ -52,7 +52,7 @@ func NewCounter(ctx context.Context, dial Dialer, address string) (*Counter, err
 	c.client = redis.NewClient(&redis.Options{
 		Addr: address, Protocol: 2, DisableIdentity: true, MaxRetries: -1, PoolSize: 1, PoolTimeout: patience,
 		ReadTimeout: patience, WriteTimeout: patience, DialTimeout: 10 * time.Second,
-		PipelinePoolSize: -1, // or pipelines dial connections of their own
+		PipelinePoolSize: -1, // otherwise go-redis opens extra connections for pipelines
 		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
