@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"sync"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
@@ -65,9 +64,14 @@ func (a *agent) serve(ctx context.Context) error {
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
 	a.serveAPI(running, g, socket, p.backend)
 	a.servePeers(running, g, arrivals, p)
-	run(func(ctx context.Context) { a.runEnrolment(ctx, p.reader.CaughtUp()) })
+	run((&enroll.Service{
+		Config: a.config, Quorum: a.quorum, Transport: a.transport, Revocations: a.revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
+	}).Run)
+	run(func(ctx context.Context) { a.knownPeers.Run(ctx, a.quorum) })
 	run(drills.Tell)
-	run(a.runWatchdog)
+	run(func(ctx context.Context) {
+		watchdog.Run(ctx, watchdog.StatusCheck(a.config.Socket), a.logFor("watchdog"))
+	})
 	run(p.backend.Nodes.Reachable.Run)
 	run(func(ctx context.Context) {
 		p.fence.Run(ctx, func(uid string) bool { return p.restorer.Gated(arrivals.Of(uid)) || p.resumer.Gated(uid) })
@@ -117,33 +121,6 @@ func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *mig
 	}
 }
 
-// runEnrolment admits new nodes, renews this node's certificate, and keeps removed nodes out, until ctx ends.
-func (a *agent) runEnrolment(ctx context.Context, caughtUp <-chan struct{}) {
-	log := a.logFor("enrol")
-	settings := func() transport.Settings { return enroll.Settings(a.config, a.quorum.View()) }
-	enroller := &enroll.Enroller{Node: a.node.Name, Identity: a.transport.Identity, State: a.quorum, Settings: settings, Log: log}
-	renewer := &enroll.Renewer{Dir: a.config.Identity, Transport: a.transport, View: a.quorum.View, Log: log}
-	var loops sync.WaitGroup
-	defer loops.Wait()
-	loops.Go(func() {
-		if err := enroller.Serve(ctx, a.transport.Listener(transport.Enrol)); err != nil {
-			log.Error("enrolling nodes has ended", "err", err)
-		}
-	})
-	loops.Go(func() {
-		if a.transport.Identity().Authority == nil { // only a current view says which node can sign
-			select {
-			case <-caughtUp:
-			case <-ctx.Done():
-			}
-		}
-		renewer.Run(ctx)
-	})
-	loops.Go(func() { a.revocations.Enforce(ctx, a.quorum, a.transport) })
-	loops.Go(func() { a.revocations.Persist(ctx, a.quorum, caughtUp) })
-	loops.Go(func() { a.knownPeers.Run(ctx, a.quorum) })
-}
-
 // join registers this node, then runs everything that needs a current view of the mesh, until ctx ends. finishMoves starts
 // to finish the moves of the previous agent; arriving reports whether a pod is moving here.
 func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) error {
@@ -185,17 +162,6 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	run(func() { a.router.Run(ctx, self.Name, a.quorum, a.log) })
 	return g.Wait()
-}
-
-// runWatchdog counts the agent as healthy while it answers drover status. That takes the locks of its main components, and asks
-// no other node.
-func (a *agent) runWatchdog(ctx context.Context) {
-	client := api.NewClient(a.config.Socket)
-	defer client.Close()
-	watchdog.Run(ctx, func(ctx context.Context) error {
-		_, err := client.GetStatus(ctx)
-		return err
-	}, a.logFor("watchdog"))
 }
 
 func (a *agent) notify(state string) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/task"
 )
 
@@ -34,5 +35,16 @@ func Run(ctx context.Context, check func(context.Context) error, log *slog.Logge
 		if err != nil && ctx.Err() == nil {
 			log.Warn("the agent's health check failed; systemd restarts the agent if this lasts", "timeout", timeout, "err", err)
 		}
+	}
+}
+
+// StatusCheck returns a check that passes while the agent at socket answers drover status. That takes the locks of its main
+// components, and asks no other node.
+func StatusCheck(socket string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		client := api.NewClient(socket)
+		defer client.Close()
+		_, err := client.GetStatus(ctx)
+		return err
 	}
 }
