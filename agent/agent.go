@@ -24,6 +24,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/landlock"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/observe"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/reset"
@@ -69,6 +70,7 @@ type agent struct {
 	kernel  *kernelstate.Reader // nil if the kernel is too old
 
 	landlocked func(tid int) bool // nil if the kernel can't tell
+	observers  observe.Observers
 
 	knownPeers  *cluster.KnownPeers
 	revocations *enroll.Revocations

@@ -122,7 +122,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
-		Standbys: standbys, Tasks: moveTasks, Transport: a.transport, Kubernetes: nil,
+		Standbys: standbys, Tasks: moveTasks, Transport: a.transport, Kubernetes: nil, Observers: a.observers,
 	}
 	pageServer := &memsync.PageServer{
 		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.transport.Rate, Log: log,

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/observe"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -24,7 +25,7 @@ func (w *watcher) Event(e api.Event) { w.seen = append(w.seen, e.Step) }
 func newMove() (*Move, context.Context) {
 	ctx, cancel := context.WithCancel(context.Background())
 	plan := migrate.Plan{ID: "m1", Pod: state.Pod{Name: "redis"}, Source: "ams", Target: "fra"}
-	return &Move{plan: plan, cancel: cancel, done: make(chan struct{}), changed: make(chan struct{})}, ctx
+	return &Move{plan: plan, recorder: observe.Observers{}.ObserveMove(observe.Move{}), cancel: cancel, done: make(chan struct{}), changed: make(chan struct{})}, ctx
 }
 
 // Some watchers follow the move from its start, and others join late.

@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/observe"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/internal/source"
@@ -50,6 +51,7 @@ type Manager struct {
 	Config    migrate.Config
 	Transport *transport.Transport
 	Standbys  *standby.Manager
+	Observers observe.Observers
 	// Kubernetes is set on a Kubernetes node.
 	Kubernetes kubernetesMoves
 
@@ -73,20 +75,21 @@ func (m *Manager) StartPlan(plan migrate.Plan) (*Move, error) {
 		what := fmt.Sprintf("moving %s to %s", plan.Pod.Name, plan.Target)
 		return nil, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}
-	move := m.open(plan)
+	move := m.open(plan, false)
 	m.Tasks.Go(func(context.Context) { m.run(move) })
 	return move, nil
 }
 
-// open registers a new move.
-func (m *Manager) open(plan migrate.Plan) *Move {
+// open registers a new move, or one that an earlier agent began.
+func (m *Manager) open(plan migrate.Plan, recovered bool) *Move {
 	ctx, cancel := context.WithCancelCause(m.Tasks.Context())
-	return m.add(&Move{plan: plan, requestCtx: ctx, cancel: func() { cancel(migrate.ErrCancelled) }})
+	return m.add(&Move{plan: plan, recovered: recovered, requestCtx: ctx, cancel: func() { cancel(migrate.ErrCancelled) }})
 }
 
 // add registers a move, and sets up its pipeline.
 func (m *Manager) add(move *Move) *Move {
 	move.done, move.changed = make(chan struct{}), make(chan struct{})
+	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), Started: time.Now(), Recovered: move.recovered})
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log)}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
 	m.mu.Lock()
@@ -165,6 +168,7 @@ func (m *Manager) retry(move *Move, plan migrate.Plan) {
 // end unregisters a move, and records its report if it succeeded.
 func (m *Manager) end(move *Move) {
 	defer close(move.done)
+	move.recorder.End(m.result(move))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.running, move.plan.ID)
@@ -183,8 +187,7 @@ func (m *Manager) Recover() (finish func()) {
 	}
 	all := make([]*Move, len(leftovers))
 	for i, l := range leftovers {
-		all[i] = m.open(l.Plan)
-		all[i].recovered = true
+		all[i] = m.open(l.Plan, true)
 		if err := m.Driver.Unthrottle(l.Plan.Pod.UID); err != nil { // this does not have to wait for a quorum
 			m.Config.Log.Warn("lifting the throttle of an earlier move", "move", l.Plan.ID, "err", err)
 		}

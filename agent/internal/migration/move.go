@@ -8,6 +8,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/observe"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
@@ -16,6 +17,7 @@ import (
 type Move struct {
 	plan       migrate.Plan
 	departure  *migrate.Departure
+	recorder   observe.Recorder
 	requestCtx context.Context //nolint:containedctx // cancels this move and its retries
 	cancel     context.CancelFunc
 	done       chan struct{} // closed when report, err and next are set
@@ -29,7 +31,13 @@ type Move struct {
 	changed chan struct{} // closed and replaced on each event
 }
 
+func (m *Move) summary() api.Move {
+	p := m.plan
+	return api.Move{ID: p.ID, Pod: p.Pod.Name, From: p.Source, To: p.Target, Mode: string(p.Mode)}
+}
+
 func (m *Move) publish(p migrate.Progress) {
+	m.recorder.Event(eventOf(p))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.events = append(m.events, p)
@@ -46,8 +54,7 @@ func (m *Move) since(n int) ([]migrate.Progress, <-chan struct{}) {
 
 // stream reports events to progress until the move has ended.
 func (m *Move) stream(progress api.Progress) {
-	p := m.plan
-	progress.Started(api.Move{ID: p.ID, Pod: p.Pod.Name, From: p.Source, To: p.Target, Mode: string(p.Mode)})
+	progress.Started(m.summary())
 	seen := 0
 	for done := false; ; {
 		events, changed := m.since(seen)

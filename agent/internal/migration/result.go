@@ -1,0 +1,34 @@
+package migration
+
+import (
+	"context"
+	"errors"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/observe"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/state"
+)
+
+// result tells observers how a move has ended.
+func (m *Manager) result(move *Move) observe.Result {
+	if move.err == nil {
+		return observe.Result{Outcome: observe.Succeeded, Report: new(reportOf(move.report))}
+	}
+	if move.recovered {
+		if record, ok := m.State.View().Migration(move.plan.ID); ok && record.Phase == state.Done {
+			return observe.Result{Outcome: observe.Succeeded}
+		}
+	}
+	outcome := observe.Failed
+	_, refused := errors.AsType[*migrate.RefusedError](move.err)
+	switch {
+	case m.Tasks.Context().Err() != nil:
+		outcome = observe.Interrupted
+	case refused:
+		outcome = observe.Refused
+	case errors.Is(move.err, migrate.ErrCancelled), errors.Is(move.err, context.Canceled):
+		outcome = observe.Cancelled
+	}
+	return observe.Result{Outcome: outcome, Err: api.AsError(moveError(move.plan, move.err))}
+}
