@@ -159,6 +159,23 @@ func TestAPodCanBindAPortAgainWhileItsBuffersAreLarge(t *testing.T) {
 	require.NoError(t, room.Close(t.Context(), 30*time.Second))
 }
 
+func TestABufferSizeThatThePodSetsMeanwhileStays(t *testing.T) {
+	w := newWorld(t, "ams")
+	ams := w.sites[0]
+	w.set(map[int]string{5: "ams"})
+	var in *net.UDPConn
+	ams.pod(5, false).inside(func() (err error) {
+		in, err = net.ListenUDP("udp4", &net.UDPAddr{Port: flowPort})
+		return err
+	})
+	defer in.Close()
+	room, err := ams.r.MakeRoom(uidOf(5), []int{os.Getpid()})
+	require.NoError(t, err)
+	require.NoError(t, in.SetReadBuffer(12345))
+	require.NoError(t, room.Close(t.Context(), 30*time.Second))
+	require.Equal(t, 2*12345, receiveBuffer(t, in))
+}
+
 func receiveBuffer(t *testing.T, conn *net.UDPConn) (size int) {
 	t.Helper()
 	raw, err := conn.SyscallConn()
