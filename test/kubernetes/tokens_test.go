@@ -79,6 +79,16 @@ func TestAnAPIClientWhosePodIsReplacedIsWarnedOf(t *testing.T) {
 	require.Contains(t, warnings(), "new requests as service account default can fail with 401")
 }
 
+// The API server refuses a token that is bound to a Pod once that Pod is gone.
+func TestAnAPIClientOutlivesItsFirstPodObject(t *testing.T) {
+	source := newEnv(t).runPod("ams", "web")
+	source.startAPIClient()
+	p := source.migrate("--to-cluster", west)
+	source.gone()
+	p.requireAPIAnswers(0)
+	p.requireAPIAnswers(p.state().API.TokenReads + 1)
+}
+
 func TestAnAPIClientStaysAClientOfItsHome(t *testing.T) {
 	e := newEnv(t)
 	p := e.runPod("ams", "web")
