@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 // fixtures holds what the release wrote, see testdata/write/write.sh.
@@ -28,16 +28,7 @@ const fixtures = "testdata/786edb9"
 // unpack returns a fresh copy of a directory that the release wrote.
 func unpack(t *testing.T, name string) string {
 	t.Helper()
-	return unpackFrom(t, fixtures, name)
-}
-
-func unpackFrom(t *testing.T, from, name string) string {
-	t.Helper()
-	dir := t.TempDir()
-	out, err := exec.CommandContext(t.Context(), "tar", "--extract", "--preserve-permissions", "--numeric-owner", "--xattrs", "--xattrs-include=*",
-		"-C", dir, "-f", filepath.Join(from, name+".tar.gz")).CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return dir
+	return fixture.Unpack(t, "786edb9", name)
 }
 
 func read(t *testing.T, path ...string) []byte {

@@ -1,7 +1,6 @@
 package upgrade
 
 import (
-	"encoding/json"
 	"net/netip"
 	"path/filepath"
 	"testing"
@@ -10,15 +9,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 // Most strings in the fixture are the names of their fields, see testdata/write/kubernetes.
 func TestStoreOfAKubernetesNodeOpens(t *testing.T) {
-	store := shim.Store(filepath.Join(unpackFrom(t, levelFixtures, "kubernetes"), "store"))
+	store := shim.Store(filepath.Join(fixture.Unpack(t, level3, "kubernetes"), "store"))
 
 	moved, err := store.CopyOf("Pod")
 	require.NoError(t, err)
-	assertEncodesTo(t, store.Path("copies/move.m1/copy.json"), moved)
+	fixture.AssertEncodesTo(t, store.Path("copies/move.m1/copy.json"), moved)
 	assert.Equal(t, shim.MoveKey("m1"), moved.Key)
 	assert.Equal(t, shim.Protected, moved.Phase)
 	assert.Equal(t, "Pod", store.PodOf(moved))
@@ -35,7 +35,7 @@ func TestStoreOfAKubernetesNodeOpens(t *testing.T) {
 
 	container, found := store.ContainerByID("ID")
 	require.True(t, found)
-	assertEncodesTo(t, store.Path("pods/Pod/Name.json"), container)
+	fixture.AssertEncodesTo(t, store.Path("pods/Pod/Name.json"), container)
 	containers, err := store.Containers("Pod")
 	require.NoError(t, err)
 	assert.Equal(t, map[string]shim.Container{"Name": container}, containers)
@@ -43,11 +43,4 @@ func TestStoreOfAKubernetesNodeOpens(t *testing.T) {
 	addresses, err := store.AddressesInUse()
 	require.NoError(t, err)
 	assert.Equal(t, []netip.Addr{netip.MustParseAddr("10.88.0.2")}, addresses)
-}
-
-func assertEncodesTo[T any](t *testing.T, file string, record T) {
-	t.Helper()
-	again, err := json.Marshal(record)
-	require.NoError(t, err)
-	assert.JSONEq(t, string(read(t, file)), string(again), "a field is lost")
 }

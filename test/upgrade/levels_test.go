@@ -10,14 +10,17 @@ import (
 
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// levelFixtures holds what a mesh at feature level 3 wrote, see testdata/write/levels.
-const levelFixtures = "testdata/d3c8acb"
+// level3 is the commit that wrote the fixtures of feature level 3, see testdata/write/levels.
+const level3 = "d3c8acb"
+
+const levelFixtures = "testdata/" + level3
 
 // Names that begin with "snap" are only in the snapshot, and those with "log" only in the log.
 func TestRaftLogAndSnapshotOfLevel3Open(t *testing.T) {
-	found, err := quorum.Inspect(unpackFrom(t, levelFixtures, "raft"), slog.New(slog.DiscardHandler))
+	found, err := quorum.Inspect(fixture.Unpack(t, level3, "raft"), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	view := found.View
 	assert.Equal(t, state.LevelKubernetes, view.FeatureLevel())
