@@ -29,6 +29,7 @@ type Client struct {
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
 	upgrades    droverv1connect.UpgradesClient
+	events      droverv1connect.EventsClient
 }
 
 var _ API = (*Client)(nil)
@@ -68,6 +69,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
+		events:      droverv1connect.NewEventsClient(client, url, options...),
 	}
 }
 

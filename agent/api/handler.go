@@ -55,6 +55,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if u, ok := backend.(Upgrader); ok {
 		mux.Handle(droverv1connect.NewUpgradesHandler(upgradesHandler{u}, options...))
 	}
+	if history, ok := backend.(History); ok {
+		mux.Handle(droverv1connect.NewEventsHandler(eventsHandler{history}, options...))
+	}
 	return mux
 }
 
