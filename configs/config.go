@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/internal/logs"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -251,9 +252,5 @@ func (c *Config) cgroupParent() string {
 func (l Log) Logger(w io.Writer) *slog.Logger {
 	var level slog.Level
 	_ = level.UnmarshalText([]byte(l.Level)) // checked by Load; otherwise info
-	options := &slog.HandlerOptions{Level: level}
-	if l.Format == "json" {
-		return slog.New(slog.NewJSONHandler(w, options))
-	}
-	return slog.New(slog.NewTextHandler(w, options))
+	return logs.New(w, level, l.Format == "json")
 }

@@ -100,6 +100,7 @@ func runAgent(ctx context.Context, s install.Settings, log *slog.Logger) error {
 		return err
 	}
 	log = config.Log.Logger(os.Stderr)
+	daemon.RedirectStandardLog(log)
 	webhook := netip.AddrPortFrom(config.Address.Addr(), s.Cluster.WebhookPort)
 	node, err := newNode(described, connection, namespace, webhook.String(), log)
 	if err != nil {

@@ -33,7 +33,9 @@ Pods keep running when the agent stops, crashes or is upgraded. The next agent t
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, os.Interrupt)
 			defer stop()
-			return agent.Run(ctx, settings, version, settings.Log.Logger(os.Stderr))
+			log := settings.Log.Logger(os.Stderr)
+			daemon.RedirectStandardLog(log)
+			return agent.Run(ctx, settings, version, log)
 		},
 	}
 	cmd.Flags().StringVar(&config, "config", "/etc/drover/agent.yaml", "configuration `file`")

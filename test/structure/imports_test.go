@@ -23,6 +23,8 @@ type importRule struct {
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
 	{dir: "internal/units"},
+	{dir: "internal/traceid"},
+	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
@@ -66,7 +68,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/units", local == "internal/inodes", local == "internal/runc":
+	case local == "internal/units", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true

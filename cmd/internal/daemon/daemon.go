@@ -4,6 +4,7 @@ package daemon
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"os"
 	"runtime/debug"
 
@@ -16,6 +17,12 @@ func Prepare(ctx context.Context) error {
 		tuneGC(ctx, 100)
 	}
 	return abortOnCrash()
+}
+
+// RedirectStandardLog turns what libraries print with package log into warnings of log, so that all lines have one format.
+func RedirectStandardLog(log *slog.Logger) {
+	slog.SetLogLoggerLevel(slog.LevelWarn)
+	slog.SetDefault(log)
 }
 
 // abortOnCrash makes a panic or a fatal runtime error end the process with SIGABRT. By default Go exits with code 2, which

@@ -1,0 +1,87 @@
+package logs
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/internal/traceid"
+)
+
+// decode returns the fields of the only line in text. It fails on a repeated key and on a nested value.
+func decode(t *testing.T, text []byte) map[string]any {
+	t.Helper()
+	require.Equal(t, 1, bytes.Count(text, []byte("\n")))
+	require.True(t, json.Valid(text), "%s", text)
+	tokens := json.NewDecoder(bytes.NewReader(text))
+	line := map[string]any{}
+	for tokens.Token(); tokens.More(); {
+		key, _ := tokens.Token()
+		value, _ := tokens.Token()
+		require.NotContains(t, line, key)
+		require.IsNotType(t, json.Delim(0), value, "%s is nested", key)
+		line[key.(string)] = value
+	}
+	return line
+}
+
+func TestJSONIsFlatAndHasUniqueKeys(t *testing.T) {
+	type count int
+	var out bytes.Buffer
+	log := New(&out, slog.LevelInfo, true).With("part", "gossip")
+	log.With("part", "other").Debug("hidden")
+	log.Warn("two\nlines", "part", "memberlist", "level", 3, "took", 1500*time.Millisecond, "err", errors.Join(errors.New("a"), errors.New("b")),
+		"command", struct{ Pod string }{"web"}, "peers", []string{"ams", "fra"}, "n", count(2), "addr", netip.MustParseAddr("10.0.0.1"),
+		"none", nil, slog.Group("link", "rate", 1.5))
+	line := decode(t, out.Bytes())
+	delete(line, "time")
+	require.Equal(t, map[string]any{
+		"level": "WARN", "msg": "two\nlines", "part": "memberlist", "attr_level": 3.0, "took": "1.5s", "err": "a\nb", "command": "{Pod:web}",
+		"peers": "[ams fra]", "n": 2.0, "addr": "10.0.0.1", "none": nil, "link_rate": 1.5,
+	}, line)
+
+	out.Reset()
+	log.WithGroup("raft").Info("grouped", "term", 7)
+	line = decode(t, out.Bytes())
+	require.Equal(t, "gossip", line["part"], "a record does not change its logger")
+	require.Equal(t, 7.0, line["raft_term"])
+}
+
+func TestLinesAboutAMoveNameItAndItsTrace(t *testing.T) {
+	var out bytes.Buffer
+	moveOf := func(pod string) string { return map[string]string{"web": "m-a.2", "uid-of-web": "m-a.2"}[pod] }
+	ours, foreign := New(&out, slog.LevelInfo, true), slog.New(slog.NewJSONHandler(&out, nil))
+	for _, log := range []*slog.Logger{WithMoves(ours, moveOf), WithMoves(foreign, moveOf)} {
+		for _, c := range []struct {
+			args        []any
+			move, trace any
+		}{
+			{[]any{"move", "m-b"}, "m-b", traceid.Hex("m-b")},
+			{[]any{"move", "m-b", "pod", "web"}, "m-b", traceid.Hex("m-b")},
+			{[]any{"pod", "web"}, "m-a.2", traceid.Hex("m-a")},
+			{[]any{"uid", "uid-of-web"}, "m-a.2", traceid.Hex("m-a")},
+			{[]any{"pod", "db"}, nil, nil},
+			{[]any{"move", "capture-1"}, "capture-1", nil},
+		} {
+			for _, write := range []func(){func() { log.Info("x", c.args...) }, func() { log.With(c.args...).Info("x") }} {
+				out.Reset()
+				write()
+				line := decode(t, out.Bytes())
+				require.Equal(t, []any{c.move, c.trace}, []any{line["move"], line["trace_id"]}, "%v", c.args)
+			}
+		}
+	}
+}
+
+func TestLongValuesAreCut(t *testing.T) {
+	var out bytes.Buffer
+	New(&out, slog.LevelInfo, true).Info("x", "err", errors.New("a"+strings.Repeat("é", 1<<20)))
+	require.Equal(t, "a"+strings.Repeat("é", maxValue/2-1)+"…", decode(t, out.Bytes())["err"])
+}
