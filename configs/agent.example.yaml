@@ -109,3 +109,7 @@ bulkRate: ""
 log:
   level: info # debug, info, warn or error
   format: text # text or json
+
+metrics:
+  # TCP address of /metrics, /healthz and /readyz, without TLS or authentication. Default: "", which is off.
+  listen: 127.0.0.1:9464

@@ -83,6 +83,20 @@ func (c *Config) check(doc *document) {
 	k.assert(c.CgroupDriver != Systemd || path.Ext(parent) == ".slice", "cgroupParent", "%q is no slice, which the driver systemd needs", parent)
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
+	k.metrics(c)
+}
+
+func (k checker) metrics(c *Config) {
+	const field = "metrics.listen"
+	listen := c.Metrics.Listen
+	if !listen.IsValid() {
+		return
+	}
+	k.assert(listen.Port() != 0, field, "%s has the port 0", listen)
+	k.assert(!listen.Addr().IsMulticast(), field, "%s is a multicast address", listen.Addr())
+	gossip := c.gossip()
+	overlaps := listen.Addr() == gossip.Addr() || listen.Addr().IsUnspecified()
+	k.assert(!overlaps || listen.Port() != gossip.Port(), field, "gossip already uses the TCP port %d", listen.Port())
 }
 
 func (k checker) addresses(c *Config) {

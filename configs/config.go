@@ -83,6 +83,8 @@ type Config struct {
 	BulkRate Rate `yaml:"bulkRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
 	Log      Log  `yaml:"log"`
 
+	Metrics Metrics `yaml:"metrics"`
+
 	// Drill is the directory of the agent's pause points; see package drill. It is only for labs and drills, and is omitted
 	// from lists of fields.
 	Drill string `yaml:"drill" want:"the absolute path of a directory that is root's" hidden:"true"`
@@ -149,6 +151,12 @@ type Log struct {
 	Format string `yaml:"format" want:"text or json"`
 }
 
+// Metrics configures the endpoints for monitoring.
+type Metrics struct {
+	// Listen is the TCP address of `/metrics`, `/healthz` and `/readyz`. They have no TLS and no authentication.
+	Listen netip.AddrPort `yaml:"listen" want:"an IP address and port, such as 127.0.0.1:9464, or 0.0.0.0:9464 for all IPv4 addresses; \"\" is off"`
+}
+
 // Default returns the configuration of an empty file. The fields that the operator must provide are unset.
 func Default() Config {
 	return Config{
@@ -212,9 +220,7 @@ const gossipPort = 7946
 
 // derive fills in what follows from other fields.
 func (c *Config) derive() {
-	if !c.Gossip.IsValid() && c.Address.IsValid() {
-		c.Gossip = netip.AddrPortFrom(c.Address.Addr(), gossipPort)
-	}
+	c.Gossip = c.gossip()
 	if c.Overlay.Port == 0 {
 		c.Overlay.Port = overlayPort(c.Overlay.Backend)
 	}
@@ -225,6 +231,13 @@ func (c *Config) derive() {
 	c.Socket = c.socket()
 	c.CgroupParent = c.cgroupParent()
 	c.PageStore.Dir = c.pageStore()
+}
+
+func (c *Config) gossip() netip.AddrPort {
+	if !c.Gossip.IsValid() && c.Address.IsValid() {
+		return netip.AddrPortFrom(c.Address.Addr(), gossipPort)
+	}
+	return c.Gossip
 }
 
 func (c *Config) role() Role {

@@ -113,7 +113,7 @@ func TestErrorShowsLineAndValidFields(t *testing.T) {
 agent.yaml:3:1: unknown field "adddress"; did you mean "address"?
     3 | adddress: 10.77.1.1:7400
       | ^
-  valid: node, site, address, gossip, join, role, servers, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log`)
+  valid: node, site, address, gossip, join, role, servers, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log, metrics`)
 
 	_, err = Parse("agent.yaml", []byte(minimal+"log: {level: inof}\n"))
 	require.EqualError(t, err, `agent.yaml:4:14: log.level: "inof" is not valid; did you mean "info"?
@@ -186,6 +186,11 @@ func TestWrongValues(t *testing.T) {
 		{"size in a wrong unit", minimal + "pageStore: {limit: 8GB}", `pageStore.limit: "8GB" is not valid`},
 		{"size too small", minimal + "pageStore: {limit: 64KiB}", "pageStore.limit: 64KiB is too small"},
 		{"nothing may be stored", minimal + "diskLimit: 64KiB", "diskLimit: 64KiB is too small"},
+		{"metrics without an IP address", minimal + "metrics: {listen: ':9464'}", `metrics.listen: ":9464" is not valid`},
+		{"metrics on a bare port", minimal + "metrics: {listen: 9464}", "valid: an IP address and port, such as 127.0.0.1:9464, or 0.0.0.0:9464"},
+		{"metrics on port 0", minimal + "metrics: {listen: 127.0.0.1:0}", "metrics.listen: 127.0.0.1:0 has the port 0"},
+		{"metrics on multicast", minimal + "metrics: {listen: 224.0.0.1:9464}", "metrics.listen: 224.0.0.1 is a multicast address"},
+		{"metrics on gossip's port", minimal + "metrics: {listen: 0.0.0.0:7946}", "metrics.listen: gossip already uses the TCP port 7946"},
 		{"nothing may be kept", minimal + "keepLimit: 64KiB", "keepLimit: 64KiB is too small"},
 		{"page store anywhere", minimal + "pageStore: {dir: pages}", `pageStore.dir: "pages" is not valid`},
 		{"page store among other files", minimal + "runDir: /run/x\npageStore: {dir: /run/x}", "agent.yaml:5:18: pageStore.dir"},

@@ -84,6 +84,9 @@ func (c Config) Format() []byte {
 	if c.Log != d.Log {
 		line("log", fmt.Sprintf("{level: %s, format: %s}", c.Log.Level, c.Log.Format))
 	}
+	if c.Metrics.Listen.IsValid() {
+		line("metrics", "{listen: "+addrPort(c.Metrics.Listen)+"}")
+	}
 	unless("", "drill", c.Drill)
 	return b.Bytes()
 }

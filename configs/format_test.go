@@ -34,6 +34,7 @@ log: {level: debug, format: json}
 diskLimit: 100GiB
 keepLimit: 1.5GiB
 registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost]}
+metrics: {listen: "[::1]:9464"}
 drill: /x/drills
 `
 
