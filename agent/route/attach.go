@@ -93,6 +93,9 @@ func (r *Router) addAttached(uid string, addrs []netip.Addr, sandbox netns.NsHan
 	if err := r.addSpare(ep, mtu); err != nil {
 		return nil, errors.Join(err, ep.close())
 	}
+	if hold {
+		r.startCounting(ep)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	ep.waiting = true

@@ -31,6 +31,8 @@ type endpoint struct {
 
 	deferred *deferred // nil unless new connections are deferred; guarded by op
 
+	holdStart *holdStart // nil unless this process has begun a hold; guarded by op
+
 	detoursAdded bool      // by this process; guarded by op
 	detoursEnd   time.Time // when the last detour expires; zero if unknown; guarded by op
 
@@ -170,6 +172,9 @@ func (r *Router) makeEndpoint(uid string, addrs []netip.Addr, mtu int, hold bool
 		return nil, err
 	}
 	ep := &endpoint{uid: uid, addrs: addrs, path: path, device: device, ns: ns, state: st}
+	if hold {
+		r.startCounting(ep)
+	}
 	if ep.pod, err = netlink.NewHandleAt(ns, unix.NETLINK_ROUTE, unix.NETLINK_INET_DIAG); err != nil {
 		return nil, fmt.Errorf("opening netlink in its namespace: %w", err)
 	}

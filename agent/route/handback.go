@@ -69,6 +69,7 @@ func (r *Router) Drop(uid string) (lost int, err error) {
 	err = ep.use(func() error {
 		held, err := r.takeOut(ep)
 		lost = len(held)
+		r.holds.drop(lost)
 		return err
 	})
 	return lost, wrap(err, "dropping the packets of pod %s", uid)
@@ -84,6 +85,7 @@ func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	if !held {
 		return nil, nil
 	}
+	ep.holdStart = nil // the pod does not get these packets here
 	if err := errors.Join(ep.shut(), ep.leaveAddress()); err != nil {
 		return nil, err
 	}

@@ -18,6 +18,7 @@ func (r *Router) Hold(uid string) error {
 		return err
 	}
 	return ep.use(func() error {
+		r.startCounting(ep)
 		if err := r.note(ep, func(s *state) { s.held = true }); err != nil {
 			return err
 		}
@@ -50,6 +51,7 @@ func (r *Router) release(ep *endpoint) error {
 	if !held {
 		return nil
 	}
+	defer r.countReleased(ep)
 	for _, addr := range ep.addrs {
 		if err := r.releaseAddress(ep, addr); err != nil {
 			return errors.Join(fmt.Errorf("releasing pod %s: %w", ep.uid, err), r.passAll(ep))

@@ -94,6 +94,8 @@ type Router struct {
 
 	closing sync.WaitGroup // sockets being closed in the background
 
+	holds holdCounter
+
 	redirecting sync.Mutex // held while the overlay device's filters are reconciled
 	noRedirects bool       // it is known to have none; guarded by redirecting
 
