@@ -64,8 +64,9 @@ type Departure struct {
 
 	unsentFiles, unsentMemory unsent
 
-	throttles   atomic.Bool // memory is open, and has throttled the pod
-	linkWasDown atomic.Bool // the link has been down since the last round was evaluated
+	reporter    atomic.Pointer[MemoryReporter] // memory, once it is open
+	throttles   atomic.Bool                    // memory is open, and has throttled the pod
+	linkWasDown atomic.Bool                    // the link has been down since the last round was evaluated
 
 	lifetime context.Context //nolint:containedctx // the agent's
 	moveCtx  context.Context //nolint:containedctx // ends when the move is cancelled, which ends a pause at a drill point

@@ -92,6 +92,11 @@ type Memory interface {
 	Close() error
 }
 
+// MemoryReporter is a [Memory] that can tell how far it has got. Progress must not block, and may be called at any time.
+type MemoryReporter interface {
+	Progress() MemoryProgress
+}
+
 // Cutover redirects one pod's packets at its source. From Divert on, each method takes well under a millisecond.
 type Cutover interface {
 	// FinishHandshakes makes new connections wait for the pod to resume, wherever that is, and gives those being opened

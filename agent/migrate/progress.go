@@ -36,6 +36,14 @@ type Progress struct {
 	// removed, and 0 that nothing changed.
 	Share float64
 	Left  int64 // pages that the running pod has not received yet
+
+	Memory *MemoryProgress // set while memory is being sent, up to the end of the step final
+}
+
+// MemoryProgress says how far the transfer of a pod's memory has got.
+type MemoryProgress struct {
+	Unsent   int64   // bytes that the current round has yet to send, before compression
+	LinkRate float64 // bytes a second; 0 if it is not known yet
 }
 
 // Round is a completed pre-copy round, and the decision taken after it.

@@ -3,6 +3,7 @@ package migrate
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -190,6 +191,13 @@ func (d *Departure) report(p Progress) {
 
 // show passes an event to the watcher, one at a time.
 func (d *Departure) show(p Progress) {
+	sending := []decide.Step{decide.Precopy, decide.Freeze, decide.Final}
+	if reporter := d.reporter.Load(); reporter != nil && slices.Contains(sending, decide.Step(p.Step)) {
+		p.Memory = new((*reporter).Progress())
+		if p.Round != nil { // the next round has not scanned yet
+			p.Memory.Unsent = int64(p.Round.Then.Dirty) << 12
+		}
+	}
 	d.watching.Lock()
 	defer d.watching.Unlock()
 	d.watch(p)

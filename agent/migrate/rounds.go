@@ -135,6 +135,9 @@ func (d *Departure) openMemory(ctx context.Context) (err error) {
 		return fmt.Errorf("opening the stream of memory: %w", err)
 	}
 	d.memory, err = d.source.Memory(ctx, d.plan, d.pace.Over(ctx, d.pages))
+	if reporter, ok := d.memory.(MemoryReporter); ok && err == nil {
+		d.reporter.Store(&reporter)
+	}
 	return during("opening the pod's memory", err)
 }
 

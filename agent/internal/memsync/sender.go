@@ -149,6 +149,11 @@ func (s *Sender) idle() error {
 	return errors.Join(s.reader.Rest(), s.Driver.Deprioritize(s.uid))
 }
 
+// Progress implements [migrate.MemoryReporter].
+func (s *Sender) Progress() migrate.MemoryProgress {
+	return migrate.MemoryProgress{Unsent: s.Sender.Unsent(), LinkRate: s.Sender.LinkRate()}
+}
+
 // Watch implements [migrate.Memory].
 func (s *Sender) Watch() { s.reader.Watch() }
 

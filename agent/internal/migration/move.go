@@ -38,6 +38,9 @@ func (m *Move) summary() api.Move {
 
 func (m *Move) publish(p migrate.Progress) {
 	m.recorder.Event(eventOf(p))
+	if r, ok := m.recorder.(observe.MemoryRecorder); ok && p.Memory != nil {
+		r.Memory(observe.Memory(*p.Memory))
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.events = append(m.events, p)

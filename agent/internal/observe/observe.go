@@ -45,6 +45,17 @@ type Recorder interface {
 	End(Result)
 }
 
+// Memory says how far the transfer of a pod's memory has got.
+type Memory struct {
+	Unsent   int64   // bytes that the current round has yet to send, before compression
+	LinkRate float64 // bytes a second; 0 if it is not known yet
+}
+
+// MemoryRecorder is a [Recorder] that is also told about the memory, after each event of the steps that send it.
+type MemoryRecorder interface {
+	Memory(Memory)
+}
+
 // Observers passes each move to all of its elements. It may be empty.
 type Observers []Observer
 
@@ -62,6 +73,14 @@ type recorders []Recorder
 func (all recorders) Event(e api.Event) {
 	for _, r := range all {
 		r.Event(e)
+	}
+}
+
+func (all recorders) Memory(m Memory) {
+	for _, r := range all {
+		if r, ok := r.(MemoryRecorder); ok {
+			r.Memory(m)
+		}
 	}
 }
 

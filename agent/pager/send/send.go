@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/drover-mesh/drover/agent/pager"
 	"github.com/drover-mesh/drover/agent/pager/batch"
@@ -54,7 +55,8 @@ type Sender struct {
 	owed    owed
 	frozen  bool // the pod was frozen for the last scan
 	broken  error
-	kits    sync.Pool // of kit, for images
+	kits    sync.Pool    // of kit, for images
+	unsent  atomic.Int64 // pages that the running transfer has yet to read
 
 	mu      sync.Mutex // guards the fields below, which images also read
 	encoder *batch.Encoder
@@ -119,6 +121,9 @@ func (s *Sender) Continue(w io.Writer) {
 
 // Bytes returns the number of bytes written so far. It may be called at any time.
 func (s *Sender) Bytes() int64 { return s.outlet.taken.Load() }
+
+// Unsent returns how many bytes of memory the running transfer has yet to send, before compression. It may be called at any time.
+func (s *Sender) Unsent() int64 { return max(0, s.unsent.Load()) * pager.PageSize }
 
 // LinkRate returns the measured throughput of the writer in bytes per second, or 0 if it is unknown. It may be called at any
 // time.

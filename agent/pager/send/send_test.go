@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -275,3 +276,30 @@ func TestAPageThatIsNotThereThoughThePodStandsStillFailsTheMove(t *testing.T) {
 type vanishing struct{ *pod }
 
 func (vanishing) Read(pager.Run, []byte) (int, error) { return 0, nil }
+
+// writerFunc adapts a function to io.Writer.
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
+
+func TestUnsentShrinksDuringARound(t *testing.T) {
+	const size = 32 << 20
+	p, heap := newPod(1, true), pages{}
+	p.restless = false
+	for n := range uint64(size / pager.PageSize) {
+		heap[n] = p.random()
+	}
+	p.begin(pager.Space{Container: "main", Pid: 99}, heap)
+	var s *send.Sender
+	var seen []int64
+	s, err := send.New(p, writerFunc(func(b []byte) (int, error) {
+		seen = append(seen, s.Unsent())
+		return len(b), nil
+	}), send.Options{})
+	require.NoError(t, err)
+	_, err = s.Round(t.Context())
+	require.NoError(t, err)
+	require.Greater(t, slices.Max(seen), int64(size/2))
+	require.True(t, slices.ContainsFunc(seen, func(n int64) bool { return n > 0 && n < size/2 }), seen)
+	require.Zero(t, s.Unsent())
+}

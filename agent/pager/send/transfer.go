@@ -31,6 +31,7 @@ func (s *Sender) transfer(ctx context.Context, readers int, body func(context.Co
 		err = failed // the root cause of any other error
 	}
 	s.broken = err
+	s.unsent.Store(0)
 	t.round.Bytes, t.round.Took = s.outlet.taken.Load()-before, time.Since(begun)
 	return t.round, err
 }
@@ -64,6 +65,7 @@ func (t *transfer) scan(ctx context.Context) (pager.Scan, error) {
 	for _, r := range scan.Written {
 		t.round.Written += r.Pages
 	}
+	t.unsent.Store(int64(t.round.Written))
 	if t.scans == 1 {
 		t.slots.index.reserve(t.round.Written, t.slots)
 	}
@@ -179,6 +181,7 @@ func (t *transfer) sendOldest() error {
 	c, err := t.readers.oldest()
 	if err == nil {
 		err = t.sendChanges(c)
+		t.unsent.Add(-int64(c.pages))
 	}
 	t.readers.recycle(c)
 	return err
