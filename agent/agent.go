@@ -22,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/landlock"
+	"github.com/drover-mesh/drover/agent/internal/metrics"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/observe"
@@ -71,6 +72,7 @@ type agent struct {
 
 	landlocked func(tid int) bool // nil if the kernel can't tell
 	observers  observe.Observers
+	metrics    *metrics.Service
 
 	knownPeers  *cluster.KnownPeers
 	revocations *enroll.Revocations
@@ -113,6 +115,9 @@ func (a *agent) open(ctx context.Context) error {
 		return err
 	}
 	if err := a.openMesh(ctx, identity); err != nil {
+		return err
+	}
+	if err := a.openMetrics(); err != nil {
 		return err
 	}
 	return a.openQuorum(ctx)

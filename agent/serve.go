@@ -62,6 +62,7 @@ func (a *agent) serve(ctx context.Context) error {
 	}
 	g, running := errgroup.WithContext(life)
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
+	a.serveMetrics(running, g, p)
 	a.serveAPI(running, g, socket, p.backend)
 	a.servePeers(running, g, arrivals, p)
 	run((&enroll.Service{
@@ -82,7 +83,7 @@ func (a *agent) serve(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return a.join(running, p, finishMoves, arrivals.Held) })
-	run((&recovery.Failovers{Leader: a.quorum, Readiness: a.members.Readiness, Log: a.logFor("failover")}).Run)
+	run((&recovery.Failovers{Leader: a.quorum, Readiness: a.members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
 	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.members.Readiness) })
 
 	a.notify(daemon.SdNotifyReady)
@@ -101,7 +102,7 @@ func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.List
 	mesh := http.NewServeMux()
 	mesh.Handle("/", handler)
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
-	g.Go(func() error { return api.Serve(ctx, socket, handler, a.log) })
+	g.Go(func() error { return api.Serve(ctx, socket, a.metrics.Beside(handler), a.log) })
 	g.Go(func() error { return api.Serve(ctx, a.transport.Listener(transport.API), mesh, a.log) })
 }
 

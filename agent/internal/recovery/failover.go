@@ -20,10 +20,17 @@ type leader interface {
 	FailOver(decide func(state.View, state.Loss) []state.Command) []quorum.Outcome
 }
 
+// failoverCounter keeps the metrics of failovers.
+type failoverCounter interface {
+	FailedOver(origin state.OriginKind)
+	Stranded(pods int)
+}
+
 // Failovers runs on the leader, and assigns the pods of lost nodes to other nodes. [state.Failovers] makes the decisions.
 type Failovers struct {
 	Leader       leader
 	Readiness    func() cluster.Readiness
+	Counter      failoverCounter
 	Log          *slog.Logger
 	lastStranded string // the last logged reasons why pods are stranded
 }
@@ -45,6 +52,7 @@ func (f *Failovers) check() {
 	for _, o := range outcomes {
 		f.report(o)
 	}
+	f.Counter.Stranded(len(stranded))
 	f.logStranded(stranded)
 }
 
@@ -55,6 +63,7 @@ func (f *Failovers) report(o quorum.Outcome) {
 	case !o.Result.OK:
 		f.Log.Info("a failover was refused", "command", o.Command, "reason", o.Result.Reason)
 	case p != nil && p.Origin != nil:
+		f.Counter.FailedOver(p.Origin.Kind)
 		f.Log.Warn("a pod is started elsewhere", "pod", p.Name, "from", p.Origin.From, "to", p.Node, "epoch", p.Origin.Epoch,
 			"state", p.Origin.Kind, "move", p.Origin.Move, "reason", p.Origin.Reason, "lost", p.Origin.Lost)
 	}

@@ -13,10 +13,19 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// counts records what the metrics are told.
+type counts struct {
+	origins  []state.OriginKind
+	stranded int
+}
+
+func (c *counts) FailedOver(origin state.OriginKind) { c.origins = append(c.origins, origin) }
+func (c *counts) Stranded(pods int)                  { c.stranded = pods }
+
 func newFailovers(l *agenttest.Leader, unreachable ...string) (*Failovers, *bytes.Buffer) {
 	log := new(bytes.Buffer)
 	return &Failovers{
-		Leader: l, Readiness: func() cluster.Readiness { return agenttest.Away(unreachable...) }, Log: slog.New(slog.NewTextHandler(log, nil)),
+		Counter: new(counts), Leader: l, Readiness: func() cluster.Readiness { return agenttest.Away(unreachable...) }, Log: slog.New(slog.NewTextHandler(log, nil)),
 	}, log
 }
 
@@ -50,6 +59,7 @@ func TestPodsOfLostNodeFailOver(t *testing.T) {
 	require.Equal(t, 2, strings.Count(log.String(), "a pod is started elsewhere"))
 	f.check()
 	require.Equal(t, 2, strings.Count(log.String(), "\n"), "nothing more happens")
+	require.Equal(t, &counts{origins: []state.OriginKind{state.OriginImage, state.OriginImage}}, f.Counter)
 }
 
 // A pod that fits nowhere waits, and the reason is logged once. It starts when a node becomes available.
@@ -65,9 +75,11 @@ func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	node, _ := placement(t, l, "redis")
 	require.Equal(t, "fra", node)
 	require.Equal(t, 1, strings.Count(log.String(), "nyc: it is cordoned"), log.String())
+	require.Equal(t, &counts{stranded: 1}, f.Counter)
 
 	l.Machine.Apply(state.CordonNode{Name: "nyc"})
 	f.check()
+	require.Equal(t, &counts{origins: []state.OriginKind{state.OriginImage}}, f.Counter)
 	node, _ = placement(t, l, "redis")
 	require.Equal(t, "nyc", node)
 	require.Empty(t, f.lastStranded)

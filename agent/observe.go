@@ -1,0 +1,26 @@
+package agent
+
+import (
+	"context"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/internal/metrics"
+	"github.com/drover-mesh/drover/agent/internal/watchdog"
+)
+
+func (a *agent) openMetrics() (err error) {
+	if a.metrics, err = metrics.Open(a.config, a.version, a.logFor("metrics")); err == nil {
+		a.observers = append(a.observers, a.metrics.Moves)
+		a.onClose(a.metrics.Close)
+	}
+	return err
+}
+
+func (a *agent) serveMetrics(ctx context.Context, g *errgroup.Group, p *parts) {
+	a.metrics.Attach(metrics.Sources{
+		Quorum: a.quorum, Gossip: a.gossip, Transport: a.transport, Router: a.router, Pods: p.backend.Pods, Fence: p.fence,
+		Store: a.stores.Quota, CaughtUp: p.reader.CaughtUp(), Alive: watchdog.StatusCheck(a.config.Socket),
+	})
+	g.Go(func() error { return a.metrics.Run(ctx) })
+}
