@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/drover-mesh/drover/test/lab"
 )
 
 // Where drover is installed.
@@ -76,7 +78,7 @@ func (l *Lab) HelmInstall(ctx context.Context, cluster string, args ...string) e
 		return err
 	}
 	argv := []string{"helm", "upgrade", "--install", "drover", filepath.Join(l.plan.Bin, chartFile), "--namespace", Namespace, "--create-namespace",
-		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR)}
+		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR), "--set=agent.metrics.listen=" + lab.MetricsAddress}
 	if l.plan.Drills {
 		argv = append(argv, "--set=agent.drill=/etc/drover/drills", "--set=agent.log.level=debug")
 	}
@@ -107,6 +109,9 @@ func (l *Lab) joinHost(ctx context.Context, host, node string) error {
 	}
 	argv := []string{"drover", "mesh", "join", site.Address.String(), "--token-file=-", "--no-start"}
 	if _, err := output(l.Exec(ctx, host, argv...), strings.NewReader(created.Token), host, argv); err != nil {
+		return err
+	}
+	if _, err := l.On(ctx, host, "sh", "-c", "echo 'metrics: {listen: "+lab.MetricsAddress+"}' >>/etc/drover/agent.yaml"); err != nil {
 		return err
 	}
 	return l.StartAgent(ctx, host)

@@ -3,10 +3,14 @@
 package kubernetes
 
 import (
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/lab"
 )
 
 // TestSample is what make test-kubernetes-sample runs: a pod of two containers moves to another cluster and back, under clients.
@@ -46,6 +50,14 @@ spec:
 		require.Zero(t, p.restarts())
 		source.gone()
 	}
+
+	client := http.Client{Timeout: waitTimeout, Transport: &http.Transport{DialContext: e.lab.Dialer("ams"), DisableKeepAlives: true}}
+	resp, err := client.Get("http://" + lab.MetricsAddress + "/metrics")
+	require.NoError(t, err)
+	defer resp.Body.Close()
+	metrics, err := io.ReadAll(resp.Body)
+	require.NoError(t, err)
+	require.Regexp(t, `drover_migrations_total\{.*result="succeeded".*\} [1-9]`, string(metrics))
 
 	// The leak check that ends each test must be able to see a moved pod.
 	found, err := e.tracesOn(p.Spec.NodeName)

@@ -20,6 +20,9 @@ const (
 	gossipPort = 7946
 )
 
+// MetricsAddress is where each agent serves its metrics, on its own site's loopback.
+const MetricsAddress = "127.0.0.1:9464"
+
 // maxRestarts is how often an agent may crash before Up gives up.
 const maxRestarts = 3
 
@@ -86,6 +89,9 @@ func (l *Lab) agentYAML(index int) string {
 	}
 	if l.plan.PodCIDR6.IsValid() {
 		optional += "podCIDR6: " + l.plan.PodCIDR6.String() + "\n"
+	}
+	if !l.plan.NoMetrics {
+		optional += "metrics: {listen: " + MetricsAddress + "}\n"
 	}
 	return optional + fmt.Sprintf(`node: %s
 site: %[1]s

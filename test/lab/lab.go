@@ -73,6 +73,7 @@ type plan struct {
 	Overlay      state.Backend  `json:"overlay"`
 	Bare         bool           `json:"bare"`
 	Drills       bool           `json:"drills,omitempty"`
+	NoMetrics    bool           `json:"no_metrics,omitempty"`
 	Sites        []Site         `json:"sites"`
 }
 

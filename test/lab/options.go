@@ -28,6 +28,7 @@ type Options struct {
 	Hosts        map[string]Host // what differs, by site
 	Drills       bool            // agents stop at the points of drills, see DrillDir
 	Bare         bool            // no site has an identity or a configuration, and no agent is started
+	NoMetrics    bool            // agents don't listen on MetricsAddress; the first release refuses that setting
 	// Ready returns nil once a site's agent serves. Default: it answers on its socket, knows a
 	// leader and sees all sites; with another AgentCommand: it runs.
 	Ready   func(ctx context.Context, l *Lab, site string) error
@@ -116,6 +117,7 @@ func (o *Options) plan() plan {
 	p := plan{
 		Name: o.Name, Created: time.Now().UTC(), Executable: o.Executable, AgentCommand: o.AgentCommand,
 		Conditions: o.Conditions, Seed: o.Seed, PodCIDR: o.PodCIDR, PodCIDR6: o.PodCIDR6, Overlay: o.Overlay, Bare: o.Bare, Drills: o.Drills,
+		NoMetrics: o.NoMetrics,
 	}
 	for i := range o.Sites {
 		p.Sites = append(p.Sites, newSite(siteNames[i], byte(i+1), true))
