@@ -32,6 +32,7 @@ place "$package/devices.network" usr/lib/systemd/network/10-drover.network
 place "$package/networkmanager.conf" usr/lib/NetworkManager/conf.d/10-drover.conf
 place "$package/default" etc/default/drover
 place "$package/overrides" usr/share/lintian/overrides/drover
+for file in configs/kubernetes/chart/monitoring/*; do place "$file" "usr/share/drover/monitoring/${file##*/}"; done
 
 completion() { mkdir -p "$(dirname "$root/$2")"; "$native" completion "$1" >"$root/$2"; }
 completion bash usr/share/bash-completion/completions/drover

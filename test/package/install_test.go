@@ -65,6 +65,7 @@ func (s system) aptInstall(t *testing.T) {
 	require.NotContains(t, s.sh(t, "apt install --yes ./drover*.deb"), "pods need CRIU")
 	require.Empty(t, s.sh(t, "command -v cc gcc clang make go || true"))
 	require.NotContains(t, s.sh(t, "dpkg --listfiles drover-criu"), "bin/", "it must not replace or hide the system's CRIU")
+	require.Equal(t, []string{"alerts.yaml", "dashboard.json"}, strings.Fields(s.sh(t, "ls /usr/share/drover/monitoring")))
 
 	// From here on, any use of the CRIU in PATH fails.
 	s.write(t, "/usr/local/sbin/criu", "#!/bin/sh\necho 'Error: this is not the packaged CRIU' >&2\nexit 1\n")

@@ -37,6 +37,24 @@ cni:
   confDir: ""
   binDir: ""
 
+metrics:
+  # Serve /metrics, /healthz and /readyz on each node's InternalIP, without TLS or authentication. podMonitor turns this on too.
+  enabled: false
+  port: 9464
+  # These two need the Prometheus Operator. Give them the labels that your Prometheus selects, such as {release: prometheus}.
+  podMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  prometheusRule:
+    enabled: false
+    labels: {}
+  # A ConfigMap with the Grafana dashboard. Grafana's sidecar finds it by these labels.
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+    annotations: {}
+
 # More fields of the agent's configuration, for example {bulkRate: 500mbit, log: {level: debug}}.
 agent: {}
 

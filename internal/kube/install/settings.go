@@ -47,6 +47,7 @@ type Settings struct {
 	Mesh       Mesh       `json:"mesh"`
 	Containerd Containerd `json:"containerd"`
 	CNI        CNI        `json:"cni"`
+	Metrics    Metrics    `json:"metrics"`
 	// Agent has more fields of the agent's configuration.
 	Agent map[string]json.RawMessage `json:"agent"`
 }
@@ -83,6 +84,12 @@ type Containerd struct {
 type CNI struct {
 	ConfDir string `json:"confDir"`
 	BinDir  string `json:"binDir"`
+}
+
+// Metrics says whether the agent serves its metrics on the node's address.
+type Metrics struct {
+	Enabled bool   `json:"enabled"`
+	Port    uint16 `json:"port"`
 }
 
 const maxSettings = 64 << 10 // bytes

@@ -58,6 +58,10 @@ spec:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+          {{- if include "drover.servesMetrics" . }}
+          ports:
+            - {name: metrics, containerPort: {{ .Values.metrics.port }}}
+          {{- end }}
           securityContext: {privileged: true}
           # The agent runs outside the pod's cgroup. The requests reserve room for it, and a limit would have no effect.
           resources:

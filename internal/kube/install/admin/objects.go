@@ -94,6 +94,8 @@ func (in *Installation) DeleteChart(ctx context.Context) error {
 		{rbac, "ClusterRole", "", ours},
 		{rbac, "RoleBinding", in.namespace, ours},
 		{rbac, "Role", in.namespace, ours},
+		{"monitoring.coreos.com/v1", "PodMonitor", in.namespace, ours},
+		{"monitoring.coreos.com/v1", "PrometheusRule", in.namespace, ours},
 		{"apps/v1", "DaemonSet", in.namespace, ours},
 		{"batch/v1", "Job", in.namespace, ours},
 		{"coordination.k8s.io/v1", "Lease", in.namespace, ours},

@@ -136,6 +136,9 @@ func (m *Member) config(r record) (configs.Config, []byte, error) {
 	default:
 		c.Role = configs.Plain
 	}
+	if m.Settings.Metrics.Enabled {
+		c.Metrics.Listen = netip.AddrPortFrom(r.Addr, m.Settings.Metrics.Port)
+	}
 	if m.Settings.Agent["site"] == nil {
 		c.Site = r.Kubernetes.Cluster
 	}

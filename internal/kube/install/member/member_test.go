@@ -144,6 +144,21 @@ func TestBadSettingsCreateNoMesh(t *testing.T) {
 	}
 }
 
+func TestMetricsAreServedOnlyOnRequest(t *testing.T) {
+	m := newAPIServer(t).member(t, "a")
+	r, err := m.tryEnroll(t.Context())
+	require.NoError(t, err)
+	m.Settings.Metrics.Port = 9100
+	c, _, err := m.config(r)
+	require.NoError(t, err)
+	require.Zero(t, c.Metrics.Listen)
+
+	m.Settings.Metrics.Enabled = true
+	c, _, err = m.config(r)
+	require.NoError(t, err)
+	require.Equal(t, netip.AddrPortFrom(r.Addr, 9100), c.Metrics.Listen)
+}
+
 // testAgent keeps tokens and nodes in memory.
 type testAgent struct {
 	tokens []api.Token
