@@ -125,6 +125,7 @@ test: ## every test but matrix, test-kubernetes, test-hosts, test-upgrade and te
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
+	@configs/deps.sh prometheus
 	@$(MAKE) build
 	@$(MAKE) unit-tests
 	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
@@ -141,9 +142,11 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 test-kubernetes: lab-kubernetes ## move the kubelet's pods on two real clusters; ARGS="-containerd 1.7 -proxy-mode iptables" for the other variants
 	@$(if $(findstring 1.7,$(ARGS)),configs/deps.sh kubernetes 1.7)
 	@CGO_ENABLED=1 $(GO) test -race $(WITH_CLIENT)
+	@$(GO) test -tags kubernetes -count 1 ./test/chart
 	@$(GO) test -tags kubernetes -count 1 -timeout 60m -parallel 4 -v ./test/kubernetes $(ARGS)
 
 test-kubernetes-sample: lab-kubernetes ## the same for one pod, on one node in each cluster
+	@$(GO) test -tags kubernetes -count 1 ./test/chart
 	@$(GO) test -tags kubernetes -count 1 -timeout 8m -v -run '^TestSample$$' ./test/kubernetes -sites 2
 
 # What drover lab up --kubernetes needs. The download runs while the programs compile.

@@ -9,6 +9,7 @@
 #   host            both, and what the build, the demo and the tests need
 #   test-hosts      what the QEMU tests need
 #   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
+#   prometheus      Prometheus and promtool for the tests, into the tools directory; it installs no service
 #   criu-build      compile the patched CRIU without installing it, and print its directory
 #   criu-unpatched  the same without the patches
 #   mirror          print the URL of a Debian mirror
@@ -388,6 +389,34 @@ install_protoc() {
 	go build -o "$tools/" google.golang.org/protobuf/cmd/protoc-gen-go connectrpc.com/connect/cmd/protoc-gen-connect-go
 }
 
+# ---- Prometheus ---------------------------------------------------------------------------------------------
+
+# Installing the package would start a Prometheus on this host, so it is only unpacked.
+install_prometheus() {
+	local dir=$tools/prometheus
+	[ ! -d "$dir" ] || return 0
+	alone "$tools/.lock"
+	[ ! -d "$dir" ] || return 0
+	command -v apt-get >/dev/null || die prometheus "missing, and this host has no apt; put prometheus and promtool in $dir/usr/bin"
+	say prometheus "unpacking it, the tests scrape the lab and check the alert rules with it"
+	scratch
+	unpack_from_apt prometheus "$tmp/prometheus"
+	[ -x "$tmp/prometheus/usr/bin/promtool" ] || unpack_from_apt promtool "$tmp/prometheus" # its own package since Debian 13
+	rm -rf "$dir.new"
+	mv "$tmp/prometheus" "$dir.new"
+	mv "$dir.new" "$dir"
+}
+
+# unpack_from_apt PACKAGE DIR: unpacks a package of this host's apt sources. It updates the package lists only if it has to.
+unpack_from_apt() {
+	local apt=(apt-get "${apt_options[@]}")
+	(cd "$tmp" && { "${apt[@]}" download "$1" || { "${apt[@]}" update; "${apt[@]}" download "$1"; }; }) >"$tmp/apt.log" 2>&1 9>&- || {
+		tail -n 20 "$tmp/apt.log" >&2
+		die "$1" "could not be downloaded (see above); is the network up?"
+	}
+	dpkg-deb -x "$tmp/$1"_*.deb "$2"
+}
+
 # ---- Emulated hosts ---------------------------------------------------------------------------------------
 
 # Use Debian 13's QEMU, because Debian 12's (7.2) corrupts guests whose CPU has AVX2. It is unpacked with its libraries
@@ -523,11 +552,12 @@ criu-unpatched) build_criu >&2; echo "$criu_built" ;;
 host) install_host ;;
 test-hosts) install_test_hosts ;;
 kubernetes) install_kubernetes "${2-}" ;;
+prometheus) install_prometheus ;;
 mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac

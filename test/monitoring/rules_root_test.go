@@ -1,0 +1,11 @@
+//go:build root
+
+package monitoring
+
+import "testing"
+
+// This test needs no root. It has that build tag because make test fetches promtool, and make check does not.
+func TestAlertRules(t *testing.T) {
+	Promtool(t, nil, "check", "rules", "--lint-fatal", AlertsFile)
+	Promtool(t, nil, "test", "rules", "testdata/alerts_test.yaml")
+}
