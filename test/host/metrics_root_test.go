@@ -135,7 +135,7 @@ type prometheus struct {
 func (p prometheus) await(query string) (value float64) {
 	p.t.Helper()
 	eventually(p.t, query, func() error {
-		result, _, err := p.api.Query(p.t.Context(), query, time.Now())
+		result, _, _, err := p.api.Query(p.t.Context(), query, time.Now())
 		if vector, _ := result.(model.Vector); len(vector) > 0 {
 			value = float64(vector[0].Value)
 			return nil
@@ -148,7 +148,7 @@ func (p prometheus) await(query string) (value float64) {
 // history returns the series for which a query has had a number since the start.
 func (p prometheus) history(query string) model.Matrix {
 	p.t.Helper()
-	result, _, err := p.api.QueryRange(p.t.Context(), query, v1.Range{Start: p.started, End: time.Now().Add(time.Second), Step: monitoring.ScrapeInterval / 5})
+	result, _, _, err := p.api.QueryRange(p.t.Context(), query, v1.Range{Start: p.started, End: time.Now().Add(time.Second), Step: monitoring.ScrapeInterval / 5})
 	require.NoError(p.t, err, query)
 	return slices.DeleteFunc(result.(model.Matrix), func(s *model.SampleStream) bool {
 		return !slices.ContainsFunc(s.Values, func(v model.SamplePair) bool { return !math.IsNaN(float64(v.Value)) })
@@ -162,7 +162,7 @@ func (p prometheus) checkDashboard() {
 		if v.Type == "query" {
 			args := regexp.MustCompile(`^label_values\((.+), (\w+)\)$`).FindStringSubmatch(variables.Replace(v.Query))
 			require.NotNil(p.t, args, v.Query)
-			values, _, err := p.api.LabelValues(p.t.Context(), args[2], args[1:2], p.started, time.Now())
+			values, _, _, err := p.api.LabelValues(p.t.Context(), args[2], args[1:2], p.started, time.Now())
 			require.NoError(p.t, err, v.Query)
 			assert.NotEmpty(p.t, values, v.Query)
 		}
