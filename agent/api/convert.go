@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -11,20 +12,22 @@ import (
 func podToProto(p Pod) *droverv1.Pod {
 	return &droverv1.Pod{
 		Name: p.Name, Uid: p.UID, Address: p.Address, Addresses: p.Addresses, Node: p.Node, Site: p.Site,
-		Epoch: p.Epoch, Phase: string(p.Phase), Migration: p.Migration, Created: timeToProto(p.Created),
+		Epoch: p.Epoch, Phase: string(p.Phase), Status: p.Summary(), Migration: p.Migration, Created: timeToProto(p.Created),
 		Reason: p.Reason, Manifest: p.Manifest, Containers: each(p.Containers, containerToProto),
 		Failover: p.Failover, Origin: originToProto(p.Origin), Standby: standbyToProto(p.Standby),
 	}
 }
 
 func podFromProto(p *droverv1.Pod) Pod {
-	return Pod{
+	out := Pod{
 		Name: p.GetName(), UID: p.GetUid(), Address: p.GetAddress(), Addresses: p.GetAddresses(),
 		Node: p.GetNode(), Site: p.GetSite(), Epoch: p.GetEpoch(), Phase: PodPhase(p.GetPhase()), Migration: p.GetMigration(),
 		Created: timeFromProto(p.GetCreated()), Reason: p.GetReason(),
 		Manifest: p.GetManifest(), Containers: each(p.GetContainers(), containerFromProto),
 		Failover: p.GetFailover(), Origin: originFromProto(p.GetOrigin()), Standby: standbyFromProto(p.GetStandby()),
 	}
+	out.Status = cmp.Or(p.GetStatus(), out.Summary()) // an older agent sends none
+	return out
 }
 
 func originToProto(o *Origin) *droverv1.Origin {
@@ -67,14 +70,23 @@ func standbyFromProto(s *droverv1.Standby) *Standby {
 func containerToProto(c Container) *droverv1.Container {
 	return &droverv1.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, Layers: c.Layers, State: c.State, Pid: int32(c.PID), ExitCode: int32(c.ExitCode),
-		Restarts: int32(c.Restarts), Ready: c.Ready, ExitReason: c.ExitReason,
+		Restarts: int32(c.Restarts), Ready: c.Ready, ExitReason: c.ExitReason, LastExit: exitToProto(c.LastExit), NextRestart: timeToProto(c.NextRestart),
 	}
+}
+
+func exitToProto(e ContainerExit) *droverv1.ContainerExit {
+	if e.Reason == "" {
+		return nil
+	}
+	return &droverv1.ContainerExit{Reason: e.Reason, Code: int32(e.Code), At: timeToProto(e.At)}
 }
 
 func containerFromProto(c *droverv1.Container) Container {
 	return Container{
 		Name: c.GetName(), Init: c.GetInit(), Image: c.GetImage(), Layers: each(c.GetLayers(), same), State: c.GetState(), PID: int(c.GetPid()),
 		ExitCode: int(c.GetExitCode()), Restarts: int(c.GetRestarts()), Ready: c.GetReady(), ExitReason: c.GetExitReason(),
+		LastExit:    ContainerExit{Reason: c.GetLastExit().GetReason(), Code: int(c.GetLastExit().GetCode()), At: timeFromProto(c.GetLastExit().GetAt())},
+		NextRestart: timeFromProto(c.GetNextRestart()),
 	}
 }
 

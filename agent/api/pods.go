@@ -58,6 +58,15 @@ func (h podsHandler) askOwners(ctx context.Context, pods []Pod) {
 			byNode[node] = append(byNode[node], &pods[i])
 		}
 	}
+	nodes, _ := h.backend.ListNodes(ctx) // without the list, every owner is asked
+	for _, n := range nodes {
+		if n.State.gone() {
+			for _, pod := range byNode[n.Name] {
+				pod.Phase, pod.Reason = PodUnknown, sentences(n.Name+" does not answer", pod.Reason)
+			}
+			delete(byNode, n.Name)
+		}
+	}
 	var asked sync.WaitGroup
 	for node, theirs := range byNode {
 		asked.Go(func() {

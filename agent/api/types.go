@@ -13,6 +13,7 @@ type Pod struct {
 	Site       string      `json:"site"`
 	Epoch      uint64      `json:"epoch"`
 	Phase      PodPhase    `json:"phase"`
+	Status     string      `json:"status"`    // see [Pod.Summary]; a [Client] fills it in
 	Migration  string      `json:"migration"` // id of the open migration, or ""
 	Created    time.Time   `json:"created"`
 	Reason     string      `json:"reason"`   // why the phase is what it is, for people
@@ -61,6 +62,16 @@ type Container struct {
 	Ready    bool     `json:"ready"` // it runs, and its probes say that it can serve
 
 	ExitReason string `json:"exit_reason,omitempty"` // OOMKilled if its last exit was for lack of memory, also once it has restarted
+
+	LastExit    ContainerExit `json:"last_exit,omitzero"`    // also once it has restarted; zero if it has never exited
+	NextRestart time.Time     `json:"next_restart,omitzero"` // set only while it waits to restart
+}
+
+// ContainerExit is how and when a container exited.
+type ContainerExit struct {
+	Reason string    `json:"reason"` // see [ExitReason]
+	Code   int       `json:"code"`   // 128 + n after signal n; -1 if the exit was not observed
+	At     time.Time `json:"at,omitzero"`
 }
 
 // PodPhase is what a pod does now.

@@ -41,6 +41,9 @@ const (
 	NodeUnknown NodeState = "unknown"
 )
 
+// gone reports whether asking the node would only wait for a timeout.
+func (s NodeState) gone() bool { return s == NodeDead || s == NodeLeft }
+
 // NodeDetails is a node with all that is known of it.
 type NodeDetails struct {
 	Node

@@ -60,6 +60,7 @@ func (p containerPaths) log() string        { return filepath.Join(p.bundle, "lo
 func (p containerPaths) gate() string       { return filepath.Join(p.bundle, "gate.sh") }
 func (p containerPaths) starts() string     { return filepath.Join(p.bundle, "starts") }
 func (p containerPaths) startup() string    { return filepath.Join(p.bundle, "startup") }
+func (p containerPaths) restart() string    { return filepath.Join(p.bundle, "restart.json") }
 func (p containerPaths) oom() string        { return filepath.Join(p.bundle, "oom") } // named by conmon
 func (p containerPaths) lastOOM() string    { return filepath.Join(p.bundle, "last-oom") }
 func (p containerPaths) criuConfig() string { return filepath.Join(p.run, "criu.conf") }

@@ -171,7 +171,7 @@ func (r *Runtime) Recall(uid string, record Record) error {
 // writeHistory writes a container's history to the files that normally hold it.
 func (p containerPaths) writeHistory(history ContainerRecord) error {
 	err := errors.Join(
-		writeJSON(p.starts(), history.Starts), p.writeStartup(history.Starts, history.Startup),
+		writeJSON(p.starts(), history.Starts), p.writeStartup(history.Starts, history.Startup), p.writeRestart(history.Starts, history.LastRestart),
 		setMarker(p.oom(), history.Ended && history.OOMKilled), setMarker(p.lastOOM(), !history.Ended && history.OOMKilled),
 	)
 	if err != nil {

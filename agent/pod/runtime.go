@@ -249,7 +249,7 @@ func (r *Runtime) Reset(ctx context.Context, uid string) error {
 	}
 	for _, c := range s.Containers {
 		p := r.container(uid, c.Name)
-		if err := errors.Join(os.RemoveAll(p.exit), os.RemoveAll(p.starts()), os.RemoveAll(p.lastOOM())); err != nil {
+		if err := errors.Join(os.RemoveAll(p.exit), os.RemoveAll(p.starts()), os.RemoveAll(p.lastOOM()), os.RemoveAll(p.restart())); err != nil {
 			return err
 		}
 	}
@@ -276,13 +276,10 @@ func (r *Runtime) spec(uid string) (Spec, error) {
 // Start starts a container from scratch and returns when its init process is running. An exited container can be
 // started again; a running one is left alone.
 func (r *Runtime) Start(ctx context.Context, uid, container string) error {
-	if err := r.start(ctx, uid, container); err != nil {
-		return fmt.Errorf("starting container %s: %w", container, err)
-	}
-	return nil
+	return r.StartAfter(ctx, uid, container, 0)
 }
 
-func (r *Runtime) start(ctx context.Context, uid, container string) error {
+func (r *Runtime) start(ctx context.Context, uid, container string, backOff time.Duration) error {
 	s, err := r.spec(uid)
 	if err != nil {
 		return err
@@ -300,7 +297,10 @@ func (r *Runtime) start(ctx context.Context, uid, container string) error {
 	if err := r.discard(ctx, uid, container); err != nil {
 		return err
 	}
-	history := ContainerRecord{Starts: status.Starts + 1, OOMKilled: status.OOMKilled}
+	history := ContainerRecord{Starts: status.Starts + 1, OOMKilled: status.OOMKilled, LastRestart: status.LastRestart}
+	if status.Phase == Exited {
+		history.LastRestart = LastRestart{At: time.Now(), BackOff: backOff, ExitCode: status.ExitCode, Exited: status.Exited}
+	}
 	if s.Manifest.Probes(container).Startup != nil {
 		history.Startup = StartupPending
 	}

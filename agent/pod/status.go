@@ -52,6 +52,8 @@ type ContainerStatus struct {
 
 	Startup   string // StartupPending, StartupPassed or ""
 	OOMKilled bool   // its last exit was for lack of memory; it may have restarted since
+
+	LastRestart LastRestart
 }
 
 // containerState is the part of runc's state.json that this package reads. It is the same from runc 1.0 to 1.3
@@ -117,6 +119,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 		_, _ = fmt.Sscan(string(data), &status.Starts) // a corrupt file counts as 0
 	}
 	status.Startup, status.OOMKilled = p.readStartup(status.Starts), exists(p.lastOOM())
+	status.LastRestart = p.readRestart(status.Starts)
 	state, err := r.state(p)
 	if err == nil {
 		start, ok, err := detached.StartTime(state.Pid)

@@ -102,7 +102,10 @@ func (c *cli) podList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.print(map[string]any{"pods": pods}, func(w io.Writer) error { return c.podTable(w, pods) })
+			return c.print(map[string]any{"pods": pods}, func(w io.Writer) error {
+				defer c.warnOfUnknownPods(pods)
+				return c.podTable(w, pods)
+			})
 		}),
 	}
 }
@@ -114,8 +117,7 @@ func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
 	}
 	var rows [][]string
 	for _, p := range pods {
-		ready, restarts := containerCounts(p)
-		row := []string{p.Name, ready, string(p.Phase), restarts, ui.Age(c.now(), p.Created), p.Node, p.Address}
+		row := []string{p.Name, readyCount(p), p.Status, c.restarts(p.Containers...), ui.Age(c.now(), p.Created), p.Node, p.Address}
 		if c.wide() {
 			row = append(row, p.Site, fmt.Sprint(p.Epoch), p.Failover, originInShort(p.Origin), strings.Join(imagesOf(p), ","), p.UID, p.Reason)
 		}
@@ -133,25 +135,6 @@ func addressPhrase(p api.Pod) string {
 		return "addresses " + strings.Join(p.Addresses, " and ")
 	}
 	return "address " + p.Address
-}
-
-// containerCounts returns the READY and RESTARTS columns of a pod.
-func containerCounts(p api.Pod) (ready, restarts string) {
-	run, all, restartCount := 0, 0, 0
-	for _, c := range p.Containers {
-		restartCount += c.Restarts
-		if c.Init {
-			continue
-		}
-		all++
-		if c.Ready {
-			run++
-		}
-	}
-	if p.Phase == api.PodUnknown {
-		return "", ""
-	}
-	return fmt.Sprintf("%d/%d", run, all), fmt.Sprint(restartCount)
 }
 
 // imagesOf names the images of a pod's containers.
@@ -194,7 +177,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 		created = c.when(p.Created)
 	}
 	err := ui.Fields(w, append([][2]string{
-		{"Name", p.Name}, {"UID", p.UID}, {"Status", string(p.Phase)}, {"Reason", p.Reason},
+		{"Name", p.Name}, {"UID", p.UID}, {"Status", p.Status}, {"Reason", p.Reason},
 		{"Node", fmt.Sprintf("%s (%s)", p.Node, p.Site)}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
 		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", outputCommit(p.Standby)},
 	}, c.originFields(p.Origin)...)...)
@@ -202,27 +185,7 @@ func (c *cli) describePod(w io.Writer, p api.Pod) error {
 		return err
 	}
 	fmt.Fprintln(w)
-	var rows [][]string
-	for _, one := range p.Containers {
-		name, pid, code, restarts := one.Name, "", "", fmt.Sprint(one.Restarts)
-		if one.Init {
-			name += " (init)"
-		}
-		if one.PID != 0 {
-			pid = fmt.Sprint(one.PID)
-		}
-		reason := ""
-		if one.ExitReason != "" {
-			reason = " (" + one.ExitReason + ")"
-		}
-		if one.State == "Exited" {
-			code = fmt.Sprint(one.ExitCode) + reason
-		} else {
-			restarts += reason
-		}
-		rows = append(rows, []string{name, one.State, code, restarts, pid, one.Image})
-	}
-	return ui.Table(w, []string{"CONTAINER", "STATE", "EXIT CODE", "RESTARTS", "PID", "IMAGE"}, rows)
+	return c.containerTable(w, p.Containers)
 }
 
 // when formats a time together with its age.

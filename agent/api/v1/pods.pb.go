@@ -50,7 +50,9 @@ type Pod struct {
 	// The copy of it that is kept elsewhere; unset if there is to be none.
 	Standby *Standby `protobuf:"bytes,19,opt,name=standby,proto3" json:"standby,omitempty"`
 	// All its addresses, one of each IP family at most: address, and another if it has one.
-	Addresses     []string `protobuf:"bytes,20,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	Addresses []string `protobuf:"bytes,20,rep,name=addresses,proto3" json:"addresses,omitempty"`
+	// The STATUS column of drover pod ls: the phase, or what a pending or running pod waits for, such as CrashLoopBackOff.
+	Status        string `protobuf:"bytes,21,opt,name=status,proto3" json:"status,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -195,6 +197,13 @@ func (x *Pod) GetAddresses() []string {
 		return x.Addresses
 	}
 	return nil
+}
+
+func (x *Pod) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
 }
 
 // Standby is what a running pod was a while ago, kept on another node and renewed again and again.
@@ -533,7 +542,11 @@ type Container struct {
 	// It runs, and its probes say that it can serve.
 	Ready bool `protobuf:"varint,9,opt,name=ready,proto3" json:"ready,omitempty"`
 	// OOMKilled if its last exit was for lack of memory, also once it has restarted; otherwise empty.
-	ExitReason    string `protobuf:"bytes,10,opt,name=exit_reason,json=exitReason,proto3" json:"exit_reason,omitempty"`
+	ExitReason string `protobuf:"bytes,10,opt,name=exit_reason,json=exitReason,proto3" json:"exit_reason,omitempty"`
+	// Its latest exit, also once it has restarted. Unset if it has never exited, or if its node is too old to say.
+	LastExit *ContainerExit `protobuf:"bytes,11,opt,name=last_exit,json=lastExit,proto3" json:"last_exit,omitempty"`
+	// When it restarts. Set only while it waits for that.
+	NextRestart   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=next_restart,json=nextRestart,proto3" json:"next_restart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -638,6 +651,83 @@ func (x *Container) GetExitReason() string {
 	return ""
 }
 
+func (x *Container) GetLastExit() *ContainerExit {
+	if x != nil {
+		return x.LastExit
+	}
+	return nil
+}
+
+func (x *Container) GetNextRestart() *timestamppb.Timestamp {
+	if x != nil {
+		return x.NextRestart
+	}
+	return nil
+}
+
+// ContainerExit is how and when a container exited.
+type ContainerExit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Completed, Error or OOMKilled.
+	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// 128 + n after signal n; -1 if the exit was not observed.
+	Code          int32                  `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"`
+	At            *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ContainerExit) Reset() {
+	*x = ContainerExit{}
+	mi := &file_pods_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ContainerExit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ContainerExit) ProtoMessage() {}
+
+func (x *ContainerExit) ProtoReflect() protoreflect.Message {
+	mi := &file_pods_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ContainerExit.ProtoReflect.Descriptor instead.
+func (*ContainerExit) Descriptor() ([]byte, []int) {
+	return file_pods_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ContainerExit) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ContainerExit) GetCode() int32 {
+	if x != nil {
+		return x.Code
+	}
+	return 0
+}
+
+func (x *ContainerExit) GetAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.At
+	}
+	return nil
+}
+
 type RunRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A Kubernetes v1 Pod, YAML or JSON.
@@ -650,7 +740,7 @@ type RunRequest struct {
 
 func (x *RunRequest) Reset() {
 	*x = RunRequest{}
-	mi := &file_pods_proto_msgTypes[6]
+	mi := &file_pods_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +752,7 @@ func (x *RunRequest) String() string {
 func (*RunRequest) ProtoMessage() {}
 
 func (x *RunRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[6]
+	mi := &file_pods_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +765,7 @@ func (x *RunRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunRequest.ProtoReflect.Descriptor instead.
 func (*RunRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{6}
+	return file_pods_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RunRequest) GetManifest() []byte {
@@ -701,7 +791,7 @@ type RunResponse struct {
 
 func (x *RunResponse) Reset() {
 	*x = RunResponse{}
-	mi := &file_pods_proto_msgTypes[7]
+	mi := &file_pods_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +803,7 @@ func (x *RunResponse) String() string {
 func (*RunResponse) ProtoMessage() {}
 
 func (x *RunResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[7]
+	mi := &file_pods_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +816,7 @@ func (x *RunResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunResponse.ProtoReflect.Descriptor instead.
 func (*RunResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{7}
+	return file_pods_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RunResponse) GetPod() *Pod {
@@ -746,7 +836,7 @@ type ListPodsRequest struct {
 
 func (x *ListPodsRequest) Reset() {
 	*x = ListPodsRequest{}
-	mi := &file_pods_proto_msgTypes[8]
+	mi := &file_pods_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +848,7 @@ func (x *ListPodsRequest) String() string {
 func (*ListPodsRequest) ProtoMessage() {}
 
 func (x *ListPodsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[8]
+	mi := &file_pods_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +861,7 @@ func (x *ListPodsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPodsRequest.ProtoReflect.Descriptor instead.
 func (*ListPodsRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{8}
+	return file_pods_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListPodsRequest) GetLocal() bool {
@@ -790,7 +880,7 @@ type ListPodsResponse struct {
 
 func (x *ListPodsResponse) Reset() {
 	*x = ListPodsResponse{}
-	mi := &file_pods_proto_msgTypes[9]
+	mi := &file_pods_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +892,7 @@ func (x *ListPodsResponse) String() string {
 func (*ListPodsResponse) ProtoMessage() {}
 
 func (x *ListPodsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[9]
+	mi := &file_pods_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +905,7 @@ func (x *ListPodsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPodsResponse.ProtoReflect.Descriptor instead.
 func (*ListPodsResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{9}
+	return file_pods_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListPodsResponse) GetPods() []*Pod {
@@ -834,7 +924,7 @@ type GetPodRequest struct {
 
 func (x *GetPodRequest) Reset() {
 	*x = GetPodRequest{}
-	mi := &file_pods_proto_msgTypes[10]
+	mi := &file_pods_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +936,7 @@ func (x *GetPodRequest) String() string {
 func (*GetPodRequest) ProtoMessage() {}
 
 func (x *GetPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[10]
+	mi := &file_pods_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +949,7 @@ func (x *GetPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPodRequest.ProtoReflect.Descriptor instead.
 func (*GetPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{10}
+	return file_pods_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetPodRequest) GetName() string {
@@ -878,7 +968,7 @@ type GetPodResponse struct {
 
 func (x *GetPodResponse) Reset() {
 	*x = GetPodResponse{}
-	mi := &file_pods_proto_msgTypes[11]
+	mi := &file_pods_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -890,7 +980,7 @@ func (x *GetPodResponse) String() string {
 func (*GetPodResponse) ProtoMessage() {}
 
 func (x *GetPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[11]
+	mi := &file_pods_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -903,7 +993,7 @@ func (x *GetPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPodResponse.ProtoReflect.Descriptor instead.
 func (*GetPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{11}
+	return file_pods_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *GetPodResponse) GetPod() *Pod {
@@ -931,7 +1021,7 @@ type LogsRequest struct {
 
 func (x *LogsRequest) Reset() {
 	*x = LogsRequest{}
-	mi := &file_pods_proto_msgTypes[12]
+	mi := &file_pods_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1033,7 @@ func (x *LogsRequest) String() string {
 func (*LogsRequest) ProtoMessage() {}
 
 func (x *LogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[12]
+	mi := &file_pods_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1046,7 @@ func (x *LogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsRequest.ProtoReflect.Descriptor instead.
 func (*LogsRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{12}
+	return file_pods_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LogsRequest) GetName() string {
@@ -1012,7 +1102,7 @@ type LogsResponse struct {
 
 func (x *LogsResponse) Reset() {
 	*x = LogsResponse{}
-	mi := &file_pods_proto_msgTypes[13]
+	mi := &file_pods_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1114,7 @@ func (x *LogsResponse) String() string {
 func (*LogsResponse) ProtoMessage() {}
 
 func (x *LogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[13]
+	mi := &file_pods_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1127,7 @@ func (x *LogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogsResponse.ProtoReflect.Descriptor instead.
 func (*LogsResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{13}
+	return file_pods_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LogsResponse) GetData() []byte {
@@ -1065,7 +1155,7 @@ type StopPodRequest struct {
 
 func (x *StopPodRequest) Reset() {
 	*x = StopPodRequest{}
-	mi := &file_pods_proto_msgTypes[14]
+	mi := &file_pods_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1167,7 @@ func (x *StopPodRequest) String() string {
 func (*StopPodRequest) ProtoMessage() {}
 
 func (x *StopPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[14]
+	mi := &file_pods_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1180,7 @@ func (x *StopPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopPodRequest.ProtoReflect.Descriptor instead.
 func (*StopPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{14}
+	return file_pods_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *StopPodRequest) GetName() string {
@@ -1115,7 +1205,7 @@ type StopPodResponse struct {
 
 func (x *StopPodResponse) Reset() {
 	*x = StopPodResponse{}
-	mi := &file_pods_proto_msgTypes[15]
+	mi := &file_pods_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1127,7 +1217,7 @@ func (x *StopPodResponse) String() string {
 func (*StopPodResponse) ProtoMessage() {}
 
 func (x *StopPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[15]
+	mi := &file_pods_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1140,7 +1230,7 @@ func (x *StopPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopPodResponse.ProtoReflect.Descriptor instead.
 func (*StopPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{15}
+	return file_pods_proto_rawDescGZIP(), []int{16}
 }
 
 type StartPodRequest struct {
@@ -1152,7 +1242,7 @@ type StartPodRequest struct {
 
 func (x *StartPodRequest) Reset() {
 	*x = StartPodRequest{}
-	mi := &file_pods_proto_msgTypes[16]
+	mi := &file_pods_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1254,7 @@ func (x *StartPodRequest) String() string {
 func (*StartPodRequest) ProtoMessage() {}
 
 func (x *StartPodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[16]
+	mi := &file_pods_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1267,7 @@ func (x *StartPodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPodRequest.ProtoReflect.Descriptor instead.
 func (*StartPodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{16}
+	return file_pods_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StartPodRequest) GetName() string {
@@ -1195,7 +1285,7 @@ type StartPodResponse struct {
 
 func (x *StartPodResponse) Reset() {
 	*x = StartPodResponse{}
-	mi := &file_pods_proto_msgTypes[17]
+	mi := &file_pods_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1297,7 @@ func (x *StartPodResponse) String() string {
 func (*StartPodResponse) ProtoMessage() {}
 
 func (x *StartPodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[17]
+	mi := &file_pods_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1310,7 @@ func (x *StartPodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartPodResponse.ProtoReflect.Descriptor instead.
 func (*StartPodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{17}
+	return file_pods_proto_rawDescGZIP(), []int{18}
 }
 
 type RemovePodRequest struct {
@@ -1232,7 +1322,7 @@ type RemovePodRequest struct {
 
 func (x *RemovePodRequest) Reset() {
 	*x = RemovePodRequest{}
-	mi := &file_pods_proto_msgTypes[18]
+	mi := &file_pods_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1334,7 @@ func (x *RemovePodRequest) String() string {
 func (*RemovePodRequest) ProtoMessage() {}
 
 func (x *RemovePodRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[18]
+	mi := &file_pods_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1347,7 @@ func (x *RemovePodRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePodRequest.ProtoReflect.Descriptor instead.
 func (*RemovePodRequest) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{18}
+	return file_pods_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemovePodRequest) GetName() string {
@@ -1275,7 +1365,7 @@ type RemovePodResponse struct {
 
 func (x *RemovePodResponse) Reset() {
 	*x = RemovePodResponse{}
-	mi := &file_pods_proto_msgTypes[19]
+	mi := &file_pods_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1287,7 +1377,7 @@ func (x *RemovePodResponse) String() string {
 func (*RemovePodResponse) ProtoMessage() {}
 
 func (x *RemovePodResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pods_proto_msgTypes[19]
+	mi := &file_pods_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1300,7 +1390,7 @@ func (x *RemovePodResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePodResponse.ProtoReflect.Descriptor instead.
 func (*RemovePodResponse) Descriptor() ([]byte, []int) {
-	return file_pods_proto_rawDescGZIP(), []int{19}
+	return file_pods_proto_rawDescGZIP(), []int{20}
 }
 
 var File_pods_proto protoreflect.FileDescriptor
@@ -1308,7 +1398,7 @@ var File_pods_proto protoreflect.FileDescriptor
 const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xea\x03\n" +
+	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x04\n" +
 	"\x03Pod\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x18\n" +
@@ -1328,7 +1418,8 @@ const file_pods_proto_rawDesc = "" +
 	"\bfailover\x18\x11 \x01(\tR\bfailover\x12)\n" +
 	"\x06origin\x18\x12 \x01(\v2\x11.drover.v1.OriginR\x06origin\x12,\n" +
 	"\astandby\x18\x13 \x01(\v2\x12.drover.v1.StandbyR\astandby\x12\x1c\n" +
-	"\taddresses\x18\x14 \x03(\tR\taddresses\"\x8a\x02\n" +
+	"\taddresses\x18\x14 \x03(\tR\taddresses\x12\x16\n" +
+	"\x06status\x18\x15 \x01(\tR\x06status\"\x8a\x02\n" +
 	"\aStandby\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\x03R\feverySeconds\x12\x12\n" +
@@ -1354,7 +1445,7 @@ const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\b \x01(\tR\n" +
 	"checkpoint\x120\n" +
-	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xf9\x01\n" +
+	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xef\x02\n" +
 	"\tContainer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04init\x18\x02 \x01(\bR\x04init\x12\x14\n" +
@@ -1367,7 +1458,13 @@ const file_pods_proto_rawDesc = "" +
 	"\x05ready\x18\t \x01(\bR\x05ready\x12\x1f\n" +
 	"\vexit_reason\x18\n" +
 	" \x01(\tR\n" +
-	"exitReason\"<\n" +
+	"exitReason\x125\n" +
+	"\tlast_exit\x18\v \x01(\v2\x18.drover.v1.ContainerExitR\blastExit\x12=\n" +
+	"\fnext_restart\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\vnextRestart\"g\n" +
+	"\rContainerExit\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04code\x18\x02 \x01(\x05R\x04code\x12*\n" +
+	"\x02at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\"<\n" +
 	"\n" +
 	"RunRequest\x12\x1a\n" +
 	"\bmanifest\x18\x01 \x01(\fR\bmanifest\x12\x12\n" +
@@ -1426,7 +1523,7 @@ func file_pods_proto_rawDescGZIP() []byte {
 	return file_pods_proto_rawDescData
 }
 
-var file_pods_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_pods_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pods_proto_goTypes = []any{
 	(*Pod)(nil),                   // 0: drover.v1.Pod
 	(*Standby)(nil),               // 1: drover.v1.Standby
@@ -1434,58 +1531,62 @@ var file_pods_proto_goTypes = []any{
 	(*ReplicatePodResponse)(nil),  // 3: drover.v1.ReplicatePodResponse
 	(*Origin)(nil),                // 4: drover.v1.Origin
 	(*Container)(nil),             // 5: drover.v1.Container
-	(*RunRequest)(nil),            // 6: drover.v1.RunRequest
-	(*RunResponse)(nil),           // 7: drover.v1.RunResponse
-	(*ListPodsRequest)(nil),       // 8: drover.v1.ListPodsRequest
-	(*ListPodsResponse)(nil),      // 9: drover.v1.ListPodsResponse
-	(*GetPodRequest)(nil),         // 10: drover.v1.GetPodRequest
-	(*GetPodResponse)(nil),        // 11: drover.v1.GetPodResponse
-	(*LogsRequest)(nil),           // 12: drover.v1.LogsRequest
-	(*LogsResponse)(nil),          // 13: drover.v1.LogsResponse
-	(*StopPodRequest)(nil),        // 14: drover.v1.StopPodRequest
-	(*StopPodResponse)(nil),       // 15: drover.v1.StopPodResponse
-	(*StartPodRequest)(nil),       // 16: drover.v1.StartPodRequest
-	(*StartPodResponse)(nil),      // 17: drover.v1.StartPodResponse
-	(*RemovePodRequest)(nil),      // 18: drover.v1.RemovePodRequest
-	(*RemovePodResponse)(nil),     // 19: drover.v1.RemovePodResponse
-	(*timestamppb.Timestamp)(nil), // 20: google.protobuf.Timestamp
+	(*ContainerExit)(nil),         // 6: drover.v1.ContainerExit
+	(*RunRequest)(nil),            // 7: drover.v1.RunRequest
+	(*RunResponse)(nil),           // 8: drover.v1.RunResponse
+	(*ListPodsRequest)(nil),       // 9: drover.v1.ListPodsRequest
+	(*ListPodsResponse)(nil),      // 10: drover.v1.ListPodsResponse
+	(*GetPodRequest)(nil),         // 11: drover.v1.GetPodRequest
+	(*GetPodResponse)(nil),        // 12: drover.v1.GetPodResponse
+	(*LogsRequest)(nil),           // 13: drover.v1.LogsRequest
+	(*LogsResponse)(nil),          // 14: drover.v1.LogsResponse
+	(*StopPodRequest)(nil),        // 15: drover.v1.StopPodRequest
+	(*StopPodResponse)(nil),       // 16: drover.v1.StopPodResponse
+	(*StartPodRequest)(nil),       // 17: drover.v1.StartPodRequest
+	(*StartPodResponse)(nil),      // 18: drover.v1.StartPodResponse
+	(*RemovePodRequest)(nil),      // 19: drover.v1.RemovePodRequest
+	(*RemovePodResponse)(nil),     // 20: drover.v1.RemovePodResponse
+	(*timestamppb.Timestamp)(nil), // 21: google.protobuf.Timestamp
 }
 var file_pods_proto_depIdxs = []int32{
-	20, // 0: drover.v1.Pod.created:type_name -> google.protobuf.Timestamp
+	21, // 0: drover.v1.Pod.created:type_name -> google.protobuf.Timestamp
 	5,  // 1: drover.v1.Pod.containers:type_name -> drover.v1.Container
 	4,  // 2: drover.v1.Pod.origin:type_name -> drover.v1.Origin
 	1,  // 3: drover.v1.Pod.standby:type_name -> drover.v1.Standby
-	20, // 4: drover.v1.Standby.taken:type_name -> google.protobuf.Timestamp
+	21, // 4: drover.v1.Standby.taken:type_name -> google.protobuf.Timestamp
 	1,  // 5: drover.v1.ReplicatePodRequest.standby:type_name -> drover.v1.Standby
 	0,  // 6: drover.v1.ReplicatePodResponse.pod:type_name -> drover.v1.Pod
-	20, // 7: drover.v1.Origin.at:type_name -> google.protobuf.Timestamp
-	20, // 8: drover.v1.Origin.taken:type_name -> google.protobuf.Timestamp
-	0,  // 9: drover.v1.RunResponse.pod:type_name -> drover.v1.Pod
-	0,  // 10: drover.v1.ListPodsResponse.pods:type_name -> drover.v1.Pod
-	0,  // 11: drover.v1.GetPodResponse.pod:type_name -> drover.v1.Pod
-	20, // 12: drover.v1.LogsRequest.since:type_name -> google.protobuf.Timestamp
-	20, // 13: drover.v1.LogsResponse.last:type_name -> google.protobuf.Timestamp
-	6,  // 14: drover.v1.Pods.Run:input_type -> drover.v1.RunRequest
-	8,  // 15: drover.v1.Pods.List:input_type -> drover.v1.ListPodsRequest
-	10, // 16: drover.v1.Pods.Get:input_type -> drover.v1.GetPodRequest
-	12, // 17: drover.v1.Pods.Logs:input_type -> drover.v1.LogsRequest
-	14, // 18: drover.v1.Pods.Stop:input_type -> drover.v1.StopPodRequest
-	16, // 19: drover.v1.Pods.Start:input_type -> drover.v1.StartPodRequest
-	2,  // 20: drover.v1.Pods.Replicate:input_type -> drover.v1.ReplicatePodRequest
-	18, // 21: drover.v1.Pods.Remove:input_type -> drover.v1.RemovePodRequest
-	7,  // 22: drover.v1.Pods.Run:output_type -> drover.v1.RunResponse
-	9,  // 23: drover.v1.Pods.List:output_type -> drover.v1.ListPodsResponse
-	11, // 24: drover.v1.Pods.Get:output_type -> drover.v1.GetPodResponse
-	13, // 25: drover.v1.Pods.Logs:output_type -> drover.v1.LogsResponse
-	15, // 26: drover.v1.Pods.Stop:output_type -> drover.v1.StopPodResponse
-	17, // 27: drover.v1.Pods.Start:output_type -> drover.v1.StartPodResponse
-	3,  // 28: drover.v1.Pods.Replicate:output_type -> drover.v1.ReplicatePodResponse
-	19, // 29: drover.v1.Pods.Remove:output_type -> drover.v1.RemovePodResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	21, // 7: drover.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	21, // 8: drover.v1.Origin.taken:type_name -> google.protobuf.Timestamp
+	6,  // 9: drover.v1.Container.last_exit:type_name -> drover.v1.ContainerExit
+	21, // 10: drover.v1.Container.next_restart:type_name -> google.protobuf.Timestamp
+	21, // 11: drover.v1.ContainerExit.at:type_name -> google.protobuf.Timestamp
+	0,  // 12: drover.v1.RunResponse.pod:type_name -> drover.v1.Pod
+	0,  // 13: drover.v1.ListPodsResponse.pods:type_name -> drover.v1.Pod
+	0,  // 14: drover.v1.GetPodResponse.pod:type_name -> drover.v1.Pod
+	21, // 15: drover.v1.LogsRequest.since:type_name -> google.protobuf.Timestamp
+	21, // 16: drover.v1.LogsResponse.last:type_name -> google.protobuf.Timestamp
+	7,  // 17: drover.v1.Pods.Run:input_type -> drover.v1.RunRequest
+	9,  // 18: drover.v1.Pods.List:input_type -> drover.v1.ListPodsRequest
+	11, // 19: drover.v1.Pods.Get:input_type -> drover.v1.GetPodRequest
+	13, // 20: drover.v1.Pods.Logs:input_type -> drover.v1.LogsRequest
+	15, // 21: drover.v1.Pods.Stop:input_type -> drover.v1.StopPodRequest
+	17, // 22: drover.v1.Pods.Start:input_type -> drover.v1.StartPodRequest
+	2,  // 23: drover.v1.Pods.Replicate:input_type -> drover.v1.ReplicatePodRequest
+	19, // 24: drover.v1.Pods.Remove:input_type -> drover.v1.RemovePodRequest
+	8,  // 25: drover.v1.Pods.Run:output_type -> drover.v1.RunResponse
+	10, // 26: drover.v1.Pods.List:output_type -> drover.v1.ListPodsResponse
+	12, // 27: drover.v1.Pods.Get:output_type -> drover.v1.GetPodResponse
+	14, // 28: drover.v1.Pods.Logs:output_type -> drover.v1.LogsResponse
+	16, // 29: drover.v1.Pods.Stop:output_type -> drover.v1.StopPodResponse
+	18, // 30: drover.v1.Pods.Start:output_type -> drover.v1.StartPodResponse
+	3,  // 31: drover.v1.Pods.Replicate:output_type -> drover.v1.ReplicatePodResponse
+	20, // 32: drover.v1.Pods.Remove:output_type -> drover.v1.RemovePodResponse
+	25, // [25:33] is the sub-list for method output_type
+	17, // [17:25] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_pods_proto_init() }
@@ -1499,7 +1600,7 @@ func file_pods_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pods_proto_rawDesc), len(file_pods_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

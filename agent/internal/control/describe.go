@@ -53,6 +53,10 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 	for i := range out.Containers {
 		c := &out.Containers[i]
 		c.Ready = manifestErr == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
+		if s := known[c.Name]; manifestErr == nil && s.Phase == pod.Exited && supervisor.WantsRestart(m, s) &&
+			!p.Stopped && !p.Deleting && h.Teardown.Failure(p.UID) == "" {
+			c.NextRestart = supervisor.NextRestart(s)
+		}
 	}
 	switch {
 	case p.Deleting:
@@ -104,6 +108,12 @@ func describeContainer(c state.Container, s pod.ContainerStatus) api.Container {
 	out := api.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1),
 		ExitReason: supervisor.ExitReason(s),
+	}
+	switch last := s.LastRestart; {
+	case s.Phase == pod.Exited:
+		out.LastExit = api.ContainerExit{Reason: api.ExitReason(s.ExitCode, s.OOMKilled), Code: s.ExitCode, At: s.Exited}
+	case !last.At.IsZero():
+		out.LastExit = api.ContainerExit{Reason: api.ExitReason(last.ExitCode, s.OOMKilled), Code: last.ExitCode, At: last.Exited}
 	}
 	for _, d := range c.Layers {
 		out.Layers = append(out.Layers, string(d))

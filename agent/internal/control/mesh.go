@@ -66,6 +66,8 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			switch d := h.Pods.describe(p); {
 			case d.Phase == api.PodFailed:
 				s.Problems = append(s.Problems, fmt.Sprintf("pod %s failed: %s", p.Name, d.Reason))
+			case slices.ContainsFunc(d.Containers, api.Container.BacksOff):
+				s.Problems = append(s.Problems, fmt.Sprintf("pod %s is in %s: %s", p.Name, api.CrashLoopBackOff, d.Reason))
 			case d.Phase == api.PodFrozen && d.Reason != "":
 				s.Problems = append(s.Problems, fmt.Sprintf("pod %s is frozen: %s", p.Name, d.Reason))
 			}

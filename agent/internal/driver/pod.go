@@ -88,6 +88,17 @@ type ContainerHistory struct {
 
 	Startup   string `json:"startup,omitempty"`    // the state of its startup probe; older releases drop it
 	OOMKilled bool   `json:"oom_killed,omitempty"` // its last exit was for lack of memory
+
+	LastRestart LastRestart `json:"last_restart,omitzero"` // older releases drop it
+}
+
+// LastRestart describes a container's latest restart, and the exit that caused it. It is an alias, so that a driver can convert a
+// [ContainerHistory] to its own type.
+type LastRestart = struct {
+	At       time.Time     `json:"at"`
+	BackOff  time.Duration `json:"back_off_ns,omitempty"`
+	ExitCode int           `json:"exit_code"`
+	Exited   time.Time     `json:"exited,omitzero"`
 }
 
 // StartupPassed is the value of [ContainerHistory.Startup] once the probe has passed.

@@ -1,7 +1,7 @@
 package supervisor
 
 import (
-	"sync"
+	"cmp"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/pod"
@@ -15,19 +15,20 @@ const (
 	resetAfter   = 10 * time.Minute
 )
 
-// backOff is how long a container waits for its next start.
-type backOff struct {
-	wait    time.Duration
-	started time.Time // the last restart
+// backOff returns how long an exited container waits for its restart. It follows from the container's stored history, so it
+// continues after a restart of the agent and after a move.
+func backOff(c pod.ContainerStatus) time.Duration {
+	last := c.LastRestart
+	if c.Phase != pod.Exited || last.At.IsZero() || c.Exited.Sub(last.At) >= resetAfter {
+		return 0
+	}
+	return max(firstBackOff, min(2*last.BackOff, maxBackOff))
 }
 
-// next returns when a container that exited at ended may restart, and the back-off that applies after that.
-func (b backOff) next(ended time.Time) (at time.Time, after backOff) {
-	if b.started.IsZero() || ended.Sub(b.started) >= resetAfter {
-		return ended, backOff{}
-	}
-	wait := max(firstBackOff, min(2*b.wait, maxBackOff))
-	return ended.Add(wait), backOff{wait: wait}
+// NextRestart returns when an exited container may restart. If the time of the exit is unknown, the back-off counts from the
+// last restart.
+func NextRestart(c pod.ContainerStatus) time.Time {
+	return cmp.Or(c.Exited, c.LastRestart.At).Add(backOff(c))
 }
 
 // WantsRestart reports whether the restartPolicy restarts a container that has exited.
@@ -41,26 +42,4 @@ func WantsRestart(m *pod.Manifest, c pod.ContainerStatus) bool {
 		return c.ExitCode != 0
 	}
 	return true // Always, which is Kubernetes' default
-}
-
-// backOffs holds the back-off of each container of this node. Its zero value is ready.
-type backOffs struct {
-	mu   sync.Mutex
-	byID map[string]backOff
-}
-
-// due reports whether an exited container may restart now. If so, it records the restart.
-func (b *backOffs) due(id string, ended, now time.Time) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	at, after := b.byID[id].next(ended)
-	if now.Before(at) {
-		return false
-	}
-	after.started = now
-	if b.byID == nil {
-		b.byID = map[string]backOff{}
-	}
-	b.byID[id] = after
-	return true
 }

@@ -2,11 +2,9 @@ package supervisor
 
 import (
 	"fmt"
-	"sync"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/pod"
@@ -14,18 +12,20 @@ import (
 
 func TestBackOffGrowsAndResets(t *testing.T) {
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	var b backOff
+	c := pod.ContainerStatus{Phase: pod.Exited, Exited: now}
 	var waits []time.Duration
 	for range 8 {
-		at, after := b.next(now)
-		waits = append(waits, at.Sub(now))
-		after.started = at
-		b, now = after, at.Add(time.Second) // it exits a second after each start
+		at := NextRestart(c)
+		waits = append(waits, at.Sub(c.Exited))
+		c.LastRestart = pod.LastRestart{At: at, BackOff: backOff(c)}
+		c.Exited = at.Add(time.Second) // it exits a second after each start
 	}
 	s := time.Second
 	require.Equal(t, []time.Duration{0, 10 * s, 20 * s, 40 * s, 80 * s, 160 * s, 300 * s, 300 * s}, waits)
-	at, _ := b.next(b.started.Add(resetAfter))
-	require.Equal(t, b.started.Add(resetAfter), at, "it ran long enough to restart at once")
+	c.Exited = c.LastRestart.At.Add(resetAfter)
+	require.Equal(t, c.Exited, NextRestart(c), "it ran long enough to restart at once")
+	c.Exited = time.Time{}
+	require.Equal(t, c.LastRestart.At.Add(maxBackOff), NextRestart(c), "its exit was not observed")
 }
 
 func TestRestartPolicy(t *testing.T) {
@@ -47,18 +47,4 @@ func TestRestartPolicy(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, c.wantsRestart, WantsRestart(m, pod.ContainerStatus{ExitCode: c.code}), fmt.Sprintf("%q after code %d", c.policy, c.code))
 	}
-}
-
-// An API request can start one pod while the supervisor's loop restarts a container of another.
-func TestBackOffsOfDifferentPodsAreIndependent(t *testing.T) {
-	var all backOffs
-	var pods sync.WaitGroup
-	now := time.Now()
-	for i := range 8 {
-		pods.Go(func() {
-			assert.True(t, all.due(fmt.Sprint(i), now, now), "the first restart is immediate")
-			assert.False(t, all.due(fmt.Sprint(i), now, now))
-		})
-	}
-	pods.Wait()
 }

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/driver/host"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -131,21 +131,21 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		return status, err
 	}
 	now := time.Now()
-	start := due(m, status, func(c pod.ContainerStatus) bool {
-		if !su.backOffs.due(host.RootID(p.UID, c.Name), c.Exited, now) {
-			return false
-		}
-		su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode, "reason", DescribeExit(c))
-		return true
-	})
+	start := due(m, status, func(c pod.ContainerStatus) bool { return !now.Before(NextRestart(c)) })
 	if len(start) > 0 {
 		if err := su.Fence.Allowed(ctx, p); err != nil {
 			return status, err
 		}
 	}
 	var errs []error
-	for _, name := range start {
-		errs = append(errs, su.Runtime.Start(ctx, p.UID, name))
+	for _, c := range status.Containers {
+		if !slices.Contains(start, c.Name) {
+			continue
+		}
+		if c.Phase == pod.Exited {
+			su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode, "reason", DescribeExit(c))
+		}
+		errs = append(errs, su.Runtime.StartAfter(ctx, p.UID, c.Name, backOff(c)))
 	}
 	if err := errors.Join(errs...); err != nil || len(start) == 0 {
 		return status, err

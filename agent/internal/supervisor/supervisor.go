@@ -35,8 +35,6 @@ type Supervisor struct {
 	Teardown *teardown.Teardown
 	Driver   *host.Driver
 	Log      *slog.Logger
-
-	backOffs backOffs
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)
