@@ -62,6 +62,9 @@ func (a *Arrivals) newArrival(p Plan, t *decide.Target) *arrival {
 	}
 	x.over, x.stopReceiving = context.WithCancel(a.lifetime)
 	x.driver = newDriver(a.Config, p, AsTarget, t, x)
+	if a.ObserveArrival != nil {
+		x.driver.recorder = a.ObserveArrival(p)
+	}
 	x.leave = func() {
 		a.mu.Lock()
 		delete(a.open, p.ID)

@@ -94,7 +94,7 @@ func (d *driver) write(s decide.Step) (err error) {
 func (d *driver) do(s decide.Step) {
 	ctx := d.steps
 	d.start(func() event {
-		err := d.handler.do(ctx, s)
+		err := d.operation(string(s), func() error { return d.handler.do(ctx, s) })
 		switch {
 		case err == nil:
 			return event{in: decide.Done{Step: s}}
@@ -116,7 +116,9 @@ func (d *driver) propose(p decide.Propose) {
 	d.start(func() event {
 		defer cancelProposal()
 		d.handler.proposing(ctx, p.Command)
+		started := time.Now()
 		r, err := d.Ledger.Propose(ctx, stamped(p.Command))
+		d.recorder.Operation("commit "+string(p.Command.Kind()), started, err)
 		if err != nil {
 			return event{in: decide.Unknown{Ask: p.Ask}}
 		}

@@ -22,6 +22,9 @@ type Config struct {
 	Leases   Leases // nil means that the node never has a lease, and runs no pod that needs one
 	Log      *slog.Logger
 	Reach    func(ctx context.Context, point string) // called at each drill point (points.go); may be nil
+
+	// ObserveArrival is called when an incoming move starts or is recovered. It must not block, and may be nil.
+	ObserveArrival func(Plan) ArrivalRecorder
 }
 
 // progressInterval is how often the progress of a running step is reported.

@@ -20,6 +20,8 @@ type driver struct {
 	handler handler
 	journal *Journal // nil until the first Record
 
+	recorder ArrivalRecorder // does nothing at the source
+
 	work           context.Context //nolint:containedctx // from run, for the jobs that it starts
 	steps          context.Context //nolint:containedctx // for the steps; what a step opens may live until they are stopped
 	stop           context.CancelFunc
@@ -81,7 +83,7 @@ type timer struct {
 func newDriver(c Config, p Plan, role Role, m machine, h handler) *driver {
 	return &driver{
 		Config: c, plan: p, role: role, machine: m, handler: h, inbox: make(chan event), over: make(chan struct{}),
-		timers: map[decide.Timer]timer{}, errs: map[string]error{}, leaseState: newLeaseState(), cancelProposal: func() {},
+		timers: map[decide.Timer]timer{}, errs: map[string]error{}, leaseState: newLeaseState(), cancelProposal: func() {}, recorder: unrecorded{},
 	}
 }
 

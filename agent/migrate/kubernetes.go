@@ -53,7 +53,7 @@ func (a *Arrivals) Replace(ctx context.Context, peer, id string) error {
 	defer cancel()
 	defer context.AfterFunc(x.over, cancel)()
 	a.reach(x.over, AsTarget, "replace")
-	return dest.Replace(ctx, x.plan)
+	return x.driver.operation("replace Pod", func() error { return dest.Replace(ctx, x.plan) })
 }
 
 // AwaitEnd returns when this node has nothing left to do for a move from peer.

@@ -65,7 +65,7 @@ func (a *Arrivals) Layer(ctx context.Context, peer, id string, d state.Digest, r
 		return err
 	}
 	defer done()
-	return a.dest.ImportLayer(ctx, x.plan, d, r)
+	return x.driver.operation("receive layer", func() error { return a.dest.ImportLayer(ctx, x.plan, d, r) })
 }
 
 // Files returns a function that lists the pod's files which this node has from an earlier move.
@@ -92,7 +92,7 @@ func (a *Arrivals) Upper(ctx context.Context, peer, id string, after int, r io.R
 	}
 	defer done()
 	a.reach(x.over, AsTarget, "presync")
-	if err := a.dest.ApplyUpper(ctx, x.plan, r); err != nil {
+	if err := x.driver.operation("receive files", func() error { return a.dest.ApplyUpper(ctx, x.plan, r) }); err != nil {
 		return x.inbound.abort(fmt.Errorf("receiving the writable layer: %w", err))
 	}
 	x.inbound.addUpper()
@@ -107,7 +107,7 @@ func (a *Arrivals) Pages(ctx context.Context, peer, id string, r io.ReadCloser) 
 	}
 	defer done()
 	a.reach(x.over, AsTarget, "precopy")
-	if err := a.dest.Pages(ctx, x.plan, r); err != nil {
+	if err := x.driver.operation("receive memory", func() error { return a.dest.Pages(ctx, x.plan, r) }); err != nil {
 		return x.inbound.abort(fmt.Errorf("receiving the pod's memory: %w", err))
 	}
 	x.inbound.addPages()

@@ -185,7 +185,8 @@ func (d *Departure) postCopyWarning() string {
 }
 
 func (d *Departure) report(p Progress) {
-	d.Log.Info("move", "id", d.plan.ID, "pod", d.plan.Pod.Name, "step", p.Step, "node", p.Node, "status", p.Status, "ms", p.Elapsed.Milliseconds(), "note", p.Note)
+	d.Log.Info("move", "id", d.plan.ID, "pod", d.plan.Pod.Name, "step", p.Step, "node", p.Node, "status", p.Status, "ms", p.Elapsed.Milliseconds(), "note", p.Note,
+		"move", d.plan.ID) // id is the older key
 	d.show(p)
 }
 

@@ -21,7 +21,7 @@ func (a *Arrivals) TakeOver(peer, id string, m Manifest, report func(Milestone))
 		return err
 	}
 	x.driver.post(event{ahead: decide.Restore}) // the pod is frozen, and the last of its data is in transit
-	if err := x.inbound.wait(a.lifetime, m); err != nil {
+	if err := x.driver.operation("await data", func() error { return x.inbound.wait(a.lifetime, m) }); err != nil {
 		return err // the source aborts
 	}
 	if m.Pages != nil {
@@ -47,7 +47,7 @@ func (x *arrival) seal(ctx context.Context, s Sum) error {
 	if !x.receives() {
 		return fmt.Errorf("move %s has already ended", x.plan.ID)
 	}
-	return during("sealing the pod's memory", x.dest.Seal(ctx, x.plan, s))
+	return during("sealing the pod's memory", x.driver.operation("verify memory", func() error { return x.dest.Seal(ctx, x.plan, s) }))
 }
 
 // take notes that everything has arrived, and where to report milestones.
@@ -105,8 +105,9 @@ func (x *arrival) handled(in decide.Input) {
 
 // run drives the incoming move until it has no work left, or the agent stops.
 func (x *arrival) run() {
-	_, err := x.driver.run(x.lifetime, x.work)
+	end, err := x.driver.run(x.lifetime, x.work)
 	x.stopReceiving()
+	x.reportEnd(end)
 	if err == nil {
 		x.leave()
 		close(x.ended)
