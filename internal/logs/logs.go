@@ -128,7 +128,9 @@ func (h handler) move(all fields) string {
 	}
 	for _, key := range []string{podKey, uidKey} {
 		if pod := all.text(key); pod != "" {
-			return h.moveOf(pod)
+			if move := h.moveOf(pod); move != "" {
+				return move
+			}
 		}
 	}
 	return ""

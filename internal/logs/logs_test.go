@@ -4,9 +4,14 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -67,6 +72,7 @@ func TestLinesAboutAMoveNameItAndItsTrace(t *testing.T) {
 			{[]any{"move", "m-b", "pod", "web"}, "m-b", traceid.Hex("m-b")},
 			{[]any{"pod", "web"}, "m-a.2", traceid.Hex("m-a")},
 			{[]any{"uid", "uid-of-web"}, "m-a.2", traceid.Hex("m-a")},
+			{[]any{"pod", "default/web", "uid", "uid-of-web"}, "m-a.2", traceid.Hex("m-a")},
 			{[]any{"pod", "db"}, nil, nil},
 			{[]any{"move", "capture-1"}, "capture-1", nil},
 		} {
@@ -84,4 +90,39 @@ func TestLongValuesAreCut(t *testing.T) {
 	var out bytes.Buffer
 	New(&out, slog.LevelInfo, true).Info("x", "err", errors.New("a"+strings.Repeat("é", 1<<20)))
 	require.Equal(t, "a"+strings.Repeat("é", maxValue/2-1)+"…", decode(t, out.Bytes())["err"])
+}
+
+func TestOnlyTheJournalGetsPriorities(t *testing.T) {
+	stream, err := os.Create(filepath.Join(t.TempDir(), "stream"))
+	require.NoError(t, err)
+	defer stream.Close()
+	var stat syscall.Stat_t
+	require.NoError(t, syscall.Fstat(int(stream.Fd()), &stat))
+	for _, inode := range []uint64{stat.Ino + 1, stat.Ino} { // a child of a service inherits the variable, but may write elsewhere
+		child := exec.CommandContext(t.Context(), os.Args[0])
+		child.Env, child.Stderr = []string{childVariable + "=1", fmt.Sprintf("JOURNAL_STREAM=%d:%d", stat.Dev, inode)}, stream
+		require.NoError(t, child.Run())
+	}
+	text, err := os.ReadFile(stream.Name())
+	require.NoError(t, err)
+	var prefixes []string
+	for line := range strings.Lines(string(text)) {
+		prefix, _, _ := strings.Cut(line, "{")
+		prefixes = append(prefixes, prefix)
+	}
+	require.Equal(t, []string{"", "", "", "", "<7>", "<6>", "<4>", "<3>"}, prefixes)
+}
+
+// childVariable makes the test program log a line of each level to its standard error, and exit.
+const childVariable = "DROVER_TEST_LOG"
+
+func TestMain(m *testing.M) {
+	if os.Getenv(childVariable) == "" {
+		os.Exit(m.Run())
+	}
+	log := New(os.Stderr, slog.LevelDebug, true).With("move", "m-a")
+	log.Debug("debug")
+	log.Info("info")
+	log.Warn("warning", "err", errors.New("two\nlines"))
+	log.Error("error", "err", errors.New(strings.Repeat("\x00", 1<<20)))
 }

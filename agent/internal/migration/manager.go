@@ -89,8 +89,9 @@ func (m *Manager) open(plan migrate.Plan, recovered bool) *Move {
 // add registers a move, and sets up its pipeline.
 func (m *Manager) add(move *Move) *Move {
 	move.done, move.changed = make(chan struct{}), make(chan struct{})
-	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), Started: time.Now(), Recovered: move.recovered})
-	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log)}
+	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), UID: move.plan.Pod.UID, Started: time.Now(), Recovered: move.recovered})
+	link := peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log.With("move", move.plan.ID))
+	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -168,7 +169,9 @@ func (m *Manager) retry(move *Move, plan migrate.Plan) {
 // end unregisters a move, and records its report if it succeeded.
 func (m *Manager) end(move *Move) {
 	defer close(move.done)
-	move.recorder.End(m.result(move))
+	result := m.result(move)
+	m.logResult(move, result)
+	move.recorder.End(result)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.running, move.plan.ID)

@@ -2,6 +2,7 @@ package migration
 
 import (
 	"context"
+	"log/slog"
 	"net/netip"
 	"strings"
 	"testing"
@@ -67,7 +68,7 @@ func TestOutcomeOfUnreservedMove(t *testing.T) {
 // A pod that returns at once must not arrive while its earlier copy and files are being removed.
 func TestReturningPodWaitsForItsRemoval(t *testing.T) {
 	leftovers := &Move{plan: migrate.Plan{ID: "m-1", Pod: state.Pod{UID: "a"}}, recorder: new(lastResult), done: make(chan struct{})}
-	m := &Manager{Owner: &ownership.Owner{}, running: map[string]*Move{"m-1": leftovers}}
+	m := &Manager{Config: migrate.Config{Log: slog.New(slog.DiscardHandler)}, Owner: &ownership.Owner{}, running: map[string]*Move{"m-1": leftovers}}
 	require.NoError(t, m.AwaitDeparture(t.Context(), state.Pod{UID: "b"}))
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()

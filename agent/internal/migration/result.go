@@ -3,6 +3,7 @@ package migration
 import (
 	"context"
 	"errors"
+	"log/slog"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/observe"
@@ -31,4 +32,20 @@ func (m *Manager) result(move *Move) observe.Result {
 		outcome = observe.Cancelled
 	}
 	return observe.Result{Outcome: outcome, Err: api.AsError(moveError(move.plan, move.err))}
+}
+
+// logResult logs the last line of a move.
+func (m *Manager) logResult(move *Move, result observe.Result) {
+	log := m.Config.Log.With("move", move.plan.ID, "pod", move.plan.Pod.Name, "to", move.plan.Target, "outcome", result.Outcome)
+	if r := result.Report; r != nil {
+		log = log.With("downtime_ms", r.DowntimeMS, "total_ms", r.TotalMS, "bytes", r.BytesSent)
+	}
+	if result.Err != nil {
+		log = log.With("err", result.Err)
+	}
+	level := slog.LevelInfo
+	if result.Outcome == observe.Failed {
+		level = slog.LevelWarn
+	}
+	log.Log(context.Background(), level, "a move has ended")
 }

@@ -3,6 +3,7 @@ package migration
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -42,7 +43,7 @@ func TestObserversLearnHowAMoveEnded(t *testing.T) {
 				stop()
 			}
 			var got lastResult
-			m := &Manager{Tasks: task.NewGroup(life), State: &laggingState{machine: state.New()}}
+			m := &Manager{Config: migrate.Config{Log: slog.New(slog.DiscardHandler)}, Tasks: task.NewGroup(life), State: &laggingState{machine: state.New()}}
 			m.end(&Move{plan: migrate.Plan{ID: "m-1"}, err: c.err, recovered: c.recovered, recorder: &got, done: make(chan struct{})})
 			require.Equal(t, c.want, got.Outcome)
 			require.Equal(t, c.err == nil, got.Report != nil)

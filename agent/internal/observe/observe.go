@@ -10,6 +10,7 @@ import (
 // Move is a move that leaves this node. A retry is a move of its own, whose ID is that of the first attempt plus ".N".
 type Move struct {
 	api.Move
+	UID       string // the pod's
 	Started   time.Time
 	Recovered bool // an earlier agent began it, so it has no events and no report
 }

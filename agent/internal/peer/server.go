@@ -92,7 +92,11 @@ func (s Server) handle(ctx context.Context, conn *transport.Conn) error {
 	}
 	var resp response
 	if err := s.dispatch(ctx, conn, msg.Type, req, &resp); err != nil {
-		s.Log.Warn("peer request failed", "peer", conn.Peer(), "move", req.Move, "err", err)
+		move := req.Move
+		if req.Plan != nil {
+			move = req.Plan.ID
+		}
+		s.Log.Warn("peer request failed", "peer", conn.Peer(), "move", move, "err", err)
 		resp = failure(ctx, err)
 	}
 	err = wire.WriteMessage(conn, frame.Response, resp)
@@ -212,7 +216,7 @@ func (s Server) takeOver(conn *transport.Conn, req Request) error {
 	sender.Go(func() {
 		for m := range reached {
 			if err := wire.WriteMessage(conn, frame.Milestone, m); err != nil {
-				s.Log.Debug("could not report a milestone to the source", "peer", conn.Peer(), "err", err)
+				s.Log.Debug("could not report a milestone to the source", "peer", conn.Peer(), "move", req.Move, "err", err)
 			}
 		}
 	})

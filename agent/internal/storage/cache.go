@@ -124,7 +124,7 @@ func (c *Cache) Restore(ctx context.Context, uid string, dirs []driver.Dir) erro
 		from := filepath.Join(c.Dir, uid, d.Name)
 		if exists(from + imageSuffix) {
 			if err := inodes.Install(d.Path, from+imageSuffix); err != nil {
-				c.log.Warn("could not use the cached files of a pod; they are sent in full", "dir", d.Path, "err", err)
+				c.log.Warn("could not use the cached files of a pod; they are sent in full", "uid", uid, "dir", d.Path, "err", err)
 				if err := inodes.Remove(d.Path); err != nil {
 					return err
 				}

@@ -26,7 +26,7 @@ func steps(all ...func() error) error {
 // swap gives a ReplicaSet or Job the clone in place of the source's Pod. Both ends run it, so neither depends on the other.
 func (c *cluster) swap(ctx context.Context, m kube.Move) error {
 	owner := metav1.GetControllerOf(m.Pod)
-	await := func() error { return c.awaitController(ctx, m.Pod.Namespace, owner) }
+	await := func() error { return c.awaitController(ctx, m, owner) }
 	clone, err := c.targetPod(ctx, m)
 	switch {
 	case err != nil:
@@ -49,7 +49,7 @@ func (c *cluster) swap(ctx context.Context, m kube.Move) error {
 // leave takes the source's Pod and one replica from the source cluster's workload.
 func (c *cluster) leave(ctx context.Context, m kube.Move) error {
 	owner := metav1.GetControllerOf(m.Pod)
-	await := func() error { return c.awaitController(ctx, m.Pod.Namespace, owner) }
+	await := func() error { return c.awaitController(ctx, m, owner) }
 	w, err := c.workload(ctx, m.Pod.Namespace, m.Workload.Kind, m.Workload.Name, m.Workload.UID)
 	if err == nil && w != nil && !scaledFor(w, m.ID) && w.kind != kindStatefulSet { // Begin has reserved a StatefulSet's name
 		err = c.holdWorkload(ctx, m, owner)
@@ -80,7 +80,7 @@ func (c *cluster) join(ctx context.Context, m kube.Move) error {
 		if owner == nil {
 			return nil
 		}
-		return c.awaitController(ctx, m.Pod.Namespace, owner)
+		return c.awaitController(ctx, m, owner)
 	}
 	// A StatefulSet can't create a second pod, because the clone has its name.
 	if owner != nil && owner.Kind != kindStatefulSet && parked(clone) {

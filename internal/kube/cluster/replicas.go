@@ -52,7 +52,7 @@ func (c *cluster) scale(ctx context.Context, m kube.Move, uid types.UID, delta i
 	if w == nil || w.kind != kindDeployment {
 		return nil
 	}
-	return c.awaitController(ctx, m.Pod.Namespace, &metav1.OwnerReference{Kind: w.kind, Name: w.GetName(), UID: w.GetUID()})
+	return c.awaitController(ctx, m, &metav1.OwnerReference{Kind: w.kind, Name: w.GetName(), UID: w.GetUID()})
 }
 
 // resize changes a workload's spec so that it has one pod more or less. A StatefulSet's ordinals are one range, so it can gain or

@@ -39,7 +39,7 @@ func (c *cluster) awaitStart(ctx context.Context, m kube.Move) error {
 			return true, compareImages(pod, m.Pod)
 		}
 		if time.Since(eventRead) > 5*time.Second {
-			if event, eventRead = c.lastEvent(ctx, pod), time.Now(); event.Reason == "Pulling" {
+			if event, eventRead = c.lastEvent(ctx, m.ID, pod), time.Now(); event.Reason == "Pulling" {
 				pulled = eventRead
 			}
 		}
@@ -75,10 +75,10 @@ func startFailure(pod *corev1.Pod) error {
 }
 
 // lastEvent returns the pod's last event, and prefers a warning within a second. Failed mounts and sandboxes show nowhere else.
-func (c *cluster) lastEvent(ctx context.Context, pod *corev1.Pod) (last corev1.Event) {
+func (c *cluster) lastEvent(ctx context.Context, move string, pod *corev1.Pod) (last corev1.Event) {
 	var events corev1.EventList
 	if err := c.api.List(ctx, &events, client.InNamespace(pod.Namespace), client.MatchingFields{"involvedObject.uid": string(pod.UID)}); err != nil {
-		c.log.Warn("can't read the events of a pod", "pod", pod.Name, "error", err)
+		c.log.Warn("can't read the events of a pod", "move", move, "pod", pod.Name, "error", err)
 	}
 	for _, event := range events.Items {
 		if last.LastTimestamp.Before(&event.LastTimestamp) || last.LastTimestamp.Equal(&event.LastTimestamp) && last.Type != corev1.EventTypeWarning {

@@ -11,6 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	"github.com/drover-mesh/drover/internal/kube"
 )
 
 // controllerTimeout bounds each wait for the controller manager.
@@ -78,7 +80,8 @@ func (c *cluster) replicaSets(ctx context.Context, deployment *workload) ([]*wor
 
 // awaitController waits until a workload's status shows that its controller has seen its present spec and pods. A controller
 // works from caches: without this wait it could act on one change of a hand-over and miss the one before.
-func (c *cluster) awaitController(ctx context.Context, namespace string, ref *metav1.OwnerReference) error {
+func (c *cluster) awaitController(ctx context.Context, m kube.Move, ref *metav1.OwnerReference) error {
+	namespace := m.Pod.Namespace
 	done, err := poll(ctx, controllerTimeout, func() (bool, error) {
 		w, err := c.workload(ctx, namespace, ref.Kind, ref.Name, ref.UID)
 		if w == nil || w.GetDeletionTimestamp() != nil {
@@ -97,7 +100,7 @@ func (c *cluster) awaitController(ctx context.Context, namespace string, ref *me
 		return n == w.counted, err
 	})
 	if err == nil && !done {
-		c.log.Warn("the controller manager has not updated a workload's status", "kind", ref.Kind, "namespace", namespace, "name", ref.Name)
+		c.log.Warn("the controller manager has not updated a workload's status", "move", m.ID, "kind", ref.Kind, "namespace", namespace, "name", ref.Name)
 	}
 	return err
 }

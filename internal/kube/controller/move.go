@@ -77,7 +77,7 @@ func (mv *move) run(ctx context.Context) {
 			return
 		}
 		if first {
-			mv.node.log.Warn("could not record the result of a Migration; retrying", "migration", client.ObjectKeyFromObject(mv.migration), "error", err)
+			mv.node.log.Warn("could not record the result of a Migration; retrying", "move", mv.migration.MoveID(), "migration", client.ObjectKeyFromObject(mv.migration), "error", err)
 		}
 		if !sleep(ctx, retryEvery) {
 			return

@@ -120,7 +120,7 @@ func (l local) kubeletLog(container string) string {
 func (d *Driver) showLogs(l local) {
 	for _, c := range l.lasting() {
 		if err := disk.CatchUp(l.kubeletLog(c.Name), d.store.CopyPath(l.Copy, logsDir, c.Name)); err != nil && !shim.Missing(err) {
-			d.log.Warn("could not keep the earlier lines of a container's log", "pod", l.Namespace+"/"+l.Name, "container", c.Name, "err", err)
+			d.log.Warn("could not keep the earlier lines of a container's log", "pod", l.Namespace+"/"+l.Name, "uid", l.UID, "container", c.Name, "err", err)
 		}
 	}
 }
