@@ -30,6 +30,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/storage"
+	"github.com/drover-mesh/drover/agent/internal/tracing"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
@@ -48,6 +49,7 @@ func Run(ctx context.Context, config configs.Config, version string, log *slog.L
 
 func (a *agent) run(ctx context.Context) error {
 	defer a.close()
+	a.openTracer()
 	if err := a.open(ctx); err != nil {
 		return fmt.Errorf("starting the agent of %s: %w", a.config.Node, err)
 	}
@@ -72,6 +74,7 @@ type agent struct {
 
 	landlocked func(tid int) bool // nil if the kernel can't tell
 	observers  observe.Observers
+	tracer     *tracing.Tracer
 	metrics    *metrics.Service
 
 	knownPeers  *cluster.KnownPeers

@@ -6,8 +6,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/internal/metrics"
+	"github.com/drover-mesh/drover/agent/internal/tracing"
 	"github.com/drover-mesh/drover/agent/internal/watchdog"
 )
+
+// openTracer comes first, because it replaces the logger.
+func (a *agent) openTracer() {
+	a.tracer = tracing.Open(tracing.Node{Name: a.config.Node, Site: a.config.Site, Version: a.version}, a.logFor("tracing"))
+	a.log, a.observers = a.tracer.Logger(a.log), append(a.observers, a.tracer)
+	a.onClose(a.tracer.Close)
+}
 
 func (a *agent) openMetrics() (err error) {
 	if a.metrics, err = metrics.Open(a.config, a.version, a.logFor("metrics")); err == nil {

@@ -33,7 +33,7 @@ func (a *agent) serve(ctx context.Context) error {
 	tasks, moveTasks := task.NewGroup(life), task.NewGroup(life)
 	pipeline := migrate.Config{
 		Node: a.node.Name, Journals: a.node.StatePath(node.JournalsDir), Ledger: a.quorum, Leases: cluster.Leases{Quorum: a.quorum},
-		Log: a.logFor("migrate"), Reach: drills.Reach,
+		Log: a.logFor("migrate"), Reach: drills.Reach, ObserveArrival: a.tracer.ObserveArrival,
 	}
 	p, err := a.wire(pipeline, tasks, moveTasks)
 	if err != nil {

@@ -16,10 +16,12 @@ import (
 )
 
 // Environ returns the agent's environment without systemd's variables. A process that inherits NOTIFY_SOCKET can report
-// to systemd in the agent's name, and runc waits for the container to do so. Its PATH leads to [CRIU].
+// to systemd in the agent's name, and runc waits for the container to do so. OpenTelemetry's variables are
+// left out too, because they can hold the collector's credentials. Its PATH leads to [CRIU].
 func Environ() []string {
 	return slices.DeleteFunc(preferCRIU(os.Environ(), packagedCRIUDir), func(v string) bool {
-		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_")
+		return strings.HasPrefix(v, "NOTIFY_SOCKET=") || strings.HasPrefix(v, "WATCHDOG_") || strings.HasPrefix(v, "LISTEN_") ||
+			strings.HasPrefix(v, "OTEL_")
 	})
 }
 

@@ -15,6 +15,11 @@ func TestEnvironHidesSystemd(t *testing.T) {
 	require.Contains(t, Environ(), "NOTIFY_SOCKETS=kept")
 }
 
+func TestEnvironHidesTheCollector(t *testing.T) {
+	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "key=secret")
+	require.NotContains(t, Environ(), "OTEL_EXPORTER_OTLP_HEADERS=key=secret")
+}
+
 func TestWait(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "sleep", "1000")
 	require.NoError(t, cmd.Start())

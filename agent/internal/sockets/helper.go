@@ -8,6 +8,7 @@ import (
 	"io"
 	"os/exec"
 
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
@@ -58,6 +59,7 @@ type helper struct {
 
 func startHelper() (*helper, error) {
 	cmd := exec.Command(node.SameVersion(), HelperCommand)
+	cmd.Env = detached.Environ()
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
 	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
