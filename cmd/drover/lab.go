@@ -8,6 +8,8 @@ import (
 	"net/netip"
 	"os"
 	"os/signal"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,6 +62,10 @@ func newLabUp(flags *labFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Start a lab, unless it is already running",
+		Long: `Starts a lab, unless it is already running.
+
+The agents get your OTEL_ environment variables, except with --kubernetes. They can reach only the lab's hosts, so run the
+collector on one of those, such as client.`,
 		Example: `  drover lab up --sites 3 --wan 200mbit/50ms
   drover lab up --wan 200mbit/50ms,jitter=5ms,reorder=1%,loss=0.1%
   drover lab up --clock fra=+100000s --cpu-mask fra=avx2,bmi2 --disk ams=512mb
@@ -69,6 +75,7 @@ func newLabUp(flags *labFlags) *cobra.Command {
 		Args: noArgs,
 		PreRunE: func(cmd *cobra.Command, _ []string) (err error) {
 			options.Name = flags.name
+			options.AgentEnv = slices.DeleteFunc(os.Environ(), func(v string) bool { return !strings.HasPrefix(v, "OTEL_") })
 			if options.Hosts, err = hosts.parse(options.Sites); err != nil {
 				return err
 			}

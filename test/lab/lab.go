@@ -66,6 +66,7 @@ type plan struct {
 	Complete     bool           `json:"complete"` // Up came to its end
 	Executable   string         `json:"executable"`
 	AgentCommand []string       `json:"agent_command"`
+	AgentEnv     []string       `json:"agent_env,omitempty"`
 	Conditions   wan.Conditions `json:"conditions"`
 	Seed         uint64         `json:"seed"`
 	PodCIDR      netip.Prefix   `json:"pod_cidr"`

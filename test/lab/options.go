@@ -25,6 +25,7 @@ type Options struct {
 	Overlay      state.Backend   // default vxlan; with routed the sites share an Ethernet
 	Executable   string          // drover, or what runs the lab's hidden commands; default this program
 	AgentCommand []string        // default Executable agent --config /etc/drover/agent.yaml
+	AgentEnv     []string        // more variables for each agent, as NAME=value
 	Hosts        map[string]Host // what differs, by site
 	Drills       bool            // agents stop at the points of drills, see DrillDir
 	Bare         bool            // no site has an identity or a configuration, and no agent is started
@@ -115,7 +116,7 @@ func agentCommand(executable string) []string {
 
 func (o *Options) plan() plan {
 	p := plan{
-		Name: o.Name, Created: time.Now().UTC(), Executable: o.Executable, AgentCommand: o.AgentCommand,
+		Name: o.Name, Created: time.Now().UTC(), Executable: o.Executable, AgentCommand: o.AgentCommand, AgentEnv: o.AgentEnv,
 		Conditions: o.Conditions, Seed: o.Seed, PodCIDR: o.PodCIDR, PodCIDR6: o.PodCIDR6, Overlay: o.Overlay, Bare: o.Bare, Drills: o.Drills,
 		NoMetrics: o.NoMetrics,
 	}

@@ -71,7 +71,7 @@ func SiteInit(ctx context.Context, dir, site string, log *slog.Logger) error {
 	if err := l.arrangeHost(me, string(hosts)); err != nil {
 		return err
 	}
-	supervisor := newSupervisor(l.plan.AgentCommand, environment(l.plan, site), output, log)
+	supervisor := newSupervisor(l.plan.AgentCommand, append(environment(l.plan, site), l.plan.AgentEnv...), output, log)
 	server := &http.Server{Handler: supervisor.handler(), ReadHeaderTimeout: 5 * time.Second}
 	go server.Serve(listener) //nolint:errcheck // ends by the Close below
 	defer server.Close()      //nolint:errcheck // the process ends
