@@ -129,3 +129,10 @@ func TestBadValuesAreRefused(t *testing.T) {
 	}
 	render(t, "{global: {a: b}, enabled: true}") // what a parent chart passes
 }
+
+func TestEnvReachesTheAgent(t *testing.T) {
+	pod, _ := agent(t, render(t, `env: [{name: OTEL_EXPORTER_OTLP_HEADERS, valueFrom: {secretKeyRef: {name: otlp, key: headers}}}]`))
+	env := pod.Spec.Containers[0].Env
+	assert.Equal(t, "NODE_NAME", env[0].Name)
+	assert.Equal(t, "headers", env[len(env)-1].ValueFrom.SecretKeyRef.Key)
+}

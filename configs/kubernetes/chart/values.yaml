@@ -58,6 +58,10 @@ metrics:
 # More fields of the agent's configuration, for example {bulkRate: 500mbit, log: {level: debug}}.
 agent: {}
 
+# More environment variables of the agent, as in a Pod. For traces:
+# [{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: "http://collector.example:4318"}]
+env: []
+
 image:
   # Push drover-image.tar to your registry and name it here, or import it on each node.
   repository: localhost/drover

@@ -58,6 +58,9 @@ spec:
             - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            {{- range .Values.env }}
+            - {{ toJson . }}
+            {{- end }}
           {{- if include "drover.servesMetrics" . }}
           ports:
             - {name: metrics, containerPort: {{ .Values.metrics.port }}}
