@@ -52,9 +52,10 @@ WITH_CLIENT    = $(shell $(GO) list -f '{{range .Deps}}{{if eq . "k8s.io/client-
 WITHOUT_CLIENT = $(filter-out $(WITH_CLIENT),$(shell $(GO) list ./...))
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
+MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
 
 .PHONY: kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
-.PHONY: unit-tests deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests test-mesh deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -121,7 +122,7 @@ unit-tests:
 	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITHOUT_CLIENT)
 	@$(GO) test -short -timeout 20m $(WITH_CLIENT)
 
-test: ## every test but matrix, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+test: ## every test but matrix, test-mesh, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
@@ -130,8 +131,15 @@ test: ## every test but matrix, test-kubernetes, test-hosts, test-upgrade and te
 	@$(MAKE) unit-tests
 	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
 	@$(GO) test -tags root -p 2 $(ROOT_TESTS) $$(configs/test-packages.sh)
-	@echo "test: on meshes of three emulated hosts, some 7 minutes"
-	@$(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
+	@echo "test: a sample of the tests on whole meshes; make test-mesh runs them all"
+	@$(MESH_TESTS) -run "^($$(paste -sd '|' test/host/sample.txt))$$"
+
+test-mesh: ## all tests on whole meshes in a lab, of which make test runs a sample (15 minutes)
+	@$(ROOT_ONLY)
+	@$(MAKE) deps-host build
+	@configs/deps.sh checkpointctl
+	@configs/deps.sh prometheus
+	@$(MESH_TESTS) $(ARGS)
 
 test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
 	@$(ROOT_ONLY)
