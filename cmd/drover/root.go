@@ -76,6 +76,7 @@ drover pod exec exits with the code of its command.`,
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.fenceCommand(), c.pagerCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
+	root.AddCommand(c.uiCommand())
 	root.AddCommand(c.shortcuts()...)
 	c.addVersionFlag(root)
 	walk(root, addAliases)

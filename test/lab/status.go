@@ -37,9 +37,10 @@ type SiteStatus struct {
 	AgentPID int        `json:"agent_pid"`
 	Restarts int        `json:"agent_restarts"`
 	Log      string     `json:"agent_log,omitempty"`
-	ClockS   float64    `json:"clock_offset_s"` // its monotonic and boot clocks are ahead of the machine's, seconds
-	CPUMask  []string   `json:"cpu_mask"`       // flags that its /proc/cpuinfo lacks
-	Disk     int64      `json:"disk_bytes"`     // of its state directory; 0: not limited
+	Socket   string     `json:"agent_socket,omitempty"` // as the machine reaches it
+	ClockS   float64    `json:"clock_offset_s"`         // its monotonic and boot clocks are ahead of the machine's, seconds
+	CPUMask  []string   `json:"cpu_mask"`               // flags that its /proc/cpuinfo lacks
+	Disk     int64      `json:"disk_bytes"`             // of its state directory; 0: not limited
 	DiskUsed int64      `json:"disk_used_bytes"`
 }
 
@@ -154,6 +155,7 @@ func (l *Lab) siteStatus(ctx context.Context, site Site, init int) SiteStatus {
 		return s
 	}
 	s.Log = l.AgentLog(site.Name)
+	s.Socket, _ = l.Socket(site.Name) // "" if the site has ended since
 	if agent, err := l.Agent(ctx, site.Name); err == nil {
 		s.Restarts = agent.Restarts
 		if agent.Running {
