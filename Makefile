@@ -126,6 +126,7 @@ test: ## every test but matrix, test-mesh, test-kubernetes, test-hosts, test-upg
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
+	@configs/deps.sh chromium
 	@configs/deps.sh prometheus
 	@$(MAKE) build
 	@$(MAKE) unit-tests

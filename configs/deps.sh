@@ -10,6 +10,7 @@
 #   test-hosts      what the QEMU tests need
 #   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
 #   prometheus      Prometheus and promtool for the tests, into the tools directory; it installs no service
+#   chromium        the browser for the tests of the web view
 #   criu-build      compile the patched CRIU without installing it, and print its directory
 #   criu-unpatched  the same without the patches
 #   mirror          print the URL of a Debian mirror
@@ -445,6 +446,51 @@ install_qemu() {
 	mv "$dir.new" "$dir"
 }
 
+# ---- Chromium ---------------------------------------------------------------------------------------------
+
+# test/browser looks for chromium in the tools directory, and then in PATH.
+install_chromium() {
+	if [ "$(. /etc/os-release; echo "$ID")" != debian ]; then
+		unpack_chromium
+	elif command -v chromium >/dev/null; then
+		say chromium "have $(chromium --version 2>/dev/null | awk '{print $2}')"
+	else
+		say chromium "installing, the tests of the web view run in it"
+		need_root chromium
+		apt_install chromium fonts-inter fonts-dejavu-core
+	fi
+}
+
+# Ubuntu's package only installs a snap. Debian's is unpacked with its libraries instead, and patched to use them.
+unpack_chromium() {
+	local dir=$tools/chromium-root
+	alone "$tools/.chromium.lock"
+	if [ -x "$tools/chromium" ]; then
+		say chromium "have the one from Debian"
+		return
+	fi
+	say chromium "unpacking the one from Debian, the tests of the web view run in it"
+	need_root chromium
+	[ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || apt_install debian-archive-keyring
+	command -v mmdebstrap >/dev/null && command -v patchelf >/dev/null || apt_install mmdebstrap patchelf
+	scratch
+	rm -rf "$dir"
+	mmdebstrap --quiet --mode=root --variant=extract --format=directory --aptopt='APT::Install-Recommends "false"' \
+		--include=chromium,fonts-inter,fonts-dejavu-core trixie "$dir" "$(debian_mirror)" >"$tmp/chromium.log" 2>&1 9>&- || {
+		tail -n 20 "$tmp/chromium.log" >&2
+		die chromium "could not be unpacked; is the network up?"
+	}
+	# Chromium starts its own binary again for each process, so the binary itself must name the loader.
+	local libs=$dir/usr/lib/$(uname -m)-linux-gnu program
+	for program in "$dir"/usr/lib/chromium/{chromium,chrome_crashpad_handler}; do
+		patchelf --set-interpreter "$libs"/ld-linux-*.so.? "$program"
+	done
+	echo "<fontconfig><dir>$dir/usr/share/fonts</dir><cachedir>$dir/var/cache/fontconfig</cachedir></fontconfig>" >"$dir/fonts.conf"
+	printf '#!/bin/bash\nLD_LIBRARY_PATH=%q FONTCONFIG_FILE=%q exec %q "$@"\n' \
+		"$libs:$libs/pulseaudio:$libs/nss:$dir/usr/lib/chromium" "$dir/fonts.conf" "$dir/usr/lib/chromium/chromium" >"$tmp/chromium"
+	install -m 755 "$tmp/chromium" "$tools/chromium"
+}
+
 # ---- Kubernetes for the lab -------------------------------------------------------------------------------
 
 kubernetes_pin=1.34.3
@@ -553,11 +599,12 @@ host) install_host ;;
 test-hosts) install_test_hosts ;;
 kubernetes) install_kubernetes "${2-}" ;;
 prometheus) install_prometheus ;;
+chromium) install_chromium ;;
 mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|chromium|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac
