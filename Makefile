@@ -140,6 +140,7 @@ test-mesh: ## all tests on whole meshes in a lab, of which make test runs a samp
 	@$(MAKE) deps-host build
 	@configs/deps.sh checkpointctl
 	@configs/deps.sh prometheus
+	@configs/deps.sh chromium
 	@$(MESH_TESTS) $(ARGS)
 
 test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
