@@ -55,7 +55,7 @@ ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
 
 .PHONY: kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
-.PHONY: unit-tests test-mesh deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests test-mesh test-observability deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -122,7 +122,7 @@ unit-tests:
 	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITHOUT_CLIENT)
 	@$(GO) test -short -timeout 20m $(WITH_CLIENT)
 
-test: ## every test but matrix, test-mesh, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+test: ## every test but matrix, test-mesh, test-observability, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host tools
 	@configs/deps.sh checkpointctl
@@ -142,6 +142,12 @@ test-mesh: ## all tests on whole meshes in a lab, of which make test runs a samp
 	@configs/deps.sh prometheus
 	@configs/deps.sh chromium
 	@$(MESH_TESTS) $(ARGS)
+
+test-observability: ## the longer tests of the web view in Chromium, and of the logs with a real journald
+	@$(ROOT_ONLY)
+	@$(MAKE) deps-host
+	@configs/deps.sh chromium
+	@$(GO) test -tags root,observability $(ROOT_TESTS) ./test/browser ./internal/logs
 
 test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
 	@$(ROOT_ONLY)
@@ -179,8 +185,8 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
-	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging,kubernetes ./...
-	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging,kubernetes ./...
+	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging,kubernetes,observability ./...
+	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging,kubernetes,observability ./...
 
 sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/drills.md)
 	@mkdir -p bin
