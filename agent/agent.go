@@ -20,6 +20,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
+	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/landlock"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
@@ -75,6 +77,8 @@ type agent struct {
 	landlocked func(tid int) bool // nil if the kernel can't tell
 	observers  observe.Observers
 	tracer     *tracing.Tracer
+	events     *events.Log
+	history    *history.Service
 	metrics    *metrics.Service
 
 	knownPeers  *cluster.KnownPeers
@@ -114,6 +118,8 @@ func (a *agent) open(ctx context.Context) error {
 	if err := a.makeDirs(); err != nil {
 		return err
 	}
+	a.events = events.Open(a.node.StatePath(node.HistoryFile), c.Node, a.logFor("history"))
+	a.onClose(a.events.Close)
 	if err := a.openHost(ctx); err != nil {
 		return err
 	}
@@ -217,7 +223,7 @@ func (a *agent) openQuorum(ctx context.Context) error {
 	a.quorum, err = quorum.Open(ctx, quorum.Config{
 		Node: c.Node, Dir: a.node.StatePath("raft"),
 		Server: c.Role == configs.Server, Bootstrap: servers, Peers: a.members.Alive,
-		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks,
+		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: history.Commits(a.events),
 		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: a.peers}.Forward, Log: a.logFor("quorum"),
 	})
 	if err != nil {
@@ -225,5 +231,7 @@ func (a *agent) openQuorum(ctx context.Context) error {
 	}
 	a.onClose(a.quorum.Close)
 	a.revocations.Follow(a.quorum)
+	a.history = &history.Service{Node: c.Node, Version: a.version, Events: a.events, Quorum: a.quorum, Members: a.gossip.Members, Peers: a.peers, Log: a.logFor("history")}
+	a.observers = append(a.observers, a.history)
 	return nil
 }

@@ -63,7 +63,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
 		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.transport,
-		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Log: log,
+		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Events: a.events, Log: log,
 	}
 	p.target = &kubemove.Destination{
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,

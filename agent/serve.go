@@ -70,6 +70,7 @@ func (a *agent) serve(ctx context.Context) error {
 	}).Run)
 	run(func(ctx context.Context) { a.knownPeers.Run(ctx, a.quorum) })
 	run(drills.Tell)
+	run(a.history.Run)
 	run(func(ctx context.Context) {
 		watchdog.Run(ctx, watchdog.StatusCheck(a.config.Socket), a.logFor("watchdog"))
 	})
@@ -83,7 +84,7 @@ func (a *agent) serve(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return a.join(running, p, finishMoves, arrivals.Held) })
-	run((&recovery.Failovers{Leader: a.quorum, Readiness: a.members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
+	run((&recovery.Failovers{Leader: a.quorum, Events: a.events, Readiness: a.members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
 	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.members.Readiness) })
 
 	a.notify(daemon.SdNotifyReady)
@@ -101,6 +102,7 @@ func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.List
 	handler := api.NewHandler(backend, api.HandlerConfig{Node: a.node.Name, Peers: a.peers, Log: a.logFor("api")})
 	mesh := http.NewServeMux()
 	mesh.Handle("/", handler)
+	mesh.Handle(a.history.Handler())
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
 	g.Go(func() error { return api.Serve(ctx, socket, a.metrics.Beside(handler), a.log) })
 	g.Go(func() error { return api.Serve(ctx, a.transport.Listener(transport.API), mesh, a.log) })

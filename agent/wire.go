@@ -99,10 +99,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 
 	// The life cycle of host pods.
-	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Log: log}
+	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Events: a.events, Log: log}
 	podSupervisor := &supervisor.Supervisor{
 		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
-		Router: a.router, Teardown: remover, Log: log,
+		Router: a.router, Teardown: remover, Events: a.events, Log: log,
 	}
 
 	// Pods that leave, as a move, a checkpoint or a standby.
@@ -118,7 +118,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	standbys := &standby.Manager{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Owner: owner,
-		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.transport, Log: a.logFor("standby"),
+		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.transport, Events: a.events, Log: a.logFor("standby"),
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
@@ -145,14 +145,14 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	recoverer := &recovery.Recovery{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
-		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
+		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Events: a.events, Log: log,
 	}
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.peers, Router: a.router, Teardown: remover, Log: log}
 
 	// The control API.
-	var b control.Backend
+	b := control.Backend{History: a.history}
 	b.Drainer = &drain.Drainer{
-		Node: n, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
@@ -162,7 +162,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Readiness: ready, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
 	}
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
-	b.Migrations = &control.Migrations{Node: n, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}
+	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}
 	b.Checkpoints = &control.Checkpoints{
 		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.peers, Pods: b.Pods, Quota: quota,
 		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,

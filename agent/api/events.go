@@ -58,6 +58,24 @@ func (c *Client) wrapHistory(err error) error {
 	return c.wrap(err)
 }
 
+// FinishedMoveOf converts the parts of a finished move that have types in this package.
+func FinishedMoveOf(m Migration, rounds []Round, refusals []Refusal) *droverv1.FinishedMove {
+	return &droverv1.FinishedMove{
+		Id: m.ID, Pod: m.Pod, From: m.From, To: m.To, Epoch: m.Epoch, Phase: string(m.Phase), Reason: m.Reason, Warnings: m.Warnings.List(),
+		Report: migrationToProto(m).GetReport(), Refusals: each(refusals, refusalToProto),
+		Rounds: each(rounds, func(r Round) *droverv1.MigrationRound { return roundToProto(&r) }),
+	}
+}
+
+// SplitFinishedMove is the inverse of [FinishedMoveOf].
+func SplitFinishedMove(m *droverv1.FinishedMove) (Migration, []Round, []Refusal) {
+	migration := migrationFromProto(&droverv1.Migration{
+		Id: m.GetId(), Pod: m.GetPod(), From: m.GetFrom(), To: m.GetTo(), Epoch: m.GetEpoch(), Phase: m.GetPhase(), Reason: m.GetReason(),
+		Warnings: m.GetWarnings(), Report: m.GetReport(),
+	})
+	return migration, each(m.GetRounds(), func(r *droverv1.MigrationRound) Round { return *roundFromProto(r) }), each(m.GetRefusals(), refusalFromProto)
+}
+
 type eventsHandler struct{ History }
 
 func (h eventsHandler) List(ctx context.Context, req *droverv1.ListEventsRequest) (*droverv1.ListEventsResponse, error) {

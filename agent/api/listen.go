@@ -94,6 +94,7 @@ func Serve(ctx context.Context, ln net.Listener, handler http.Handler, log *slog
 		Protocols:         protocols,
 		ReadHeaderTimeout: 10 * time.Second,
 		BaseContext:       func(net.Listener) context.Context { return ctx },
+		ConnContext:       withPeer,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
 	served := make(chan error, 1)
@@ -112,4 +113,19 @@ func Serve(ctx context.Context, ln net.Listener, handler http.Handler, log *slog
 		return fmt.Errorf("serving the API on %s: %w", ln.Addr(), err)
 	}
 	return nil
+}
+
+type peerKey struct{}
+
+func withPeer(ctx context.Context, conn net.Conn) context.Context {
+	if c, ok := conn.(interface{ Peer() string }); ok {
+		return context.WithValue(ctx, peerKey{}, c.Peer())
+	}
+	return ctx
+}
+
+// PeerOf returns the node that sent a request to [Serve], as its certificate proves. It returns "" for a local client.
+func PeerOf(ctx context.Context) string {
+	peer, _ := ctx.Value(peerKey{}).(string)
+	return peer
 }

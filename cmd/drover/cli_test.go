@@ -248,7 +248,8 @@ func TestEmptyLists(t *testing.T) {
 		words := strings.Fields(what)
 		c, code := drover(t, socket, append(words, "ls", "-o", "json"))
 		require.Equal(t, exitOK, code)
-		assert.JSONEq(t, fmt.Sprintf(`{"%ss":[]}`, words[len(words)-1]), c.stdout.String())
+		assert.Contains(t, c.stdout.String(), fmt.Sprintf(`"%ss": []`, words[len(words)-1]))
+		assert.NotContains(t, c.stdout.String(), "null")
 	}
 	c, code := drover(t, socket, []string{"status", "-o", "json"})
 	require.Equal(t, exitOK, code)

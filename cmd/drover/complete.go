@@ -33,7 +33,7 @@ func (c *cli) complete(cmd *cobra.Command) {
 			return c.candidates(cmd, completers[words[len(args)]], prefix)
 		}
 	}
-	for flag, list := range map[string]candidates{"to": listTargets, "node": listNodes} {
+	for flag, list := range map[string]candidates{"to": listTargets, "node": listNodes, "pod": listPods} {
 		if cmd.Flags().Lookup(flag) != nil || cmd.PersistentFlags().Lookup(flag) != nil {
 			_ = cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
 				return c.candidates(cmd, list, prefix) // an unreachable agent yields no candidates

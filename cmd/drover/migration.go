@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
@@ -15,32 +17,20 @@ import (
 func (c *cli) migrationCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "migration", Short: "Show and cancel moves"}
 	cmd.AddCommand(
-		&cobra.Command{
-			Use:     "ls",
-			Short:   "List running and recent moves",
-			Example: "  drover migration ls\n  drover migration ls -o wide",
-			Args:    noArgs,
-			RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-				migrations, err := client.ListMigrations(ctx)
-				if err != nil {
-					return err
-				}
-				return c.print(map[string]any{"migrations": migrations}, func(w io.Writer) error { return c.migrationTable(w, migrations) })
-			}),
-		},
+		c.migrationList(),
 		&cobra.Command{
 			Use:   "get ID",
 			Short: "Show a move",
-			Long: `Shows a move's phase. For a finished move it also shows the downtime, the bytes sent and the duration of each step.
-The source node's agent keeps these figures until it restarts.`,
+			Long: `Shows a move's phase. For a finished move it also shows the outcome, the downtime, the bytes sent, when each step
+began, and the pre-copy rounds. Any node answers, also after the move's nodes have restarted or left.`,
 			Example: "  drover migration get m-ouxdypglk4gc\n  drover migration get m-ouxdypglk4gc -o yaml",
 			Args:    argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-				m, err := client.GetMigration(ctx, args[0])
+				m, err := findMove(ctx, client, args[0])
 				if err != nil {
 					return err
 				}
-				return c.print(m, func(w io.Writer) error { return describeMigration(w, m) })
+				return c.print(m, func(w io.Writer) error { return c.describeMigration(w, m) })
 			}),
 		},
 		&cobra.Command{
@@ -65,14 +55,49 @@ return cannot be cancelled: it finishes, and the exit code is 6.`,
 	return cmd
 }
 
-func (c *cli) migrationTable(w io.Writer, migrations []api.Migration) error {
-	headings := []string{"ID", "POD", "FROM", "TO", "PHASE", "STEP"}
+func (c *cli) migrationList() *cobra.Command {
+	var flags historyFlags
+	cmd := &cobra.Command{
+		Use:     "ls",
+		Short:   "List running and finished moves",
+		Long:    "Lists finished moves in the order in which they ended, also failed, refused and cancelled ones. Running moves follow.",
+		Example: "  drover migration ls\n  drover migration ls --pod redis --since 24h -o wide",
+		Args:    noArgs,
+		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
+			filter, err := flags.filter(c.now())
+			if err != nil {
+				return err
+			}
+			moves, cov, err := findMoves(ctx, client, filter, flags.limit)
+			if err != nil {
+				return err
+			}
+			whole := struct {
+				Migrations []move `json:"migrations"`
+				coverage
+			}{moves, cov}
+			return c.print(whole, func(w io.Writer) error {
+				defer c.noteCoverage("moves", cov)
+				return c.migrationTable(w, moves)
+			})
+		}),
+	}
+	flags.register(cmd, "moves", 100)
+	return cmd
+}
+
+func (c *cli) migrationTable(w io.Writer, moves []move) error {
+	headings := []string{"ID", "POD", "FROM", "TO", "PHASE", "STEP", "OUTCOME", "DOWNTIME", "STARTED"}
 	if c.wide() {
 		headings = append(headings, "EPOCH", "REASON")
 	}
 	var rows [][]string
-	for _, m := range migrations {
-		row := []string{m.ID, m.Pod, m.From, m.To, string(m.Phase), m.Step}
+	for _, m := range moves {
+		var downtime string
+		if m.Report != nil {
+			downtime = ui.Milliseconds(m.Report.DowntimeMS)
+		}
+		row := []string{m.ID, m.Pod, m.From, m.To, string(m.Phase), m.Step, m.Outcome, downtime, utcTime(m.Started)}
 		if c.wide() {
 			row = append(row, fmt.Sprint(m.Epoch), m.Reason)
 		}
@@ -81,10 +106,16 @@ func (c *cli) migrationTable(w io.Writer, migrations []api.Migration) error {
 	return ui.Table(w, headings, rows)
 }
 
-func describeMigration(w io.Writer, m api.Migration) error {
+func (c *cli) describeMigration(w io.Writer, m move) error {
 	pairs := [][2]string{
 		{"ID", m.ID}, {"Pod", m.Pod}, {"From", m.From}, {"To", m.To}, {"Epoch", fmt.Sprint(m.Epoch)},
-		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Reason", m.Reason},
+		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Outcome", m.Outcome}, {"Reason", m.Reason},
+	}
+	if !m.Started.IsZero() {
+		pairs = append(pairs, [2]string{"Started", c.when(m.Started)})
+	}
+	for _, r := range m.Refusals {
+		pairs = append(pairs, [2]string{"Refusal", cmp.Or(r.Process, r.Node) + ": " + r.Reason}, [2]string{"  Fix", r.Cure})
 	}
 	for _, warning := range m.Warnings.List() {
 		pairs = append(pairs, [2]string{"Warning", warning})
@@ -104,9 +135,38 @@ func describeMigration(w io.Writer, m api.Migration) error {
 		if r.ThrottledMS > 0 {
 			pairs = append(pairs, [2]string{"Throttled", fmt.Sprintf("%s, to %.0f %% of its CPU time", ui.Duration(r.ThrottledMS), r.LowestCPUPct)})
 		}
-		for _, s := range r.Steps {
-			pairs = append(pairs, [2]string{"  " + s.Name, ui.Milliseconds(s.MS)})
+		if len(m.Steps) == 0 { // the history does not have them
+			for _, s := range r.Steps {
+				pairs = append(pairs, [2]string{"  " + s.Name, ui.Milliseconds(s.MS)})
+			}
 		}
 	}
-	return ui.Fields(w, pairs...)
+	return errors.Join(ui.Fields(w, pairs...), stepTable(w, m.Steps), roundTable(w, m.Rounds))
+}
+
+func stepTable(w io.Writer, steps []timedStep) error {
+	if len(steps) == 0 {
+		return nil
+	}
+	var rows [][]string
+	for _, s := range steps {
+		rows = append(rows, []string{s.Name, s.Node, "+" + ui.Milliseconds(s.StartMS), ui.Milliseconds(s.MS), s.State})
+	}
+	fmt.Fprintln(w)
+	return ui.Table(w, []string{"STEP", "NODE", "BEGAN", "TOOK", "STATE"}, rows)
+}
+
+func roundTable(w io.Writer, rounds []api.Round) error {
+	if len(rounds) == 0 {
+		return nil
+	}
+	var rows [][]string
+	for _, r := range rounds {
+		rows = append(rows, []string{
+			fmt.Sprint(r.Number), ui.Milliseconds(r.MS), units.Size(r.Bytes), units.Size(int64(r.DirtyRate)) + "/s", units.Size(int64(r.LinkRate)) + "/s",
+			ui.Duration(r.EstimateMS), r.Why,
+		})
+	}
+	fmt.Fprintln(w)
+	return ui.Table(w, []string{"ROUND", "TOOK", "SENT", "DIRTY RATE", "LINK", "REMAINING", "DECISION"}, rows)
 }

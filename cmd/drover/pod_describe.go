@@ -20,7 +20,7 @@ import (
 func (c *cli) podDescribe() *cobra.Command {
 	return &cobra.Command{
 		Use:     "describe POD",
-		Short:   "Show a pod with its spec and recent moves",
+		Short:   "Show a pod with its spec, recent moves and events",
 		Example: "  drover pod describe redis",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
@@ -33,11 +33,16 @@ func (c *cli) podDescribe() *cobra.Command {
 				return err
 			}
 			moves = slices.DeleteFunc(moves, func(m api.Migration) bool { return m.Pod != pod.Name })
+			events, err := podEvents(ctx, client, pod.Name)
+			if err != nil {
+				return err
+			}
 			whole := struct {
 				api.Pod
 				Manifest   json.RawMessage `json:"manifest"`
 				Migrations []api.Migration `json:"migrations"`
-			}{pod, pod.Manifest, moves}
+				Events     []event         `json:"events"`
+			}{pod, pod.Manifest, moves, append([]event{}, events...)}
 			return c.print(whole, func(w io.Writer) error {
 				if err := c.describePod(w, pod); err != nil {
 					return err
@@ -45,7 +50,10 @@ func (c *cli) podDescribe() *cobra.Command {
 				if err := describeManifest(w, pod.Manifest); err != nil {
 					return err
 				}
-				return describeMoves(w, moves)
+				if err := describeMoves(w, moves); err != nil {
+					return err
+				}
+				return describeEvents(w, events)
 			})
 		}),
 	}

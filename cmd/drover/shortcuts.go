@@ -26,6 +26,9 @@ func (c *cli) resources() []resource {
 func (c *cli) shortcuts() []*cobra.Command {
 	get := c.verb("get", "List resources, or show one", "ls", "get", "describe", "inspect")
 	get.Aliases = []string{"list", "ls"}
+	events := c.eventsCommand()
+	events.Short, events.Example, events.Aliases = "Same as drover events", "  drover get events", []string{"event", "ev"}
+	get.AddCommand(events)
 	remove := c.verb("delete", "Remove a resource", "", "rm")
 	remove.Aliases = []string{"rm"}
 	ps := c.podList()

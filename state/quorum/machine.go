@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -13,6 +14,7 @@ import (
 // machine wraps the state machine for Raft (raft.FSM) and for a server's stream. It publishes each new view.
 type machine struct {
 	viewCache *viewCache
+	committed func(Commit) // may be nil
 
 	mu    sync.Mutex
 	state *state.Machine
@@ -43,17 +45,24 @@ type applied struct {
 }
 
 // apply decodes and applies a command. An error means that this agent is too old for it.
-func (m *machine) apply(data []byte) (applied, error) {
+func (m *machine) apply(data []byte) (applied, error) { return m.applyAt(data, time.Time{}) }
+
+// applyAt is apply for an entry that the leader appended at that time.
+func (m *machine) applyAt(data []byte, at time.Time) (applied, error) {
 	id, command, err := state.Decode(data)
 	if err != nil {
 		return applied{}, fmt.Errorf("%w; this agent is older than the mesh: upgrade it", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	before := m.state.View()
 	result := m.state.ApplyOnce(id, command)
 	v := m.state.View()
 	m.tail.add(entry{positionOf(v), data})
 	m.viewCache.publish(v)
+	if m.committed != nil && !at.IsZero() {
+		m.committed(Commit{Command: command, Result: result, Before: before, After: v, At: at})
+	}
 	return applied{result, v.Index()}, nil
 }
 
@@ -70,7 +79,7 @@ func (m *machine) set(s *state.Machine) state.View {
 // Apply implements raft.FSM. A leader only appends what it can decode, so an entry that this node can't decode comes from a newer
 // version. Skipping it would make nodes disagree about ownership. Stopping is safer, because pods keep running without an agent.
 func (m *machine) Apply(log *raft.Log) any {
-	a, err := m.apply(log.Data)
+	a, err := m.applyAt(log.Data, log.AppendedAt)
 	if err != nil {
 		panic(fmt.Sprintf("drover: entry %d of the mesh's log is not understood: %v", log.Index, err))
 	}

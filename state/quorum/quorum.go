@@ -60,8 +60,20 @@ type Config struct {
 	// Clock reads the two clocks that end this node's leases: CLOCK_BOOTTIME, which counts suspend, and the wall clock. A node
 	// without a Clock never holds a lease.
 	Clock func() (boot time.Duration, wall time.Time)
+	// Committed is called on a server for each command that it applies from its Raft log, also when it replays the log after a
+	// start. Calls come one at a time, and must neither block nor use the Quorum. It may be nil.
+	Committed func(Commit)
 
 	timing timing // zero means wan()
+}
+
+// A Commit is a command that a server has applied.
+type Commit struct {
+	Command       state.Command
+	Result        state.Result
+	Before, After state.View
+	// At is when the leader appended the command. It is the same on every server.
+	At time.Time
 }
 
 // A Server is a member of Raft's configuration.

@@ -49,6 +49,7 @@ func (q *Quorum) startRaft(d *disk) (s *raftNode, err error) {
 		disk: d, machine: newMachine(q.viewCache), streams: q.listen(Raft), follows: q.listen(Follow), memberTracker: newMemberTracker(),
 		membership: make(chan struct{}, 1),
 	}
+	s.machine.committed = q.cfg.Committed
 	s.generation, s.streams.generation = generation, generation
 	s.ctx, s.cancel = context.WithCancel(q.ctx)
 	logger := newLogger(q.log)

@@ -219,7 +219,7 @@ func (r *faultRun) awaitAbort() {
 	}
 }
 
-// phase returns the phase of the move in the mesh, or "" if it has no record there.
+// phase returns the phase of the move, or "" if neither the mesh nor the history has a record of it.
 func (r *faultRun) phase() (api.MigrationPhase, error) {
 	out, err := r.tryOn(sourceNode, kubelab.NodeCLI, "migration", "ls", "--output=json")
 	var list struct{ Migrations []api.Migration }

@@ -15,7 +15,7 @@ const agentInternal = "agent/internal/"
 // agentLayers orders the packages under agent/internal, as docs/ARCHITECTURE.md shows them. A package may import only those
 // before it.
 var agentLayers = slices.Concat([]string{
-	"task", "watchdog", "observe", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "driver", "process", "identity", "landlock", "backlog", "sockets",
+	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "ownership", "peer", "enroll",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub",

@@ -19,6 +19,7 @@ type Backend struct {
 	*Volumes
 	*drain.Drainer
 	*scrub.Scrubber
+	api.History
 }
 
 var _ api.Backend = Backend{}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/state"
@@ -16,6 +17,7 @@ import (
 // Migrations serves the API for moves.
 type Migrations struct {
 	Node      *node.Node
+	Events    *events.Log
 	Moves     *migration.Manager
 	Quorum    *quorum.Quorum
 	Reader    *cluster.Reader
@@ -30,6 +32,9 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 	}
 	target, err := cluster.ChooseTarget(h.Quorum.View(), p, to, h.Readiness())
 	if err != nil {
+		if e := api.AsError(err); e.Code != api.NotFound {
+			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
+		}
 		return api.Report{}, cluster.Unchanged(err)
 	}
 	x, err := h.Moves.Start(p, target, o)
@@ -40,6 +45,15 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 		ctx = context.WithoutCancel(ctx)
 	}
 	return h.Moves.Follow(ctx, x, progress)
+}
+
+// whyUnfit says in one line why the scheduler found no target.
+func whyUnfit(e *api.Error) string {
+	why := e.Why
+	for _, v := range e.Violations {
+		why += "; " + v.Field + ": " + v.Why
+	}
+	return strings.TrimPrefix(why, "; ")
 }
 
 // FollowMigration implements [api.Migrations].
@@ -133,7 +147,10 @@ func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration
 func (h *Migrations) migration(m state.Migration) api.Migration {
 	out := api.Migration{
 		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
-		Reason: m.Reason, Report: h.Moves.Report(m.ID), Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings),
+		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings),
+	}
+	if m.Phase == state.Done && m.Source == h.Node.Name {
+		out.Report = h.Events.Report(m.ID)
 	}
 	if out.Report != nil { // the record has none while the mesh is at an older feature level
 		out.Warnings = out.Report.Warnings

@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -25,6 +26,7 @@ import (
 type Drainer struct {
 	Proposer  *cluster.Proposer
 	Node      *node.Node
+	Events    *events.Log
 	Moves     *migration.Manager
 	Owner     *ownership.Owner
 	Peers     *http.Client
@@ -135,8 +137,20 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"
 	}
-	return r, drainError(what, r, "drover node drain "+node,
+	err = drainError(what, r, "drover node drain "+node,
 		fmt.Sprintf("drover node undrain %s --return uncordons the node and moves the pods back", node))
+	if !o.DryRun {
+		dr.Events.Emit(drainEvent(err))
+	}
+	return r, err
+}
+
+// drainEvent says how a drain has ended.
+func drainEvent(err error) events.Event {
+	if err != nil {
+		return events.Event{Type: events.Warning, Reason: "DrainIncomplete", Message: api.AsError(err).Why}
+	}
+	return events.Event{Type: events.Normal, Reason: "Drained", Message: "the drain is complete"}
 }
 
 // UndrainNode uncordons this node. With o.Return, it also moves back the pods that a drain moved away.

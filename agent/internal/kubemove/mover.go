@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
@@ -39,6 +40,7 @@ type Mover struct {
 	Proposer  *cluster.Proposer
 	Readiness func() cluster.Readiness
 	Moves     *migration.Manager
+	Events    *events.Log
 	Pagers    *paging.Pagers
 	Router    router
 	Transport *transport.Transport
@@ -189,7 +191,7 @@ func (mv *Mover) result(r kube.Request) (api.Report, error) {
 	case m.Phase != state.Done:
 		return api.Report{}, api.Errorf(api.Aborted, moving(r), "it was undone: %s", m.Reason).WithCure("the pod stays on " + mv.Self.Node)
 	}
-	if report := mv.Moves.Report(r.ID); report != nil {
+	if report := mv.Events.Report(r.ID); report != nil {
 		return *report, nil
 	}
 	return api.Report{ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Warnings: api.Warnings(m.Warnings)}, nil

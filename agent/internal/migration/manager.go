@@ -24,8 +24,6 @@ import (
 )
 
 const (
-	// maxReports is how many reports of finished moves an agent remembers.
-	maxReports = 100
 	// departureTimeout limits how long a returning pod waits for the removal of its earlier copy, which takes disk I/O.
 	departureTimeout = 30 * time.Second
 	// retryInterval is how often a move checks whether its pod has been unlocked.
@@ -57,7 +55,6 @@ type Manager struct {
 
 	mu      sync.Mutex
 	running map[string]*Move // by id
-	reports []api.Report
 }
 
 // Start starts the move of a pod of this node.
@@ -89,7 +86,7 @@ func (m *Manager) open(plan migrate.Plan, recovered bool) *Move {
 // add registers a move, and sets up its pipeline.
 func (m *Manager) add(move *Move) *Move {
 	move.done, move.changed = make(chan struct{}), make(chan struct{})
-	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), UID: move.plan.Pod.UID, Started: time.Now(), Recovered: move.recovered})
+	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), UID: move.plan.Pod.UID, Epoch: move.plan.Epoch(), Started: time.Now(), Recovered: move.recovered})
 	link := peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log.With("move", move.plan.ID))
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
@@ -166,7 +163,7 @@ func (m *Manager) retry(move *Move, plan migrate.Plan) {
 	m.Tasks.Go(func(context.Context) { m.run(move.next) })
 }
 
-// end unregisters a move, and records its report if it succeeded.
+// end tells the observers how a move has ended, and unregisters it.
 func (m *Manager) end(move *Move) {
 	defer close(move.done)
 	result := m.result(move)
@@ -175,10 +172,6 @@ func (m *Manager) end(move *Move) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.running, move.plan.ID)
-	if move.err == nil {
-		m.reports = append(m.reports, reportOf(move.report))
-		m.reports = m.reports[max(0, len(m.reports)-maxReports):]
-	}
 }
 
 // Recover registers the moves that an earlier agent left unfinished. Call finish once this node has caught up with the mesh. It
@@ -267,18 +260,6 @@ func (m *Manager) Find(name string) (*Move, bool) {
 		}
 	}
 	return nil, false
-}
-
-// Report returns the report of a recent successful move, or nil.
-func (m *Manager) Report(id string) *api.Report {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for i := range m.reports {
-		if m.reports[i].ID == id {
-			return &m.reports[i]
-		}
-	}
-	return nil
 }
 
 // PagesLeft records how many pages the target of an outgoing move still lacks.

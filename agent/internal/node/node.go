@@ -16,7 +16,7 @@ import (
 	"github.com/drover-mesh/drover/durable"
 )
 
-// The directories under the state directory. Their names are part of the stored format.
+// The directories and files under the state directory. Their names are part of the stored format.
 const (
 	LayersDir      = "volumes"     // image layers, and the writable layers of containers
 	RuntimeDir     = "runtime"     // container bundles and logs
@@ -27,6 +27,7 @@ const (
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory
 	JournalsDir    = "moves"       // journals of moves
+	HistoryFile    = "history"     // events and finished moves
 
 	KubernetesMovesDir = "kubernetes-moves" // ID: what to clean up after a kubelet's pod has moved away, or has not
 )

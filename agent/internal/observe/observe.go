@@ -11,6 +11,7 @@ import (
 type Move struct {
 	api.Move
 	UID       string // the pod's
+	Epoch     uint64 // that the pod gets at the target
 	Started   time.Time
 	Recovered bool // an earlier agent began it, so it has no events and no report
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -28,6 +29,7 @@ type Manager struct {
 	State   cluster.State
 	Owner   *ownership.Owner
 	Router  *network.Router
+	Events  *events.Log
 	Log     *slog.Logger
 
 	limiter execLimiter

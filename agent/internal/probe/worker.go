@@ -9,6 +9,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -35,7 +36,7 @@ func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	if p.Readiness != nil {
-		wg.Go(func() { w.watch(ctx, p.Readiness, func(passed bool, _ error) bool { ready(passed); return true }) })
+		wg.Go(func() { w.watchReadiness(ctx, p.Readiness, ready) })
 	}
 	if p.Liveness == nil {
 		return
@@ -46,6 +47,25 @@ func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
 		w.watch(ctx, p.Startup, func(bool, error) bool { return false })
 	}
 	w.watch(ctx, p.Liveness, func(passed bool, why error) bool { return passed || !w.kill(ctx, "liveness", p.Liveness, why) })
+}
+
+// watchReadiness repeats the readiness probe until ctx ends.
+func (w worker) watchReadiness(ctx context.Context, p *pod.Probe, ready func(bool)) {
+	failing := false
+	w.watch(ctx, p, func(passed bool, why error) bool {
+		if !passed && !failing {
+			w.unhealthy("readiness", why.Error())
+		}
+		failing = !passed
+		ready(passed)
+		return true
+	})
+}
+
+// unhealthy records that a probe has reached its failure threshold.
+func (w worker) unhealthy(kind, why string) {
+	what := fmt.Sprintf("container %s failed its %s probe", w.container, kind)
+	w.manager.Events.Emit(events.Event{Type: events.Warning, Reason: "Unhealthy", Pod: w.pod.Name, Series: what, Message: what + ": " + why})
 }
 
 // awaitStartup repeats the startup probe until it passes. If it fails, the container is killed.
@@ -116,6 +136,7 @@ func (w worker) kill(ctx context.Context, kind string, p *pod.Probe, why error) 
 		return false
 	}
 	w.log.Warn("stopping a container because a probe failed", "probe", kind, "why", why)
+	w.unhealthy(kind, fmt.Sprintf("%v; stopping it", why))
 	if err := w.manager.Runtime.StopContainer(ctx, w.pod.UID, w.container, p.Grace); err != nil && ctx.Err() == nil {
 		w.log.Error("stopping a container", "err", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
@@ -31,6 +32,7 @@ type Failovers struct {
 	Leader       leader
 	Readiness    func() cluster.Readiness
 	Counter      failoverCounter
+	Events       *events.Log
 	Log          *slog.Logger
 	lastStranded string // the last logged reasons why pods are stranded
 }
@@ -74,6 +76,9 @@ func (f *Failovers) logStranded(stranded []state.Stranded) {
 	all := make([]string, len(stranded))
 	for i, pod := range stranded {
 		all[i] = "pod " + pod.Pod + ": " + pod.Reason
+		if !strings.Contains(f.lastStranded, all[i]) {
+			f.Events.Emit(events.Event{Type: events.Warning, Reason: "FailoverBlocked", Pod: pod.Pod, Series: "stranded", Message: "its node is lost, and it can't start elsewhere yet: " + pod.Reason})
+		}
 	}
 	now := strings.Join(all, "; ")
 	if now != f.lastStranded && now != "" {

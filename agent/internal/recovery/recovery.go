@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -48,6 +49,7 @@ type Recovery struct {
 	Started      time.Time // when this agent started
 	Teardown     *teardown.Teardown
 	Supervisor   driver.Supervisor
+	Events       *events.Log
 	Log          *slog.Logger
 
 	mu         sync.Mutex

@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -38,6 +39,7 @@ type Manager struct {
 	Replicas     *replica.Store
 	Router       *network.Router
 	Source       *source.Source
+	Events       *events.Log
 	Log          *slog.Logger
 	Transport    *transport.Transport
 

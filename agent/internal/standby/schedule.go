@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -111,6 +112,9 @@ func (m *Manager) done(ctx context.Context, pod state.Pod, r *renewal, err error
 	default:
 	}
 	if err == nil {
+		if r.problem != "" {
+			m.Events.Emit(events.Event{Type: events.Normal, Reason: "StandbyRenewed", Pod: pod.Name, Series: "standby", Message: "the standby is renewed again"})
+		}
 		r.problem = ""
 		r.next = renewAt(r.begun, time.Now(), r.chain.Last, pod.Standby.Every)
 		return
@@ -123,6 +127,7 @@ func (m *Manager) done(ctx context.Context, pod state.Pod, r *renewal, err error
 	if now := err.Error(); now != r.problem && ctx.Err() == nil {
 		r.problem = now
 		m.Log.Warn("could not renew a standby", "pod", pod.Name, "err", err)
+		m.Events.Emit(events.Event{Type: events.Warning, Reason: "StandbyFailed", Pod: pod.Name, Series: "standby", Message: "could not renew the standby: " + now})
 	}
 }
 

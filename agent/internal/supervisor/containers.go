@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -144,6 +146,7 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		}
 		if c.Phase == pod.Exited {
 			su.Log.Info("restarting a container that has exited", "pod", p.Name, "container", c.Name, "exit_code", c.ExitCode, "reason", DescribeExit(c))
+			su.Events.Emit(restartEvent(p, c))
 		}
 		errs = append(errs, su.Runtime.StartAfter(ctx, p.UID, c.Name, backOff(c)))
 	}
@@ -151,6 +154,19 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		return status, err
 	}
 	return su.Runtime.Status(p.UID)
+}
+
+// restartEvent says why a container is restarted.
+func restartEvent(p state.Pod, c pod.ContainerStatus) events.Event {
+	exit := DescribeExit(c)
+	e := events.Event{Type: events.Warning, Reason: cmp.Or(ExitReason(c), "Restarted"), Pod: p.Name, Series: exit, Message: exit + "; restarting it"}
+	if wait := backOff(c); wait > 0 {
+		e.Message += " after a back-off of " + wait.String()
+	}
+	if Succeeded(c) {
+		e.Type = events.Normal
+	}
+	return e
 }
 
 // Run starts the containers of this node's pods as they become due, until ctx ends. It skips the pods for which arriving

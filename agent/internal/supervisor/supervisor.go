@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -34,6 +35,7 @@ type Supervisor struct {
 	Router   *network.Router
 	Teardown *teardown.Teardown
 	Driver   *host.Driver
+	Events   *events.Log
 	Log      *slog.Logger
 }
 

@@ -1,0 +1,90 @@
+//go:build root
+
+package host
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// troubled has a container that runs out of memory once, and one that fails its liveness probe once.
+const troubled = `
+apiVersion: v1
+kind: Pod
+metadata: {name: troubled}
+spec:
+  terminationGracePeriodSeconds: 0
+  volumes: [{name: marks, emptyDir: {}}]
+  containers:
+  - name: greedy
+    image: python
+    command: [python3, -S, -c, "import os, time\nif not os.path.exists('/marks/greedy'): os.mkdir('/marks/greedy'); b'x' * 2**28\ntime.sleep(3600)"]
+    resources: {limits: {memory: 32Mi}}
+    volumeMounts: [{name: marks, mountPath: /marks}]
+  - name: stuck
+    image: python
+    command: [python3, -S, -c, "import time; time.sleep(3600)"]
+    livenessProbe:
+      exec: {command: [python3, -S, -c, "import os\nif not os.path.exists('/marks/stuck'): os.mkdir('/marks/stuck'); os._exit(1)"]}
+      periodSeconds: 1
+      timeoutSeconds: 60
+      failureThreshold: 1
+    volumeMounts: [{name: marks, mountPath: /marks}]
+`
+
+// awaitEvents waits until drover events at a site has exactly one event for each wanted "Reason object: start of the message".
+func (m *mesh) awaitEvents(t *testing.T, site string, since time.Time, wanted ...string) {
+	t.Helper()
+	eventually(t, "the events are listed at "+site, func() error {
+		stdout, stderr, _ := m.drover(t, site, "events", "--since", since.Format(time.RFC3339Nano), "--limit", "0", "-o", "json")
+		var list struct {
+			Events []struct{ Reason, Name, Message string }
+		}
+		if err := json.Unmarshal([]byte(stdout), &list); err != nil {
+			return fmt.Errorf("%w: %s", err, stderr)
+		}
+		var lines []string
+		for _, e := range list.Events {
+			lines = append(lines, e.Reason+" "+e.Name+": "+e.Message)
+		}
+		for _, want := range wanted {
+			if n := len(slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return !strings.HasPrefix(line, want) })); n != 1 {
+				return fmt.Errorf("%d events start with %q:\n%s", n, want, strings.Join(lines, "\n"))
+			}
+		}
+		return nil
+	})
+}
+
+func TestHistoryOutlivesThePodAndTheAgents(t *testing.T) {
+	m := begin(t)
+	m.loadPython(t)
+	began := time.Now()
+	m.run(t, "ams", []byte(troubled))
+	wanted := []string{
+		"Created troubled", "OOMKilled troubled: container greedy ran out of memory",
+		"Unhealthy troubled: container stuck failed its liveness probe", "Restarted troubled: container stuck exited with code 137",
+	}
+	m.awaitEvents(t, "nyc", began, wanted...)
+	m.awaitSettled(t, "troubled")
+	report, err := m.migrate(t.Context(), t, "nyc", "troubled", "fra")
+	require.NoError(t, err)
+	require.Regexp(t, `(?s)\nEvents:.* OOMKilled .* MoveStarted `, m.do(t, "ams", "pod", "describe", "troubled"))
+	move := m.do(t, "nyc", "migration", "get", report.ID, "-o", "json")
+	require.Regexp(t, `(?s)Outcome: +succeeded\n.*Downtime: .*\nfreeze +ams +\+.*\nROUND .*\n1 `, m.do(t, "nyc", "migration", "get", report.ID))
+	m.do(t, "nyc", "pod", "rm", "troubled")
+	wanted = append(wanted, "MoveStarted troubled", "MoveStep troubled: freeze", "MoveSucceeded troubled: moved to fra: downtime", "Removed troubled")
+	m.awaitEvents(t, "nyc", began, wanted...)
+
+	m.kill(t, "ams", "fra", "nyc")
+	m.awaitEvents(t, "fra", began, append(wanted, "AgentStarted ams", "AgentStarted fra", "AgentStarted nyc")...)
+	m.awaitWhole(t)
+	require.Equal(t, move, m.do(t, "fra", "migration", "get", report.ID, "-o", "json"))
+	require.Contains(t, m.do(t, "fra", "events", "--pod", "troubled"), "OOMKilled")
+}
