@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -99,7 +100,10 @@ func newMesh(t *testing.T) *mesh {
 }
 
 // settle lets all senders and retries finish, in virtual time.
-func settle() { time.Sleep(time.Minute) }
+func settle() {
+	time.Sleep(time.Minute)
+	synctest.Wait()
+}
 
 // start starts an agent. A server replays the log. An old agent has no history.
 func (m *mesh) start(name string, old bool) {
