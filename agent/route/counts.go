@@ -10,7 +10,8 @@ import (
 
 // HoldCounts says what has become of the packets that were held for pods, since the Router was opened.
 type HoldCounts struct {
-	// Delivered includes the few packets that arrive during a Release, and those passed to Deliver before it.
+	// Delivered counts all that a pod's device carried from the start of a hold to the end of its Release. That includes packets
+	// passed to Deliver, and the host's own IPv6 multicast.
 	Delivered uint64
 	// Overflowed counts packets that did not fit the queue. The kernel reports them only in the host's initial network namespace.
 	Overflowed uint64

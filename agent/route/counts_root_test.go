@@ -28,22 +28,26 @@ func TestHeldPacketsAreCounted(t *testing.T) {
 		}
 	}
 
-	send(20)
-	require.NoError(t, ams.r.Release(uidOf(5)))
-	require.Equal(t, HoldCounts{Delivered: 20}, ams.r.HoldCounts(), "held from its creation")
+	const hostsOwn = 20 // the host sends a few IPv6 multicast packets through a new device
 
-	send(7)
+	send(100)
+	require.NoError(t, ams.r.Release(uidOf(5)))
+	require.InDelta(t, 100, ams.r.HoldCounts().Delivered, hostsOwn, "held from its creation")
+
+	send(100)
 	require.NoError(t, ams.r.Hold(uidOf(5)))
-	send(2)
+	send(50)
 	require.NoError(t, ams.r.Hold(uidOf(5)))
-	send(3)
+	send(50)
 	require.NoError(t, ams.r.Release(uidOf(5)))
 	require.NoError(t, ams.r.Release(uidOf(5)))
-	require.Equal(t, HoldCounts{Delivered: 25}, ams.r.HoldCounts(), "packets between holds do not count")
+	before := ams.r.HoldCounts()
+	require.InDelta(t, 200, before.Delivered, hostsOwn, "packets between holds do not count")
 
 	require.NoError(t, ams.r.Hold(uidOf(5)))
-	send(4)
-	_, err := ams.r.Drop(uidOf(5))
+	send(100)
+	lost, err := ams.r.Drop(uidOf(5))
 	require.NoError(t, err)
-	require.Equal(t, HoldCounts{Delivered: 25, Dropped: 4}, ams.r.HoldCounts())
+	require.InDelta(t, 100, lost, hostsOwn)
+	require.Equal(t, HoldCounts{Delivered: before.Delivered, Dropped: uint64(lost)}, ams.r.HoldCounts())
 }

@@ -24,8 +24,9 @@ func TestMeshAndPods(t *testing.T) {
 	n.set(func() {
 		n.members = []gossip.Member{{Node: "ams", State: gossip.Alive}, {Node: "fra", State: gossip.Alive}, {Node: "removed", State: gossip.Dead}}
 		n.pods = []api.Pod{
-			{Name: "redis", UID: "fenced", Phase: api.PodFrozen, Containers: []api.Container{{Restarts: 2}, {Restarts: 1}}},
+			{Name: "redis", UID: "fenced", Phase: api.PodFrozen, Containers: []api.Container{{State: "Frozen", Restarts: 2}, {State: "Frozen", Restarts: 1}}},
 			{Name: "plain", Phase: api.PodRunning},
+			{Name: "unread", Phase: api.PodPending, Containers: []api.Container{{}}},
 		}
 	})
 	n.Failovers.FailedOver(state.OriginStandby)
@@ -41,6 +42,7 @@ func TestMeshAndPods(t *testing.T) {
 		"drover_store_used_bytes{kind=images}": 7, "drover_store_used_bytes{kind=kept}": 5, "drover_store_limit_bytes": 1 << 30,
 	})
 	assert.NotContains(t, n.scrape(), "drover_peer_rtt_seconds{peer=nyc,peer_site=nyc}", "it is not alive")
+	assert.NotContains(t, n.scrape(), "drover_container_restarts_total{pod=unread}", "unknown is not 0")
 }
 
 func TestLeaderChangesBetweenScrapesAreCounted(t *testing.T) {
@@ -112,7 +114,7 @@ func TestSeriesAreBoundedInALargeMesh(t *testing.T) {
 			Containers: []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}},
 		})
 		n.apply(state.KeepStandby{UID: name, Epoch: 1, Owner: "fra", Node: "nyc", Checkpoint: "c", Taken: time.Now().Add(-time.Duration(i) * time.Second)})
-		pods = append(pods, api.Pod{Name: name, Phase: api.PodRunning, Containers: []api.Container{{Restarts: i}}})
+		pods = append(pods, api.Pod{Name: name, Phase: api.PodRunning, Containers: []api.Container{{State: "Running", Restarts: i}}})
 		startMove(n, name).Memory(observe.Memory{Unsent: 1})
 	}
 	n.set(func() { n.members, n.pods = append(members, gossip.Member{Node: "nyc", State: gossip.Alive}), pods })

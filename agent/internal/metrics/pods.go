@@ -71,8 +71,9 @@ func (c *podCollector) read(ctx context.Context, _ *podSample) *podSample {
 		for _, container := range p.Containers {
 			r.count += container.Restarts
 		}
-		// A moving pod's files may be incomplete here, and a count that dips would look like new restarts.
-		if p.Phase != api.PodMigrating {
+		// An unknown count is left out, because one that dips to 0 and returns would look like new restarts.
+		unknown := slices.ContainsFunc(p.Containers, func(c api.Container) bool { return c.State == "" })
+		if !unknown && p.Phase != api.PodMigrating {
 			sample.restarts = append(sample.restarts, r)
 		}
 	}
