@@ -39,6 +39,8 @@ import (
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/logs"
+	"github.com/drover-mesh/drover/internal/support"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -50,6 +52,8 @@ func Run(ctx context.Context, config configs.Config, version string, log *slog.L
 }
 
 func (a *agent) run(ctx context.Context) error {
+	a.recentLog = support.NewLog()
+	a.log = logs.Tee(a.log, a.recentLog)
 	defer a.close()
 	a.openTracer()
 	if err := a.open(ctx); err != nil {
@@ -79,6 +83,7 @@ type agent struct {
 	tracer     *tracing.Tracer
 	events     *events.Log
 	history    *history.Service
+	recentLog  *support.Log
 	metrics    *metrics.Service
 
 	knownPeers  *cluster.KnownPeers

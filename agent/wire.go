@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/probe"
@@ -32,7 +33,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/internal/usage"
 	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/support"
 )
 
 // parts are the components that serve runs.
@@ -160,6 +163,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Pods = &control.Pods{
 		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, Quorum: mesh, Reader: reader,
 		Readiness: ready, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
+	}
+	b.Meter = &usage.Meter{Node: n, Driver: pods, Reader: reader, Quota: quota, Tasks: tasks}
+	b.Collector = &support.Collector{
+		Host: support.Host{Config: a.config, Drover: node.SameVersion(), Kubernetes: a.kubernetes != nil}, Recent: a.recentLog, View: mesh.View,
 	}
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
 	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}

@@ -28,6 +28,8 @@ type Client struct {
 	volumes     droverv1connect.VolumesClient
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
+	usage       droverv1connect.UsageClient
+	support     droverv1connect.SupportClient
 	upgrades    droverv1connect.UpgradesClient
 	events      droverv1connect.EventsClient
 }
@@ -68,6 +70,8 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		volumes:     droverv1connect.NewVolumesClient(client, url, options...),
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
+		usage:       droverv1connect.NewUsageClient(client, url, options...),
+		support:     droverv1connect.NewSupportClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 	}

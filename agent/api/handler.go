@@ -53,6 +53,12 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	mux.Handle(droverv1connect.NewVolumesHandler(volumesHandler{h}, options...))
 	mux.Handle(droverv1connect.NewCheckpointsHandler(checkpointsHandler{h}, options...))
 	mux.Handle(droverv1connect.NewEnrolmentHandler(enrolmentHandler{h}, options...))
+	if meter, ok := backend.(Meter); ok {
+		mux.Handle(droverv1connect.NewUsageHandler(usageHandler{h, meter}, options...))
+	}
+	if collector, ok := backend.(SupportCollector); ok {
+		mux.Handle(droverv1connect.NewSupportHandler(supportHandler{h, collector}, options...))
+	}
 	if u, ok := backend.(Upgrader); ok {
 		mux.Handle(droverv1connect.NewUpgradesHandler(upgradesHandler{u}, options...))
 	}

@@ -14,6 +14,7 @@ import (
 func main() {
 	info, _ := debug.ReadBuildInfo()
 	version = buildVersion(version, info)
+	program, _ := os.Executable() // only a support bundle needs it, and says so if it is missing
 	c := &cli{
 		in:    os.Stdin,
 		out:   os.Stdout,
@@ -22,6 +23,7 @@ func main() {
 		width: ui.TerminalWidth(os.Stdout),
 
 		machine: realMachine{},
+		program: program,
 		notify: func(c chan<- os.Signal) func() {
 			signal.Notify(c, interrupts()...)
 			return func() { signal.Stop(c) }

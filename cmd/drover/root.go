@@ -28,6 +28,7 @@ type cli struct {
 	socket   string
 	output   string
 	machine  machine // the host that mesh init and mesh join set up
+	program  string  // the path of this executable
 	started  bool    // the command's RunE was called, so an error is not a usage error
 }
 
@@ -77,6 +78,7 @@ drover pod exec exits with the code of its command.`,
 		c.versionCommand(), c.agentCommand(), c.fenceCommand(), c.pagerCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
 	root.AddCommand(c.uiCommand())
+	root.AddCommand(c.topCommand(), c.supportBundleCommand())
 	root.AddCommand(c.shortcuts()...)
 	c.addVersionFlag(root)
 	walk(root, addAliases)

@@ -60,6 +60,21 @@ func WithMoves(log *slog.Logger, moveOf func(pod string) string) *slog.Logger {
 	return slog.New(h)
 }
 
+// Tee returns a logger that also writes each record to w, as one line of key=value pairs. w gets at least the level info.
+func Tee(log *slog.Logger, w io.Writer) *slog.Logger {
+	h, ok := log.Handler().(handler)
+	if !ok {
+		h = handler{next: always(log.Handler())}
+	}
+	level, first := slog.LevelInfo, h.next
+	if log.Enabled(context.Background(), slog.LevelDebug) {
+		level = slog.LevelDebug
+	}
+	second := slog.NewTextHandler(w, &slog.HandlerOptions{Level: level})
+	h.next = func(level slog.Level) slog.Handler { return slog.NewMultiHandler(first(level), second) }
+	return slog.New(h)
+}
+
 func always(h slog.Handler) func(slog.Level) slog.Handler {
 	return func(slog.Level) slog.Handler { return h }
 }

@@ -18,7 +18,7 @@ var agentLayers = slices.Concat([]string{
 	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "ownership", "peer", "enroll",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
-	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub",
+	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",
 	"driver/kubelet", "clusternet", "projected", "hometoken", "kubemove", "recreate", "metrics",
 }, hostPodLayers, testLayers)
 

@@ -27,6 +27,7 @@ var importRules = []importRule{
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
+	{dir: "internal/support", module: []string{"agent/api", "agent/criu$", "configs", "state$", "volumes/registry"}, thirdParty: anything},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
@@ -39,11 +40,11 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
-	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
+	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "state$"}, thirdParty: anything},
-	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "state", "transport", "volumes"}, thirdParty: anything},
+	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
-	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
 	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -135,4 +136,9 @@ func scopeOf(key string) string {
 		host = dockerHub
 	}
 	return path.Join(host, namespace)
+}
+
+// AuthFiles returns the files that [FindCredentials] may read.
+func AuthFiles(authFile string) []string {
+	return authFiles(cmp.Or(authFile, os.Getenv("REGISTRY_AUTH_FILE")))
 }

@@ -4,6 +4,8 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/drain"
 	"github.com/drover-mesh/drover/agent/internal/scrub"
+	"github.com/drover-mesh/drover/agent/internal/usage"
+	"github.com/drover-mesh/drover/internal/support"
 )
 
 // Backend is the control API of one node, put together from one handler for each service.
@@ -20,6 +22,8 @@ type Backend struct {
 	*drain.Drainer
 	*scrub.Scrubber
 	api.History
+	*usage.Meter
+	*support.Collector
 }
 
 var _ api.Backend = Backend{}

@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/support"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -170,6 +171,9 @@ func (s *Source) resume(ctx context.Context, p migrate.Plan, before func(*route.
 		}
 	}
 	s.Freezer.ApplyLimits(ctx, p.Pod)
+	if p.Source != p.Target { // a standby resumes too often for this
+		support.LogCRIU(s.Log, p.ID, dir)
+	}
 	return os.RemoveAll(dir)
 }
 

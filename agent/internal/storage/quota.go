@@ -146,6 +146,9 @@ func (q *Quota) estimate(free int64) (bytes int64, known bool) {
 	return q.last.used + q.grown, !q.last.ended.IsZero()
 }
 
+// Used returns drover's disk usage. It does not repeat a slow scan at once.
+func (q *Quota) Used(ctx context.Context) (int64, error) { return q.used(ctx, pauseOnDemand) }
+
 // used scans drover's disk usage. If the last scan was slow and ended less than pause times its duration ago, used adjusts that
 // result by the change in free space instead.
 func (q *Quota) used(ctx context.Context, pause time.Duration) (int64, error) {

@@ -27,6 +27,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/fill"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/support"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -190,6 +191,7 @@ func (tr *Target) Discard(ctx context.Context, p migrate.Plan) error {
 	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
 		return err
 	}
+	support.LogCRIU(tr.Restorer.Log, p.ID, tr.Node.MoveDir(p.ID))
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
 }
 
@@ -204,6 +206,7 @@ func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
 	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
 		return err
 	}
+	support.LogCRIU(tr.Restorer.Log, p.ID, tr.Node.MoveDir(p.ID))
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
 }
 
