@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/traceid"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
@@ -30,6 +31,7 @@ began, and the pre-copy rounds. Any node answers, also after the move's nodes ha
 				if err != nil {
 					return err
 				}
+				m.TraceID = traceid.Hex(m.ID)
 				return c.print(m, func(w io.Writer) error { return c.describeMigration(w, m) })
 			}),
 		},
@@ -109,7 +111,7 @@ func (c *cli) migrationTable(w io.Writer, moves []move) error {
 func (c *cli) describeMigration(w io.Writer, m move) error {
 	pairs := [][2]string{
 		{"ID", m.ID}, {"Pod", m.Pod}, {"From", m.From}, {"To", m.To}, {"Epoch", fmt.Sprint(m.Epoch)},
-		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Outcome", m.Outcome}, {"Reason", m.Reason},
+		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Outcome", m.Outcome}, {"Reason", m.Reason}, {"Trace ID", m.TraceID},
 	}
 	if !m.Started.IsZero() {
 		pairs = append(pairs, [2]string{"Started", c.when(m.Started)})

@@ -13,6 +13,7 @@ import (
 // move is the mesh's record of a move, joined with what the history has once the move has ended.
 type move struct {
 	api.Migration
+	TraceID  string        `json:"trace_id,omitempty"` // only in migration get
 	Mode     string        `json:"mode,omitempty"`
 	Outcome  string        `json:"outcome,omitempty"`
 	Started  time.Time     `json:"started,omitzero"`
