@@ -62,9 +62,9 @@ func nested(prefix, group string) string {
 	return prefix + group + "_"
 }
 
-// scalar turns everything but numbers, booleans, times and nil into text. A duration reads "1.5s", which LogQL can compare.
+// scalar turns everything but numbers, durations, booleans, times and nil into text.
 func scalar(v slog.Value) slog.Value {
-	if v.Kind() == slog.KindString || v.Kind() == slog.KindDuration {
+	if v.Kind() == slog.KindString {
 		return slog.StringValue(truncate(v.String()))
 	}
 	if v.Kind() != slog.KindAny || v.Any() == nil {

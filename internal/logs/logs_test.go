@@ -48,7 +48,7 @@ func TestJSONIsFlatAndHasUniqueKeys(t *testing.T) {
 	line := decode(t, out.Bytes())
 	delete(line, "time")
 	require.Equal(t, map[string]any{
-		"level": "WARN", "msg": "two\nlines", "part": "memberlist", "attr_level": 3.0, "took": "1.5s", "err": "a\nb", "command": "{Pod:web}",
+		"level": "WARN", "msg": "two\nlines", "part": "memberlist", "attr_level": 3.0, "took": 1.5e9, "err": "a\nb", "command": "{Pod:web}",
 		"peers": "[ams fra]", "n": 2.0, "addr": "10.0.0.1", "none": nil, "link_rate": 1.5,
 	}, line)
 
