@@ -153,7 +153,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.peers, Router: a.router, Teardown: remover, Log: log}
 
 	// The control API.
-	b := control.Backend{History: a.history}
+	var b control.Backend
+	b.History = a.history
 	b.Drainer = &drain.Drainer{
 		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}

@@ -86,7 +86,9 @@ func TestWebViewScreenshot(t *testing.T) {
 		assert.NoError(t, err)
 	})
 	tab.AwaitText(".current h2", "game")
-	moves.Go(func() { m.clients["ams"].Migrate(slow, "cache", "fra", api.MoveOptions{Bandwidth: 50_000}, &watcher{t: t}) })
+	moves.Go(func() {
+		m.clients["ams"].Migrate(slow, "cache", "fra", api.MoveOptions{Bandwidth: 50_000}, &watcher{t: t})
+	})
 	tab.AwaitText(".current .pause", "Downtime")
 	tab.Await(`document.querySelectorAll('.mover').length === 1 && document.querySelectorAll('.chip.busy').length === 1`)
 	tab.AwaitText(".totals", "last 3 moves")
