@@ -119,7 +119,11 @@ func TestOnePodCannotEvictTheOthers(t *testing.T) {
 
 // The writer rewrites the file several times while records are added.
 func TestTheLimitsHoldAcrossRewritesAndARestart(t *testing.T) {
-	for name, padding := range map[string]int{"count": 0, "bytes": 900} {
+	paddings := map[string]int{"bytes": 900}
+	if !testing.Short() { // it takes a minute under the race detector
+		paddings["count"] = 0
+	}
+	for name, padding := range paddings {
 		t.Run(name, func(t *testing.T) {
 			path := newPath(t)
 			l := open(t, path)
