@@ -24,6 +24,7 @@ type importRule struct {
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/traceid"},
+	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3", "golang.org/x/text/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
@@ -69,7 +70,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/units", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true
