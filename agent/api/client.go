@@ -32,6 +32,7 @@ type Client struct {
 	support     droverv1connect.SupportClient
 	upgrades    droverv1connect.UpgradesClient
 	events      droverv1connect.EventsClient
+	drills      droverv1connect.DrillsClient
 }
 
 var _ API = (*Client)(nil)
@@ -74,6 +75,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
+		drills:      droverv1connect.NewDrillsClient(client, url, options...),
 	}
 }
 

@@ -65,6 +65,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if history, ok := backend.(History); ok {
 		mux.Handle(droverv1connect.NewEventsHandler(eventsHandler{history}, options...))
 	}
+	if drills, ok := backend.(Drills); ok {
+		mux.Handle(droverv1connect.NewDrillsHandler(drillsHandler{h, drills}, options...))
+	}
 	return mux
 }
 
