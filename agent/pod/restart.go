@@ -48,14 +48,15 @@ func (p containerPaths) writeRestart(starts int, last LastRestart) error {
 	return durable.Replace(p.restart(), data, 0o600)
 }
 
-// readRestart returns the restart that led to that start. It is zero if the file is missing, outdated or damaged.
+// readRestart returns the restart that led to that start. It is zero if the file is missing, unreadable, outdated or damaged.
+// That only resets the back-off and hides the last exit. An error would fail Status, and the pod could not restart, stop or move.
 func (p containerPaths) readRestart(starts int) LastRestart {
 	if starts < 2 {
 		return LastRestart{}
 	}
 	var stored restartFile
-	data, _ := os.ReadFile(p.restart())
-	if json.Unmarshal(data, &stored) != nil || stored.Version != restartFileVersion || stored.Starts != starts {
+	data, err := os.ReadFile(p.restart())
+	if err != nil || json.Unmarshal(data, &stored) != nil || stored.Version != restartFileVersion || stored.Starts != starts {
 		return LastRestart{}
 	}
 	return stored.LastRestart
