@@ -51,7 +51,8 @@ type ContainerRecord struct {
 	Startup   string `json:"startup,omitempty"`    // the state of its startup probe; older releases drop it
 	OOMKilled bool   `json:"oom_killed,omitempty"` // its last exit was for lack of memory
 
-	LastRestart LastRestart `json:"last_restart,omitzero"` // older releases drop it
+	LastRestart  LastRestart `json:"last_restart,omitzero"`   // older releases drop it
+	ExitReported bool        `json:"exit_reported,omitempty"` // when Ended; older releases drop it
 }
 
 // Checkpoint returns what is needed to dump the pod.
@@ -71,7 +72,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	for _, one := range status.Containers {
 		c.Record.Containers = append(c.Record.Containers, ContainerRecord{
 			Name: one.Name, Live: one.Pid != 0, Starts: one.Starts, Ended: one.Phase == Exited, ExitCode: one.ExitCode, Exited: one.Exited,
-			Startup: one.Startup, OOMKilled: one.OOMKilled, LastRestart: one.LastRestart,
+			Startup: one.Startup, OOMKilled: one.OOMKilled, LastRestart: one.LastRestart, ExitReported: one.ExitReported,
 		})
 		if one.Phase == Running && one.Pid == 0 {
 			return Checkpoint{}, fmt.Errorf("container %s of pod %s is exiting", one.Name, s.Name)

@@ -63,6 +63,7 @@ func (p containerPaths) startup() string    { return filepath.Join(p.bundle, "st
 func (p containerPaths) restart() string    { return filepath.Join(p.bundle, "restart.json") }
 func (p containerPaths) oom() string        { return filepath.Join(p.bundle, "oom") } // named by conmon
 func (p containerPaths) lastOOM() string    { return filepath.Join(p.bundle, "last-oom") }
+func (p containerPaths) reported() string   { return filepath.Join(p.bundle, "exit-reported") }
 func (p containerPaths) criuConfig() string { return filepath.Join(p.run, "criu.conf") }
 func (p containerPaths) pid() string        { return filepath.Join(p.run, "pid") }
 func (p containerPaths) conmonPid() string  { return filepath.Join(p.run, "conmon.pid") }

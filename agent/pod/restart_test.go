@@ -21,3 +21,13 @@ func TestStoredRestart(t *testing.T) {
 	require.NoError(t, os.Truncate(written.restart(), 20))
 	require.Zero(t, written.readRestart(3), "a power loss has damaged the file")
 }
+
+func TestTheMarkOfAReportedExitLastsUntilTheNextStart(t *testing.T) {
+	require.FileExists(t, containerPaths{bundle: "testdata"}.reported())
+
+	p := containerPaths{bundle: t.TempDir(), exit: t.TempDir() + "/exit"}
+	require.NoError(t, p.writeHistory(ContainerRecord{Starts: 1, Ended: true, ExitReported: true}))
+	require.FileExists(t, p.reported())
+	require.NoError(t, p.writeHistory(ContainerRecord{Starts: 1}))
+	require.NoFileExists(t, p.reported())
+}

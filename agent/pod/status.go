@@ -53,7 +53,8 @@ type ContainerStatus struct {
 	Startup   string // StartupPending, StartupPassed or ""
 	OOMKilled bool   // its last exit was for lack of memory; it may have restarted since
 
-	LastRestart LastRestart
+	LastRestart  LastRestart
+	ExitReported bool // when Exited; see [Runtime.MarkExitReported]
 }
 
 // containerState is the part of runc's state.json that this package reads. It is the same from runc 1.0 to 1.3
@@ -150,7 +151,16 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	} else if state.Pid > 0 {
 		status.Phase, status.ExitCode = Exited, -1
 	}
+	status.ExitReported = status.Phase == Exited && exists(p.reported())
 	return status, nil
+}
+
+// MarkExitReported records that a container's exit was reported. The mark moves with the pod, and the next start clears it.
+func (r *Runtime) MarkExitReported(uid, container string) error {
+	if err := setMarker(r.container(uid, container).reported(), true); err != nil {
+		return fmt.Errorf("recording the exit of container %s: %w", container, err)
+	}
+	return nil
 }
 
 // List returns the status of every pod that was created on this node and not removed, sorted by UID. A restarted agent

@@ -3,6 +3,8 @@
 package host
 
 import (
+	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -37,6 +39,51 @@ spec:
       failureThreshold: 1
     volumeMounts: [{name: marks, mountPath: /marks}]
 `
+
+// batchJob restarts no container. Three exit at once, and the last when it is told to.
+const batchJob = `
+apiVersion: v1
+kind: Pod
+metadata: {name: batch}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 0
+  volumes: [{name: marks, emptyDir: {}}]
+  containers:
+  - {name: done, image: python, command: [python3, -S, -c, pass]}
+  - {name: broken, image: python, command: [python3, -S, -c, "raise SystemExit(3)"]}
+  - {name: greedy, image: python, command: [python3, -S, -c, "b'x' * 2**28"], resources: {limits: {memory: 32Mi}}}
+  - name: last
+    image: python
+    command: [python3, -S, -c, "import os, time\nwhile not os.path.exists('/marks/end'): time.sleep(0.1)"]
+    volumeMounts: [{name: marks, mountPath: /marks}]
+`
+
+// followEvents runs drover events -f at a site until the test ends. await reads its output up to the next line with a text.
+func (m *mesh) followEvents(t *testing.T, site string, since time.Time) (await func(text string)) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	cmd := m.Exec(ctx, site, "drover", "events", "-f", "--since", since.Format(time.RFC3339Nano))
+	cmd.Stderr = t.Output()
+	stdout, err := cmd.StdoutPipe()
+	t.Cleanup(func() {
+		cancel()
+		_ = cmd.Wait() // it was killed
+	})
+	require.NoError(t, err)
+	require.NoError(t, cmd.Start())
+	lines := bufio.NewScanner(stdout)
+	return func(text string) {
+		t.Helper()
+		defer time.AfterFunc(patience, cancel).Stop()
+		for lines.Scan() {
+			if strings.Contains(lines.Text(), text) {
+				return
+			}
+		}
+		t.Fatalf("drover events -f did not print %q", text)
+	}
+}
 
 // awaitEvents waits until drover events at a site has exactly one event for each wanted "Reason object: start of the message".
 func (m *mesh) awaitEvents(t *testing.T, site string, since time.Time, wanted ...string) {
@@ -87,4 +134,29 @@ func TestHistoryOutlivesThePodAndTheAgents(t *testing.T) {
 	m.awaitWhole(t)
 	require.Equal(t, move, m.do(t, "fra", "migration", "get", report.ID, "-o", "json"))
 	require.Contains(t, m.do(t, "fra", "events", "--pod", "troubled"), "OOMKilled")
+}
+
+// Neither a move nor a new agent reports an exit again. A follower at a third site continues when its own agent is killed.
+func TestFinalExitsAreReportedOnceAndFollowed(t *testing.T) {
+	m := begin(t)
+	m.loadPython(t)
+	began := time.Now()
+	awaitLine := m.followEvents(t, "nyc", began)
+	m.run(t, "ams", []byte(batchJob))
+	wanted := []string{"Completed batch: container done", "Failed batch: container broken exited with code 3", "OOMKilled batch: container greedy"}
+	m.awaitEvents(t, "nyc", began, wanted...)
+	awaitLine("container broken exited with code 3; not restarted")
+	_, err := m.migrate(t.Context(), t, "nyc", "batch", "fra")
+	require.NoError(t, err)
+	awaitLine("moved to fra")
+
+	m.kill(t, "fra", "nyc")
+	m.awaitEvents(t, "ams", began, "AgentStarted fra", "AgentStarted nyc")
+	m.awaitWhole(t)
+	// The container's exit may kill this command, so its exit code says nothing.
+	_, stderr, _ := m.drover(t, "fra", "pod", "exec", "batch", "-c", "last", "--", "python3", "-S", "-c", "open('/marks/end', 'w')")
+	t.Log(stderr)
+	awaitLine("container last exited with code 0")
+	m.awaitEvents(t, "nyc", began, append(wanted, "Completed batch: container last")...)
+	m.removeOnly(t, "fra", "batch") // the cleanup would wait for it to run
 }

@@ -89,7 +89,8 @@ type ContainerHistory struct {
 	Startup   string `json:"startup,omitempty"`    // the state of its startup probe; older releases drop it
 	OOMKilled bool   `json:"oom_killed,omitempty"` // its last exit was for lack of memory
 
-	LastRestart LastRestart `json:"last_restart,omitzero"` // older releases drop it
+	LastRestart  LastRestart `json:"last_restart,omitzero"`   // older releases drop it
+	ExitReported bool        `json:"exit_reported,omitempty"` // when Ended; older releases drop it
 }
 
 // LastRestart describes a container's latest restart, and the exit that caused it. It is an alias, so that a driver can convert a

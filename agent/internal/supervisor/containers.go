@@ -191,8 +191,8 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 	}
 }
 
-// upToDate reports whether a pod has no container to start, and no limits to apply after a move. Run checks this first, so that
-// it does not lock a pod that a user may be about to move.
+// upToDate reports whether a pod has no container to start, no exit to report, and no limits to apply after a move. Run checks
+// this first, so that it does not lock a pod that a user may be about to move.
 func (su *Supervisor) upToDate(p state.Pod) bool {
 	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
 		return true
@@ -205,10 +205,11 @@ func (su *Supervisor) upToDate(p state.Pod) bool {
 		return false
 	}
 	status, err := su.Runtime.Status(p.UID)
-	return err == nil && len(due(spec.Manifest, status, func(pod.ContainerStatus) bool { return true })) == 0
+	return err == nil && len(due(spec.Manifest, status, func(pod.ContainerStatus) bool { return true })) == 0 &&
+		len(unreportedExits(spec.Manifest, status)) == 0
 }
 
-// reconcile applies a pod's limits and starts its due containers, if the pod was created since the last boot.
+// reconcile applies a pod's limits, starts its due containers and reports final exits, if the pod was created since the last boot.
 func (su *Supervisor) reconcile(ctx context.Context, p state.Pod) error {
 	if !su.Runtime.Ready(p.UID) {
 		return nil
@@ -220,8 +221,8 @@ func (su *Supervisor) reconcile(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
-	_, err = su.advance(ctx, p, m)
-	return err
+	status, err := su.advance(ctx, p, m)
+	return errors.Join(err, su.reportExits(p, m, status))
 }
 
 // Restart implements [driver.Supervisor].
