@@ -229,6 +229,7 @@ func TestDrainNamesWhatStays(t *testing.T) {
 	counters := m.counted(t, "ams", "free")
 	pinned := bytes.Replace(workload.Redis, []byte("  containers:"), []byte("  volumes: [{name: data, hostPath: {path: /tmp}}]\n  containers:"), 1)
 	m.run(t, "ams", pinned)
+	began := time.Now()
 	stdout, stderr, code := m.drover(t, "ams", "node", "drain", "ams")
 	require.Equal(t, 6, code, "%s%s", stdout, stderr)
 	require.Contains(t, stdout, "redis stays on ams: no node fits\n  fra: the pod can't leave ams: its volume data is the hostPath /tmp")
@@ -236,6 +237,12 @@ func TestDrainNamesWhatStays(t *testing.T) {
 	require.Equal(t, []string{"redis"}, m.at(t, "ams"))
 	m.awaitSettled(t, "free")
 	m.requireUnharmed(t, counters["free"])
+
+	m.do(t, "ams", "pod", "rm", "redis")
+	m.do(t, "nyc", "node", "drain", "ams", "--dry-run") // leaves no event
+	m.do(t, "nyc", "node", "drain", "ams")
+	m.do(t, "nyc", "node", "uncordon", "ams")
+	m.awaitEvents(t, "fra", began, "Cordoned ams", "DrainIncomplete ams: not moved: 1 of 2 pods", "Drained ams", "Uncordoned ams")
 }
 
 // A pod goes where its selector says, and nowhere else.

@@ -68,6 +68,26 @@ func TestEachFactAppearsOnceAcrossLeadersAndReplays(t *testing.T) {
 	})
 }
 
+func TestANewOrLostStandbyIsAnEventButARenewalIsNot(t *testing.T) {
+	inMesh(t, func(t *testing.T, m *mesh) {
+		create := createWeb("sin")
+		create.Failover, create.Standby = state.FailoverStandby, &state.Standby{Every: time.Second}
+		m.commit(create)
+		keep := func(node, checkpoint string) {
+			settle()
+			m.commit(state.KeepStandby{UID: "u-web", Epoch: 1, Owner: "sin", Node: node, Checkpoint: checkpoint, Taken: time.Now()})
+		}
+		keep("fra", "first")
+		keep("fra", "second")
+		m.commit(state.DropStandby{UID: "u-web", Node: "fra", Checkpoint: "first"}, state.DropStandby{UID: "u-web", Node: "fra", Checkpoint: "second"})
+		keep("nyc", "third")
+		reasons, _ := m.list("ams", web())
+		require.Equal(t, []string{"Created", "StandbyReady", "StandbyLost", "StandbyReady"}, reasons)
+		reasons, _ = m.list("ams", &droverv1.HistoryFilter{Pod: "web", Node: "fra"})
+		require.Equal(t, []string{"StandbyReady", "StandbyLost"}, reasons)
+	})
+}
+
 func TestTwoLeadersThatNoticeALossRecordOneEvent(t *testing.T) {
 	inMesh(t, func(t *testing.T, m *mesh) {
 		m.at("fra").recordPresence("sin", "dead")

@@ -9,7 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
 )
 
 // The worker has no manager here, so it would panic if it tried to kill the container.
@@ -48,4 +50,24 @@ func TestStartupProbeRunsOnlyUntilItHasPassed(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestEachLossOfReadinessCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		results := "+-+----+--+" // the first failure stays below the threshold
+		w := worker{manager: &Manager{Events: agenttest.NewEvents(t)}, pod: state.Pod{Name: "web"}, container: "main"}
+		w.probe = func(context.Context, *pod.Probe) (err error) {
+			if results[0] == '-' {
+				err = errors.New("status 503")
+			}
+			if results = results[1:]; results == "" {
+				cancel()
+			}
+			return err
+		}
+		w.run(ctx, pod.Probes{Readiness: &pod.Probe{Period: time.Second, Success: 1, Failure: 2}}, func(bool) {})
+		require.Equal(t, []string{"Warning Unhealthy web x2: container main failed its readiness probe: status 503"}, agenttest.Emitted(w.manager.Events))
+	})
 }

@@ -70,6 +70,7 @@ func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	}
 	l.Lost = []string{"fra"}
 	f, log := newFailovers(l)
+	f.Events = agenttest.NewEvents(t)
 	f.check()
 	f.check()
 	node, _ := placement(t, l, "redis")
@@ -83,4 +84,7 @@ func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	node, _ = placement(t, l, "redis")
 	require.Equal(t, "nyc", node)
 	require.Empty(t, f.lastStranded)
+	emitted := agenttest.Emitted(f.Events)
+	require.Len(t, emitted, 1)
+	require.Regexp(t, "^Warning FailoverBlocked redis x1: .*nyc: it is cordoned", emitted[0])
 }

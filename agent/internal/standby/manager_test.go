@@ -1,6 +1,7 @@
 package standby
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"testing"
@@ -109,4 +110,20 @@ func TestConcurrentRenewalsAreLimited(t *testing.T) {
 		require.True(t, task.Sleep(t.Context(), slotTimeout))
 		require.Equal(t, "da", begin(), "two slow renewals must not block the others")
 	})
+}
+
+func TestRenewalsEmitEventsOnlyWhenTheyFailOrRecover(t *testing.T) {
+	m := &Manager{Events: agenttest.NewEvents(t), Log: slog.New(slog.DiscardHandler)}
+	pod, r := state.Pod{Name: "redis", Standby: &state.Standby{Every: time.Second}}, &renewal{chain: &checkpointer.Chain{}}
+	full := errors.New("the disk is full")
+	for _, err := range []error{nil, full, full, nil, nil} {
+		m.done(t.Context(), pod, r, err)
+	}
+	stopping, cancel := context.WithCancel(t.Context())
+	cancel()
+	m.done(stopping, pod, r, stopping.Err())
+	require.Equal(t, []string{
+		"Warning StandbyFailed redis x1: could not renew the standby: the disk is full",
+		"Normal StandbyRenewed redis x1: the standby is renewed again",
+	}, agenttest.Emitted(m.Events))
 }
