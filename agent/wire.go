@@ -98,7 +98,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	frozenCopies := new(memsync.FrozenCopies)
 	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota, Log: log}
 	remover := &teardown.Teardown{
-		Node: n, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
+		Node: n, Events: a.events, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
 	}
 
 	// The life cycle of host pods.
@@ -148,7 +148,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	recoverer := &recovery.Recovery{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
-		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Events: a.events, Log: log,
+		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
 	}
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.peers, Router: a.router, Teardown: remover, Log: log}
 

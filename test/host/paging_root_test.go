@@ -255,6 +255,7 @@ func (m *mesh) killPager(t *testing.T, site, uid string) {
 // when somebody starts it, with the files that it had.
 func TestPodFailsWhoseSourceIsLostBeforeItsMemoryHasCrossed(t *testing.T) {
 	m := begin(t)
+	began := time.Now()
 	pod, counter := m.redis(t, "ams", 0)
 	defer counter.Close()
 	stored := m.dialRedis(t, pod)
@@ -275,6 +276,7 @@ func TestPodFailsWhoseSourceIsLostBeforeItsMemoryHasCrossed(t *testing.T) {
 	require.Equal(t, "fra", p.Node)
 	require.Contains(t, p.Reason, "memory that the pod still lacked is lost")
 	require.Empty(t, m.copies(t, p.UID))
+	m.awaitEvents(t, "nyc", began, "MemoryLost redis")
 	require.NoError(t, m.clients["fra"].StopPod(t.Context(), "redis", 0))
 	require.NoError(t, m.clients["fra"].StartPod(t.Context(), "redis"))
 	eventually(t, "the pod has begun anew", func() error {

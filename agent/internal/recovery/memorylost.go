@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/fill"
@@ -36,7 +35,6 @@ func (rc *Recovery) FailMemoryLost(ctx context.Context, uid string, why error, a
 	for _, pod := range rc.State.View().Pods() {
 		if _, ours := rc.Owner.Owns(pod); ours && pod.UID == uid {
 			rc.Log.Error("a pod has failed", "pod", pod.Name, "err", why)
-			rc.Events.Emit(events.Event{Type: events.Warning, Reason: "MemoryLost", Pod: pod.Name, Series: uid, Message: "stopped, because part of its memory is lost: " + why.Error()})
 			return rc.Teardown.Fail(ctx, pod, fmt.Errorf("%w: %w", migrate.ErrBereft, why).Error())
 		}
 	}

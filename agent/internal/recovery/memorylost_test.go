@@ -33,7 +33,7 @@ func withLostPager(t *testing.T) *Recovery {
 	require.NoError(t, err)
 	p := &Recovery{
 		Node: n, Driver: pods, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}, Pagers: pagers,
-		Teardown: &teardown.Teardown{Node: n, Driver: pods, Pagers: pagers}, Log: log,
+		Teardown: &teardown.Teardown{Node: n, Driver: pods, Pagers: pagers, Events: agenttest.NewEvents(t)}, Log: log,
 	}
 	agenttest.DeadPager(t, p.Pagers.Dir("u1"))
 	return p
@@ -53,6 +53,7 @@ func TestMemoryLossDoesNotKillLaterCopy(t *testing.T) {
 		}))
 		require.Empty(t, p.Teardown.Failure("u1"))
 		require.False(t, p.Owner.Busy("u1"))
+		require.Empty(t, agenttest.Emitted(p.Teardown.Events))
 	})
 }
 
@@ -65,4 +66,5 @@ func TestMemoryLossSurvivesAgentKill(t *testing.T) {
 		})
 		require.Contains(t, p.Teardown.Failure("u1"), "killed")
 	}
+	require.Equal(t, []string{"Warning MemoryLost redis x1: stopped: memory that the pod still lacked is lost: killed"}, agenttest.Emitted(p.Teardown.Events))
 }

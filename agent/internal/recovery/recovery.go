@@ -11,7 +11,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -49,7 +48,6 @@ type Recovery struct {
 	Started      time.Time // when this agent started
 	Teardown     *teardown.Teardown
 	Supervisor   driver.Supervisor
-	Events       *events.Log
 	Log          *slog.Logger
 
 	mu         sync.Mutex

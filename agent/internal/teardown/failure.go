@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/state"
@@ -15,12 +16,15 @@ import (
 // Fail permanently stops a pod that has lost part of its memory. Its files stay, as after a power loss, so a user can stop and
 // start the pod to restart it with them. The reason is saved first, so that a restarted agent finishes the job.
 func (t *Teardown) Fail(ctx context.Context, p state.Pod, why string) error {
-	path := t.failureFile(p.UID)
+	path, first := t.failureFile(p.UID), t.Failure(p.UID) == ""
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(path, []byte(why), 0o600); err != nil {
 		return err
+	}
+	if first {
+		t.Events.Emit(events.Event{Type: events.Warning, Reason: "MemoryLost", Pod: p.Name, Message: "stopped: " + why})
 	}
 	return t.Fence.Without(ctx, p.UID, func() error {
 		// Remove the network first, or the kernel would close the pod's connections as its processes die.

@@ -9,6 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -34,6 +35,7 @@ type Teardown struct {
 	Pagers   *paging.Pagers
 	Replicas *replica.Store
 	Router   *network.Router
+	Events   *events.Log
 }
 
 // Delete removes a pod from this host and then from the mesh.
