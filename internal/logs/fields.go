@@ -1,10 +1,9 @@
 package logs
 
 import (
-	"encoding"
+	"encoding/json"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"slices"
 	"strings"
 )
@@ -12,7 +11,7 @@ import (
 // maxValue limits a value, in bytes. journald splits a line of more than 48 KiB, and the parts would not be JSON.
 const maxValue = 6 << 10
 
-// fields are the attributes of one line. Their keys are unique, and their values are scalars.
+// fields are the attributes of one line. Their keys are unique.
 type fields []slog.Attr
 
 // add adds an attribute, or the members of a group.
@@ -27,9 +26,9 @@ func (f *fields) add(prefix string, a slog.Attr) {
 	switch key := prefix + a.Key; {
 	case a.Key == "":
 	case key == slog.TimeKey, key == slog.LevelKey, key == slog.MessageKey: // the record has these itself
-		f.set(slog.Attr{Key: "attr_" + key, Value: scalar(value)})
+		f.set(slog.Attr{Key: "attr_" + key, Value: bounded(value)})
 	default:
-		f.set(slog.Attr{Key: key, Value: scalar(value)})
+		f.set(slog.Attr{Key: key, Value: bounded(value)})
 	}
 }
 
@@ -62,24 +61,21 @@ func nested(prefix, group string) string {
 	return prefix + group + "_"
 }
 
-// scalar turns everything but numbers, durations, booleans, times and nil into text.
-func scalar(v slog.Value) slog.Value {
+// bounded keeps a value's shape if it fits in both formats. Other values, and errors, become text of limited length.
+func bounded(v slog.Value) slog.Value {
 	if v.Kind() == slog.KindString {
 		return slog.StringValue(truncate(v.String()))
 	}
-	if v.Kind() != slog.KindAny || v.Any() == nil {
+	if v.Kind() != slog.KindAny {
 		return v
 	}
-	switch v.Any().(type) {
-	case error, fmt.Stringer:
-	case encoding.TextMarshaler:
-		return v
-	default:
-		if r := reflect.ValueOf(v.Any()); r.CanInt() || r.CanUint() || r.CanFloat() {
+	text := fmt.Sprintf("%+v", v.Any())
+	if _, isError := v.Any().(error); !isError && len(text) <= maxValue {
+		if encoded, err := json.Marshal(v.Any()); err == nil && len(encoded) <= maxValue {
 			return v
 		}
 	}
-	return slog.StringValue(truncate(fmt.Sprintf("%+v", v.Any())))
+	return slog.StringValue(truncate(text))
 }
 
 func truncate(s string) string {

@@ -1,4 +1,4 @@
-// Package logs writes the agent's log so that journald and Loki can index it. Each record is one line with flat, unique keys, and
+// Package logs writes the agent's log so that journald and Loki can index it. Each record is one line with unique keys, and
 // a line about a move has the keys move and trace_id.
 package logs
 

@@ -20,7 +20,7 @@ import (
 	"github.com/drover-mesh/drover/internal/traceid"
 )
 
-// decode returns the fields of the only line in text. It fails on a repeated key and on a nested value.
+// decode returns the fields of the only line in text. It fails on a repeated key.
 func decode(t *testing.T, text []byte) map[string]any {
 	t.Helper()
 	require.Equal(t, 1, bytes.Count(text, []byte("\n")))
@@ -29,27 +29,27 @@ func decode(t *testing.T, text []byte) map[string]any {
 	line := map[string]any{}
 	for tokens.Token(); tokens.More(); {
 		key, _ := tokens.Token()
-		value, _ := tokens.Token()
+		var value any
+		require.NoError(t, tokens.Decode(&value))
 		require.NotContains(t, line, key)
-		require.IsNotType(t, json.Delim(0), value, "%s is nested", key)
 		line[key.(string)] = value
 	}
 	return line
 }
 
-func TestJSONIsFlatAndHasUniqueKeys(t *testing.T) {
+func TestJSONHasUniqueKeys(t *testing.T) {
 	type count int
 	var out bytes.Buffer
 	log := New(&out, slog.LevelInfo, true).With("part", "gossip")
 	log.With("part", "other").Debug("hidden")
 	log.Warn("two\nlines", "part", "memberlist", "level", 3, "took", 1500*time.Millisecond, "err", errors.Join(errors.New("a"), errors.New("b")),
-		"command", struct{ Pod string }{"web"}, "peers", []string{"ams", "fra"}, "n", count(2), "addr", netip.MustParseAddr("10.0.0.1"),
+		"n", count(2), "addr", netip.MustParseAddr("10.0.0.1"),
 		"none", nil, slog.Group("link", "rate", 1.5))
 	line := decode(t, out.Bytes())
 	delete(line, "time")
 	require.Equal(t, map[string]any{
-		"level": "WARN", "msg": "two\nlines", "part": "memberlist", "attr_level": 3.0, "took": 1.5e9, "err": "a\nb", "command": "{Pod:web}",
-		"peers": "[ams fra]", "n": 2.0, "addr": "10.0.0.1", "none": nil, "link_rate": 1.5,
+		"level": "WARN", "msg": "two\nlines", "part": "memberlist", "attr_level": 3.0, "took": 1.5e9, "err": "a\nb",
+		"n": 2.0, "addr": "10.0.0.1", "none": nil, "link_rate": 1.5,
 	}, line)
 
 	out.Reset()
@@ -57,6 +57,19 @@ func TestJSONIsFlatAndHasUniqueKeys(t *testing.T) {
 	line = decode(t, out.Bytes())
 	require.Equal(t, "gossip", line["part"], "a record does not change its logger")
 	require.Equal(t, 7.0, line["raft_term"])
+}
+
+// The first release logged with slog's own JSON handler.
+func TestJSONValuesKeepTheirReleasedShapes(t *testing.T) {
+	for _, value := range []any{
+		[]string{"ams", "fra"}, []string(nil), []byte("raw"), map[string]int{"ams": 1}, &struct{ Pod string }{"web"},
+		syscall.SIGKILL, syscall.ENOENT, (*os.PathError)(nil), json.RawMessage(`{"a":[1]}`), time.Second,
+	} {
+		var released, now bytes.Buffer
+		slog.New(slog.NewJSONHandler(&released, nil)).Info("x", "value", value)
+		New(&now, slog.LevelInfo, true).Info("x", "value", value)
+		require.Equal(t, decode(t, released.Bytes())["value"], decode(t, now.Bytes())["value"], "%T", value)
+	}
 }
 
 func TestLinesAboutAMoveNameItAndItsTrace(t *testing.T) {
@@ -90,6 +103,10 @@ func TestLongValuesAreCut(t *testing.T) {
 	var out bytes.Buffer
 	New(&out, slog.LevelInfo, true).Info("x", "err", errors.New("a"+strings.Repeat("é", 1<<20)))
 	require.Equal(t, "a"+strings.Repeat("é", maxValue/2-1)+"…", decode(t, out.Bytes())["err"])
+
+	out.Reset()
+	New(&out, slog.LevelInfo, true).Info("x", "list", []string{strings.Repeat("a", 1<<20)})
+	require.Equal(t, "["+strings.Repeat("a", maxValue-1)+"…", decode(t, out.Bytes())["list"])
 }
 
 func TestOnlyTheJournalGetsPriorities(t *testing.T) {
