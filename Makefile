@@ -99,6 +99,7 @@ test-package: ## install the packages in a minimal Debian and move a pod; also w
 
 deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and why
 	@configs/deps.sh host
+	@for tool in chromium prometheus; do configs/deps.sh $$tool || echo "deps: continuing without $$tool, which only the tests need"; done
 	@if command -v micromamba >/dev/null; then configs/deps.sh kubernetes || echo "deps: continuing without Kubernetes, which only the lab needs"; \
 	else echo "deps: skipping Kubernetes for the lab, which needs micromamba; see configs/deps.sh kubernetes"; fi
 
@@ -147,6 +148,7 @@ test-observability: ## the longer tests of the web view in Chromium, and of the 
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host
 	@configs/deps.sh chromium
+	@configs/deps.sh journald
 	@$(GO) test -tags root,observability $(ROOT_TESTS) ./test/browser ./internal/logs
 
 test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)

@@ -11,6 +11,7 @@
 #   kubernetes [1.7]  what `drover lab up --kubernetes` needs, into the tools directory; with 1.7, that containerd too
 #   prometheus      Prometheus and promtool for the tests, into the tools directory; it installs no service
 #   chromium        the browser for the tests of the web view
+#   journald        systemd's programs, for the test of the logs
 #   criu-build      compile the patched CRIU without installing it, and print its directory
 #   criu-unpatched  the same without the patches
 #   mirror          print the URL of a Debian mirror
@@ -566,6 +567,14 @@ install_test_hosts() {
 	install_go
 }
 
+# The systemd package does not replace the host's init; systemd-sysv would.
+install_journald() {
+	[ ! -x /lib/systemd/systemd-journald ] || return 0
+	say journald "installing systemd's programs, a test writes the logs to a journal of its own"
+	need_root journald
+	apt_install systemd
+}
+
 install_pods() {
 	programs=$programs_pods
 	install_programs
@@ -600,11 +609,12 @@ test-hosts) install_test_hosts ;;
 kubernetes) install_kubernetes "${2-}" ;;
 prometheus) install_prometheus ;;
 chromium) install_chromium ;;
+journald) install_journald ;;
 mirror) debian_mirror ;;
 go) install_go ;;
 golangci-lint) go_tool golangci-lint $golangci_pin github.com/golangci/golangci-lint/v2/cmd/golangci-lint "it finds mistakes in the code" ;;
 govulncheck) go_tool govulncheck $govulncheck_pin golang.org/x/vuln/cmd/govulncheck "it checks for known vulnerabilities" ;;
 checkpointctl) go_tool checkpointctl $checkpointctl_pin github.com/checkpoint-restore/checkpointctl "the tests read exported checkpoints with it" ;;
 protoc) install_protoc ;;
-*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|chromium|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
+*) echo "usage: $0 pods|criu|criu-build|criu-unpatched|host|test-hosts|kubernetes|chromium|journald|prometheus|mirror|go|golangci-lint|govulncheck|checkpointctl|protoc" >&2; exit 2 ;;
 esac
