@@ -24,6 +24,8 @@ const (
 	pollInterval = 100 * time.Millisecond
 	// lookTimeout is the time for one look, such as a request to an agent.
 	lookTimeout = 5 * time.Second
+	// startTimeout is how long a condition may take to hold before the first fault, since the pod may have just started.
+	startTimeout = 15 * time.Second
 )
 
 // Group is a list of started checks.
