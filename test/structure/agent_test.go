@@ -15,11 +15,11 @@ const agentInternal = "agent/internal/"
 // agentLayers orders the packages under agent/internal, as docs/ARCHITECTURE.md shows them. A package may import only those
 // before it.
 var agentLayers = slices.Concat([]string{
-	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "driver", "process", "identity", "landlock", "backlog", "sockets",
+	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "ownership", "peer", "enroll",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",
-	"driver/kubelet", "clusternet", "projected", "hometoken", "kubemove", "recreate", "metrics",
+	"driver/kubelet", "witness", "clusternet", "projected", "hometoken", "kubemove", "recreate", "metrics",
 }, hostPodLayers, testLayers)
 
 // hostPodLayers may import agent/pod. All packages before them reach a pod only through package driver.
