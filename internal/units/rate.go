@@ -7,12 +7,18 @@ import (
 	"strings"
 )
 
-// ParseRate parses a link rate such as 200mbit or 1.5gbit, and returns bits per second. The units are powers of 1000,
-// as in tc(8). "unlimited" is 0.
+// ParseRate parses a link rate such as 200mbit, 1.5 Gbit/s or 100Mbps, and returns bits per second. The units are powers of 1000,
+// as in tc(8). "unlimited" is 0. MBps and mbps are refused, because they can mean bytes, as they do to tc.
 func ParseRate(text string) (int64, error) {
 	lower := strings.ToLower(strings.TrimSpace(text))
 	if lower == "unlimited" {
 		return 0, nil
+	}
+	lower = strings.TrimSuffix(lower, "/s")
+	for _, bits := range []string{"kbps", "Kbps", "Mbps", "Gbps"} {
+		if strings.HasSuffix(strings.TrimSpace(text), bits) {
+			lower = strings.TrimSuffix(lower, "bps") + "bit"
+		}
 	}
 	for _, unit := range []struct {
 		suffix string
@@ -22,7 +28,7 @@ func ParseRate(text string) (int64, error) {
 		if !ok {
 			continue
 		}
-		value, err := strconv.ParseFloat(number, 64)
+		value, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 		if bits := value * unit.bits; err == nil && bits >= 1 && bits <= 1e12 {
 			return int64(math.Round(bits)), nil
 		}

@@ -1,4 +1,4 @@
-// Package units parses and formats sizes and link rates, so that flags, configuration and messages agree on them.
+// Package units parses and formats sizes, link rates and durations, so that flags, configuration and messages agree on them.
 package units
 
 import (
@@ -15,8 +15,10 @@ const maxSize = math.MaxInt64 / 2
 var errSize = errors.New("want a size such as 8MiB or 500mb")
 
 // ParseSize parses a number of bytes, such as 512, 64KiB, 1.5GiB or 500mb. KiB, MiB, GiB and TiB are powers of 1024;
-// KB, MB, GB and TB are powers of 1000. Case does not matter. A fraction is rounded to the nearest byte.
+// KB, MB, GB and TB are powers of 1000. The B may be left out, as in Kubernetes. Case does not matter, except that a
+// lone m is refused: to Kubernetes it means a thousandth. A fraction is rounded to the nearest byte.
 func ParseSize(text string) (int64, error) {
+	milli := strings.HasSuffix(strings.TrimSpace(text), "m")
 	text = strings.TrimPrefix(strings.ToLower(strings.TrimSpace(text)), "+")
 	suffix := strings.TrimLeft(text, "0123456789.")
 	number, err := strconv.ParseFloat(strings.TrimSuffix(text, suffix), 64)
@@ -24,8 +26,10 @@ func ParseSize(text string) (int64, error) {
 		"": 1, "b": 1,
 		"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
 		"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
+		"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
+		"k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12,
 	}[strings.TrimSpace(suffix)]
-	if err != nil || !known || number*unit > maxSize {
+	if err != nil || !known || milli || number*unit > maxSize {
 		return 0, errSize
 	}
 	return int64(math.Round(number * unit)), nil

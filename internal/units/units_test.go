@@ -11,14 +11,14 @@ import (
 func TestParseSize(t *testing.T) {
 	for text, want := range map[string]int64{
 		"0": 0, "512": 512, "+512": 512, "3B": 3, "64KiB": 64 << 10, "8mib": 8 << 20, " 2 GiB ": 2 << 30, "2TiB": 2 << 40,
-		"7kb": 7000, "500mb": 500e6, "1GB": 1e9, "2TB": 2e12, "2147483647gb": 2147483647e9,
+		"100Gi": 100 << 30, "20G": 20e9, "5M": 5e6, "7kb": 7000, "500mb": 500e6, "1GB": 1e9, "2TB": 2e12, "2147483647gb": 2147483647e9,
 		"1.5GiB": 3 << 29, "0.5KiB": 512, ".5KiB": 512, "1.KiB": 1024, "0.001KiB": 1,
 	} {
 		got, err := ParseSize(text)
 		require.NoError(t, err, text)
 		assert.Equal(t, want, got, text)
 	}
-	for _, text := range []string{"", "MiB", ".", "-1", "++1", "1e3MiB", "infGiB", "NaN", "0x10", "1.2.3MiB", "1 2", "5 bananas", "99999999999TiB"} {
+	for _, text := range []string{"", "500m", "MiB", ".", "-1", "++1", "1e3MiB", "infGiB", "NaN", "0x10", "1.2.3MiB", "1 2", "5 bananas", "99999999999TiB"} {
 		_, err := ParseSize(text)
 		assert.ErrorContains(t, err, "want a size", text)
 	}
@@ -34,12 +34,12 @@ func TestSize(t *testing.T) {
 }
 
 func TestParseRate(t *testing.T) {
-	for text, want := range map[string]int64{"8bit": 8, "64kbit": 64e3, "200mbit": 200e6, "1.5gbit": 1.5e9, " 1GBIT ": 1e9, "unlimited": 0} {
+	for text, want := range map[string]int64{"100Mbps": 100e6, "2 Gbit/s": 2e9, "8bit": 8, "64kbit": 64e3, "200mbit": 200e6, "1.5gbit": 1.5e9, " 1GBIT ": 1e9, "unlimited": 0} {
 		got, err := ParseRate(text)
 		require.NoError(t, err, text)
 		assert.Equal(t, want, got, text)
 	}
-	for _, text := range []string{"", "200", "mbit", "-1mbit", "0mbit", "NaNmbit", "Infgbit", "1001gbit", "5mbyte"} {
+	for _, text := range []string{"", "200", "mbit", "-1mbit", "0mbit", "NaNmbit", "Infgbit", "1001gbit", "5mbyte", "5MBps", "5mbps"} {
 		_, err := ParseRate(text)
 		assert.ErrorContains(t, err, "want a number", text)
 	}
