@@ -13,6 +13,7 @@ import (
 
 	"github.com/goccy/go-yaml/token"
 
+	"github.com/drover-mesh/drover/internal/yamlfile"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -177,7 +178,7 @@ func (k checker) oneOf(field, value string, valid ...string) {
 		return
 	}
 	why := "%q is not valid"
-	if meant := nearest(value, valid); meant != "" {
+	if meant := yamlfile.Nearest(value, valid); meant != "" {
 		why += fmt.Sprintf("; did you mean %q?", meant)
 	}
 	k.assert(false, field, why, value)

@@ -11,6 +11,8 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/parser"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/drover-mesh/drover/internal/yamlfile"
 )
 
 // document is the state of decoding a configuration: each field's position, and the problems found so far.
@@ -179,7 +181,7 @@ func (d *document) unknown(key *token.Token, path, name string, valid []string) 
 	if path != "" {
 		why += " in " + path
 	}
-	if meant := nearest(name, valid); meant != "" {
+	if meant := yamlfile.Nearest(name, valid); meant != "" {
 		why += fmt.Sprintf("; did you mean %q?", meant)
 	}
 	d.report(key, join(path, name), why, strings.Join(valid, ", "))

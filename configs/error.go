@@ -61,35 +61,3 @@ func (e *Error) Error() string {
 	}
 	return b.String()
 }
-
-// nearest returns the candidate that s was probably meant to be, or "".
-func nearest(s string, candidates []string) string {
-	best, distance := "", 3 // two typing errors
-	for _, c := range candidates {
-		if d := editDistance(strings.ToLower(s), strings.ToLower(c)); d < distance && 2*d <= len(c) {
-			best, distance = c, d
-		}
-	}
-	return best
-}
-
-// editDistance counts the letters to insert, delete or change (Levenshtein's distance).
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := diagonal
-			if a[i] != b[j] {
-				cost++
-			}
-			diagonal = row[j+1]
-			row[j+1] = min(cost, row[j]+1, diagonal+1)
-		}
-	}
-	return row[len(b)]
-}

@@ -24,7 +24,7 @@ type importRule struct {
 var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/traceid"},
-	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3", "golang.org/x/text/"}},
+	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
