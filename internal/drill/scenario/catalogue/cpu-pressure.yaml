@@ -1,0 +1,11 @@
+# The load counts against the pod's CPU limit.
+name: cpu-pressure
+description: Load the CPU in the pod's cgroup during a move.
+steps:
+  - move: {}
+    faults:
+      - kind: cpu-pressure
+        node: source
+        cores: 1
+        at: source.preflight
+        for: 5s

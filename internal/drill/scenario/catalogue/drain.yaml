@@ -1,0 +1,10 @@
+# A drain moves every pod of the node. The node is uncordoned afterwards.
+name: drain
+description: Drain the pod's node, and kill the leader's agent meanwhile.
+steps:
+  - drain: {node: source}
+    faults:
+      - kind: kill
+        process: agent
+        node: leader
+        at: source.presync

@@ -1,0 +1,10 @@
+# The move completes or rolls back, and the pod keeps its memory and connections.
+name: target-cut
+description: Cut the target off from all other nodes during a move.
+steps:
+  - move: {}
+    faults:
+      - kind: partition
+        node: target
+        at: any # the seed picks a point; or name one, such as source.freeze
+        for: 5s
