@@ -44,6 +44,23 @@ func Start(ctx context.Context, checks []Check, failed func(name string, err err
 	return &Group{checks}, nil
 }
 
+// SuspendExec waits for the commands of exec probes, and starts no more until resume is called. A pod cannot move while
+// such a command runs.
+func (g *Group) SuspendExec() (resume func()) {
+	var suspended []*probe
+	for _, c := range g.checks {
+		if p, ok := c.(*probe); ok && p.spec.Exec != nil {
+			p.turn.Lock()
+			suspended = append(suspended, p)
+		}
+	}
+	return func() {
+		for _, p := range suspended {
+			p.turn.Unlock()
+		}
+	}
+}
+
 // Finish finishes the checks in order. They share the time to recover. If one uses it up, each later one still gets a look.
 func (g *Group) Finish(ctx context.Context, within time.Duration) []report.Check {
 	deadline := time.Now().Add(within)

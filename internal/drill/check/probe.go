@@ -49,6 +49,7 @@ type probe struct {
 	spec   scenario.Probe
 	try    func(context.Context) error
 	held   *connection // of a connection probe
+	turn   sync.Mutex  // held during an attempt, and while the probe is suspended
 
 	fail      func(error)
 	stop      context.CancelFunc
@@ -101,16 +102,17 @@ func (p *probe) watch(ctx context.Context) {
 	}
 }
 
-// untilSuccess makes attempts until one succeeds, which is one pause.
+// untilSuccess makes attempts until one succeeds or the probe is suspended. That is one pause.
 func (p *probe) untilSuccess(ctx context.Context) {
 	paused := time.Now()
 	defer func() { p.longestPause = max(p.longestPause, time.Since(paused)) }()
 	if limit := p.spec.MaxPause; limit > 0 { // a stop condition must not wait for an attempt that hangs
 		defer time.AfterFunc(limit, func() { p.fail(fmt.Errorf("no success within the maxPause of %s", limit)) }).Stop()
 	}
-	for {
+	for p.turn.TryLock() {
 		final, started := p.isFinishing(), time.Now()
 		err := p.attempt(ctx)
+		p.turn.Unlock()
 		p.record(report.Sample{Started: started, Latency: time.Since(started), Failed: err != nil})
 		if err == nil {
 			p.recovered = final

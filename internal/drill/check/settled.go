@@ -132,6 +132,9 @@ func reportedLoss(before, after api.Pod) string {
 		return after.Reason
 	}
 	if o := after.Origin; o != nil && o.Epoch > before.Epoch && o.Lost != "" {
+		if o.Kind == "standby" && before.Standby != nil && before.Standby.CommitsOutput {
+			return "" // no client can tell
+		}
 		return "it lost " + o.Lost
 	}
 	for _, c := range after.Containers {
