@@ -12,6 +12,7 @@ import (
 
 // parseJSON reads concatenated JSON objects and arrays into the tree that the YAML parser would build.
 func (p *parser) parseJSON(text []byte) ([]*yaml.Node, error) {
+	text = bytes.ReplaceAll(text, []byte("\n---\n"), []byte("\n\n")) // scripts also join JSON with the separator of YAML
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	open := []*yaml.Node{{}}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -94,12 +95,21 @@ func (p *parser) syntax(text []byte) ([]*yaml.Node, error) {
 	}
 	nodes, err := parseYAML(text)
 	switch {
+	case jsonErr != nil && slices.ContainsFunc(nodes, lacksComma):
+		return nil, jsonErr
 	case err == nil:
 		return nodes, nil
 	case jsonErr != nil && !bytes.Contains(text, []byte("\n---")):
 		return nil, jsonErr
 	}
 	return nil, p.explain(text, err)
+}
+
+// lacksComma recognizes broken JSON that happens to be valid YAML: in {"a":1 "b":2}, all after the first colon is one text.
+func lacksComma(node *yaml.Node) bool {
+	return node.Style&yaml.FlowStyle != 0 && slices.ContainsFunc(node.Content, func(child *yaml.Node) bool {
+		return child.Style == 0 && strings.Contains(child.Value, " ") || lacksComma(child)
+	})
 }
 
 // separators counts the characters that can begin a value or a comment. This bounds the memory of the YAML parser, which

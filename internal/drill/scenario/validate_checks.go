@@ -28,6 +28,9 @@ func (v *validator) checks(s *Scenario) {
 		}
 		names = append(names, p.Name)
 		v.probeBounds(path, *p)
+		if at := slices.Index(s.StopWhen, p.Name); at >= 0 && !p.failsEarly() {
+			v.failf(index("stopWhen", at), "the probe %s would never stop the drill: give it maxPause or maxFailures", yamlfile.Quote(p.Name))
+		}
 		if kind != "" {
 			v.probe(path+"."+kind, *p)
 		}
@@ -35,6 +38,11 @@ func (v *validator) checks(s *Scenario) {
 	for i, name := range s.StopWhen {
 		v.oneOf(index("stopWhen", i), "check", name, names...)
 	}
+}
+
+// failsEarly reports whether the probe can fail before the drill's end.
+func (p Probe) failsEarly() bool {
+	return p.MaxPause > 0 || p.MaxFailures != nil || p.Connection != nil || p.Prometheus != nil
 }
 
 func (v *validator) probeBounds(path string, p Probe) {
