@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
+	"github.com/drover-mesh/drover/agent/internal/witness"
 	"github.com/drover-mesh/drover/configs"
 )
 
@@ -22,6 +23,9 @@ func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 
 // Leftovers names the pods that a Reset would end and remove.
 func Leftovers(c configs.Config, log *slog.Logger) ([]string, error) { return reset.Leftovers(c, log) }
+
+// Witness is the subcommand witness, which an agent runs to record when a drill's pod executes.
+func Witness(dir string) error { return witness.Sample(dir) }
 
 // RestoreSockets is the subcommand restore-sockets, which an agent runs to recreate the unix sockets between a pod's containers.
 // in and out are the pipes to that agent.

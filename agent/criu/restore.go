@@ -174,6 +174,9 @@ func (r *Restore) cancel(ctx context.Context) error {
 	return nil
 }
 
+// Cgroup returns the directory of the cgroup in which the restore runs.
+func (r *Restore) Cgroup() string { return r.options.Cgroup }
+
 // Ran reports whether the pod is running, has run, or may have.
 func (r *Restore) Ran() bool { return exists(r.path(gateResuming)) || exists(r.path(gateResumed)) }
 

@@ -21,6 +21,9 @@ type Freezer struct {
 // Freezer returns the cgroup's freezer.
 func (g Group) Freezer() Freezer { return Freezer{dir: g.Dir("freezer"), v2: g.v2} }
 
+// FreezerIn returns the freezer with the given [Freezer.Path].
+func FreezerIn(dir string) Freezer { return Freezer{dir: dir, v2: Unified(dir)} }
+
 // Path returns the cgroup's directory in the hierarchy that has the freezer.
 func (f Freezer) Path() string { return f.dir }
 

@@ -161,6 +161,17 @@ func (l local) lasting() (all []shim.Container) {
 
 func freezerOf(c shim.Container) cgroup.Freezer { return cgroup.At(c.Cgroup).Freezer() }
 
+// Cgroups returns the freezer directories of a pod's containers, also if it has left. Unlike [New], it changes nothing in dir.
+func Cgroups(dir, uid string) (dirs []string, err error) {
+	l, err := (&Driver{store: shim.Store(dir)}).find(uid)
+	for _, c := range l.lasting() {
+		if c.Cgroup != "" {
+			dirs = append(dirs, freezerOf(c).Path())
+		}
+	}
+	return dirs, ignoreNotFound(err)
+}
+
 // live returns the lasting containers that have a process.
 func (l local) live() (all []shim.Container, err error) {
 	for _, c := range l.lasting() {
