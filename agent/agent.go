@@ -4,7 +4,6 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -14,16 +13,12 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/bpf/vmflags"
-	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/history"
-	"github.com/drover-mesh/drover/agent/internal/kernelstate"
-	"github.com/drover-mesh/drover/agent/internal/landlock"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -31,6 +26,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/reset"
+	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/tracing"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -75,16 +71,14 @@ type agent struct {
 	stores  storage.Stores
 	runtime *pod.Runtime
 	router  *network.Router
-	flags   criu.Flags          // nil if the kernel can't report the flags of mappings cheaply
-	kernel  *kernelstate.Reader // nil if the kernel is too old
+	kernel  source.KernelReaders
 
-	landlocked func(tid int) bool // nil if the kernel can't tell
-	observers  observe.Observers
-	tracer     *tracing.Tracer
-	events     *events.Log
-	history    *history.Service
-	recentLog  *support.Log
-	metrics    *metrics.Service
+	observers observe.Observers
+	tracer    *tracing.Tracer
+	events    *events.Log
+	history   *history.Service
+	recentLog *support.Log
+	metrics   *metrics.Service
 
 	knownPeers  *cluster.KnownPeers
 	revocations *enroll.Revocations
@@ -156,23 +150,8 @@ func (a *agent) makeDirs() error {
 
 func (a *agent) openHost(ctx context.Context) (err error) {
 	c := a.config
-	if flags, err := vmflags.Open(); err != nil {
-		a.log.Info("moves will freeze pods for about 12 ms more per GiB", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
-	} else {
-		a.flags = flags
-		a.onClose(flags.Close)
-	}
-	if detector, err := landlock.Open(); err == nil {
-		a.landlocked = detector.Restricted
-		a.onClose(detector.Close)
-	} else if !errors.Is(err, errors.ErrUnsupported) {
-		a.log.Info("moves will not warn of Landlock rules that they lose", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
-	}
-	if a.kernel, err = kernelstate.Open(); err != nil {
-		a.log.Info("moves will disturb sleeping calls and lose pending socket errors", "fix", "Linux 6.1 or newer, with CONFIG_DEBUG_INFO_BTF", "err", err)
-	} else {
-		a.onClose(a.kernel.Close)
-	}
+	a.kernel = source.OpenKernelReaders(a.log)
+	a.onClose(a.kernel.Close)
 	if a.stores, err = storage.Open(a.node, storage.Limits{Disk: int64(c.DiskLimit), Cache: int64(c.KeepLimit)}, a.log); err != nil {
 		return err
 	}

@@ -112,8 +112,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	backlogs := &backlog.Reader{}
 	a.onClose(backlogs.Close)
 	from := &source.Source{
-		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
-		Kernel: a.kernel, Landlocked: a.landlocked, Attach: nil, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
+		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.kernel.Flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
+		Kernel: a.kernel.State, Landlocked: a.kernel.Landlocked, Attach: nil, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{
 		Node: n, Driver: pods, State: mesh, Checkpoints: checkpoints, FileSync: fileSync, Freezer: freezer, MemSync: memSync,
