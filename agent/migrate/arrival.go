@@ -126,7 +126,7 @@ func (a *Arrivals) Preflight(ctx context.Context, peer string, p Plan, f Facts) 
 	if err != nil {
 		return Offer{}, err
 	}
-	a.reach(ctx, AsTarget, "preflight")
+	a.reach(ctx, p, AsTarget, "preflight")
 	return a.dest.Check(ctx, p, f)
 }
 

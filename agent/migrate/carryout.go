@@ -62,7 +62,7 @@ func (d *driver) record(s decide.Step) (known event, ok bool) {
 		return event{in: decide.RecordFailed{Step: s, Why: err.Error()}, err: err}, true
 	}
 	recorded := event{in: decide.Recorded{Step: s}}
-	if d.Reach == nil {
+	if d.Reach == nil && d.ReachPod == nil {
 		return recorded, true
 	}
 	d.start(func() event {

@@ -23,6 +23,9 @@ type Config struct {
 	Log      *slog.Logger
 	Reach    func(ctx context.Context, point string) // called at each drill point (points.go); may be nil
 
+	// ReachPod is like Reach, and also gets the name of the pod.
+	ReachPod func(ctx context.Context, pod, point string)
+
 	// ObserveArrival is called when an incoming move starts or is recovered. It must not block, and may be nil.
 	ObserveArrival func(Plan) ArrivalRecorder
 }
@@ -184,7 +187,7 @@ func (d *Departure) drillPoint(ctx context.Context, point string) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(d.moveCtx, cancel)()
-	d.reach(ctx, AsSource, point)
+	d.reach(ctx, d.plan, AsSource, point)
 }
 
 // proposing implements handler. Before an Abort it stops the dump and the memory tracking in the pod.

@@ -52,7 +52,7 @@ func (a *Arrivals) Replace(ctx context.Context, peer, id string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(x.over, cancel)()
-	a.reach(x.over, AsTarget, "replace")
+	a.reach(x.over, x.plan, AsTarget, "replace")
 	return x.driver.operation("replace Pod", func() error { return dest.Replace(ctx, x.plan) })
 }
 

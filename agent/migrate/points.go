@@ -12,9 +12,13 @@ const (
 	complete = "complete" // at the target: the pod runs, but the mesh has not recorded that
 )
 
-// reach calls the Reach hook for a drill point, and returns when the hook does.
-func (c Config) reach(ctx context.Context, role Role, step string) {
+// reach calls the hooks for a drill point, and returns when they do.
+func (c Config) reach(ctx context.Context, p Plan, role Role, step string) {
+	point := string(role) + "." + step
 	if c.Reach != nil {
-		c.Reach(ctx, string(role)+"."+step)
+		c.Reach(ctx, point)
+	}
+	if c.ReachPod != nil {
+		c.ReachPod(ctx, p.Pod.Name, point)
 	}
 }

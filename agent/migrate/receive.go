@@ -91,7 +91,7 @@ func (a *Arrivals) Upper(ctx context.Context, peer, id string, after int, r io.R
 		return err
 	}
 	defer done()
-	a.reach(x.over, AsTarget, "presync")
+	a.reach(x.over, x.plan, AsTarget, "presync")
 	if err := x.driver.operation("receive files", func() error { return a.dest.ApplyUpper(ctx, x.plan, r) }); err != nil {
 		return x.inbound.abort(fmt.Errorf("receiving the writable layer: %w", err))
 	}
@@ -106,7 +106,7 @@ func (a *Arrivals) Pages(ctx context.Context, peer, id string, r io.ReadCloser) 
 		return err
 	}
 	defer done()
-	a.reach(x.over, AsTarget, "precopy")
+	a.reach(x.over, x.plan, AsTarget, "precopy")
 	if err := x.driver.operation("receive memory", func() error { return a.dest.Pages(ctx, x.plan, r) }); err != nil {
 		return x.inbound.abort(fmt.Errorf("receiving the pod's memory: %w", err))
 	}
@@ -122,7 +122,7 @@ func (a *Arrivals) Image(ctx context.Context, peer, id, name string, r io.ReadCl
 	}
 	defer done()
 	if x.readied.Load() { // earlier images arrive while the pod still runs
-		a.reach(x.over, AsTarget, "final")
+		a.reach(x.over, x.plan, AsTarget, "final")
 	}
 	f, err := a.image(ctx, x, name, r)
 	if err != nil {

@@ -135,7 +135,7 @@ func (x *arrival) decided(a decide.Action) {
 // recorded implements handler.
 func (x *arrival) recorded(ctx context.Context, s decide.Step) {
 	if s == decide.Restore {
-		x.reach(ctx, AsTarget, string(s))
+		x.reach(ctx, x.plan, AsTarget, string(s))
 	}
 }
 
@@ -143,9 +143,9 @@ func (x *arrival) recorded(ctx context.Context, s decide.Step) {
 func (x *arrival) proposing(ctx context.Context, c state.Command) {
 	switch c.(type) {
 	case state.Activate:
-		x.reach(ctx, AsTarget, string(decide.Activate))
+		x.reach(ctx, x.plan, AsTarget, string(decide.Activate))
 	case state.Complete:
-		x.reach(ctx, AsTarget, complete)
+		x.reach(ctx, x.plan, AsTarget, complete)
 	}
 }
 
@@ -172,17 +172,17 @@ func (x *arrival) do(ctx context.Context, s decide.Step) error {
 	defer x.mu.Unlock()
 	switch s {
 	case decide.Prepare:
-		x.reach(ctx, AsTarget, "reserve")
+		x.reach(ctx, x.plan, AsTarget, "reserve")
 		return x.dest.Prepare(ctx, x.plan)
 	case decide.Restore:
 		return x.doRestore(ctx)
 	case decide.Resume:
-		x.reach(ctx, AsTarget, resume)
+		x.reach(ctx, x.plan, AsTarget, resume)
 		return during("resuming", x.restore.Resume(ctx))
 	case decide.Cancel:
 		return x.dest.Cancel(ctx, x.plan)
 	case decide.Release:
-		x.reach(ctx, AsTarget, string(s))
+		x.reach(ctx, x.plan, AsTarget, string(s))
 		return x.dest.Release(ctx, x.plan)
 	case decide.Paging:
 		return x.dest.Paging(ctx, x.plan)
@@ -193,7 +193,7 @@ func (x *arrival) do(ctx context.Context, s decide.Step) error {
 	case decide.Destroy:
 		return x.dest.Destroy(ctx, x.plan)
 	case decide.Forget:
-		x.reach(ctx, AsTarget, "retire")
+		x.reach(ctx, x.plan, AsTarget, "retire")
 		return x.dest.Forget(ctx, x.plan)
 	}
 	return fmt.Errorf("a target can't run step %s", s)
@@ -216,7 +216,7 @@ func (x *arrival) doRestore(ctx context.Context) (err error) {
 	if err := x.restore.Wait(ctx); err != nil {
 		return fmt.Errorf("restoring: %w", err)
 	}
-	x.reach(ctx, AsTarget, gate)
+	x.reach(ctx, x.plan, AsTarget, gate)
 	return nil
 }
 
