@@ -113,3 +113,7 @@ log:
 metrics:
   # TCP address of /metrics, /healthz and /readyz, without TLS or authentication. Default: "", which is off.
   listen: 127.0.0.1:9464
+
+drills:
+  # Whether drover drill run may inject faults on this node.
+  enabled: false

@@ -84,6 +84,7 @@ type Config struct {
 	Log      Log  `yaml:"log"`
 
 	Metrics Metrics `yaml:"metrics"`
+	Drills  Drills  `yaml:"drills"`
 
 	// Drill is the directory of the agent's pause points; see package drill. It is only for labs and drills, and is omitted
 	// from lists of fields.
@@ -155,6 +156,12 @@ type Log struct {
 type Metrics struct {
 	// Listen is the TCP address of `/metrics`, `/healthz` and `/readyz`. They have no TLS and no authentication.
 	Listen netip.AddrPort `yaml:"listen" want:"an IP address and port, such as 127.0.0.1:9464, or 0.0.0.0:9464 for all IPv4 addresses; \"\" is off"`
+}
+
+// Drills configures fault injection.
+type Drills struct {
+	// Enabled is whether `drover drill run`, on any node of the mesh, may inject faults on this node.
+	Enabled bool `yaml:"enabled" want:"true or false"`
 }
 
 // Default returns the configuration of an empty file. The fields that the operator must provide are unset.

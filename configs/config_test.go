@@ -56,8 +56,7 @@ func TestHiddenFieldIsNotOffered(t *testing.T) {
 	assert.Equal(t, "/run/drill", c.Drill)
 	_, err = Parse("agent.yaml", []byte(minimal+"dril: /run/drill\n"))
 	require.ErrorContains(t, err, "unknown field")
-	require.NotContains(t, err.Error(), "drill,")
-	require.NotContains(t, err.Error(), "did you mean")
+	require.NotRegexp(t, `[ "]drill\b`, err.Error())
 	_, err = Parse("agent.yaml", []byte(minimal+"drill: drills\n"))
 	require.ErrorContains(t, err, "is not absolute")
 }
@@ -113,7 +112,7 @@ func TestErrorShowsLineAndValidFields(t *testing.T) {
 agent.yaml:3:1: unknown field "adddress"; did you mean "address"?
     3 | adddress: 10.77.1.1:7400
       | ^
-  valid: node, site, address, gossip, join, role, servers, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log, metrics`)
+  valid: node, site, address, gossip, join, role, servers, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log, metrics, drills`)
 
 	_, err = Parse("agent.yaml", []byte(minimal+"log: {level: inof}\n"))
 	require.EqualError(t, err, `agent.yaml:4:14: log.level: "inof" is not valid; did you mean "info"?

@@ -87,6 +87,9 @@ func (c Config) Format() []byte {
 	if c.Metrics.Listen.IsValid() {
 		line("metrics", "{listen: "+addrPort(c.Metrics.Listen)+"}")
 	}
+	if c.Drills.Enabled {
+		line("drills", "{enabled: true}")
+	}
 	unless("", "drill", c.Drill)
 	return b.Bytes()
 }

@@ -35,6 +35,7 @@ diskLimit: 100GiB
 keepLimit: 1.5GiB
 registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost]}
 metrics: {listen: "[::1]:9464"}
+drills: {enabled: true}
 drill: /x/drills
 `
 

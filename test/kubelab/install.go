@@ -78,7 +78,8 @@ func (l *Lab) HelmInstall(ctx context.Context, cluster string, args ...string) e
 		return err
 	}
 	argv := []string{"helm", "upgrade", "--install", "drover", filepath.Join(l.plan.Bin, chartFile), "--namespace", Namespace, "--create-namespace",
-		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR), "--set=agent.metrics.listen=" + lab.MetricsAddress}
+		"--set=cluster.name=" + c.Name, fmt.Sprintf("--set=cluster.podCIDRs={%s}", c.PodCIDR), "--set=agent.metrics.listen=" + lab.MetricsAddress,
+		"--set=agent.drills.enabled=true"}
 	if l.plan.Drills {
 		argv = append(argv, "--set=agent.drill=/etc/drover/drills", "--set=agent.log.level=debug")
 	}
@@ -111,7 +112,7 @@ func (l *Lab) joinHost(ctx context.Context, host, node string) error {
 	if _, err := output(l.Exec(ctx, host, argv...), strings.NewReader(created.Token), host, argv); err != nil {
 		return err
 	}
-	if _, err := l.On(ctx, host, "sh", "-c", "echo 'metrics: {listen: "+lab.MetricsAddress+"}' >>/etc/drover/agent.yaml"); err != nil {
+	if _, err := l.On(ctx, host, "sh", "-c", "echo 'metrics: {listen: "+lab.MetricsAddress+"}\ndrills: {enabled: true}' >>/etc/drover/agent.yaml"); err != nil {
 		return err
 	}
 	return l.StartAgent(ctx, host)

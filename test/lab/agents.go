@@ -91,7 +91,7 @@ func (l *Lab) agentYAML(index int) string {
 		optional += "podCIDR6: " + l.plan.PodCIDR6.String() + "\n"
 	}
 	if !l.plan.NoMetrics {
-		optional += "metrics: {listen: " + MetricsAddress + "}\n"
+		optional += "metrics: {listen: " + MetricsAddress + "}\ndrills: {enabled: true}\n"
 	}
 	return optional + fmt.Sprintf(`node: %s
 site: %[1]s

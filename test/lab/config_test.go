@@ -25,6 +25,7 @@ func TestAgentsConfigurationsAreValid(t *testing.T) {
 			require.Len(t, c.Join, sites-1)
 			require.Equal(t, "/pods", c.CgroupParent, "of the site's own root")
 			require.Equal(t, o.Drills, c.Drill != "")
+			require.Equal(t, !o.NoMetrics, c.Drills.Enabled)
 			require.Equal(t, o.NoMetrics, c.Metrics.Listen.String() != MetricsAddress)
 			require.Equal(t, o.NoMetrics, !strings.Contains(l.agentYAML(i), "metrics"), "an old agent refuses even an empty field")
 		}

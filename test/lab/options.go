@@ -29,7 +29,7 @@ type Options struct {
 	Hosts        map[string]Host // what differs, by site
 	Drills       bool            // agents stop at the points of drills, see DrillDir
 	Bare         bool            // no site has an identity or a configuration, and no agent is started
-	NoMetrics    bool            // agents don't listen on MetricsAddress; the first release refuses that setting
+	NoMetrics    bool            // agents don't listen on MetricsAddress or allow faults; the first release refuses those settings
 	// Ready returns nil once a site's agent serves. Default: it answers on its socket, knows a
 	// leader and sees all sites; with another AgentCommand: it runs.
 	Ready   func(ctx context.Context, l *Lab, site string) error

@@ -56,6 +56,7 @@ metrics:
     annotations: {}
 
 # More fields of the agent's configuration, for example {bulkRate: 500mbit, log: {level: debug}}.
+# {drills: {enabled: true}} lets drover drill run inject faults on the nodes.
 agent: {}
 
 # More environment variables of the agent, as in a Pod. For traces:
