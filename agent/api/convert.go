@@ -97,7 +97,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal),
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
-		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS,
+		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(),
 	}
 }
 
@@ -110,7 +110,7 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		Migrations: each(s.GetMigrations(), migrationFromProto), Problems: each(s.GetProblems(), same),
 		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(),
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
-		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(),
+		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(), Drill: runningDrillFromProto(s.GetDrill()),
 	}
 }
 

@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"time"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
@@ -11,6 +12,29 @@ import (
 type Drills = droverv1connect.DrillsHandler
 
 var _ Drills = (*Client)(nil)
+
+// RunningDrill is the drill in a [Status].
+type RunningDrill struct {
+	ID      string    `json:"id"`
+	Name    string    `json:"name"` // of the scenario
+	Pod     string    `json:"pod"`
+	Origin  string    `json:"origin"` // the node on which the command runs
+	Started time.Time `json:"started"`
+}
+
+func (d *RunningDrill) toProto() *droverv1.Drill {
+	if d == nil {
+		return nil
+	}
+	return &droverv1.Drill{Id: d.ID, Name: d.Name, Pod: d.Pod, Origin: d.Origin, Started: timeToProto(d.Started)}
+}
+
+func runningDrillFromProto(d *droverv1.Drill) *RunningDrill {
+	if d == nil {
+		return nil
+	}
+	return &RunningDrill{ID: d.GetId(), Name: d.GetName(), Pod: d.GetPod(), Origin: d.GetOrigin(), Started: timeFromProto(d.GetStarted())}
+}
 
 const drillTask = "take part in a drill"
 

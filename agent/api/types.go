@@ -115,6 +115,8 @@ type Status struct {
 	UpgradeAvailable   bool     `json:"upgrade_available"`    // see [Upgrader]
 	NodesToUpgrade     []string `json:"nodes_to_upgrade"`     // those that keep the mesh from rising to LatestFeatureLevel
 
+	Drill *RunningDrill `json:"drill,omitempty"`
+
 	// These are set only on one of three or more servers.
 	LeaseMS     float64 `json:"lease_ms,omitempty"`      // the lease that this server grants as the leader
 	ServerRTTms float64 `json:"server_rtt_ms,omitempty"` // the longest round trip to another server

@@ -974,9 +974,13 @@ func (x *EndDrillRequest) GetVerdict() string {
 }
 
 type HaltDrillRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Between agents: halt only the node that is asked.
+	Local bool `protobuf:"varint,1,opt,name=local,proto3" json:"local,omitempty"`
+	// Between agents: the drill whose halt datagram has been sent. A node in another drill sends that drill's.
+	SignalledDrillId string `protobuf:"bytes,2,opt,name=signalled_drill_id,json=signalledDrillId,proto3" json:"signalled_drill_id,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *HaltDrillRequest) Reset() {
@@ -1007,6 +1011,20 @@ func (x *HaltDrillRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use HaltDrillRequest.ProtoReflect.Descriptor instead.
 func (*HaltDrillRequest) Descriptor() ([]byte, []int) {
 	return file_drills_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *HaltDrillRequest) GetLocal() bool {
+	if x != nil {
+		return x.Local
+	}
+	return false
+}
+
+func (x *HaltDrillRequest) GetSignalledDrillId() string {
+	if x != nil {
+		return x.SignalledDrillId
+	}
+	return ""
 }
 
 type HaltDrillResponse struct {
@@ -1058,6 +1076,119 @@ func (x *HaltDrillResponse) GetNodes() []*DrillStatus {
 func (x *HaltDrillResponse) GetUnreachable() []string {
 	if x != nil {
 		return x.Unreachable
+	}
+	return nil
+}
+
+// DrillRegistration is the file in which a node keeps its current or last drill.
+type DrillRegistration struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Drill     *Drill                 `protobuf:"bytes,1,opt,name=drill,proto3" json:"drill,omitempty"`
+	Running   bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
+	Halted    bool                   `protobuf:"varint,3,opt,name=halted,proto3" json:"halted,omitempty"`
+	Expires   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
+	HaltToken []byte                 `protobuf:"bytes,5,opt,name=halt_token,json=haltToken,proto3" json:"halt_token,omitempty"`
+	// This node.
+	Node string `protobuf:"bytes,6,opt,name=node,proto3" json:"node,omitempty"`
+	// Where the halt datagram goes: the address and port of each node, by name.
+	Agents map[string]string `protobuf:"bytes,7,rep,name=agents,proto3" json:"agents,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// The requests that wait for their points.
+	Armed []*InjectFaultsRequest `protobuf:"bytes,8,rep,name=armed,proto3" json:"armed,omitempty"`
+	// The faults that have no worker: panics, and those that could not be started.
+	Faults        []*FaultStatus `protobuf:"bytes,9,rep,name=faults,proto3" json:"faults,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrillRegistration) Reset() {
+	*x = DrillRegistration{}
+	mi := &file_drills_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrillRegistration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrillRegistration) ProtoMessage() {}
+
+func (x *DrillRegistration) ProtoReflect() protoreflect.Message {
+	mi := &file_drills_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrillRegistration.ProtoReflect.Descriptor instead.
+func (*DrillRegistration) Descriptor() ([]byte, []int) {
+	return file_drills_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *DrillRegistration) GetDrill() *Drill {
+	if x != nil {
+		return x.Drill
+	}
+	return nil
+}
+
+func (x *DrillRegistration) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
+}
+
+func (x *DrillRegistration) GetHalted() bool {
+	if x != nil {
+		return x.Halted
+	}
+	return false
+}
+
+func (x *DrillRegistration) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
+func (x *DrillRegistration) GetHaltToken() []byte {
+	if x != nil {
+		return x.HaltToken
+	}
+	return nil
+}
+
+func (x *DrillRegistration) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *DrillRegistration) GetAgents() map[string]string {
+	if x != nil {
+		return x.Agents
+	}
+	return nil
+}
+
+func (x *DrillRegistration) GetArmed() []*InjectFaultsRequest {
+	if x != nil {
+		return x.Armed
+	}
+	return nil
+}
+
+func (x *DrillRegistration) GetFaults() []*FaultStatus {
+	if x != nil {
+		return x.Faults
 	}
 	return nil
 }
@@ -1141,11 +1272,27 @@ const file_drills_proto_rawDesc = "" +
 	"\x0fEndDrillRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x19\n" +
 	"\bdrill_id\x18\x02 \x01(\tR\adrillId\x12\x18\n" +
-	"\averdict\x18\x03 \x01(\tR\averdict\"\x12\n" +
-	"\x10HaltDrillRequest\"c\n" +
+	"\averdict\x18\x03 \x01(\tR\averdict\"V\n" +
+	"\x10HaltDrillRequest\x12\x14\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\x12,\n" +
+	"\x12signalled_drill_id\x18\x02 \x01(\tR\x10signalledDrillId\"c\n" +
 	"\x11HaltDrillResponse\x12,\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x16.drover.v1.DrillStatusR\x05nodes\x12 \n" +
-	"\vunreachable\x18\x02 \x03(\tR\vunreachable2\xf3\x03\n" +
+	"\vunreachable\x18\x02 \x03(\tR\vunreachable\"\xb9\x03\n" +
+	"\x11DrillRegistration\x12&\n" +
+	"\x05drill\x18\x01 \x01(\v2\x10.drover.v1.DrillR\x05drill\x12\x18\n" +
+	"\arunning\x18\x02 \x01(\bR\arunning\x12\x16\n" +
+	"\x06halted\x18\x03 \x01(\bR\x06halted\x124\n" +
+	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x1d\n" +
+	"\n" +
+	"halt_token\x18\x05 \x01(\fR\thaltToken\x12\x12\n" +
+	"\x04node\x18\x06 \x01(\tR\x04node\x12@\n" +
+	"\x06agents\x18\a \x03(\v2(.drover.v1.DrillRegistration.AgentsEntryR\x06agents\x124\n" +
+	"\x05armed\x18\b \x03(\v2\x1e.drover.v1.InjectFaultsRequestR\x05armed\x12.\n" +
+	"\x06faults\x18\t \x03(\v2\x16.drover.v1.FaultStatusR\x06faults\x1a9\n" +
+	"\vAgentsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x012\xf3\x03\n" +
 	"\x06Drills\x12B\n" +
 	"\n" +
 	"BeginDrill\x12\x1c.drover.v1.BeginDrillRequest\x1a\x16.drover.v1.DrillStatus\x12O\n" +
@@ -1169,7 +1316,7 @@ func file_drills_proto_rawDescGZIP() []byte {
 	return file_drills_proto_rawDescData
 }
 
-var file_drills_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_drills_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_drills_proto_goTypes = []any{
 	(*Drill)(nil),                 // 0: drover.v1.Drill
 	(*BeginDrillRequest)(nil),     // 1: drover.v1.BeginDrillRequest
@@ -1186,49 +1333,56 @@ var file_drills_proto_goTypes = []any{
 	(*EndDrillRequest)(nil),       // 12: drover.v1.EndDrillRequest
 	(*HaltDrillRequest)(nil),      // 13: drover.v1.HaltDrillRequest
 	(*HaltDrillResponse)(nil),     // 14: drover.v1.HaltDrillResponse
-	nil,                           // 15: drover.v1.DrillStatus.UnsupportedEntry
-	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 17: google.protobuf.Duration
+	(*DrillRegistration)(nil),     // 15: drover.v1.DrillRegistration
+	nil,                           // 16: drover.v1.DrillStatus.UnsupportedEntry
+	nil,                           // 17: drover.v1.DrillRegistration.AgentsEntry
+	(*timestamppb.Timestamp)(nil), // 18: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 19: google.protobuf.Duration
 }
 var file_drills_proto_depIdxs = []int32{
-	16, // 0: drover.v1.Drill.started:type_name -> google.protobuf.Timestamp
+	18, // 0: drover.v1.Drill.started:type_name -> google.protobuf.Timestamp
 	0,  // 1: drover.v1.BeginDrillRequest.drill:type_name -> drover.v1.Drill
-	17, // 2: drover.v1.BeginDrillRequest.ttl:type_name -> google.protobuf.Duration
-	17, // 3: drover.v1.Fault.duration:type_name -> google.protobuf.Duration
-	17, // 4: drover.v1.Fault.delay:type_name -> google.protobuf.Duration
+	19, // 2: drover.v1.BeginDrillRequest.ttl:type_name -> google.protobuf.Duration
+	19, // 3: drover.v1.Fault.duration:type_name -> google.protobuf.Duration
+	19, // 4: drover.v1.Fault.delay:type_name -> google.protobuf.Duration
 	2,  // 5: drover.v1.InjectFaultsRequest.faults:type_name -> drover.v1.Fault
-	17, // 6: drover.v1.InjectFaultsRequest.hold:type_name -> google.protobuf.Duration
-	15, // 7: drover.v1.DrillStatus.unsupported:type_name -> drover.v1.DrillStatus.UnsupportedEntry
+	19, // 6: drover.v1.InjectFaultsRequest.hold:type_name -> google.protobuf.Duration
+	16, // 7: drover.v1.DrillStatus.unsupported:type_name -> drover.v1.DrillStatus.UnsupportedEntry
 	0,  // 8: drover.v1.DrillStatus.drill:type_name -> drover.v1.Drill
 	8,  // 9: drover.v1.DrillStatus.faults:type_name -> drover.v1.FaultStatus
-	16, // 10: drover.v1.DrillStatus.now:type_name -> google.protobuf.Timestamp
+	18, // 10: drover.v1.DrillStatus.now:type_name -> google.protobuf.Timestamp
 	2,  // 11: drover.v1.FaultStatus.fault:type_name -> drover.v1.Fault
-	16, // 12: drover.v1.FaultStatus.started:type_name -> google.protobuf.Timestamp
-	16, // 13: drover.v1.FaultStatus.ended:type_name -> google.protobuf.Timestamp
+	18, // 12: drover.v1.FaultStatus.started:type_name -> google.protobuf.Timestamp
+	18, // 13: drover.v1.FaultStatus.ended:type_name -> google.protobuf.Timestamp
 	11, // 14: drover.v1.PodInspection.runs:type_name -> drover.v1.RunPeriod
-	16, // 15: drover.v1.PodInspection.now:type_name -> google.protobuf.Timestamp
-	16, // 16: drover.v1.RunPeriod.from:type_name -> google.protobuf.Timestamp
-	16, // 17: drover.v1.RunPeriod.until:type_name -> google.protobuf.Timestamp
+	18, // 15: drover.v1.PodInspection.now:type_name -> google.protobuf.Timestamp
+	18, // 16: drover.v1.RunPeriod.from:type_name -> google.protobuf.Timestamp
+	18, // 17: drover.v1.RunPeriod.until:type_name -> google.protobuf.Timestamp
 	7,  // 18: drover.v1.HaltDrillResponse.nodes:type_name -> drover.v1.DrillStatus
-	1,  // 19: drover.v1.Drills.BeginDrill:input_type -> drover.v1.BeginDrillRequest
-	3,  // 20: drover.v1.Drills.InjectFaults:input_type -> drover.v1.InjectFaultsRequest
-	5,  // 21: drover.v1.Drills.DisarmPoints:input_type -> drover.v1.DisarmPointsRequest
-	6,  // 22: drover.v1.Drills.GetDrill:input_type -> drover.v1.GetDrillRequest
-	9,  // 23: drover.v1.Drills.InspectPod:input_type -> drover.v1.InspectPodRequest
-	12, // 24: drover.v1.Drills.EndDrill:input_type -> drover.v1.EndDrillRequest
-	13, // 25: drover.v1.Drills.HaltDrill:input_type -> drover.v1.HaltDrillRequest
-	7,  // 26: drover.v1.Drills.BeginDrill:output_type -> drover.v1.DrillStatus
-	4,  // 27: drover.v1.Drills.InjectFaults:output_type -> drover.v1.InjectFaultsResponse
-	7,  // 28: drover.v1.Drills.DisarmPoints:output_type -> drover.v1.DrillStatus
-	7,  // 29: drover.v1.Drills.GetDrill:output_type -> drover.v1.DrillStatus
-	10, // 30: drover.v1.Drills.InspectPod:output_type -> drover.v1.PodInspection
-	7,  // 31: drover.v1.Drills.EndDrill:output_type -> drover.v1.DrillStatus
-	14, // 32: drover.v1.Drills.HaltDrill:output_type -> drover.v1.HaltDrillResponse
-	26, // [26:33] is the sub-list for method output_type
-	19, // [19:26] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	0,  // 19: drover.v1.DrillRegistration.drill:type_name -> drover.v1.Drill
+	18, // 20: drover.v1.DrillRegistration.expires:type_name -> google.protobuf.Timestamp
+	17, // 21: drover.v1.DrillRegistration.agents:type_name -> drover.v1.DrillRegistration.AgentsEntry
+	3,  // 22: drover.v1.DrillRegistration.armed:type_name -> drover.v1.InjectFaultsRequest
+	8,  // 23: drover.v1.DrillRegistration.faults:type_name -> drover.v1.FaultStatus
+	1,  // 24: drover.v1.Drills.BeginDrill:input_type -> drover.v1.BeginDrillRequest
+	3,  // 25: drover.v1.Drills.InjectFaults:input_type -> drover.v1.InjectFaultsRequest
+	5,  // 26: drover.v1.Drills.DisarmPoints:input_type -> drover.v1.DisarmPointsRequest
+	6,  // 27: drover.v1.Drills.GetDrill:input_type -> drover.v1.GetDrillRequest
+	9,  // 28: drover.v1.Drills.InspectPod:input_type -> drover.v1.InspectPodRequest
+	12, // 29: drover.v1.Drills.EndDrill:input_type -> drover.v1.EndDrillRequest
+	13, // 30: drover.v1.Drills.HaltDrill:input_type -> drover.v1.HaltDrillRequest
+	7,  // 31: drover.v1.Drills.BeginDrill:output_type -> drover.v1.DrillStatus
+	4,  // 32: drover.v1.Drills.InjectFaults:output_type -> drover.v1.InjectFaultsResponse
+	7,  // 33: drover.v1.Drills.DisarmPoints:output_type -> drover.v1.DrillStatus
+	7,  // 34: drover.v1.Drills.GetDrill:output_type -> drover.v1.DrillStatus
+	10, // 35: drover.v1.Drills.InspectPod:output_type -> drover.v1.PodInspection
+	7,  // 36: drover.v1.Drills.EndDrill:output_type -> drover.v1.DrillStatus
+	14, // 37: drover.v1.Drills.HaltDrill:output_type -> drover.v1.HaltDrillResponse
+	31, // [31:38] is the sub-list for method output_type
+	24, // [24:31] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_drills_proto_init() }
@@ -1242,7 +1396,7 @@ func file_drills_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_drills_proto_rawDesc), len(file_drills_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

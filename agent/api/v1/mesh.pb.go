@@ -168,7 +168,9 @@ type StatusResponse struct {
 	// The longest round trip from this server to another.
 	ServerRttMs float64 `protobuf:"fixed64,23,opt,name=server_rtt_ms,json=serverRttMs,proto3" json:"server_rtt_ms,omitempty"`
 	// The shortest lease that outlasts an election at that round trip.
-	SafeLeaseMs   float64 `protobuf:"fixed64,24,opt,name=safe_lease_ms,json=safeLeaseMs,proto3" json:"safe_lease_ms,omitempty"`
+	SafeLeaseMs float64 `protobuf:"fixed64,24,opt,name=safe_lease_ms,json=safeLeaseMs,proto3" json:"safe_lease_ms,omitempty"`
+	// The drill that is running, if any.
+	Drill         *Drill `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -371,15 +373,22 @@ func (x *StatusResponse) GetSafeLeaseMs() float64 {
 	return 0
 }
 
+func (x *StatusResponse) GetDrill() *Drill {
+	if x != nil {
+		return x.Drill
+	}
+	return nil
+}
+
 var File_mesh_proto protoreflect.FileDescriptor
 
 const file_mesh_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"mesh.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
+	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xa6\x06\n" +
+	"\x12RotateKeysResponse\"\xce\x06\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -410,7 +419,8 @@ const file_mesh_proto_rawDesc = "" +
 	"\x10nodes_to_upgrade\x18\x15 \x03(\tR\x0enodesToUpgrade\x12\x19\n" +
 	"\blease_ms\x18\x16 \x01(\x01R\aleaseMs\x12\"\n" +
 	"\rserver_rtt_ms\x18\x17 \x01(\x01R\vserverRttMs\x12\"\n" +
-	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs2\x90\x01\n" +
+	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs\x12&\n" +
+	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill2\x90\x01\n" +
 	"\x04Mesh\x12=\n" +
 	"\x06Status\x12\x18.drover.v1.StatusRequest\x1a\x19.drover.v1.StatusResponse\x12I\n" +
 	"\n" +
@@ -436,19 +446,21 @@ var file_mesh_proto_goTypes = []any{
 	(*StatusResponse)(nil),        // 3: drover.v1.StatusResponse
 	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
 	(*Migration)(nil),             // 5: drover.v1.Migration
+	(*Drill)(nil),                 // 6: drover.v1.Drill
 }
 var file_mesh_proto_depIdxs = []int32{
 	4, // 0: drover.v1.StatusResponse.started:type_name -> google.protobuf.Timestamp
 	5, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
-	0, // 2: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
-	1, // 3: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
-	3, // 4: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
-	2, // 5: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
-	4, // [4:6] is the sub-list for method output_type
-	2, // [2:4] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
+	0, // 3: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
+	1, // 4: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
+	3, // 5: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
+	2, // 6: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
+	5, // [5:7] is the sub-list for method output_type
+	3, // [3:5] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_mesh_proto_init() }
@@ -456,6 +468,7 @@ func file_mesh_proto_init() {
 	if File_mesh_proto != nil {
 		return
 	}
+	file_drills_proto_init()
 	file_migrations_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
