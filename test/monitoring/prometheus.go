@@ -47,6 +47,14 @@ func Promtool(t *testing.T, stdin []byte, args ...string) {
 // StartPrometheus runs a Prometheus on loopback until the test ends. It scrapes the targets as the job "drover", and loads the alert rules.
 func StartPrometheus(t *testing.T, targets []string) v1.API {
 	t.Helper()
+	client, err := api.NewClient(api.Config{Address: runPrometheus(t, targets)})
+	require.NoError(t, err)
+	return v1.NewAPI(client)
+}
+
+// runPrometheus returns the server's URL.
+func runPrometheus(t *testing.T, targets []string) string {
+	t.Helper()
 	dir := t.TempDir()
 	rules, err := filepath.Abs(AlertsFile)
 	require.NoError(t, err)
@@ -72,9 +80,7 @@ func StartPrometheus(t *testing.T, targets []string) v1.API {
 		address = regexp.MustCompile(`127\.0\.0\.1:[1-9]\d*`).Find(regexp.MustCompile(`Listening on.*`).Find(text))
 		require.NotNil(c, address, "%s", text)
 	}, 2*time.Minute, 50*time.Millisecond)
-	client, err := api.NewClient(api.Config{Address: "http://" + string(address)})
-	require.NoError(t, err)
-	return v1.NewAPI(client)
+	return "http://" + string(address)
 }
 
 // Served returns drover's metrics in a scrape, in the form of [Documented].
