@@ -21,7 +21,7 @@ import (
 const (
 	MaxSize   = 8 << 20
 	MaxDepth  = 100
-	MaxValues = 300_000
+	MaxValues = 200_000
 )
 
 // Read is Parse for a stream. It stops reading at the limit.
@@ -77,8 +77,9 @@ func (p *parser) tooDeep(line int) error {
 }
 
 var (
-	jsonStart   = regexp.MustCompile(`^[\s\[]*\{\s*["}]`)
-	yamlMessage = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
+	jsonStart    = regexp.MustCompile(`^[\s\[]*\{\s*["}]`)
+	noBreakSpace = regexp.MustCompile(`(^[ -]*|:)\x{a0}`)
+	yamlMessage  = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
 )
 
 // syntax tries JSON first, because the YAML parser knows neither all of its escapes nor concatenated values.
@@ -166,8 +167,14 @@ func (p *parser) explain(text []byte, cause error) error {
 	switch start := string(bytes.TrimLeft(lines[i], " ")); {
 	case strings.HasPrefix(start, "\t"):
 		why = "the line is indented with a tab: use spaces"
-	case strings.HasPrefix(start, "\u00a0"):
-		why = "the line is indented with no-break spaces: use plain spaces"
+	case strings.HasPrefix(start, "```"):
+		why = "the line is a Markdown code fence: remove it"
+	}
+	// The parser may notice a no-break space only in the next line.
+	for j := max(i-1, 0); j <= i; j++ {
+		if noBreakSpace.Match(lines[j]) {
+			return p.errorf(j+1, "invalid YAML: the line has a no-break space: use plain spaces")
+		}
 	}
 	return p.errorf(i+1, "invalid YAML: %s", why)
 }

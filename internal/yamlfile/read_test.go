@@ -81,6 +81,8 @@ func TestMistakesHaveLineAndCause(t *testing.T) {
 		{"a: {{ .Values.a }}", "render it first"},
 		{"a: !secret b", `the tag "!secret" is not supported`},
 		{"a: !!int b", "not a valid !!int"},
+		{"a:\u00a01\nb: 2", "f:1: invalid YAML: the line has a no-break space"},
+		{"```yaml\na: 1", "Markdown code fence"},
 		{"<<: 1", "<< merges a map"},
 	} {
 		_, err := Parse("f", []byte(c[0]), MaxSize)
@@ -103,8 +105,8 @@ func TestLimitsBoundMemory(t *testing.T) {
 		"merge cycle":    {"&a {<<: *a}", "100 levels"},
 		"aliased values": {long + strings.Repeat("- *t\n", 2000), "8.0 MiB"},
 		"aliased keys":   {long + strings.Repeat("- *t : 1\n", 2000), "8.0 MiB"},
-		"doubling":       {strings.Join(doubling, "\n"), "300000 values"},
-		"wide":           {"{" + strings.Repeat("a,", 1<<20) + "}", "300000 values"},
+		"doubling":       {strings.Join(doubling, "\n"), "200000 values"},
+		"wide":           {"{" + strings.Repeat("a,", 1<<20) + "}", "200000 values"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var before, after runtime.MemStats
