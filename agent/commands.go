@@ -5,6 +5,7 @@ import (
 	"io"
 	"log/slog"
 
+	"github.com/drover-mesh/drover/agent/internal/faults"
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/internal/witness"
@@ -23,6 +24,9 @@ func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 
 // Leftovers names the pods that a Reset would end and remove.
 func Leftovers(c configs.Config, log *slog.Logger) ([]string, error) { return reset.Leftovers(c, log) }
+
+// Fault is the subcommand fault, which an agent runs for each fault of a drill.
+func Fault(role, file string) error { return faults.Main(role, file) }
 
 // Witness is the subcommand witness, which an agent runs to record when a drill's pod executes.
 func Witness(dir string) error { return witness.Sample(dir) }
