@@ -5,6 +5,8 @@ import (
 	"io"
 	"log/slog"
 
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/internal/drills"
 	"github.com/drover-mesh/drover/agent/internal/faults"
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
@@ -20,6 +22,11 @@ import (
 // Of what it can't remove it goes on to the rest; the error names all of it.
 func Reset(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	return reset.Host(ctx, c, log)
+}
+
+// HaltDrill halts this node's drill while its agent is dead or paused. It returns nil if the node has seen no drill.
+func HaltDrill(ctx context.Context, runDir string) (*droverv1.HaltDrillResponse, error) {
+	return drills.HaltWithoutAgent(ctx, runDir)
 }
 
 // Leftovers names the pods that a Reset would end and remove.

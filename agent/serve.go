@@ -24,7 +24,7 @@ import (
 
 // serve runs the agent until ctx ends. Everything that it starts has ended when it returns.
 func (a *agent) serve(ctx context.Context) error {
-	drills, err := drill.Open(a.config.Drill, a.log)
+	points, err := drill.Open(a.config.Drill, a.log)
 	if err != nil {
 		return err
 	}
@@ -33,13 +33,13 @@ func (a *agent) serve(ctx context.Context) error {
 	tasks, moveTasks := task.NewGroup(life), task.NewGroup(life)
 	pipeline := migrate.Config{
 		Node: a.node.Name, Journals: a.node.StatePath(node.JournalsDir), Ledger: a.quorum, Leases: cluster.Leases{Quorum: a.quorum},
-		Log: a.logFor("migrate"), Reach: drills.Reach, ObserveArrival: a.tracer.ObserveArrival,
+		Log: a.logFor("migrate"), Reach: points.Reach, ReachPod: nil, ObserveArrival: a.tracer.ObserveArrival,
 	}
 	p, err := a.wire(pipeline, tasks, moveTasks)
 	if err != nil {
 		return err
 	}
-	arrivals := migrate.NewArrivals(life, pipeline, p.target)
+	arrivals := migrate.NewArrivals(life, p.moves.Config, p.target)
 	defer func() {
 		end()
 		moveTasks.Wait()
@@ -69,7 +69,9 @@ func (a *agent) serve(ctx context.Context) error {
 		Config: a.config, Quorum: a.quorum, Transport: a.transport, Revocations: a.revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
 	}).Run)
 	run(func(ctx context.Context) { a.knownPeers.Run(ctx, a.quorum) })
-	run(drills.Tell)
+	run(points.Tell)
+	run(p.faults.Run)
+	run(p.drills.Run)
 	run(a.history.Run)
 	run(func(ctx context.Context) {
 		watchdog.Run(ctx, watchdog.StatusCheck(a.config.Socket), a.logFor("watchdog"))

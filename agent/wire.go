@@ -3,13 +3,16 @@ package agent
 import (
 	"time"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/admission"
 	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/drain"
+	"github.com/drover-mesh/drover/agent/internal/drills"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/faults"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
@@ -34,6 +37,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/internal/usage"
+	"github.com/drover-mesh/drover/agent/internal/witness"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/support"
 )
@@ -56,6 +60,8 @@ type parts struct {
 	resumer    *resume.Resumer
 	recovery   *recovery.Recovery
 	stale      *recovery.StaleCopies
+	faults     *faults.Injector
+	drills     *drills.Service
 	backend    control.Backend
 }
 
@@ -100,6 +106,16 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	remover := &teardown.Teardown{
 		Node: n, Events: a.events, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
 	}
+
+	// Fault drills.
+	injector := &faults.Injector{Config: a.config, Node: n, Driver: pods, State: mesh, Detach: detach}
+	drillService := drills.New(drills.Config{
+		Node: n, Enabled: a.config.Drills.Enabled, State: mesh, Faults: injector, Signal: drills.Datagram{Port: a.config.Address.Port()},
+		Witness: &witness.Witness{Node: n, Driver: pods, State: mesh, Router: a.router, Pagers: pagers, Detach: detach},
+		Peer:    func(node string) api.Drills { return api.NewPeerClient(a.peers, n.Name, node) },
+		Tasks:   tasks, Events: a.events, Log: a.logFor("drills"),
+	})
+	pipeline.ReachPod = drillService.Reach
 
 	// The life cycle of host pods.
 	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Events: a.events, Log: log}
@@ -154,7 +170,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 
 	// The control API.
 	var b control.Backend
-	b.History = a.history
+	b.History, b.Drills = a.history, drillService
 	b.Drainer = &drain.Drainer{
 		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}
@@ -184,12 +200,13 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.transport}
 	b.Mesh = &control.Mesh{
 		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
+		RunningDrill: drillService.Running,
 	}
 
 	p := &parts{
 		reader: reader, proposer: proposer, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
-		stale: stale, backend: b, mover: nil,
+		stale: stale, faults: injector, drills: drillService, backend: b, mover: nil,
 	}
 	if a.kubernetes != nil {
 		err = a.wireKubernetes(p, from, to, tasks)

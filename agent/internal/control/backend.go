@@ -22,6 +22,7 @@ type Backend struct {
 	*drain.Drainer
 	*scrub.Scrubber
 	api.History
+	api.Drills
 	*usage.Meter
 	*support.Collector
 }

@@ -17,14 +17,15 @@ import (
 
 // Mesh serves the API for the status of the mesh, and key rotation.
 type Mesh struct {
-	Config     configs.Config
-	Migrations *Migrations
-	Nodes      *Nodes
-	Pods       *Pods
-	Quorum     *quorum.Quorum
-	Router     *network.Router
-	Started    time.Time
-	Version    string
+	Config       configs.Config
+	Migrations   *Migrations
+	Nodes        *Nodes
+	Pods         *Pods
+	Quorum       *quorum.Quorum
+	Router       *network.Router
+	RunningDrill func() *api.RunningDrill
+	Started      time.Time
+	Version      string
 }
 
 // GetStatus implements [api.Mesh].
@@ -37,7 +38,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	q := h.Quorum.Status()
 	s := api.Status{
 		Node: h.Config.Node, Site: h.Config.Site, Version: h.Version, Started: h.Started,
-		Leader: q.Leader, Role: q.Role, Servers: q.Voters, AppliedIndex: v.Index(), NodesKnown: len(nodes),
+		Leader: q.Leader, Role: q.Role, Servers: q.Voters, AppliedIndex: v.Index(), NodesKnown: len(nodes), Drill: h.RunningDrill(),
 	}
 	levels := h.Quorum.Levels()
 	s.FeatureLevel, s.LatestFeatureLevel, s.NodesToUpgrade = uint32(levels.Mesh), uint32(levels.Latest), levels.Behind

@@ -15,8 +15,11 @@ import (
 	"github.com/drover-mesh/drover/agent/fence"
 	"github.com/drover-mesh/drover/agent/internal/clusternet"
 	"github.com/drover-mesh/drover/agent/internal/disk"
+	"github.com/drover-mesh/drover/agent/internal/faults"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
+	"github.com/drover-mesh/drover/agent/internal/netfault"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/witness"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
@@ -36,6 +39,7 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
 	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), clusternet.RemoveShield(), tunnel.Sweep(), fence.NewMute(0).Sweep()}
+	errs = append(errs, endDrill(ctx, c.RunDir))
 	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)
@@ -55,6 +59,12 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 		return fmt.Errorf("resetting the host: %w", err)
 	}
 	return nil
+}
+
+// endDrill removes what a drill has on this host.
+func endDrill(ctx context.Context, runDir string) error {
+	sampler := witness.Witness{Node: &node.Node{RunDir: runDir}}
+	return errors.Join(faults.HealAll(ctx, runDir), netfault.HealAll(), sampler.Stop())
 }
 
 // removeCgroups removes the cgroup of all pods, also that of an agent before with the other driver.
