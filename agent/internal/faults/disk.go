@@ -13,31 +13,20 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
-// checkOwnDisk fails unless filling the store's file system takes space from drover only. Other types than ext4 and XFS may
-// share a pool, or use memory.
-func checkOwnDisk(store, runDir string) error {
-	dir, err := filepath.EvalSymlinks(store)
-	if err != nil {
-		return err
-	}
-	mounts, err := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != dir, false })
-	if err != nil {
-		return err
-	}
-	shared := fmt.Errorf("%s is not an ext4 or XFS file system of its own, so filling it could stop the host's logs and logins; "+
-		"mount one there, or use --lab", store)
+// ownDisk reports whether filling the store's file system takes space from drover only. On a shared one it could stop the host's
+// logs and logins. Other types than ext4 and XFS may share a pool, or use memory.
+func ownDisk(store, runDir string) bool {
+	dir, _ := filepath.EvalSymlinks(store)
+	mounts, _ := mountinfo.GetMounts(func(m *mountinfo.Info) (skip, stop bool) { return m.Mountpoint != dir, false })
 	if len(mounts) == 0 {
-		return shared
+		return false
 	}
 	m := mounts[len(mounts)-1]
 	onIt := func(path string) bool {
 		var st unix.Stat_t
 		return unix.Stat(path, &st) == nil && st.Dev == unix.Mkdev(uint32(m.Major), uint32(m.Minor))
 	}
-	if m.Root != "/" || m.FSType != "ext4" && m.FSType != "xfs" || !onIt(dir) || onIt("/") || onIt("/var/log") || onIt(runDir) {
-		return shared
-	}
-	return nil
+	return m.Root == "/" && (m.FSType == "ext4" || m.FSType == "xfs") && onIt(dir) && !onIt("/") && !onIt("/var/log") && !onIt(runDir)
 }
 
 // ballast fills a file system with a file that has no name, so the kernel frees it when the worker exits.
@@ -82,5 +71,37 @@ func (b *ballast) release() {
 	if b.file != nil {
 		_ = b.file.Truncate(0) // XFS frees a closed file only later
 		_ = b.file.Close()
+	}
+}
+
+// fullQuota makes a store on a shared disk refuse new data, by holding its FIFO open. The disk itself stays as it is.
+type fullQuota struct {
+	fifo    string
+	fd      int
+	refused int
+}
+
+func (q *fullQuota) inject(context.Context) error {
+	err := unix.Mkfifo(q.fifo, 0o600)
+	if err == nil || errors.Is(err, unix.EEXIST) {
+		q.fd, err = unix.Open(q.fifo, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	}
+	if err != nil {
+		return fmt.Errorf("opening %s: %w", q.fifo, err)
+	}
+	return nil
+}
+
+func (q *fullQuota) poll() measurement {
+	if n, err := unix.Read(q.fd, make([]byte, 4096)); err == nil {
+		q.refused += n
+	}
+	detail := "the store refused " + count(q.refused, "write", "writes") + "; its disk is shared, so it was not filled"
+	return measurement{hit: q.refused > 0, detail: detail}
+}
+
+func (q *fullQuota) release() {
+	if q.fd > 0 {
+		_ = unix.Close(q.fd)
 	}
 }

@@ -37,8 +37,8 @@ type Injector struct {
 
 	launching sync.Mutex
 
-	probe              sync.Once
-	unsupportedNetwork map[string]string
+	probe       sync.Once
+	unsupported map[string]string
 }
 
 // Start returns when a fault is in effect. Starting it again does nothing. It forgets the healed faults of other drills.
@@ -148,10 +148,6 @@ func HealAll(ctx context.Context, runDir string) error {
 
 // Unsupported returns the kinds of fault that this node cannot inject, each with the reason.
 func (in *Injector) Unsupported() map[string]string {
-	in.probe.Do(func() { in.unsupportedNetwork = netfault.Unsupported() })
-	reasons := maps.Clone(in.unsupportedNetwork)
-	if err := checkOwnDisk(in.Node.StateDir, in.Node.RunDir); err != nil {
-		reasons[diskFull] = err.Error()
-	}
-	return reasons
+	in.probe.Do(func() { in.unsupported = netfault.Unsupported() })
+	return maps.Clone(in.unsupported)
 }

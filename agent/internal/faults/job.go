@@ -13,6 +13,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/netfault"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/internal/units"
 	"github.com/drover-mesh/drover/state"
 )
@@ -51,6 +52,7 @@ type job struct {
 	// What the fault strikes, depending on its kind.
 	Traffic    netfault.Traffic `json:"traffic,omitzero"`
 	Store      string           `json:"store,omitempty"`
+	QuotaFIFO  string           `json:"quota_fifo,omitempty"`
 	Agent      proc             `json:"agent,omitzero"`
 	WorkDirs   []string         `json:"work_dirs,omitempty"`   // prefixes of the directories in which CRIU works on the pod
 	Containers []string         `json:"containers,omitempty"`  // their cgroups
@@ -93,8 +95,10 @@ func (in *Injector) locate(j *job, podName string) (err error) {
 	switch p, known := view.Pod(podName); {
 	case isNetwork(kind):
 		j.Traffic, err = netfault.Between(in.Config, view, j.Fault.GetPeers())
+	case kind == diskFull && ownDisk(in.Node.StateDir, in.Node.RunDir):
+		j.Store = in.Node.StateDir
 	case kind == diskFull:
-		j.Store, err = in.Node.StateDir, checkOwnDisk(in.Node.StateDir, in.Node.RunDir)
+		j.QuotaFIFO = in.Node.RunPath(storage.FullFIFO)
 	case !pressure && j.Fault.GetProcess() == theAgent:
 		j.Agent, err = identify(os.Getpid())
 	case !known:

@@ -81,6 +81,9 @@ func (r *record) effect() effect {
 	case pause:
 		return &pauser{job: j, threads: map[int]bool{}}
 	case diskFull:
+		if j.Store == "" {
+			return &fullQuota{fifo: j.QuotaFIFO}
+		}
 		return &ballast{dir: j.Store}
 	case cpuPressure, memoryPressure:
 		return &pressure{job: j, file: r.file}

@@ -40,6 +40,9 @@ func (s *Syncer) Apply(ctx context.Context, p state.Pod, r io.Reader) error {
 // ApplyWithinLimit is [Syncer.Apply], but fails when the node exceeds its disk limit. Use it for a pod that can keep running
 // elsewhere. It returns the approximate number of bytes written.
 func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader) (written int64, err error) {
+	if err := s.Quota.CheckDrill("the pod's files"); err != nil {
+		return 0, err
+	}
 	to, err := s.destination(p)
 	if err != nil {
 		return 0, err

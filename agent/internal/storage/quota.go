@@ -57,9 +57,13 @@ const (
 type OverLimitError struct {
 	node, what        string
 	limit, used, need int64
+	drill             bool // see FullFIFO
 }
 
 func (e *OverLimitError) Error() string {
+	if e.drill {
+		return "a drill has made the store of " + e.node + " full: no space is left for " + e.what
+	}
 	usage := fmt.Sprintf("drover's files on %s take %d MiB, and its diskLimit is %v", e.node, e.used>>20, configs.Size(e.limit))
 	if e.need == 0 {
 		return usage + ": no space is left for " + e.what
@@ -69,6 +73,9 @@ func (e *OverLimitError) Error() string {
 
 // Fix tells the operator how to get below the limit.
 func (e *OverLimitError) Fix() string {
+	if e.drill {
+		return "wait for the drill to end, or run drover drill halt"
+	}
 	return "remove some of what drover volume df --node " + e.node + " shows, or raise diskLimit in its agent's configuration"
 }
 
@@ -81,8 +88,8 @@ func (e *OverLimitError) APIError(what string) error {
 // if they don't fit. A need of 0 checks data that is already being written.
 func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 	limit := q.Limit
-	if limit == 0 {
-		return nil
+	if err := q.CheckDrill(what); err != nil || limit == 0 {
+		return err
 	}
 	free, err := disk.Free(q.Node.StateDir)
 	if err != nil {
@@ -96,7 +103,7 @@ func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 		used, err = q.evict(ctx, used, need)
 	}
 	if err == nil && used+need > limit {
-		err = &OverLimitError{q.Node.Name, what, limit, used, need}
+		err = &OverLimitError{node: q.Node.Name, what: what, limit: limit, used: used, need: need}
 	}
 	return err
 }

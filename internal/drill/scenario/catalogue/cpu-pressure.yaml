@@ -1,4 +1,4 @@
-# The load counts against the pod's CPU limit.
+# The load competes with the containers for the pod's share of the CPU.
 name: cpu-pressure
 description: Load the CPU in the pod's cgroup during a move.
 steps:

@@ -1,4 +1,4 @@
-# The memory counts against the pod's limit. Raise the size to bring the pod close to it.
+# The memory counts against the limit of a Kubernetes pod as a whole, but not against that of a container.
 name: memory-pressure
 description: Use up memory in the pod's cgroup during a move.
 steps:
