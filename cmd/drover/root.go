@@ -77,7 +77,7 @@ drover pod exec exits with the code of its command.`,
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
-	root.AddCommand(c.uiCommand())
+	root.AddCommand(c.uiCommand(), c.drillCommand())
 	root.AddCommand(c.topCommand(), c.supportBundleCommand())
 	root.AddCommand(c.shortcuts()...)
 	c.addVersionFlag(root)

@@ -17,7 +17,7 @@ func (c *cli) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show a summary of the mesh, as this agent sees it",
 		Long: `Shows the node that answers, how many nodes are alive, the Raft leader and the voting servers, the number of pods,
-the mesh's feature level and whether it can be raised, the moves in progress, and any problems.`,
+the mesh's feature level and whether it can be raised, the moves and the drill in progress, and any problems.`,
 		Example: "  drover status\n  drover status -o json | jq -r '.problems[]'",
 		Args:    noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
@@ -56,6 +56,9 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	}...)
 	if err != nil {
 		return err
+	}
+	if d := s.Drill; d != nil {
+		fmt.Fprintf(w, "Drill: %s on pod %s, started on %s %s ago; drover drill halt ends it\n", d.Name, d.Pod, d.Origin, ui.Age(c.now(), d.Started))
 	}
 	for _, m := range s.Migrations {
 		step := ""

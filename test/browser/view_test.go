@@ -14,6 +14,8 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
 )
 
 var (
@@ -104,6 +106,14 @@ func TestViews(t *testing.T) {
 		b.Press("button.theme", "")
 		b.Do(chromedp.Reload())
 		require.NotEqual(t, light, Eval[string](b, background))
+	})
+
+	t.Run("drill", func(t *testing.T) {
+		m := newMesh(t, 2, 2, 2, 0)
+		m.first.Status.Drill = &api.RunningDrill{Name: hostile, Pod: "redis-0", Origin: "frankfurt-1"}
+		open(t, m)
+		b.AwaitText(".notice", "The drill "+hostile+" is running")
+		inspect(t, b, "drill")
 	})
 
 	t.Run("pages", func(t *testing.T) {

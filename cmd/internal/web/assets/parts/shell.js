@@ -27,7 +27,7 @@ export function shell(route, status, content) {
       h('span.agent', h('i.dot', { class: status.error ? 'bad' : status.data ? 'good' : 'idle' }),
         status.error ? 'Disconnected' : status.data ? `Connected to ${status.data.node}` : 'Connecting…'),
       themeButton()),
-    h('main', { class: status.error && 'stale' }, trouble(status), h('div.view', { key: `${route.section}/${route.name}` }, content)),
+    h('main', { class: status.error && 'stale' }, drill(status), trouble(status), h('div.view', { key: `${route.section}/${route.name}` }, content)),
   ];
 }
 
@@ -39,6 +39,13 @@ function themeButton() {
   const label = `Theme: ${theme}. Switch to ${NEXT_THEME[theme]}`;
   const onclick = () => { localStorage.setItem('theme', dataset.theme = NEXT_THEME[theme]); redraw(); };
   return h('button.theme', { onclick, title: label, 'aria-label': label }, h('svg', { viewBox: '0 0 16 16', 'aria-hidden': 'true' }, h('path', { d: THEME_ICONS[theme] })));
+}
+
+function drill({ data }) {
+  if (!data?.drill) return undefined;
+  const { name, pod, origin } = data.drill;
+  return notice('warn', `The drill ${name} is running`,
+    h('p', `It was started on ${origin}, and injects faults to test the pod ${pod}. To end it, run `, h('code', 'drover drill halt'), ' on any node.'));
 }
 
 function trouble({ data, error }) {
