@@ -7,5 +7,5 @@ steps:
       - kind: disk-full
         node: target
         # The seed picks one of these points.
-        at: [target.reserve, target.presync, source.freeze]
+        at: [target.reserve, source.presync]
         for: 4s

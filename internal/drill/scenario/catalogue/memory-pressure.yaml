@@ -1,4 +1,4 @@
-# The memory counts against the limit of a Kubernetes pod as a whole, but not against that of a container.
+# The memory counts against the limit of the whole pod, not a container's. The kernel kills the load first.
 name: memory-pressure
 description: Use up memory in the pod's cgroup during a move.
 steps:
