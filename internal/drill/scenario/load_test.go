@@ -49,3 +49,15 @@ func TestLoad(t *testing.T) {
 		assert.ErrorContains(t, err, want)
 	}
 }
+
+func TestTheManualsExampleIsValid(t *testing.T) {
+	manual, err := os.ReadFile("../../../docs/drills.md")
+	require.NoError(t, err)
+	_, example, _ := strings.Cut(string(manual), "```yaml\n")
+	example, _, _ = strings.Cut(example, "```")
+	_, err = Parse("drills.md", []byte(example))
+	require.NoError(t, err)
+	for kind := range parameters() {
+		assert.Contains(t, string(manual), "| `"+kind+"` |")
+	}
+}

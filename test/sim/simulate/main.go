@@ -1,5 +1,5 @@
 // Command simulate runs meshes whose time, chance and faults come from a seed, and checks the rules of ownership after every
-// event. See docs/drills.md.
+// event. See docs/lab.md.
 package main
 
 import (
