@@ -1,0 +1,109 @@
+package drill
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/drill/report"
+)
+
+// action is what a step does to the mesh, apart from its faults.
+type action struct {
+	agent    Agent
+	pod      api.Pod // before the step
+	step     Step
+	uncordon bool // the step cordons a node that was not cordoned
+	result   report.Step
+}
+
+// do returns when the action is over, or the agent that reports on it is gone.
+func (a *action) do(ctx context.Context) error {
+	spec := a.step.spec
+	switch {
+	case spec.Move != nil:
+		// The move must outlast this call, since a fault may kill the agent that relays it.
+		moved, err := a.agent.Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})
+		a.result.PauseMS = moved.DowntimeMS
+		return err
+	case spec.Drain != nil:
+		drained, err := a.agent.DrainNode(ctx, a.step.drained, api.DrainOptions{To: a.step.Target}, drainProgress{moveProgress{a}})
+		for _, p := range drained.Pods {
+			if p.Report == nil && drained.Stayed() > 0 {
+				return fmt.Errorf("%s stayed on %s: %s", p.Pod, p.From, p.Reason)
+			}
+		}
+		return err
+	}
+	sleep(ctx, spec.Wait)
+	return ctx.Err()
+}
+
+// awaitMove waits for the end of a move whose progress is no longer reported.
+func (a *action) awaitMove(ctx context.Context, within time.Duration) {
+	for moving := true; moving; {
+		answered := poll(ctx, within, func(ctx context.Context) bool {
+			pod, err := a.agent.GetPod(ctx, a.pod.Name)
+			moving = pod.Migration != ""
+			return err == nil
+		})
+		moving = moving && answered && sleep(ctx, pollInterval)
+	}
+}
+
+// outcome corrects the action's error by where the pod has settled.
+func (a *action) outcome(err error, pod api.Pod) error {
+	switch {
+	case a.step.spec.Failover != nil && pod.Node == a.pod.Node:
+		return errors.New("no other node took the pod over")
+	case unavailable(err) && pod.Node == a.step.Target && (pod.Origin == nil || pod.Origin.Epoch <= a.pod.Epoch):
+		return nil // only the report was lost
+	}
+	return err
+}
+
+// cancel rolls back the move of a step that was stopped.
+func (a *action) cancel(ctx context.Context) {
+	if a.result.Migration != "" {
+		poll(ctx, askTimeout, func(ctx context.Context) bool {
+			_, err := a.agent.CancelMigration(ctx, a.result.Migration)
+			return !unavailable(err) // a move that is too far along finishes
+		})
+	}
+}
+
+// restore lifts the cordon of a drain.
+func (a *action) restore(ctx context.Context) error {
+	a.uncordon = a.uncordon && !poll(ctx, healTimeout, func(ctx context.Context) bool {
+		_, err := a.agent.CordonNode(ctx, a.step.drained, false)
+		return err == nil
+	})
+	if a.uncordon {
+		return fmt.Errorf("%s is still cordoned: run drover node uncordon %[1]s", a.step.drained)
+	}
+	return nil
+}
+
+// moveProgress notes the id of the pod's move.
+type moveProgress struct{ action *action }
+
+func (p moveProgress) Started(m api.Move) {
+	if m.Pod == p.action.pod.Name {
+		p.action.result.Migration = m.ID
+	}
+}
+
+func (moveProgress) Event(api.Event) {}
+
+type drainProgress struct{ moveProgress }
+
+func (drainProgress) Planned([]string)        {}
+func (drainProgress) Event(string, api.Event) {}
+
+func (p drainProgress) Ended(d api.DrainedPod) {
+	if d.Pod == p.action.pod.Name && d.Report != nil {
+		p.action.result.PauseMS = d.Report.DowntimeMS
+	}
+}

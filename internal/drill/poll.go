@@ -1,0 +1,55 @@
+package drill
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	pollInterval = 100 * time.Millisecond
+	// askTimeout limits a request to an agent, which a fault may have paused or cut off.
+	askTimeout = 5 * time.Second
+	// healTimeout limits a request that heals faults.
+	healTimeout = 45 * time.Second
+)
+
+// poll calls done until it returns true, and reports false if time ran out first. Each call gets at most askTimeout.
+func poll(ctx context.Context, within time.Duration, done func(context.Context) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	for ctx.Err() == nil {
+		attempt, cancel := context.WithTimeout(ctx, askTimeout)
+		ok := done(attempt)
+		cancel()
+		if ok {
+			return true
+		}
+		sleep(ctx, pollInterval)
+	}
+	return false
+}
+
+// sleep reports false if ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+	return ctx.Err() == nil
+}
+
+// askAll calls ask concurrently for all items, each with a timeout, and returns the first error.
+func askAll[T any](ctx context.Context, timeout time.Duration, items []T, ask func(context.Context, T) error) error {
+	var group errgroup.Group
+	group.SetLimit(32)
+	for _, item := range items {
+		group.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, timeout)
+			defer cancel()
+			return ask(ctx, item)
+		})
+	}
+	return group.Wait()
+}
