@@ -1,4 +1,4 @@
-# A drain moves every pod of the node. The node is uncordoned afterwards.
+# If the node has other pods, add "allow: [other-pods]". The node is uncordoned afterwards.
 name: drain
 description: Drain the pod's node, and kill the leader's agent meanwhile.
 steps:
