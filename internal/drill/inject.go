@@ -117,7 +117,7 @@ func (in *injection) fireAtPoint(ctx context.Context, t trigger) {
 	node := in.step.nodeAt(t.point)
 	for sleep(ctx, pollInterval/4) {
 		if status, _ := in.nodes.look(ctx, node); slices.Contains(status.GetHeldPoints(), t.point) {
-			in.await(ctx, askTimeout, t.byAgents, attempted) // the lab's faults may end the agent that starts these
+			in.nodes.await(ctx, askTimeout, t.byAgents, attempted) // the lab's faults may end the agent that starts these
 			in.injectInLab(ctx, t.lab)
 			_ = in.disarm(ctx, node, t.point) // an agent that is gone holds no move
 			return
@@ -156,7 +156,7 @@ func (in *injection) disarm(ctx context.Context, node, point string) error {
 
 // disarmMissed cancels the points that the finished move did not reach, so that they cannot fire in a later step.
 func (in *injection) disarmMissed(ctx context.Context, within time.Duration) error {
-	in.await(ctx, lastPointWait, in.step.Faults, attempted)
+	in.nodes.await(ctx, lastPointWait, in.step.Faults, attempted)
 	for _, f := range in.step.Faults {
 		if f.At == "" || in.journal.all([]Fault{f}, attempted) {
 			continue
@@ -168,11 +168,6 @@ func (in *injection) disarmMissed(ctx context.Context, within time.Duration) err
 		in.journal.explain([]Fault{f}, "the move did not reach "+f.At)
 	}
 	return nil
-}
-
-// await waits until the faults' nodes answer and a condition holds for each fault. A silent node may hide a fault.
-func (in *injection) await(ctx context.Context, within time.Duration, faults []Fault, holds func(report.Fault) bool) bool {
-	return poll(ctx, within, func(ctx context.Context) bool { return in.nodes.refresh(ctx, faults) && in.journal.all(faults, holds) })
 }
 
 func gone(f report.Fault) bool { return !f.Remains() }

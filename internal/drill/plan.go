@@ -98,6 +98,9 @@ type planner struct {
 
 func newPlanner(ctx context.Context, place Place, s scenario.Scenario, o Options) (*planner, error) {
 	m, err := survey(ctx, place, cmp.Or(o.Pod, s.Pod))
+	if d := m.status.Drill; d != nil { // its faults may be what failed the survey
+		err = during("planning the drill", alreadyRunning(d.Name, d.Origin, d.Pod))
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -146,8 +149,7 @@ func (p *planner) guessSuccessor(lost string) string {
 func (p *planner) checkReady() error {
 	if i := slices.IndexFunc(p.mesh.nodes, func(n *node) bool { return n.drills.GetRunning() }); i >= 0 {
 		d := p.mesh.nodes[i].drills.GetDrill()
-		return refusal("wait for it, or end it with drover drill halt", "the drill %s is already running, started on %s for pod %s",
-			d.GetName(), d.GetOrigin(), d.GetPod())
+		return alreadyRunning(d.GetName(), d.GetOrigin(), d.GetPod())
 	}
 	switch pod := p.mesh.pod; {
 	case pod.Phase != api.PodRunning:
@@ -157,6 +159,10 @@ func (p *planner) checkReady() error {
 			"pod %s has no failover policy, so no other node would take it over", pod.Name)
 	}
 	return nil
+}
+
+func alreadyRunning(name, origin, pod string) error {
+	return refusal("wait for it, or end it with drover drill halt", "the drill %s is already running, started on %s for pod %s", name, origin, pod)
 }
 
 func hasPolicy(pod api.Pod) bool { return pod.Failover != "" || pod.Standby != nil }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/drill/report"
 )
 
 const (
@@ -94,15 +95,18 @@ func (r *registration) look(ctx context.Context, node string) (*droverv1.DrillSt
 	return status, nil
 }
 
-// refresh looks at the nodes of the faults, and reports whether all answered.
-func (r *registration) refresh(ctx context.Context, faults []Fault) bool {
+// await waits until the faults' nodes answer and a condition holds for each fault. A silent node may hide a fault.
+func (r *registration) await(ctx context.Context, within time.Duration, faults []Fault, holds func(report.Fault) bool) bool {
 	nodes := slices.DeleteFunc(slices.Clone(r.nodes), func(node string) bool {
 		return !slices.ContainsFunc(faults, func(f Fault) bool { return f.Node == node })
 	})
-	return askAll(ctx, askTimeout, nodes, func(ctx context.Context, node string) error {
+	look := func(ctx context.Context, node string) error {
 		_, err := r.look(ctx, node)
 		return err
-	}) == nil
+	}
+	return poll(ctx, within, func(ctx context.Context) bool {
+		return askAll(ctx, askTimeout, nodes, look) == nil && r.journal.all(faults, holds)
+	})
 }
 
 // halt heals all faults at once, also on nodes that they have cut off.

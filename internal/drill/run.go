@@ -127,7 +127,7 @@ func (r *run) steps(ctx context.Context) error {
 		if err := r.step(ctx, len(r.report.Steps)+1, spec); err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
-		for _, c := range check.Faults(r.journal.resultsOf(r.journal.faults())) {
+		for _, c := range r.judge(r.journal.resultsOf(r.journal.faults())) {
 			if !c.Passed && slices.Contains(r.scenario.StopWhen, c.Name) {
 				return fmt.Errorf("check %s failed", c.Name)
 			}
@@ -153,9 +153,9 @@ func (r *run) abort(ctx context.Context, cause error) {
 	if err := a.restore(ctx); err != nil {
 		r.failures = append(r.failures, err.Error())
 	}
-	poll(ctx, 3*askTimeout, func(ctx context.Context) bool {
-		return r.nodes.refresh(ctx, a.step.Faults) && r.journal.all(a.step.Faults, gone)
-	})
+	if !r.nodes.await(ctx, healTimeout, a.step.Faults, gone) {
+		r.failures = append(r.failures, "a node has not confirmed the end of its faults: run drover drill halt")
+	}
 }
 
 func (r *run) conclude(ctx context.Context, cause error) {
@@ -170,10 +170,15 @@ func (r *run) conclude(ctx context.Context, cause error) {
 			slices.DeleteFunc(slices.Clone(pending), func(f Fault) bool { return !r.journal.all([]Fault{f}, attempted) }))
 	}
 	r.report.Faults = r.journal.resultsOf(faults)
+	r.report.Checks = slices.Concat(checks, r.judge(r.report.Faults))
+	r.report.Conclude(time.Now())
+}
+
+// judge returns the checks that the drill itself went as written.
+func (r *run) judge(faults []report.Fault) []report.Check {
 	var failed error
 	if len(r.failures) > 0 {
 		failed = errors.New(list(r.failures, "; "))
 	}
-	r.report.Checks = append(append(checks, check.Faults(r.report.Faults)...), check.Verdict("steps", "no step failed without a fault", failed))
-	r.report.Conclude(time.Now())
+	return append(check.Faults(faults), check.Verdict("steps", "no step failed without a fault", failed))
 }

@@ -107,7 +107,7 @@ func (r *run) perform(ctx context.Context, a *action) (pod api.Pod, failure, err
 // settle waits for the end of the faults in effect, and then for the mesh.
 func (r *run) settle(ctx context.Context, in *injection) (api.Pod, error) {
 	within := r.scenario.Checks.SettleWithin
-	if !in.await(ctx, in.step.faultTime()+max(within, recoveryTime), in.step.Faults, gone) {
+	if !in.nodes.await(ctx, in.step.faultTime()+max(within, recoveryTime), in.step.Faults, gone) {
 		return api.Pod{}, fmt.Errorf("%w within %s: a node has not confirmed the end of its faults", errUnsettled, within)
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)

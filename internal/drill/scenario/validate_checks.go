@@ -17,7 +17,7 @@ func (v *validator) checks(s *Scenario) {
 	c := s.Checks
 	v.want(c.SettleWithin > 0 && c.SettleWithin <= time.Hour, "checks.settleWithin", "a duration above 0 and up to 1h")
 	v.want(len(c.Probes) <= maxProbes, "checks.probes", fmt.Sprintf("at most %d probes", maxProbes))
-	names := []string{"single-copy", "no-leaks", "settled", "faults-hit", "faults-healed"}
+	names := []string{"single-copy", "no-leaks", "settled", "faults-hit", "faults-healed", "steps"}
 	for i := range min(len(c.Probes), maxProbes) {
 		path, p := index("checks.probes", i), &c.Probes[i]
 		kind := v.exactlyOne(path, "tcp", "http", "exec", "connection", "prometheus")
