@@ -1,6 +1,7 @@
 package drill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,30 +47,51 @@ func (a *action) awaitMove(ctx context.Context, within time.Duration) {
 	for moving := true; moving; {
 		answered := poll(ctx, within, func(ctx context.Context) bool {
 			pod, err := a.agent.GetPod(ctx, a.pod.Name)
-			moving = pod.Migration != ""
+			moving, a.result.Migration = pod.Migration != "", cmp.Or(pod.Migration, a.result.Migration)
 			return err == nil
 		})
 		moving = moving && answered && sleep(ctx, pollInterval)
 	}
+	a.result.Ended = time.Now()
 }
 
-// outcome corrects the action's error by where the pod has settled.
-func (a *action) outcome(err error, pod api.Pod) error {
-	switch {
-	case a.step.spec.Failover != nil && pod.Node == a.pod.Node:
+// retried reports whether the source starts an interrupted move again. Between two attempts the mesh looks settled.
+func (a *action) retried(ctx context.Context) bool {
+	return poll(ctx, recoveryTime, func(ctx context.Context) bool {
+		pod, err := a.agent.GetPod(ctx, a.pod.Name)
+		return err == nil && (pod.Migration != "" || pod.Node != a.step.Source)
+	})
+}
+
+// outcome returns why the action did not succeed. If its answer was lost, the mesh's records say how it ended.
+func (a *action) outcome(ctx context.Context, err error, pod api.Pod) error {
+	if a.step.spec.Failover != nil && pod.Node == a.pod.Node {
 		return errors.New("no other node took the pod over")
-	case unavailable(err) && pod.Node == a.step.Target && (pod.Origin == nil || pod.Origin.Epoch <= a.pod.Epoch):
-		return nil // only the report was lost
 	}
-	return err
+	if !unavailable(err) || a.result.Migration == "" {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	move, _ := a.agent.GetMigration(ctx, a.result.Migration) // it only adds detail
+	if move.Report != nil {
+		a.result.PauseMS = move.Report.DowntimeMS
+	}
+	if pod.Node == a.step.Target && (pod.Origin == nil || pod.Origin.Epoch <= a.pod.Epoch) {
+		return nil
+	}
+	return errors.New(cmp.Or(move.Reason, err.Error()))
 }
 
-// cancel rolls back the move of a step that was stopped.
+// cancel rolls back the moves of a step that was stopped. A move that is too far along finishes.
 func (a *action) cancel(ctx context.Context) {
-	if a.result.Migration != "" {
-		poll(ctx, askTimeout, func(ctx context.Context) bool {
-			_, err := a.agent.CancelMigration(ctx, a.result.Migration)
-			return !unavailable(err) // a move that is too far along finishes
+	if a.step.drained != "" {
+		poll(ctx, 2*askTimeout, func(ctx context.Context) bool { return !unavailable(a.agent.CancelDrain(ctx, a.step.drained)) })
+	}
+	if a.step.Target != "" {
+		poll(ctx, 2*askTimeout, func(ctx context.Context) bool {
+			_, err := a.agent.CancelMigration(ctx, a.pod.Name)
+			return !unavailable(err)
 		})
 	}
 }

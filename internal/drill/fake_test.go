@@ -208,6 +208,12 @@ func (m *fakeMesh) CancelMigration(_ context.Context, id string) (api.Migration,
 	return api.Migration{}, nil
 }
 
+func (*fakeMesh) CancelDrain(context.Context, string) error { return nil }
+
+func (*fakeMesh) GetMigration(context.Context, string) (api.Migration, error) {
+	return api.Migration{}, nil
+}
+
 func (m *fakeMesh) DrainNode(ctx context.Context, node string, o api.DrainOptions, _ api.DrainProgress) (api.DrainReport, error) {
 	_, _ = m.CordonNode(ctx, node, true)
 	_, err := m.Migrate(ctx, "web", o.To, api.MoveOptions{}, moveProgress{new(action)})

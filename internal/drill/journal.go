@@ -45,9 +45,9 @@ func (j *journal) update(id string, change func(*report.Fault)) {
 	change(&f)
 	j.results[id] = f
 	if started(f) && !started(old) && !f.Healed {
-		j.progress("  injected " + f.String())
+		j.progress("  injected: " + f.String())
 	} else if started(f) && f.Healed {
-		j.progress(fmt.Sprintf("  ended %s: %s", f, f.Detail))
+		j.progress(fmt.Sprintf("  over: %s (%s)", f, f.Detail))
 	}
 }
 

@@ -31,8 +31,10 @@ type Agent interface {
 	ListPods(ctx context.Context, local bool) ([]api.Pod, error)
 	Preflight(ctx context.Context, pod, to string, o api.MoveOptions) (api.Preflight, error)
 	Migrate(ctx context.Context, pod, to string, o api.MoveOptions, progress api.Progress) (api.Report, error)
+	GetMigration(ctx context.Context, id string) (api.Migration, error)
 	CancelMigration(ctx context.Context, name string) (api.Migration, error)
 	DrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error)
+	CancelDrain(ctx context.Context, node string) error
 	CordonNode(ctx context.Context, name string, cordoned bool) (api.Node, error)
 }
 

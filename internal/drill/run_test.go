@@ -63,6 +63,15 @@ func TestVerdicts(t *testing.T) {
 		assert.True(t, r.Passed)
 		assert.Equal(t, "the target is gone", r.Steps[0].Error)
 	})
+	simulate(t, "a restarted agent retries the move", func(t *testing.T, m *fakeMesh) {
+		m.moveErr = api.Errorf(api.Unavailable, "", "the agent went away")
+		m.at(2*time.Second, func() { m.pod.Migration = "move-1.2" })
+		m.at(50*time.Second, func() { m.pod.Migration, m.pod.Node = "", "fra" })
+		r := mustRun(t.Context(), t, m.place(), moveWith("{kind: kill, process: agent}"))
+		assert.True(t, r.Passed)
+		assert.Empty(t, r.Steps[0].Error)
+		assert.Equal(t, "move-1.2", r.Steps[0].Migration)
+	})
 	simulate(t, "a failover must happen", func(t *testing.T, m *fakeMesh) {
 		m.pod.Failover = "restart"
 		assert.Equal(t, []string{"steps"}, mustRun(t.Context(), t, m.place(), "steps: [{failover: {}}]").Failed())
@@ -94,7 +103,7 @@ func TestStoppingHealsAndUndoes(t *testing.T) {
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, errors.New("interrupted"))
 		defer cancel()
 		stopped(t, mustRun(ctx, t, m.place(), moveWith(longCut+",{kind: kill, process: agent, after: 1m}")), "stopped", "interrupted")
-		assert.Equal(t, "move-1", m.canceled)
+		assert.Equal(t, "web", m.canceled)
 	})
 	simulate(t, "halt during a drain", func(t *testing.T, m *fakeMesh) {
 		m.at(time.Second, m.halt)

@@ -44,7 +44,7 @@ func (r *run) step(ctx context.Context, number int, spec scenario.Step) error {
 		r.report.Steps = append(r.report.Steps, a.result)
 		return err
 	}
-	r.record(number, a, a.outcome(failure, pod), pod)
+	r.record(number, a, a.outcome(ctx, failure, pod), pod)
 	if err := a.restore(ctx); err != nil {
 		return err
 	}
@@ -94,7 +94,12 @@ func (r *run) perform(ctx context.Context, a *action) (pod api.Pod, failure, err
 	}
 	in.timers.Wait()
 	late := !r.journal.all(a.step.Faults, attempted)
-	if pod, err = r.settle(ctx, in); err != nil || !late {
+	pod, err = r.settle(ctx, in)
+	for err == nil && unavailable(failure) && pod.Node == a.step.Source && a.retried(ctx) {
+		a.awaitMove(ctx, a.step.faultTime()+within)
+		pod, err = r.settle(ctx, in)
+	}
+	if err != nil || !late {
 		return pod, failure, err
 	}
 	if err := in.disarmMissed(ctx, within); err != nil {
