@@ -54,7 +54,7 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, tourName, joinName, tunnelName, routedName, tracedName}, meshNames...)
+	labs := append([]string{demoName, tourName, joinName, tunnelName, routedName, tracedName, faultsName}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -112,6 +112,7 @@ const (
 	tunnelName = "hosttunnel"
 	routedName = "hostrouted"
 	tracedName = "hosttraced"
+	faultsName = "hostfaults"
 )
 
 // normal is the network between the sites, as in the demonstration.
