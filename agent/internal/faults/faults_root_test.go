@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -63,6 +64,18 @@ func TestEachFaultEndsInEachWay(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestSeveralCallersCleanUpAfterOneWorker(t *testing.T) {
+	h := newHost(t)
+	require.NoError(t, h.start(&droverv1.Fault{Kind: cpuPressure, Cores: 1}))
+	require.True(t, h.record().Worker.signal(os.Kill))
+	var callers errgroup.Group
+	for range 8 {
+		callers.Go(func() error { return h.HealAll(t.Context()) })
+	}
+	require.NoError(t, callers.Wait())
+	require.True(t, h.status().GetHealed())
 }
 
 func TestKernelKillsAWorkerThatHangs(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/netfault"
+	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 )
 
@@ -64,7 +65,14 @@ func load(file string) (*record, error) {
 	return &r, nil
 }
 
-func (r *record) save() error { return shim.ReplaceJSON(r.file, r) }
+// save writes under a name of its own first, because several processes may clean up after one worker at once.
+func (r *record) save() error {
+	own := r.file + "." + node.NewID()
+	if err := shim.ReplaceJSON(own, r); err != nil {
+		return err
+	}
+	return os.Rename(own, r.file)
+}
 
 func (r *record) status() *droverv1.FaultStatus {
 	s := &droverv1.FaultStatus{Fault: r.Job.Fault, Hit: r.Hit, Healed: r.Healed, Detail: r.Detail}
