@@ -6,34 +6,24 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/http"
 	"slices"
 	"sync"
-	"time"
 
-	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/gossip"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
-	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/observe"
-	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/source"
+	"github.com/drover-mesh/drover/agent/internal/startup"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/tracing"
-	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
-	"github.com/drover-mesh/drover/durable"
-	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/logs"
 	"github.com/drover-mesh/drover/internal/support"
@@ -80,13 +70,8 @@ type agent struct {
 	recentLog *support.Log
 	metrics   *metrics.Service
 
-	knownPeers  *cluster.KnownPeers
-	revocations *enroll.Revocations
-	gossip      *gossip.Mesh
-	members     cluster.Members
-	transport   *transport.Transport
-	peers       *http.Client // for the control API of other nodes
-	quorum      *quorum.Quorum
+	links  *startup.Links
+	quorum *quorum.Quorum
 }
 
 func (a *agent) onClose(f func() error) { a.closers = append(a.closers, f) }
@@ -114,7 +99,7 @@ func (a *agent) open(ctx context.Context) error {
 	}
 	lacks := sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log) })
 	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir, KernelLacks: lacks}
-	if err := a.makeDirs(); err != nil {
+	if err := startup.MakeDirs(a.node, c, a.log); err != nil {
 		return err
 	}
 	a.events = events.Open(a.node.StatePath(node.HistoryFile), c.Node, a.logFor("history"))
@@ -122,30 +107,22 @@ func (a *agent) open(ctx context.Context) error {
 	if err := a.openHost(ctx); err != nil {
 		return err
 	}
-	if err := a.openMesh(ctx, identity); err != nil {
+	if a.links, err = startup.Connect(ctx, a.node, c, identity, a.version, a.log); err != nil {
 		return err
 	}
+	a.onClose(a.links.Close)
 	if err := a.openMetrics(); err != nil {
 		return err
 	}
-	return a.openQuorum(ctx)
-}
-
-func (a *agent) makeDirs() error {
-	if err := a.node.MakeDirs(); err != nil {
+	if a.quorum, err = a.links.OpenQuorum(ctx, a.node, c, a.events, a.logFor("quorum")); err != nil {
 		return err
 	}
-	if err := durable.MkdirAll(a.config.PageStore.Dir, 0o700); err != nil {
-		return err
+	a.onClose(a.quorum.Close)
+	a.history = &history.Service{
+		Node: c.Node, Version: a.version, Events: a.events, Quorum: a.quorum, Members: a.links.Gossip.Members, Peers: a.links.Peers, Log: a.logFor("history"),
 	}
-	if err := paging.MountTmpfs(a.config.RunDir, a.config.PageStore.Dir); err != nil {
-		a.log.Warn("could not give the page store its own tmpfs; large pods may have to move here in stop-copy mode", "err", err)
-	}
-	if err := inodes.Usable(); err != nil {
-		a.log.Warn("files of pods can't keep their inode numbers on this node; open SQLite databases become read-only when they move here", "err", err)
-	}
-	inodes.Sweep()
-	return migrate.MakeJournals(a.node.StatePath(node.JournalsDir))
+	a.observers = append(a.observers, a.history)
+	return nil
 }
 
 func (a *agent) openHost(ctx context.Context) (err error) {
@@ -167,55 +144,5 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 		return err
 	}
 	a.onClose(a.router.Close)
-	return nil
-}
-
-func (a *agent) openMesh(ctx context.Context, identity *transport.Identity) (err error) {
-	c := a.config
-	a.knownPeers = cluster.LoadKnownPeers(a.node.StatePath("peers.json"), a.log)
-	a.revocations = enroll.LoadRevocations(a.node.StatePath("revoked.json"), a.log)
-	a.gossip, err = gossip.Open(ctx, gossip.Config{
-		Node: c.Node, Site: c.Site, QUIC: c.Address, Version: a.version,
-		Bind: c.Gossip, Join: c.Join, Known: a.knownPeers.Addrs, Key: identity.GossipKey, Log: a.logFor("gossip"),
-	})
-	if err != nil {
-		return err
-	}
-	a.onClose(a.gossip.Close)
-	a.members = cluster.Members{Self: c.Node, Gossip: a.gossip}
-	a.transport, err = transport.Listen(transport.Config{
-		Addr: c.Address, Identity: identity, Resolve: a.gossip.Addr,
-		BulkRate: int64(c.BulkRate), Log: a.logFor("transport"), Revoked: a.revocations.Reason,
-	})
-	if err != nil {
-		return err
-	}
-	a.onClose(a.transport.Close)
-	a.peers = api.PeerClient(func(ctx context.Context, node string) (net.Conn, error) {
-		return a.transport.Dial(ctx, node, transport.API)
-	})
-	return nil
-}
-
-func (a *agent) openQuorum(ctx context.Context) error {
-	c := a.config
-	servers, err := cluster.BootstrapServers(c)
-	if err != nil {
-		return err
-	}
-	streams := cluster.RaftStreams{Transport: a.transport}
-	a.quorum, err = quorum.Open(ctx, quorum.Config{
-		Node: c.Node, Dir: a.node.StatePath("raft"),
-		Server: c.Role == configs.Server, Bootstrap: servers, Peers: a.members.Alive,
-		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: history.Commits(a.events),
-		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: a.peers}.Forward, Log: a.logFor("quorum"),
-	})
-	if err != nil {
-		return err
-	}
-	a.onClose(a.quorum.Close)
-	a.revocations.Follow(a.quorum)
-	a.history = &history.Service{Node: c.Node, Version: a.version, Events: a.events, Quorum: a.quorum, Members: a.gossip.Members, Peers: a.peers, Log: a.logFor("history")}
-	a.observers = append(a.observers, a.history)
 	return nil
 }

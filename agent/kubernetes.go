@@ -62,7 +62,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	}
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
-		Proposer: p.proposer, Readiness: a.members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.transport,
+		Proposer: p.proposer, Readiness: a.links.Members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.links.Transport,
 		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Events: a.events, Log: log,
 	}
 	p.target = &kubemove.Destination{
@@ -96,5 +96,5 @@ func (a *agent) runKubernetes(ctx context.Context, mover *kubemove.Mover) error 
 }
 
 func (a *agent) tokenExchange() hometoken.Exchange {
-	return hometoken.Exchange{State: a.quorum, Self: a.node.Name, Transport: a.transport, Readiness: a.members.Readiness, Tokens: a.kubernetes.Tokens}
+	return hometoken.Exchange{State: a.quorum, Self: a.node.Name, Transport: a.links.Transport, Readiness: a.links.Members.Readiness, Tokens: a.kubernetes.Tokens}
 }

@@ -66,9 +66,9 @@ func (a *agent) serve(ctx context.Context) error {
 	a.serveAPI(running, g, socket, p.backend)
 	a.servePeers(running, g, arrivals, p)
 	run((&enroll.Service{
-		Config: a.config, Quorum: a.quorum, Transport: a.transport, Revocations: a.revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
+		Config: a.config, Quorum: a.quorum, Transport: a.links.Transport, Revocations: a.links.Revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
 	}).Run)
-	run(func(ctx context.Context) { a.knownPeers.Run(ctx, a.quorum) })
+	run(func(ctx context.Context) { a.links.KnownPeers.Run(ctx, a.quorum) })
 	run(points.Tell)
 	run(p.faults.Run)
 	run(p.drills.Run)
@@ -86,8 +86,8 @@ func (a *agent) serve(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return a.join(running, p, finishMoves, arrivals.Held) })
-	run((&recovery.Failovers{Leader: a.quorum, Events: a.events, Readiness: a.members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
-	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.members.Readiness) })
+	run((&recovery.Failovers{Leader: a.quorum, Events: a.events, Readiness: a.links.Members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
+	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.links.Members.Readiness) })
 
 	a.notify(daemon.SdNotifyReady)
 	a.log.Info("the agent is ready", "node", a.config.Node, "site", a.config.Site, "version", a.version, "socket", a.config.Socket)
@@ -101,13 +101,13 @@ func (a *agent) serve(ctx context.Context) error {
 
 // serveAPI serves the control API on the local socket and to other nodes.
 func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.Listener, backend api.Backend) {
-	handler := api.NewHandler(backend, api.HandlerConfig{Node: a.node.Name, Peers: a.peers, Log: a.logFor("api")})
+	handler := api.NewHandler(backend, api.HandlerConfig{Node: a.node.Name, Peers: a.links.Peers, Log: a.logFor("api")})
 	mesh := http.NewServeMux()
 	mesh.Handle("/", handler)
 	mesh.Handle(a.history.Handler())
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
 	g.Go(func() error { return api.Serve(ctx, socket, a.metrics.Beside(handler), a.log) })
-	g.Go(func() error { return api.Serve(ctx, a.transport.Listener(transport.API), mesh, a.log) })
+	g.Go(func() error { return api.Serve(ctx, a.links.Transport.Listener(transport.API), mesh, a.log) })
 }
 
 // servePeers serves the requests of other nodes for moves, standbys and layers.
@@ -115,14 +115,14 @@ func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *mig
 	server := peer.Server{
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(),
 		Packets:  peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack},
-		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.transport.RTT, Log: a.logFor("quorum")}.Request,
+		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.links.Transport.RTT, Log: a.logFor("quorum")}.Request,
 		Log:      a.logFor("migrate"), Tokens: nil,
 	}
 	if a.kubernetes != nil {
 		server.Tokens = a.tokenExchange()
 	}
 	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
-		g.Go(func() error { return server.Serve(ctx, a.transport.Listener(kind)) })
+		g.Go(func() error { return server.Serve(ctx, a.links.Transport.Listener(kind)) })
 	}
 }
 
@@ -130,7 +130,7 @@ func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *mig
 // to finish the moves of the previous agent; arriving reports whether a pod is moving here.
 func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) error {
 	self := a.node.Describe(ctx, a.config, a.version, a.log)
-	self.Enrols = a.transport.Identity().Authority != nil
+	self.Enrols = a.links.Transport.Identity().Authority != nil
 	if a.router.Tunnels != nil {
 		self.Tunnels = a.router.Tunnels.Ends()
 	}

@@ -68,7 +68,7 @@ type parts struct {
 // wire builds the components, each from those before it. It starts nothing. Moves run in moveTasks, and all other
 // background work in tasks.
 func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*parts, error) {
-	n, mesh, log, ready, started := a.node, a.quorum, a.log, a.members.Readiness, time.Now()
+	n, mesh, log, ready, started := a.node, a.quorum, a.log, a.links.Members.Readiness, time.Now()
 	layers, checkpoints, cache, quota := a.stores.Layers, a.stores.Checkpoints, a.stores.Cache, a.stores.Quota
 	detach := a.runtime.Apart("KillSignal=SIGKILL")
 
@@ -82,7 +82,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	reader := cluster.NewReader(mesh)
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
-	imagePeers := images.MeshPeers{Members: a.members, Transport: a.transport, Client: a.peers}
+	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers}
 	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
 	fence, err := fencing.New(fencing.Config{
 		Node: n, Driver: pods, Owner: owner, Leases: mesh, Version: a.version, Detach: detach, Log: a.logFor("fence"),
@@ -91,13 +91,13 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		return nil, err
 	}
 	pagers, err := paging.NewPagers(paging.Config{
-		Store: a.config.PageStore, Detach: detach, State: mesh, Transport: a.transport, Tasks: tasks, Log: a.logFor("pager"),
+		Store: a.config.PageStore, Detach: detach, State: mesh, Transport: a.links.Transport, Tasks: tasks, Log: a.logFor("pager"),
 	})
 	if err != nil {
 		return nil, err
 	}
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
-	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.transport, Log: log}
+	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
 	freezer := &freeze.Freezer{Driver: pods, Log: log}
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}
 	memSync := &memsync.Syncer{Node: n, Driver: pods, Freezer: freezer, Pagers: pagers, Log: log}
@@ -112,7 +112,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	drillService := drills.New(drills.Config{
 		Node: n, Enabled: a.config.Drills.Enabled, State: mesh, Faults: injector, Signal: drills.Datagram{Port: a.config.Address.Port()},
 		Witness: &witness.Witness{Node: n, Driver: pods, State: mesh, Router: a.router, Pagers: pagers, Detach: detach},
-		Peer:    func(node string) api.Drills { return api.NewPeerClient(a.peers, n.Name, node) },
+		Peer:    func(node string) api.Drills { return api.NewPeerClient(a.links.Peers, n.Name, node) },
 		Tasks:   tasks, Events: a.events, Log: a.logFor("drills"),
 	})
 	pipeline.ReachPod = drillService.Reach
@@ -137,14 +137,14 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	standbys := &standby.Manager{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Owner: owner,
-		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.transport, Events: a.events, Log: a.logFor("standby"),
+		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.links.Transport, Events: a.events, Log: a.logFor("standby"),
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
-		Standbys: standbys, Tasks: moveTasks, Transport: a.transport, Kubernetes: nil, Observers: a.observers,
+		Standbys: standbys, Tasks: moveTasks, Transport: a.links.Transport, Kubernetes: nil, Observers: a.observers,
 	}
 	pageServer := &memsync.PageServer{
-		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.transport.Rate, Log: log,
+		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.links.Transport.Rate, Log: log,
 	}
 
 	// Pods that arrive, by a move, from a checkpoint, or after a failover.
@@ -166,13 +166,13 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
 		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
 	}
-	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.peers, Router: a.router, Teardown: remover, Log: log}
+	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.links.Peers, Router: a.router, Teardown: remover, Log: log}
 
 	// The control API.
 	var b control.Backend
 	b.History, b.Drills = a.history, drillService
 	b.Drainer = &drain.Drainer{
-		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
@@ -188,16 +188,16 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
 	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}
 	b.Checkpoints = &control.Checkpoints{
-		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.peers, Pods: b.Pods, Quota: quota,
+		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.links.Peers, Pods: b.Pods, Quota: quota,
 		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,
 	}
 	b.Images = &control.Images{Node: n, Images: fetcher, Quorum: mesh}
 	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
 	b.Nodes = &control.Nodes{
-		Node: n, Drainer: b.Drainer, Gossip: a.gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,
-		Reachable: cluster.NewReachability(a.transport, a.members.Alive), Reader: reader, Readiness: ready, Transport: a.transport,
+		Node: n, Drainer: b.Drainer, Gossip: a.links.Gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,
+		Reachable: cluster.NewReachability(a.links.Transport, a.links.Members.Alive), Reader: reader, Readiness: ready, Transport: a.links.Transport,
 	}
-	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.transport}
+	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.links.Transport}
 	b.Mesh = &control.Mesh{
 		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
 		RunningDrill: drillService.Running,
