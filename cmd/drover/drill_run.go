@@ -29,6 +29,9 @@ type drillFlags struct {
 	seed        uint64
 	dryRun      bool
 	junit, html string
+	lab         bool
+	manifest    string
+	images      map[string]string
 }
 
 func (c *cli) drillRun() *cobra.Command {
@@ -51,7 +54,9 @@ Exit codes:
   5    the drill was halted or stopped early, and no check failed
   6    the drill was refused, or a check did not hold before the first fault
   130  interrupted`,
-		Example: `  drover drill run link-cut --pod web --dry-run
+		Example: `  drover drill run link-cut --lab
+  drover drill run target-crash --lab --manifest web.yaml
+  drover drill run link-cut --pod web --dry-run
   drover drill run link-cut --pod web
   drover drill run my-drill.yaml --seed 7 --junit drill.xml --html drill.html`,
 		Args:              argCount(1, 1),
@@ -70,12 +75,23 @@ Exit codes:
 			if !cmd.Flags().Changed("seed") {
 				flags.seed = rand.Uint64N(1_000_000) // short enough to type
 			}
+			switch {
+			case flags.manifest != "" && !flags.lab:
+				return usageError{err: errors.New("--manifest needs --lab"), hint: "on a live mesh, name a running pod with --pod"}
+			case len(flags.images) > 0 && flags.manifest == "":
+				return usageError{err: errors.New("--image needs --manifest")}
+			case flags.lab:
+				return c.runLabDrill(cmd.Context(), s, flags)
+			}
 			client := api.NewClient(c.socket)
 			defer client.Close()
 			return c.runDrill(cmd.Context(), c.liveMesh(client), s, flags)
 		},
 	}
 	cmd.Flags().StringVar(&flags.pod, "pod", "", "`name` of the pod to test, instead of the scenario's")
+	cmd.Flags().BoolVar(&flags.lab, "lab", false, "run in a throw-away mesh on this machine; needs root")
+	cmd.Flags().StringVar(&flags.manifest, "manifest", "", "`file` with the pod to test in the lab (default: a Redis)")
+	cmd.Flags().StringToStringVar(&flags.images, "image", nil, "take an image of the manifest from an archive instead of its registry, as `NAME=FILE`")
 	cmd.Flags().Uint64Var(&flags.seed, "seed", 0, "`number` that picks targets and points, to repeat a run (default random)")
 	cmd.Flags().BoolVar(&flags.dryRun, "dry-run", false, "show what the drill would hit, and change nothing")
 	cmd.Flags().StringVar(&flags.junit, "junit", "", "also write the report to this `file` as JUnit XML")

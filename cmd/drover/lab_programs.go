@@ -11,10 +11,14 @@ import (
 	"github.com/drover-mesh/drover/configs"
 )
 
-// checkDemoPrograms names every program that the demo needs and this host lacks, before the demo downloads or starts anything.
 func checkDemoPrograms(ctx context.Context, host doctor.Host) error {
+	return checkLabPrograms(ctx, host, "the demo", "mmdebstrap")
+}
+
+// checkLabPrograms names every program that a lab with pods needs and this host lacks, before anything is downloaded or started.
+func checkLabPrograms(ctx context.Context, host doctor.Host, what string, more ...string) error {
 	var problems, packages, fixes []string
-	for _, program := range []string{"runc", "conmon", "mmdebstrap"} {
+	for _, program := range append([]string{"runc", "conmon"}, more...) {
 		if _, err := host.Run(ctx, program, "--version"); errors.Is(err, exec.ErrNotFound) {
 			problems, packages = append(problems, program+": not installed"), append(packages, program)
 		}
@@ -33,5 +37,5 @@ func checkDemoPrograms(ctx context.Context, host doctor.Host) error {
 	if problems == nil {
 		return nil
 	}
-	return &api.Error{Code: api.FailedPrecondition, Why: "cannot run the demo: " + strings.Join(problems, "; "), Cure: strings.Join(fixes, "; ")}
+	return &api.Error{Code: api.FailedPrecondition, Why: "cannot run " + what + ": " + strings.Join(problems, "; "), Cure: strings.Join(fixes, "; ")}
 }

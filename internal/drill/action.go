@@ -13,8 +13,8 @@ import (
 
 // action is what a step does to the mesh, apart from its faults.
 type action struct {
-	agent    Agent
-	pod      api.Pod // before the step
+	agent    func() Agent // of the source; in a lab, its client changes with a reboot
+	pod      api.Pod      // before the step
 	step     Step
 	uncordon bool // the step cordons a node that was not cordoned
 	result   report.Step
@@ -26,11 +26,11 @@ func (a *action) do(ctx context.Context) error {
 	switch {
 	case spec.Move != nil:
 		// The move must outlast this call, since a fault may kill the agent that relays it.
-		moved, err := a.agent.Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})
+		moved, err := a.agent().Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})
 		a.result.PauseMS = moved.DowntimeMS
 		return err
 	case spec.Drain != nil:
-		drained, err := a.agent.DrainNode(ctx, a.step.drained, api.DrainOptions{To: a.step.Target}, drainProgress{moveProgress{a}})
+		drained, err := a.agent().DrainNode(ctx, a.step.drained, api.DrainOptions{To: a.step.Target}, drainProgress{moveProgress{a}})
 		for _, p := range drained.Pods {
 			if p.Report == nil && drained.Stayed() > 0 {
 				return fmt.Errorf("%s stayed on %s: %s", p.Pod, p.From, p.Reason)
@@ -46,7 +46,7 @@ func (a *action) do(ctx context.Context) error {
 func (a *action) awaitMove(ctx context.Context, within time.Duration) {
 	for moving := true; moving; {
 		answered := poll(ctx, within, func(ctx context.Context) bool {
-			pod, err := a.agent.GetPod(ctx, a.pod.Name)
+			pod, err := a.agent().GetPod(ctx, a.pod.Name)
 			moving, a.result.Migration = pod.Migration != "", cmp.Or(pod.Migration, a.result.Migration)
 			return err == nil
 		})
@@ -58,7 +58,7 @@ func (a *action) awaitMove(ctx context.Context, within time.Duration) {
 // retried reports whether the source starts an interrupted move again. Between two attempts the mesh looks settled.
 func (a *action) retried(ctx context.Context) bool {
 	return poll(ctx, recoveryTime, func(ctx context.Context) bool {
-		pod, err := a.agent.GetPod(ctx, a.pod.Name)
+		pod, err := a.agent().GetPod(ctx, a.pod.Name)
 		return err == nil && (pod.Migration != "" || pod.Node != a.step.Source)
 	})
 }
@@ -73,7 +73,7 @@ func (a *action) outcome(ctx context.Context, err error, pod api.Pod) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	move, _ := a.agent.GetMigration(ctx, a.result.Migration) // it only adds detail
+	move, _ := a.agent().GetMigration(ctx, a.result.Migration) // it only adds detail
 	if move.Report != nil {
 		a.result.PauseMS = move.Report.DowntimeMS
 	}
@@ -86,11 +86,11 @@ func (a *action) outcome(ctx context.Context, err error, pod api.Pod) error {
 // cancel rolls back the moves of a step that was stopped. A move that is too far along finishes.
 func (a *action) cancel(ctx context.Context) {
 	if a.step.drained != "" {
-		poll(ctx, 2*askTimeout, func(ctx context.Context) bool { return !unavailable(a.agent.CancelDrain(ctx, a.step.drained)) })
+		poll(ctx, 2*askTimeout, func(ctx context.Context) bool { return !unavailable(a.agent().CancelDrain(ctx, a.step.drained)) })
 	}
 	if a.step.Target != "" {
 		poll(ctx, 2*askTimeout, func(ctx context.Context) bool {
-			_, err := a.agent.CancelMigration(ctx, a.pod.Name)
+			_, err := a.agent().CancelMigration(ctx, a.pod.Name)
 			return !unavailable(err)
 		})
 	}
@@ -99,7 +99,7 @@ func (a *action) cancel(ctx context.Context) {
 // restore lifts the cordon of a drain.
 func (a *action) restore(ctx context.Context) error {
 	a.uncordon = a.uncordon && !poll(ctx, healTimeout, func(ctx context.Context) bool {
-		_, err := a.agent.CordonNode(ctx, a.step.drained, false)
+		_, err := a.agent().CordonNode(ctx, a.step.drained, false)
 		return err == nil
 	})
 	if a.uncordon {

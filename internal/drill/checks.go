@@ -10,13 +10,13 @@ import (
 )
 
 // checksOf returns a drill's checks in the order in which they finish: the mesh settles first, and copies are counted last.
-func checksOf(s scenario.Scenario, t check.Target, lab Lab) []check.Check {
+func checksOf(s scenario.Scenario, t check.Target, place Place) []check.Check {
 	checks := []check.Check{check.Settled(t)}
 	for _, p := range s.Checks.Probes {
 		checks = append(checks, check.Probe(t, p))
 	}
-	if lab != nil {
-		checks = append(checks, lab.Checks(t)...)
+	if place.Check != nil {
+		checks = append(checks, place.Check(t))
 	}
 	return append(checks, check.NoLeaks(t), check.SingleCopy(t))
 }

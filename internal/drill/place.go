@@ -22,6 +22,8 @@ type Place struct {
 	Halt func(ctx context.Context) error
 	// Lab is nil on a live mesh.
 	Lab Lab
+	// Check, if set, returns one more check.
+	Check func(check.Target) check.Check
 }
 
 // Agent is the part of [api.Client] that a drill uses.
@@ -42,11 +44,12 @@ type Agent interface {
 type Lab interface {
 	// Injects reports whether the lab injects a fault instead of the node's agent.
 	Injects(f *droverv1.Fault) bool
-	// Inject returns when the fault is in effect. The drill calls heal after the fault's duration, or when it stops early.
-	Inject(ctx context.Context, f *droverv1.Fault) (heal func(context.Context) (hit bool, detail string, err error), err error)
-	// Checks returns checks to add to the built-in ones.
-	Checks(t check.Target) []check.Check
+	// Inject returns when the fault is in effect. The drill heals it after the fault's duration, or when it stops early.
+	Inject(ctx context.Context, f *droverv1.Fault) (Heal, error)
 }
+
+// Heal ends a fault, and reports its effect.
+type Heal func(context.Context) (hit bool, detail string, err error)
 
 // Options are the choices that a scenario leaves open.
 type Options struct {

@@ -129,7 +129,7 @@ func (p *planner) plan(ctx context.Context) (Plan, error) {
 	for _, probe := range p.scenario.Checks.Probes {
 		plan.Probes = append(plan.Probes, probe.Name)
 	}
-	if len(plan.Probes) == 0 && p.place.Lab == nil {
+	if len(plan.Probes) == 0 {
 		plan.Notes = append(plan.Notes, "no probe tests the service: the scenario has none, and the pod declares no TCP port")
 	}
 	for _, n := range p.mesh.nodes {

@@ -96,7 +96,7 @@ func (r *run) execute(ctx context.Context, stop func(error)) (err error) {
 		r.journal.logf("Note: %s", note)
 	}
 	detach := context.AfterFunc(ctx, cancel)
-	r.checks, err = check.Start(lasting, checksOf(r.scenario, r.target, r.place.Lab), func(name string, err error) {
+	r.checks, err = check.Start(lasting, checksOf(r.scenario, r.target, r.place), func(name string, err error) {
 		r.journal.logf("  check %s failed: %v", name, err)
 		if name == "single-copy" || slices.Contains(r.scenario.StopWhen, name) {
 			stop(fmt.Errorf("check %s failed", name))

@@ -13,7 +13,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/internal/drill/check"
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
 )
@@ -141,13 +140,11 @@ type fakeLab struct {
 	held []string // the source's points during the injection
 }
 
-func (*fakeLab) Checks(check.Target) []check.Check { return nil }
-
 func (*fakeLab) Injects(f *droverv1.Fault) bool {
 	return scenario.Fault{Kind: f.GetKind(), Process: f.GetProcess(), For: f.GetDuration().AsDuration()}.LabOnly()
 }
 
-func (l *fakeLab) Inject(_ context.Context, f *droverv1.Fault) (func(context.Context) (bool, string, error), error) {
+func (l *fakeLab) Inject(_ context.Context, f *droverv1.Fault) (Heal, error) {
 	defer l.mesh.lock()()
 	n := l.mesh.nodes[f.GetNode()]
 	l.held, n.err = l.mesh.nodes["ams"].status.GetHeldPoints(), errors.New("no power")

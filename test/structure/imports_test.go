@@ -30,6 +30,7 @@ var importRules = []importRule{
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/support", module: []string{"agent/api", "agent/criu$", "configs", "state$", "volumes/registry"}, thirdParty: anything},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
+	{dir: "internal/drilllab", module: []string{"agent/api", "agent/pod", "internal/drill", "test/lab", "test/wan", "test/workload", "volumes/"}, thirdParty: anything},
 	{dir: "internal/drill", module: []string{"agent/api", "agent/drill", "internal/yamlfile", "state$"}, thirdParty: anything},
 	{dir: "durable"},
 	{dir: "state", only: true, thirdParty: []string{"github.com/tidwall/btree"}},
@@ -46,9 +47,9 @@ var importRules = []importRule{
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
-	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/drill", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/drill", "internal/drilllab", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
-	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "internal/drill", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "internal/drill", "internal/drilllab", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }
 
 // fit gives the part of dir that the rule's dir covers, "" if the rule isn't for dir.

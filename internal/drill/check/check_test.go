@@ -123,8 +123,8 @@ func TestStateLossMustBeAllowed(t *testing.T) {
 		}
 	}
 	after := api.Pod{Origin: &api.Origin{Epoch: 2, Kind: "standby", Lost: "something"}}
-	assert.Empty(t, reportedLoss(api.Pod{Epoch: 2}, after), "a failover before the drill")
-	assert.Empty(t, reportedLoss(api.Pod{Epoch: 1, Standby: &api.Standby{CommitsOutput: true}}, after))
+	assert.Empty(t, ReportedLoss(api.Pod{Epoch: 2}, after), "a failover before the drill")
+	assert.Empty(t, ReportedLoss(api.Pod{Epoch: 1, Standby: &api.Standby{CommitsOutput: true}}, after))
 }
 
 func TestFaults(t *testing.T) {

@@ -205,7 +205,7 @@ func (p *probe) Finish(ctx context.Context) report.Check {
 	excused := false
 	if p.held != nil && p.held.broken != nil && p.target.StateLoss {
 		pod, err := AwaitSettled(ctx, p.target)
-		excused = err == nil && reportedLoss(p.target.Pod, pod) != ""
+		excused = err == nil && ReportedLoss(p.target.Pod, pod) != ""
 		detail += "; reconnected after the pod had lost its state"
 	}
 	err := p.violation(excused)

@@ -34,7 +34,7 @@ func (c settled) Finish(ctx context.Context) report.Check {
 		return Verdict(c.Name(), "", fmt.Errorf("not settled after %s: %w", report.Duration(time.Since(started)), err))
 	}
 	detail := fmt.Sprintf("%s is %s on %s", pod.Name, pod.Phase, pod.Node)
-	if loss := reportedLoss(c.target.Pod, pod); loss != "" {
+	if loss := ReportedLoss(c.target.Pod, pod); loss != "" {
 		detail += "; " + loss
 		if !c.target.StateLoss {
 			err = fmt.Errorf("%s. If that is expected, add state-loss to the scenario's allow list", detail)
@@ -126,8 +126,8 @@ func hasEnded(pod api.Pod) bool {
 	return (pod.Phase == api.PodFailed || pod.Phase == api.PodStopped) && pod.Reason != ""
 }
 
-// reportedLoss returns what the mesh says that the pod has lost between two looks, or "".
-func reportedLoss(before, after api.Pod) string {
+// ReportedLoss returns what the mesh says that the pod has lost between two looks, or "".
+func ReportedLoss(before, after api.Pod) string {
 	if hasEnded(after) {
 		return after.Reason
 	}
