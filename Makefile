@@ -211,7 +211,7 @@ matrix: ## move each of a table of programs by others there and back; prints it,
 	@echo "matrix: test/programs"
 	@DROVER_MATRIX=$(CURDIR)/build/matrix.json $(GO) test -tags root,matrix -count 1 -timeout 20m -v -run '^(TestPrograms|TestNginxAndPHPFPM.*)$$' ./test/host
 
-crash: ## strike moves at each step with each fault on a real mesh; writes build/crash.json (all: 40 minutes; CASES=10 SEED=1: 3)
+crash: ## strike moves at each step with each fault on a real mesh; writes build/crash.json (all: an hour; CASES=10 SEED=1: 3)
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host
 	@$(MAKE) build

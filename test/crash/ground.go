@@ -11,12 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/drilllab"
 	"github.com/drover-mesh/drover/test/lab"
-	"github.com/drover-mesh/drover/test/wan"
-	"github.com/drover-mesh/drover/test/workload"
 )
 
 // The mesh: three servers, a plain node, and a client outside. Each has a disk of its own, which can be filled.
@@ -25,22 +22,15 @@ const (
 	diskSize = 1536 << 20 // of each host, in bytes: standbys leave 1 GiB to others
 )
 
-// normal is the network between the sites.
-var normal = wan.Conditions{Rate: 200e6, Delay: 5 * time.Millisecond}
-
 // ground is the mesh on which faults are tried, one lab for all of them.
 type ground struct {
-	*lab.Lab
-	name    string // of the lab
+	*drilllab.Mesh
 	out     io.Writer
 	drover  string
-	image   string // tar of the pod's root file system
+	redis   drilllab.Subject
 	freezer string
 	clean   map[string]lab.Footprint // of each site without a pod
 	used    map[string]seen          // by it and its agent then
-
-	mu      sync.Mutex
-	clients map[string]*api.Client // by socket: a site that was booted has another one
 }
 
 func newGround(ctx context.Context, o options, out io.Writer) (*ground, error) {
@@ -51,15 +41,12 @@ func newGround(ctx context.Context, o options, out io.Writer) (*ground, error) {
 	if _, err := os.Stat(drover); err != nil {
 		return nil, fmt.Errorf("%w: run make build", err)
 	}
-	g := &ground{name: o.lab(), out: out, drover: drover, freezer: freezerRoot(), clients: map[string]*api.Client{}}
-	if g.image, err = workload.Image(ctx, g.say, "redis-server"); err != nil {
-		return nil, err
-	}
-	if err := lab.Down(ctx, g.name); err != nil { // of a run that was killed
+	g := &ground{out: out, drover: drover, freezer: freezerRoot()}
+	if g.redis, err = drilllab.Redis(ctx, g.say); err != nil {
 		return nil, err
 	}
 	if err := g.up(ctx); err != nil {
-		return nil, errors.Join(err, g.down(context.WithoutCancel(ctx)))
+		return nil, errors.Join(err, g.down(ctx))
 	}
 	return g, nil
 }
@@ -69,38 +56,24 @@ func (g *ground) say(line string) { fmt.Fprintln(g.out, "crash:", line) }
 // up starts the lab, gives each site the image, and lets a pod go round once, so that all is there that the first one makes.
 func (g *ground) up(ctx context.Context) error {
 	begun := time.Now()
-	hosts := map[string]lab.Host{}
-	for _, name := range lab.SiteNames(sites) {
-		hosts[name] = lab.Host{Disk: diskSize}
-	}
 	var err error
-	g.Lab, err = lab.Up(ctx, lab.Options{Name: g.name, Sites: sites, Executable: g.drover, Conditions: normal, Hosts: hosts, Drills: true}, func(string) {})
-	if err != nil {
+	if g.Mesh, err = drilllab.Up(ctx, drilllab.Options{Sites: sites, Disk: diskSize, Executable: g.drover}); err != nil {
 		return err
 	}
-	var loading errgroup.Group
-	for _, s := range g.Sites() {
-		loading.Go(func() error {
-			if err := g.load(ctx, s.Name); err != nil {
-				return fmt.Errorf("giving %s the image: %w", s.Name, err)
-			}
-			return nil
-		})
-	}
-	if err := loading.Wait(); err != nil {
+	if err := g.LoadImages(ctx, g.redis, g.say); err != nil {
 		return err
 	}
 	first := g.Sites()[0].Name
-	if _, err := g.client(first).RunPod(ctx, workload.Redis, first); err != nil {
+	if _, err := g.Run(ctx, g.redis, first); err != nil {
 		return err
 	}
 	for i := range g.Sites() {
 		to := g.Sites()[(i+1)%sites].Name
-		if _, err := g.client(g.Sites()[i].Name).Migrate(ctx, podName, to, api.MoveOptions{}, silent{}); err != nil {
+		if _, err := g.Client(g.Sites()[i].Name).Migrate(ctx, podName, to, api.MoveOptions{}, silent{}); err != nil {
 			return err
 		}
 	}
-	if err := g.client(first).RemovePod(ctx, podName); err != nil {
+	if err := g.Client(first).RemovePod(ctx, podName); err != nil {
 		return err
 	}
 	if err := pause(ctx, time.Second); err != nil { // the last of it is removed in the background
@@ -119,24 +92,8 @@ func (g *ground) up(ctx context.Context) error {
 	return nil
 }
 
-func (g *ground) load(ctx context.Context, site string) error {
-	f, err := os.Open(g.image)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	_, err = g.client(site).LoadImage(ctx, api.LoadImage{Name: "redis", Node: site}, f)
-	return err
-}
-
 func (g *ground) down(ctx context.Context) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for socket, c := range g.clients {
-		c.Close()
-		delete(g.clients, socket)
-	}
-	if g.Lab == nil {
+	if g.Mesh == nil {
 		return nil
 	}
 	return g.Down(ctx)
@@ -149,22 +106,6 @@ func (g *ground) renew(ctx context.Context) error {
 		return err
 	}
 	return g.up(ctx)
-}
-
-// client asks the agent of a site, whichever runs there now. One of a site that is off answers nothing.
-func (g *ground) client(site string) *api.Client {
-	socket, err := g.Socket(site)
-	if err != nil {
-		socket = "/nonexistent/" + site
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	c, ok := g.clients[socket]
-	if !ok {
-		c = api.NewClient(socket)
-		g.clients[socket] = c
-	}
-	return c
 }
 
 // leader is who leads the mesh. While the servers elect, it waits.
@@ -197,7 +138,7 @@ func (g *ground) leads(ctx context.Context) (string, error) {
 func (g *ground) status(ctx context.Context, site string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	return g.client(site).GetStatus(ctx)
+	return g.Client(site).GetStatus(ctx)
 }
 
 // whole returns an error unless every agent knows a leader and sees all others alive.
@@ -212,21 +153,6 @@ func (g *ground) whole(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// healLinks makes all links what they were.
-func (g *ground) healLinks(ctx context.Context) error {
-	links, err := g.WAN().Links(ctx)
-	if err != nil {
-		return err
-	}
-	c, cut, none := normal, false, 0.0
-	for _, l := range links {
-		if l.Conditions.Cut || l.Conditions.Corrupt > 0 {
-			err = errors.Join(err, g.WAN().SetOneWay(ctx, l.From, l.To, wan.Change{Delay: &c.Delay, Rate: &c.Rate, Cut: &cut, Corrupt: &none}))
-		}
-	}
-	return err
 }
 
 // leaks returns what sites have that they hadn't without a pod.

@@ -10,6 +10,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -108,6 +110,22 @@ func (g *ground) look(ctx context.Context, site string) (s seen, err error) {
 		return err
 	})
 	return s, err
+}
+
+// processes are those of a site, as the host numbers them.
+func (g *ground) processes(site string) (pids []int) {
+	mark := []byte("/drover-lab-" + g.Name() + "/" + site + "/")
+	entries, _ := filepath.Glob("/proc/[0-9]*/cgroup")
+	for _, e := range entries {
+		text, err := os.ReadFile(e)
+		if err != nil || !bytes.Contains(text, mark) {
+			continue
+		}
+		if pid, err := strconv.Atoi(strings.Split(e, "/")[2]); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
 }
 
 // growth is what was used over time.

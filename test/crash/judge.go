@@ -100,7 +100,7 @@ func (t *trial) settled(ctx context.Context) (pod api.Pod, err error) {
 	g := t.ground
 	for i, s := range g.Sites() {
 		attempt, cancel := context.WithTimeout(ctx, 3*time.Second)
-		p, err := g.client(s.Name).GetPod(attempt, podName)
+		p, err := g.Client(s.Name).GetPod(attempt, podName)
 		cancel()
 		switch {
 		case err != nil:
@@ -150,7 +150,7 @@ func (g *ground) clear(ctx context.Context, r *result) {
 	err := until(ctx, settleWithin, func(ctx context.Context) error {
 		attempt, cancel := context.WithTimeout(ctx, 15*time.Second)
 		defer cancel()
-		err := g.client(r.To).RemovePod(attempt, podName)
+		err := g.Client(r.To).RemovePod(attempt, podName)
 		if api.AsError(err) != nil && api.AsError(err).Code == api.NotFound {
 			return nil
 		}
@@ -161,17 +161,18 @@ func (g *ground) clear(ctx context.Context, r *result) {
 		r.Dirty = true
 		return
 	}
-	err = until(ctx, cleanWithin, func(ctx context.Context) error {
-		leaks, err := g.leaks(ctx)
-		if err != nil {
+	var leaks []string
+	err = until(ctx, cleanWithin, func(ctx context.Context) (err error) {
+		if leaks, err = g.leaks(ctx); err != nil {
 			return err
 		}
-		if r.Leaks = leaks; len(leaks) > 0 {
+		if len(leaks) > 0 {
 			return errors.New(strings.Join(leaks, ", "))
 		}
 		return nil
 	})
 	if err != nil {
+		r.Leaks = append(r.Leaks, leaks...)
 		r.fail("left behind: %v", err)
 		r.Dirty = true
 	}

@@ -1,6 +1,5 @@
-// Command crash strikes moves at each of their steps with each fault that it knows, on a real mesh in a lab, and looks at
-// what is left: does the pod run at one place at most, all the time; is anything lost that a client was told; does anything
-// stay behind. See docs/drills.md.
+// Command crash runs the drills of the catalogue at every point of a move, on one mesh in a lab. It adds checks that only the
+// lab's host can make, and that do not rely on the agents. See docs/lab.md.
 package main
 
 import (
@@ -14,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/drover-mesh/drover/internal/drilllab"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -45,14 +45,6 @@ func main() {
 	}
 }
 
-// lab is the name of the lab that is used, and taken down at the end. A soak may go on beside the table.
-func (o options) lab() string {
-	if o.soak > 0 {
-		return "soak"
-	}
-	return "crash"
-}
-
 // errFound says that the zeros are none.
 var errFound = errors.New("a promise was broken: see above")
 
@@ -60,7 +52,7 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 	if os.Geteuid() != 0 {
 		return errors.New("needs root: it makes namespaces, mounts and cgroups")
 	}
-	before, err := lab.Snapshot(o.lab())
+	before, err := lab.Snapshot(drilllab.Name())
 	if err != nil {
 		return err
 	}
@@ -92,10 +84,10 @@ func table(ctx context.Context, g *ground, o options) error {
 	fmt.Fprintf(g.out, "crash: %d cases, seed %d\n", len(cases), o.seed)
 	var results []result
 	for i, c := range cases {
-		if ctx.Err() != nil {
+		r := g.try(ctx, c, o.seed+uint64(i))
+		if ctx.Err() != nil { // an interrupted case has no verdict
 			break
 		}
-		r := g.try(ctx, c, o.seed+uint64(i))
 		results = append(results, r)
 		fmt.Fprintf(g.out, "%3d/%d  %s\n", i+1, len(cases), r)
 		if !r.ok() {

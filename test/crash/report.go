@@ -146,7 +146,7 @@ func printTable(out io.Writer, results []result) {
 	for _, f := range faults() {
 		fmt.Fprint(w, "\t", strings.ToUpper(f.name))
 	}
-	for _, p := range points {
+	for _, p := range points() {
 		fmt.Fprint(w, "\n", p)
 		for _, f := range faults() {
 			cell, ok := cells[testCase{p, f}.name()]

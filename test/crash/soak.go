@@ -45,16 +45,13 @@ func soak(ctx context.Context, g *ground, o options) error {
 	return errors.Join(finishSoak(g, o, results, growth), ctx.Err())
 }
 
-// plain is a move at which nothing strikes. It is let end before anybody looks where the pod is: one that is still at its
-// preflight no site knows of.
-func plain() fault {
-	return fault{name: "none", strike: func(context.Context, *trial) error { return nil }, most: settleWithin}
-}
+// plain is a move without a fault.
+func plain() fault { return fault{name: "none"} }
 
 // round is a pod's life: moves, some of which are struck, over which one client counts on one connection.
 func (g *ground) round(ctx context.Context, dice *rand.Rand, seed uint64) (results []result) {
 	survived := slices.DeleteFunc(allCases(), func(c testCase) bool { return !c.survives() || c.mayForget() })
-	t := &trial{ground: g, testCase: testCase{points[0], plain()}}
+	t := &trial{ground: g, testCase: testCase{fault: plain()}}
 	r := t.result()
 	if err := t.begin(ctx, seed, &r); err != nil {
 		r.fail("it could not begin: %v", err)
@@ -62,12 +59,12 @@ func (g *ground) round(ctx context.Context, dice *rand.Rand, seed uint64) (resul
 		return []result{r}
 	}
 	for i := range movesOfAPod {
-		c := testCase{points[dice.IntN(len(points))], plain()}
+		c := testCase{fault: plain()}
 		if dice.IntN(2) == 0 {
 			c = survived[dice.IntN(len(survived))]
 		}
 		others := slices.DeleteFunc(g.names(), func(s string) bool { return s == t.pod.Node })
-		t = &trial{ground: g, testCase: c, pod: t.pod, counter: t.counter, moved: make(chan struct{}), source: t.pod.Node, target: others[dice.IntN(len(others))]}
+		t = &trial{ground: g, testCase: c, pod: t.pod, counter: t.counter, long: dice.IntN(2) == 0, source: t.pod.Node, target: others[dice.IntN(len(others))]}
 		begun := time.Now()
 		r := t.result()
 		r.From, r.To = t.source, t.target

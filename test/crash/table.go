@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/internal/drill/scenario"
 )
 
 // end is one of the two nodes of a move.
@@ -15,29 +17,19 @@ const (
 	target end = "target"
 )
 
-// points are where a move can be stopped (agent/migrate/points.go), in the order in which it comes by.
-var points = []point{
-	"source.preflight", "target.preflight",
-	"source.reserve", "target.reserve",
-	"source.presync", "target.presync",
-	"source.precopy", "target.precopy",
-	"source.freeze",
-	"source.final", "source.seized", "target.final", "source.dumped",
-	"target.restore", "target.activate", "target.gate",
-	"target.resume", "target.release", "target.complete",
-	"source.retire", "target.retire",
+// points returns the points of a move, in order.
+func points() (all []point) {
+	for _, p := range scenario.Points() {
+		all = append(all, point(p))
+	}
+	return all
 }
 
 // point is a place of a move: END.STEP.
 type point string
 
-func (p point) end() end {
-	name, _, _ := strings.Cut(string(p), ".")
-	return end(name)
-}
-
 // at is the point's place in the order.
-func (p point) at() int { return slices.Index(points, p) }
+func (p point) at() int { return slices.Index(points(), p) }
 
 // from says that the move has come as far as to other.
 func (p point) from(other point) bool { return p.at() >= other.at() }
@@ -75,9 +67,10 @@ func (c testCase) arrives() bool {
 }
 
 func allCases() (all []testCase) {
-	for _, p := range points {
-		for _, f := range faults() {
-			if f.fits == nil || f.fits(p) {
+	faults := faults()
+	for _, p := range points() {
+		for _, f := range faults {
+			if f.fits(p) {
 				all = append(all, testCase{p, f})
 			}
 		}

@@ -1,29 +1,26 @@
 package main
 
 import (
-	"bytes"
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"os"
-	"path/filepath"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/drill"
+	"github.com/drover-mesh/drover/internal/drill"
+	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/drill/scenario"
+	"github.com/drover-mesh/drover/internal/drilllab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
 const (
 	podName = "redis"
-	fill    = 1 << 20
-	// reachWithin is how long a move may take to its point.
-	reachWithin = time.Minute
 	// askAgain is for how long a move is asked for that can't even begin, as when the other end's agent has just been started anew
 	// and this one has not noticed, or gossip still takes it for dead.
 	askAgain = 5 * time.Second
@@ -42,22 +39,13 @@ type trial struct {
 	source, target string
 	pod            api.Pod
 	counter        *workload.Counter
-	moved          chan struct{} // closed when whoever asked for the move has an answer
-	answer         error
-	began          atomic.Bool // the move has come to the point
-}
-
-func (t *trial) site(e end) string {
-	if e == source {
-		return t.source
-	}
-	return t.target
+	long           bool // see testCase.drill
 }
 
 // try tries a case on a whole mesh without pods, and leaves it so.
 func (g *ground) try(ctx context.Context, c testCase, seed uint64) result {
 	begun := time.Now()
-	t := &trial{testCase: c, ground: g, moved: make(chan struct{})}
+	t := &trial{testCase: c, ground: g}
 	r := t.result()
 	if err := t.begin(ctx, seed, &r); err != nil {
 		r.fail("it could not begin: %v", err)
@@ -103,10 +91,15 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 	dice.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	t.source, t.target = names[0], names[1]
 	r.From, r.To, r.Leader = t.source, t.target, leader
-	if t.pod, err = g.client(t.source).RunPod(ctx, manifest(t.fault.policy), t.source); err != nil {
+	t.long = dice.IntN(2) == 0
+	redis := g.redis
+	if t.fault.policy {
+		redis = redis.WithFailover()
+	}
+	if t.pod, err = g.Run(ctx, redis, t.source); err != nil {
 		return err
 	}
-	if t.counter, err = g.count(ctx, t.pod); err != nil {
+	if t.counter, err = drilllab.Count(ctx, g.Dialer(lab.ClientSite), t.pod); err != nil {
 		return err
 	}
 	if r.Standby = dice.IntN(2) == 0; r.Standby {
@@ -117,7 +110,7 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 
 // replicate has the target keep a standby of the pod, which the move then continues.
 func (t *trial) replicate(ctx context.Context) error {
-	source := t.ground.client(t.source)
+	source := t.ground.Client(t.source)
 	err := until(ctx, 20*time.Second, func(ctx context.Context) error { // the target may have been struck a moment ago
 		_, err := source.ReplicatePod(ctx, podName, &api.Standby{To: t.target, EveryS: 2})
 		return err
@@ -134,119 +127,69 @@ func (t *trial) replicate(ctx context.Context) error {
 	})
 }
 
-// manifest is that of a Redis, which others take over or not.
-func manifest(policy bool) []byte {
-	const name = "metadata:\n  name: redis\n"
-	if !policy {
-		return workload.Redis
-	}
-	return bytes.Replace(workload.Redis, []byte(name), []byte(name+"  annotations: {drover.dev/failover: restart}\n"), 1)
-}
-
-// count starts a client outside the mesh that has filled the pod and counts, over one connection.
-func (g *ground) count(ctx context.Context, pod api.Pod) (*workload.Counter, error) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
-	defer cancel()
-	counter, err := workload.NewCounter(ctx, g.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
-	if err != nil {
-		return nil, err
-	}
-	if err := counter.Fill(ctx, fill); err != nil {
-		return nil, errors.Join(err, counter.Close())
-	}
-	counter.Start()
-	return counter, counter.Await(ctx, 5)
-}
-
-// run moves the pod, strikes, heals, and looks at what has become of it.
+// run runs the case's drill, and judges the outcome from the host.
 func (t *trial) run(ctx context.Context, r *result) {
 	g := t.ground
 	w := g.watch(t.pod.UID)
 	defer func() {
-		if r.TwoRunning = w.stop(); len(r.TwoRunning) > 0 {
-			r.fail("it ran at two places: %s", strings.Join(r.TwoRunning, ", "))
+		if doubled := w.stop(); len(doubled) > 0 {
+			r.TwoRunning = append(r.TwoRunning, doubled...)
+			r.fail("it ran at two places: %s", strings.Join(doubled, ", "))
 		}
 		r.Looks, r.LongestLook = w.looks, float64(w.longest.Microseconds())/1e3
 	}()
-	point := filepath.Join(g.DrillDir(t.site(t.point.end())), string(t.point))
-	if err := os.WriteFile(point, nil, 0o600); err != nil {
-		r.fail("arming %s: %v", t.point, err)
-		r.over = true
+	verdict, err := t.runDrill(ctx)
+	if err != nil {
+		r.fail("the drill did not start: %v", err)
+		r.Dirty, r.over = true, true
 		return
 	}
-	call, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	source := g.client(t.source)
-	go func() {
-		defer close(t.moved)
-		for begun := time.Now(); ; {
-			_, t.answer = source.Migrate(call, podName, t.target, api.MoveOptions{}, silent{})
-			if t.began.Load() || t.answer == nil || api.AsError(t.answer).Code != api.Unavailable ||
-				time.Since(begun) > askAgain || pause(call, 200*time.Millisecond) != nil {
-				return
-			}
-		}
-	}()
-	defer func() { cancel(); <-t.moved }()
-	err := t.reached(ctx, point)
-	if err == nil {
-		err = t.fault.strike(ctx, t)
-		r.Hit = err == nil
-	}
-	if err != nil {
-		r.fail("the fault did not strike: %v", err)
-	}
-	_ = os.Remove(point)
-	_ = os.Remove(point + drill.Suffix)
-	if r.Hit {
-		_ = pause(ctx, t.fault.least)
-		select {
-		case <-t.moved:
-		case <-time.After(t.fault.most - t.fault.least):
-		case <-ctx.Done():
-		}
-	}
-	if t.fault.heal != nil {
-		if err := t.fault.heal(ctx, t); err != nil {
-			r.fail("healing: %v", err)
-			r.Dirty, r.over = true, true
-			return
-		}
-	}
-	healed := time.Now()
-	if !t.point.from("source.reserve") { // until then the mesh knows nothing of a move that could still come
-		select {
-		case <-t.moved:
-		case <-time.After(settleWithin):
-		}
-	}
+	r.adopt(verdict)
 	t.judge(ctx, r)
-	r.Settled = time.Since(healed).Seconds()
-	select {
-	case <-t.moved:
-		if r.Answer = "moved"; t.answer != nil {
-			r.Answer = t.answer.Error()
-		}
-		if t.arrives() && r.At != "" && r.At != t.target {
-			r.fail("the move did not go on: the pod is at %s, and who asked heard: %s", r.At, r.Answer)
-		}
-	case <-time.After(settleWithin):
-		r.fail("whoever asked for the move has no answer")
+	if t.arrives() && r.At != "" && r.At != t.target {
+		r.fail("the move did not continue: the pod is on %s, and the caller got: %s", r.At, r.Answer)
 	}
 }
 
-// reached waits until the move stands at the point.
-func (t *trial) reached(ctx context.Context, point string) error {
-	return until(ctx, reachWithin, func(context.Context) error {
-		if _, err := os.Stat(point + drill.Suffix); err == nil {
-			t.began.Store(true)
-			return nil
+func (t *trial) runDrill(ctx context.Context) (report.Report, error) {
+	for begun := time.Now(); ; {
+		verdict, err := drill.Run(ctx, t.ground.Place(), t.drill(t.target, t.long), drill.Options{})
+		if err == nil || time.Since(begun) > askAgain || pause(ctx, 200*time.Millisecond) != nil {
+			return verdict, err
 		}
-		select {
-		case <-t.moved:
-			return fmt.Errorf("the move ended before it came to %s: %v", t.point, t.answer) //nolint:errorlint // for people
-		default:
-			return fmt.Errorf("the move has not come to %s", t.point)
-		}
+	}
+}
+
+// adopt takes over the drill's verdict.
+func (r *result) adopt(verdict report.Report) {
+	// A link is nearly idle at the late points, so corruption may find no packet there.
+	r.Hit = !slices.ContainsFunc(verdict.Faults, func(f report.Fault) bool {
+		return !f.Hit && (f.Kind != scenario.Corruption || f.Started.IsZero())
 	})
+	for _, c := range verdict.Checks {
+		if c.Passed || c.Name == "faults-hit" && r.Hit {
+			continue
+		}
+		r.fail("%s: %s", c.Name, c.Detail)
+		r.Dirty = true
+		switch c.Name {
+		case "single-copy":
+			r.TwoRunning = append(r.TwoRunning, c.Detail)
+		case "no-leaks":
+			r.Leaks = append(r.Leaks, c.Detail)
+		case "settled":
+			r.Stuck = true
+		}
+	}
+	if verdict.Stopped != "" {
+		r.fail("the drill stopped: %s", verdict.Stopped)
+	}
+	for _, step := range verdict.Steps {
+		r.Answer = cmp.Or(step.Error, "moved")
+	}
+	for _, f := range verdict.Faults {
+		if !f.Ended.IsZero() {
+			r.Settled = verdict.Ended.Sub(f.Ended).Seconds()
+		}
+	}
 }
