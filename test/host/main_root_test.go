@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,7 +104,10 @@ func prepare(ctx context.Context, dir string) error {
 }
 
 // The names of the labs of these tests. Three tests run at a time, each on a mesh of its own: they mostly wait.
-var meshNames = []string{"hosttest-1", "hosttest-2", "hosttest-3"}
+var (
+	meshPrefix = cmp.Or(os.Getenv("DROVER_TEST_LAB"), "hosttest")
+	meshNames  = []string{meshPrefix + "-1", meshPrefix + "-2", meshPrefix + "-3"}
+)
 
 const (
 	demoName   = "hostdemo"
