@@ -26,7 +26,7 @@ var agentLayers = slices.Concat([]string{
 var hostPodLayers = []string{"driver/host", "probe", "supervisor", "control", "reset"}
 
 // testLayers come last, so that only tests can import them.
-var testLayers = []string{"agenttest", "nodetest", "driver/drivertest"}
+var testLayers = []string{"agenttest", "events/eventstest", "nodetest", "driver/drivertest"}
 
 // importsOf returns the packages of this module that a file imports, as directories.
 func importsOf(src source) (dirs []string) {

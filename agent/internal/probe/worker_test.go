@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/events/eventstest"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
@@ -57,7 +57,7 @@ func TestEachLossOfReadinessCountsOnce(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		results := "+-+----+--+" // the first failure stays below the threshold
-		w := worker{manager: &Manager{Events: agenttest.NewEvents(t)}, pod: state.Pod{Name: "web"}, container: "main"}
+		w := worker{manager: &Manager{Events: eventstest.NewLog(t)}, pod: state.Pod{Name: "web"}, container: "main"}
 		w.probe = func(context.Context, *pod.Probe) (err error) {
 			if results[0] == '-' {
 				err = errors.New("status 503")
@@ -68,6 +68,6 @@ func TestEachLossOfReadinessCountsOnce(t *testing.T) {
 			return err
 		}
 		w.run(ctx, pod.Probes{Readiness: &pod.Probe{Period: time.Second, Success: 1, Failure: 2}}, func(bool) {})
-		require.Equal(t, []string{"Warning Unhealthy web x2: container main failed its readiness probe: status 503"}, agenttest.Emitted(w.manager.Events))
+		require.Equal(t, []string{"Warning Unhealthy web x2: container main failed its readiness probe: status 503"}, eventstest.Emitted(w.manager.Events))
 	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events/eventstest"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -70,7 +71,7 @@ func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	}
 	l.Lost = []string{"fra"}
 	f, log := newFailovers(l)
-	f.Events = agenttest.NewEvents(t)
+	f.Events = eventstest.NewLog(t)
 	f.check()
 	f.check()
 	node, _ := placement(t, l, "redis")
@@ -84,7 +85,7 @@ func TestAPodThatFitsNowhereWaits(t *testing.T) {
 	node, _ = placement(t, l, "redis")
 	require.Equal(t, "nyc", node)
 	require.Empty(t, f.lastStranded)
-	emitted := agenttest.Emitted(f.Events)
+	emitted := eventstest.Emitted(f.Events)
 	require.Len(t, emitted, 1)
 	require.Regexp(t, "^Warning FailoverBlocked redis x1: .*nyc: it is cordoned", emitted[0])
 }

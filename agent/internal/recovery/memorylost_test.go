@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/events/eventstest"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/paging"
@@ -33,7 +34,7 @@ func withLostPager(t *testing.T) *Recovery {
 	require.NoError(t, err)
 	p := &Recovery{
 		Node: n, Driver: pods, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}, Pagers: pagers,
-		Teardown: &teardown.Teardown{Node: n, Driver: pods, Pagers: pagers, Events: agenttest.NewEvents(t)}, Log: log,
+		Teardown: &teardown.Teardown{Node: n, Driver: pods, Pagers: pagers, Events: eventstest.NewLog(t)}, Log: log,
 	}
 	agenttest.DeadPager(t, p.Pagers.Dir("u1"))
 	return p
@@ -53,7 +54,7 @@ func TestMemoryLossDoesNotKillLaterCopy(t *testing.T) {
 		}))
 		require.Empty(t, p.Teardown.Failure("u1"))
 		require.False(t, p.Owner.Busy("u1"))
-		require.Empty(t, agenttest.Emitted(p.Teardown.Events))
+		require.Empty(t, eventstest.Emitted(p.Teardown.Events))
 	})
 }
 
@@ -66,5 +67,5 @@ func TestMemoryLossSurvivesAgentKill(t *testing.T) {
 		})
 		require.Contains(t, p.Teardown.Failure("u1"), "killed")
 	}
-	require.Equal(t, []string{"Warning MemoryLost redis x1: stopped: memory that the pod still lacked is lost: killed"}, agenttest.Emitted(p.Teardown.Events))
+	require.Equal(t, []string{"Warning MemoryLost redis x1: stopped: memory that the pod still lacked is lost: killed"}, eventstest.Emitted(p.Teardown.Events))
 }

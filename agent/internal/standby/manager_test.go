@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/events/eventstest"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -113,7 +114,7 @@ func TestConcurrentRenewalsAreLimited(t *testing.T) {
 }
 
 func TestRenewalsEmitEventsOnlyWhenTheyFailOrRecover(t *testing.T) {
-	m := &Manager{Events: agenttest.NewEvents(t), Log: slog.New(slog.DiscardHandler)}
+	m := &Manager{Events: eventstest.NewLog(t), Log: slog.New(slog.DiscardHandler)}
 	pod, r := state.Pod{Name: "redis", Standby: &state.Standby{Every: time.Second}}, &renewal{chain: &checkpointer.Chain{}}
 	full := errors.New("the disk is full")
 	for _, err := range []error{nil, full, full, nil, nil} {
@@ -125,5 +126,5 @@ func TestRenewalsEmitEventsOnlyWhenTheyFailOrRecover(t *testing.T) {
 	require.Equal(t, []string{
 		"Warning StandbyFailed redis x1: could not renew the standby: the disk is full",
 		"Normal StandbyRenewed redis x1: the standby is renewed again",
-	}, agenttest.Emitted(m.Events))
+	}, eventstest.Emitted(m.Events))
 }

@@ -1,4 +1,5 @@
-package agenttest
+// Package eventstest lets a test see the events that a component emits.
+package eventstest
 
 import (
 	"fmt"
@@ -13,8 +14,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/events"
 )
 
-// NewEvents returns an empty event log, which is closed when the test ends.
-func NewEvents(t *testing.T) *events.Log {
+// NewLog returns an empty event log, which is closed when the test ends.
+func NewLog(t *testing.T) *events.Log {
 	log := events.Open(filepath.Join(t.TempDir(), "history"), "ams", slog.New(slog.DiscardHandler))
 	t.Cleanup(func() { require.NoError(t, log.Close()) })
 	return log
