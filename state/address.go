@@ -20,7 +20,7 @@ const (
 func (m *Machine) addresses(c CreatePod) (addr, addr6 netip.Addr, reason string) {
 	if c.Checkpoint != "" {
 		addr, reason = inIPv4(c.Addr), m.checkAddress(c)
-	} else if free, ok := m.freeAddress(); ok {
+	} else if free, ok := m.nextAddress(c.Name); ok {
 		addr = free
 	} else {
 		reason = fmt.Sprintf("no address is left in the pod CIDR %s for pod %s", m.t.podCIDR, c.Name)
@@ -45,7 +45,7 @@ func (m *Machine) checkAddress(c CreatePod) (reason string) {
 	if !cidr.Contains(c.Addr) {
 		return fmt.Sprintf("pod %s had the address %s at its checkpoint, which is outside the pod CIDR %s", c.Name, c.Addr, cidr)
 	}
-	if other, ok := m.t.podByAddr.get(addrKey(c.Addr)); ok {
+	if other := m.t.podByAddr.at(addrKey(c.Addr)); other != "" && other != c.Name {
 		return fmt.Sprintf("pod %s had the address %s at its checkpoint, and pod %s has it now", c.Name, c.Addr, other)
 	}
 	return ""

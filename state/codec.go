@@ -120,6 +120,12 @@ func (e envelope) command() (Command, error) {
 		return strict[AdoptPod](e.Body)
 	case KindDescribePod:
 		return strict[DescribePod](e.Body)
+	case KindChangeObjects:
+		return strict[ChangeObjects](e.Body)
+	case KindReplacePod:
+		return strict[ReplacePod](e.Body)
+	case KindUpdatePod:
+		return strict[UpdatePod](e.Body)
 	case KindRaiseFeatureLevel:
 		c, err := strict[RaiseFeatureLevel](e.Body)
 		return c, cmp.Or(err, c.Level.checkKnown())

@@ -47,6 +47,9 @@ const (
 	KindJoinCluster       Kind = "JoinCluster"
 	KindAdoptPod          Kind = "AdoptPod"
 	KindDescribePod       Kind = "DescribePod"
+	KindChangeObjects     Kind = "ChangeObjects"
+	KindReplacePod        Kind = "ReplacePod"
+	KindUpdatePod         Kind = "UpdatePod"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

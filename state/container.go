@@ -34,6 +34,8 @@ type Needs struct {
 	Volumes []string `json:"volumes,omitempty"`
 	// HostPorts are the ports that every node forwards to the pod.
 	HostPorts []HostPort `json:"hostPorts,omitempty"`
+	// Daemon marks a pod of a DaemonSet. It may start on a cordoned node, and is removed with its node.
+	Daemon bool `json:"daemon,omitempty"`
 }
 
 // Limits on the size of a command, which the log has to store.

@@ -11,6 +11,13 @@ import (
 // Kind implements [Command].
 func (CreatePod) Kind() Kind { return KindCreatePod }
 
+func (c CreatePod) requires() (FeatureLevel, string) {
+	if c.Object != (ObjectVersion{}) || c.Needs.Daemon {
+		return ChangeObjects{}.requires()
+	}
+	return LevelBase, ""
+}
+
 func (c CreatePod) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
 		return refused("%s", reason)
@@ -23,6 +30,11 @@ func (c CreatePod) apply(m *Machine) Result {
 	}
 	if pod, ok := m.View().PodByUID(c.UID); ok {
 		return m.refuse(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
+	}
+	if c.Object != (ObjectVersion{}) {
+		if reason := m.checkVersion(c.Name, c.Object); reason != "" {
+			return refused("%s", reason)
+		}
 	}
 	if reason := m.View().Closed(c.Node, c.UID, c.Needs); reason != "" {
 		return refused("%s", reason)
@@ -47,7 +59,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	}
 	pod := Pod{
 		Name: c.Name, UID: c.UID, Manifest: manifest, Containers: containers, Needs: c.Needs, Addr: addr, Addr6: addr6,
-		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.settings(),
+		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.settings(), Object: c.Object,
 	}
 	if c.Checkpoint != "" {
 		m.restart(pod, c.Node, 1, Origin{

@@ -6,7 +6,7 @@ import (
 )
 
 // ForgetNode removes a node and revokes its certificates, so the host can only come back by joining again. The node must have no
-// pods, volumes or open migrations. It succeeds for an unknown node.
+// volumes, open migrations or pods other than daemons. It succeeds for an unknown node.
 //
 // With DeletePods, the node may be the source of an Activated migration. A target that is still fetching memory from it then
 // learns that the pages will never arrive.
@@ -31,7 +31,9 @@ func (c ForgetNode) apply(m *Machine) Result {
 	}
 	var owned []string
 	for _, pod := range v.PodsAt(c.Name) {
-		owned = append(owned, pod.Name)
+		if !pod.Needs.Daemon {
+			owned = append(owned, pod.Name)
+		}
 	}
 	volumes := v.VolumesAt(c.Name)
 	switch {
@@ -43,8 +45,8 @@ func (c ForgetNode) apply(m *Machine) Result {
 	if !encodable(c.At) {
 		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
 	}
-	for _, name := range owned {
-		m.dropPod(m.t.pods.at(name))
+	for _, pod := range v.PodsAt(c.Name) {
+		m.dropPod(pod)
 	}
 	for _, volume := range volumes {
 		m.dropVolume(volume)

@@ -2,17 +2,20 @@ package state
 
 import "slices"
 
-// indexes are derived from the records, so snapshots leave them out. Only the functions in this file write to them, or to the
-// tables of pods, migrations and volumes.
+// indexes are derived from the records, so snapshots leave them out. Only the functions in this file and in address_reuse.go
+// write to them, or to the tables of pods, migrations, volumes and objects.
 type indexes struct {
 	podByUID      table[string, string]
-	podByAddr     table[uint32, string] // see addrKey
+	podByAddr     table[uint32, string] // see addrKey and retireAddress
 	podByHostPort table[string, string] // by [HostPort.String]
-	podsByNode    nodeIndex             // by each node of nodesOf
-	podsDrained   nodeIndex             // by Pod.DrainedFrom
-	volumesByNode nodeIndex
+	podsByNode    nameIndex             // by each node of nodesOf
+	podsDrained   nameIndex             // by Pod.DrainedFrom
+	volumesByNode nameIndex
 	usage         table[string, nodeUsage] // of the nodes that have pods
 	open          table[string, struct{}]  // IDs of the open migrations
+
+	objectsByKind  nameIndex
+	objectsByOwner nameIndex
 }
 
 // nodeUsage sums up the pods that occupy a node.
@@ -42,7 +45,7 @@ func (m *Machine) putPod(pod Pod) {
 	switch {
 	case !existed:
 		t.podByUID.put(pod.UID, pod.Name)
-		t.podByAddr.put(addrKey(pod.Addr), pod.Name)
+		m.claimAddress(pod)
 		for _, port := range pod.Needs.HostPorts {
 			t.podByHostPort.put(port.String(), pod.Name)
 		}
@@ -58,7 +61,7 @@ func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
 	t.pods.remove(pod.Name)
 	t.podByUID.remove(pod.UID)
-	t.podByAddr.remove(addrKey(pod.Addr))
+	m.retireAddress(pod)
 	for _, port := range pod.Needs.HostPorts {
 		t.podByHostPort.remove(port.String())
 	}
@@ -117,6 +120,29 @@ func (m *Machine) finish(g Migration, phase MigrationPhase, reason string) {
 		m.t.migrations.remove(m.t.finished[0])
 		m.t.finished = m.t.finished[1:]
 	}
+}
+
+func (m *Machine) putObject(o Object) {
+	id := o.Key().id()
+	old, existed := m.t.objects.get(id)
+	m.t.objects.put(id, o)
+	if !existed {
+		m.t.objectsByKind.add(string(o.Kind), id)
+	}
+	if old.Owner != o.Owner {
+		m.t.objectsByOwner.remove(old.Owner.id(), id)
+		if o.Owner != (ObjectKey{}) {
+			m.t.objectsByOwner.add(o.Owner.id(), id)
+		}
+	}
+}
+
+// dropObject removes an object, given as it is stored.
+func (m *Machine) dropObject(o Object) {
+	id := o.Key().id()
+	m.t.objects.remove(id)
+	m.t.objectsByKind.remove(string(o.Kind), id)
+	m.t.objectsByOwner.remove(o.Owner.id(), id)
 }
 
 func (m *Machine) putVolume(v Volume) {

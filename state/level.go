@@ -21,9 +21,12 @@ const (
 	LevelWarnings FeatureLevel = 2
 	// LevelKubernetes adds [JoinCluster], [AdoptPod] and [DescribePod], with [Node.Kubernetes] and [Pod.Kubernetes].
 	LevelKubernetes FeatureLevel = 3
+	// LevelObjects adds [ChangeObjects], [ReplacePod], [UpdatePod] and [TaintNode], with [Pod.Object] and [Needs.Placement]. It also
+	// delays the reuse of addresses.
+	LevelObjects FeatureLevel = 4
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelKubernetes
+	MaxFeatureLevel = LevelObjects
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

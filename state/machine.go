@@ -30,8 +30,11 @@ type tables struct {
 	volumes      table[string, Volume]
 	tokens       table[string, Token]
 	enrolments   table[string, Enrolment]
-	finished     []string  // IDs of finished migrations, oldest first
-	outcomes     []outcome // of the latest proposals, oldest first
+	objects      table[string, Object]     // by [ObjectKey.id]
+	held         table[string, netip.Addr] // by the name of a pod that is being replaced
+	freed        table[uint64, netip.Addr] // a queue, oldest first
+	finished     []string                  // IDs of finished migrations, oldest first
+	outcomes     []outcome                 // of the latest proposals, oldest first
 	indexes
 }
 

@@ -174,7 +174,7 @@ func (v View) Closed(node, uid string, needs Needs) (reason string) {
 	switch {
 	case !ok:
 		return unknownNode(node)
-	case n.Cordoned:
+	case n.Cordoned && !needs.Daemon:
 		return fmt.Sprintf("node %s is cordoned", node)
 	}
 	pod, _ := v.PodByUID(uid)

@@ -41,6 +41,8 @@ type Pod struct {
 	Created time.Time `json:"created"`
 	// Kubernetes is set for a pod that a kubelet runs, and nil for one that an agent runs.
 	Kubernetes *KubernetesPod `json:"kubernetes,omitempty"`
+	// Object is the version of the Pod object that the pod matches, or zero for a pod that was not applied.
+	Object ObjectVersion `json:"object,omitzero"`
 }
 
 // Addrs returns all addresses of the pod, Addr first.
@@ -64,7 +66,7 @@ func (p Pod) Family() IPFamily {
 
 // A CreatePod places a new pod on a node, at epoch 1. The pod gets the lowest free address of the pod CIDR, and the matching
 // address of the IPv6 pod CIDR. It is refused if the node is cordoned or lacks capacity. It is idempotent for the same name and
-// UID.
+// UID. From [LevelObjects] on, recently freed addresses are used last, and a replaced pod keeps its address: see [ReplacePod].
 type CreatePod struct {
 	Name     string          `json:"name"`
 	UID      string          `json:"uid"`
@@ -86,4 +88,6 @@ type CreatePod struct {
 	Checkpoint string     `json:"checkpoint,omitempty"`
 	Taken      time.Time  `json:"taken,omitzero"`
 	Addr       netip.Addr `json:"addr,omitzero"`
+	// Object, if set, must be the current version of the pod's Pod object.
+	Object ObjectVersion `json:"object,omitzero"`
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"slices"
 )
@@ -12,6 +13,8 @@ type Request struct {
 	Pod *Pod
 	// Needs are the needs of a new pod. They are ignored if Pod is set.
 	Needs Needs
+	// Manifest is that of a new pod. Affinity and spread rules match its namespace and labels. It is ignored if Pod is set.
+	Manifest json.RawMessage
 	// To restricts the choice to a node, or else to a site of that name. "" means any node.
 	To string
 	// Ready returns why a node can't take a pod right now, or "". It supplies what the committed state doesn't know, such as

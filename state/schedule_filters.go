@@ -44,7 +44,7 @@ func sameKind(s scheduler, n Node, _ Allocation) []string {
 }
 
 func uncordoned(s scheduler, n Node, _ Allocation) []string {
-	if n.Cordoned && n.Name != s.Open {
+	if n.Cordoned && n.Name != s.Open && !s.Needs.Daemon {
 		return []string{"it is cordoned"}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/netip"
 	"time"
 )
@@ -32,6 +33,10 @@ type snapshot struct {
 	Enrolments   []Enrolment   `json:"enrolments"`
 	Finished     []string      `json:"finished"`
 	Outcomes     []outcome     `json:"outcomes"`
+
+	Objects []Object              `json:"objects,omitempty"`
+	Held    map[string]netip.Addr `json:"heldAddresses,omitempty"`
+	Freed   []netip.Addr          `json:"freedAddresses,omitempty"`
 }
 
 // Snapshot writes the whole state, see [Machine.Restore].
@@ -48,6 +53,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
 		Volumes: v.Volumes(), Tokens: v.Tokens(), Enrolments: v.Enrolments(),
 		Finished: v.t.finished, Outcomes: v.t.outcomes,
+		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 	})
 	if err == nil {
 		err = b.Flush()
@@ -96,6 +102,15 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, e := range s.Enrolments {
 		fresh.putEnrolment(e)
+	}
+	for _, o := range s.Objects {
+		fresh.putObject(o)
+	}
+	for pod, addr := range s.Held {
+		fresh.holdAddress(pod, addr)
+	}
+	for _, addr := range s.Freed {
+		fresh.queueAddress(addr)
 	}
 	for _, o := range s.Outcomes {
 		fresh.remember(o)

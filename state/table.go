@@ -81,18 +81,18 @@ func (t *table[K, V]) fork() *btree.Map[K, *V] {
 	return t.tree
 }
 
-// A nodeIndex maps a node to a sorted set of names. Its keys are "node/name": no name contains a slash.
-type nodeIndex struct{ keys table[string, struct{}] }
+// A nameIndex maps a group, such as a node, to a sorted set of names. Its keys are "group/name": no name contains a slash.
+type nameIndex struct{ keys table[string, struct{}] }
 
-func (x *nodeIndex) add(node, name string)    { x.keys.put(node+"/"+name, struct{}{}) }
-func (x *nodeIndex) remove(node, name string) { x.keys.remove(node + "/" + name) }
+func (x *nameIndex) add(group, name string)    { x.keys.put(group+"/"+name, struct{}{}) }
+func (x *nameIndex) remove(group, name string) { x.keys.remove(group + "/" + name) }
 
-func (x nodeIndex) names(node string) iter.Seq[string] {
+func (x nameIndex) names(group string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		if x.keys.tree == nil {
 			return
 		}
-		prefix := node + "/"
+		prefix := group + "/"
 		x.keys.tree.Ascend(prefix, func(key string, _ *struct{}) bool {
 			name, ok := strings.CutPrefix(key, prefix)
 			return ok && yield(name)
