@@ -1,19 +1,15 @@
 package pod
 
 import (
-	"bufio"
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	utilyaml "k8s.io/apimachinery/pkg/util/yaml"
-	kjson "sigs.k8s.io/json"
-	"sigs.k8s.io/yaml"
+
+	"github.com/drover-mesh/drover/internal/manifest/schema"
+	"github.com/drover-mesh/drover/internal/yamlfile"
 )
 
 // maxManifest limits the size of a manifest in bytes. Kubernetes itself stores at most 1.5 MiB per object.
@@ -22,7 +18,7 @@ const maxManifest = 1 << 20
 // maxGrace is about 68 years, in seconds.
 const maxGrace = 1 << 31
 
-// Manifest is a validated Kubernetes v1 Pod. drover honours every field that is set in it.
+// Manifest is a validated Kubernetes v1 Pod, without the fields that drover ignores.
 type Manifest struct {
 	pod corev1.Pod
 }
@@ -33,64 +29,35 @@ func ParseManifest(data []byte) (*Manifest, error) {
 	if len(data) > maxManifest {
 		return nil, problem("", "the manifest has %d bytes; the limit is %d", len(data), maxManifest)
 	}
-	document, err := toJSON(data)
-	if err != nil {
+	documents, err := yamlfile.Parse("manifest", data, maxManifest)
+	switch {
+	case err != nil:
 		return nil, problem("", "%s", err)
+	case len(documents) == 0:
+		return nil, problem("", "the manifest is empty")
+	case len(documents) > 1:
+		return nil, problem("", "expected one Pod, but found several documents")
 	}
-	var fields map[string]any
-	if err := json.Unmarshal(document, &fields); err != nil || fields == nil {
+	switch version, kind := documents[0].Text("apiVersion"), documents[0].Text("kind"); {
+	case kind == "":
 		return nil, problem("", "a Pod is expected, a mapping with apiVersion, kind, metadata and spec")
-	}
-	if fields["apiVersion"] != "v1" || fields["kind"] != "Pod" {
-		return nil, problem("", "apiVersion v1 and kind Pod are expected, not %v %v", fields["apiVersion"], fields["kind"])
+	case version != "v1" || kind != "Pod":
+		return nil, problem("", "apiVersion v1 and kind Pod are expected, not %.64s %.64s", version, kind)
 	}
 	var found ManifestError
-	if found.checkQuantities("", fields); len(found.Problems) > 0 {
+	decoded := schema.Decode(documents[0])
+	for _, p := range decoded.Problems {
+		found.Problems = append(found.Problems, Problem(p))
+	}
+	pod, ok := decoded.Object.(*corev1.Pod)
+	if !ok {
 		return nil, &found
 	}
-	m := &Manifest{}
-	unknown, err := kjson.UnmarshalStrict(document, &m.pod)
-	if err != nil {
-		return nil, problem("", "%s", strings.TrimPrefix(err.Error(), "json: "))
-	}
-	unknownPaths := map[string]bool{}
-	for _, err := range unknown {
-		var field kjson.FieldError
-		if errors.As(err, &field) {
-			unknownPaths[field.FieldPath()] = true
-		}
-		found.add("", "%s", err)
-	}
-	found.rejectUnsupported(fields, unknownPaths)
-	found.validate(m)
-	if len(found.Problems) > 0 {
+	m := &Manifest{pod: *pod}
+	if found.validate(m); len(found.Problems) > 0 {
 		return nil, &found
 	}
 	return m, nil
-}
-
-// toJSON converts a manifest to JSON. The manifest must hold a single document.
-func toJSON(data []byte) (document []byte, err error) {
-	for documents := utilyaml.NewYAMLReader(bufio.NewReader(bytes.NewReader(data))); ; {
-		text, err := documents.Read()
-		if errors.Is(err, io.EOF) {
-			return document, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		next, err := yaml.YAMLToJSONStrict(text)
-		switch {
-		case err != nil:
-			reason := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "yaml: "), "unmarshal errors:\n")
-			return nil, errors.New(strings.TrimSpace(reason))
-		case string(next) == "null": // empty, or only comments
-		case document != nil:
-			return nil, errors.New("expected one Pod, but found several documents")
-		default:
-			document = next
-		}
-	}
 }
 
 // ManifestError lists all problems of a manifest.
@@ -120,7 +87,9 @@ func (e *ManifestError) Error() string {
 }
 
 func (e *ManifestError) add(field, format string, args ...any) {
-	e.Problems = append(e.Problems, Problem{Field: field, Reason: fmt.Sprintf(format, args...)})
+	if len(e.Problems) < schema.MaxProblems {
+		e.Problems = append(e.Problems, Problem{Field: field, Reason: fmt.Sprintf(format, args...)})
+	}
 }
 
 func problem(field, format string, args ...any) error {

@@ -15,6 +15,12 @@ import (
 // keyPrefix is the prefix of the annotations and labels that are reserved for drover.
 const keyPrefix = "drover.dev/"
 
+// Why a field of the downward API is refused.
+const (
+	noAccounts = "there are no service accounts here"
+	perNode    = "it changes when the pod moves, but the environment of a running process can't change"
+)
+
 // Limits of a DNS configuration, from resolv.conf(5) and Kubernetes' validation of PodDNSConfig.
 const (
 	maxNameservers   = 3
@@ -26,6 +32,9 @@ const (
 func (e *ManifestError) validate(m *Manifest) {
 	pod, spec := &m.pod, &m.pod.Spec
 	e.check("metadata.name", validation.IsDNS1123Subdomain(pod.Name))
+	if pod.Namespace != "" {
+		e.check("metadata.namespace", validation.IsDNS1123Label(pod.Namespace))
+	}
 	e.validateKeys("metadata.labels", pod.Labels)
 	e.validateKeys("metadata.annotations", pod.Annotations)
 	for key, value := range pod.Labels {
@@ -77,11 +86,9 @@ func (e *ManifestError) validateContainers(m *Manifest, volumes map[string]bool)
 }
 
 func (e *ManifestError) validateDNS(spec *corev1.PodSpec) {
-	switch spec.DNSPolicy {
-	case corev1.DNSClusterFirst, corev1.DNSClusterFirstWithHostNet:
-		e.add("spec.dnsPolicy", "%s is not supported: there is no cluster DNS here; use Default for the node's resolver, or None with dnsConfig", spec.DNSPolicy)
-	default:
-		oneOf(e, "spec.dnsPolicy", spec.DNSPolicy, corev1.DNSDefault, corev1.DNSNone)
+	oneOf(e, "spec.dnsPolicy", spec.DNSPolicy, corev1.DNSDefault, corev1.DNSNone, corev1.DNSClusterFirst, corev1.DNSClusterFirstWithHostNet)
+	if spec.Subdomain != "" {
+		e.check("spec.subdomain", validation.IsDNS1123Label(spec.Subdomain))
 	}
 	dns := spec.DNSConfig
 	if dns == nil {

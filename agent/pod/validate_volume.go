@@ -30,12 +30,8 @@ func (e *ManifestError) validateVolume(at string, v *corev1.Volume) {
 		if dir.SizeLimit != nil {
 			e.checkMax(at+".emptyDir.sizeLimit", corev1.ResourceMemory, *dir.SizeLimit)
 		}
-		switch limit := dir.SizeLimit; {
-		case limit == nil:
-		case limit.Sign() < 0:
+		if limit := dir.SizeLimit; limit != nil && limit.Sign() < 0 {
 			e.add(at+".emptyDir.sizeLimit", "%s is negative", limit.String())
-		case limit.Sign() > 0 && dir.Medium != corev1.StorageMediumMemory:
-			e.add(at+".emptyDir.sizeLimit", "not supported: disk usage is not limited here; sizeLimit works with medium Memory")
 		}
 	}
 	if host := v.HostPath; host != nil {

@@ -104,3 +104,33 @@ func (d Document) Errorf(path, format string, args ...any) *Error {
 	part, _ := d.At(path)
 	return &Error{File: d.File, Line: part.root.line, Column: part.root.column, Path: path, Why: fmt.Sprintf(format, args...)}
 }
+
+// Text returns the single value at a path as it was typed, or "".
+func (d Document) Text(path string) string {
+	if part, ok := d.At(path); ok && part.root.kind != null {
+		return part.root.text
+	}
+	return ""
+}
+
+// Items returns the items of the list at a path, and whether there is a list.
+func (d Document) Items(path string) ([]Document, bool) {
+	part, ok := d.At(path)
+	if !ok || part.root.kind != list {
+		return nil, false
+	}
+	items := make([]Document, len(part.root.items))
+	for i, item := range part.root.items {
+		items[i] = Document{File: d.File, root: item}
+	}
+	return items, true
+}
+
+// Size returns about how many bytes the document would take without aliases.
+func (d Document) Size() int {
+	size := len(d.root.key) + len(d.root.text) + len(", ")
+	for _, item := range d.root.items {
+		size += Document{root: item}.Size()
+	}
+	return size
+}

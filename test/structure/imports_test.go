@@ -25,6 +25,8 @@ var importRules = []importRule{
 	{dir: "internal/units"},
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
+	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
+	{dir: "internal/manifest", module: []string{"agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
@@ -43,11 +45,11 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
-	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
-	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "state$"}, thirdParty: anything},
+	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
+	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
-	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/drill", "internal/drilllab", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/drill", "internal/drilllab", "internal/manifest$", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
 	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "internal/drill", "internal/drilllab", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }

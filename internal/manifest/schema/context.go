@@ -1,0 +1,65 @@
+package schema
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// member returns a member of a JSON object, or the zero value if either has another type. walk reports wrong types.
+func member[T any](object any, name string) T {
+	fields, _ := object.(map[string]any)
+	value, _ := fields[name].(T)
+	return value
+}
+
+// dropBindings drops the node that a cluster chose for a pod that was exported from it.
+func (d *decoder) dropBindings(object map[string]any) {
+	spec := member[map[string]any](object, "spec")
+	if object["kind"] == "Pod" && member[string](object["metadata"], "resourceVersion") != "" && spec["nodeName"] != nil {
+		delete(spec, "nodeName")
+		d.notice("the nodeName of an exported pod", ignored, noCluster)
+	}
+}
+
+// dropByContext drops the fields whose class depends on more than their name.
+func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
+	switch t {
+	case reflect.TypeFor[metav1.ObjectMeta]():
+		// kubectl's copy of the whole object would hold a Secret's values in the clear.
+		delete(member[map[string]any](fields, "annotations"), corev1.LastAppliedConfigAnnotation)
+	case reflect.TypeFor[corev1.EmptyDirVolumeSource]():
+		if unset(fields["medium"]) && mismatch(fields["sizeLimit"], element(d.fields[t]["sizeLimit"])) == "" {
+			delete(fields, "sizeLimit")
+			d.notice("sizeLimit on disk", ignored, noDiskLimit)
+		}
+	case reflect.TypeFor[corev1.PodSpec]():
+		d.dropToken(fields)
+	}
+}
+
+// dropToken drops the volume that a cluster adds to every pod for its service account.
+func (d *decoder) dropToken(spec map[string]any) {
+	volumes := member[[]any](spec, "volumes")
+	i := slices.IndexFunc(volumes, func(v any) bool {
+		return strings.HasPrefix(member[string](v, "name"), "kube-api-access-") &&
+			slices.ContainsFunc(member[[]any](member[any](v, "projected"), "sources"), func(source any) bool {
+				return member[any](source, "serviceAccountToken") != nil
+			})
+	})
+	if i < 0 {
+		return
+	}
+	name := member[string](volumes[i], "name")
+	spec["volumes"] = slices.Delete(volumes, i, i+1)
+	for _, c := range slices.Concat(member[[]any](spec, "initContainers"), member[[]any](spec, "containers")) {
+		container, _ := c.(map[string]any)
+		if mounts := member[[]any](c, "volumeMounts"); mounts != nil {
+			container["volumeMounts"] = slices.DeleteFunc(mounts, func(m any) bool { return member[string](m, "name") == name })
+		}
+	}
+	d.notice("the service account's token volume", ignored, noCluster)
+}

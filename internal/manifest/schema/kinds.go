@@ -1,0 +1,119 @@
+package schema
+
+import (
+	"reflect"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
+	policyv1 "k8s.io/api/policy/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
+	storagev1 "k8s.io/api/storage/v1"
+)
+
+// Reasons that several rules share. All that has the same reason appears in one notice.
+const (
+	noCluster   = "meaningless without a Kubernetes cluster"
+	noServices  = "there are no service addresses or DNS names, and pods use their node's resolver; reach a pod by its address or a hostPort"
+	noPolicies  = "traffic between pods is not restricted"
+	noDiskLimit = "disk usage is not limited"
+	oneAtATime  = "an update replaces one pod at a time, and stops it before its successor starts"
+	noLSM       = "AppArmor and SELinux are not set up for pods here"
+)
+
+type kind struct {
+	rule
+	apiVersion string
+	goType     reflect.Type // nil if the kind is refused
+}
+
+func kindOf[T any](apiVersion string, c class, why string) kind {
+	t := reflect.TypeFor[T]()
+	return kind{rule{class: c, names: t.Name(), why: why}, apiVersion, t}
+}
+
+func kinds() []kind {
+	const rbac = "rbac.authorization.k8s.io/v1"
+	return []kind{
+		kindOf[corev1.Pod]("v1", honoured, ""),
+		kindOf[corev1.ConfigMap]("v1", honoured, ""),
+		kindOf[corev1.Secret]("v1", honoured, ""),
+		kindOf[corev1.PersistentVolumeClaim]("v1", honoured, ""),
+		kindOf[appsv1.Deployment]("apps/v1", honoured, ""),
+		kindOf[appsv1.StatefulSet]("apps/v1", honoured, ""),
+		kindOf[appsv1.DaemonSet]("apps/v1", honoured, ""),
+		kindOf[batchv1.Job]("batch/v1", honoured, ""),
+		kindOf[corev1.Service]("v1", stored, noServices),
+		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", stored, noPolicies),
+		kindOf[corev1.Namespace]("v1", ignored, "a namespace needs no object here, and has no labels or policies"),
+		kindOf[corev1.ServiceAccount]("v1", ignored, noCluster),
+		kindOf[rbacv1.Role](rbac, ignored, noCluster),
+		kindOf[rbacv1.RoleBinding](rbac, ignored, noCluster),
+		kindOf[rbacv1.ClusterRole](rbac, ignored, noCluster),
+		kindOf[rbacv1.ClusterRoleBinding](rbac, ignored, noCluster),
+		kindOf[policyv1.PodDisruptionBudget]("policy/v1", ignored, noCluster),
+		kindOf[storagev1.StorageClass]("storage.k8s.io/v1", ignored, noCluster),
+		kindOf[schedulingv1.PriorityClass]("scheduling.k8s.io/v1", ignored, noCluster),
+		{rule: refuse("ReplicaSet ReplicationController", "use a Deployment")},
+		{rule: refuse("CronJob", "apply a Job from cron or a systemd timer")},
+		{rule: refuse("HorizontalPodAutoscaler", "set replicas, or use drover scale")},
+		{rule: refuse("Ingress", "run a proxy as a pod with a hostPort")},
+		{rule: refuse("PersistentVolume", "a claim creates its own, empty volume; use hostPath for files of a node")},
+		{rule: refuse("LimitRange ResourceQuota", "set limits and requests on the containers")},
+		{rule: refuse("CustomResourceDefinition", "there is no Kubernetes API server")},
+		{rule: refuse("Kustomization", "apply the output of kustomize build")},
+	}
+}
+
+func objectRules() rules {
+	withSpec := []rule{honour("apiVersion kind metadata spec"), ignore("status", noCluster)}
+	strategy := []rule{honour("type"), ignore("rollingUpdate", oneAtATime)}
+	return rules{
+		"Pod": withSpec, "PersistentVolumeClaim": withSpec,
+		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec,
+		"Service":       {honour("apiVersion kind metadata"), store("spec", noServices), ignore("status", noCluster)},
+		"NetworkPolicy": {honour("apiVersion kind metadata"), store("spec", noPolicies)},
+		"ConfigMap":     {honour("apiVersion kind metadata data binaryData immutable")},
+		"Secret":        {honour("apiVersion kind metadata data stringData type immutable")},
+		"ObjectMeta": {
+			honour("name namespace labels annotations"),
+			ignore("generateName selfLink uid resourceVersion generation creationTimestamp deletionTimestamp "+
+				"deletionGracePeriodSeconds ownerReferences finalizers managedFields", noCluster),
+		},
+		"PersistentVolumeClaimSpec": {
+			honour("accessModes"),
+			ignore("resources", noDiskLimit),
+			ignore("storageClassName volumeAttributesClassName", noCluster),
+			refuse("volumeName selector dataSource dataSourceRef", "a claim creates its own, empty volume"),
+			refuse("volumeMode", "a device can't be moved to another node").unless("Filesystem"),
+		},
+		"PodTemplateSpec": {honour("metadata spec")},
+		"DeploymentSpec": {
+			honour("replicas selector template strategy minReadySeconds paused"),
+			ignore("revisionHistoryLimit progressDeadlineSeconds", noCluster),
+		},
+		"DeploymentStrategy": strategy,
+		"StatefulSetSpec": {
+			honour("replicas selector template volumeClaimTemplates podManagementPolicy updateStrategy minReadySeconds " +
+				"ordinals persistentVolumeClaimRetentionPolicy"),
+			store("serviceName", noServices),
+			ignore("revisionHistoryLimit", noCluster),
+		},
+		"StatefulSetOrdinals":              {honour("start")},
+		"StatefulSetUpdateStrategy":        {honour("type rollingUpdate")},
+		"RollingUpdateStatefulSetStrategy": {honour("partition"), ignore("maxUnavailable", oneAtATime)},
+		"StatefulSetPersistentVolumeClaimRetentionPolicy": {
+			refuse("whenDeleted whenScaled", "claims stay until you delete them").unless("Retain"),
+		},
+		"DaemonSetSpec":           {honour("selector template updateStrategy minReadySeconds"), ignore("revisionHistoryLimit", noCluster)},
+		"DaemonSetUpdateStrategy": strategy,
+		"JobSpec": {
+			honour("template parallelism completions backoffLimit activeDeadlineSeconds suspend ttlSecondsAfterFinished completionMode"),
+			ignore("selector manualSelector podReplacementPolicy", noCluster),
+			refuse("podFailurePolicy successPolicy backoffLimitPerIndex maxFailedIndexes", "only completions and backoffLimit decide a Job's result"),
+			refuse("managedBy scheduling", ""),
+		},
+	}
+}
