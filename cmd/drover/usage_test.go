@@ -20,7 +20,7 @@ func TestMistypedCommandsGetSuggestions(t *testing.T) {
 		"agent rest":             "drover agent reset",
 		"lab wan hael ams fra":   "drover lab wan heal",
 		"drain fra --parallel 2": "drover node drain",
-		"run -f pod.yaml":        "drover pod run",
+		"run -f pod.yaml":        "drover drill run or drover pod run",
 	} {
 		c, code := drover(t, "/no/such/socket", strings.Fields(line))
 		assert.Equal(t, exitUsage, code, line)
