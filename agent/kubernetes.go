@@ -69,6 +69,9 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
 	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
+	if a.config.Drills.Enabled {
+		p.backend.Migrations.Kubernetes = &kubemove.DrillMoves{Mover: p.mover, Requests: k.Requests, Drill: p.drills.Running}
+	}
 	return nil
 }
 

@@ -186,7 +186,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Host: support.Host{Config: a.config, Drover: node.SameVersion(), Kubernetes: a.kubernetes != nil}, Recent: a.recentLog, View: mesh.View,
 	}
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
-	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready}
+	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Kubernetes: nil}
 	b.Checkpoints = &control.Checkpoints{
 		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.links.Peers, Pods: b.Pods, Quota: quota,
 		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,

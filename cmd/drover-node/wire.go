@@ -21,11 +21,16 @@ func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhook
 	if err != nil {
 		return kube.Node{}, err
 	}
+	requests, err := controller.NewRequests(connection)
+	if err != nil {
+		return kube.Node{}, err
+	}
 	self := kube.Place{Cluster: k.Cluster, Node: k.Name}
 	keeper := tokens.New(objects, namespace, log.With("part", "tokens"))
 	return kube.Node{
 		KubernetesNode: k,
 		Objects:        cluster.New(objects, self, log.With("part", "cluster"), claims.New(objects, namespace), keeper),
+		Requests:       requests,
 		Tokens:         keeper,
 		Run: func(ctx context.Context, mesh kube.Mesh) error {
 			config := controller.Config{REST: connection, Self: self, Namespace: namespace, WebhookAddr: webhookAddr}

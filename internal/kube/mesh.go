@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -43,11 +44,21 @@ type Request struct {
 	Options       api.MoveOptions
 }
 
+// Requests lets an agent ask its own cluster for a move, as a user would.
+type Requests interface {
+	Pod(ctx context.Context, namespace, name string) (*corev1.Pod, error)
+	// Create and Refresh update m from the API server's response.
+	Create(ctx context.Context, m *v1alpha1.Migration) error
+	Refresh(ctx context.Context, m *v1alpha1.Migration) error
+}
+
 // Node is what the agent of a Kubernetes node needs besides its configuration.
 type Node struct {
 	state.KubernetesNode
 	// Objects is called during moves.
 	Objects Cluster
+	// Requests starts the moves of drills.
+	Requests Requests
 	// Tokens is run by the agent, and answers other clusters through it.
 	Tokens Tokens
 	// Run runs the controllers until ctx ends. It is called once the node has joined the mesh. An error stops the agent.

@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/state"
@@ -22,11 +23,16 @@ type Migrations struct {
 	Quorum    *quorum.Quorum
 	Reader    *cluster.Reader
 	Readiness func() cluster.Readiness
+	// Kubernetes is set on a Kubernetes node that allows drills.
+	Kubernetes *kubemove.DrillMoves
 }
 
 // Migrate implements [api.Migrations].
 func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
 	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate")
+	if p.Kubernetes != nil && h.Kubernetes != nil {
+		return h.Kubernetes.Migrate(ctx, p, to, o, progress)
+	}
 	if err != nil {
 		return api.Report{}, err
 	}
@@ -68,6 +74,9 @@ func (h *Migrations) FollowMigration(ctx context.Context, name string, progress 
 // Preflight implements [api.Migrations].
 func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveOptions) (api.Preflight, error) {
 	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate --dry-run")
+	if p.Kubernetes != nil && h.Kubernetes != nil {
+		return h.Kubernetes.Preflight(ctx, p, to, o)
+	}
 	if err != nil {
 		return api.Preflight{}, err
 	}

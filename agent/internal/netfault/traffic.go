@@ -37,7 +37,7 @@ func Between(c configs.Config, v state.View, peers []string) (Traffic, error) {
 	for _, name := range peers {
 		n, ok := v.Node(name)
 		if !ok || name == c.Node {
-			return Traffic{}, fmt.Errorf("%.80q is not a peer of %s; see drover get nodes", name, c.Node)
+			return Traffic{}, fmt.Errorf("%.80q is not a peer of %s; see drover node ls", name, c.Node)
 		}
 		t.Peers = append(t.Peers, Endpoint{Agent: n.Addr, Gossip: n.Gossip})
 	}
