@@ -116,7 +116,7 @@ func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *mig
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(),
 		Packets:  peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack},
 		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.links.Transport.RTT, Log: a.logFor("quorum")}.Request,
-		Log:      a.logFor("migrate"), Tokens: nil,
+		Log:      a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
 	}
 	if a.kubernetes != nil {
 		server.Tokens = a.tokenExchange()

@@ -30,6 +30,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/restore"
 	"github.com/drover-mesh/drover/agent/internal/resume"
 	"github.com/drover-mesh/drover/agent/internal/scrub"
+	"github.com/drover-mesh/drover/agent/internal/secrets"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/standby"
 	"github.com/drover-mesh/drover/agent/internal/supervisor"
@@ -46,6 +47,7 @@ import (
 type parts struct {
 	reader     *cluster.Reader
 	proposer   *cluster.Proposer
+	secrets    *secrets.Service
 	images     *images.Fetcher
 	fence      *fencing.Enforcer
 	pagers     *paging.Pagers
@@ -82,6 +84,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	reader := cluster.NewReader(mesh)
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
+	secretService := &secrets.Service{State: mesh, Transport: a.links.Transport, Readiness: ready}
 	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers}
 	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
 	fence, err := fencing.New(fencing.Config{
@@ -204,7 +207,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 
 	p := &parts{
-		reader: reader, proposer: proposer, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
+		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
 		stale: stale, faults: injector, drills: drillService, backend: b, mover: nil,
 	}

@@ -54,8 +54,8 @@ func (m *mesh) plantSecrets(t *testing.T) []string {
 	m.run(t, "ams", []byte(failingProbes))
 	t.Cleanup(func() { _ = m.clients["ams"].RemovePod(context.Background(), "probed") }) // it is gone, unless the test has failed
 
-	token := transport.Token{Secret: [16]byte([]byte(rand.Text()))}.String() // a lab has no authority that could issue one
-	m.drover(t, "ams", "pod", "get", token)                                  // pasted in the wrong place
+	token := transport.Token{Secret: [16]byte([]byte(rand.Text()))}.String()
+	m.drover(t, "ams", "pod", "get", token) // pasted in the wrong place
 
 	_, err := m.clients["ams"].RunPod(t.Context(), []byte(strings.Replace(busyPod, "pre-copy", "s3cret-rejected", 1)), "ams")
 	require.ErrorContains(t, err, "s3cret-rejected")

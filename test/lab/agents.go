@@ -61,6 +61,11 @@ func (l *Lab) configure() error {
 		if err := os.Rename(filepath.Join(mesh, name), l.sitePath(name, "etc", "identity")); err != nil {
 			return fmt.Errorf("installing the identity of site %s: %w", name, err)
 		}
+		if i < 3 { // a server, which needs the CA key for Secrets
+			if err := os.Link(filepath.Join(mesh, "ca.key"), l.sitePath(name, "etc", "identity", "ca.key")); err != nil {
+				return fmt.Errorf("installing the CA key at site %s: %w", name, err)
+			}
+		}
 		config := l.agentYAML(i)
 		if err := os.WriteFile(l.sitePath(name, "etc", "agent.yaml"), []byte(config), 0o600); err != nil {
 			return fmt.Errorf("configuring site %s: %w", name, err)

@@ -16,7 +16,7 @@ const agentInternal = "agent/internal/"
 // before it.
 var agentLayers = slices.Concat([]string{
 	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
-	"cluster", "ownership", "peer", "enroll",
+	"cluster", "ownership", "peer", "enroll", "podconfig", "secrets",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",
 	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup",

@@ -28,6 +28,7 @@ const (
 	Replace
 	AwaitEnd
 	Token
+	Secret
 )
 
 const (

@@ -41,6 +41,10 @@ import (
 //
 //	token      request{pod}                               response{token}
 //
+// A node without the CA key asks a server to seal or open a Secret.
+//
+//	secret     request{secret}                            response{secret}
+//
 // Any node of the mesh may fetch any layer, even outside a move.
 //
 //	fetch      request{digest}                            response body
@@ -72,6 +76,7 @@ type Request struct {
 	After    int               `json:"after,omitempty"` // number of file generations before this one
 	Standby  string            `json:"standby,omitempty"`
 	Pod      string            `json:"pod,omitempty"` // its UID
+	Secret   SecretRequest     `json:"secret,omitzero"`
 
 	// For a page request: the move's rate limit in bytes a second, and whether [batch.Pack] may compress the pages.
 	Rate   int64 `json:"rate,omitempty"`
@@ -84,10 +89,11 @@ type Request struct {
 
 // response is the server's reply to a request.
 type response struct {
-	Error string         `json:"error,omitempty"`
-	Offer *migrate.Offer `json:"offer,omitempty"`
-	Token kube.Token     `json:"token,omitzero"`
-	Gone  bool           `json:"gone,omitempty"` // the error is ErrCopyGone
+	Error  string         `json:"error,omitempty"`
+	Offer  *migrate.Offer `json:"offer,omitempty"`
+	Token  kube.Token     `json:"token,omitzero"`
+	Secret SecretResponse `json:"secret,omitzero"`
+	Gone   bool           `json:"gone,omitempty"` // the error is ErrCopyGone
 	// Packed means that the pages are compressed. Older releases never compress them.
 	Packed bool `json:"packed,omitempty"`
 	// Stopped means that the request failed because the agent is stopping or has restarted.

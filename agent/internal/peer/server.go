@@ -25,6 +25,7 @@ type Server struct {
 	Packets  packetBuffer
 	Standbys standbyReceiver
 	Uploads  *Uploads
+	Secrets  secretServer
 	Tokens   tokenIssuer           // nil on a plain host
 	Prepared func(context.Context) // optional; called after a successful response to a prepare request
 	Log      *slog.Logger
@@ -166,6 +167,10 @@ func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type,
 		}
 		token, err := s.Tokens.Issue(ctx, peer, req.Pod)
 		resp.Token = token
+		return err
+	case frame.Secret:
+		secret, err := s.Secrets.Serve(ctx, peer, req.Secret)
+		resp.Secret = secret
 		return err
 	case frame.TakeOver:
 		if req.Manifest == nil {
