@@ -126,6 +126,8 @@ func (e envelope) command() (Command, error) {
 		return strict[ReplacePod](e.Body)
 	case KindUpdatePod:
 		return strict[UpdatePod](e.Body)
+	case KindTaintNode:
+		return strict[TaintNode](e.Body)
 	case KindRaiseFeatureLevel:
 		c, err := strict[RaiseFeatureLevel](e.Body)
 		return c, cmp.Or(err, c.Level.checkKnown())

@@ -28,6 +28,7 @@ func everyCommand() []Command {
 		DescribePod{"u-1", 2, KubernetesPod{"default", "web", []string{"east", "west"}, true}},
 		RevokeToken{"t-1", "why"},
 		LabelNode{"ams", map[string]string{"disk": "ssd"}, []string{"rack"}, true},
+		TaintNode{"ams", []Taint{{"gpu", "a100", NoSchedule}}, []Taint{{Key: "old"}}, true},
 		CordonNode{"ams", true},
 		SetMesh{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("fd00:10:88::/64"), "mesh-1", WireGuard},
 		CreatePod{"redis", "u-1", json.RawMessage(`{"kind":"Pod","a":"<&>"}`), testContainers, Needs{CPU: 500, Selector: map[string]string{"disk": "ssd"}}, "ams", time.Unix(1, 5).UTC(), FailoverStandby, &Standby{Every: time.Second, CommitsOutput: true}, IPv4, "c-1", time.Unix(1, 0).UTC(), netip.MustParseAddr("10.88.0.2"), ObjectVersion{"o-1", 1}},

@@ -50,6 +50,7 @@ const (
 	KindChangeObjects     Kind = "ChangeObjects"
 	KindReplacePod        Kind = "ReplacePod"
 	KindUpdatePod         Kind = "UpdatePod"
+	KindTaintNode         Kind = "TaintNode"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

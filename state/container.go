@@ -34,7 +34,10 @@ type Needs struct {
 	Volumes []string `json:"volumes,omitempty"`
 	// HostPorts are the ports that every node forwards to the pod.
 	HostPorts []HostPort `json:"hostPorts,omitempty"`
-	// Daemon marks a pod of a DaemonSet. It may start on a cordoned node, and is removed with its node.
+	// Placement is nil for a pod without affinity, spread constraints or tolerations.
+	Placement *Placement `json:"placement,omitempty"`
+	// Daemon marks a pod of a DaemonSet. It may start on a cordoned node, and is removed with its node. [CreatePod] sets it, and pins
+	// the pod, if a DaemonSet owns the pod's object.
 	Daemon bool `json:"daemon,omitempty"`
 }
 

@@ -15,10 +15,16 @@ func (c CreatePod) requires() (FeatureLevel, string) {
 	if c.Object != (ObjectVersion{}) || c.Needs.Daemon {
 		return ChangeObjects{}.requires()
 	}
+	if c.Needs.Placement != nil {
+		return LevelObjects, "a pod with affinity, tolerations or topology spread"
+	}
 	return LevelBase, ""
 }
 
 func (c CreatePod) apply(m *Machine) Result {
+	if o, _ := m.View().ObjectNamed(ObjectPod, c.Name); o.UID == c.Object.UID && o.Owner.Kind == ObjectDaemonSet {
+		c.Needs.Daemon, c.Needs.Pinned = true, "it belongs to "+o.Owner.String()
+	}
 	if reason := c.refusal(m); reason != "" {
 		return refused("%s", reason)
 	}
@@ -36,7 +42,8 @@ func (c CreatePod) apply(m *Machine) Result {
 			return refused("%s", reason)
 		}
 	}
-	if reason := m.View().Closed(c.Node, c.UID, c.Needs); reason != "" {
+	// A replacement may be tied to a cordoned node by its volumes.
+	if reason := m.View().closed(c.Node, c.UID, c.Needs, m.t.held.has(c.Name)); reason != "" {
 		return refused("%s", reason)
 	}
 	manifest, err := compactObject(c.Manifest)
@@ -60,6 +67,9 @@ func (c CreatePod) apply(m *Machine) Result {
 	pod := Pod{
 		Name: c.Name, UID: c.UID, Manifest: manifest, Containers: containers, Needs: c.Needs, Addr: addr, Addr6: addr6,
 		Node: c.Node, Epoch: 1, Failover: c.Failover, Created: c.created(), Standby: c.Standby.settings(), Object: c.Object,
+	}
+	if reason := m.View().checkAntiAffinity(pod, c.Node); reason != "" {
+		return refused("%s", reason)
 	}
 	if c.Checkpoint != "" {
 		m.restart(pod, c.Node, 1, Origin{

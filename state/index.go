@@ -1,6 +1,9 @@
 package state
 
-import "slices"
+import (
+	"bytes"
+	"slices"
+)
 
 // indexes are derived from the records, so snapshots leave them out. Only the functions in this file and in address_reuse.go
 // write to them, or to the tables of pods, migrations, volumes and objects.
@@ -14,6 +17,8 @@ type indexes struct {
 	usage         table[string, nodeUsage] // of the nodes that have pods
 	open          table[string, struct{}]  // IDs of the open migrations
 
+	podMeta        table[string, podMeta]   // of the pods that agents run
+	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
 }
@@ -42,8 +47,14 @@ func (m *Machine) putPod(pod Pod) {
 	t := &m.t
 	old, existed := t.pods.get(pod.Name)
 	t.pods.put(pod.Name, pod)
+	if pod.Kubernetes == nil && (!existed || !bytes.Equal(old.Manifest, pod.Manifest)) {
+		t.podMeta.put(pod.Name, metaOf(pod.Manifest))
+	}
 	switch {
 	case !existed:
+		if terms := pod.Needs.placement().Pods; slices.ContainsFunc(terms, PodTerm.forbids) {
+			t.antiAffinity.put(pod.Name, terms)
+		}
 		t.podByUID.put(pod.UID, pod.Name)
 		m.claimAddress(pod)
 		for _, port := range pod.Needs.HostPorts {
@@ -60,6 +71,8 @@ func (m *Machine) putPod(pod Pod) {
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
 	t.pods.remove(pod.Name)
+	t.podMeta.remove(pod.Name)
+	t.antiAffinity.remove(pod.Name)
 	t.podByUID.remove(pod.UID)
 	m.retireAddress(pod)
 	for _, port := range pod.Needs.HostPorts {

@@ -18,13 +18,22 @@ const (
 	LabelHostname = "kubernetes.io/hostname"
 )
 
+// Labels that manifests commonly select by. Every node has a default for them, which can be overridden.
+const (
+	LabelOS   = "kubernetes.io/os"
+	LabelZone = "topology.kubernetes.io/zone"
+)
+
+// LabelNamespace is the only label of a namespace. Its value is the name.
+const LabelNamespace = "kubernetes.io/metadata.name"
+
 // maxLabels limits a node's configured labels, and separately those that operators set.
 const maxLabels = 64
 
 // Labels returns all labels of the node. Built-in labels override those that operators set, which override those in the
 // configuration file. The caller owns the map.
 func (n Node) Labels() map[string]string {
-	all := map[string]string{}
+	all := map[string]string{LabelOS: "linux", LabelZone: n.Site}
 	maps.Copy(all, n.Configured)
 	maps.Copy(all, n.Set)
 	all[LabelNodeName], all[LabelHostname], all[LabelSite], all[LabelArch] = n.Name, n.Name, n.Site, n.Arch

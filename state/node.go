@@ -42,6 +42,8 @@ type Node struct {
 	Set map[string]string `json:"set,omitempty"`
 	// Cordoned means that no pod may be started on the node or moved to it.
 	Cordoned bool `json:"cordoned,omitempty"`
+	// Taints are set by [TaintNode], and sorted.
+	Taints []Taint `json:"taints,omitempty"`
 	// Kubernetes is set by [JoinCluster], and nil for a plain host.
 	Kubernetes *KubernetesNode `json:"kubernetes,omitempty"`
 }
@@ -70,6 +72,9 @@ type RegisterNode struct {
 func (RegisterNode) Kind() Kind { return KindRegisterNode }
 
 func (c RegisterNode) requires() (FeatureLevel, string) {
+	if len(c.Node.Taints) > 0 {
+		return TaintNode{}.requires()
+	}
 	if c.Node.Kubernetes != nil {
 		return LevelKubernetes, "a Kubernetes node"
 	}
@@ -110,7 +115,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 		return r
 	}
 	before := m.t.nodes.at(n.Name)
-	n.Set, n.Cordoned, n.Kubernetes = before.Set, before.Cordoned, before.Kubernetes
+	n.Set, n.Cordoned, n.Taints, n.Kubernetes = before.Set, before.Cordoned, before.Taints, before.Kubernetes
 	m.putNode(n)
 	return Result{OK: true}
 }
@@ -170,11 +175,15 @@ func (c CordonNode) apply(m *Machine) Result {
 // Closed returns why a node can't take a pod, or "". Commands are applied in order, so concurrent placements never overcommit a
 // node. Only a node that registers again with less capacity can be overcommitted.
 func (v View) Closed(node, uid string, needs Needs) (reason string) {
+	return v.closed(node, uid, needs, false)
+}
+
+func (v View) closed(node, uid string, needs Needs, ignoreCordon bool) (reason string) {
 	n, ok := v.t.nodes.get(node)
 	switch {
 	case !ok:
 		return unknownNode(node)
-	case n.Cordoned && !needs.Daemon:
+	case n.Cordoned && !needs.Daemon && !ignoreCordon:
 		return fmt.Sprintf("node %s is cordoned", node)
 	}
 	pod, _ := v.PodByUID(uid)

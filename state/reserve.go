@@ -1,7 +1,9 @@
 package state
 
+import "cmp"
+
 // Reserve opens a migration. It locks the pod against other migrations, and doesn't change the owner. It is refused if the target
-// is cordoned or lacks capacity. It is idempotent.
+// is cordoned or lacks capacity, or if anti-affinity forbids it. It is idempotent.
 type Reserve struct {
 	// Migration is the new migration's ID, which must never be reused.
 	Migration string `json:"migration"`
@@ -42,7 +44,7 @@ func (c Reserve) apply(m *Machine) Result {
 	case pod.Needs.Pinned != "":
 		return m.refuse(pod.Name, "", "pod %s can't leave %s: %s", pod.Name, pod.Node, pod.Needs.Pinned)
 	}
-	if reason := m.View().Closed(c.Target, pod.UID, pod.Needs); reason != "" {
+	if reason := cmp.Or(m.View().Closed(c.Target, pod.UID, pod.Needs), m.View().checkAntiAffinity(pod, c.Target)); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	m.putMigration(Migration{

@@ -44,6 +44,9 @@ func (n Needs) refusal() string {
 			return "its selector has a label that no node can have"
 		}
 	}
+	if err := n.placement().Validate(); err != nil {
+		return err.Error()
+	}
 	return checkHostPorts(n.HostPorts)
 }
 

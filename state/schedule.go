@@ -54,18 +54,23 @@ type Fit struct {
 	hasStandby bool // the pod can move there in seconds
 	sameSite   bool // as the pod's current node
 	pods       int
+	preference int // see verdict
 }
 
 // Schedule chooses a node for a pod. Among the nodes that pass every filter, it prefers the one with the pod's standby, then the
-// highest score, the pod's current site, fewer pods, and finally the first name. It is deterministic.
+// one that its placement rules prefer, the highest score, the pod's current site, fewer pods, and finally the first name.
+// It is deterministic.
 //
 // It only knows the committed state. The preflight of a move finds out whether the node can really take a running pod.
 func Schedule(v View, r Request) Decision {
 	s := scheduler{Request: r, view: v}
 	if r.Pod != nil {
-		s.Needs = r.Pod.Needs
+		s.Needs, s.meta = r.Pod.Needs, v.t.podMeta.at(r.Pod.Name)
 		s.from, _ = v.Node(r.Pod.Node)
+	} else {
+		s.meta = metaOf(r.Manifest)
 	}
+	s.rules = s.placementRules()
 	s.taken = v.allocations(s.uid(), r.Planned)
 	if r.Pod == nil { // a pod that moves keeps its host ports
 		s.portConflicts = v.portConflicts(s.Needs)
@@ -75,7 +80,8 @@ func Schedule(v View, r Request) Decision {
 		d.Nodes = append(d.Nodes, s.fit(n))
 	}
 	slices.SortStableFunc(d.Nodes, func(a, b Fit) int {
-		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(a.hasStandby, b.hasStandby), b.Score-a.Score, trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
+		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(a.hasStandby, b.hasStandby), b.preference-a.preference,
+			b.Score-a.Score, trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
 	})
 	if len(d.Nodes) > 0 && d.Nodes[0].Fits {
 		d.Node = d.Nodes[0].Node
@@ -98,6 +104,8 @@ func trueFirst(a, b bool) int {
 type scheduler struct {
 	Request
 	view  View
+	meta  podMeta
+	rules []rule
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
@@ -129,12 +137,14 @@ func (s scheduler) fit(n Node) Fit {
 	for _, filter := range filters() {
 		f.Reasons = append(f.Reasons, filter(s, n, taken)...)
 	}
-	if len(f.Reasons) > 0 {
+	ruled := judge(n, s.rules)
+	if f.Reasons = append(f.Reasons, ruled.against...); len(f.Reasons) > 0 {
 		return f
 	}
 	taken.add(s.Needs)
 	f.Fits, f.sameSite, f.pods = true, n.Site == s.from.Site, taken.Pods
 	f.Score, f.Reasons = score(n, taken)
+	f.preference, f.Reasons = ruled.points, append(f.Reasons, ruled.notes...)
 	if f.hasStandby = !s.Fresh && s.Pod != nil && s.Pod.Standby != nil && s.Pod.Standby.Node == n.Name; f.hasStandby {
 		f.Reasons = append(f.Reasons, "it has the pod's standby")
 	}

@@ -13,7 +13,7 @@ type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 
 // filters returns all filters, in the order in which their reasons are shown.
 func filters() []filter {
-	return []filter{notExcluded, ready, sameKind, uncordoned, selected, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
+	return []filter{notExcluded, ready, sameKind, uncordoned, selected, tolerated, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
 }
 
 func notExcluded(s scheduler, n Node, _ Allocation) []string {
@@ -50,10 +50,15 @@ func uncordoned(s scheduler, n Node, _ Allocation) []string {
 	return nil
 }
 
-func selected(s scheduler, n Node, _ Allocation) (reasons []string) {
+func tolerated(s scheduler, n Node, _ Allocation) []string { return n.untolerated(s.Needs, NoSchedule) }
+
+func selected(s scheduler, n Node, _ Allocation) []string { return n.unselected(s.Needs) }
+
+// unselected returns why a pod's node selector or required node affinity excludes the node.
+func (n Node) unselected(needs Needs) (reasons []string) {
 	labels := n.Labels()
-	for _, key := range slices.Sorted(maps.Keys(s.Needs.Selector)) {
-		want := s.Needs.Selector[key]
+	for _, key := range slices.Sorted(maps.Keys(needs.Selector)) {
+		want := needs.Selector[key]
 		switch has, ok := labels[key]; {
 		case !ok:
 			reasons = append(reasons, fmt.Sprintf("it lacks the label %s=%s", key, want))
@@ -61,7 +66,7 @@ func selected(s scheduler, n Node, _ Allocation) (reasons []string) {
 			reasons = append(reasons, fmt.Sprintf("its label %s is %s, not %s", key, has, want))
 		}
 	}
-	return reasons
+	return append(reasons, needs.placement().unmetAffinity(labels)...)
 }
 
 func unpinned(s scheduler, n Node, _ Allocation) []string {

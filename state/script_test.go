@@ -343,6 +343,8 @@ func show(v View) string {
 func nodeLabels(v View, name string) string {
 	n, _ := v.Node(name)
 	all := n.Labels()
+	delete(all, LabelOS)
+	delete(all, LabelZone)
 	var words []string
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if CheckLabel(key, all[key]) == nil {

@@ -42,6 +42,7 @@ func (m *Manifest) Needs() state.Needs {
 			}
 		}
 	}
+	n.Placement = readPlacement(&m.pod, &ManifestError{}) // validated when the manifest was parsed
 	slices.Sort(n.Volumes)
 	n.Volumes = slices.Compact(n.Volumes)
 	return n

@@ -55,6 +55,7 @@ func (e *ManifestError) validate(m *Manifest) {
 	e.validatePodSecurity(spec.SecurityContext)
 	volumes := e.validateVolumes(spec.Volumes)
 	e.validateContainers(m, volumes)
+	readPlacement(pod, e)
 	e.validateAnnotations(m)
 }
 
