@@ -11,8 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/goccy/go-yaml/token"
-
 	"github.com/drover-mesh/drover/internal/yamlfile"
 	"github.com/drover-mesh/drover/state"
 )
@@ -52,7 +50,7 @@ func (c *Config) check(doc *document) {
 	k.podCIDR(c)
 	k.assert(c.Overlay.VNI > 0 && c.Overlay.VNI < 1<<24, "overlay.vni", "%d is no network identifier", c.Overlay.VNI)
 	k.oneOf("overlay.backend", string(c.Overlay.Backend), names(state.Backends())...)
-	k.assert(c.Overlay.Port > 0 || doc.places["overlay.port"] == nil, "overlay.port", "0 is no port")
+	k.assert(c.Overlay.Port > 0 || doc.places["overlay.port"].Line == 0, "overlay.port", "0 is no port")
 	k.assert(c.Overlay.Port == 0 || c.Overlay.Port != c.Address.Port(), "overlay.port", "%d is the port of address too", c.Overlay.Port)
 	if c.Overlay.Backend == state.WireGuard {
 		next := c.Overlay.Port + 1
@@ -168,7 +166,7 @@ func (k checker) reachable(field string, a netip.AddrPort) {
 }
 
 func (k checker) name(field, name string) {
-	if name != "" || k.doc.places[field] != nil {
+	if name != "" || k.doc.places[field].Line > 0 {
 		k.assert(nameForm.MatchString(name), field, "%q is not valid", name)
 	}
 }
@@ -208,12 +206,9 @@ func (k checker) required(field string, ok bool) {
 // assert reports a problem with field, unless ok is true or the field already has a problem.
 func (k checker) assert(ok bool, field, why string, args ...any) {
 	if !ok && !k.known(field) {
-		k.doc.report(k.place(field), field, field+": "+fmt.Sprintf(why, args...), k.want[base(field)])
+		k.doc.report(k.doc.places[field], field, field+": "+fmt.Sprintf(why, args...), k.want[base(field)])
 	}
 }
-
-// place returns the field's position in the file, or nil for a derived field.
-func (k checker) place(field string) *token.Token { return k.doc.places[field] }
 
 // known reports whether the field, or the list that contains it, already has a problem.
 func (k checker) known(field string) bool {

@@ -204,9 +204,6 @@ func Load(path string) (Config, error) {
 	if err != nil {
 		return Config{}, fmt.Errorf("reading the configuration: %w", err)
 	}
-	if len(data) > maxFile {
-		return Config{}, fmt.Errorf("reading the configuration: %s is larger than %d bytes", path, maxFile)
-	}
 	return Parse(filepath.Base(path), data)
 }
 

@@ -1,207 +1,150 @@
 package configs
 
 import (
+	"cmp"
 	"encoding"
 	"errors"
 	"fmt"
 	"reflect"
+	"regexp"
+	"strconv"
 	"strings"
-
-	"github.com/goccy/go-yaml"
-	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/parser"
-	"github.com/goccy/go-yaml/token"
 
 	"github.com/drover-mesh/drover/internal/yamlfile"
 )
 
+// maxProblems limits the length of an error.
+const maxProblems = 50
+
 // document is the state of decoding a configuration: each field's position, and the problems found so far.
 type document struct {
-	places   map[string]*token.Token // by path, such as overlay.vni and join[0]
+	places   map[string]yamlfile.Position // by path, such as overlay.vni and join[0]
 	problems []Problem
 }
 
 // read decodes data into c. Fields that data does not mention keep their values.
 func read(data []byte, c *Config) *document {
-	d := &document{places: make(map[string]*token.Token)}
-	file, err := parser.ParseBytes(data, 0)
-	if err != nil {
-		d.syntax(err)
-		return d
-	}
-	var bodies []ast.Node
-	for _, doc := range file.Docs {
-		if doc.Body != nil && doc.Body.Type() != ast.CommentType {
-			bodies = append(bodies, doc.Body)
-		}
-	}
-	if len(bodies) > 1 {
-		d.report(bodies[1].GetToken(), "", "a second document", "one YAML document")
-		return d
-	}
-	if len(bodies) == 1 {
-		d.decode("", bodies[0], reflect.ValueOf(c).Elem(), "")
+	d := &document{places: make(map[string]yamlfile.Position)}
+	documents, err := parse(data)
+	switch e, _ := errors.AsType[*yamlfile.Error](err); {
+	case e != nil:
+		d.report(yamlfile.Position{Line: e.Line, Column: e.Column}, "", e.Why, "")
+	case len(documents) > 1:
+		d.report(documents[1].Tree().At, "", "a second document", "one YAML document")
+	case len(documents) == 1:
+		d.decode("", documents[0].Tree(), reflect.ValueOf(c).Elem(), "")
 	}
 	return d
 }
 
-func (d *document) syntax(err error) {
-	if e, ok := errors.AsType[yaml.Error](err); ok {
-		d.report(e.GetToken(), "", "not YAML: "+e.GetMessage(), "")
-		return
+var indentation = regexp.MustCompile(`(?m)^[-\t ]+`)
+
+// parse also accepts what earlier releases did, so that an agent still starts after an upgrade: comments that are not UTF-8, and
+// tabs in the indentation.
+func parse(data []byte) ([]yamlfile.Document, error) {
+	documents, err := yamlfile.Parse("", data, maxFile)
+	if err == nil || len(data) > maxFile {
+		return documents, err
 	}
-	d.report(nil, "", "not YAML: "+err.Error(), "")
+	tidy := indentation.ReplaceAllStringFunc(string([]rune(string(data))), strings.NewReplacer("\t", " ").Replace)
+	if documents, again := yamlfile.Parse("", []byte(tidy), maxFile); again == nil {
+		return documents, nil
+	}
+	return nil, err
 }
 
-// report records a problem at tk, which may be nil.
-func (d *document) report(tk *token.Token, field, why, valid string) {
-	p := Problem{Field: field, Why: why, Valid: valid}
-	if tk != nil && tk.Position != nil {
-		p.Line, p.Column = tk.Position.Line, tk.Position.Column
+func (d *document) report(at yamlfile.Position, field, why, valid string) {
+	if len(d.problems) < maxProblems {
+		d.problems = append(d.problems, Problem{Line: at.Line, Column: at.Column, Field: field, Why: why, Valid: valid})
 	}
-	d.problems = append(d.problems, p)
 }
 
 // decode stores the value of node in v. want describes the valid values.
-func (d *document) decode(path string, node ast.Node, v reflect.Value, want string) {
-	tk := node.GetToken()
-	if path != "" {
-		d.places[path] = tk
-	}
-	wrong := func() { d.report(tk, path, fmt.Sprintf("%s: %s", path, found(node)), want) }
-	if node.Type() == ast.NullType {
-		if strings.HasSuffix(path, "]") {
-			wrong()
-		}
-		return // an empty value, as in "join:", keeps the default
-	}
-	if text, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
-		s, isString := node.(*ast.StringNode)
-		if !isString || text.UnmarshalText([]byte(s.Value)) != nil {
-			wrong()
-		}
-		return
-	}
-	switch v.Kind() {
-	case reflect.Struct:
+func (d *document) decode(path string, node yamlfile.Node, v reflect.Value, want string) {
+	d.places[path] = node.At
+	_, isText := v.Addr().Interface().(encoding.TextUnmarshaler)
+	switch {
+	case node.Null && !strings.HasSuffix(path, "]"): // an empty value, as in "join:", keeps the default
+	case v.Kind() == reflect.Struct && !isText:
 		d.decodeStruct(path, node, v)
-	case reflect.Slice:
-		sequence, ok := node.(*ast.SequenceNode)
-		if !ok {
-			wrong()
-			return
+	case v.Kind() == reflect.Slice && node.List:
+		v.Set(reflect.MakeSlice(v.Type(), len(node.Items), len(node.Items)))
+		for i, item := range node.Items {
+			d.decode(fmt.Sprintf("%s[%d]", path, i), item, v.Index(i), want)
 		}
-		v.Set(reflect.MakeSlice(v.Type(), len(sequence.Values), len(sequence.Values)))
-		for i, value := range sequence.Values {
-			d.decode(fmt.Sprintf("%s[%d]", path, i), value, v.Index(i), want)
+	case v.Kind() == reflect.Map && node.Map:
+		v.Set(reflect.MakeMap(v.Type()))
+		for _, item := range node.Items {
+			value := reflect.New(v.Type().Elem()).Elem()
+			d.decode(path+"["+item.Key+"]", item, value, want)
+			v.SetMapIndex(reflect.ValueOf(item.Key), value)
 		}
-	case reflect.Map:
-		d.decodeMap(path, node, v, want)
-	case reflect.String:
-		s, ok := node.(*ast.StringNode)
-		if !ok {
-			wrong()
-			return
-		}
-		v.SetString(s.Value)
-	case reflect.Bool:
-		b, ok := node.(*ast.BoolNode)
-		if !ok {
-			wrong()
-			return
-		}
-		v.SetBool(b.Value)
-	case reflect.Uint16, reflect.Uint32:
-		i, ok := node.(*ast.IntegerNode)
-		if !ok {
-			wrong()
-			return
-		}
-		n, ok := i.Value.(uint64) // a negative number is an int64
-		if !ok || v.OverflowUint(n) {
-			wrong()
-			return
-		}
-		v.SetUint(n)
-	default:
-		panic("configs: field " + path + " has a type that decode doesn't know")
+	case node.Null || node.List || node.Map || !setScalar(node, v):
+		d.report(node.At, path, path+": "+found(node), want)
 	}
 }
 
-func (d *document) decodeStruct(path string, node ast.Node, v reflect.Value) {
-	mapping, ok := node.(*ast.MappingNode)
-	if !ok {
-		what := path
-		if what == "" {
-			what = "the file"
+// setScalar reports whether the node is valid for v. A string gets the text as typed, so a site may be called no.
+func setScalar(node yamlfile.Node, v reflect.Value) bool {
+	switch text, isText := v.Addr().Interface().(encoding.TextUnmarshaler); {
+	case isText:
+		return node.Literal == "" && text.UnmarshalText([]byte(node.Text)) == nil
+	case v.Kind() == reflect.String:
+		v.SetString(node.Text)
+		return true
+	case v.Kind() == reflect.Bool:
+		v.SetBool(node.Literal == "true")
+		return isBoolean(node)
+	case v.CanUint():
+		n, err := strconv.ParseUint(node.Literal, 10, v.Type().Bits())
+		if err == nil {
+			v.SetUint(n)
 		}
-		d.report(node.GetToken(), path, fmt.Sprintf("%s: %s", what, found(node)), "fields and their values: "+strings.Join(fieldNames(v.Type()), ", "))
+		return err == nil
+	}
+	return false
+}
+
+func isBoolean(node yamlfile.Node) bool { return node.Literal == "true" || node.Literal == "false" }
+
+func (d *document) decodeStruct(path string, node yamlfile.Node, v reflect.Value) {
+	if !node.Map {
+		d.report(node.At, path, cmp.Or(path, "the file")+": "+found(node), "fields and their values: "+strings.Join(fieldNames(v.Type()), ", "))
 		return
 	}
-	seen := make(map[string]bool)
-	for _, entry := range mapping.Values {
-		key := entry.Key.GetToken()
-		name := key.Value
-		i := fieldIndex(v.Type(), name)
-		switch {
-		case i < 0:
-			d.unknown(key, path, name, fieldNames(v.Type()))
-		case seen[name]:
-			d.report(key, name, fmt.Sprintf("field %q stands here a second time", name), "")
-		default:
-			seen[name] = true
-			d.decode(join(path, name), entry.Value, v.Field(i), v.Type().Field(i).Tag.Get("want"))
+	for _, item := range node.Items {
+		if i := fieldIndex(v.Type(), item.Key); i >= 0 {
+			d.decode(join(path, item.Key), item, v.Field(i), v.Type().Field(i).Tag.Get("want"))
+		} else {
+			d.unknown(item, path, fieldNames(v.Type()))
 		}
 	}
 }
 
-// decodeMap decodes a map of strings. Each entry's path is path[name].
-func (d *document) decodeMap(path string, node ast.Node, v reflect.Value, want string) {
-	mapping, ok := node.(*ast.MappingNode)
-	if !ok {
-		d.report(node.GetToken(), path, fmt.Sprintf("%s: %s", path, found(node)), want)
-		return
-	}
-	v.Set(reflect.MakeMap(v.Type()))
-	for _, entry := range mapping.Values {
-		key := entry.Key.GetToken()
-		name := reflect.ValueOf(key.Value)
-		if v.MapIndex(name).IsValid() {
-			d.report(key, path, fmt.Sprintf("%s: %q stands here a second time", path, key.Value), "")
-			continue
-		}
-		value := reflect.New(v.Type().Elem()).Elem()
-		d.decode(fmt.Sprintf("%s[%s]", path, key.Value), entry.Value, value, want)
-		v.SetMapIndex(name, value)
-	}
-}
-
-func (d *document) unknown(key *token.Token, path, name string, valid []string) {
-	why := fmt.Sprintf("unknown field %q", name)
+func (d *document) unknown(node yamlfile.Node, path string, valid []string) {
+	why := "unknown field " + yamlfile.Quote(node.Key)
 	if path != "" {
 		why += " in " + path
 	}
-	if meant := yamlfile.Nearest(name, valid); meant != "" {
+	if meant := yamlfile.Nearest(node.Key, valid); meant != "" {
 		why += fmt.Sprintf("; did you mean %q?", meant)
 	}
-	d.report(key, join(path, name), why, strings.Join(valid, ", "))
+	d.report(node.KeyAt, join(path, node.Key), why, strings.Join(valid, ", "))
 }
 
 // found describes an invalid node for an error message.
-func found(node ast.Node) string {
-	switch n := node.(type) {
-	case *ast.StringNode:
-		return fmt.Sprintf("%q is not valid", n.Value)
-	case *ast.IntegerNode, *ast.FloatNode:
-		return "the number " + n.GetToken().Value + " is not valid"
-	case *ast.BoolNode:
-		return "the boolean " + n.GetToken().Value + " is not valid (in quotes it would be text)"
-	case *ast.MappingNode:
+func found(node yamlfile.Node) string {
+	switch {
+	case node.Null:
+		return "null is not valid here"
+	case node.Map:
 		return "fields are not valid here"
-	case *ast.SequenceNode:
+	case node.List:
 		return "a list is not valid here"
+	case node.Literal != "" && !isBoolean(node):
+		return "the number " + node.Text + " is not valid"
 	}
-	return strings.ToLower(node.Type().String()) + " is not valid here"
+	return yamlfile.Quote(node.Text) + " is not valid"
 }
 
 func fieldNames(t reflect.Type) []string {

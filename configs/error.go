@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/internal/yamlfile"
 )
 
 // Error lists all problems of a configuration, in line order.
@@ -21,11 +23,14 @@ type Problem struct {
 	Valid        string // what would be valid; may be empty
 }
 
+// maxSource is the length of the longest line that an error shows.
+const maxSource = 300
+
 func newError(file string, data []byte, problems []Problem) *Error {
-	lines := strings.Split(string(data), "\n")
+	lines := strings.Split(yamlfile.Source(data), "\n")
 	for i, p := range problems {
-		if p.Line > 0 && p.Line <= len(lines) {
-			problems[i].Source = strings.TrimRight(lines[p.Line-1], "\r")
+		if p.Line > 0 && p.Line <= len(lines) && len(lines[p.Line-1]) <= maxSource {
+			problems[i].Source = lines[p.Line-1]
 		}
 	}
 	slices.SortStableFunc(problems, func(a, b Problem) int { return a.Line - b.Line })
@@ -41,7 +46,7 @@ func (e *Error) Error() string {
 		}
 		b.WriteString(e.File)
 		if p.Line > 0 {
-			fmt.Fprintf(&b, ":%d:%d", p.Line, p.Column)
+			fmt.Fprintf(&b, ":%d:%d", p.Line, max(p.Column, 1))
 		}
 		fmt.Fprintf(&b, ": %s", p.Why)
 		if p.Source != "" {

@@ -5,6 +5,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 // Rate is a number of bytes a second. 0 is unlimited.
@@ -13,12 +15,12 @@ type Rate int64
 var errRate = errors.New("not a rate")
 
 // ParseRate parses a rate in the syntax of tc(8): bits per second, with one of the units bit, kbit, mbit and gbit, which are
-// powers of 1000. "" is unlimited.
+// powers of 1000. Forms such as 100Mbps and 1 Gbit/s mean the same. "" is unlimited.
 func ParseRate(s string) (Rate, error) {
 	if s == "" {
 		return 0, nil
 	}
-	s = strings.ToLower(s)
+	s = units.NormalizeRate(s)
 	for _, unit := range []struct {
 		name string
 		bits float64
@@ -27,7 +29,7 @@ func ParseRate(s string) (Rate, error) {
 		if !ok {
 			continue
 		}
-		if strings.Trim(number, "0123456789.") != "" {
+		if number = strings.TrimSpace(number); strings.Trim(number, "0123456789.") != "" {
 			return 0, errRate
 		}
 		n, err := strconv.ParseFloat(number, 64)

@@ -28,6 +28,10 @@ The agent reads ~/etc/drover/agent.yaml~ when it starts, or the file given with 
 If a field is unknown or a value is invalid, the agent shows the line and exits with 2. A complete example is
 ~configs/agent.example.yaml~ in the repository, and ~/usr/share/doc/drover/examples/agent.yaml~ in the package.
 
+The file is YAML or JSON, in UTF-8 or UTF-16, and may use anchors. It is limited to 64 KiB with its aliases expanded, and to 100
+levels. Sizes take units such as GiB or Gi (powers of 1024) and GB or G (powers of 1000), rates such as mbit or Mbps, and
+durations up to d for days. If you may downgrade, keep to plain YAML and the units in the table: older agents read no others.
+
 | Field | Meaning | Valid values | Default |
 |---|---|---|---|
 `

@@ -13,8 +13,8 @@ type Size int64
 
 var errSize = errors.New("not a size")
 
-// sizeSyntax is stricter than what flags accept, so that an older agent can read the same file after a downgrade.
-var sizeSyntax = regexp.MustCompile(`^[0-9.]+[KMGT]iB$`)
+// sizeSyntax requires a unit: a bare number is more likely a mistake than a count of bytes.
+var sizeSyntax = regexp.MustCompile(`^[0-9.]+ *[A-Za-z]+$`)
 
 // sizeUnits are the units of a size, the largest first.
 var sizeUnits = []struct {
@@ -22,7 +22,7 @@ var sizeUnits = []struct {
 	bytes int64
 }{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}}
 
-// ParseSize reads a size: a number with one of the units KiB, MiB, GiB and TiB, which are powers of 1024. "" is none.
+// ParseSize reads a number with a unit: GiB and Gi are powers of 1024, GB and G powers of 1000. "" is none.
 func ParseSize(s string) (Size, error) {
 	if s == "" {
 		return 0, nil

@@ -26,7 +26,8 @@ type value struct {
 	text         string // a scalar as it was typed
 	literal      string // a number or boolean as JSON
 	items        []*value
-	line, column int // of the key, if there is one
+	line, column int      // of the key, if there is one
+	at           Position // of the value itself
 }
 
 // charge counts a value against the limits.
@@ -52,7 +53,7 @@ func resolveAlias(node *yaml.Node) *yaml.Node {
 }
 
 func (p *parser) expand(node *yaml.Node, depth int) (*value, error) {
-	v := &value{line: node.Line, column: node.Column}
+	v := &value{line: node.Line, column: node.Column, at: Position{node.Line, node.Column}}
 	node = resolveAlias(node)
 	if err := p.charge(node, depth); err != nil {
 		return nil, err

@@ -41,7 +41,7 @@ var importRules = []importRule{
 	{dir: "transport/lasting", module: []string{"transport/wire"}},
 	{dir: "transport", module: []string{"durable", "state$", "transport/wire"}, thirdParty: anything},
 	{dir: "volumes", module: []string{"durable", "state$"}, thirdParty: anything},
-	{dir: "configs", module: []string{"state$"}, thirdParty: []string{"github.com/goccy/go-yaml", "sigs.k8s.io/yaml"}},
+	{dir: "configs", module: []string{"state$"}, thirdParty: []string{"sigs.k8s.io/yaml"}},
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
