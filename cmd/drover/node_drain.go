@@ -191,7 +191,9 @@ func (p *drainProgress) Ended(d api.DrainedPod) {
 			p.Line("%s", strings.TrimRight(line, "\n"))
 		}
 		if d.Cure != "" {
-			p.Line("  %s", strings.ReplaceAll(d.Cure, "\n", "\n  "))
+			for line := range strings.SplitSeq(d.Cure, "\n") {
+				p.Line("  %s", line)
+			}
 		}
 	}
 	p.Warnings(d.Warnings)

@@ -34,7 +34,7 @@ drover migrate reports such a command by name.`,
 		Args:    argCount(2, unlimited),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			e.Pod, e.Command = args[0], args[1:]
-			e.Stdout, e.Stderr = c.out, c.err
+			e.Stdout, e.Stderr = ui.Raw(c.out), ui.Raw(c.err)
 			if stdin {
 				e.Stdin = c.in
 			}

@@ -60,7 +60,7 @@ func explain(w io.Writer, x api.Explanation) error {
 	default:
 		fmt.Fprintf(w, "%s is on %s. If it had to leave, it would go to %s.\n\n", x.Pod, x.Node, x.Target)
 	}
-	if x.Lost != "" {
+	if x.Lost != "" && x.Node != "" { // an older agent also sets it for a manifest
 		fmt.Fprintf(w, "%s is not responding: %s.\n\n", x.Node, x.Lost)
 	}
 	var rows [][]string

@@ -33,7 +33,7 @@ every site where the pod has run. -o json prints one object per line, and -o yam
 				o.Since = c.now()
 			}
 			if !c.structured() {
-				return client.PodLogs(ctx, args[0], o, api.LinesTo{W: c.out})
+				return client.PodLogs(ctx, args[0], o, api.LinesTo{W: ui.Raw(c.out)})
 			}
 			lines := &lineObjects{out: c.out, format: c.output}
 			err = client.PodLogs(ctx, args[0], o, api.LinesTo{W: lines})

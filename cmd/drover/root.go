@@ -34,12 +34,13 @@ type cli struct {
 
 // run executes a command line and returns the exit code.
 func (c *cli) run(ctx context.Context, args []string) int {
+	c.out, c.err = ui.Escaping(c.out), ui.Escaping(c.err)
 	root := c.command()
 	root.SetArgs(args)
 	root.SetIn(c.in)
 	root.SetOut(c.out)
 	root.SetErr(c.err)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := execute(ctx, root)
 	if err == nil {
 		return exitOK
 	}

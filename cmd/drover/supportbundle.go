@@ -83,7 +83,7 @@ func (c *cli) supportBundle(ctx context.Context, client *api.Client, o bundleOpt
 	}
 	file := cmp.Or(o.file, name+".tar.gz")
 	if file == "-" {
-		_, err = c.out.Write(archive)
+		_, err = ui.Raw(c.out).Write(archive)
 		c.out = c.err // for the summary
 	} else {
 		err = durable.Create(file, archive, 0o600)

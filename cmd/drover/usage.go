@@ -1,11 +1,16 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/drover-mesh/drover/internal/yamlfile"
 )
 
 // usageError is an invalid command line.
@@ -20,7 +25,49 @@ func (e usageError) Unwrap() error { return e.err }
 
 // badUsage adds the usage line of cmd to err.
 func badUsage(cmd *cobra.Command, err error) error {
-	return usageError{err, "usage: " + cmd.UseLine() + "\nsee " + cmd.CommandPath() + " --help"}
+	return usageError{err, suggestFlag(cmd, err) + "usage: " + cmd.UseLine() + "\nsee " + cmd.CommandPath() + " --help"}
+}
+
+// suggestFlag returns a line with the flag that was probably meant, if err is about an unknown one.
+func suggestFlag(cmd *cobra.Command, err error) string {
+	unknown, ok := errors.AsType[*pflag.NotExistError](err)
+	if !ok || unknown.GetSpecifiedShortnames() != "" {
+		return ""
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+	if meant := yamlfile.Nearest(unknown.GetSpecifiedName(), names); meant != "" {
+		return "did you mean --" + meant + "?\n"
+	}
+	return ""
+}
+
+// execute runs the command line. Asking for the help of an unknown command is an error; cobra would show its parent's.
+func execute(ctx context.Context, root *cobra.Command) (*cobra.Command, error) {
+	var unknown error
+	isGroup := func(cmd *cobra.Command) bool { return cmd.HasSubCommands() && len(arguments(cmd.Use)) == 0 }
+	show := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if rest := cmd.Flags().Args(); isGroup(cmd) && len(rest) > 0 && subcommand(cmd, rest[0]) == nil {
+			unknown = noArgs(cmd, rest)
+			return
+		}
+		show(cmd, args)
+	})
+	root.InitDefaultHelpCmd()
+	subcommand(root, "help").Args = func(_ *cobra.Command, args []string) error {
+		cmd, rest, err := root.Find(args)
+		if err == nil && isGroup(cmd) && len(rest) > 0 {
+			return fmt.Errorf("unknown command %q for %q", rest[0], cmd.CommandPath())
+		}
+		return err
+	}
+	cmd, err := root.ExecuteContextC(ctx)
+	return cmd, cmp.Or(err, unknown)
 }
 
 // parseError explains why cobra rejected a command line. A mistyped subcommand takes precedence over err: cobra would

@@ -41,3 +41,23 @@ func TestUsageErrors(t *testing.T) {
 		assert.Equal(t, want, c.stderr.String())
 	}
 }
+
+func TestMistypedFlagGetsASuggestion(t *testing.T) {
+	c, code := drover(t, "/no/such/socket", strings.Fields("migrate redis --too fra"))
+	assert.Equal(t, exitUsage, code)
+	assert.Contains(t, c.stderr.String(), "unknown flag: --too\n  did you mean --to?\n")
+}
+
+func TestHelpForAnUnknownCommandFails(t *testing.T) {
+	for _, line := range []string{"xylophone --help", "pod xylophone -h", "help xylophone", "help pod xylophone"} {
+		c, code := drover(t, "/no/such/socket", strings.Fields(line))
+		assert.Equal(t, exitUsage, code, line)
+		assert.Contains(t, c.stderr.String(), `unknown command "xylophone"`, line)
+		assert.Empty(t, c.stdout.String(), line)
+	}
+	for _, line := range []string{"--help", "--help pod", "help", "help pod ls", "pods ls -h", "pod list -h", "pod delete redis -h", "lab wan ams fra -h"} {
+		c, code := drover(t, "/no/such/socket", strings.Fields(line))
+		assert.Equal(t, exitOK, code, line)
+		assert.Contains(t, c.stdout.String(), "Usage:", line)
+	}
+}

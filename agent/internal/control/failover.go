@@ -35,7 +35,7 @@ func standbyOf(s *state.Standby) *api.Standby {
 // outageReason describes what will happen to a pod whose node is unreachable. It returns "" if the node is reachable.
 func (h *Pods) outageReason(p state.Pod) string {
 	ready := h.Readiness()
-	if ready(p.Node) == "" {
+	if p.Node == "" || ready(p.Node) == "" {
 		return ""
 	}
 	return describeOutage(h.Quorum.View(), p, ready)

@@ -14,12 +14,12 @@ func WriteError(w io.Writer, e api.Error) {
 	if e.What != "" {
 		line += e.What + ": "
 	}
-	fmt.Fprintln(w, Printable(line+e.Why, '\n'))
+	fmt.Fprintln(w, hanging(line+e.Why, "  "))
 	for _, v := range e.Violations {
-		fmt.Fprintln(w, "  "+Printable(strings.TrimPrefix(v.Field+": "+v.Why, ": "), '\n')) // a violation without a field applies to the whole input
+		fmt.Fprintln(w, "  "+hanging(strings.TrimPrefix(v.Field+": "+v.Why, ": "), "      ")) // a violation without a field applies to the whole input
 	}
 	WriteRefusals(w, e.Refusals)
 	if e.Cure != "" {
-		fmt.Fprintln(w, "  "+strings.ReplaceAll(Printable(e.Cure, '\n'), "\n", "\n  "))
+		fmt.Fprintln(w, "  "+hanging(e.Cure, "  "))
 	}
 }

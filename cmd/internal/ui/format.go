@@ -45,7 +45,7 @@ func Structured(format string) bool { return format == "json" || format == "yaml
 // Encode writes v as YAML if format is "yaml", and as indented JSON otherwise. Both use the JSON field names.
 func Encode(w io.Writer, format string, v any) error {
 	if format == "yaml" {
-		document, err := yaml.Marshal(v)
+		document, err := marshalYAML(v)
 		if err != nil {
 			return err
 		}
@@ -62,10 +62,19 @@ func EncodeNext(w io.Writer, format string, v any) error {
 	if format != "yaml" {
 		return json.NewEncoder(w).Encode(v)
 	}
-	document, err := yaml.Marshal(v)
+	document, err := marshalYAML(v)
 	if err != nil {
 		return err
 	}
 	_, err = w.Write(append([]byte("---\n"), document...))
 	return err
+}
+
+// marshalYAML is yaml.Marshal, which fails on the control characters that JSON leaves unescaped.
+func marshalYAML(v any) ([]byte, error) {
+	text, err := json.Marshal(v)
+	if err != nil {
+		return nil, err
+	}
+	return yaml.JSONToYAML(escape(text))
 }

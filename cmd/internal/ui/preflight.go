@@ -3,7 +3,6 @@ package ui
 import (
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/units"
@@ -28,7 +27,7 @@ func WritePreflight(w io.Writer, p api.Preflight) error {
 		writeForecast(w, *p.Forecast)
 	}
 	for _, warning := range p.Warnings {
-		fmt.Fprintf(w, "  %-9s  %s\n", "warning", Printable(warning, '\n'))
+		fmt.Fprintf(w, "  %-9s  %s\n", "warning", hanging(warning, "             "))
 	}
 	if len(p.Refusals) == 0 {
 		_, err := fmt.Fprintf(w, "%s can move to %s. Nothing was changed.\n", p.Pod, p.To)
@@ -53,9 +52,9 @@ func writeForecast(w io.Writer, f api.Forecast) {
 // WriteRefusals writes each reason on one line, and its fix below.
 func WriteRefusals(w io.Writer, refusals []api.Refusal) {
 	for _, r := range refusals {
-		fmt.Fprintf(w, "  %s: %s\n", Printable(r.Who(), ' '), Printable(r.Reason, '\n'))
+		fmt.Fprintf(w, "  %s: %s\n", Printable(r.Who(), ' '), hanging(r.Reason, "      "))
 		if r.Cure != "" {
-			fmt.Fprintf(w, "    %s\n", strings.ReplaceAll(Printable(r.Cure, '\n'), "\n", "\n    "))
+			fmt.Fprintf(w, "    %s\n", hanging(r.Cure, "    "))
 		}
 	}
 }

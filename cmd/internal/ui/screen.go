@@ -23,7 +23,7 @@ type Screen struct {
 // Line prints a permanent line.
 func (s *Screen) Line(format string, args ...any) {
 	s.Clear()
-	fmt.Fprintln(s.Out, Printable(strings.TrimRight(fmt.Sprintf(format, args...), " "), '\n'))
+	fmt.Fprintln(s.Out, hanging(strings.TrimRight(fmt.Sprintf(format, args...), " "), "      "))
 }
 
 // Overwrite replaces the status line. It truncates the text to one column less than the width: a wrapped line can't be erased
@@ -43,7 +43,7 @@ func (s *Screen) Overwrite(text string) {
 // Clear erases the status line, with a carriage return and ECMA-48's "erase in line".
 func (s *Screen) Clear() {
 	if s.live {
-		fmt.Fprint(s.Out, "\r\x1b[K")
+		fmt.Fprint(Raw(s.Out), "\r\x1b[K")
 		s.live = false
 	}
 }

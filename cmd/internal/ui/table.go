@@ -28,7 +28,7 @@ func Fields(w io.Writer, pairs ...[2]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, p := range pairs {
 		if p[1] != "" {
-			fmt.Fprintf(t, "%s:\t%s\n", p[0], Printable(p[1], '\n'))
+			fmt.Fprintf(t, "%s:\t%s\n", Printable(p[0], ' '), hanging(strings.TrimRight(p[1], "\n"), "\t"))
 		}
 	}
 	return t.Flush()

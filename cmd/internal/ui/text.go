@@ -60,9 +60,15 @@ func Printable(text string, newline rune) string {
 		switch {
 		case r == '\n':
 			return newline
-		case unicode.IsControl(r):
+		case unicode.In(r, unicode.Cc, unicode.Bidi_Control, unicode.Zl, unicode.Zp):
 			return ' '
 		}
 		return r
 	}, text)
+}
+
+// hanging is Printable for text that may have several lines. It indents all but the first, so that none passes for a line of
+// drover's own.
+func hanging(text, indent string) string {
+	return strings.ReplaceAll(Printable(text, '\n'), "\n", "\n"+indent)
 }
