@@ -497,7 +497,7 @@ func TestMeshJoinRefusesAUsedHost(t *testing.T) {
 		make func(h *host) error
 		want string
 	}{
-		"broken configuration": {func(h *host) error { return os.WriteFile(h.config(), []byte("node: ["), 0o600) }, "not YAML"},
+		"broken configuration": {func(h *host) error { return os.WriteFile(h.config(), []byte("node: ["), 0o600) }, "invalid YAML"},
 		"identity":             {func(h *host) error { return os.Mkdir(filepath.Join(h.dir, "etc", "identity"), 0o700) }, "an identity already exists"},
 		"log":                  {func(h *host) error { return os.MkdirAll(filepath.Join(h.stateDir(), "raft", "snapshots"), 0o700) }, "a Raft log already exists"},
 	} {
