@@ -166,8 +166,8 @@ func (r *reader) object(doc yamlfile.Document) error {
 	if r.documents++; r.documents > MaxObjects {
 		return doc.Errorf("", "the input has more than the limit of %d objects: apply it in parts", MaxObjects)
 	}
-	if doc.Size() > 2*MaxObjectSize { // leaves room for what is dropped
-		return doc.Errorf("", "the object is larger than the limit of %s", units.Size(MaxObjectSize))
+	if doc.Size() > MaxObjectSize*5/4 { // leaves room for what is dropped
+		return doc.Errorf("", "the object is larger than the limit of %d KiB", MaxObjectSize>>10)
 	}
 	result := schema.Decode(doc)
 	v := validator{problems: result.Problems}
@@ -209,7 +209,7 @@ func (r *reader) add(doc yamlfile.Document, object metav1.Object, v *validator) 
 	case err != nil:
 		v.failf("", "%v", err)
 	case len(data) > MaxObjectSize:
-		v.failf("", "the object is larger than the limit of %s", units.Size(MaxObjectSize))
+		v.failf("", "the object is larger than the limit of %d KiB", MaxObjectSize>>10)
 	case twice:
 		v.failf("metadata.name", "the %s %s is defined twice, first at %s:%d", o.Kind, o.Name, first.File, first.Line)
 	default:
@@ -219,16 +219,17 @@ func (r *reader) add(doc yamlfile.Document, object metav1.Object, v *validator) 
 }
 
 func summarize(notices []schema.Notice) []string {
-	var lines []string
-	names := map[string][]string{}
+	var groups []schema.Notice
 	for _, n := range notices {
-		if names[n.Text] == nil {
-			lines = append(lines, n.Text)
+		if i := slices.IndexFunc(groups, func(g schema.Notice) bool { return g.Why == n.Why }); i >= 0 {
+			groups[i].Name += ", " + n.Name
+		} else {
+			groups = append(groups, n)
 		}
-		names[n.Text] = append(names[n.Text], n.Name)
 	}
-	for i, text := range lines {
-		lines[i] = strings.Join(names[text], ", ") + ": " + text
+	var lines []string
+	for _, g := range groups {
+		lines = append(lines, fmt.Sprintf("%s: %s (%s)", g.Outcome, g.Name, g.Why))
 	}
 	return lines
 }

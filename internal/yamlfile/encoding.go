@@ -3,7 +3,6 @@ package yamlfile
 import (
 	"bytes"
 	"encoding/binary"
-	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -18,9 +17,12 @@ func (p *parser) toUTF8(data []byte) ([]byte, error) {
 	case data[0] == 0xff && data[1] == 0xfe, data[1] == 0:
 		data = fromUTF16(data, binary.LittleEndian)
 	}
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data))
-	// Concatenated files have a mark at the start of each.
-	data = []byte(strings.ReplaceAll(strings.TrimLeft(text, "\ufeff"), "\n\ufeff", "\n"))
+	data = bytes.TrimLeft(data, "\ufeff")
+	for _, lineEnd := range []string{"\r\n", "\r", "\n\ufeff"} { // concatenated files have a mark at the start of each
+		if bytes.Contains(data, []byte(lineEnd)) {
+			data = bytes.ReplaceAll(data, []byte(lineEnd), []byte("\n"))
+		}
+	}
 	number := 0
 	for line := range bytes.Lines(data) {
 		number++

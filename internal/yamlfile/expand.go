@@ -150,7 +150,7 @@ func (p *parser) scalar(v *value, node *yaml.Node) error {
 			v.kind, v.literal = number, string(literal)
 		}
 	default:
-		return p.errorf(node.Line, "the tag %s is not supported: quote a value that begins with !", Quote(tag))
+		return p.errorf(node.Line, "tags are not supported: quote a value that begins with !") // not shown: it may be a password
 	}
 	if err != nil {
 		return p.errorf(node.Line, "the value is not a valid %s", tag)

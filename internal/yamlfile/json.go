@@ -16,7 +16,7 @@ func (p *parser) parseJSON(text []byte) ([]*yaml.Node, error) {
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.UseNumber()
 	open := []*yaml.Node{{}}
-	line, offset := 1, int64(0)
+	line, offset, values := 1, int64(0), 0
 	for {
 		token, err := decoder.Token()
 		line += bytes.Count(text[offset:decoder.InputOffset()], []byte("\n"))
@@ -35,6 +35,12 @@ func (p *parser) parseJSON(text []byte) ([]*yaml.Node, error) {
 			return nil, p.tooDeep(line)
 		}
 		node, parent := jsonNode(token, line), open[len(open)-1]
+		if isKey := parent.Kind == yaml.MappingNode && len(parent.Content)%2 == 0; !isKey {
+			values++
+		}
+		if values > MaxValues {
+			return nil, p.tooManyValues(line)
+		}
 		parent.Content = append(parent.Content, node)
 		if node.Kind != yaml.ScalarNode {
 			open = append(open, node)

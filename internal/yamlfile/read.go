@@ -3,6 +3,7 @@ package yamlfile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -76,23 +77,32 @@ func (p *parser) tooDeep(line int) error {
 	return p.errorf(line, "lists and maps are nested deeper than the limit of %d levels", MaxDepth)
 }
 
+func (p *parser) tooManyValues(line int) error {
+	return p.errorf(line, "the file has more than the limit of %d values and comments: split it", MaxValues)
+}
+
 var (
 	jsonStart    = regexp.MustCompile(`^[\s\[]*\{\s*["}]`)
+	tagDirective = regexp.MustCompile(`(^|[^ -~])%TAG[ \t]+!`)
 	noBreakSpace = regexp.MustCompile(`(^[ -]*|:)\x{a0}`)
 	yamlMessage  = regexp.MustCompile(`(?s)^(?:yaml: )?(?:line (\d+): )?(.*)`)
 )
 
 // syntax tries JSON first, because the YAML parser knows neither all of its escapes nor concatenated values.
 func (p *parser) syntax(text []byte) ([]*yaml.Node, error) {
-	if separators(text) > MaxValues {
-		return nil, p.errorf(0, "the file has more than the limit of %d values and separators: split it", MaxValues)
-	}
 	var jsonErr error
 	if jsonStart.Match(text) {
 		var nodes []*yaml.Node
 		if nodes, jsonErr = p.parseJSON(text); jsonErr == nil {
 			return nodes, nil
 		}
+	}
+	// The parser would copy the directive's prefix, however long, into every value that uses it.
+	if bytes.Contains(text, []byte("%TAG")) && tagDirective.Match(text) {
+		return nil, p.errorf(0, "the directive %%TAG is not supported: remove it")
+	}
+	if tooWide(text) {
+		return nil, cmp.Or(jsonErr, p.tooManyValues(0))
 	}
 	nodes, err := parseYAML(text)
 	switch {
@@ -111,23 +121,6 @@ func lacksComma(node *yaml.Node) bool {
 	return node.Style&yaml.FlowStyle != 0 && slices.ContainsFunc(node.Content, func(child *yaml.Node) bool {
 		return child.Style == 0 && strings.Contains(child.Value, " ") || lacksComma(child)
 	})
-}
-
-// separators counts the characters that can begin a value or a comment. This bounds the memory of the YAML parser, which
-// builds its whole tree before anything can be counted exactly.
-func separators(text []byte) int {
-	n := 0
-	for i, c := range text {
-		switch c {
-		case ',', ':', '[', '{', '?', '#':
-			n++
-		case '-':
-			if i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] > '~') { // some line breaks are not ASCII
-				n++
-			}
-		}
-	}
-	return n
 }
 
 func parseYAML(text []byte) ([]*yaml.Node, error) {
@@ -155,6 +148,9 @@ func (p *parser) explain(text []byte, cause error) error {
 	why := shorten(parts[2])
 	if strings.Contains(why, "exceeded max depth") {
 		return p.tooDeep(line)
+	}
+	if strings.HasPrefix(why, "unknown anchor") { // not shown: it may be a password
+		why = "unknown anchor: define it first, or quote a value that begins with *"
 	}
 	if len(text) > maxBisected {
 		return p.errorf(line, "invalid YAML, here or further down: %s", why)

@@ -79,10 +79,11 @@ func TestMistakesHaveLineAndCause(t *testing.T) {
 		{"a: 1\nb: caf\xe9", "f:2: the text is neither valid UTF-8 nor UTF-16"},
 		{asUTF16("a: 1\nb: ", binary.BigEndian) + "\xd8\x00\x00a", "f:2: the text is neither"},
 		{"a: {{ .Values.a }}", "render it first"},
-		{"a: !secret b", `the tag "!secret" is not supported`},
+		{"a: !secret b", "tags are not supported"},
 		{"a: !!int b", "not a valid !!int"},
 		{"a:\u00a01\nb: 2", "f:1: invalid YAML: the line has a no-break space"},
 		{"```yaml\na: 1", "Markdown code fence"},
+		{"%TAG !e! long\n---\na: !e!b c", "the directive %TAG is not supported"},
 		{"<<: 1", "<< merges a map"},
 	} {
 		_, err := Parse("f", []byte(c[0]), MaxSize)
@@ -106,6 +107,8 @@ func TestLimitsBoundMemory(t *testing.T) {
 		"aliased values": {long + strings.Repeat("- *t\n", 2000), "8.0 MiB"},
 		"aliased keys":   {long + strings.Repeat("- *t : 1\n", 2000), "8.0 MiB"},
 		"doubling":       {strings.Join(doubling, "\n"), "200000 values"},
+		"not quoted":     {"[a-'" + strings.Repeat("a,", 1<<20) + "']", "200000 values"},
+		"wide JSON":      {`{"a":[` + strings.Repeat("1,", 1<<20) + "1]}", "200000 values"},
 		"wide":           {"{" + strings.Repeat("a,", 1<<20) + "}", "200000 values"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -116,6 +119,20 @@ func TestLimitsBoundMemory(t *testing.T) {
 			require.ErrorContains(t, err, "the limit of "+c[1])
 			assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(100<<20))
 		})
+	}
+}
+
+func TestSeparatorsInStringsDoNotCount(t *testing.T) {
+	row := strings.Repeat("{a:1},", MaxValues/2)
+	for _, c := range [][2]string{
+		{"# it's a table\nd:\n- k: |-\n    %s\n\n    x\n  next: 1\n", "%s\n\nx"},
+		{"d:\n- empty: |\n  k: > # folded\n    %s\n", "%s\n"},
+		{"a: it's\nd: [{k: '''%s\n  x'}]", "'%s x"},
+		{`d: [{k: "\"%s"}, b]`, `"%s`},
+		{`{"d": [{"k": "%s"}]}`, "%s"},
+	} {
+		got := parse(t, fmt.Sprintf(c[0], row))[0].Text("d[0].k")
+		assert.Equal(t, c[1], strings.Replace(got, row, "%s", 1))
 	}
 }
 
@@ -136,6 +153,7 @@ func FuzzParse(f *testing.F) {
 		f.Add([]byte(c.input))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
+		require.GreaterOrEqual(t, len(maskStrings(data)), len(data))
 		documents, err := Parse("f", data, 64<<10)
 		if err != nil {
 			require.NotContains(t, err.Error(), "\n")

@@ -31,6 +31,11 @@ func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 	case reflect.TypeFor[metav1.ObjectMeta]():
 		// kubectl's copy of the whole object would hold a Secret's values in the clear.
 		delete(member[map[string]any](fields, "annotations"), corev1.LastAppliedConfigAnnotation)
+		for key := range member[map[string]any](fields, "annotations") {
+			if strings.HasPrefix(key, "container.apparmor.security.beta.kubernetes.io/") { // not refused: stored pods may have it
+				d.notice("AppArmor annotations", stored, noLSM)
+			}
+		}
 	case reflect.TypeFor[corev1.EmptyDirVolumeSource]():
 		if unset(fields["medium"]) && mismatch(fields["sizeLimit"], element(d.fields[t]["sizeLimit"])) == "" {
 			delete(fields, "sizeLimit")

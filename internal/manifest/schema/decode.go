@@ -20,15 +20,15 @@ import (
 const (
 	// MaxProblems is the number of problems after which the checks of an object stop.
 	MaxProblems = 50
-	// maxStructs limits the containers, variables, mounts and the like in one object. Each {} decodes to hundreds of bytes.
-	maxStructs = 20_000
+	// maxItems limits the containers, variables, keys and the like in one object. Each {} decodes to hundreds of bytes.
+	maxItems = 20_000
 )
 
 // Problem is a mistake at a path such as spec.containers[0].image. It never quotes a value that could be secret.
 type Problem struct{ Field, Reason string }
 
 // Notice names a field or kind that is accepted but has no effect.
-type Notice struct{ Name, Text string }
+type Notice struct{ Name, Outcome, Why string }
 
 // Result is a decoded object.
 type Result struct {
@@ -55,7 +55,7 @@ func Decode(doc yamlfile.Document) Result {
 type decoder struct {
 	*index
 	Result
-	structs   int
+	items     int
 	malformed bool // a value has the wrong type
 }
 
@@ -66,9 +66,9 @@ func (d *decoder) failf(at, format string, args ...any) {
 }
 
 func (d *decoder) notice(name string, c class, why string) {
-	n := Notice{name, "ignored: " + why}
+	n := Notice{name, "ignored", why}
 	if c == stored {
-		n.Text = "stored, but without effect: " + why
+		n.Outcome = "stored without effect"
 	}
 	if !slices.Contains(d.Notices, n) {
 		d.Notices = append(d.Notices, n)
@@ -90,7 +90,7 @@ func (d *decoder) kind(apiVersion, name string) (kind, bool) {
 		d.failf("kind", "%s is not supported: %s", name, k.why)
 	case apiVersion != k.apiVersion && (k.class != ignored || apiVersion != k.apiVersion+"beta1"):
 		d.failf("apiVersion", "want %s for a %s, not %s", k.apiVersion, name, yamlfile.Quote(apiVersion))
-	case k.class == ignored:
+	case k.class != honoured:
 		d.notice(name, k.class, k.why)
 	}
 	return k, len(d.Problems) == 0
@@ -104,8 +104,8 @@ func (d *decoder) decode(data []byte, k kind) error {
 		return err
 	}
 	d.dropBindings(fields)
-	if d.walk("", fields, k.goType, k.class != ignored); d.structs > maxStructs {
-		return fmt.Errorf("the object has more than the limit of %d containers, variables, mounts and other list items", maxStructs)
+	if d.walk("", fields, k.goType, k.class != ignored); d.items > maxItems {
+		return fmt.Errorf("the object has more than the limit of %d containers, variables, keys and similar items", maxItems)
 	}
 	if d.malformed || k.class == ignored || len(d.Problems) == MaxProblems {
 		return nil
@@ -125,7 +125,7 @@ func (d *decoder) decode(data []byte, k kind) error {
 // walk compares a JSON value with its Go type, since Kubernetes' decoder stops at the first wrong value and does not say
 // where it is. With classify, walk also applies the table.
 func (d *decoder) walk(at string, value any, t reflect.Type, classify bool) {
-	if value == nil || d.structs > maxStructs || len(d.Problems) == MaxProblems {
+	if value == nil || d.items > maxItems || len(d.Problems) == MaxProblems {
 		return
 	}
 	if t.Kind() == reflect.Pointer {
@@ -139,13 +139,16 @@ func (d *decoder) walk(at string, value any, t reflect.Type, classify bool) {
 	switch value := value.(type) {
 	case []any:
 		if t.Elem().Kind() == reflect.Struct {
-			d.structs += len(value)
+			d.items += len(value)
 		}
 		for i, item := range value {
 			d.walk(fmt.Sprintf("%s[%d]", at, i), item, t.Elem(), classify)
 		}
 	case map[string]any:
-		if t == reflect.TypeFor[metav1.FieldsV1]() {
+		if t.Kind() == reflect.Map {
+			d.items += len(value)
+		}
+		if t == reflect.TypeFor[metav1.FieldsV1]() || d.items > maxItems {
 			return
 		}
 		if classify {
@@ -180,9 +183,7 @@ func (d *decoder) field(at, name string, value any, owner reflect.Type, classify
 	before := len(d.Problems)
 	d.walk(at, value, t, false)
 	switch {
-	case name == "spec":
-		d.notice(owner.Name(), r.class, r.why)
-	case unset(value):
+	case unset(value), name == "spec": // the kind has the notice for its spec
 	case r.class != refused:
 		d.notice(noticeName(name, owner), r.class, r.why)
 	case r.names == "" && yamlfile.Nearest(name, []string{"cpu", "memory"}) != "":

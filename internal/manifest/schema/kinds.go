@@ -16,8 +16,8 @@ import (
 // Reasons that several rules share. All that has the same reason appears in one notice.
 const (
 	noCluster   = "meaningless without a Kubernetes cluster"
-	noServices  = "there are no service addresses or DNS names, and pods use their node's resolver; reach a pod by its address or a hostPort"
-	noPolicies  = "traffic between pods is not restricted"
+	noServices  = "names of Services and pods do not resolve, and Services forward no traffic; reach a pod by its address or a hostPort"
+	noPolicies  = "it is not enforced and blocks no traffic"
 	noDiskLimit = "disk usage is not limited"
 	oneAtATime  = "an update replaces one pod at a time, and stops it before its successor starts"
 	noLSM       = "AppArmor and SELinux are not set up for pods here"
