@@ -146,7 +146,9 @@ func (t *trial) run(ctx context.Context, r *result) {
 	}
 	r.adopt(verdict)
 	t.judge(ctx, r)
-	if t.arrives() && r.At != "" && r.At != t.target {
+	// The source sends a small pod's memory without waiting for the target, so it may reach the freeze before this fault.
+	tooLate := t.point == "target.precopy" && (strings.Contains(r.Answer, "step freeze") || strings.Contains(r.Answer, "step final"))
+	if t.arrives() && !tooLate && r.At != "" && r.At != t.target {
 		r.fail("the move did not continue: the pod is on %s, and the caller got: %s", r.At, r.Answer)
 	}
 }
