@@ -98,8 +98,8 @@ func problem(field, format string, args ...any) error {
 	return e
 }
 
-// Name returns the pod's name.
-func (m *Manifest) Name() string { return m.pod.Name }
+// Name returns the pod's name in the mesh, which includes any namespace but the default.
+func (m *Manifest) Name() string { return m.qualified(m.pod.Name) }
 
 // NodeName returns the node that the manifest requests, or "".
 func (m *Manifest) NodeName() string { return m.pod.Spec.NodeName }

@@ -37,7 +37,7 @@ func (m *Manifest) Volumes() []Volume {
 				volume.Size = v.EmptyDir.SizeLimit.Value()
 			}
 		case v.PersistentVolumeClaim != nil:
-			volume.Kind, volume.Claim = NamedVolume, v.PersistentVolumeClaim.ClaimName
+			volume.Kind, volume.Claim = NamedVolume, m.qualified(v.PersistentVolumeClaim.ClaimName)
 			volume.ReadOnly = v.PersistentVolumeClaim.ReadOnly
 		case v.HostPath != nil:
 			volume.Kind, volume.Path = HostVolume, v.HostPath.Path
