@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/recovery"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/watchdog"
+	"github.com/drover-mesh/drover/agent/internal/workloads"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -63,7 +64,7 @@ func (a *agent) serve(ctx context.Context) error {
 	g, running := errgroup.WithContext(life)
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
 	a.serveMetrics(running, g, p)
-	a.serveAPI(running, g, socket, p.backend)
+	a.serveAPI(running, g, socket, p)
 	a.servePeers(running, g, arrivals, p)
 	run((&enroll.Service{
 		Config: a.config, Quorum: a.quorum, Transport: a.links.Transport, Revocations: a.links.Revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
@@ -100,11 +101,12 @@ func (a *agent) serve(ctx context.Context) error {
 }
 
 // serveAPI serves the control API on the local socket and to other nodes.
-func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.Listener, backend api.Backend) {
-	handler := api.NewHandler(backend, api.HandlerConfig{Node: a.node.Name, Peers: a.links.Peers, Log: a.logFor("api")})
+func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.Listener, p *parts) {
+	handler := api.NewHandler(p.backend, api.HandlerConfig{Node: a.node.Name, Peers: a.links.Peers, Log: a.logFor("api")})
 	mesh := http.NewServeMux()
 	mesh.Handle("/", handler)
 	mesh.Handle(a.history.Handler())
+	mesh.Handle(p.placements.Handler())
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
 	g.Go(func() error { return api.Serve(ctx, socket, a.metrics.Beside(handler), a.log) })
 	g.Go(func() error { return api.Serve(ctx, a.links.Transport.Listener(transport.API), mesh, a.log) })
@@ -161,6 +163,10 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 		run(func() { p.standbys.RunReplicas(ctx) })
 	}
 	run(func() { a.stores.Cache.Run(ctx, a.quorum) }) // with an older view it would evict the files of pods that exist
+	controller := workloads.Controller{
+		Node: self.Name, State: a.quorum, Nodes: p.placements, Readiness: a.links.Members.Readiness, Events: a.events, Log: a.logFor("workloads"),
+	}
+	run(func() { controller.Run(ctx) })
 	run(func() { a.stores.Quota.Run(ctx) })
 	if a.router.Tunnels != nil {
 		run(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })

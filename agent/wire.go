@@ -39,6 +39,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/internal/usage"
 	"github.com/drover-mesh/drover/agent/internal/witness"
+	"github.com/drover-mesh/drover/agent/internal/workloads"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/support"
 )
@@ -58,6 +59,7 @@ type parts struct {
 	pageServer *memsync.PageServer
 	standbys   *standby.Manager
 	supervisor *supervisor.Supervisor
+	placements workloads.Peers
 	probes     *probe.Manager
 	resumer    *resume.Resumer
 	recovery   *recovery.Recovery
@@ -210,6 +212,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
 		stale: stale, faults: injector, drills: drillService, backend: b, mover: nil,
+		placements: workloads.Peers{Node: n.Name, Client: a.links.Peers, PlaceHere: podSupervisor.Place, ListHere: b.Pods.ListPods},
 	}
 	if a.kubernetes != nil {
 		err = a.wireKubernetes(p, from, to, tasks)

@@ -237,6 +237,7 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 		move, moving := v.Migration(p.Migration)
 		switch {
 		case p.Node != node && !(moving && move.Target == node):
+		case staysBehind(v, p):
 		case p.Deleting:
 			blocked = append(blocked, blockedPod{p, "it is being removed"})
 		case moving:
@@ -248,6 +249,12 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 		}
 	}
 	return free, blocked
+}
+
+// staysBehind reports whether a pod belongs to a DaemonSet, or to a Job and has finished.
+func staysBehind(v state.View, p state.Pod) bool {
+	o, _ := v.ObjectNamed(state.ObjectPod, p.Name)
+	return p.Needs.Daemon || o.UID == p.Object.UID && !o.Status.Finished.IsZero()
 }
 
 // toReturn returns the pods that a drain moved away from a node, and that have not been moved since.

@@ -46,6 +46,12 @@ func StartsOver(s state.Pod) bool {
 	return s.Origin != nil && s.Origin.Kind != state.OriginFrozen && s.Origin.Epoch == s.Epoch
 }
 
+// Applied reports whether a pod was made from a Pod object, or is being taken over by one.
+func Applied(v state.View, s state.Pod) bool {
+	_, wanted := v.ObjectNamed(state.ObjectPod, s.Name)
+	return wanted || s.Object.UID != ""
+}
+
 // AwaitsStart reports whether the pod must start over here and has not yet. Any local copy is then of an earlier incarnation.
 func (o *Owner) AwaitsStart(s state.Pod) (bool, error) {
 	if !StartsOver(s) {

@@ -107,6 +107,9 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 		return err
 	}
 	if pod.Deleting {
+		if ownership.Applied(rc.State.View(), pod) { // the supervisor gives it its grace period
+			return nil
+		}
 		return rc.Teardown.Delete(ctx, pod)
 	}
 	if pod.Stopped {

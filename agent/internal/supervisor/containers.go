@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -172,8 +173,13 @@ func restartEvent(p state.Pod, c pod.ContainerStatus) events.Event {
 // Run starts the containers of this node's pods as they become due, until ctx ends. It skips the pods for which arriving
 // reports an incoming move.
 func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
+	var removals sync.WaitGroup
+	defer removals.Wait()
 	for task.Sleep(ctx, pollInterval) {
 		for _, p := range su.State.View().Pods() {
+			if p.Deleting && !arriving(p.UID) {
+				su.removeApplied(ctx, p, &removals)
+			}
 			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
 			}

@@ -43,28 +43,42 @@ var _ driver.Supervisor = (*Supervisor)(nil)
 
 // Create creates a pod on this node and starts it. If that fails, the pod is removed again.
 func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, error) {
+	c, err := su.prepare(ctx, m)
+	if err != nil {
+		return state.Pod{}, err
+	}
+	return su.commitAndStart(ctx, c, su.Start)
+}
+
+// prepare fetches a pod's images, and returns the command that creates it on this node.
+func (su *Supervisor) prepare(ctx context.Context, m *pod.Manifest) (state.CreatePod, error) {
 	what := "running pod " + m.Name()
 	containers, err := su.containers(ctx, m)
 	if err != nil {
-		return state.Pod{}, err
+		return state.CreatePod{}, err
 	}
 	manifest, err := json.Marshal(m)
 	if err != nil {
-		return state.Pod{}, err
+		return state.CreatePod{}, err
 	}
 	if m.Failover() != state.FailoverNone {
 		if err := su.Fence.Supported(); err != nil {
-			return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s can't fence pods with a failover policy: %w", su.Node.Name, err).
+			return state.CreatePod{}, api.Errorf(api.FailedPrecondition, what, "%s can't fence pods with a failover policy: %w", su.Node.Name, err).
 				WithCure("run drover doctor there, choose another node with --node, or remove the annotation drover.dev/failover")
 		}
 	}
-	uid := node.NewID()
-	su.Owner.TryLock(uid)
-	defer su.Owner.Unlock(uid)
-	r, err := su.Proposer.ProposeAndSync(ctx, what, state.CreatePod{
-		Name: m.Name(), UID: uid, Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(),
+	return state.CreatePod{
+		Name: m.Name(), UID: node.NewID(), Manifest: manifest, Containers: containers, Needs: m.Needs(), Failover: m.Failover(),
 		Standby: m.Standby(), Family: m.IPFamily(), Node: su.Node.Name, Created: time.Now(),
-	})
+	}, nil
+}
+
+// commitAndStart removes the pod again if start fails.
+func (su *Supervisor) commitAndStart(ctx context.Context, c state.CreatePod, start func(context.Context, state.Pod) error) (state.Pod, error) {
+	what := "running pod " + c.Name
+	su.Owner.TryLock(c.UID)
+	defer su.Owner.Unlock(c.UID)
+	r, err := su.Proposer.ProposeAndSync(ctx, what, c)
 	if err != nil {
 		return state.Pod{}, err
 	}
@@ -75,7 +89,7 @@ func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, e
 		}
 		return state.Pod{}, api.Errorf(code, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	if err := su.Start(ctx, *r.Pod); err != nil {
+	if err := start(ctx, *r.Pod); err != nil {
 		cleanup := context.WithoutCancel(ctx)
 		return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(cleanup, *r.Pod))
 	}
@@ -106,6 +120,11 @@ func (su *Supervisor) Remove(ctx context.Context, p state.Pod) error {
 	if err := su.Proposer.Commit(ctx, what, state.MarkDeleting{Name: p.Name, UID: p.UID}); err != nil {
 		return err
 	}
+	return su.stopAndDelete(ctx, p)
+}
+
+// stopAndDelete ends a locked pod that is marked as deleting, within its grace period.
+func (su *Supervisor) stopAndDelete(ctx context.Context, p state.Pod) error {
 	su.releaseOutput(p)
 	if err := su.Runtime.Stop(ctx, p.UID, -1); err != nil && !errors.Is(err, pod.ErrNotFound) {
 		return err

@@ -1,0 +1,6 @@
+// Package workloads runs the leader's controllers for applied objects. The workload controller keeps the Pod objects of
+// Deployments, StatefulSets, DaemonSets and Jobs. The pod controller makes the placed pods match the Pod objects.
+//
+// Both decide in pure functions, and every command names the version that it was decided on. A new leader therefore needs nothing
+// from the old one, and commands that are still in flight do no harm.
+package workloads

@@ -1,0 +1,95 @@
+package workloads
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+const (
+	// askTimeout is how long a node may take to list its pods. Without an answer they are left alone.
+	askTimeout = 5 * time.Second
+	// lostAfter is how long a node is unreachable before Deployments add pods in place of its own.
+	lostAfter = 2 * time.Minute
+)
+
+// observations are what the leader knows beyond the committed state.
+type observations struct {
+	now       time.Time
+	pods      map[string]report    // by UID
+	downSince map[string]time.Time // by node
+}
+
+// A report is what a pod's node says about it. It is zero if the node has not answered.
+type report struct {
+	api.Pod
+	readySince time.Time // zero unless it is ready
+}
+
+func (s observations) down(node string) bool { return !s.downSince[node].IsZero() }
+
+func (s observations) lost(node string) bool {
+	return s.down(node) && s.now.Sub(s.downSince[node]) >= lostAfter
+}
+
+// observe asks the nodes that have pods of these workloads.
+func (c *Controller) observe(ctx context.Context, workloads []state.Object, last observations) observations {
+	v, ready := c.State.View(), c.Readiness()
+	s := observations{now: time.Now(), pods: map[string]report{}, downSince: map[string]time.Time{}}
+	hosts := map[string]bool{}
+	for _, w := range workloads {
+		for _, o := range v.ObjectsOwnedBy(w.Key()) {
+			if p, ok := v.Pod(o.QualifiedName()); ok && !finished(o) {
+				hosts[p.Node] = true
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	all := v.Nodes()
+	answers := make([][]api.Pod, len(all))
+	var asked sync.WaitGroup
+	for i, n := range all {
+		if ready(n.Name) != "" {
+			s.downSince[n.Name] = cmp.Or(last.downSince[n.Name], s.now)
+		} else if hosts[n.Name] {
+			asked.Go(func() { answers[i], _ = c.Nodes.Pods(ctx, n.Name) }) // the status names a node that gives no answer
+		}
+	}
+	asked.Wait()
+	for _, p := range slices.Concat(answers...) {
+		r, before := report{Pod: p}, last.pods[p.UID]
+		switch {
+		case p.Phase == api.PodMigrating && !before.readySince.IsZero(): // probes pause during a move
+			r.readySince = before.readySince
+		case isReady(p) && restarts(p) == restarts(before.Pod):
+			r.readySince = cmp.Or(before.readySince, s.now)
+		case isReady(p):
+			r.readySince = s.now
+		}
+		s.pods[p.UID] = r
+	}
+	return s
+}
+
+func isReady(p api.Pod) bool {
+	return (p.Phase == api.PodRunning || p.Phase == api.PodMigrating) && !slices.ContainsFunc(p.Containers, func(c api.Container) bool {
+		completedInit := c.Init && exited(c) && c.NextRestart.IsZero()
+		return !c.Ready && !completedInit
+	})
+}
+
+func exited(c api.Container) bool { return c.State == string(pod.Exited) }
+
+func restarts(p api.Pod) (n int) {
+	for _, c := range p.Containers {
+		n += c.Restarts
+	}
+	return n
+}

@@ -1,0 +1,125 @@
+package workloads
+
+import (
+	"encoding/json"
+	"slices"
+
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+type verb int
+
+const (
+	wait    verb = iota
+	create       // on node
+	replace      // fetch the images to node, then remove the old pod; a create follows
+	update       // tie the old pod to the object without a restart
+	evict        // remove a finished pod of a Job to make room
+)
+
+// A step is the next thing to do for a Pod object.
+type step struct {
+	verb verb
+	why  string // the reason to wait
+	node string
+	old  state.Pod
+}
+
+// A placement is the input for deciding about a Pod object whose pod is missing or out of date.
+type placement struct {
+	object   state.Object
+	manifest *pod.Manifest
+	view     state.View
+	assumed  state.View // view with the pods that are about to be created
+	ready    cluster.Readiness
+	prepared string // the node that has fetched the images for a replacement, or ""
+}
+
+func (p placement) next() step {
+	old, placed := p.view.Pod(p.object.QualifiedName())
+	if !placed {
+		return p.schedule(step{verb: create}, p.formerNode())
+	}
+	var running pod.Manifest
+	unreadable := json.Unmarshal(old.Manifest, &running)
+	switch down := p.ready(old.Node); {
+	case old.Deleting:
+		return step{why: "the previous pod is being removed from " + old.Node}
+	case old.Kubernetes != nil, old.Object.UID != p.object.UID && p.object.Owner.Kind != "":
+		return step{why: "another pod has its name: remove that one"}
+	case unreadable != nil:
+		return step{why: unreadable.Error()}
+	case old.Migration != "":
+		return step{why: "it is updated when its move has ended"}
+	case !p.manifest.NeedsRestart(&running):
+		return step{verb: update, old: old}
+	case old.Stopped:
+		return step{why: "it is stopped, and is replaced after drover pod start"}
+	case down != "": // a pod that is being removed would not fail over
+		return step{why: "it is replaced when node " + old.Node + " is back: " + down}
+	case p.manifest.NodeName() != "" && p.manifest.NodeName() != running.NodeName():
+		return p.schedule(step{verb: replace, old: old}, "")
+	}
+	return p.schedule(step{verb: replace, old: old}, old.Node)
+}
+
+// formerNode returns where a replacement should run, or "". It overrides nodeName, because the old pod may have moved since.
+func (p placement) formerNode() string {
+	if p.object.Generation > 1 && p.object.Owner.Kind != state.ObjectDaemonSet {
+		for _, name := range p.manifest.Needs().Volumes {
+			if volume, ok := p.view.Volume(name); ok {
+				return volume.Node
+			}
+		}
+	}
+	return p.prepared
+}
+
+// schedule completes s with a node: the preferred one if the pod fits there.
+func (p placement) schedule(s step, preferred string) step {
+	if err := podconfig.Missing(p.view, p.object.Manifest); err != nil {
+		return step{why: err.Error()}
+	}
+	v := p.assumed.WithoutPod(p.object.QualifiedName())
+	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.ready}
+	if p.object.Owner.Kind == state.ObjectDaemonSet {
+		r.Open = p.manifest.NodeName()
+	} else if s.verb == create {
+		r.Open = preferred // the old pod is gone, so a cordon must not strand its replacement
+	}
+	if preferred != "" {
+		if s.node = state.Schedule(v, r).Node; s.node != "" {
+			return s
+		}
+	}
+	r.To = p.manifest.NodeName()
+	d := state.Schedule(v, r)
+	if s.node = d.Node; s.node != "" {
+		return s
+	}
+	if victim, ok := obstacle(v, r); ok && !victim.Deleting {
+		return step{verb: evict, old: victim}
+	}
+	return step{why: cluster.Unschedulable("", v, r, d).Error()}
+}
+
+// obstacle returns a finished pod of a Job whose requests, volumes or ports keep a new pod from being placed. Such pods are only
+// kept for their logs.
+func obstacle(v state.View, r state.Request) (state.Pod, bool) {
+	var done []state.Object
+	for _, job := range v.Objects(state.ObjectJob) {
+		done = append(done, slices.DeleteFunc(v.ObjectsOwnedBy(job.Key()), func(o state.Object) bool { return !finished(o) })...)
+	}
+	slices.SortStableFunc(done, func(a, b state.Object) int { return a.Status.Finished.Compare(b.Status.Finished) })
+	for _, o := range done {
+		if p, ok := v.Pod(o.QualifiedName()); ok && p.Object.UID == o.UID {
+			if v = v.WithoutPod(p.Name); state.Schedule(v, r).Node != "" {
+				return p, true
+			}
+		}
+	}
+	return state.Pod{}, false
+}
