@@ -22,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/objects"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/probe"
@@ -176,6 +177,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	// The control API.
 	var b control.Backend
 	b.History, b.Drills = a.history, drillService
+	b.Objects = &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
 	b.Drainer = &drain.Drainer{
 		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}

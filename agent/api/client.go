@@ -33,6 +33,7 @@ type Client struct {
 	upgrades    droverv1connect.UpgradesClient
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
+	objects     droverv1connect.ObjectsClient
 }
 
 var _ API = (*Client)(nil)
@@ -76,6 +77,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),
+		objects:     droverv1connect.NewObjectsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 func podToProto(p Pod) *droverv1.Pod {
 	return &droverv1.Pod{
-		Name: p.Name, Uid: p.UID, Address: p.Address, Addresses: p.Addresses, Node: p.Node, Site: p.Site,
+		Name: p.Name, Namespace: p.Namespace, Uid: p.UID, Address: p.Address, Addresses: p.Addresses, Node: p.Node, Site: p.Site,
 		Epoch: p.Epoch, Phase: string(p.Phase), Status: p.Summary(), Migration: p.Migration, Created: timeToProto(p.Created),
 		Reason: p.Reason, Manifest: p.Manifest, Containers: each(p.Containers, containerToProto),
 		Failover: p.Failover, Origin: originToProto(p.Origin), Standby: standbyToProto(p.Standby),
@@ -20,7 +20,7 @@ func podToProto(p Pod) *droverv1.Pod {
 
 func podFromProto(p *droverv1.Pod) Pod {
 	out := Pod{
-		Name: p.GetName(), UID: p.GetUid(), Address: p.GetAddress(), Addresses: p.GetAddresses(),
+		Name: p.GetName(), Namespace: p.GetNamespace(), UID: p.GetUid(), Address: p.GetAddress(), Addresses: p.GetAddresses(),
 		Node: p.GetNode(), Site: p.GetSite(), Epoch: p.GetEpoch(), Phase: PodPhase(p.GetPhase()), Migration: p.GetMigration(),
 		Created: timeFromProto(p.GetCreated()), Reason: p.GetReason(),
 		Manifest: p.GetManifest(), Containers: each(p.GetContainers(), containerFromProto),

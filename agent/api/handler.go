@@ -68,6 +68,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if drills, ok := backend.(Drills); ok {
 		mux.Handle(droverv1connect.NewDrillsHandler(drillsHandler{h, drills}, options...))
 	}
+	if objects, ok := backend.(Objects); ok {
+		mux.Handle(droverv1connect.NewObjectsHandler(objects, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...))
+	}
 	return mux
 }
 
@@ -90,7 +93,7 @@ func (h *handler) peer(node string) *Client {
 
 // atOwner returns who answers for a pod.
 func (h *handler) atOwner(ctx context.Context, pod string) (API, error) {
-	p, err := h.backend.GetPod(ctx, pod)
+	p, err := h.placedPod(ctx, pod)
 	if err != nil {
 		return nil, err
 	}

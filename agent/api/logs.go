@@ -20,7 +20,7 @@ func (h podsHandler) Logs(ctx context.Context, req *droverv1.LogsRequest, stream
 		Timestamps: req.GetTimestamps(),
 	}
 	out := &logSender{stream: stream, last: o.Since}
-	pod, err := h.backend.GetPod(ctx, req.GetName())
+	pod, err := h.placedPod(ctx, req.GetName())
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func (h podsHandler) Run(ctx context.Context, req *droverv1.RunRequest) (*drover
 }
 
 func (h podsHandler) List(ctx context.Context, req *droverv1.ListPodsRequest) (*droverv1.ListPodsResponse, error) {
-	pods, err := h.backend.ListPods(ctx, req.GetLocal())
+	pods, err := h.listPods(ctx, req.GetLocal())
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ func sentences(first, more string) string {
 }
 
 func (h podsHandler) Get(ctx context.Context, req *droverv1.GetPodRequest) (*droverv1.GetPodResponse, error) {
-	pod, err := h.backend.GetPod(ctx, req.GetName())
+	pod, err := h.findPod(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
@@ -146,6 +146,11 @@ func (h podsHandler) Replicate(ctx context.Context, req *droverv1.ReplicatePodRe
 }
 
 func (h podsHandler) Remove(ctx context.Context, req *droverv1.RemovePodRequest) (*droverv1.RemovePodResponse, error) {
+	if objects, ok := h.backend.(Objects); ok && forwardedBy(ctx) == "" {
+		if applied, err := objects.RemoveAppliedPod(ctx, req.GetName()); applied || err != nil {
+			return &droverv1.RemovePodResponse{}, err
+		}
+	}
 	at, err := h.atOwner(ctx, req.GetName())
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import "time"
 // Pod is a pod as the mesh and, where it runs, its node know it.
 type Pod struct {
 	Name       string      `json:"name"`
+	Namespace  string      `json:"namespace,omitempty"` // empty for "default"; otherwise Name ends with it
 	UID        string      `json:"uid"`
 	Containers []Container `json:"containers"` // init containers first
 	Address    string      `json:"address"`

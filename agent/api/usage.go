@@ -65,7 +65,7 @@ func (h usageHandler) TopPods(ctx context.Context, req *droverv1.TopPodsRequest)
 	if req.GetPod() == "" {
 		nodes = slices.DeleteFunc(nodes, func(n Node) bool { return n.Pods == 0 })
 	} else {
-		pod, err := h.backend.GetPod(ctx, req.GetPod())
+		pod, err := h.placedPod(ctx, req.GetPod())
 		if err != nil {
 			return nil, err
 		}

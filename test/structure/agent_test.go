@@ -19,7 +19,7 @@ var agentLayers = slices.Concat([]string{
 	"cluster", "ownership", "peer", "enroll", "podconfig", "secrets",
 	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",
-	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup",
+	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup", "objects",
 }, hostPodLayers, testLayers)
 
 // hostPodLayers may import agent/pod. All packages before them reach a pod only through package driver.

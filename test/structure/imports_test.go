@@ -26,7 +26,7 @@ var importRules = []importRule{
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
-	{dir: "internal/manifest", module: []string{"agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
+	{dir: "internal/manifest", module: []string{"agent/api", "agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},

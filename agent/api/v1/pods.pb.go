@@ -52,7 +52,9 @@ type Pod struct {
 	// All its addresses, one of each IP family at most: address, and another if it has one.
 	Addresses []string `protobuf:"bytes,20,rep,name=addresses,proto3" json:"addresses,omitempty"`
 	// The STATUS column of drover pod ls: the phase, or what a pending or running pod waits for, such as CrashLoopBackOff.
-	Status        string `protobuf:"bytes,21,opt,name=status,proto3" json:"status,omitempty"`
+	Status string `protobuf:"bytes,21,opt,name=status,proto3" json:"status,omitempty"`
+	// Empty for the namespace "default". Otherwise the name ends with it.
+	Namespace     string `protobuf:"bytes,22,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,6 +204,13 @@ func (x *Pod) GetAddresses() []string {
 func (x *Pod) GetStatus() string {
 	if x != nil {
 		return x.Status
+	}
+	return ""
+}
+
+func (x *Pod) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
 	}
 	return ""
 }
@@ -1398,7 +1407,7 @@ var File_pods_proto protoreflect.FileDescriptor
 const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"\n" +
-	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\x82\x04\n" +
+	"pods.proto\x12\tdrover.v1\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa0\x04\n" +
 	"\x03Pod\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x18\n" +
@@ -1419,7 +1428,8 @@ const file_pods_proto_rawDesc = "" +
 	"\x06origin\x18\x12 \x01(\v2\x11.drover.v1.OriginR\x06origin\x12,\n" +
 	"\astandby\x18\x13 \x01(\v2\x12.drover.v1.StandbyR\astandby\x12\x1c\n" +
 	"\taddresses\x18\x14 \x03(\tR\taddresses\x12\x16\n" +
-	"\x06status\x18\x15 \x01(\tR\x06status\"\x8a\x02\n" +
+	"\x06status\x18\x15 \x01(\tR\x06status\x12\x1c\n" +
+	"\tnamespace\x18\x16 \x01(\tR\tnamespace\"\x8a\x02\n" +
 	"\aStandby\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\x03R\feverySeconds\x12\x12\n" +

@@ -23,6 +23,7 @@ type Backend struct {
 	*scrub.Scrubber
 	api.History
 	api.Drills
+	api.Objects
 	*usage.Meter
 	*support.Collector
 }

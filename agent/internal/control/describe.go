@@ -1,9 +1,11 @@
 package control
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/objects"
 	"github.com/drover-mesh/drover/agent/internal/supervisor"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -22,6 +24,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 	if p.Kubernetes != nil {
 		return h.describeKubernetes(p, out)
 	}
+	out.Namespace = objects.Namespace(p.Name, p.Manifest)
 	here := p.Node == h.Node.Name
 	if here && p.Standby != nil {
 		out.Standby.Problem = h.Standbys.Problem(p.UID)
@@ -73,6 +76,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Phase, out.Reason = api.PodFailed, errors.Join(err, manifestErr).Error()
 	default:
 		out.Phase, out.Reason = podPhase(m, status)
+		out.Reason = cmp.Or(objects.PendingUpdate(h.Quorum.View(), p), out.Reason)
 		if since, fenced := h.Fence.FrozenSince(p.UID); fenced && out.Phase == api.PodFrozen {
 			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") +
 				": this node can't reach a majority of the servers, and another node may have taken over the pod"

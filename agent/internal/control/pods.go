@@ -56,6 +56,9 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 	if now, ok := v.Pod(m.Name()); ok {
 		return "", api.Errorf(api.AlreadyExists, what, "there is a pod %s already, at %s: remove it first or choose another name", now.Name, now.Node)
 	}
+	if _, ok := v.ObjectNamed(state.ObjectPod, m.Name()); ok {
+		return "", api.Errorf(api.AlreadyExists, what, "an applied pod of that name is waiting to start: remove it first or choose another name")
+	}
 	r := state.Request{Needs: m.Needs(), To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
 	d := state.Schedule(v, r)
 	if d.Node == "" {

@@ -1,0 +1,156 @@
+package objects
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/manifest"
+	"github.com/drover-mesh/drover/state"
+)
+
+// ApplyObjects implements [api.Objects].
+func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRequest) (*droverv1.ApplyObjectsResponse, error) {
+	const what = "applying the manifests"
+	var files []manifest.File
+	for _, f := range req.GetFiles() {
+		files = append(files, manifest.File{Name: f.GetName(), Data: f.GetData()})
+	}
+	set, err := manifest.Parse(files, req.GetNamespace())
+	if err != nil {
+		return nil, manifest.APIError(err)
+	}
+	v, err := s.current(ctx, what)
+	if err != nil {
+		return nil, err
+	}
+	p := plan{view: v, withDiffs: req.GetDryRun()}
+	for _, in := range set.Objects {
+		if state.ObjectKind(in.Kind) == state.ObjectSecret {
+			if in.JSON, err = s.Seal(ctx, in.JSON); err != nil {
+				return nil, err
+			}
+		}
+		if err := cmp.Or(p.add(in), ctx.Err()); err != nil {
+			return nil, err
+		}
+	}
+	if len(p.conflicts) > 0 {
+		return nil, &api.Error{Code: api.FailedPrecondition, What: what, Why: "the mesh refuses them", Violations: p.conflicts, Cure: "nothing was changed"}
+	}
+	resp := &droverv1.ApplyObjectsResponse{Changes: p.changes, Notices: set.Notices}
+	if req.GetDryRun() {
+		return resp, nil
+	}
+	// If this takes several commands, no pod may start with the old version of a ConfigMap that a later command updates.
+	order := state.ObjectKinds()
+	slices.SortStableFunc(p.put, func(a, b state.Object) int { return slices.Index(order, a.Kind) - slices.Index(order, b.Kind) })
+	return resp, s.commit(ctx, what, state.ChangeObjects{Put: p.put})
+}
+
+// A plan collects what an input would change, and what speaks against it.
+type plan struct {
+	view      state.View // with the changes so far
+	withDiffs bool
+	put       []state.Object
+	changes   []*droverv1.ObjectChange
+	conflicts []api.Violation
+}
+
+func (p *plan) add(in manifest.Object) error {
+	key := state.ObjectKey{Kind: state.ObjectKind(in.Kind), Namespace: in.Namespace, Name: in.Name}
+	change := &droverv1.ObjectChange{Object: refOf(key), Action: api.ObjectCreated}
+	p.changes = append(p.changes, change)
+	after, err := decode(in.JSON)
+	if err != nil {
+		return err
+	}
+	o, exists := p.view.Object(key)
+	if !exists {
+		o = state.Object{Kind: key.Kind, Namespace: key.Namespace, Name: key.Name, UID: strings.ToLower(rand.Text()), Created: time.Now()}
+		if placed, ok := p.view.Pod(o.QualifiedName()); ok && o.Kind == state.ObjectPod && !placed.Deleting {
+			o.Manifest = placed.Manifest // from pod run; the object adopts it
+		}
+	}
+	var before document
+	if o.Manifest != nil {
+		change.Action = api.ObjectConfigured
+		if before, err = decode(o.Manifest); err != nil {
+			return err
+		}
+	}
+	o.Manifest = in.JSON
+	if replicas := before.at("spec.replicas"); replicas != nil && after.at("spec.replicas") == nil { // keep the result of drover scale
+		after.child("spec")["replicas"] = replicas
+		if o.Manifest, err = json.Marshal(after); err != nil {
+			return err
+		}
+	}
+	if exists && reflect.DeepEqual(before, after) {
+		change.Action = api.ObjectUnchanged
+		return nil
+	}
+	next, result := p.view.Try(state.ChangeObjects{Put: []state.Object{o}})
+	if why := cmp.Or(result.Reason, conflict(p.view, o, before, after)); why != "" {
+		p.conflicts = append(p.conflicts, api.Violation{Field: fmt.Sprintf("%s:%d", in.File, in.Line), Why: why})
+		return nil
+	}
+	p.view, p.put = next, append(p.put, o)
+	if p.withDiffs {
+		change.Diff, err = diff(key, before, after)
+	}
+	return err
+}
+
+// conflict returns why an object may not change from before to after, or "".
+func conflict(v state.View, o state.Object, before, after document) string {
+	if o.Owner != (state.ObjectKey{}) {
+		return fmt.Sprintf("%s belongs to %s: change that instead", o.Key(), o.Owner)
+	}
+	if p, ok := v.Pod(o.QualifiedName()); ok && o.Kind == state.ObjectPod &&
+		(p.Kubernetes != nil || cmp.Or(Namespace(p.Name, p.Manifest), state.DefaultNamespace) != o.Namespace) {
+		return fmt.Sprintf("a pod of another namespace or cluster is already called %s in the mesh: choose another name", p.Name)
+	}
+	if fields := changedImmutableFields(o.Kind, before, after); before != nil && len(fields) > 0 {
+		return fmt.Sprintf("%s of %s cannot change: delete the %s first", strings.Join(fields, " and "), o.Key(), o.Kind)
+	}
+	return ""
+}
+
+// ScaleObject implements [api.Objects].
+func (s *Service) ScaleObject(ctx context.Context, req *droverv1.ScaleObjectRequest) (*droverv1.ScaleObjectResponse, error) {
+	ref := req.GetObject()
+	what := "scaling " + ref.GetName()
+	if kind := state.ObjectKind(ref.GetKind()); kind != state.ObjectDeployment && kind != state.ObjectStatefulSet {
+		return nil, api.Errorf(api.InvalidArgument, what, "only a Deployment or a StatefulSet has replicas")
+	}
+	if n := req.GetReplicas(); n < 0 || n > manifest.MaxReplicas {
+		return nil, api.Errorf(api.InvalidArgument, what, "replicas must be from 0 to %d, not %d", manifest.MaxReplicas, n)
+	}
+	v, err := s.current(ctx, what)
+	if err != nil {
+		return nil, err
+	}
+	o, ok := find(v, ref)
+	if !ok {
+		return nil, notFound(ref)
+	}
+	doc, err := decode(o.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	doc.child("spec")["replicas"] = req.GetReplicas()
+	if o.Manifest, err = json.Marshal(doc); err != nil {
+		return nil, err
+	}
+	resp := &droverv1.ScaleObjectResponse{Change: &droverv1.ObjectChange{Object: refOf(o.Key()), Action: api.ObjectScaled}}
+	return resp, s.commit(ctx, what, state.ChangeObjects{Put: []state.Object{o}})
+}
