@@ -91,7 +91,7 @@ func inputError(what string, err error) error {
 }
 
 func (c *cli) podList() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "ls",
 		Aliases: []string{"ps"},
 		Short:   "List pods",
@@ -102,12 +102,16 @@ func (c *cli) podList() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			pods = slices.DeleteFunc(pods, func(p api.Pod) bool { return !inNamespace(p, c.namespace) })
 			return c.print(map[string]any{"pods": pods}, func(w io.Writer) error {
 				defer c.warnOfUnknownPods(pods)
+				defer c.warnOfWaitingPods(pods)
 				return c.podTable(w, pods)
 			})
 		}),
 	}
+	c.addNamespaceFilter(cmd)
+	return cmd
 }
 
 func (c *cli) podTable(w io.Writer, pods []api.Pod) error {
@@ -172,13 +176,16 @@ func (c *cli) podGet() *cobra.Command {
 }
 
 func (c *cli) describePod(w io.Writer, p api.Pod) error {
-	created := ""
+	created, node := "", ""
+	if p.Node != "" {
+		node = fmt.Sprintf("%s (%s)", p.Node, p.Site)
+	}
 	if !p.Created.IsZero() {
 		created = c.when(p.Created)
 	}
 	err := ui.Fields(w, append([][2]string{
 		{"Name", p.Name}, {"UID", p.UID}, {"Status", p.Status}, {"Reason", p.Reason},
-		{"Node", fmt.Sprintf("%s (%s)", p.Node, p.Site)}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
+		{"Node", node}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
 		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", outputCommit(p.Standby)},
 	}, c.originFields(p.Origin)...)...)
 	if err != nil {
@@ -198,7 +205,7 @@ func (c *cli) podRemove() *cobra.Command {
 		Use:   "rm POD",
 		Short: "Stop a pod and delete its files",
 		Long: `Stops a pod on whichever node it runs, releases its address and deletes the files that it wrote. Named volumes and
-images are kept. To keep the pod's files, use drover pod stop.`,
+images are kept. To keep the pod's files, use drover pod stop. A workload replaces a pod that you remove.`,
 		Example: "  drover pod rm redis",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {

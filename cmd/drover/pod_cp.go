@@ -31,6 +31,7 @@ Files copied into a pod belong to root. Files copied out belong to you. The cont
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 			from, out := podPath(args[0], container)
 			to, in := podPath(args[1], container)
+			from.Pod, to.Pod = c.podName(from.Pod), c.podName(to.Pod)
 			switch {
 			case out && !in:
 				return copyFromPod(ctx, client, from, args[1])
@@ -41,6 +42,7 @@ Files copied into a pod belong to root. Files copied out belong to you. The cont
 		}),
 	}
 	cmd.Flags().StringVarP(&container, "container", "c", "", "container `name` (default: the first)")
+	c.addNamespaceFlag(cmd)
 	return cmd
 }
 

@@ -61,6 +61,23 @@ func (c *cli) warnOfUnknownPods(pods []api.Pod) {
 	}
 }
 
+// warnOfWaitingPods says why pods have no node, once for each reason.
+func (c *cli) warnOfWaitingPods(pods []api.Pod) {
+	byReason := map[string][]string{}
+	for _, p := range pods {
+		if p.Node == "" && !c.wide() {
+			byReason[p.Reason] = append(byReason[p.Reason], p.Name)
+		}
+	}
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		if names := byReason[reason]; len(names) == 1 {
+			c.warnf("%s is not running: %s", names[0], reason)
+		} else {
+			c.warnf("%s and %d more are not running: %s", names[0], len(names)-1, reason)
+		}
+	}
+}
+
 // warnf writes one line to stderr.
 func (c *cli) warnf(format string, args ...any) {
 	fmt.Fprintln(c.err, "Warning:", ui.Printable(fmt.Sprintf(format, args...), ' '))

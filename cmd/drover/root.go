@@ -20,16 +20,17 @@ const defaultSocket = "/run/drover/agent.sock"
 
 // cli is one invocation of drover: its streams and global flags.
 type cli struct {
-	in       io.Reader
-	out, err io.Writer
-	now      func() time.Time
-	width    func() int                    // terminal width in columns; nil if out is not a terminal
-	notify   func(chan<- os.Signal) func() // sends interrupts to the channel until the returned function is called
-	socket   string
-	output   string
-	machine  machine // the host that mesh init and mesh join set up
-	program  string  // the path of this executable
-	started  bool    // the command's RunE was called, so an error is not a usage error
+	in        io.Reader
+	out, err  io.Writer
+	now       func() time.Time
+	width     func() int                    // terminal width in columns; nil if out is not a terminal
+	notify    func(chan<- os.Signal) func() // sends interrupts to the channel until the returned function is called
+	socket    string
+	output    string
+	namespace string  // of -n, or ""
+	machine   machine // the host that mesh init and mesh join set up
+	program   string  // the path of this executable
+	started   bool    // the command's RunE was called, so an error is not a usage error
 }
 
 // run executes a command line and returns the exit code.
@@ -80,7 +81,9 @@ drover pod exec exits with the code of its command.`,
 	)
 	root.AddCommand(c.uiCommand(), c.drillCommand())
 	root.AddCommand(c.topCommand(), c.supportBundleCommand())
+	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
 	root.AddCommand(c.shortcuts()...)
+	walk(root, c.qualifyPodArgument)
 	c.addVersionFlag(root)
 	walk(root, addAliases)
 	walk(root, c.markStarted)

@@ -29,8 +29,9 @@ func (c *cli) shortcuts() []*cobra.Command {
 	events := c.eventsCommand()
 	events.Short, events.Example, events.Aliases = "Same as drover events", "  drover get events", []string{"event", "ev"}
 	get.AddCommand(events)
-	remove := c.verb("delete", "Remove a resource", "", "rm")
+	remove := c.verb("delete", "Remove a resource, or the objects in manifests", "", "rm")
 	remove.Aliases = []string{"rm"}
+	c.addObjectKinds(get, remove)
 	ps := c.podList()
 	ps.Use, ps.Hidden = "ps", true
 	all := []*cobra.Command{
@@ -96,6 +97,7 @@ func (c *cli) verb(name, short, withoutName string, withName ...string) *cobra.C
 		verb.AddCommand(cmd)
 	}
 	acceptTypeSlashName(verb)
+	c.addNamespaceFlag(verb)
 	return verb
 }
 
