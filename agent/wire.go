@@ -125,6 +125,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 
 	// The life cycle of host pods.
 	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Events: a.events, Log: log}
+	a.runtime.OnPreStop(probes.PreStop)
 	podSupervisor := &supervisor.Supervisor{
 		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
 		Router: a.router, Teardown: remover, Events: a.events, Log: log,

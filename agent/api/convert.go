@@ -71,6 +71,7 @@ func containerToProto(c Container) *droverv1.Container {
 	return &droverv1.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, Layers: c.Layers, State: c.State, Pid: int32(c.PID), ExitCode: int32(c.ExitCode),
 		Restarts: int32(c.Restarts), Ready: c.Ready, ExitReason: c.ExitReason, LastExit: exitToProto(c.LastExit), NextRestart: timeToProto(c.NextRestart),
+		Sidecar: c.Sidecar,
 	}
 }
 
@@ -86,7 +87,7 @@ func containerFromProto(c *droverv1.Container) Container {
 		Name: c.GetName(), Init: c.GetInit(), Image: c.GetImage(), Layers: each(c.GetLayers(), same), State: c.GetState(), PID: int(c.GetPid()),
 		ExitCode: int(c.GetExitCode()), Restarts: int(c.GetRestarts()), Ready: c.GetReady(), ExitReason: c.GetExitReason(),
 		LastExit:    ContainerExit{Reason: c.GetLastExit().GetReason(), Code: int(c.GetLastExit().GetCode()), At: timeFromProto(c.GetLastExit().GetAt())},
-		NextRestart: timeFromProto(c.GetNextRestart()),
+		NextRestart: timeFromProto(c.GetNextRestart()), Sidecar: c.GetSidecar(),
 	}
 }
 

@@ -38,6 +38,7 @@ func (p Pod) Summary() string {
 	}
 	for i, c := range p.Containers {
 		switch trouble := c.trouble(); {
+		case c.Sidecar && c.NextRestart.IsZero() && i+1 < len(p.Containers) && p.Containers[i+1].State != "Created": // nothing waits for it
 		case c.Init && trouble != "":
 			return "Init:" + trouble
 		case c.Init && c.State == "Running":

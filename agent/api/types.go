@@ -66,6 +66,8 @@ type Container struct {
 
 	LastExit    ContainerExit `json:"last_exit,omitzero"`    // also once it has restarted; zero if it has never exited
 	NextRestart time.Time     `json:"next_restart,omitzero"` // set only while it waits to restart
+
+	Sidecar bool `json:"sidecar,omitempty"` // an init container that keeps running; set only together with State
 }
 
 // ContainerExit is how and when a container exited.

@@ -14,15 +14,7 @@ import (
 func (m *Manifest) Needs() state.Needs {
 	spec := &m.pod.Spec
 	n := state.Needs{Selector: spec.NodeSelector}
-	// Init containers run one at a time, then the others run together. This gives Kubernetes' effective request.
-	for i := range spec.Containers {
-		cpu, memory := requests(&spec.Containers[i])
-		n.CPU, n.Memory = n.CPU+cpu, n.Memory+memory
-	}
-	for i := range spec.InitContainers {
-		cpu, memory := requests(&spec.InitContainers[i])
-		n.CPU, n.Memory = max(n.CPU, cpu), max(n.Memory, memory)
-	}
+	n.CPU, n.Memory = m.peakRequests()
 	for i := range spec.Containers {
 		n.HostPorts = append(n.HostPorts, hostPorts(spec.Containers[i].Ports)...)
 	}

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -8,12 +9,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Probe is a periodic health check of a container. Exactly one of Exec, HTTP and TCP is set. Fields that the manifest
+// Probe is a periodic health check of a container. Exactly one of Exec, HTTP, TCP and GRPC is set. Fields that the manifest
 // omits have Kubernetes' defaults.
 type Probe struct {
 	Exec []string // a command in the container; exit code 0 is a success
 	HTTP *HTTPProbe
 	TCP  *TCPProbe
+	GRPC *GRPCProbe
 
 	Delay   time.Duration // from the container's start to the first check
 	Period  time.Duration // between two checks
@@ -42,11 +44,18 @@ type TCPProbe struct {
 	Port int
 }
 
+// GRPCProbe calls gRPC's standard health service. The status SERVING is a success.
+type GRPCProbe struct {
+	Port    int
+	Service string // the whole server when empty
+}
+
 // Probes holds a container's probes. A probe that is not configured is nil.
 type Probes struct {
 	Startup   *Probe // the others wait until it passes; a failure kills the container
 	Liveness  *Probe // a failure kills the container
 	Readiness *Probe // reports whether the container can serve
+	PostStart *Hook  // runs once before all probes; a failure kills the container
 }
 
 // Probes returns the probes of a container in the manifest.
@@ -55,7 +64,9 @@ func (m *Manifest) Probes(container string) Probes {
 	if c == nil {
 		return Probes{}
 	}
+	postStart, _ := hooks(c)
 	return Probes{
+		PostStart: postStart,
 		Startup:   newProbe(c.StartupProbe, c),
 		Liveness:  newProbe(c.LivenessProbe, c),
 		Readiness: newProbe(c.ReadinessProbe, c),
@@ -84,27 +95,26 @@ func newProbe(requested *corev1.Probe, c *corev1.Container) *Probe {
 		port, _ := portOf(requested.TCPSocket.Port, c.Ports)
 		p.TCP = &TCPProbe{Host: requested.TCPSocket.Host, Port: port}
 	case requested.HTTPGet != nil:
-		get := requested.HTTPGet
-		p.HTTP = &HTTPProbe{Scheme: "http", Host: get.Host, Path: "/"}
-		p.HTTP.Port, _ = portOf(get.Port, c.Ports)
-		if get.Scheme == corev1.URISchemeHTTPS {
-			p.HTTP.Scheme = "https"
-		}
-		if get.Path != "" {
-			p.HTTP.Path = "/" + trimSlash(get.Path)
-		}
-		for _, h := range get.HTTPHeaders {
-			p.HTTP.Headers = append(p.HTTP.Headers, Header{Name: h.Name, Value: h.Value})
+		p.HTTP = newHTTPProbe(requested.HTTPGet, c)
+	case requested.GRPC != nil:
+		p.GRPC = &GRPCProbe{Port: int(requested.GRPC.Port)}
+		if service := requested.GRPC.Service; service != nil {
+			p.GRPC.Service = *service
 		}
 	}
 	return p
 }
 
-func trimSlash(path string) string {
-	if path[0] == '/' {
-		return path[1:]
+func newHTTPProbe(get *corev1.HTTPGetAction, c *corev1.Container) *HTTPProbe {
+	p := &HTTPProbe{Scheme: "http", Host: get.Host, Path: "/" + strings.TrimPrefix(get.Path, "/")}
+	p.Port, _ = portOf(get.Port, c.Ports)
+	if get.Scheme == corev1.URISchemeHTTPS {
+		p.Scheme = "https"
 	}
-	return path
+	for _, h := range get.HTTPHeaders {
+		p.Headers = append(p.Headers, Header{Name: h.Name, Value: h.Value})
+	}
+	return p
 }
 
 func seconds(n, otherwise int32) time.Duration {

@@ -106,7 +106,7 @@ func (r *Runtime) prepare(ctx context.Context, s *Spec) error {
 }
 
 // RestoreAhead is like Restore, but needs only the Spec, so it can run before the dump. It prepares every container
-// except the init containers; Recall adds their history later. It returns false if a container has a subPath mount,
+// that keeps running; Recall adds their history later. It returns false if a container has a subPath mount,
 // whose source may not have arrived yet. It then creates only what the containers share, so that their shared memory
 // can be received in place.
 func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, error) {
@@ -121,7 +121,7 @@ func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, erro
 				return Restore{}, false, r.prepare(ctx, &s)
 			}
 		}
-		if !c.Init {
+		if !c.Init || s.Manifest.Sidecar(c.Name) {
 			record.Containers = append(record.Containers, ContainerRecord{Name: c.Name, Live: true})
 		}
 	}

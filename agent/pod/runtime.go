@@ -49,6 +49,7 @@ type Runtime struct {
 	cgroups      cgroups
 	runc, conmon string
 	priorities   priorities
+	preStop      PreStopFunc
 	specs        jsonCache[Spec]
 	states       jsonCache[containerState]
 }
@@ -301,7 +302,10 @@ func (r *Runtime) start(ctx context.Context, uid, container string, backOff time
 	if status.Phase == Exited {
 		history.LastRestart = LastRestart{At: time.Now(), BackOff: backOff, ExitCode: status.ExitCode, Exited: status.Exited}
 	}
-	if s.Manifest.Probes(container).Startup != nil {
+	switch probes := s.Manifest.Probes(container); {
+	case probes.PostStart != nil:
+		history.Startup = StartupHook
+	case probes.Startup != nil:
 		history.Startup = StartupPending
 	}
 	if err := r.container(uid, container).writeHistory(history); err != nil {

@@ -44,13 +44,14 @@ func (s Status) Live() []ContainerStatus {
 type ContainerStatus struct {
 	Name     string
 	Init     bool
+	Sidecar  bool // an init container that keeps running
 	Phase    Phase
 	Pid      int       // host PID of its init process; 0 unless it is running or frozen, and 0 while it is exiting
 	ExitCode int       // when Exited; 128 + n after signal n; -1 if the exit was not observed
 	Exited   time.Time // when Exited
 	Starts   int       // how many times it was started, on all nodes
 
-	Startup   string // StartupPending, StartupPassed or ""
+	Startup   string // StartupHook, StartupPending, StartupPassed or ""
 	OOMKilled bool   // its last exit was for lack of memory; it may have restarted since
 
 	LastRestart  LastRestart
@@ -112,7 +113,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	status := ContainerStatus{Name: name, Phase: Created}
 	for _, c := range s.Containers {
 		if c.Name == name {
-			status.Init = c.Init
+			status.Init, status.Sidecar = c.Init, c.Init && s.Manifest.Sidecar(name)
 		}
 	}
 	p := r.container(s.UID, name)

@@ -55,7 +55,7 @@ func (r *Runtime) eachLive(uid string, do func(Freezer) error) error {
 	return errors.Join(errs...)
 }
 
-// Stop stops the pod as Kubernetes does: it sends each container's stop signal to its init process, waits for the grace
+// Stop stops the pod as Kubernetes does: it runs preStop hooks, sends stop signals (to sidecars last), waits for the grace
 // period, then calls Kill. A frozen pod can't handle the signal and is killed at once. A negative grace means the
 // manifest's grace period.
 func (r *Runtime) Stop(ctx context.Context, uid string, grace time.Duration) error {
@@ -68,14 +68,14 @@ func (r *Runtime) Stop(ctx context.Context, uid string, grace time.Duration) err
 		return err
 	}
 	if status.Phase == Running {
-		if err := s.terminate(ctx, status.Live(), grace); err != nil {
+		if err := r.terminate(ctx, s, status.Live(), grace); err != nil {
 			return fmt.Errorf("stopping pod %s: %w", s.Name, err)
 		}
 	}
 	return r.Kill(ctx, uid)
 }
 
-// StopContainer sends one container its stop signal, and kills it after grace. A negative grace means the manifest's
+// StopContainer is Stop for one container, which it kills after grace. A negative grace means the manifest's
 // grace period.
 func (r *Runtime) StopContainer(ctx context.Context, uid, container string, grace time.Duration) error {
 	s, err := r.spec(uid)
@@ -87,36 +87,11 @@ func (r *Runtime) StopContainer(ctx context.Context, uid, container string, grac
 		return err
 	}
 	if status.Phase == Running && status.Pid != 0 {
-		if err := s.terminate(ctx, []ContainerStatus{status}, grace); err != nil {
+		if err := r.terminate(ctx, s, []ContainerStatus{status}, grace); err != nil {
 			return fmt.Errorf("stopping container %s: %w", container, err)
 		}
 	}
 	return r.discard(ctx, uid, container)
-}
-
-// terminate sends running containers their stop signals and waits up to grace for them to exit. A negative grace means
-// the manifest's grace period. It is not an error if some keep running.
-func (s Spec) terminate(ctx context.Context, live []ContainerStatus, grace time.Duration) error {
-	if grace < 0 {
-		grace = s.Manifest.GracePeriod()
-	}
-	if grace == 0 {
-		return nil
-	}
-	limit, cancel := context.WithTimeout(ctx, grace)
-	defer cancel()
-	for _, c := range live {
-		signal, _ := s.container(c.Name).stopSignal() // an older release may have accepted an unknown one
-		if err := unix.Kill(c.Pid, signal); err != nil && !errors.Is(err, unix.ESRCH) {
-			return err
-		}
-	}
-	for _, c := range live {
-		if err := detached.Wait(limit, c.Pid); ctx.Err() != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // container returns the container with that name, or the zero Container.

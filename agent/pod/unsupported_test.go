@@ -113,7 +113,7 @@ func TestBadManifests(t *testing.T) {
 		"propagation":       {with("  volumes: [{name: v}]\n", "    volumeMounts: [{name: v, mountPath: /a, mountPropagation: Bidirectional}]\n"), []string{c + "volumeMounts[0].mountPropagation: Bidirectional is not supported: propagated mounts can't be moved"}},
 		"raw device":        {container("volumeDevices: [{name: a, devicePath: /dev/x}]"), []string{c + "volumeDevices: not supported: a device can't be moved to another node"}},
 
-		"probe of nothing": {container("readinessProbe: {periodSeconds: 1}"), []string{c + "readinessProbe: exactly one of exec, httpGet and tcpSocket is required"}},
+		"probe of nothing": {container("readinessProbe: {periodSeconds: 1}"), []string{c + "readinessProbe: exactly one of exec, httpGet, tcpSocket and grpc is required"}},
 		"probes of two":    {container("livenessProbe: {exec: {command: [a]}, tcpSocket: {port: 1}}"), []string{c + "livenessProbe: exactly one of exec"}},
 		"bad probe": {container(`livenessProbe: {httpGet: {port: web, scheme: ftp, path: "a b", httpHeaders: [{name: "a:b", value: x}]}, successThreshold: 2, periodSeconds: -1, terminationGracePeriodSeconds: 0}`), []string{
 			c + "livenessProbe.periodSeconds: -1 is negative", c + "livenessProbe.successThreshold: 2 is not allowed", c + "livenessProbe.terminationGracePeriodSeconds: 0 is not positive",

@@ -83,6 +83,7 @@ func (e *ManifestError) validateContainers(m *Manifest, volumes map[string]bool)
 			e.validateSecurity(at+".securityContext", spec.SecurityContext, c.SecurityContext)
 		}
 	}
+	e.validateInitContainers(spec.InitContainers)
 	e.validateHostPorts(spec.Containers)
 }
 

@@ -29,6 +29,10 @@ func (e *ManifestError) validateContainer(at string, m *Manifest, c *corev1.Cont
 	e.validateProbe(at+".startupProbe", c.StartupProbe, c.Ports, 1)
 	e.validateProbe(at+".livenessProbe", c.LivenessProbe, c.Ports, 1)
 	e.validateProbe(at+".readinessProbe", c.ReadinessProbe, c.Ports, 0)
+	if c.Lifecycle != nil {
+		e.validateHook(at+".lifecycle.postStart", m, c.Lifecycle.PostStart, c.Ports)
+		e.validateHook(at+".lifecycle.preStop", m, c.Lifecycle.PreStop, c.Ports)
+	}
 }
 
 func (e *ManifestError) validatePorts(at string, ports []corev1.ContainerPort) {

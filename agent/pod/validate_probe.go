@@ -28,7 +28,17 @@ func (e *ManifestError) validateProbe(at string, p *corev1.Probe, ports []corev1
 	if grace := p.TerminationGracePeriodSeconds; grace != nil && *grace <= 0 {
 		e.add(at+".terminationGracePeriodSeconds", "%d is not positive", *grace)
 	}
-	kinds := 0
+	if e.validateActions(at, p.ProbeHandler, ports) != 1 {
+		e.add(at, "exactly one of exec, httpGet, tcpSocket and grpc is required")
+	}
+}
+
+// validateActions checks what a probe or hook does, and returns how many kinds of action it has.
+func (e *ManifestError) validateActions(at string, p corev1.ProbeHandler, ports []corev1.ContainerPort) (kinds int) {
+	if p.GRPC != nil {
+		kinds++
+		e.check(at+".grpc.port", validation.IsValidPortNum(int(p.GRPC.Port)))
+	}
 	if p.Exec != nil {
 		kinds++
 		if len(p.Exec.Command) == 0 {
@@ -54,9 +64,7 @@ func (e *ManifestError) validateProbe(at string, p *corev1.Probe, ports []corev1
 			}
 		}
 	}
-	if kinds != 1 {
-		e.add(at, "exactly one of exec, httpGet and tcpSocket is required")
-	}
+	return kinds
 }
 
 func (e *ManifestError) validatePort(field string, port intstr.IntOrString, ports []corev1.ContainerPort) {

@@ -18,7 +18,7 @@ func readyCount(p api.Pod) string {
 	}
 	ready, all := 0, 0
 	for _, c := range p.Containers {
-		if c.Init {
+		if c.Init && !c.Sidecar {
 			continue
 		}
 		all++
@@ -87,7 +87,9 @@ func (c *cli) containerTable(w io.Writer, containers []api.Container) error {
 	var rows [][]string
 	for _, one := range containers {
 		name, state, pid, restarts := one.Name, one.State, "", ""
-		if one.Init {
+		if one.Sidecar {
+			name += " (sidecar)"
+		} else if one.Init {
 			name += " (init)"
 		}
 		if one.BacksOff() {

@@ -555,7 +555,9 @@ type Container struct {
 	// Its latest exit, also once it has restarted. Unset if it has never exited, or if its node is too old to say.
 	LastExit *ContainerExit `protobuf:"bytes,11,opt,name=last_exit,json=lastExit,proto3" json:"last_exit,omitempty"`
 	// When it restarts. Set only while it waits for that.
-	NextRestart   *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=next_restart,json=nextRestart,proto3" json:"next_restart,omitempty"`
+	NextRestart *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=next_restart,json=nextRestart,proto3" json:"next_restart,omitempty"`
+	// It is an init container that keeps running. Set only together with state.
+	Sidecar       bool `protobuf:"varint,13,opt,name=sidecar,proto3" json:"sidecar,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -672,6 +674,13 @@ func (x *Container) GetNextRestart() *timestamppb.Timestamp {
 		return x.NextRestart
 	}
 	return nil
+}
+
+func (x *Container) GetSidecar() bool {
+	if x != nil {
+		return x.Sidecar
+	}
+	return false
 }
 
 // ContainerExit is how and when a container exited.
@@ -1455,7 +1464,7 @@ const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\b \x01(\tR\n" +
 	"checkpoint\x120\n" +
-	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xef\x02\n" +
+	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\x89\x03\n" +
 	"\tContainer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04init\x18\x02 \x01(\bR\x04init\x12\x14\n" +
@@ -1470,7 +1479,8 @@ const file_pods_proto_rawDesc = "" +
 	" \x01(\tR\n" +
 	"exitReason\x125\n" +
 	"\tlast_exit\x18\v \x01(\v2\x18.drover.v1.ContainerExitR\blastExit\x12=\n" +
-	"\fnext_restart\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\vnextRestart\"g\n" +
+	"\fnext_restart\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\vnextRestart\x12\x18\n" +
+	"\asidecar\x18\r \x01(\bR\asidecar\"g\n" +
 	"\rContainerExit\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\x05R\x04code\x12*\n" +

@@ -57,7 +57,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		c := &out.Containers[i]
 		c.Ready = manifestErr == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
 		if s := known[c.Name]; manifestErr == nil && s.Phase == pod.Exited && supervisor.WantsRestart(m, s) &&
-			!p.Stopped && !p.Deleting && h.Teardown.Failure(p.UID) == "" {
+			!supervisor.WorkDone(m, status) && !p.Stopped && !p.Deleting && h.Teardown.Failure(p.UID) == "" {
 			c.NextRestart = supervisor.NextRestart(s)
 		}
 	}
@@ -111,7 +111,7 @@ func addressesOf(p state.Pod) (all []string) {
 func describeContainer(c state.Container, s pod.ContainerStatus) api.Container {
 	out := api.Container{
 		Name: c.Name, Init: c.Init, Image: c.Image, State: string(s.Phase), PID: s.Pid, ExitCode: s.ExitCode, Restarts: max(0, s.Starts-1),
-		ExitReason: supervisor.ExitReason(s),
+		ExitReason: supervisor.ExitReason(s), Sidecar: s.Sidecar,
 	}
 	switch last := s.LastRestart; {
 	case s.Phase == pod.Exited:
@@ -133,14 +133,21 @@ func podPhase(m *pod.Manifest, s pod.Status) (api.PodPhase, string) {
 		}
 		return api.PodSucceeded, "all of its containers have exited"
 	}
+	if supervisor.WorkDone(m, s) {
+		return api.PodRunning, "its sidecars are stopping"
+	}
 	reason, initialized, live := "", true, false
 	for _, c := range s.Containers {
-		initialized = initialized && (!c.Init || supervisor.Succeeded(c))
+		initialized = initialized && (!c.Init || c.Sidecar || supervisor.Succeeded(c))
 		live = live || !c.Init && c.Pid != 0
 		switch {
 		case c.Phase == pod.Exited && supervisor.WantsRestart(m, c) && reason == "":
 			reason = supervisor.DescribeExit(c) + " and restarts after a back-off"
-		case c.Init && c.Pid != 0 && reason == "":
+		case c.Pid != 0 && c.Startup == pod.StartupHook && reason == "":
+			reason = "the postStart hook of container " + c.Name + " is running"
+		case c.Sidecar && c.Pid != 0 && c.Startup == pod.StartupPending && reason == "":
+			reason = "sidecar " + c.Name + " has not passed its startup probe yet"
+		case c.Init && !c.Sidecar && c.Pid != 0 && reason == "":
 			reason = "init container " + c.Name + " is running"
 		}
 	}

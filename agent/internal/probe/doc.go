@@ -1,2 +1,2 @@
-// Package probe runs the startup, liveness and readiness probes of host pods.
+// Package probe runs the startup, liveness and readiness probes and the lifecycle hooks of host pods.
 package probe

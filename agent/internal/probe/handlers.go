@@ -19,6 +19,11 @@ const (
 	maxRedirects = 10
 )
 
+// statusError is an HTTP status that fails a probe.
+type statusError string
+
+func (e statusError) Error() string { return string(e) }
+
 // dialer opens a probe's connection, like [net.Dialer.DialContext].
 type dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
@@ -62,7 +67,7 @@ func probeHTTP(ctx context.Context, dial dialer, p *pod.HTTPProbe, addr string) 
 		return fmt.Errorf("GET %s: reading the response: %w", url, err)
 	}
 	if resp.StatusCode < 200 || resp.StatusCode >= 400 {
-		return fmt.Errorf("GET %s: %s", url, resp.Status)
+		return fmt.Errorf("GET %s: %w", url, statusError(resp.Status))
 	}
 	return nil
 }

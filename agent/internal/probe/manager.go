@@ -139,6 +139,12 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerS
 	}
 	go func() {
 		defer close(tgt.done)
+		if p.PostStart != nil && w.startup == pod.StartupHook {
+			if !w.awaitPostStart(ctx, &tgt.inFlight, p.PostStart, c.Starts) {
+				return
+			}
+			w.startup = pod.StartupPending
+		}
 		w.run(ctx, p, tgt.setReady)
 	}()
 }
@@ -190,7 +196,7 @@ func (m *Manager) Pause(uid string) (resume func()) {
 
 // Ready reports whether a running container is ready according to its probes.
 func (m *Manager) Ready(s state.Pod, container string, p pod.Probes) bool {
-	if p.Readiness == nil && p.Startup == nil {
+	if p.Readiness == nil && p.Startup == nil && p.PostStart == nil {
 		return true
 	}
 	m.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -109,10 +110,17 @@ func (w worker) probeOnce(ctx context.Context, p *pod.Probe) error {
 		return probeHTTP(ctx, w.dial, p.HTTP, w.pod.Addr.String())
 	case p.TCP != nil:
 		return probeTCP(ctx, w.dial, p.TCP, w.pod.Addr.String())
+	case p.GRPC != nil:
+		return probeGRPC(ctx, w.dial, p.GRPC, w.pod.Addr.String())
 	}
-	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: p.Exec, Stdout: io.Discard, Stderr: io.Discard})
+	return w.exec(ctx, p.Exec)
+}
+
+// exec runs a command in the container. Its output is dropped, because it may contain secrets.
+func (w worker) exec(ctx context.Context, command []string) error {
+	code, err := w.manager.Runtime.Exec(ctx, w.pod.UID, w.container, pod.Exec{Command: command, Stdout: io.Discard, Stderr: io.Discard})
 	if err == nil && code != 0 {
-		err = fmt.Errorf("%s exited with code %d", p.Exec[0], code)
+		err = fmt.Errorf("%s exited with code %d", command[0], code)
 	}
 	return err
 }
@@ -125,9 +133,17 @@ func (w worker) dial(ctx context.Context, network, address string) (net.Conn, er
 	return new(net.Dialer).DialContext(ctx, network, address)
 }
 
-// kill stops the container; its restartPolicy may start it again. It returns false if the pod is locked, or should no longer
-// run here.
+// kill is stop after a failed probe.
 func (w worker) kill(ctx context.Context, kind string, p *pod.Probe, why error) bool {
+	return w.stop(ctx, p.Grace, func() {
+		w.log.Warn("stopping a container because a probe failed", "probe", kind, "why", why)
+		w.unhealthy(kind, fmt.Sprintf("%v; stopping it", why))
+	})
+}
+
+// stop stops the container; its restartPolicy may start it again. It returns false if the pod is locked, or should no longer
+// run here.
+func (w worker) stop(ctx context.Context, grace time.Duration, announce func()) bool {
 	if !w.manager.Owner.TryLock(w.pod.UID) {
 		return false
 	}
@@ -135,9 +151,8 @@ func (w worker) kill(ctx context.Context, kind string, p *pod.Probe, why error) 
 	if now, ok := w.manager.Owner.Owns(w.pod); !ok || now.Epoch != w.pod.Epoch || now.Deleting || now.Stopped {
 		return false
 	}
-	w.log.Warn("stopping a container because a probe failed", "probe", kind, "why", why)
-	w.unhealthy(kind, fmt.Sprintf("%v; stopping it", why))
-	if err := w.manager.Runtime.StopContainer(ctx, w.pod.UID, w.container, p.Grace); err != nil && ctx.Err() == nil {
+	announce()
+	if err := w.manager.Runtime.StopContainer(ctx, w.pod.UID, w.container, grace); err != nil && ctx.Err() == nil {
 		w.log.Error("stopping a container", "err", err)
 	}
 	return true

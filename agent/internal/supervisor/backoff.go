@@ -34,6 +34,8 @@ func NextRestart(c pod.ContainerStatus) time.Time {
 // WantsRestart reports whether the restartPolicy restarts a container that has exited.
 func WantsRestart(m *pod.Manifest, c pod.ContainerStatus) bool {
 	switch policy := m.RestartPolicy(); {
+	case c.Sidecar: // until WorkDone
+		return true
 	case c.Init: // an init container must succeed once
 		return c.ExitCode != 0 && policy != "Never"
 	case policy == "Never":

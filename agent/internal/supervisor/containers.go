@@ -26,16 +26,22 @@ const (
 
 // due returns the containers of a pod that should start now. Init containers start one at a time, each after the previous one
 // has succeeded, and then all the others start. An exited container is due if its restartPolicy and backOffOver allow it.
+// See holdsBack for sidecars and hooks.
 func due(m *pod.Manifest, status pod.Status, backOffOver func(pod.ContainerStatus) bool) []string {
+	if WorkDone(m, status) {
+		return nil
+	}
 	var start []string
+	held := false
 	for _, c := range status.Containers {
 		switch {
-		case c.Phase == pod.Created:
+		case c.Phase == pod.Created && !held:
 			start = append(start, c.Name)
 		case c.Phase == pod.Exited && WantsRestart(m, c) && backOffOver(c):
 			start = append(start, c.Name)
 		}
-		if c.Init && !Succeeded(c) {
+		held = held || holdsBack(m, c)
+		if c.Init && !c.Sidecar && !Succeeded(c) {
 			return start // the later containers wait for it
 		}
 	}
@@ -45,11 +51,14 @@ func due(m *pod.Manifest, status pod.Status, backOffOver func(pod.ContainerStatu
 // Succeeded reports whether a container has exited with code 0.
 func Succeeded(c pod.ContainerStatus) bool { return c.Phase == pod.Exited && c.ExitCode == 0 }
 
-// allStarted reports whether all regular containers have started, or an init container has failed.
+// allStarted reports whether all regular containers have started, or the rest is left to Run.
 func allStarted(m *pod.Manifest, status pod.Status) bool {
 	for _, c := range status.Containers {
 		if c.Init && c.Phase == pod.Exited && c.ExitCode != 0 {
 			return true // it is restarted later, or the pod has failed
+		}
+		if c.Phase != pod.Created && holdsBack(m, c) {
+			return true // probes and hooks run only once the pod is unlocked
 		}
 		if !c.Init && c.Phase == pod.Created {
 			return false
@@ -60,8 +69,17 @@ func allStarted(m *pod.Manifest, status pod.Status) bool {
 
 // Finished reports whether no container of a pod runs or will run again. reason describes a failure, if there was one.
 func Finished(m *pod.Manifest, status pod.Status) (finished bool, reason string) {
+	if sidecarRuns(status) {
+		return false, ""
+	}
+	return outcome(m, status)
+}
+
+// outcome is Finished without the sidecars, whose exit codes don't count.
+func outcome(m *pod.Manifest, status pod.Status) (done bool, reason string) {
 	for _, c := range status.Containers {
 		switch {
+		case c.Sidecar:
 		case c.Phase == pod.Exited && c.Init && c.ExitCode != 0 && !WantsRestart(m, c):
 			return true, DescribeExit(c)
 		case c.Init && Succeeded(c):
@@ -77,7 +95,9 @@ func Finished(m *pod.Manifest, status pod.Status) (finished bool, reason string)
 // DescribeExit describes how a container exited.
 func DescribeExit(c pod.ContainerStatus) string {
 	kind := "container"
-	if c.Init {
+	if c.Sidecar {
+		kind = "sidecar"
+	} else if c.Init {
 		kind = "init container"
 	}
 	if c.OOMKilled {
@@ -104,7 +124,7 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 }
 
 // Start creates a pod and starts it. It returns when all containers have started or an init container has failed, which is not
-// an error.
+// an error. It does not wait for a postStart hook or a sidecar's startup probe.
 func (su *Supervisor) Start(ctx context.Context, p state.Pod) error {
 	if err := su.create(ctx, p); err != nil {
 		return err
@@ -173,12 +193,12 @@ func restartEvent(p state.Pod, c pod.ContainerStatus) events.Event {
 // Run starts the containers of this node's pods as they become due, until ctx ends. It skips the pods for which arriving
 // reports an incoming move.
 func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
-	var removals sync.WaitGroup
-	defer removals.Wait()
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
 	for task.Sleep(ctx, pollInterval) {
 		for _, p := range su.State.View().Pods() {
 			if p.Deleting && !arriving(p.UID) {
-				su.removeApplied(ctx, p, &removals)
+				su.removeApplied(ctx, p, &stopping)
 			}
 			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
@@ -191,13 +211,17 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 				if err := su.reconcile(ctx, now); err != nil && ctx.Err() == nil {
 					su.Log.Error("reconciling a pod's containers", "pod", p.Name, "err", err)
 				}
+				if su.onlySidecarsRun(now) { // other pods must not wait for their grace period
+					stopping.Go(func() { su.stopSidecars(ctx, now) })
+					continue
+				}
 			}
 			su.Owner.Unlock(p.UID)
 		}
 	}
 }
 
-// upToDate reports whether a pod has no container to start, no exit to report, and no limits to apply after a move. Run checks
+// upToDate reports whether a pod has no container to start or stop, no exit to report, and no limits to apply after a move. Run checks
 // this first, so that it does not lock a pod that a user may be about to move.
 func (su *Supervisor) upToDate(p state.Pod) bool {
 	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
@@ -212,7 +236,7 @@ func (su *Supervisor) upToDate(p state.Pod) bool {
 	}
 	status, err := su.Runtime.Status(p.UID)
 	return err == nil && len(due(spec.Manifest, status, func(pod.ContainerStatus) bool { return true })) == 0 &&
-		len(unreportedExits(spec.Manifest, status)) == 0
+		len(unreportedExits(spec.Manifest, status)) == 0 && (!sidecarRuns(status) || !WorkDone(spec.Manifest, status))
 }
 
 // reconcile applies a pod's limits, starts its due containers and reports final exits, if the pod was created since the last boot.
