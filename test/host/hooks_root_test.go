@@ -13,8 +13,8 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 )
 
-// sidecarPod notes each step of its life in one file. Its main container exits when /notes/done exists.
-const sidecarPod = `
+// hooksPod notes each step of its life in one file. Its main container exits when /notes/done exists.
+const hooksPod = `
 apiVersion: v1
 kind: Pod
 metadata: {name: sidecars}
@@ -72,7 +72,7 @@ func TestSidecarsAndHooksKeepTheirOrderAcrossAMove(t *testing.T) {
 			return nil
 		})
 	}
-	m.run(t, "ams", []byte(sidecarPod))
+	m.run(t, "ams", []byte(hooksPod))
 	m.run(t, "ams", []byte(`
 apiVersion: v1
 kind: Pod
