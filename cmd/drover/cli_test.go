@@ -132,7 +132,7 @@ func fake() *apitest.Backend {
 			Problems:   []string{"nyc does not answer"},
 		},
 		OnRun: func(manifest []byte, node string) (api.Pod, error) {
-			if string(manifest) != "kind: Pod" || node != "ams" {
+			if !strings.Contains(string(manifest), `"image":"redis"`) || node != "ams" {
 				return api.Pod{}, fmt.Errorf("got %q for %q", manifest, node)
 			}
 			return redis, nil
@@ -211,7 +211,7 @@ func TestOutput(t *testing.T) {
 		}
 		for _, format := range formats {
 			t.Run(name+"/"+format, func(t *testing.T) {
-				c, code := drover(t, socket, append(args, "--output", format), func(c *cli) { c.in = strings.NewReader("kind: Pod") })
+				c, code := drover(t, socket, append(args, "--output", format), func(c *cli) { c.in = strings.NewReader(redisPod) })
 				require.Equal(t, exitOK, code, &c.stderr)
 				assert.Empty(t, c.stderr.String())
 				golden(t, name+"."+format, c.stdout.String())

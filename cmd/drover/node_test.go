@@ -103,7 +103,7 @@ func TestNodeOutput(t *testing.T) {
 	} {
 		for _, format := range []string{"table", "json"} {
 			t.Run(name+"/"+format, func(t *testing.T) {
-				d, code := drover(t, socket, append(c.args, "--output", format), func(c *cli) { c.in = strings.NewReader("kind: Pod") })
+				d, code := drover(t, socket, append(c.args, "--output", format), func(c *cli) { c.in = strings.NewReader(redisPod) })
 				require.Equal(t, c.code, code, &d.stderr)
 				golden(t, name+"."+format, d.stdout.String())
 				assert.Equal(t, c.code == exitOK, d.stderr.Len() == 0)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,11 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
-	"github.com/drover-mesh/drover/internal/units"
 )
-
-// maxManifest limits a manifest's size in bytes. No real pod comes near it.
-const maxManifest = 1 << 20
 
 func (c *cli) podCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "pod", Short: "Manage pods"}
@@ -62,27 +57,8 @@ func (c *cli) podRun() *cobra.Command {
 	}
 	cmd.Flags().StringVarP(&file, "file", "f", "", "YAML or JSON manifest `file`; - reads stdin")
 	cmd.Flags().StringVar(&node, "node", "", "`node` to run it on (default: the manifest's nodeName, or the best fit)")
+	c.addNamespaceFlag(cmd)
 	return cmd
-}
-
-func (c *cli) readManifest(file string) ([]byte, error) {
-	r := c.in
-	if file != "-" {
-		f, err := os.Open(file)
-		if err != nil {
-			return nil, inputError("reading the manifest", err)
-		}
-		defer f.Close()
-		r = f
-	}
-	manifest, err := io.ReadAll(io.LimitReader(r, maxManifest+1))
-	if err != nil {
-		return nil, inputError("reading the manifest", err)
-	}
-	if len(manifest) > maxManifest {
-		return nil, api.Errorf(api.InvalidArgument, "reading the manifest", "%s is larger than %s", file, units.Size(maxManifest))
-	}
-	return manifest, nil
 }
 
 // inputError reports an input file that can't be read.

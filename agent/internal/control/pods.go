@@ -53,6 +53,9 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 	if err != nil {
 		return "", err
 	}
+	if r := v.Require(m.Requires()); !r.OK {
+		return "", api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
+	}
 	if now, ok := v.Pod(m.Name()); ok {
 		return "", api.Errorf(api.AlreadyExists, what, "there is a pod %s already, at %s: remove it first or choose another name", now.Name, now.Node)
 	}
@@ -75,6 +78,9 @@ func parseManifest(manifest []byte) (*pod.Manifest, error) {
 		why := fmt.Sprintf("%d fields are invalid", len(invalid.Problems))
 		if len(invalid.Problems) == 1 {
 			why = "1 field is invalid"
+		}
+		if invalid.Problems[0].Field == "" {
+			why = "it can't be used"
 		}
 		e := api.Errorf(api.InvalidArgument, "reading the manifest", "%s", why).WithCure("nothing was changed")
 		for _, p := range invalid.Problems {

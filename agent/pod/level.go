@@ -1,0 +1,47 @@
+package pod
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// Requires returns the feature level from which every agent accepts the manifest, and the feature that needs it.
+func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
+	level = state.LevelBase
+	uses := func(what string, used bool) {
+		if used && feature == "" {
+			level, feature = state.LevelObjects, "a pod with "+what
+		}
+	}
+	spec := &m.pod.Spec
+	uses("a namespace", m.pod.Namespace != "" && m.pod.Namespace != state.DefaultNamespace)
+	uses("dnsPolicy "+string(spec.DNSPolicy), spec.DNSPolicy == corev1.DNSClusterFirst || spec.DNSPolicy == corev1.DNSClusterFirstWithHostNet)
+	uses("subdomain", spec.Subdomain != "")
+	uses("imagePullSecrets", len(spec.ImagePullSecrets) > 0)
+	uses("affinity", spec.Affinity != nil && *spec.Affinity != corev1.Affinity{})
+	uses("tolerations", len(spec.Tolerations) > 0)
+	uses("topologySpreadConstraints", len(spec.TopologySpreadConstraints) > 0)
+	for _, v := range spec.Volumes {
+		uses("a configMap, secret, projected or downwardAPI volume", v.ConfigMap != nil || v.Secret != nil || v.Projected != nil || v.DownwardAPI != nil)
+	}
+	for _, c := range slices.Concat(spec.InitContainers, spec.Containers) {
+		uses("a sidecar", c.RestartPolicy != nil)
+		uses("lifecycle hooks", c.Lifecycle != nil && *c.Lifecycle != corev1.Lifecycle{})
+		uses("envFrom", len(c.EnvFrom) > 0)
+		uses("a variable from a ConfigMap, a Secret or its node", slices.ContainsFunc(c.Env, comesFromOutside))
+		uses("subPathExpr", slices.ContainsFunc(c.VolumeMounts, func(v corev1.VolumeMount) bool { return v.SubPathExpr != "" }))
+		for _, p := range []*corev1.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
+			uses("a gRPC probe", p != nil && p.GRPC != nil)
+		}
+	}
+	return level, feature
+}
+
+func comesFromOutside(v corev1.EnvVar) bool {
+	from := v.ValueFrom
+	return from != nil && (from.ConfigMapKeyRef != nil || from.SecretKeyRef != nil ||
+		from.FieldRef != nil && slices.Contains([]string{"spec.nodeName", "status.hostIP", "status.hostIPs"}, from.FieldRef.FieldPath))
+}
