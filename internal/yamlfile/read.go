@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"runtime"
 	"slices"
 	"sort"
 	"strconv"
@@ -48,6 +49,9 @@ func Parse(file string, data []byte, maxSize int) ([]Document, error) {
 	nodes, err := p.syntax(text)
 	if err != nil {
 		return nil, err
+	}
+	if len(text) > MaxSize/4 {
+		runtime.GC() // lowers the peak: the documents reuse the memory of the parser's garbage
 	}
 	var documents []Document
 	for _, node := range nodes {

@@ -34,10 +34,10 @@ func hasUnquotedMask(node *yaml.Node) bool {
 	return node.Style&^yaml.TaggedStyle == 0 && strings.Contains(node.Value, mask) || slices.ContainsFunc(node.Content, hasUnquotedMask)
 }
 
-// isSeparator reports whether a character can begin a value or a comment.
+// isSeparator reports whether a character can begin a value, an anchor or a comment.
 func isSeparator(text []byte, i int) bool {
 	switch text[i] {
-	case ',', ':', '[', '{', '?', '#':
+	case ',', ':', '[', '{', '?', '#', '&':
 		return true
 	case '-':
 		return i+1 < len(text) && (text[i+1] <= ' ' || text[i+1] > '~') // some line breaks are not ASCII
