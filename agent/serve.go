@@ -157,6 +157,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 		run(func() { p.recovery.Run(ctx, arriving) })
 		run(func() { p.recovery.RunStartOver(ctx, arriving) })
 		run(func() { p.supervisor.Run(ctx, arriving) })
+		run(func() { p.supervisor.RunInputs(ctx, arriving) })
 		run(func() { p.stale.Run(ctx, arriving) })
 		run(func() { p.probes.Run(ctx) })
 		run(func() { p.standbys.Run(ctx) })

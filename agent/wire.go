@@ -90,6 +90,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	secretService := &secrets.Service{State: mesh, Transport: a.links.Transport, Readiness: ready}
 	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers}
 	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
+	fetcher.PullSecrets = secretService.PullSecrets
 	fence, err := fencing.New(fencing.Config{
 		Node: n, Driver: pods, Owner: owner, Leases: mesh, Version: a.version, Detach: detach, Log: a.logFor("fence"),
 	})
@@ -128,7 +129,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.runtime.OnPreStop(probes.PreStop)
 	podSupervisor := &supervisor.Supervisor{
 		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
-		Router: a.router, Teardown: remover, Events: a.events, Log: log,
+		Router: a.router, Secrets: secretService, Teardown: remover, Events: a.events, Log: log,
 	}
 
 	// Pods that leave, as a move, a checkpoint or a standby.

@@ -141,6 +141,9 @@ func (r *Runtime) Memory(uid string) (map[string]string, error) {
 func (r *Runtime) memory(s Spec) map[string]string {
 	p := r.pod(s.UID)
 	all := map[string]string{shmMount: p.shm()}
+	if s.Manifest.needsInputs() {
+		all[inputsMount] = p.inputs()
+	}
 	for _, v := range s.Manifest.Volumes() {
 		if v.Kind == MemoryVolume {
 			all["/volume/"+v.Name] = p.memory(v.Name)

@@ -1,21 +1,54 @@
 package pod
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 )
 
 // keyed matches a field path that selects one label or annotation.
 var keyed = regexp.MustCompile(`^metadata\.(labels|annotations)\['([^']+)'\]$`)
 
-// namespace is the Kubernetes namespace of every pod.
-const namespace = "default"
+// Field paths that only a volume may use.
+const (
+	allLabels      = "metadata.labels"
+	allAnnotations = "metadata.annotations"
+)
+
+// namesNode reports whether a variable describes the node. It keeps its value in a move, until its container restarts.
+func namesNode(v corev1.EnvVar) bool {
+	return v.ValueFrom != nil && v.ValueFrom.FieldRef != nil &&
+		slices.Contains([]string{"spec.nodeName", "status.hostIP", "status.hostIPs"}, v.ValueFrom.FieldRef.FieldPath)
+}
+
+// known returns the pod's inputs, or else the part of them that its manifest has.
+func (s Spec) known() *podconfig.Inputs {
+	return cmp.Or(s.inputs, &podconfig.Inputs{Labels: s.Manifest.pod.Labels, Annotations: s.Manifest.pod.Annotations})
+}
+
+// downwardFile returns the contents of a file of a downward API volume.
+func (s Spec) downwardFile(item corev1.DownwardAPIVolumeFile) string {
+	return s.downward(nil, &corev1.EnvVarSource{FieldRef: item.FieldRef, ResourceFieldRef: item.ResourceFieldRef})
+}
+
+// formatMap writes labels or annotations as Kubernetes does: one key="value" a line.
+func formatMap(all map[string]string) string {
+	var lines []string
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		lines = append(lines, fmt.Sprintf("%s=%q", key, all[key]))
+	}
+	return strings.Join(lines, "\n")
+}
 
 // downward resolves an environment variable from the downward API. The source has already been validated.
 func (s Spec) downward(c *corev1.Container, from *corev1.EnvVarSource) string {
@@ -26,22 +59,29 @@ func (s Spec) downward(c *corev1.Container, from *corev1.EnvVarSource) string {
 	if from.FieldRef == nil {
 		return ""
 	}
-	meta := &s.Manifest.pod.ObjectMeta
+	meta, in := &s.Manifest.pod.ObjectMeta, s.known()
 	if match := keyed.FindStringSubmatch(from.FieldRef.FieldPath); match != nil {
 		if match[1] == "labels" {
-			return meta.Labels[match[2]]
+			return in.Labels[match[2]]
 		}
-		return meta.Annotations[match[2]]
+		return in.Annotations[match[2]]
 	}
 	switch from.FieldRef.FieldPath {
 	case "metadata.name":
 		return meta.Name
 	case "metadata.namespace":
-		return namespace
+		return cmp.Or(meta.Namespace, corev1.NamespaceDefault)
 	case "metadata.uid":
 		return s.UID
-	}
-	if from.FieldRef.FieldPath == "status.podIPs" {
+	case allLabels:
+		return formatMap(in.Labels)
+	case allAnnotations:
+		return formatMap(in.Annotations)
+	case "spec.nodeName":
+		return in.Node
+	case "status.hostIP", "status.hostIPs":
+		return in.HostIP
+	case "status.podIPs":
 		return strings.Join(s.addresses(), ",")
 	}
 	return s.Address.String() // status.podIP
@@ -100,16 +140,20 @@ func (e *ManifestError) validateEnv(at string, m *Manifest, c *corev1.Container,
 		e.validateFieldRef(at+".valueFrom.fieldRef", ref)
 	}
 	if ref := from.ResourceFieldRef; ref != nil {
-		at := at + ".valueFrom.resourceFieldRef"
-		if _, ok := m.resourceOf(c, ref); !ok {
-			e.add(at+".resource", "%q is not set for that container: limits.cpu, limits.memory, requests.cpu and requests.memory are supported, "+
-				"and must be set, since the default would change when the pod moves", ref.Resource)
-		}
-		if ref.Divisor.Sign() < 0 || !ref.Divisor.IsZero() && ref.Divisor.MilliValue() == 0 {
-			e.add(at+".divisor", "%s is not a valid divisor", ref.Divisor.String())
-		}
-		e.checkMax(at+".divisor", corev1.ResourceMemory, ref.Divisor)
+		e.validateResourceRef(at+".valueFrom.resourceFieldRef", m, c, ref)
 	}
+	e.validateKeyRefs(at+".valueFrom", from)
+}
+
+func (e *ManifestError) validateResourceRef(at string, m *Manifest, c *corev1.Container, ref *corev1.ResourceFieldSelector) {
+	if _, ok := m.resourceOf(c, ref); !ok {
+		e.add(at+".resource", "%q is not set for that container: limits.cpu, limits.memory, requests.cpu and requests.memory are supported, "+
+			"and must be set, since the default would change when the pod moves", ref.Resource)
+	}
+	if ref.Divisor.Sign() < 0 || !ref.Divisor.IsZero() && ref.Divisor.MilliValue() == 0 {
+		e.add(at+".divisor", "%s is not a valid divisor", ref.Divisor.String())
+	}
+	e.checkMax(at+".divisor", corev1.ResourceMemory, ref.Divisor)
 }
 
 func (e *ManifestError) validateFieldRef(at string, ref *corev1.ObjectFieldSelector) {
@@ -120,13 +164,11 @@ func (e *ManifestError) validateFieldRef(at string, ref *corev1.ObjectFieldSelec
 		return
 	}
 	switch ref.FieldPath {
-	case "metadata.name", "metadata.namespace", "metadata.uid", "status.podIP", "status.podIPs":
-	case "spec.nodeName", "status.hostIP", "status.hostIPs":
-		e.add(at+".fieldPath", "%s is not supported: %s", ref.FieldPath, perNode)
+	case "metadata.name", "metadata.namespace", "metadata.uid", "status.podIP", "status.podIPs", "spec.nodeName", "status.hostIP", "status.hostIPs":
 	case "spec.serviceAccountName":
 		e.add(at+".fieldPath", "%s is not supported: %s", ref.FieldPath, noAccounts)
 	default:
 		e.add(at+".fieldPath", "%s", fmt.Sprintf("%q is not supported; use one of: metadata.name, metadata.namespace, metadata.uid, "+
-			"metadata.labels['KEY'], metadata.annotations['KEY'], status.podIP, status.podIPs", ref.FieldPath))
+			"metadata.labels['KEY'], metadata.annotations['KEY'], status.podIP, status.podIPs, spec.nodeName, status.hostIP, status.hostIPs", ref.FieldPath))
 	}
 }

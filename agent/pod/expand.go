@@ -2,7 +2,10 @@ package pod
 
 import (
 	"errors"
+	"fmt"
+	"iter"
 	"strings"
+	"unicode/utf8"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -42,16 +45,74 @@ func (s Spec) environment(c *corev1.Container, image ImageConfig) (list []string
 		env.set(name, value)
 	}
 	env.set("HOSTNAME", s.Hostname)
-	for i := range c.Env {
-		v := &c.Env[i]
-		if v.ValueFrom != nil {
-			values[v.Name] = s.downward(c, v.ValueFrom)
-		} else {
-			values[v.Name] = expand(v.Value, values) // may refer to earlier variables
-		}
-		env.set(v.Name, values[v.Name])
+	for name, value := range s.variables(c, values) {
+		env.set(name, value)
 	}
 	return env, values
+}
+
+// variables yields the manifest's variables in order, those of envFrom first, and records them in values.
+func (s Spec) variables(c *corev1.Container, values map[string]string) iter.Seq2[string, string] {
+	return func(yield func(name, value string) bool) {
+		set := func(name, value string) bool {
+			values[name] = value
+			return yield(name, value)
+		}
+		for _, from := range c.EnvFrom {
+			for _, v := range s.known().EnvFrom(from) {
+				if !set(v.Name, v.Value) {
+					return
+				}
+			}
+		}
+		for _, v := range c.Env {
+			if value, ok := s.valueOf(c, v, values); ok && !set(v.Name, value) {
+				return
+			}
+		}
+	}
+}
+
+// valueOf returns the value of a variable, which may refer to earlier ones. A missing optional key has none.
+func (s Spec) valueOf(c *corev1.Container, v corev1.EnvVar, earlier map[string]string) (string, bool) {
+	switch {
+	case v.ValueFrom == nil:
+		return expand(v.Value, earlier), true
+	case isKeyRef(v.ValueFrom):
+		return s.known().Value(v.ValueFrom)
+	}
+	return s.downward(c, v.ValueFrom), true
+}
+
+func isKeyRef(from *corev1.EnvVarSource) bool {
+	return from.ConfigMapKeyRef != nil || from.SecretKeyRef != nil
+}
+
+// Limits of a container's environment. The sizes are the kernel's, in bytes; see execve(2).
+const (
+	maxVariable    = 128 << 10
+	maxEnvironment = 2 << 20
+	maxVariables   = 10000
+)
+
+// checkEnvironment finds values that a process can't be given. runc would quote them in its error.
+func (s Spec) checkEnvironment(c *corev1.Container) error {
+	size, count := 0, 0
+	for name, value := range s.variables(c, map[string]string{}) {
+		length := len(name) + len("=") + len(value)
+		if length >= maxVariable || strings.Contains(value, "\x00") || !utf8.ValidString(value) {
+			return fmt.Errorf("variable %s is not text of less than %d KiB; mount it as a file instead", name, maxVariable>>10)
+		}
+		if size, count = size+length, count+1; size > maxEnvironment || count > maxVariables {
+			return fmt.Errorf("its environment exceeds %d MiB or %d variables", maxEnvironment>>20, maxVariables)
+		}
+	}
+	for _, m := range c.VolumeMounts {
+		if _, err := s.subPath(c, m); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // expandLiterals expands a probe's command as the kubelet does: with the values that the manifest spells out. A variable
@@ -87,7 +148,7 @@ func expand(text string, values map[string]string) string {
 	for {
 		before, rest, ok := strings.Cut(text, "$")
 		out.WriteString(before)
-		if !ok {
+		if !ok || out.Len() > maxEnvironment { // references can double a value again and again, and execve refuses this much
 			return out.String()
 		}
 		if after, ok := strings.CutPrefix(rest, "$"); ok {

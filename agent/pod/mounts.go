@@ -43,7 +43,7 @@ func (r *Runtime) binds(s Spec, c Container) ([]specs.Mount, error) {
 		if v.Kind == HostVolume {
 			bind.Options[0] = "rbind" // such a pod never moves, so its submounts need not be known
 		}
-		if m.SubPath != "" {
+		if hasSubPath(m) {
 			bind.Source = p.subPath(c.Name, strconv.Itoa(i))
 		}
 		if m.ReadOnly || v.ReadOnly {
@@ -88,7 +88,10 @@ func (r *Runtime) prepareStart(s Spec, c Container) error {
 			}
 		}
 	}
-	return r.bindSubPaths(s, c)
+	if err := r.bindSubPaths(s, c); err != nil {
+		return err
+	}
+	return r.makeNestedMountPoints(s, c)
 }
 
 // bindSubPaths stages a container's subPath mounts in a directory that the agent owns. Passing runc a path would be
@@ -98,13 +101,24 @@ func (r *Runtime) bindSubPaths(s Spec, c Container) error {
 	if err != nil {
 		return err
 	}
+	if s, err = r.asStarted(s, c.Name); err != nil {
+		return err
+	}
 	for i, m := range containerSpec.VolumeMounts {
-		if m.SubPath == "" {
+		if !hasSubPath(m) {
 			continue
 		}
 		v, _ := s.Manifest.volume(m.Name)
-		if err := runc.BindSubPath(r.volumeDir(s, v), m.SubPath, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
-			return fmt.Errorf("path %s of volume %s: %w", m.SubPath, v.Name, err)
+		dir := r.volumeDir(s, v)
+		name, err := s.subPath(containerSpec, m)
+		if err != nil {
+			return err
+		}
+		if s.Manifest.isProjected(m.Name) {
+			dir, name = r.pod(s.UID).inputs(), pinnedName(c.Name, i)
+		}
+		if err := runc.BindSubPath(dir, name, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
+			return fmt.Errorf("path %s of volume %s: %w", m.SubPath+m.SubPathExpr, v.Name, err)
 		}
 	}
 	return nil

@@ -117,7 +117,7 @@ func (r *Runtime) RestoreAhead(ctx context.Context, s Spec) (Restore, bool, erro
 			return Restore{}, false, fmt.Errorf("restoring pod %s: %w", s.Name, err)
 		}
 		for _, m := range containerSpec.VolumeMounts {
-			if m.SubPath != "" {
+			if hasSubPath(m) {
 				return Restore{}, false, r.prepare(ctx, &s)
 			}
 		}

@@ -13,9 +13,12 @@ import (
 )
 
 // prepareRoot runs before each start of a container. It empties /dev, creates the image's volumes, and updates the
-// mounts in the container's configuration. Only now, with no process in the container, can paths in its root be
+// variables and mounts in the container's configuration. Only now, with no process in the container, can paths in its root be
 // resolved safely.
 func (r *Runtime) prepareRoot(s Spec, c Container) error {
+	if err := r.pinInputs(s, c); err != nil {
+		return err
+	}
 	path := r.container(s.UID, c.Name).config()
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -33,5 +36,5 @@ func (r *Runtime) prepareRoot(s Spec, c Container) error {
 		return err
 	}
 	bundle.Mounts, bundle.Linux.MaskedPaths = mounts, maskedFiles()
-	return writeJSON(path, bundle)
+	return r.writeConfig(s, c.Name, &bundle)
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/runc"
 )
@@ -52,6 +53,7 @@ type Runtime struct {
 	preStop      PreStopFunc
 	specs        jsonCache[Spec]
 	states       jsonCache[containerState]
+	inputs       jsonCache[podconfig.Inputs]
 }
 
 // Spec describes a pod to run on this node.
@@ -66,6 +68,8 @@ type Spec struct {
 	Hostname   string            // defaults to the manifest's
 	Containers []Container       // the manifest's containers, with their local details; init containers first
 	Volumes    map[string]string // disk volumes: name in the pod -> directory on this host
+
+	inputs *podconfig.Inputs // set only while variables or files are made from them
 }
 
 // Open finds runc and conmon and creates the runtime's directories. It leaves running pods alone.
@@ -175,27 +179,34 @@ func (r *Runtime) writeSpec(s Spec) error {
 
 func (r *Runtime) writeBundles(s Spec, limited bool) error {
 	for _, c := range s.Containers {
-		at := r.container(s.UID, c.Name)
-		for _, dir := range []string{at.bundle, at.run} {
-			if err := os.MkdirAll(dir, 0o700); err != nil {
-				return err
-			}
-		}
-		bundle, err := r.bundle(s, c, !limited)
-		if err != nil {
+		if err := r.writeBundle(s, c, limited); err != nil {
 			return fmt.Errorf("container %s: %w", c.Name, err)
-		}
-		if !limited {
-			bundle.Linux.Resources.CPU, bundle.Linux.Resources.Memory = nil, nil
-		}
-		if err := writeJSON(at.config(), bundle); err != nil {
-			return err
 		}
 	}
 	return nil
 }
 
-// makeMemory mounts the pod's in-memory file systems: /dev/shm and its memory volumes.
+func (r *Runtime) writeBundle(s Spec, c Container, limited bool) (err error) {
+	at := r.container(s.UID, c.Name)
+	if err := errors.Join(os.MkdirAll(at.bundle, 0o700), os.MkdirAll(at.run, 0o700)); err != nil {
+		return err
+	}
+	if limited { // before a restore, the inputs have not arrived
+		if s, err = r.asStarted(s, c.Name); err != nil {
+			return err
+		}
+	}
+	bundle, err := r.bundle(s, c, !limited)
+	if err != nil {
+		return err
+	}
+	if !limited {
+		bundle.Linux.Resources.CPU, bundle.Linux.Resources.Memory = nil, nil
+	}
+	return r.writeConfig(s, c.Name, bundle)
+}
+
+// makeMemory mounts the pod's in-memory file systems: /dev/shm, its memory volumes and its inputs.
 func (r *Runtime) makeMemory(s Spec) error {
 	p := r.pod(s.UID)
 	if err := mountTmpfs(p.shm(), shmSize, unix.MS_NOEXEC); err != nil {
@@ -209,7 +220,7 @@ func (r *Runtime) makeMemory(s Spec) error {
 			return fmt.Errorf("creating volume %s: %w", v.Name, err)
 		}
 	}
-	return nil
+	return r.mountInputs(s)
 }
 
 // mountTmpfs mounts a tmpfs unless dir is already a mount point. size is in bytes; 0 sets no limit.

@@ -133,6 +133,7 @@ func (r *Runtime) Remove(ctx context.Context, uid string) error {
 // Restore creates them again.
 func (r *Runtime) RemoveShared(uid string) error {
 	p := r.pod(uid)
+	r.inputs.forget(p.currentInputs())
 	if err := removeNamespaces(p); err != nil {
 		return err
 	}

@@ -76,7 +76,6 @@ func TestBadManifests(t *testing.T) {
 
 		"bad variable":    {container(`env: [{name: "1=2", value: x}]`), []string{c + "env[0].name: a valid environment variable name"}},
 		"two values":      {container("env: [{name: A, value: x, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]"), []string{c + "env[0]: value and valueFrom are mutually exclusive"}},
-		"node's name":     {container("env: [{name: A, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]"), []string{c + "env[0].valueFrom.fieldRef.fieldPath: spec.nodeName is not supported: it changes when the pod moves"}},
 		"unknown path":    {container("env: [{name: A, valueFrom: {fieldRef: {fieldPath: spec.x}}}]"), []string{c + `env[0].valueFrom.fieldRef.fieldPath: "spec.x" is not supported; use one of: metadata.name`}},
 		"unstated limit":  {container("env: [{name: A, valueFrom: {resourceFieldRef: {resource: limits.cpu}}}]"), []string{c + `env[0].valueFrom.resourceFieldRef.resource: "limits.cpu" is not set for that container`}},
 		"host port":       {container("ports: [{containerPort: 1, hostPort: 70000, protocol: SCTP, hostIP: 1.2.3.4}]"), []string{c + "ports[0].hostIP: not supported: a host port listens on all addresses of all nodes", c + "ports[0].hostPort: must be between 1 and 65535", c + "ports[0].protocol: a host port must use TCP or UDP"}},

@@ -18,7 +18,6 @@ const keyPrefix = "drover.dev/"
 // Why a field of the downward API is refused.
 const (
 	noAccounts = "there are no service accounts here"
-	perNode    = "it changes when the pod moves, but the environment of a running process can't change"
 )
 
 // Limits of a DNS configuration, from resolv.conf(5) and Kubernetes' validation of PodDNSConfig.
@@ -54,6 +53,7 @@ func (e *ManifestError) validate(m *Manifest) {
 	e.validateDNS(spec)
 	e.validatePodSecurity(spec.SecurityContext)
 	volumes := e.validateVolumes(spec.Volumes)
+	e.validateProjections(m)
 	e.validateContainers(m, volumes)
 	readPlacement(pod, e)
 	e.validateAnnotations(m)

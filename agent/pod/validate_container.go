@@ -23,6 +23,9 @@ func (e *ManifestError) validateContainer(at string, m *Manifest, c *corev1.Cont
 	for i := range c.Env {
 		e.validateEnv(fmt.Sprintf("%s.env[%d]", at, i), m, c, &c.Env[i])
 	}
+	for i, from := range c.EnvFrom {
+		e.validateEnvFrom(fmt.Sprintf("%s.envFrom[%d]", at, i), from)
+	}
 	e.validatePorts(at+".ports", c.Ports)
 	e.validateResources(at+".resources", c.Resources)
 	e.validateMounts(at+".volumeMounts", c.VolumeMounts, volumes)
@@ -107,7 +110,13 @@ func (e *ManifestError) validateMounts(at string, mounts []corev1.VolumeMount, v
 			e.add(field+".mountPath", "%q contains a colon", m.MountPath)
 		}
 		e.unique(field+".mountPath", where, paths)
-		if path.IsAbs(m.SubPath) || slices.Contains(strings.Split(m.SubPath, "/"), "..") {
+		if m.SubPath != "" && m.SubPathExpr != "" {
+			e.add(field, "subPath and subPathExpr are mutually exclusive")
+		}
+		if leavesDir(m.SubPathExpr) {
+			e.add(field+".subPathExpr", "%q leads out of the volume", m.SubPathExpr)
+		}
+		if leavesDir(m.SubPath) {
 			e.add(field+".subPath", "%q leads out of the volume", m.SubPath)
 		}
 	}

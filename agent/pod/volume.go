@@ -1,6 +1,10 @@
 package pod
 
-import corev1 "k8s.io/api/core/v1"
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
+)
 
 // VolumeKind says where a volume's files are.
 type VolumeKind string
@@ -8,7 +12,7 @@ type VolumeKind string
 // The kinds of volumes.
 const (
 	DiskVolume   VolumeKind = "disk"     // an emptyDir on disk: created, moved and deleted with the pod
-	MemoryVolume VolumeKind = "memory"   // the same, in memory
+	MemoryVolume VolumeKind = "memory"   // the same, in memory; also a ConfigMap, Secret or projected volume
 	NamedVolume  VolumeKind = "named"    // outlives the pod, and moves with it
 	HostVolume   VolumeKind = "hostPath" // a path on the node
 )
@@ -39,6 +43,8 @@ func (m *Manifest) Volumes() []Volume {
 		case v.PersistentVolumeClaim != nil:
 			volume.Kind, volume.Claim = NamedVolume, m.qualified(v.PersistentVolumeClaim.ClaimName)
 			volume.ReadOnly = v.PersistentVolumeClaim.ReadOnly
+		case podconfig.AsProjected(&v) != nil:
+			volume.Kind, volume.ReadOnly = MemoryVolume, true
 		case v.HostPath != nil:
 			volume.Kind, volume.Path = HostVolume, v.HostPath.Path
 			if v.HostPath.Type != nil {

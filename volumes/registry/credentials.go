@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -44,6 +45,21 @@ func FindCredentials(n oci.Name, authFile string) (Credentials, error) {
 		found, err := find(file, n)
 		if err != nil || found != (Credentials{}) {
 			return found, err
+		}
+	}
+	return Credentials{}, nil
+}
+
+// SecretCredentials looks up the credentials for a name in an image pull secret, which has the format of Docker's config.json.
+// It never runs a credential helper. Finding no credentials is not an error.
+func SecretCredentials(n oci.Name, secret []byte) (Credentials, error) {
+	file, err := config.LoadFromReader(bytes.NewReader(secret))
+	if err != nil { // it could quote the secret
+		return Credentials{}, errors.New("an image pull secret is not in the format of Docker's config.json")
+	}
+	for scope := n.Registry + "/" + n.Repository; len(scope) > 1; scope = path.Dir(scope) {
+		if auth, ok := stored(file, scope); ok {
+			return credentialsOf(auth), nil
 		}
 	}
 	return Credentials{}, nil

@@ -77,6 +77,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 	default:
 		out.Phase, out.Reason = podPhase(m, status)
 		out.Reason = cmp.Or(objects.PendingUpdate(h.Quorum.View(), p), out.Reason)
+		out.Reason = cmp.Or(out.Reason, h.Supervisor.InputsProblem(p.UID))
 		if since, fenced := h.Fence.FrozenSince(p.UID); fenced && out.Phase == api.PodFrozen {
 			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") +
 				": this node can't reach a majority of the servers, and another node may have taken over the pod"

@@ -28,6 +28,8 @@ type Fetcher struct {
 	Peers      Peers
 	registries configs.Registries
 	log        *slog.Logger
+	// PullSecrets returns a pod's image pull secrets, each as Docker's config.json. It may be nil.
+	PullSecrets func(ctx context.Context, manifest []byte) ([][]byte, error)
 
 	mu         sync.Mutex
 	inProgress map[string]chan struct{} // by image name; closed when the fetch ends
@@ -41,6 +43,15 @@ func NewFetcher(node string, store *volumes.Store, peers Peers, registries confi
 // Ensure returns an image, and fetches it if necessary. It tries the local store, then other nodes, then the registry with this
 // node's credentials, as far as the imagePullPolicy allows. progress may be nil.
 func (f *Fetcher) Ensure(ctx context.Context, name, policy string, progress func(volumes.Progress)) (volumes.Image, error) {
+	return f.ensure(ctx, name, policy, PullRequest{Progress: progress})
+}
+
+// EnsureFor is Ensure for the pod with that manifest. Its image pull secrets come before this node's credentials.
+func (f *Fetcher) EnsureFor(ctx context.Context, manifest []byte, name, policy string) (volumes.Image, error) {
+	return f.ensure(ctx, name, policy, PullRequest{pod: manifest})
+}
+
+func (f *Fetcher) ensure(ctx context.Context, name, policy string, pull PullRequest) (volumes.Image, error) {
 	what := "getting image " + name
 	parsed, err := oci.ParseName(name)
 	if err != nil {
@@ -51,7 +62,8 @@ func (f *Fetcher) Ensure(ctx context.Context, name, policy string, progress func
 		return volumes.Image{}, err
 	}
 	defer done()
-	image, err := f.find(ctx, what, parsed, policy, progress)
+	pull.Name = parsed
+	image, err := f.find(ctx, what, policy, pull)
 	if err != nil {
 		return volumes.Image{}, err
 	}
@@ -87,16 +99,17 @@ func (f *Fetcher) Lock(ctx context.Context, name string) (done func(), err error
 	}
 }
 
-func (f *Fetcher) find(ctx context.Context, what string, name oci.Name, policy string, progress func(volumes.Progress)) (volumes.Image, error) {
+func (f *Fetcher) find(ctx context.Context, what, policy string, pull PullRequest) (volumes.Image, error) {
+	name := pull.Name
 	if policy == pullAlways {
-		return f.Pull(ctx, what, PullRequest{Name: name, Progress: progress})
+		return f.Pull(ctx, what, pull)
 	}
 	image, err := f.Store.Image(name.String())
 	if !errors.Is(err, volumes.ErrNotFound) {
 		return image, err
 	}
 	tried := []string{f.node + " does not have it"}
-	image, err = f.fromPeers(ctx, name, progress)
+	image, err = f.fromPeers(ctx, name, pull.Progress)
 	if err == nil {
 		return image, nil
 	}
@@ -113,7 +126,7 @@ func (f *Fetcher) find(ctx context.Context, what string, name oci.Name, policy s
 	case !isRegistry(name.Registry):
 		tried = append(tried, name.Registry+" is not a registry")
 	default:
-		image, err = f.Pull(ctx, what, PullRequest{Name: name, Progress: progress})
+		image, err = f.Pull(ctx, what, pull)
 		if err == nil || ctx.Err() != nil {
 			return image, err
 		}

@@ -20,20 +20,20 @@ const layersAtOnce = 3
 // nodes, nearest first, and then the images' registries.
 func (f *Fetcher) EnsureLayers(ctx context.Context, p state.Pod) error {
 	for _, c := range p.Containers {
-		if err := f.ensureLayers(ctx, c); err != nil {
+		if err := f.ensureLayers(ctx, p.Manifest, c); err != nil {
 			return fmt.Errorf("getting image %s of container %s: %w", c.Image, c.Name, err)
 		}
 	}
 	return nil
 }
 
-func (f *Fetcher) ensureLayers(ctx context.Context, c state.Container) error {
+func (f *Fetcher) ensureLayers(ctx context.Context, manifest []byte, c state.Container) error {
 	missing := f.CopyLayers(ctx, c.Layers)
 	if missing == nil || ctx.Err() != nil || errors.Is(missing, volumes.ErrFull) {
 		return missing
 	}
 	// No node has the layers. Pull the image again, although its tag may now point to other layers.
-	if _, err := f.Ensure(ctx, c.Image, pullAlways, nil); err != nil {
+	if _, err := f.EnsureFor(ctx, manifest, c.Image, pullAlways); err != nil {
 		return fmt.Errorf("%w; %w", missing, err)
 	}
 	for _, layer := range c.Layers {

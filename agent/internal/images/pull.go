@@ -15,6 +15,8 @@ type PullRequest struct {
 	Insecure    bool
 	Credentials *registry.Credentials // nil means this node's credentials
 	Progress    func(volumes.Progress)
+
+	pod []byte // the manifest of the pod that needs the image, if any
 }
 
 // Pull fetches an image from its registry, skipping the layers that the store already has.
@@ -26,15 +28,32 @@ func (f *Fetcher) Pull(ctx context.Context, what string, p PullRequest) (volumes
 	return image, nil
 }
 
+// credentials returns those of the request, or else of the pod's first pull secret for the registry, or else of this node.
+func (f *Fetcher) credentials(ctx context.Context, p PullRequest) (registry.Credentials, error) {
+	if p.Credentials != nil {
+		return *p.Credentials, nil
+	}
+	if p.pod != nil && f.PullSecrets != nil {
+		configs, err := f.PullSecrets(ctx, p.pod)
+		if err != nil {
+			return registry.Credentials{}, err
+		}
+		for _, config := range configs {
+			if found, err := registry.SecretCredentials(p.Name, config); err != nil || found != (registry.Credentials{}) {
+				return found, err
+			}
+		}
+	}
+	return registry.FindCredentials(p.Name, f.registries.AuthFile)
+}
+
 func (f *Fetcher) tryPull(ctx context.Context, p PullRequest) (volumes.Image, error) {
 	platform, err := oci.ParsePlatform(p.Platform)
 	if err != nil {
 		return volumes.Image{}, err
 	}
 	options := registry.Options{Insecure: p.Insecure || f.registries.IsInsecure(p.Name.Registry)}
-	if p.Credentials != nil {
-		options.Credentials = *p.Credentials
-	} else if options.Credentials, err = registry.FindCredentials(p.Name, f.registries.AuthFile); err != nil {
+	if options.Credentials, err = f.credentials(ctx, p); err != nil {
 		return volumes.Image{}, err
 	}
 	remote, err := registry.Open(ctx, p.Name, options)

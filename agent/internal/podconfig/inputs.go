@@ -1,6 +1,7 @@
 package podconfig
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -41,12 +42,14 @@ func (in Inputs) Equal(other Inputs) bool {
 		maps.EqualFunc(in.Objects, other.Objects, func(a, b Object) bool { return a.Version == b.Version })
 }
 
-// Unseal returns the values of one of a pod's Secrets.
-type Unseal func(name string) (map[string][]byte, error)
+// Secrets decrypts what a pod uses of a Secret.
+type Secrets interface {
+	Values(ctx context.Context, p *corev1.Pod, name string) (map[string][]byte, error)
+}
 
-// Update returns a pod's current inputs. It calls unseal only for Secrets that have changed. After an error the result has the
+// Update returns a pod's current inputs. It asks only for Secrets that have changed. After an error the result has the
 // objects of the receiver, so that a pod never has an incomplete set.
-func (in Inputs) Update(v state.View, pod state.Pod, unseal Unseal) (Inputs, error) {
+func (in Inputs) Update(ctx context.Context, v state.View, pod state.Pod, secrets Secrets) (Inputs, error) {
 	p, err := Decode(pod.Manifest)
 	if err != nil {
 		return in, err
@@ -60,7 +63,7 @@ func (in Inputs) Update(v state.View, pod state.Pod, unseal Unseal) (Inputs, err
 	objects := map[string]Object{}
 	for ref, o := range found {
 		if ref.Kind == state.ObjectSecret && o.Version != in.Objects[ref.String()].Version {
-			if o.Data, err = unseal(ref.Name); err != nil {
+			if o.Data, err = secrets.Values(ctx, p, ref.Name); err != nil {
 				return in, err
 			}
 		}

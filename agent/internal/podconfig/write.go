@@ -121,3 +121,30 @@ func (t Tree) makeDirs(root *os.Root, dir string) error {
 func (t Tree) own(root *os.Root, name string, mode fs.FileMode) error {
 	return errors.Join(root.Lchown(name, -1, t.group), root.Chmod(name, mode))
 }
+
+// MakeMountPoint creates name in the volume at dir, so that source can be mounted there.
+func MakeMountPoint(dir, name, source string) error {
+	info, err := os.Stat(source)
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	top, _, below := strings.Cut(name, "/")
+	if _, err := root.Readlink(top); err == nil { // a mount through this link would vanish with the next update
+		if below {
+			return errors.New("it lies in a directory that updates of the volume replace; use one projected volume for both")
+		}
+		if err := root.Remove(top); err != nil {
+			return err
+		}
+	}
+	plain := Tree{group: -1}
+	if info.IsDir() {
+		return plain.makeDirs(root, name)
+	}
+	return errors.Join(plain.makeDirs(root, path.Dir(name)), root.WriteFile(name, nil, 0o600))
+}

@@ -120,7 +120,10 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 	if err != nil {
 		return err
 	}
-	return su.Driver.Create(ctx, p, netns)
+	if err := su.Driver.Create(ctx, p, netns); err != nil {
+		return err
+	}
+	return su.provideInputs(ctx, p)
 }
 
 // Start creates a pod and starts it. It returns when all containers have started or an init container has failed, which is not
@@ -227,7 +230,7 @@ func (su *Supervisor) upToDate(p state.Pod) bool {
 	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
 		return true
 	}
-	if !su.Runtime.Ready(p.UID) || su.Teardown.Failure(p.UID) != "" {
+	if !su.Runtime.Ready(p.UID) || su.Teardown.Failure(p.UID) != "" || su.awaitsInputs(p.UID) {
 		return true
 	}
 	spec, err := su.Runtime.Spec(p.UID) // avoids parsing the manifest every second

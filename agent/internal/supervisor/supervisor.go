@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -18,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -33,10 +35,13 @@ type Supervisor struct {
 	Owner    *ownership.Owner
 	Proposer *cluster.Proposer
 	Router   *network.Router
+	Secrets  podconfig.Secrets
 	Teardown *teardown.Teardown
 	Driver   *host.Driver
 	Events   *events.Log
 	Log      *slog.Logger
+
+	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)
@@ -98,9 +103,13 @@ func (su *Supervisor) commitAndStart(ctx context.Context, c state.CreatePod, sta
 
 // containers ensures that the images of a pod's containers are on this node, and returns the containers' records.
 func (su *Supervisor) containers(ctx context.Context, m *pod.Manifest) ([]state.Container, error) {
+	manifest, err := json.Marshal(m)
+	if err != nil {
+		return nil, err
+	}
 	var all []state.Container
 	for _, c := range m.Containers() {
-		image, err := su.Images.Ensure(ctx, c.Image, c.PullPolicy, nil)
+		image, err := su.Images.EnsureFor(ctx, manifest, c.Image, c.PullPolicy)
 		if err != nil {
 			return nil, err
 		}
