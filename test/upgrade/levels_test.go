@@ -50,3 +50,26 @@ func TestRaftCommandsOfLevels1To3Decode(t *testing.T) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+// level4 is the commit that wrote the fixtures of feature level 4, see testdata/write/objects.
+const level4 = "3525915"
+
+func TestRaftFilesOfLevel4Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level4, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	for namespace, held := range map[string]string{"snap": "10.88.0.3", "log": "10.88.0.6"} {
+		assert.Len(t, found.View.ObjectsOwnedBy(state.ObjectKey{Kind: state.ObjectDaemonSet, Namespace: namespace, Name: "web"}), 2)
+		like, _ := found.View.Pod("running." + namespace)
+		_, r := found.View.Try(state.CreatePod{Name: "replaced." + namespace, UID: "next", Node: "ams", Manifest: like.Manifest, Containers: like.Containers})
+		require.True(t, r.OK, r.Reason)
+		assert.Equal(t, held, r.Pod.Addr.String())
+	}
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level4, "state.json")), snapshot.String(), "a field of a record is lost")
+	kinds := roundTripCommands(t, "testdata/"+level4)
+	for _, kind := range []state.Kind{state.KindChangeObjects, state.KindReplacePod, state.KindUpdatePod, state.KindTaintNode, state.KindCreatePod} {
+		assert.Contains(t, kinds, kind)
+	}
+}

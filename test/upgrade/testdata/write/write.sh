@@ -5,9 +5,10 @@
 #        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
 #        write.sh COMMIT image      a volume on an ext4 image, which the first release does not have
 #        write.sh COMMIT levels     the Raft log, snapshot and commands of feature levels 1 to 3
+#        write.sh COMMIT objects    the same of feature level 4
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|kubernetes]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -28,11 +29,11 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [ "${2-}" = levels ]; then
-	cp -r "$here/levels" "$scratch/tree/cmd/"
-	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/levels/"
+if [ "${2-}" = levels ] || [ "${2-}" = objects ]; then
+	cp -r "$here/$2" "$scratch/tree/cmd/"
+	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/$2/"
 	cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
-	go -C "$scratch/tree" run -trimpath ./cmd/levels "$scratch"
+	go -C "$scratch/tree" run -trimpath "./cmd/$2" "$scratch"
 	pack raft "$scratch/raft"
 	cp "$scratch/state.json" "$scratch/commands.jsonl" "$out"
 	exit 0
