@@ -30,6 +30,7 @@ type Client struct {
 	enrolment   droverv1connect.EnrolmentClient
 	usage       droverv1connect.UsageClient
 	support     droverv1connect.SupportClient
+	taints      droverv1connect.TaintsClient
 	upgrades    droverv1connect.UpgradesClient
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
@@ -74,6 +75,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
 		usage:       droverv1connect.NewUsageClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),
+		taints:      droverv1connect.NewTaintsClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),

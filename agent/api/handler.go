@@ -59,6 +59,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if collector, ok := backend.(SupportCollector); ok {
 		mux.Handle(droverv1connect.NewSupportHandler(supportHandler{h, collector}, options...))
 	}
+	if taints, ok := backend.(droverv1connect.TaintsHandler); ok {
+		mux.Handle(droverv1connect.NewTaintsHandler(taints, options...))
+	}
 	if u, ok := backend.(Upgrader); ok {
 		mux.Handle(droverv1connect.NewUpgradesHandler(upgradesHandler{u}, options...))
 	}

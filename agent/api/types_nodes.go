@@ -19,6 +19,9 @@ type Node struct {
 	Requested Resources         `json:"requested"` // by its pods, and by those that come or go just now
 	Labels    map[string]string `json:"labels"`    // all: its own, those of its configuration and of operators
 
+	// Taints are in the form KEY[=VALUE]:EFFECT.
+	Taints []string `json:"taints,omitempty"`
+
 	// Unreachable says why the asked node can't connect to this one, although gossip says that it is alive.
 	Unreachable string `json:"unreachable,omitempty"`
 }

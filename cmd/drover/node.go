@@ -17,7 +17,7 @@ import (
 func (c *cli) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "node", Short: "Manage nodes"}
 	cmd.AddCommand(
-		c.nodeList(), c.nodeDescribe(), c.nodeLabel(), c.nodeCordon(true), c.nodeCordon(false),
+		c.nodeList(), c.nodeDescribe(), c.nodeLabel(), c.nodeTaint(), c.nodeCordon(true), c.nodeCordon(false),
 		c.nodeDrain(), c.nodeUndrain(), c.nodeRemove(),
 	)
 	return cmd

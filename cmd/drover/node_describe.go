@@ -46,6 +46,9 @@ func describeNode(w io.Writer, n api.NodeDetails) error {
 	for _, label := range labelList(n.Labels) {
 		fmt.Fprintln(w, "  "+label)
 	}
+	if len(n.Taints) > 0 {
+		fmt.Fprintln(w, "Taints:\n  "+strings.Join(n.Taints, "\n  "))
+	}
 	fmt.Fprintln(w, "Conditions:")
 	if err := ui.IndentedTable(w, []string{"TYPE", "STATUS", "REASON"}, nodeConditions(n)); err != nil {
 		return err

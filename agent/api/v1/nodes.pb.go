@@ -99,7 +99,9 @@ type Node struct {
 	Criu      string     `protobuf:"bytes,15,opt,name=criu,proto3" json:"criu,omitempty"`
 	Kernel    string     `protobuf:"bytes,16,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	// Why the asked node can't connect to it although gossip says that it is alive; empty if it can.
-	Unreachable   string `protobuf:"bytes,17,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	Unreachable string `protobuf:"bytes,17,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
+	// Each is KEY[=VALUE]:EFFECT.
+	Taints        []string `protobuf:"bytes,18,rep,name=taints,proto3" json:"taints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *Node) GetUnreachable() string {
 		return x.Unreachable
 	}
 	return ""
+}
+
+func (x *Node) GetTaints() []string {
+	if x != nil {
+		return x.Taints
+	}
+	return nil
 }
 
 type ListNodesRequest struct {
@@ -1883,7 +1892,7 @@ const file_nodes_proto_rawDesc = "" +
 	"\vnodes.proto\x12\tdrover.v1\x1a\verror.proto\x1a\x10migrations.proto\"K\n" +
 	"\tResources\x12\x1b\n" +
 	"\tcpu_milli\x18\x01 \x01(\x03R\bcpuMilli\x12!\n" +
-	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xa3\x04\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xbb\x04\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -1902,7 +1911,8 @@ const file_nodes_proto_rawDesc = "" +
 	"\trequested\x18\x0e \x01(\v2\x14.drover.v1.ResourcesR\trequested\x12\x12\n" +
 	"\x04criu\x18\x0f \x01(\tR\x04criu\x12\x16\n" +
 	"\x06kernel\x18\x10 \x01(\tR\x06kernel\x12 \n" +
-	"\vunreachable\x18\x11 \x01(\tR\vunreachable\x1a9\n" +
+	"\vunreachable\x18\x11 \x01(\tR\vunreachable\x12\x16\n" +
+	"\x06taints\x18\x12 \x03(\tR\x06taints\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x12\n" +

@@ -60,6 +60,9 @@ func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string
 		Capacity: resources(n.Capacity), Requested: resources(allocated.Requested), Labels: n.Labels(), Pods: allocated.Owned,
 		RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
 	}
+	for _, t := range n.Taints {
+		x.Taints = append(x.Taints, t.String())
+	}
 	if s, ok := states[n.Name]; ok {
 		x.State = s
 	}
@@ -159,7 +162,7 @@ func (h *Nodes) RemoveNode(ctx context.Context, name string, o api.RemoveNodeOpt
 	}
 	lost := api.Removal{Node: name, Pods: []string{}, Volumes: []string{}}
 	for _, p := range v.Pods() {
-		if p.Node == name {
+		if p.Node == name && !p.Needs.Daemon {
 			lost.Pods = append(lost.Pods, p.Name)
 		}
 	}
@@ -223,7 +226,10 @@ func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to st
 	if to == "" {
 		to = m.NodeName()
 	}
-	return h.explain(ctx, state.Pod{Name: m.Name()}, state.Request{Needs: m.Needs(), To: to})
+	if manifest, err = m.MarshalJSON(); err != nil {
+		return api.Explanation{}, err
+	}
+	return h.explain(ctx, state.Pod{Name: m.Name()}, state.Request{Needs: m.Needs(), Manifest: manifest, To: to})
 }
 
 func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.Explanation, error) {

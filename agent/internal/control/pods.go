@@ -62,7 +62,10 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 	if _, ok := v.ObjectNamed(state.ObjectPod, m.Name()); ok {
 		return "", api.Errorf(api.AlreadyExists, what, "an applied pod of that name is waiting to start: remove it first or choose another name")
 	}
-	r := state.Request{Needs: m.Needs(), To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
+	if manifest, err = m.MarshalJSON(); err != nil {
+		return "", err
+	}
+	r := state.Request{Needs: m.Needs(), Manifest: manifest, To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
 	d := state.Schedule(v, r)
 	if d.Node == "" {
 		return "", cluster.Unschedulable(what, v, r, d)
