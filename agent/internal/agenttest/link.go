@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Link connects the nodes ams and eve to the node fra, with real transports on loopback.
+// Link connects the nodes ams and eve to the node fra, with real transports on loopback. Only fra has the CA key.
 type Link struct {
 	From map[string]*transport.Transport // by node
 	To   *transport.Transport
@@ -28,6 +29,7 @@ type Link struct {
 func NewLink(t *testing.T) *Link {
 	dir := filepath.Join(t.TempDir(), "mesh")
 	require.NoError(t, transport.InitMesh(dir, "test", []string{"ams", "fra", "eve"}))
+	require.NoError(t, os.Rename(filepath.Join(dir, "ca.key"), filepath.Join(dir, "fra", "ca.key")))
 	l := &Link{}
 	var fra netip.AddrPort
 	listen := func(node string) *transport.Transport {

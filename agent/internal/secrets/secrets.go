@@ -183,12 +183,13 @@ func usedKeys(v state.View, caller string, req peer.SecretRequest) (func(string)
 	return func(entry string) bool { return all || keys[entry] }, nil
 }
 
-// mayPull reports whether the caller's pod, or an applied one, has that image pull secret. An applied pod counts for every node,
-// because its images are pulled before it is placed.
+// mayPull reports whether the caller's pod, or an applied one, has that image pull secret. An applied pod counts for every node
+// until its current version is placed, because its images are pulled before that.
 func mayPull(v state.View, caller string, req peer.SecretRequest) bool {
 	refs := ownedSpec(v, caller, req).ImagePullSecrets
 	applied, _ := v.Object(state.ObjectKey{Kind: state.ObjectPod, Namespace: req.Namespace, Name: req.Pod})
-	if p, err := podconfig.Decode(applied.Manifest); err == nil {
+	placed, _ := v.Pod(applied.QualifiedName())
+	if p, err := podconfig.Decode(applied.Manifest); err == nil && (placed.Object != applied.Version() || placed.Deleting) {
 		refs = append(refs, p.Spec.ImagePullSecrets...)
 	}
 	return slices.Contains(refs, corev1.LocalObjectReference{Name: req.Name})
