@@ -50,7 +50,7 @@ type placer struct {
 func newPlacer(c *Controller) *placer {
 	return &placer{
 		Controller: c, attempts: map[string]*attempt{}, running: map[string]*attempt{}, reserved: map[string]state.Pod{},
-		done: make(chan *attempt),
+		done: make(chan *attempt, maxRunning),
 	}
 }
 
@@ -68,6 +68,9 @@ func (p *placer) run(ctx context.Context) {
 			p.finish(a)
 		case <-changes:
 		case <-timer:
+		}
+		for len(p.done) > 0 {
+			p.finish(<-p.done)
 		}
 		timer = nil
 		if delay := p.pass(ctx); delay > 0 {
@@ -99,7 +102,9 @@ func (p *placer) pass(ctx context.Context) time.Duration {
 		p.scan(v)
 		delay = pollInterval
 	}
-	p.work(ctx, v, ready)
+	if len(p.queue) > 0 && len(p.running) < maxRunning {
+		p.work(ctx, v, ready)
+	}
 	return delay
 }
 
