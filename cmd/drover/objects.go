@@ -113,7 +113,7 @@ func (c *cli) deleteObjects(ctx context.Context, client *api.Client, refs []*dro
 		}
 		deleted = append(deleted, change)
 		if ref.GetKind() == "PersistentVolumeClaim" {
-			notices = append(notices, fmt.Sprintf("the data of claim %s is kept; drover volume rm %[1]s deletes it", name))
+			notices = append(notices, fmt.Sprintf("if a pod has used claim %s, its data is kept until you run drover volume rm %[1]s", name))
 		}
 	}
 	if err := c.printChanges(deleted, notices, ""); err != nil || len(missing) == 0 || ignoreMissing {

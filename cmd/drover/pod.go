@@ -152,16 +152,16 @@ func (c *cli) podGet() *cobra.Command {
 }
 
 func (c *cli) describePod(w io.Writer, p api.Pod) error {
-	created, node := "", ""
+	var created, node, epoch string
 	if p.Node != "" {
-		node = fmt.Sprintf("%s (%s)", p.Node, p.Site)
+		node, epoch = fmt.Sprintf("%s (%s)", p.Node, p.Site), fmt.Sprint(p.Epoch)
 	}
 	if !p.Created.IsZero() {
 		created = c.when(p.Created)
 	}
 	err := ui.Fields(w, append([][2]string{
 		{"Name", p.Name}, {"UID", p.UID}, {"Status", p.Status}, {"Reason", p.Reason},
-		{"Node", node}, {"Address", addresses(p)}, {"Epoch", fmt.Sprint(p.Epoch)},
+		{"Node", node}, {"Address", addresses(p)}, {"Epoch", epoch},
 		{"Migration", p.Migration}, {"Created", created}, {"Failover", p.Failover}, {"Standby", c.standby(p.Standby)}, {"Output", outputCommit(p.Standby)},
 	}, c.originFields(p.Origin)...)...)
 	if err != nil {

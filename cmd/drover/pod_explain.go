@@ -29,6 +29,9 @@ This uses only the state that the mesh has recorded. drover migrate --dry-run ch
 			switch {
 			case len(args) == 1 && file == "":
 				name = args[0]
+				if p, err := client.GetPod(ctx, name); err == nil && p.Node == "" { // the scheduler treats a waiting pod as a new one
+					name, manifest = "", p.Manifest
+				}
 			case len(args) == 0 && file != "":
 				var err error
 				if manifest, err = c.readManifest(file); err != nil {

@@ -40,7 +40,9 @@ func TestAnAppliedPodWaitsAndIsReplaced(t *testing.T) {
 	m := begin(t)
 	m.loadPython(t)
 	dir := t.TempDir()
-	write := func(name, text string) { require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
+	write := func(name, text string) {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
 	drover := func(wantExit int, args string) string {
 		t.Helper()
 		stdout, stderr, exit := m.drover(t, "fra", strings.Fields(args+" -n shop")...)
@@ -61,6 +63,7 @@ func TestAnAppliedPodWaitsAndIsReplaced(t *testing.T) {
 	write("pod.yaml", notesPod)
 	drover(0, "apply -f "+dir)
 	await("pod get notes", "Secret word")
+	assert.Contains(t, drover(0, "pod explain notes"), "would be started on")
 	write("secret.yaml", "{apiVersion: v1, kind: Secret, metadata: {name: word}, stringData: {WORD: tulip}}")
 	assert.Equal(t, "pod/notes.shop unchanged\nsecret/word.shop created\n", drover(0, apply))
 	await("logs notes", "first tulip;")

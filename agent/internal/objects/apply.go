@@ -94,9 +94,14 @@ func (p *plan) add(in manifest.Object) error {
 			return err
 		}
 	}
-	if exists && reflect.DeepEqual(before, after) {
+	if metadata := before.child("metadata"); metadata != nil && metadata["namespace"] == nil { // pod run may store none
+		metadata["namespace"] = state.DefaultNamespace
+	}
+	if reflect.DeepEqual(before, after) {
 		change.Action = api.ObjectUnchanged
-		return nil
+		if exists {
+			return nil
+		}
 	}
 	next, result := p.view.Try(state.ChangeObjects{Put: []state.Object{o}})
 	if why := cmp.Or(result.Reason, conflict(p.view, o, before, after)); why != "" {

@@ -147,6 +147,15 @@ func TestOneRefusedObjectStopsTheWholeInput(t *testing.T) {
 	}
 }
 
+func TestAdoptingAnEqualPodIsNoChange(t *testing.T) {
+	m := newMesh(t)
+	plain, _ := m.State.View().Pod("plain")
+	running := `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"web"},"spec":{"containers":[{"name":"main","image":"web:1","resources":{}}]},"status":{}}`
+	m.propose(state.CreatePod{Name: "web", UID: "u-web", Manifest: []byte(running), Node: "fra", Containers: plain.Containers})
+	assert.Equal(t, []string{"unchanged"}, m.apply(webPod))
+	assert.Len(t, m.State.View().Objects(state.ObjectPod), 1)
+}
+
 func TestApplyNeedsTheFeatureLevel(t *testing.T) {
 	_, err := oldMesh(t).try(false, webPod)
 	require.ErrorContains(t, err, "needs feature level 4")
