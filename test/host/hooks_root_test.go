@@ -85,6 +85,7 @@ spec:
 `))
 	await("broken", api.PodFailed)
 	require.Contains(t, drover("pod", "describe", "broken"), "FailedPostStartHook")
+	drover("pod", "rm", "broken")
 
 	await("sidecars", api.PodRunning)
 	drover("migrate", "sidecars", "--to", "fra")
@@ -99,4 +100,5 @@ spec:
 	drover("pod", "exec", "sidecars", "-c", "proxy", "--", "python3", "-Sc", "open('done', 'w')")
 	await("sidecars", api.PodSucceeded)
 	require.Contains(t, drover("pod", "logs", "sidecars", "-c", "proxy"), life+" postStart probe main:start proxy:term")
+	drover("pod", "rm", "sidecars")
 }
