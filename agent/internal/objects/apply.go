@@ -77,7 +77,11 @@ func (p *plan) add(in manifest.Object) error {
 	if !exists {
 		o = state.Object{Kind: key.Kind, Namespace: key.Namespace, Name: key.Name, UID: strings.ToLower(rand.Text()), Created: time.Now()}
 		if placed, ok := p.view.Pod(o.QualifiedName()); ok && o.Kind == state.ObjectPod && !placed.Deleting {
-			o.Manifest = placed.Manifest // from pod run; the object adopts it
+			// The object adopts a pod from pod run, which an older agent may have stored in another form.
+			stored, err := manifest.Pod(manifest.File{Name: "pod " + placed.Name, Data: placed.Manifest}, "")
+			if o.Manifest = placed.Manifest; err == nil {
+				o.Manifest = stored.Objects[0].JSON
+			}
 		}
 	}
 	var before document
@@ -93,9 +97,6 @@ func (p *plan) add(in manifest.Object) error {
 		if o.Manifest, err = json.Marshal(after); err != nil {
 			return err
 		}
-	}
-	if metadata := before.child("metadata"); metadata != nil && metadata["namespace"] == nil { // pod run may store none
-		metadata["namespace"] = state.DefaultNamespace
 	}
 	if reflect.DeepEqual(before, after) {
 		change.Action = api.ObjectUnchanged

@@ -75,7 +75,7 @@ func TestAReplacementWaitsForAMovingStoppedOrUnreachablePod(t *testing.T) {
 
 func TestAPodThatWasRunIsAdoptedOnlyByAPodObjectOfItsOwn(t *testing.T) {
 	simulate(t, func(t *testing.T, m *simMesh) {
-		run := m.draft(state.ObjectPod, "db-0", "", runs("v1"))
+		run := m.draft(state.ObjectPod, "db-0", "", "enableServiceLinks: true, "+runs("v1")) // as the first release stored it
 		run.UID = ""
 		require.NoError(t, m.Place(t.Context(), "nyc", run, false))
 		old := m.pod("db-0")

@@ -1,7 +1,6 @@
 package workloads
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
@@ -43,8 +42,7 @@ func (p placement) next() step {
 	if !placed {
 		return p.schedule(step{verb: create}, p.formerNode())
 	}
-	var running pod.Manifest
-	unreadable := json.Unmarshal(old.Manifest, &running)
+	running, unreadable := pod.ParseManifest(old.Manifest) // drops the ignored fields that older agents stored
 	switch down := p.ready(old.Node); {
 	case old.Deleting:
 		return step{why: "the previous pod is being removed from " + old.Node}
@@ -54,7 +52,7 @@ func (p placement) next() step {
 		return step{why: unreadable.Error()}
 	case old.Migration != "":
 		return step{why: "it is updated when its move has ended"}
-	case !p.manifest.NeedsRestart(&running):
+	case !p.manifest.NeedsRestart(running):
 		return step{verb: update, old: old}
 	case old.Stopped:
 		return step{why: "it is stopped, and is replaced after drover pod start"}
