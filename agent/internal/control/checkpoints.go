@@ -84,15 +84,42 @@ func (h *Checkpoints) RestoreCheckpoint(ctx context.Context, name, _ string) (ap
 			return api.Pod{}, err
 		}
 	}
-	p, err := h.Resumer.RestoreCheckpoint(ctx, name, h.killPod)
+	if err := h.checkLevel(name); err != nil {
+		return api.Pod{}, err
+	}
+	p, err := h.Resumer.RestoreCheckpoint(ctx, name, h)
 	if err != nil {
 		return api.Pod{}, err
 	}
 	return h.Pods.describe(p), nil
 }
 
-// killPod stops a pod at once, on whichever node it runs.
-func (h *Checkpoints) killPod(ctx context.Context, p state.Pod) error {
+// checkLevel refuses a checkpoint from a newer mesh if some agent of this one could not read its manifest.
+func (h *Checkpoints) checkLevel(name string) error {
+	what := "restoring checkpoint " + name
+	c, err := h.Checkpoints.Get(name)
+	if err != nil {
+		return storage.CheckpointError(what, err)
+	}
+	m, err := parseManifest(c.Pod.Manifest)
+	if err != nil {
+		return err
+	}
+	if r := h.Pods.Quorum.View().Require(m.Requires()); !r.OK {
+		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
+	}
+	return nil
+}
+
+// SameSpec implements [resume.Pods].
+func (*Checkpoints) SameSpec(a, b []byte) bool {
+	first, firstErr := parseManifest(a)
+	second, secondErr := parseManifest(b)
+	return firstErr == nil && secondErr == nil && !first.NeedsRestart(second)
+}
+
+// KillPod stops a pod at once, on whichever node it runs.
+func (h *Checkpoints) KillPod(ctx context.Context, p state.Pod) error {
 	if p.Node == h.Node.Name {
 		return h.Supervisor.Stop(ctx, p, 0)
 	}

@@ -1,7 +1,6 @@
 package resume
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -52,9 +51,16 @@ type Resumer struct {
 	Log         *slog.Logger
 }
 
-// RestoreCheckpoint rolls a pod back to a checkpoint on this node, or recreates the pod if it was removed. It calls stop to
-// stop the running pod, but only after it has checked that this node can take it.
-func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func(context.Context, state.Pod) error) (state.Pod, error) {
+// Pods is what a rollback needs of the running pod.
+type Pods interface {
+	// SameSpec reports whether two manifests differ only in what can change while a pod runs.
+	SameSpec(a, b []byte) bool
+	KillPod(context.Context, state.Pod) error
+}
+
+// RestoreCheckpoint rolls a pod back to a checkpoint on this node, or recreates the pod if it was removed. It stops the running
+// pod only after it has checked that this node can take it.
+func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, pods Pods) (state.Pod, error) {
 	what := "restoring checkpoint " + name
 	c, err := rs.Checkpoints.Get(name)
 	if err != nil {
@@ -73,7 +79,7 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func
 	if !exists {
 		return rs.recreate(ctx, what, c)
 	}
-	if !bytes.Equal(now.Manifest, c.Pod.Manifest) || !reflect.DeepEqual(now.Containers, c.Pod.Containers) || now.Addr != c.Pod.Addr {
+	if !pods.SameSpec(now.Manifest, c.Pod.Manifest) || !reflect.DeepEqual(now.Containers, c.Pod.Containers) || now.Addr != c.Pod.Addr {
 		return now, api.Errorf(api.FailedPrecondition, what,
 			"pod %s has changed: its manifest, images or address differ from those in the checkpoint", now.Name).
 			WithCure("if you no longer need it, remove it first: drover pod rm " + now.Name)
@@ -84,7 +90,7 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func
 		}
 	}
 	if !now.Stopped {
-		if err := stop(ctx, now); err != nil {
+		if err := pods.KillPod(ctx, now); err != nil {
 			return now, err
 		}
 		if err := rs.State.Sync(ctx); err != nil {
@@ -98,6 +104,10 @@ func (rs *Resumer) RestoreCheckpoint(ctx context.Context, name string, stop func
 
 // recreate creates a removed pod again from a checkpoint.
 func (rs *Resumer) recreate(ctx context.Context, what string, c checkpoint.Checkpoint) (state.Pod, error) {
+	if c.Pod.Needs.Daemon { // without its DaemonSet, no drain or node removal would account for it
+		return state.Pod{}, api.Errorf(api.FailedPrecondition, what, "pod %s belonged to a DaemonSet, and was removed", c.Pod.Name).
+			WithCure("apply the DaemonSet again, which starts a new pod")
+	}
 	uid := node.NewID()
 	return rs.startFrom(ctx, what, uid, state.CreatePod{
 		Name: c.Pod.Name, UID: uid, Manifest: c.Pod.Manifest, Containers: c.Pod.Containers, Needs: c.Pod.Needs, Failover: c.Pod.Failover,
