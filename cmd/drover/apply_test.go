@@ -166,3 +166,15 @@ func TestNamespaceFlagFindsAWaitingPod(t *testing.T) {
 		assert.NotContains(t, c.stdout.String(), "redis", args)
 	}
 }
+
+func TestDeleteNeverIgnoresTheNamespace(t *testing.T) {
+	socket := (&fakeObjects{}).serve(t)
+	for args, want := range map[string]string{
+		"delete volume/data": "removing volume data.shop:",
+		"volume rm data":     "removing volume data.shop:",
+		"delete node/ams":    "nodes have no namespace",
+	} {
+		c, _ := drover(t, socket, strings.Fields(args+" -n shop"))
+		assert.Contains(t, c.stdout.String()+c.stderr.String(), want, args)
+	}
+}

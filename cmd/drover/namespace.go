@@ -24,9 +24,9 @@ func (c *cli) addNamespaceFilter(cmd *cobra.Command) {
 	cmd.Flag("all-namespaces").Hidden = true
 }
 
-// qualifyPodArgument gives -n to a command whose first argument is a pod.
-func (c *cli) qualifyPodArgument(cmd *cobra.Command) {
-	if slices.Index(arguments(cmd.Use), "POD") != 0 {
+// qualifyFirstArgument gives -n to a command whose first argument is a pod or a volume.
+func (c *cli) qualifyFirstArgument(cmd *cobra.Command) {
+	if args := arguments(cmd.Use); len(args) == 0 || !slices.Contains([]string{"POD", "ID|POD", "VOLUME"}, args[0]) {
 		return
 	}
 	c.addNamespaceFlag(cmd)

@@ -83,7 +83,7 @@ drover pod exec exits with the code of its command.`,
 	root.AddCommand(c.topCommand(), c.supportBundleCommand())
 	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
 	root.AddCommand(c.shortcuts()...)
-	walk(root, c.qualifyPodArgument)
+	walk(root, c.qualifyFirstArgument)
 	c.addVersionFlag(root)
 	walk(root, addAliases)
 	walk(root, c.markStarted)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -112,6 +113,9 @@ func acceptTypeSlashName(verb *cobra.Command) {
 	}
 	verb.Args = func(cmd *cobra.Command, args []string) error {
 		if sub, name := split(args); sub != nil && name[0] != "" {
+			if cmd.Flags().Changed("namespace") && sub.Flags().Lookup("namespace") == nil {
+				return usageError{err: fmt.Errorf("%ss have no namespace", sub.Name()), hint: "leave out --namespace"}
+			}
 			return sub.ValidateArgs(name)
 		}
 		return noArgs(cmd, args)
