@@ -23,6 +23,6 @@ func main() {
 	ctrllog.SetLogger(logr.Discard())
 	interrupts := make(chan os.Signal, 2)
 	signal.Notify(interrupts, os.Interrupt, syscall.SIGTERM)
-	c := &cli{in: os.Stdin, out: os.Stdout, err: os.Stderr, width: ui.TerminalWidth(os.Stdout), interrupts: interrupts}
+	c := &cli{in: os.Stdin, out: ui.Escaping(os.Stdout), err: ui.Escaping(os.Stderr), width: ui.TerminalWidth(os.Stdout), interrupts: interrupts}
 	os.Exit(c.run(context.Background(), os.Args[1:]))
 }
