@@ -94,6 +94,10 @@ func TestSecretsFollowAPodAndStayOffTheDisk(t *testing.T) {
 		require.Empty(t, m.filesWith(t, site.Name, password, "/var/lib/drover /etc/drover "+m.AgentLog(site.Name)), site.Name)
 	}
 
+	bundle, summary, code := m.drover(t, "nyc", "support-bundle", "--all-nodes", "--timeout", "2m", "-f", "-")
+	require.Zero(t, code, summary)
+	requireNoSecrets(t, bundle, []string{password})
+
 	// A restart takes the last values, even if their objects are gone. After a reboot the pod waits for them.
 	_, stderr, exit := m.drover(t, "fra", "delete", "-f", objects)
 	require.Zero(t, exit, stderr)
@@ -123,6 +127,10 @@ func TestSecretsSurviveAnEarlyRestoreAndAFailover(t *testing.T) {
 	require.NoError(t, err)
 	m.awaitSettled(t, "config")
 	m.applyConfig(t, "word", "2")
+	m.awaitConfig(t, "ams 1 2", "/config/secret/password")
+	m.do(t, "nyc", "checkpoint", "create", "config", "--name", "configured")
+	m.do(t, "nyc", "checkpoint", "restore", "configured")
+	m.do(t, "nyc", "checkpoint", "rm", "configured")
 	m.awaitConfig(t, "ams 1 2", "/config/secret/password")
 	m.crash(t, "nyc")
 	var pod api.Pod

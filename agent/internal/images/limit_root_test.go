@@ -37,7 +37,7 @@ func TestImagesRespectDiskLimit(t *testing.T) {
 	agenttest.RequireOverLimit(t, APIError("loading", err), "no space is left for the image")
 	_, err = f.Ensure(t.Context(), "localhost/large", pullIfNotPresent, nil)
 	agenttest.RequireOverLimit(t, err, "no space is left for the image")
-	require.ErrorIs(t, f.ensureLayers(t.Context(), state.Container{Layers: loaded[0].Layers}), volumes.ErrFull)
+	require.ErrorIs(t, f.ensureLayers(t.Context(), nil, state.Container{Layers: loaded[0].Layers}), volumes.ErrFull)
 	require.Len(t, peers.Asked, 2, "no other node is tried when space is short")
 	u, err := fra.Quota.Usage(t.Context())
 	require.NoError(t, err)
