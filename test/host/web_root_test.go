@@ -5,7 +5,9 @@ package host
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -40,9 +42,12 @@ func TestWebViewMovesAPod(t *testing.T) {
 	require.Zero(t, tab.Count(".log img, #injected"))
 
 	// hold stops the next move away from a site before the freeze, until the returned function is called.
+	var held atomic.Bool
 	hold := func(site string) (resume func()) {
+		held.Store(false)
 		resumed := make(chan struct{})
 		met := m.meet(t, site, "source.freeze", func() {
+			held.Store(true)
 			select {
 			case <-resumed:
 			case <-t.Context().Done():
@@ -82,6 +87,7 @@ func TestWebViewMovesAPod(t *testing.T) {
 	tab.Press("nav a", "Overview")
 	tab.Press(".mover", "redis")
 	tab.Await(`document.querySelector('.plot [title^="Round 1"]:not(.started)')`)
+	require.Eventually(t, held.Load, 2*time.Minute, 10*time.Millisecond, "the move reaches the freeze")
 	tab.Press("button", "Cancel move")
 	tab.AwaitText(".heading .badge", "Cancelled")
 	require.Error(t, cmd.Wait())
