@@ -45,6 +45,7 @@ type Tab struct {
 // NewTab starts Chromium. The test fails if a page logs an error, or requests anything from outside loopback.
 func NewTab(t testing.TB) *Tab {
 	t.Helper()
+	keepThread(t)
 	// chromedp makes a new --user-data-dir, talks through a pipe, and adds --no-sandbox only for root.
 	allocator, stop := chromedp.NewExecAllocator(context.Background(),
 		chromedp.ExecPath(chromium(t)), chromedp.StartTimeout(timeout), chromedp.WindowSize(1440, 900),

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"runtime"
 	"syscall"
 	"testing"
 
@@ -23,6 +24,7 @@ type UI struct {
 // StartUI runs `drover ui` for the agent at socket, until the test ends.
 func StartUI(t testing.TB, executable, socket string) *UI {
 	t.Helper()
+	keepThread(t)
 	u := &UI{cmd: exec.Command(executable, "ui", "--socket", socket, "-o", "json")}
 	u.cmd.Stderr = os.Stderr
 	u.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
@@ -33,6 +35,13 @@ func StartUI(t testing.TB, executable, socket string) *UI {
 	u.links = json.NewDecoder(out)
 	u.Link = u.readLink(t)
 	return u
+}
+
+// keepThread keeps the test on its thread. A child's parent-death signal comes when the thread that started it ends, and any
+// other thread may end after it has entered a lab's namespace.
+func keepThread(t testing.TB) {
+	runtime.LockOSThread()
+	t.Cleanup(runtime.UnlockOSThread)
 }
 
 // NewLink asks for another link.
