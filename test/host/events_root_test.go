@@ -33,7 +33,15 @@ spec:
     image: python
     command: [python3, -S, -c, "import time; time.sleep(3600)"]
     livenessProbe:
-      exec: {command: [python3, -S, -c, "import os\nif not os.path.exists('/marks/stuck'): os.mkdir('/marks/stuck'); os._exit(1)"]}
+      exec:
+        command:
+        - python3
+        - -Sc
+        - | # fails until the container has restarted
+          import os
+          started = open('/proc/1/stat').read().split()[21]
+          if not os.path.islink('/marks/stuck'): os.symlink(started, '/marks/stuck')
+          os._exit(os.readlink('/marks/stuck') == started)
       periodSeconds: 1
       timeoutSeconds: 60
       failureThreshold: 1
