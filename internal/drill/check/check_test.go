@@ -139,3 +139,12 @@ func TestFaults(t *testing.T) {
 	}, Faults([]report.Fault{good, {Kind: "loss", Node: "fra", Hit: true}}))
 	assert.Contains(t, Faults(make([]report.Fault, 100))[0].Detail, "and 95 more")
 }
+
+func TestSettledWaitsForSidecars(t *testing.T) {
+	pod := api.Pod{Phase: api.PodRunning, Containers: []api.Container{
+		{Name: "prepare", Init: true}, {Name: "proxy", Init: true, Sidecar: true}, {Name: "web", Ready: true},
+	}}
+	require.EqualError(t, podSettled(Target{Pod: pod}, pod), "container proxy is not ready")
+	pod.Containers[1].Ready = true
+	require.NoError(t, podSettled(Target{Pod: pod}, pod))
+}

@@ -108,7 +108,7 @@ func podSettled(t Target, pod api.Pod) error {
 		return fmt.Errorf("the pod is %s on %s (%s)", pod.Phase, pod.Node, cmp.Or(pod.Reason, "no reason given"))
 	}
 	for _, c := range pod.Containers {
-		if !c.Init && !c.Ready && !completed(t.Pod, c.Name) {
+		if (!c.Init || c.Sidecar) && !c.Ready && !completed(t.Pod, c.Name) {
 			return fmt.Errorf("container %s is not ready", c.Name)
 		}
 	}
