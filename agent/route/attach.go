@@ -14,6 +14,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // AttachPod is [Router.PreparePod] for the network namespace at sandbox, which a CNI plugin has set up. It parks the plugin's
@@ -264,7 +266,7 @@ func (r *Router) stepAside(ep *endpoint) error {
 		if err := ep.renameOwn(spareName); err != nil {
 			return err
 		}
-		ep.acceptDetours(filter{conn, remnantTables()[1]}, spareName)
+		ep.acceptDetours(filter{nft.Change{Conn: conn, Table: remnantTables()[1]}}, spareName)
 		return conn.Flush()
 	})
 	if err == nil && ep.gate == 0 {

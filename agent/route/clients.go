@@ -11,8 +11,9 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
-	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // clientsTable is this package's nftables table on the host.
@@ -51,7 +52,7 @@ func (r *Router) setClients(x index) error {
 	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, kube: clusters{all: x.clusters.all, own: x.clusters.own}}
 	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports) && reflect.DeepEqual(now.kube, next.kube)
 	if same && (now.again.IsZero() || time.Now().Before(now.again)) {
-		if there, err := r.hasClients(); there || err != nil {
+		if there, err := nft.Exists(int(r.ns), clientsTable); there || err != nil {
 			return err
 		}
 	}
@@ -102,31 +103,6 @@ func (r *Router) Flushed(ctx context.Context, flushed chan<- struct{}) error {
 	return errors.New("watching the packet filter: the kernel tells nothing any more")
 }
 
-func (r *Router) hasClients() (bool, error) {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(r.ns)))
-	if err != nil {
-		return false, err
-	}
-	tables, err := conn.ListTablesOfFamily(nftables.TableFamilyINet)
-	return slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == clientsTable }), err
-}
-
-// filter is one atomic change to an nftables table.
-type filter struct {
-	conn  *nftables.Conn
-	table *nftables.Table
-}
-
-func (f filter) chain(name string, kind nftables.ChainType, hook *nftables.ChainHook, priority *nftables.ChainPriority, sooner int) *nftables.Chain {
-	return f.conn.AddChain(&nftables.Chain{
-		Name: name, Table: f.table, Type: kind, Hooknum: hook, Priority: nftables.ChainPriorityRef(*priority - nftables.ChainPriority(sooner)),
-	})
-}
-
-func (f filter) rule(c *nftables.Chain, parts ...[]expr.Any) {
-	f.conn.AddRule(&nftables.Rule{Table: f.table, Chain: c, Exprs: slices.Concat(parts...)})
-}
-
 // addClients creates the table. It has the rules below for each pod network, and those of [Router.addHostPorts]. NODE is this
 // node's address in that network, and FLAGS stands for tcp flags & (fin|syn|rst|ack).
 //
@@ -169,45 +145,45 @@ func (r *Router) addClients(x index, ports []published) error {
 	if err != nil {
 		return fmt.Errorf("translating clients: %w", err)
 	}
-	f := filter{conn, &nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet}}
-	conn.AddTable(f.table)
-	conn.DelTable(f.table) // discard the previous rules
-	conn.AddTable(f.table)
-	answers := f.chain("answers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0)
+	f := filter{nft.Change{Conn: conn, Table: &nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet}}}
+	conn.AddTable(f.Table)
+	conn.DelTable(f.Table) // discard the previous rules
+	conn.AddTable(f.Table)
+	answers := f.Chain("answers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0)
 	leaves := func(pods netip.Prefix) []expr.Any {
-		ip := headerOf(pods)
-		return slices.Concat(ip.family(), overlay(expr.CmpOpEq), ip.destination(expr.CmpOpNeq, pods))
+		ip := nft.HeaderOf(pods.Addr())
+		return slices.Concat(ip.Family(), overlay(expr.CmpOpEq), ip.Destination(expr.CmpOpNeq, pods))
 	}
 	if !r.cfg.Ethernet && r.cfg.Tunnelled == 0 { // tunnels have a filter of their own
-		v4 := headerOf(r.cfg.PodCIDR)
-		forged := f.chain("forged", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, 0)
-		f.rule(forged, from(vethPrefix), to(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), drop())
-		f.rule(forged, overlay(expr.CmpOpEq), to(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), drop())
-		f.rule(answers, from(vethPrefix), slices.Concat(v4.family(), v4.destination(expr.CmpOpNeq, r.cfg.PodCIDR)), to(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), drop())
+		v4 := nft.HeaderOf(r.cfg.PodCIDR.Addr())
+		forged := f.Chain("forged", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, 0)
+		f.Rule(forged, nft.InputPrefix(vethPrefix), nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), nft.Drop())
+		f.Rule(forged, overlay(expr.CmpOpEq), nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), nft.Drop())
+		f.Rule(answers, nft.InputPrefix(vethPrefix), slices.Concat(v4.Family(), v4.Destination(expr.CmpOpNeq, r.cfg.PodCIDR)), nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), nft.Drop())
 	}
 	if err := f.admitClusters(answers, x.clusters); err != nil {
 		return err
 	}
 	if !r.cfg.Gateway && len(ports) == 0 {
 		for _, pods := range r.networks(x) {
-			f.rule(answers, leaves(pods), drop())
+			f.Rule(answers, leaves(pods), nft.Drop())
 		}
 		return wrap(conn.Flush(), "keeping what comes for pods from leaving for elsewhere (nf_tables)")
 	}
-	clients := f.chain("clients", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 1)
-	again := f.chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
-	strays := f.chain("strays", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, 0)
+	clients := f.Chain("clients", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 1)
+	again := f.Chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
+	strays := f.Chain("strays", nftables.ChainTypeFilter, nftables.ChainHookInput, nftables.ChainPriorityFilter, 0)
 	for _, pods := range r.networks(x) {
-		ip, node := headerOf(pods), nodeIn(pods.Addr(), r.cfg.Underlay)
+		ip, node := nft.HeaderOf(pods.Addr()), nodeIn(pods.Addr(), r.cfg.Underlay)
 		itself := netip.PrefixFrom(node, node.BitLen())
 		if r.cfg.Gateway {
-			comes := slices.Concat(ip.outside(pods), ip.destination(expr.CmpOpEq, pods))
-			f.rule(clients, comes, opens(), ip.translate(node))
-			f.rule(clients, comes, asks(), ip.translate(node))
+			comes := slices.Concat(fromOutside(pods), ip.Destination(expr.CmpOpEq, pods))
+			f.Rule(clients, comes, nft.OpensTCP(), ip.SNAT(node))
+			f.Rule(clients, comes, asks(), ip.SNAT(node))
 		}
-		f.rule(again, ip.family(), overlay(expr.CmpOpEq), ip.source(expr.CmpOpEq, itself), ip.destination(expr.CmpOpEq, pods), []expr.Any{&expr.Notrack{}})
-		f.rule(answers, leaves(pods), translatedAs(sourceTranslated, expr.CmpOpEq), drop())
-		f.rule(strays, ip.family(), ip.source(expr.CmpOpEq, pods), untracked(), drop())
+		f.Rule(again, ip.Family(), overlay(expr.CmpOpEq), ip.Source(expr.CmpOpEq, itself), ip.Destination(expr.CmpOpEq, pods), []expr.Any{&expr.Notrack{}})
+		f.Rule(answers, leaves(pods), nft.Status(nft.StatusSNAT, expr.CmpOpEq), nft.Drop())
+		f.Rule(strays, ip.Family(), ip.Source(expr.CmpOpEq, pods), nft.InvalidTCP(), nft.Drop())
 	}
 	if len(ports) > 0 {
 		r.addHostPorts(f, clients, r.networks(x), ports)
@@ -228,22 +204,5 @@ func (r *Router) networks(x index) []netip.Prefix {
 
 // removeClients removes the table, and with it the NAT for clients.
 func (r *Router) removeClients() error {
-	return wrap(removeTable(r.ns, clientsTable), "translating clients no more")
-}
-
-// removeTable removes an nftables table. It does nothing if the table is missing or the kernel lacks nf_tables.
-func removeTable(ns netns.NsHandle, name string) error {
-	return deleteTable(ns, &nftables.Table{Name: name, Family: nftables.TableFamilyINet})
-}
-
-func deleteTable(ns netns.NsHandle, table *nftables.Table) error {
-	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
-	if err != nil {
-		return err
-	}
-	conn.DelTable(table)
-	if err := conn.Flush(); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EPROTONOSUPPORT) && !errors.Is(err, unix.EINVAL) {
-		return err
-	}
-	return nil
+	return wrap(nft.Remove(int(r.ns), clientsTable), "translating clients no more")
 }

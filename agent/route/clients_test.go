@@ -11,6 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // A client that the pods' nodes can't reach, as over the internet, uses a node as its gateway: pods answer by that, wherever they are, also while its agent is
@@ -64,11 +66,11 @@ func TestPodsAnswerClientsByTheirGateway(t *testing.T) {
 		}
 	}
 	require.Zero(t, w.looped())
-	has, err := ams.r.hasClients()
+	has, err := nft.Exists(int(ams.r.ns), clientsTable)
 	require.NoError(t, err)
 	require.True(t, has)
 	require.NoError(t, ams.r.Teardown(t.Context()))
-	has, err = ams.r.hasClients()
+	has, err = nft.Exists(int(ams.r.ns), clientsTable)
 	require.NoError(t, err)
 	require.False(t, has)
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // This file is the source's side of "Closing connections" in DESIGN.md, from the freeze until the pod is removed or resumes.
@@ -126,18 +128,18 @@ func remnantTables() []*nftables.Table {
 // detours, which have the host's MAC as their destination.
 func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) error {
 	tables := remnantTables()
-	out, in := filter{conn, conn.AddTable(tables[0])}, filter{conn, conn.AddTable(tables[1])}
+	out, in := filter{nft.Change{Conn: conn, Table: conn.AddTable(tables[0])}}, filter{nft.Change{Conn: conn, Table: conn.AddTable(tables[1])}}
 	ep.acceptDetours(in, "eth0")
-	output := out.chain("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, 0)
-	out.rule(output, []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: deviceName("lo")}}, accept())
-	sets := newFlowSets(out.table, nil)
+	output := out.Chain("output", nftables.ChainTypeFilter, nftables.ChainHookOutput, nftables.ChainPriorityFilter, 0)
+	out.Rule(output, []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: nft.DeviceName("lo")}}, nft.Accept())
+	sets := newFlowSets(out.Table, nil)
 	for _, s := range sets {
 		if err := conn.AddSet(s.Set, nil); err != nil {
 			return err
 		}
-		out.rule(output, s.load(false), []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: s.Name, SetID: s.ID}}, accept())
+		out.Rule(output, s.load(false), []expr.Any{&expr.Lookup{SourceRegister: 1, SetName: s.Name, SetID: s.ID}}, nft.Accept())
 	}
-	out.rule(output, drop())
+	out.Rule(output, nft.Drop())
 	elements := make([]nftables.SetElement, len(orphans))
 	for i, o := range orphans {
 		elements[i] = nftables.SetElement{Key: o.key(), Timeout: RemnantLife}
@@ -146,7 +148,7 @@ func (ep *endpoint) addRemnantTables(conn *nftables.Conn, orphans []Orphan) erro
 }
 
 func (ep *endpoint) acceptDetours(in filter, device string) {
-	in.rule(in.ingressChain(device), []expr.Any{
+	in.Rule(in.ingressChain(device), []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseLLHeader, Offset: 6, Len: 6},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: remnantMAC(ep.remnant)},
 		&expr.Immediate{Register: 1, Data: []byte{unix.PACKET_HOST}},

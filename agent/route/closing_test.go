@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // fileServer is pod 5. It writes a file to each client and closes the connection, long before the client has read it.
@@ -347,7 +349,7 @@ func TestTheSYNOfAClosedConnectionIsNotDeliveredAgain(t *testing.T) {
 	left, err := cut.FinishHandshakes(t.Context(), time.Minute)
 	require.NoError(t, err)
 	require.Zero(t, left, "it does not wait for a connection that will stay")
-	require.NoError(t, removeTable(s.inside.ns, deferTable)) // the moment when SYNs are copied but not yet dropped
+	require.NoError(t, nft.Remove(int(s.inside.ns), deferTable)) // the moment when SYNs are copied but not yet dropped
 	s.download(s.client, podAddr(5), filePort)
 	s.download(s.client, podAddr6(5), filePort)
 	open, _ := s.connect(s.client, podAddr(5), filePort, 0)

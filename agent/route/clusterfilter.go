@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // This file has the packet filter of "Kubernetes" in DESIGN.md.
@@ -46,18 +47,18 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 	if err != nil {
 		return err
 	}
-	f, next := filter{conn, clustersTable()}, clusterFilter{c, overlay}
+	f, next := filter{nft.Change{Conn: conn, Table: clustersTable()}}, clusterFilter{c, overlay}
 	if reflect.DeepEqual(next, r.clusterFilter) {
-		if _, err := conn.ListTableOfFamily(f.table.Name, f.table.Family); err == nil {
+		if _, err := conn.ListTableOfFamily(f.Table.Name, f.Table.Family); err == nil {
 			return nil
 		}
 	}
-	conn.AddTable(f.table)
-	conn.DelTable(f.table) // discard the previous rules
+	conn.AddTable(f.Table)
+	conn.DelTable(f.Table) // discard the previous rules
 	if len(c.own) == 0 {
 		next = clusterFilter{}
 	} else {
-		conn.AddTable(f.table)
+		conn.AddTable(f.Table)
 		err = r.addClusterRules(f, c, overlay)
 	}
 	if err = errors.Join(err, conn.Flush()); err == nil {
@@ -94,14 +95,14 @@ func (f filter) addReturns(all, node *nftables.Set) {
 	sourceBy := func(op expr.CmpOp, device []byte) []expr.Any {
 		return []expr.Any{&expr.Fib{Register: 1, FlagSADDR: true, ResultOIFNAME: true}, &expr.Cmp{Op: op, Register: 1, Data: device}}
 	}
-	again := f.chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
-	f.rule(again, arrives, []expr.Any{
+	again := f.Chain("again", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
+	f.Rule(again, arrives, []expr.Any{
 		&expr.Fib{Register: 1, FlagSADDR: true, ResultADDRTYPE: true}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: word(unix.RTN_LOCAL)},
 	}, notrack)
-	f.rule(again, arrives, sourceBy(expr.CmpOpEq, []byte(vethPrefix)), notrack)
-	f.rule(again, arrives, addressIn(ipv4Source, node), sourceBy(expr.CmpOpNeq, deviceName(Device)), notrack)
-	halves := f.chain("halves", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0)
-	f.rule(halves, arrives, tracked(expr.CtKeySTATE, expr.CtStateBitINVALID, expr.CmpOpNeq), notrack)
+	f.Rule(again, arrives, sourceBy(expr.CmpOpEq, []byte(vethPrefix)), notrack)
+	f.Rule(again, arrives, addressIn(ipv4Source, node), sourceBy(expr.CmpOpNeq, nft.DeviceName(Device)), notrack)
+	halves := f.Chain("halves", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0)
+	f.Rule(halves, arrives, nft.Tracked(expr.CtKeySTATE, expr.CtStateBitINVALID, expr.CmpOpNeq), notrack)
 }
 
 // addAnchors sends a pod's packets to the node whose underlay address is their connection's mark:
@@ -112,20 +113,20 @@ func (f filter) addReturns(all, node *nftables.Set) {
 //
 // A packet mark and routing rules would need bits that no CNI uses, and a routing table for each node.
 func (f filter) addAnchors(c clusters, overlay int) error {
-	nodes := &nftables.Set{Table: f.table, Name: "nodes", IsMap: true, KeyType: nftables.TypeMark, KeyByteOrder: binaryutil.NativeEndian, DataType: nftables.TypeIPAddr}
+	nodes := &nftables.Set{Table: f.Table, Name: "nodes", IsMap: true, KeyType: nftables.TypeMark, KeyByteOrder: binaryutil.NativeEndian, DataType: nftables.TypeIPAddr}
 	var elements []nftables.SetElement
 	for network, underlay := range c.via {
 		if network.Addr() == underlay {
 			elements = append(elements, nftables.SetElement{Key: word(binary.BigEndian.Uint32(underlay.AsSlice())), Val: underlay.AsSlice()})
 		}
 	}
-	err := f.conn.AddSet(nodes, elements)
-	f.rule(f.chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0), from(vethPrefix), []expr.Any{
+	err := f.Conn.AddSet(nodes, elements)
+	f.Rule(f.Chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0), nft.InputPrefix(vethPrefix), []expr.Any{
 		&expr.Ct{Key: expr.CtKeyMARK, Register: 1},
 		&expr.Lookup{SourceRegister: 1, DestRegister: 1, IsDestRegSet: true, SetName: nodes.Name, SetID: nodes.ID},
 		&expr.Immediate{Register: 2, Data: word(uint32(overlay))},
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true},
-	}, drop())
+	}, nft.Drop())
 	return err
 }
 
@@ -135,15 +136,15 @@ func (f filter) addAnchors(c clusters, overlay int) error {
 //	  iifname "drv*" ip saddr HOME ip daddr SERVICE tcp dport PORT numgen random mod LEFT == 0 dnat to ENDPOINT
 //	}
 func (f filter) addHomes(homes []ClusterNode) {
-	chain := f.chain("homes", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, 10)
+	chain := f.Chain("homes", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, 10)
 	for _, home := range homes {
 		service := home.APIService
 		endpoints := slices.DeleteFunc(slices.Clone(home.APIEndpoints), func(e netip.AddrPort) bool { return !e.Addr().Is4() || !service.Addr().Is4() })
 		for _, network := range home.ClusterCIDRs {
-			ip := headerOf(network)
+			ip := nft.HeaderOf(network.Addr())
 			for i, e := range endpoints {
-				f.rule(chain, from(vethPrefix), ip.source(expr.CmpOpEq, network), ip.destination(expr.CmpOpEq, netip.PrefixFrom(service.Addr(), 32)),
-					to(unix.IPPROTO_TCP, expr.CmpOpEq, service.Port()), []expr.Any{
+				f.Rule(chain, nft.InputPrefix(vethPrefix), ip.Source(expr.CmpOpEq, network), ip.Destination(expr.CmpOpEq, netip.PrefixFrom(service.Addr(), 32)),
+					nft.DestinationPort(unix.IPPROTO_TCP, expr.CmpOpEq, service.Port()), []expr.Any{
 						&expr.Numgen{Register: 1, Type: unix.NFT_NG_RANDOM, Modulus: uint32(len(endpoints) - i)},
 						&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: word(0)},
 					}, published{HostPort{To: e.Port()}, e.Addr()}.passOn(ip))
@@ -179,24 +180,24 @@ func (f filter) addSourceNAT(pods *nftables.Set, node netip.Addr) {
 		return []expr.Any{&expr.Meta{Key: expr.MetaKeyMARK, Register: 1}, &expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: word(mask), Xor: word(0)}, then}
 	}
 	unmark := masked(^uint32(masqueradeMark), &expr.Meta{Key: expr.MetaKeyMARK, SourceRegister: true, Register: 1})
-	toNode := slices.Concat(unmark, headerOf(netip.PrefixFrom(node, 0)).translate(node))
+	toNode := slices.Concat(unmark, nft.HeaderOf(node).SNAT(node))
 	keep := slices.Concat(unmark, []expr.Any{loadAddress(ipv4Source), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}})
 
-	mesh := f.conn.AddChain(&nftables.Chain{Name: "mesh", Table: f.table})
-	f.rule(mesh, from(vethPrefix), leaves(expr.CmpOpNeq, []byte(vethPrefix)), keep)
-	f.rule(mesh, masked(masqueradeMark, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: word(0)}), toNode)
-	f.rule(mesh, overlay(expr.CmpOpNeq), leaves(expr.CmpOpEq, deviceName(Device)),
+	mesh := f.Conn.AddChain(&nftables.Chain{Name: "mesh", Table: f.Table})
+	f.Rule(mesh, nft.InputPrefix(vethPrefix), leaves(expr.CmpOpNeq, []byte(vethPrefix)), keep)
+	f.Rule(mesh, masked(masqueradeMark, &expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: word(0)}), toNode)
+	f.Rule(mesh, overlay(expr.CmpOpNeq), leaves(expr.CmpOpEq, nft.DeviceName(Device)),
 		[]expr.Any{loadAddress(ipv4Source), &expr.Lookup{SourceRegister: 1, SetName: pods.Name, SetID: pods.ID, Invert: true}}, toNode)
-	f.rule(mesh, keep)
+	f.Rule(mesh, keep)
 
-	sources := f.chain("sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 2)
+	sources := f.Chain("sources", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, 2)
 	inMesh := []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: mesh.Name}}
-	f.rule(sources, leaves(expr.CmpOpEq, deviceName(Device)), inMesh)
-	f.rule(sources, leaves(expr.CmpOpEq, []byte(vethPrefix)), inMesh)
-	f.rule(sources, overlay(expr.CmpOpEq), translatedAs(destinationTranslated, expr.CmpOpEq), inMesh)
-	f.rule(sources, from(vethPrefix), addressIn(ipv4Destination, pods), inMesh)
-	outside := f.chain("outside", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -10)
-	f.rule(outside, from(vethPrefix), []expr.Any{&expr.Masq{}})
+	f.Rule(sources, leaves(expr.CmpOpEq, nft.DeviceName(Device)), inMesh)
+	f.Rule(sources, leaves(expr.CmpOpEq, []byte(vethPrefix)), inMesh)
+	f.Rule(sources, overlay(expr.CmpOpEq), nft.Status(nft.StatusDNAT, expr.CmpOpEq), inMesh)
+	f.Rule(sources, nft.InputPrefix(vethPrefix), addressIn(ipv4Destination, pods), inMesh)
+	outside := f.Chain("outside", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -10)
+	f.Rule(outside, nft.InputPrefix(vethPrefix), []expr.Any{&expr.Masq{}})
 }
 
 // addPause adds this rule to the hooks prerouting and output:
@@ -204,16 +205,16 @@ func (f filter) addSourceNAT(pods *nftables.Set, node netip.Addr) {
 //	ct state { new, invalid } meta l4proto @pause tcp flags & (syn|ack) != syn drop
 func (f filter) addPause() error {
 	set := pauseSet()
-	err := f.conn.AddSet(set, nil)
+	err := f.Conn.AddSet(set, nil)
 	for name, hook := range map[string]*nftables.ChainHook{"pause-prerouting": nftables.ChainHookPrerouting, "pause-output": nftables.ChainHookOutput} {
-		f.rule(f.chain(name, nftables.ChainTypeFilter, hook, nftables.ChainPriorityMangle, 0),
-			tracked(expr.CtKeySTATE, expr.CtStateBitNEW|expr.CtStateBitINVALID, expr.CmpOpNeq), protocol(unix.IPPROTO_TCP), []expr.Any{
+		f.Rule(f.Chain(name, nftables.ChainTypeFilter, hook, nftables.ChainPriorityMangle, 0),
+			nft.Tracked(expr.CtKeySTATE, expr.CtStateBitNEW|expr.CtStateBitINVALID, expr.CmpOpNeq), nft.Protocol(unix.IPPROTO_TCP), []expr.Any{
 				&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 				&expr.Lookup{SourceRegister: 1, SetName: set.Name, SetID: set.ID},
 				&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
-				&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSYN | tcpACK}, Xor: []byte{0}},
-				&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{tcpSYN}},
-			}, drop())
+				&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{nft.SYN | nft.ACK}, Xor: []byte{0}},
+				&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: []byte{nft.SYN}},
+			}, nft.Drop())
 	}
 	return err
 }
@@ -267,19 +268,19 @@ func (f filter) admitClusters(answers *nftables.Chain, c clusters) error {
 	}
 	all, err1 := f.networks("clusters", c.all)
 	own, err2 := f.networks("own", c.own)
-	arrives := slices.Concat(headerOf(c.own[0]).family(), overlay(expr.CmpOpEq))
-	for _, device := range [][]byte{[]byte(vethPrefix), deviceName(Device)} {
+	arrives := slices.Concat(nft.HeaderOf(c.own[0].Addr()).Family(), overlay(expr.CmpOpEq))
+	for _, device := range [][]byte{[]byte(vethPrefix), nft.DeviceName(Device)} {
 		leaves := []expr.Any{&expr.Meta{Key: expr.MetaKeyOIFNAME, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: device}}
-		f.rule(answers, arrives, addressIn(ipv4Destination, all), leaves, accept())
+		f.Rule(answers, arrives, addressIn(ipv4Destination, all), leaves, nft.Accept())
 	}
-	f.rule(answers, arrives, addressIn(ipv4Source, all), addressIn(ipv4Destination, own), accept())
-	f.rule(answers, arrives, addressIn(ipv4Source, all), tracked(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED, expr.CmpOpNeq), accept())
+	f.Rule(answers, arrives, addressIn(ipv4Source, all), addressIn(ipv4Destination, own), nft.Accept())
+	f.Rule(answers, arrives, addressIn(ipv4Source, all), nft.Tracked(expr.CtKeySTATE, expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED, expr.CmpOpNeq), nft.Accept())
 	return errors.Join(err1, err2)
 }
 
 // networks adds a set of IPv4 networks that don't overlap.
 func (f filter) networks(name string, all []netip.Prefix) (*nftables.Set, error) {
-	set := &nftables.Set{Table: f.table, Name: name, KeyType: nftables.TypeIPAddr, Interval: true}
+	set := &nftables.Set{Table: f.Table, Name: name, KeyType: nftables.TypeIPAddr, Interval: true}
 	var elements []nftables.SetElement
 	for _, p := range all {
 		elements = append(elements, nftables.SetElement{Key: p.Addr().AsSlice()})
@@ -287,7 +288,7 @@ func (f filter) networks(name string, all []netip.Prefix) (*nftables.Set, error)
 			elements = append(elements, nftables.SetElement{Key: binary.BigEndian.AppendUint32(nil, end), IntervalEnd: true})
 		}
 	}
-	return set, f.conn.AddSet(set, elements)
+	return set, f.Conn.AddSet(set, elements)
 }
 
 // Offsets of the addresses in an IPv4 header.

@@ -14,6 +14,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // This file is the owner's side of "Closing connections" in DESIGN.md.
@@ -123,8 +125,8 @@ func (ep *endpoint) addDetourTable(conn *nftables.Conn, elements []nftables.SetE
 	if err != nil {
 		return err
 	}
-	f, sets := filter{conn, detourTable()}, detourSets()
-	conn.AddTable(f.table)
+	f, sets := filter{nft.Change{Conn: conn, Table: detourTable()}}, detourSets()
+	conn.AddTable(f.Table)
 	chain := f.ingressChain("eth0")
 	conn.FlushChain(chain) // an earlier agent may have added the rules
 	for _, s := range sets {
@@ -132,18 +134,18 @@ func (ep *endpoint) addDetourTable(conn *nftables.Conn, elements []nftables.SetE
 			return err
 		}
 		find := []expr.Any{&expr.Lookup{SourceRegister: 1, DestRegister: macs, IsDestRegSet: true, SetName: s.Name, SetID: s.ID}}
-		f.rule(chain, s.load(true), find, []expr.Any{
+		f.Rule(chain, s.load(true), find, []expr.Any{
 			&expr.Payload{DestRegister: 4, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
-			&expr.Bitwise{SourceRegister: 4, DestRegister: 4, Len: 1, Mask: []byte{tcpSYN}, Xor: []byte{0}},
+			&expr.Bitwise{SourceRegister: 4, DestRegister: 4, Len: 1, Mask: []byte{nft.SYN}, Xor: []byte{0}},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: 4, Data: []byte{0}},
 			&expr.Dynset{Operation: dynsetDelete, SrcRegKey: 1, SrcRegData: macs, SetName: s.Name, SetID: s.ID},
-		}, accept())
-		f.rule(chain, s.load(true), find, s.limitTTL(), []expr.Any{
+		}, nft.Accept())
+		f.Rule(chain, s.load(true), find, s.limitTTL(), []expr.Any{
 			&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: macs, Base: expr.PayloadBaseLLHeader, Offset: 0, Len: 6},
 			&expr.Payload{OperationType: expr.PayloadWrite, SourceRegister: sourceMAC, Base: expr.PayloadBaseLLHeader, Offset: 6, Len: 6},
 			&expr.Immediate{Register: 1, Data: binary.NativeEndian.AppendUint32(nil, uint32(eth0.Attrs().Index))},
 			&expr.Dup{RegDev: 1, IsRegDevSet: true},
-		}, drop())
+		}, nft.Drop())
 	}
 	return wrap(sets.fill(conn, elements), "nf_tables with nft_dup_netdev")
 }

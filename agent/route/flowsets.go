@@ -9,12 +9,14 @@ import (
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // flowSet is an nftables set of a pod's connections in one address family. Its elements expire by themselves.
 type flowSet struct {
 	*nftables.Set
-	header
+	nft.Header
 	ethertype uint16
 }
 
@@ -32,8 +34,8 @@ func newFlowSets(t *nftables.Table, value *nftables.SetDatatype) flowSets {
 		return s
 	}
 	return flowSets{
-		{set(1, "flows4", nftables.TypeIPAddr), headerOf(netip.PrefixFrom(netip.IPv4Unspecified(), 0)), unix.ETH_P_IP},
-		{set(2, "flows6", nftables.TypeIP6Addr), headerOf(netip.PrefixFrom(netip.IPv6Unspecified(), 0)), unix.ETH_P_IPV6},
+		{set(1, "flows4", nftables.TypeIPAddr), nft.HeaderOf(netip.IPv4Unspecified()), unix.ETH_P_IP},
+		{set(2, "flows6", nftables.TypeIP6Addr), nft.HeaderOf(netip.IPv6Unspecified()), unix.ETH_P_IPV6},
 	}
 }
 
@@ -45,25 +47,25 @@ func (c Connection) key() []byte {
 
 // connectionOf undoes [Connection.key].
 func (s flowSet) connectionOf(key []byte) (c Connection, ok bool) {
-	if len(key) != int(s.size)+8 {
+	if len(key) != int(s.AddrSize)+8 {
 		return c, false
 	}
-	addr, _ := netip.AddrFromSlice(key[:s.size])
-	return Connection{netip.AddrPortFrom(addr, binary.BigEndian.Uint16(key[s.size:])), binary.BigEndian.Uint16(key[s.size+4:])}, true
+	addr, _ := netip.AddrFromSlice(key[:s.AddrSize])
+	return Connection{netip.AddrPortFrom(addr, binary.BigEndian.Uint16(key[s.AddrSize:])), binary.BigEndian.Uint16(key[s.AddrSize+4:])}, true
 }
 
 // load matches TCP packets of the set's family, and loads their key into register 1.
 func (s flowSet) load(toPod bool) []expr.Any {
-	peer, peerPort, podPort := s.to, uint32(2), uint32(0)
+	peer, peerPort, podPort := s.DestinationOffset, uint32(2), uint32(0)
 	if toPod {
-		peer, peerPort, podPort = s.from, 0, 2
+		peer, peerPort, podPort = s.SourceOffset, 0, 2
 	}
-	next := unix.NFT_REG32_00 + s.size/4
+	next := unix.NFT_REG32_00 + s.AddrSize/4
 	return slices.Concat([]expr.Any{
 		&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binary.BigEndian.AppendUint16(nil, s.ethertype)},
-	}, protocol(unix.IPPROTO_TCP), []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: peer, Len: s.size},
+	}, nft.Protocol(unix.IPPROTO_TCP), []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: peer, Len: s.AddrSize},
 		&expr.Payload{DestRegister: next, Base: expr.PayloadBaseTransportHeader, Offset: peerPort, Len: 2},
 		&expr.Payload{DestRegister: next + 1, Base: expr.PayloadBaseTransportHeader, Offset: podPort, Len: 2},
 	})
@@ -141,8 +143,8 @@ func (f filter) ingressChain(device string) *nftables.Chain {
 	if device != "eth0" {
 		name += "-" + device
 	}
-	return f.conn.AddChain(&nftables.Chain{
-		Name: name, Table: f.table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: device,
+	return f.Conn.AddChain(&nftables.Chain{
+		Name: name, Table: f.Table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: device,
 	})
 }
 

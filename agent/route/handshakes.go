@@ -13,6 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // A dump contains only the TCP connections that a process has open. The target would not know a connection that is half open,
@@ -110,13 +112,13 @@ func (r *Router) deferSYNs(ep *endpoint, lasts time.Duration) error {
 	if err != nil {
 		return err
 	}
-	f := filter{conn, conn.AddTable(&nftables.Table{Name: deferTable, Family: nftables.TableFamilyINet})}
-	devices := &nftables.Set{Table: f.table, Name: "devices", KeyType: nftables.TypeIFName, KeyByteOrder: binaryutil.NativeEndian, HasTimeout: true}
-	if err := conn.AddSet(devices, []nftables.SetElement{{Key: deviceName("eth0"), Timeout: lasts}}); err != nil {
+	f := filter{nft.Change{Conn: conn, Table: conn.AddTable(&nftables.Table{Name: deferTable, Family: nftables.TableFamilyINet})}}
+	devices := &nftables.Set{Table: f.Table, Name: "devices", KeyType: nftables.TypeIFName, KeyByteOrder: binaryutil.NativeEndian, HasTimeout: true}
+	if err := conn.AddSet(devices, []nftables.SetElement{{Key: nft.DeviceName("eth0"), Timeout: lasts}}); err != nil {
 		return err
 	}
 	comes := []expr.Any{&expr.Meta{Key: expr.MetaKeyIIFNAME, Register: 1}, &expr.Lookup{SourceRegister: 1, SetName: devices.Name, SetID: devices.ID}}
-	f.rule(f.chain("syns", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, -1), comes, opens(), drop())
+	f.Rule(f.Chain("syns", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, -1), comes, nft.OpensTCP(), nft.Drop())
 	return wrap(conn.Flush(), "dropping SYNs (nf_tables)")
 }
 
@@ -143,8 +145,8 @@ func synsToPod() []bpf.Instruction {
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.IPPROTO_TCP, SkipTrue: 4},
 		// X is the size of the IP header.
 		bpf.LoadIndirect{Off: ip + flags, Size: 1},
-		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: tcpFIN | tcpSYN | tcpRST | tcpACK},
-		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: tcpSYN, SkipTrue: 1},
+		bpf.ALUOpConstant{Op: bpf.ALUOpAnd, Val: nft.FIN | nft.SYN | nft.RST | nft.ACK},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: nft.SYN, SkipTrue: 1},
 		bpf.RetConstant{Val: maxPacket},
 		bpf.RetConstant{Val: 0},
 	}
@@ -168,7 +170,7 @@ func (r *Router) Admit(uid string) error {
 		return err
 	}
 	return ep.use(func() error {
-		err := removeTable(ep.ns, deferTable)
+		err := nft.Remove(int(ep.ns), deferTable)
 		if ep.deferred != nil {
 			syns, unread := ep.deferredSYNs()
 			err = errors.Join(err, unread, ep.deferred.tap.write(syns))

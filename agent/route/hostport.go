@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // published is a host port and the pod address that it forwards to.
@@ -32,21 +34,21 @@ type published struct {
 // The first rule matches every packet that has a local socket, transparent or not, so that a pod can never take over a port
 // such as the node's SSH port. Other software's DNAT rules on this host run first.
 func (r *Router) addHostPorts(f filter, clients *nftables.Chain, networks []netip.Prefix, ports []published) {
-	chain := f.chain("ports", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, -1)
-	f.rule(chain, []expr.Any{
+	chain := f.Chain("ports", nftables.ChainTypeNAT, nftables.ChainHookPrerouting, nftables.ChainPriorityNATDest, -1)
+	f.Rule(chain, []expr.Any{
 		&expr.Socket{Key: expr.SocketKeyTransparent, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpLte, Register: 1, Data: []byte{1}},
 		&expr.Verdict{Kind: expr.VerdictAccept},
 	})
 	for _, pods := range networks {
-		ip := headerOf(pods)
+		ip := nft.HeaderOf(pods.Addr())
 		for _, p := range ports {
 			if !pods.Contains(p.pod) {
 				continue
 			}
-			f.rule(chain, ip.outside(pods), local(), to(p.Protocol, expr.CmpOpEq, p.Port), p.passOn(ip))
-			f.rule(clients, ip.outside(pods), ip.destination(expr.CmpOpEq, netip.PrefixFrom(p.pod, p.pod.BitLen())), to(p.Protocol, expr.CmpOpEq, p.To),
-				translatedAs(destinationTranslated, expr.CmpOpNeq), ip.translate(nodeIn(p.pod, r.cfg.Underlay)))
+			f.Rule(chain, fromOutside(pods), local(), nft.DestinationPort(p.Protocol, expr.CmpOpEq, p.Port), p.passOn(ip))
+			f.Rule(clients, fromOutside(pods), ip.Destination(expr.CmpOpEq, netip.PrefixFrom(p.pod, p.pod.BitLen())), nft.DestinationPort(p.Protocol, expr.CmpOpEq, p.To),
+				nft.Status(nft.StatusDNAT, expr.CmpOpNeq), ip.SNAT(nodeIn(p.pod, r.cfg.Underlay)))
 		}
 	}
 }
@@ -59,11 +61,11 @@ func local() []expr.Any {
 	}
 }
 
-func (p published) passOn(h header) []expr.Any {
+func (p published) passOn(h nft.Header) []expr.Any {
 	return []expr.Any{
 		&expr.Immediate{Register: 1, Data: p.pod.AsSlice()},
 		&expr.Immediate{Register: 2, Data: binary.BigEndian.AppendUint16(nil, p.To)},
-		&expr.NAT{Type: expr.NATTypeDestNAT, Family: h.nfproto, RegAddrMin: 1, RegProtoMin: 2},
+		&expr.NAT{Type: expr.NATTypeDestNAT, Family: h.NFProto, RegAddrMin: 1, RegProtoMin: 2},
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // ProbeDetours returns an error if the kernel lacks a module that detours need. It tries them in a temporary network namespace.
@@ -42,15 +44,15 @@ func tryDetours() error {
 	if err := r.addRedirect(ingressFilter(lo, 1, unix.ETH_P_ALL), bytesAt(sourceMACAt, remnantMAC(0)), netlink.TCA_EGRESS_REDIR, lo); err != nil {
 		return err
 	}
-	f := filter{&nftables.Conn{}, detourTable()}
+	f := filter{nft.Change{Conn: &nftables.Conn{}, Table: detourTable()}}
 	// The table goes first, alone: a kernel without nf_tables answers a batch once, and Flush waits for an answer to each message.
-	f.conn.AddTable(f.table)
-	if err := f.conn.Flush(); err != nil {
+	f.Conn.AddTable(f.Table)
+	if err := f.Conn.Flush(); err != nil {
 		return wrap(err, "adding a table (nf_tables)")
 	}
-	chain := f.conn.AddChain(&nftables.Chain{
-		Name: "ingress", Table: f.table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: "lo",
+	chain := f.Conn.AddChain(&nftables.Chain{
+		Name: "ingress", Table: f.Table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: "lo",
 	})
-	f.rule(chain, []expr.Any{&expr.Immediate{Register: 1, Data: binary.NativeEndian.AppendUint32(nil, lo)}, &expr.Dup{RegDev: 1, IsRegDevSet: true}})
-	return wrap(f.conn.Flush(), "adding a rule (nft_dup_netdev)")
+	f.Rule(chain, []expr.Any{&expr.Immediate{Register: 1, Data: binary.NativeEndian.AppendUint32(nil, lo)}, &expr.Dup{RegDev: 1, IsRegDevSet: true}})
+	return wrap(f.Conn.Flush(), "adding a rule (nft_dup_netdev)")
 }

@@ -4,11 +4,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"net"
-	"net/netip"
 	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // A frame on a detour has the MAC of its remnant as its source. The traffic control filters in this file forward it by that
@@ -41,7 +42,7 @@ func (r *Router) redirectDetours(ep *endpoint) error {
 		if addr.Is6() {
 			ethertype = unix.ETH_P_IPV6
 		}
-		forPod := bytesAt(int32(headerOf(netip.PrefixFrom(addr, 0)).to), addr.AsSlice())
+		forPod := bytesAt(int32(nft.HeaderOf(addr).DestinationOffset), addr.AsSlice())
 		for _, way := range ways {
 			priority++
 			keys := slices.Concat(bytesAt(sourceMACAt, remnantMAC(0)[:2]), bytesAt(destinationMACAt, way.to), forPod)

@@ -13,6 +13,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 // Errors that callers may want to tell apart.
@@ -232,7 +234,7 @@ func (r *Router) Teardown(ctx context.Context) error {
 	r.mu.Unlock()
 	errs = append(errs, r.removeOverlay(), r.removeRules(), r.removeRoutes(), r.removeClients())
 	r.clusterFilter = clusterFilter{}
-	errs = append(errs, r.setProxies(routed), deleteTable(r.ns, clustersTable()))
+	errs = append(errs, r.setProxies(routed), nft.RemoveTable(int(r.ns), clustersTable()))
 	return errors.Join(errs...)
 }
 

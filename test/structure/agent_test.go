@@ -15,9 +15,12 @@ const agentInternal = "agent/internal/"
 // agentLayers orders the packages under agent/internal, as docs/ARCHITECTURE.md shows them. A package may import only those
 // before it.
 var agentLayers = slices.Concat([]string{
-	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
+	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "ownership", "peer", "enroll", "podconfig", "secrets",
-	"storage", "images", "network", "fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
+	"storage", "images",
+	"network/follow", "network", "network/catalog", "network/flows", "network/dns", "network/service", "network/egress", "network/policy",
+	"network/bgp", "network/neighbor", "network/stack",
+	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",
 	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup", "objects",
 }, hostPodLayers, testLayers)
