@@ -173,6 +173,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 		run(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
 	}
 	run(func() { a.router.Run(ctx, self.Name, a.quorum, a.log) })
+	run(func() { p.network.Run(ctx) })
 	return g.Wait()
 }
 

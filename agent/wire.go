@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/stack"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/objects"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -50,6 +51,7 @@ type parts struct {
 	reader     *cluster.Reader
 	proposer   *cluster.Proposer
 	secrets    *secrets.Service
+	network    *stack.Stack
 	images     *images.Fetcher
 	fence      *fencing.Enforcer
 	pagers     *paging.Pagers
@@ -105,6 +107,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
 	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
+	podNetwork := stack.New(stack.Config{
+		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: mesh, Router: a.router, Members: a.links.Members,
+		RTT: a.links.Transport.RTT, Detach: detach, Log: log,
+	})
 	freezer := &freeze.Freezer{Driver: pods, Log: log}
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}
 	memSync := &memsync.Syncer{Node: n, Driver: pods, Freezer: freezer, Pagers: pagers, Log: log}
@@ -215,7 +221,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	p := &parts{
 		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
-		stale: stale, faults: injector, drills: drillService, backend: b, mover: nil,
+		stale: stale, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
 		placements: workloads.Peers{Node: n.Name, Client: a.links.Peers, PlaceHere: podSupervisor.Place, ListHere: b.Pods.ListPods},
 	}
 	if a.kubernetes != nil {

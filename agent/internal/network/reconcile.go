@@ -21,6 +21,7 @@ type dataPlane interface {
 	apply(ctx context.Context, p plan) error
 	// Flushed signals when another program has removed some of the network configuration.
 	Flushed(ctx context.Context, flushed chan<- struct{}) error
+	afterFlush(ctx context.Context)
 	due() <-chan struct{}
 	interval() time.Duration
 }
@@ -63,6 +64,7 @@ func reconcile(ctx context.Context, node string, mesh cluster.State, r dataPlane
 		case <-changes:
 			changed = true
 		case <-flushed:
+			r.afterFlush(ctx)
 		case <-r.due():
 		case <-repair:
 		}

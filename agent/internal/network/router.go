@@ -21,8 +21,12 @@ type Router struct {
 	Tunnels *tunnel.Tunnels // carry the overlay; nil without encryption
 	// Sandbox returns the network namespace that the CNI has set up for a kubelet's pod. It is nil on a plain host.
 	Sandbox func(uid string) (netns string, err error)
-	first   sync.Once
-	ready   chan struct{} // closed by the first Set
+	// BeforePod, if set, runs before a host pod's network is prepared. A restore calls it again while the pod is frozen.
+	BeforePod func(context.Context, state.Pod) error
+	// AfterFlush, if set, runs when an nftables table was deleted, as by the reload of a firewall.
+	AfterFlush func(context.Context)
+	first      sync.Once
+	ready      chan struct{} // closed by the first Set
 }
 
 // Set calls [route.Router.Set], and unblocks Prepare if it succeeds.
@@ -44,6 +48,11 @@ func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns str
 	}
 	if s.Kubernetes != nil {
 		return r.attach(ctx, s, hold)
+	}
+	if r.BeforePod != nil {
+		if err := r.BeforePod(ctx, s); err != nil {
+			return "", err
+		}
 	}
 	netns, err = r.PreparePod(ctx, s.UID, s.Addrs(), hold)
 	if err == nil && s.CommitsOutput() {
@@ -79,6 +88,12 @@ func (r *Router) setTunnels(ctx context.Context, peers []tunnel.Peer) (map[strin
 		return nil, err
 	}
 	return r.Tunnels.Set(ctx, mtu-tunnel.Overhead, peers)
+}
+
+func (r *Router) afterFlush(ctx context.Context) {
+	if r.AfterFlush != nil {
+		r.AfterFlush(ctx)
+	}
 }
 
 // due signals when the tunnels need to be reconciled.

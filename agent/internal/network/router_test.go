@@ -35,6 +35,8 @@ func (p *countedPlane) Flushed(ctx context.Context, _ chan<- struct{}) error {
 	return nil
 }
 
+func (p *countedPlane) afterFlush(context.Context) {}
+
 func (p *countedPlane) due() <-chan struct{} { return nil }
 
 func (p *countedPlane) interval() time.Duration { return reconcileInterval }

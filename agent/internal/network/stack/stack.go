@@ -1,0 +1,73 @@
+// Package stack builds and runs what a node offers on top of its routes: names, Services, masquerading, NetworkPolicy and the
+// announcement of addresses.
+package stack
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/configs"
+)
+
+// Config is what the parts are built from.
+type Config struct {
+	Agent configs.Config
+	Node  *node.Node
+	// Kubernetes is set on a node of a cluster, whose own DNS, Services and policy stay in charge.
+	Kubernetes bool
+	State      cluster.State
+	Router     *network.Router
+	Members    cluster.Members
+	RTT        func(node string) time.Duration // zero if unknown
+	Detach     []string                        // the command prefix that runs a program where it outlives the agent
+	Log        *slog.Logger
+}
+
+// A table is a part that keeps an nftables table.
+type table interface {
+	Run(context.Context)
+	Check(context.Context) error
+}
+
+// Stack holds a node's parts.
+type Stack struct {
+	tables []table
+	others []func(context.Context)
+}
+
+// New builds the parts and hooks them into the router. It changes nothing on the host.
+func New(c Config) *Stack {
+	s := &Stack{}
+	if !c.Kubernetes {
+		s.addHostParts(c)
+	}
+	c.Router.AfterFlush = s.restoreTables
+	return s
+}
+
+// addHostParts adds the parts that only plain hosts have.
+func (s *Stack) addHostParts(c Config) {
+}
+
+func (s *Stack) restoreTables(ctx context.Context) {
+	for _, t := range s.tables {
+		_ = t.Check(ctx) // the table's own loop retries, and logs the error
+	}
+}
+
+// Run runs all parts until ctx ends. The agent must have caught up with the committed state.
+func (s *Stack) Run(ctx context.Context) {
+	var running sync.WaitGroup
+	for _, t := range s.tables {
+		running.Go(func() { t.Run(ctx) })
+	}
+	for _, run := range s.others {
+		running.Go(func() { run(ctx) })
+	}
+	running.Wait()
+}
