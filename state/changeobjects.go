@@ -100,6 +100,9 @@ func (c ChangeObjects) apply(m *Machine) Result {
 			draft.putObject(o)
 		}
 	}
+	if draft.t.services != m.t.services { // every write makes a new tree
+		draft.assignPending()
+	}
 	m.t = draft.t
 	return Result{OK: true}
 }
@@ -141,6 +144,11 @@ func (m *Machine) applyObject(o Object) (reason string) {
 	}
 	o.Generation++
 	m.putObject(o)
+	if o.Kind == ObjectService && m.t.level >= LevelNetwork {
+		if reason := m.assign(o, false); reason != "" {
+			return o.Key().String() + ": " + reason
+		}
+	}
 	return ""
 }
 

@@ -128,6 +128,10 @@ func (e envelope) command() (Command, error) {
 		return strict[UpdatePod](e.Body)
 	case KindTaintNode:
 		return strict[TaintNode](e.Body)
+	case KindSetNetwork:
+		return strict[SetNetwork](e.Body)
+	case KindReportReadiness:
+		return strict[ReportReadiness](e.Body)
 	case KindRaiseFeatureLevel:
 		c, err := strict[RaiseFeatureLevel](e.Body)
 		return c, cmp.Or(err, c.Level.checkKnown())

@@ -51,6 +51,8 @@ const (
 	KindReplacePod        Kind = "ReplacePod"
 	KindUpdatePod         Kind = "UpdatePod"
 	KindTaintNode         Kind = "TaintNode"
+	KindSetNetwork        Kind = "SetNetwork"
+	KindReportReadiness   Kind = "ReportReadiness"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

@@ -105,6 +105,7 @@ func (m *Machine) checkNewOwner(pod Pod, from, to string) (reason string) {
 func (m *Machine) restart(pod Pod, node string, epoch uint64, o Origin) {
 	o.Epoch, o.At, o.Reason, o.Lost = epoch, canonicalTime(o.At), clip(o.Reason, maxReason), clip(pod.describeLoss(o), maxReason)
 	pod.Node, pod.Epoch, pod.Migration, pod.DrainedFrom, pod.Origin = node, epoch, "", "", &o
+	m.setReady(pod.UID, false)
 	if o.Kind != OriginFrozen {
 		pod.Standby = pod.Standby.settings() // the standby belongs to the previous incarnation
 	}

@@ -57,6 +57,9 @@ func (v View) portConflicts(needs Needs) (reasons []string) {
 		if pod, ok := v.t.podByHostPort.get(p.String()); ok {
 			reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at every node", p, pod))
 		}
+		if service, ok := v.t.serviceByClaim.get(p.String()); ok {
+			reasons = append(reasons, fmt.Sprintf("host port %s is a node port of %s", p, service))
+		}
 	}
 	return reasons
 }

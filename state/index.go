@@ -21,6 +21,7 @@ type indexes struct {
 	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
+	serviceByClaim table[string, ObjectKey] // see [ServiceAddress.claims]
 }
 
 // nodeUsage sums up the pods that occupy a node.
@@ -47,6 +48,9 @@ func (m *Machine) putPod(pod Pod) {
 	t := &m.t
 	old, existed := t.pods.get(pod.Name)
 	t.pods.put(pod.Name, pod)
+	if pod.Stopped || pod.Deleting {
+		m.setReady(pod.UID, false)
+	}
 	if pod.Kubernetes == nil && (!existed || !bytes.Equal(old.Manifest, pod.Manifest)) {
 		t.podMeta.put(pod.Name, metaOf(pod.Manifest))
 	}
@@ -71,6 +75,7 @@ func (m *Machine) putPod(pod Pod) {
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
 	t.pods.remove(pod.Name)
+	m.setReady(pod.UID, false)
 	t.podMeta.remove(pod.Name)
 	t.antiAffinity.remove(pod.Name)
 	t.podByUID.remove(pod.UID)
@@ -154,8 +159,26 @@ func (m *Machine) putObject(o Object) {
 func (m *Machine) dropObject(o Object) {
 	id := o.Key().id()
 	m.t.objects.remove(id)
+	m.dropService(o.Key())
 	m.t.objectsByKind.remove(string(o.Kind), id)
 	m.t.objectsByOwner.remove(o.Owner.id(), id)
+}
+
+// putService stores the addresses of a Service that has none.
+func (m *Machine) putService(key ObjectKey, a ServiceAddress) {
+	m.t.services.put(key.id(), a)
+	for _, id := range a.claims() {
+		m.t.serviceByClaim.put(id, key)
+	}
+}
+
+func (m *Machine) dropService(key ObjectKey) {
+	if a, ok := m.t.services.get(key.id()); ok {
+		m.t.services.remove(key.id())
+		for _, id := range a.claims() {
+			m.t.serviceByClaim.remove(id)
+		}
+	}
 }
 
 func (m *Machine) putVolume(v Volume) {

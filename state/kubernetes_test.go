@@ -28,7 +28,7 @@ func twoClusters(t *testing.T) *Machine {
 	}
 	east := JoinCluster{"east-1", testKubernetesNode("east", "10.244.0.0/16")}
 	require.Contains(t, m.View().Gate(east).Reason, "a Kubernetes node needs feature level 3")
-	must(t, m, RaiseFeatureLevel{LevelKubernetes})
+	must(t, m, RaiseFeatureLevel{Level: LevelKubernetes})
 	must(t, m, east)
 	must(t, m, JoinCluster{"west-1", testKubernetesNode("west", "10.245.0.0/16")})
 	return m

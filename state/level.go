@@ -24,9 +24,11 @@ const (
 	// LevelObjects adds [ChangeObjects], [ReplacePod], [UpdatePod] and [TaintNode], with [Pod.Object] and [Needs.Placement]. It also
 	// delays the reuse of addresses.
 	LevelObjects FeatureLevel = 4
+	// LevelNetwork adds [SetNetwork], [ReportReadiness] and [RaiseFeatureLevel.NewMesh], and gives each Service a [ServiceAddress].
+	LevelNetwork FeatureLevel = 5
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelObjects
+	MaxFeatureLevel = LevelNetwork
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,
@@ -118,19 +120,28 @@ func (v View) admitLevel(node string, level FeatureLevel) Result {
 // read the log or a snapshot afterwards. It changes nothing if the mesh is at that level or above.
 type RaiseFeatureLevel struct {
 	Level FeatureLevel `json:"level"`
+	// NewMesh turns on what an upgraded mesh has to ask for: [Network.Egress]. It needs a Level of [LevelNetwork] or above.
+	NewMesh bool `json:"newMesh,omitempty"`
 }
 
 // Kind implements [Command].
 func (RaiseFeatureLevel) Kind() Kind { return KindRaiseFeatureLevel }
 
 func (c RaiseFeatureLevel) apply(m *Machine) Result {
+	if c.NewMesh && m.t.level < LevelNetwork {
+		m.t.network.Egress = true
+	}
 	m.t.level = max(m.t.level, c.Level) // Apply has checked the gate
+	m.assignPending()
 	return Result{OK: true}
 }
 
 func (c RaiseFeatureLevel) check(v View, servers []string) Result {
 	if c.Level == LevelBase {
 		return refused("the mesh cannot be raised to feature level 0")
+	}
+	if c.NewMesh && c.Level < LevelNetwork {
+		return refused("a new mesh needs feature level %d or above", LevelNetwork)
 	}
 	old := v.NodesBelow(c.Level, servers...)
 	if len(old) == 0 {

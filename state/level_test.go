@@ -34,7 +34,7 @@ func joinAs(node string, level FeatureLevel) UseToken {
 }
 
 func TestTheLevelRisesOnlyWhenEveryMemberHasIt(t *testing.T) {
-	m, raise := upgraded(t), RaiseFeatureLevel{LevelUpgrades}
+	m, raise := upgraded(t), RaiseFeatureLevel{Level: LevelUpgrades}
 	require.Equal(t, LevelBase, m.View().FeatureLevel(), "upgrading all nodes doesn't raise it")
 
 	must(t, m, startAgent("fra", LevelBase)) // rolled back
@@ -48,8 +48,8 @@ func TestTheLevelRisesOnlyWhenEveryMemberHasIt(t *testing.T) {
 	must(t, m, startAgent("fra", LevelUpgrades))
 	must(t, m, ForgetNode{Name: "syd"})
 	require.Contains(t, m.View().Gate(raise, "ams", "sin").Reason, ": sin (its agent has not registered)", "a server that only Raft knows")
-	require.False(t, m.Apply(RaiseFeatureLevel{LevelBase}).OK)
-	require.False(t, m.Apply(RaiseFeatureLevel{LevelUpgrades + 1}).OK)
+	require.False(t, m.Apply(RaiseFeatureLevel{Level: LevelBase}).OK)
+	require.False(t, m.Apply(RaiseFeatureLevel{Level: LevelUpgrades + 1}).OK)
 	for range 2 {
 		must(t, m, raise)
 		require.Equal(t, LevelUpgrades, m.View().FeatureLevel())
@@ -62,14 +62,14 @@ func TestTheLevelRisesOnlyWhenEveryMemberHasIt(t *testing.T) {
 func TestTheLevelNeverFalls(t *testing.T) {
 	m := New()
 	must(t, m, startAgent("ams", 2))
-	must(t, m, RaiseFeatureLevel{2})
-	must(t, m, RaiseFeatureLevel{1})
+	must(t, m, RaiseFeatureLevel{Level: 2})
+	must(t, m, RaiseFeatureLevel{Level: 1})
 	require.EqualValues(t, 2, m.View().FeatureLevel())
 }
 
 func TestAnOldAgentIsRefused(t *testing.T) {
 	m := upgraded(t)
-	must(t, m, RaiseFeatureLevel{LevelUpgrades})
+	must(t, m, RaiseFeatureLevel{Level: LevelUpgrades})
 	const tooOld = "node %[1]s is too old for this mesh: its drover has feature level 0, and the mesh is at level 1; upgrade drover on %[1]s"
 	require.Equal(t, fmt.Sprintf(tooOld, "fra"), m.Apply(startAgent("fra", LevelBase)).Reason)
 	require.Equal(t, fmt.Sprintf(tooOld, "syd"), m.Apply(joinAs("syd", LevelBase)).Reason)
@@ -85,13 +85,13 @@ func TestTheGateSaysWhatToUpgrade(t *testing.T) {
 	require.Equal(t, Result{Reason: reason, Cure: "upgrade drover on fra, then run: drover mesh upgrade"}, m.View().Gate(join))
 	must(t, m, startAgent("fra", LevelUpgrades))
 	require.Equal(t, Result{Reason: reason, Cure: "run: drover mesh upgrade"}, m.Apply(join))
-	must(t, m, RaiseFeatureLevel{LevelUpgrades})
+	must(t, m, RaiseFeatureLevel{Level: LevelUpgrades})
 	must(t, m, join)
 }
 
 func TestASnapshotOfAnUnknownLevelIsRefused(t *testing.T) {
 	m := New()
-	must(t, m, RaiseFeatureLevel{MaxFeatureLevel + 1})
+	must(t, m, RaiseFeatureLevel{Level: MaxFeatureLevel + 1})
 	require.ErrorContains(t, New().Restore(bytes.NewReader(snapshotOf(t, m.View()))), "upgrade drover on this node")
 }
 

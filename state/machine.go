@@ -24,17 +24,20 @@ type tables struct {
 	level        FeatureLevel
 	reign        Reign
 	longestLease time.Duration
+	network      Network // without defaults
 	nodes        table[string, Node]
 	pods         table[string, Pod]
 	migrations   table[string, Migration]
 	volumes      table[string, Volume]
 	tokens       table[string, Token]
 	enrolments   table[string, Enrolment]
-	objects      table[string, Object]     // by [ObjectKey.id]
-	held         table[string, netip.Addr] // by the name of a pod that is being replaced
-	freed        table[uint64, netip.Addr] // a queue, oldest first
-	finished     []string                  // IDs of finished migrations, oldest first
-	outcomes     []outcome                 // of the latest proposals, oldest first
+	objects      table[string, Object]         // by [ObjectKey.id]
+	services     table[string, ServiceAddress] // by [ObjectKey.id]
+	ready        table[string, string]         // the UIDs of ready pods, as keys and values
+	held         table[string, netip.Addr]     // by the name of a pod that is being replaced
+	freed        table[uint64, netip.Addr]     // a queue, oldest first
+	finished     []string                      // IDs of finished migrations, oldest first
+	outcomes     []outcome                     // of the latest proposals, oldest first
 	indexes
 }
 

@@ -19,7 +19,7 @@ func objectMesh(t *testing.T, cidr string) *Machine {
 	for name, site := range map[string]string{"ams": "eu", "fra": "eu", "nyc": "us"} {
 		must(t, m, RegisterNode{Node{Name: name, Site: site, Version: VersionWithLevel("v1", LevelObjects)}})
 	}
-	must(t, m, RaiseFeatureLevel{LevelObjects})
+	must(t, m, RaiseFeatureLevel{Level: LevelObjects})
 	return m
 }
 

@@ -37,6 +37,10 @@ type snapshot struct {
 	Objects []Object              `json:"objects,omitempty"`
 	Held    map[string]netip.Addr `json:"heldAddresses,omitempty"`
 	Freed   []netip.Addr          `json:"freedAddresses,omitempty"`
+
+	Network  Network                   `json:"network,omitzero"`
+	Services map[string]ServiceAddress `json:"services,omitempty"`
+	Ready    []string                  `json:"readyPods,omitempty"`
 }
 
 // Snapshot writes the whole state, see [Machine.Restore].
@@ -54,6 +58,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Volumes: v.Volumes(), Tokens: v.Tokens(), Enrolments: v.Enrolments(),
 		Finished: v.t.finished, Outcomes: v.t.outcomes,
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
+		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
 	})
 	if err == nil {
 		err = b.Flush()
@@ -82,7 +87,7 @@ func (m *Machine) Restore(r io.Reader) error {
 		return fmt.Errorf("reading a snapshot of the state: %w: upgrade drover on this node", err)
 	}
 	fresh := New()
-	fresh.t.level = s.FeatureLevel
+	fresh.t.level, fresh.t.network = s.FeatureLevel, s.Network
 	fresh.t.index, fresh.t.meshID, fresh.t.podCIDR, fresh.t.finished = s.Index, s.MeshID, s.PodCIDR, s.Finished
 	fresh.t.podCIDR6, fresh.t.backend, fresh.t.reign, fresh.t.longestLease = s.PodCIDR6, s.Backend, s.Reign, s.LongestLease
 	for _, n := range s.Nodes {
@@ -105,6 +110,12 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, o := range s.Objects {
 		fresh.putObject(o)
+		if a, ok := s.Services[o.Key().id()]; ok {
+			fresh.putService(o.Key(), a)
+		}
+	}
+	for _, uid := range s.Ready {
+		fresh.setReady(uid, true)
 	}
 	for pod, addr := range s.Held {
 		fresh.holdAddress(pod, addr)

@@ -14,7 +14,7 @@ func TestWarningsAreRecordedWithTheirMigration(t *testing.T) {
 	for _, n := range m.View().Nodes() {
 		must(t, m, startAgent(n.Name, LevelWarnings))
 	}
-	must(t, m, RaiseFeatureLevel{LevelWarnings})
+	must(t, m, RaiseFeatureLevel{Level: LevelWarnings})
 	recorded := func() string { g, _ := m.View().Migration("m-1"); return g.Warnings }
 
 	must(t, m, RecordWarnings{"m-1", "one"})

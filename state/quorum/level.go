@@ -80,7 +80,7 @@ func (q *Quorum) raiseNewMesh(ctx context.Context) error {
 	case len(behind) > 0:
 		return fmt.Errorf("nodes %v are not known to support feature level %d", behind, state.MaxFeatureLevel)
 	}
-	r, err := q.Propose(ctx, state.RaiseFeatureLevel{Level: state.MaxFeatureLevel})
+	r, err := q.Propose(ctx, state.RaiseFeatureLevel{Level: state.MaxFeatureLevel, NewMesh: true})
 	if err == nil && !r.OK {
 		err = fmt.Errorf("raising the feature level: %s", r.Reason)
 	}

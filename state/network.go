@@ -1,0 +1,146 @@
+package state
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// maxRanges is the limit for each list of [Network].
+const maxRanges = 64
+
+// Network holds the mesh's settings for Services and outgoing traffic. All prefixes are IPv4.
+type Network struct {
+	// ServiceCIDR is the prefix that cluster IPs come from. Zero selects the default.
+	ServiceCIDR netip.Prefix `json:"serviceCIDR,omitzero"`
+	// LoadBalancerPool holds the addresses for Services of type LoadBalancer. All of them are used, also the first and the last.
+	LoadBalancerPool []netip.Prefix `json:"loadBalancerPool,omitempty"`
+	// Egress means that nodes masquerade the packets that pods send out of the mesh.
+	Egress bool `json:"egress,omitempty"`
+	// NoMasquerade lists the destinations that see a pod's own address. Nil selects the default, and an empty list means none.
+	NoMasquerade []netip.Prefix `json:"noMasquerade,omitzero"`
+}
+
+// Network returns the network settings, with defaults filled in.
+func (v View) Network() Network {
+	n := v.t.network.clone()
+	if !n.ServiceCIDR.IsValid() {
+		if n.ServiceCIDR = netip.MustParsePrefix("10.87.0.0/16"); n.ServiceCIDR.Overlaps(v.t.podCIDR) {
+			n.ServiceCIDR = netip.MustParsePrefix("172.29.0.0/16")
+		}
+	}
+	if n.NoMasquerade == nil {
+		n.NoMasquerade = prefixes("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "169.254.0.0/16")
+	}
+	return n
+}
+
+func (n Network) clone() Network {
+	n.LoadBalancerPool = append([]netip.Prefix(nil), n.LoadBalancerPool...) // nil if empty, as after a snapshot
+	n.NoMasquerade = slices.Clone(n.NoMasquerade)
+	return n
+}
+
+func (n Network) inPool(addr netip.Addr) bool {
+	return slices.ContainsFunc(n.LoadBalancerPool, func(p netip.Prefix) bool { return p.Contains(addr) })
+}
+
+func prefixes(texts ...string) (parsed []netip.Prefix) {
+	for _, text := range texts {
+		parsed = append(parsed, netip.MustParsePrefix(text))
+	}
+	return parsed
+}
+
+// SetNetwork replaces the network settings, and gives pending Services their addresses. It is refused if ranges overlap, or if a
+// Service would lose an address. It is idempotent.
+type SetNetwork struct {
+	Network Network `json:"network"`
+}
+
+// Kind implements [Command].
+func (SetNetwork) Kind() Kind { return KindSetNetwork }
+
+func (SetNetwork) requires() (FeatureLevel, string) {
+	return LevelNetwork, "changing the network settings"
+}
+
+func (c SetNetwork) apply(m *Machine) Result {
+	draft := Machine{t: m.t}
+	draft.t.network = c.Network.clone()
+	n := draft.View().Network()
+	if reason := n.refusal(); reason != "" {
+		return refused("%s", reason)
+	}
+	if reason := m.View().checkOverlaps(n); reason != "" {
+		return refused("%s", reason).withHint("choose a range that nothing else uses")
+	}
+	const hint = "keep that address in the range, or delete the Service first"
+	for id, a := range m.t.services.all() {
+		switch key := m.t.objects.at(id).Key(); {
+		case a.ClusterIP.IsValid() && !n.ServiceCIDR.Contains(a.ClusterIP):
+			return refused("%s has the address %s, which is outside %s", key, a.ClusterIP, n.ServiceCIDR).withHint(hint)
+		case a.LoadBalancerIP.IsValid() && !n.inPool(a.LoadBalancerIP):
+			return refused("%s has the address %s, which is outside the new pool", key, a.LoadBalancerIP).withHint(hint)
+		}
+	}
+	m.t = draft.t
+	m.assignPending()
+	return Result{OK: true}
+}
+
+// ranges returns the prefixes that Services get addresses from.
+func (n Network) ranges() []netip.Prefix {
+	return append([]netip.Prefix{n.ServiceCIDR}, n.LoadBalancerPool...)
+}
+
+func (n Network) refusal() string {
+	if count := max(len(n.LoadBalancerPool), len(n.NoMasquerade)); count > maxRanges {
+		return fmt.Sprintf("a list has %d prefixes, more than the limit of %d", count, maxRanges)
+	}
+	for _, p := range append(n.ranges(), n.NoMasquerade...) {
+		if !p.IsValid() || !p.Addr().Is4() {
+			return fmt.Sprintf("%s is not an IPv4 prefix such as 192.0.2.0/24", p)
+		}
+		if p != p.Masked() {
+			return fmt.Sprintf("%s has host bits: did you mean %s?", p, p.Masked())
+		}
+	}
+	if n.ServiceCIDR.Bits() > 29 {
+		return fmt.Sprintf("the Service CIDR %s is too small: it may be a /29 or larger", n.ServiceCIDR)
+	}
+	return ""
+}
+
+// checkOverlaps returns why the ranges of n would capture traffic that is meant for something else, or "".
+func (v View) checkOverlaps(n Network) (reason string) {
+	ranges, current := n.ranges(), v.Network().ranges()
+	reserved := prefixes("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+	for i, p := range ranges {
+		if j := slices.IndexFunc(ranges[:i], p.Overlaps); j >= 0 {
+			return fmt.Sprintf("%s overlaps %s, which Services also get addresses from", p, ranges[j])
+		}
+		if slices.Contains(current, p) {
+			continue // a node that has joined since must not block other changes
+		}
+		if p.Overlaps(v.t.podCIDR) {
+			return fmt.Sprintf("%s overlaps the pod CIDR %s", p, v.t.podCIDR)
+		}
+		if j := slices.IndexFunc(reserved, p.Overlaps); j >= 0 {
+			return fmt.Sprintf("%s overlaps the reserved range %s", p, reserved[j])
+		}
+		if node, ok := v.nodeIn(p); ok {
+			return fmt.Sprintf("%s contains %s, the address of node %s", p, node.Addr.Addr(), node.Name)
+		}
+	}
+	return ""
+}
+
+func (v View) nodeIn(p netip.Prefix) (Node, bool) {
+	for _, n := range v.t.nodes.all() {
+		if p.Contains(n.Addr.Addr()) {
+			return n, true
+		}
+	}
+	return Node{}, false
+}

@@ -1,0 +1,41 @@
+package state
+
+// ReportReadiness is a node's report that some of its pods have become ready or unready. An entry is skipped unless the node owns
+// the pod at that epoch. It is idempotent.
+type ReportReadiness struct {
+	Node string      `json:"node"`
+	Pods []Readiness `json:"pods"`
+}
+
+// Readiness is one entry of [ReportReadiness].
+type Readiness struct {
+	UID   string `json:"uid"`
+	Epoch uint64 `json:"epoch"`
+	Ready bool   `json:"ready,omitempty"`
+}
+
+// Kind implements [Command].
+func (ReportReadiness) Kind() Kind { return KindReportReadiness }
+
+func (ReportReadiness) requires() (FeatureLevel, string) { return LevelNetwork, "reporting readiness" }
+
+func (c ReportReadiness) apply(m *Machine) Result {
+	for _, r := range c.Pods {
+		if pod, ok := m.View().PodByUID(r.UID); ok && pod.Node == c.Node && pod.Epoch == r.Epoch {
+			m.setReady(r.UID, r.Ready && !pod.Stopped && !pod.Deleting && pod.Kubernetes == nil)
+		}
+	}
+	return Result{OK: true}
+}
+
+func (m *Machine) setReady(uid string, ready bool) {
+	if ready {
+		m.t.ready.put(uid, uid)
+	} else if m.t.ready.has(uid) {
+		m.t.ready.remove(uid)
+	}
+}
+
+// PodReady reports whether the pod may get new connections from Services. A move keeps it. The command that stops, deletes or
+// replaces the pod, or begins a new incarnation, also resets it.
+func (v View) PodReady(uid string) bool { return v.t.ready.has(uid) }
