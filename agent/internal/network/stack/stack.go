@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/configs"
 )
@@ -38,6 +39,8 @@ type table interface {
 type Stack struct {
 	tables []table
 	others []func(context.Context)
+
+	catalog catalog.Cache // shared by the parts
 }
 
 // New builds the parts and hooks them into the router. It changes nothing on the host.
