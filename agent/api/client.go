@@ -32,6 +32,7 @@ type Client struct {
 	support     droverv1connect.SupportClient
 	taints      droverv1connect.TaintsClient
 	upgrades    droverv1connect.UpgradesClient
+	networks    droverv1connect.NetworksClient
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
 	objects     droverv1connect.ObjectsClient
@@ -77,6 +78,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
+		networks:    droverv1connect.NewNetworksClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),
 		objects:     droverv1connect.NewObjectsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),

@@ -71,6 +71,9 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if drills, ok := backend.(Drills); ok {
 		mux.Handle(droverv1connect.NewDrillsHandler(drillsHandler{h, drills}, options...))
 	}
+	if networks, ok := backend.(Networks); ok {
+		mux.Handle(droverv1connect.NewNetworksHandler(networks, options...))
+	}
 	if objects, ok := backend.(Objects); ok {
 		mux.Handle(droverv1connect.NewObjectsHandler(objects, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...))
 	}

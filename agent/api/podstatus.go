@@ -24,6 +24,29 @@ func (c Container) BacksOff() bool {
 	return !c.NextRestart.IsZero() && c.NextRestart.After(c.LastExit.At)
 }
 
+// Ready reports whether the pod runs, and all of its containers and sidecars are ready.
+func (p Pod) Ready() bool {
+	return (p.Phase == PodRunning || p.Phase == PodMigrating) && len(p.UnreadyContainers()) == 0
+}
+
+// UnreadyContainers returns the names of the containers and sidecars that are not ready.
+func (p Pod) UnreadyContainers() (names []string) {
+	for _, c := range p.Containers {
+		if (!c.Init || c.Sidecar) && !c.Ready {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+// Restarts returns the sum of the containers' restarts.
+func (p Pod) Restarts() (n int) {
+	for _, c := range p.Containers {
+		n += c.Restarts
+	}
+	return n
+}
+
 // Summary returns the pod's phase. For a pending or running pod it returns what the pod waits for, if anything, in kubectl's
 // words: CrashLoopBackOff, the reason of an exit, or the progress of its init containers, as in Init:1/2.
 func (p Pod) Summary() string {

@@ -170,7 +170,8 @@ type StatusResponse struct {
 	// The shortest lease that outlasts an election at that round trip.
 	SafeLeaseMs float64 `protobuf:"fixed64,24,opt,name=safe_lease_ms,json=safeLeaseMs,proto3" json:"safe_lease_ms,omitempty"`
 	// The drill that is running, if any.
-	Drill         *Drill `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
+	Drill         *Drill        `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
+	BgpSessions   []*BgpSession `protobuf:"bytes,26,rep,name=bgp_sessions,json=bgpSessions,proto3" json:"bgp_sessions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -380,6 +381,106 @@ func (x *StatusResponse) GetDrill() *Drill {
 	return nil
 }
 
+func (x *StatusResponse) GetBgpSessions() []*BgpSession {
+	if x != nil {
+		return x.BgpSessions
+	}
+	return nil
+}
+
+// BgpSession is this node's session with one router.
+type BgpSession struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
+	Asn           uint32                 `protobuf:"varint,2,opt,name=asn,proto3" json:"asn,omitempty"`
+	State         string                 `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
+	Since         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
+	Routes        uint32                 `protobuf:"varint,5,opt,name=routes,proto3" json:"routes,omitempty"`
+	Bfd           string                 `protobuf:"bytes,6,opt,name=bfd,proto3" json:"bfd,omitempty"`
+	Error         string                 `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BgpSession) Reset() {
+	*x = BgpSession{}
+	mi := &file_mesh_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BgpSession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BgpSession) ProtoMessage() {}
+
+func (x *BgpSession) ProtoReflect() protoreflect.Message {
+	mi := &file_mesh_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BgpSession.ProtoReflect.Descriptor instead.
+func (*BgpSession) Descriptor() ([]byte, []int) {
+	return file_mesh_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *BgpSession) GetPeer() string {
+	if x != nil {
+		return x.Peer
+	}
+	return ""
+}
+
+func (x *BgpSession) GetAsn() uint32 {
+	if x != nil {
+		return x.Asn
+	}
+	return 0
+}
+
+func (x *BgpSession) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *BgpSession) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *BgpSession) GetRoutes() uint32 {
+	if x != nil {
+		return x.Routes
+	}
+	return 0
+}
+
+func (x *BgpSession) GetBfd() string {
+	if x != nil {
+		return x.Bfd
+	}
+	return ""
+}
+
+func (x *BgpSession) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_mesh_proto protoreflect.FileDescriptor
 
 const file_mesh_proto_rawDesc = "" +
@@ -388,7 +489,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xce\x06\n" +
+	"\x12RotateKeysResponse\"\x88\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -420,7 +521,17 @@ const file_mesh_proto_rawDesc = "" +
 	"\blease_ms\x18\x16 \x01(\x01R\aleaseMs\x12\"\n" +
 	"\rserver_rtt_ms\x18\x17 \x01(\x01R\vserverRttMs\x12\"\n" +
 	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs\x12&\n" +
-	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill2\x90\x01\n" +
+	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill\x128\n" +
+	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\"\xba\x01\n" +
+	"\n" +
+	"BgpSession\x12\x12\n" +
+	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +
+	"\x03asn\x18\x02 \x01(\rR\x03asn\x12\x14\n" +
+	"\x05state\x18\x03 \x01(\tR\x05state\x120\n" +
+	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x16\n" +
+	"\x06routes\x18\x05 \x01(\rR\x06routes\x12\x10\n" +
+	"\x03bfd\x18\x06 \x01(\tR\x03bfd\x12\x14\n" +
+	"\x05error\x18\a \x01(\tR\x05error2\x90\x01\n" +
 	"\x04Mesh\x12=\n" +
 	"\x06Status\x12\x18.drover.v1.StatusRequest\x1a\x19.drover.v1.StatusResponse\x12I\n" +
 	"\n" +
@@ -438,29 +549,32 @@ func file_mesh_proto_rawDescGZIP() []byte {
 	return file_mesh_proto_rawDescData
 }
 
-var file_mesh_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_mesh_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_mesh_proto_goTypes = []any{
 	(*StatusRequest)(nil),         // 0: drover.v1.StatusRequest
 	(*RotateKeysRequest)(nil),     // 1: drover.v1.RotateKeysRequest
 	(*RotateKeysResponse)(nil),    // 2: drover.v1.RotateKeysResponse
 	(*StatusResponse)(nil),        // 3: drover.v1.StatusResponse
-	(*timestamppb.Timestamp)(nil), // 4: google.protobuf.Timestamp
-	(*Migration)(nil),             // 5: drover.v1.Migration
-	(*Drill)(nil),                 // 6: drover.v1.Drill
+	(*BgpSession)(nil),            // 4: drover.v1.BgpSession
+	(*timestamppb.Timestamp)(nil), // 5: google.protobuf.Timestamp
+	(*Migration)(nil),             // 6: drover.v1.Migration
+	(*Drill)(nil),                 // 7: drover.v1.Drill
 }
 var file_mesh_proto_depIdxs = []int32{
-	4, // 0: drover.v1.StatusResponse.started:type_name -> google.protobuf.Timestamp
-	5, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
-	6, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
-	0, // 3: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
-	1, // 4: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
-	3, // 5: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
-	2, // 6: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
-	5, // [5:7] is the sub-list for method output_type
-	3, // [3:5] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 0: drover.v1.StatusResponse.started:type_name -> google.protobuf.Timestamp
+	6, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
+	7, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
+	4, // 3: drover.v1.StatusResponse.bgp_sessions:type_name -> drover.v1.BgpSession
+	5, // 4: drover.v1.BgpSession.since:type_name -> google.protobuf.Timestamp
+	0, // 5: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
+	1, // 6: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
+	3, // 7: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
+	2, // 8: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_mesh_proto_init() }
@@ -476,7 +590,7 @@ func file_mesh_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_mesh_proto_rawDesc), len(file_mesh_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

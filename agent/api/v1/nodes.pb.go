@@ -1433,8 +1433,9 @@ type DrainReport struct {
 	Cordoned bool                   `protobuf:"varint,2,opt,name=cordoned,proto3" json:"cordoned,omitempty"`
 	Pods     []*DrainedPod          `protobuf:"bytes,3,rep,name=pods,proto3" json:"pods,omitempty"`
 	// Why it ended before each pod had its turn; empty if it did not.
-	Stopped       string        `protobuf:"bytes,4,opt,name=stopped,proto3" json:"stopped,omitempty"`
-	Closing       []*ClosingPod `protobuf:"bytes,5,rep,name=closing,proto3" json:"closing,omitempty"`
+	Stopped       string         `protobuf:"bytes,4,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Closing       []*ClosingPod  `protobuf:"bytes,5,rep,name=closing,proto3" json:"closing,omitempty"`
+	Anchored      []*AnchoredPod `protobuf:"bytes,6,rep,name=anchored,proto3" json:"anchored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1504,6 +1505,83 @@ func (x *DrainReport) GetClosing() []*ClosingPod {
 	return nil
 }
 
+func (x *DrainReport) GetAnchored() []*AnchoredPod {
+	if x != nil {
+		return x.Anchored
+	}
+	return nil
+}
+
+// AnchoredPod is a pod with connections whose addresses a node translates. They break if the node goes down.
+type AnchoredPod struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Pod      string                 `protobuf:"bytes,1,opt,name=pod,proto3" json:"pod,omitempty"`
+	Outgoing uint32                 `protobuf:"varint,2,opt,name=outgoing,proto3" json:"outgoing,omitempty"`
+	Incoming uint32                 `protobuf:"varint,3,opt,name=incoming,proto3" json:"incoming,omitempty"`
+	// Address and port of the first few.
+	Peers         []string `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AnchoredPod) Reset() {
+	*x = AnchoredPod{}
+	mi := &file_nodes_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AnchoredPod) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AnchoredPod) ProtoMessage() {}
+
+func (x *AnchoredPod) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AnchoredPod.ProtoReflect.Descriptor instead.
+func (*AnchoredPod) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *AnchoredPod) GetPod() string {
+	if x != nil {
+		return x.Pod
+	}
+	return ""
+}
+
+func (x *AnchoredPod) GetOutgoing() uint32 {
+	if x != nil {
+		return x.Outgoing
+	}
+	return 0
+}
+
+func (x *AnchoredPod) GetIncoming() uint32 {
+	if x != nil {
+		return x.Incoming
+	}
+	return 0
+}
+
+func (x *AnchoredPod) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
 // ClosingPod is a pod that has left a node, which was still sending the data of connections that the pod had closed.
 type ClosingPod struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1521,7 +1599,7 @@ type ClosingPod struct {
 
 func (x *ClosingPod) Reset() {
 	*x = ClosingPod{}
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1533,7 +1611,7 @@ func (x *ClosingPod) String() string {
 func (*ClosingPod) ProtoMessage() {}
 
 func (x *ClosingPod) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1546,7 +1624,7 @@ func (x *ClosingPod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingPod.ProtoReflect.Descriptor instead.
 func (*ClosingPod) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{21}
+	return file_nodes_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ClosingPod) GetPod() string {
@@ -1593,7 +1671,7 @@ type CancelDrainRequest struct {
 
 func (x *CancelDrainRequest) Reset() {
 	*x = CancelDrainRequest{}
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1683,7 @@ func (x *CancelDrainRequest) String() string {
 func (*CancelDrainRequest) ProtoMessage() {}
 
 func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1696,7 @@ func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainRequest.ProtoReflect.Descriptor instead.
 func (*CancelDrainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{22}
+	return file_nodes_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelDrainRequest) GetNode() string {
@@ -1636,7 +1714,7 @@ type CancelDrainResponse struct {
 
 func (x *CancelDrainResponse) Reset() {
 	*x = CancelDrainResponse{}
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1726,7 @@ func (x *CancelDrainResponse) String() string {
 func (*CancelDrainResponse) ProtoMessage() {}
 
 func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1739,7 @@ func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainResponse.ProtoReflect.Descriptor instead.
 func (*CancelDrainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{23}
+	return file_nodes_proto_rawDescGZIP(), []int{24}
 }
 
 type ExplainRequest struct {
@@ -1678,7 +1756,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1768,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1781,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{24}
+	return file_nodes_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExplainRequest) GetPod() string {
@@ -1744,7 +1822,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1756,7 +1834,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1769,7 +1847,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{25}
+	return file_nodes_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExplainResponse) GetPod() string {
@@ -1822,7 +1900,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_nodes_proto_msgTypes[26]
+	mi := &file_nodes_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1912,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[26]
+	mi := &file_nodes_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1925,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{26}
+	return file_nodes_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Candidate) GetNode() string {
@@ -2000,13 +2078,19 @@ const file_nodes_proto_rawDesc = "" +
 	"\n" +
 	"NodeReason\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xb3\x01\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xe7\x01\n" +
 	"\vDrainReport\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bcordoned\x18\x02 \x01(\bR\bcordoned\x12)\n" +
 	"\x04pods\x18\x03 \x03(\v2\x15.drover.v1.DrainedPodR\x04pods\x12\x18\n" +
 	"\astopped\x18\x04 \x01(\tR\astopped\x12/\n" +
-	"\aclosing\x18\x05 \x03(\v2\x15.drover.v1.ClosingPodR\aclosing\"\x88\x01\n" +
+	"\aclosing\x18\x05 \x03(\v2\x15.drover.v1.ClosingPodR\aclosing\x122\n" +
+	"\banchored\x18\x06 \x03(\v2\x16.drover.v1.AnchoredPodR\banchored\"m\n" +
+	"\vAnchoredPod\x12\x10\n" +
+	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x1a\n" +
+	"\boutgoing\x18\x02 \x01(\rR\boutgoing\x12\x1a\n" +
+	"\bincoming\x18\x03 \x01(\rR\bincoming\x12\x14\n" +
+	"\x05peers\x18\x04 \x03(\tR\x05peers\"\x88\x01\n" +
 	"\n" +
 	"ClosingPod\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12 \n" +
@@ -2056,7 +2140,7 @@ func file_nodes_proto_rawDescGZIP() []byte {
 	return file_nodes_proto_rawDescData
 }
 
-var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_nodes_proto_goTypes = []any{
 	(*Resources)(nil),           // 0: drover.v1.Resources
 	(*Node)(nil),                // 1: drover.v1.Node
@@ -2079,67 +2163,69 @@ var file_nodes_proto_goTypes = []any{
 	(*DrainedPod)(nil),          // 18: drover.v1.DrainedPod
 	(*NodeReason)(nil),          // 19: drover.v1.NodeReason
 	(*DrainReport)(nil),         // 20: drover.v1.DrainReport
-	(*ClosingPod)(nil),          // 21: drover.v1.ClosingPod
-	(*CancelDrainRequest)(nil),  // 22: drover.v1.CancelDrainRequest
-	(*CancelDrainResponse)(nil), // 23: drover.v1.CancelDrainResponse
-	(*ExplainRequest)(nil),      // 24: drover.v1.ExplainRequest
-	(*ExplainResponse)(nil),     // 25: drover.v1.ExplainResponse
-	(*Candidate)(nil),           // 26: drover.v1.Candidate
-	nil,                         // 27: drover.v1.Node.LabelsEntry
-	nil,                         // 28: drover.v1.LabelNodeRequest.SetEntry
-	(*Migration)(nil),           // 29: drover.v1.Migration
-	(*MigrationStarted)(nil),    // 30: drover.v1.MigrationStarted
-	(*MigrationEvent)(nil),      // 31: drover.v1.MigrationEvent
-	(*MigrationReport)(nil),     // 32: drover.v1.MigrationReport
-	(*Refusal)(nil),             // 33: drover.v1.Refusal
+	(*AnchoredPod)(nil),         // 21: drover.v1.AnchoredPod
+	(*ClosingPod)(nil),          // 22: drover.v1.ClosingPod
+	(*CancelDrainRequest)(nil),  // 23: drover.v1.CancelDrainRequest
+	(*CancelDrainResponse)(nil), // 24: drover.v1.CancelDrainResponse
+	(*ExplainRequest)(nil),      // 25: drover.v1.ExplainRequest
+	(*ExplainResponse)(nil),     // 26: drover.v1.ExplainResponse
+	(*Candidate)(nil),           // 27: drover.v1.Candidate
+	nil,                         // 28: drover.v1.Node.LabelsEntry
+	nil,                         // 29: drover.v1.LabelNodeRequest.SetEntry
+	(*Migration)(nil),           // 30: drover.v1.Migration
+	(*MigrationStarted)(nil),    // 31: drover.v1.MigrationStarted
+	(*MigrationEvent)(nil),      // 32: drover.v1.MigrationEvent
+	(*MigrationReport)(nil),     // 33: drover.v1.MigrationReport
+	(*Refusal)(nil),             // 34: drover.v1.Refusal
 }
 var file_nodes_proto_depIdxs = []int32{
-	27, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
+	28, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
 	0,  // 1: drover.v1.Node.capacity:type_name -> drover.v1.Resources
 	0,  // 2: drover.v1.Node.requested:type_name -> drover.v1.Resources
 	1,  // 3: drover.v1.ListNodesResponse.nodes:type_name -> drover.v1.Node
 	1,  // 4: drover.v1.GetNodeResponse.node:type_name -> drover.v1.Node
 	6,  // 5: drover.v1.GetNodeResponse.pods:type_name -> drover.v1.NodePod
-	29, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
+	30, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
 	0,  // 7: drover.v1.NodePod.requested:type_name -> drover.v1.Resources
-	28, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
+	29, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
 	1,  // 9: drover.v1.LabelNodeResponse.node:type_name -> drover.v1.Node
 	1,  // 10: drover.v1.CordonNodeResponse.node:type_name -> drover.v1.Node
 	16, // 11: drover.v1.DrainResponse.plan:type_name -> drover.v1.DrainPlan
-	30, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
+	31, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
 	17, // 13: drover.v1.DrainResponse.event:type_name -> drover.v1.DrainEvent
 	18, // 14: drover.v1.DrainResponse.ended:type_name -> drover.v1.DrainedPod
 	20, // 15: drover.v1.DrainResponse.report:type_name -> drover.v1.DrainReport
-	31, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
+	32, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
 	19, // 17: drover.v1.DrainedPod.nodes:type_name -> drover.v1.NodeReason
-	32, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
-	33, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
+	33, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
+	34, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
 	18, // 20: drover.v1.DrainReport.pods:type_name -> drover.v1.DrainedPod
-	21, // 21: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
-	26, // 22: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
-	2,  // 23: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
-	4,  // 24: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
-	7,  // 25: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
-	9,  // 26: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
-	11, // 27: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
-	13, // 28: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
-	14, // 29: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
-	22, // 30: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
-	24, // 31: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
-	3,  // 32: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
-	5,  // 33: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
-	8,  // 34: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
-	10, // 35: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
-	12, // 36: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
-	15, // 37: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
-	15, // 38: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
-	23, // 39: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
-	25, // 40: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
-	32, // [32:41] is the sub-list for method output_type
-	23, // [23:32] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	22, // 21: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
+	21, // 22: drover.v1.DrainReport.anchored:type_name -> drover.v1.AnchoredPod
+	27, // 23: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
+	2,  // 24: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
+	4,  // 25: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
+	7,  // 26: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
+	9,  // 27: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
+	11, // 28: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
+	13, // 29: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
+	14, // 30: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
+	23, // 31: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
+	25, // 32: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
+	3,  // 33: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
+	5,  // 34: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
+	8,  // 35: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
+	10, // 36: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
+	12, // 37: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
+	15, // 38: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
+	15, // 39: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
+	24, // 40: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
+	26, // 41: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
+	33, // [33:42] is the sub-list for method output_type
+	24, // [24:33] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_nodes_proto_init() }
@@ -2162,7 +2248,7 @@ func file_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_nodes_proto_rawDesc), len(file_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -510,7 +510,9 @@ type StoredObject struct {
 	// Set for pods and workloads.
 	Status *ObjectStatus `protobuf:"bytes,4,opt,name=status,proto3" json:"status,omitempty"`
 	// The keys of a ConfigMap or Secret, sorted.
-	Keys          []string `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys          []string       `protobuf:"bytes,5,rep,name=keys,proto3" json:"keys,omitempty"`
+	Service       *ServiceStatus `protobuf:"bytes,6,opt,name=service,proto3" json:"service,omitempty"`
+	Policy        *PolicyStatus  `protobuf:"bytes,7,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -580,12 +582,179 @@ func (x *StoredObject) GetKeys() []string {
 	return nil
 }
 
+func (x *StoredObject) GetService() *ServiceStatus {
+	if x != nil {
+		return x.Service
+	}
+	return nil
+}
+
+func (x *StoredObject) GetPolicy() *PolicyStatus {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type ServiceStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in a manifest, such as "NodePort".
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// "None" for a headless Service.
+	ClusterIp string `protobuf:"bytes,2,opt,name=cluster_ip,json=clusterIp,proto3" json:"cluster_ip,omitempty"`
+	// The address of a LoadBalancer, or the name of an ExternalName.
+	External string `protobuf:"bytes,3,opt,name=external,proto3" json:"external,omitempty"`
+	// Such as "80/TCP", or "80:30080/TCP" with a node port.
+	Ports []string `protobuf:"bytes,4,rep,name=ports,proto3" json:"ports,omitempty"`
+	// The number of pods that get new connections.
+	Endpoints int64 `protobuf:"varint,5,opt,name=endpoints,proto3" json:"endpoints,omitempty"`
+	// Why an address or port is missing, and what to do.
+	Reason        string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceStatus) Reset() {
+	*x = ServiceStatus{}
+	mi := &file_objects_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceStatus) ProtoMessage() {}
+
+func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
+func (*ServiceStatus) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ServiceStatus) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *ServiceStatus) GetClusterIp() string {
+	if x != nil {
+		return x.ClusterIp
+	}
+	return ""
+}
+
+func (x *ServiceStatus) GetExternal() string {
+	if x != nil {
+		return x.External
+	}
+	return ""
+}
+
+func (x *ServiceStatus) GetPorts() []string {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *ServiceStatus) GetEndpoints() int64 {
+	if x != nil {
+		return x.Endpoints
+	}
+	return 0
+}
+
+func (x *ServiceStatus) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+type PolicyStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if it selects all pods of the namespace.
+	PodSelector string `protobuf:"bytes,1,opt,name=pod_selector,json=podSelector,proto3" json:"pod_selector,omitempty"`
+	// The number of pods that it selects.
+	Pods int64 `protobuf:"varint,2,opt,name=pods,proto3" json:"pods,omitempty"`
+	// Why it is not enforced.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyStatus) Reset() {
+	*x = PolicyStatus{}
+	mi := &file_objects_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyStatus) ProtoMessage() {}
+
+func (x *PolicyStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_objects_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyStatus.ProtoReflect.Descriptor instead.
+func (*PolicyStatus) Descriptor() ([]byte, []int) {
+	return file_objects_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *PolicyStatus) GetPodSelector() string {
+	if x != nil {
+		return x.PodSelector
+	}
+	return ""
+}
+
+func (x *PolicyStatus) GetPods() int64 {
+	if x != nil {
+		return x.Pods
+	}
+	return 0
+}
+
+func (x *PolicyStatus) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type ObjectStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "Waiting" or "Placed" for a pod, "Progressing" or "Ready" for a workload, "Succeeded" or "Failed" for a Job and its pods.
 	Phase  string `protobuf:"bytes,1,opt,name=phase,proto3" json:"phase,omitempty"`
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Numbers of pods.
+	// Numbers of pods. From feature level 5 on, a placed pod counts itself.
 	Desired       int64 `protobuf:"varint,3,opt,name=desired,proto3" json:"desired,omitempty"`
 	Ready         int64 `protobuf:"varint,4,opt,name=ready,proto3" json:"ready,omitempty"`
 	Updated       int64 `protobuf:"varint,5,opt,name=updated,proto3" json:"updated,omitempty"`
@@ -597,7 +766,7 @@ type ObjectStatus struct {
 
 func (x *ObjectStatus) Reset() {
 	*x = ObjectStatus{}
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -609,7 +778,7 @@ func (x *ObjectStatus) String() string {
 func (*ObjectStatus) ProtoMessage() {}
 
 func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[10]
+	mi := &file_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -622,7 +791,7 @@ func (x *ObjectStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectStatus.ProtoReflect.Descriptor instead.
 func (*ObjectStatus) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{10}
+	return file_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ObjectStatus) GetPhase() string {
@@ -684,7 +853,7 @@ type ScaleObjectRequest struct {
 
 func (x *ScaleObjectRequest) Reset() {
 	*x = ScaleObjectRequest{}
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -696,7 +865,7 @@ func (x *ScaleObjectRequest) String() string {
 func (*ScaleObjectRequest) ProtoMessage() {}
 
 func (x *ScaleObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[11]
+	mi := &file_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -709,7 +878,7 @@ func (x *ScaleObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleObjectRequest.ProtoReflect.Descriptor instead.
 func (*ScaleObjectRequest) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{11}
+	return file_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ScaleObjectRequest) GetObject() *ObjectRef {
@@ -735,7 +904,7 @@ type ScaleObjectResponse struct {
 
 func (x *ScaleObjectResponse) Reset() {
 	*x = ScaleObjectResponse{}
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +916,7 @@ func (x *ScaleObjectResponse) String() string {
 func (*ScaleObjectResponse) ProtoMessage() {}
 
 func (x *ScaleObjectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_objects_proto_msgTypes[12]
+	mi := &file_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +929,7 @@ func (x *ScaleObjectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleObjectResponse.ProtoReflect.Descriptor instead.
 func (*ScaleObjectResponse) Descriptor() ([]byte, []int) {
-	return file_objects_proto_rawDescGZIP(), []int{12}
+	return file_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ScaleObjectResponse) GetChange() *ObjectChange {
@@ -801,13 +970,27 @@ const file_objects_proto_rawDesc = "" +
 	"\x06filter\x18\x01 \x01(\v2\x14.drover.v1.ObjectRefR\x06filter\x12\x1c\n" +
 	"\tmanifests\x18\x02 \x01(\bR\tmanifests\"H\n" +
 	"\x13ListObjectsResponse\x121\n" +
-	"\aobjects\x18\x01 \x03(\v2\x17.drover.v1.StoredObjectR\aobjects\"\xd3\x01\n" +
+	"\aobjects\x18\x01 \x03(\v2\x17.drover.v1.StoredObjectR\aobjects\"\xb8\x02\n" +
 	"\fStoredObject\x12,\n" +
 	"\x06object\x18\x01 \x01(\v2\x14.drover.v1.ObjectRefR\x06object\x124\n" +
 	"\acreated\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12\x1a\n" +
 	"\bmanifest\x18\x03 \x01(\fR\bmanifest\x12/\n" +
 	"\x06status\x18\x04 \x01(\v2\x17.drover.v1.ObjectStatusR\x06status\x12\x12\n" +
-	"\x04keys\x18\x05 \x03(\tR\x04keys\"\xbc\x01\n" +
+	"\x04keys\x18\x05 \x03(\tR\x04keys\x122\n" +
+	"\aservice\x18\x06 \x01(\v2\x18.drover.v1.ServiceStatusR\aservice\x12/\n" +
+	"\x06policy\x18\a \x01(\v2\x17.drover.v1.PolicyStatusR\x06policy\"\xaa\x01\n" +
+	"\rServiceStatus\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1d\n" +
+	"\n" +
+	"cluster_ip\x18\x02 \x01(\tR\tclusterIp\x12\x1a\n" +
+	"\bexternal\x18\x03 \x01(\tR\bexternal\x12\x14\n" +
+	"\x05ports\x18\x04 \x03(\tR\x05ports\x12\x1c\n" +
+	"\tendpoints\x18\x05 \x01(\x03R\tendpoints\x12\x16\n" +
+	"\x06reason\x18\x06 \x01(\tR\x06reason\"]\n" +
+	"\fPolicyStatus\x12!\n" +
+	"\fpod_selector\x18\x01 \x01(\tR\vpodSelector\x12\x12\n" +
+	"\x04pods\x18\x02 \x01(\x03R\x04pods\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xbc\x01\n" +
 	"\fObjectStatus\x12\x14\n" +
 	"\x05phase\x18\x01 \x01(\tR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x18\n" +
@@ -839,7 +1022,7 @@ func file_objects_proto_rawDescGZIP() []byte {
 	return file_objects_proto_rawDescData
 }
 
-var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_objects_proto_goTypes = []any{
 	(*ObjectRef)(nil),             // 0: drover.v1.ObjectRef
 	(*ObjectChange)(nil),          // 1: drover.v1.ObjectChange
@@ -851,10 +1034,12 @@ var file_objects_proto_goTypes = []any{
 	(*ListObjectsRequest)(nil),    // 7: drover.v1.ListObjectsRequest
 	(*ListObjectsResponse)(nil),   // 8: drover.v1.ListObjectsResponse
 	(*StoredObject)(nil),          // 9: drover.v1.StoredObject
-	(*ObjectStatus)(nil),          // 10: drover.v1.ObjectStatus
-	(*ScaleObjectRequest)(nil),    // 11: drover.v1.ScaleObjectRequest
-	(*ScaleObjectResponse)(nil),   // 12: drover.v1.ScaleObjectResponse
-	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*ServiceStatus)(nil),         // 10: drover.v1.ServiceStatus
+	(*PolicyStatus)(nil),          // 11: drover.v1.PolicyStatus
+	(*ObjectStatus)(nil),          // 12: drover.v1.ObjectStatus
+	(*ScaleObjectRequest)(nil),    // 13: drover.v1.ScaleObjectRequest
+	(*ScaleObjectResponse)(nil),   // 14: drover.v1.ScaleObjectResponse
+	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
 }
 var file_objects_proto_depIdxs = []int32{
 	0,  // 0: drover.v1.ObjectChange.object:type_name -> drover.v1.ObjectRef
@@ -865,23 +1050,25 @@ var file_objects_proto_depIdxs = []int32{
 	0,  // 5: drover.v1.ListObjectsRequest.filter:type_name -> drover.v1.ObjectRef
 	9,  // 6: drover.v1.ListObjectsResponse.objects:type_name -> drover.v1.StoredObject
 	0,  // 7: drover.v1.StoredObject.object:type_name -> drover.v1.ObjectRef
-	13, // 8: drover.v1.StoredObject.created:type_name -> google.protobuf.Timestamp
-	10, // 9: drover.v1.StoredObject.status:type_name -> drover.v1.ObjectStatus
-	0,  // 10: drover.v1.ScaleObjectRequest.object:type_name -> drover.v1.ObjectRef
-	1,  // 11: drover.v1.ScaleObjectResponse.change:type_name -> drover.v1.ObjectChange
-	3,  // 12: drover.v1.Objects.ApplyObjects:input_type -> drover.v1.ApplyObjectsRequest
-	5,  // 13: drover.v1.Objects.DeleteObjects:input_type -> drover.v1.DeleteObjectsRequest
-	7,  // 14: drover.v1.Objects.ListObjects:input_type -> drover.v1.ListObjectsRequest
-	11, // 15: drover.v1.Objects.ScaleObject:input_type -> drover.v1.ScaleObjectRequest
-	4,  // 16: drover.v1.Objects.ApplyObjects:output_type -> drover.v1.ApplyObjectsResponse
-	6,  // 17: drover.v1.Objects.DeleteObjects:output_type -> drover.v1.DeleteObjectsResponse
-	8,  // 18: drover.v1.Objects.ListObjects:output_type -> drover.v1.ListObjectsResponse
-	12, // 19: drover.v1.Objects.ScaleObject:output_type -> drover.v1.ScaleObjectResponse
-	16, // [16:20] is the sub-list for method output_type
-	12, // [12:16] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 8: drover.v1.StoredObject.created:type_name -> google.protobuf.Timestamp
+	12, // 9: drover.v1.StoredObject.status:type_name -> drover.v1.ObjectStatus
+	10, // 10: drover.v1.StoredObject.service:type_name -> drover.v1.ServiceStatus
+	11, // 11: drover.v1.StoredObject.policy:type_name -> drover.v1.PolicyStatus
+	0,  // 12: drover.v1.ScaleObjectRequest.object:type_name -> drover.v1.ObjectRef
+	1,  // 13: drover.v1.ScaleObjectResponse.change:type_name -> drover.v1.ObjectChange
+	3,  // 14: drover.v1.Objects.ApplyObjects:input_type -> drover.v1.ApplyObjectsRequest
+	5,  // 15: drover.v1.Objects.DeleteObjects:input_type -> drover.v1.DeleteObjectsRequest
+	7,  // 16: drover.v1.Objects.ListObjects:input_type -> drover.v1.ListObjectsRequest
+	13, // 17: drover.v1.Objects.ScaleObject:input_type -> drover.v1.ScaleObjectRequest
+	4,  // 18: drover.v1.Objects.ApplyObjects:output_type -> drover.v1.ApplyObjectsResponse
+	6,  // 19: drover.v1.Objects.DeleteObjects:output_type -> drover.v1.DeleteObjectsResponse
+	8,  // 20: drover.v1.Objects.ListObjects:output_type -> drover.v1.ListObjectsResponse
+	14, // 21: drover.v1.Objects.ScaleObject:output_type -> drover.v1.ScaleObjectResponse
+	18, // [18:22] is the sub-list for method output_type
+	14, // [14:18] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_objects_proto_init() }
@@ -895,7 +1082,7 @@ func file_objects_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_objects_proto_rawDesc), len(file_objects_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
