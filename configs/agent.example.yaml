@@ -57,6 +57,20 @@ overlay:
 # node's address instead of theirs, and answer by it. Default: false.
 gateway: false
 
+# Routes that this node announces. Without peers, BGP is off.
+bgp:
+  asn: 64512
+  peers: [] # such as [{address: 192.0.2.1, asn: 64500, passwordFile: /etc/drover/bgp-password, bfd: 300ms}]
+  announce: [pods, clusterIPs, loadBalancers] # podCIDR adds the whole pod network
+  communities: [] # such as ["64512:100", no-export]
+  holdTime: 30s
+  # How long routers keep the routes while the agent is down. "" turns graceful restart off.
+  restartTime: 2m
+
+neighbors:
+  # The Ethernet interface on which this node answers ARP and neighbor discovery for its pods. "" is off.
+  interface: ""
+
 # Directory with node.crt, node.key, ca.crt and gossip.key, as `drover mesh init` and `join` make it. With ca.key
 # in it too, as on servers, the node can admit others.
 identity: /etc/drover/identity

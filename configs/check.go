@@ -1,6 +1,7 @@
 package configs
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -83,6 +84,8 @@ func (c *Config) check(doc *document) {
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
 	k.metrics(c)
+	k.bgp(c)
+	k.neighbors(c)
 }
 
 func (k checker) metrics(c *Config) {
@@ -206,7 +209,7 @@ func (k checker) required(field string, ok bool) {
 // assert reports a problem with field, unless ok is true or the field already has a problem.
 func (k checker) assert(ok bool, field, why string, args ...any) {
 	if !ok && !k.known(field) {
-		k.doc.report(k.doc.places[field], field, field+": "+fmt.Sprintf(why, args...), k.want[base(field)])
+		k.doc.report(k.doc.places[field], field, field+": "+fmt.Sprintf(why, args...), cmp.Or(k.want[field], k.want[base(field)]))
 	}
 }
 

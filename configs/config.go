@@ -51,6 +51,9 @@ type Config struct {
 	// node's address instead of the client's.
 	Gateway bool `yaml:"gateway" want:"true or false"`
 
+	BGP       BGP       `yaml:"bgp"`
+	Neighbors Neighbors `yaml:"neighbors"`
+
 	// Labels is the node's labels, for `nodeSelector`.
 	Labels map[string]string `yaml:"labels" want:"names and values of at most 63 letters, digits, '-', '_' and '.', such as disk: ssd"`
 
@@ -125,6 +128,48 @@ func overlayPort(b state.Backend) uint16 {
 	return 4789
 }
 
+// BGP configures the routes that the node announces to routers.
+type BGP struct {
+	// ASN is the node's AS number. Use the same one on all nodes. Required with `bgp.peers`.
+	ASN uint32 `yaml:"asn" want:"a number from 1 to 4294967294, such as 64512"`
+	// Peers is the routers that the node connects to. Without any, BGP is off.
+	Peers []BGPPeer `yaml:"peers" want:"at most 32 routers, such as [{address: 192.0.2.1, asn: 64500}]"`
+	// Announce is the kinds of addresses that the node announces.
+	Announce []Announcement `yaml:"announce" want:"a list of pods, podCIDR, clusterIPs and loadBalancers"`
+	// Communities is the standard and large communities of every route.
+	Communities []Community `yaml:"communities" want:"at most 32 communities, such as [\"64512:100\", \"64512:1:2\", no-export, no-advertise]"`
+	// HoldTime is how long a session can be silent before it ends. The router's value applies if it is lower.
+	HoldTime Duration `yaml:"holdTime" want:"a duration from 3s to 1h"`
+	// RestartTime is how long routers keep the node's routes while its agent is down.
+	RestartTime Duration `yaml:"restartTime" want:"a duration from 1s to 1h; \"\" turns graceful restart off"`
+}
+
+// A BGPPeer is a router.
+type BGPPeer struct {
+	// Address is the router's address. A session carries only the routes of its own IP family. Required.
+	Address netip.Addr `yaml:"address" want:"a unicast IP address that is not IPv6 link-local, such as 192.0.2.1"`
+	// ASN is the router's AS number. If it equals `bgp.asn`, the session is iBGP. Required.
+	ASN uint32 `yaml:"asn" want:"a number from 1 to 4294967294, such as 64500"`
+	// Port is the router's TCP port. It defaults to 179.
+	Port uint16 `yaml:"port" want:"a TCP port"`
+	// LocalAddress is the session's source address, and the next hop of its routes. By default the kernel chooses it.
+	LocalAddress netip.Addr `yaml:"localAddress" want:"an address of this node, in the router's IP family"`
+	// Multihop is whether the router can be more than one hop away.
+	Multihop bool `yaml:"multihop" want:"true or false"`
+	// PasswordFile is the file with the session's TCP MD5 password, of at most 80 bytes.
+	PasswordFile string `yaml:"passwordFile" want:"the absolute path of a file"`
+	// BFD is the interval of BFD packets. The session ends when three in a row are lost.
+	BFD Duration `yaml:"bfd" want:"a duration from 50ms to 10s, such as 300ms; \"\" is off"`
+	// Nodes is the nodes that use this router, for a file that several nodes share. By default all do.
+	Nodes []string `yaml:"nodes" want:"names of nodes, such as [ams, fra]"`
+}
+
+// Neighbors configures ARP and IPv6 neighbor discovery for pods.
+type Neighbors struct {
+	// Interface is the Ethernet interface on which the node answers for its pods' addresses, and announces pods that arrive.
+	Interface string `yaml:"interface" want:"the name of an interface, such as eth0; \"\" is off"`
+}
+
 // PageStore configures where the memory of incoming pods is stored until they have loaded it.
 type PageStore struct {
 	// Dir is where the memory of incoming pods is collected. It must hold nothing else, and defaults to `pages` in `runDir`.
@@ -172,6 +217,11 @@ func Default() Config {
 		DeadServerAfter: Duration(10 * time.Minute),
 		// A pod on a lost host is down for little more than this. A pod on a host that is partitioned for less keeps running.
 		Lease: Duration(6 * time.Second),
+
+		BGP: BGP{
+			Announce: []Announcement{AnnouncePods, AnnounceClusterIPs, AnnounceLoadBalancers},
+			HoldTime: Duration(30 * time.Second), RestartTime: Duration(2 * time.Minute),
+		},
 
 		PodCIDR:      netip.MustParsePrefix("10.88.0.0/16"),
 		Overlay:      Overlay{Backend: state.VXLAN, VNI: 4088},

@@ -103,6 +103,7 @@ git       git           the build reads its version from it
 mkfs.ext4 e2fsprogs     it formats the images that keep inode numbers, and the disks of the lab
 mkfs.xfs  xfsprogs      the tests need a file system with reflinks
 iptables-nft iptables   the tests of doctor write firewall rules as Docker does
+bird      bird2         it is the router in the tests of BGP
 patchelf  patchelf      it makes the programs in the Kubernetes image use their own libraries
 gcc       gcc           the race detector of go test needs a C compiler
 '
@@ -127,6 +128,7 @@ version_of() {
 	nft | iptables-nft | patchelf) $1 --version | awk '{print $2; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
+	bird) bird --version 2>&1 | awk '{print $3; exit}' ;;
 	mke2fs | mkfs.ext4) $1 -V 2>&1 | awk '{print $2; exit}' ;;
 	mkfs.xfs) mkfs.xfs -V | awk '{print $3; exit}' ;;
 	cpio | xz) $1 --version | awk '{print $NF; exit}' ;;

@@ -56,6 +56,12 @@ func (c Config) Format() []byte {
 	if c.Gateway {
 		line("gateway", "true")
 	}
+	if bgp := c.BGP.format(); bgp != "" {
+		b.WriteString("bgp:\n" + bgp)
+	}
+	if name := c.Neighbors.Interface; name != "" {
+		line("neighbors", "{interface: "+text(name)+"}")
+	}
 	if len(c.Labels) > 0 {
 		b.WriteString("labels:\n")
 		for _, name := range slices.Sorted(maps.Keys(c.Labels)) {

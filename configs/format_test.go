@@ -21,6 +21,16 @@ podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
 overlay: {backend: wireguard, vni: 7, port: 8}
 gateway: true
+bgp:
+  asn: 4200000000
+  announce: [podCIDR, loadBalancers]
+  communities: ["1:2", "4200000000:0:3", no-export]
+  holdTime: 9s
+  restartTime: ""
+  peers:
+    - {address: 192.0.2.1, asn: 1}
+    - {address: "2001:db8::1", asn: 2, port: 1179, localAddress: "2001:db8::2", multihop: true, passwordFile: /x/p, bfd: 300ms, nodes: ["1"]}
+neighbors: {interface: eth0.7}
 labels: {disk: ssd, example.org/a_B: "1.5", empty: "", t: "true"}
 identity: /x/a "b" é
 stateDir: /x/lib

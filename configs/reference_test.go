@@ -63,9 +63,12 @@ func referenceRows(t *testing.T, defaults reflect.Value, path string, comments m
 		require.True(t, ok, "%s needs a comment that starts with %q, for the reference", name, field.Name+" is")
 		standard := ""
 		if !value.IsZero() || value.Kind() == reflect.Bool {
-			standard = fmt.Sprintf("`%v`", value)
+			standard = strings.ReplaceAll(fmt.Sprintf("`%v`", value), " ", ", ") // only lists have spaces
 		}
 		fmt.Fprintf(&rows, "| `%s` | %s | %s | %s |\n", name, strings.ToUpper(meaning[:1])+meaning[1:], want, standard)
+		if field.Type == reflect.TypeFor[[]BGPPeer]() {
+			rows.WriteString(referenceRows(t, reflect.ValueOf(BGPPeer{}), name+"[]", comments))
+		}
 	}
 	return rows.String()
 }
