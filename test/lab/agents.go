@@ -98,6 +98,9 @@ func (l *Lab) agentYAML(index int) string {
 	if !l.plan.NoMetrics {
 		optional += "metrics: {listen: " + MetricsAddress + "}\ndrills: {enabled: true}\n"
 	}
+	if l.plan.BGP {
+		optional += l.bgpYAML()
+	}
 	return optional + fmt.Sprintf(`node: %s
 site: %[1]s
 address: %s:%d

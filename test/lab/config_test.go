@@ -11,7 +11,7 @@ import (
 
 func TestAgentsConfigurationsAreValid(t *testing.T) {
 	for sites, voters := range map[int]int{1: 1, 2: 2, 3: 3, 16: 3} {
-		o := Options{Sites: sites, Drills: sites == 3, NoMetrics: sites == 2}
+		o := Options{Sites: sites, Drills: sites == 3, NoMetrics: sites == 2, BGP: sites == 3}
 		require.NoError(t, o.complete())
 		l := &Lab{plan: o.plan()}
 		require.Len(t, l.Sites(), sites)
@@ -26,6 +26,7 @@ func TestAgentsConfigurationsAreValid(t *testing.T) {
 			require.Equal(t, "/pods", c.CgroupParent, "of the site's own root")
 			require.Equal(t, o.Drills, c.Drill != "")
 			require.Equal(t, !o.NoMetrics, c.Drills.Enabled)
+			require.Equal(t, o.BGP, len(c.BGP.Peers) == 1)
 			require.Equal(t, o.NoMetrics, c.Metrics.Listen.String() != MetricsAddress)
 			require.Equal(t, o.NoMetrics, !strings.Contains(l.agentYAML(i), "metrics"), "an old agent refuses even an empty field")
 		}

@@ -75,6 +75,7 @@ type plan struct {
 	Bare         bool           `json:"bare"`
 	Drills       bool           `json:"drills,omitempty"`
 	NoMetrics    bool           `json:"no_metrics,omitempty"`
+	BGP          bool           `json:"bgp,omitempty"`
 	Sites        []Site         `json:"sites"`
 }
 

@@ -126,8 +126,8 @@ func (l *Lab) connect(s Site, gateway bool) (wan.Site, error) {
 	return wan.Site{Name: s.Name, Prefixes: prefixes, Device: tun}, nil
 }
 
-// ethernet says whether the sites share one, which the overlay routed needs.
-func (p plan) ethernet() bool { return p.Overlay == state.Routed }
+// ethernet says whether the sites share one, which the overlay routed needs. So does BGP: only there does a next hop count.
+func (p plan) ethernet() bool { return p.Overlay == state.Routed || p.BGP }
 
 // routesToPods are those of the outside host.
 func (p plan) routesToPods() (all []wan.Route) {

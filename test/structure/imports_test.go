@@ -72,7 +72,7 @@ func (r importRule) fit(dir string) string {
 func (r importRule) allows(own, path string, test bool) bool {
 	local, isLocal := strings.CutPrefix(path, module+"/")
 	switch {
-	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture"): // what a test runs on, whatever it tests
+	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird"): // what a test runs on, whatever it tests
 		return true
 	case local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
