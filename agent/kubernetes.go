@@ -7,7 +7,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/internal/clusternet"
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/hometoken"
@@ -48,13 +47,8 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	if err != nil {
 		return err
 	}
-	tracked, err := conntrack.Open(0)
-	if err != nil {
-		return err
-	}
-	a.onClose(tracked.Close)
 	tasks.Go(func(ctx context.Context) { shield.Run(ctx, log) })
-	connections := &clusternet.Connections{Node: a.node.Name, Router: a.router, State: a.quorum, Table: tracked}
+	connections := from.Flows.Kubelet()
 	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
 	attachments := kubemove.Attachments{connections.Image(), projected.Volumes{Driver: a.kubelet}}
 	recreator := &recreate.Recreator{

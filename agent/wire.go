@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/drain"
 	"github.com/drover-mesh/drover/agent/internal/drills"
@@ -21,6 +22,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/stack"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/objects"
@@ -105,6 +107,12 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	if err != nil {
 		return nil, err
 	}
+	tracked, err := conntrack.Open(0)
+	if err != nil {
+		return nil, err
+	}
+	a.onClose(tracked.Close)
+	carrier := &flows.Carrier{Node: n.Name, Router: a.router, State: mesh, Table: tracked}
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
 	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
 	podNetwork := stack.New(stack.Config{
@@ -117,7 +125,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	frozenCopies := new(memsync.FrozenCopies)
 	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota, Log: log}
 	remover := &teardown.Teardown{
-		Node: n, Events: a.events, Driver: pods, State: mesh, Cache: cache, Fence: fence, Pagers: pagers, Replicas: replicas, Router: a.router,
+		Node: n, Events: a.events, Driver: pods, State: mesh, Cache: cache, Fence: fence, Flows: carrier, Pagers: pagers, Replicas: replicas, Router: a.router,
 	}
 
 	// Fault drills.
@@ -143,7 +151,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.onClose(backlogs.Close)
 	from := &source.Source{
 		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.kernel.Flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
-		Kernel: a.kernel.State, Landlocked: a.kernel.Landlocked, Attach: nil, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
+		Kernel: a.kernel.State, Landlocked: a.kernel.Landlocked, Attach: carrier.Save, Flows: carrier, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{
 		Node: n, Driver: pods, State: mesh, Checkpoints: checkpoints, FileSync: fileSync, Freezer: freezer, MemSync: memSync,
@@ -169,7 +177,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	to := &target.Target{
 		Node: n, Driver: pods, Admission: checker, Cache: cache, Departures: moves, Fence: fence, FileSync: fileSync, Freezer: freezer,
 		Layers: layers, Packets: packets, PageReceiver: pageReceiver, Pagers: pagers, Replicas: replicas, Restorer: restorer,
-		Router: a.router, Tasks: tasks, Teardown: remover,
+		Flows: carrier, Router: a.router, Tasks: tasks, Teardown: remover,
 	}
 	resumer := &resume.Resumer{
 		Node: n, Driver: pods, State: mesh, Cache: cache, Checkpoints: checkpoints, FileSync: fileSync, Images: fetcher, Owner: owner,

@@ -21,11 +21,12 @@ const clientsTable = "drover-clients"
 
 // clients is the packet filter configuration for hosts outside the mesh.
 type clients struct {
-	known bool // the table is installed and matches the fields below
-	cidr6 netip.Prefix
-	ports []published
-	kube  clusters
-	again time.Time // when to retry the host ports, if installing them failed
+	known    bool // the table is installed and matches the fields below
+	cidr6    netip.Prefix
+	ports    []published
+	kube     clusters
+	tracking tracking
+	again    time.Time // when to retry the host ports, if installing them failed
 }
 
 // portsRetry is the retry interval on a host that cannot forward host ports, so that a kernel module load is not attempted
@@ -49,8 +50,9 @@ func (r *Router) reconcileClients(x index) {
 // setClients checks on every call that the table exists, because reloading a host's firewall often flushes the whole ruleset.
 func (r *Router) setClients(x index) error {
 	now := r.clients
-	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, kube: clusters{all: x.clusters.all, own: x.clusters.own}}
-	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports) && reflect.DeepEqual(now.kube, next.kube)
+	next := clients{known: true, cidr6: x.cidr6, ports: x.ports, tracking: x.tracking, kube: clusters{all: x.clusters.all, own: x.clusters.own}}
+	same := now.known && now.cidr6 == next.cidr6 && slices.Equal(now.ports, next.ports) && reflect.DeepEqual(now.kube, next.kube) &&
+		reflect.DeepEqual(now.tracking, next.tracking)
 	if same && (now.again.IsZero() || time.Now().Before(now.again)) {
 		if there, err := nft.Exists(int(r.ns), clientsTable); there || err != nil {
 			return err
@@ -58,12 +60,17 @@ func (r *Router) setClients(x index) error {
 	}
 	r.clients = clients{}
 	err := r.addClients(x, x.ports)
-	if err != nil && len(x.ports) == 0 {
+	if err != nil && len(x.ports) == 0 && !x.tracking.on {
 		return err
 	}
 	if err != nil { // nft_socket or nft_fib may be missing; the node can still be a gateway
 		next.again = time.Now().Add(portsRetry)
-		if other := r.addClients(x, nil); other != nil {
+		other := r.addClients(x, nil)
+		if other != nil && x.tracking.on { // without NAT, the overlay still needs its filter
+			x.tracking = tracking{}
+			other = r.addClients(x, nil)
+		}
+		if other != nil {
 			return errors.Join(err, other)
 		}
 	}
@@ -125,10 +132,10 @@ func (r *Router) Flushed(ctx context.Context, flushed chan<- struct{}) error {
 // to an ephemeral port.
 //
 // "again" skips tracking for packets that this node sent to a pod and that return because the pod is moving here. "answers"
-// lets only replies to clients leave the overlay for other networks. "strays" drops replies that are too late to be translated:
+// lets only translated connections leave the overlay for other networks. "strays" drops replies that are too late to be translated:
 // they would be delivered to this node, which would reset the connection.
 //
-// If no client is translated, the only rule is one in "answers" that drops everything leaving the overlay, so connection
+// If nothing is translated, the only rule is one in "answers" that drops everything leaving the overlay, so connection
 // tracking stays off.
 //
 // With VXLAN and no tunnels, the table also has the rules below, where PORT is the overlay's port. Without them, a packet that
@@ -161,10 +168,10 @@ func (r *Router) addClients(x index, ports []published) error {
 		f.Rule(forged, overlay(expr.CmpOpEq), nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), nft.Drop())
 		f.Rule(answers, nft.InputPrefix(vethPrefix), slices.Concat(v4.Family(), v4.Destination(expr.CmpOpNeq, r.cfg.PodCIDR)), nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpEq, uint16(r.cfg.Port)), nft.Drop())
 	}
-	if err := f.admitClusters(answers, x.clusters); err != nil {
+	if err := errors.Join(f.admitClusters(answers, x.clusters), f.addMasquerade(answers, r.cfg.PodCIDR, x.tracking.direct)); err != nil {
 		return err
 	}
-	if !r.cfg.Gateway && len(ports) == 0 {
+	if !r.cfg.Gateway && len(ports) == 0 && !x.tracking.on {
 		for _, pods := range r.networks(x) {
 			f.Rule(answers, leaves(pods), nft.Drop())
 		}

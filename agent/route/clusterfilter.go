@@ -3,6 +3,7 @@ package route
 import (
 	"encoding/binary"
 	"errors"
+	"maps"
 	"net/netip"
 	"reflect"
 	"slices"
@@ -74,7 +75,8 @@ func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {
 	f.addReturns(all, node)
 	f.addHomes(c.homes)
 	f.addSourceNAT(pods, r.cfg.Underlay)
-	return errors.Join(err1, err2, err3, f.addAnchors(c, overlay), f.addPause())
+	peers := slices.Compact(slices.SortedFunc(maps.Values(c.via), netip.Addr.Compare))
+	return errors.Join(err1, err2, err3, f.addAnchors(peers, overlay), f.addPause())
 }
 
 // addReturns adds these rules:
@@ -112,13 +114,11 @@ func (f filter) addReturns(all, node *nftables.Set) {
 //	}
 //
 // A packet mark and routing rules would need bits that no CNI uses, and a routing table for each node.
-func (f filter) addAnchors(c clusters, overlay int) error {
-	nodes := &nftables.Set{Table: f.Table, Name: "nodes", IsMap: true, KeyType: nftables.TypeMark, KeyByteOrder: binaryutil.NativeEndian, DataType: nftables.TypeIPAddr}
+func (f filter) addAnchors(peers []netip.Addr, overlay int) error {
+	nodes := anchorsMap(f.Table)
 	var elements []nftables.SetElement
-	for network, underlay := range c.via {
-		if network.Addr() == underlay {
-			elements = append(elements, nftables.SetElement{Key: word(binary.BigEndian.Uint32(underlay.AsSlice())), Val: underlay.AsSlice()})
-		}
+	for _, underlay := range peers {
+		elements = append(elements, nftables.SetElement{Key: word(binary.BigEndian.Uint32(underlay.AsSlice())), Val: underlay.AsSlice()})
 	}
 	err := f.Conn.AddSet(nodes, elements)
 	f.Rule(f.Chain("anchors", nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityMangle, 0), nft.InputPrefix(vethPrefix), []expr.Any{
@@ -128,6 +128,10 @@ func (f filter) addAnchors(c clusters, overlay int) error {
 		&expr.Dup{RegAddr: 1, RegDev: 2, IsRegDevSet: true},
 	}, nft.Drop())
 	return err
+}
+
+func anchorsMap(table *nftables.Table) *nftables.Set {
+	return &nftables.Set{Table: table, Name: "nodes", IsMap: true, KeyType: nftables.TypeMark, KeyByteOrder: binaryutil.NativeEndian, DataType: nftables.TypeIPAddr}
 }
 
 // addHomes leads a pod of another cluster to the API server of that cluster, ahead of kube-proxy. It has a rule for each endpoint:

@@ -16,6 +16,12 @@ type Desired struct {
 	Tunnels map[string]string
 	// ClusterNodes are the nodes that belong to Kubernetes clusters, in the same order on every call.
 	ClusterNodes []ClusterNode
+	// Tracking prepares a plain host for pods whose connections are translated, and whose tracking entries move with them.
+	Tracking bool
+	// Masquerade gives a plain host's address to the IPv4 connections that pods open to the outside, except to NoMasquerade. It
+	// implies Tracking.
+	Masquerade   bool
+	NoMasquerade []netip.Prefix
 }
 
 // Peer is a node that can be reached.
@@ -51,6 +57,7 @@ type index struct {
 	ports   []published
 
 	clusters clusters
+	tracking tracking
 }
 
 func (d Desired) index(cfg Config) (index, error) {
@@ -92,6 +99,7 @@ func (d Desired) index(cfg Config) (index, error) {
 		}
 	}
 	x.clusters = d.clusters(cfg.Node, x.peers)
+	x.tracking = d.tracking(cfg.PodCIDR, x.clusters)
 	return x, errors.Join(errs...)
 }
 

@@ -91,6 +91,7 @@ type Router struct {
 	trouble string     // last error from setClients; guarded by setting
 
 	clusterFilter clusterFilter // guarded by setting
+	anchors       anchorFilter  // guarded by setting
 	ruling        sync.Mutex    // held while the routing rules are reconciled
 	pausing       sync.Mutex    // held by unmasquerade
 
@@ -234,7 +235,7 @@ func (r *Router) Teardown(ctx context.Context) error {
 	r.mu.Unlock()
 	errs = append(errs, r.removeOverlay(), r.removeRules(), r.removeRoutes(), r.removeClients())
 	r.clusterFilter = clusterFilter{}
-	errs = append(errs, r.setProxies(routed), nft.RemoveTable(int(r.ns), clustersTable()))
+	errs = append(errs, r.setProxies(routed), nft.RemoveTable(int(r.ns), clustersTable()), nft.RemoveTable(int(r.ns), anchorsTable()))
 	return errors.Join(errs...)
 }
 

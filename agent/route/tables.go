@@ -51,6 +51,7 @@ func (r *Router) Set(ctx context.Context, d Desired) error {
 		return err
 	}
 	errs = append(errs, r.setClusterFilter(next.clusters, overlay), r.setFixed(have, overlay, next))
+	r.reconcileAnchors(next, overlay)
 	r.prepareArrivals(next, have)
 	concerned := r.concerned(have)
 	for addr := range concerned {

@@ -18,7 +18,7 @@ var agentLayers = slices.Concat([]string{
 	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "ownership", "peer", "enroll", "podconfig", "secrets",
 	"storage", "images",
-	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/egress", "network/policy",
+	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/policy",
 	"network/bgp", "network/neighbor", "network/stack",
 	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "drain", "scrub", "usage",

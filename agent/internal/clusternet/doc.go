@@ -1,3 +1,2 @@
-// Package clusternet does what a Kubernetes node's network needs around a move. [Connections] keeps the connections that Services
-// and masquerading translate, and [Shield] keeps the kubelet away from the pod. See "Kubernetes" in agent/route/DESIGN.md.
+// Package clusternet keeps the kubelet's probes and hooks away from a pod while it moves. See [Shield].
 package clusternet

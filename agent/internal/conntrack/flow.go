@@ -1,4 +1,4 @@
-// Package conntrack reads and writes the kernel's table of tracked IPv4 connections, including their NAT.
+// Package conntrack reads and writes the kernel's table of tracked connections, including their NAT.
 package conntrack
 
 import (
@@ -38,6 +38,9 @@ func (f Flow) DNAT() bool { return !f.Passive && f.Orig.Dst != f.Reply.Src }
 // SNAT reports whether the host changes the source of the connection.
 func (f Flow) SNAT() bool { return !f.Passive && f.Orig.Src != f.Reply.Dst }
 
+// NAT reports whether the host changes either end of the connection.
+func (f Flow) NAT() bool { return f.DNAT() || f.SNAT() }
+
 // States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). TimeWait and those after it have no socket to move.
 const (
 	Established = 3
@@ -49,11 +52,12 @@ const (
 	ctaOrig, ctaReply, ctaStatus, ctaProtoInfo, ctaSNAT, ctaTimeout, ctaMark, ctaDNAT, ctaZone, ctaFilter = 1, 2, 3, 4, 6, 7, 8, 13, 18, 25
 
 	tupleIP, tupleProto                     = 1, 2
-	ipSrc, ipDst                            = 1, 2
+	ipSrc, ipDst, ip6Src, ip6Dst            = 1, 2, 3, 4
 	protoNumber, protoSrcPort, protoDstPort = 1, 2, 3
 	protoInfoTCP                            = 1
 	tcpState, tcpFlagsOrig, tcpFlagsReply   = 1, 4, 5
 	natMinIP, natMaxIP, natProto            = 1, 2, 3
+	natMinIP6, natMaxIP6                    = 4, 5
 	natMinPort, natMaxPort                  = 1, 2
 )
 
@@ -68,11 +72,18 @@ func nest(e *netlink.AttributeEncoder, kind uint16, fill func(*netlink.Attribute
 	e.Nested(kind, func(e *netlink.AttributeEncoder) error { fill(e); return nil })
 }
 
+func encodeAddr(e *netlink.AttributeEncoder, kind, kind6 uint16, addr netip.Addr) {
+	if addr.Is6() {
+		kind = kind6
+	}
+	e.Bytes(kind, addr.AsSlice())
+}
+
 func (t Tuple) encode(e *netlink.AttributeEncoder, kind uint16, protocol uint8) {
 	nest(e, kind, func(e *netlink.AttributeEncoder) {
 		nest(e, tupleIP, func(e *netlink.AttributeEncoder) {
-			e.Bytes(ipSrc, t.Src.Addr().AsSlice())
-			e.Bytes(ipDst, t.Dst.Addr().AsSlice())
+			encodeAddr(e, ipSrc, ip6Src, t.Src.Addr())
+			encodeAddr(e, ipDst, ip6Dst, t.Dst.Addr())
 		})
 		nest(e, tupleProto, func(e *netlink.AttributeEncoder) {
 			e.Uint8(protoNumber, protocol)
@@ -84,8 +95,8 @@ func (t Tuple) encode(e *netlink.AttributeEncoder, kind uint16, protocol uint8) 
 
 func encodeNAT(e *netlink.AttributeEncoder, kind uint16, to netip.AddrPort) {
 	nest(e, kind, func(e *netlink.AttributeEncoder) {
-		e.Bytes(natMinIP, to.Addr().AsSlice())
-		e.Bytes(natMaxIP, to.Addr().AsSlice())
+		encodeAddr(e, natMinIP, natMinIP6, to.Addr())
+		encodeAddr(e, natMaxIP, natMaxIP6, to.Addr())
 		nest(e, natProto, func(e *netlink.AttributeEncoder) {
 			e.Uint16(natMinPort, to.Port())
 			e.Uint16(natMaxPort, to.Port())
@@ -144,9 +155,9 @@ func decodeTuple(d *netlink.AttributeDecoder) (t Tuple, protocol uint8) {
 	var srcPort, dstPort uint16
 	each(d, func(parent, kind uint16, d *netlink.AttributeDecoder) {
 		switch [2]uint16{parent, kind} {
-		case [2]uint16{tupleIP, ipSrc}:
+		case [2]uint16{tupleIP, ipSrc}, [2]uint16{tupleIP, ip6Src}:
 			src, _ = netip.AddrFromSlice(d.Bytes())
-		case [2]uint16{tupleIP, ipDst}:
+		case [2]uint16{tupleIP, ipDst}, [2]uint16{tupleIP, ip6Dst}:
 			dst, _ = netip.AddrFromSlice(d.Bytes())
 		case [2]uint16{tupleProto, protoNumber}:
 			protocol = d.Uint8()
@@ -195,8 +206,12 @@ func decode(attributes []byte) (f Flow, ok bool, err error) {
 	return f, !zoned && f.Valid(), nil
 }
 
-// Valid reports whether f is a TCP or UDP flow between IPv4 addresses.
+// Valid reports whether f is a TCP or UDP flow between addresses of one family.
 func (f Flow) Valid() bool {
-	return (f.Protocol == unix.IPPROTO_TCP || f.Protocol == unix.IPPROTO_UDP) &&
-		f.Orig.Src.Addr().Is4() && f.Orig.Dst.Addr().Is4() && f.Reply.Src.Addr().Is4() && f.Reply.Dst.Addr().Is4()
+	for _, end := range []netip.AddrPort{f.Orig.Src, f.Orig.Dst, f.Reply.Src, f.Reply.Dst} {
+		if !end.IsValid() || end.Addr().Is4() != f.Orig.Src.Addr().Is4() {
+			return false
+		}
+	}
+	return f.Protocol == unix.IPPROTO_TCP || f.Protocol == unix.IPPROTO_UDP
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -12,6 +13,12 @@ import (
 
 // Message types of ctnetlink.
 const msgNew, msgGet, msgDelete = 0, 1, 2
+
+// headerSize is that of struct nfgenmsg.
+const headerSize = 4
+
+// ErrUnsupported means that the kernel can't list its tracked connections.
+var ErrUnsupported = errors.New("the kernel lacks the module nf_conntrack_netlink")
 
 // Table is the connection tracking table of a network namespace.
 type Table struct{ conn *netlink.Conn }
@@ -28,7 +35,8 @@ func Open(netns int) (Table, error) {
 // Close releases the socket. That can take a grace period of the kernel.
 func (t Table) Close() error { return t.conn.Close() }
 
-func (t Table) request(kind uint16, flags netlink.HeaderFlags, fill func(*netlink.AttributeEncoder)) ([]netlink.Message, error) {
+// request sends a message about the family of addr, or about all families if it is the zero address.
+func (t Table) request(kind uint16, addr netip.Addr, flags netlink.HeaderFlags, fill func(*netlink.AttributeEncoder)) ([]netlink.Message, error) {
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
 	fill(e)
@@ -36,34 +44,63 @@ func (t Table) request(kind uint16, flags netlink.HeaderFlags, fill func(*netlin
 	if err != nil {
 		return nil, err
 	}
+	family := map[int]byte{32: unix.AF_INET, 128: unix.AF_INET6}[addr.BitLen()]
 	return t.conn.Execute(netlink.Message{
 		Header: netlink.Header{Type: netlink.HeaderType(unix.NFNL_SUBSYS_CTNETLINK<<8 | kind), Flags: netlink.Request | flags},
-		Data:   append([]byte{unix.AF_INET, unix.NFNETLINK_V0, 0, 0}, attributes...),
+		Data:   append([]byte{family, unix.NFNETLINK_V0, 0, 0}, attributes...),
 	})
 }
 
-// Of returns the TCP and UDP flows in which addr sends. The kernel filters them, since Linux 5.8.
-func (t Table) Of(addr netip.Addr) (all []Flow, err error) {
-	const headerSize, bySource = 4, 1 // struct nfgenmsg; CTA_FILTER_FLAG_CTA_IP_SRC
-	for _, direction := range []uint16{ctaOrig, ctaReply} {
-		answers, err := t.request(msgGet, netlink.Dump, func(e *netlink.AttributeEncoder) {
-			nest(e, direction, func(e *netlink.AttributeEncoder) {
-				nest(e, tupleIP, func(e *netlink.AttributeEncoder) { e.Bytes(ipSrc, addr.AsSlice()) })
-			})
-			// The flags of a direction have the type of its tuple.
-			nest(e, ctaFilter, func(e *netlink.AttributeEncoder) { e.Bytes(direction, binary.NativeEndian.AppendUint32(nil, bySource)) })
-		})
-		if err != nil {
-			return nil, fmt.Errorf("listing the tracked connections of %v (nf_conntrack_netlink): %w", addr, err)
+// list returns the TCP and UDP flows of the family of addr that pass a filter.
+func (t Table) list(addr netip.Addr, fill func(*netlink.AttributeEncoder)) (all []Flow, err error) {
+	answers, err := t.request(msgGet, addr, netlink.Dump, fill)
+	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EOPNOTSUPP) {
+		return nil, ErrUnsupported
+	} else if err != nil {
+		return nil, fmt.Errorf("reading tracked connections (nf_conntrack_netlink): %w", err)
+	}
+	for _, m := range answers {
+		if f, ok, err := decode(m.Data[min(headerSize, len(m.Data)):]); err != nil {
+			return nil, err
+		} else if ok {
+			all = append(all, f)
 		}
-		for _, m := range answers {
-			f, ok, err := decode(m.Data[min(headerSize, len(m.Data)):])
+	}
+	return all, nil
+}
+
+// All returns the TCP and UDP flows.
+func (t Table) All() ([]Flow, error) {
+	return t.list(netip.Addr{}, func(*netlink.AttributeEncoder) {})
+}
+
+// Of returns the TCP and UDP flows in which one of addrs sends. The kernel filters those of IPv4, since Linux 5.8.
+func (t Table) Of(addrs ...netip.Addr) (all []Flow, err error) {
+	const bySource = 1 // CTA_FILTER_FLAG_CTA_IP_SRC
+	for _, addr := range addrs {
+		if addr.Is6() { // each listing walks the whole table, and few entries are of IPv6
+			found, err := t.list(addr, func(*netlink.AttributeEncoder) {})
 			if err != nil {
 				return nil, err
 			}
-			opened := f.Orig.Src.Addr() == addr
-			if ok && (direction == ctaOrig && opened || direction == ctaReply && !opened && f.Reply.Src.Addr() == addr) {
-				all = append(all, f)
+			all = append(all, slices.DeleteFunc(found, func(f Flow) bool { return f.Orig.Src.Addr() != addr && f.Reply.Src.Addr() != addr })...)
+			continue
+		}
+		for _, direction := range []uint16{ctaOrig, ctaReply} {
+			found, err := t.list(addr, func(e *netlink.AttributeEncoder) {
+				nest(e, direction, func(e *netlink.AttributeEncoder) {
+					nest(e, tupleIP, func(e *netlink.AttributeEncoder) { e.Bytes(ipSrc, addr.AsSlice()) })
+				})
+				// The flags of a direction have the type of its tuple.
+				nest(e, ctaFilter, func(e *netlink.AttributeEncoder) { e.Bytes(direction, binary.NativeEndian.AppendUint32(nil, bySource)) })
+			})
+			if err != nil {
+				return nil, err
+			}
+			for _, f := range found {
+				if opened := f.Orig.Src.Addr() == addr; direction == ctaOrig && opened || direction == ctaReply && !opened && f.Reply.Src.Addr() == addr {
+					all = append(all, f)
+				}
 			}
 		}
 	}
@@ -74,7 +111,7 @@ func (t Table) Of(addr netip.Addr) (all []Flow, err error) {
 func (t Table) Put(f Flow) (err error) {
 	const attempts = 8 // a packet may create another entry meanwhile
 	for range attempts {
-		if _, err = t.request(msgNew, netlink.Create|netlink.Excl|netlink.Acknowledge, f.encode); !errors.Is(err, unix.EEXIST) {
+		if _, err = t.request(msgNew, f.Orig.Src.Addr(), netlink.Create|netlink.Excl|netlink.Acknowledge, f.encode); !errors.Is(err, unix.EEXIST) {
 			break
 		}
 		if err := t.Delete(f); err != nil {
@@ -90,7 +127,7 @@ func (t Table) Put(f Flow) (err error) {
 // Delete removes the flows that have one of f's tuples, in either direction.
 func (t Table) Delete(f Flow) error {
 	for _, tuple := range []Tuple{f.Orig, f.Reply} {
-		_, err := t.request(msgDelete, netlink.Acknowledge, func(e *netlink.AttributeEncoder) { tuple.encode(e, ctaOrig, f.Protocol) })
+		_, err := t.request(msgDelete, tuple.Src.Addr(), netlink.Acknowledge, func(e *netlink.AttributeEncoder) { tuple.encode(e, ctaOrig, f.Protocol) })
 		if err != nil && !errors.Is(err, unix.ENOENT) {
 			return fmt.Errorf("forgetting the connection from %v to %v: %w", f.Orig.Src, f.Orig.Dst, err)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -82,14 +83,19 @@ func (b *Buffer) Release(ctx context.Context, p state.Pod, first func()) error {
 }
 
 // NATWarnings warns about connections that a move will break because this host applies NAT to them. Those of a kubelet's pod
-// are kept, by package clusternet.
+// are kept, by package flows.
 func (b *Buffer) NATWarnings(p state.Pod) ([]string, error) {
 	if p.Kubernetes != nil {
 		return nil, nil
 	}
 	remotes, err := b.Router.Translated(p.UID)
-	if err != nil || len(remotes) == 0 {
-		return nil, err
+	return BrokenByNAT(b.Node.Name, remotes), err
+}
+
+// BrokenByNAT returns the warning about the connections with remotes, if there are any.
+func BrokenByNAT(node string, remotes []netip.AddrPort) []string {
+	if len(remotes) == 0 {
+		return nil
 	}
-	return []string{fmt.Sprintf("%s translates addresses (NAT) of %d TCP connections of the pod, which will break; one is with %v", b.Node.Name, len(remotes), remotes[0])}, nil
+	return []string{fmt.Sprintf("%s translates addresses (NAT) of %d TCP connections of the pod, which will break; one is with %v", node, len(remotes), remotes[0])}
 }

@@ -128,9 +128,18 @@ func planOf(node string, v state.View) plan {
 	return p
 }
 
+// Tracked reports whether the mesh uses a feature that depends on connection tracking.
+func Tracked(v state.View) bool {
+	return v.FeatureLevel() >= state.LevelNetwork &&
+		(v.Network().Egress || len(v.Objects(state.ObjectService)) > 0 || len(v.Objects(state.ObjectNetworkPolicy)) > 0)
+}
+
 // desired returns the routes that the committed state calls for.
 func desired(v state.View) route.Desired {
 	d := route.Desired{PodCIDR6: v.PodCIDR6()}
+	if d.Tracking = Tracked(v); v.Network().Egress {
+		d.Masquerade, d.NoMasquerade = true, v.Network().NoMasquerade
+	}
 	for _, n := range v.Nodes() {
 		d.Peers = append(d.Peers, route.Peer{Node: n.Name, Underlay: n.Addr.Addr()})
 		if k := n.Kubernetes; k != nil {

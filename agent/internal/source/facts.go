@@ -78,7 +78,11 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 		return migrate.Facts{}, err
 	}
 	facts.Uses = append(facts.Uses, closing...)
-	if facts.Warnings, err = s.Packets.NATWarnings(p); err != nil {
+	warnOfNAT := s.Packets.NATWarnings
+	if s.Flows.Carries(p) {
+		warnOfNAT = s.Flows.Warnings
+	}
+	if facts.Warnings, err = warnOfNAT(p); err != nil {
 		return migrate.Facts{}, err
 	}
 	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p), s.kernelWarnings(found))

@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -44,6 +45,7 @@ type Source struct {
 	Backlog      *backlog.Reader
 	Flags        criu.Flags
 	Kernel       *kernelstate.Reader // nil if the kernel is too old
+	Flows        *flows.Carrier
 	Freezer      *freeze.Freezer
 	FrozenCopies *memsync.FrozenCopies
 	Landlocked   func(tid int) bool // see [preflight.Target]

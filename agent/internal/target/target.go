@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/process"
@@ -52,6 +53,7 @@ type Target struct {
 	Departures   departures
 	Fence        *fencing.Enforcer
 	FileSync     *filesync.Syncer
+	Flows        *flows.Carrier
 	Freezer      *freeze.Freezer
 	Layers       *volumes.Store
 	Packets      *network.Buffer
@@ -120,7 +122,7 @@ func (tr *Target) prepareNetwork(ctx context.Context, p migrate.Plan) error {
 	if err := tr.Fence.Expect(ctx, p.Pod); err != nil {
 		return fmt.Errorf("preparing the pod's fence: %w", err)
 	}
-	return nil
+	return tr.Flows.Expect(p.Pod)
 }
 
 // Ready implements [migrate.Destination].
@@ -132,19 +134,21 @@ func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore,
 	if err != nil {
 		return nil, err
 	}
-	return restoreWithDetours{r, func() error { return tr.Packets.AddDetours(p) }}, nil
+	return restoreWithConnections{r, func() error {
+		return errors.Join(tr.Packets.AddDetours(p), tr.Flows.Load(p.Pod, filepath.Join(tr.Node.MoveDir(p.ID), "images")))
+	}}, nil
 }
 
-// restoreWithDetours redirects the pod's closing connections while CRIU restores it.
-type restoreWithDetours struct {
+// restoreWithConnections redirects the pod's closing connections and loads its tracked ones while CRIU restores it.
+type restoreWithConnections struct {
 	migrate.Restore
-	addDetours func() error
+	add func() error
 }
 
 // Wait implements [migrate.Restore].
-func (r restoreWithDetours) Wait(ctx context.Context) error {
+func (r restoreWithConnections) Wait(ctx context.Context) error {
 	added := make(chan error, 1)
-	go func() { added <- r.addDetours() }()
+	go func() { added <- r.add() }()
 	err := r.Restore.Wait(ctx)
 	return cmp.Or(err, <-added)
 }
@@ -213,7 +217,7 @@ func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
 // Forget implements [migrate.Destination]. The page store is removed later, once the pod has all of its pages.
 func (tr *Target) Forget(_ context.Context, p migrate.Plan) error {
 	tr.Pagers.Wake()
-	return errors.Join(tr.PageReceiver.Close(p.ID), os.RemoveAll(tr.Node.MoveDir(p.ID)))
+	return errors.Join(tr.Flows.Arrived(p.Pod), tr.PageReceiver.Close(p.ID), os.RemoveAll(tr.Node.MoveDir(p.ID)))
 }
 
 // Fail implements [migrate.Destination]. The move's files stay until Forget: they tell a restarted agent that the pod has run.

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/replica"
@@ -32,6 +33,7 @@ type Teardown struct {
 	State    cluster.State
 	Cache    *storage.Cache
 	Fence    *fencing.Enforcer
+	Flows    *flows.Carrier
 	Pagers   *paging.Pagers
 	Replicas *replica.Store
 	Router   *network.Router
@@ -91,7 +93,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 			}
 		}
 	}
-	return errors.Join(t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
+	return errors.Join(t.Flows.Forget(ctx, p), t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
 }
 
 // removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.

@@ -1,4 +1,4 @@
-package clusternet
+package flows
 
 import (
 	"bytes"
@@ -10,14 +10,17 @@ import (
 	"net/netip"
 	"slices"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/state"
 )
 
-// Limits of the image, which has a [conntrack.Flow] in JSON on each line.
+// The image has a [conntrack.Flow] in JSON on each line.
 const (
+	imageName    = "conntrack.json"
 	maxFlows     = 1 << 16
-	maxImageSize = maxFlows * 256
+	maxImageSize = maxFlows * 320
 )
 
 // Timeouts of entries, in seconds.
@@ -30,9 +33,10 @@ const (
 
 // topology is the mesh as one pod's flows see it on one node.
 type topology struct {
-	pod     netip.Addr
+	addrs   []netip.Addr      // of the pod
+	host    bool              // it is no kubelet's pod
 	self    uint32            // this node as an anchor
-	anchors map[uint32]string // the names of the Kubernetes nodes
+	anchors map[uint32]string // the names of the nodes that can be anchors
 	routed  []netip.Prefix    // the peers that reach the pod, and that it reaches, wherever it runs
 	local   []netip.Prefix    // the pods of this node
 }
@@ -43,8 +47,8 @@ func anchorOf(n state.Node) uint32 {
 	return binary.BigEndian.Uint32(addr[12:])
 }
 
-func topologyOf(v state.View, node string, pod netip.Addr) topology {
-	t := topology{pod: pod, anchors: map[uint32]string{}, routed: []netip.Prefix{v.PodCIDR()}}
+func topologyOf(v state.View, node string, addrs ...netip.Addr) topology {
+	t := topology{addrs: addrs, anchors: map[uint32]string{}, routed: []netip.Prefix{v.PodCIDR()}}
 	for _, n := range v.Nodes() {
 		t.routed = append(t.routed, netip.PrefixFrom(n.Addr.Addr(), 32))
 		if k := n.Kubernetes; k != nil {
@@ -65,9 +69,11 @@ func within(networks []netip.Prefix, addr netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(addr) })
 }
 
+func (t topology) isPod(end netip.AddrPort) bool { return slices.Contains(t.addrs, end.Addr()) }
+
 // sent returns the tuple of the packets that the pod sends.
 func (t topology) sent(f conntrack.Flow) conntrack.Tuple {
-	if f.Orig.Src.Addr() == t.pod {
+	if t.isPod(f.Orig.Src) {
 		return f.Orig
 	}
 	return f.Reply
@@ -76,12 +82,39 @@ func (t topology) sent(f conntrack.Flow) conntrack.Tuple {
 // portable reports whether f leads from the pod through a Service to a backend that answers the pod wherever it runs. The NAT of
 // such a flow has to move with the pod.
 func (t topology) portable(f conntrack.Flow) bool {
-	backend := f.Reply.Src.Addr()
-	return f.Orig.Src.Addr() == t.pod && f.DNAT() && (backend == t.pod || !f.SNAT() && within(t.routed, backend))
+	backend := f.Reply.Src
+	return t.isPod(f.Orig.Src) && f.DNAT() && (t.isPod(backend) || !f.SNAT() && within(t.routed, backend.Addr()))
+}
+
+// masqueraded reports whether a host pod has opened f, and this node has given it its own address.
+func (t topology) masqueraded(f conntrack.Flow) bool {
+	return t.host && t.isPod(f.Orig.Src) && f.Orig.Src.Addr().Is4() && f.Orig.Src.Addr() != f.Reply.Dst.Addr() && f.SNAT() && !t.portable(f)
+}
+
+// foreign reports whether another program translates a host pod's flow, in a way that no move can keep.
+func (t topology) foreign(f conntrack.Flow) bool {
+	if t.isPod(f.Orig.Src) {
+		return f.NAT() && !t.portable(f) && !t.masqueraded(f)
+	}
+	return f.NAT() && !within(t.routed, f.Reply.Dst.Addr())
+}
+
+// carried returns the entries that the pod's next node needs. It omits plain ones beyond maxFlows, which only a policy would miss.
+func (t topology) carried(flows []conntrack.Flow) (all []conntrack.Flow, omitted int) {
+	var plain []conntrack.Flow
+	for _, f := range flows {
+		if f, needed := t.carry(f); needed && f.Mark == 0 && !f.NAT() {
+			plain = append(plain, f)
+		} else if needed {
+			all = append(all, f)
+		}
+	}
+	room := min(len(plain), max(maxFlows-len(all), 0))
+	return append(all, plain[:room]...), len(plain) - room
 }
 
 // carry returns the entry that the pod's next node needs for an entry of this node, if it needs one. Unless the flow is portable,
-// that is an entry without NAT, whose mark names the node that has the NAT or the way to the peer.
+// that is an entry without NAT. Its mark, if any, names the node that has the NAT or the way to the peer.
 func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 	if f.Passive || f.State >= conntrack.TimeWait {
 		return f, false
@@ -93,7 +126,13 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 	sent := t.sent(f)
 	opened, peer := sent == f.Orig, sent.Dst.Addr()
 	switch _, anchored := t.anchors[f.Mark]; {
-	case anchored && !f.DNAT() && !f.SNAT():
+	case anchored && !f.NAT():
+	case t.masqueraded(f):
+		f.Mark = t.self
+	case t.host && (f.Protocol != unix.IPPROTO_UDP || t.foreign(f) || peer.IsLinkLocalUnicast()):
+		return f, false
+	case t.host: // only its entry tells a datagram that answers from one that asks
+		f.Mark = 0
 	case f.SNAT(), f.DNAT() && (opened || !within(t.local, peer)), !within(t.routed, peer) && !within(t.local, peer):
 		f.Mark = t.self
 	default: // any NAT belongs to the peer, to which the pod's packets are routed anyway
@@ -106,8 +145,8 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 	return f, true
 }
 
-// mirror returns an entry that lets the packets of a portable flow pass if another node has translated them already. Around a move
-// both ends have the flow, and packets pass through both. Without it the second would give them another port.
+// mirror returns an entry that lets the packets of a flow pass if they are translated already. Around a move, packets pass
+// two nodes that have the flow, or one node twice. Without a mirror they would get another port the second time.
 func mirror(f conntrack.Flow) conntrack.Flow {
 	return conntrack.Flow{Protocol: f.Protocol, Orig: f.Reply.Inverse(), Reply: f.Orig.Inverse(), State: f.State, Timeout: mirrorTimeout, Passive: true}
 }
@@ -125,8 +164,8 @@ func (t topology) parse(data []byte) (all []conntrack.Flow, err error) {
 			return nil, fmt.Errorf("reading the list of connections: %w", err)
 		}
 		_, anchored := t.anchors[f.Mark]
-		anchored = anchored && f.Reply == f.Orig.Inverse() && t.sent(f).Src.Addr() == t.pod
-		if !f.Valid() || f.State >= conntrack.TimeWait || !anchored && (f.Mark != 0 || !t.portable(f)) {
+		plain := (anchored || t.host && f.Mark == 0 && f.Protocol == unix.IPPROTO_UDP) && !f.NAT() && t.isPod(t.sent(f).Src)
+		if !f.Valid() || f.State >= conntrack.TimeWait || !plain && (f.Mark != 0 || !t.portable(f)) {
 			return nil, fmt.Errorf("the connection from %v to %v is not one of the pod's", f.Orig.Src, f.Orig.Dst)
 		}
 		f.Timeout = min(max(f.Timeout, minTimeout), maxTimeout)

@@ -1,4 +1,4 @@
-package clusternet
+package flows
 
 import (
 	"encoding/json"

@@ -1,6 +1,6 @@
 //go:build root
 
-package clusternet
+package flows
 
 import (
 	"fmt"
@@ -102,7 +102,7 @@ func (n namespace) echo() {
 type testNode struct {
 	namespace
 	router *route.Router
-	conns  *Connections
+	conns  *Carrier
 	pod    namespace
 }
 
@@ -149,7 +149,7 @@ func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
 		var err error
 		n.router, err = route.Open(t.Context(), route.Config{Node: name, Underlay: addr, PodCIDR: mesh.View().PodCIDR(), NetNS: n.path, NamesDir: names})
 		require.NoError(t, err)
-		n.conns = &Connections{Node: name, Router: &network.Router{Router: n.router}, State: mesh}
+		n.conns = &Carrier{Node: name, Router: &network.Router{Router: n.router}, State: mesh}
 		n.inside(func() (err error) { n.conns.Table, err = conntrack.Open(0); return err })
 		t.Cleanup(func() { n.conns.Table.Close(); n.router.Close(); unix.Unmount(names, unix.MNT_DETACH) })
 		nodes[name], desired.Peers = n, append(desired.Peers, route.Peer{Node: name, Underlay: addr})
@@ -204,21 +204,21 @@ func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
 		require.NoError(t, err)
 	}
 	carry := func(source, target *testNode) {
-		image, err := source.conns.Image().Save(t.Context(), m)
+		image, err := source.conns.Kubelet().Image().Save(t.Context(), m)
 		require.NoError(t, err)
 		for range 2 {
-			require.NoError(t, target.conns.Image().Load(t.Context(), m, image))
+			require.NoError(t, target.conns.Kubelet().Image().Load(t.Context(), m, image))
 		}
 	}
 	finish := func(source, target *testNode, moved bool) {
-		require.NoError(t, source.conns.Finish(t.Context(), m, migrate.AsSource, moved))
-		require.NoError(t, target.conns.Finish(t.Context(), m, migrate.AsTarget, moved))
+		require.NoError(t, source.conns.Kubelet().Finish(t.Context(), m, migrate.AsSource, moved))
+		require.NoError(t, target.conns.Kubelet().Finish(t.Context(), m, migrate.AsTarget, moved))
 	}
 
 	connect("first")
 	useServices("first")
 	talk("before")
-	found, err := ams.conns.Check(t.Context(), m, migrate.AsSource)
+	found, err := ams.conns.Kubelet().Check(t.Context(), m, migrate.AsSource)
 	require.NoError(t, err)
 	require.Len(t, found.Warnings, 1)
 	require.Contains(t, found.Warnings[0], "3 of the pod's TCP connections will keep passing through node ams")

@@ -1,0 +1,131 @@
+package flows
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/netip"
+	"os"
+	"path/filepath"
+
+	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Carries reports whether the methods for host pods do anything for p. A nil Carrier carries nothing.
+func (c *Carrier) Carries(p state.Pod) bool {
+	return c != nil && p.Kubernetes == nil && network.Tracked(c.State.View())
+}
+
+// around returns the topology of a host pod.
+func (c *Carrier) around(p state.Pod) topology {
+	v := c.State.View()
+	t := topologyOf(v, c.Node, p.Addrs()...)
+	t.host, t.routed, t.anchors = true, append(t.routed, v.PodCIDR6()), map[uint32]string{}
+	for _, n := range v.Nodes() {
+		if t.anchors[anchorOf(n)] = n.Name; n.Name == c.Node {
+			t.self = anchorOf(n)
+		}
+	}
+	return t
+}
+
+// Warnings describes the connections that a move will break, or that will depend on this node afterwards.
+func (c *Carrier) Warnings(p state.Pod) (warnings []string, err error) {
+	t := c.around(p)
+	flows, err := c.Table.Of(t.addrs...)
+	if errors.Is(err, conntrack.ErrUnsupported) {
+		return []string{fmt.Sprintf("connections through Services or to the internet will break: on %s, %v", c.Node, err)}, nil
+	}
+	var broken []netip.AddrPort
+	var anchored []conntrack.Flow
+	for _, f := range flows {
+		if next, needed := t.carry(f); t.foreign(f) && f.State == conntrack.Established {
+			broken = append(broken, t.sent(f).Dst)
+		} else if needed && next.Mark == t.self { // earlier moves have warned of the other anchors
+			anchored = append(anchored, next)
+		}
+	}
+	warnings = append(network.BrokenByNAT(c.Node, broken), t.anchorWarnings(anchored, 0)...)
+	carried, omitted := t.carried(flows)
+	if len(carried) > maxFlows {
+		return nil, fmt.Errorf("%w: move it when it has fewer", tooMany(carried))
+	}
+	if omitted > 0 {
+		warnings = append(warnings, fmt.Sprintf("a move carries at most %d tracked connections, so a network policy will take %d UDP flows for new ones", maxFlows, omitted))
+	}
+	return warnings, err
+}
+
+// Save writes the entries of a frozen pod to an image in dir, if it has any, and returns the image's name.
+func (c *Carrier) Save(_ context.Context, p migrate.Plan, dir string) ([]string, error) {
+	if p.Source == p.Target || !c.Carries(p.Pod) {
+		return nil, nil
+	}
+	image, err := c.save(c.around(p.Pod))
+	if len(image) == 0 {
+		return nil, unlessUnsupported(err)
+	}
+	return []string{imageName}, os.WriteFile(filepath.Join(dir, imageName), image, 0o600)
+}
+
+// Expect prepares the target for a pod whose connections it anchors. Once the source diverts the pod's packets, the replies pass
+// this node twice.
+func (c *Carrier) Expect(p state.Pod) error { return c.eachMirror(p, conntrack.Table.Put) }
+
+// Arrived undoes Expect after the move.
+func (c *Carrier) Arrived(p state.Pod) error { return c.eachMirror(p, conntrack.Table.Delete) }
+
+func (c *Carrier) eachMirror(p state.Pod, change func(conntrack.Table, conntrack.Flow) error) error {
+	if !c.Carries(p) {
+		return nil
+	}
+	t := c.around(p)
+	c.changing.Lock()
+	defer c.changing.Unlock()
+	flows, err := c.Table.Of(p.Addr)
+	for _, f := range flows {
+		if err == nil && t.masqueraded(f) {
+			err = change(c.Table, mirror(f))
+		}
+	}
+	return unlessUnsupported(err)
+}
+
+// Load adds the entries that Save has written on the source. It must succeed before the pod is activated.
+func (c *Carrier) Load(p state.Pod, dir string) error {
+	if c == nil || p.Kubernetes != nil { // not Carries: the source may know of the first Service sooner
+		return nil
+	}
+	f, err := os.Open(filepath.Join(dir, imageName))
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	image, err := io.ReadAll(io.LimitReader(f, maxImageSize+1))
+	if err != nil {
+		return err
+	}
+	return c.load(c.around(p), image)
+}
+
+// Forget removes the entries of a pod whose network has been removed from this node. It is idempotent.
+func (c *Carrier) Forget(ctx context.Context, p state.Pod) error {
+	if !c.Carries(p) {
+		return nil
+	}
+	return unlessUnsupported(c.forget(ctx, p.UID, c.around(p)))
+}
+
+// unlessUnsupported lets pods move and end on a kernel that can't list connections. Warnings tells the user.
+func unlessUnsupported(err error) error {
+	if errors.Is(err, conntrack.ErrUnsupported) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,67 @@
+package flows
+
+import (
+	"context"
+
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/kube"
+)
+
+// Kubelet moves the tracked connections of a kubelet's pod. It is a hook of a move, and [Kubelet.Image] is the attachment.
+type Kubelet struct{ c *Carrier }
+
+// Kubelet returns the hook.
+func (c *Carrier) Kubelet() Kubelet { return Kubelet{c} }
+
+func (c *Carrier) topology(m kube.Move) topology { return topologyOf(c.State.View(), c.Node, m.Addr) }
+
+// Check warns of the connections that will depend on another node than the target.
+func (k Kubelet) Check(_ context.Context, m kube.Move, end migrate.Role) (found kube.Findings, err error) {
+	t := k.c.topology(m)
+	flows, err := k.c.Table.Of(m.Addr)
+	if err != nil || end != migrate.AsSource {
+		return found, err
+	}
+	if flows, _ = t.carried(flows); len(flows) > maxFlows {
+		found.Refuse(tooMany(flows).Error(), "move it when it has fewer")
+	}
+	var target uint32
+	for _, n := range k.c.State.View().Nodes() {
+		if in := n.Kubernetes; in != nil && m.Target == (kube.Place{Cluster: in.Cluster, Node: in.Name}) {
+			target = anchorOf(n)
+		}
+	}
+	found.Warnings = t.anchorWarnings(flows, target)
+	return found, nil
+}
+
+// Begin does nothing: the connections are known only once the pod is frozen.
+func (Kubelet) Begin(context.Context, kube.Move, migrate.Role) error { return nil }
+
+// Finish removes the pod's own entries from the end at which it does not run.
+func (k Kubelet) Finish(ctx context.Context, m kube.Move, end migrate.Role, moved bool) error {
+	if (end == migrate.AsSource) != moved {
+		return nil
+	}
+	return k.c.forget(ctx, m.UID, k.c.topology(m))
+}
+
+// Image is the attachment that carries a pod's tracked connections.
+type Image struct{ c *Carrier }
+
+// Image returns the attachment.
+func (k Kubelet) Image() Image { return Image(k) }
+
+// Name names the image.
+func (Image) Name() string { return imageName }
+
+// Save returns the entries that the target needs.
+func (i Image) Save(_ context.Context, m kube.Move) ([]byte, error) { return i.c.save(i.c.topology(m)) }
+
+// Load adds the entries that Save has returned on the source.
+func (i Image) Load(_ context.Context, m kube.Move, data []byte) error {
+	return i.c.load(i.c.topology(m), data)
+}
+
+// Finish does nothing: the mirrors are needed until the source has cleaned up, and expire.
+func (Image) Finish(context.Context, kube.Move) error { return nil }
