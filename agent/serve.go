@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/agent/internal/probe"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/watchdog"
@@ -154,6 +155,9 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	if a.kubernetes != nil {
 		g.Go(func() error { return a.runKubernetes(ctx, p.mover) })
 	} else {
+		readiness := probe.Reporter{Node: self.Name, Proposer: p.proposer, ListPods: p.backend.ListPods, Log: a.log}
+		readiness.Report(ctx)
+		run(func() { readiness.Run(ctx) })
 		run(func() { p.recovery.Run(ctx, arriving) })
 		run(func() { p.recovery.RunStartOver(ctx, arriving) })
 		run(func() { p.supervisor.Run(ctx, arriving) })

@@ -52,10 +52,10 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Phase, out.Reason = api.PodPending, why
 		return out
 	}
-	m, manifestErr := pod.ParseManifest(p.Manifest)
+	m, manifestErr := h.manifestOf(p)
 	for i := range out.Containers {
 		c := &out.Containers[i]
-		c.Ready = manifestErr == nil && c.State == string(pod.Running) && h.Probes.Ready(p, c.Name, m.Probes(c.Name))
+		c.Ready = manifestErr == nil && c.State == string(pod.Running) && h.Probes.Ready(p, known[c.Name], m.Probes(c.Name))
 		if s := known[c.Name]; manifestErr == nil && s.Phase == pod.Exited && supervisor.WantsRestart(m, s) &&
 			!supervisor.WorkDone(m, status) && !p.Stopped && !p.Deleting && h.Teardown.Failure(p.UID) == "" {
 			c.NextRestart = supervisor.NextRestart(s)
@@ -84,6 +84,14 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		}
 	}
 	return out
+}
+
+// manifestOf prefers the runtime's parsed copy, because the readiness reporter describes every pod twice a second.
+func (h *Pods) manifestOf(p state.Pod) (*pod.Manifest, error) {
+	if spec, err := h.Runtime.Spec(p.UID); err == nil {
+		return spec.Manifest, nil
+	}
+	return pod.ParseManifest(p.Manifest)
 }
 
 // describeKubernetes completes the description of a kubelet's pod. It is in the mesh only while its sandbox runs.

@@ -1,2 +1,2 @@
-// Package probe runs the startup, liveness and readiness probes and the lifecycle hooks of host pods.
+// Package probe runs the startup, liveness and readiness probes and the lifecycle hooks of host pods, and commits their readiness.
 package probe

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
@@ -44,20 +45,20 @@ var _ driver.Probes = (*Manager)(nil)
 // target is a container that is being probed.
 type target struct {
 	uid    string
-	run    string // identifies the container's run: its start count, the pod's epoch, and its PID, since a stop resets the count
+	run    string // see runOf
 	cancel context.CancelFunc
 	done   chan struct{}
 
 	inFlight sync.RWMutex // read-locked while a probe runs
 
-	mu    sync.Mutex
-	ready bool
+	ready atomic.Pointer[bool] // nil until the probes have a result
 }
 
-func (x *target) setReady(ready bool) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.ready = ready
+func (x *target) setReady(ready bool) { x.ready.Store(&ready) }
+
+// runOf identifies a container's run. It includes the PID, since a stop resets the count of starts.
+func runOf(s state.Pod, c pod.ContainerStatus) string {
+	return fmt.Sprintf("%d in epoch %d, pid %d", c.Starts, s.Epoch, c.Pid)
 }
 
 // Run probes this node's containers until ctx ends, and then waits for the running probes.
@@ -91,7 +92,7 @@ func (m *Manager) sync(ctx context.Context, s state.Pod, want map[string]bool) {
 		if c.Phase != pod.Running || c.Pid == 0 || p == (pod.Probes{}) {
 			continue
 		}
-		id, run := host.RootID(s.UID, c.Name), fmt.Sprintf("%d in epoch %d, pid %d", c.Starts, s.Epoch, c.Pid)
+		id, run := host.RootID(s.UID, c.Name), runOf(s, c)
 		m.mu.Lock()
 		now := m.active[id]
 		m.mu.Unlock()
@@ -194,18 +195,19 @@ func (m *Manager) Pause(uid string) (resume func()) {
 	}
 }
 
-// Ready reports whether a running container is ready according to its probes.
-func (m *Manager) Ready(s state.Pod, container string, p pod.Probes) bool {
+// Ready reports whether a running container is ready according to its probes. Until they have a result, the pod's committed
+// readiness applies, so that neither a move nor an agent restart takes the pod out of its Services.
+func (m *Manager) Ready(s state.Pod, c pod.ContainerStatus, p pod.Probes) bool {
 	if p.Readiness == nil && p.Startup == nil && p.PostStart == nil {
 		return true
 	}
 	m.mu.Lock()
-	tgt := m.active[host.RootID(s.UID, container)]
+	tgt := m.active[host.RootID(s.UID, c.Name)]
 	m.mu.Unlock()
-	if tgt == nil {
-		return false
+	if tgt != nil && tgt.run == runOf(s, c) {
+		if ready := tgt.ready.Load(); ready != nil {
+			return *ready
+		}
 	}
-	tgt.mu.Lock()
-	defer tgt.mu.Unlock()
-	return tgt.ready
+	return m.State.View().PodReady(s.UID)
 }

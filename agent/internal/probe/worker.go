@@ -33,10 +33,11 @@ func (w worker) run(ctx context.Context, p pod.Probes, ready func(bool)) {
 	if p.Startup != nil && w.startup == pod.StartupPending && !w.awaitStartup(ctx, p.Startup) {
 		return
 	}
-	ready(p.Readiness == nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	if p.Readiness != nil {
+	if p.Readiness == nil {
+		ready(true)
+	} else {
 		wg.Go(func() { w.watchReadiness(ctx, p.Readiness, ready) })
 	}
 	if p.Liveness == nil {

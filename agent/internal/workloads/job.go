@@ -100,7 +100,7 @@ func (w *workload) tally() tally {
 		case Succeeded:
 			w.status.Succeeded++
 		default:
-			t.active, t.restarts = append(t.active, r), t.restarts+restarts(r.report.Pod)
+			t.active, t.restarts = append(t.active, r), t.restarts+r.report.Restarts()
 			if why := r.problem(); why == "" {
 				w.status.Ready++
 			} else {

@@ -229,7 +229,7 @@ func (m *simMesh) places() []string {
 }
 
 func (m *simMesh) serving() int {
-	return len(slices.DeleteFunc(m.View().Pods(), func(p state.Pod) bool { return !isReady(m.describe(p)) }))
+	return len(slices.DeleteFunc(m.View().Pods(), func(p state.Pod) bool { return !m.describe(p).Ready() }))
 }
 
 func (m *simMesh) keepsServing(n int) func() {

@@ -68,9 +68,10 @@ func (c *Controller) observe(ctx context.Context, workloads []state.Object, last
 		switch {
 		case p.Phase == api.PodMigrating && !before.readySince.IsZero(): // probes pause during a move
 			r.readySince = before.readySince
-		case isReady(p) && restarts(p) == restarts(before.Pod):
+		case v.FeatureLevel() >= state.LevelNetwork && !v.PodReady(p.UID): // Services must use it before it replaces another
+		case p.Ready() && p.Restarts() == before.Restarts():
 			r.readySince = cmp.Or(before.readySince, s.now)
-		case isReady(p):
+		case p.Ready():
 			r.readySince = s.now
 		}
 		s.pods[p.UID] = r
@@ -78,18 +79,4 @@ func (c *Controller) observe(ctx context.Context, workloads []state.Object, last
 	return s
 }
 
-func isReady(p api.Pod) bool {
-	return (p.Phase == api.PodRunning || p.Phase == api.PodMigrating) && !slices.ContainsFunc(p.Containers, func(c api.Container) bool {
-		completedInit := c.Init && exited(c) && c.NextRestart.IsZero()
-		return !c.Ready && !completedInit
-	})
-}
-
 func exited(c api.Container) bool { return c.State == string(pod.Exited) }
-
-func restarts(p api.Pod) (n int) {
-	for _, c := range p.Containers {
-		n += c.Restarts
-	}
-	return n
-}

@@ -216,3 +216,18 @@ func TestAFinishedJobNeverRunsAgain(t *testing.T) {
 		require.Equal(t, done, m.object(state.ObjectJob, "sum").Status)
 	})
 }
+
+func TestAPodCountsAsReadyOnlyOnceServicesUseIt(t *testing.T) {
+	simulate(t, func(t *testing.T, m *simMesh) {
+		for _, n := range m.View().Nodes() {
+			n.Version = state.VersionWithLevel("test", state.LevelNetwork)
+			m.must(state.RegisterNode{Node: n})
+		}
+		m.must(state.RaiseFeatureLevel{Level: state.LevelNetwork})
+		require.Zero(t, m.apply(state.ObjectDeployment, "web", templated(runs("v1"))).Ready)
+		p := m.View().Pods()[0]
+		m.must(state.ReportReadiness{Node: p.Node, Pods: []state.Readiness{{UID: p.UID, Epoch: p.Epoch, Ready: true}}})
+		m.pass(time.Minute)
+		require.Equal(t, 1, m.object(state.ObjectDeployment, "web").Status.Ready)
+	})
+}

@@ -107,9 +107,9 @@ func podSettled(t Target, pod api.Pod) error {
 	case pod.Phase != api.PodRunning:
 		return fmt.Errorf("the pod is %s on %s (%s)", pod.Phase, pod.Node, cmp.Or(pod.Reason, "no reason given"))
 	}
-	for _, c := range pod.Containers {
-		if (!c.Init || c.Sidecar) && !c.Ready && !completed(t.Pod, c.Name) {
-			return fmt.Errorf("container %s is not ready", c.Name)
+	for _, name := range pod.UnreadyContainers() {
+		if !completed(t.Pod, name) {
+			return fmt.Errorf("container %s is not ready", name)
 		}
 	}
 	return nil
