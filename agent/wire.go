@@ -193,7 +193,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	// The control API.
 	var b control.Backend
 	b.History, b.Drills = a.history, drillService
-	b.Objects = &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
+	stored := &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
+	b.Objects, b.Networks = stored, stored
 	b.Drainer = &drain.Drainer{
 		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}

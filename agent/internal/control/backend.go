@@ -24,6 +24,7 @@ type Backend struct {
 	api.History
 	api.Drills
 	api.Objects
+	api.Networks
 	*usage.Meter
 	*support.Collector
 }

@@ -32,7 +32,7 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	if err != nil {
 		return nil, err
 	}
-	p := plan{view: v, withDiffs: req.GetDryRun()}
+	p := plan{start: v, view: v, withDiffs: req.GetDryRun()}
 	for _, in := range set.Objects {
 		if state.ObjectKind(in.Kind) == state.ObjectSecret {
 			if in.JSON, err = s.Seal(ctx, in.JSON); err != nil {
@@ -43,10 +43,16 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 			return nil, err
 		}
 	}
+	p.checkHostPorts(set.Objects)
 	if len(p.conflicts) > 0 {
 		return nil, &api.Error{Code: api.FailedPrecondition, What: what, Why: "the mesh refuses them", Violations: p.conflicts, Cure: "nothing was changed"}
 	}
 	resp := &droverv1.ApplyObjectsResponse{Changes: p.changes, Notices: set.Notices}
+	for _, in := range set.Objects {
+		if why := pending(p.view, keyOf(in)); why != "" {
+			resp.Notices = append(resp.Notices, keyOf(in).String()+": "+why)
+		}
+	}
 	if req.GetDryRun() {
 		return resp, nil
 	}
@@ -58,6 +64,7 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 
 // A plan collects what an input would change, and what speaks against it.
 type plan struct {
+	start     state.View
 	view      state.View // with the changes so far
 	withDiffs bool
 	put       []state.Object
@@ -65,8 +72,16 @@ type plan struct {
 	conflicts []api.Violation
 }
 
+func keyOf(in manifest.Object) state.ObjectKey {
+	return state.ObjectKey{Kind: state.ObjectKind(in.Kind), Namespace: in.Namespace, Name: in.Name}
+}
+
+func (p *plan) refuse(in manifest.Object, why string) {
+	p.conflicts = append(p.conflicts, api.Violation{Field: fmt.Sprintf("%s:%d", in.File, in.Line), Why: why})
+}
+
 func (p *plan) add(in manifest.Object) error {
-	key := state.ObjectKey{Kind: state.ObjectKind(in.Kind), Namespace: in.Namespace, Name: in.Name}
+	key := keyOf(in)
 	change := &droverv1.ObjectChange{Object: refOf(key), Action: api.ObjectCreated}
 	p.changes = append(p.changes, change)
 	after, err := decode(in.JSON)
@@ -105,8 +120,11 @@ func (p *plan) add(in manifest.Object) error {
 		}
 	}
 	next, result := p.view.Try(state.ChangeObjects{Put: []state.Object{o}})
+	if !result.OK && after.at("spec.loadBalancerIP") != nil { // in one command, it wins over Services that accept any address
+		next, result = p.start.Try(state.ChangeObjects{Put: append(slices.Clip(p.put), o)})
+	}
 	if why := cmp.Or(result.Reason, conflict(p.view, o, before, after)); why != "" {
-		p.conflicts = append(p.conflicts, api.Violation{Field: fmt.Sprintf("%s:%d", in.File, in.Line), Why: why})
+		p.refuse(in, why)
 		return nil
 	}
 	p.view, p.put = next, append(p.put, o)

@@ -1,4 +1,4 @@
-// Package objects serves the API for applied manifests. It only changes the stored objects; package workloads acts on them.
+// Package objects serves the API for applied manifests and the network settings. It only changes the state; other packages act on it.
 package objects
 
 import (
@@ -15,16 +15,19 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/state"
 )
 
-// Service implements [api.Objects].
+// Service implements [api.Objects] and [api.Networks].
 type Service struct {
 	State    cluster.State
 	Proposer *cluster.Proposer
 	Reader   *cluster.Reader
 	// Seal encrypts the values in a Secret's manifest. The same values must give the same result.
 	Seal func(ctx context.Context, manifest []byte) ([]byte, error)
+
+	catalog catalog.Cache
 }
 
 // current returns a view that has every earlier change. It fails if the mesh can't store objects.
@@ -33,10 +36,14 @@ func (s *Service) current(ctx context.Context, what string) (state.View, error) 
 		return state.View{}, err
 	}
 	v := s.State.View()
-	if r := v.Require(state.LevelObjects, "this command"); !r.OK {
-		return v, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
+	return v, requireLevel(v, state.LevelObjects, what)
+}
+
+func requireLevel(v state.View, level state.FeatureLevel, what string) error {
+	if r := v.Require(level, "this command"); !r.OK {
+		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	return v, nil
+	return nil
 }
 
 // commit proposes a change. Only one that is too large for a single command can be committed in part.
@@ -128,9 +135,13 @@ func (s *Service) ListObjects(ctx context.Context, req *droverv1.ListObjectsRequ
 	} else {
 		return nil, notFound(filter)
 	}
+	var c catalog.Catalog
+	if isNetworkKind(kind) {
+		c = s.catalog.Of(v)
+	}
 	resp := &droverv1.ListObjectsResponse{}
 	for _, o := range objects {
-		out, err := describe(v, o, req.GetManifests())
+		out, err := describe(v, c, o, req.GetManifests())
 		if err != nil {
 			return nil, fmt.Errorf("reading %s: %w", o.Key(), err)
 		}
@@ -139,9 +150,17 @@ func (s *Service) ListObjects(ctx context.Context, req *droverv1.ListObjectsRequ
 	return resp, nil
 }
 
-func describe(v state.View, o state.Object, withManifest bool) (*droverv1.StoredObject, error) {
+func describe(v state.View, c catalog.Catalog, o state.Object, withManifest bool) (*droverv1.StoredObject, error) {
 	out := &droverv1.StoredObject{Object: refOf(o.Key()), Created: timestamppb.New(o.Created), Status: statusOf(v, o)}
-	if o.Kind == state.ObjectConfigMap || o.Kind == state.ObjectSecret {
+	switch o.Kind {
+	case state.ObjectService:
+		var err error
+		if out.Service, o.Manifest, err = describeService(v, c, o); err != nil {
+			return nil, err
+		}
+	case state.ObjectNetworkPolicy:
+		out.Policy = describePolicy(v, c, o)
+	case state.ObjectConfigMap, state.ObjectSecret:
 		doc, err := decode(o.Manifest)
 		if err != nil {
 			return nil, err
@@ -154,6 +173,7 @@ func describe(v state.View, o state.Object, withManifest bool) (*droverv1.Stored
 				return nil, err
 			}
 		}
+	default:
 	}
 	if withManifest {
 		out.Manifest = o.Manifest

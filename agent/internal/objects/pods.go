@@ -19,7 +19,14 @@ const removalTimeout = 30 * time.Second
 
 func podStatus(v state.View, o state.Object) state.ObjectStatus {
 	if p, ok := v.Pod(o.QualifiedName()); ok && p.Object == o.Version() {
-		return state.ObjectStatus{Phase: "Placed"}
+		s := state.ObjectStatus{Phase: "Placed"}
+		if v.FeatureLevel() >= state.LevelNetwork {
+			s.Desired = 1
+		}
+		if v.PodReady(p.UID) {
+			s.Ready = 1
+		}
+		return s
 	}
 	if o.Status.Phase == "" {
 		return state.ObjectStatus{Phase: "Waiting", Reason: "it is being created"}
