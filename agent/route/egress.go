@@ -9,6 +9,7 @@ import (
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
@@ -75,6 +76,18 @@ func (f filter) addMasquerade(answers *nftables.Chain, pods netip.Prefix, direct
 // anchorsTable exists on plain hosts that track connections. It is of the family ip, because inet has no dup.
 func anchorsTable() *nftables.Table {
 	return &nftables.Table{Name: "drover-anchors", Family: nftables.TableFamilyIPv4}
+}
+
+// anchorRules returns the routing rule for the packets that the filter sends to an anchor. Their lookup has no source address.
+func (r *Router) anchorRules() []*netlink.Rule {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.desired.tracking.on {
+		return nil
+	}
+	rule := netlink.NewRule()
+	rule.Table, rule.OifName = TablePeers, Device
+	return []*netlink.Rule{rule}
 }
 
 // anchorFilter is what the installed anchorsTable was made from.

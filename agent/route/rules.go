@@ -22,6 +22,7 @@ func (r *Router) rules() []*netlink.Rule {
 		tunnels.IPProto, tunnels.Dport = unix.IPPROTO_UDP, netlink.NewRulePortRange(port, port)
 		all = append(all, tunnels)
 	}
+	all = append(all, r.anchorRules()...)
 	all = append(all, r.clusterRules()...)
 	for _, rule := range all {
 		rule.Priority, rule.Family, rule.Protocol = rule.Table, netlink.FAMILY_V4, Protocol
