@@ -72,6 +72,7 @@ type Mesh struct {
 	leaving   map[string]bool // members that have announced their leave
 	suspected map[string]bool // declared dead by memberlist, but Alive until a probe fails
 	watchers  map[chan struct{}]bool
+	rtts      map[string][]time.Duration
 }
 
 // Open starts gossip and returns at once. It looks for peers in the background until it finds some, and again whenever peers
@@ -94,6 +95,7 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 		leaving:   make(map[string]bool),
 		suspected: make(map[string]bool),
 		watchers:  make(map[chan struct{}]bool),
+		rtts:      make(map[string][]time.Duration),
 	}
 	if err := m.listen(ctx, meta); err != nil {
 		stop()
@@ -124,6 +126,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.Transport = &transport{NetTransport: net, ctx: ctx}
 	c.Delegate = &delegate{mesh: m, meta: meta}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)
+	c.Ping = (*pings)(m)
 	// A mesh has tens of nodes, not thousands, so probing twice as often as memberlist's WAN default costs little. A dead node
 	// is detected in about 17 s. A probe may still take 2 s, enough for a slow satellite link and one lost packet.
 	c.ProbeInterval, c.ProbeTimeout = 2500*time.Millisecond, 2*time.Second
