@@ -101,7 +101,7 @@ func TestOneNoticeForEachReason(t *testing.T) {
 	set := parse(t, podWith("\n  dnsPolicy: ClusterFirst\n  serviceAccountName: a"), object("v1", "ServiceAccount", ""),
 		object("v1", "Service", "spec: {clusterIP: None}"), object("networking.k8s.io/v1", "NetworkPolicy", ""))
 	assert.Equal(t, []string{
-		"stored without effect: dnsPolicy, Service (names of Services and pods do not resolve, and Services forward no traffic; " +
+		"stored without effect: dnsPolicy (names of Services and pods do not resolve, and Services forward no traffic; " +
 			"reach a pod by its address or a hostPort)",
 		"ignored: serviceAccountName, ServiceAccount (meaningless without a Kubernetes cluster)",
 		"stored without effect: NetworkPolicy (it is not enforced and blocks no traffic)",
@@ -147,6 +147,17 @@ func TestMistakesHaveFileLineAndField(t *testing.T) {
 		{strings.Replace(workload("Deployment", ""), ", image: a", "", 1), "f1:6: spec.template.spec.containers[0].image: required"},
 		{object("batch/v1", "Job", "spec:\n  "+template), "must be OnFailure or Never"},
 		{object("v1", "Service", "spec: {ports: [{port: 1}, {port: 2}]}"), "needs its own name"},
+		{object("v1", "Service", "spec: {ports: [{name: a, port: 1}, {name: b, port: 1, protocol: TCP}]}"), "same number and protocol"},
+		{object("v1", "Service", "spec: {ports: [{port: 1, protocol: SCTP}]}"), "spec.ports[0].protocol"},
+		{object("v1", "Service", "spec: {ports: [{port: 1, nodePort: 30001}]}"), "needs type NodePort"},
+		{object("v1", "Service", "spec: {ports: ["+strings.Repeat("{port: 1},", 257)+"]}"), "more than 256 ports"},
+		{object("v1", "Service", "spec: {type: NodePort, clusterIP: None}"), "does not fit type NodePort"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], clusterIP: 'fd00::1'}"), "want an IPv4 address"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], clusterIPs: [10.87.0.1, 10.87.0.2]}"), "one IPv4 address"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], ipFamilies: [IPv6]}"), "spec.ipFamilies[0]"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], loadBalancerIP: 192.0.2.1}"), "needs type LoadBalancer"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], loadBalancerSourceRanges: [192.0.2.0/24]}"), "use a NetworkPolicy"},
+		{object("v1", "Service", "spec: {ports: [{port: 1}], trafficDistribution: Near}"), "PreferClose"},
 		{policy("ports: [{port: 9, endPort: 8}]"), "endPort: must be between"},
 		{policy("to: [{ipBlock: {cidr: 10.0.0.0/8, except: [192.0.2.0/24]}}]"), "within 10.0.0.0/8"},
 	} {

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -19,10 +20,61 @@ func (v *validator) service(s *corev1.Service) {
 	oneOf(v, "spec.sessionAffinity", spec.SessionAffinity, "None", "ClientIP")
 	if spec.Type == corev1.ServiceTypeExternalName {
 		v.check("spec.externalName", validation.IsDNS1123Subdomain(strings.TrimSuffix(spec.ExternalName, ".")))
-	} else if len(spec.Ports) == 0 && spec.ClusterIP != corev1.ClusterIPNone {
+	} else if len(spec.Ports) == 0 && !isHeadless(spec) {
 		v.failf("spec.ports", "required, unless clusterIP is None")
 	}
-	names := map[string]bool{}
+	if p := spec.InternalTrafficPolicy; p != nil {
+		oneOf(v, "spec.internalTrafficPolicy", *p, "Cluster", "Local")
+	}
+	if d := spec.TrafficDistribution; d != nil {
+		oneOf(v, "spec.trafficDistribution", *d, "PreferClose", "PreferSameZone", "PreferSameNode")
+	}
+	v.serviceAddresses(spec)
+	v.servicePorts(spec)
+}
+
+func isHeadless(spec *corev1.ServiceSpec) bool {
+	return cmp.Or(spec.ClusterIP, cmp.Or(spec.ClusterIPs...)) == corev1.ClusterIPNone
+}
+
+func hasNodePorts(spec *corev1.ServiceSpec) bool {
+	return spec.Type == corev1.ServiceTypeNodePort || spec.Type == corev1.ServiceTypeLoadBalancer
+}
+
+func (v *validator) serviceAddresses(spec *corev1.ServiceSpec) {
+	clusterIP := cmp.Or(spec.ClusterIP, cmp.Or(spec.ClusterIPs...))
+	switch {
+	case len(spec.ClusterIPs) > 1 || len(spec.ClusterIPs) == 1 && spec.ClusterIPs[0] != clusterIP:
+		v.failf("spec.clusterIPs", "want only the value of clusterIP: a Service has one IPv4 address")
+	case isHeadless(spec) && hasNodePorts(spec), clusterIP != "" && spec.Type == corev1.ServiceTypeExternalName:
+		v.failf("spec.clusterIP", "does not fit type %s: leave it out", spec.Type)
+	case !isHeadless(spec):
+		v.optionalIPv4("spec.clusterIP", clusterIP)
+		for i, family := range spec.IPFamilies {
+			oneOf(v, fmt.Sprintf("spec.ipFamilies[%d]", i), family, "IPv4")
+		}
+	}
+	v.optionalIPv4("spec.loadBalancerIP", spec.LoadBalancerIP)
+	if spec.LoadBalancerIP != "" && spec.Type != corev1.ServiceTypeLoadBalancer {
+		v.failf("spec.loadBalancerIP", "needs type LoadBalancer")
+	}
+}
+
+func (v *validator) optionalIPv4(at, text string) {
+	if addr, _ := netip.ParseAddr(text); text != "" && !addr.Is4() {
+		v.failf(at, "want an IPv4 address")
+	}
+}
+
+// maxServicePorts limits the ports of a Service. Each costs every node a map element for each pod.
+const maxServicePorts = 256
+
+func (v *validator) servicePorts(spec *corev1.ServiceSpec) {
+	if len(spec.Ports) > maxServicePorts {
+		v.failf("spec.ports", "more than %d ports: split the Service", maxServicePorts)
+		return
+	}
+	names, numbers := map[string]bool{}, map[string]bool{}
 	for i, p := range spec.Ports {
 		at := fmt.Sprintf("spec.ports[%d]", i)
 		if names[p.Name] || p.Name == "" && len(spec.Ports) > 1 {
@@ -31,7 +83,15 @@ func (v *validator) service(s *corev1.Service) {
 			v.check(at+".name", validation.IsDNS1123Label(p.Name))
 		}
 		names[p.Name] = true
-		oneOf(v, at+".protocol", p.Protocol, "TCP", "UDP", "SCTP")
+		oneOf(v, at+".protocol", p.Protocol, "TCP", "UDP")
+		number := fmt.Sprintf("%d/%s", p.Port, cmp.Or(p.Protocol, corev1.ProtocolTCP))
+		if numbers[number] {
+			v.failf(at+".port", "an earlier port has the same number and protocol")
+		}
+		numbers[number] = true
+		if p.NodePort != 0 && !hasNodePorts(spec) {
+			v.failf(at+".nodePort", "needs type NodePort or LoadBalancer")
+		}
 		v.check(at+".port", validation.IsValidPortNum(int(p.Port)))
 		v.optionalPort(at+".targetPort", p.TargetPort)
 		v.optionalPort(at+".nodePort", intstr.FromInt32(p.NodePort))

@@ -45,7 +45,7 @@ func kinds() []kind {
 		kindOf[appsv1.StatefulSet]("apps/v1", honoured, ""),
 		kindOf[appsv1.DaemonSet]("apps/v1", honoured, ""),
 		kindOf[batchv1.Job]("batch/v1", honoured, ""),
-		kindOf[corev1.Service]("v1", stored, noServices),
+		kindOf[corev1.Service]("v1", honoured, ""),
 		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", stored, noPolicies),
 		kindOf[corev1.Namespace]("v1", ignored, "a namespace needs no object here, and has no labels or policies"),
 		kindOf[corev1.ServiceAccount]("v1", ignored, noCluster),
@@ -71,9 +71,8 @@ func objectRules() rules {
 	withSpec := []rule{honour("apiVersion kind metadata spec"), ignore("status", noCluster)}
 	strategy := []rule{honour("type"), ignore("rollingUpdate", oneAtATime)}
 	return rules{
-		"Pod": withSpec, "PersistentVolumeClaim": withSpec,
+		"Pod": withSpec, "PersistentVolumeClaim": withSpec, "Service": withSpec,
 		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec,
-		"Service":       {honour("apiVersion kind metadata"), store("spec", noServices), ignore("status", noCluster)},
 		"NetworkPolicy": {honour("apiVersion kind metadata"), store("spec", noPolicies)},
 		"ConfigMap":     {honour("apiVersion kind metadata data binaryData immutable")},
 		"Secret":        {honour("apiVersion kind metadata data stringData type immutable")},
@@ -89,6 +88,17 @@ func objectRules() rules {
 			refuse("volumeName selector dataSource dataSourceRef", "a claim creates its own, empty volume"),
 			refuse("volumeMode", "a device can't be moved to another node").unless("Filesystem"),
 		},
+		"ServiceSpec": {
+			honour("type selector ports clusterIP clusterIPs loadBalancerIP allocateLoadBalancerNodePorts externalName ipFamilies " +
+				"publishNotReadyAddresses sessionAffinity internalTrafficPolicy trafficDistribution"),
+			ignore("externalTrafficPolicy healthCheckNodePort", "every node forwards to all pods, which see the node's address").unless("Cluster"),
+			ignore("sessionAffinityConfig", "a client keeps its pod until the Service's endpoints change"),
+			ignore("loadBalancerClass", noCluster),
+			refuse("ipFamilyPolicy", "Services have only IPv4 addresses").unless("SingleStack", "PreferDualStack"),
+			refuse("externalIPs", "use type LoadBalancer with loadBalancerIP"),
+			refuse("loadBalancerSourceRanges", "use a NetworkPolicy with an ipBlock"),
+		},
+		"ServicePort":     {honour("name protocol port targetPort nodePort"), ignore("appProtocol", noCluster)},
 		"PodTemplateSpec": {honour("metadata spec")},
 		"DeploymentSpec": {
 			honour("replicas selector template strategy minReadySeconds paused"),
