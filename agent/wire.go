@@ -116,8 +116,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
 	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
 	podNetwork := stack.New(stack.Config{
-		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: mesh, Router: a.router, Members: a.links.Members,
-		RTT: a.links.Transport.RTT, Detach: detach, Log: log,
+		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: mesh, Router: a.router, Members: a.links.Gossip,
+		Detach: detach, Log: log,
 	})
 	freezer := &freeze.Freezer{Driver: pods, Log: log}
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}

@@ -12,6 +12,8 @@ type Desired struct {
 	Pods  []Pod  // every pod of the mesh, once for each of its addresses
 	// PodCIDR6 is the IPv6 pod network, /64 or larger. If it is not valid, pods have no IPv6 addresses.
 	PodCIDR6 netip.Prefix
+	// Services are the IPv4 networks of Services' addresses. The host needs a route to them before NAT sees its packets.
+	Services []netip.Prefix
 	// Tunnels maps a node name to the device that carries overlay traffic to that node. See Config.Tunnelled.
 	Tunnels map[string]string
 	// ClusterNodes are the nodes that belong to Kubernetes clusters, in the same order on every call.
@@ -56,12 +58,14 @@ type index struct {
 	uids    map[netip.Addr]string // uid by pod address
 	ports   []published
 
+	services []netip.Prefix
 	clusters clusters
 	tracking tracking
 }
 
 func (d Desired) index(cfg Config) (index, error) {
 	x := index{cidr6: d.PodCIDR6, peers: map[string]netip.Addr{}, tunnels: map[netip.Addr]string{}, owners: map[netip.Addr]string{}, uids: map[netip.Addr]string{}}
+	x.services = d.Services
 	var errs []error
 	taken := map[netip.Addr]string{cfg.Underlay: cfg.Node}
 	for _, p := range d.Peers {

@@ -225,6 +225,11 @@ func (r *Router) setFixed(have routes, overlay int, x index) error {
 		rt.Dst = prefixOf(network)
 		want = append(want, rt)
 	}
+	for _, network := range x.services {
+		rt := r.route(TableMesh, network.Addr(), hop{device: overlay})
+		rt.Dst, rt.Priority = prefixOf(network), 1 // the priority distinguishes a /32 from a pod route
+		want = append(want, rt)
+	}
 	keep := map[routeKey]bool{}
 	var errs []error
 	for _, rt := range want {

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/agent/tunnel"
 	"github.com/drover-mesh/drover/state"
@@ -123,6 +124,8 @@ func planOf(node string, v state.View) plan {
 	for _, n := range v.Nodes() {
 		if n.Name != node {
 			p.tunnels = append(p.tunnels, tunnel.Peer{Node: n.Name, Underlay: n.Addr.Addr(), Tunnels: n.Tunnels})
+		} else if n.Kubernetes == nil {
+			p.routes.Services = catalog.Ranges(v)
 		}
 	}
 	return p

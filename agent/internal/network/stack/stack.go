@@ -6,11 +6,12 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"time"
 
+	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/network/service"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/configs"
 )
@@ -23,9 +24,8 @@ type Config struct {
 	Kubernetes bool
 	State      cluster.State
 	Router     *network.Router
-	Members    cluster.Members
-	RTT        func(node string) time.Duration // zero if unknown
-	Detach     []string                        // the command prefix that runs a program where it outlives the agent
+	Members    *gossip.Mesh
+	Detach     []string // the command prefix that runs a program where it outlives the agent
 	Log        *slog.Logger
 }
 
@@ -55,6 +55,9 @@ func New(c Config) *Stack {
 
 // addHostParts adds the parts that only plain hosts have.
 func (s *Stack) addHostParts(c Config) {
+	s.tables = append(s.tables, service.New(service.Config{
+		Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Members: c.Members.Members, RTT: c.Members.RTT, Log: c.Log,
+	}))
 }
 
 func (s *Stack) restoreTables(ctx context.Context) {
