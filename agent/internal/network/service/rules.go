@@ -44,7 +44,7 @@ func newRuleset(c nft.Change) ruleset {
 	addr, protocol, port, join := nftables.TypeIPAddr, nftables.TypeInetProto, nftables.TypeInetService, nftables.MustConcatSetType
 	return ruleset{c, []*nftables.Set{
 		{Table: c.Table, Name: frontendMap, KeyType: join(addr, protocol, port), IsMap: true, DataType: nftables.TypeVerdict},
-		{Table: c.Table, Name: endpointMap, KeyType: join(addr, protocol, port, nftables.TypeMark), IsMap: true, DataType: join(addr, port)},
+		{Table: c.Table, Name: endpointMap, KeyType: join(addr, protocol, port, nftables.TypeClassID), IsMap: true, DataType: join(addr, port)},
 		{Table: c.Table, Name: hairpinSet, KeyType: join(addr, addr)},
 		{Table: c.Table, Name: nodeSet, KeyType: addr},
 	}}
@@ -155,8 +155,12 @@ func (p picker) name() string {
 
 // addPicker adds a chain that rejects, or one with these rules:
 //
-//	dnat to ip daddr . meta l4proto . th dport . jhash ip saddr . th sport mod N map @endpoints
+//	meta priority set jhash ip saddr . th sport mod N
+//	dnat to ip daddr . meta l4proto . th dport . meta priority map @endpoints
 //	drop
+//
+// The index passes through the first packet's priority, because nft can't load a saved ruleset that has a hash in this map's key.
+// The packet mark would affect the host's policy routing.
 //
 // The lookup misses only if an update has removed the endpoint since the packet entered the table. The client then retransmits.
 func (r ruleset) addPicker(p picker) {
@@ -165,13 +169,16 @@ func (r ruleset) addPicker(p picker) {
 		r.reject(chain)
 		return
 	}
-	client := loadAddr(sourceAddr, reg+4)
+	ipv4, client := nft.HeaderOf(netip.IPv4Unspecified()).Family(), loadAddr(sourceAddr, reg)
 	if !p.byClient {
-		client = append(client, loadPort(sourcePort, reg+5))
+		client = append(client, loadPort(sourcePort, reg+1))
 	}
-	r.Rule(chain, nft.HeaderOf(netip.IPv4Unspecified()).Family(), frontendKey(p.nodePort), client, []expr.Any{&expr.Hash{
-		Type: expr.HashTypeJenkins, SourceRegister: reg + 4, Length: 4 * uint32(len(client)), Seed: hashSeed, Modulus: p.endpoints, DestRegister: reg + 3,
-	}}, mapTo(endpointMap, reg), []expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: reg, RegProtoMin: reg + 1}})
+	r.Rule(chain, ipv4, client, []expr.Any{
+		&expr.Hash{Type: expr.HashTypeJenkins, SourceRegister: reg, Length: 4 * uint32(len(client)), Seed: hashSeed, Modulus: p.endpoints, DestRegister: reg},
+		&expr.Meta{Key: expr.MetaKeyPRIORITY, SourceRegister: true, Register: reg},
+	})
+	r.Rule(chain, ipv4, frontendKey(p.nodePort), []expr.Any{&expr.Meta{Key: expr.MetaKeyPRIORITY, Register: reg + 3}}, mapTo(endpointMap, reg),
+		[]expr.Any{&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: reg, RegProtoMin: reg + 1}})
 	r.Rule(chain, nft.Drop())
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os/exec"
 	"slices"
 	"testing"
 	"time"
@@ -120,6 +121,22 @@ func TestConnectionsSurviveARestartAndFlushes(t *testing.T) {
 			require.Equal(t, before, ask(), what)
 		}
 	}
+}
+
+// Operators save their firewall with nft list ruleset. One rule that nft can't read back would leave the host without any.
+func TestASavedRulesetLoads(t *testing.T) {
+	n := newNetwork(t)
+	n.service("web", web)
+	n.service("sticky", "sessionAffinity: ClientIP, ports: [{port: 80}, {port: 81, targetPort: absent}]")
+	n.run("one", "ams", true)
+	n.run("two", "fra", true)
+	var out []byte
+	err := n.hosts["ams"].do(func() (err error) {
+		out, err = exec.Command("sh", "-ec", `saved=$(nft list ruleset); nft flush ruleset; echo "$saved" | nft -f -`).CombinedOutput()
+		return err
+	})
+	require.NoError(t, err, "%s", out)
+	require.Regexp(t, "^(one|two) ", n.outside.connect("tcp", "192.0.2.1:30080")())
 }
 
 // The client's packets pass its node twice: on their way to the old owner, and diverted back.
