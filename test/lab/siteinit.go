@@ -108,9 +108,13 @@ func (l *Lab) arrangeHost(me Site, hosts string) error {
 	for _, s := range l.plan.Sites {
 		fmt.Fprintf(&names, "%s %s\n%s %[2]s\n", s.Address, s.Name, s.Address6)
 	}
+	if err := os.RemoveAll("/etc/resolv.conf"); err != nil { // the site's copy may be a link to a file of the host
+		return fmt.Errorf("setting up the host: %w", err)
+	}
 	settings := map[string]string{
-		"/etc/hostname": me.Name + "\n",
-		"/etc/hosts":    names.String(),
+		"/etc/hostname":    me.Name + "\n",
+		"/etc/hosts":       names.String(),
+		"/etc/resolv.conf": "# A lab has no name server.\n",
 		// As on Ubuntu: a host that drover has to cope with.
 		"/proc/sys/net/ipv4/conf/all/rp_filter":     "2",
 		"/proc/sys/net/ipv4/conf/default/rp_filter": "2",
