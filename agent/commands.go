@@ -8,6 +8,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/drills"
 	"github.com/drover-mesh/drover/agent/internal/faults"
+	"github.com/drover-mesh/drover/agent/internal/network/dns"
 	"github.com/drover-mesh/drover/agent/internal/reset"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/internal/witness"
@@ -37,6 +38,9 @@ func Fault(role, file string) error { return faults.Main(role, file) }
 
 // Witness is the subcommand witness, which an agent runs to record when a drill's pod executes.
 func Witness(dir string) error { return witness.Sample(dir) }
+
+// Resolver is the subcommand resolver, which an agent runs to answer DNS queries.
+func Resolver(ctx context.Context, lock string) error { return dns.Run(ctx, lock, "/etc/resolv.conf") }
 
 // RestoreSockets is the subcommand restore-sockets, which an agent runs to recreate the unix sockets between a pod's containers.
 // in and out are the pipes to that agent.

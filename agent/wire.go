@@ -145,6 +145,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
 		Router: a.router, Secrets: secretService, Teardown: remover, Events: a.events, Log: log,
 	}
+	a.runtime.UseClusterDNS(podSupervisor.UsesClusterDNS)
 
 	// Pods that leave, as a move, a checkpoint or a standby.
 	backlogs := &backlog.Reader{}

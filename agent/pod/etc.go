@@ -17,7 +17,7 @@ import (
 // start. They are ordinary files in its root file system, not mounts, so they move with it without being dumped, and
 // the container may replace them.
 func (s Spec) writeEtcFiles(root string) error {
-	dns, err := s.Manifest.resolver()
+	dns, err := s.resolver(resolvConfs()...)
 	if err != nil {
 		return err
 	}
@@ -35,8 +35,12 @@ func (s Spec) hosts() string {
 	var b strings.Builder
 	b.WriteString("# Written by drover when the container starts.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n" +
 		"fe00::\tip6-localnet\nfe00::\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n")
+	names := s.Hostname
+	if subdomain := s.Manifest.pod.Spec.Subdomain; subdomain != "" && s.clusterDNS {
+		names = fmt.Sprintf("%s.%s.%s\t%[1]s", s.Hostname, subdomain, s.serviceDomain())
+	}
 	for _, addr := range s.addresses() {
-		fmt.Fprintf(&b, "%s\t%s\n", addr, s.Hostname)
+		fmt.Fprintf(&b, "%s\t%s\n", addr, names)
 	}
 	for _, alias := range s.Manifest.pod.Spec.HostAliases {
 		fmt.Fprintf(&b, "%s\t%s\n", alias.IP, strings.Join(alias.Hostnames, "\t"))

@@ -45,12 +45,25 @@ func TestResolver(t *testing.T) {
 	_, err = nodeResolver(dir)
 	require.Error(t, err)
 
-	none, err := parse(t, full).resolver()
+	none, err := Spec{Manifest: parse(t, full)}.resolver(served)
 	require.NoError(t, err)
 	require.Equal(t, "nameserver 10.0.0.53\nsearch example.com .\noptions ndots:2 edns0\n", none.String())
-	both, err := parse(t, with("  dnsConfig: {nameservers: [192.0.2.1], searches: [x.example.com], options: [{name: ndots, value: '1'}]}\n", "")).resolverOver(served)
+	both, err := Spec{Manifest: parse(t, with("  dnsConfig: {nameservers: [192.0.2.1], searches: [x.example.com], options: [{name: ndots, value: '1'}]}\n", ""))}.resolver(served)
 	require.NoError(t, err)
 	require.Equal(t, "nameserver 10.0.0.1\nnameserver 2001:db8::1\nnameserver 192.0.2.1\nsearch a.example.com b.example.com x.example.com\noptions ndots:1 rotate\n", both.String())
+}
+
+func TestClusterDNSInEtcFiles(t *testing.T) {
+	node := filepath.Join(t.TempDir(), "resolv.conf")
+	require.NoError(t, os.WriteFile(node, []byte("nameserver 192.0.2.1\nsearch . example.com\noptions rotate\n"), 0o644))
+	m := parse(t, with("  subdomain: db\n  dnsConfig: {options: [{name: edns0}]}\n", ""))
+	for addr, server := range map[string]string{"10.88.0.2": "169.254.1.53", "fd00::2": "fd64:726f:7665::53"} {
+		s := Spec{Manifest: m, Hostname: "db-0", Address: netip.MustParseAddr(addr), clusterDNS: true}
+		got, err := s.resolver(node)
+		require.NoError(t, err)
+		require.Equal(t, "nameserver "+server+"\nsearch default.svc.cluster.local svc.cluster.local cluster.local example.com\noptions ndots:5 edns0\n", got.String())
+		require.Contains(t, s.hosts(), addr+"\tdb-0.db.default.svc.cluster.local\tdb-0\n")
+	}
 }
 
 func TestFilesAreWrittenWithinTheRootAlone(t *testing.T) {

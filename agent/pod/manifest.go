@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/internal/manifest/schema"
 	"github.com/drover-mesh/drover/internal/yamlfile"
 )
@@ -109,8 +110,7 @@ func (m *Manifest) Hostname() string {
 	if m.pod.Spec.Hostname != "" {
 		return m.pod.Spec.Hostname
 	}
-	name := strings.ReplaceAll(m.pod.Name, ".", "-")
-	return strings.TrimRight(name[:min(len(name), 63)], "-")
+	return podconfig.Hostname(m.pod.Name)
 }
 
 // RestartPolicy returns Always, OnFailure or Never. The default is Always, as in Kubernetes.

@@ -78,6 +78,7 @@ func (r *Runtime) prepareStart(s Spec, c Container) error {
 	if err != nil {
 		return err
 	}
+	s.clusterDNS = r.clusterDNS != nil && r.clusterDNS(s.UID)
 	if err := s.writeEtcFiles(c.Root); err != nil {
 		return err
 	}

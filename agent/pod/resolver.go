@@ -1,12 +1,16 @@
 package pod
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 )
 
 // resolver is the content of a resolv.conf(5).
@@ -19,17 +23,31 @@ type resolver struct {
 // the first lists only a stub on the node's loopback, which pods can't reach.
 func resolvConfs() []string { return []string{"/etc/resolv.conf", "/run/systemd/resolve/resolv.conf"} }
 
-// resolver returns the DNS configuration that the manifest requests.
-func (m *Manifest) resolver() (resolver, error) { return m.resolverOver(resolvConfs()...) }
+// UseClusterDNS sets the function that says, whenever a container starts, if its pod uses the mesh's resolver. Call it before any
+// pod starts.
+func (r *Runtime) UseClusterDNS(uses func(uid string) bool) { r.clusterDNS = uses }
 
-// resolverOver is like resolver, but takes the paths of the node's configuration. If none exists, the node's is empty.
-func (m *Manifest) resolverOver(node ...string) (resolver, error) {
+// serviceDomain returns the domain of the Services in the pod's namespace.
+func (s Spec) serviceDomain() string {
+	return cmp.Or(s.Manifest.pod.Namespace, corev1.NamespaceDefault) + ".svc." + podconfig.ClusterDomain
+}
+
+// resolver returns the pod's DNS configuration, given the paths of the node's. If none exists, the node's is empty.
+func (s Spec) resolver(node ...string) (resolver, error) {
 	var out resolver
-	spec := &m.pod.Spec
+	spec := &s.Manifest.pod.Spec
 	if spec.DNSPolicy != corev1.DNSNone {
 		var err error
 		if out, err = nodeResolver(node...); err != nil {
 			return out, err
+		}
+	}
+	if s.clusterDNS {
+		own := []string{s.serviceDomain(), "svc." + podconfig.ClusterDomain, podconfig.ClusterDomain}
+		out = resolver{
+			nameservers: []string{podconfig.NameserverFor(s.Address).String()},
+			searches:    distinct(own, slices.DeleteFunc(out.searches, func(domain string) bool { return domain == "." })), // musl fails on "."
+			options:     []string{"ndots:5"},
 		}
 	}
 	if dns := spec.DNSConfig; dns != nil {

@@ -51,6 +51,7 @@ type Runtime struct {
 	runc, conmon string
 	priorities   priorities
 	preStop      PreStopFunc
+	clusterDNS   func(uid string) bool
 	specs        jsonCache[Spec]
 	states       jsonCache[containerState]
 	inputs       jsonCache[podconfig.Inputs]
@@ -69,7 +70,8 @@ type Spec struct {
 	Containers []Container       // the manifest's containers, with their local details; init containers first
 	Volumes    map[string]string // disk volumes: name in the pod -> directory on this host
 
-	inputs *podconfig.Inputs // set only while variables or files are made from them
+	inputs     *podconfig.Inputs // set only while variables or files are made from them
+	clusterDNS bool              // set only while the files in /etc are written
 }
 
 // Open finds runc and conmon and creates the runtime's directories. It leaves running pods alone.

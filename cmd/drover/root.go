@@ -77,7 +77,7 @@ drover pod exec exits with the code of its command.`,
 	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json or yaml")
 	root.AddCommand(
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
-		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
+		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.resolverCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
 	root.AddCommand(c.uiCommand(), c.drillCommand())
 	root.AddCommand(c.topCommand(), c.supportBundleCommand())

@@ -101,8 +101,6 @@ func TestOneNoticeForEachReason(t *testing.T) {
 	set := parse(t, podWith("\n  dnsPolicy: ClusterFirst\n  serviceAccountName: a"), object("v1", "ServiceAccount", ""),
 		object("v1", "Service", "spec: {clusterIP: None}"), object("networking.k8s.io/v1", "NetworkPolicy", ""))
 	assert.Equal(t, []string{
-		"stored without effect: dnsPolicy (names of Services and pods do not resolve, and Services forward no traffic; " +
-			"reach a pod by its address or a hostPort)",
 		"ignored: serviceAccountName, ServiceAccount (meaningless without a Kubernetes cluster)",
 		"stored without effect: NetworkPolicy (it is not enforced and blocks no traffic)",
 	}, set.Notices)

@@ -33,6 +33,13 @@ func (su *Supervisor) fetchInputs(ctx context.Context, p state.Pod) (*podconfig.
 	return &next, err
 }
 
+// UsesClusterDNS reports whether a pod's containers start with the mesh's resolver.
+func (su *Supervisor) UsesClusterDNS(uid string) bool {
+	v := su.State.View()
+	p, ok := v.PodByUID(uid)
+	return ok && podconfig.UsesClusterDNS(v.FeatureLevel(), p)
+}
+
 // awaitsInputs reports whether a pod can't start for lack of its ConfigMaps and Secrets.
 func (su *Supervisor) awaitsInputs(uid string) bool {
 	has, needed := su.Runtime.Inputs(uid)

@@ -16,7 +16,6 @@ import (
 // Reasons that several rules share. All that has the same reason appears in one notice.
 const (
 	noCluster   = "meaningless without a Kubernetes cluster"
-	noServices  = "names of Services and pods do not resolve, and Services forward no traffic; reach a pod by its address or a hostPort"
 	noPolicies  = "it is not enforced and blocks no traffic"
 	noDiskLimit = "disk usage is not limited"
 	oneAtATime  = "an update replaces one pod at a time, and stops it before its successor starts"
@@ -108,7 +107,7 @@ func objectRules() rules {
 		"StatefulSetSpec": {
 			honour("replicas selector template volumeClaimTemplates podManagementPolicy updateStrategy minReadySeconds " +
 				"ordinals persistentVolumeClaimRetentionPolicy"),
-			store("serviceName", noServices),
+			honour("serviceName"),
 			ignore("revisionHistoryLimit", noCluster),
 		},
 		"StatefulSetOrdinals":              {honour("start")},

@@ -4,9 +4,7 @@ func podRules() rules {
 	return rules{
 		"PodSpec": {
 			honour("containers initContainers volumes restartPolicy terminationGracePeriodSeconds securityContext imagePullSecrets " +
-				"hostname hostAliases dnsConfig os nodeName nodeSelector affinity tolerations topologySpreadConstraints"),
-			store("dnsPolicy", noServices).unless("Default", "None"),
-			store("subdomain", noServices),
+				"hostname subdomain hostAliases dnsPolicy dnsConfig os nodeName nodeSelector affinity tolerations topologySpreadConstraints"),
 			ignore("serviceAccountName serviceAccount priorityClassName priority preemptionPolicy", noCluster),
 			ignore("automountServiceAccountToken enableServiceLinks", noCluster).unless("false"),
 			refuse("schedulerName", "drover places pods itself").unless("default-scheduler"),

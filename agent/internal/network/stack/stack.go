@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/network/dns"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/configs"
@@ -58,6 +59,8 @@ func (s *Stack) addHostParts(c Config) {
 	s.tables = append(s.tables, service.New(service.Config{
 		Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Members: c.Members.Members, RTT: c.Members.RTT, Log: c.Log,
 	}))
+	resolver := &dns.Keeper{RunDir: c.Node.RunDir, Detach: c.Detach, State: c.State, Catalog: s.catalog.Of, Log: c.Log}
+	s.others = append(s.others, resolver.Run)
 }
 
 func (s *Stack) restoreTables(ctx context.Context) {
