@@ -73,3 +73,20 @@ func TestRaftFilesOfLevel4Open(t *testing.T) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+// level5 is the commit that wrote the fixtures of feature level 5, see testdata/write/network.
+const level5 = "9d57ecf"
+
+func TestRaftFilesOfLevel5Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level5, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	assert.True(t, found.View.PodReady("snap"))
+	assert.True(t, found.View.PodReady("log"))
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level5, "state.json")), snapshot.String(), "a field is lost, or a replay allocates other addresses")
+	kinds := roundTripCommands(t, "testdata/"+level5)
+	assert.Contains(t, kinds, state.KindSetNetwork)
+	assert.Contains(t, kinds, state.KindReportReadiness)
+}
