@@ -64,13 +64,17 @@ func (*fakeObjects) WaitingPods() []api.Pod {
 func (*fakeObjects) RemoveAppliedPod(context.Context, string) (bool, error) { return false, nil }
 
 func (f *fakeObjects) serve(t *testing.T) (socket string) {
+	return serveBackend(t, struct {
+		api.Backend
+		api.Objects
+	}{fake(), f})
+}
+
+func serveBackend(t *testing.T, backend api.Backend) (socket string) {
 	socket, log := filepath.Join(t.TempDir(), "s"), slog.New(slog.DiscardHandler)
 	listener, err := api.ListenUnix(socket)
 	require.NoError(t, err)
-	handler := api.NewHandler(struct {
-		api.Backend
-		api.Objects
-	}{fake(), f}, api.HandlerConfig{Node: "ams", Log: log})
+	handler := api.NewHandler(backend, api.HandlerConfig{Node: "ams", Log: log})
 	served := make(chan error)
 	go func() { served <- api.Serve(t.Context(), listener, handler, log) }()
 	t.Cleanup(func() { assert.NoError(t, <-served) })

@@ -112,7 +112,7 @@ func rolloutOf(o *droverv1.StoredObject, p api.Pod) rollout {
 	phase, reason := s.GetPhase(), s.GetReason()
 	if phase == "Placed" {
 		phase, reason = p.Status, p.Reason
-		if p.Phase == api.PodRunning && !slices.ContainsFunc(p.Containers, func(c api.Container) bool { return (!c.Init || c.Sidecar) && !c.Ready }) {
+		if p.Ready() && s.GetReady() == s.GetDesired() { // the counts agree once Services use the pod
 			phase = "Ready"
 		} else if phase == string(api.PodRunning) {
 			phase += ", " + readyCount(p) + " ready"

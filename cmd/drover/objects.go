@@ -186,6 +186,17 @@ func (c *cli) objectTable(w io.Writer, kind string, objects []*droverv1.StoredOb
 		case hasPods(kind):
 			return []string{"READY", "UP-TO-DATE", "STATUS", "AGE", "REASON"},
 				[]string{fmt.Sprintf("%d/%d", s.GetReady(), s.GetDesired()), fmt.Sprint(s.GetUpdated()), s.GetPhase(), age, s.GetReason()}
+		case kind == "Service":
+			s := o.GetService()
+			external := s.GetExternal()
+			if external == "" && s.GetType() == "LoadBalancer" {
+				external = "<pending>"
+			}
+			return []string{"TYPE", "CLUSTER-IP", "EXTERNAL-IP", "PORTS", "ENDPOINTS", "AGE", "REASON"},
+				[]string{s.GetType(), s.GetClusterIp(), external, strings.Join(s.GetPorts(), ","), fmt.Sprint(s.GetEndpoints()), age, s.GetReason()}
+		case kind == "NetworkPolicy":
+			p := o.GetPolicy()
+			return []string{"POD-SELECTOR", "PODS", "AGE", "REASON"}, []string{p.GetPodSelector(), fmt.Sprint(p.GetPods()), age, p.GetReason()}
 		case kind == "ConfigMap" || kind == "Secret":
 			return []string{"AGE", "KEYS"}, []string{age, strings.Join(o.GetKeys(), ",")}
 		}

@@ -80,7 +80,7 @@ func writeCommand(page *strings.Builder, cmd *cobra.Command) {
 		return
 	}
 	usage := cmd.CommandPath() + strings.TrimPrefix(cmd.Use, cmd.Name())
-	fmt.Fprintf(page, "- **`%s`**%s: %s.\n", usage, otherNames(cmd), cmd.Short)
+	fmt.Fprintf(page, "- `%s`%s: %s.\n", usage, otherNames(cmd), cmd.Short)
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
 			return
