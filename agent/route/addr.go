@@ -125,3 +125,9 @@ func prefixOf(p netip.Prefix) *net.IPNet {
 
 // DeviceOf returns the name of a pod's host-side device, whether or not the device exists.
 func DeviceOf(uid string) string { return vethName(uid) }
+
+// NodeAddr returns the address that pods see for the node with an underlay address. pod is any address of their network.
+func NodeAddr(pod, underlay netip.Addr) netip.Addr { return nodeIn(pod, underlay) }
+
+// OverlayMAC returns the source of the frames that the node with an underlay address sends over the overlay.
+func OverlayMAC(underlay netip.Addr) net.HardwareAddr { return vtepMAC(underlay) }

@@ -102,8 +102,19 @@ func TestOneNoticeForEachReason(t *testing.T) {
 		object("v1", "Service", "spec: {clusterIP: None}"), object("networking.k8s.io/v1", "NetworkPolicy", ""))
 	assert.Equal(t, []string{
 		"ignored: serviceAccountName, ServiceAccount (meaningless without a Kubernetes cluster)",
-		"stored without effect: NetworkPolicy (it is not enforced and blocks no traffic)",
 	}, set.Notices)
+}
+
+func TestNamespaceSelectorsWithOtherLabelsGetANotice(t *testing.T) {
+	for selector, want := range map[string]int{
+		"{}": 0,
+		"{matchLabels: {kubernetes.io/metadata.name: a}}":           0,
+		"{matchLabels: {team: a}}":                                  1,
+		"{matchExpressions: [{key: team, operator: DoesNotExist}]}": 1,
+	} {
+		set := parse(t, object("networking.k8s.io/v1", "NetworkPolicy", "spec: {ingress: [{from: [{namespaceSelector: "+selector+"}]}]}"))
+		assert.Len(t, set.Notices, want, selector)
+	}
 }
 
 func TestMistakesHaveFileLineAndField(t *testing.T) {
@@ -156,6 +167,8 @@ func TestMistakesHaveFileLineAndField(t *testing.T) {
 		{object("v1", "Service", "spec: {ports: [{port: 1}], loadBalancerIP: 192.0.2.1}"), "needs type LoadBalancer"},
 		{object("v1", "Service", "spec: {ports: [{port: 1}], loadBalancerSourceRanges: [192.0.2.0/24]}"), "use a NetworkPolicy"},
 		{object("v1", "Service", "spec: {ports: [{port: 1}], trafficDistribution: Near}"), "PreferClose"},
+		{policy("ports: [{port: 0}]"), "leave it out to allow every port"},
+		{object("networking.k8s.io/v1", "NetworkPolicy", "spec: {policyTypes: ['']}"), "want Ingress or Egress"},
 		{policy("ports: [{port: 9, endPort: 8}]"), "endPort: must be between"},
 		{policy("to: [{ipBlock: {cidr: 10.0.0.0/8, except: [192.0.2.0/24]}}]"), "within 10.0.0.0/8"},
 	} {

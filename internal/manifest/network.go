@@ -109,7 +109,11 @@ func (v *validator) optionalPort(at string, port intstr.IntOrString) {
 func (v *validator) networkPolicy(spec *networkingv1.NetworkPolicySpec) {
 	v.selector("spec.podSelector", &spec.PodSelector)
 	for i, t := range spec.PolicyTypes {
-		oneOf(v, fmt.Sprintf("spec.policyTypes[%d]", i), t, "Ingress", "Egress")
+		at := fmt.Sprintf("spec.policyTypes[%d]", i)
+		if t == "" {
+			v.failf(at, "want Ingress or Egress")
+		}
+		oneOf(v, at, t, "Ingress", "Egress")
 	}
 	for i, rule := range spec.Ingress {
 		v.policyPorts(fmt.Sprintf("spec.ingress[%d].ports", i), rule.Ports)
@@ -127,7 +131,9 @@ func (v *validator) policyPorts(at string, ports []networkingv1.NetworkPolicyPor
 		if p.Protocol != nil {
 			oneOf(v, at+".protocol", *p.Protocol, "TCP", "UDP", "SCTP")
 		}
-		if p.Port != nil {
+		if p.Port != nil && p.Port.IntVal == 0 && p.Port.StrVal == "" {
+			v.failf(at+".port", "want a name, or a number from 1 to 65535; leave it out to allow every port")
+		} else if p.Port != nil {
 			v.optionalPort(at+".port", *p.Port)
 		}
 		if p.EndPort != nil && (p.Port == nil || p.Port.IntVal == 0 || *p.EndPort < p.Port.IntVal || *p.EndPort > 65535) {

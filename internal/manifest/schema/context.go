@@ -1,11 +1,13 @@
 package schema
 
 import (
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	networkingv1 "k8s.io/api/networking/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
@@ -43,6 +45,19 @@ func (d *decoder) dropByContext(fields map[string]any, t reflect.Type) {
 		}
 	case reflect.TypeFor[corev1.PodSpec]():
 		d.dropToken(fields)
+	case reflect.TypeFor[networkingv1.NetworkPolicyPeer]():
+		d.noticeNamespaceLabels(fields["namespaceSelector"])
+	}
+}
+
+// noticeNamespaceLabels warns of a selector that asks for labels that no namespace has.
+func (d *decoder) noticeNamespaceLabels(selector any) {
+	keys := slices.Collect(maps.Keys(member[map[string]any](selector, "matchLabels")))
+	for _, requirement := range member[[]any](selector, "matchExpressions") {
+		keys = append(keys, member[string](requirement, "key"))
+	}
+	if slices.ContainsFunc(keys, func(key string) bool { return key != corev1.LabelMetadataName }) {
+		d.notice("labels of namespaces", ignored, "a namespaceSelector finds only the label "+corev1.LabelMetadataName+"; select by that")
 	}
 }
 

@@ -16,7 +16,6 @@ import (
 // Reasons that several rules share. All that has the same reason appears in one notice.
 const (
 	noCluster   = "meaningless without a Kubernetes cluster"
-	noPolicies  = "it is not enforced and blocks no traffic"
 	noDiskLimit = "disk usage is not limited"
 	oneAtATime  = "an update replaces one pod at a time, and stops it before its successor starts"
 	noLSM       = "AppArmor and SELinux are not set up for pods here"
@@ -45,8 +44,8 @@ func kinds() []kind {
 		kindOf[appsv1.DaemonSet]("apps/v1", honoured, ""),
 		kindOf[batchv1.Job]("batch/v1", honoured, ""),
 		kindOf[corev1.Service]("v1", honoured, ""),
-		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", stored, noPolicies),
-		kindOf[corev1.Namespace]("v1", ignored, "a namespace needs no object here, and has no labels or policies"),
+		kindOf[networkingv1.NetworkPolicy]("networking.k8s.io/v1", honoured, ""),
+		kindOf[corev1.Namespace]("v1", ignored, "a namespace needs no object here, and its only label is kubernetes.io/metadata.name"),
 		kindOf[corev1.ServiceAccount]("v1", ignored, noCluster),
 		kindOf[rbacv1.Role](rbac, ignored, noCluster),
 		kindOf[rbacv1.RoleBinding](rbac, ignored, noCluster),
@@ -72,9 +71,8 @@ func objectRules() rules {
 	return rules{
 		"Pod": withSpec, "PersistentVolumeClaim": withSpec, "Service": withSpec,
 		"Deployment": withSpec, "StatefulSet": withSpec, "DaemonSet": withSpec, "Job": withSpec,
-		"NetworkPolicy": {honour("apiVersion kind metadata"), store("spec", noPolicies)},
-		"ConfigMap":     {honour("apiVersion kind metadata data binaryData immutable")},
-		"Secret":        {honour("apiVersion kind metadata data stringData type immutable")},
+		"ConfigMap": {honour("apiVersion kind metadata data binaryData immutable")},
+		"Secret":    {honour("apiVersion kind metadata data stringData type immutable")},
 		"ObjectMeta": {
 			honour("name namespace labels annotations"),
 			ignore("generateName selfLink uid resourceVersion generation creationTimestamp deletionTimestamp "+
@@ -97,8 +95,15 @@ func objectRules() rules {
 			refuse("externalIPs", "use type LoadBalancer with loadBalancerIP"),
 			refuse("loadBalancerSourceRanges", "use a NetworkPolicy with an ipBlock"),
 		},
-		"ServicePort":     {honour("name protocol port targetPort nodePort"), ignore("appProtocol", noCluster)},
-		"PodTemplateSpec": {honour("metadata spec")},
+		"ServicePort":              {honour("name protocol port targetPort nodePort"), ignore("appProtocol", noCluster)},
+		"NetworkPolicy":            {honour("apiVersion kind metadata spec")},
+		"NetworkPolicySpec":        {honour("podSelector policyTypes ingress egress")},
+		"NetworkPolicyIngressRule": {honour("from ports")},
+		"NetworkPolicyEgressRule":  {honour("to ports")},
+		"NetworkPolicyPeer":        {honour("podSelector namespaceSelector ipBlock")},
+		"NetworkPolicyPort":        {honour("protocol port endPort")},
+		"IPBlock":                  {honour("cidr except")},
+		"PodTemplateSpec":          {honour("metadata spec")},
 		"DeploymentSpec": {
 			honour("replicas selector template strategy minReadySeconds paused"),
 			ignore("revisionHistoryLimit progressDeadlineSeconds", noCluster),

@@ -29,7 +29,6 @@ type rule struct {
 
 func honour(names string) rule      { return rule{class: honoured, names: names} }
 func ignore(names, why string) rule { return rule{class: ignored, names: names, why: why} }
-func store(names, why string) rule  { return rule{class: stored, names: names, why: why} }
 func refuse(names, why string) rule { return rule{class: refused, names: names, why: why} }
 
 func (r rule) unless(values ...string) rule {

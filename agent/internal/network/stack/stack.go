@@ -12,8 +12,10 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
+	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/configs"
 )
 
@@ -61,6 +63,9 @@ func (s *Stack) addHostParts(c Config) {
 	}))
 	resolver := &dns.Keeper{RunDir: c.Node.RunDir, Detach: c.Detach, State: c.State, Catalog: s.catalog.Of, Log: c.Log}
 	s.others = append(s.others, resolver.Run)
+	nameservers := podconfig.Nameservers()
+	policies := policy.New(policy.Config{Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Resolvers: nameservers[:], Log: c.Log})
+	s.tables, c.Router.BeforePod = append(s.tables, policies), policies.BeforePod
 }
 
 func (s *Stack) restoreTables(ctx context.Context) {

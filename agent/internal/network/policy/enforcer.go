@@ -1,0 +1,128 @@
+package policy
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+	"sync/atomic"
+
+	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Config configures an [Enforcer].
+type Config struct {
+	Node      string
+	State     follow.State
+	Catalog   *catalog.Cache
+	Resolvers []netip.Addr // pods may always ask them for names
+	NetNS     int          // the descriptor of the host's network namespace, or 0 for the current one
+	Log       *slog.Logger
+}
+
+// An Enforcer keeps a node's table in line with the committed state.
+type Enforcer struct {
+	follow.Loop[plan]
+	cfg       Config
+	installed atomic.Pointer[plan] // nil after a failure
+}
+
+// plan is the part of the state that a node's table depends on. It is zero without policies.
+type plan struct {
+	policies  []state.Object
+	pods      []catalog.Pod
+	networks  []netip.Prefix // of pods
+	hosts     []netip.Addr   // of the nodes that enforce policies
+	resolvers []netip.Addr
+	local     []netip.Addr          // of the pods that this node owns, or is moving away
+	arriving  map[string]netip.Addr // by pod UID: the source of a move to this node
+}
+
+// New returns an Enforcer. It changes nothing on the host yet.
+func New(c Config) *Enforcer {
+	e := &Enforcer{cfg: c}
+	e.Loop = follow.Loop[plan]{
+		Name: "NetworkPolicies", State: c.State, Log: c.Log, Plan: e.plan, Apply: e.apply,
+		Intact: func(p plan) bool { return isInstalled(c.NetNS) == (len(p.policies) > 0) },
+	}
+	return e
+}
+
+func policiesOf(v state.View) []state.Object {
+	if v.FeatureLevel() < state.LevelNetwork {
+		return nil
+	}
+	return v.Objects(state.ObjectNetworkPolicy)
+}
+
+func (e *Enforcer) plan(v state.View) plan {
+	p := plan{policies: policiesOf(v), networks: []netip.Prefix{v.PodCIDR()}, resolvers: e.cfg.Resolvers, arriving: e.arriving(v)}
+	if len(p.policies) == 0 {
+		return plan{}
+	}
+	if v.PodCIDR6().IsValid() {
+		p.networks = append(p.networks, v.PodCIDR6())
+	}
+	for _, n := range v.Nodes() {
+		for _, network := range p.networks {
+			if n.Kubernetes == nil {
+				p.hosts = append(p.hosts, route.NodeAddr(network.Addr(), n.Addr.Addr()))
+			}
+		}
+	}
+	leaving := map[string]bool{}
+	for _, m := range v.OpenMigrations() {
+		leaving[m.UID] = m.Source == e.cfg.Node
+	}
+	for _, pod := range e.cfg.Catalog.Of(v).Pods {
+		if pod.Node == e.cfg.Node || leaving[pod.UID] {
+			p.local = append(p.local, pod.Addrs...)
+		}
+		pod.Node, pod.Ready = "", false // so that their changes do not rewrite the table
+		p.pods = append(p.pods, pod)
+	}
+	return p
+}
+
+func (e *Enforcer) arriving(v state.View) map[string]netip.Addr {
+	sources := map[string]netip.Addr{}
+	for _, m := range v.OpenMigrations() {
+		if source, ok := v.Node(m.Source); ok && m.Target == e.cfg.Node && m.Phase == state.Reserved {
+			sources[m.UID] = source.Addr.Addr()
+		}
+	}
+	return sources
+}
+
+func (e *Enforcer) apply(_ context.Context, p plan) error {
+	if err := install(e.cfg.NetNS, p); err != nil {
+		e.installed.Store(nil)
+		return fmt.Errorf("writing the nftables table %s, which needs the modules nf_tables and nft_ct: %w", Table, err)
+	}
+	e.installed.Store(&p)
+	return nil
+}
+
+// BeforePod returns once the policies are in force for a pod that is about to start or arrive. After an error the pod must not run.
+// Later calls for the same move happen while the pod is frozen, and do not wait for other changes of the table.
+func (e *Enforcer) BeforePod(ctx context.Context, pod state.Pod) error {
+	v, installed := e.State.View(), e.installed.Load()
+	if len(policiesOf(v)) == 0 {
+		return nil
+	}
+	if current, _ := v.PodByUID(pod.UID); current.Migration != "" && installed != nil {
+		source, reserved := e.arriving(v)[pod.UID]
+		known := slices.ContainsFunc(installed.pods, func(p catalog.Pod) bool { return p.UID == pod.UID })
+		if known && (!reserved || installed.arriving[pod.UID] == source) {
+			return nil
+		}
+	}
+	if err := e.Check(ctx); err != nil {
+		return fmt.Errorf("pod %s must not run without the NetworkPolicies: %w", pod.Name, err)
+	}
+	return nil
+}
