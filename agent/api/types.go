@@ -120,6 +120,8 @@ type Status struct {
 
 	Drill *RunningDrill `json:"drill,omitempty"`
 
+	BGPSessions []BGPSession `json:"bgp_sessions,omitempty"`
+
 	// These are set only on one of three or more servers.
 	LeaseMS     float64 `json:"lease_ms,omitempty"`      // the lease that this server grants as the leader
 	ServerRTTms float64 `json:"server_rtt_ms,omitempty"` // the longest round trip to another server

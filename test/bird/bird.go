@@ -20,7 +20,7 @@ const timeout = 30 * time.Second
 
 // preamble makes BIRD install its best routes in the kernel, and log every change of a route.
 const preamble = `log stderr all;
-debug protocols {states, routes, events};
+debug protocols {states, routes, events, packets};
 router id 192.0.2.254;
 protocol device {}
 protocol kernel { learn; ipv4 { export where source = RTS_BGP; }; }
