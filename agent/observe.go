@@ -28,7 +28,7 @@ func (a *agent) openMetrics() (err error) {
 func (a *agent) serveMetrics(ctx context.Context, g *errgroup.Group, p *parts) {
 	a.metrics.Attach(metrics.Sources{
 		Quorum: a.quorum, Gossip: a.links.Gossip, Transport: a.links.Transport, Router: a.router, Pods: p.backend.Pods, Fence: p.fence,
-		Store: a.stores.Quota, CaughtUp: p.reader.CaughtUp(), Alive: watchdog.StatusCheck(a.config.Socket),
+		Store: a.stores.Quota, BGP: p.network.BGP, CaughtUp: p.reader.CaughtUp(), Alive: watchdog.StatusCheck(a.config.Socket),
 	})
 	g.Go(func() error { return a.metrics.Run(ctx) })
 }

@@ -57,6 +57,9 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if err != nil {
 		return err
 	}
+	for _, b := range s.BGPSessions {
+		fmt.Fprintln(w, "BGP:", c.describeBGP(b))
+	}
 	if d := s.Drill; d != nil {
 		fmt.Fprintf(w, "Drill: %s on pod %s, started on %s %s ago; drover drill halt ends it\n", d.Name, d.Pod, d.Origin, ui.Age(c.now(), d.Started))
 	}
@@ -71,6 +74,17 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 		fmt.Fprintln(w, "Problem:", p)
 	}
 	return nil
+}
+
+func (c *cli) describeBGP(b api.BGPSession) string {
+	text := fmt.Sprintf("%s (AS %d) %s", b.Peer, b.ASN, b.State)
+	if b.Established() {
+		text += fmt.Sprintf(" for %s; routes announced: %d", ui.Age(c.now(), b.Since), b.Routes)
+	}
+	if b.BFD != "" {
+		text += "; BFD " + b.BFD
+	}
+	return text
 }
 
 // describeFeatureLevel gives the mesh's feature level and, if it is not the latest, the next step.

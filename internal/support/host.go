@@ -114,7 +114,7 @@ func journal(ctx context.Context) ([]byte, error) {
 }
 
 func routes(ctx context.Context) ([]byte, error) {
-	return transcript(ctx, []string{"ip", "-brief", "address"}, []string{"ip", "-4", "rule"}, []string{"ip", "-6", "rule"},
+	return transcript(ctx, []string{"ip", "-brief", "address"}, []string{"ip", "-4", "rule"}, []string{"ip", "-6", "rule"}, []string{"ip", "neighbor", "show", "proxy"},
 		[]string{"ip", "-4", "route", "show", "table", "all", "proto", routeProtocol},
 		[]string{"ip", "-6", "route", "show", "table", "all", "proto", routeProtocol})
 }

@@ -55,7 +55,7 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, tourName, joinName, tunnelName, routedName, tracedName, faultsName}, meshNames...)
+	labs := append([]string{demoName, tourName, joinName, tunnelName, routedName, bgpName, tracedName, faultsName}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -115,6 +115,7 @@ const (
 	joinName   = "hostjoin"
 	tunnelName = "hosttunnel"
 	routedName = "hostrouted"
+	bgpName    = "hostbgp"
 	tracedName = "hosttraced"
 	faultsName = "hostfaults"
 )

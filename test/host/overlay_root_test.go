@@ -65,10 +65,15 @@ func TestPodMovesBetweenHostsOfOneEthernet(t *testing.T) {
 // overlaid starts a lab of two sites with another overlay than the usual.
 func overlaid(t *testing.T, name string, overlay state.Backend) *mesh {
 	t.Helper()
+	return twoSites(t, lab.Options{Name: name, Overlay: overlay})
+}
+
+// twoSites starts a dual-stack lab for one test.
+func twoSites(t *testing.T, o lab.Options) *mesh {
+	t.Helper()
 	t.Parallel()
-	l, err := lab.Up(t.Context(), lab.Options{
-		Name: name, Sites: 2, Overlay: overlay, Executable: executable, Conditions: normal, PodCIDR6: podCIDR6,
-	}, func(string) {})
+	o.Sites, o.Executable, o.Conditions, o.PodCIDR6 = 2, executable, normal, podCIDR6
+	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l}
 	t.Cleanup(func() {

@@ -17,6 +17,7 @@ import (
 
 // Mesh serves the API for the status of the mesh, and key rotation.
 type Mesh struct {
+	BGPSessions  func(context.Context) []api.BGPSession
 	Config       configs.Config
 	Migrations   *Migrations
 	Nodes        *Nodes
@@ -80,6 +81,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			"until a majority of the servers is reachable")
 	}
 	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
+	addBGP(&s, h.BGPSessions(ctx))
 	if q.Waiting != "" {
 		s.Problems = append(s.Problems, q.Waiting)
 	}
@@ -87,6 +89,17 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Migrations = append(s.Migrations, h.Migrations.migration(m))
 	}
 	return s, nil
+}
+
+// addBGP adds the sessions, and a problem for each that is down.
+func addBGP(s *api.Status, sessions []api.BGPSession) {
+	s.BGPSessions = sessions
+	for _, b := range sessions {
+		if !b.Established() {
+			s.Problems = append(s.Problems, fmt.Sprintf("the BGP session with %s is down: %s", b.Peer,
+				cmp.Or(b.Error, "check that the router accepts connections from this node, and that the AS numbers and passwords match")))
+		}
+	}
 }
 
 // checkLease compares a server's lease with the time that an election takes. Fewer than three servers can't replace a leader.

@@ -57,6 +57,9 @@ type Sources struct {
 	Store interface {
 		Usage(ctx context.Context) (api.DiskUsage, error)
 	}
+	BGP interface {
+		Sessions(ctx context.Context) []api.BGPSession
+	}
 	// CaughtUp is closed once the node has registered, and has everything that was committed before.
 	CaughtUp <-chan struct{}
 	// Alive returns nil if the agent's own components respond.
@@ -109,7 +112,7 @@ func (s *Service) Attach(from Sources) {
 	s.mesh = &meshCollector{node: s.config.Node, from: from, health: s.health}
 	s.pods = newPodCollector(s.config, from, s.log)
 	s.store = newStoreCollector(s.config, from, s.log)
-	s.labelled.MustRegister(collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect))
+	s.labelled.MustRegister(collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP))
 }
 
 // Run takes samples, and serves metrics.listen, until ctx ends.

@@ -34,6 +34,7 @@ func TestMeshAndPods(t *testing.T) {
 		"drover_raft_has_leader": 1, "drover_raft_is_leader": 0, "drover_raft_term": 3, "drover_raft_voters": 3, "drover_raft_voters_alive": 2,
 		"drover_gossip_members{state=alive}": 2, "drover_gossip_members{state=dead}": 0, "drover_gossip_members{state=unknown}": 1,
 		"drover_peer_rtt_seconds{peer=ams,peer_site=ams}": 0.05, "drover_certificate_expiry_timestamp_seconds{certificate=node}": float64(n.identity.Expires.Unix()),
+		"drover_bgp_sessions{state=established}": 2, "drover_bgp_sessions{state=down}": 1, "drover_bgp_routes": 7,
 		"drover_lease_required": 1, "drover_lease_remaining_seconds": 0, "drover_fenced_pods": 1,
 		"drover_pods{phase=Frozen}": 1, "drover_pods{phase=Running}": 1, "drover_pods{phase=Failed}": 0,
 		"drover_container_restarts_total{pod=redis}": 3, "drover_container_restarts_total{pod=plain}": 0,

@@ -64,11 +64,15 @@ func startNode(t *testing.T) *testNode {
 		Service: s, t: t, identity: identity, changed: make(chan struct{}), caughtUp: make(chan struct{}),
 		machine: agenttest.ThreeNodes(t, "redis").Machine, status: quorum.Status{Leader: "ams", Term: 3, Voters: []string{"ams", "fra", "nyc"}},
 	}
-	s.Attach(Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, CaughtUp: n.caughtUp, Alive: n.alive})
+	s.Attach(Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, BGP: n, CaughtUp: n.caughtUp, Alive: n.alive})
 	ended := make(chan error)
 	go func() { ended <- s.Run(t.Context()) }()
 	t.Cleanup(func() { assert.NoError(t, <-ended) })
 	return n
+}
+
+func (*testNode) Sessions(context.Context) []api.BGPSession {
+	return []api.BGPSession{{State: "established", Routes: 3}, {State: "established", Routes: 4}, {State: "active"}}
 }
 
 // failOnWarning is the log. An invalid or duplicate series only shows there.

@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/netfault"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
+	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
 	"github.com/drover-mesh/drover/agent/internal/nft"
@@ -44,7 +45,7 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
 	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), clusternet.RemoveShield(), tunnel.Sweep(), fence.NewMute(0).Sweep()}
 	errs = append(errs, nft.Remove(0, service.Table), nft.Remove(0, policy.Table))
-	errs = append(errs, endDrill(ctx, c.RunDir), dns.Remove(ctx, c.RunDir))
+	errs = append(errs, endDrill(ctx, c.RunDir), dns.Remove(ctx, c.RunDir), neighbor.Remove())
 	runtime, err := OpenBareRuntime(c, log)
 	if err == nil {
 		err = runtime.RemoveAll(ctx)

@@ -57,6 +57,7 @@ metrics:
 
 # More fields of the agent's configuration, for example {bulkRate: 500mbit, log: {level: debug}}.
 # {drills: {enabled: true}} lets drover drill run inject faults on the nodes.
+# {bgp: {asn: 64512, peers: [{address: 192.0.2.1, asn: 64500}]}} announces pods to a router. A passwordFile is a path on the node.
 agent: {}
 
 # More environment variables of the agent, as in a Pod. For traces:

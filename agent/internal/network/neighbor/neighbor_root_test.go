@@ -70,7 +70,7 @@ ip -n client address add 10.88.1.9/16 dev eth0; ip -n client address add fe80::9
 		await(func(c *assert.CollectT) { assert.Contains(c, cache(c, "show", addr, ""), nodeMAC, "the client asks") })
 	}
 
-	(&Proxy{Log: slog.Default()}).Run(t.Context())
+	(&Proxy{Log: slog.New(slog.DiscardHandler)}).Run(t.Context())
 	assert.Equal(t, foreign, shell(t, "ip neighbor show proxy"), "turned off")
 	apply()
 	assert.Contains(t, shell(t, "ip neighbor show proxy"), pod.Addr.String()+" ", "repaired")

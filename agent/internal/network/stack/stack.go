@@ -10,8 +10,10 @@ import (
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/bgp"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
+	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -40,6 +42,8 @@ type table interface {
 
 // Stack holds a node's parts.
 type Stack struct {
+	BGP *bgp.Speaker
+
 	tables []table
 	others []func(context.Context)
 
@@ -52,6 +56,11 @@ func New(c Config) *Stack {
 	if !c.Kubernetes {
 		s.addHostParts(c)
 	}
+	s.BGP = bgp.New(bgp.Config{
+		BGP: c.Agent.BGP, Node: c.Node.Name, RouterID: c.Agent.Address.Addr(), Kubernetes: c.Kubernetes, State: c.State, Log: c.Log.With("part", "bgp"),
+	})
+	proxy := &neighbor.Proxy{Node: c.Node.Name, Interface: c.Agent.Neighbors.Interface, State: c.State, Log: c.Log.With("part", "neighbor")}
+	s.others = append(s.others, s.BGP.Run, proxy.Run)
 	c.Router.AfterFlush = s.restoreTables
 	return s
 }
