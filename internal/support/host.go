@@ -115,6 +115,7 @@ func journal(ctx context.Context) ([]byte, error) {
 
 func routes(ctx context.Context) ([]byte, error) {
 	return transcript(ctx, []string{"ip", "-brief", "address"}, []string{"ip", "-4", "rule"}, []string{"ip", "-6", "rule"}, []string{"ip", "neighbor", "show", "proxy"},
+		[]string{"ip", "route", "show", "table", "local"}, // has the address of the DNS resolver
 		[]string{"ip", "-4", "route", "show", "table", "all", "proto", routeProtocol},
 		[]string{"ip", "-6", "route", "show", "table", "all", "proto", routeProtocol})
 }
