@@ -89,6 +89,7 @@ func parseService(manifest []byte) *corev1.ServiceSpec {
 	if json.Unmarshal(manifest, &m) != nil {
 		return &corev1.ServiceSpec{} // selects and forwards nothing
 	}
+	m.Spec.ClusterIP = cmp.Or(m.Spec.ClusterIP, cmp.Or(m.Spec.ClusterIPs...))
 	return &m.Spec
 }
 

@@ -74,3 +74,7 @@ func TestServicesSelectPodsAndResolvePorts(t *testing.T) {
 		require.Equal(t, s.ClusterIP.IsValid(), Ranges(m.View()) != nil)
 	}
 }
+
+func TestClusterIPsAloneMakesAServiceHeadless(t *testing.T) {
+	require.Equal(t, "None", parseService([]byte(`{"spec":{"clusterIPs":["None"]}}`)).ClusterIP)
+}
