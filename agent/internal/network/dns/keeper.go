@@ -103,7 +103,8 @@ func (k *Keeper) plan(v state.View) *Config {
 	return c
 }
 
-// wanted reports whether a mesh needs resolvers. An upgrade alone must not take port 53 on its hosts. New meshes have egress on.
+// wanted reports whether a mesh needs resolvers. New meshes do, and have egress on. An upgrade takes port 53 on the hosts only if
+// there are Services or pods that use the resolver, as applied pods do by default.
 func wanted(v state.View) bool {
 	return v.Network().Egress || len(v.Objects(state.ObjectService)) > 0 ||
 		slices.ContainsFunc(v.Pods(), func(p state.Pod) bool { return podconfig.UsesClusterDNS(v.FeatureLevel(), p) })

@@ -24,7 +24,7 @@ func meshAt(t *testing.T, level state.FeatureLevel, isNew bool) *agenttest.Insta
 	return &agenttest.Instant{Machine: m}
 }
 
-func TestUpgradeAloneStartsNoResolver(t *testing.T) {
+func TestUpgradedMeshGetsResolversOnlyIfItUsesThem(t *testing.T) {
 	k := &Keeper{RunDir: t.TempDir(), Catalog: new(catalog.Cache).Of}
 	asks := state.Pod{Name: "a", UID: "a", Manifest: []byte(`{"spec":{"dnsPolicy":"ClusterFirst"}}`)}
 	upgraded := meshAt(t, state.LevelNetwork, false).View()
