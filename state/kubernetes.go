@@ -106,7 +106,7 @@ func (v View) AdmitsCluster(node string, k KubernetesNode) Result {
 			}
 		}
 	}
-	return Result{OK: true}
+	return v.admitAddresses(Node{Name: node, Kubernetes: &k})
 }
 
 func (k KubernetesNode) refusal() string {

@@ -129,18 +129,42 @@ func (v View) checkOverlaps(n Network) (reason string) {
 		if j := slices.IndexFunc(reserved, p.Overlaps); j >= 0 {
 			return fmt.Sprintf("%s overlaps the reserved range %s", p, reserved[j])
 		}
-		if node, ok := v.nodeIn(p); ok {
-			return fmt.Sprintf("%s contains %s, the address of node %s", p, node.Addr.Addr(), node.Name)
+		if reason := v.checkNodesOutside(p); reason != "" {
+			return reason
 		}
 	}
 	return ""
 }
 
-func (v View) nodeIn(p netip.Prefix) (Node, bool) {
+// checkNodesOutside names a node or cluster that uses one of the ranges, or returns "". Once a Service has an address, nodes
+// capture all traffic to the ranges, which would cut that node off.
+func (v View) checkNodesOutside(ranges ...netip.Prefix) (reason string) {
 	for _, n := range v.t.nodes.all() {
-		if p.Contains(n.Addr.Addr()) {
-			return n, true
+		if reason := n.checkOutside(ranges); reason != "" {
+			return reason
 		}
 	}
-	return Node{}, false
+	return ""
+}
+
+func (n Node) checkOutside(ranges []netip.Prefix) (reason string) {
+	for _, p := range ranges {
+		if p.Contains(n.Addr.Addr().Unmap()) || p.Contains(n.Gossip.Addr().Unmap()) {
+			return fmt.Sprintf("the range %s for Services contains the address of node %s", p, n.Name)
+		}
+		if k := n.Kubernetes; k != nil && slices.ContainsFunc(k.ClusterCIDRs, p.Overlaps) {
+			return fmt.Sprintf("the range %s for Services overlaps the pod network of cluster %s", p, k.Cluster)
+		}
+	}
+	return ""
+}
+
+// admitAddresses refuses a node inside the ranges of Services, if those are in use.
+func (v View) admitAddresses(n Node) Result {
+	if v.t.serviceByClaim.len() > 0 {
+		if reason := n.checkOutside(v.Network().ranges()); reason != "" {
+			return refused("%s", reason).withHint("use other addresses, or delete the Services and change the range with drover mesh network")
+		}
+	}
+	return Result{OK: true}
 }

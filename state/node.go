@@ -114,6 +114,9 @@ func (c RegisterNode) apply(m *Machine) Result {
 	if r := m.View().admitLevel(n.Name, level); !r.OK {
 		return r
 	}
+	if r := m.View().admitAddresses(n); !r.OK {
+		return r
+	}
 	before := m.t.nodes.at(n.Name)
 	n.Set, n.Cordoned, n.Taints, n.Kubernetes = before.Set, before.Cordoned, before.Taints, before.Kubernetes
 	m.putNode(n)

@@ -80,7 +80,7 @@ func (m *Machine) assignPending() {
 }
 
 // assign gives a Service as much of what it asks for as is free, and prefers what it had. It returns why a new manifest must be
-// refused, or "". Waiting for the pool is no such reason.
+// refused, or "". Waiting for other network settings is no such reason.
 func (m *Machine) assign(o Object, fromPool bool) (reason string) {
 	key := o.Key()
 	old := m.t.services.at(key.id())
@@ -95,6 +95,10 @@ func (m *Machine) assign(o Object, fromPool bool) (reason string) {
 	case err != nil: // its text may differ between Go versions
 		reason = "its spec has an invalid type, address or port: correct the manifest"
 	case spec.Type != "ExternalName" && want != "None":
+		if clash := v.checkNodesOutside(v.Network().ranges()...); clash != "" {
+			a.Pending = clash + ": choose another with drover mesh network --service-cidr or --load-balancer-pool"
+			break
+		}
 		var ports, balancer string
 		a.ClusterIP, reason = v.clusterIP(key, want, old.ClusterIP)
 		if spec.Type == "NodePort" || spec.Type == "LoadBalancer" {
@@ -213,9 +217,6 @@ func probe(key ObjectKey, n uint32, accept func(uint32) bool) bool {
 func (v View) addrUser(addr netip.Addr) string {
 	if key, ok := v.t.serviceByClaim.get(addr.String()); ok {
 		return key.String()
-	}
-	if n, ok := v.nodeIn(netip.PrefixFrom(addr, 32)); ok {
-		return "node " + n.Name
 	}
 	return ""
 }

@@ -189,3 +189,23 @@ func FuzzServicesShareNoAddress(f *testing.F) {
 		require.Equal(t, m.t.services.values(), reopened(t, m).t.services.values())
 	})
 }
+
+func TestServicesNeverCaptureTheAddressesOfNodes(t *testing.T) {
+	node := func(addr string) Command {
+		return RegisterNode{Node{Name: "new", Site: "eu", Addr: netip.MustParseAddrPort(addr + ":7400"), Version: VersionWithLevel("v1", LevelNetwork)}}
+	}
+	for _, inside := range []Command{node("10.87.3.4"), node("192.0.2.1"), JoinCluster{"ams", testKubernetesNode("east", "10.87.0.0/17")}} {
+		m := networkMesh(t)
+		must(t, m, setPool("192.0.2.0/30"))
+		web := stored(t, m, service(m, "web", ""))
+		refuses(t, m, inside, "Services")
+
+		must(t, m, deletion(web))
+		must(t, m, inside)
+		stored(t, m, service(m, "web", `"type":"LoadBalancer","ports":[{"port":80}]`))
+		require.Empty(t, allocated(m, "web").claims())
+		require.Contains(t, allocated(m, "web").Pending, "drover mesh network --service-cidr")
+		must(t, m, setServiceCIDR("10.1.0.0/16"))
+		require.True(t, allocated(m, "web").ClusterIP.IsValid())
+	}
+}
