@@ -8,6 +8,7 @@ import (
 	"os/signal"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -25,10 +26,14 @@ func newBenchCutover() *cobra.Command {
 		Short: "Benchmark what clients see when traffic switches to the new node",
 		Long: `Starts a temporary lab with a small pod that answers over TCP and UDP. Clients at every site and outside the mesh
 send requests while the pod moves back and forth. No datagram may be lost, and no connection may break or wait for
-a retransmission timeout. The lab is always removed at the end. Needs root.`,
+a retransmission timeout. The lab is always removed at the end. Needs root.
+
+With --via, half of the clients use a Service, connections that the pod opened to the outside, or a route that BIRD
+learned over BGP. The other half use the direct path during the same moves.`,
 		Example: `  drover bench cutover --moves 5 --tcp 20 --udp-pps 1000
   drover bench cutover --moves 50 --tcp 200 --udp-pps 5000 --wan 200mbit/50ms -o json
   drover bench cutover --moves 10 --undo --no-hold --backend wireguard
+  drover bench cutover --via service
   drover bench cutover --moves 0 --unattended 1m`,
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -46,6 +51,7 @@ a retransmission timeout. The lab is always removed at the end. Needs root.`,
 	cmd.Flags().IntVar(&o.UDP, "udp-pps", 5000, "`number` of UDP requests per second")
 	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
 	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "pod network `backend`: vxlan, wireguard or routed")
+	cmd.Flags().StringVar((*string)(&o.Via), "via", "", "compare this `path` with the direct one: service, egress or bgp")
 	cmd.Flags().DurationVar(&o.Unattended, "unattended", 0, "after the moves, stop all agents for this `duration` while clients continue")
 	cmd.Flags().BoolVar(&o.Undo, "undo", false, "repeat the moves, cancelling each while the pod is paused")
 	cmd.Flags().BoolVar(&o.NoHold, "no-hold", false, "repeat the moves, dropping packets instead of buffering them")
@@ -66,10 +72,15 @@ func checkCutover(o *cutover.Options, network string) (err error) {
 		return errors.New("--udp-pps: want 100 or more")
 	case !slices.Contains(state.Backends(), o.Backend):
 		return errors.New("--backend: want vxlan, wireguard or routed")
+	case !slices.Contains([]cutover.Via{"", cutover.ViaService, cutover.ViaEgress, cutover.ViaBGP}, o.Via):
+		return errors.New("--via: want service, egress or bgp")
 	case o.Unattended < 0:
 		return errors.New("--unattended must not be negative")
 	}
 	o.Conditions, err = wan.ParseConditions(network)
+	if err == nil && o.Via == cutover.ViaBGP && (o.Conditions.Delay < time.Millisecond || o.Conditions.Jitter > 0) {
+		return errors.New("--via bgp recognizes a detour by its delay: give --wan a round trip of 2ms or more, and no jitter")
+	}
 	return err
 }
 
@@ -122,13 +133,21 @@ func (s *cutoverScreen) Moved(n int, m cutover.Move) {
 
 // showCutover prints the result, with one column per series of moves.
 func showCutover(out io.Writer, r cutover.Result) error {
-	all, heads := []cutover.Series{r.Series}, []string{"moved"}
-	if r.Undone != nil {
-		all, heads = append(all, *r.Undone), append(heads, "undone")
+	var all []cutover.Series
+	var heads []string
+	add := func(head string, s *cutover.Series) {
+		switch {
+		case s == nil:
+		case s.Direct == nil:
+			all, heads = append(all, *s), append(heads, head)
+		default:
+			all, heads = append(all, *s, *s.Direct), append(heads, head+", via "+string(r.Via), head+", direct")
+		}
 	}
-	if r.NoHold != nil {
-		all, heads = append(all, *r.NoHold), append(heads, "packets dropped")
-	}
+	add("moved", &r.Series)
+	add("undone", r.Undone)
+	add("packets dropped", r.NoHold)
+	add("announced late", r.LateRoutes)
 	number := func(of func(cutover.Series) int64) string {
 		return sideBySide(all, func(s cutover.Series) string { return fmt.Sprint(of(s)) })
 	}
@@ -155,6 +174,14 @@ func showCutover(out io.Writer, r cutover.Result) error {
 		{"most buffered", number(func(s cutover.Series) int64 { return int64(s.HeldMost) })},
 		{"buffer overflows", number(func(s cutover.Series) int64 { return s.Overflow })},
 		{"link queue drops", number(func(s cutover.Series) int64 { return s.LinkDrops })},
+	}
+	if r.Detour != nil {
+		rows = append(rows, [2]string{"detour ended", text(func(s cutover.Series) string {
+			if s.Detour == nil {
+				return "-"
+			}
+			return fmt.Sprintf("in %s, at most %s", ui.Milliseconds(s.Detour.P50), ui.Milliseconds(s.Detour.Max))
+		})})
 	}
 	if u := r.Unattended; u != nil {
 		rows = append(rows, [2]string{"without agents", fmt.Sprintf("%s: %d datagrams sent, %d lost, %d connections broken", ui.Duration(u.MS), u.Sent, u.Lost, u.Resets)})

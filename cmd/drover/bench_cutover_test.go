@@ -31,8 +31,17 @@ func TestCutoverIsShown(t *testing.T) {
 	require.Contains(t, out.String(), "  4  fra -> ams, rolled back in")
 }
 
+func TestCutoverShowsTheDirectPathBesideTheOther(t *testing.T) {
+	r := cutover.Result{Via: cutover.ViaBGP, Series: cutover.Series{Lost: 3, Detour: &cutover.Highest{P50: 30, Max: 40}, Direct: &cutover.Series{Lost: 5}}}
+	var out bytes.Buffer
+	require.NoError(t, showCutover(&out, r))
+	require.Contains(t, out.String(), "moved, via bgp | moved, direct")
+	require.Contains(t, out.String(), "3 | 5")
+	require.Contains(t, out.String(), "in 30 ms, at most 40 ms | -")
+}
+
 func TestBenchCutoverRefusesWrongFlags(t *testing.T) {
-	for _, args := range [][]string{{"--moves", "-1"}, {"--tcp", "-1"}, {"--udp-pps", "5"}, {"--unattended", "-1s"}, {"--wan", "fast"}, {"--backend", "geneve"}} {
+	for _, args := range [][]string{{"--moves", "-1"}, {"--tcp", "-1"}, {"--udp-pps", "5"}, {"--unattended", "-1s"}, {"--wan", "fast"}, {"--backend", "geneve"}, {"--via", "tunnel"}, {"--via", "bgp", "--wan", "1gbit/0ms"}} {
 		var out, errs bytes.Buffer
 		c := &cli{in: strings.NewReader(""), out: &out, err: &errs}
 		require.Equal(t, exitUsage, c.run(t.Context(), append([]string{"bench", "cutover"}, args...)), "%v: %s", args, errs.String())

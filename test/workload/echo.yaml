@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: NAME
+  labels: {echo: NAME}
 spec:
   containers:
     - name: echo

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/bench/migration"
+	"github.com/drover-mesh/drover/test/bird"
 	"github.com/drover-mesh/drover/test/demo"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -28,6 +29,7 @@ type Options struct {
 	UDP        int            // datagrams a second, of all clients together
 	Conditions wan.Conditions // of every link
 	Backend    state.Backend  // of the overlay
+	Via        Via            // a path that half of the clients take; empty: all use the direct one
 	Undo       bool           // the same again, with each move cancelled while the pod is frozen
 	NoHold     bool           // the same again, with packets dropped instead of held
 	Unattended time.Duration  // for how long no agent runs at the end; 0: they always do
@@ -52,19 +54,21 @@ type bench struct {
 	api     *api.Client
 	pod     api.Pod
 	clients *clients
+	direct  *clients // with Via: the other half
 	routes  *routes
+	router  *bird.Router // with ViaBGP
 }
 
 // Run makes a lab, measures, and takes the lab down, however it went. The error says what went wrong; the result has what
 // was found up to then.
 func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
-	r = Result{Backend: o.Backend, TCP: o.TCP, UDP: o.UDP, RateBit: int64(o.Conditions.Rate), RTTms: api.Milliseconds(2 * o.Conditions.Delay), Machine: migration.ThisMachine()}
+	r = Result{Via: o.Via, Backend: o.Backend, TCP: o.TCP, UDP: o.UDP, RateBit: int64(o.Conditions.Rate), RTTms: api.Milliseconds(2 * o.Conditions.Delay), Machine: migration.ThisMachine()}
 	if _, err := lab.Open(o.Name); !errors.Is(err, lab.ErrNotUp) { // it would be taken down at the end
 		return r, errors.Join(api.Errorf(api.AlreadyExists, "benchmarking", "there is a lab %s already", o.Name).
 			WithCure("choose another --name, or remove it by drover lab down --name "+o.Name), err)
 	}
 	b := &bench{Options: o, Screen: s}
-	if b.lab, err = lab.Up(ctx, lab.Options{Name: o.Name, Sites: 3, Conditions: o.Conditions, Overlay: o.Backend}, s.Status); err != nil {
+	if b.lab, err = lab.Up(ctx, lab.Options{Name: o.Name, Sites: 3, Conditions: o.Conditions, Overlay: o.Backend, BGP: o.Via == ViaBGP}, s.Status); err != nil {
 		return r, err
 	}
 	defer func() {
@@ -115,14 +119,28 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if b.routes, err = watchRoutes(b.lab, b.pod.Address); err != nil {
 		return err
 	}
-	b.clients, err = openClients(ctx, places, b.pod.Address, b.TCP, b.UDP)
+	via, direct, err := b.paths(ctx, places)
+	if err != nil {
+		return err
+	}
+	if b.Via == "" {
+		b.clients, err = openClients(ctx, direct, b.TCP, b.UDP)
+		return err
+	}
+	if b.direct, err = openClients(ctx, direct, b.TCP/2, b.UDP/2); err != nil {
+		return err
+	}
+	b.clients, err = openClients(ctx, via, b.TCP-b.TCP/2, b.UDP-b.UDP/2)
 	return err
 }
 
 func (b *bench) close() error {
-	var err error
+	err := b.stopRouter()
 	if b.clients != nil {
-		err = b.clients.close()
+		err = errors.Join(err, b.clients.close())
+	}
+	if b.direct != nil {
+		err = errors.Join(err, b.direct.close())
 	}
 	if b.routes != nil {
 		b.routes.close()
@@ -145,6 +163,7 @@ func (b *bench) measure(ctx context.Context, r *Result) (err error) {
 	}{
 		{b.Undo, undone, "the same, with each move cancelled while the pod is frozen:", &r.Undone},
 		{b.NoHold, dropping, "the same, with packets dropped while the pod is frozen:", &r.NoHold},
+		{b.Via == ViaBGP, lateRoutes, "the same, with routes announced only after the cut-over:", &r.LateRoutes},
 	} {
 		if !also.wanted {
 			continue
@@ -168,45 +187,64 @@ func (b *bench) measure(ctx context.Context, r *Result) (err error) {
 type way int
 
 const (
-	plain    way = iota
-	undone       // each is cancelled while the pod is frozen
-	dropping     // packets are dropped instead of held
+	plain      way = iota
+	undone         // each is cancelled while the pod is frozen
+	dropping       // packets are dropped instead of held
+	lateRoutes     // the router gets no route to the target in advance
 )
 
 // series moves the pod to and fro.
 func (b *bench) series(ctx context.Context, how way) (s Series, err error) {
-	before, err := b.total(ctx)
+	if how == lateRoutes {
+		if err := b.startRouter(ctx, true); err != nil {
+			return s, err
+		}
+	}
+	before, directBefore, err := b.total(ctx)
 	if err != nil {
 		return s, err
 	}
-	var all []Move
+	var all, direct []Move
 	for n := range b.Moves {
 		m, err := b.move(ctx, n, how)
 		if err != nil {
 			return newSeries(all), fmt.Errorf("move %d of %d: %w", n+1, b.Moves, err)
 		}
 		all = append(all, m)
+		if m.direct != nil {
+			direct = append(direct, *m.direct)
+		}
 		b.Moved(n+1, m)
 	}
 	s = newSeries(all)
-	after, err := b.total(ctx)
+	after, directAfter, err := b.total(ctx)
 	s.add(before, after)
+	if b.direct != nil {
+		s.Direct = new(newSeries(direct))
+		s.Direct.add(directBefore, directAfter)
+	}
 	return s, err
 }
 
 // total counts, once no answer is outstanding any more that may still come.
-func (b *bench) total(ctx context.Context) (t totals, err error) {
+func (b *bench) total(ctx context.Context) (t, direct totals, err error) {
 	if t, err = b.clients.total(ctx); err != nil {
-		return t, err
+		return t, direct, err
+	}
+	if b.direct != nil {
+		if direct, err = b.direct.total(ctx); err != nil {
+			return t, direct, err
+		}
 	}
 	if t.overflow, err = discarded(); err != nil {
-		return t, err
+		return t, direct, err
 	}
 	links, err := b.lab.WAN().Links(ctx)
 	for _, link := range links {
 		t.linkDrops += int64(link.Counters.Overflow.Packets)
 	}
-	return t, err
+	direct.overflow, direct.linkDrops = t.overflow, t.linkDrops // the paths share the queues
+	return t, direct, err
 }
 
 // move moves the pod once, from where it is to the other of two sites.
@@ -221,7 +259,11 @@ func (b *bench) move(ctx context.Context, n int, how way) (m Move, err error) {
 	}
 	shown := &moving{Screen: b.Screen, what: fmt.Sprintf("move %d of %d: %s -> %s", n+1, b.Moves, m.From, m.To), at: map[string]func() error{}}
 	shown.Status(shown.what)
-	if err := b.clients.begin(ctx, settle); err != nil {
+	b.clients.begin()
+	if b.direct != nil {
+		b.direct.begin()
+	}
+	if err := pause(ctx, settle); err != nil {
 		return m, err
 	}
 	switch how {
@@ -243,7 +285,12 @@ func (b *bench) move(ctx context.Context, n int, how way) (m Move, err error) {
 	if err := pause(ctx, settle); err != nil {
 		return m, err
 	}
+	direct := m
 	released, err := b.clients.judge(&m)
+	if err == nil && b.direct != nil {
+		m.direct = &direct
+		_, err = b.direct.judge(m.direct)
+	}
 	if err != nil {
 		return m, err
 	}
@@ -252,6 +299,12 @@ func (b *bench) move(ctx context.Context, n int, how way) (m Move, err error) {
 	}
 	converged, err := b.routes.converged(ctx, at)
 	m.ConvergedMS = api.Milliseconds(max(0, converged.Sub(released)))
+	direct.DowntimeMS, direct.ConvergedMS = m.DowntimeMS, m.ConvergedMS
+	if err == nil && b.Via == ViaBGP {
+		var d time.Duration
+		d, err = b.detour(ctx, released)
+		m.detours = []float64{api.Milliseconds(d)}
+	}
 	return m, err
 }
 

@@ -4,16 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"path/filepath"
 	"runtime"
-	"time"
 
 	"github.com/vishvananda/netns"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/lab"
-	"github.com/drover-mesh/drover/test/workload"
 )
 
 // place is where clients stand.
@@ -51,21 +48,20 @@ type clients struct {
 	flows []*flow
 }
 
-// openClients spreads connections and datagrams evenly over the places.
-func openClients(ctx context.Context, places []place, pod string, connections, perSecond int) (*clients, error) {
-	address := net.JoinHostPort(pod, workload.EchoPort)
+// openClients spreads connections and datagrams evenly over the paths.
+func openClients(ctx context.Context, paths []path, connections, perSecond int) (*clients, error) {
 	c := &clients{}
-	for i, at := range places {
-		for range connections/len(places) + more(i < connections%len(places)) {
-			l, err := openLine(ctx, at, address)
+	for i, p := range paths {
+		for range connections/len(paths) + more(i < connections%len(paths)) {
+			l, err := openLine(ctx, p)
 			if err != nil {
-				return c, fmt.Errorf("connecting from %s to %s: %w", at.name, address, err)
+				return c, fmt.Errorf("connecting %s: %w", p.name, err)
 			}
 			c.lines = append(c.lines, l)
 		}
-		f, err := openFlow(at, address, perSecond/len(places)+more(i < perSecond%len(places)))
+		f, err := openFlow(ctx, p, perSecond/len(paths)+more(i < perSecond%len(paths)))
 		if err != nil {
-			return c, fmt.Errorf("sending datagrams from %s to %s: %w", at.name, address, err)
+			return c, fmt.Errorf("sending datagrams %s: %w", p.name, err)
 		}
 		c.flows = append(c.flows, f)
 	}
@@ -91,15 +87,14 @@ func (c *clients) close() error {
 	return errors.Join(errs...)
 }
 
-// begin forgets what was seen, and returns after a while in which all goes on.
-func (c *clients) begin(ctx context.Context, d time.Duration) error {
+// begin forgets what was seen.
+func (c *clients) begin() {
 	for _, l := range c.lines {
 		l.forget()
 	}
 	for _, f := range c.flows {
 		f.mark()
 	}
-	return pause(ctx, d)
 }
 
 // totals are counted from the beginning.

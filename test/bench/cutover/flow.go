@@ -31,18 +31,14 @@ type datagram struct {
 }
 
 // openFlow begins to send, so many a second.
-func openFlow(at place, address string, perSecond int) (*flow, error) {
-	f := &flow{stop: make(chan struct{})}
-	err := at.inside(func() error {
-		conn, err := new(net.Dialer).DialContext(context.Background(), "udp4", address)
-		if err != nil {
-			return err
-		}
-		f.conn = conn.(*net.UDPConn)
-		return f.widen()
-	})
+func openFlow(ctx context.Context, p path, perSecond int) (*flow, error) {
+	conn, err := p.connect(ctx, "udp4")
 	if err != nil {
 		return nil, err
+	}
+	f := &flow{conn: conn.(*net.UDPConn), stop: make(chan struct{})}
+	if err := f.widen(); err != nil {
+		return nil, errors.Join(err, conn.Close())
 	}
 	f.done.Go(f.receive)
 	if perSecond > 0 {

@@ -47,3 +47,13 @@ func TestSeriesOfMoves(t *testing.T) {
 	}, s)
 	require.Equal(t, Series{}, newSeries(nil))
 }
+
+func TestFirstDirect(t *testing.T) {
+	const released, link = 1000, 25
+	window := []datagram{{sent: 500, served: 525}, {sent: 990, served: 1040}, {sent: 1010, served: 1060}}
+	_, err := firstDirect(window, released, link)
+	require.ErrorContains(t, err, "detour", "the direct path to the source does not count")
+	d, err := firstDirect(append(window, datagram{sent: 1030, served: 1058}, datagram{sent: 1040, served: 1065}), released, link)
+	require.NoError(t, err)
+	require.EqualValues(t, 30, d)
+}

@@ -27,16 +27,13 @@ type line struct {
 // exchange is a question and its answer.
 type exchange struct{ asked, answered time.Time }
 
-func openLine(ctx context.Context, at place, address string) (*line, error) {
+func openLine(ctx context.Context, p path) (*line, error) {
 	l := &line{}
 	limit, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	for {
-		err := at.inside(func() (err error) {
-			l.conn, err = (&net.Dialer{Timeout: time.Second}).DialContext(limit, "tcp4", address)
-			return err
-		})
-		if err == nil {
+		var err error
+		if l.conn, err = p.connect(limit, "tcp4"); err == nil {
 			break
 		}
 		if pause(limit, 20*time.Millisecond) != nil { // the pod was only just started

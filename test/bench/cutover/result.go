@@ -11,12 +11,14 @@ import (
 type Result struct {
 	Series
 	Unattended *Unattended       `json:"unattended,omitempty"`
-	Undone     *Series           `json:"undone,omitempty"`  // as many moves that were cancelled while the pod was frozen
-	NoHold     *Series           `json:"no_hold,omitempty"` // as many moves, with packets dropped instead of held
-	Backend    state.Backend     `json:"backend"`           // of the overlay
-	TCP        int               `json:"tcp"`               // connections
-	UDP        int               `json:"udp_pps"`           // datagrams a second
-	RateBit    int64             `json:"rate_bit"`          // of each link; 0 is unlimited
+	Undone     *Series           `json:"undone,omitempty"`      // as many moves that were cancelled while the pod was frozen
+	NoHold     *Series           `json:"no_hold,omitempty"`     // as many moves, with packets dropped instead of held
+	LateRoutes *Series           `json:"late_routes,omitempty"` // with ViaBGP: as many moves, with no route announced in advance
+	Via        Via               `json:"via,omitempty"`
+	Backend    state.Backend     `json:"backend"`  // of the overlay
+	TCP        int               `json:"tcp"`      // connections
+	UDP        int               `json:"udp_pps"`  // datagrams a second
+	RateBit    int64             `json:"rate_bit"` // of each link; 0 is unlimited
 	RTTms      float64           `json:"rtt_ms"`
 	Machine    migration.Machine `json:"machine"`
 }
@@ -37,6 +39,9 @@ type Series struct {
 	HeldMost    int     `json:"held_packets_max"`    // datagrams that waited for the pod, in one move
 	Overflow    int64   `json:"overflow"`            // packets that the kernel dropped from queues of holds, on the whole machine
 	LinkDrops   int64   `json:"link_drops"`          // packets that the emulated links had no room for
+
+	Detour *Highest `json:"detour_ms,omitempty"` // with ViaBGP: from the release until the outside host sends to the pod directly
+	Direct *Series  `json:"direct,omitempty"`    // with Via: what the clients on the direct path saw of the same moves
 }
 
 // Unattended is a time without any agent.
@@ -78,13 +83,16 @@ type Move struct {
 	Stalls      int
 	LatestMS    float64 // the longest wait for an answer from the release on, less a round trip
 	gaps        []float64
+	detours     []float64
+	direct      *Move // as the clients on the direct path saw it
 }
 
 func newSeries(all []Move) Series {
 	s := Series{Moves: len(all)}
-	var gaps, downtimes, converged []float64
+	var gaps, downtimes, converged, detours []float64
 	for _, m := range all {
 		gaps = append(gaps, m.gaps...)
+		detours = append(detours, m.detours...)
 		downtimes = append(downtimes, m.DowntimeMS)
 		converged = append(converged, m.ConvergedMS)
 		s.Stalls += m.Stalls
@@ -94,6 +102,9 @@ func newSeries(all []Move) Series {
 	s.ClientGap = Spread{quantile(gaps, 0.5), quantile(gaps, 0.99), quantile(gaps, 1)}
 	s.Downtime = Median{quantile(downtimes, 0.5)}
 	s.Converged = Highest{quantile(converged, 0.5), quantile(converged, 1)}
+	if len(detours) > 0 {
+		s.Detour = &Highest{quantile(detours, 0.5), quantile(detours, 1)}
+	}
 	return s
 }
 

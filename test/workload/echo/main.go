@@ -1,8 +1,10 @@
 // Command echo answers with what it was asked, over TCP and over UDP, at the port that is its argument. Of a datagram it
 // replaces the eight bytes from the ninth on by when it got it, in nanoseconds since 1970, big-endian; shorter ones are as they were.
+// The datagram "call tcp4" or "call udp4" makes it connect to the sender's address and port, and answer on that connection.
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -77,6 +79,26 @@ func answer(conn net.Conn) {
 	}
 }
 
+// call opens a connection and serves it.
+func call(network, address string) {
+	var dialer net.Dialer
+	if network == "udp4" {
+		dialer.Control = widen
+	}
+	conn, err := dialer.DialContext(context.Background(), network, address)
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "echo:", err)
+		return
+	}
+	if udp, ok := conn.(*net.UDPConn); ok {
+		defer udp.Close()
+		_, _ = udp.Write([]byte("hello")) // tells the other end where to send
+		_ = datagrams(udp)                // ends when the other end has gone
+		return
+	}
+	answer(conn)
+}
+
 func datagrams(conn *net.UDPConn) error {
 	buf := make([]byte, 64<<10)
 	for {
@@ -84,10 +106,19 @@ func datagrams(conn *net.UDPConn) error {
 		if err != nil {
 			return err
 		}
+		if network, ok := bytes.CutPrefix(buf[:n], []byte("call ")); ok {
+			go call(string(network), from.String())
+			continue
+		}
 		if n >= 16 {
 			binary.BigEndian.PutUint64(buf[8:], uint64(time.Now().UnixNano()))
 		}
-		if _, err := conn.WriteToUDPAddrPort(buf[:n], from); errors.Is(err, net.ErrClosed) {
+		if conn.RemoteAddr() != nil {
+			_, err = conn.Write(buf[:n])
+		} else {
+			_, err = conn.WriteToUDPAddrPort(buf[:n], from)
+		}
+		if errors.Is(err, net.ErrClosed) {
 			return err // any other is the asker's: it has gone
 		}
 	}
