@@ -179,3 +179,34 @@ spec:
 	require.NotContains(t, e.kubectl(east, "get", "events"), "Liveness probe failed")
 	e.unbroken(client)
 }
+
+// The mesh's own Services and policies are for the pods of plain hosts, even if their selectors match a kubelet's pod.
+func TestTheClusterKeepsItsOwnNetwork(t *testing.T) {
+	e := newExclusiveEnv(t)
+	require.NotEmpty(t, e.lab.PlainHosts())
+	host := e.lab.PlainHosts()[0]
+	const objects = `
+{apiVersion: v1, kind: Service, metadata: {name: web}, spec: {selector: {app: web}, ports: [{port: 7000}]}}
+---
+{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}, policyTypes: [Ingress, Egress]}}`
+	drover := func(verb string) {
+		e.on(host, "sh", "-ec", `printf '%s\n' --- "$2" | drover "$0" -n "$1" -f -`, verb, e.ns, objects)
+	}
+	drover("apply")
+	defer drover("delete")
+
+	w := newWired(e)
+	w.pod = w.migrate("--to-node", "nyc")
+	w.clients["new, from the plain host"] = e.connect(host, w.counter())
+	w.clients["new, to the cluster's Service"] = e.connect("ams", w.service.Spec.ClusterIP+":7000")
+	w.check("under the mesh's policy")
+
+	const resolver, inventory = "169.254.1.53", "nft list tables; ip route show table all"
+	require.NotContains(t, w.exec("cat /etc/resolv.conf"), resolver)
+	for _, part := range []string{resolver, "drover-services"} {
+		require.Contains(t, e.on(host, "sh", "-ec", inventory), part)
+	}
+	for _, node := range e.lab.Nodes() {
+		require.NotRegexp(t, resolver+"|drover-(services|policy|egress)", e.on(node, "sh", "-ec", inventory), node)
+	}
+}

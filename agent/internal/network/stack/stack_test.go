@@ -1,0 +1,26 @@
+package stack
+
+import (
+	"log/slog"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node"
+)
+
+func TestAKubernetesNodeOnlyAnnouncesAddresses(t *testing.T) {
+	c := Config{Node: &node.Node{Name: "ams"}, Router: &network.Router{}, Log: slog.New(slog.DiscardHandler), Kubernetes: true}
+	s := New(c)
+	assert.Empty(t, s.tables, "Services and policies are the cluster's")
+	assert.Nil(t, c.Router.BeforePod)
+	assert.Len(t, s.others, 2, "BGP and neighbor announcements, but no resolver")
+	assert.NotNil(t, s.BGP)
+
+	c.Kubernetes = false
+	host := New(c)
+	assert.NotEmpty(t, host.tables)
+	assert.NotNil(t, c.Router.BeforePod)
+	assert.Greater(t, len(host.others), len(s.others))
+}
