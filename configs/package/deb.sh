@@ -48,6 +48,7 @@ place "$package/copyright" $doc/copyright
 for page in README.md CHANGELOG.md docs/*.md docs/*.png; do place "$page" "$doc/$page"; done
 place configs/agent.example.yaml $doc/examples/agent.yaml
 place test/workload/redis.yaml $doc/examples/redis.yaml
+place configs/examples/visits.yaml $doc/examples/visits.yaml
 compress $doc/changelog.gz <CHANGELOG.md
 
 echo /etc/default/drover >"$root/DEBIAN/conffiles"
