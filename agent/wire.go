@@ -197,7 +197,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	stored := &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
 	b.Objects, b.Networks = stored, stored
 	b.Drainer = &drain.Drainer{
-		Node: n, Events: a.events, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+		Node: n, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 	}
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,

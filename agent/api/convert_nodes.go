@@ -75,13 +75,23 @@ func drainedFromProto(p *droverv1.DrainedPod) DrainedPod {
 }
 
 func drainReportToProto(r DrainReport) *droverv1.DrainReport {
-	return &droverv1.DrainReport{Node: r.Node, Cordoned: r.Cordoned, Pods: each(r.Pods, drainedToProto), Stopped: r.Stopped, Closing: each(r.Closing, closingToProto)}
+	return &droverv1.DrainReport{
+		Node: r.Node, Cordoned: r.Cordoned, Pods: each(r.Pods, drainedToProto), Stopped: r.Stopped, Closing: each(r.Closing, closingToProto),
+		Anchored: each(r.Anchored, anchoredToProto),
+	}
+}
+
+func anchoredToProto(p AnchoredPod) *droverv1.AnchoredPod {
+	return &droverv1.AnchoredPod{Pod: p.Pod, Outgoing: uint32(p.Outgoing), Incoming: uint32(p.Incoming), Peers: p.Peers}
 }
 
 func drainReportFromProto(r *droverv1.DrainReport) DrainReport {
 	out := DrainReport{Node: r.GetNode(), Cordoned: r.GetCordoned(), Pods: each(r.GetPods(), drainedFromProto), Stopped: r.GetStopped()}
 	for _, p := range r.GetClosing() {
 		out.Closing = append(out.Closing, closingFromProto(p))
+	}
+	for _, p := range r.GetAnchored() {
+		out.Anchored = append(out.Anchored, AnchoredPod{Pod: p.GetPod(), Outgoing: int(p.GetOutgoing()), Incoming: int(p.GetIncoming()), Peers: each(p.GetPeers(), same)})
 	}
 	return out
 }

@@ -37,8 +37,9 @@ func (r *drainRecorder) Event(pod string, e api.Event) {
 }
 
 var drained = api.DrainReport{
-	Closing: []api.ClosingPod{{Pod: "redis", Connections: 2, Bytes: 9, Peers: []string{"192.0.2.1:4000"}, Finished: true}},
-	Node:    "fra", Cordoned: true, Stopped: "it was cancelled",
+	Anchored: []api.AnchoredPod{{Pod: "redis", Outgoing: 2, Incoming: 1, Peers: []string{"192.0.2.1:443"}}},
+	Closing:  []api.ClosingPod{{Pod: "redis", Connections: 2, Bytes: 9, Peers: []string{"192.0.2.1:4000"}, Finished: true}},
+	Node:     "fra", Cordoned: true, Stopped: "it was cancelled",
 	Pods: []api.DrainedPod{
 		{Pod: "redis", From: "fra", To: "ams", Outcome: api.DrainMoved, Nodes: []api.NodeReason{}, Refusals: []api.Refusal{}, Report: &api.Report{ID: "m1", Pod: "redis", Steps: []api.Step{}}},
 		{Pod: "db", From: "fra", Outcome: api.DrainStays, Reason: "no node fits", Cure: "look", Nodes: []api.NodeReason{{Node: "ams", Why: "full"}},

@@ -126,11 +126,20 @@ const (
 
 // DrainReport is what a drain came to.
 type DrainReport struct {
-	Node     string       `json:"node"`
-	Cordoned bool         `json:"cordoned"`
-	Pods     []DrainedPod `json:"pods"`              // those that had their turn, in the order of their ends
-	Stopped  string       `json:"stopped"`           // why it ended before each pod had its turn; "" if it did not
-	Closing  []ClosingPod `json:"closing,omitempty"` // as they were when the last move had ended
+	Node     string        `json:"node"`
+	Cordoned bool          `json:"cordoned"`
+	Pods     []DrainedPod  `json:"pods"`               // those that had their turn, in the order of their ends
+	Stopped  string        `json:"stopped"`            // why it ended before each pod had its turn; "" if it did not
+	Closing  []ClosingPod  `json:"closing,omitempty"`  // as they were when the last move had ended
+	Anchored []AnchoredPod `json:"anchored,omitempty"` // as they were when the drain ended
+}
+
+// AnchoredPod is a pod with connections whose addresses a node translates. They break if the node goes down.
+type AnchoredPod struct {
+	Pod      string   `json:"pod"`
+	Outgoing int      `json:"outgoing"` // opened by the pod
+	Incoming int      `json:"incoming"` // through a host port, a gateway, a node port or a load balancer address
+	Peers    []string `json:"peers"`    // address and port of up to ten
 }
 
 // ClosingPod is a pod that has left a node, which was still sending the data of connections that the pod had closed.

@@ -109,8 +109,9 @@ func (c *cli) cancelDrain(ctx context.Context, client *api.Client, node string) 
 
 // writeDrainResult prints the final state. If pods stayed, the progress lines have listed them and the error gives the fix.
 func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Client, r api.DrainReport, o api.DrainOptions) error {
-	var err error
+	_, err := io.WriteString(w, describeAnchored(r))
 	switch {
+	case err != nil:
 	case o.DryRun:
 		_, err = fmt.Fprintln(w, "This was a dry run: nothing was changed.")
 	case r.Stayed() > 0, r.Cordoned && r.Stopped != "":
@@ -125,6 +126,20 @@ func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Cli
 		}
 	}
 	return err
+}
+
+// describeAnchored lists the connections that still depend on a drained node, if there are any.
+func describeAnchored(r api.DrainReport) string {
+	if len(r.Anchored) == 0 {
+		return ""
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "These connections keep passing through %s, and break if it goes down:\n", r.Node)
+	for _, p := range r.Anchored {
+		fmt.Fprintf(&text, "  %s: %d outgoing and %d incoming, such as with %s\n", p.Pod, p.Outgoing, p.Incoming, strings.Join(p.Peers, ", "))
+	}
+	fmt.Fprintf(&text, "  to check again: drover node drain %s --dry-run\n", r.Node)
+	return text.String()
 }
 
 // drainProgress prints a line for each finished pod. On a terminal it also shows the running moves in a status line.

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -33,6 +34,7 @@ type Drainer struct {
 	Quorum    *quorum.Quorum
 	Reader    *cluster.Reader
 	Readiness func() cluster.Readiness
+	Flows     *flows.Carrier
 	Router    *network.Router
 
 	runs runs
@@ -133,6 +135,9 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		r.Stopped = err.Error()
 	} else if unfinished(r) > 0 && !o.DryRun && run.Err() != nil {
 		r.Stopped = context.Cause(run).Error()
+	}
+	if r.Anchored, err = dr.Flows.Anchored(); err != nil && r.Stopped == "" {
+		r.Stopped = err.Error()
 	}
 	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"

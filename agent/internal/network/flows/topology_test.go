@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,6 +32,26 @@ func testMesh(t testing.TB) *agenttest.Instant {
 	}
 	m := state.New()
 	for _, c := range append(append(commands, state.RaiseFeatureLevel{Level: state.LevelKubernetes}), joins...) {
+		r := m.Apply(c)
+		require.True(t, r.OK, r.Reason)
+	}
+	return &agenttest.Instant{Machine: m}
+}
+
+// hostMesh is a new mesh of the plain hosts ams, fra and nyc. The pods client and server run on ams.
+func hostMesh(t testing.TB) *agenttest.Instant {
+	commands := []state.Command{state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16"), PodCIDR6: netip.MustParsePrefix("fd00:10:88::/64")}}
+	for i, name := range []string{"ams", "fra", "nyc"} {
+		addr := netip.MustParseAddrPort(fmt.Sprintf("10.77.%d.1:7400", i+1))
+		commands = append(commands, state.RegisterNode{Node: state.Node{Name: name, Site: name, Addr: addr, Version: state.VersionWithLevel("v1", state.LevelNetwork)}})
+	}
+	commands = append(commands, state.RaiseFeatureLevel{Level: state.LevelNetwork, NewMesh: true})
+	containers := []state.Container{{Name: "main", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}}
+	for _, name := range []string{"client", "server"} {
+		commands = append(commands, state.CreatePod{Name: name, UID: name, Node: "ams", Manifest: []byte(`{}`), Containers: containers})
+	}
+	m := state.New()
+	for _, c := range commands {
 		r := m.Apply(c)
 		require.True(t, r.OK, r.Reason)
 	}
@@ -69,12 +91,35 @@ func TestAPeerCanOnlySendThePodsOwnConnections(t *testing.T) {
 	}
 }
 
+func TestPlainFlowsGiveWayAtTheLimit(t *testing.T) {
+	here := (&Carrier{Node: "ams", State: hostMesh(t)}).around(state.Pod{Addr: testPod})
+	asks := conntrack.Tuple{Src: netip.MustParseAddrPort(podPort), Dst: netip.MustParseAddrPort(outside)}
+	plain := conntrack.Flow{Protocol: unix.IPPROTO_UDP, Orig: asks, Reply: asks.Inverse()}
+	masqueraded := plain
+	masqueraded.Reply.Dst = netip.MustParseAddrPort("10.77.1.1:4000")
+	all, omitted := here.carried(append(slices.Repeat([]conntrack.Flow{plain}, maxFlows), masqueraded))
+	require.Equal(t, 1, omitted)
+	require.EqualValues(t, viaAms, all[0].Mark)
+}
+
+func TestNothingIsCarriedUntilAMeshAsks(t *testing.T) {
+	mesh := hostMesh(t)
+	c := &Carrier{State: mesh}
+	require.True(t, c.Carries(state.Pod{}))
+	require.True(t, mesh.Machine.Apply(state.SetNetwork{}).OK)
+	require.False(t, c.Carries(state.Pod{}))
+}
+
 func FuzzParse(f *testing.F) {
 	here := topologyOf(testMesh(f).View(), "fra", testPod)
 	f.Add(image(0, podPort, service, backend, podPort))
 	f.Add(image(viaAms, outside, podPort, podPort, outside))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		all, _ := here.parse(data)
+		onHost := here
+		onHost.host = true
+		more, _ := onHost.parse(data)
+		all = append(all, more...)
 		for _, flow := range all {
 			for _, tuple := range []conntrack.Tuple{flow.Orig, flow.Reply} {
 				require.Contains(t, []netip.Addr{tuple.Src.Addr(), tuple.Dst.Addr()}, testPod)
