@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
@@ -74,16 +77,41 @@ func (t Table) All() ([]Flow, error) {
 	return t.list(netip.Addr{}, func(*netlink.AttributeEncoder) {})
 }
 
-// Of returns the TCP and UDP flows in which one of addrs sends. The kernel filters those of IPv4, since Linux 5.8.
-func (t Table) Of(addrs ...netip.Addr) (all []Flow, err error) {
+// isSmall guesses whether decoding all entries is faster than a second listing. For each listing the kernel visits every bucket
+// of its hash table, which takes milliseconds.
+func isSmall() bool {
+	const few = 1000
+	text, _ := os.ReadFile("/proc/sys/net/netfilter/nf_conntrack_count") // a wrong guess only costs time
+	count, err := strconv.Atoi(strings.TrimSpace(string(text)))
+	return err == nil && count <= few
+}
+
+// sentBy keeps the flows in which one of addrs sends.
+func sentBy(flows []Flow, addrs ...netip.Addr) []Flow {
+	return slices.DeleteFunc(flows, func(f Flow) bool {
+		return !slices.Contains(addrs, f.Orig.Src.Addr()) && !slices.Contains(addrs, f.Reply.Src.Addr())
+	})
+}
+
+// Of returns the TCP and UDP flows in which one of addrs sends.
+func (t Table) Of(addrs ...netip.Addr) ([]Flow, error) {
+	if !isSmall() {
+		return t.filtered(addrs)
+	}
+	all, err := t.All()
+	return sentBy(all, addrs...), err
+}
+
+// filtered is Of for a large table. The kernel filters the flows of IPv4, since Linux 5.8.
+func (t Table) filtered(addrs []netip.Addr) (all []Flow, err error) {
 	const bySource = 1 // CTA_FILTER_FLAG_CTA_IP_SRC
 	for _, addr := range addrs {
-		if addr.Is6() { // each listing walks the whole table, and few entries are of IPv6
+		if addr.Is6() {
 			found, err := t.list(addr, func(*netlink.AttributeEncoder) {})
 			if err != nil {
 				return nil, err
 			}
-			all = append(all, slices.DeleteFunc(found, func(f Flow) bool { return f.Orig.Src.Addr() != addr && f.Reply.Src.Addr() != addr })...)
+			all = append(all, sentBy(found, addr)...)
 			continue
 		}
 		for _, direction := range []uint16{ctaOrig, ctaReply} {

@@ -218,7 +218,7 @@ func TestAServiceConnectionOutlivesMovesOfBothEnds(t *testing.T) {
 		pod    *hostPod
 		to     string
 		commit bool
-	}{{client, "fra", true}, {server, "fra", true}, {server, "nyc", true}, {client, "nyc", false}, {client, "nyc", true}} {
+	}{{server, "fra", true}, {server, "ams", true}, {client, "fra", true}, {server, "fra", true}, {server, "nyc", true}, {client, "nyc", false}, {client, "nyc", true}} {
 		h.move(step.pod, step.to, step.commit, reach[step.pod])
 		client.ask(clusterIP+":80", server.socket, client.address())
 	}
@@ -232,6 +232,7 @@ func TestAnAnchorThatIsDrainedRebootedAndRemoved(t *testing.T) {
 	h := newHosts(t, false)
 	p, ams, fra, internet := h.pods["client"], h.nodes["ams"].conns, h.nodes["fra"].conns, h.wan.bind(public+":81")
 	h.wan.echo()
+	h.wan.run("ip route del 10.88.0.0/16")
 	p.ask(public+":81", internet, "10.77.1.1:4000")
 	internet.ask("10.77.1.1:30000", h.pods["server"].socket, "10.77.1.1:81")
 	h.move(p, "fra", true, func() {})
