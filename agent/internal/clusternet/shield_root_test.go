@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"testing"
@@ -22,6 +23,8 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
 )
+
+var testPod = netip.MustParseAddr("10.244.1.5")
 
 func probedMove() kube.Move {
 	get := func(port intstr.IntOrString, scheme corev1.URIScheme) *corev1.HTTPGetAction {
