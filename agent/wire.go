@@ -117,7 +117,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
 	podNetwork := stack.New(stack.Config{
 		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: mesh, Router: a.router, Members: a.links.Gossip,
-		Detach: detach, Log: log,
+		Detach: detach, Flows: carrier, Log: log,
 	})
 	freezer := &freeze.Freezer{Driver: pods, Log: log}
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}

@@ -7,20 +7,21 @@ type Feature string
 
 // The features that are tested. Kernels of edge hosts often lack some of them.
 const (
-	CheckpointRestore Feature = "checkpoint/restore"
-	Overlay           Feature = "overlayfs"
-	Veth              Feature = "veth"
-	VXLAN             Feature = "vxlan"
-	PolicyRouting     Feature = "policy routing"
-	NFTables          Feature = "nf_tables"
-	NFTablesNetdev    Feature = "nf_tables netdev"
-	SocketDestroy     Feature = "ending connections"
-	TUN               Feature = "tun"
-	Userfaultfd       Feature = "userfaultfd"
-	PagemapScan       Feature = "pagemap scan"
-	TimeNamespace     Feature = "time namespaces"
-	WireGuard         Feature = "wireguard" // tested only if the mesh uses it
-	OverlayPort       Feature = "overlay port"
+	CheckpointRestore  Feature = "checkpoint/restore"
+	Overlay            Feature = "overlayfs"
+	Veth               Feature = "veth"
+	VXLAN              Feature = "vxlan"
+	PolicyRouting      Feature = "policy routing"
+	NFTables           Feature = "nf_tables"
+	NFTablesNetdev     Feature = "nf_tables netdev"
+	addressTranslation Feature = "nf_tables NAT"
+	SocketDestroy      Feature = "ending connections"
+	TUN                Feature = "tun"
+	Userfaultfd        Feature = "userfaultfd"
+	PagemapScan        Feature = "pagemap scan"
+	TimeNamespace      Feature = "time namespaces"
+	WireGuard          Feature = "wireguard" // tested only if the mesh uses it
+	OverlayPort        Feature = "overlay port"
 )
 
 // kernelFeatures lists the features and what drover needs each for. option is the kernel configuration option.
@@ -38,6 +39,8 @@ var kernelFeatures = []struct {
 	{PolicyRouting, Fail, "CONFIG_IP_MULTIPLE_TABLES", "routes to pods are in separate routing tables", ""},
 	{NFTables, Warn, "CONFIG_NF_TABLES", "CRIU uses it to block a pod's traffic when packets can't be buffered", "nf_tables"},
 	{NFTablesNetdev, Warn, "CONFIG_NF_TABLES_NETDEV", "it blocks a pod's traffic when its node's lease expires; without it, pods with a failover policy are refused", "nf_tables"},
+	{addressTranslation, Warn, "the CONFIG_NFT_* options of those modules and CONFIG_NF_CT_NETLINK", "Services and egress need it, also to keep their connections in a move",
+		"-a nf_conntrack_netlink nft_chain_nat nft_ct nft_nat nft_masq nft_hash nft_socket nft_dup_ipv4 nft_fib_inet nft_reject_ipv4 nft_reject_inet"},
 	{SocketDestroy, Warn, "CONFIG_INET_DIAG_DESTROY", "a pod that resumes after its move's target was lost must close its old TCP connections; without this, it stays frozen", "tcp_diag"},
 	{TUN, Warn, "CONFIG_TUN", "drover lab uses it to emulate a WAN", "tun"},
 	{Userfaultfd, Warn, "CONFIG_USERFAULTFD", "it lets a pod load its memory after it resumes", ""},

@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 )
@@ -51,6 +52,8 @@ func (Real) Try(feature Feature, cfg Config) error {
 		return inNamespaces(unix.CLONE_NEWNET, trySocketDestroy)
 	case NFTables:
 		return inNamespaces(unix.CLONE_NEWNET, tryNFTables)
+	case addressTranslation:
+		return inNamespaces(unix.CLONE_NEWNET, tryNAT)
 	case NFTablesNetdev:
 		return inNamespaces(unix.CLONE_NEWNET, tryNFTablesNetdev)
 	}
@@ -120,6 +123,26 @@ func tryNFTablesNetdev() error {
 		Table: table, Name: "lo", Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: "lo",
 	})
 	return explain(conn.Flush())
+}
+
+// tryNAT uses each kind of expression that Services and egress need, and lists the tracked connections.
+func tryNAT() error {
+	var conn nftables.Conn
+	fib, reject := &expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true}, &expr.Reject{Type: unix.NFT_REJECT_TCP_RST}
+	for family, uses := range map[nftables.TableFamily][]expr.Any{
+		nftables.TableFamilyIPv4: {fib, &expr.Dup{RegAddr: 1}, reject},
+		nftables.TableFamilyINet: {
+			fib, &expr.Ct{Key: expr.CtKeyMARK, Register: 1}, &expr.Socket{Key: expr.SocketKeyTransparent, Register: 2},
+			&expr.Hash{SourceRegister: 1, DestRegister: 1, Length: 4, Modulus: 2},
+			&expr.NAT{Type: expr.NATTypeDestNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}, &expr.Masq{}, reject,
+		},
+	} {
+		table := conn.AddTable(&nftables.Table{Name: "drover-doctor", Family: family})
+		conn.AddChain(&nftables.Chain{Table: table, Name: "nat", Type: nftables.ChainTypeNAT, Hooknum: nftables.ChainHookPostrouting, Priority: nftables.ChainPriorityNATSource})
+		conn.AddRule(&nftables.Rule{Table: table, Chain: conn.AddChain(&nftables.Chain{Table: table, Name: "unused"}), Exprs: uses})
+	}
+	_, err := netlink.ConntrackTableList(netlink.ConntrackTable, unix.AF_INET)
+	return explain(errors.Join(err, conn.Flush()))
 }
 
 // tryOverlay mounts an overlay in a private mount namespace, with its layers on the file system that pods would use.

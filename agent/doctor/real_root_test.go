@@ -42,6 +42,7 @@ func TestRealHostIsReady(t *testing.T) {
 		require.NotEqual(t, Fail, f.Level, "%+v", f)
 	}
 	require.True(t, report.Ready)
+	require.NoError(t, Real{}.Try(addressTranslation, Config{}))
 }
 
 func TestExamineLeavesNothingBehind(t *testing.T) {

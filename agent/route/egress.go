@@ -99,10 +99,22 @@ type anchorFilter struct {
 
 // reconcileAnchors reconciles anchorsTable. Errors are only logged, because pods can run without it. The caller holds setting.
 func (r *Router) reconcileAnchors(x index, overlay int) {
-	if err := r.setAnchors(x, overlay); err != nil && err.Error() != r.anchors.trouble {
+	if err := r.setAnchors(x, overlay); err == nil {
+		r.anchors.trouble = ""
+	} else if err.Error() != r.anchors.trouble {
 		r.anchors.trouble = err.Error()
 		r.cfg.Log.Error("pods that move here will lose their connections to the internet; load the modules nft_dup_ipv4, nft_fib_ipv4 and nft_reject_ipv4", "err", err)
 	}
+}
+
+// AnchorsError returns why the last Set could not install the rules that send connections to their anchors, or nil.
+func (r *Router) AnchorsError() error {
+	r.setting.Lock()
+	defer r.setting.Unlock()
+	if r.anchors.trouble == "" {
+		return nil
+	}
+	return errors.New(r.anchors.trouble)
 }
 
 func (r *Router) setAnchors(x index, overlay int) error {

@@ -71,7 +71,9 @@ var _ migrate.Destination = (*Target)(nil)
 
 // Check implements [migrate.Destination].
 func (tr *Target) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (migrate.Offer, error) {
-	return tr.Admission.Check(ctx, p, f)
+	offer, err := tr.Admission.Check(ctx, p, f)
+	offer.Warnings = append(offer.Warnings, tr.Flows.TargetWarnings(p)...)
+	return offer, err
 }
 
 // Prepare implements [migrate.Destination].

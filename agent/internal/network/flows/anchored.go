@@ -1,6 +1,8 @@
 package flows
 
 import (
+	"context"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -10,6 +12,9 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/state"
 )
 
 // namedPeers is how many of a pod's peers Anchored names.
@@ -44,4 +49,43 @@ func (c *Carrier) Anchored() ([]api.AnchoredPod, error) {
 		pods[p.Pod] = p
 	}
 	return slices.SortedFunc(maps.Values(pods), func(a, b api.AnchoredPod) int { return strings.Compare(a.Pod, b.Pod) }), unlessUnsupported(err)
+}
+
+// incarnation identifies a life of a pod. Its connections end with it.
+type incarnation struct {
+	uid   string
+	epoch uint64
+}
+
+// Sweeper returns the loop that removes the masqueraded connections of pods that were removed or have failed over. No packet
+// closes those, so they would count as anchored for days. The state must have caught up with the mesh.
+func (c *Carrier) Sweeper(log *slog.Logger) *follow.Loop[map[netip.Addr]incarnation] {
+	var before map[netip.Addr]incarnation
+	sweep := func(_ context.Context, now map[netip.Addr]incarnation) (err error) {
+		ended := maps.Clone(before)
+		maps.DeleteFunc(ended, func(addr netip.Addr, old incarnation) bool { return now[addr] == old })
+		if before = now; len(ended) == 0 || !network.Tracked(c.State.View()) { // never retried: new connections may exist by then
+			return nil
+		}
+		flows, err := c.Table.Of(slices.Collect(maps.Keys(ended))...)
+		for _, f := range flows {
+			if _, over := ended[f.Orig.Src.Addr()]; over && f.SNAT() && err == nil {
+				err = c.Table.Delete(f)
+			}
+		}
+		return unlessUnsupported(err)
+	}
+	return &follow.Loop[map[netip.Addr]incarnation]{Name: "anchors", State: c.State, Plan: incarnations, Apply: sweep, Log: log}
+}
+
+func incarnations(v state.View) map[netip.Addr]incarnation {
+	all := map[netip.Addr]incarnation{}
+	for _, p := range v.Pods() {
+		life := incarnation{uid: p.UID}
+		if p.Origin != nil {
+			life.epoch = p.Origin.Epoch
+		}
+		all[p.Addr] = life
+	}
+	return all
 }

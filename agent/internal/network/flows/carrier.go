@@ -21,6 +21,7 @@ import (
 
 // router is what a Carrier needs of the node's network.
 type router interface {
+	AnchorsError() error
 	Orphans(uid string) (all []route.Orphan, leftBehind int, err error)
 	Remnants(ctx context.Context, mesh cluster.State) ([]route.Remnant, error)
 }

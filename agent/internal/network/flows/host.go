@@ -1,6 +1,7 @@
 package flows
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ func (c *Carrier) around(p state.Pod) topology {
 	v := c.State.View()
 	t := topologyOf(v, c.Node, p.Addrs()...)
 	t.host, t.routed, t.anchors = true, append(t.routed, v.PodCIDR6()), map[uint32]string{}
+	t.egress = v.Network().Egress
 	for _, n := range v.Nodes() {
 		if t.anchors[anchorOf(n)] = n.Name; n.Name == c.Node {
 			t.self = anchorOf(n)
@@ -58,6 +60,18 @@ func (c *Carrier) Warnings(p state.Pod) (warnings []string, err error) {
 		warnings = append(warnings, fmt.Sprintf("a move carries at most %d tracked connections, so a network policy will take %d UDP flows for new ones", maxFlows, omitted))
 	}
 	return warnings, err
+}
+
+// TargetWarnings warns if this node can't keep the translated connections of a pod that moves here.
+func (c *Carrier) TargetWarnings(p migrate.Plan) []string {
+	if p.Source == p.Target || !c.Carries(p.Pod) {
+		return nil
+	}
+	_, err := c.Table.Of(p.Pod.Addr)
+	if err = cmp.Or(err, c.Router.AnchorsError()); err == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("connections through Services or to the internet may break on %s; run drover doctor there: %v", c.Node, err)}
 }
 
 // Save writes the entries of a frozen pod to an image in dir, if it has any, and returns the image's name.
@@ -111,7 +125,12 @@ func (c *Carrier) Load(p state.Pod, dir string) error {
 	if err != nil {
 		return err
 	}
-	return c.load(c.around(p), image)
+	if err = c.load(c.around(p), image); err != nil {
+		if _, why := c.Table.Of(p.Addr); errors.Is(why, conntrack.ErrUnsupported) { // as TargetWarnings has said
+			return nil
+		}
+	}
+	return err
 }
 
 // Forget removes the entries of a pod whose network has been removed from this node. It is idempotent.

@@ -279,3 +279,33 @@ func TestMasqueradingIsRepairedAndTurnedOff(t *testing.T) {
 	h.nodes["ams"].run("! nft list table ip drover-anchors")
 	p.ask(public+":81", h.wan.bind(public+":81"), p.address())
 }
+
+func TestARemovedPodLeavesNoAnchoredConnection(t *testing.T) {
+	h := newHosts(t, false)
+	c := h.nodes["ams"].conns
+	h.pods["client"].ask(public+":80", h.wan.bind(public+":80"), "10.77.1.1:4000")
+	h.pods["server"].ask(public+":81", h.wan.bind(public+":81"), "10.77.1.1:4000")
+	sweeper := c.Sweeper(nil)
+	require.NoError(t, sweeper.Sync(t.Context()))
+	r, err := c.State.Propose(t.Context(), state.DeletePod{Name: "client", UID: "client"})
+	require.NoError(t, err)
+	require.True(t, r.OK, r.Reason)
+	require.NoError(t, sweeper.Sync(t.Context()))
+	for name, count := range map[string]int{"client": 0, "server": 1} {
+		left, err := c.Table.Of(h.pods[name].Addr)
+		require.NoError(t, err)
+		require.Len(t, left, count, name)
+	}
+}
+
+type withoutDup struct{ router }
+
+func (withoutDup) AnchorsError() error { return unix.ENOENT }
+
+func TestATargetWithoutAnchorsWarns(t *testing.T) {
+	h := newHosts(t, false)
+	c, plan := h.nodes["fra"].conns, migrate.Plan{Pod: h.pods["client"].Pod, Source: "ams", Target: "fra"}
+	require.Empty(t, c.TargetWarnings(plan))
+	c.Router = withoutDup{c.Router}
+	require.Contains(t, c.TargetWarnings(plan)[0], "may break on fra")
+}

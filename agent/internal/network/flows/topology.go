@@ -35,6 +35,7 @@ const (
 type topology struct {
 	addrs   []netip.Addr      // of the pod
 	host    bool              // it is no kubelet's pod
+	egress  bool              // and the mesh masquerades, so every node follows anchors
 	self    uint32            // this node as an anchor
 	anchors map[uint32]string // the names of the nodes that can be anchors
 	routed  []netip.Prefix    // the peers that reach the pod, and that it reaches, wherever it runs
@@ -88,7 +89,7 @@ func (t topology) portable(f conntrack.Flow) bool {
 
 // masqueraded reports whether a host pod has opened f, and this node has given it its own address.
 func (t topology) masqueraded(f conntrack.Flow) bool {
-	return t.host && t.isPod(f.Orig.Src) && f.Orig.Src.Addr().Is4() && f.Orig.Src.Addr() != f.Reply.Dst.Addr() && f.SNAT() && !t.portable(f)
+	return t.egress && t.isPod(f.Orig.Src) && f.Orig.Src.Addr().Is4() && f.Orig.Src.Addr() != f.Reply.Dst.Addr() && f.SNAT() && !t.portable(f)
 }
 
 // foreign reports whether another program translates a host pod's flow, in a way that no move can keep.

@@ -108,6 +108,9 @@ func TestNothingIsCarriedUntilAMeshAsks(t *testing.T) {
 	require.True(t, c.Carries(state.Pod{}))
 	require.True(t, mesh.Machine.Apply(state.SetNetwork{}).OK)
 	require.False(t, c.Carries(state.Pod{}))
+	var byHand conntrack.Flow
+	require.NoError(t, json.Unmarshal(image(0, podPort, outside, outside, "10.77.1.1:4000"), &byHand))
+	require.True(t, c.around(state.Pod{Addr: testPod}).foreign(byHand), "its anchor would end with the last Service")
 }
 
 func FuzzParse(f *testing.F) {

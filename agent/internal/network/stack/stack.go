@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network/bgp"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
@@ -29,6 +30,7 @@ type Config struct {
 	Kubernetes bool
 	State      cluster.State
 	Router     *network.Router
+	Flows      *flows.Carrier
 	Members    *gossip.Mesh
 	Detach     []string // the command prefix that runs a program where it outlives the agent
 	Log        *slog.Logger
@@ -71,7 +73,7 @@ func (s *Stack) addHostParts(c Config) {
 		Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Members: c.Members.Members, RTT: c.Members.RTT, Log: c.Log,
 	}))
 	resolver := &dns.Keeper{RunDir: c.Node.RunDir, Detach: c.Detach, State: c.State, Catalog: s.catalog.Of, Log: c.Log}
-	s.others = append(s.others, resolver.Run)
+	s.others = append(s.others, resolver.Run, c.Flows.Sweeper(c.Log).Run)
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Resolvers: nameservers[:], Log: c.Log})
 	s.tables, c.Router.BeforePod = append(s.tables, policies), policies.BeforePod
