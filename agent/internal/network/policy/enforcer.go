@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/agent/internal/nft"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
 )
@@ -28,6 +29,7 @@ type Config struct {
 type Enforcer struct {
 	follow.Loop[plan]
 	cfg       Config
+	stamp     nft.Stamp            // used only by the loop
 	installed atomic.Pointer[plan] // nil after a failure
 }
 
@@ -47,7 +49,7 @@ func New(c Config) *Enforcer {
 	e := &Enforcer{cfg: c}
 	e.Loop = follow.Loop[plan]{
 		Name: "NetworkPolicies", State: c.State, Log: c.Log, Plan: e.plan, Apply: e.apply,
-		Intact: func(p plan) bool { return isInstalled(c.NetNS) == (len(p.policies) > 0) },
+		Intact: func(plan) bool { return e.stamp.Matches(c.NetNS, Table) },
 	}
 	return e
 }
@@ -98,10 +100,10 @@ func (e *Enforcer) arriving(v state.View) map[string]netip.Addr {
 	return sources
 }
 
-func (e *Enforcer) apply(_ context.Context, p plan) error {
-	if err := install(e.cfg.NetNS, p); err != nil {
+func (e *Enforcer) apply(_ context.Context, p plan) (err error) {
+	if e.stamp, err = install(e.cfg.NetNS, p); err != nil {
 		e.installed.Store(nil)
-		return fmt.Errorf("writing the nftables table %s, which needs the modules nf_tables and nft_ct: %w", Table, err)
+		return fmt.Errorf("writing the nftables table %s, which needs the modules nft_ct and nft_fib_inet: %w", Table, err)
 	}
 	e.installed.Store(&p)
 	return nil

@@ -28,24 +28,14 @@ const (
 	sourcesChain       = "sources"
 )
 
-// isInstalled reports whether the table exists and has not been flushed.
-func isInstalled(netns int) bool {
-	c, err := nft.Edit(netns, Table)
-	if err != nil {
-		return false
-	}
-	rules, err := c.Conn.GetRules(c.Table, &nftables.Chain{Name: sourcesChain})
-	return err == nil && len(rules) > 0
-}
-
 // install makes the table match a plan, in one transaction.
-func install(netns int, p plan) error {
+func install(netns int, p plan) (nft.Stamp, error) {
 	if len(p.policies) == 0 {
-		return nft.Remove(netns, Table)
+		return "", nft.Remove(netns, Table)
 	}
 	w, err := rewrite(netns)
 	if err != nil {
-		return err
+		return "", err
 	}
 	t := table{writer: w, plan: p}
 	for _, network := range p.networks {
@@ -55,7 +45,8 @@ func install(netns int, p plan) error {
 	t.addSources()
 	t.addEgress(egress)
 	t.addIngress(ingress)
-	return w.commit()
+	stamp := w.Stamp()
+	return stamp, w.commit()
 }
 
 // table writes the rules of a plan.
@@ -97,11 +88,16 @@ func (f family) sendersOwn(offset uint32) []expr.Any {
 // addSources drops packets with a forged source, before connection tracking sees them.
 func (t *table) addSources() {
 	c := t.Chain(sourcesChain, nftables.ChainTypeFilter, nftables.ChainHookPrerouting, nftables.ChainPriorityRaw, 0)
+	// A pod's packet for a node's second address does come over the underlay.
+	notToHost := []expr.Any{
+		&expr.Fib{Register: 1, FlagDADDR: true, ResultADDRTYPE: true},
+		&expr.Cmp{Op: neq, Register: 1, Data: binary.NativeEndian.AppendUint32(nil, unix.RTN_LOCAL)},
+	}
 	t.Rule(c, nft.Input(eq, route.Device), nft.Accept())
 	t.Rule(c, nft.InputPrefix(remnantDevices), nft.Accept()) // a remnant has no processes
 	for _, f := range t.families {
 		t.Rule(c, f.sendersOwn(f.SourceOffset), nft.Accept())
-		t.Rule(c, f.Family(), f.Source(eq, f.pods), nft.Input(neq, "lo"), nft.Drop())
+		t.Rule(c, f.Family(), f.Source(eq, f.pods), notToHost, nft.Drop())
 	}
 	t.Rule(c, nft.InputPrefix(podDevices), nft.Drop())
 }
@@ -129,6 +125,13 @@ func (t *table) addIngress(lists []allowList) {
 	hosts, local := setOf(t.hosts...), setOf(t.local...)
 	// A local pod's packet comes back from the overlay if its peer is moving here. It was checked on its way out.
 	trusted := setOf(slices.Concat(t.hosts, t.resolvers, t.local)...)
+	var isolated []netip.Addr
+	for addr, verdict := range verdicts {
+		if verdict.Kind != expr.VerdictAccept {
+			isolated = append(isolated, addr)
+		}
+	}
+	fromOutside := append(nft.Input(neq, route.Device), &expr.Cmp{Op: neq, Register: 1, Data: []byte(podDevices)})
 	t.addArrivals(forward)
 	for _, f := range t.families {
 		toPods, toLocal := append(f.Family(), f.Destination(eq, f.pods)...), t.within(f.Header, f.DestinationOffset, local)
@@ -140,6 +143,8 @@ func (t *table) addIngress(lists []allowList) {
 		t.Rule(output, toPods, jump(c.Name))
 
 		t.Rule(forward, f.Family(), f.Destination(neq, f.pods), nft.Accept())
+		// Anybody can claim a pod's address at a node port.
+		t.Rule(forward, fromOutside, t.within(f.Header, f.DestinationOffset, setOf(isolated...)), f.Source(eq, f.pods), nft.Drop())
 		t.Rule(forward, toPods, nft.Status(nft.StatusDNAT, neq), jump(c.Name))
 		t.Rule(forward, fromOverlay, fromTrusted, nft.Accept())
 		// What matches none of these is left to the owner. It is in transit, and may be a reply that only the owner expects.

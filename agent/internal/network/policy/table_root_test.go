@@ -98,29 +98,47 @@ func TestAnotherSourceAddressGainsNothing(t *testing.T) {
 	send(m.outside, m.nodes["fra"].addrs[0], db.addrs[0])
 }
 
+func TestANodesSecondAddressLeadsOnlyToPodsThatAreNotIsolated(t *testing.T) {
+	t.Parallel()
+	m := newMesh(t)
+	server, web, second := m.start("server", "ams"), m.start("web", "fra"), netip.MustParseAddr("192.0.2.1")
+	m.outside.run("ip route add %s via 10.77.1.1 dev ams onlink", second)
+	m.nodes["ams"].run(`ip address add %[1]s dev wan; nft 'table ip services {
+		chain in { type nat hook prerouting priority dstnat; ip daddr %[1]s dnat to %[2]s; }
+	}'`, second, server.addrs[0])
+	m.apply("unrelated", isDB)
+	web.reaches(80, second)
+	m.apply("server", "ingress: [{from: [{"+isWeb+"}]}]")
+	web.misses(server, 80, second)
+}
+
 func TestAPolicyComesAndGoes(t *testing.T) {
 	t.Parallel()
 	m := newMesh(t)
 	server, client, ams := m.start("server", "ams"), m.start("client", "fra"), m.nodes["ams"]
 	older := client.connect("tcp", server.addrs[0], 80) // no node tracks it
 
+	saved := t.TempDir() + "/table"
+	m.put("unrelated", isDB)
+	require.NoError(t, ams.enforcer.Sync(t.Context()))
+	ams.run("nft list table inet %s >%s", Table, saved)
 	m.put("deny", denyAll)
 	client.misses(m.start("new", "ams"), 80) // although the client's node has no table yet
-	for _, damage := range []string{"flush table inet " + Table, "delete table inet " + Table} {
+	for _, damage := range []string{"flush table inet " + Table, "delete table inet " + Table, "flush ruleset; nft -f " + saved} {
 		ams.run("nft %s", damage)
 		client.reaches(80, server.addrs...)
 		require.NoError(t, ams.enforcer.Check(t.Context()))
 		client.misses(server, 80)
 	}
 	m.check()
-	require.True(t, isInstalled(int(ams.ns)))
+	require.True(t, ams.enforcer.Intact(plan{}))
 	require.NoError(t, ask(older, "hello", patience))
 	c, err := nft.Edit(int(ams.ns), Table)
 	require.NoError(t, err)
 	_, err = c.Conn.GetRules(c.Table, &nftables.Chain{Name: "ingress-forward"}) // as drover doctor does
 	require.NoError(t, err)
 
-	m.must(state.ChangeObjects{Delete: []state.ObjectRef{{Key: policyOf(t, "deny", "").Key()}}})
+	m.must(state.ChangeObjects{Delete: []state.ObjectRef{{Key: policyOf(t, "deny", "").Key()}, {Key: policyOf(t, "unrelated", "").Key()}}})
 	m.check()
 	client.reaches(80, server.addrs...)
 	left, err := nft.Exists(int(ams.ns), Table)
@@ -184,7 +202,8 @@ func TestNothingPassesWhileALargeTableIsRewritten(t *testing.T) {
 	defer sending.Wait()
 	defer stop()
 	for range 5 {
-		require.NoError(t, install(int(ams.ns), p))
+		_, err := install(int(ams.ns), p)
+		require.NoError(t, err)
 		web.reaches(80, db.addrs...)
 	}
 	require.False(t, db.hasHeard("denied"))

@@ -21,6 +21,7 @@ const elementsPerMessage = 512
 type kernel struct {
 	netns    int
 	plan     Plan
+	stamp    nft.Stamp
 	elements map[element]bool // nil if the table's content is not known
 	pickers  map[picker]bool
 }
@@ -28,18 +29,12 @@ type kernel struct {
 // An element belongs to a set or map. Its key and value are in the kernel's encoding.
 type element struct{ set, key, value, chain string }
 
-func (k *kernel) intact(p Plan) bool {
-	if len(p.frontends) == 0 {
-		return true
-	}
-	exists, _ := nft.Exists(k.netns, Table) // apply reports the error
-	return exists
-}
+func (k *kernel) intact(Plan) bool { return k.stamp.Matches(k.netns, Table) }
 
 func (k *kernel) apply(_ context.Context, p Plan) (err error) {
 	edited := k.elements != nil && len(p.frontends) > 0 && reflect.DeepEqual(k.plan.layout, p.layout) && k.intact(p) && k.write(p) == nil
 	if !edited {
-		k.elements, k.pickers = nil, nil
+		k.elements, k.pickers, k.stamp = nil, nil, ""
 		if len(p.frontends) == 0 {
 			err = nft.Remove(k.netns, Table)
 		} else {
@@ -89,10 +84,11 @@ func (k *kernel) write(p Plan) error {
 	for pick := range without(k.pickers, pickers) {
 		r.Conn.DelChain(&nftables.Chain{Table: r.Table, Name: pick.name()})
 	}
+	stamp := r.Stamp()
 	if err := r.Conn.Flush(); err != nil {
 		return err
 	}
-	k.elements, k.pickers = elements, pickers
+	k.elements, k.pickers, k.stamp = elements, pickers, stamp
 	return nil
 }
 

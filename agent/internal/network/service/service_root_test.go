@@ -123,6 +123,22 @@ func TestConnectionsSurviveARestartAndFlushes(t *testing.T) {
 	}
 }
 
+func TestAnOldTableFromASavedRulesetIsReplaced(t *testing.T) {
+	n := newNetwork(t)
+	nftables := func(args string) {
+		require.NoError(t, n.hosts["ams"].do(exec.Command("sh", "-ec", "nft "+args).Run))
+	}
+	n.service("web", web)
+	n.sync()
+	saved := t.TempDir() + "/ruleset"
+	nftables("list ruleset >" + saved)
+	n.run("one", "fra", true)
+	nftables("flush ruleset")
+	nftables("-f " + saved)
+	n.sync()
+	require.Contains(t, n.outside.connect("tcp", "192.0.2.1:30080")(), "one ")
+}
+
 // Operators save their firewall with nft list ruleset. One rule that nft can't read back would leave the host without any.
 func TestASavedRulesetLoads(t *testing.T) {
 	n := newNetwork(t)
