@@ -128,6 +128,8 @@ func (e envelope) command() (Command, error) {
 		return strict[UpdatePod](e.Body)
 	case KindTaintNode:
 		return strict[TaintNode](e.Body)
+	case KindSetTrust:
+		return strict[SetTrust](e.Body)
 	case KindSetNetwork:
 		return strict[SetNetwork](e.Body)
 	case KindReportReadiness:

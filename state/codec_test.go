@@ -30,6 +30,7 @@ func everyCommand() []Command {
 		LabelNode{"ams", map[string]string{"disk": "ssd"}, []string{"rack"}, true},
 		TaintNode{"ams", []Taint{{"gpu", "a100", NoSchedule}}, []Taint{{Key: "old"}}, true},
 		SetNetwork{Network{netip.MustParsePrefix("10.96.0.0/12"), prefixes("192.0.2.0/28"), true, []netip.Prefix{}}},
+		SetTrust{Strict: true},
 		ReportReadiness{"ams", []Readiness{{"u-1", 1, true}}},
 		CordonNode{"ams", true},
 		SetMesh{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("fd00:10:88::/64"), "mesh-1", WireGuard},

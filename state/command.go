@@ -53,6 +53,7 @@ const (
 	KindTaintNode         Kind = "TaintNode"
 	KindSetNetwork        Kind = "SetNetwork"
 	KindReportReadiness   Kind = "ReportReadiness"
+	KindSetTrust          Kind = "SetTrust"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

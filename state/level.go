@@ -26,9 +26,11 @@ const (
 	LevelObjects FeatureLevel = 4
 	// LevelNetwork adds [SetNetwork], [ReportReadiness] and [RaiseFeatureLevel.NewMesh], and gives each Service a [ServiceAddress].
 	LevelNetwork FeatureLevel = 5
+	// LevelTrust adds [SetTrust], permits, users, the rotation of keys, and restoring a backup.
+	LevelTrust FeatureLevel = 6
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelNetwork
+	MaxFeatureLevel = LevelTrust
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

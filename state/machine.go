@@ -25,6 +25,7 @@ type tables struct {
 	reign        Reign
 	longestLease time.Duration
 	network      Network // without defaults
+	strict       bool
 	nodes        table[string, Node]
 	pods         table[string, Pod]
 	migrations   table[string, Migration]

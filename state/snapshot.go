@@ -41,6 +41,8 @@ type snapshot struct {
 	Network  Network                   `json:"network,omitzero"`
 	Services map[string]ServiceAddress `json:"services,omitempty"`
 	Ready    []string                  `json:"readyPods,omitempty"`
+
+	Strict bool `json:"strict,omitempty"`
 }
 
 // Snapshot writes the whole state, see [Machine.Restore].
@@ -59,6 +61,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Finished: v.t.finished, Outcomes: v.t.outcomes,
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
+		Strict: v.t.strict,
 	})
 	if err == nil {
 		err = b.Flush()
@@ -87,7 +90,7 @@ func (m *Machine) Restore(r io.Reader) error {
 		return fmt.Errorf("reading a snapshot of the state: %w: upgrade drover on this node", err)
 	}
 	fresh := New()
-	fresh.t.level, fresh.t.network = s.FeatureLevel, s.Network
+	fresh.t.level, fresh.t.network, fresh.t.strict = s.FeatureLevel, s.Network, s.Strict
 	fresh.t.index, fresh.t.meshID, fresh.t.podCIDR, fresh.t.finished = s.Index, s.MeshID, s.PodCIDR, s.Finished
 	fresh.t.podCIDR6, fresh.t.backend, fresh.t.reign, fresh.t.longestLease = s.PodCIDR6, s.Backend, s.Reign, s.LongestLease
 	for _, n := range s.Nodes {

@@ -22,6 +22,7 @@ const (
 	NotFound           Code = "not_found"           // what it names doesn't exist
 	AlreadyExists      Code = "already_exists"      // what it would make is there already
 	FailedPrecondition Code = "failed_precondition" // the state doesn't allow it now
+	PermissionDenied   Code = "permission_denied"   // the caller may not do it
 	Unavailable        Code = "unavailable"         // a node, or the quorum, can't be reached
 	Aborted            Code = "aborted"             // it was begun, failed, and was undone
 	Canceled           Code = "canceled"            // the caller went away
@@ -136,6 +137,8 @@ func fromConnect(ce *connect.Error) *Error {
 		e.Code = Canceled
 	case connect.CodeInvalidArgument, connect.CodeResourceExhausted:
 		e.Code = InvalidArgument
+	case connect.CodePermissionDenied, connect.CodeUnauthenticated:
+		e.Code = PermissionDenied
 	case connect.CodeUnimplemented:
 		e.Code, e.Cure = FailedPrecondition, "run the same version of drover on each node"
 	}
@@ -174,6 +177,8 @@ func connectCode(code Code) connect.Code {
 		return connect.CodeAlreadyExists
 	case FailedPrecondition:
 		return connect.CodeFailedPrecondition
+	case PermissionDenied:
+		return connect.CodePermissionDenied
 	case Unavailable:
 		return connect.CodeUnavailable
 	case Aborted:

@@ -26,7 +26,7 @@ func Code(class api.Code) int {
 		return Unavailable
 	case api.Aborted, api.Canceled:
 		return Aborted
-	case api.FailedPrecondition, api.AlreadyExists:
+	case api.FailedPrecondition, api.AlreadyExists, api.PermissionDenied:
 		return Refused
 	default:
 		return Failure

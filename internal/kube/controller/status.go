@@ -95,7 +95,7 @@ func setPhase(s *v1alpha1.MigrationStatus, phase v1alpha1.Phase, reason v1alpha1
 func setError(s *v1alpha1.MigrationStatus, e *api.Error) {
 	phase, reason := v1alpha1.Failed, v1alpha1.ReasonError
 	switch e.Code {
-	case api.FailedPrecondition, api.AlreadyExists:
+	case api.FailedPrecondition, api.AlreadyExists, api.PermissionDenied:
 		phase, reason = v1alpha1.Refused, v1alpha1.ReasonCannotMove
 	case api.InvalidArgument:
 		phase, reason = v1alpha1.Refused, v1alpha1.ReasonInvalid
