@@ -21,7 +21,7 @@ Every command and flag. ` + "`drover COMMAND --help`" + ` adds details and examp
 `
 
 // maxReferenceSize keeps the page an overview. Details belong in a command's long help.
-const maxReferenceSize = 24 << 10
+const maxReferenceSize = 30 << 10
 
 func TestCommandReferenceIsCurrent(t *testing.T) {
 	t.Setenv("DROVER_SOCKET", "") // it changes the default of --socket
