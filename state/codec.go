@@ -86,6 +86,8 @@ func (e envelope) command() (Command, error) {
 		return strict[StopPod](e.Body)
 	case KindDeletePod:
 		return strict[DeletePod](e.Body)
+	case KindGrantPermit:
+		return strict[GrantPermit](e.Body)
 	case KindReserve:
 		return strict[Reserve](e.Body)
 	case KindActivate:

@@ -46,6 +46,7 @@ func everyCommand() []Command {
 		StopPod{"redis", "u-1", true},
 		DeletePod{"redis", "u-1"},
 		DeleteVolume{"data", "ams"},
+		GrantPermit{Permit: Permit{Action: PermitMove, Pod: "redis", Node: "ams", UID: "u1", Epoch: 1, To: "fra"}},
 		Reserve{"m-1", "redis", "ams", "fra", 1},
 		Activate{"m-1", "fra", 2},
 		Abort{"m-1", "why", "u-1", 2},

@@ -50,6 +50,7 @@ const (
 	KindChangeObjects     Kind = "ChangeObjects"
 	KindReplacePod        Kind = "ReplacePod"
 	KindUpdatePod         Kind = "UpdatePod"
+	KindGrantPermit       Kind = "GrantPermit"
 	KindTaintNode         Kind = "TaintNode"
 	KindSetNetwork        Kind = "SetNetwork"
 	KindReportReadiness   Kind = "ReportReadiness"

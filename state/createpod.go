@@ -71,6 +71,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := m.View().checkAntiAffinity(pod, c.Node); reason != "" {
 		return refused("%s", reason)
 	}
+	m.usePermit(PermitCreate, pod.Name)
 	if c.Checkpoint != "" {
 		m.restart(pod, c.Node, 1, Origin{
 			From: c.Node, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.Created, Reason: "somebody has asked for it",

@@ -29,6 +29,7 @@ type tables struct {
 	nodes        table[string, Node]
 	pods         table[string, Pod]
 	migrations   table[string, Migration]
+	permits      table[string, Permit]
 	volumes      table[string, Volume]
 	tokens       table[string, Token]
 	enrolments   table[string, Enrolment]

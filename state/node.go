@@ -117,6 +117,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 	if r := m.View().admitAddresses(n); !r.OK {
 		return r
 	}
+	n.Capacity = m.believedCapacity(n)
 	before := m.t.nodes.at(n.Name)
 	n.Set, n.Cordoned, n.Taints, n.Kubernetes = before.Set, before.Cordoned, before.Taints, before.Kubernetes
 	m.putNode(n)

@@ -50,6 +50,7 @@ func (c RestorePod) apply(m *Machine) Result {
 			return m.refuse(pod.Name, "", "%s", reason)
 		}
 	}
+	m.usePermit(PermitRestore, pod.Name)
 	pod.Stopped = false
 	m.restart(pod, c.To, c.Epoch+1, Origin{
 		From: c.From, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.At, Reason: "somebody has asked for it",

@@ -34,6 +34,7 @@ type snapshot struct {
 	Finished     []string      `json:"finished"`
 	Outcomes     []outcome     `json:"outcomes"`
 
+	Permits []Permit              `json:"permits,omitempty"`
 	Objects []Object              `json:"objects,omitempty"`
 	Held    map[string]netip.Addr `json:"heldAddresses,omitempty"`
 	Freed   []netip.Addr          `json:"freedAddresses,omitempty"`
@@ -58,7 +59,7 @@ func (v View) Snapshot(w io.Writer) error {
 		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
 		Volumes: v.Volumes(), Tokens: v.Tokens(), Enrolments: v.Enrolments(),
-		Finished: v.t.finished, Outcomes: v.t.outcomes,
+		Finished: v.t.finished, Outcomes: v.t.outcomes, Permits: v.t.permits.values(),
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
 		Strict: v.t.strict,
@@ -101,6 +102,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, p := range s.Pods {
 		fresh.putPod(p)
+	}
+	for _, p := range s.Permits {
+		fresh.t.permits.put(permitKey(p.Action, p.Pod), p)
 	}
 	for _, x := range s.Volumes {
 		fresh.putVolume(x)

@@ -1,0 +1,108 @@
+package state
+
+import (
+	"cmp"
+	"time"
+)
+
+// maxPermits is how many unused permits the mesh keeps.
+const maxPermits = 4096
+
+// A PermitAction is what a permit allows.
+type PermitAction string
+
+// The actions, each of which allows one command.
+const (
+	PermitCreate  PermitAction = "create"  // [CreatePod]
+	PermitMove    PermitAction = "move"    // [Reserve]
+	PermitRestore PermitAction = "restore" // [RestorePod]
+)
+
+// A Permit lets a plain node of a strict mesh propose one command that a server has asked it for. That command uses it up. A pod has
+// at most one permit for each action.
+type Permit struct {
+	Action PermitAction `json:"action"`
+	Pod    string       `json:"pod"`
+	Node   string       `json:"node"`
+	// UID and Epoch are those of the pod to move or restore.
+	UID   string `json:"uid,omitempty"`
+	Epoch uint64 `json:"epoch,omitempty"`
+	// To is the node or site to move to, or "" for any.
+	To string `json:"to,omitempty"`
+	// Manifest and Object are those of the pod to create.
+	Manifest Digest        `json:"manifest,omitempty"`
+	Object   ObjectVersion `json:"object,omitzero"`
+	// Checkpoint is the one to restore.
+	Checkpoint string    `json:"checkpoint,omitempty"`
+	Expires    time.Time `json:"expires"`
+}
+
+func permitKey(action PermitAction, pod string) string { return string(action) + "/" + pod }
+
+// Permit returns the node's permit for an action on a pod, unless it has expired.
+func (v View) Permit(node string, action PermitAction, pod string, now time.Time) (Permit, bool) {
+	if p, ok := v.t.permits.get(permitKey(action, pod)); ok && p.Node == node && now.Before(p.Expires) {
+		return p, true
+	}
+	return Permit{}, false
+}
+
+// GrantPermit records a permit in place of the one for the same action and pod, and removes those that have expired.
+type GrantPermit struct {
+	Permit Permit `json:"permit"`
+	// At is the proposer's time.
+	At time.Time `json:"at"`
+}
+
+// Kind implements [Command].
+func (GrantPermit) Kind() Kind { return KindGrantPermit }
+
+func (GrantPermit) requires() (FeatureLevel, string) { return SetTrust{}.requires() }
+
+func (c GrantPermit) apply(m *Machine) Result {
+	p := c.Permit
+	if reason := p.refusal(m); reason != "" {
+		return refused("%s", reason)
+	}
+	kept := m.t.permits
+	for key, old := range kept.all() {
+		if !c.At.Before(old.Expires) {
+			kept.remove(key)
+		}
+	}
+	p.Expires = canonicalTime(p.Expires)
+	if kept.put(permitKey(p.Action, p.Pod), p); kept.len() > maxPermits {
+		return refused("plain nodes have yet to start or move %d pods", maxPermits).withHint("try again later")
+	}
+	m.t.permits = kept
+	return Result{OK: true}
+}
+
+func (p Permit) refusal(m *Machine) string {
+	switch {
+	case !m.t.nodes.has(p.Node):
+		return unknownNode(p.Node)
+	case !encodable(p.Expires):
+		return "the permit does not expire within the years 0 to 9999"
+	}
+	return cmp.Or(checkName("name of the pod", p.Pod), checkName("node or site", cmp.Or(p.To, p.Node)),
+		checkName("name of the checkpoint", cmp.Or(p.Checkpoint, p.Pod)))
+}
+
+// usePermit removes the permit that a command has needed, if there is one.
+func (m *Machine) usePermit(action PermitAction, pod string) {
+	if key := permitKey(action, pod); m.t.permits.has(key) {
+		m.t.permits.remove(key)
+	}
+}
+
+// believedCapacity returns the capacity to record for a node that reports n. More capacity attracts pods, so in a strict mesh that
+// of a plain node grows only while it is cordoned. A refusal would stop an agent whose new kernel leaves a little more memory.
+func (m *Machine) believedCapacity(n Node) Resources {
+	before, known := m.t.nodes.get(n.Name)
+	if !m.t.strict || !known || n.Server || before.Cordoned {
+		return n.Capacity
+	}
+	lower := func(was, is int64) int64 { return cmp.Or(min(was, is), was) } // 0 means unknown
+	return Resources{CPU: lower(before.Capacity.CPU, n.Capacity.CPU), Memory: lower(before.Capacity.Memory, n.Capacity.Memory)}
+}
