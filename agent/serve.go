@@ -3,8 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"net"
-	"net/http"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
@@ -17,11 +15,11 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/internal/probe"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
+	"github.com/drover-mesh/drover/agent/internal/serving"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/watchdog"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
 	"github.com/drover-mesh/drover/agent/migrate"
-	"github.com/drover-mesh/drover/transport"
 )
 
 // serve runs the agent until ctx ends. Everything that it starts has ended when it returns.
@@ -65,8 +63,19 @@ func (a *agent) serve(ctx context.Context) error {
 	g, running := errgroup.WithContext(life)
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
 	a.serveMetrics(running, g, p)
-	a.serveAPI(running, g, socket, p)
-	a.servePeers(running, g, arrivals, p)
+	server := &serving.Server{
+		Config: a.config, Node: a.node, Links: a.links, Quorum: a.quorum, Reader: p.reader, Proposer: p.proposer,
+		Backend: p.backend, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
+	}
+	peers := peer.Server{
+		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,
+		Packets: peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack}, Log: a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
+	}
+	if a.kubernetes != nil {
+		peers.Tokens = a.tokenExchange()
+	}
+	server.API(running, g, socket)
+	server.Peers(running, g, peers)
 	run((&enroll.Service{
 		Config: a.config, Quorum: a.quorum, Transport: a.links.Transport, Revocations: a.links.Revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
 	}).Run)
@@ -99,34 +108,6 @@ func (a *agent) serve(ctx context.Context) error {
 		return nil
 	}
 	return err
-}
-
-// serveAPI serves the control API on the local socket and to other nodes.
-func (a *agent) serveAPI(ctx context.Context, g *errgroup.Group, socket net.Listener, p *parts) {
-	handler := api.NewHandler(p.backend, api.HandlerConfig{Node: a.node.Name, Peers: a.links.Peers, Log: a.logFor("api")})
-	mesh := http.NewServeMux()
-	mesh.Handle("/", handler)
-	mesh.Handle(a.history.Handler())
-	mesh.Handle(p.placements.Handler())
-	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(a.quorum))
-	g.Go(func() error { return api.Serve(ctx, socket, a.metrics.Beside(handler), a.log) })
-	g.Go(func() error { return api.Serve(ctx, a.links.Transport.Listener(transport.API), mesh, a.log) })
-}
-
-// servePeers serves the requests of other nodes for moves, standbys and layers.
-func (a *agent) servePeers(ctx context.Context, g *errgroup.Group, arrivals *migrate.Arrivals, p *parts) {
-	server := peer.Server{
-		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(),
-		Packets:  peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack},
-		Prepared: cluster.Leadership{Quorum: a.quorum, RTT: a.links.Transport.RTT, Log: a.logFor("quorum")}.Request,
-		Log:      a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
-	}
-	if a.kubernetes != nil {
-		server.Tokens = a.tokenExchange()
-	}
-	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
-		g.Go(func() error { return server.Serve(ctx, a.links.Transport.Listener(kind)) })
-	}
 }
 
 // join registers this node, then runs everything that needs a current view of the mesh, until ctx ends. finishMoves starts

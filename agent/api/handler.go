@@ -23,6 +23,17 @@ type HandlerConfig struct {
 	Node  string       // name of the backend's node
 	Peers *http.Client // reaches other nodes as http://NODE, see PeerClient; nil if there are none
 	Log   *slog.Logger
+	// Guard, if set, sees each request before its handler does, and may refuse it.
+	Guard connect.Interceptor
+}
+
+// Options returns the limits and interceptors of [NewHandler], for services that are mounted beside it.
+func (c HandlerConfig) Options() []connect.HandlerOption {
+	return []connect.HandlerOption{
+		connect.WithReadMaxBytes(maxMessage),
+		connect.WithCompressMinBytes(compressFrom),
+		connect.WithInterceptors(&outcome{log: c.Log}, c.Guard),
+	}
 }
 
 // compressFrom is the size in bytes from which answers are compressed. gzip clears a MiB for each, also for the progress of a move.
@@ -37,11 +48,7 @@ type handler struct {
 // NewHandler serves backend. What another node has to answer is forwarded to it, once.
 func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	h := &handler{backend: backend, config: config}
-	options := []connect.HandlerOption{
-		connect.WithReadMaxBytes(maxMessage),
-		connect.WithCompressMinBytes(compressFrom),
-		connect.WithInterceptors(&outcome{log: config.Log}),
-	}
+	options := config.Options()
 	mux := http.NewServeMux()
 	mux.Handle(droverv1connect.NewPodsHandler(podsHandler{h}, options...))
 	mux.Handle(droverv1connect.NewImagesHandler(imagesHandler{h}, options...))

@@ -26,7 +26,7 @@ var agentLayers = slices.Concat([]string{
 }, hostPodLayers, testLayers)
 
 // hostPodLayers may import agent/pod. All packages before them reach a pod only through package driver.
-var hostPodLayers = []string{"driver/host", "probe", "supervisor", "workloads", "control", "reset"}
+var hostPodLayers = []string{"driver/host", "probe", "supervisor", "workloads", "control", "serving", "reset"}
 
 // testLayers come last, so that only tests can import them.
 var testLayers = []string{"agenttest", "events/eventstest", "nodetest", "driver/drivertest"}

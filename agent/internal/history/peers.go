@@ -39,8 +39,8 @@ const (
 )
 
 // Handler serves other nodes. Its connections must come from [api.Serve] on the mesh's transport.
-func (s *Service) Handler() (path string, h http.Handler) {
-	return droverv1connect.NewHistoriesHandler(peerHandler{s}, connect.WithReadMaxBytes(maxRequest), connect.WithCompressMinBytes(compressFrom))
+func (s *Service) Handler(options ...connect.HandlerOption) (path string, h http.Handler) {
+	return droverv1connect.NewHistoriesHandler(peerHandler{s}, connect.WithHandlerOptions(options...), connect.WithReadMaxBytes(maxRequest), connect.WithCompressMinBytes(compressFrom))
 }
 
 // at returns a client of a node's log.

@@ -48,8 +48,8 @@ func (p Peers) Pods(ctx context.Context, node string) ([]api.Pod, error) {
 }
 
 // Handler serves other nodes.
-func (p Peers) Handler() (path string, h http.Handler) {
-	return droverv1connect.NewPlacementsHandler(placements{p}, connect.WithReadMaxBytes(maxMessage))
+func (p Peers) Handler(options ...connect.HandlerOption) (path string, h http.Handler) {
+	return droverv1connect.NewPlacementsHandler(placements{p}, connect.WithHandlerOptions(options...), connect.WithReadMaxBytes(maxMessage))
 }
 
 type placements struct{ peers Peers }

@@ -1,0 +1,64 @@
+// Package serving answers on a node's listeners: the control API on the local socket and in the mesh, and the requests of peers.
+package serving
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"net/http"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/history"
+	"github.com/drover-mesh/drover/agent/internal/metrics"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/agent/internal/startup"
+	"github.com/drover-mesh/drover/agent/internal/workloads"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state/quorum"
+	"github.com/drover-mesh/drover/transport"
+)
+
+// Server holds what the handlers are built from.
+type Server struct {
+	Config     configs.Config
+	Node       *node.Node
+	Links      *startup.Links
+	Quorum     *quorum.Quorum
+	Reader     *cluster.Reader
+	Proposer   *cluster.Proposer
+	Backend    api.Backend
+	History    *history.Service
+	Placements workloads.Peers
+	Metrics    *metrics.Service
+	Log        *slog.Logger
+}
+
+// API serves the control API on the local socket and to other nodes, in g.
+func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener) {
+	config := api.HandlerConfig{Node: s.Node.Name, Peers: s.Links.Peers, Log: s.Log.With("part", "api")}
+	options := config.Options()
+
+	control := http.NewServeMux()
+	control.Handle("/", api.NewHandler(s.Backend, config))
+
+	mesh := http.NewServeMux()
+	mesh.Handle("/", control)
+	mesh.Handle(s.History.Handler(options...))
+	mesh.Handle(s.Placements.Handler(options...))
+	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(s.Quorum))
+
+	g.Go(func() error { return api.Serve(ctx, socket, s.Metrics.Beside(control), s.Log) })
+	g.Go(func() error { return api.Serve(ctx, s.Links.Transport.Listener(transport.API), mesh, s.Log) })
+}
+
+// Peers serves the requests of other nodes for moves, standbys and layers, in g.
+func (s *Server) Peers(ctx context.Context, g *errgroup.Group, server peer.Server) {
+	server.Prepared = cluster.Leadership{Quorum: s.Quorum, RTT: s.Links.Transport.RTT, Log: s.Log.With("part", "quorum")}.Request
+	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
+		g.Go(func() error { return server.Serve(ctx, s.Links.Transport.Listener(kind)) })
+	}
+}
