@@ -103,6 +103,9 @@ func (s *Service) ask(ctx context.Context, what string, req peer.SecretRequest) 
 
 // Serve answers another node.
 func (s *Service) Serve(ctx context.Context, caller string, req peer.SecretRequest) (peer.SecretResponse, error) {
+	if req.Seal != nil && confined(s.State.View(), caller) { // sealing is repeatable, so it would confirm a guessed value
+		return peer.SecretResponse{}, errors.New("in a strict mesh only servers encrypt Secrets: apply it on a server")
+	}
 	if req.Seal == nil { // a former owner must not pass, and the caller must not get an older version than it has seen
 		ctx, cancel := context.WithTimeout(ctx, callTimeout)
 		defer cancel()
@@ -184,13 +187,22 @@ func usedKeys(v state.View, caller string, req peer.SecretRequest) (func(string)
 }
 
 // mayPull reports whether the caller's pod, or an applied one, has that image pull secret. An applied pod counts for every node
-// until its current version is placed, because its images are pulled before that.
+// until its current version is placed, because its images are pulled before that. In a strict mesh it counts only for the node
+// that was asked to run it.
 func mayPull(v state.View, caller string, req peer.SecretRequest) bool {
 	refs := ownedSpec(v, caller, req).ImagePullSecrets
 	applied, _ := v.Object(state.ObjectKey{Kind: state.ObjectPod, Namespace: req.Namespace, Name: req.Pod})
 	placed, _ := v.Pod(applied.QualifiedName())
-	if p, err := podconfig.Decode(applied.Manifest); err == nil && (placed.Object != applied.Version() || placed.Deleting) {
+	permit, _ := v.Permit(caller, state.PermitCreate, applied.QualifiedName(), time.Now())
+	asked := !confined(v, caller) || permit.Object == applied.Version()
+	if p, err := podconfig.Decode(applied.Manifest); err == nil && asked && (placed.Object != applied.Version() || placed.Deleting) {
 		refs = append(refs, p.Spec.ImagePullSecrets...)
 	}
 	return slices.Contains(refs, corev1.LocalObjectReference{Name: req.Name})
+}
+
+// confined reports whether the caller is a plain node of a strict mesh.
+func confined(v state.View, caller string) bool {
+	n, _ := v.Node(caller)
+	return v.Strict() && !n.Server
 }

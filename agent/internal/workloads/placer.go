@@ -6,6 +6,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/pod"
@@ -229,6 +230,10 @@ func (p *placer) finish(a *attempt) {
 
 func (c *Controller) execute(ctx context.Context, o state.Object, s step) error {
 	if s.node != "" {
+		permits := authz.Permits{Proposer: &cluster.Proposer{State: c.State, Log: c.Log}}
+		if err := permits.Create(ctx, s.node, o.Manifest, o.Version()); err != nil {
+			return err
+		}
 		if err := c.Nodes.Place(ctx, s.node, o, s.verb == replace); err != nil {
 			return fmt.Errorf("on %s: %w", s.node, err)
 		}

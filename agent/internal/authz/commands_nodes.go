@@ -1,0 +1,86 @@
+package authz
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// mayConfirmMesh lets a node compare its settings with those of the mesh, but not be the first to set one.
+func mayConfirmMesh(v state.View, _ string, c state.SetMesh) error {
+	if !v.PodCIDR().IsValid() || c.ID != "" && v.MeshID() == "" || c.PodCIDR6.IsValid() && !v.PodCIDR6().IsValid() {
+		return errors.New("only a server can give the mesh a pod CIDR: set it in a server's configuration first")
+	}
+	return nil
+}
+
+// mayRegister holds a node to the site and labels that it has joined with. The state machine limits its capacity.
+func mayRegister(v state.View, node string, c state.RegisterNode) error {
+	n := c.Node
+	if err := speaksFor(node, n.Name); err != nil {
+		return err
+	}
+	switch before, known := v.Node(node); {
+	case n.Server || n.Enrols && !before.Enrols:
+		return fmt.Errorf("%s is a plain node, and can't vote or have ca.key: remove it, and join it with a token for servers", node)
+	case known && (n.Site != before.Site || n.Arch != before.Arch):
+		return fmt.Errorf("%s can't change its site (%s) or architecture: undo that, or remove the node and join it again", node, before.Site)
+	case known && !maps.Equal(n.Configured, before.Configured):
+		return fmt.Errorf("%s can't change its labels: undo that in its configuration, and use drover node label on a server", node)
+	}
+	return errors.Join(checkOwnAddresses(v, n), checkOwnTunnels(v, n))
+}
+
+// checkOwnAddresses refuses a new address that would draw the traffic of a pod or of another node.
+func checkOwnAddresses(v state.View, n state.Node) error {
+	before, _ := v.Node(n.Name)
+	for _, claimed := range []netip.AddrPort{n.Addr, n.Gossip} {
+		if claimed == before.Addr || claimed == before.Gossip {
+			continue
+		}
+		host := claimed.Addr().Unmap().WithZone("")
+		if v.PodCIDR().Contains(host) || v.PodCIDR6().Contains(host) {
+			return fmt.Errorf("%s is an address for pods", host)
+		}
+		for _, other := range v.Nodes() {
+			if other.Name != n.Name && (host == other.Addr.Addr().Unmap() || host == other.Gossip.Addr().Unmap()) {
+				return fmt.Errorf("%s is the address of node %s: if that host is gone, remove it with drover node rm", host, other.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// checkOwnTunnels refuses another node's key, because WireGuard has one endpoint for each key. It also refuses a leap in the
+// generation, which all nodes would follow until none is left.
+func checkOwnTunnels(v state.View, n state.Node) error {
+	var latest uint64
+	for _, other := range v.Nodes() {
+		for _, theirs := range other.Tunnels {
+			latest = max(latest, theirs.Generation)
+			if other.Name != n.Name && slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return sameTunnelKey(t, theirs) }) {
+				return fmt.Errorf("%s claims the tunnel key of node %s", n.Name, other.Name)
+			}
+		}
+	}
+	if slices.ContainsFunc(n.Tunnels, func(t state.Tunnel) bool { return t.Generation > latest+maxGenerationLead }) {
+		return fmt.Errorf("the tunnel keys of %s are far ahead of the mesh's generation %d", n.Name, latest)
+	}
+	return nil
+}
+
+// maxGenerationLead allows for the rotations that a mesh forgets when it is restored from a backup.
+const maxGenerationLead = 1 << 16
+
+// sameTunnelKey compares bytes, because base64 has several spellings of one key.
+func sameTunnelKey(a, b state.Tunnel) bool {
+	first, firstErr := base64.StdEncoding.DecodeString(a.Key)
+	second, secondErr := base64.StdEncoding.DecodeString(b.Key)
+	return firstErr == nil && secondErr == nil && bytes.Equal(first, second)
+}

@@ -1,0 +1,135 @@
+package authz
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
+)
+
+func ownsUID(v state.View, node, uid string) error {
+	if p, ok := v.PodByUID(uid); !ok || p.Node != node {
+		return fmt.Errorf("%s has no pod with the UID %.64q", node, uid)
+	}
+	return nil
+}
+
+func mayDeletePod(v state.View, node string, c state.DeletePod) error {
+	if _, ok := v.PodByUID(c.UID); !ok { // a repeat
+		return nil
+	}
+	return ownsUID(v, node, c.UID)
+}
+
+func mayCreatePod(v state.View, node string, c state.CreatePod) error {
+	if c.Checkpoint != "" { // its manifest would be the node's word, and could name any Secret
+		return errors.New("only a server can restore a pod that was removed: restore it there, and then move it")
+	}
+	permit, ok := v.Permit(node, state.PermitCreate, c.Name, time.Now())
+	// A repeat is checked in full too, because the node could delete the pod before the repeat is applied.
+	if p, exists := v.PodByUID(c.UID); exists && p.Node == node && p.Name == c.Name && p.Kubernetes == nil {
+		permit, ok = state.Permit{Manifest: manifestDigest(p.Manifest), Object: p.Object}, true
+	}
+	if !ok || permit.Manifest != manifestDigest(c.Manifest) || permit.Object != c.Object {
+		return fmt.Errorf("no server has asked %s to run pod %.64q with this manifest", node, c.Name)
+	}
+	return followsManifest(node, c)
+}
+
+// followsManifest checks what a node derives from a permitted manifest. It can't check the layers that an image's name resolved to.
+func followsManifest(node string, c state.CreatePod) error {
+	var m pod.Manifest
+	if err := m.UnmarshalJSON(c.Manifest); err != nil {
+		return err
+	}
+	// As JSON, where empty and missing lists are the same.
+	got, gotErr := json.Marshal(c)
+	want, wantErr := json.Marshal(state.CreatePod{
+		Name: m.Name(), Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(), Node: node,
+		UID: c.UID, Manifest: c.Manifest, Containers: c.Containers, Created: c.Created, Object: c.Object,
+	})
+	if err := errors.Join(gotErr, wantErr); err != nil {
+		return err
+	}
+	same := func(a state.Container, b pod.Wanted) bool {
+		return a.Name == b.Name && a.Init == b.Init && a.Image == b.Image
+	}
+	if !bytes.Equal(got, want) || !slices.EqualFunc(c.Containers, m.Containers(), same) {
+		return fmt.Errorf("%s asks for something else than the manifest of pod %s does", node, c.Name)
+	}
+	return nil
+}
+
+func mayRestorePod(v state.View, node string, c state.RestorePod) error {
+	p, _ := v.PodByUID(c.UID)
+	permit, ok := v.Permit(node, state.PermitRestore, p.Name, time.Now())
+	repeat := v.Owns(node, c.UID, c.Epoch+1)
+	if repeat || ok && permit.UID == c.UID && permit.Epoch == c.Epoch && permit.Checkpoint == c.Checkpoint {
+		return speaksFor(node, c.To)
+	}
+	return fmt.Errorf("no server has asked %s to restore checkpoint %.64q of this pod", node, c.Checkpoint)
+}
+
+func mayReserve(v state.View, node string, c state.Reserve) error {
+	if err := speaksFor(node, c.Source); err != nil {
+		return err
+	}
+	if g, _ := v.Migration(c.Migration); g.Phase.Open() && g.Pod == c.Pod && g.Target == c.Target && g.Epoch == c.Epoch+1 { // a repeat
+		return nil
+	}
+	p, _ := v.Pod(c.Pod)
+	permit, ok := v.Permit(node, state.PermitMove, c.Pod, time.Now())
+	if !ok || permit.UID != p.UID || permit.Epoch != c.Epoch || permit.To != c.Target && !schedulable(v, p, permit.To, c.Target) {
+		return fmt.Errorf("no server has asked %s to move pod %.64q to %.64q", node, c.Pod, c.Target)
+	}
+	return nil
+}
+
+// schedulable reports whether the scheduler could choose target for a pod that is sent to a node, a site, or "" for anywhere.
+func schedulable(v state.View, p state.Pod, to, target string) bool {
+	n, known := v.Node(target)
+	if _, isNode := v.Node(to); !known || to != "" && to != target && (isNode || to != n.Site) {
+		return false
+	}
+	return state.Schedule(v, state.Request{Pod: &p, To: target}).Node == target
+}
+
+// mayAbort admits every Abort that changes nothing. A restarted agent learns the fate of a move from the records in the answer, and
+// would take a refusal without them to mean that its pod is gone.
+func mayAbort(v state.View, node string, c state.Abort) error {
+	g, known := v.Migration(c.Migration)
+	p, exists := v.PodByUID(c.UID)
+	if g.Phase.Open() && g.Source != node && g.Target != node || !known && exists && p.Node != node && p.Epoch+1 == c.Epoch {
+		return fmt.Errorf("%s has no part in migration %.64q", node, c.Migration)
+	}
+	return nil
+}
+
+func mayRecordWarnings(v state.View, node string, c state.RecordWarnings) error {
+	if g, _ := v.Migration(c.Migration); g.Source != node {
+		return fmt.Errorf("%s is not the source of migration %.64q", node, c.Migration)
+	}
+	return nil
+}
+
+// mayKeepStandby also checks the standby's node, because the owner can send the pod there with StartOver.
+func mayKeepStandby(v state.View, node string, c state.KeepStandby) error {
+	p, _ := v.PodByUID(c.UID)
+	if p.Node != node || p.Standby == nil {
+		return fmt.Errorf("%s has no pod with the UID %.64q that needs a standby", node, c.UID)
+	}
+	to := p.Standby.To
+	_, isNode := v.Node(to)
+	if to == node || !isNode && !slices.ContainsFunc(v.NodesAt(to), func(n state.Node) bool { return n.Name != node }) {
+		to = "" // the pod has moved to where its standby was meant to be
+	}
+	if c.Node != p.Standby.Node && !schedulable(v, p, to, c.Node) {
+		return fmt.Errorf("the standby of pod %s can't be on %.64q", p.Name, c.Node)
+	}
+	return speaksFor(node, c.Owner)
+}
