@@ -76,6 +76,10 @@ func (e envelope) command() (Command, error) {
 		return strict[UseToken](e.Body)
 	case KindRevokeToken:
 		return strict[RevokeToken](e.Body)
+	case KindCreateUser:
+		return strict[CreateUser](e.Body)
+	case KindRevokeUser:
+		return strict[RevokeUser](e.Body)
 	case KindCreatePod:
 		return strict[CreatePod](e.Body)
 	case KindMarkDeleting:

@@ -27,6 +27,8 @@ func everyCommand() []Command {
 		testAdoption("web.default.east", "u-1", "10.244.1.5"),
 		DescribePod{"u-1", 2, KubernetesPod{"default", "web", []string{"east", "west"}, true}},
 		RevokeToken{"t-1", "why"},
+		CreateUser{User{ID: "u-1", Name: "ann", Key: testImage, Role: RoleViewer, Sites: []string{"ams"}, Created: time.Unix(1, 0).UTC(), Expires: time.Unix(2, 0).UTC()}},
+		RevokeUser{"ann", "why"},
 		LabelNode{"ams", map[string]string{"disk": "ssd"}, []string{"rack"}, true},
 		TaintNode{"ams", []Taint{{"gpu", "a100", NoSchedule}}, []Taint{{Key: "old"}}, true},
 		SetNetwork{Network{netip.MustParsePrefix("10.96.0.0/12"), prefixes("192.0.2.0/28"), true, []netip.Prefix{}}},

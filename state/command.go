@@ -23,6 +23,8 @@ const (
 	KindCreateToken      Kind = "CreateToken"
 	KindUseToken         Kind = "UseToken"
 	KindRevokeToken      Kind = "RevokeToken"
+	KindCreateUser       Kind = "CreateUser"
+	KindRevokeUser       Kind = "RevokeUser"
 	KindCreatePod        Kind = "CreatePod"
 	KindMarkDeleting     Kind = "MarkDeleting"
 	KindStopPod          Kind = "StopPod"

@@ -57,6 +57,7 @@ func (m *Machine) revokeNode(node string, at time.Time) {
 	if !m.t.nodes.has(node) && !enrolled || e.Removed {
 		return
 	}
+	m.revokeUsers(func(u User) bool { return u.ByNode == node }, "node "+node+", which created it, was removed")
 	e.Node, e.Removed, e.RemovedAt = node, true, canonicalTime(at)
 	m.putEnrolment(e)
 	for _, t := range m.t.tokens.all() {

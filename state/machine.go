@@ -32,6 +32,7 @@ type tables struct {
 	permits      table[string, Permit]
 	volumes      table[string, Volume]
 	tokens       table[string, Token]
+	users        table[string, User]
 	enrolments   table[string, Enrolment]
 	objects      table[string, Object]         // by [ObjectKey.id]
 	services     table[string, ServiceAddress] // by [ObjectKey.id]

@@ -30,6 +30,7 @@ type snapshot struct {
 	Migrations   []Migration   `json:"migrations"`
 	Volumes      []Volume      `json:"volumes"`
 	Tokens       []Token       `json:"tokens"`
+	Users        []User        `json:"users,omitempty"`
 	Enrolments   []Enrolment   `json:"enrolments"`
 	Finished     []string      `json:"finished"`
 	Outcomes     []outcome     `json:"outcomes"`
@@ -58,7 +59,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Version: snapshotVersion, Index: v.t.index, PodCIDR: v.t.podCIDR, PodCIDR6: v.t.podCIDR6, Backend: v.t.backend, MeshID: v.t.meshID,
 		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
-		Volumes: v.Volumes(), Tokens: v.Tokens(), Enrolments: v.Enrolments(),
+		Volumes: v.Volumes(), Tokens: v.Tokens(), Users: v.Users(), Enrolments: v.Enrolments(),
 		Finished: v.t.finished, Outcomes: v.t.outcomes, Permits: v.t.permits.values(),
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
@@ -111,6 +112,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, t := range s.Tokens {
 		fresh.putToken(t)
+	}
+	for _, u := range s.Users {
+		fresh.t.users.put(u.ID, u)
 	}
 	for _, e := range s.Enrolments {
 		fresh.putEnrolment(e)

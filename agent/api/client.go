@@ -29,6 +29,7 @@ type Client struct {
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
 	usage       droverv1connect.UsageClient
+	users       droverv1connect.UsersClient
 	support     droverv1connect.SupportClient
 	taints      droverv1connect.TaintsClient
 	upgrades    droverv1connect.UpgradesClient
@@ -75,6 +76,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
 		usage:       droverv1connect.NewUsageClient(client, url, options...),
+		users:       droverv1connect.NewUsersClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
