@@ -30,6 +30,8 @@ type Entry struct {
 	Object string `json:"object,omitempty"`
 	Result Result `json:"result"`
 	Reason string `json:"reason,omitempty"`
+	// ReadOnly means that the request changes nothing. Such entries have a file of their own.
+	ReadOnly bool `json:"-"`
 }
 
 // A Recorder writes entries.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/gossip"
+	"github.com/drover-mesh/drover/agent/internal/audit"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/events"
@@ -22,6 +23,7 @@ import (
 
 // Links are a node's connections to the other nodes.
 type Links struct {
+	Audit       *audit.Log
 	KnownPeers  *cluster.KnownPeers
 	Revocations *enroll.Revocations
 	Gossip      *gossip.Mesh
@@ -33,6 +35,7 @@ type Links struct {
 // Connect joins the gossip and listens for other nodes.
 func Connect(ctx context.Context, n *node.Node, c configs.Config, identity *transport.Identity, version string, log *slog.Logger) (_ *Links, err error) {
 	l := &Links{
+		Audit:       audit.Open(n.StatePath("audit"), log),
 		KnownPeers:  cluster.LoadKnownPeers(n.StatePath("peers.json"), log),
 		Revocations: enroll.LoadRevocations(n.StatePath("revoked.json"), log),
 	}
