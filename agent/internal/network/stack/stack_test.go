@@ -7,11 +7,12 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
 func TestAKubernetesNodeOnlyAnnouncesAddresses(t *testing.T) {
-	c := Config{Node: &node.Node{Name: "ams"}, Router: &network.Router{}, Log: slog.New(slog.DiscardHandler), Kubernetes: true}
+	c := Config{Node: &node.Node{Name: "ams"}, Router: &network.Router{}, Flows: &flows.Carrier{}, Log: slog.New(slog.DiscardHandler), Kubernetes: true}
 	s := New(c)
 	assert.Empty(t, s.tables, "Services and policies are the cluster's")
 	assert.Nil(t, c.Router.BeforePod)
