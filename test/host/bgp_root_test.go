@@ -3,6 +3,8 @@
 package host
 
 import (
+	"bytes"
+	"context"
 	"net/netip"
 	"strings"
 	"testing"
@@ -13,9 +15,15 @@ import (
 
 	"github.com/drover-mesh/drover/test/bird"
 	"github.com/drover-mesh/drover/test/lab"
+	"github.com/drover-mesh/drover/test/workload"
 )
 
-// The client has no static route. It finds the pod's IPv4 address by BGP, and its IPv6 address by neighbor discovery.
+const (
+	announcedIP      = "10.87.0.9"
+	announcedService = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {clusterIP: " + announcedIP + ", selector: {app: redis}, ports: [{port: 6379}]}}"
+)
+
+// The client has no static route. It finds the pod's IPv4 address and its Service by BGP, and its IPv6 address by neighbor discovery.
 func TestOutsideClientFollowsAPod(t *testing.T) {
 	m := twoSites(t, lab.Options{Name: bgpName, BGP: true})
 	m.inSite(t, lab.ClientSite, "ip route del "+m.PodCIDR().String()+" && ip route replace "+podCIDR6.String()+" dev wan0")
@@ -25,7 +33,23 @@ func TestOutsideClientFollowsAPod(t *testing.T) {
 	t.Cleanup(func() { assert.NoError(t, router.Close()) })
 	await := func(check func(*assert.CollectT)) { require.EventuallyWithT(t, check, patience, 100*time.Millisecond) }
 
-	pod, counter := m.redis(t, "ams", 1<<16)
+	count := func(address string) *workload.Counter {
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		counter, err := workload.NewCounter(ctx, m.Dialer(lab.ClientSite), address+":6379")
+		require.NoError(t, err)
+		counter.Start()
+		return counter
+	}
+
+	pod := m.run(t, "ams", bytes.Replace(workload.Redis, []byte("metadata:"), []byte("metadata:\n  labels: {app: redis}"), 1))
+	m.inSite(t, "ams", "echo '"+announcedService+"' | "+executable+" apply -f -")
+	await(func(c *assert.CollectT) { // until then the router may still change its choice
+		routes, err := router.Routes(t.Context(), netip.MustParseAddr(announcedIP))
+		require.NoError(c, err)
+		assert.Len(c, routes, 2)
+	})
+	counter, service := count(pod.Address), count(announcedIP)
 	for _, site := range []string{"ams", "fra"} {
 		m.inSite(t, site, "echo 'neighbors: {interface: wan0}' >>/etc/drover/agent.yaml")
 	}
@@ -49,9 +73,11 @@ func TestOutsideClientFollowsAPod(t *testing.T) {
 		require.Contains(t, m.inSite(t, lab.ClientSite, "ip neighbor show "+pod.Addresses[1]), mac)
 		m.requireCounting(t, counter)
 		m.requireCounting(t, six)
+		m.requireCounting(t, service)
 	}
 	m.requireUnharmed(t, counter)
 	m.requireUnharmed(t, six)
+	m.requireUnharmed(t, service)
 	require.NotContains(t, router.Log(), "removed [sole] "+pod.Address, "the router always had a route")
-	require.Regexp(t, `BGP: 10.77.250.1 \(AS 64500\) established for .*; routes announced: 1\n`, m.inSite(t, "ams", executable+" status"))
+	require.Regexp(t, `BGP: 10.77.250.1 \(AS 64500\) established for .*; routes announced: 2\n`, m.inSite(t, "ams", executable+" status"))
 }
