@@ -70,6 +70,8 @@ bgp:
 neighbors:
   # The Ethernet interface on which this node answers ARP and neighbor discovery for its pods. "" is off.
   interface: ""
+  # The first live one of these nodes also answers for LoadBalancer addresses.
+  loadBalancerNodes: []
 
 # Directory with node.crt, node.key, ca.crt and gossip.key, as `drover mesh init` and `join` make it. With ca.key
 # in it too, as on servers, the node can admit others.

@@ -127,6 +127,11 @@ var interfaceForm = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9_.-]{0,14}$`)
 func (k checker) neighbors(c *Config) {
 	name := c.Neighbors.Interface
 	k.assert(name == "" || interfaceForm.MatchString(name), "neighbors.interface", "%q is not valid", name)
+	k.assert(name == "" || !c.Gateway, "gateway", "a gateway's connections would break when another node answers for a pod; remove neighbors.interface")
+	k.required("neighbors.interface", name != "" || len(c.Neighbors.LoadBalancerNodes) == 0)
+	for i, node := range c.Neighbors.LoadBalancerNodes {
+		k.name(fmt.Sprintf("neighbors.loadBalancerNodes[%d]", i), node)
+	}
 }
 
 // format returns an indented line for each field that differs from the default.

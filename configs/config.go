@@ -168,6 +168,8 @@ type BGPPeer struct {
 type Neighbors struct {
 	// Interface is the Ethernet interface on which the node answers for its pods' addresses, and announces pods that arrive.
 	Interface string `yaml:"interface" want:"the name of an interface, such as eth0; \"\" is off"`
+	// LoadBalancerNodes is the nodes on this Ethernet that may answer for LoadBalancer addresses. The first live one does.
+	LoadBalancerNodes []string `yaml:"loadBalancerNodes" want:"names of nodes, the same list on each of them, such as [ams, fra]"`
 }
 
 // PageStore configures where the memory of incoming pods is stored until they have loaded it.

@@ -60,7 +60,11 @@ func (c Config) Format() []byte {
 		b.WriteString("bgp:\n" + bgp)
 	}
 	if name := c.Neighbors.Interface; name != "" {
-		line("neighbors", "{interface: "+text(name)+"}")
+		b.WriteString("neighbors:\n")
+		line("  interface", text(name))
+		if nodes := c.Neighbors.LoadBalancerNodes; nodes != nil {
+			line("  loadBalancerNodes", list(nodes, text))
+		}
 	}
 	if len(c.Labels) > 0 {
 		b.WriteString("labels:\n")

@@ -20,7 +20,6 @@ lease: 20s
 podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
 overlay: {backend: wireguard, vni: 7, port: 8}
-gateway: true
 bgp:
   asn: 4200000000
   announce: [podCIDR, loadBalancers]
@@ -30,7 +29,7 @@ bgp:
   peers:
     - {address: 192.0.2.1, asn: 1}
     - {address: "2001:db8::1", asn: 2, port: 1179, localAddress: "2001:db8::2", multihop: true, passwordFile: /x/p, bfd: 300ms, nodes: ["1"]}
-neighbors: {interface: eth0.7}
+neighbors: {interface: eth0.7, loadBalancerNodes: [x-1]}
 labels: {disk: ssd, example.org/a_B: "1.5", empty: "", t: "true"}
 identity: /x/a "b" é
 stateDir: /x/lib
@@ -53,6 +52,7 @@ drill: /x/drills
 func TestEveryFieldIsSet(t *testing.T) {
 	c, err := Parse("agent.yaml", []byte(everyField))
 	require.NoError(t, err)
+	c.Gateway = true // it excludes neighbors, so the next test has it separately
 	var compare func(got, standard reflect.Value)
 	compare = func(got, standard reflect.Value) {
 		for field, value := range got.Fields() {
@@ -70,6 +70,7 @@ func TestFormatIsWhatParseReads(t *testing.T) {
 	for name, yaml := range map[string]string{
 		"minimal": minimal,
 		"joined":  "node: fra\naddress: 10.77.2.1:7400\nrole: plain\njoin: [10.77.1.1:7946, \"[fd00::1]:1\"]\n",
+		"gateway": minimal + "gateway: true\n",
 		"all":     everyField,
 	} {
 		want, err := Parse("agent.yaml", []byte(yaml))

@@ -19,8 +19,9 @@ import (
 )
 
 const (
+	balancerIP       = "10.86.0.7"
 	announcedIP      = "10.87.0.9"
-	announcedService = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {clusterIP: " + announcedIP + ", selector: {app: redis}, ports: [{port: 6379}]}}"
+	announcedService = "{apiVersion: v1, kind: Service, metadata: {name: redis}, spec: {type: LoadBalancer, clusterIP: " + announcedIP + ", selector: {app: redis}, ports: [{port: 6379}]}}"
 )
 
 // The client has no static route. It finds the pod's IPv4 address and its Service by BGP, and its IPv6 address by neighbor discovery.
@@ -43,6 +44,7 @@ func TestOutsideClientFollowsAPod(t *testing.T) {
 	}
 
 	pod := m.run(t, "ams", bytes.Replace(workload.Redis, []byte("metadata:"), []byte("metadata:\n  labels: {app: redis}"), 1))
+	m.inSite(t, "ams", executable+" mesh network --load-balancer-pool "+balancerIP+"/32")
 	m.inSite(t, "ams", "echo '"+announcedService+"' | "+executable+" apply -f -")
 	await(func(c *assert.CollectT) { // until then the router may still change its choice
 		routes, err := router.Routes(t.Context(), netip.MustParseAddr(announcedIP))
@@ -51,12 +53,17 @@ func TestOutsideClientFollowsAPod(t *testing.T) {
 	})
 	counter, service := count(pod.Address), count(announcedIP)
 	for _, site := range []string{"ams", "fra"} {
-		m.inSite(t, site, "echo 'neighbors: {interface: wan0}' >>/etc/drover/agent.yaml")
+		m.inSite(t, site, "echo 'neighbors: {interface: wan0, loadBalancerNodes: [fra, ams]}' >>/etc/drover/agent.yaml")
 	}
 	m.kill(t, "ams", "fra")
 	m.requireCounting(t, counter)
 	m.awaitWhole(t)
-	six := m.overIPv6(t, pod)
+	m.inSite(t, lab.ClientSite, "ip route add "+balancerIP+" dev wan0") // it wins over BIRD's route, so the client needs ARP
+	await(func(c *assert.CollectT) {
+		assert.Contains(c, m.inSite(t, "fra", "ip neighbor show proxy"), balancerIP)
+		assert.NotContains(c, m.inSite(t, "ams", "ip neighbor show proxy"), balancerIP)
+	})
+	six, balanced := m.overIPv6(t, pod), count(balancerIP)
 
 	for _, to := range []string{"fra", "ams"} {
 		_, err := m.migrate(t.Context(), t, "ams", pod.Name, to)
@@ -73,11 +80,13 @@ func TestOutsideClientFollowsAPod(t *testing.T) {
 		require.Contains(t, m.inSite(t, lab.ClientSite, "ip neighbor show "+pod.Addresses[1]), mac)
 		m.requireCounting(t, counter)
 		m.requireCounting(t, six)
+		m.requireCounting(t, balanced)
 		m.requireCounting(t, service)
 	}
 	m.requireUnharmed(t, counter)
 	m.requireUnharmed(t, six)
+	m.requireUnharmed(t, balanced)
 	m.requireUnharmed(t, service)
 	require.NotContains(t, router.Log(), "removed [sole] "+pod.Address, "the router always had a route")
-	require.Regexp(t, `BGP: 10.77.250.1 \(AS 64500\) established for .*; routes announced: 2\n`, m.inSite(t, "ams", executable+" status"))
+	require.Regexp(t, `BGP: 10.77.250.1 \(AS 64500\) established for .*; routes announced: 3$`, m.inSite(t, "ams", executable+" status"))
 }

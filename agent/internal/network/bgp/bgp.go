@@ -26,12 +26,13 @@ import (
 
 // Config is what a [Speaker] is built from.
 type Config struct {
-	BGP        configs.BGP
-	Node       string
-	RouterID   netip.Addr
-	Kubernetes bool // the node does not serve the mesh's Services
-	State      follow.State
-	Log        *slog.Logger
+	BGP      configs.BGP
+	Node     string
+	RouterID netip.Addr
+	// ServesServices reports whether the node can forward to the mesh's Services.
+	ServesServices func() bool
+	State          follow.State
+	Log            *slog.Logger
 }
 
 // A Speaker keeps a node's BGP sessions.

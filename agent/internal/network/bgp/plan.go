@@ -2,7 +2,6 @@ package bgp
 
 import (
 	"net/netip"
-	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/configs"
@@ -40,17 +39,15 @@ func (r routes) add(rank rank, addrs ...netip.Addr) {
 
 // A planner derives a node's routes from successive views.
 type planner struct {
-	node     string
-	announce []configs.Announcement
+	node           string
+	announce       []configs.Announcement
+	servesServices func() bool
 	// leftAt has the pods that are or recently were here, by UID. The time is zero until the pod has left.
 	leftAt map[string]time.Time
 }
 
 func newPlanner(c Config) *planner {
-	announce := slices.DeleteFunc(slices.Clone(c.BGP.Announce), func(a configs.Announcement) bool {
-		return c.Kubernetes && (a == configs.AnnounceClusterIPs || a == configs.AnnounceLoadBalancers)
-	})
-	return &planner{node: c.Node, announce: announce, leftAt: map[string]time.Time{}}
+	return &planner{node: c.Node, announce: c.BGP.Announce, servesServices: c.ServesServices, leftAt: map[string]time.Time{}}
 }
 
 func (p *planner) plan(v state.View, now time.Time) routes {
@@ -63,9 +60,9 @@ func (p *planner) plan(v state.View, now time.Time) routes {
 			r[v.PodCIDR()], r[v.PodCIDR6()] = anycast, anycast
 			delete(r, netip.Prefix{})
 		case configs.AnnounceClusterIPs:
-			addServices(r, v, func(a state.ServiceAddress) netip.Addr { return a.ClusterIP })
+			p.addServices(r, v, func(a state.ServiceAddress) netip.Addr { return a.ClusterIP })
 		case configs.AnnounceLoadBalancers:
-			addServices(r, v, func(a state.ServiceAddress) netip.Addr { return a.LoadBalancerIP })
+			p.addServices(r, v, func(a state.ServiceAddress) netip.Addr { return a.LoadBalancerIP })
 		}
 	}
 	return r
@@ -73,9 +70,9 @@ func (p *planner) plan(v state.View, now time.Time) routes {
 
 // addServices ignores where the endpoints are. A connection is translated on the node that it came in by, so its path must not
 // change with a move.
-func addServices(r routes, v state.View, pick func(state.ServiceAddress) netip.Addr) {
+func (p *planner) addServices(r routes, v state.View, pick func(state.ServiceAddress) netip.Addr) {
 	for _, service := range v.Objects(state.ObjectService) {
-		if a, ok := v.ServiceAddress(service.Key()); ok {
+		if a, ok := v.ServiceAddress(service.Key()); ok && p.servesServices() {
 			r.add(anycast, pick(a))
 		}
 	}

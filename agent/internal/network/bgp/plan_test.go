@@ -70,11 +70,11 @@ func TestAnnouncesOnlyWhatIsConfiguredAndServed(t *testing.T) {
 		service := state.Object{Kind: state.ObjectService, Namespace: "default", Name: name, UID: name, Manifest: []byte(`{"spec":` + spec + `}`)}
 		mesh.Commit(t, state.ChangeObjects{Put: []state.Object{service}})
 	}
-	plan := func(kubernetes bool, announce ...configs.Announcement) routes {
-		return newPlanner(Config{Node: "ams", Kubernetes: kubernetes, BGP: configs.BGP{Announce: announce}}).plan(mesh.View(), time.Unix(1, 0))
+	plan := func(unserved bool, announce ...configs.Announcement) routes {
+		return newPlanner(Config{Node: "ams", ServesServices: func() bool { return !unserved }, BGP: configs.BGP{Announce: announce}}).plan(mesh.View(), time.Unix(1, 0))
 	}
 	assert.Equal(t, routes{prefix("10.87.0.9/32"): anycast}, plan(false, configs.AnnounceClusterIPs))
 	assert.Equal(t, routes{prefix("203.0.113.7/32"): anycast}, plan(false, configs.AnnounceLoadBalancers))
 	assert.Equal(t, routes{prefix("10.88.0.0/16"): anycast, prefix("fd00:88::/64"): anycast}, plan(false, configs.AnnouncePodCIDR))
-	assert.Equal(t, plan(false, configs.AnnouncePods), plan(true, configs.Default().BGP.Announce...), "a Kubernetes node serves no Services")
+	assert.Equal(t, plan(false, configs.AnnouncePods), plan(true, configs.Default().BGP.Announce...), "the node serves no Services")
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/state"
 )
@@ -22,14 +23,19 @@ import (
 // announcements is how often an address is announced, because a broadcast can be lost.
 const announcements = 3
 
-// A Proxy answers for the pods of one node.
+// A Proxy answers for the pods of one node, and may answer for LoadBalancer addresses.
 type Proxy struct {
 	Node      string
 	Interface string // "" is off
-	State     follow.State
-	Log       *slog.Logger
+	// LoadBalancerNodes may answer for LoadBalancer addresses, in order of preference.
+	LoadBalancerNodes []string
+	Members           func() []gossip.Member
+	ServesServices    func() bool
+	State             follow.State
+	Log               *slog.Logger
 
 	announced map[netip.Addr]int
+	seen      map[string]time.Time // when each node was last alive
 }
 
 // Run follows the state until ctx ends. Without an interface, it only removes the entries of an earlier configuration.
@@ -48,6 +54,9 @@ func (p *Proxy) Run(ctx context.Context) {
 func (p *Proxy) plan(v state.View) (addrs []netip.Addr) {
 	for _, pod := range v.PodsAt(p.Node) {
 		addrs = append(addrs, pod.Addrs()...)
+	}
+	if p.leads(time.Now()) && p.ServesServices() {
+		addrs = append(addrs, loadBalancers(v)...)
 	}
 	return addrs
 }

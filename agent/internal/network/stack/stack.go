@@ -6,6 +6,7 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
@@ -14,9 +15,11 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
+	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
 	"github.com/drover-mesh/drover/agent/internal/network/policy"
 	"github.com/drover-mesh/drover/agent/internal/network/service"
+	"github.com/drover-mesh/drover/agent/internal/nft"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/configs"
@@ -49,7 +52,8 @@ type Stack struct {
 	tables []table
 	others []func(context.Context)
 
-	catalog catalog.Cache // shared by the parts
+	catalog        catalog.Cache // shared by the parts
+	servesServices atomic.Bool
 }
 
 // New builds the parts and hooks them into the router. It changes nothing on the host.
@@ -59,9 +63,12 @@ func New(c Config) *Stack {
 		s.addHostParts(c)
 	}
 	s.BGP = bgp.New(bgp.Config{
-		BGP: c.Agent.BGP, Node: c.Node.Name, RouterID: c.Agent.Address.Addr(), Kubernetes: c.Kubernetes, State: c.State, Log: c.Log.With("part", "bgp"),
+		BGP: c.Agent.BGP, Node: c.Node.Name, RouterID: c.Agent.Address.Addr(), ServesServices: s.servesServices.Load, State: c.State, Log: c.Log.With("part", "bgp"),
 	})
-	proxy := &neighbor.Proxy{Node: c.Node.Name, Interface: c.Agent.Neighbors.Interface, State: c.State, Log: c.Log.With("part", "neighbor")}
+	proxy := &neighbor.Proxy{
+		Node: c.Node.Name, Interface: c.Agent.Neighbors.Interface, LoadBalancerNodes: c.Agent.Neighbors.LoadBalancerNodes,
+		Members: c.Members.Members, ServesServices: s.servesServices.Load, State: c.State, Log: c.Log.With("part", "neighbor"),
+	}
 	s.others = append(s.others, s.BGP.Run, proxy.Run)
 	c.Router.AfterFlush = s.restoreTables
 	return s
@@ -69,14 +76,31 @@ func New(c Config) *Stack {
 
 // addHostParts adds the parts that only plain hosts have.
 func (s *Stack) addHostParts(c Config) {
-	s.tables = append(s.tables, service.New(service.Config{
+	services := service.New(service.Config{
 		Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Members: c.Members.Members, RTT: c.Members.RTT, Log: c.Log,
-	}))
+	})
+	s.watchServices(services, func() bool {
+		exists, err := nft.Exists(0, service.Table)
+		return exists && err == nil
+	})
+	s.tables = append(s.tables, services)
 	resolver := &dns.Keeper{RunDir: c.Node.RunDir, Detach: c.Detach, State: c.State, Catalog: s.catalog.Of, Log: c.Log}
 	s.others = append(s.others, resolver.Run, c.Flows.Sweeper(c.Log).Run)
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Resolvers: nameservers[:], Log: c.Log})
 	s.tables, c.Router.BeforePod = append(s.tables, policies), policies.BeforePod
+}
+
+// watchServices keeps a node that can't install its table from attracting the traffic of Services. An outdated table still
+// counts, because sending its connections to another node would break them.
+func (s *Stack) watchServices(loop *follow.Loop[service.Plan], hasTable func() bool) {
+	s.servesServices.Store(true) // the previous agent's table works on
+	apply := loop.Apply
+	loop.Apply = func(ctx context.Context, p service.Plan) error {
+		err := apply(ctx, p)
+		s.servesServices.Store(err == nil || hasTable())
+		return err
+	}
 }
 
 func (s *Stack) restoreTables(ctx context.Context) {
