@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -76,7 +77,9 @@ func TestANodeGetsOnlyWhatItsPodUses(t *testing.T) {
 
 	apply(state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16")})
 	for _, name := range []string{"ams", "fra", "eve"} {
-		apply(state.RegisterNode{Node: state.Node{Name: name, Site: name, Enrols: name == "fra", Version: state.VersionWithLevel("v1", state.LevelObjects)}})
+		apply(state.RegisterNode{Node: state.Node{
+			Name: name, Site: name, Enrols: name == "fra", Server: name == "fra", Version: state.VersionWithLevel("v1", state.LevelTrust),
+		}})
 	}
 	apply(state.RaiseFeatureLevel{Level: state.LevelObjects})
 	sealed, err := ams.Seal(ctx, []byte(login))
@@ -95,6 +98,19 @@ func TestANodeGetsOnlyWhatItsPodUses(t *testing.T) {
 	configs, err := eve.PullSecrets(ctx, manifest)
 	require.NoError(t, err, "the pod is not placed yet")
 	require.Equal(t, [][]byte{[]byte(`{"auths":{}}`)}, configs)
+
+	apply(state.RaiseFeatureLevel{Level: state.LevelTrust})
+	apply(state.SetTrust{Strict: true})
+	apply(state.GrantPermit{Permit: state.Permit{
+		Action: state.PermitCreate, Pod: "web.shop", Node: "ams", Object: state.ObjectVersion{UID: "o2", Generation: 1}, Expires: time.Now().Add(time.Hour),
+	}})
+	_, err = ams.PullSecrets(ctx, manifest)
+	require.NoError(t, err)
+	_, err = eve.PullSecrets(ctx, manifest)
+	require.ErrorContains(t, err, "has no pod", "another node was asked to run it")
+	_, err = eve.Seal(ctx, []byte(login))
+	require.ErrorContains(t, err, "only servers encrypt")
+	apply(state.SetTrust{})
 
 	apply(state.CreatePod{
 		Name: "web.shop", UID: "u1", Manifest: manifest, Node: "ams", Object: state.ObjectVersion{UID: "o2", Generation: 1},
