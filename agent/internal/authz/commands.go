@@ -51,6 +51,8 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindDescribePod: {},
 
 		// Only servers.
+		state.KindCreateUser:        {},
+		state.KindRevokeUser:        {},
 		state.KindAbortAndFailover:  {},
 		state.KindChangeObjects:     {},
 		state.KindCordonNode:        {},

@@ -18,6 +18,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -63,7 +64,7 @@ func newMesh(t testing.TB, delay time.Duration) *simMesh {
 func (m *simMesh) join(name string) {
 	m.must(state.RegisterNode{Node: state.Node{
 		Name: name, Site: name, Addr: netip.MustParseAddrPort("10.77.1.1:7400"), Capacity: state.Resources{CPU: 1000, Memory: 1 << 30},
-		Version: state.VersionWithLevel("test", state.LevelObjects),
+		Version: state.VersionWithLevel("test", state.LevelTrust),
 	}})
 }
 
@@ -120,11 +121,18 @@ func (m *simMesh) Place(ctx context.Context, at string, o state.Object, prepareO
 	if prepareOnly {
 		return nil
 	}
-	r, err := m.Propose(ctx, state.CreatePod{
-		Name: manifest.Name(), UID: node.NewID(), Manifest: o.Manifest, Needs: manifest.Needs(), Node: at, Created: time.Now(), Object: o.Version(),
+	create := state.CreatePod{
+		Name: manifest.Name(), UID: node.NewID(), Needs: manifest.Needs(), Node: at, Created: time.Now(), Object: o.Version(),
 		Failover:   manifest.Failover(),
 		Containers: []state.Container{{Name: "main", Image: image, Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}},
-	})
+	}
+	if create.Manifest, err = manifest.MarshalJSON(); err != nil {
+		return err
+	}
+	if err := authz.Command(m.View(), at, create); err != nil {
+		return err
+	}
+	r, err := m.Propose(ctx, create)
 	if !r.OK {
 		return errors.New(r.Reason)
 	}

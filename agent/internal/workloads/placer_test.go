@@ -29,6 +29,17 @@ func TestAReplacedPodKeepsItsNodeAddressAndVolume(t *testing.T) {
 	})
 }
 
+func TestPlainNodesOfAStrictMeshCreateAndReplacePods(t *testing.T) {
+	simulate(t, func(t *testing.T, m *simMesh) {
+		m.must(state.RaiseFeatureLevel{Level: state.LevelTrust})
+		m.must(state.SetTrust{Strict: true})
+		for _, image := range []string{"v1", "v2"} {
+			require.Zero(t, m.apply(state.ObjectPod, "db", runs(image)+claim))
+			require.Equal(t, []string{image}, m.images())
+		}
+	})
+}
+
 func TestTheOldPodRunsUntilTheNewOneCan(t *testing.T) {
 	for why, spec := range map[string]string{
 		"no such image":         runs("missing"),
