@@ -1,15 +1,12 @@
 package authz
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/migrate/decide"
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -31,37 +28,13 @@ func mayCreatePod(v state.View, node string, c state.CreatePod) error {
 	if c.Checkpoint != "" { // its manifest would be the node's word, and could name any Secret
 		return errors.New("only a server can restore a pod that was removed: restore it there, and then move it")
 	}
-	permit, ok := v.Permit(node, state.PermitCreate, c.Name, time.Now())
-	// A repeat is checked in full too, because the node could delete the pod before the repeat is applied.
-	if p, exists := v.PodByUID(c.UID); exists && p.Node == node && p.Name == c.Name && p.Kubernetes == nil {
-		permit, ok = state.Permit{Manifest: manifestDigest(p.Manifest), Object: p.Object}, true
+	digest, err := creationDigest(c)
+	if err != nil {
+		return err
 	}
-	if !ok || permit.Manifest != manifestDigest(c.Manifest) || permit.Object != c.Object {
+	// An existing UID is no excuse: the node could delete that pod before c is applied. The leader knows a repeat by its ID.
+	if permit, _ := v.Permit(node, state.PermitCreate, c.Name, time.Now()); permit.Manifest != digest {
 		return fmt.Errorf("no server has asked %s to run pod %.64q with this manifest", node, c.Name)
-	}
-	return followsManifest(node, c)
-}
-
-// followsManifest checks what a node derives from a permitted manifest. It can't check the layers that an image's name resolved to.
-func followsManifest(node string, c state.CreatePod) error {
-	var m pod.Manifest
-	if err := m.UnmarshalJSON(c.Manifest); err != nil {
-		return err
-	}
-	// As JSON, where empty and missing lists are the same.
-	got, gotErr := json.Marshal(c)
-	want, wantErr := json.Marshal(state.CreatePod{
-		Name: m.Name(), Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(), Node: node,
-		UID: c.UID, Manifest: c.Manifest, Containers: c.Containers, Created: c.Created, Object: c.Object,
-	})
-	if err := errors.Join(gotErr, wantErr); err != nil {
-		return err
-	}
-	same := func(a state.Container, b pod.Wanted) bool {
-		return a.Name == b.Name && a.Init == b.Init && a.Image == b.Image
-	}
-	if !bytes.Equal(got, want) || !slices.EqualFunc(c.Containers, m.Containers(), same) {
-		return fmt.Errorf("%s asks for something else than the manifest of pod %s does", node, c.Name)
 	}
 	return nil
 }

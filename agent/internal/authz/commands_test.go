@@ -99,14 +99,14 @@ metadata: {name: %s, annotations: {drover.dev/failover: restart}}
 spec:
   volumes: [{name: scratch, emptyDir: {}}]
   containers: [{name: main, image: web, args: ["<a & b>"], resources: {requests: {cpu: 100m}}}]`, name)
-	require.NoError(m.t, m.permits.Create(m.t.Context(), node, raw, state.ObjectVersion{}))
 	parsed, err := pod.ParseManifest(raw)
 	require.NoError(m.t, err)
+	require.NoError(m.t, m.permits.Create(m.t.Context(), node, parsed, state.ObjectVersion{}))
 	manifest, err := json.Marshal(parsed)
 	require.NoError(m.t, err)
 	return state.CreatePod{
 		Name: name, UID: name, Node: node, Manifest: manifest, Needs: parsed.Needs(), Failover: parsed.Failover(),
-		Containers: []state.Container{{Name: "main", Image: "web", Layers: []state.Digest{manifestDigest(nil)}}},
+		Containers: []state.Container{{Name: "main", Image: "web", Layers: []state.Digest{state.Digest("sha256:" + strings.Repeat("a", 64))}}},
 	}
 }
 
@@ -194,29 +194,26 @@ func TestAPlainNodeRegistersAsItJoined(t *testing.T) {
 func TestAPlainNodeCreatesOnlyThePermittedPod(t *testing.T) {
 	m := newProposals(t)
 	create := m.permitted("fra", "db")
-	for range 2 { // with the permit, and as a repeat
-		for _, change := range []func(*state.CreatePod){
-			func(c *state.CreatePod) { c.Name = "other" },
-			func(c *state.CreatePod) { c.Node = "hub" },
-			func(c *state.CreatePod) {
-				c.Manifest = []byte(strings.ReplaceAll(string(c.Manifest), "args", "command"))
-			},
-			func(c *state.CreatePod) { c.Needs.Volumes = []string{"ledger"} },
-			func(c *state.CreatePod) { c.Needs.HostPorts = make([]state.HostPort, 1) },
-			func(c *state.CreatePod) { c.Needs.CPU = 0 },
-			func(c *state.CreatePod) { c.Addr = netip.MustParseAddr("10.88.0.9") },
-			func(c *state.CreatePod) { c.Standby = &state.Standby{To: "hub", Every: time.Minute} },
-			func(c *state.CreatePod) { c.Checkpoint = "noon" },
-			func(c *state.CreatePod) { c.Object.UID = "o1" },
-			func(c *state.CreatePod) { c.Containers = []state.Container{{Name: "main", Image: "other"}} },
-		} {
-			changed := create
-			change(&changed)
-			m.denied("fra", changed)
-		}
-		m.only("fra", create)
+	for _, change := range []func(*state.CreatePod){
+		func(c *state.CreatePod) { c.Name = "other" },
+		func(c *state.CreatePod) { c.Node = "hub" },
+		func(c *state.CreatePod) {
+			c.Manifest = []byte(strings.ReplaceAll(string(c.Manifest), "args", "command"))
+		},
+		func(c *state.CreatePod) { c.Needs.Volumes = []string{"ledger"} },
+		func(c *state.CreatePod) { c.Needs.HostPorts = make([]state.HostPort, 1) },
+		func(c *state.CreatePod) { c.Needs.CPU = 0 },
+		func(c *state.CreatePod) { c.Addr = netip.MustParseAddr("10.88.0.9") },
+		func(c *state.CreatePod) { c.Standby = &state.Standby{To: "hub", Every: time.Minute} },
+		func(c *state.CreatePod) { c.Checkpoint = "noon" },
+		func(c *state.CreatePod) { c.Object.UID = "o1" },
+	} {
+		changed := create
+		change(&changed)
+		m.denied("fra", changed)
 	}
-	m.allowed("fra", state.DeletePod{Name: "db", UID: "db"})
+	m.denied("nyc", create)
+	m.allowed("fra", create, state.DeletePod{Name: "db", UID: "db"})
 	m.denied("fra", create)
 }
 

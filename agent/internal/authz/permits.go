@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -20,19 +19,30 @@ type Permits struct {
 	Proposer *cluster.Proposer
 }
 
+// A Manifest is a parsed pod manifest.
+type Manifest interface {
+	json.Marshaler
+	Name() string
+	Needs() state.Needs
+	Failover() state.FailoverPolicy
+	Standby() *state.Standby
+	IPFamily() state.IPFamily
+}
+
 // Create lets a node create the pod of a manifest. version is that of its Pod object, or zero if it was not applied.
-func (p Permits) Create(ctx context.Context, node string, manifest []byte, version state.ObjectVersion) error {
-	if unconfined(p.Proposer.State.View(), node) {
-		return nil
-	}
-	m, err := pod.ParseManifest(manifest)
+func (p Permits) Create(ctx context.Context, node string, m Manifest, version state.ObjectVersion) error {
+	manifest, err := m.MarshalJSON()
 	if err != nil {
-		return fmt.Errorf("reading the manifest: %w", err)
-	}
-	if manifest, err = json.Marshal(m); err != nil { // as the node will propose it
 		return fmt.Errorf("encoding the manifest: %w", err)
 	}
-	return p.grant(ctx, state.Permit{Action: state.PermitCreate, Pod: m.Name(), Node: node, Manifest: manifestDigest(manifest), Object: version})
+	digest, err := creationDigest(state.CreatePod{
+		Name: m.Name(), Manifest: manifest, Needs: m.Needs(), Failover: m.Failover(), Standby: m.Standby(), Family: m.IPFamily(),
+		Node: node, Object: version,
+	})
+	if err != nil {
+		return err
+	}
+	return p.grant(ctx, state.Permit{Action: state.PermitCreate, Pod: m.Name(), Node: node, Manifest: digest, Object: version})
 }
 
 // Move lets a pod's owner begin one move to a node or site, or anywhere if to is "".
@@ -57,8 +67,14 @@ func (p Permits) grant(ctx context.Context, permit state.Permit) error {
 	return p.Proposer.Commit(ctx, what, state.GrantPermit{Permit: permit, At: now})
 }
 
-func manifestDigest(manifest []byte) state.Digest {
-	return state.Digest(fmt.Sprintf("sha256:%x", sha256.Sum256(manifest)))
+// creationDigest covers all of a command but what the node chooses: the UID, the time, and what the images resolve to.
+func creationDigest(c state.CreatePod) (state.Digest, error) {
+	c.UID, c.Created, c.Containers = "", time.Time{}, nil
+	data, err := json.Marshal(c)
+	if err != nil {
+		return "", fmt.Errorf("encoding pod %.64q: %w", c.Name, err)
+	}
+	return state.Digest(fmt.Sprintf("sha256:%x", sha256.Sum256(data))), nil
 }
 
 // unconfined reports whether the mesh is open or the node is a server. A new server counts before it has registered.

@@ -211,7 +211,7 @@ func (p *placer) start(ctx context.Context, a *attempt, s step) {
 	p.running[a.object.QualifiedName()] = a
 	go func() {
 		defer cancel()
-		a.err = p.execute(ctx, a.object, s)
+		a.err = p.execute(ctx, a.object, a.manifest, s)
 		p.done <- a
 	}()
 }
@@ -228,10 +228,10 @@ func (p *placer) finish(a *attempt) {
 	}
 }
 
-func (c *Controller) execute(ctx context.Context, o state.Object, s step) error {
+func (c *Controller) execute(ctx context.Context, o state.Object, m *pod.Manifest, s step) error {
 	if s.node != "" {
 		permits := authz.Permits{Proposer: &cluster.Proposer{State: c.State, Log: c.Log}}
-		if err := permits.Create(ctx, s.node, o.Manifest, o.Version()); err != nil {
+		if err := permits.Create(ctx, s.node, m, o.Version()); err != nil {
 			return err
 		}
 		if err := c.Nodes.Place(ctx, s.node, o, s.verb == replace); err != nil {
