@@ -29,7 +29,7 @@ type Permit struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 	// To is the node or site to move to, or "" for any.
 	To string `json:"to,omitempty"`
-	// Manifest and Object are those of the pod to create.
+	// Manifest is a digest of the manifest of the pod to create, with all that follows from it. Object is its version.
 	Manifest Digest        `json:"manifest,omitempty"`
 	Object   ObjectVersion `json:"object,omitzero"`
 	// Checkpoint is the one to restore.
