@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -89,7 +90,12 @@ func (q *Quorum) queryNodesUntil(ctx context.Context, nodes []string, enough fun
 				q.log.Debug("could not query a node about the mesh", "peer", node, "error", err)
 				return
 			}
-			q.observeGeneration(a.Standing.Mesh, a.Standing.Era)
+			if q.trusts(node) {
+				q.observeGeneration(a.Standing.Mesh, a.Standing.Era)
+			}
+			if !q.guardTrusts(node) { // not trusts, or a node could extend its own referral
+				a.Standing.Servers = nil
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			said[node] = *a.Standing
@@ -106,7 +112,7 @@ func (q *Quorum) queryNodesUntil(ctx context.Context, nodes []string, enough fun
 		}
 	}
 	if len(hint) > 0 {
-		q.hint.Store(&hint)
+		q.hint.Store(&referral{hint, time.Now().Add(referralLifetime)})
 	}
 	return said
 }

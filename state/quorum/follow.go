@@ -111,6 +111,9 @@ func (f *follower) dialAny(ctx context.Context, servers []string, led bool) (*se
 
 // dial connects to a server. If led is set, the server must know a leader.
 func (f *follower) dial(ctx context.Context, node string, led bool) (*session, error) {
+	if err := f.checkServer(node); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, f.cfg.timing.rpc)
 	defer cancel()
 	c, err := f.cfg.Dial(ctx, node, Follow)

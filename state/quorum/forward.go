@@ -38,6 +38,8 @@ type request struct {
 	Era uint64 `json:"era,omitempty"`
 	// Relay allows a node that doesn't lead to forward the request once.
 	Relay bool `json:"relay,omitempty"`
+	// From is the node whose request a relay passes on.
+	From string `json:"from,omitempty"`
 }
 
 // An answer comes from the leader, or from a relay that failed.
@@ -64,6 +66,9 @@ type answer struct {
 
 // forward sends a request to a node and returns its answer.
 func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, error) {
+	if err := q.checkServer(node); err != nil && !r.Who {
+		return answer{}, err
+	}
 	r.Mesh, r.Era = q.View().MeshID(), q.generation.Load()
 	data, err := encode(r)
 	if err != nil {
@@ -91,6 +96,11 @@ func (q *Quorum) forward(ctx context.Context, node string, r request) (answer, e
 // HandleForward is the receiving side of Config.Forward. The caller must have authenticated the sending node. An error means that
 // data is not a valid request. All other failures are reported in the answer.
 func (q *Quorum) HandleForward(ctx context.Context, data []byte) ([]byte, error) {
+	return q.HandleForwardFrom(ctx, "", data)
+}
+
+// HandleForwardFrom is HandleForward with the authenticated name of the sender, which Config.Guard needs.
+func (q *Quorum) HandleForwardFrom(ctx context.Context, peer string, data []byte) ([]byte, error) {
 	var r request
 	if err := strict(data, &r); err != nil {
 		return nil, fmt.Errorf("reading a forwarded request: %w", err)
@@ -98,7 +108,7 @@ func (q *Quorum) HandleForward(ctx context.Context, data []byte) ([]byte, error)
 	if err := r.validate(); err != nil {
 		return nil, fmt.Errorf("a forwarded request: %w", err)
 	}
-	a, err := q.handle(ctx, r)
+	a, err := q.handle(ctx, peer, r)
 	if err != nil {
 		a = answer{Error: err.Error(), NotProposed: errors.Is(err, ErrNotProposed)}
 	}
@@ -126,11 +136,15 @@ func (r request) validate() error {
 	return nil
 }
 
-func (q *Quorum) handle(ctx context.Context, r request) (answer, error) {
+func (q *Quorum) handle(ctx context.Context, peer string, r request) (answer, error) {
 	if q.ctx.Err() != nil {
 		return answer{}, notProposed(errClosed)
 	}
-	if r.Mesh != "" {
+	origin, err := q.admitRequest(peer, r)
+	if err != nil {
+		return answer{}, err
+	}
+	if r.Mesh != "" && q.trusts(peer) {
 		q.observeGeneration(r.Mesh, r.Era)
 	}
 	if r.Who {
@@ -148,11 +162,12 @@ func (q *Quorum) handle(ctx context.Context, r request) (answer, error) {
 		return answer{}, fmt.Errorf("%w: %s is not a server", ErrNotProposed, q.cfg.Node)
 	case r.Confirm:
 		return answer{Term: s.raft.CurrentTerm()}, nil
+	case leads && r.Command != nil && !q.trusts(origin):
+		return s.proposeGuarded(ctx, q.cfg.Guard, origin, r)
 	case leads:
 		return s.serve(ctx, r)
 	case leader != "" && leader != q.cfg.Node && r.Relay:
-		r.Relay = false
-		return q.forward(ctx, leader, r)
+		return q.relay(ctx, leader, origin, r)
 	case leader != "" && leader != q.cfg.Node:
 		return answer{}, fmt.Errorf("%w: %s is not the leader, it follows %s", ErrNotProposed, q.cfg.Node, leader)
 	}

@@ -20,7 +20,7 @@ func TestFrames(t *testing.T) {
 		require.NoError(t, writeMessage(&b, frameInfo, serverInfo{Leader: "ams", Voters: []string{"ams"}}))
 		w := bufio.NewWriter(&b)
 		require.NoError(t, writeSnapshot(w, v, false, deflate))
-		require.NoError(t, writeEntry(w, entry{position{51, "p-51"}, []byte("command")}))
+		require.NoError(t, writeEntry(w, entry{at: position{51, "p-51"}, data: []byte("command")}))
 		require.NoError(t, w.Flush())
 		sizes = append(sizes, b.Len())
 

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"sync"
@@ -36,6 +37,18 @@ func (m *machine) after(at position) ([]entry, error) {
 	return m.tail.after(at)
 }
 
+// resultOf returns the result of an encoded proposal that was applied recently.
+func (m *machine) resultOf(data []byte) (state.Result, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, e := range m.tail.entries {
+		if bytes.Equal(e.data, data) {
+			return e.result, true
+		}
+	}
+	return state.Result{}, false
+}
+
 func positionOf(v state.View) position { return position{v.Index(), v.Latest()} }
 
 // applied is what Apply returns to the leader's proposer.
@@ -58,7 +71,7 @@ func (m *machine) applyAt(data []byte, at time.Time) (applied, error) {
 	before := m.state.View()
 	result := m.state.ApplyOnce(id, command)
 	v := m.state.View()
-	m.tail.add(entry{positionOf(v), data})
+	m.tail.add(entry{positionOf(v), data, result})
 	m.viewCache.publish(v)
 	if m.committed != nil && !at.IsZero() {
 		m.committed(Commit{Command: command, Result: result, Before: before, After: v, At: at})

@@ -125,7 +125,7 @@ func (n *memnet) forward(from string) func(context.Context, string, []byte) ([]b
 		if q == nil {
 			return nil, errors.Join(ErrNotProposed, errors.New("connection refused"))
 		}
-		reply, err := q.HandleForward(ctx, data)
+		reply, err := q.HandleForwardFrom(ctx, from, data)
 		if err != nil {
 			return nil, err
 		}

@@ -187,5 +187,6 @@ func (c *memconn) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
+func (c *memconn) Peer() string         { return c.out.to }
 func (c *memconn) LocalAddr() net.Addr  { return name(c.out.from) }
 func (c *memconn) RemoteAddr() net.Addr { return name(c.out.to) }

@@ -63,6 +63,9 @@ type Config struct {
 	// Committed is called on a server for each command that it applies from its Raft log, also when it replays the log after a
 	// start. Calls come one at a time, and must neither block nor use the Quorum. It may be nil.
 	Committed func(Commit)
+	// Guard limits what other nodes may do; nil trusts them all. It needs to know who calls: use HandleForwardFrom, and give the
+	// connections of Listen a method Peer() string.
+	Guard Guard
 
 	timing timing // zero means wan()
 }
@@ -95,7 +98,7 @@ type Quorum struct {
 
 	raftNode      atomic.Pointer[raftNode] // nil while this node doesn't run Raft
 	follower      atomic.Pointer[follower] // nil while this node doesn't follow a server
-	hint          atomic.Pointer[[]string] // servers that peers have reported
+	hint          atomic.Pointer[referral] // servers that peers have reported
 	waiting       atomic.Pointer[string]   // see Status.Waiting
 	generation    atomic.Uint64            // the latest recovery generation seen
 	newGeneration chan struct{}            // signals a later one

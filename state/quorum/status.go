@@ -103,7 +103,7 @@ func (q *Quorum) servers() []string {
 		known = append(known, s.Name)
 	}
 	if hint := q.hint.Load(); hint != nil {
-		known = append(known, *hint...)
+		known = append(known, hint.servers...)
 	}
 	var names []string
 	for _, name := range known {

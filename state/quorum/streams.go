@@ -29,6 +29,7 @@ type streams struct {
 	kind       Kind
 	generation uint64 // this server's recovery generation, for Raft streams
 	dial       func(ctx context.Context, node string) (net.Conn, error)
+	admit      func(net.Conn, Kind) error
 
 	mu     sync.Mutex
 	open   map[*conn]struct{}
@@ -39,7 +40,7 @@ type streams struct {
 // listen starts accepting the streams of one kind.
 func (q *Quorum) listen(kind Kind) *streams {
 	return &streams{
-		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{},
+		Listener: q.cfg.Listen(kind), name: name(q.cfg.Node), kind: kind, open: map[*conn]struct{}{}, admit: q.admitStream,
 		dial: func(ctx context.Context, node string) (net.Conn, error) { return q.cfg.Dial(ctx, node, kind) },
 	}
 }
@@ -133,7 +134,13 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		c.rest = c.rest[n:]
 		return n, nil
 	}
-	return c.Conn.Read(b)
+	n, err = c.Conn.Read(b)
+	if c.group != nil && n > 0 { // after each read, because the peer may lose its right while the stream is open
+		if err := c.owner.admit(c.Conn, c.owner.kind); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
 }
 
 // Close implements net.Conn.

@@ -1,6 +1,10 @@
 package quorum
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/drover-mesh/drover/state"
+)
 
 // How much history a server keeps for followers that are slow or were disconnected. One that has missed more gets a snapshot.
 const (
@@ -18,8 +22,9 @@ type position struct {
 
 // entry is a command, and the position after it was applied.
 type entry struct {
-	at   position
-	data []byte // encoded, as state.Encode does
+	at     position
+	data   []byte // encoded, as state.Encode does
+	result state.Result
 }
 
 // tail holds the latest commands that a machine has applied.
