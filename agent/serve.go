@@ -70,6 +70,7 @@ func (a *agent) serve(ctx context.Context) error {
 	peers := peer.Server{
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,
 		Packets: peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack}, Log: a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
+		Admit: a.links.Guard.PeerRequest,
 	}
 	if a.kubernetes != nil {
 		peers.Tokens = a.tokenExchange()
@@ -80,6 +81,7 @@ func (a *agent) serve(ctx context.Context) error {
 		Config: a.config, Quorum: a.quorum, Transport: a.links.Transport, Revocations: a.links.Revocations, CaughtUp: p.reader.CaughtUp(), Log: a.logFor("enrol"),
 	}).Run)
 	run(func(ctx context.Context) { a.links.KnownPeers.Run(ctx, a.quorum) })
+	run(func(ctx context.Context) { a.links.Trust.Persist(ctx, a.quorum, p.reader.CaughtUp()) })
 	run(points.Tell)
 	run(p.faults.Run)
 	run(p.drills.Run)

@@ -92,7 +92,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
 	secretService := &secrets.Service{State: mesh, Transport: a.links.Transport, Readiness: ready}
-	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers}
+	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers, Trusts: a.links.Trust.Trusts}
 	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
 	fetcher.PullSecrets = secretService.PullSecrets
 	fence, err := fencing.New(fencing.Config{

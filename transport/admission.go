@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -62,6 +63,11 @@ func (j *joining) check(answer EnrolAnswer, from proof) (*Admission, error) {
 	a := &Admission{Mesh: name.mesh, By: from.node, Expires: cert.NotAfter, Settings: answer.Settings, material: material{
 		node: j.Node, key: j.Key, certificate: answer.Certificate, authority: answer.Authority, gossipKey: answer.GossipKey,
 	}}
+	if servers := answer.Settings.Servers; len(servers) > 0 {
+		if a.material.servers, err = json.Marshal(servers); err != nil {
+			return nil, err
+		}
+	}
 	if len(answer.AuthorityKey) > 0 {
 		key, err := parseKey(answer.AuthorityKey)
 		if err != nil {

@@ -185,14 +185,8 @@ func (d *dialling) failed() bool {
 
 // connect dials a connection.
 func (t *Transport) connect(ctx context.Context, r route) (*session, error) {
-	addr, err := t.config.Resolve(r.node)
-	if err != nil {
-		return nil, fmt.Errorf("its address is not known: %w", err)
-	}
-	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, fmt.Errorf("no answer from %s within %v", addr, dialTimeout))
-	defer cancel()
 	start := time.Now()
-	conn, err := t.quic.Dial(ctx, net.UDPAddrFromAddrPort(addr), t.identity.Load().tlsConfig(r.node, t.revoked), quicConfig(maxStreams))
+	conn, err := t.handshake(ctx, r.node)
 	if err != nil {
 		return nil, err
 	}
@@ -207,7 +201,7 @@ func (t *Transport) connect(ctx context.Context, r route) (*session, error) {
 		return nil, net.ErrClosed
 	}
 	t.wg.Go(s.acceptStreams) // see DialBack
-	t.config.Log.Debug("connected", "peer", r.node, "address", addr, "lane", r.lane, "took", time.Since(start))
+	t.config.Log.Debug("connected", "peer", r.node, "address", conn.RemoteAddr(), "lane", r.lane, "took", time.Since(start))
 	return s, nil
 }
 

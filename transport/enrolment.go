@@ -160,6 +160,8 @@ type Settings struct {
 	OverlayVNI  uint32           `json:"overlayVNI"`
 	OverlayPort uint16           `json:"overlayPort"`
 	Gossip      []netip.AddrPort `json:"gossip"` // addresses of nodes to join gossip through
+	// Servers is set in a strict mesh, see [ServersFile].
+	Servers []Server `json:"servers,omitempty"`
 }
 
 // Write sends the answer.

@@ -29,6 +29,7 @@ const gossipKeySize = 32
 
 // material is the content of an identity directory.
 type material struct {
+	servers                []byte // the content of ServersFile, or nil
 	node                   string
 	key                    crypto.Signer
 	certificate, authority []byte // DER
@@ -53,6 +54,9 @@ func (m material) write(dir string) error {
 		writeCertificate(filepath.Join(draft, caCertFile), m.authority),
 		writeCertificate(filepath.Join(draft, nodeCertFile), m.certificate),
 	)
+	if m.servers != nil {
+		err = errors.Join(err, durable.WriteFile(filepath.Join(draft, ServersFile), m.servers, 0o600))
+	}
 	if m.authorityKey != nil {
 		err = errors.Join(err, writeKey(filepath.Join(draft, caKeyFile), m.authorityKey))
 	}

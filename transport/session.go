@@ -144,7 +144,7 @@ func (s *session) acceptStream(stream *quic.Stream) {
 		return
 	}
 	l := s.transport.listening(Kind(header[0]))
-	if l == nil {
+	if admit := s.transport.config.Admit; l == nil || admit != nil && admit(s.peer, l.kind) != nil {
 		refuse(codeUnknownKind)
 		return
 	}

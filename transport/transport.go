@@ -54,7 +54,7 @@ const connectionIDLength = 8
 // section 8.1.2). Verification costs the dialler one round trip.
 const verifiedHandshakes = 64
 
-// Config configures a [Transport]. All fields except BulkRate and Revoked are required.
+// Config configures a [Transport]. Addr, Identity, Resolve and Log are required.
 type Config struct {
 	Addr     netip.AddrPort                            // UDP address to listen on; port 0 picks one
 	Identity *Identity                                 // this node's credentials
@@ -63,6 +63,10 @@ type Config struct {
 	Log      *slog.Logger
 	// Revoked returns why a node's certificates of that generation are revoked, or "" if they are not. It must not block.
 	Revoked func(node string, generation uint64) (reason string)
+	// Registered returns a second address of a node, or the zero value. If it differs from that of Resolve, both are dialled.
+	Registered func(node string) netip.AddrPort
+	// Admit returns an error if a node may not open a kind of stream.
+	Admit func(node string, k Kind) error
 }
 
 // Transport is a node's end of all its connections. Its methods may be called concurrently.
@@ -114,6 +118,7 @@ func Listen(config Config) (*Transport, error) {
 			ConnectionIDLength:  connectionIDLength,
 			StatelessResetKey:   &resetKey,
 			VerifySourceAddress: func(net.Addr) bool { return !handshakes.Allow() },
+			ConnContext:         newHandshakeLimiter().admit,
 		},
 		gate:      gate{turned: rate.Sometimes{Interval: time.Second}},
 		dialled:   map[route]*dialling{},

@@ -123,7 +123,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	c.AdvertiseAddr, c.AdvertisePort = c.BindAddr, c.BindPort
 	c.SecretKey = m.config.Key
 	c.Logger = logger
-	c.Transport = &transport{NetTransport: net, ctx: ctx}
+	c.Transport = newTransport(ctx, net)
 	c.Delegate = &delegate{mesh: m, meta: meta}
 	c.Events, c.Conflict, c.Alive = (*events)(m), (*events)(m), (*events)(m)
 	c.Ping = (*pings)(m)
@@ -137,7 +137,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 		m.config.tune(c)
 	}
 	if m.list, err = memberlist.Create(c); err != nil {
-		return errors.Join(err, net.Shutdown())
+		return errors.Join(err, c.Transport.Shutdown())
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"syscall"
 	"time"
 
@@ -18,6 +19,28 @@ const maxPayload = 1200
 type transport struct {
 	*memberlist.NetTransport
 	ctx context.Context //nolint:containedctx // memberlist passes none
+
+	streams *streamLimiter
+	stop    func()
+}
+
+func newTransport(ctx context.Context, inner *memberlist.NetTransport) *transport {
+	streams := newStreamLimiter()
+	var running sync.WaitGroup
+	running.Go(func() { streams.run(inner.StreamCh()) })
+	return &transport{NetTransport: inner, ctx: ctx, streams: streams, stop: sync.OnceFunc(func() {
+		close(streams.done)
+		running.Wait()
+	})}
+}
+
+// StreamCh implements memberlist.Transport.
+func (t *transport) StreamCh() <-chan net.Conn { return t.streams.admitted }
+
+// Shutdown implements memberlist.Transport.
+func (t *transport) Shutdown() error {
+	defer t.stop()
+	return t.NetTransport.Shutdown()
 }
 
 // DialTimeout implements memberlist.Transport.

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -18,13 +19,14 @@ type RaftStreams struct{ Transport *transport.Transport }
 
 // Dial opens a stream to a node.
 func (s RaftStreams) Dial(ctx context.Context, node string, k quorum.Kind) (net.Conn, error) {
-	return s.Transport.Dial(ctx, node, s.kind(k))
+	return s.Transport.Dial(ctx, node, StreamKind(k))
 }
 
 // Listen returns the listener for one kind of stream.
-func (s RaftStreams) Listen(k quorum.Kind) net.Listener { return s.Transport.Listener(s.kind(k)) }
+func (s RaftStreams) Listen(k quorum.Kind) net.Listener { return s.Transport.Listener(StreamKind(k)) }
 
-func (RaftStreams) kind(k quorum.Kind) transport.Kind {
+// StreamKind returns the transport's name for a kind of the quorum's streams.
+func StreamKind(k quorum.Kind) transport.Kind {
 	if k == quorum.Follow {
 		return transport.Follow
 	}
@@ -70,7 +72,7 @@ func ServeForwards(q *quorum.Quorum) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxForward))
 		if err == nil {
-			data, err = q.HandleForward(r.Context(), data)
+			data, err = q.HandleForwardFrom(r.Context(), api.PeerOf(r.Context()), data)
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)

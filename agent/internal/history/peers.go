@@ -59,11 +59,13 @@ func (h peerHandler) Submit(ctx context.Context, req *droverv1.SubmitHistoryRequ
 	if peer == "" {
 		return nil, connect.NewError(connect.CodePermissionDenied, errors.New("only a node of the mesh may submit records"))
 	}
-	node, _ := h.s.Quorum.View().Node(peer)
+	v := h.s.Quorum.View()
+	node, _ := v.Node(peer)
 	received := h.s.Events.Receive(peer, req.GetAfter(), req.GetRecords(), func(r *droverv1.HistoryRecord) bool {
 		limitTime(r)
 		if m := r.GetMove(); m != nil {
-			return m.GetFrom() == peer
+			committed, known := v.Migration(m.GetId())
+			return m.GetFrom() == peer && (!known || committed.Source == peer)
 		}
 		e := r.GetEvent()
 		e.Message = events.Clip(e.GetMessage())

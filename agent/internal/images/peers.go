@@ -2,6 +2,7 @@ package images
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -34,6 +35,7 @@ type MeshPeers struct {
 	Members   cluster.Members
 	Transport *transport.Transport
 	Client    *http.Client
+	Trusts    func(node string) bool
 }
 
 // Nodes implements [Peers].
@@ -43,8 +45,11 @@ func (m MeshPeers) Nodes() []string {
 	return nodes
 }
 
-// Image implements [Peers].
+// Image implements [Peers]. Only a trusted node may say what a name means. Layers may come from any, since they have digests.
 func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image, error) {
+	if !m.Trusts(node) {
+		return volumes.Image{}, errors.New("a strict mesh takes image names only from servers")
+	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	client := api.NewPeerClient(m.Client, m.Members.Self, node)

@@ -26,8 +26,9 @@ type Server struct {
 	Standbys standbyReceiver
 	Uploads  *Uploads
 	Secrets  secretServer
-	Tokens   tokenIssuer           // nil on a plain host
-	Prepared func(context.Context) // optional; called after a successful response to a prepare request
+	Tokens   tokenIssuer                          // nil on a plain host
+	Prepared func(context.Context)                // optional; called after a successful response to a prepare request
+	Admit    func(peer string, t wire.Type) error // optional; an error refuses the request
 	Log      *slog.Logger
 }
 
@@ -71,6 +72,11 @@ func (s Server) handle(ctx context.Context, conn *transport.Conn) error {
 	msg, err := wire.ReadMessage(conn, frame.MaxMessage)
 	if err != nil {
 		return err
+	}
+	if s.Admit != nil {
+		if err := s.Admit(conn.Peer(), msg.Type); err != nil {
+			return wire.WriteMessage(conn, frame.Response, failure(ctx, err))
+		}
 	}
 	var req Request
 	if err := msg.Decode(&req); err != nil {

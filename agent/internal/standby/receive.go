@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -25,6 +26,9 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 		now, _ := m.State.View().Pod(c.Pod.Name)
 		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
 			return fmt.Errorf("no standby of pod %s is expected from %s", c.Pod.Name, from)
+		}
+		if err := m.checkClaims(c, now); err != nil {
+			return err
 		}
 		end = m.incoming.add(from, c.Name, r)
 		replaced := func(of checkpoint.Checkpoint, _ time.Duration) bool {
@@ -52,6 +56,21 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 	}
 	if err := m.Images.CopyLayers(ctx, c.Pod.Layers()); err != nil { // the owner may be the only node that has them
 		return fmt.Errorf("%w: %w", err, peer.ErrRetry)
+	}
+	return nil
+}
+
+// checkClaims refuses, in a strict mesh, a standby that names another sender or other layers than the mesh does, or that builds on
+// another pod's checkpoint. A delta could otherwise copy that pod's data into this one.
+func (m *Manager) checkClaims(c checkpoint.Checkpoint, now state.Pod) error {
+	if !m.State.View().Strict() {
+		return nil
+	}
+	if c.Node != now.Node || !slices.Equal(now.Layers(), c.Pod.Layers()) {
+		return fmt.Errorf("standby %s does not match the mesh's record of pod %s", c.Name, now.Name)
+	}
+	if base, err := m.Checkpoints.Get(c.Since); err == nil && base.Pod.UID != now.UID {
+		return fmt.Errorf("standby %s builds on a checkpoint of another pod", c.Name)
 	}
 	return nil
 }

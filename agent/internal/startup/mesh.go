@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/audit"
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/events"
@@ -26,6 +27,8 @@ type Links struct {
 	Audit       *audit.Log
 	KnownPeers  *cluster.KnownPeers
 	Revocations *enroll.Revocations
+	Trust       *cluster.Trust
+	Guard       authz.LinkGuard
 	Gossip      *gossip.Mesh
 	Members     cluster.Members
 	Transport   *transport.Transport
@@ -39,6 +42,8 @@ func Connect(ctx context.Context, n *node.Node, c configs.Config, identity *tran
 		KnownPeers:  cluster.LoadKnownPeers(n.StatePath("peers.json"), log),
 		Revocations: enroll.LoadRevocations(n.StatePath("revoked.json"), log),
 	}
+	l.Trust = cluster.LoadTrust(c.Identity, log)
+	l.Guard = authz.LinkGuard{Trust: l.Trust, Audit: l.Audit}
 	l.Gossip, err = gossip.Open(ctx, gossip.Config{
 		Node: c.Node, Site: c.Site, QUIC: c.Address, Version: version,
 		Bind: c.Gossip, Join: c.Join, Known: l.KnownPeers.Addrs, Key: identity.GossipKey, Log: log.With("part", "gossip"),
@@ -48,7 +53,7 @@ func Connect(ctx context.Context, n *node.Node, c configs.Config, identity *tran
 	}
 	l.Members = cluster.Members{Self: c.Node, Gossip: l.Gossip}
 	l.Transport, err = transport.Listen(transport.Config{
-		Addr: c.Address, Identity: identity, Resolve: l.Gossip.Addr,
+		Addr: c.Address, Identity: identity, Resolve: l.Gossip.Addr, Registered: l.Trust.Registered, Admit: l.Guard.Open,
 		BulkRate: int64(c.BulkRate), Log: log.With("part", "transport"), Revoked: l.Revocations.Reason,
 	})
 	if err != nil {
@@ -74,11 +79,12 @@ func (l *Links) OpenQuorum(ctx context.Context, n *node.Node, c configs.Config, 
 		Node: c.Node, Dir: n.StatePath("raft"),
 		Server: c.Role == configs.Server, Bootstrap: servers, Peers: l.Members.Alive,
 		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: history.Commits(commits),
-		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: l.Peers}.Forward, Log: log,
+		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: l.Peers}.Forward, Guard: l.Guard, Log: log,
 	})
 	if err != nil {
 		return nil, err
 	}
 	l.Revocations.Follow(q)
+	l.Trust.Follow(q)
 	return q, nil
 }
