@@ -80,6 +80,7 @@ type Transport struct {
 	wide    *wideStreams
 
 	identity atomic.Pointer[Identity]
+	users    atomic.Pointer[func(*UserSession)] // see HandleUsers
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -242,6 +243,10 @@ func (t *Transport) acceptConnections() {
 		}
 		if conn.ConnectionState().TLS.NegotiatedProtocol == joinALPN {
 			t.wg.Go(func() { t.acceptJoiner(conn) })
+			continue
+		}
+		if conn.ConnectionState().TLS.NegotiatedProtocol == userALPN {
+			t.wg.Go(func() { t.acceptUser(conn) })
 			continue
 		}
 		name, err := nameOf(conn.ConnectionState().TLS.PeerCertificates[0])

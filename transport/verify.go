@@ -133,6 +133,9 @@ func (t *Transport) serverTLS() *tls.Config {
 		if slices.Contains(hello.SupportedProtos, joinALPN) {
 			return t.identity.Load().joinerTLS(), nil
 		}
+		if slices.Contains(hello.SupportedProtos, userALPN) {
+			return t.identity.Load().userTLS(), nil
+		}
 		accept := t.identity.Load().tlsConfig("", t.revoked)
 		verify := accept.VerifyConnection
 		accept.VerifyConnection = func(state tls.ConnectionState) error {

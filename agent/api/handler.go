@@ -69,9 +69,6 @@ func NewHandler(backend Backend, config HandlerConfig) http.Handler {
 	if taints, ok := backend.(droverv1connect.TaintsHandler); ok {
 		mux.Handle(droverv1connect.NewTaintsHandler(taints, options...))
 	}
-	if users, ok := backend.(Users); ok {
-		mux.Handle(droverv1connect.NewUsersHandler(users, options...))
-	}
 	if u, ok := backend.(Upgrader); ok {
 		mux.Handle(droverv1connect.NewUpgradesHandler(upgradesHandler{u}, options...))
 	}

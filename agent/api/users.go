@@ -6,11 +6,7 @@ import (
 	"net/http"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 )
-
-// Users manages the credentials of people. [NewHandler] serves it if the [Backend] implements it.
-type Users = droverv1connect.UsersHandler
 
 // NewRemoteClient returns a client of the server that dial connects to. It connects with the first request.
 func NewRemoteClient(dial func(context.Context) (net.Conn, error)) *Client {

@@ -44,6 +44,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 
 	control := http.NewServeMux()
 	control.Handle("/", api.NewHandler(s.Backend, config))
+	s.serveUsers(ctx, control, options)
 
 	mesh := http.NewServeMux()
 	mesh.Handle("/", control)
