@@ -61,9 +61,12 @@ func (c *cli) candidates(cmd *cobra.Command, list candidates, prefix string) ([]
 	if list == nil {
 		return nil, cobra.ShellCompDirectiveDefault
 	}
+	if c.loadContext(cmd) != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
 	defer cancel()
-	client := api.NewClient(c.socket)
+	client := c.client()
 	defer client.Close()
 	found, err := list(ctx, client)
 	if err != nil {

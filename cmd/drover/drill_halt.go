@@ -41,8 +41,8 @@ and while agents are killed or paused.
 The exit code is 4 if a node did not confirm. Its faults end at their deadlines at the latest.`,
 		Example: "  drover drill halt",
 		Args:    noArgs,
-		RunE: c.query(func(ctx context.Context, _ *api.Client, _ []string) error {
-			resp, err := haltDrill(ctx, c.socket)
+		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
+			resp, err := c.haltDrill(ctx, client)
 			if err != nil {
 				return err
 			}
@@ -78,8 +78,13 @@ func (r haltResult) write(w io.Writer) error {
 }
 
 // haltDrill ends any drill on all nodes, also if the agent at the socket is dead or paused.
-func haltDrill(ctx context.Context, socket string) (*droverv1.HaltDrillResponse, error) {
-	client := api.NewClient(socket)
+func (c *cli) haltDrill(ctx context.Context, client *api.Client) (*droverv1.HaltDrillResponse, error) {
+	if c.credential != nil { // the open connection also works if the drill has cost the quorum
+		ctx, cancel := context.WithTimeout(ctx, haltTimeout)
+		defer cancel()
+		return client.HaltDrill(ctx, new(droverv1.HaltDrillRequest))
+	}
+	client = api.NewClient(c.socket)
 	defer client.Close()
 	resp, agentErr := haltThroughAgent(ctx, client)
 	if agentErr == nil || api.AsError(agentErr).Code != api.Unavailable {
@@ -87,7 +92,7 @@ func haltDrill(ctx context.Context, socket string) (*droverv1.HaltDrillResponse,
 	}
 	healing, cancel := context.WithTimeout(ctx, haltTimeout)
 	defer cancel()
-	unconfirmed, err := agent.HaltDrill(healing, runDirOf(socket))
+	unconfirmed, err := agent.HaltDrill(healing, runDirOf(c.socket))
 	if resp, err := haltThroughAgent(ctx, client); err == nil { // a paused agent runs again now
 		return resp, nil
 	}

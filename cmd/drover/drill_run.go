@@ -83,7 +83,7 @@ Exit codes:
 			case flags.lab:
 				return c.runLabDrill(cmd.Context(), s, flags)
 			}
-			client := api.NewClient(c.socket)
+			client := c.client()
 			defer client.Close()
 			return c.runDrill(cmd.Context(), c.liveMesh(client), s, flags)
 		},
@@ -126,7 +126,7 @@ func (c *cli) liveMesh(client *api.Client) drill.Place {
 		Agent: func(string) drill.Agent { return client },
 		Dial:  new(net.Dialer).DialContext,
 		Halt: func(ctx context.Context) error {
-			_, err := haltDrill(ctx, c.socket)
+			_, err := c.haltDrill(ctx, client)
 			return err
 		},
 	}

@@ -55,7 +55,7 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 				}
 				o.Bandwidth = rate / 8
 			}
-			client := api.NewClient(c.socket)
+			client := c.client()
 			defer client.Close()
 			if dryRun {
 				ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)

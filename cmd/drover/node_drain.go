@@ -71,7 +71,7 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 	if err := c.checkOutput(); err != nil {
 		return err
 	}
-	client := api.NewClient(c.socket)
+	client := c.client()
 	defer client.Close()
 	shown := &drainProgress{Screen: ui.Screen{Out: c.out, Width: c.width}, steps: map[string]string{}}
 	var progress api.DrainProgress = shown

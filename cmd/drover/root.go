@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/cmd/internal/credential"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
@@ -31,6 +32,9 @@ type cli struct {
 	machine   machine // the host that mesh init and mesh join set up
 	program   string  // the path of this executable
 	started   bool    // the command's RunE was called, so an error is not a usage error
+
+	context    string                 // of --context, or ""
+	credential *credential.Credential // nil without a context
 }
 
 // run executes a command line and returns the exit code.
@@ -74,12 +78,13 @@ drover pod exec exits with the code of its command.`,
 		SilenceErrors: true,
 	}
 	root.PersistentFlags().StringVar(&c.socket, "socket", cmp.Or(os.Getenv("DROVER_SOCKET"), defaultSocket), "`path` of the agent's socket; also set by DROVER_SOCKET")
+	root.PersistentFlags().StringVar(&c.context, "context", "", "credential `file` or name, to work from any machine; also set by DROVER_CONTEXT")
 	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json or yaml")
 	root.AddCommand(
 		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.resolverCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
-	root.AddCommand(c.uiCommand(), c.drillCommand())
+	root.AddCommand(c.uiCommand(), c.drillCommand(), c.userCommand())
 	root.AddCommand(c.topCommand(), c.supportBundleCommand())
 	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
 	root.AddCommand(c.shortcuts()...)
@@ -92,7 +97,8 @@ drover pod exec exits with the code of its command.`,
 	return root
 }
 
-// markStarted makes cmd set c.started when it runs. A command that only groups others shows its help and rejects arguments.
+// markStarted makes cmd set c.started and load the context when it runs. A command that only groups others shows its help
+// and rejects arguments.
 func (c *cli) markStarted(cmd *cobra.Command) {
 	if cmd.RunE == nil {
 		cmd.Args = noArgs
@@ -101,6 +107,9 @@ func (c *cli) markStarted(cmd *cobra.Command) {
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.started = true
+		if err := c.loadContext(cmd); err != nil {
+			return err
+		}
 		return run(cmd, args)
 	}
 }
@@ -113,7 +122,7 @@ func (c *cli) query(do func(ctx context.Context, client *api.Client, args []stri
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 		defer stop()
-		client := api.NewClient(c.socket)
+		client := c.client()
 		defer client.Close()
 		err := do(ctx, client, args)
 		if err != nil && ctx.Err() != nil {

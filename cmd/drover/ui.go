@@ -24,7 +24,7 @@ func (c *cli) uiCommand() *cobra.Command {
 		Use:   "ui",
 		Short: "Show the mesh in a web browser",
 		Long: `Serves the web view until you press Ctrl-C, and prints a link to it. The view shows the sites, nodes, pods, moves,
-events and logs, and can start and cancel moves. It uses your own access to the agent's socket.
+events and logs, and can start and cancel moves. It has your own rights, or those of --context.
 
 A link opens one session, and expires if it is not used within 15 minutes. For another link, press Enter or send
 SIGUSR1 to the process. With -o json, each link is one line.
@@ -70,6 +70,9 @@ func (c *cli) serveUI(ctx context.Context, ln net.Listener) error {
 	}
 
 	server := web.NewServer(c.socket)
+	if c.credential != nil {
+		server.UseRemote(c.credential.Dial)
+	}
 	printLink := func() {
 		if link := server.NewLink(ln.Addr()); c.structured() {
 			_ = ui.EncodeNext(c.out, c.output, link) // open sessions continue if nobody reads the links

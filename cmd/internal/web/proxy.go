@@ -15,6 +15,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 )
 
@@ -57,6 +58,15 @@ func newAgentProxy(socket string) *agentProxy {
 	}}
 }
 
+// UseRemote makes the view ask the server that dial connects to, instead of the socket. Call it before Serve.
+func (s *Server) UseRemote(dial func(context.Context) (net.Conn, error)) {
+	t := s.agent.transport
+	t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }
+	t.Protocols = new(http.Protocols)
+	t.Protocols.SetUnencryptedHTTP2(true) // all calls share one connection
+	s.agent.socket = "the context's addresses"
+}
+
 func (p *agentProxy) close() { p.transport.CloseIdleConnections() }
 
 func (p *agentProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -87,6 +97,9 @@ func (p *agentProxy) unreachable(w http.ResponseWriter, _ *http.Request, err err
 	message := "no agent answers at " + p.socket
 	if errors.Is(err, os.ErrPermission) {
 		message = "you may not use the agent's socket " + p.socket
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		message = e.Why
 	}
 	fail(w, http.StatusServiceUnavailable, connect.CodeUnavailable, message)
 }

@@ -1,0 +1,17 @@
+# The key is all zeros, and belongs to no mesh.
+version: 1
+servers:
+    - name: ams
+      address: 127.0.0.1:7400
+      generation: 2
+key: AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=
+authorities: |
+    -----BEGIN CERTIFICATE-----
+    MIIBMjCB5aADAgECAhQ6YvnggRla55ZWZw+Cc+VyIgjj9DAFBgMrZXAwDzENMAsG
+    A1UEAwwEdGVzdDAeFw0yNjEyMjgxMDAzNDZaFw0yNzAxMjcxMDAzNDZaMA8xDTAL
+    BgNVBAMMBHRlc3QwKjAFBgMrZXADIQB9ezG5W39zaoWLBkl84U8lW5A29hYIIT2/
+    qWt4tC00AaNTMFEwHQYDVR0OBBYEFKRugzD7DSOrVmvjMHaMrC1sK/ZPMB8GA1Ud
+    IwQYMBaAFKRugzD7DSOrVmvjMHaMrC1sK/ZPMA8GA1UdEwEB/wQFMAMBAf8wBQYD
+    K2VwA0EADuRQqiY5miBGhdwcBsOylm2iGQSZNHDcUM7svFsd6AC6rwsdcoCuzxMj
+    ZXqO11NEVY+hmzbyyWTWh2PH0U8+Bw==
+    -----END CERTIFICATE-----
