@@ -24,7 +24,7 @@ func TestAUserGetsOnlyAnAPIStream(t *testing.T) {
 		}
 	})
 	d := UserDialer{Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), Authorities: id.roots, Address: tr.Addr().String(), Node: "ams"}
-	for kind := Raft; kind.valid(); kind++ {
+	for _, kind := range []Kind{Raft, API, Move, Enrol, Follow} {
 		tr.Listener(kind)
 		_, err := d.dial(t.Context(), alpn, kind)
 		require.Error(t, err, "%s, as a node", kind)
