@@ -259,7 +259,7 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 			break
 		}
 		var parent *os.File
-		if parent, err = root.Open(filepath.Dir(name)); err == nil {
+		if parent, err = openParent(root, name); err == nil {
 			err = unix.Mkfifoat(int(parent.Fd()), filepath.Base(name), 0o600)
 			parent.Close()
 		}
@@ -282,6 +282,11 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		return err
 	}
 	return root.Chmod(name, mode&(fs.ModePerm|fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky))
+}
+
+// openParent opens the directory of an entry. An image may put a FIFO there, on which a plain open would block forever.
+func openParent(root *os.Root, name string) (*os.File, error) {
+	return root.OpenFile(filepath.Dir(name), os.O_RDONLY|unix.O_DIRECTORY, 0)
 }
 
 func openNew(root *os.Root, name string, drafted bool) (*os.File, error) {
@@ -318,7 +323,7 @@ func takeFile(root *os.Root, name string, h *tar.Header, left func(int) string, 
 	if err != nil {
 		return err
 	}
-	parent, err := root.Open(filepath.Dir(name))
+	parent, err := openParent(root, name)
 	if err != nil {
 		return err
 	}

@@ -26,7 +26,7 @@ func isPodXattr(name string) bool {
 
 // withPath calls do with a path that stays inside root, provided that do follows no link at its end.
 func withPath(root *os.Root, name string, do func(path string) error) error {
-	parent, err := root.Open(filepath.Dir(name))
+	parent, err := openParent(root, name)
 	if err != nil {
 		return err
 	}
