@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -57,6 +58,9 @@ func (a Arrived) Size() (n int64) {
 
 // chunkSize is how many bytes of a file are compared at a time. Up to that many received bytes are sent again.
 const chunkSize = 1 << 20
+
+// maxChunks limits the description of a part. It is enough for 16 TiB.
+const maxChunks = 16 << 20
 
 // chunk is the hash of a file's content at an offset. A hash collision is caught as described for [blocks].
 type chunk struct {
@@ -140,11 +144,14 @@ func (s *Store) Compare(name string, r io.Reader) (Arrived, error) {
 	for _, f := range c.Files {
 		arrived[f.Path] = 0
 	}
-	for in, buf := json.NewDecoder(r), make([]byte, chunkSize); ; {
+	in, buf := bufio.NewScanner(r), make([]byte, chunkSize) // a line has at most 64 KiB
+	for n := 0; in.Scan(); n++ {
+		if n == maxChunks {
+			return nil, fmt.Errorf("reading what has arrived of checkpoint %s: it has more than %d chunks", name, maxChunks)
+		}
 		var theirs chunk
-		if err := in.Decode(&theirs); errors.Is(err, io.EOF) {
-			return arrived, nil
-		} else if err != nil {
+		if err := json.Unmarshal(in.Bytes(), &theirs); err != nil {
+			err = cmp.Or(in.Err(), err) // a broken stream ends with half a line
 			return nil, fmt.Errorf("reading what has arrived of checkpoint %s: %w", name, err)
 		}
 		if at, ok := arrived[theirs.Path]; !ok || at != theirs.At {
@@ -158,6 +165,10 @@ func (s *Store) Compare(name string, r io.Reader) (Arrived, error) {
 			arrived[theirs.Path] += size
 		}
 	}
+	if err := in.Err(); err != nil {
+		return nil, fmt.Errorf("reading what has arrived of checkpoint %s: %w", name, err)
+	}
+	return arrived, nil
 }
 
 // resume starts the draft of a checkpoint that is being received. It keeps those files of its part that arrived lists.

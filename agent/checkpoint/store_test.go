@@ -15,7 +15,7 @@ import (
 )
 
 // made returns a store with a checkpoint of that name.
-func made(t *testing.T, name string) (*Store, Checkpoint) {
+func made(t testing.TB, name string) (*Store, Checkpoint) {
 	s, err := Open(filepath.Join(t.TempDir(), "checkpoints"))
 	require.NoError(t, err)
 	d, err := s.Draft(name, 0)

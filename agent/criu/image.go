@@ -8,14 +8,19 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
+
+// maxImageSize limits an image that is read whole, in bytes. The largest is a pagemap, with some 20 bytes for each run of pages.
+const maxImageSize = 1 << 30
 
 // imageHeaderSize is the size of the two magic numbers that identify an image's type (criu/include/magic.h).
 const imageHeaderSize = 8
 
 // readImage reads the header and the messages of an image.
 func readImage(path string) (header []byte, messages [][]byte, err error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxImageSize)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // The image memfd.img describes shared memory; see criu/include/magic.h and images/memfd.proto.
@@ -72,7 +74,7 @@ func leftOut(images string) ([]SharedMemory, error) {
 
 // memfds reads the described memfds, by inode.
 func memfds(path string) (map[int]SharedMemory, error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxImageSize)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

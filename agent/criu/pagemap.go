@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // The image pagemap-PID.img says which pages of a process are in the images; see criu/include/magic.h,
@@ -73,7 +75,7 @@ func PagemapOf(name string) (pid int, is bool, err error) {
 
 // ReadPagemap reads a pagemap image.
 func ReadPagemap(path string) ([]Extent, error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxImageSize)
 	if err != nil {
 		return nil, fmt.Errorf("reading a list of pages: %w", err)
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // inventory is the image that CRIU reads first (cr_restore_tasks in criu/cr-restore.c). It is much smaller than
@@ -111,7 +113,7 @@ func (y *Ready) Start(ctx context.Context, leaveIPC bool) (*Restore, error) {
 
 // feed writes a file's content to the waiting reader.
 func (y *Ready) feed(file string) error {
-	content, err := os.ReadFile(filepath.Join(y.restore.options.Images, file))
+	content, err := bounded.ReadFile(filepath.Join(y.restore.options.Images, file), maxImageSize)
 	if err != nil {
 		return err
 	}

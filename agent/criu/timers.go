@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // filesImage has an entry for each open file. For its format see criu/include/magic.h, images/fdinfo.proto and
@@ -43,7 +45,7 @@ var errImage = errors.New("not an image of open files")
 // one nanosecond.
 func fixTimers(images string) error {
 	path := filepath.Join(images, filesImage)
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxImageSize)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // CRIU will report it
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/migrate/decide"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Role is a node's end of a move.
@@ -228,7 +229,7 @@ func openJournals(dir string, role Role) ([]*Journal, error) {
 
 // openJournal reads a journal. If its move had not started, openJournal removes the file and returns nil.
 func openJournal(name string) (*Journal, error) {
-	content, err := os.ReadFile(name)
+	content, err := bounded.ReadFile(name, maxJournalSize)
 	if err != nil {
 		return nil, err
 	}

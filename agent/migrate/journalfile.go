@@ -25,6 +25,8 @@ const (
 	blockSize = 512
 	// preallocated is the number of records that a new journal has space for. More make the file grow.
 	preallocated = 64
+	// maxJournalSize limits a file that is read, in bytes. It has room for a plan and over 100,000 records.
+	maxJournalSize = 64 << 20
 )
 
 const journalTitle = "drover journal %d %d %08x"

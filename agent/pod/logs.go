@@ -99,8 +99,11 @@ func (l *logReader) read() error {
 		}
 		replaced := l.replaced()
 		for {
-			line, err := l.in.ReadBytes('\n')
-			l.part = append(l.part, line...)
+			line, err := l.in.ReadSlice('\n')
+			l.part = append(l.part[:min(len(l.part), maxPending)], line...) // conmon writes no longer line, but a peer may send one
+			if errors.Is(err, bufio.ErrBufferFull) {
+				continue
+			}
 			if errors.Is(err, io.EOF) {
 				break
 			}

@@ -108,7 +108,7 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
 	fresh := state.New()
-	if err := fresh.Restore(r); err != nil {
+	if err := fresh.Restore(io.LimitReader(r, maxSnapshot)); err != nil {
 		return err
 	}
 	m.viewCache.publish(m.set(fresh))

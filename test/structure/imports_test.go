@@ -22,6 +22,7 @@ type importRule struct {
 
 // importRules say who may import what. The first rule that fits a directory holds.
 var importRules = []importRule{
+	{dir: "internal/bounded"},
 	{dir: "internal/units"},
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
@@ -75,7 +76,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/bounded", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true

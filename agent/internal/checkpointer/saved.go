@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/pager/memory"
 	"github.com/drover-mesh/drover/agent/pager/send"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -52,6 +53,9 @@ const savedVersion = 2
 // maxSavedPages is the most memory for which a chain is saved: 16 GiB. Each page takes 32 bytes, and is copied several times
 // while the chain is written.
 const maxSavedPages = 4 << 20
+
+// maxSavedSize limits a saved chain that is read, in bytes. It is well above what SaveChain allows for memory and files.
+const maxSavedSize = 256 * maxSavedPages
 
 func (cp *Checkpointer) savedDir() string { return cp.Node.RunPath(node.ChainsDir) }
 
@@ -120,7 +124,7 @@ func (cp *Checkpointer) SweepSavedChains(v state.View) error {
 // or it is out of date. LoadChain removes the file, so that a chain is continued only once.
 func (cp *Checkpointer) LoadChain(pod state.Pod) (chain *Chain, holder string, err error) {
 	path := cp.savedFile(pod.UID)
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxSavedSize)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, "", nil
 	}

@@ -41,6 +41,9 @@ type section struct {
 	Inodes *inodes.Layout `json:"inodes,omitempty"`
 }
 
+// maxDirs limits the directories in a description. A pod has one for each container and volume.
+const maxDirs = 4096
+
 // filesWindow is the zstd window size in bytes. Both ends keep that much in memory.
 const filesWindow = 1 << 20
 

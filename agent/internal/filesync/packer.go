@@ -304,6 +304,9 @@ func (p *Packer) Known(r io.Reader) error {
 			if p.Last[s.Name], err = volumes.ReadManifest(in); err != nil {
 				return err
 			}
+			if len(p.Last) > maxDirs {
+				return fmt.Errorf("the description of the pod's files has more than %d directories", maxDirs)
+			}
 		}
 	})
 }

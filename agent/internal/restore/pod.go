@@ -14,7 +14,11 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
+
+// maxJSONSize limits the list of a pod's containers and their history, in bytes.
+const maxJSONSize = 8 << 20
 
 // podRestore is the restore of a pod: one CRIU restore for each container, in an order that is recorded on disk.
 //
@@ -74,7 +78,7 @@ func openRestore(dir string) (podRestore, error) {
 }
 
 func readJSON(path string, into any) error {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadFile(path, maxJSONSize)
 	if err != nil {
 		return err
 	}

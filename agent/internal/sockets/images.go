@@ -12,7 +12,12 @@ import (
 	tcpstream "github.com/checkpoint-restore/go-criu/v8/crit/images/tcp-stream"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
+
+// maxImageSize limits an image, in bytes. The largest holds the queues of all Unix sockets of a container.
+const maxImageSize = 1 << 30
 
 // Field numbers in CRIU's images/fdinfo.proto, and those that configs/criu/unix-sockets.patch adds.
 const (
@@ -34,7 +39,7 @@ var errImage = errors.New("the image is damaged")
 // readImage passes an image to parse, without its two magic numbers. CRIU does not create an image that would be empty.
 func readImage(dir, name string, parse func([]byte) error) error {
 	const header = 8
-	data, err := os.ReadFile(filepath.Join(dir, name))
+	data, err := bounded.ReadFile(filepath.Join(dir, name), maxImageSize)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -68,3 +68,21 @@ func reseal(stream []byte) {
 		at += size
 	}
 }
+
+// The arrays of an accepted table cover the file exactly, so none of them points outside it.
+func FuzzParseTable(f *testing.F) {
+	l := layout{
+		header: &header{Magic: magic, Version: version, Spaces: 1, Extents: 1, Entries: 1, Names: 3},
+		spaces: make([]spaceRecord, 1), extents: make([]extent, 1), entries: []pager.Slot{1}, names: []byte("web"),
+	}
+	f.Add(bytes.Join(l.parts(), nil))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		data = bytes.Clone(data) // aligned, and ours to change
+		if len(data) >= headerSize && at[header](data, 0).size() == len(data) {
+			at[header](data, 0).Checksum = over(data).checksum()
+		}
+		if l, err := parse(data); err == nil {
+			require.Equal(t, data, bytes.Join(l.parts(), nil))
+		}
+	})
+}

@@ -1,0 +1,26 @@
+package bounded
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestReadFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "file")
+	_, err := ReadFile(path, 4)
+	require.ErrorIs(t, err, fs.ErrNotExist)
+
+	require.NoError(t, os.WriteFile(path, []byte("four"), 0o600))
+	content, err := ReadFile(path, 4)
+	require.NoError(t, err)
+	require.Equal(t, "four", string(content))
+
+	for _, path := range []string{path, "/dev/zero"} {
+		_, err = ReadFile(path, 3)
+		require.ErrorIs(t, err, ErrTooLarge)
+	}
+}
