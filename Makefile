@@ -21,6 +21,9 @@ MINUTES ?= 60
 NATIVE   = $(shell $(GO) env GOHOSTARCH)
 ARCH     = $(NATIVE)
 DEB_DIR ?= build
+# For `make fuzz`: the time for all targets together, and a regular expression that selects them by directory/FuzzName.
+FUZZ_SECONDS ?= 600
+FUZZ    ?=
 # For `make power`: how often.
 CUTS    ?= 1000
 # For `make test-upgrade`: the commit of the release to upgrade from.
@@ -54,7 +57,7 @@ WITHOUT_CLIENT = $(filter-out $(WITH_CLIENT),$(shell $(GO) list ./...))
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
 
-.PHONY: kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
+.PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 .PHONY: unit-tests test-mesh test-observability deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
@@ -199,6 +202,9 @@ sim-breaks: ## break each rule of ownership in turn: the simulation must notice 
 	@mkdir -p bin
 	@$(GO) build -o bin/simulate ./test/sim/simulate
 	@bin/simulate -breaks $(ARGS)
+
+fuzz: ## fuzz every parser, for FUZZ_SECONDS=600 in all; FUZZ=transport/ selects by directory or name
+	@GO=$(GO) configs/fuzz.sh '$(FUZZ_SECONDS)' '$(value FUZZ)'
 
 vuln: ## look for known vulnerabilities in what is called (needs the network)
 	@configs/deps.sh govulncheck

@@ -20,6 +20,7 @@ var guards = []struct {
 	{"embedded components", checkEmbeddedComponents, embeddingBreaches},
 	{"public packages", checkPublicPackages, publicBreaches},
 	{"plain words", checkPlainWords, wordBreaches},
+	{"fuzz targets", checkFuzzTargets, fuzzBreaches},
 	{"top level", checkTopLevel, []breach{
 		{"util.go:", map[string]string{"util.go": "package drover\n"}},
 		{"scripts:", map[string]string{"scripts/x.sh": "true\n", "README.md": ""}},
