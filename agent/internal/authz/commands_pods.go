@@ -3,6 +3,7 @@ package authz
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -117,5 +118,27 @@ func mayKeepStandby(v state.View, node string, c state.KeepStandby) error {
 	if c.Node != p.Standby.Node && !schedulable(v, p, to, c.Node) {
 		return fmt.Errorf("the standby of pod %s can't be on %.64q", p.Name, c.Node)
 	}
+	if why := NoStandbyAt(v, p)[c.Node]; why != "" {
+		return fmt.Errorf("the standby of pod %s can't be on %s: %s", p.Name, c.Node, why)
+	}
 	return speaksFor(node, c.Owner)
+}
+
+// NoStandbyAt returns the nodes that must not get the standby of a pod that has one, with the reason. A standby is restored as root
+// whenever its sender says so. A plain node therefore sends one to a server only if a user chose that, or no plain node fits.
+func NoStandbyAt(v state.View, p state.Pod) map[string]string {
+	owner := map[string]string{p.Node: "the pod runs there"}
+	if unconfined(v, p.Node) {
+		return owner
+	}
+	excluded := maps.Clone(owner)
+	for _, n := range v.Nodes() {
+		if unconfined(v, n.Name) && n.Name != p.Standby.To && n.Site != p.Standby.To && n.Name != p.Standby.Node {
+			excluded[n.Name] = "in a strict mesh, a server keeps a plain node's standby only if you name it with --to"
+		}
+	}
+	if state.Schedule(v, state.Request{Pod: &p, Exclude: excluded}).Node == "" {
+		return owner
+	}
+	return excluded
 }

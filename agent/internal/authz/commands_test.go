@@ -281,14 +281,25 @@ func TestAStandbyIsKeptWhereItWasAskedFor(t *testing.T) {
 	keep := func(node string) state.Command {
 		return state.KeepStandby{UID: "web", Epoch: 1, Owner: "ams", Node: node, Checkpoint: "s1"}
 	}
-	for to, node := range map[string]string{"fra": "fra", "fra-site": "fra", "": "nyc", "ams": "nyc", "ams-site": "nyc"} {
+	for to, node := range map[string]string{"fra": "fra", "fra-site": "fra", "": "nyc", "ams": "nyc", "ams-site": "nyc", "hub": "hub"} {
 		m.allowed("hub", state.Replicate{UID: "web", Standby: &state.Standby{To: to, Every: time.Minute}})
-		if node == "fra" {
+		if node != "hub" {
 			m.denied("ams", keep("hub"))
 		}
 		m.only("ams", keep(node))
 		m.only(node, state.DropStandby{UID: "web", Node: node, Checkpoint: "s1"})
 	}
+}
+
+func TestAServerKeepsAStandbyThatFitsNoPlainNode(t *testing.T) {
+	m := newProposals(t)
+	m.allowed("hub", state.Replicate{UID: "web", Standby: &state.Standby{Every: time.Minute}})
+	keep := state.KeepStandby{UID: "web", Epoch: 1, Owner: "ams", Node: "hub", Checkpoint: "s1"}
+	for _, node := range []string{"fra", "nyc"} {
+		m.denied("ams", keep)
+		m.allowed("hub", state.CordonNode{Name: node, Cordoned: true})
+	}
+	m.allowed("ams", keep)
 }
 
 // BenchmarkCommandsOfAMove checks the three commands of a move to a site, in a mesh of 1,000 pods.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -17,7 +18,7 @@ import (
 // fits, and otherwise asks the scheduler.
 func (m *Manager) chooseNode(pod state.Pod, r *renewal) (string, error) {
 	v, ready := m.State.View(), m.Readiness()
-	req := state.Request{Pod: &pod, To: pod.Standby.To, Ready: ready, Exclude: map[string]string{pod.Node: "the pod runs there"}}
+	req := state.Request{Pod: &pod, To: pod.Standby.To, Ready: ready, Exclude: authz.NoStandbyAt(v, pod)}
 	maps.Copy(req.Exclude, r.refusals)
 	d := state.Schedule(v, req)
 	elsewhere := func(f state.Fit) bool { return f.Node != pod.Node }
