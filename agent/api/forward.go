@@ -21,12 +21,29 @@ func forwardedBy(ctx context.Context) string {
 	return ""
 }
 
+// OnBehalfHeader names the sender of a request that a node has forwarded. It is for the audit log, and grants nothing.
+const OnBehalfHeader = "Drover-On-Behalf-Of"
+
+type onBehalfKey struct{}
+
+// OnBehalfOf makes a [NewPeerClient] send [OnBehalfHeader] with the requests of ctx.
+func OnBehalfOf(ctx context.Context, who string) context.Context {
+	return context.WithValue(ctx, onBehalfKey{}, who)
+}
+
 // forwarding is a client interceptor that marks requests as forwarded by the node of this name.
 type forwarding string
 
+func (f forwarding) mark(ctx context.Context, header http.Header) {
+	header.Set(forwardedHeader, string(f))
+	if who, ok := ctx.Value(onBehalfKey{}).(string); ok {
+		header.Set(OnBehalfHeader, who)
+	}
+}
+
 func (f forwarding) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		req.Header().Set(forwardedHeader, string(f))
+		f.mark(ctx, req.Header())
 		return next(ctx, req)
 	}
 }
@@ -34,7 +51,7 @@ func (f forwarding) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 func (f forwarding) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
 	return func(ctx context.Context, spec connect.Spec) connect.StreamingClientConn {
 		conn := next(ctx, spec)
-		conn.RequestHeader().Set(forwardedHeader, string(f))
+		f.mark(ctx, conn.RequestHeader())
 		return conn
 	}
 }

@@ -115,13 +115,36 @@ func Serve(ctx context.Context, ln net.Listener, handler http.Handler, log *slog
 	return nil
 }
 
-type peerKey struct{}
+type (
+	peerKey struct{}
+	uidKey  struct{}
+)
 
 func withPeer(ctx context.Context, conn net.Conn) context.Context {
 	if c, ok := conn.(interface{ Peer() string }); ok {
 		return context.WithValue(ctx, peerKey{}, c.Peer())
 	}
+	if c, ok := conn.(*net.UnixConn); ok {
+		if cred, err := peerCredentials(c); err == nil {
+			return context.WithValue(ctx, uidKey{}, cred.Uid)
+		}
+	}
 	return ctx
+}
+
+func peerCredentials(conn *net.UnixConn) (cred *unix.Ucred, err error) {
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	ctl := raw.Control(func(fd uintptr) { cred, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return cred, errors.Join(ctl, err)
+}
+
+// UIDOf returns the account that sent a request to [Serve] through a unix socket, as the kernel reports it.
+func UIDOf(ctx context.Context) (uid uint32, local bool) {
+	uid, local = ctx.Value(uidKey{}).(uint32)
+	return uid, local
 }
 
 // PeerOf returns the node that sent a request to [Serve], as its certificate proves. It returns "" for a local client.

@@ -27,7 +27,7 @@ func (h nodesHandler) Get(ctx context.Context, req *droverv1.GetNodeRequest) (*d
 		ctx, cancel := context.WithTimeout(ctx, peerPatience)
 		defer cancel()
 		if said, err := h.peer(node.Name).GetNode(ctx, node.Name); err == nil { // it knows its pods
-			node.PodList, node.Draining = said.PodList, said.Draining
+			node.PodList, node.Draining = said.PodList, node.Draining || said.Draining
 		}
 	}
 	return nodeDetailsToProto(node), nil

@@ -96,7 +96,7 @@ func (h *Nodes) GetNode(ctx context.Context, name string) (api.NodeDetails, erro
 	}
 	n, _ := v.Node(name)
 	d := api.NodeDetails{
-		Node: h.node(n, v.Allocations()[name], h.nodeStates()), Draining: name == h.Node.Name && h.Drainer.Running(),
+		Node: h.node(n, v.Allocations()[name], h.nodeStates()), Draining: h.Drainer.Running(name),
 		CPUFlags: slices.Clone(n.CPUFlags), PodList: []api.NodePod{}, Drained: []string{}, Moves: []api.Migration{},
 	}
 	for _, p := range v.Pods() {

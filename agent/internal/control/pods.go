@@ -97,6 +97,15 @@ func parseManifest(manifest []byte) (*pod.Manifest, error) {
 	return m, nil
 }
 
+// ManifestJSON returns a pod's manifest as [Pods.RunPod] would commit it.
+func ManifestJSON(manifest []byte) ([]byte, error) {
+	m, err := parseManifest(manifest)
+	if err != nil {
+		return nil, err
+	}
+	return m.MarshalJSON()
+}
+
 // RunPod implements [api.Pods].
 func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, error) {
 	m, err := parseManifest(manifest)

@@ -1,6 +1,7 @@
 package drain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
@@ -23,7 +25,8 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Drainer moves all pods off this node, and back. It serves the drain methods of the control API.
+// Drainer moves all pods off this node, and back. It serves the drain methods of the control API. In a strict mesh, a server
+// also drains plain nodes.
 type Drainer struct {
 	Proposer  *cluster.Proposer
 	Node      *node.Node
@@ -37,13 +40,27 @@ type Drainer struct {
 	Flows     *flows.Carrier
 	Router    *network.Router
 
-	runs runs
+	mu   sync.Mutex
+	runs map[string]*runs // by node
 }
 
-// Running reports whether a drain or undrain is in progress.
-func (dr *Drainer) Running() bool { return dr.runs.running() }
+// Running reports whether a drain or undrain of a node is in progress here.
+func (dr *Drainer) Running(node string) bool { return dr.runsOf(node).running() }
 
-// runs allows one drain or undrain of this node at a time.
+func (dr *Drainer) runsOf(node string) *runs {
+	dr.mu.Lock()
+	defer dr.mu.Unlock()
+	if dr.runs == nil {
+		dr.runs = map[string]*runs{}
+	}
+	node = cmp.Or(node, dr.Node.Name)
+	if dr.runs[node] == nil {
+		dr.runs[node] = new(runs)
+	}
+	return dr.runs[node]
+}
+
+// runs allows one drain or undrain of a node at a time.
 type runs struct {
 	mu      sync.Mutex
 	current *drainRun // nil if there is none
@@ -93,7 +110,7 @@ func (d *runs) running() bool {
 	return d.current != nil
 }
 
-// DrainNode cordons this node and moves its pods to other nodes. It then waits for the connections that they have left behind.
+// DrainNode cordons a node and moves its pods to other nodes. It then waits for the connections that they have left behind.
 func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error) {
 	what := "draining " + node
 	v, err := dr.Reader.ViewWithNode(ctx, what, node)
@@ -107,7 +124,7 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	if d := state.Schedule(v, to); len(d.Nodes) == 0 {
 		return api.DrainReport{}, cluster.Unschedulable(what, v, to, d)
 	}
-	run, moving, end, err := dr.runs.begin(ctx, what, time.Duration(o.TimeoutMS)*time.Millisecond)
+	run, moving, end, err := dr.runsOf(node).begin(ctx, what, time.Duration(o.TimeoutMS)*time.Millisecond)
 	if err != nil {
 		return api.DrainReport{}, err
 	}
@@ -129,14 +146,18 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		return dr.choose(p, state.Request{To: o.To, Planned: planned, Exclude: refused})
 	}
 	d.move, d.check = dr.moveAway, dr.checkMove
+	if node != dr.Node.Name {
+		d.move, d.check = dr.moveOffOther, nil
+	}
+	closing, anchored := dr.connections(node)
 	r := dr.execute(run, moving, d, node, o)
 	giveUp := func() bool { return o.DryRun || r.Stayed() > 0 || uncordoned() }
-	if r.Closing, err = awaitClosing(run, dr.closing, giveUp, node, progress); err != nil {
+	if r.Closing, err = awaitClosing(run, closing, giveUp, node, progress); err != nil {
 		r.Stopped = err.Error()
 	} else if unfinished(r) > 0 && !o.DryRun && run.Err() != nil {
 		r.Stopped = context.Cause(run).Error()
 	}
-	if r.Anchored, err = dr.Flows.Anchored(); err != nil && r.Stopped == "" {
+	if err = anchored(&r); err != nil && r.Stopped == "" {
 		r.Stopped = err.Error()
 	}
 	if uncordoned() {
@@ -158,13 +179,13 @@ func drainEvent(err error) events.Event {
 	return events.Event{Type: events.Normal, Reason: "Drained", Message: "the drain is complete"}
 }
 
-// UndrainNode uncordons this node. With o.Return, it also moves back the pods that a drain moved away.
+// UndrainNode uncordons a node. With o.Return, it also moves back the pods that a drain moved away.
 func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error) {
 	what := "undraining " + node
 	if _, err := dr.Reader.ViewWithNode(ctx, what, node); err != nil {
 		return api.DrainReport{}, err
 	}
-	run, moving, end, err := dr.runs.begin(ctx, what, time.Duration(o.TimeoutMS)*time.Millisecond)
+	run, moving, end, err := dr.runsOf(node).begin(ctx, what, time.Duration(o.TimeoutMS)*time.Millisecond)
 	if err != nil {
 		return api.DrainReport{}, err
 	}
@@ -221,9 +242,10 @@ func (dr *Drainer) execute(run, moving context.Context, d *drain, node string, o
 
 // CancelDrain cancels the drain or undrain in progress, and waits for it to end.
 func (dr *Drainer) CancelDrain(ctx context.Context, node string) error {
-	dr.runs.mu.Lock()
-	current := dr.runs.current
-	dr.runs.mu.Unlock()
+	runs := dr.runsOf(node)
+	runs.mu.Lock()
+	current := runs.current
+	runs.mu.Unlock()
 	if current == nil {
 		return api.Errorf(api.NotFound, "cancelling the drain of "+node, "none is in progress")
 	}
@@ -328,6 +350,13 @@ const undoTimeout = 2 * time.Minute
 
 // moveBack asks the node that owns a pod to move it to target.
 func (dr *Drainer) moveBack(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
+	if p.Node == dr.Node.Name {
+		report, _, err := dr.moveAway(ctx, p, target, progress)
+		return report, false, err
+	}
+	if err := (authz.Permits{Proposer: dr.Proposer}).Move(ctx, p, target); err != nil {
+		return api.Report{}, false, err
+	}
 	owner := api.NewPeerClient(dr.Peers, dr.Node.Name, p.Node)
 	undone := make(chan struct{})
 	// When ctx ends, cancel the move but not the request, so that the move's outcome is still received.

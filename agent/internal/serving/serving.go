@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -30,7 +31,7 @@ type Server struct {
 	Quorum     *quorum.Quorum
 	Reader     *cluster.Reader
 	Proposer   *cluster.Proposer
-	Backend    api.Backend
+	Backend    control.Backend
 	History    *history.Service
 	Placements workloads.Peers
 	Metrics    *metrics.Service
@@ -39,7 +40,7 @@ type Server struct {
 
 // API serves the control API on the local socket and to other nodes, in g.
 func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener) {
-	config := api.HandlerConfig{Node: s.Node.Name, Peers: s.Links.Peers, Log: s.Log.With("part", "api")}
+	config := api.HandlerConfig{Node: s.Node.Name, Peers: s.Links.Peers, Log: s.Log.With("part", "api"), Guard: s.guard(), Delegate: s.delegate}
 	options := config.Options()
 
 	control := http.NewServeMux()

@@ -1,0 +1,208 @@
+package authz
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/manifest"
+	"github.com/drover-mesh/drover/state"
+)
+
+const standbyAnnotation = "drover.dev/standby-to"
+
+func workloadKinds() []state.ObjectKind {
+	return []state.ObjectKind{state.ObjectPod, state.ObjectDeployment, state.ObjectStatefulSet, state.ObjectDaemonSet, state.ObjectJob}
+}
+
+// A workload is a pod, or a template of pods with the name and namespace of its object.
+type workload struct {
+	corev1.PodTemplateSpec
+	claims []string
+}
+
+func readWorkload(kind state.ObjectKind, data []byte) (w workload, err error) {
+	if kind == state.ObjectPod {
+		err = json.Unmarshal(data, &w.PodTemplateSpec)
+	} else {
+		var set appsv1.StatefulSet // the other kinds have their template in the same place
+		err = json.Unmarshal(data, &set)
+		w.PodTemplateSpec = set.Spec.Template
+		w.Name, w.Namespace = set.Name, set.Namespace
+		for _, claim := range set.Spec.VolumeClaimTemplates {
+			w.claims = append(w.claims, claim.Name)
+		}
+	}
+	if err != nil {
+		return w, fmt.Errorf("the manifest of the %s can't be checked", kind) // the cause may quote it
+	}
+	w.Namespace = cmp.Or(w.Namespace, state.DefaultNamespace)
+	for _, volume := range w.Spec.Volumes {
+		if claim := volume.PersistentVolumeClaim; claim != nil {
+			w.claims = append(w.claims, claim.ClaimName)
+		}
+	}
+	return w, nil
+}
+
+// confined refuses a pod that has power over its node, which on a server is power over the mesh.
+func (w workload) confined() error {
+	if power := w.power(); power != "" {
+		return fmt.Errorf("%s has %s, which is only for admins of the whole mesh", state.QualifiedName(w.Namespace, w.Name), power)
+	}
+	return nil
+}
+
+func (w workload) power() string {
+	if slices.ContainsFunc(w.Spec.Volumes, func(v corev1.Volume) bool { return v.HostPath != nil }) {
+		return "a hostPath volume"
+	}
+	profiles := []*corev1.SeccompProfile{cmp.Or(w.Spec.SecurityContext, new(corev1.PodSecurityContext)).SeccompProfile}
+	for _, c := range slices.Concat(w.Spec.InitContainers, w.Spec.Containers) {
+		security := cmp.Or(c.SecurityContext, new(corev1.SecurityContext))
+		profiles = append(profiles, security.SeccompProfile)
+		if security.Capabilities != nil && slices.ContainsFunc(security.Capabilities.Add, beyondDefault) {
+			return "a capability beyond the default set"
+		}
+		if slices.ContainsFunc(c.Ports, func(p corev1.ContainerPort) bool { return p.HostPort != 0 }) {
+			return "a hostPort" // it could take the SSH port of every node
+		}
+	}
+	for _, p := range profiles {
+		if p != nil && p.Type != corev1.SeccompProfileTypeRuntimeDefault {
+			return "a seccomp profile other than RuntimeDefault"
+		}
+	}
+	return ""
+}
+
+func beyondDefault(c corev1.Capability) bool {
+	return !slices.Contains([]string{
+		"AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW", "SETFCAP", "SETGID",
+		"SETPCAP", "SETUID", "SYS_CHROOT",
+	}, strings.TrimPrefix(strings.ToUpper(string(c)), "CAP_"))
+}
+
+// staysInSites requires that neither placement nor failover can take a pod out of the user's sites.
+func (s scope) staysInSites(w workload) error {
+	if err := s.site(w.Spec.NodeSelector[state.LabelSite]); err != nil {
+		return fmt.Errorf("%w: %s must name one of them in its nodeSelector, as %s", err, w.Name, state.LabelSite)
+	}
+	if to, ok := w.Annotations[standbyAnnotation]; ok {
+		return s.place(to)
+	}
+	return nil
+}
+
+// workload checks a manifest whose pods the user would control.
+func (s scope) workload(kind state.ObjectKind, data []byte) error {
+	w, err := readWorkload(kind, data)
+	// In the default namespace, the name db.shop would take the place of shop's db.
+	alias := namespaceIn(state.QualifiedName(w.Namespace, w.Name))
+	err = cmp.Or(err, s.namespace(w.Namespace), s.namespace(alias), w.confined(), s.staysInSites(w))
+	for _, claim := range w.claims {
+		err = cmp.Or(err, s.volume(state.QualifiedName(w.Namespace, claim)))
+	}
+	return err
+}
+
+func (s scope) run(req *droverv1.RunRequest) error {
+	data, err := s.call.Facts.Manifest(req.GetManifest())
+	if err != nil {
+		return err
+	}
+	return s.workload(state.ObjectPod, data)
+}
+
+func (s scope) apply(req *droverv1.ApplyObjectsRequest) error {
+	var files []manifest.File
+	for _, f := range req.GetFiles() {
+		files = append(files, manifest.File{Name: f.GetName(), Data: f.GetData()})
+	}
+	set, err := manifest.Parse(files, req.GetNamespace())
+	if err != nil {
+		return manifest.APIError(err)
+	}
+	for _, o := range set.Objects {
+		key := state.ObjectKey{Kind: state.ObjectKind(o.Kind), Namespace: o.Namespace, Name: o.Name}
+		err := s.object(key, o.JSON)
+		if old, ok := s.view.Object(key); ok && err == nil {
+			err = s.object(key, old.Manifest)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", key, err)
+		}
+	}
+	return nil
+}
+
+func changesObjects(s scope) error {
+	for _, ref := range s.call.objects() {
+		key := state.ObjectKey{Kind: state.ObjectKind(ref.GetKind()), Namespace: cmp.Or(ref.GetNamespace(), state.DefaultNamespace), Name: ref.GetName()}
+		o, ok := s.view.Object(key)
+		if !ok && ref.GetNamespace() == "" {
+			o, ok = s.view.ObjectNamed(key.Kind, key.Name)
+		}
+		err := s.namespace(cmp.Or(ref.GetNamespace(), namespaceIn(key.Name)))
+		if ok {
+			err = s.object(o.Key(), o.Manifest)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// object checks an object that the user would create, change or delete.
+func (s scope) object(key state.ObjectKey, data []byte) error {
+	if err := s.namespace(key.Namespace); err != nil {
+		return err
+	}
+	switch {
+	case slices.Contains(workloadKinds(), key.Kind):
+		return s.workload(key.Kind, data)
+	case key.Kind == state.ObjectClaim:
+		return s.volume(state.QualifiedName(key.Namespace, key.Name))
+	case key.Kind == state.ObjectConfigMap, key.Kind == state.ObjectSecret:
+		return s.consumers(key)
+	case key.Kind == state.ObjectService:
+		var service corev1.Service
+		if json.Unmarshal(data, &service) != nil || service.Spec.LoadBalancerIP != "" {
+			return errors.New("a loadBalancerIP is only for admins of the whole mesh")
+		}
+	}
+	return s.site("") // Services and policies apply at all sites
+}
+
+// consumers checks the pods that a ConfigMap or Secret may configure. Any mention of its name counts, so that no field is missed.
+func (s scope) consumers(key state.ObjectKey) (err error) {
+	name := []byte(strconv.Quote(key.Name))
+	check := func(kind state.ObjectKind, data []byte) {
+		if err != nil || !bytes.Contains(data, name) {
+			return
+		}
+		var w workload
+		if w, err = readWorkload(kind, data); err == nil && w.Namespace == key.Namespace {
+			err = cmp.Or(w.confined(), s.staysInSites(w))
+		}
+	}
+	for _, p := range s.view.Pods() {
+		check(state.ObjectPod, p.Manifest)
+	}
+	for _, kind := range workloadKinds() {
+		for _, o := range s.view.Objects(kind) {
+			check(kind, o.Manifest)
+		}
+	}
+	return err
+}
