@@ -71,8 +71,15 @@ func overlaid(t *testing.T, name string, overlay state.Backend) *mesh {
 // twoSites starts a dual-stack lab for one test.
 func twoSites(t *testing.T, o lab.Options) *mesh {
 	t.Helper()
+	o.Sites = 2
+	return ownLab(t, o)
+}
+
+// ownLab starts a lab that only this test uses.
+func ownLab(t *testing.T, o lab.Options) *mesh {
+	t.Helper()
 	t.Parallel()
-	o.Sites, o.Executable, o.Conditions, o.PodCIDR6 = 2, executable, normal, podCIDR6
+	o.Executable, o.Conditions, o.PodCIDR6 = executable, normal, podCIDR6
 	l, err := lab.Up(t.Context(), o, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l}

@@ -1,0 +1,77 @@
+//go:build root
+
+package host
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/lab"
+	"github.com/drover-mesh/drover/test/workload"
+)
+
+// Users on a host that is no node manage a pod on the two plain nodes of a strict mesh.
+func TestUsersKeepToTheirRoles(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: rolesName, Sites: 5})
+	a, b, dir := m.Sites()[3].Name, m.Sites()[4].Name, t.TempDir()
+	m.inSite(t, "ams", executable+" mesh trust strict --yes")
+	for name, rights := range map[string]string{
+		"vera": "viewer", "otto": "operator", "shop": "operator --namespace shop", "bank": "operator --namespace bank", "local": "operator --site " + a,
+	} {
+		m.inSite(t, "ams", executable+" user create "+name+" -f "+filepath.Join(dir, name)+" --role "+rights)
+	}
+	as := func(user string) string { return executable + " --context " + filepath.Join(dir, user) + " " }
+	does := func(user, command string) string { return m.inSite(t, lab.ClientSite, as(user)+command) }
+	refused := func(user, command, why string) {
+		assert.Contains(t, m.inSite(t, lab.ClientSite, "! "+as(user)+command+" 2>&1"), why)
+	}
+	requireAt := func(node string) {
+		pod, err := m.clients["ams"].GetPod(t.Context(), "redis.shop")
+		require.NoError(t, err)
+		require.Equal(t, node, pod.Node)
+		require.Equal(t, "kept", does("shop", "pod exec redis.shop -- redis-cli get k"))
+	}
+
+	file := filepath.Join(dir, "redis.yaml")
+	require.NoError(t, os.WriteFile(file, bytes.Replace(workload.Redis, []byte("metadata:"), []byte("metadata:\n  namespace: shop"), 1), 0o600))
+	refused("bank", "pod run -f "+file, "limited to the namespaces bank")
+	does("shop", "pod run -f "+file+" --node "+a)
+	require.Eventually(t, func() bool {
+		return m.Exec(t.Context(), a, executable, "pod", "exec", "redis.shop", "--", "redis-cli", "set", "k", "kept").Run() == nil
+	}, patience, 100*time.Millisecond)
+
+	assert.Contains(t, does("vera", "pod ls"), "redis")
+	assert.Contains(t, does("shop", "events"), "redis")
+	assert.NotContains(t, does("bank", "pod ls")+does("bank", "events"), "redis")
+	refused("bank", "pod logs redis.shop", "limited to the namespaces bank")
+	refused("vera", "pod exec redis.shop -- true", "needs the role operator")
+	refused("otto", "mesh token create", "needs the role admin")
+	refused("local", "migrate redis.shop --to "+b, "limited to the sites "+a)
+	assert.Contains(t, m.inSite(t, b, "! "+executable+" pod exec redis.shop -- true 2>&1"), "the mesh is strict")
+
+	does("shop", "migrate redis.shop --to "+b)
+	requireAt(b)
+	does("shop", "checkpoint create redis.shop --name before")
+	refused("bank", "checkpoint rm before", "limited to the namespaces bank")
+	does("shop", "checkpoint restore before --to "+a)
+	requireAt(a)
+	for _, to := range []string{b, "ams"} {
+		does("otto", "node drain "+a+" --to "+to)
+		requireAt(to)
+		does("otto", "node undrain "+a+" --return")
+		requireAt(a)
+	}
+	does("shop", "pod replicate redis.shop --to "+b)
+	does("shop", "pod replicate redis.shop --stop")
+
+	log := m.inSite(t, a, "cat /var/lib/drover/audit/*.jsonl")
+	assert.Regexp(t, `"for":"user:shop".*"action":"Migrations/Migrate","object":"pod redis.shop, to `+b+`","result":"ok"`, log)
+	assert.NotContains(t, log, "redis-cli")
+	assert.NotContains(t, log, `"denied"`, "the agents have asked each other only for what they may")
+}
