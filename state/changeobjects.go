@@ -25,6 +25,8 @@ type ChangeObjects struct {
 	Put []Object `json:"put,omitempty"`
 	// Status leaves the generation as it is. An object that is gone is skipped.
 	Status []StatusChange `json:"status,omitempty"`
+	// Resealed means that Put changes only the encryption of Secrets. They keep their generations, so pods see no update.
+	Resealed bool `json:"resealed,omitempty"`
 }
 
 // An ObjectRef names an object to delete.
@@ -46,14 +48,19 @@ type StatusChange struct {
 // Kind implements [Command].
 func (ChangeObjects) Kind() Kind { return KindChangeObjects }
 
-func (ChangeObjects) requires() (FeatureLevel, string) { return LevelObjects, "applying manifests" }
+func (c ChangeObjects) requires() (FeatureLevel, string) {
+	if c.Resealed {
+		return LevelTrust, "rotating keys"
+	}
+	return LevelObjects, "applying manifests"
+}
 
 // Batches splits c into commands that each fit [MaxCommand], to be proposed in order. It returns none if c is empty.
 func (c ChangeObjects) Batches() (batches []ChangeObjects) {
 	free := 0
 	withRoom := func(size int) *ChangeObjects {
 		if size += entrySize; size > free {
-			batches, free = append(batches, ChangeObjects{}), MaxCommand-entrySize
+			batches, free = append(batches, ChangeObjects{Resealed: c.Resealed}), MaxCommand-entrySize
 		}
 		free -= size
 		return &batches[len(batches)-1]
@@ -89,6 +96,11 @@ func (c ChangeObjects) apply(m *Machine) Result {
 	for _, o := range c.Put {
 		if reason := draft.applyObject(o); reason != "" {
 			return refused("%s", reason)
+		}
+		if c.Resealed && o.Kind == ObjectSecret && o.Generation > 0 {
+			stored := draft.t.objects.at(o.Key().id())
+			stored.Generation = o.Generation
+			draft.putObject(stored)
 		}
 	}
 	for _, s := range c.Status {

@@ -132,6 +132,12 @@ func (e envelope) command() (Command, error) {
 		return strict[ReplacePod](e.Body)
 	case KindUpdatePod:
 		return strict[UpdatePod](e.Body)
+	case KindRotateKey:
+		return strict[RotateKey](e.Body)
+	case KindAdvanceRotation:
+		return strict[AdvanceRotation](e.Body)
+	case KindReportKeys:
+		return strict[ReportKeys](e.Body)
 	case KindTaintNode:
 		return strict[TaintNode](e.Body)
 	case KindSetTrust:

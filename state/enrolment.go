@@ -51,7 +51,7 @@ func (m *Machine) enrolled(node string) Result {
 	return r
 }
 
-// revokeNode revokes a removed node's certificates, and the tokens that it could rejoin with.
+// revokeNode revokes a removed node's certificates, its gossip key, and the tokens and users that it could come back with.
 func (m *Machine) revokeNode(node string, at time.Time) {
 	e, enrolled := m.t.enrolments.get(node)
 	if !m.t.nodes.has(node) && !enrolled || e.Removed {
@@ -60,6 +60,8 @@ func (m *Machine) revokeNode(node string, at time.Time) {
 	m.revokeUsers(func(u User) bool { return u.ByNode == node }, "node "+node+", which created it, was removed")
 	e.Node, e.Removed, e.RemovedAt = node, true, canonicalTime(at)
 	m.putEnrolment(e)
+	m.rotateWithout(node)
+	m.revokeMadeBy(func(by Maker) bool { return by.Node == node }, "node "+node+", which made it, was removed")
 	for _, t := range m.t.tokens.all() {
 		if t.Left() > 0 && t.usedBy(node, e.Key) {
 			m.revoke(t, "node "+node+", which joined with it, was removed")

@@ -25,6 +25,7 @@ type tables struct {
 	reign        Reign
 	longestLease time.Duration
 	network      Network // without defaults
+	keys         keyRecords
 	strict       bool
 	nodes        table[string, Node]
 	pods         table[string, Pod]

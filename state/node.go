@@ -92,6 +92,8 @@ func (c RegisterNode) apply(m *Machine) Result {
 	switch e := m.t.enrolments.at(n.Name); {
 	case e.Removed:
 		return refused("node %s was removed from the mesh", n.Name).withHint("join it again, with a new token")
+	case e.Generation == 0 && !m.t.nodes.has(n.Name) && m.View().Rotation(KeyCA).Busy(): // the old CA's key can sign any name
+		return refused("node %s is new, and the mesh is rotating its CA", n.Name).withHint("wait for drover mesh rotate-ca, then give it a new identity")
 	case n.Server && e.Generation > 0 && !e.Server:
 		return refused("node %s is configured as a server, and was admitted as a plain node", n.Name).
 			withHint("take role: server out of its configuration, or remove it and join it again with a token for servers")

@@ -31,6 +31,8 @@ type Token struct {
 	Expires time.Time  `json:"expires"`
 	// Revoked is why the token was revoked, or "".
 	Revoked string `json:"revoked,omitempty"`
+	// Maker is zero for a token from before [LevelTrust].
+	Maker Maker `json:"maker,omitzero"`
 }
 
 // A TokenUse is a node that a token has admitted.
@@ -57,10 +59,18 @@ type CreateToken struct {
 	Uses    int       `json:"uses"`
 	Created time.Time `json:"created"`
 	Expires time.Time `json:"expires"`
+	Maker   Maker     `json:"maker,omitzero"`
 }
 
 // Kind implements [Command].
 func (CreateToken) Kind() Kind { return KindCreateToken }
+
+func (c CreateToken) requires() (FeatureLevel, string) {
+	if c.Maker != (Maker{}) {
+		return LevelTrust, "recording who made a token"
+	}
+	return LevelBase, ""
+}
 
 func (c CreateToken) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
@@ -69,11 +79,15 @@ func (c CreateToken) apply(m *Machine) Result {
 	m.pruneTokens(c.Created)
 	m.putToken(Token{
 		ID: c.ID, Hash: c.Hash, Server: c.Server, Node: c.Node, Uses: c.Uses, Created: canonicalTime(c.Created), Expires: canonicalTime(c.Expires),
+		Maker: c.Maker,
 	})
 	return Result{OK: true}
 }
 
 func (c CreateToken) refusal(m *Machine) string {
+	if reason := c.Maker.gone(m.View(), c.Created); reason != "" {
+		return reason
+	}
 	if reason := checkName("ID of the token", c.ID); reason != "" {
 		return reason
 	}
@@ -169,6 +183,12 @@ func (c UseToken) apply(m *Machine) Result {
 	}
 	if t.Revoked != "" {
 		return refused("token %s was revoked: %s", c.ID, t.Revoked).withHint(newTokenHint)
+	}
+	if reason := t.Maker.gone(m.View(), c.At); reason != "" {
+		return refused("token %s has ended: %s", c.ID, reason).withHint(newTokenHint)
+	}
+	if m.View().Rotation(KeyCA).Busy() {
+		return refused("the mesh is rotating its CA").withHint("wait for drover mesh rotate-ca, then join with a new token")
 	}
 	if r := m.View().admitLevel(c.Node, c.FeatureLevel); !r.OK {
 		return r.withHint("join again after the upgrade, with the same token")

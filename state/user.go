@@ -161,6 +161,7 @@ func (m *Machine) revokeUsers(match func(User) bool, reason string) {
 		}
 		u.Revoked = reason
 		m.t.users.put(id, u)
+		m.revokeMadeBy(func(by Maker) bool { return by.UserID == id }, "user "+u.Name+", who made it, was revoked")
 		m.revokeUsers(func(made User) bool { return made.ByUser == id }, "user "+u.Name+", who created it, was revoked")
 	}
 }

@@ -41,13 +41,17 @@ type Authority struct {
 // newAuthority creates the certificate authority of a new mesh. The mesh ID is the name plus 32 random bits, so that two meshes
 // with the same name can be told apart.
 func newAuthority(meshName string) (*Authority, error) {
+	suffix := make([]byte, 4)
+	rand.Read(suffix)
+	return newAuthorityOf(meshName + "-" + hex.EncodeToString(suffix))
+}
+
+// newAuthorityOf creates a certificate authority for the mesh with that ID.
+func newAuthorityOf(mesh string) (*Authority, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
 	}
-	suffix := make([]byte, 4)
-	rand.Read(suffix)
-	mesh := meshName + "-" + hex.EncodeToString(suffix)
 	template := &x509.Certificate{
 		SerialNumber:          serialNumber(),
 		Subject:               pkix.Name{CommonName: "drover mesh " + mesh},

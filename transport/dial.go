@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"time"
 )
 
@@ -185,18 +186,27 @@ func (d *dialling) failed() bool {
 
 // connect dials a connection.
 func (t *Transport) connect(ctx context.Context, r route) (*session, error) {
-	start := time.Now()
-	conn, err := t.handshake(ctx, r.node)
+	addrs, err := t.addresses(r.node)
 	if err != nil {
 		return nil, err
 	}
-	s := &session{transport: t, conn: conn, peer: r.node, waits: rests}
+	return t.connectTo(ctx, r, addrs...)
+}
+
+func (t *Transport) connectTo(ctx context.Context, r route, addrs ...netip.AddrPort) (*session, error) {
+	start := time.Now()
+	conn, err := t.handshake(ctx, r.node, addrs)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{transport: t, conn: conn, waits: rests}
 	if r.lane > bulkLane {
 		s.waits = flowIdleBeats
 	}
 	if s.subject, err = nameOf(conn.ConnectionState().TLS.PeerCertificates[0]); err != nil {
 		return nil, err
 	}
+	s.peer = s.subject.node
 	if !t.adopt(s) {
 		return nil, net.ErrClosed
 	}

@@ -44,6 +44,8 @@ type EnrolRequest struct {
 	FeatureLevel state.FeatureLevel `json:"featureLevel,omitempty"`
 	// Kubernetes is set if the joining host is a Kubernetes node, so that its cluster can be refused before a token is used.
 	Kubernetes *state.KubernetesNode `json:"kubernetes,omitempty"`
+	// Keys asks for shared keys instead of a certificate.
+	Keys state.KeyPurpose `json:"keys,omitempty"`
 }
 
 // requestCertificate makes a certificate request for a key.
@@ -129,6 +131,10 @@ type EnrolAnswer struct {
 
 	Certificate []byte `json:"certificate,omitempty"` // DER
 
+	// Keys begins with the one that the sender uses. Current means that the sender reaches a majority of servers.
+	Keys    []SharedKey `json:"keys,omitempty"`
+	Current bool        `json:"current,omitempty"`
+
 	// The remaining fields are sent only to joining hosts.
 	Authority    []byte   `json:"authority,omitempty"`    // the authority's certificate, DER
 	AuthorityKey []byte   `json:"authorityKey,omitempty"` // for servers: PKCS #8, DER
@@ -180,7 +186,7 @@ func ReadEnrolAnswer(r io.Reader) (EnrolAnswer, error) {
 	if err == nil {
 		err = m.Decode(&a)
 	}
-	if err == nil && a.Refusal == nil && len(a.Elsewhere) == 0 && len(a.Certificate) == 0 {
+	if err == nil && a.Refusal == nil && len(a.Elsewhere) == 0 && len(a.Certificate) == 0 && len(a.Keys) == 0 {
 		err = errors.New("the answer says nothing")
 	}
 	if err != nil {

@@ -117,8 +117,10 @@ func replaceCertificate(path string, der []byte) error {
 }
 
 func writeGossipKey(path string, key []byte) error {
-	return durable.Create(path, []byte(base64.StdEncoding.EncodeToString(key)+"\n"), 0o600)
+	return durable.Create(path, encodeGossipKey(key), 0o600)
 }
+
+func encodeGossipKey(key []byte) []byte { return []byte(base64.StdEncoding.EncodeToString(key) + "\n") }
 
 func readCertificate(path string) (*x509.Certificate, error) {
 	data, err := os.ReadFile(path)

@@ -66,11 +66,7 @@ func (t *Transport) addresses(node string) ([]netip.AddrPort, error) {
 }
 
 // handshake dials all addresses of a node at once, and returns the first connection whose certificate proves the name.
-func (t *Transport) handshake(ctx context.Context, node string) (*quic.Conn, error) {
-	addrs, err := t.addresses(node)
-	if err != nil {
-		return nil, err
-	}
+func (t *Transport) handshake(ctx context.Context, node string, addrs []netip.AddrPort) (_ *quic.Conn, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, dialTimeout, fmt.Errorf("no answer from %s within %v", addrs[0], dialTimeout))
 	defer cancel()
 	conns, failures := make(chan *quic.Conn), make(chan error)

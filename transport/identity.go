@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 )
@@ -25,6 +24,7 @@ type Identity struct {
 	certificate tls.Certificate
 	ca          *x509.Certificate
 	roots       *x509.CertPool
+	keyring     keyring
 	// resetKey generates the stateless reset tokens (RFC 9000, section 10.3). It is derived from the node's key, so that a
 	// restarted agent can tell peers that their old connections are gone.
 	resetKey [32]byte
@@ -61,9 +61,6 @@ func loadIdentity(dir string) (*Identity, error) {
 	if name.mesh != mesh {
 		return nil, fmt.Errorf("%s is of mesh %s, but %s beside it is of mesh %s: copy both from one mesh directory", certPath, name.mesh, caCertFile, mesh)
 	}
-	if err := cert.CheckSignatureFrom(ca); err != nil {
-		return nil, fmt.Errorf("%s was not signed by the %s beside it: %w", certPath, caCertFile, err)
-	}
 	key, err := readKey(filepath.Join(dir, nodeKeyFile))
 	if err != nil {
 		return nil, err
@@ -85,10 +82,10 @@ func loadIdentity(dir string) (*Identity, error) {
 		ca:          ca,
 		roots:       x509.NewCertPool(),
 	}
-	id.roots.AddCert(ca)
-	if id.Authority, err = loadAuthority(dir); errors.Is(err, os.ErrNotExist) {
-		id.Authority = nil
-	} else if err != nil {
+	if id.keyring, err = readKeyring(dir); err != nil {
+		return nil, err
+	}
+	if err := id.loadAuthorities(dir); err != nil {
 		return nil, err
 	}
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
@@ -128,7 +125,7 @@ func (id *Identity) Renew(dir string, certificate []byte) (*Identity, error) {
 	if err != nil {
 		return fail(err)
 	}
-	if was := id.subject(); name != was || !cert.NotAfter.After(id.Expires) {
+	if was := id.subject(); name != was || !cert.NotAfter.After(id.Expires) && cert.CheckSignatureFrom(id.ca) == nil {
 		return fail(fmt.Errorf("got one for %s until %s in place of one for %s until %s", name.uri(), cert.NotAfter, was.uri(), id.Expires))
 	}
 	if key, ok := id.certificate.PrivateKey.(crypto.Signer); !ok || !belongs(key, cert) {

@@ -358,7 +358,7 @@ func FuzzReadEnrolAnswer(f *testing.F) {
 	_ = transport.EnrolAnswer{Refusal: &transport.Refusal{Code: "x"}}.Write(&b)
 	f.Add(b.Bytes())
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if a, err := transport.ReadEnrolAnswer(bytes.NewReader(data)); err == nil && a.Refusal == nil && a.Elsewhere == nil && a.Certificate == nil {
+		if a, err := transport.ReadEnrolAnswer(bytes.NewReader(data)); err == nil && a.Refusal == nil && a.Elsewhere == nil && a.Certificate == nil && a.Keys == nil {
 			t.Error("an answer that says nothing was taken")
 		}
 	})

@@ -81,6 +81,7 @@ type Transport struct {
 
 	identity atomic.Pointer[Identity]
 	users    atomic.Pointer[func(*UserSession)] // see HandleUsers
+	updating sync.Mutex                         // held by UpdateIdentity
 
 	ctx    context.Context // ends with Close
 	cancel context.CancelFunc
@@ -172,8 +173,8 @@ func (t *Transport) Node() string { return t.config.Identity.Node }
 // Identity returns the identity that new connections use.
 func (t *Transport) Identity() *Identity { return t.identity.Load() }
 
-// SetIdentity makes new connections use another certificate. Existing connections are not affected. Only the certificate may
-// differ from Config.Identity, see [Identity.Renew].
+// SetIdentity makes new connections use another certificate. Existing connections are not affected. The node's name and key must
+// be those of Config.Identity, see [Identity.Renew].
 func (t *Transport) SetIdentity(id *Identity) error {
 	if was := t.identity.Load(); id.subject() != was.subject() || id.resetKey != was.resetKey {
 		return fmt.Errorf("the identity of %s with another key can't take the place of that of %s", id.subject().uri(), was.subject().uri())

@@ -33,6 +33,7 @@ type Client struct {
 	support     droverv1connect.SupportClient
 	taints      droverv1connect.TaintsClient
 	upgrades    droverv1connect.UpgradesClient
+	rotations   droverv1connect.RotationsClient
 	networks    droverv1connect.NetworksClient
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
@@ -80,6 +81,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
+		rotations:   droverv1connect.NewRotationsClient(client, url, options...),
 		networks:    droverv1connect.NewNetworksClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),

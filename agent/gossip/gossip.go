@@ -64,6 +64,7 @@ type Mesh struct {
 	log     *slog.Logger
 	limited *limitedLog
 	list    *memberlist.Memberlist
+	keyring *memberlist.Keyring
 	stop    context.CancelFunc // cancels dials and joins
 	running sync.WaitGroup     // the goroutines that join and probe
 
@@ -139,6 +140,7 @@ func (m *Mesh) listen(ctx context.Context, meta []byte) error {
 	if m.list, err = memberlist.Create(c); err != nil {
 		return errors.Join(err, c.Transport.Shutdown())
 	}
+	m.keyring = c.Keyring // Create has made it from SecretKey
 	return nil
 }
 

@@ -23,6 +23,7 @@ func (c *cli) meshCommand() *cobra.Command {
 			short: "Renew a node's certificate in a mesh directory",
 			done:  "The new certificate of %s is %s, valid for 90 days. Copy it to the node and restart the agent. Pods keep running.\n",
 		}))
+	cmd.AddCommand(c.meshRotateCA(), c.meshRotateSecretsKey())
 	return cmd
 }
 

@@ -14,8 +14,11 @@ import (
 // Methods returns the table's section for the control API, by procedure.
 func Methods() map[string]Method {
 	return map[string]Method{
-		rpc.MeshStatusProcedure:            viewer(filtered).nodes(everyNode),
-		rpc.SitesRoundTripsProcedure:       viewer(anywhere).nodes(everyNode),
+		rpc.MeshStatusProcedure:             viewer(filtered).nodes(everyNode),
+		rpc.SitesRoundTripsProcedure:        viewer(anywhere).nodes(everyNode),
+		rpc.RotationsGetRotationsProcedure:  viewer(anywhere).nodes(everyNode),
+		rpc.RotationsStartRotationProcedure: admin(wholeMesh),
+
 		rpc.NetworksGetNetworkProcedure:    viewer(anywhere).nodes(everyNode),
 		rpc.NetworksUpdateNetworkProcedure: admin(wholeMesh),
 		rpc.MeshRotateKeysProcedure:        admin(wholeMesh).nodes(ownSocket),

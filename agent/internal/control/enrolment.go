@@ -1,12 +1,14 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/configs"
@@ -46,6 +48,7 @@ func (h *Enrolment) CreateToken(ctx context.Context, o api.TokenOptions) (api.Ne
 	}
 	r, err := h.Quorum.Propose(ctx, state.CreateToken{
 		ID: record.ID, Hash: record.Hash, Server: record.Server, Node: record.Node, Uses: record.Uses, Created: record.Created, Expires: record.Expires,
+		Maker: h.maker(ctx),
 	})
 	if err != nil {
 		return api.NewToken{}, api.Errorf(api.Unavailable, what, "could not commit the change: %w", err).
@@ -55,6 +58,19 @@ func (h *Enrolment) CreateToken(ctx context.Context, o api.TokenOptions) (api.Ne
 		return api.NewToken{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	return api.NewToken{Token: describeToken(record, now), Secret: token.String(), Address: addr.String()}, nil
+}
+
+// maker returns the caller as a token's maker, if the mesh's feature level can record one.
+func (h *Enrolment) maker(ctx context.Context) state.Maker {
+	caller, _ := authz.CallerOf(ctx)
+	by := state.Maker{UserID: caller.UserID}
+	if by.UserID == "" {
+		by.Node = cmp.Or(caller.Node, h.Config.Node)
+	}
+	if !h.Quorum.View().Gate(state.CreateToken{Maker: by}).OK {
+		return state.Maker{}
+	}
+	return by
 }
 
 func checkToken(o api.TokenOptions) error {

@@ -31,8 +31,9 @@ type Enroller struct {
 
 // requester identifies the sender of a request.
 type requester struct {
-	node       string // authenticated name; "" for a joining host
-	generation uint64 // the generation of its certificate
+	node       string       // authenticated name; "" for a joining host
+	generation uint64       // the generation of its certificate
+	key        state.Digest // the key of its certificate
 	from       net.Addr
 }
 
@@ -46,7 +47,7 @@ func (e *Enroller) handle(ctx context.Context, c *transport.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_ = c.SetDeadline(time.Now().Add(requestTimeout)) // a failure shows in the first read
-	who := requester{node: c.Peer(), generation: c.Generation(), from: c.RemoteAddr()}
+	who := requester{node: c.Peer(), generation: c.Generation(), key: c.PeerKey(), from: c.RemoteAddr()}
 	var answer transport.EnrolAnswer
 	r, err := transport.ReadEnrolRequest(c)
 	if err == nil {
@@ -72,6 +73,9 @@ func tokenID(r transport.EnrolRequest) string {
 
 // answer grants or refuses a request. A refusal is an [api.Error].
 func (e *Enroller) answer(ctx context.Context, who requester, r transport.EnrolRequest) (transport.EnrolAnswer, error) {
+	if r.Keys != "" {
+		return e.share(ctx, who, r.Keys)
+	}
 	key, err := r.PublicKey()
 	if err == nil {
 		err = transport.CheckNode(r.Node)
@@ -201,7 +205,7 @@ func (e *Enroller) renew(who requester, r transport.EnrolRequest, key ed25519.Pu
 	if r.Node != who.node {
 		return a, api.Errorf(api.InvalidArgument, "", "node %s asks for a certificate of node %s", who.node, r.Node)
 	}
-	v := e.State.View()
+	id, v := e.Identity(), e.State.View()
 	if reason := v.Revoked(who.node, who.generation); reason != "" {
 		return a, api.Errorf(api.FailedPrecondition, "", "%s", reason)
 	}
@@ -212,7 +216,11 @@ func (e *Enroller) renew(who requester, r transport.EnrolRequest, key ed25519.Pu
 	if en, ok := v.Enrolment(who.node); ok && en.Generation == who.generation && en.Key != "" && en.Key != digest {
 		return a, api.Errorf(api.FailedPrecondition, "", "node %s enrolled with another key", who.node)
 	}
-	if a.Certificate, err = e.Identity().Authority.Certify(who.node, who.generation, key); err != nil {
+	// A certificate that was forged with the old CA's key must not earn one from the new CA. A view can lag behind the keyring.
+	if rotating := len(id.Keys(state.KeyCA)) > 1 || v.Rotation(state.KeyCA).Busy(); rotating && v.NodeKey(who.node) != digest {
+		return a, api.Errorf(api.PermissionDenied, "", "the mesh does not know node %s by this key", who.node)
+	}
+	if a.Certificate, err = id.Authority.Certify(who.node, who.generation, key); err != nil {
 		return a, err
 	}
 	e.Log.Info("renewed a certificate", "node", who.node, "generation", who.generation)

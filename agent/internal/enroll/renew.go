@@ -32,7 +32,7 @@ func (r *Renewer) Run(ctx context.Context) {
 	for {
 		if id := r.Transport.Identity(); time.Until(id.Expires) < renewBelow {
 			attempt, cancel := context.WithTimeout(ctx, time.Minute)
-			err := r.renew(attempt, id)
+			err := r.Renew(attempt)
 			cancel()
 			if err != nil && ctx.Err() == nil {
 				r.Log.Warn("this node's certificate could not be renewed", "expires", id.Expires, "err", err)
@@ -44,20 +44,17 @@ func (r *Renewer) Run(ctx context.Context) {
 	}
 }
 
-// renew obtains a new certificate, saves it, and makes the transport use it.
-func (r *Renewer) renew(ctx context.Context, id *transport.Identity) error {
-	certificate, err := r.obtain(ctx, id)
+// Renew obtains a new certificate, saves it, and makes the transport use it.
+func (r *Renewer) Renew(ctx context.Context) error {
+	certificate, err := r.obtain(ctx, r.Transport.Identity())
 	if err != nil {
 		return err
 	}
-	renewed, err := id.Renew(r.Dir, certificate)
+	err = r.Transport.UpdateIdentity(func(id *transport.Identity) (*transport.Identity, error) { return id.Renew(r.Dir, certificate) })
 	if err != nil {
 		return err
 	}
-	if err := r.Transport.SetIdentity(renewed); err != nil {
-		return err
-	}
-	r.Log.Info("this node's certificate was renewed", "expires", renewed.Expires)
+	r.Log.Info("this node's certificate was renewed", "expires", r.Transport.Identity().Expires)
 	return nil
 }
 

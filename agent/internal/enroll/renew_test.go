@@ -43,7 +43,7 @@ func TestNodesRenewTheirCertificates(t *testing.T) {
 	defer before.Close()
 	for _, n := range []*testNode{nyc, w.ams} { // nyc asks ams, and ams signs its own
 		awaitNextSecond(t, n.identity.Expires)
-		require.NoError(t, w.renewer(n).renew(t.Context(), n.Identity()))
+		require.NoError(t, w.renewer(n).Renew(t.Context()))
 		now := n.Identity()
 		require.True(t, now.Expires.After(n.identity.Expires))
 		require.Equal(t, n.identity.Generation, now.Generation)
@@ -93,7 +93,7 @@ func TestRemovedNodeStaysOut(t *testing.T) {
 	require.ErrorContains(t, err, "the node was removed from the mesh")
 	_, err = nyc.Dial(t.Context(), "ams", transport.Enrol)
 	require.ErrorIs(t, err, transport.ErrUnreachable)
-	require.Error(t, w.renewer(nyc).renew(t.Context(), nyc.Identity()))
+	require.Error(t, w.renewer(nyc).Renew(t.Context()))
 	r, err := w.Propose(t.Context(), state.RegisterNode{Node: state.Node{Name: "nyc", Site: "here"}})
 	require.NoError(t, err)
 	require.Contains(t, r.Reason, "was removed from the mesh")

@@ -28,9 +28,9 @@ type key struct {
 	aead         cipher.AEAD
 }
 
-// deriveKey derives the sealing key from the CA key.
-func deriveKey(caKey []byte) (key, error) {
-	derived, err := hkdf.Key(sha256.New, caKey, nil, "drover secrets 1", 2*keySize+idSize)
+// deriveKey derives the sealing key from the shared key for Secrets.
+func deriveKey(shared []byte) (key, error) {
+	derived, err := hkdf.Key(sha256.New, shared, nil, "drover secrets 1", 2*keySize+idSize)
 	if err != nil {
 		return key{}, err
 	}
@@ -49,6 +49,8 @@ func place(namespace, name, entry string) []byte {
 
 // errNotSecret replaces the decoder's error, which could quote a value.
 var errNotSecret = errors.New("it is not a Secret in normalised form")
+
+var errOtherKey = errors.New("was not encrypted with this mesh's key")
 
 // seal returns a Secret's manifest with each value sealed.
 func (k key) seal(manifest []byte) ([]byte, error) {
@@ -80,7 +82,7 @@ func (k key) open(namespace, name string, manifest []byte, wanted func(entry str
 		}
 		rest, ours := bytes.CutPrefix(sealed, k.id)
 		if !ours || len(rest) < nonceSize {
-			return nil, fmt.Errorf("the value of %s was not encrypted with this mesh's key; apply the Secret again", entry)
+			return nil, fmt.Errorf("the value of %s %w; apply the Secret again", entry, errOtherKey)
 		}
 		value, err := k.aead.Open(nil, rest[:nonceSize], rest[nonceSize:], place(namespace, name, entry))
 		if err != nil {

@@ -1,5 +1,5 @@
 // Package secrets encrypts the values of Secrets before they enter the Raft log, and decrypts them for the nodes that need them.
-// The key derives from the CA key, so nodes without that ask a server.
+// Only nodes with the CA key have the key for Secrets, so the others ask a server.
 package secrets
 
 import (
@@ -69,7 +69,7 @@ func (s *Service) PullSecrets(ctx context.Context, manifest []byte) (configs [][
 // ask answers a request here if this node has the key, and otherwise tries the nodes that have it.
 func (s *Service) ask(ctx context.Context, what string, req peer.SecretRequest) (peer.SecretResponse, error) {
 	self := s.Transport.Identity()
-	if self.Authority != nil {
+	if _, err := keysOf(self, s.State.View()); err == nil {
 		resp, err := s.answer(self.Node, req)
 		if err != nil {
 			return resp, api.Errorf(api.FailedPrecondition, what, "%w", err)
@@ -117,12 +117,12 @@ func (s *Service) Serve(ctx context.Context, caller string, req peer.SecretReque
 }
 
 func (s *Service) answer(caller string, req peer.SecretRequest) (resp peer.SecretResponse, err error) {
-	k, err := s.key()
+	ring, err := keysOf(s.Transport.Identity(), s.State.View())
 	if err != nil {
 		return resp, err
 	}
 	if req.Seal != nil {
-		resp.Sealed, err = k.seal(req.Seal)
+		resp.Sealed, err = ring[0].seal(req.Seal)
 		return resp, err
 	}
 	v, wanted := s.State.View(), isDockerConfig
@@ -138,20 +138,8 @@ func (s *Service) answer(caller string, req peer.SecretRequest) (resp peer.Secre
 	if !ok {
 		return resp, errors.New("it does not exist")
 	}
-	resp.Values, err = k.open(req.Namespace, req.Name, o.Manifest, wanted)
+	resp.Values, err = ring.open(o, wanted)
 	return resp, err
-}
-
-func (s *Service) key() (key, error) {
-	ca := s.Transport.Identity().Authority
-	if ca == nil {
-		return key{}, errors.New("it no longer has the CA key")
-	}
-	caKey, err := ca.Key()
-	if err != nil {
-		return key{}, err
-	}
-	return deriveKey(caKey)
 }
 
 func isDockerConfig(entry string) bool {

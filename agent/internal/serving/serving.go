@@ -44,6 +44,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	options := config.Options()
 
 	control := http.NewServeMux()
+	s.serveRotations(ctx, g, control, options)
 	control.Handle("/", api.NewHandler(s.Backend, config))
 	s.serveUsers(ctx, control, options)
 

@@ -1,0 +1,36 @@
+package serving
+
+import (
+	"context"
+	"net/http"
+	"net/netip"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/rotation"
+	"github.com/drover-mesh/drover/agent/internal/secrets"
+	"github.com/drover-mesh/drover/transport"
+)
+
+// maxServersFile limits the saved addresses of the servers, in bytes.
+const maxServersFile = 1 << 20
+
+// serveRotations does this node's part of key rotations in g, and adds their API to control.
+func (s *Server) serveRotations(ctx context.Context, g *errgroup.Group, control *http.ServeMux, options []connect.HandlerOption) {
+	log, ready := s.Log.With("part", "rotation"), s.Links.Members.Readiness
+	var contacts []netip.AddrPort
+	for _, gossip := range s.Config.Join { // their QUIC port is not configured, but nodes usually share one
+		contacts = append(contacts, netip.AddrPortFrom(gossip.Addr(), s.Config.Address.Port()))
+	}
+	r := &rotation.Rotator{
+		Dir: s.Config.Identity, Transport: s.Links.Transport, Proposer: s.Proposer, Readiness: ready, SetGossip: s.Links.Gossip.SetKeys,
+		Reseal:   (&secrets.Service{State: s.Quorum, Transport: s.Links.Transport, Readiness: ready}).Reseal,
+		Servers:  cluster.LoadPersisted[transport.Place](s.Node.StatePath("keyservers.json"), maxServersFile, "ignoring the saved addresses of servers", log),
+		Contacts: contacts, Log: log,
+	}
+	control.Handle(droverv1connect.NewRotationsHandler(r, options...))
+	g.Go(func() error { r.Run(ctx, s.Reader.CaughtUp()); return nil })
+}
