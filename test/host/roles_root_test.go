@@ -4,6 +4,8 @@ package host
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -55,8 +57,23 @@ func TestUsersKeepToTheirRoles(t *testing.T) {
 	refused("local", "migrate redis.shop --to "+b, "limited to the sites "+a)
 	assert.Contains(t, m.inSite(t, b, "! "+executable+" pod exec redis.shop -- true 2>&1"), "the mesh is strict")
 
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	follow := m.Exec(ctx, lab.ClientSite, "/bin/sh", "-c", "exec "+as("local")+"pod logs --follow redis.shop 2>&1")
+	lines, err := follow.StdoutPipe()
+	require.NoError(t, err)
+	require.NoError(t, follow.Start())
+	_, err = lines.Read(make([]byte, 1))
+	require.NoError(t, err)
 	does("shop", "migrate redis.shop --to "+b)
 	requireAt(b)
+	does("shop", "pod exec redis.shop -- redis-cli save") // logs a line
+	followed, err := io.ReadAll(lines)
+	require.NoError(t, err)
+	assert.Error(t, follow.Wait())
+	assert.Contains(t, string(followed), "limited to the sites "+a)
+	assert.NotContains(t, string(followed), "DB saved")
+
 	does("shop", "checkpoint create redis.shop --name before")
 	refused("bank", "checkpoint rm before", "limited to the namespaces bank")
 	does("shop", "checkpoint restore before --to "+a)

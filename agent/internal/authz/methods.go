@@ -70,7 +70,7 @@ func Methods() map[string]Method {
 		rpc.EventsListMovesProcedure:   viewer(filtered).nodes(everyNode),
 
 		rpc.CheckpointsListProcedure:    viewer(filtered).nodes(everyNode),
-		rpc.CheckpointsCreateProcedure:  operator(entersPod),
+		rpc.CheckpointsCreateProcedure:  operator(typed(scope.createCheckpoint)),
 		rpc.CheckpointsRestoreProcedure: operator(ownsCheckpoint),
 		rpc.CheckpointsRemoveProcedure:  operator(ownsCheckpoint),
 		rpc.CheckpointsExportProcedure:  admin(wholeMesh), // it may hold the memory of an earlier pod of that name

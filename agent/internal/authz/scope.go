@@ -215,6 +215,18 @@ func (s scope) getMove(req *droverv1.GetMigrationRequest) error {
 	return nil
 }
 
+// createCheckpoint refuses the name of another pod's checkpoint, whose users could no longer restore it.
+func (s scope) createCheckpoint(req *droverv1.CreateCheckpointRequest) error {
+	if err := entersPod(s); err != nil || req.GetName() == "" {
+		return err
+	}
+	copies, _ := s.call.Facts.Checkpoints(req.GetName()) // it fails if there is none
+	if slices.ContainsFunc(copies, func(c api.Checkpoint) bool { return c.Pod != req.GetPod() }) {
+		return fmt.Errorf("a checkpoint of another pod is named %s: choose another name", req.GetName())
+	}
+	return nil
+}
+
 // ownsCheckpoint checks every copy of a checkpoint, since the handler may pick any.
 func ownsCheckpoint(s scope) error {
 	copies, err := s.call.Facts.Checkpoints(s.call.field("name"))

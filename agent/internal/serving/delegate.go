@@ -2,8 +2,6 @@ package serving
 
 import (
 	"context"
-	"io"
-	"slices"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/authz"
@@ -67,49 +65,4 @@ func (n plainNode) UndrainNode(ctx context.Context, node string, o api.DrainOpti
 
 func (n plainNode) CancelDrain(ctx context.Context, node string) error {
 	return n.server.Backend.CancelDrain(ctx, node)
-}
-
-func (n plainNode) RestoreCheckpoint(ctx context.Context, name, node string) (api.Pod, error) {
-	copies, err := n.server.checkpoints(ctx, name)
-	if err != nil {
-		return api.Pod{}, err
-	}
-	p, from, err := restoreSource(n.server.Quorum.View(), copies, n.name, n.server.Links.Trust.Trusts)
-	if err != nil {
-		return api.Pod{}, err
-	}
-	if !slices.ContainsFunc(copies, func(c api.Checkpoint) bool { return c.Node == n.name }) { // a plain node can't fetch it
-		r, w := io.Pipe()
-		defer r.Close() // unblocks the writer
-		go func() { w.CloseWithError(n.server.at(from).ExportCheckpoint(ctx, name, w)) }()
-		if _, err := n.ImportCheckpoint(ctx, name, n.name, r); err != nil {
-			return api.Pod{}, err
-		}
-	}
-	if err := n.permits.Restore(ctx, n.name, p, name); err != nil {
-		return api.Pod{}, err
-	}
-	return n.API.RestoreCheckpoint(ctx, name, node)
-}
-
-// restoreSource returns the pod that a checkpoint is of, and a node whose word for that counts: a server or the pod's owner. Any
-// other node could claim a checkpoint of a pod in order to be given that pod.
-func restoreSource(v state.View, copies []api.Checkpoint, target string, trusts func(string) bool) (_ state.Pod, from string, _ error) {
-	first := copies[0]
-	what := "restoring checkpoint " + first.Name + " on the plain node " + target
-	if slices.ContainsFunc(copies, func(c api.Checkpoint) bool { return c.Pod != first.Pod }) {
-		return state.Pod{}, "", api.Errorf(api.FailedPrecondition, what, "checkpoints of several pods have that name").WithCure("see drover checkpoint ls")
-	}
-	p, ok := v.Pod(first.Pod)
-	if !ok {
-		return p, "", api.Errorf(api.FailedPrecondition, what, "its pod was removed, and in a strict mesh only servers recreate pods").
-			WithCure("restore it on a server with --to, and move the pod from there")
-	}
-	for _, c := range copies {
-		if c.Node == p.Node || trusts(c.Node) {
-			return p, c.Node, nil
-		}
-	}
-	return p, "", api.Errorf(api.FailedPrecondition, what, "only plain nodes that do not run pod %s have it", p.Name).
-		WithCure("if you trust " + first.Node + ", move the pod there first, or export the checkpoint and import it on a server")
 }

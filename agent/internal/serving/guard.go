@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/drover-mesh/drover/agent/api"
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/audit"
 	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -32,10 +33,15 @@ type guard struct {
 	trusts  func(node string) bool
 	facts   func(context.Context) authz.Facts
 	audit   audit.Recorder
+	// restore prepares an authorized restore, and may change the request.
+	restore func(context.Context, *droverv1.RestoreCheckpointRequest) error
 }
 
 func (s *Server) guard() *guard {
-	return &guard{self: s.Node.Name, methods: authz.Methods(), state: s.Quorum, trusts: s.Links.Trust.Trusts, facts: s.facts, audit: s.Links.Audit}
+	return &guard{
+		self: s.Node.Name, methods: authz.Methods(), state: s.Quorum, trusts: s.Links.Trust.Trusts, facts: s.facts, audit: s.Links.Audit,
+		restore: s.prepareRestore,
+	}
 }
 
 // A request is one call on its way through the guard.
@@ -132,7 +138,11 @@ func (r *request) record(result audit.Result, reason string, response proto.Mess
 func (g *guard) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (resp connect.AnyResponse, err error) {
 		ctx, r := g.identify(ctx, req.Spec().Procedure, req.Peer().Addr, req.Header().Get(api.OnBehalfHeader))
-		if err = r.admit(ctx, req.Any()); err == nil {
+		err = r.admit(ctx, req.Any())
+		if restore, ok := req.Any().(*droverv1.RestoreCheckpointRequest); ok && err == nil {
+			err = g.restore(ctx, restore)
+		}
+		if err == nil {
 			resp, err = next(ctx, req)
 		}
 		if err != nil {
@@ -182,6 +192,11 @@ func (s guardedStream) Receive(message any) error {
 func (s guardedStream) Send(message any) error {
 	if s.request.call.Message == nil || s.request.refusal != nil {
 		return api.Errorf(api.PermissionDenied, "permission denied", "the request has not been authorized")
+	}
+	if _, logs := message.(*droverv1.LogsResponse); logs && len(s.request.user.Sites) > 0 { // the handler follows a pod to any site
+		if s.request.refusal = s.request.check(); s.request.refusal != nil {
+			return s.request.refusal
+		}
 	}
 	s.request.filter(message)
 	return s.StreamingHandlerConn.Send(message)

@@ -130,17 +130,21 @@ func TestGuard(t *testing.T) {
 
 func TestAClaimedCheckpointGetsNoPod(t *testing.T) {
 	v := agenttest.ThreeNodes(t, "other").Machine.View()
-	source := func(copies ...api.Checkpoint) string {
-		_, from, err := restoreSource(v, copies, "nyc", func(node string) bool { return node == "ams" })
+	source := func(target string, copies ...api.Checkpoint) string {
+		c, err := restoreSource(v, copies, target, func(node string) bool { return node == "ams" })
 		if err != nil {
 			return err.Error()
 		}
-		return from
+		return c.Node
 	}
 	claimed := api.Checkpoint{Pod: "plain", Node: "nyc"}
-	assert.Contains(t, source(claimed), "only plain nodes that do not run pod plain")
-	assert.Equal(t, "fra", source(claimed, api.Checkpoint{Pod: "plain", Node: "fra"}))
-	assert.Equal(t, "ams", source(claimed, api.Checkpoint{Pod: "plain", Node: "ams"}))
-	assert.Contains(t, source(claimed, api.Checkpoint{Pod: "other", Node: "ams"}), "several pods")
-	assert.Contains(t, source(api.Checkpoint{Pod: "gone", Node: "ams"}), "only servers recreate")
+	for _, target := range []string{"", "ams", "nyc"} {
+		assert.Contains(t, source(target, claimed), "only plain nodes that do not run its pod")
+		assert.Equal(t, "fra", source(target, claimed, api.Checkpoint{Pod: "plain", Node: "fra"}))
+		assert.Equal(t, "ams", source(target, claimed, api.Checkpoint{Pod: "plain", Node: "ams"}))
+		assert.Contains(t, source(target, claimed, api.Checkpoint{Pod: "other", Node: "ams"}), "several pods")
+	}
+	assert.Contains(t, source("nyc", api.Checkpoint{Pod: "gone", Node: "ams"}), "only servers recreate")
+	assert.Contains(t, source("ams", api.Checkpoint{Pod: "gone", Node: "nyc"}), "only plain nodes")
+	assert.Equal(t, "ams", source("", api.Checkpoint{Pod: "gone", Node: "ams"}))
 }
