@@ -1,7 +1,6 @@
 package drain
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +52,9 @@ func (dr *Drainer) runsOf(node string) *runs {
 	if dr.runs == nil {
 		dr.runs = map[string]*runs{}
 	}
-	node = cmp.Or(node, dr.Node.Name)
+	if node == "" {
+		node = dr.Node.Name
+	}
 	if dr.runs[node] == nil {
 		dr.runs[node] = new(runs)
 	}

@@ -444,12 +444,13 @@ func TestOneDrainAtATime(t *testing.T) {
 
 	b := &Drainer{}
 	require.Equal(t, api.NotFound, api.AsError(b.CancelDrain(t.Context(), "ams")).Code)
-	run, _, end, err = b.runs.begin(t.Context(), "draining ams", 0)
+	run, _, end, err = b.runsOf("ams").begin(t.Context(), "draining ams", 0)
 	require.NoError(t, err)
 	go func() {
 		<-run.Done() // which ends after moving
 		end()
 	}()
+	require.Equal(t, api.NotFound, api.AsError(b.CancelDrain(t.Context(), "fra")).Code, "each node has its own drain")
 	require.NoError(t, b.CancelDrain(t.Context(), "ams"))
 	require.ErrorIs(t, context.Cause(run), errDrainCancelled)
 }
