@@ -25,6 +25,9 @@ role: server
 # on each node. A node that joins a mesh that is there, as `drover mesh join` does, has role and no servers.
 servers: [ams, fra, nyc]
 
+# What a new mesh starts with: open, or strict if servers names only this node. Afterwards, use drover mesh trust.
+trust: open
+
 # For how long a server may not answer before it loses its vote, if at least three others are left to vote: at least
 # 1m, "" is never. Started again it gets its vote back by itself. Default: 10m.
 deadServerAfter: 10m

@@ -47,6 +47,9 @@ func (c *Config) check(doc *document) {
 	k.assert(c.DeadServerAfter == 0 || c.DeadServerAfter >= Duration(time.Minute), "deadServerAfter", "%v is too short", c.DeadServerAfter)
 	k.assert(c.Lease >= Duration(2*time.Second), "lease", "%v is too short", c.Lease)
 	k.assert(c.Lease <= Duration(time.Minute), "lease", "%v is too long", c.Lease)
+	k.assert(c.Trust == "" || c.Trust == Open || c.Trust == Strict, "trust", "%q is not valid", c.Trust)
+	k.assert(c.Trust != Strict || slices.Equal(c.Servers, []string{c.Node}), "trust",
+		"only a node that creates a mesh alone can set it; run drover mesh trust strict instead")
 	k.labels(c.Labels)
 	k.podCIDR(c)
 	k.assert(c.Overlay.VNI > 0 && c.Overlay.VNI < 1<<24, "overlay.vni", "%d is no network identifier", c.Overlay.VNI)

@@ -36,6 +36,8 @@ type Config struct {
 	Role Role `yaml:"role" want:"server or plain"`
 	// Servers is the first one, three or five servers. Changing it later has no effect. Required unless `role` is set.
 	Servers []string `yaml:"servers" want:"the names of a new mesh's servers, the same list on each node, such as [ams, fra, nyc]; to join an existing mesh, set role instead"`
+	// Trust is what a new mesh starts with, if `servers` names only this node. Afterwards, use `drover mesh trust`.
+	Trust Trust `yaml:"trust" want:"strict or open; \"\" is open"`
 	// DeadServerAfter is how long a server can be silent before it loses its vote. The leader's value applies.
 	DeadServerAfter Duration `yaml:"deadServerAfter" want:"a duration of a minute or more, such as 10m; \"\" is never"`
 	// Lease is how long a node can be cut off before it freezes its pods that have a failover policy. Use the same value on all
@@ -323,3 +325,12 @@ func (l Log) Logger(w io.Writer) *slog.Logger {
 	_ = level.UnmarshalText([]byte(l.Level)) // checked by Load; otherwise info
 	return logs.New(w, level, l.Format == "json")
 }
+
+// Trust is how far a mesh trusts its plain nodes.
+type Trust string
+
+// The values of [Config.Trust].
+const (
+	Open   Trust = "open"   // root on any node administers the mesh
+	Strict Trust = "strict" // plain nodes may do only what their pods need
+)

@@ -112,7 +112,7 @@ func TestErrorShowsLineAndValidFields(t *testing.T) {
 agent.yaml:3:1: unknown field "adddress"; did you mean "address"?
     3 | adddress: 10.77.1.1:7400
       | ^
-  valid: node, site, address, gossip, join, role, servers, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, bgp, neighbors, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log, metrics, drills`)
+  valid: node, site, address, gossip, join, role, servers, trust, deadServerAfter, lease, podCIDR, podCIDR6, overlay, gateway, bgp, neighbors, labels, identity, stateDir, runDir, socket, cgroupDriver, cgroupParent, pageStore, diskLimit, keepLimit, registries, bulkRate, log, metrics, drills`)
 
 	_, err = Parse("agent.yaml", []byte(minimal+"log: {level: inof}\n"))
 	require.EqualError(t, err, `agent.yaml:4:14: log.level: "inof" is not valid; did you mean "info"?
@@ -166,6 +166,7 @@ func TestWrongValues(t *testing.T) {
 		{"CIDR of IPv6", minimal + "podCIDR: fd00::/64", "podCIDR: fd00::/64 is not valid"},
 		{"IPv6 CIDR of IPv4", minimal + "podCIDR6: 10.88.0.0/16", "podCIDR6: 10.88.0.0/16 is not valid"},
 		{"IPv6 CIDR too small", minimal + "podCIDR6: fd00::/80", "podCIDR6: fd00::/80 is not valid"},
+		{"unknown trust", minimal + "trust: some", `trust: "some" is not valid`},
 		{"IPv6 CIDR with host bits", minimal + "podCIDR6: fd00::1/64", "the network is fd00::/64"},
 		{"CIDR too small", minimal + "podCIDR: 10.88.0.0/30", "podCIDR: 10.88.0.0/30 is not valid"},
 		{"CIDR has the address", minimal + "podCIDR: 10.77.0.0/16", "contains 10.77.1.1"},

@@ -34,6 +34,7 @@ func (c Config) Format() []byte {
 	} else if c.Role != "" {
 		line("role", text(string(c.Role)))
 	}
+	unless("", "trust", string(c.Trust))
 	unless(d.DeadServerAfter.String(), "deadServerAfter", c.DeadServerAfter.String())
 	unless(d.Lease.String(), "lease", c.Lease.String())
 	line("podCIDR", c.PodCIDR.String()) // IPv4

@@ -19,6 +19,7 @@ deadServerAfter: 1h30m
 lease: 20s
 podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
+trust: open
 overlay: {backend: wireguard, vni: 7, port: 8}
 bgp:
   asn: 4200000000

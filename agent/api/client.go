@@ -35,6 +35,7 @@ type Client struct {
 	upgrades    droverv1connect.UpgradesClient
 	rotations   droverv1connect.RotationsClient
 	networks    droverv1connect.NetworksClient
+	trust       droverv1connect.TrustClient
 	events      droverv1connect.EventsClient
 	drills      droverv1connect.DrillsClient
 	objects     droverv1connect.ObjectsClient
@@ -83,6 +84,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		rotations:   droverv1connect.NewRotationsClient(client, url, options...),
 		networks:    droverv1connect.NewNetworksClient(client, url, options...),
+		trust:       droverv1connect.NewTrustClient(client, url, options...),
 		events:      droverv1connect.NewEventsClient(client, url, options...),
 		drills:      droverv1connect.NewDrillsClient(client, url, options...),
 		objects:     droverv1connect.NewObjectsClient(client, url, append(options, connect.WithReadMaxBytes(maxObjectsMessage))...),

@@ -98,6 +98,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal),
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
+		Trust:   s.Trust,
 		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(),
 		BgpSessions: each(s.BGPSessions, BGPSession.toProto),
 	}
@@ -110,7 +111,7 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		AppliedIndex: s.GetAppliedIndex(), NodesAlive: int(s.GetNodesAlive()), NodesKnown: int(s.GetNodesKnown()),
 		PodsHere: int(s.GetPodsHere()), PodsTotal: int(s.GetPodsTotal()),
 		Migrations: each(s.GetMigrations(), migrationFromProto), Problems: each(s.GetProblems(), same),
-		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(),
+		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(), Trust: s.GetTrust(),
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
 		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(), Drill: runningDrillFromProto(s.GetDrill()),
 		BGPSessions: bgpSessionsFromProto(s.GetBgpSessions()),

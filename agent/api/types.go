@@ -118,6 +118,8 @@ type Status struct {
 	UpgradeAvailable   bool     `json:"upgrade_available"`    // see [Upgrader]
 	NodesToUpgrade     []string `json:"nodes_to_upgrade"`     // those that keep the mesh from rising to LatestFeatureLevel
 
+	Trust string `json:"trust,omitempty"` // TrustStrict or TrustOpen; empty if not known
+
 	Drill *RunningDrill `json:"drill,omitempty"`
 
 	BGPSessions []BGPSession `json:"bgp_sessions,omitempty"`

@@ -65,6 +65,8 @@ type Config struct {
 	// Lease is the lease of this host's agent, and SafeLease the shortest that outlasts an election at ServerRTT. They are 0
 	// unless the agent runs and is a server.
 	Lease, SafeLease, ServerRTT time.Duration
+	// Trust is strict or open, or "" unless the agent runs.
+	Trust string
 }
 
 // conflictLevel is the level of a conflict with a mesh-wide setting. Without a configuration the setting is only a default,
@@ -123,7 +125,7 @@ type Device struct {
 func Examine(ctx context.Context, host Host, cfg Config) Report {
 	checks := []func(context.Context, Host, Config) []Finding{
 		checkPrivileges, checkConfiguration, checkArchitecture, checkCRIU, checkRuntime, checkSystemd, checkCgroups, checkKernel,
-		checkSysctls, checkStorage, checkSwap, checkNetwork, checkPort, checkPodNetwork, checkFirewall, checkClock, checkLease,
+		checkSysctls, checkStorage, checkSwap, checkNetwork, checkPort, checkPodNetwork, checkFirewall, checkClock, checkLease, checkTrust,
 	}
 	report := Report{}
 	for _, check := range checks {

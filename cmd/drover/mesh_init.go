@@ -34,7 +34,7 @@ type initResult struct {
 
 func (c *cli) meshInit() *cobra.Command {
 	var n joiningNode
-	var dir, podCIDR, podCIDR6, overlay string
+	var dir, podCIDR, podCIDR6, overlay, trust string
 	var nodes []string
 	cmd := &cobra.Command{
 		Use:   "init [NAME]",
@@ -56,26 +56,34 @@ With --nodes, it only writes the identities of several initial nodes to a direct
 			if len(args) > 0 {
 				name = args[0]
 			}
+			if trust != api.TrustOpen && trust != api.TrustStrict {
+				return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--trust %q must be strict or open", trust)
+			}
+			if len(nodes) > 0 && trust == api.TrustStrict {
+				return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--trust strict does not work with --nodes").
+					WithCure("start the nodes, then run drover mesh trust strict")
+			}
 			if len(nodes) > 0 {
 				return c.initDirectory(name, dir, nodes)
 			}
 			if cmd.Flags().Changed("dir") {
 				return api.Errorf(api.InvalidArgument, "creating the mesh "+name, "--dir works only together with --nodes")
 			}
-			return c.initHost(cmd, &n, name, podCIDR, podCIDR6, state.Backend(overlay))
+			return c.initHost(cmd, &n, name, podCIDR, podCIDR6, state.Backend(overlay), configs.Trust(trust))
 		},
 	}
 	n.flags(cmd)
 	cmd.Flags().StringVar(&podCIDR, "pod-cidr", configs.Default().PodCIDR.String(), "pod `network`, /8 to /28; cannot be changed later")
 	cmd.Flags().StringVar(&podCIDR6, "pod-cidr6", "", "optional IPv6 pod `network`, /64 or larger")
 	cmd.Flags().StringVar(&overlay, "overlay", string(configs.Default().Overlay.Backend), "pod network `backend`: vxlan, wireguard (encrypted) or routed (shared Ethernet); cannot be changed later")
+	cmd.Flags().StringVar(&trust, "trust", api.TrustOpen, "`mode`: strict (recommended) confines plain nodes; with open, root on any node is an admin")
 	cmd.Flags().StringVar(&dir, "dir", "mesh", "with --nodes: `directory` to write the identities to")
 	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "only write identities for these comma-separated `names`")
 	return cmd
 }
 
 // initHost makes this host the first node of a mesh.
-func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCIDR6 string, overlay state.Backend) error {
+func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCIDR6 string, overlay state.Backend, trust configs.Trust) error {
 	what := "creating the mesh " + name
 	ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 	defer stop()
@@ -84,6 +92,9 @@ func (c *cli) initHost(cmd *cobra.Command, n *joiningNode, name, podCIDR, podCID
 		return err
 	}
 	config.Servers = []string{config.Node}
+	if trust == configs.Strict { // older agents refuse the field
+		config.Trust = trust
+	}
 	if config.PodCIDR, err = netip.ParsePrefix(podCIDR); err != nil {
 		return api.Errorf(api.InvalidArgument, what, "--pod-cidr %q is not a network such as 10.88.0.0/16", podCIDR)
 	}

@@ -47,14 +47,17 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if s.AppliedIndex == 0 {
 		pods = "not known yet: this node has not received the mesh's state since it started"
 	}
-	err := ui.Fields(w, [][2]string{
+	fields := [][2]string{
 		{"Node", fmt.Sprintf("%s at %s, version %s, up %s", s.Node, s.Site, s.Version, ui.Age(c.now(), s.Started))},
 		{"Mesh", fmt.Sprintf("%d of %d nodes alive", s.NodesAlive, s.NodesKnown)},
 		{"Consensus", fmt.Sprintf("%s; servers %s; applied index %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
 		{"Pods", pods},
 		{"Features", describeFeatureLevel(s)},
-	}...)
-	if err != nil {
+	}
+	if s.Trust != "" {
+		fields = append(fields, [2]string{"Trust", describeTrust(s.Trust)})
+	}
+	if err := ui.Fields(w, fields...); err != nil {
 		return err
 	}
 	for _, b := range s.BGPSessions {

@@ -67,7 +67,11 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	meshes = make(chan *mesh, len(meshNames))
 	for _, name := range meshNames {
-		meshes <- &mesh{name: name}
+		shared := &mesh{name: name}
+		if os.Getenv("DROVER_TEST_TRUST") == "strict" {
+			shared.server = lab.SiteNames(4)[3]
+		}
+		meshes <- shared
 	}
 	code = m.Run()
 	for range meshNames {

@@ -4,6 +4,7 @@ package host
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -33,14 +34,20 @@ type mesh struct {
 	name     string
 	*lab.Lab // nil before the first test that needs it
 	clients  map[string]*api.Client
+	// server is set in a strict mesh. It is a fourth site that all clients talk to, and the other three are plain nodes.
+	server string
 }
 
 // start starts the lab and gives every site the Redis, so that moves carry only the pod.
 func (m *mesh) start(t *testing.T) {
 	t.Helper()
-	l, err := lab.Up(t.Context(), lab.Options{
+	options := lab.Options{
 		Name: m.name, Executable: executable, Conditions: normal, Hosts: apart(), Drills: true, PodCIDR6: podCIDR6,
-	}, func(string) {})
+	}
+	if m.server != "" {
+		options.Sites, options.Strict = 4, true
+	}
+	l, err := lab.Up(t.Context(), options, func(string) {})
 	require.NoError(t, err)
 	m.Lab = l
 	m.connect(t)
@@ -56,7 +63,7 @@ func (m *mesh) connect(t *testing.T) {
 	t.Helper()
 	m.clients = map[string]*api.Client{}
 	for _, s := range m.Sites() {
-		socket, err := m.Socket(s.Name)
+		socket, err := m.Socket(cmp.Or(m.server, s.Name))
 		require.NoError(t, err)
 		m.clients[s.Name] = api.NewClient(socket)
 	}

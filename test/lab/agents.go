@@ -61,7 +61,7 @@ func (l *Lab) configure() error {
 		if err := os.Rename(filepath.Join(mesh, name), l.sitePath(name, "etc", "identity")); err != nil {
 			return fmt.Errorf("installing the identity of site %s: %w", name, err)
 		}
-		if i < 3 { // a server, which needs the CA key for Secrets
+		if l.isServer(i) { // a server, which needs the CA key for Secrets
 			if err := os.Link(filepath.Join(mesh, "ca.key"), l.sitePath(name, "etc", "identity", "ca.key")); err != nil {
 				return fmt.Errorf("installing the CA key at site %s: %w", name, err)
 			}
@@ -74,14 +74,21 @@ func (l *Lab) configure() error {
 	return nil
 }
 
-// agentYAML is the configuration file of the agent of the site with that index. The first three,
-// or the only one or two, are the mesh's servers.
+// isServer reports whether the site with that index is a server: one of the first three, or the last of a strict lab.
+func (l *Lab) isServer(index int) bool {
+	if l.plan.Strict {
+		return index == len(l.Sites())-1
+	}
+	return index < 3
+}
+
+// agentYAML is the configuration file of the agent of the site with that index.
 func (l *Lab) agentYAML(index int) string {
 	sites := l.Sites()
 	me := sites[index]
 	var join, servers []string
 	for i, s := range sites {
-		if i < 3 {
+		if l.isServer(i) {
 			servers = append(servers, s.Name)
 		}
 		if i != index {
@@ -97,6 +104,9 @@ func (l *Lab) agentYAML(index int) string {
 	}
 	if !l.plan.NoMetrics {
 		optional += "metrics: {listen: " + MetricsAddress + "}\ndrills: {enabled: true}\n"
+	}
+	if l.plan.Strict && l.isServer(index) {
+		optional += "trust: strict\n"
 	}
 	if l.plan.BGP {
 		optional += l.bgpYAML()
@@ -173,6 +183,9 @@ func agentReady(ctx context.Context, l *Lab, site string) error {
 	}
 	if status.NodesKnown < len(l.Sites()) {
 		return fmt.Errorf("it sees %d of %d nodes", status.NodesKnown, len(l.Sites()))
+	}
+	if l.plan.Strict && status.Trust != api.TrustStrict {
+		return errors.New("the mesh is not strict yet")
 	}
 	if status.UpgradeAvailable { // a new mesh raises its level as soon as all nodes have registered
 		return errors.New("the mesh has not raised its feature level yet")

@@ -72,6 +72,7 @@ type plan struct {
 	PodCIDR      netip.Prefix   `json:"pod_cidr"`
 	PodCIDR6     netip.Prefix   `json:"pod_cidr6,omitzero"`
 	Overlay      state.Backend  `json:"overlay"`
+	Strict       bool           `json:"strict,omitempty"`
 	Bare         bool           `json:"bare"`
 	Drills       bool           `json:"drills,omitempty"`
 	NoMetrics    bool           `json:"no_metrics,omitempty"`

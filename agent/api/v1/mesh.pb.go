@@ -170,8 +170,10 @@ type StatusResponse struct {
 	// The shortest lease that outlasts an election at that round trip.
 	SafeLeaseMs float64 `protobuf:"fixed64,24,opt,name=safe_lease_ms,json=safeLeaseMs,proto3" json:"safe_lease_ms,omitempty"`
 	// The drill that is running, if any.
-	Drill         *Drill        `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
-	BgpSessions   []*BgpSession `protobuf:"bytes,26,rep,name=bgp_sessions,json=bgpSessions,proto3" json:"bgp_sessions,omitempty"`
+	Drill       *Drill        `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
+	BgpSessions []*BgpSession `protobuf:"bytes,26,rep,name=bgp_sessions,json=bgpSessions,proto3" json:"bgp_sessions,omitempty"`
+	// strict or open; empty from an older agent, and until the node has the mesh's state.
+	Trust         string `protobuf:"bytes,27,opt,name=trust,proto3" json:"trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -388,6 +390,13 @@ func (x *StatusResponse) GetBgpSessions() []*BgpSession {
 	return nil
 }
 
+func (x *StatusResponse) GetTrust() string {
+	if x != nil {
+		return x.Trust
+	}
+	return ""
+}
+
 // BgpSession is this node's session with one router.
 type BgpSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -489,7 +498,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\x88\a\n" +
+	"\x12RotateKeysResponse\"\x9e\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -522,7 +531,8 @@ const file_mesh_proto_rawDesc = "" +
 	"\rserver_rtt_ms\x18\x17 \x01(\x01R\vserverRttMs\x12\"\n" +
 	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs\x12&\n" +
 	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill\x128\n" +
-	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\"\xba\x01\n" +
+	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\x12\x14\n" +
+	"\x05trust\x18\x1b \x01(\tR\x05trust\"\xba\x01\n" +
 	"\n" +
 	"BgpSession\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +

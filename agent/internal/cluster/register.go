@@ -18,10 +18,15 @@ const proposeAttempt = 5 * time.Second
 
 // introduction returns the first commands of a node: its mesh settings, and its own registration.
 func introduction(c configs.Config, self state.Node, meshID string) []state.Command {
-	return []state.Command{
+	commands := []state.Command{
 		state.SetMesh{PodCIDR: c.PodCIDR, PodCIDR6: c.PodCIDR6, ID: meshID, Backend: c.Overlay.Backend},
 		state.RegisterNode{Node: self},
 	}
+	// The mark is written after these commands. So a crash can't leave the mesh open, and a restart doesn't undo drover mesh trust open.
+	if first, err := BootstrapServers(c); c.Trust == configs.Strict && (err != nil || len(first) > 0) {
+		commands = append(commands, state.RaiseFeatureLevel{Level: state.MaxFeatureLevel, NewMesh: true}, state.SetTrust{Strict: true})
+	}
+	return commands
 }
 
 // Insist proposes a command until it is committed. It returns false if ctx ends first.

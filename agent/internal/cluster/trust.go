@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -115,4 +116,15 @@ func isServer(v state.View, node string) bool {
 	n, _ := v.Node(node)
 	e, _ := v.Enrolment(node)
 	return n.Server || e.Server && !e.Removed
+}
+
+// TrustOf returns the value of [api.Status.Trust].
+func TrustOf(v state.View) string {
+	switch {
+	case v.Strict():
+		return api.TrustStrict
+	case v.PodCIDR().IsValid():
+		return api.TrustOpen
+	}
+	return ""
 }

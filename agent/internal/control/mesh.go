@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/configs"
@@ -43,6 +44,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	levels := h.Quorum.Levels()
 	s.FeatureLevel, s.LatestFeatureLevel, s.NodesToUpgrade = uint32(levels.Mesh), uint32(levels.Latest), levels.Behind
+	s.Trust = cluster.TrustOf(v)
 	s.UpgradeAvailable = len(nodes) > 0 && levels.Mesh < levels.Latest && len(levels.Behind) == 0
 	if v.PodCIDR().IsValid() {
 		s.PodCIDR, s.Overlay = v.PodCIDR().String(), string(v.Backend())

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/history"
@@ -46,6 +47,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	control := http.NewServeMux()
 	s.serveRotations(ctx, g, control, options)
 	control.Handle("/", api.NewHandler(s.Backend, config))
+	control.Handle(droverv1connect.NewTrustHandler(trustService{s.Proposer}, options...))
 	s.serveUsers(ctx, control, options)
 
 	mesh := http.NewServeMux()
