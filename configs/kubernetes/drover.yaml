@@ -60,6 +60,7 @@ data:
       podCIDR: 10.88.0.0/16
       port: 7400
       servers: 3
+      trust: strict
 ---
 # The Go types are in agent/api/kube/v1alpha1. A test there keeps them in step with this schema.
 apiVersion: apiextensions.k8s.io/v1
@@ -422,7 +423,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: drover, app.kubernetes.io/component: node}
       annotations:
-        drover.dev/settings-checksum: "e594f928ebfc9f6e071b2a14787c78a55cf5603687c20a7db3157a561da5037e"
+        drover.dev/settings-checksum: "3e1eef6db954d44e9dc6e72f121f2db8fe1cf1b169788f5e6507a01cd4546398"
     spec:
       serviceAccountName: drover
       priorityClassName: system-node-critical

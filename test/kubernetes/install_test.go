@@ -272,10 +272,10 @@ func TestUninstallAndJoinAgain(t *testing.T) {
 	require.NoError(t, err, out)
 	requireNothingLeft()
 
-	t.Log("a token from a plain host joins the cluster again")
+	t.Log("a token from a server joins the cluster again")
 	require.NoError(t, e.lab.HelmInstall(e.ctx(), west))
 	var token struct{ Token, Address string }
-	require.NoError(t, json.Unmarshal([]byte(e.on(e.lab.PlainHosts()[0], "drover", "mesh", "token", "create", "--server", "--output=json")), &token))
+	require.NoError(t, json.Unmarshal([]byte(e.on("ams", kubelab.NodeCLI, "mesh", "token", "create", "--server", "--output=json")), &token))
 	join := e.lab.Admin(e.ctx(), west, "kubectl", "drover", "join", "--address", token.Address, "--token-file=-")
 	join.Stdin = strings.NewReader(token.Token)
 	joined, err := join.CombinedOutput()

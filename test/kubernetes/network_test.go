@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/kubelab"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/test/testapp"
@@ -190,7 +192,7 @@ func TestTheClusterKeepsItsOwnNetwork(t *testing.T) {
 ---
 {apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: deny}, spec: {podSelector: {}, policyTypes: [Ingress, Egress]}}`
 	drover := func(verb string) {
-		e.on(host, "sh", "-ec", `printf '%s\n' --- "$2" | drover "$0" -n "$1" -f -`, verb, e.ns, objects)
+		e.on("ams", "sh", "-ec", `printf '%s\n' --- "$2" | "$3" "$0" -n "$1" -f -`, verb, e.ns, objects, kubelab.NodeCLI)
 	}
 	drover("apply")
 	defer drover("delete")

@@ -58,6 +58,9 @@ func mayReserve(v state.View, node string, c state.Reserve) error {
 		return nil
 	}
 	p, _ := v.Pod(c.Pod)
+	if p.Kubernetes != nil && p.Node == node { // its cluster authorizes the move, and only Kubernetes nodes can be its target
+		return nil
+	}
 	permit, ok := v.Permit(node, state.PermitMove, c.Pod, time.Now())
 	permitted := ok && permit.UID == p.UID && permit.Epoch == c.Epoch && (permit.To == c.Target || schedulable(v, p, permit.To, c.Target))
 	if !permitted && !retriesMove(v, p, c) {

@@ -23,9 +23,10 @@ func Methods() map[string]Method {
 		rpc.NetworksUpdateNetworkProcedure: admin(wholeMesh),
 		rpc.MeshRotateKeysProcedure:        admin(wholeMesh).nodes(ownSocket),
 		rpc.UpgradesUpgradeMeshProcedure:   admin(wholeMesh),
-		rpc.EnrolmentCreateTokenProcedure:  admin(wholeMesh),
-		rpc.EnrolmentListTokensProcedure:   admin(wholeMesh).reads(),
-		rpc.EnrolmentRevokeTokenProcedure:  admin(wholeMesh),
+		rpc.TrustSetTrustProcedure:         admin(wholeMesh),
+		rpc.EnrolmentCreateTokenProcedure:  admin(wholeMesh).nodes(clusterSocket),
+		rpc.EnrolmentListTokensProcedure:   admin(wholeMesh).nodes(clusterSocket).reads(),
+		rpc.EnrolmentRevokeTokenProcedure:  admin(wholeMesh).nodes(clusterSocket),
 		rpc.SupportCollectProcedure:        admin(wholeMesh).nodes(ownSocket),
 		rpc.UsersCreateUserProcedure:       admin(wholeMesh),
 		rpc.UsersListUsersProcedure:        admin(wholeMesh).reads(),
@@ -40,7 +41,7 @@ func Methods() map[string]Method {
 		rpc.NodesCancelDrainProcedure: operator(managesNode),
 		rpc.TaintsTaintNodeProcedure:  admin(managesNode),
 		rpc.NodesLabelProcedure:       admin(wholeMesh), // labels attract the pods of other sites
-		rpc.NodesRemoveProcedure:      admin(wholeMesh),
+		rpc.NodesRemoveProcedure:      admin(wholeMesh).nodes(clusterSocket),
 		rpc.UsageTopNodesProcedure:    viewer(anywhere).nodes(everyNode),
 
 		rpc.PodsListProcedure:           viewer(filtered).nodes(everyNode),

@@ -97,6 +97,13 @@ func checkToken(o api.TokenOptions) error {
 
 // joinAddress returns the address of a node that can enrol new nodes. It prefers this node.
 func (h *Enrolment) joinAddress(ctx context.Context) (netip.AddrPort, error) {
+	if h.Config.Trust == configs.Strict { // nobody may join a new mesh before it is strict
+		select {
+		case <-h.Reader.CaughtUp():
+		case <-ctx.Done():
+			return netip.AddrPort{}, ctx.Err()
+		}
+	}
 	if h.Transport.Identity().Authority != nil {
 		return h.Config.Address, nil
 	}

@@ -11,10 +11,12 @@ cluster:
 mesh:
   # Create a new mesh. Set this in the first cluster only; the others use kubectl drover join.
   create: false
-  # These four apply only with create. The first nodes to join become the mesh's servers.
+  # These five apply only with create. The first nodes to join become the mesh's servers.
   name: drover
   servers: 3
   overlay: vxlan
+  # strict confines the nodes that are not servers. With open, root on any node controls the mesh.
+  trust: strict
   # The pod network of plain hosts in the mesh. It must not overlap that of any cluster.
   podCIDR: 10.88.0.0/16
   # The ports on each node's InternalIP: UDP for moves and Raft, and UDP and TCP for gossip.

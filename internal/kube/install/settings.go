@@ -66,6 +66,7 @@ type Mesh struct {
 	Name       string        `json:"name"`
 	Servers    int           `json:"servers"`
 	Overlay    state.Backend `json:"overlay"`
+	Trust      string        `json:"trust"`
 	PodCIDR    netip.Prefix  `json:"podCIDR"`
 	Port       uint16        `json:"port"`
 	GossipPort uint16        `json:"gossipPort"`

@@ -110,7 +110,8 @@ func (m *Member) renew(ctx context.Context, agent Agent, view func() state.View)
 			return err
 		}
 	}
-	if _, usable := findUsable(tokens, old.ServerToken); !usable {
+	self, _ := view().Node(meshName(m.Settings.Cluster.Name, m.Node))
+	if _, usable := findUsable(tokens, old.ServerToken); !usable && (self.Server || !view().Strict()) {
 		next.ServerToken = ""
 		if missing := m.Settings.Mesh.Servers - countServers(view()); m.Settings.Mesh.Create && missing > 0 {
 			if next.ServerToken, err = create(true, missing); err != nil {

@@ -112,7 +112,8 @@ func (m *Member) Start(ctx context.Context) (configs.Config, state.KubernetesNod
 
 // fixedFields are the fields of the agent's configuration that the chart's "agent" may not set.
 var fixedFields = []string{
-	"node", "address", "gossip", "join", "role", "servers", "podCIDR", "podCIDR6", "overlay", "labels", "identity", "stateDir", "runDir", "socket",
+	"node", "address", "gossip", "join", "role", "servers", "trust", "podCIDR", "podCIDR6", "overlay", "labels",
+	"identity", "stateDir", "runDir", "socket",
 }
 
 // config returns the agent's configuration, and its text.
@@ -131,6 +132,9 @@ func (m *Member) config(r record) (configs.Config, []byte, error) {
 	switch {
 	case r.Founder:
 		c.Servers = []string{r.Name}
+		if configs.Trust(m.Settings.Mesh.Trust) == configs.Strict { // it has no effect on a mesh that exists
+			c.Trust = configs.Strict
+		}
 	case r.Mesh.Server:
 		c.Role = configs.Server
 	default:
