@@ -58,7 +58,7 @@ ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
-.PHONY: unit-tests test-mesh test-observability deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests test-mesh test-strict test-observability deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -146,6 +146,11 @@ test-mesh: ## all tests on whole meshes in a lab, of which make test runs a samp
 	@configs/deps.sh prometheus
 	@configs/deps.sh chromium
 	@$(MESH_TESTS) $(ARGS)
+
+test-strict: ## the tests of moves, failover and standbys in strict meshes, where plain nodes own the pods
+	@$(ROOT_ONLY)
+	@$(MAKE) deps-host build
+	@DROVER_TEST_TRUST=strict $(MESH_TESTS) -run "^($$(paste -sd '|' test/host/strict.txt))$$" $(ARGS)
 
 test-observability: ## the longer tests of the web view in Chromium, and of the logs with a real journald
 	@$(ROOT_ONLY)

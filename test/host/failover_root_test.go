@@ -230,7 +230,7 @@ func (m *mesh) crash(t *testing.T, site string) {
 func (m *mesh) boot(t *testing.T, site string) {
 	t.Helper()
 	require.NoError(t, m.Boot(context.WithoutCancel(t.Context()), site))
-	socket, err := m.Socket(site)
+	socket, err := m.Socket(m.adminSite(site))
 	require.NoError(t, err)
 	m.clients[site].Close()
 	m.clients[site] = api.NewClient(socket)

@@ -34,7 +34,7 @@ func bare(t *testing.T, sites int) *mesh {
 // do runs drover at a site and requires that it succeeds.
 func (m *mesh) do(t *testing.T, site string, args ...string) string {
 	t.Helper()
-	stdout, stderr, exit := m.drover(t, site, args...)
+	stdout, stderr, exit := m.drover(t, m.adminSite(site), args...)
 	require.Zero(t, exit, "drover %v at %s: %s%s", args, site, stdout, stderr)
 	return stdout
 }

@@ -55,7 +55,7 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, tourName, joinName, tunnelName, egressName, rolesName, routedName, bgpName, tracedName, faultsName}, meshNames...)
+	labs := append([]string{demoName, tourName, joinName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -112,6 +112,7 @@ var (
 	meshPrefix = cmp.Or(os.Getenv("DROVER_TEST_LAB"), "hosttest")
 	meshNames  = []string{meshPrefix + "-1", meshPrefix + "-2", meshPrefix + "-3"}
 	egressName = meshPrefix + "-out"
+	strictName = meshPrefix + "-strict"
 	rolesName  = meshPrefix + "-roles"
 )
 

@@ -58,12 +58,15 @@ func (m *mesh) start(t *testing.T) {
 	require.NoError(t, loading.Wait())
 }
 
+// adminSite returns where a command for a site runs: there, or on the server of a strict mesh.
+func (m *mesh) adminSite(site string) string { return cmp.Or(m.server, site) }
+
 // connect makes the clients of the agents.
 func (m *mesh) connect(t *testing.T) {
 	t.Helper()
 	m.clients = map[string]*api.Client{}
 	for _, s := range m.Sites() {
-		socket, err := m.Socket(cmp.Or(m.server, s.Name))
+		socket, err := m.Socket(m.adminSite(s.Name))
 		require.NoError(t, err)
 		m.clients[s.Name] = api.NewClient(socket)
 	}
