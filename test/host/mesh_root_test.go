@@ -145,7 +145,13 @@ func (m *mesh) load(ctx context.Context, site, name, path string) error {
 		return err
 	}
 	defer f.Close()
-	_, err = m.clients[site].LoadImage(ctx, api.LoadImage{Name: name, Node: site}, f)
+	socket, err := m.Socket(site) // not through the server of a strict mesh, which would send it over the WAN
+	if err != nil {
+		return err
+	}
+	client := api.NewClient(socket)
+	defer client.Close()
+	_, err = client.LoadImage(ctx, api.LoadImage{Name: name, Node: site}, f)
 	return err
 }
 
