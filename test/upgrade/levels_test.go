@@ -90,3 +90,20 @@ func TestRaftFilesOfLevel5Open(t *testing.T) {
 	assert.Contains(t, kinds, state.KindSetNetwork)
 	assert.Contains(t, kinds, state.KindReportReadiness)
 }
+
+// level6 is the commit that wrote the fixtures of feature level 6, see testdata/write/trust.
+const level6 = "0878e72"
+
+func TestRaftFilesOfLevel6Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level6, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	assert.True(t, found.View.Strict())
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level6, "state.json")), snapshot.String(), "a field is lost")
+	kinds := roundTripCommands(t, "testdata/"+level6)
+	for _, kind := range []state.Kind{state.KindSetTrust, state.KindGrantPermit, state.KindRevokeUser, state.KindAdvanceRotation} {
+		assert.Contains(t, kinds, kind)
+	}
+}

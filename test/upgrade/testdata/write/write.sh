@@ -7,9 +7,10 @@
 #        write.sh COMMIT levels     the Raft log, snapshot and commands of feature levels 1 to 3
 #        write.sh COMMIT objects    the same of feature level 4
 #        write.sh COMMIT network    the same of feature level 5
+#        write.sh COMMIT trust      the same of feature level 6
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|kubernetes]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -30,7 +31,7 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [ "${2-}" = levels ] || [ "${2-}" = objects ] || [ "${2-}" = network ]; then
+if [ "${2-}" = levels ] || [ "${2-}" = objects ] || [ "${2-}" = network ] || [ "${2-}" = trust ]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
 	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/$2/"
 	cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
