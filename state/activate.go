@@ -29,6 +29,7 @@ func (c Activate) apply(m *Machine) Result {
 		pod := m.t.pods.at(g.Pod)
 		pod.Node, pod.Epoch = g.Target, g.Epoch
 		m.putPod(pod)
+		m.usePermit(PermitMove, pod.Name)
 		m.placeVolumes(pod)
 		g.Phase = Activated
 		m.putMigration(g)

@@ -18,8 +18,8 @@ const (
 	PermitRestore PermitAction = "restore" // [RestorePod]
 )
 
-// A Permit lets a plain node of a strict mesh propose one command that a server has asked it for. That command uses it up. A pod has
-// at most one permit for each action.
+// A Permit lets a plain node of a strict mesh propose a command that a server has asked it for. That command uses it up. A permit to
+// move lasts until [Activate] instead, so that a restarted agent can try again.
 type Permit struct {
 	Action PermitAction `json:"action"`
 	Pod    string       `json:"pod"`
@@ -37,17 +37,28 @@ type Permit struct {
 	Expires    time.Time `json:"expires"`
 }
 
-func permitKey(action PermitAction, pod string) string { return string(action) + "/" + pod }
+// key includes the target, so that a second request to move a pod does not void the first.
+func (p Permit) key() string { return string(p.Action) + "/" + p.Pod + "/" + p.To }
 
 // Permit returns the node's permit for an action on a pod, unless it has expired.
 func (v View) Permit(node string, action PermitAction, pod string, now time.Time) (Permit, bool) {
-	if p, ok := v.t.permits.get(permitKey(action, pod)); ok && p.Node == node && now.Before(p.Expires) {
+	return v.permit(Permit{Action: action, Pod: pod, Node: node}, now)
+}
+
+// MayMove reports whether a pod's owner has a permit to move it to a node or site, or anywhere if to is "".
+func (v View) MayMove(pod Pod, to string, now time.Time) bool {
+	p, ok := v.permit(Permit{Action: PermitMove, Pod: pod.Name, Node: pod.Node, To: to}, now)
+	return ok && p.UID == pod.UID && p.Epoch == pod.Epoch
+}
+
+func (v View) permit(want Permit, now time.Time) (Permit, bool) {
+	if p, ok := v.t.permits.get(want.key()); ok && p.Node == want.Node && now.Before(p.Expires) {
 		return p, true
 	}
 	return Permit{}, false
 }
 
-// GrantPermit records a permit in place of the one for the same action and pod, and removes those that have expired.
+// GrantPermit records a permit in place of the one for the same action, pod and target, and removes those that have expired.
 type GrantPermit struct {
 	Permit Permit `json:"permit"`
 	// At is the proposer's time.
@@ -71,7 +82,7 @@ func (c GrantPermit) apply(m *Machine) Result {
 		}
 	}
 	p.Expires = canonicalTime(p.Expires)
-	if kept.put(permitKey(p.Action, p.Pod), p); kept.len() > maxPermits {
+	if kept.put(p.key(), p); kept.len() > maxPermits {
 		return refused("plain nodes have yet to start or move %d pods", maxPermits).withHint("try again later")
 	}
 	m.t.permits = kept
@@ -89,10 +100,12 @@ func (p Permit) refusal(m *Machine) string {
 		checkName("name of the checkpoint", cmp.Or(p.Checkpoint, p.Pod)))
 }
 
-// usePermit removes the permit that a command has needed, if there is one.
+// usePermit removes a pod's permits for an action that has been done.
 func (m *Machine) usePermit(action PermitAction, pod string) {
-	if key := permitKey(action, pod); m.t.permits.has(key) {
-		m.t.permits.remove(key)
+	for key, p := range m.t.permits.all() {
+		if p.Action == action && p.Pod == pod {
+			m.t.permits.remove(key)
+		}
 	}
 }
 

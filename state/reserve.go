@@ -47,7 +47,6 @@ func (c Reserve) apply(m *Machine) Result {
 	if reason := cmp.Or(m.View().Closed(c.Target, pod.UID, pod.Needs), m.View().checkAntiAffinity(pod, c.Target)); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
-	m.usePermit(PermitMove, pod.Name)
 	m.putMigration(Migration{
 		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target,
 		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: m.t.nodes.at(c.Source).Cordoned,

@@ -108,7 +108,7 @@ func (m *Machine) Restore(r io.Reader) error {
 		fresh.putPod(p)
 	}
 	for _, p := range s.Permits {
-		fresh.t.permits.put(permitKey(p.Action, p.Pod), p)
+		fresh.t.permits.put(p.key(), p)
 	}
 	for _, x := range s.Volumes {
 		fresh.putVolume(x)

@@ -37,7 +37,8 @@ func mayRegister(v state.View, node string, c state.RegisterNode) error {
 	return errors.Join(checkOwnAddresses(v, n), checkOwnTunnels(v, n))
 }
 
-// checkOwnAddresses refuses a new address that would draw the traffic of a pod or of another node.
+// checkOwnAddresses refuses a new address that would draw the traffic of a pod or of another node. An admin releases a node's
+// address by cordoning it, as when DHCP has swapped two.
 func checkOwnAddresses(v state.View, n state.Node) error {
 	before, _ := v.Node(n.Name)
 	for _, claimed := range []netip.AddrPort{n.Addr, n.Gossip} {
@@ -49,8 +50,8 @@ func checkOwnAddresses(v state.View, n state.Node) error {
 			return fmt.Errorf("%s is an address for pods", host)
 		}
 		for _, other := range v.Nodes() {
-			if other.Name != n.Name && (host == other.Addr.Addr().Unmap() || host == other.Gossip.Addr().Unmap()) {
-				return fmt.Errorf("%s is the address of node %s: if that host is gone, remove it with drover node rm", host, other.Name)
+			if other.Name != n.Name && !other.Cordoned && (host == other.Addr.Addr().Unmap() || host == other.Gossip.Addr().Unmap()) {
+				return fmt.Errorf("%s is the address of node %s: if that host has another address now, cordon it until it has registered", host, other.Name)
 			}
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/migrate/decide"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -61,23 +60,14 @@ func mayReserve(v state.View, node string, c state.Reserve) error {
 	if p.Kubernetes != nil && p.Node == node { // its cluster authorizes the move, and only Kubernetes nodes can be its target
 		return nil
 	}
-	permit, ok := v.Permit(node, state.PermitMove, c.Pod, time.Now())
-	permitted := ok && permit.UID == p.UID && permit.Epoch == c.Epoch && (permit.To == c.Target || schedulable(v, p, permit.To, c.Target))
-	if !permitted && !retriesMove(v, p, c) {
+	target, _ := v.Node(c.Target)
+	permits := func(to string) bool {
+		return v.MayMove(p, to, time.Now()) && (to == c.Target || schedulable(v, p, to, c.Target))
+	}
+	if p.Node != node || p.Epoch != c.Epoch || !slices.ContainsFunc([]string{c.Target, target.Site, ""}, permits) {
 		return fmt.Errorf("no server has asked %s to move pod %.64q to %.64q", node, c.Pod, c.Target)
 	}
 	return nil
-}
-
-// retriesMove reports whether c repeats the pod's last move, which ended only because an agent stopped.
-func retriesMove(v state.View, p state.Pod, c state.Reserve) bool {
-	for _, g := range slices.Backward(v.Migrations()) {
-		if g.UID == p.UID && g.Target != "" { // one without a target was never reserved
-			stopped := g.Reason == decide.Stopped(g.Source) || g.Reason == decide.Stopped(g.Target)
-			return g.Phase == state.Aborted && stopped && g.Target == c.Target && g.Epoch == c.Epoch+1
-		}
-	}
-	return false
 }
 
 // schedulable reports whether the scheduler could choose target for a pod that is sent to a node, a site, or "" for anywhere.

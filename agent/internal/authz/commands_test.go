@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -245,24 +246,36 @@ func TestEachNodeProposesItsOwnPartOfAMove(t *testing.T) {
 func TestAPermitLeavesOnlyTheSchedulersChoices(t *testing.T) {
 	m := newProposals(t)
 	m.allowed("hub", state.TaintNode{Name: "hub", Set: []state.Taint{{Key: "server", Effect: state.NoSchedule}}})
-	m.permitMove("")
-	m.denied("ams", m.reserve("m1", "hub"))
 	m.permitMove("fra-site")
 	m.denied("ams", m.reserve("m1", "nyc"))
+	m.permitMove("")
+	m.denied("ams", m.reserve("m1", "hub"))
 	m.allowed("ams", m.reserve("m1", "fra"))
 }
 
-func TestOnlyAMoveThatARestartAbortedIsRetried(t *testing.T) {
-	for _, restarted := range []string{"ams", "fra"} {
+func TestAPermitCoversRetriesUntilItExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		m := newProposals(t)
 		m.permitMove("fra")
-		m.allowed("ams", m.reserve("m1", "fra"))
-		m.allowed(restarted, state.Abort{Migration: "m1", Reason: decide.Stopped(restarted)})
-		m.denied("ams", m.reserve("m2", "hub"))
-		m.allowed("ams", m.reserve("m2", "fra"), state.Abort{Migration: "m2", Reason: "cancelled"})
-		m.allowed("ams", state.Abort{Migration: "invented", UID: "web", Epoch: 2, Reason: decide.Stopped("ams")})
+		m.permitMove("mistyped")
+		for _, id := range []string{"m1", "m2"} {
+			m.allowed("ams", m.reserve(id, "fra"), state.Abort{Migration: id, Reason: decide.Stopped("ams")})
+		}
+		m.denied("ams", m.reserve("m3", "hub"))
+		<-time.After(permitLifetime)
 		m.denied("ams", m.reserve("m3", "fra"))
-	}
+	})
+}
+
+func TestACordonReleasesAnAddress(t *testing.T) {
+	m := newProposals(t)
+	ams, _ := m.View().Node("ams")
+	fra, _ := m.View().Node("fra")
+	ams.Addr, fra.Addr = fra.Addr, ams.Addr
+	m.denied("ams", state.RegisterNode{Node: ams})
+	m.allowed("hub", state.CordonNode{Name: "fra", Cordoned: true})
+	m.allowed("ams", state.RegisterNode{Node: ams})
+	m.allowed("fra", state.RegisterNode{Node: fra})
 }
 
 func TestTakingAStoppedPodNeedsAPermit(t *testing.T) {

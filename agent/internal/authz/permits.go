@@ -45,7 +45,7 @@ func (p Permits) Create(ctx context.Context, node string, m Manifest, version st
 	return p.grant(ctx, state.Permit{Action: state.PermitCreate, Pod: m.Name(), Node: node, Manifest: digest, Object: version})
 }
 
-// Move lets a pod's owner begin one move to a node or site, or anywhere if to is "".
+// Move lets a pod's owner move it once to a node or site, or anywhere if to is "".
 func (p Permits) Move(ctx context.Context, moved state.Pod, to string) error {
 	return p.grant(ctx, state.Permit{Action: state.PermitMove, Pod: moved.Name, Node: moved.Node, UID: moved.UID, Epoch: moved.Epoch, To: to})
 }
