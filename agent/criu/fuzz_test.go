@@ -70,3 +70,15 @@ func FuzzUnpack(f *testing.F) {
 		require.Len(t, beside, 2)
 	})
 }
+
+func TestSparseEntryIsRefused(t *testing.T) {
+	var image bytes.Buffer
+	w := tar.NewWriter(&image)
+	require.NoError(t, w.WriteHeader(&tar.Header{
+		Name: "hole", Mode: 0o600, Uid: os.Getuid(), Gid: os.Getgid(),
+		PAXRecords: map[string]string{"gnu.sparse.size": "1048576", "gnu.sparse.numblocks": "1", "gnu.sparse.map": "0,0"},
+	}))
+	require.NoError(t, w.Close())
+	sparse := bytes.ReplaceAll(image.Bytes(), []byte("gnu."), []byte("GNU.")) // the writer drops the real names
+	require.ErrorIs(t, unpack(bytes.NewReader(sparse), t.TempDir(), nil), errSparseEntry)
+}

@@ -268,6 +268,9 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 			err = takeFile(root, name, h, left, drafted)
 			break
 		}
+		if hasSparseMap(h) {
+			return errSparseEntry
+		}
 		var f *os.File
 		if f, err = openNew(root, name, drafted); err == nil {
 			err = errors.Join(writeSparse(f, content, h.Size), f.Close())
@@ -282,6 +285,19 @@ func unpackEntry(root *os.Root, h *tar.Header, content io.Reader, left func(int)
 		return err
 	}
 	return root.Chmod(name, mode&(fs.ModePerm|fs.ModeSetuid|fs.ModeSetgid|fs.ModeSticky))
+}
+
+var errSparseEntry = errors.New("the image is damaged: drover writes no GNU sparse entries")
+
+// hasSparseMap reports whether the tar reader would expand an entry's holes, so that a few bytes could yield exabytes of
+// zeros. [pack] writes holes in full.
+func hasSparseMap(h *tar.Header) bool {
+	for key := range h.PAXRecords {
+		if strings.HasPrefix(key, "GNU.sparse.") {
+			return true
+		}
+	}
+	return false
 }
 
 // openParent opens the directory of an entry. An image may put a FIFO there, on which a plain open would block forever.
