@@ -91,27 +91,34 @@ func (r *Runtime) CopyTo(ctx context.Context, uid, container, dir string, from i
 		} else if !info.IsDir() {
 			return fmt.Errorf("%s: %w", dir, unix.ENOTDIR)
 		}
-		t := tar.NewReader(bufio.NewReaderSize(from, 1<<18))
-		for {
-			h, err := t.Next()
-			if errors.Is(err, io.EOF) {
-				return nil
-			}
-			if err := errors.Join(err, ctx.Err()); err != nil {
-				return err
-			}
-			if !filepath.IsLocal(h.Name) {
-				return fmt.Errorf("%q leads out of the directory", h.Name)
-			}
-			if err := copyIn(descriptors, filepath.Join(dir, h.Name), h, t); err != nil {
-				return err
-			}
-		}
+		return eachLocalEntry(ctx, from, func(h *tar.Header, content io.Reader) error {
+			return copyIn(descriptors, filepath.Join(dir, h.Name), h, content)
+		})
 	})
 	if err != nil {
 		return fmt.Errorf("copying into %s of container %s: %w", dir, container, err)
 	}
 	return nil
+}
+
+// eachLocalEntry calls put for each entry of a tar archive, and fails at a name that leads out of the archive's directory.
+func eachLocalEntry(ctx context.Context, from io.Reader, put func(*tar.Header, io.Reader) error) error {
+	t := tar.NewReader(bufio.NewReaderSize(from, 1<<18))
+	for {
+		h, err := t.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
+		if !filepath.IsLocal(h.Name) {
+			return fmt.Errorf("%q leads out of the directory", h.Name)
+		}
+		if err := put(h, t); err != nil {
+			return err
+		}
+	}
 }
 
 func copyIn(descriptors *os.File, at string, h *tar.Header, content io.Reader) error {

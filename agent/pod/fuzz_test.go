@@ -1,8 +1,10 @@
 package pod
 
 import (
+	"archive/tar"
 	"bytes"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,4 +40,21 @@ func TestOverlongLogLineIsShortened(t *testing.T) {
 	text := parsedLog(t, []byte("2025-01-02T03:04:05Z stdout F "+strings.Repeat("a", 3*maxPending)+"\n"))
 	require.InDelta(t, maxPending, len(text), 4096)
 	require.True(t, bytes.HasSuffix(text, []byte("a\n")))
+}
+
+// No name in an archive for CopyTo leaves the directory. Nothing is written, because only a container confines symbolic links.
+func FuzzCopyArchive(f *testing.F) {
+	for _, name := range []string{"d/f", "d/../../f", "/f", "ü/../.."} { // a non-ASCII name goes in a PAX record, which has no checksum
+		var archive bytes.Buffer
+		w := tar.NewWriter(&archive)
+		require.NoError(f, w.WriteHeader(&tar.Header{Name: name}))
+		require.NoError(f, w.Close())
+		f.Add(archive.Bytes())
+	}
+	f.Fuzz(func(t *testing.T, archive []byte) {
+		_ = eachLocalEntry(t.Context(), bytes.NewReader(archive), func(h *tar.Header, _ io.Reader) error {
+			require.True(t, strings.HasPrefix(filepath.Join("/to", h.Name)+"/", "/to/"), h.Name)
+			return nil
+		})
+	})
 }

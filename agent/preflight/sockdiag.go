@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -144,6 +145,12 @@ func diagDump(conn *nl.NetlinkSocket, request []byte, parse func([]byte) (socket
 
 var errShort = errors.New("the kernel's answer is too short")
 
+// parseAttributes pads the last attribute, because the library panics without the padding.
+func parseAttributes(b []byte) ([]syscall.NetlinkRouteAttr, error) {
+	padding := make([]byte, -len(b)&(unix.RTA_ALIGNTO-1))
+	return nl.ParseRouteAttr(append(slices.Clip(b), padding...))
+}
+
 func parseInet(msg []byte) (socket, error) {
 	const header = 72 // struct inet_diag_msg
 	if len(msg) < header {
@@ -164,7 +171,7 @@ func parseInet(msg []byte) (socket, error) {
 	if s.state == tcpTimeWait && order.Uint32(msg[52:]) < recent {
 		s.internal = false
 	}
-	attributes, err := nl.ParseRouteAttr(msg[header:])
+	attributes, err := parseAttributes(msg[header:])
 	if err != nil {
 		return s, err
 	}
@@ -181,7 +188,7 @@ func parseInet(msg []byte) (socket, error) {
 
 // nested reads a string from a nested attribute.
 func nested(a syscall.NetlinkRouteAttr, kind uint16) string {
-	inner, err := nl.ParseRouteAttr(a.Value)
+	inner, err := parseAttributes(a.Value)
 	if err != nil {
 		return ""
 	}
@@ -200,7 +207,7 @@ func parseUnix(msg []byte) (socket, error) {
 	}
 	order := nl.NativeEndian()
 	s := socket{family: msg[0], kind: msg[1], state: msg[2], ino: order.Uint32(msg[4:])}
-	attributes, err := nl.ParseRouteAttr(msg[header:])
+	attributes, err := parseAttributes(msg[header:])
 	if err != nil {
 		return s, err
 	}
@@ -234,7 +241,7 @@ func parseNetlink(msg []byte) (socket, error) {
 	}
 	order := nl.NativeEndian()
 	s := socket{family: msg[0], state: msg[3], address: order.Uint32(msg[4:]), ino: order.Uint32(msg[16:])}
-	attributes, err := nl.ParseRouteAttr(msg[header:])
+	attributes, err := parseAttributes(msg[header:])
 	if err != nil {
 		return s, err
 	}

@@ -3,9 +3,15 @@ package quorum
 import (
 	"bytes"
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/hashicorp/raft-wal/fs"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/state"
@@ -46,6 +52,40 @@ func FuzzReadRecord(f *testing.F) {
 		require.Nil(t, r)
 		if r, err = readRecord(bytes.NewReader(append(data, rest...))); err == nil {
 			require.NotNil(t, r)
+		}
+	})
+}
+
+// Whatever overwrites a part of the last segment, the repaired log returns its entry unchanged or fails.
+func FuzzRepairLog(f *testing.F) {
+	const size = 512
+	f.Add(uint8(0), []byte{})
+	f.Add(uint8(36), []byte("\xff\xff\xff\xff")) // the entry's length
+	f.Add(uint8(48), []byte("other"))
+	f.Add(uint8(200), []byte("\x02\x00\x00\x00\x08\x00\x00\x00half"))
+	intact := f.TempDir()
+	written, err := openStore(intact, fs.New(), size, hclog.NewNullLogger())
+	require.NoError(f, err)
+	require.NoError(f, errors.Join(written.StoreLog(&raft.Log{Index: 1, Term: 1, Data: []byte("command")}), written.Close()))
+	f.Fuzz(func(t *testing.T, at uint8, damage []byte) {
+		dir := t.TempDir()
+		require.NoError(t, os.CopyFS(dir, os.DirFS(intact)))
+		segments, err := filepath.Glob(filepath.Join(dir, "0*.wal"))
+		require.NoError(t, err)
+		require.Len(t, segments, 1)
+		file, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
+		require.NoError(t, err)
+		_, err = file.WriteAt(damage, int64(at))
+		require.NoError(t, errors.Join(err, file.Close()))
+
+		var entry raft.Log
+		repaired, err := openStore(dir, fs.New(), size, hclog.NewNullLogger())
+		if err == nil {
+			err = errors.Join(repaired.GetLog(1, &entry), repaired.Close())
+		}
+		if err == nil || len(damage) == 0 || at >= 128 { // the entry and its commit frame end before 128
+			require.NoError(t, err)
+			require.Equal(t, "command", string(entry.Data))
 		}
 	})
 }
