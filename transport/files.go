@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Names of the files of a mesh directory and of the identity directories in it.
@@ -123,7 +124,7 @@ func writeGossipKey(path string, key []byte) error {
 func encodeGossipKey(key []byte) []byte { return []byte(base64.StdEncoding.EncodeToString(key) + "\n") }
 
 func readCertificate(path string) (*x509.Certificate, error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if err != nil {
 		return nil, err
 	}
@@ -186,5 +187,5 @@ func readSecret(path string) ([]byte, error) {
 	if mode := info.Mode().Perm(); mode&0o077 != 0 {
 		return nil, fmt.Errorf("%s may be read by others (mode %04o): run chmod 600 %s", path, mode, path)
 	}
-	return os.ReadFile(path)
+	return bounded.ReadRecord(path)
 }

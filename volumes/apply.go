@@ -14,6 +14,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Apply applies a snapshot written by Pack to an upper directory, which must not be mounted. It reads exactly the snapshot from
@@ -136,7 +138,7 @@ func (a *applier) begin() error {
 	if a.in.kind != frameBase || len(a.in.payload) != 0 && len(a.in.payload) != 32 {
 		return fmt.Errorf("%w: it doesn't say what it continues", ErrCorrupt)
 	}
-	last, err := os.ReadFile(roundFile(a.upper))
+	last, err := bounded.ReadRecord(roundFile(a.upper))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes/oci"
 )
@@ -55,7 +56,7 @@ func (s *Store) Image(name string) (Image, error) {
 }
 
 func (s *Store) readImage(path string) (Image, error) {
-	content, err := os.ReadFile(path)
+	content, err := bounded.ReadRecord(path)
 	if err != nil {
 		return Image{}, fmt.Errorf("reading an image's record: %w", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 )
@@ -96,7 +97,7 @@ func (s *Store) prepare(ctx context.Context, uid string, lowers []state.Digest) 
 }
 
 func (s *Store) readLowers(uid string) ([]state.Digest, error) {
-	content, err := os.ReadFile(filepath.Join(s.Roots(), uid, "lowers.json"))
+	content, err := bounded.ReadRecord(filepath.Join(s.Roots(), uid, "lowers.json"))
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Reapply is an Apply that can be repeated. The caller guarantees that the upper is either the snapshot's base, or the result
@@ -29,7 +31,7 @@ func (a *applier) once() error {
 	if a.token = string(a.in.payload); !a.again {
 		return nil
 	}
-	done, err := os.ReadFile(onceFile(a.upper))
+	done, err := bounded.ReadRecord(onceFile(a.upper))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

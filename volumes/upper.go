@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -42,7 +43,7 @@ func (n layerNotes) write(path string) error {
 }
 
 func (s *Store) readNotes(layer state.Digest) (n layerNotes, err error) {
-	content, err := os.ReadFile(s.notesPath(layer))
+	content, err := bounded.ReadRecord(s.notesPath(layer))
 	if errors.Is(err, fs.ErrNotExist) {
 		return layerNotes{}, nil
 	}

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/zeebo/xxh3"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // partSuffix ends the directory name of a part: a checkpoint that is being received, or whose stream broke. A part
@@ -182,7 +184,7 @@ func (s *Store) resume(c Checkpoint, arrived Arrived) (*Draft, error) {
 		return nil, err
 	}
 	path := filepath.Join(d.Dir, record)
-	if before, _ := os.ReadFile(path); bytes.Equal(before, text) { // a part is valid only with a matching record
+	if before, _ := bounded.ReadRecord(path); bytes.Equal(before, text) { // a part is valid only with a matching record
 		err = filepath.WalkDir(d.Dir, func(file string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() || file == path || arrived[strings.TrimPrefix(file, d.Dir+"/")] > 0 {
 				return err

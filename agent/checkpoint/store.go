@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Errors of a Store.
@@ -284,7 +285,7 @@ func (d *Draft) commit(c Checkpoint, lasting bool) error {
 
 // read reads the record in the directory of a checkpoint.
 func read(dir string) (c Checkpoint, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, record))
+	data, err := bounded.ReadRecord(filepath.Join(dir, record))
 	if err == nil {
 		err = json.Unmarshal(data, &c)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 const (
@@ -226,7 +227,7 @@ func (d *Dump) explain(err error) error {
 // from the pod shortly after that process exits. If CRIU was killed, AwaitDump repairs what it left in the pod. The pod
 // may then be thawed. Without a dump, AwaitDump returns at once.
 func AwaitDump(ctx context.Context, work string) error {
-	data, err := os.ReadFile(filepath.Join(work, dumpMarker))
+	data, err := bounded.ReadRecord(filepath.Join(work, dumpMarker))
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 const (
@@ -102,7 +104,7 @@ func newRestore(o RestoreOptions) *Restore {
 // OpenRestore finds the restore that an earlier process started in a work directory. If there is none, the error is
 // os.ErrNotExist.
 func OpenRestore(work string) (*Restore, error) {
-	data, err := os.ReadFile(filepath.Join(work, restoreMarker))
+	data, err := bounded.ReadRecord(filepath.Join(work, restoreMarker))
 	if err != nil {
 		return nil, fmt.Errorf("looking for a restore: %w", err)
 	}
@@ -237,7 +239,7 @@ func (r *Restore) await(ctx context.Context, name string) error {
 // openMonitor returns a pidfd of conmon, or -1 if it has exited.
 func (r *Restore) openMonitor() (int, error) {
 	var pid int
-	data, err := os.ReadFile(r.options.MonitorPid)
+	data, err := bounded.ReadRecord(r.options.MonitorPid)
 	if errors.Is(err, os.ErrNotExist) {
 		return -1, nil
 	}

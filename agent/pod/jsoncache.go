@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"os"
 	"sync"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // jsonCache caches the per-pod JSON files that the agent reads often. Callers must not modify anything that a returned
@@ -32,7 +34,7 @@ func (x *jsonCache[T]) read(path string) (T, error) {
 	if ok && os.SameFile(known.info, info) && known.info.Size() == info.Size() && known.info.ModTime().Equal(info.ModTime()) {
 		return known.decoded, nil
 	}
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if err == nil {
 		err = json.Unmarshal(data, &decoded)
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // LastRestart describes a container's latest restart, and the exit that caused it. It is zero before the first restart.
@@ -55,7 +56,7 @@ func (p containerPaths) readRestart(starts int) LastRestart {
 		return LastRestart{}
 	}
 	var stored restartFile
-	data, err := os.ReadFile(p.restart())
+	data, err := bounded.ReadRecord(p.restart())
 	if err != nil || json.Unmarshal(data, &stored) != nil || stored.Version != restartFileVersion || stored.Starts != starts {
 		return LastRestart{}
 	}

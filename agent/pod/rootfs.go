@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/runc"
 )
 
@@ -20,7 +20,7 @@ func (r *Runtime) prepareRoot(s Spec, c Container) error {
 		return err
 	}
 	path := r.container(s.UID, c.Name).config()
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if err != nil {
 		return err
 	}

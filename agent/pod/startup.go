@@ -5,6 +5,7 @@ import (
 	"os"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // The states of a container's startup probe. The state is empty if the container has no such probe, or if an older
@@ -55,7 +56,7 @@ func (p containerPaths) writeStartup(start int, state string) error {
 
 // readStartup returns the state of the startup probe for that start, or "" if none is stored.
 func (p containerPaths) readStartup(start int) string {
-	stored, _ := os.ReadFile(p.startup())
+	stored, _ := bounded.ReadRecord(p.startup())
 	for _, state := range []string{StartupHook, StartupPending, StartupPassed} {
 		if string(stored) == fmt.Sprintln(start, state) {
 			return state

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Phase is the current state of a container or a pod.
@@ -117,7 +118,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 		}
 	}
 	p := r.container(s.UID, name)
-	if data, err := os.ReadFile(p.starts()); err == nil {
+	if data, err := bounded.ReadRecord(p.starts()); err == nil {
 		_, _ = fmt.Sscan(string(data), &status.Starts) // a corrupt file counts as 0
 	}
 	status.Startup, status.OOMKilled = p.readStartup(status.Starts), exists(p.lastOOM())
@@ -138,7 +139,7 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 	} else if !errors.Is(err, os.ErrNotExist) {
 		return status, err
 	}
-	if code, err := os.ReadFile(p.exit); err == nil {
+	if code, err := bounded.ReadRecord(p.exit); err == nil {
 		status.Phase = Exited
 		if _, err := fmt.Sscan(strings.TrimSpace(string(code)), &status.ExitCode); err != nil {
 			status.ExitCode = -1

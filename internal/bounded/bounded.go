@@ -31,3 +31,10 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	}
 	return nil, fmt.Errorf("reading %s: %w: the limit is %d bytes", path, ErrTooLarge, limit)
 }
+
+// MaxRecord limits the stored files that have no limit of their own. Most hold a few KiB, but some grow with a pod's memory
+// or an image's directories, and earlier versions wrote them without a limit.
+const MaxRecord = 1 << 30
+
+// ReadRecord is [ReadFile] with the limit [MaxRecord].
+func ReadRecord(path string) ([]byte, error) { return ReadFile(path, MaxRecord) }

@@ -24,3 +24,11 @@ func TestReadFile(t *testing.T) {
 		require.ErrorIs(t, err, ErrTooLarge)
 	}
 }
+
+func TestOversizedRecordIsRefused(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "record")
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	require.NoError(t, os.Truncate(path, MaxRecord+1))
+	_, err := ReadRecord(path)
+	require.ErrorIs(t, err, ErrTooLarge)
+}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // startField is the field of runc's state that holds the start time of a container's init process (BaseState in
@@ -64,7 +66,7 @@ func startTimeInside(enter []string, pid int) (uint64, error) {
 
 // CopyState copies runc's state of a container and replaces the start time of its init process.
 func CopyState(from, to string, start uint64) error {
-	text, err := os.ReadFile(from)
+	text, err := bounded.ReadRecord(from)
 	if err != nil {
 		return err
 	}

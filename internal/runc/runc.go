@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // ClockSource names the kernel's clock source, and is masked in every container. If it names the CPU's cycle counter, Redis and
@@ -33,7 +35,7 @@ type State struct {
 
 // ReadState reads a [StateFile].
 func ReadState(root, id string) (s State, err error) {
-	data, err := os.ReadFile(StateFile(root, id))
+	data, err := bounded.ReadRecord(StateFile(root, id))
 	if err == nil {
 		err = json.Unmarshal(data, &s)
 	}

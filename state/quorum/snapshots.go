@@ -3,11 +3,12 @@ package quorum
 import (
 	"fmt"
 	"hash/crc32"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // snapshots is how many snapshots are kept.
@@ -44,7 +45,7 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 
 // sum returns the checksum of a snapshot's meta.json.
 func (s *snapshotStore) sum(id string) (uint32, error) {
-	data, err := os.ReadFile(filepath.Join(s.dir, id, "meta.json"))
+	data, err := bounded.ReadRecord(filepath.Join(s.dir, id, "meta.json"))
 	return crc32.Checksum(data, castagnoli), err
 }
 

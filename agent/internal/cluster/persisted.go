@@ -5,11 +5,11 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"os"
 	"slices"
 	"sync/atomic"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // Persisted keeps a list from the committed state in a file, because a restarted node needs it before it has that state.
@@ -22,10 +22,7 @@ type Persisted[T comparable] struct {
 // list.
 func LoadPersisted[T comparable](path string, maxBytes int, warning string, log *slog.Logger) *Persisted[T] {
 	var all []T
-	data, err := os.ReadFile(path)
-	if err == nil && len(data) > maxBytes {
-		err = errors.New("the file is too large")
-	}
+	data, err := bounded.ReadFile(path, int64(maxBytes))
 	if err == nil {
 		err = json.Unmarshal(data, &all)
 	}

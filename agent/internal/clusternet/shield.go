@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/netip"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -50,7 +50,7 @@ type shielded struct {
 // OpenShield resumes the work recorded at path, which a reboot should remove. kubelet is [KubeletCgroup]. Call [Shield.Run] next.
 func OpenShield(path string, kubelet func() (cgroup string, err error)) (*Shield, error) {
 	s := &Shield{path: path, kubelet: kubelet}
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
 	} else if err == nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -13,6 +12,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 const (
@@ -69,7 +69,7 @@ func (s *Service) isOver(r *droverv1.DrillRegistration) bool {
 }
 
 func (s *Service) signalled(r *droverv1.DrillRegistration) bool {
-	id, _ := os.ReadFile(s.Node.RunPath(haltedFile)) // it rarely exists
+	id, _ := bounded.ReadRecord(s.Node.RunPath(haltedFile)) // it rarely exists
 	return string(id) == r.GetDrill().GetId() || s.Signal.Received()
 }
 

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -13,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // The files are in the run directory, because a reboot ends all faults.
@@ -24,7 +24,7 @@ const (
 // load returns nil if the node has seen no drill.
 func load(runDir string) (*droverv1.DrillRegistration, error) {
 	path, r := filepath.Join(runDir, registrationFile), new(droverv1.DrillRegistration)
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

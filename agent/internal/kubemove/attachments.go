@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -77,7 +78,7 @@ func load(ctx context.Context, a Attachment, m kube.Move, path string) error {
 	case info.Size() > maxAttachment:
 		return fmt.Errorf("it is larger than %d MiB", maxAttachment>>20)
 	}
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -48,7 +49,7 @@ func (dir records) put(r record) error {
 func (dir records) get(id string) (record, error) { return readRecord(dir.path(id)) }
 
 func readRecord(path string) (r record, err error) {
-	data, err := os.ReadFile(path)
+	data, err := bounded.ReadRecord(path)
 	if err != nil {
 		return r, err
 	}

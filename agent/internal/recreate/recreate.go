@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/kube"
 )
 
@@ -153,7 +154,7 @@ func (j *job) filesFile() string { return filepath.Join(j.dir, "data", "files") 
 func (j *job) workDir() string { return j.Source.Node.MoveDir(j.plan.ID) }
 
 func (j *job) recorded() (string, error) {
-	step, err := os.ReadFile(j.stepFile())
+	step, err := bounded.ReadRecord(j.stepFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return create, durable.MkdirAll(j.dir, 0o700)
 	}

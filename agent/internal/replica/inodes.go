@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"os"
 
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 )
@@ -31,7 +31,7 @@ func saveLayout(_ context.Context, dir string, l inodes.Layout) error {
 
 // readLayout returns nil for a directory that does not keep its inode numbers.
 func readLayout(dir string) (l *inodes.Layout, err error) {
-	text, err := os.ReadFile(dir + layoutSuffix)
+	text, err := bounded.ReadRecord(dir + layoutSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
@@ -92,7 +93,7 @@ func (rs *Store) savePosition(uid string, pos position) error {
 
 // position returns a replica's position, or the zero value if there is no replica.
 func (rs *Store) position(uid string) (pos position, err error) {
-	text, err := os.ReadFile(filepath.Join(rs.root(), uid, positionFile))
+	text, err := bounded.ReadRecord(filepath.Join(rs.root(), uid, positionFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return pos, nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
@@ -158,7 +159,7 @@ func (c *Cache) List() ([]CachedPod, error) {
 	var all []CachedPod
 	for _, d := range dirs {
 		p := CachedPod{UID: d.Name()}
-		text, err := os.ReadFile(filepath.Join(c.Dir, d.Name(), "pod.json"))
+		text, err := bounded.ReadRecord(filepath.Join(c.Dir, d.Name(), "pod.json"))
 		if err == nil {
 			err = json.Unmarshal(text, &p)
 		}

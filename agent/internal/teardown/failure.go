@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -40,7 +41,7 @@ func (t *Teardown) Fail(ctx context.Context, p state.Pod, why string) error {
 
 // Failure returns the reason that was passed to Fail, or "" if the pod has not failed.
 func (t *Teardown) Failure(uid string) string {
-	why, err := os.ReadFile(t.failureFile(uid))
+	why, err := bounded.ReadRecord(t.failureFile(uid))
 	if err != nil {
 		return ""
 	}

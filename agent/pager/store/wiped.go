@@ -9,6 +9,7 @@ import (
 	"unsafe"
 
 	"github.com/drover-mesh/drover/agent/pager"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // WipeOnFork records pages that must read as zeros in a child (MADV_WIPEONFORK, madvise(2)). Random number generators rely on
@@ -39,7 +40,7 @@ func (s *Sealed) WipeOnFork(runs []pager.Run) error {
 
 // wiped returns the extents recorded by WipeOnFork. Their entry numbers stay valid when a process remaps memory.
 func (s *Sealed) wiped() ([]extent, error) {
-	data, err := os.ReadFile(filepath.Join(s.dir, wipedFile))
+	data, err := bounded.ReadRecord(filepath.Join(s.dir, wipedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
