@@ -104,7 +104,7 @@ func (e *Enroller) refer() (transport.EnrolAnswer, error) {
 // Signers returns the nodes that can enrol others, excluding the node named except.
 func Signers(v state.View, except string) (places []transport.Place) {
 	for _, n := range v.Nodes() {
-		if n.Enrols && n.Name != except {
+		if n.Enrols && n.Name != except && signs(v, n.Name) {
 			places = append(places, transport.Place{Node: n.Name, Addr: n.Addr})
 		}
 	}

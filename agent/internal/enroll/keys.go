@@ -29,7 +29,7 @@ func (e *Enroller) share(ctx context.Context, who requester, p state.KeyPurpose)
 	}
 	holder := a.Current && v.HoldsKeys(who.node) && v.NodeKey(who.node) == who.key
 	for i, k := range keys {
-		if i > 0 && !slices.Contains(v.AcceptedKeys(p), k.ID()) {
+		if k.Unconfirmed && !a.Current || i > 0 && !slices.Contains(v.AcceptedKeys(p), k.ID()) {
 			continue
 		}
 		if p == state.KeyCA && !holder {
@@ -40,7 +40,12 @@ func (e *Enroller) share(ctx context.Context, who requester, p state.KeyPurpose)
 		}
 	}
 	if len(a.Keys) == 0 {
-		return a, api.Errorf(api.PermissionDenied, "", "only servers get the key %.40q, and only while the mesh has a leader", string(p))
+		return a, api.Errorf(api.PermissionDenied, "", "the key %.40q is withheld: only servers may have it, or this node reaches no leader", string(p))
 	}
 	return a, nil
+}
+
+// signs reports whether a node's CA key is still of use. A plain node of a strict mesh doesn't get that of a new CA.
+func signs(v state.View, node string) bool {
+	return v.Rotation(state.KeyCA).Step == 0 || v.HoldsKeys(node)
 }

@@ -65,7 +65,7 @@ func (r *Renewer) obtain(ctx context.Context, id *transport.Identity) ([]byte, e
 		return nil, err
 	}
 	req := transport.EnrolRequest{Node: id.Node, Request: request, Time: time.Now()}
-	if id.Authority != nil {
+	if id.Authority != nil && signs(r.View(), id.Node) {
 		key, err := req.PublicKey()
 		if err != nil {
 			return nil, err

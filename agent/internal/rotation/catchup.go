@@ -45,11 +45,12 @@ func (r *Rotator) seesMajority() bool {
 }
 
 // catchUp takes the gossip key of a node that reaches a majority, or else a newer one. The former can be an older key, after a
-// backup was restored.
+// backup was restored. Servers are asked first, and ask only each other, because a plain node may lie.
 func (r *Rotator) catchUp(ctx context.Context) error {
 	asked := slices.Clone(r.Servers.List())
-	for _, addr := range r.Contacts {
-		if !slices.ContainsFunc(asked, func(p transport.Place) bool { return p.Addr == addr }) {
+	server := slices.ContainsFunc(asked, func(p transport.Place) bool { return p.Node == r.Transport.Node() })
+	for _, addr := range r.Contacts() {
+		if !server && !slices.ContainsFunc(asked, func(p transport.Place) bool { return p.Addr == addr }) {
 			asked = append(asked, transport.Place{Addr: addr})
 		}
 	}
@@ -65,7 +66,13 @@ func (r *Rotator) catchUp(ctx context.Context) error {
 		mine, theirs := r.Transport.Identity().Keys(state.KeyGossip)[0], answer.Keys[0]
 		if theirs.ID() != mine.ID() && (answer.Current || theirs.Step > mine.Step) {
 			r.Log.Info("taking the gossip key that this node has missed", "from", at.Addr)
+			for i := range answer.Keys {
+				answer.Keys[i].Unconfirmed = true
+			}
 			return r.store(answer.Keys)
+		}
+		if answer.Current && at.Node != "" {
+			break
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -43,13 +44,24 @@ func (r *Rotator) waitingFor(v state.View, p state.KeyPurpose) (nodes []string) 
 	return nodes
 }
 
+// gossipPatience limits a phase of the gossip key, so that one node can't keep a removed one in the gossip.
+const gossipPatience = time.Minute
+
+// waits reports whether the current phase has to go on.
+func (r *Rotator) waits(v state.View, p state.KeyPurpose) bool {
+	if step := v.Rotation(state.KeyGossip).Step; step != r.gossipStep {
+		r.gossipStep, r.gossipSince = step, time.Now()
+	}
+	return len(r.waitingFor(v, p)) > 0 && (p != state.KeyGossip || time.Since(r.gossipSince) < gossipPatience)
+}
+
 // advance begins the next phase if it is time. missing is why this node lacks the keys of the current one, or nil.
 func (r *Rotator) advance(ctx context.Context, v state.View, p state.KeyPurpose, missing error) error {
 	rotation := v.Rotation(p)
 	// A new key that nobody uses yet is replaced if its server is gone, or if a node that may have it was removed.
 	unused := rotation.Phase == state.RotationDistribute && r.Transport.Identity().Keys(p)[0].ID() == rotation.Old
 	startOver := errors.Is(missing, errKeyLost) || unused && (missing != nil || rotation.Due)
-	if !rotation.Busy() || !startOver && (missing != nil || len(r.waitingFor(v, p)) > 0) {
+	if !rotation.Busy() || !startOver && (missing != nil || r.waits(v, p)) {
 		return nil
 	}
 	if p == state.KeyCA && rotation.Phase == state.RotationIdle && v.Rotation(state.KeySecrets).Busy() {

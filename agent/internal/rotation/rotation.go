@@ -23,6 +23,7 @@ import (
 
 const (
 	retryEvery     = time.Second
+	idleEvery      = time.Minute
 	attemptTimeout = time.Minute
 )
 
@@ -36,13 +37,17 @@ type Rotator struct {
 	Reseal    func(context.Context) error
 	// Servers and Contacts are asked for a gossip key that this node has missed. Contacts are QUIC addresses of any nodes.
 	Servers  *cluster.Persisted[transport.Place]
-	Contacts []netip.AddrPort
+	Contacts func() []netip.AddrPort
 	Log      *slog.Logger
+
+	// gossipStep is the step of the gossip rotation that this node has been driving since gossipSince.
+	gossipStep  uint64
+	gossipSince time.Time
 }
 
 // Run works until ctx ends. caughtUp is closed when this node has registered and has a current view.
 func (r *Rotator) Run(ctx context.Context, caughtUp <-chan struct{}) {
-	if err := r.useGossipKeys(r.Transport.Identity()); err != nil {
+	if err := r.useGossipKeys(r.Transport.Identity().Keys(state.KeyGossip)); err != nil {
 		r.Log.Error("loading the gossip keys", "err", err)
 	}
 	var catchingUp sync.WaitGroup
@@ -54,12 +59,17 @@ func (r *Rotator) Run(ctx context.Context, caughtUp <-chan struct{}) {
 	}
 	warn := rate.Sometimes{Interval: time.Minute}
 	for changed := r.Proposer.State.Watch(ctx); ctx.Err() == nil; {
-		if err := r.reconcile(ctx); err != nil && ctx.Err() == nil {
+		err, wait := r.reconcile(ctx), idleEvery
+		busy := func(p state.KeyPurpose) bool { return r.Proposer.State.View().Rotation(p).Busy() }
+		if err != nil || slices.ContainsFunc(state.KeyPurposes(), busy) {
+			wait = retryEvery
+		}
+		if err != nil && ctx.Err() == nil {
 			warn.Do(func() { r.Log.Warn("rotating keys; will retry", "err", err) })
 		}
 		select {
 		case <-changed:
-		case <-time.After(retryEvery):
+		case <-time.After(wait):
 		case <-ctx.Done():
 		}
 	}
@@ -81,6 +91,8 @@ func (r *Rotator) reconcile(ctx context.Context) error {
 	errs := r.Servers.Save(places(v, func(n state.Node) bool { return n.Server }))
 	if v.NodeKey(id.Node) == "" {
 		errs = errors.Join(errs, r.commit(ctx, state.ReportKeys{Node: id.Node, Key: id.PublicKey()}))
+	} else if v.NodeKey(id.Node) != id.PublicKey() && (v.Rotation(state.KeyCA).Busy() || v.Rotation(state.KeySecrets).Busy()) {
+		errs = errors.Join(errs, errors.New("the mesh knows this node by another node.key: remove it with drover node rm, and join again"))
 	}
 	for _, p := range state.KeyPurposes() {
 		if !needs(v, id.Node, p) || !v.Rotation(p).Busy() && r.has(v, p) {
@@ -114,9 +126,12 @@ func places(v state.View, want func(state.Node) bool) (all []transport.Place) {
 
 // has reports whether this node has exactly the keys of the current phase, and uses the right one.
 func (r *Rotator) has(v state.View, p state.KeyPurpose) bool {
+	if v.Rotation(p).Step == 0 {
+		return true
+	}
 	have := r.Transport.Identity().Keys(p)
 	want, ok := r.pick(v, p, have)
-	return v.Rotation(p).Step == 0 || ok && reflect.DeepEqual(have, want)
+	return ok && reflect.DeepEqual(have, want)
 }
 
 // pick returns the keys of the current phase, if they are all among from.
@@ -129,7 +144,7 @@ func (r *Rotator) pick(v state.View, p state.KeyPurpose, from []transport.Shared
 		}
 		key := from[i]
 		if p == state.KeyGossip {
-			key.Step = v.Rotation(p).Step
+			key.Step, key.Unconfirmed = v.Rotation(p).Step, false
 		}
 		keys = append(keys, key)
 	}
@@ -201,17 +216,17 @@ func (r *Rotator) follow(ctx context.Context, v state.View, p state.KeyPurpose) 
 func (r *Rotator) store(keys []transport.SharedKey) error {
 	return r.Transport.UpdateIdentity(func(id *transport.Identity) (*transport.Identity, error) {
 		id, err := id.StoreKeys(r.Dir, keys[0], keys[1:]...)
-		if err != nil {
-			return nil, err
+		if keys[0].Purpose == state.KeyGossip { // also after a failure: a full disk must not cut the node off
+			err = errors.Join(err, r.useGossipKeys(keys))
 		}
-		return id, r.useGossipKeys(id)
+		return id, err
 	})
 }
 
-func (r *Rotator) useGossipKeys(id *transport.Identity) error {
+func (r *Rotator) useGossipKeys(keys []transport.SharedKey) error {
 	var others [][]byte
-	for _, k := range id.Keys(state.KeyGossip)[1:] {
+	for _, k := range keys[1:] {
 		others = append(others, k.Secret)
 	}
-	return r.SetGossip(id.GossipKey, others...)
+	return r.SetGossip(keys[0].Secret, others...)
 }

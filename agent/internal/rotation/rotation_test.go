@@ -1,6 +1,7 @@
 package rotation
 
 import (
+	"context"
 	"log/slog"
 	"net/netip"
 	"os"
@@ -22,10 +23,23 @@ import (
 // mesh has the servers ams and fra and the plain node sin, with real transports. The test runs their steps one at a time.
 type mesh struct {
 	*agenttest.Instant
-	t     *testing.T
-	dir   string
-	nodes map[string]*Rotator
-	down  []string
+	t      *testing.T
+	dir    string
+	nodes  map[string]*Rotator
+	down   []string
+	cutOff sync.Map // the nodes that reach no leader
+}
+
+type seenBy struct {
+	*mesh
+	node string
+}
+
+func (s seenBy) Sync(context.Context) error {
+	if _, cut := s.cutOff.Load(s.node); cut {
+		return context.DeadlineExceeded
+	}
+	return nil
 }
 
 func newMesh(t *testing.T) *mesh {
@@ -60,13 +74,14 @@ func (m *mesh) start(dir string) *Rotator {
 	})
 	require.NoError(m.t, err)
 	var serving sync.WaitGroup
-	enroller, ln := &enroll.Enroller{Node: id.Node, Identity: tr.Identity, State: m, Log: log}, tr.Listener(transport.Enrol)
+	enroller, ln := &enroll.Enroller{Node: id.Node, Identity: tr.Identity, State: seenBy{m, id.Node}, Log: log}, tr.Listener(transport.Enrol)
 	serving.Go(func() { _ = enroller.Serve(m.t.Context(), ln) })
 	m.t.Cleanup(func() { _ = tr.Close(); serving.Wait() })
 	return &Rotator{
 		Dir: dir, Transport: tr, Proposer: &cluster.Proposer{State: m, Log: log}, Readiness: m.readiness, Log: log,
 		SetGossip: func([]byte, ...[]byte) error { return nil }, Reseal: (&secrets.Service{State: m, Transport: tr}).Reseal,
-		Servers: cluster.LoadPersisted[transport.Place](filepath.Join(m.t.TempDir(), "servers"), 1<<20, "", log),
+		Contacts: func() []netip.AddrPort { return []netip.AddrPort{m.place("fra").Addr} },
+		Servers:  cluster.LoadPersisted[transport.Place](filepath.Join(m.t.TempDir(), "servers"), 1<<20, "", log),
 	}
 }
 
@@ -190,6 +205,8 @@ func TestTheOldCAKeyEarnsNothing(t *testing.T) {
 		} else if r.Phase == state.RotationSwitch {
 			renewer := enroll.Renewer{Dir: copied.Dir, Transport: copied.Transport, View: m.View, Log: copied.Log}
 			require.ErrorContains(t, renewer.Renew(ctx), "does not know node fra by this key")
+			added, _ := m.Propose(ctx, state.RegisterNode{Node: state.Node{Name: "eve", Site: "eve", Version: state.VersionWithLevel("v1", state.LevelTrust)}})
+			require.Contains(t, added.Reason, "rotating its CA")
 			asked = true
 		}
 	})
@@ -232,11 +249,18 @@ func TestOnlyTheRemovedNodeMissesTheNewGossipKey(t *testing.T) {
 
 	// sin was down, and asks the removed server first. nyc has a new identity from the mesh directory.
 	offline := m.issue("nyc")
-	offline.Contacts = []netip.AddrPort{m.place("fra").Addr}
+	m.cutOff.Store("ams", true)
 	for _, r := range []*Rotator{m.nodes["sin"], offline} {
 		require.NoError(t, r.catchUp(ctx))
 		require.Equal(t, m.id("fra").GossipKey, r.Transport.Identity().GossipKey)
 	}
+
+	m.cutOff.Store("sin", true)
+	_, err := offline.Transport.AskKeys(ctx, m.place("sin"), state.KeyGossip)
+	require.ErrorContains(t, err, "withheld", "sin may not know of the removal yet")
+	require.NoError(t, m.nodes["sin"].reconcile(ctx))
+	_, err = offline.Transport.AskKeys(ctx, m.place("sin"), state.KeyGossip)
+	require.NoError(t, err)
 }
 
 func TestALostKeyForSecretsIsReplacedOnlyIfNoServerHasIt(t *testing.T) {
@@ -255,4 +279,30 @@ func TestALostKeyForSecretsIsReplacedOnlyIfNoServerHasIt(t *testing.T) {
 	m.finish(func() {})
 	m.putSecret()
 	m.requireSecret("fra")
+}
+
+func TestANodeThatCannotStoreTheGossipKeyHoldsUpNothing(t *testing.T) {
+	m := newMesh(t)
+	ams, sin := m.nodes["ams"], m.nodes["sin"]
+	var used []byte
+	sin.Dir, sin.SetGossip = filepath.Join(sin.Dir, "absent"), func(key []byte, _ ...[]byte) error { used = key; return nil }
+	m.apply(state.ForgetNode{Name: "fra"})
+	for range 8 {
+		require.NoError(t, ams.reconcile(t.Context()))
+		require.ErrorIs(t, sin.reconcile(t.Context()), os.ErrNotExist)
+		ams.gossipSince = ams.gossipSince.Add(-gossipPatience)
+	}
+	require.False(t, m.View().Rotation(state.KeyGossip).Busy())
+	require.Equal(t, m.id("ams").GossipKey, used)
+}
+
+func TestAPlainNodeOfAStrictMeshLosesTheCAKey(t *testing.T) {
+	m := newMesh(t)
+	ams, _ := m.View().Node("ams")
+	ams.Server = false
+	m.apply(state.RegisterNode{Node: ams})
+	m.apply(state.SetTrust{Strict: true})
+	m.apply(state.RotateKey{Purpose: state.KeyCA})
+	m.finish(func() {})
+	require.Nil(t, m.id("ams").Authority)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+	"slices"
 
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
@@ -21,9 +22,11 @@ const maxServersFile = 1 << 20
 // serveRotations does this node's part of key rotations in g, and adds their API to control.
 func (s *Server) serveRotations(ctx context.Context, g *errgroup.Group, control *http.ServeMux, options []connect.HandlerOption) {
 	log, ready := s.Log.With("part", "rotation"), s.Links.Members.Readiness
-	var contacts []netip.AddrPort
-	for _, gossip := range s.Config.Join { // their QUIC port is not configured, but nodes usually share one
-		contacts = append(contacts, netip.AddrPortFrom(gossip.Addr(), s.Config.Address.Port()))
+	contacts := func() (addrs []netip.AddrPort) {
+		for _, gossip := range slices.Concat(s.Config.Join, s.Links.KnownPeers.Addrs()) { // their QUIC port is not configured, but nodes usually share one
+			addrs = append(addrs, netip.AddrPortFrom(gossip.Addr(), s.Config.Address.Port()))
+		}
+		return addrs
 	}
 	r := &rotation.Rotator{
 		Dir: s.Config.Identity, Transport: s.Links.Transport, Proposer: s.Proposer, Readiness: ready, SetGossip: s.Links.Gossip.SetKeys,
