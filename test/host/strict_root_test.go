@@ -7,18 +7,25 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"os"
+	"regexp"
 	"runtime"
 	"strings"
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
@@ -61,6 +68,7 @@ func TestStolenNodeIsConfined(t *testing.T) {
 			})
 		}
 	}
+	t.Run("use any method that changes something", func(t *testing.T) { requireMethodsGuarded(t, peers) })
 	for name, c := range forbiddenCommands(pod) {
 		t.Run(name, func(t *testing.T) {
 			command, err := state.Encode(strings.ReplaceAll(name, " ", "-"), c)
@@ -152,6 +160,30 @@ func forbiddenCalls(t *testing.T, c *api.Client, pod string) map[string]error {
 		"begin a drill":       errorOf(c.BeginDrill(ctx, &droverv1.BeginDrillRequest{})),
 		"open the mesh":       c.SetTrust(ctx, api.TrustOpen),
 	}
+}
+
+// requireMethodsGuarded fails for a service that is served without the check of its callers.
+func requireMethodsGuarded(t *testing.T, peers *http.Client) {
+	open := regexp.MustCompile(`/(List\w*|Get|GetNetwork|GetRotations|GetDrill|Status|RoundTrips|Explain|Top\w+|Watch|DiskUsage|Inspect|HaltDrill|Submit|Read)$`)
+	tried := 0
+	protoregistry.GlobalFiles.RangeFilesByPackage("drover.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := range service.Methods().Len() {
+				url := fmt.Sprintf("http://sin/%s/%s", service.FullName(), service.Methods().Get(j).Name())
+				if open.MatchString(url) {
+					continue
+				}
+				tried++
+				// gRPC frames unary and streaming calls alike.
+				client := connect.NewClient[emptypb.Empty, emptypb.Empty](peers, url, connect.WithGRPC())
+				_, err := client.CallUnary(t.Context(), connect.NewRequest(&emptypb.Empty{}))
+				assert.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err), "%s: %v", url, err)
+			}
+		}
+		return true
+	})
+	require.Positive(t, tried)
 }
 
 func forbiddenCommands(pod api.Pod) map[string]state.Command {
