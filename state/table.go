@@ -13,7 +13,10 @@ const treeDegree = 8
 
 // A table is a sorted map with value semantics: a write never shows in a copy that was made before it. Copies share all B-tree
 // nodes that have not changed, so a copy is free and a write takes O(log n). The zero table is empty.
-type table[K cmp.Ordered, V any] struct{ tree *btree.Map[K, *V] }
+type table[K cmp.Ordered, V any] struct {
+	// The values are *V. With a tree type for each V, every package that uses a View would compile them all again.
+	tree *btree.Map[K, any]
+}
 
 func (t table[K, V]) len() int {
 	if t.tree == nil {
@@ -25,7 +28,7 @@ func (t table[K, V]) len() int {
 func (t table[K, V]) get(key K) (value V, ok bool) {
 	if t.tree != nil {
 		if p, ok := t.tree.Get(key); ok {
-			return *p, true
+			return *p.(*V), true
 		}
 	}
 	return value, false
@@ -52,7 +55,7 @@ func (t table[K, V]) keyAt(i int) K {
 func (t table[K, V]) all() iter.Seq2[K, V] {
 	return func(yield func(K, V) bool) {
 		if t.tree != nil {
-			t.tree.Scan(func(key K, p *V) bool { return yield(key, *p) })
+			t.tree.Scan(func(key K, p any) bool { return yield(key, *p.(*V)) })
 		}
 	}
 }
@@ -71,9 +74,9 @@ func (t *table[K, V]) put(key K, value V) { t.fork().Set(key, &value) }
 func (t *table[K, V]) remove(key K) { t.fork().Delete(key) }
 
 // fork gives t a tree that no copy of t has, and returns it.
-func (t *table[K, V]) fork() *btree.Map[K, *V] {
+func (t *table[K, V]) fork() *btree.Map[K, any] {
 	if t.tree == nil {
-		t.tree = btree.NewMap[K, *V](treeDegree)
+		t.tree = btree.NewMap[K, any](treeDegree)
 		return t.tree
 	}
 	header := *t.tree // Copy writes to its receiver, which views may be reading
@@ -93,7 +96,7 @@ func (x nameIndex) names(group string) iter.Seq[string] {
 			return
 		}
 		prefix := group + "/"
-		x.keys.tree.Ascend(prefix, func(key string, _ *struct{}) bool {
+		x.keys.tree.Ascend(prefix, func(key string, _ any) bool {
 			name, ok := strings.CutPrefix(key, prefix)
 			return ok && yield(name)
 		})
