@@ -19,6 +19,8 @@ type Enrolment struct {
 	Server bool `json:"server,omitempty"`
 	// Token is the ID of the token that admitted it.
 	Token string `json:"token,omitempty"`
+	// Cluster is the Kubernetes cluster that the node must belong to, or "" if it may be any kind of node.
+	Cluster string `json:"cluster,omitempty"`
 	// Removed means that the node was removed from the mesh. RemovedAt is the proposer's time.
 	Removed   bool      `json:"removed,omitempty"`
 	RemovedAt time.Time `json:"removedAt,omitzero"`

@@ -40,6 +40,9 @@ func sameKind(s scheduler, n Node, _ Allocation) []string {
 	if why := n.wrongKind(s.Pod != nil && s.Pod.Kubernetes != nil); why != "" {
 		return []string{why}
 	}
+	if n.Kubernetes == nil && s.view.t.enrolments.at(n.Name).Cluster != "" {
+		return []string{"it has not joined its Kubernetes cluster yet"}
+	}
 	return nil
 }
 

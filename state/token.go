@@ -210,8 +210,23 @@ func (c UseToken) apply(m *Machine) Result {
 	}
 	t.Used = append(slices.Clone(t.Used), TokenUse{Node: c.Node, Key: c.Key, At: canonicalTime(c.At)})
 	m.putToken(t)
-	m.putEnrolment(Enrolment{Node: c.Node, Generation: e.Generation + 1, Key: c.Key, Server: t.Server, Token: t.ID})
+	m.putEnrolment(Enrolment{Node: c.Node, Generation: e.Generation + 1, Key: c.Key, Server: t.Server, Token: t.ID, Cluster: m.invitingCluster(t)})
 	return m.enrolled(c.Node)
+}
+
+// invitingCluster returns the only cluster that a token admits nodes to, or "". A stolen node could otherwise join again with any
+// labels. A cluster that has a server is not confined, because each of its nodes can run a pod there.
+func (m *Machine) invitingCluster(t Token) string {
+	maker := m.t.nodes.at(t.Maker.Node).Kubernetes
+	if !m.t.strict || maker == nil {
+		return ""
+	}
+	for _, n := range m.t.nodes.all() {
+		if n.Server && n.Kubernetes != nil && n.Kubernetes.Cluster == maker.Cluster {
+			return ""
+		}
+	}
+	return maker.Cluster
 }
 
 // checkUsable returns why the token admits no more nodes, or "".

@@ -20,7 +20,9 @@ const strictEffects = `Root on the servers (%s) stays an admin. On the plain nod
   - logs, exec and cp for the pods of other nodes
   - providing an image name to other nodes: load images on a server, or use a registry
   - changing the site or labels in agent.yaml, and adding capacity unless the node is cordoned
+  - taking over the address of a node that is not cordoned
   - recreating a removed pod from a checkpoint
+  - becoming a server: a new one must join with a token for servers
 Use a server instead, or drover user create and --context. Pods keep running.
 `
 

@@ -26,6 +26,9 @@ func mayRegister(v state.View, node string, c state.RegisterNode) error {
 	if err := speaksFor(node, n.Name); err != nil {
 		return err
 	}
+	if e, _ := v.Enrolment(node); e.Cluster != "" && n.Configured[clusterLabel] != e.Cluster {
+		return fmt.Errorf("the token of %s admits only nodes of cluster %s: remove the node, and join it with a server's token", node, e.Cluster)
+	}
 	switch before, known := v.Node(node); {
 	case n.Server || n.Enrols && !before.Enrols:
 		return fmt.Errorf("%s is a plain node, and can't vote or have ca.key: remove it, and join it with a token for servers", node)

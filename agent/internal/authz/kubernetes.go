@@ -50,8 +50,8 @@ func mayJoinCluster(v state.View, node string, c state.JoinCluster) error {
 	if clusterOf(v, node) != c.Kubernetes.Cluster {
 		return fmt.Errorf("%s did not join as a node of cluster %.64q", node, c.Kubernetes.Cluster)
 	}
-	if n, _ := v.Node(node); n.Kubernetes != nil && !slices.Equal(n.Kubernetes.ClusterCIDRs, c.Kubernetes.ClusterCIDRs) {
-		return fmt.Errorf("%s can't change its cluster's pod networks: undo that, or make the mesh open while the agents restart", node)
+	if n, _ := v.Node(node); n.Kubernetes != nil && !n.Cordoned && !slices.Equal(n.Kubernetes.ClusterCIDRs, c.Kubernetes.ClusterCIDRs) {
+		return fmt.Errorf("%s can't change its cluster's pod networks: undo that, or run drover node cordon for it on a server", node)
 	}
 	return speaksFor(node, c.Node)
 }
@@ -80,7 +80,10 @@ func mayInvite(v state.View, node string, c state.CreateToken) error {
 	if c.Server || c.Maker != (state.Maker{Node: node}) {
 		return errors.New("a plain node can't make a token for servers, or in another's name")
 	}
-	return inCluster(v, node)
+	if n, _ := v.Node(node); n.Kubernetes == nil { // the state ties the token to that cluster
+		return fmt.Errorf("only servers and Kubernetes nodes may, and %s is a plain host", node)
+	}
+	return nil
 }
 
 // mayRevokeToken admits a node of the cluster that made the token, or that joined with it.

@@ -63,6 +63,17 @@ func TestClusterKeepsOnlyItsOwnMembership(t *testing.T) {
 	m.denied("fra", token("fra", false), state.ForgetNode{Name: "nyc"})
 	m.denied("a1", token("a1", true), token("hub", false), token("", false), state.ForgetNode{Name: "hub"})
 	m.allowed("a1", token("a1", false))
+
+	hash := token("a1", false).Hash
+	m.allowed("hub", state.UseToken{ID: "t-1", Hash: hash, Node: "new", Key: hash, At: time.Now(), FeatureLevel: state.LevelTrust})
+	register := func(labels map[string]string) state.Command {
+		return state.RegisterNode{Node: state.Node{Name: "new", Site: "new", Version: state.VersionWithLevel("v1", state.LevelTrust), Configured: labels}}
+	}
+	m.denied("new", register(nil), register(map[string]string{clusterLabel: "b"}))
+	m.allowed("new", register(map[string]string{clusterLabel: "a"}))
+	m.denied("new", token("new", false))
+	require.Empty(t, state.Schedule(m.View(), state.Request{To: "new"}).Node, "it gets no host pods")
+
 	leave := []state.Command{state.RevokeToken{ID: "t-1", Reason: "replaced"}, state.ForgetNode{Name: "a1"}}
 	m.denied("b1", leave...)
 	m.allowed("a2", leave...)
