@@ -82,6 +82,7 @@ func (a *agent) serve(ctx context.Context) error {
 	}).Run)
 	run(func(ctx context.Context) { a.links.KnownPeers.Run(ctx, a.quorum) })
 	run(func(ctx context.Context) { a.links.Trust.Persist(ctx, a.quorum, p.reader.CaughtUp()) })
+	run(a.links.Backups.Run)
 	run(points.Tell)
 	run(p.faults.Run)
 	run(p.drills.Run)

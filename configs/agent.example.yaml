@@ -122,6 +122,13 @@ registries:
   # Registries to be spoken to in plain HTTP, or that have a certificate that nobody vouches for.
   insecure: [registry.example.org:5000]
 
+# Encrypted backups of the mesh, on a server. Default: none.
+backup:
+  dir: ""
+  recipients: [] # public keys from age-keygen
+  every: 6h
+  keep: 28
+
 # Most that migrations may send: bits a second, such as 800kbit, 100mbit or 2.5gbit. "" is unlimited.
 bulkRate: ""
 

@@ -82,6 +82,7 @@ type Config struct {
 	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is unlimited"`
 
 	Registries Registries `yaml:"registries"`
+	Backup     Backup     `yaml:"backup"`
 
 	// BulkRate is the bandwidth limit for all moves, standbys and image copies from this node. Control and Raft traffic is not
 	// limited. A low limit makes downtime longer.
@@ -166,6 +167,18 @@ type BGPPeer struct {
 	Nodes []string `yaml:"nodes" want:"names of nodes, such as [ams, fra]"`
 }
 
+// Backup schedules backups of the mesh. Only servers write them.
+type Backup struct {
+	// Dir is where a server writes backups. Without it, there is no schedule.
+	Dir string `yaml:"dir" want:"the absolute path of a directory"`
+	// Recipients is the keys that backups are encrypted to. Required with `backup.dir`.
+	Recipients []string `yaml:"recipients" want:"1 to 16 public keys from age-keygen, such as [age1...]"`
+	// Every is the time between backups.
+	Every Duration `yaml:"every" want:"a duration of a minute or more, such as 6h"`
+	// Keep is how many of its backups the server keeps.
+	Keep uint16 `yaml:"keep" want:"a number from 1 to 65535"`
+}
+
 // Neighbors configures ARP and IPv6 neighbor discovery for pods.
 type Neighbors struct {
 	// Interface is the Ethernet interface on which the node answers for its pods' addresses, and announces pods that arrive.
@@ -221,6 +234,8 @@ func Default() Config {
 		DeadServerAfter: Duration(10 * time.Minute),
 		// A pod on a lost host is down for little more than this. A pod on a host that is partitioned for less keeps running.
 		Lease: Duration(6 * time.Second),
+
+		Backup: Backup{Every: Duration(6 * time.Hour), Keep: 28},
 
 		BGP: BGP{
 			Announce: []Announcement{AnnouncePods, AnnounceClusterIPs, AnnounceLoadBalancers},

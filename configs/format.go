@@ -91,6 +91,9 @@ func (c Config) Format() []byte {
 			line("  insecure", list(r.Insecure, text))
 		}
 	}
+	if b := c.Backup; b.Every != 0 && b.format() != d.Backup.format() {
+		line("backup", b.format())
+	}
 	unless("", "bulkRate", c.BulkRate.String())
 	if c.Log != d.Log {
 		line("log", fmt.Sprintf("{level: %s, format: %s}", c.Log.Level, c.Log.Format))

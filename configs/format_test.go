@@ -39,6 +39,7 @@ socket: /x/sock
 cgroupDriver: systemd
 cgroupParent: /a:b/c@d.slice
 pageStore: {dir: /x/pages, limit: 1.5GiB}
+backup: {dir: /srv/backups, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq], every: 1h, keep: 3}
 bulkRate: 2.5gbit
 log: {level: debug, format: json}
 diskLimit: 100GiB

@@ -28,6 +28,7 @@ type Client struct {
 	volumes     droverv1connect.VolumesClient
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
+	backups     droverv1connect.BackupsClient
 	usage       droverv1connect.UsageClient
 	users       droverv1connect.UsersClient
 	support     droverv1connect.SupportClient
@@ -77,6 +78,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		volumes:     droverv1connect.NewVolumesClient(client, url, options...),
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
+		backups:     droverv1connect.NewBackupsClient(client, url, append(options, connect.WithReadMaxBytes(maxLastState))...),
 		usage:       droverv1connect.NewUsageClient(client, url, options...),
 		users:       droverv1connect.NewUsersClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),

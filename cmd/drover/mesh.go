@@ -14,6 +14,7 @@ func (c *cli) meshCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "mesh", Short: "Create a mesh, and add and remove hosts"}
 	cmd.AddCommand(c.meshInit(), c.meshToken(), c.meshJoin(), c.meshLeave(), c.meshRecover(), c.meshRotateKeys(), c.meshUpgrade(), c.meshNetwork(),
 		c.meshTrust(),
+		c.meshBackup(), c.meshRestore(),
 		c.meshNode(meshVerb{
 			name: "add", doing: "creating the identity", do: transport.AddNode, file: ".",
 			short: "Create an identity in a mesh directory, to copy to a new node",

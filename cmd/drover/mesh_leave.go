@@ -15,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/backup"
 )
 
 // leaveResult is the output of drover mesh leave.
@@ -82,7 +83,8 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 	}
 	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is valid
 	for _, path := range append(drafts, file, c.Identity, nodeFilesOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
-		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "keyservers.json"), filepath.Join(c.StateDir, "revoked.json")) {
+		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "keyservers.json"), filepath.Join(c.StateDir, "revoked.json"),
+		filepath.Join(c.StateDir, backup.LastStateFile)) {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -31,6 +31,7 @@ var importRules = []importRule{
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
+	{dir: "internal/backup", module: []string{"agent/api", "configs", "durable", "state", "transport$"}, thirdParty: anything},
 	{dir: "internal/support", module: []string{"agent/api", "agent/criu$", "configs", "state$", "volumes/registry"}, thirdParty: anything},
 	{dir: "internal/kube", module: []string{"agent/api", "agent/doctor", "configs", "durable", "state$", "transport$"}, thirdParty: anything},
 	{dir: "internal/drilllab", module: []string{"agent/api", "agent/pod", "internal/drill", "test/lab", "test/wan", "test/workload", "volumes/"}, thirdParty: anything},
@@ -46,12 +47,12 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
-	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
+	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/backup", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
 	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/nft$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal/credential", module: []string{"agent/api", "transport$"}, thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
-	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/drill", "internal/drilllab", "internal/manifest$", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
+	{dir: "cmd/*", kube: true, module: []string{"agent", "cmd/internal", "configs", "durable", "internal/backup", "internal/drill", "internal/drilllab", "internal/manifest$", "internal/support", "state", "test", "transport", "volumes"}, thirdParty: anything},
 	{dir: "test/sim", module: []string{"state$", "agent/fence", "agent/migrate/decide"}, thirdParty: []string{"github.com/hashicorp/raft"}},
 	{dir: "test", kube: true, module: []string{"agent", "configs", "durable", "internal/drill", "internal/drilllab", "state", "test", "transport", "volumes"}, thirdParty: anything},
 }

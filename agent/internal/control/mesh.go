@@ -18,16 +18,17 @@ import (
 
 // Mesh serves the API for the status of the mesh, and key rotation.
 type Mesh struct {
-	BGPSessions  func(context.Context) []api.BGPSession
-	Config       configs.Config
-	Migrations   *Migrations
-	Nodes        *Nodes
-	Pods         *Pods
-	Quorum       *quorum.Quorum
-	Router       *network.Router
-	RunningDrill func() *api.RunningDrill
-	Started      time.Time
-	Version      string
+	BackupProblem func() string
+	BGPSessions   func(context.Context) []api.BGPSession
+	Config        configs.Config
+	Migrations    *Migrations
+	Nodes         *Nodes
+	Pods          *Pods
+	Quorum        *quorum.Quorum
+	Router        *network.Router
+	RunningDrill  func() *api.RunningDrill
+	Started       time.Time
+	Version       string
 }
 
 // GetStatus implements [api.Mesh].
@@ -84,6 +85,9 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
 	addBGP(&s, h.BGPSessions(ctx))
+	if problem := h.BackupProblem(); problem != "" {
+		s.Problems = append(s.Problems, problem)
+	}
 	if q.Waiting != "" {
 		s.Problems = append(s.Problems, q.Waiting)
 	}

@@ -49,6 +49,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	control.Handle("/", api.NewHandler(s.Backend, config))
 	control.Handle(droverv1connect.NewTrustHandler(trustService{s.Proposer}, options...))
 	s.serveUsers(ctx, control, options)
+	control.Handle(droverv1connect.NewBackupsHandler(s.Links.Backups, options...))
 
 	mesh := http.NewServeMux()
 	mesh.Handle("/", control)

@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/backup"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -32,7 +33,8 @@ type Links struct {
 	Gossip      *gossip.Mesh
 	Members     cluster.Members
 	Transport   *transport.Transport
-	Peers       *http.Client // for the control API of other nodes
+	Peers       *http.Client    // for the control API of other nodes
+	Backups     *backup.Service // set by OpenQuorum
 }
 
 // Connect joins the gossip and listens for other nodes.
@@ -86,5 +88,6 @@ func (l *Links) OpenQuorum(ctx context.Context, n *node.Node, c configs.Config, 
 	}
 	l.Revocations.Follow(q)
 	l.Trust.Follow(q)
+	l.Backups = &backup.Service{Config: c, Mesh: q, Identity: l.Transport.Identity, Log: log}
 	return q, nil
 }

@@ -1,0 +1,20 @@
+package configs
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAnIncompleteBackupScheduleIsRefused(t *testing.T) {
+	for schedule, want := range map[string]string{
+		"{dir: /b}":                    "backup.recipients",
+		"{dir: /b, recipients: [ssh]}": "entry 1 is not a public key",
+		"{dir: b}":                     "backup.dir",
+		"{dir: /b, every: 1s}":         "backup.every",
+		"{dir: /b, keep: 0}":           "backup.keep",
+	} {
+		_, err := Parse("agent.yaml", []byte("node: ams\naddress: 192.0.2.1:7400\nservers: [ams]\nbackup: "+schedule))
+		require.ErrorContains(t, err, want, schedule)
+	}
+}

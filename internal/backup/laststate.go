@@ -1,0 +1,156 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/durable"
+	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
+)
+
+// LastStateFile, in the state directory, has the last state that the node saw. Only a restore uses it.
+const LastStateFile = "last-state"
+
+// saveEvery is how often changes that don't concern this node are saved. Edge hosts have flash that wears out.
+const saveEvery = 5 * time.Minute
+
+// Mesh is what a [Service] needs of the quorum.
+type Mesh interface {
+	View() state.View
+	Leader() string
+	Generation() uint64
+	Sync(ctx context.Context) error
+}
+
+// A Service is an agent's part in backups: it keeps and serves its last state, and follows the schedule.
+type Service struct {
+	Config   configs.Config
+	Mesh     Mesh
+	Identity func() *transport.Identity
+	Log      *slog.Logger
+
+	load       sync.Once
+	mu         sync.Mutex
+	saved      state.View
+	generation uint64 // as saved
+	savedAt    time.Time
+	problem    string // why the last scheduled backup failed
+}
+
+// Run saves the state and makes the scheduled backups until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var schedule sync.WaitGroup
+	defer schedule.Wait()
+	if s.Config.Backup.Dir != "" && s.Config.Role == configs.Server {
+		schedule.Go(func() { s.runSchedule(ctx) })
+	}
+	tick := time.NewTicker(time.Second) // a watch would write during the freeze of each move
+	defer tick.Stop()
+	for failed, stopping := false, false; !stopping; {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			stopping = true
+		}
+		err := s.save(time.Now(), stopping)
+		if err != nil && !failed {
+			s.Log.Warn("could not save the state for a restore of the mesh", "err", err)
+		}
+		failed = err != nil
+	}
+}
+
+func (s *Service) path() string { return filepath.Join(s.Config.StateDir, LastStateFile) }
+
+// newest returns the current state, or the saved one if that is newer. The caller holds s.mu.
+func (s *Service) newest() (v state.View, generation uint64) {
+	s.load.Do(func() {
+		data, err := bounded.ReadFile(s.path(), maxArchive)
+		if err == nil {
+			s.saved, s.generation, err = parseLastState(data)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			s.Log.Warn("ignoring the state that was saved for a restore of the mesh", "file", s.path(), "err", err)
+		}
+	})
+	v = s.Mesh.View()
+	if v.MeshID() != "" && v.MeshID() != s.saved.MeshID() { // the host has joined another mesh
+		s.saved, s.generation = state.View{}, 0
+	}
+	if s.saved.NewerThan(v) {
+		v = s.saved
+	}
+	return v, max(s.generation, s.Mesh.Generation())
+}
+
+func parseLastState(data []byte) (state.View, uint64, error) {
+	var last droverv1.LastState
+	if err := proto.Unmarshal(data, &last); err != nil {
+		return state.View{}, 0, err
+	}
+	v, err := parseState(last.GetSnapshot())
+	return v, last.GetGeneration(), err
+}
+
+// save writes the state if a restore could not do without it, or if the last write was long ago.
+func (s *Service) save(now time.Time, stopping bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v, generation := s.newest()
+	if !v.NewerThan(s.saved) || v.FeatureLevel() < state.LevelTrust {
+		return nil
+	}
+	if !stopping && s.Mesh.Leader() != "" && now.Sub(s.savedAt) < saveEvery && slices.Equal(s.essentials(v), s.essentials(s.saved)) {
+		return nil
+	}
+	snapshot, err := snapshotOf(v)
+	if err != nil {
+		return err
+	}
+	data, err := proto.Marshal(&droverv1.LastState{Snapshot: snapshot, Generation: generation})
+	if err == nil {
+		err = durable.WriteFile(s.path(), data, 0o600)
+	}
+	if err == nil {
+		s.saved, s.generation, s.savedAt = v, generation, now
+	}
+	return err
+}
+
+// essentials describes this node's pods, and who has access to the mesh.
+func (s *Service) essentials(v state.View) []string {
+	all := []string{fmt.Sprint(v.Strict(), v.Enrolments(), v.Users(), v.Tokens())}
+	for _, d := range v.Duties(s.Config.Node) {
+		all = append(all, fmt.Sprint(d.Role, d.Pod.UID, d.Pod.Epoch, d.Pod.Stopped, d.Pod.Deleting))
+	}
+	return all
+}
+
+// GetLastState implements the API's Backups service.
+func (s *Service) GetLastState(context.Context, *droverv1.GetLastStateRequest) (*droverv1.LastState, error) {
+	s.mu.Lock()
+	v, generation := s.newest()
+	s.mu.Unlock()
+	snapshot, err := snapshotOf(v)
+	if err != nil {
+		return nil, err
+	}
+	last := &droverv1.LastState{Snapshot: snapshot, Generation: generation, Leader: s.Mesh.Leader()}
+	for _, k := range s.Identity().Keys(state.KeyGossip) {
+		last.GossipKeys = append(last.GossipKeys, k.Secret)
+	}
+	return last, nil
+}

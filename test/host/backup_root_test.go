@@ -1,0 +1,69 @@
+//go:build root
+
+package host
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/lab"
+)
+
+// After the backup, a node joins, another is removed, and a pod is created and moved. Then the only server is lost, the other agents
+// restart, and a host at another address restores the mesh. The pod's client notices nothing.
+func TestMeshIsRestoredAfterAllServersAreLost(t *testing.T) {
+	m := bare(t, 4)
+	sites := lab.SiteNames(4)
+	early, late, server, spare := sites[0], sites[1], sites[2], sites[3]
+	m.do(t, server, "mesh", "init", "prod", "--trust", "strict")
+	m.startNode(t, server)
+	m.settle(t, early, server)
+	m.settle(t, spare, server)
+
+	file, passphrase := filepath.Join(t.TempDir(), "prod.age"), filepath.Join(t.TempDir(), "passphrase")
+	require.NoError(t, os.WriteFile(passphrase, []byte("only for this test mesh\n"), 0o600))
+	m.do(t, server, "mesh", "backup", file, "--passphrase-file", passphrase)
+
+	gossipKey := func(site string) string { return m.inSite(t, site, "sha256sum /etc/drover/identity/gossip.key") }
+	backedUp := gossipKey(server)
+	m.settle(t, late, server)
+	require.NoError(t, m.StopAgent(t.Context(), spare))
+	m.forget(spare)
+	m.do(t, server, "node", "rm", spare, "--force")
+	m.do(t, spare, "mesh", "leave")
+	require.NoError(t, m.load(t.Context(), server, "redis", images["redis"]))
+	pod, counter := m.redis(t, server, 1<<20)
+	m.do(t, server, "migrate", pod.Name, "--to", late)
+	require.True(t, waitFor(func() bool { return gossipKey(late) != backedUp }), "node rm rotates the gossip key")
+	restore := []string{"mesh", "restore", file, "--passphrase-file", passphrase, "--lost", spare}
+	m.refused(t, "still has the leader", spare, restore...)
+
+	require.NoError(t, m.KeepAgent(t.Context(), server, false))
+	require.NoError(t, m.SignalAgent(t.Context(), server, unix.SIGKILL))
+	m.forget(server)
+	require.NoError(t, m.StopAgent(t.Context(), early))
+	require.NoError(t, m.StopAgent(t.Context(), late))
+	require.NoError(t, m.StartAgent(t.Context(), early))
+	m.refused(t, "according to "+early, spare, restore...) // only its saved state knows the late node
+	require.NoError(t, m.StartAgent(t.Context(), late))
+
+	stdout, stderr, exit := m.drover(t, spare, restore...)
+	t.Logf("%s%s", stdout, stderr)
+	require.Equal(t, 6, exit)
+	require.Contains(t, stdout, `pod redis: new, node "`+late+`"`)
+	m.do(t, spare, append(restore, "--accept", regexp.MustCompile(`[0-9a-f]{40}`).FindString(stderr))...)
+	m.startNode(t, spare)
+	m.awaitServers(t, server)
+	m.requireCounting(t, counter)
+
+	m.do(t, spare, "migrate", pod.Name, "--to", early)
+	moved, err := m.clients[spare].GetPod(t.Context(), pod.Name)
+	require.NoError(t, err)
+	require.EqualValues(t, 3, moved.Epoch)
+	m.requireUnharmed(t, counter)
+}
