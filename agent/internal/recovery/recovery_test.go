@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -19,4 +20,12 @@ func TestPodThatHasJustLeftIsNotStarted(t *testing.T) {
 	rc := &Recovery{Node: n, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}}
 	require.NoError(t, rc.reconcile(t.Context(), func(string) bool { return false }))
 	require.False(t, rc.Owner.Busy("u1"))
+}
+
+// After drover mesh restore, an empty host owns the pods of the server that it replaces. A fresh start would overwrite their standbys.
+func TestMissingPodWithAStandbyIsNotStartedFromItsImage(t *testing.T) {
+	n := &node.Node{Name: "ams", StateDir: t.TempDir(), RunDir: t.TempDir()}
+	rc := &Recovery{Node: n, Teardown: &teardown.Teardown{Node: n}}
+	pod := state.Pod{UID: "u1", Epoch: 1, Standby: &state.Standby{Node: "fra", Checkpoint: "s-1"}}
+	require.ErrorContains(t, rc.startMissing(t.Context(), pod), "its state is not on this host")
 }
