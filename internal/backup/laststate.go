@@ -150,7 +150,9 @@ func (s *Service) GetLastState(context.Context, *droverv1.GetLastStateRequest) (
 	}
 	last := &droverv1.LastState{Snapshot: snapshot, Generation: generation, Leader: s.Mesh.Leader()}
 	for _, k := range s.Identity().Keys(state.KeyGossip) {
-		last.GossipKeys = append(last.GossipKeys, k.Secret)
+		if !k.Unconfirmed { // the caller may be the node whose removal caused it
+			last.GossipKeys = append(last.GossipKeys, k.Secret)
+		}
 	}
 	return last, nil
 }
