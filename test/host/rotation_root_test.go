@@ -17,6 +17,7 @@ func TestKeysRotateWhileAPodMoves(t *testing.T) {
 	m.do(t, "ams", "mesh", "init", "prod")
 	m.startNode(t, "ams")
 	m.settle(t, "fra", "ams")
+	m.settle(t, "nyc", "fra")
 	m.applyConfig(t, "word", "1")
 	s, oldCA := m.script(t, "ams", []byte(configPod)), file("fra", "ca.crt")
 
@@ -33,7 +34,6 @@ func TestKeysRotateWhileAPodMoves(t *testing.T) {
 	s.move("ams", api.MoveOptions{})
 	s.finish()
 
-	m.settle(t, "nyc", "fra")
 	m.invite(t, "nyc")
 	require.NoError(t, m.StopAgent(ctx, "fra"))
 	m.forget("fra")
