@@ -44,15 +44,15 @@ func (r *Rotator) waitingFor(v state.View, p state.KeyPurpose) (nodes []string) 
 	return nodes
 }
 
-// gossipPatience limits a phase of the gossip key, so that one node can't keep a removed one in the gossip.
-const gossipPatience = time.Minute
+// gossipTimeout limits a phase of the gossip key, so that one node can't keep a removed one in the gossip.
+const gossipTimeout = time.Minute
 
 // waits reports whether the current phase has to go on.
 func (r *Rotator) waits(v state.View, p state.KeyPurpose) bool {
 	if step := v.Rotation(state.KeyGossip).Step; step != r.gossipStep {
 		r.gossipStep, r.gossipSince = step, time.Now()
 	}
-	return len(r.waitingFor(v, p)) > 0 && (p != state.KeyGossip || time.Since(r.gossipSince) < gossipPatience)
+	return len(r.waitingFor(v, p)) > 0 && (p != state.KeyGossip || time.Since(r.gossipSince) < gossipTimeout)
 }
 
 // advance begins the next phase if it is time. missing is why this node lacks the keys of the current one, or nil.

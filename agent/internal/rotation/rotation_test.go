@@ -290,7 +290,7 @@ func TestANodeThatCannotStoreTheGossipKeyHoldsUpNothing(t *testing.T) {
 	for range 8 {
 		require.NoError(t, ams.reconcile(t.Context()))
 		require.ErrorIs(t, sin.reconcile(t.Context()), os.ErrNotExist)
-		ams.gossipSince = ams.gossipSince.Add(-gossipPatience)
+		ams.gossipSince = ams.gossipSince.Add(-gossipTimeout)
 	}
 	require.False(t, m.View().Rotation(state.KeyGossip).Busy())
 	require.Equal(t, m.id("ams").GossipKey, used)
