@@ -17,7 +17,7 @@ import (
 // After the backup, a node joins, another is removed, and a pod is created and moved. Then the only server is lost, the other agents
 // restart, and a host at another address restores the mesh. The pod's client notices nothing.
 func TestMeshIsRestoredAfterAllServersAreLost(t *testing.T) {
-	m := bare(t, 4)
+	m := bare(t, backupName, 4)
 	sites := lab.SiteNames(4)
 	early, late, server, spare := sites[0], sites[1], sites[2], sites[3]
 	m.do(t, server, "mesh", "init", "prod", "--trust", "strict")

@@ -21,10 +21,10 @@ import (
 )
 
 // bare starts a lab of hosts on which nobody has done anything yet.
-func bare(t *testing.T, sites int) *mesh {
+func bare(t *testing.T, name string, sites int) *mesh {
 	t.Helper()
 	t.Parallel()
-	l, err := lab.Up(t.Context(), lab.Options{Name: joinName, Sites: sites, Bare: true, Executable: executable, Conditions: normal}, func(string) {})
+	l, err := lab.Up(t.Context(), lab.Options{Name: name, Sites: sites, Bare: true, Executable: executable, Conditions: normal}, func(string) {})
 	require.NoError(t, err)
 	m := &mesh{Lab: l, clients: map[string]*api.Client{}}
 	t.Cleanup(func() { require.NoError(t, m.end()) })
@@ -131,7 +131,7 @@ func (m *mesh) awaitLog(t *testing.T, site string, words ...string) {
 // Five hosts join one after the other. One is removed, stays out, and comes back by a new token; the one with which
 // all began is replaced by another host. A pod moves meanwhile, and its client notices nothing.
 func TestFiveHostsJoinLeaveAndAreReplaced(t *testing.T) {
-	m := bare(t, 5)
+	m := bare(t, joinName, 5)
 	sites := lab.SiteNames(5)
 	first, second, third, fourth, fifth := sites[0], sites[1], sites[2], sites[3], sites[4]
 	m.do(t, first, "mesh", "init", "prod")

@@ -55,7 +55,9 @@ func runAll(m *testing.M) (code int, err error) {
 	if err := prepare(ctx, dir); err != nil {
 		return 1, err
 	}
-	labs := append([]string{demoName, tourName, joinName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName}, meshNames...)
+	labs := append([]string{
+		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
+	}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
 			return 1, err
@@ -120,6 +122,8 @@ const (
 	demoName   = "hostdemo"
 	tourName   = "hosttour"
 	joinName   = "hostjoin"
+	backupName = "hostbackup"
+	rotateName = "hostrotate"
 	tunnelName = "hosttunnel"
 	routedName = "hostrouted"
 	bgpName    = "hostbgp"

@@ -12,7 +12,7 @@ import (
 
 // The CA and the key for Secrets are replaced under a pod that moves. Then a node is removed while another is off.
 func TestKeysRotateWhileAPodMoves(t *testing.T) {
-	m, ctx := bare(t, 3), t.Context()
+	m, ctx := bare(t, rotateName, 3), t.Context()
 	file := func(site, name string) string { return m.inSite(t, site, "sha256sum /etc/drover/identity/"+name) }
 	m.do(t, "ams", "mesh", "init", "prod")
 	m.startNode(t, "ams")
