@@ -147,5 +147,3 @@ func (f filter) ingressChain(device string) *nftables.Chain {
 		Name: name, Table: f.Table, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookIngress, Priority: nftables.ChainPriorityFilter, Device: device,
 	})
 }
-
-func accept() []expr.Any { return []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}} }

@@ -21,7 +21,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// LastStateFile, in the state directory, has the last state that the node saw. Only a restore uses it.
+// LastStateFile is in the state directory, and has the last state that the node saw. Only a restore uses it.
 const LastStateFile = "last-state"
 
 // saveEvery is how often changes that don't concern this node are saved. Edge hosts have flash that wears out.

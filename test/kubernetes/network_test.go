@@ -12,8 +12,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/test/kubelab"
 	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/test/kubelab"
 
 	"github.com/drover-mesh/drover/test/testapp"
 )

@@ -84,7 +84,12 @@ func InputPrefix(prefix string) []expr.Any {
 func Protocol(number byte) []expr.Any { return meta(expr.MetaKeyL4PROTO, expr.CmpOpEq, []byte{number}) }
 
 // Flags of TCP: RFC 9293, section 3.1.
-const FIN, SYN, RST, ACK = 0x01, 0x02, 0x04, 0x10
+const (
+	FIN = 0x01
+	SYN = 0x02
+	RST = 0x04
+	ACK = 0x10
+)
 
 // OpensTCP matches packets that open a TCP connection.
 func OpensTCP() []expr.Any {
