@@ -225,7 +225,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Enrolment = &control.Enrolment{Config: a.config, Quorum: mesh, Reader: reader, Transport: a.links.Transport}
 	b.Mesh = &control.Mesh{
 		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
-		RunningDrill: drillService.Running, BGPSessions: podNetwork.BGP.Sessions, BackupProblem: a.links.Backups.Problem,
+		RunningDrill: drillService.Running, BGPSessions: podNetwork.BGP.Sessions, NetworkProblems: podNetwork.Problems,
+		BackupProblem: a.links.Backups.Problem,
 	}
 
 	p := &parts{

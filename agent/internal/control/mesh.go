@@ -13,22 +13,24 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
 // Mesh serves the API for the status of the mesh, and key rotation.
 type Mesh struct {
-	BackupProblem func() string
-	BGPSessions   func(context.Context) []api.BGPSession
-	Config        configs.Config
-	Migrations    *Migrations
-	Nodes         *Nodes
-	Pods          *Pods
-	Quorum        *quorum.Quorum
-	Router        *network.Router
-	RunningDrill  func() *api.RunningDrill
-	Started       time.Time
-	Version       string
+	BackupProblem   func() string
+	BGPSessions     func(context.Context) []api.BGPSession
+	Config          configs.Config
+	Migrations      *Migrations
+	NetworkProblems func() []string
+	Nodes           *Nodes
+	Pods            *Pods
+	Quorum          *quorum.Quorum
+	Router          *network.Router
+	RunningDrill    func() *api.RunningDrill
+	Started         time.Time
+	Version         string
 }
 
 // GetStatus implements [api.Mesh].
@@ -84,6 +86,10 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			"until a majority of the servers is reachable")
 	}
 	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
+	s.Problems = append(s.Problems, h.NetworkProblems()...)
+	if v.Rotation(state.KeyCA).Busy() {
+		s.Problems = append(s.Problems, "no host can join until the CA is rotated: drover mesh rotate-ca --watch shows what that waits for")
+	}
 	addBGP(&s, h.BGPSessions(ctx))
 	if problem := h.BackupProblem(); problem != "" {
 		s.Problems = append(s.Problems, problem)

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vishvananda/netlink"
@@ -45,6 +46,7 @@ type Keeper struct {
 	sockets []*os.File // kept open, so that queries wait during a restart
 	child   *child
 	exits   chan struct{}
+	loop    atomic.Pointer[follow.Loop[*Config]] // set by Run
 }
 
 type child struct {
@@ -72,6 +74,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		Name: "the DNS resolver", State: k.State, Plan: k.plan, Apply: k.apply, Log: k.Log,
 		Intact: func(c *Config) bool { return c == nil || k.child.running() && addRoutes(c) == nil },
 	}
+	k.loop.Store(loop)
 	var following sync.WaitGroup
 	following.Go(func() { loop.Run(ctx) })
 	for ctx.Err() == nil {
@@ -87,6 +90,14 @@ func (k *Keeper) Run(ctx context.Context) {
 	if k.child != nil {
 		_ = k.child.configs.Close()
 	}
+}
+
+// Problem says why the resolver does not run or lacks the current names, or returns "".
+func (k *Keeper) Problem() string {
+	if loop := k.loop.Load(); loop != nil {
+		return loop.Problem()
+	}
+	return ""
 }
 
 func (k *Keeper) plan(v state.View) *Config {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/drover-mesh/drover/state"
@@ -38,6 +39,15 @@ type Loop[P any] struct {
 
 	mu      sync.Mutex
 	applied *P // nil after a failure
+	problem atomic.Pointer[string]
+}
+
+// Problem says why the last plan could not be applied, or returns "". It does not wait for a running Apply.
+func (l *Loop[P]) Problem() string {
+	if p := l.problem.Load(); p != nil {
+		return *p
+	}
+	return ""
 }
 
 // Sync returns once the current state is applied.
@@ -55,9 +65,11 @@ func (l *Loop[P]) apply(ctx context.Context, check bool) error {
 	}
 	l.applied = nil
 	if err := l.Apply(ctx, plan); err != nil {
+		l.problem.Store(new("this node could not set up " + l.Name + ": " + err.Error()))
 		return err
 	}
 	l.applied = &plan
+	l.problem.Store(nil)
 	return nil
 }
 

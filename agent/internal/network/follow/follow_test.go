@@ -57,8 +57,10 @@ func TestLoopAppliesChangesRepairsAndRetries(t *testing.T) {
 		failing.Store(true)
 		require.Zero(t, after(time.Minute))
 		require.Error(t, loop.Sync(t.Context()), "a failed plan does not count as applied")
+		require.Equal(t, "this node could not set up routes: busy", loop.Problem())
 		failing.Store(false)
 		require.EqualValues(t, 1, after(follow.Interval))
+		require.Empty(t, loop.Problem())
 		require.Equal(t, 1, strings.Count(log.String(), "could not set up routes"))
 	})
 }

@@ -49,8 +49,9 @@ type table interface {
 type Stack struct {
 	BGP *bgp.Speaker
 
-	tables []table
-	others []func(context.Context)
+	tables   []table
+	others   []func(context.Context)
+	problems []func() string
 
 	catalog        catalog.Cache // shared by the parts
 	servesServices atomic.Bool
@@ -89,6 +90,17 @@ func (s *Stack) addHostParts(c Config) {
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Resolvers: nameservers[:], Log: c.Log})
 	s.tables, c.Router.BeforePod = append(s.tables, policies), policies.BeforePod
+	s.problems = append(s.problems, services.Problem, resolver.Problem, policies.Problem)
+}
+
+// Problems says which of Services, names and policies this node could not set up, and why.
+func (s *Stack) Problems() (all []string) {
+	for _, problem := range s.problems {
+		if p := problem(); p != "" {
+			all = append(all, p)
+		}
+	}
+	return all
 }
 
 // watchServices keeps a node that can't install its table from attracting the traffic of Services. An outdated table still
