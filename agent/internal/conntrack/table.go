@@ -24,22 +24,34 @@ const headerSize = 4
 var ErrUnsupported = errors.New("the kernel lacks the module nf_conntrack_netlink")
 
 // Table is the connection tracking table of a network namespace.
-type Table struct{ conn *netlink.Conn }
+type Table struct {
+	conn *netlink.Conn // nil on a kernel without nfnetlink, where an agent must still start
+}
 
 // Open opens the table of the network namespace with that descriptor, or of the process if it is 0. The caller closes it.
 func Open(netns int) (Table, error) {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{NetNS: netns})
-	if err != nil {
+	if errors.Is(err, unix.EPROTONOSUPPORT) {
+		return Table{}, nil
+	} else if err != nil {
 		return Table{}, fmt.Errorf("opening the table of tracked connections: %w", err)
 	}
 	return Table{conn}, nil
 }
 
 // Close releases the socket. That can take a grace period of the kernel.
-func (t Table) Close() error { return t.conn.Close() }
+func (t Table) Close() error {
+	if t.conn == nil {
+		return nil
+	}
+	return t.conn.Close()
+}
 
 // request sends a message about the family of addr, or about all families if it is the zero address.
 func (t Table) request(kind uint16, addr netip.Addr, flags netlink.HeaderFlags, fill func(*netlink.AttributeEncoder)) ([]netlink.Message, error) {
+	if t.conn == nil {
+		return nil, ErrUnsupported
+	}
 	e := netlink.NewAttributeEncoder()
 	e.ByteOrder = binary.BigEndian
 	fill(e)
