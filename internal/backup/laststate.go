@@ -45,7 +45,8 @@ type Service struct {
 	load       sync.Once
 	mu         sync.Mutex
 	saved      state.View
-	generation uint64 // as saved
+	skipped    state.View // the newest state that had nothing urgent to save
+	generation uint64     // as saved
 	savedAt    time.Time
 	problem    string // why the last scheduled backup failed
 }
@@ -88,7 +89,7 @@ func (s *Service) newest() (v state.View, generation uint64) {
 	})
 	v = s.Mesh.View()
 	if v.MeshID() != "" && v.MeshID() != s.saved.MeshID() { // the host has joined another mesh
-		s.saved, s.generation = state.View{}, 0
+		s.saved, s.skipped, s.generation = state.View{}, state.View{}, 0
 	}
 	if s.saved.NewerThan(v) {
 		v = s.saved
@@ -113,7 +114,9 @@ func (s *Service) save(now time.Time, stopping bool) error {
 	if !v.NewerThan(s.saved) || v.FeatureLevel() < state.LevelTrust {
 		return nil
 	}
-	if !stopping && s.Mesh.Leader() != "" && now.Sub(s.savedAt) < saveEvery && slices.Equal(s.essentials(v), s.essentials(s.saved)) {
+	if !stopping && s.Mesh.Leader() != "" && now.Sub(s.savedAt) < saveEvery &&
+		(!v.NewerThan(s.skipped) || slices.Equal(s.essentials(v), s.essentials(s.saved))) {
+		s.skipped = v
 		return nil
 	}
 	snapshot, err := snapshotOf(v)

@@ -2,6 +2,7 @@ package rotation
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -15,6 +16,9 @@ const (
 	minCatchUp = 2 * time.Second
 	maxCatchUp = 16 * time.Second
 )
+
+// maxContacts limits the plain nodes that one attempt asks. When the servers are lost, all nodes make attempts at once.
+const maxContacts = 8
 
 // runCatchUp asks for the gossip key whenever gossip shows no majority of servers. A node that has missed a rotation can't learn
 // of it from the committed state, because it finds the servers through gossip.
@@ -49,7 +53,9 @@ func (r *Rotator) seesMajority() bool {
 func (r *Rotator) catchUp(ctx context.Context) error {
 	asked := slices.Clone(r.Servers.List())
 	server := slices.ContainsFunc(asked, func(p transport.Place) bool { return p.Node == r.Transport.Node() })
-	for _, addr := range r.Contacts() {
+	contacts := r.Contacts()
+	for _, i := range rand.Perm(len(contacts))[:min(len(contacts), maxContacts)] {
+		addr := contacts[i]
 		if !server && !slices.ContainsFunc(asked, func(p transport.Place) bool { return p.Addr == addr }) {
 			asked = append(asked, transport.Place{Addr: addr})
 		}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/audit"
 	"github.com/drover-mesh/drover/agent/internal/authz"
@@ -31,8 +33,9 @@ type Sessions struct {
 	Audit   audit.Recorder
 	Log     *slog.Logger
 
-	mu   sync.Mutex
-	open map[string]int // by user ID
+	mu      sync.Mutex
+	open    map[string]int // by user ID
+	unknown *rate.Limiter  // of audit entries for unknown credentials
 }
 
 // Serve serves one connection until it ends, ctx ends, or its credential expires or is revoked.
@@ -94,11 +97,23 @@ func (s *Sessions) check(conn *transport.UserSession) (_ state.User, ok bool) {
 	if reason == "" {
 		return user, true
 	}
-	_ = s.Audit.Record(audit.Entry{ // the log reports its own failures
-		Who: who, From: conn.RemoteAddr().String(), Action: "connect", Object: "credential " + idOf(conn.Key), Result: audit.Denied, Reason: reason,
-	})
+	if user.Key == conn.Key || s.recordsUnknown() {
+		_ = s.Audit.Record(audit.Entry{ // the log reports its own failures
+			Who: who, From: conn.RemoteAddr().String(), Action: "connect", Object: "credential " + idOf(conn.Key), Result: audit.Denied, Reason: reason,
+		})
+	}
 	conn.Deny(reason)
 	return state.User{}, false
+}
+
+// recordsUnknown keeps anyone who can reach the port from pushing other refusals out of the audit log.
+func (s *Sessions) recordsUnknown() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unknown == nil {
+		s.unknown = rate.NewLimiter(rate.Every(time.Minute), 20)
+	}
+	return s.unknown.Allow()
 }
 
 // count changes the number of a user's connections, and returns it.
