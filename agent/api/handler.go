@@ -25,8 +25,13 @@ type HandlerConfig struct {
 	Log   *slog.Logger
 	// Guard, if set, sees each request before its handler does, and may refuse it.
 	Guard connect.Interceptor
-	// Delegate, if set, wraps the client through which a request is forwarded to a node.
-	Delegate func(node string, client API) API
+	// Delegator is optional.
+	Delegator Delegator
+}
+
+// A Delegator wraps the client through which a request is forwarded to a node.
+type Delegator interface {
+	Delegate(node string, client API) API
 }
 
 // Options returns the limits and interceptors of [NewHandler], for services that are mounted beside it.
@@ -99,8 +104,8 @@ func (h *handler) at(ctx context.Context, node string) (API, error) {
 		return nil, Errorf(Unavailable, "", "%s sent the request to %s, but %s should answer it: what they know differs for the moment",
 			by, h.config.Node, node).WithCure("try again")
 	}
-	if h.config.Delegate != nil {
-		return h.config.Delegate(node, h.peer(node)), nil
+	if h.config.Delegator != nil {
+		return h.config.Delegator.Delegate(node, h.peer(node)), nil
 	}
 	return h.peer(node), nil
 }

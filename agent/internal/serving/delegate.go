@@ -18,8 +18,8 @@ type plainNode struct {
 	permits authz.Permits
 }
 
-// delegate implements [api.HandlerConfig.Delegate].
-func (s *Server) delegate(node string, client api.API) api.API {
+// Delegate implements [api.Delegator].
+func (s *Server) Delegate(node string, client api.API) api.API {
 	if s.Links.Trust.Trusts(node) {
 		return client
 	}

@@ -41,7 +41,7 @@ type Server struct {
 
 // API serves the control API on the local socket and to other nodes, in g.
 func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener) {
-	config := api.HandlerConfig{Node: s.Node.Name, Peers: s.Links.Peers, Log: s.Log.With("part", "api"), Guard: s.guard(), Delegate: s.delegate}
+	config := api.HandlerConfig{Node: s.Node.Name, Peers: s.Links.Peers, Log: s.Log.With("part", "api"), Guard: s.guard(), Delegator: s}
 	options := config.Options()
 
 	control := http.NewServeMux()
