@@ -58,9 +58,6 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod) error {
 		lost = why
 	}
 	if !pod.NeedsLease() {
-		if s := pod.Standby; s != nil && s.Checkpoint != "" {
-			return fmt.Errorf("%s; to use its standby: drover checkpoint restore %s", lost, s.Checkpoint)
-		}
 		return errors.New(lost)
 	}
 	r, err := rc.State.Propose(ctx, state.StartOver{UID: pod.UID, Node: rc.Node.Name, Epoch: pod.Epoch, At: time.Now(), Reason: lost})
