@@ -20,10 +20,10 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
-// registerEverywhere registers a drill of the pod redis through the agent of ams, and returns its id.
-func (m *mesh) registerEverywhere(t *testing.T) string {
+// registerEverywhere registers a drill of a pod through the agent of ams, and returns its id.
+func (m *mesh) registerEverywhere(t *testing.T, pod string) string {
 	t.Helper()
-	d := &droverv1.Drill{Id: rand.Text(), Name: "by-hand", Pod: "redis", Origin: "ams"}
+	d := &droverv1.Drill{Id: rand.Text(), Name: "by-hand", Pod: pod, Origin: "ams"}
 	for site := range m.clients {
 		req := &droverv1.BeginDrillRequest{Node: site, Drill: d, Ttl: durationpb.New(10 * time.Minute), HaltToken: []byte(d.GetId()[:16])}
 		eventually(t, "registering on "+site, func() error { _, err := m.clients["ams"].BeginDrill(t.Context(), req); return err })
@@ -67,7 +67,7 @@ func TestDrillHaltNeedsNoAgent(t *testing.T) {
 		return string(out)
 	}
 
-	id := m.registerEverywhere(t)
+	id := m.registerEverywhere(t, "redis")
 	require.Contains(t, cli("status"), "Drill: by-hand on pod redis")
 	inject(id, &droverv1.Fault{Id: "pause", Node: "ams", Kind: "pause", Process: "agent", Duration: long})
 	pid, err := m.AgentPID(t.Context(), "ams")
@@ -85,7 +85,7 @@ func TestDrillHaltNeedsNoAgent(t *testing.T) {
 	m.awaitHaltedOn(t, "nyc", 1)
 	require.NotContains(t, cli("status"), "Drill:")
 
-	inject(m.registerEverywhere(t), isolation)
+	inject(m.registerEverywhere(t, "redis"), isolation)
 	require.NoError(t, m.StopAgent(t.Context(), "ams"))
 	require.Contains(t, cli("drill", "halt"), "fra, nyc did not confirm")
 	m.awaitHaltedOn(t, "nyc", 1)
@@ -109,7 +109,7 @@ func TestDrillPointPanicsThePeer(t *testing.T) {
 	before, err := m.Agent(t.Context(), "ams")
 	require.NoError(t, err)
 	_, err = m.clients["nyc"].InjectFaults(t.Context(), &droverv1.InjectFaultsRequest{
-		Node: "fra", DrillId: m.registerEverywhere(t), Point: "target.reserve", Faults: []*droverv1.Fault{{Id: "p", Node: "ams", Kind: "panic"}},
+		Node: "fra", DrillId: m.registerEverywhere(t, "redis"), Point: "target.reserve", Faults: []*droverv1.Fault{{Id: "p", Node: "ams", Kind: "panic"}},
 	})
 	require.NoError(t, err)
 	_, err = m.migrate(t.Context(), t, "ams", "redis", "fra")

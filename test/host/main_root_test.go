@@ -57,6 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
+		benchName,
 	}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
@@ -116,6 +117,7 @@ var (
 	egressName = meshPrefix + "-out"
 	strictName = meshPrefix + "-strict"
 	rolesName  = meshPrefix + "-roles"
+	benchName  = meshPrefix + "-bench"
 )
 
 const (

@@ -323,6 +323,9 @@ func (m *mesh) awaitSettled(t *testing.T, name string) (pod api.Pod) {
 			return errors.New("owner " + pod.Node + ", processes on " + strings.Join(sites, " and "))
 		}
 		for _, s := range m.Sites() {
+			if m.clients[s.Name] == nil { // not a node
+				continue
+			}
 			for _, dir := range []string{"/var/lib/drover/moves", "/run/drover/moves"} {
 				path, err := m.Path(s.Name, dir)
 				if err != nil {

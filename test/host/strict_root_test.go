@@ -36,6 +36,19 @@ import (
 	frames "github.com/drover-mesh/drover/transport/wire"
 )
 
+// vaultPod is a Redis on fra that gets its password from a Secret.
+const vaultPod = `
+{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {PASSWORD: tulip}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: vault}
+spec:
+  nodeName: fra
+  containers:
+  - {name: main, image: redis, command: [redis-server, --requirepass, $(PASSWORD)], envFrom: [{secretRef: {name: login}}]}
+`
+
 // The subtests are the refusals that docs/security.md lists. nyc is the stolen node, and sin the server.
 func TestStolenNodeIsConfined(t *testing.T) {
 	t.Parallel()
@@ -51,6 +64,14 @@ func TestStolenNodeIsConfined(t *testing.T) {
 	pod, counter := m.redis(t, "ams", 1<<20)
 	_, err := m.migrate(ctx, t, "sin", pod.Name, "fra")
 	require.NoError(t, err, "a server moves pods between plain nodes")
+	m.inSite(t, "sin", "echo '"+vaultPod+"' | drover apply --wait -f -")
+	require.Equal(t, "fra", m.awaitSettled(t, "vault").Node)
+	eventually(t, "a plain node gets its own pod's Secret", func() error {
+		if stdout, stderr, _ := m.drover(t, "sin", "pod", "exec", "vault", "--", "redis-cli", "auth", "tulip"); stdout != "OK\n" {
+			return errors.New(stdout + stderr)
+		}
+		return nil
+	})
 
 	t.Run("administer as root", func(t *testing.T) { m.requireTrustSwitches(t) })
 
@@ -84,17 +105,23 @@ func TestStolenNodeIsConfined(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) { require.Contains(t, askQuorum(t, peers, []byte(request)), "only servers may") })
 	}
-	t.Run("read a Secret", func(t *testing.T) {
-		const secretFrame = 25
-		conn, err := stolen.Dial(ctx, "sin", transport.Move)
-		require.NoError(t, err)
-		defer conn.Close()
-		require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
-		require.NoError(t, frames.WriteFrame(conn, secretFrame, []byte(`{"secret":{"namespace":"default","pod":"redis","name":"login","pull":true}}`)))
-		_, answer, err := frames.ReadFrame(conn, 1<<16)
-		require.NoError(t, err)
-		require.Contains(t, string(answer), "for nyc that pulls with it")
-	})
+	for name, c := range map[string]struct{ request, refusal string }{
+		"read a Secret":      {`{"secret":{"namespace":"default","pod":"vault","name":"login"}}`, `nyc has no pod \"vault\" that uses it`},
+		"read a pull Secret": {`{"secret":{"namespace":"default","pod":"redis","name":"login","pull":true}}`, "for nyc that pulls with it"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const secretFrame = 25
+			conn, err := stolen.Dial(ctx, "sin", transport.Move)
+			require.NoError(t, err)
+			defer conn.Close()
+			require.NoError(t, conn.SetDeadline(time.Now().Add(patience)))
+			require.NoError(t, frames.WriteFrame(conn, secretFrame, []byte(c.request)))
+			_, answer, err := frames.ReadFrame(conn, 1<<16)
+			require.NoError(t, err)
+			require.Contains(t, string(answer), c.refusal)
+			require.NotContains(t, string(answer), "PASSWORD")
+		})
+	}
 	t.Run("go unnoticed", func(t *testing.T) {
 		path, err := m.Path("sin", "/var/lib/drover/audit/refusals.jsonl")
 		require.NoError(t, err)
