@@ -207,11 +207,13 @@ func TestAUnixSocketBetweenContainersIsReportedNotRefused(t *testing.T) {
 	p := newPod(t)
 	p.run(t, "a", "abstract listener", options{})
 	p.run(t, "b", "abstract client", options{})
-	report := p.look(t)
-	require.Empty(t, report.Refusals)
 	var uses []string
-	for _, use := range report.Uses {
-		uses = append(uses, string(use.Kind))
+	for range 2 { // a scan can miss a connection that is accepted while it runs, which happens only once
+		report := p.look(t)
+		require.Empty(t, report.Refusals)
+		for _, use := range report.Uses {
+			uses = append(uses, string(use.Kind))
+		}
 	}
 	require.Contains(t, uses, "sidecar-sockets")
 }
