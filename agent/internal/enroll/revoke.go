@@ -3,10 +3,10 @@ package enroll
 import (
 	"context"
 	"log/slog"
-	"math"
 	"sync/atomic"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -22,7 +22,7 @@ type Revocations struct {
 // LoadRevocations reads the list that an earlier agent has saved at path.
 func LoadRevocations(path string, log *slog.Logger) *Revocations {
 	const warning = "ignoring the saved list of removed nodes until the mesh sends it again"
-	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, math.MaxInt, warning, log), log: log}
+	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, bounded.MaxRecord, warning, log), log: log}
 }
 
 // Reason returns why a certificate is revoked, or "" if it is valid; see [transport.Config].
