@@ -14,11 +14,14 @@ type Footprint struct {
 	network State    // links, addresses, routes, rules, nft tables
 }
 
-// look lists a site's own things. What is left out belongs to no pod: Raft's log, images, the records of the last drill, and the
-// files that pods have left, which stay for a while. Processes are
-// counted by name, so that the agent and this script, which are there each time, cancel out.
+// look lists a site's own things. What is left out belongs to no pod: the mesh's state, the audit log, images, the records of the last
+// drill, and the files that pods have left, which stay for a while. Processes are counted by name, so that the agent and this script,
+// which are there each time, cancel out.
 const look = `
-find /run/drover /var/lib/drover -path /var/lib/drover/raft -prune -o -path '*/volumes/layers/*' -prune -o -path '*/volumes/images/*' -prune -o -path '*/volumes/blobs/*' -prune -o -path '/var/lib/drover/kept/*' -prune -o -path '/run/drover/drill.*' -prune -o -path /run/drover/faults -prune -o -print 2>/dev/null || true
+find /run/drover /var/lib/drover \( -path /var/lib/drover/raft -o -path '/var/lib/drover/*last-state*' \
+	-o -path /var/lib/drover/keyservers.json -o -path /var/lib/drover/audit \
+	-o -path '*/volumes/layers/*' -o -path '*/volumes/images/*' -o -path '*/volumes/blobs/*' -o -path '/var/lib/drover/kept/*' \
+	-o -path '/run/drover/drill.*' -o -path /run/drover/faults \) -prune -o -print 2>/dev/null || true
 while read -r _ _ _ _ point _; do echo "mount $point"; done < /proc/1/mountinfo
 find /sys/fs/cgroup -mindepth 1 -type d 2>/dev/null || true
 ls -d /run/netns/* 2>/dev/null || true
