@@ -107,7 +107,7 @@ func timerFixes(data []byte) (map[int]byte, error) {
 func fixTimer(timer []byte, offset int, fixes map[int]byte) error {
 	values, places := map[protowire.Number]uint64{}, map[protowire.Number]int{}
 	err := fields(timer, offset, func(field protowire.Number, start, end int) error {
-		if field < ticksField {
+		if field < ticksField || field > intervalNanosecondsField {
 			return nil
 		}
 		value, n := protowire.ConsumeVarint(timer[start-offset : end-offset])
