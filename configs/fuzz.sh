@@ -7,6 +7,9 @@ go=${GO:-go} seconds=${1:-} pattern=${2:-}
 
 die() { echo "fuzz: $*" >&2; exit 1; }
 
+# Go's fuzzer sometimes reports the end of its own time as a failure, without any failing input.
+ran_out() { grep -qx ' *context deadline exceeded' "$1" && ! grep -qE 'Failing input|seed corpus' "$1"; }
+
 [[ $seconds =~ ^[1-9][0-9]{0,6}$ ]] || die "'$seconds' is not a number of seconds; try FUZZ_SECONDS=600"
 mapfile -t targets < <(git grep --untracked --no-line-number --no-color -oE '^func Fuzz\w*' -- '*_test.go' | sed -E 's,[^/]*:func ,,' | grep -E -- "$pattern" | LC_ALL=C sort)
 ((${#targets[@]})) || die "no target matches '$pattern'; try a directory or a name, such as FUZZ=transport/ or FUZZ=FuzzParseToken"
@@ -25,8 +28,8 @@ for target in "${targets[@]}"; do
 		built=$dir
 	fi
 	# By default, minimizing one new input may take a minute. A target that was not fuzzed, or not guided, only warns.
-	if (cd "$dir" && "$work/fuzz.test" -test.run '^$' -test.fuzz "^$name\$" -test.fuzztime "${share}ms" -test.fuzzminimizetime 50x \
-		-test.fuzzcachedir "$corpus/$module/$dir") >"$work/log" 2>&1 &&
+	if { (cd "$dir" && "$work/fuzz.test" -test.run '^$' -test.fuzz "^$name\$" -test.fuzztime "${share}ms" -test.fuzzminimizetime 50x \
+		-test.fuzzcachedir "$corpus/$module/$dir") >"$work/log" 2>&1 || ran_out "$work/log"; } &&
 		! grep -qE 'no fuzz tests|not built with coverage' "$work/log"; then
 		echo "ok   $target: $(sed -n 's/^fuzz: elapsed: [^,]*, //p' "$work/log" | tail -n 1)"
 	else
