@@ -24,7 +24,10 @@ for target in "${targets[@]}"; do
 	dir=${target%/*} name=${target##*/}
 	if [[ $dir != "$built" ]]; then
 		# go test -fuzz passes this flag for every dependency. Instrumenting only our code reuses their ordinary build.
-		$go test -c -vet=off -gcflags="$module/...=-d=libfuzzer" -o "$work/fuzz.test" "./$dir"
+		# Instrumented, the code that pager/memory runs in a cloned process outgrows its fixed stack, and does not link.
+		plain=(-gcflags="$module/agent/pager/memory=")
+		[[ $dir != agent/pager/memory ]] || plain=()
+		$go test -c -vet=off -gcflags="$module/...=-d=libfuzzer" "${plain[@]}" -o "$work/fuzz.test" "./$dir"
 		built=$dir
 	fi
 	# By default, minimizing one new input may take a minute. A target that was not fuzzed, or not guided, only warns.
