@@ -73,7 +73,7 @@ func ParseToken(text string) (Token, error) {
 		return Token{}, fmt.Errorf("it has %d letters after %q, not %d: a part is missing, or too much was copied", len(letters), tokenPrefix, want)
 	}
 	b, err := tokenLetters.DecodeString(letters)
-	if err != nil {
+	if err != nil || len(b) != tokenSize { // the decoder skips line breaks
 		return Token{}, errors.New("it has a letter that tokens don't have: they have a-z and 2-7")
 	}
 	data, sum := b[:tokenSize-crc32.Size], b[tokenSize-crc32.Size:]
