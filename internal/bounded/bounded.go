@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 )
 
@@ -23,6 +24,7 @@ func ReadFile(path string, limit int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	limit = min(limit, math.MaxInt64-1) // one more byte is read
 	if info.Size() <= limit {
 		content := bytes.NewBuffer(make([]byte, 0, info.Size()+bytes.MinRead))
 		if n, err := content.ReadFrom(io.LimitReader(f, limit+1)); n <= limit { // the file may grow, or be a device

@@ -2,6 +2,7 @@ package bounded
 
 import (
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -31,4 +32,12 @@ func TestOversizedRecordIsRefused(t *testing.T) {
 	require.NoError(t, os.Truncate(path, MaxRecord+1))
 	_, err := ReadRecord(path)
 	require.ErrorIs(t, err, ErrTooLarge)
+}
+
+func TestTheLargestLimitReadsTheWholeFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "record")
+	require.NoError(t, os.WriteFile(path, []byte("whole"), 0o600))
+	data, err := ReadFile(path, math.MaxInt64)
+	require.NoError(t, err)
+	require.Equal(t, "whole", string(data))
 }
