@@ -28,9 +28,11 @@ const (
 	LevelNetwork FeatureLevel = 5
 	// LevelTrust adds [SetTrust], permits, users, the rotation of keys, and restoring a backup.
 	LevelTrust FeatureLevel = 6
+	// LevelPlacement adds group moves, moves of stopped pods and of volumes, and the annotations that place a pod by the network.
+	LevelPlacement FeatureLevel = 7
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelTrust
+	MaxFeatureLevel = LevelPlacement
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

@@ -29,6 +29,8 @@ type Request struct {
 	Open string
 	// Exclude lists nodes that must not be chosen, each with a reason.
 	Exclude map[string]string
+	// Measured is what the mesh has observed, if anything.
+	Measured Measurements
 }
 
 // A Decision says where a pod may run, and why.
