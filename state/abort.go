@@ -9,10 +9,14 @@ type Abort struct {
 	// them, Abort also wins over a Reserve that is still in flight: that Reserve is refused when it arrives.
 	UID   string `json:"uid,omitempty"`
 	Epoch uint64 `json:"epoch,omitempty"`
+	// Group is the group that such a Reserve would join. An Abort of any member aborts the whole [Group].
+	Group string `json:"group,omitempty"`
 }
 
 // Kind implements [Command].
 func (Abort) Kind() Kind { return KindAbort }
+
+func (c Abort) requires() (FeatureLevel, string) { return groupLevel(c.Group != "") }
 
 func (c Abort) apply(m *Machine) Result {
 	g, ok := m.t.migrations.get(c.Migration)
@@ -21,16 +25,20 @@ func (c Abort) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Reserved:
-		pod := m.t.pods.at(g.Pod)
-		pod.Migration = ""
-		m.putPod(pod)
-		m.finish(g, Aborted, c.Reason)
+		m.abort(g, c.Reason)
 		return m.succeed(g.Pod, g.ID)
 	case Aborted:
 		return m.succeed(g.Pod, g.ID)
 	default:
 		return m.refuse(g.Pod, g.ID, "%s can't be aborted: pod %s was activated at %s", g, g.Pod, g.Target)
 	}
+}
+
+func (m *Machine) abort(g Migration, reason string) {
+	pod := m.t.pods.at(g.Pod)
+	pod.Migration = ""
+	m.putPod(pod)
+	m.finish(g, Aborted, reason)
 }
 
 // abortUnknown aborts a migration that has no record, either because its Reserve has not arrived or because the record was
@@ -46,6 +54,10 @@ func (c Abort) abortUnknown(m *Machine) Result {
 	if pod.Epoch+1 != c.Epoch {
 		return m.refuse(pod.Name, "", "there is no migration %s, and pod %s is at %s in epoch %d", c.Migration, pod.Name, pod.Node, pod.Epoch)
 	}
-	m.finish(Migration{ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: pod.Node, Epoch: c.Epoch}, Aborted, c.Reason)
+	move := Migration{ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: pod.Node, Epoch: c.Epoch}
+	if group, _ := m.View().Group(c.Group); group.indexOf(pod.Name) >= 0 {
+		move.Group = group.ID
+	}
+	m.finish(move, Aborted, c.Reason)
 	return m.succeed(pod.Name, c.Migration)
 }

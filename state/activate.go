@@ -26,13 +26,10 @@ func (c Activate) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Reserved:
-		pod := m.t.pods.at(g.Pod)
-		pod.Node, pod.Epoch = g.Target, g.Epoch
-		m.putPod(pod)
-		m.usePermit(PermitMove, pod.Name)
-		m.placeVolumes(pod)
-		g.Phase = Activated
-		m.putMigration(g)
+		if g.Group != "" {
+			return m.refuse(g.Pod, g.ID, "%s can only be activated with its group %s", g, g.Group)
+		}
+		m.activate(g)
 		return m.succeed(g.Pod, g.ID)
 	case Activated, Done:
 		if m.View().Owns(c.Node, g.UID, c.Epoch) {
@@ -42,4 +39,14 @@ func (c Activate) apply(m *Machine) Result {
 	default:
 		return m.refuse(g.Pod, g.ID, "%s is over: %s: %s", g, g.Phase, g.Reason)
 	}
+}
+
+func (m *Machine) activate(g Migration) {
+	pod := m.t.pods.at(g.Pod)
+	pod.Node, pod.Epoch = g.Target, g.Epoch
+	m.putPod(pod)
+	m.usePermit(PermitMove, pod.Name)
+	m.placeVolumes(pod)
+	g.Phase = Activated
+	m.putMigration(g)
 }

@@ -90,6 +90,12 @@ func (e envelope) command() (Command, error) {
 		return strict[StopPod](e.Body)
 	case KindDeletePod:
 		return strict[DeletePod](e.Body)
+	case KindCreateGroup:
+		return strict[CreateGroup](e.Body)
+	case KindAdvanceMember:
+		return strict[AdvanceMember](e.Body)
+	case KindAbortGroup:
+		return strict[AbortGroup](e.Body)
 	case KindGrantPermit:
 		return strict[GrantPermit](e.Body)
 	case KindReserve:

@@ -138,6 +138,9 @@ func (m *Machine) finish(g Migration, phase MigrationPhase, reason string) {
 		m.t.migrations.remove(m.t.finished[0])
 		m.t.finished = m.t.finished[1:]
 	}
+	if phase == Aborted && g.Group != "" {
+		m.abortGroup(g.Group, "pod "+g.Pod+": "+g.Reason)
+	}
 }
 
 func (m *Machine) putObject(o Object) {

@@ -30,6 +30,7 @@ type tables struct {
 	nodes        table[string, Node]
 	pods         table[string, Pod]
 	migrations   table[string, Migration]
+	groups       []Group // least recently changed first; copied on every write
 	permits      table[string, Permit]
 	volumes      table[string, Volume]
 	tokens       table[string, Token]

@@ -40,6 +40,8 @@ type Migration struct {
 	// Epoch is the epoch that Activate gives the pod.
 	Epoch uint64         `json:"epoch"`
 	Phase MigrationPhase `json:"phase"`
+	// Group is the ID of the [Group] that decides this migration, or "".
+	Group string `json:"group,omitempty"`
 	// Drain means that the source was cordoned when the migration began, see [Pod.DrainedFrom].
 	Drain bool `json:"drain,omitempty"`
 	// Reason tells the user why the migration was aborted, returned or failed over.

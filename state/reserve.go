@@ -12,10 +12,14 @@ type Reserve struct {
 	Target    string `json:"target"`
 	// Epoch is the pod's expected epoch, or 0 for any. It stops a delayed Reserve from locking a pod that has left and come back.
 	Epoch uint64 `json:"epoch,omitempty"`
+	// Group is the ID of the [Group] that the migration joins, or "".
+	Group string `json:"group,omitempty"`
 }
 
 // Kind implements [Command].
 func (Reserve) Kind() Kind { return KindReserve }
+
+func (c Reserve) requires() (FeatureLevel, string) { return groupLevel(c.Group != "") }
 
 func (c Reserve) apply(m *Machine) Result {
 	if reason := checkName("ID of the migration", c.Migration); reason != "" {
@@ -47,8 +51,11 @@ func (c Reserve) apply(m *Machine) Result {
 	if reason := cmp.Or(m.View().Closed(c.Target, pod.UID, pod.Needs), m.View().checkAntiAffinity(pod, c.Target)); reason != "" {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
+	if reason := m.joinGroup(c); reason != "" {
+		return m.refuse(pod.Name, "", "%s", reason)
+	}
 	m.putMigration(Migration{
-		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target,
+		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target, Group: c.Group,
 		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: m.t.nodes.at(c.Source).Cordoned,
 	})
 	pod.Migration = c.Migration

@@ -35,6 +35,7 @@ type snapshot struct {
 	Finished     []string      `json:"finished"`
 	Outcomes     []outcome     `json:"outcomes"`
 
+	Groups  []Group               `json:"groups,omitempty"`
 	Permits []Permit              `json:"permits,omitempty"`
 	Objects []Object              `json:"objects,omitempty"`
 	Held    map[string]netip.Addr `json:"heldAddresses,omitempty"`
@@ -62,7 +63,7 @@ func (v View) Snapshot(w io.Writer) error {
 		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
 		Volumes: v.Volumes(), Tokens: v.Tokens(), Users: v.Users(), Enrolments: v.Enrolments(),
-		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Permits: v.t.permits.values(),
+		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: v.t.permits.values(),
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
 		Strict: v.t.strict,
@@ -97,7 +98,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	fresh.t.level, fresh.t.network, fresh.t.strict = s.FeatureLevel, s.Network, s.Strict
 	fresh.t.index, fresh.t.meshID, fresh.t.podCIDR, fresh.t.finished = s.Index, s.MeshID, s.PodCIDR, s.Finished
 	fresh.t.podCIDR6, fresh.t.backend, fresh.t.reign, fresh.t.longestLease = s.PodCIDR6, s.Backend, s.Reign, s.LongestLease
-	fresh.t.keys = s.Keys
+	fresh.t.keys, fresh.t.groups = s.Keys, s.Groups
 	for _, n := range s.Nodes {
 		fresh.putNode(n)
 	}

@@ -16,6 +16,7 @@ type MoveOptions struct {
 	Stall        time.Duration // the same, without a byte of memory more at the target
 	Outlast      bool          // the move goes on if the caller goes away: only CancelMigration ends it
 	FilesLast    bool          // the pod's own files are sent once it is frozen, and not before: to measure what that costs
+	Group        string        // the ID of the committed group that the move joins
 }
 
 // Round is a round of memory, and what was decided after it.
@@ -50,6 +51,7 @@ func (o MoveOptions) request(pod, to string) *droverv1.MigrateRequest {
 	return &droverv1.MigrateRequest{
 		Pod: pod, To: to, Mode: o.Mode, OnDivergence: o.OnDivergence, DowntimeBudgetMs: Milliseconds(o.Budget),
 		Bandwidth: o.Bandwidth, TimeoutMs: Milliseconds(o.Timeout), StallTimeoutMs: Milliseconds(o.Stall), FilesLast: o.FilesLast, Outlast: o.Outlast,
+		Group: o.Group,
 	}
 }
 
@@ -57,6 +59,7 @@ func moveOptions(r *droverv1.MigrateRequest) MoveOptions {
 	return MoveOptions{
 		Mode: r.GetMode(), OnDivergence: r.GetOnDivergence(), Budget: milliseconds(r.GetDowntimeBudgetMs()),
 		Bandwidth: r.GetBandwidth(), Timeout: milliseconds(r.GetTimeoutMs()), Stall: milliseconds(r.GetStallTimeoutMs()), FilesLast: r.GetFilesLast(), Outlast: r.GetOutlast(),
+		Group: r.GetGroup(),
 	}
 }
 

@@ -55,13 +55,15 @@ type Departure struct {
 	cancelTrail context.CancelFunc // cancels the calls of the trailing rounds
 	pages       io.WriteCloser
 	cancelPages context.CancelFunc
-	memory      Memory        // nil in stop-copy
-	rest        *task[*Sum]   // sends the memory that is left at the freeze
-	scanned     chan struct{} // closed when CRIU may change the memory of the frozen pod
-	images      *task[[]File] // sends each image as soon as it is complete
-	readying    *task[any]    // waits for the target to start CRIU from the first images
-	postCopy    bool          // the remaining memory is sent after the pod resumes
-	replaced    bool          // the Pod object of a kubelet's pod has been replaced
+	memory      Memory            // nil in stop-copy
+	rest        *task[*Sum]       // sends the memory that is left at the freeze
+	scanned     chan struct{}     // closed when CRIU may change the memory of the frozen pod
+	images      *task[[]File]     // sends each image as soon as it is complete
+	readying    *task[any]        // waits for the target to start CRIU from the first images
+	postCopy    bool              // the remaining memory is sent after the pod resumes
+	replaced    bool              // the Pod object of a kubelet's pod has been replaced
+	stage       state.MemberStage // as last reported to the pod's group
+	waitingFor  string            // the other members, as last shown
 	cutover     Cutover
 	dump        Dump
 	milestones  Milestones

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 // freeze starts the downtime. The order of its calls, up to ShutEgress in final, is the one that has never reset a
@@ -15,6 +17,9 @@ import (
 func (d *Departure) freeze(ctx context.Context) error {
 	err := d.replacePod(ctx) // in the modes without pre-copy
 	if err != nil {
+		return err
+	}
+	if err := d.awaitCopies(ctx, state.MemberStaged); err != nil { // likewise
 		return err
 	}
 	if d.plan.Mode == PostCopy {
@@ -41,6 +46,9 @@ func (d *Departure) freeze(ctx context.Context) error {
 	}
 	d.images = begin(ctx, d.sendImages) // the first images exist while the pod still runs; the target starts CRIU from them
 	if err := d.awaitReady(ctx); err != nil {
+		return err
+	}
+	if err := d.awaitFreeze(ctx); err != nil {
 		return err
 	}
 	if err := d.trail(ctx); err != nil {

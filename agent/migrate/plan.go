@@ -56,6 +56,8 @@ type Plan struct {
 	Mode   Mode      `json:"mode"`
 	Terms  Terms     `json:"terms,omitzero"`
 	Asked  time.Time `json:"asked,omitzero"` // when the move was requested; zero means now
+	// Group is the ID of the group with which the pod moves, or "".
+	Group string `json:"group,omitempty"`
 	// After is the move that this one retries. Again counts the retries so far.
 	After string `json:"after,omitempty"`
 	Again int    `json:"again,omitempty"`
@@ -106,7 +108,7 @@ func (p Plan) Epoch() uint64 { return p.Pod.Epoch + 1 }
 func (p Plan) move() decide.Move {
 	return decide.Move{
 		ID: p.ID, Pod: p.Pod.Name, UID: p.Pod.UID, Epoch: p.Epoch(), Source: p.Source, Target: p.Target, Leased: p.Pod.NeedsLease(),
-		Memory: p.memory(), Last: p.Again == maxRetries || p.Kubernetes != nil, // its objects may have changed
+		Group: p.Group, Memory: p.memory(), Last: p.Again == maxRetries || p.Kubernetes != nil, // its objects may have changed
 	}
 }
 

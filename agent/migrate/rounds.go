@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/migrate/converge"
+	"github.com/drover-mesh/drover/state"
 )
 
 // ErrDiverges means that a pod writes its memory or files faster than the link can carry them.
@@ -18,13 +19,18 @@ func (d *Departure) precopy(ctx context.Context) error {
 	if err := d.openMemory(ctx); err != nil {
 		return err
 	}
-	if err := d.sendRounds(ctx); err != nil || !d.plan.Replaces() {
+	if err := d.sendRounds(ctx); err != nil {
 		return err
 	}
-	if err := d.replacePod(ctx); err != nil {
-		return err
+	if d.plan.Replaces() {
+		if err := d.replacePod(ctx); err != nil {
+			return err
+		}
+		if err := d.sendRounds(ctx); err != nil { // the pod has kept writing for those seconds
+			return err
+		}
 	}
-	return d.sendRounds(ctx) // the pod has kept writing for those seconds
+	return d.awaitCopies(ctx, state.MemberStaged)
 }
 
 func (d *Departure) sendRounds(ctx context.Context) error {

@@ -142,7 +142,7 @@ func (x *arrival) recorded(ctx context.Context, s decide.Step) {
 // proposing implements handler.
 func (x *arrival) proposing(ctx context.Context, c state.Command) {
 	switch c.(type) {
-	case state.Activate:
+	case state.Activate, state.AdvanceMember:
 		x.reach(ctx, x.plan, AsTarget, string(decide.Activate))
 	case state.Complete:
 		x.reach(ctx, x.plan, AsTarget, complete)

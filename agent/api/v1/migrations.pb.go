@@ -46,7 +46,9 @@ type MigrateRequest struct {
 	// The move goes on if the caller goes away.
 	Outlast bool `protobuf:"varint,11,opt,name=outlast,proto3" json:"outlast,omitempty"`
 	// Only tell how the move of the pod goes on that is under way: to and the rest count for nothing. It goes on if the caller goes away.
-	Follow        bool `protobuf:"varint,12,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,12,opt,name=follow,proto3" json:"follow,omitempty"`
+	// The ID of the committed group that the move joins. Only the agent that coordinates the group sets it.
+	Group         string `protobuf:"bytes,13,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,6 +165,13 @@ func (x *MigrateRequest) GetFollow() bool {
 		return x.Follow
 	}
 	return false
+}
+
+func (x *MigrateRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
 }
 
 type MigrateResponse struct {
@@ -1522,7 +1531,7 @@ var File_migrations_proto protoreflect.FileDescriptor
 
 const file_migrations_proto_rawDesc = "" +
 	"\n" +
-	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\xea\x02\n" +
+	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\x80\x03\n" +
 	"\x0eMigrateRequest\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x17\n" +
@@ -1538,7 +1547,8 @@ const file_migrations_proto_rawDesc = "" +
 	"files_last\x18\n" +
 	" \x01(\bR\tfilesLast\x12\x18\n" +
 	"\aoutlast\x18\v \x01(\bR\aoutlast\x12\x16\n" +
-	"\x06follow\x18\f \x01(\bR\x06follow\"\xf1\x01\n" +
+	"\x06follow\x18\f \x01(\bR\x06follow\x12\x14\n" +
+	"\x05group\x18\r \x01(\tR\x05group\"\xf1\x01\n" +
 	"\x0fMigrateResponse\x127\n" +
 	"\astarted\x18\x01 \x01(\v2\x1b.drover.v1.MigrationStartedH\x00R\astarted\x121\n" +
 	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventH\x00R\x05event\x124\n" +

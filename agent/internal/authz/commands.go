@@ -44,6 +44,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindAbort:          when(mayAbort),
 		state.KindRecordWarnings: when(mayRecordWarnings),
 		state.KindActivate:       asItself(func(c state.Activate) string { return c.Node }),
+		state.KindAdvanceMember:  asItself(func(c state.AdvanceMember) string { return c.Node }),
 		state.KindComplete:       asItself(func(c state.Complete) string { return c.Node }),
 		state.KindReturn:         asItself(func(c state.Return) string { return c.Node }),
 
@@ -61,6 +62,8 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindAdvanceRotation:   {},
 		state.KindChangeObjects:     {},
 		state.KindCordonNode:        {},
+		state.KindCreateGroup:       {},
+		state.KindAbortGroup:        {},
 		state.KindFailover:          {},
 		state.KindGrantPermit:       {},
 		state.KindLabelNode:         {},

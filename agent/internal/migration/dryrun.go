@@ -88,5 +88,5 @@ func (m *Manager) Plan(p state.Pod, target string, o api.MoveOptions) (migrate.P
 		return migrate.Plan{}, api.Errorf(api.FailedPrecondition, fmt.Sprintf("moving %s to %s", p.Name, target), "it is stopped").
 			WithCure("start it first: drover pod start " + p.Name)
 	}
-	return migrate.Plan{ID: "m-" + node.NewID(), Pod: p, Source: m.Config.Node, Target: target, Mode: mode, Terms: terms, Asked: time.Now()}, nil
+	return migrate.Plan{ID: "m-" + node.NewID(), Pod: p, Source: m.Config.Node, Target: target, Mode: mode, Terms: terms, Group: o.Group, Asked: time.Now()}, nil
 }

@@ -19,7 +19,7 @@
 //
 // Each ownership rule of a move is implemented in one place:
 //
-//	at most one copy runs          Target.mayResume: the target's own Activate has won
+//	at most one copy runs          Target.mayResume: the target's own Activate has won, or its group's
 //	                               Move.mayThaw: the source's Abort has won, or the target's Return
 //	                               Move.mayRevive: the mesh gave the pod back to the frozen copy
 //	unknown is not no              core.unknown: a proposal is repeated until it has an answer

@@ -53,7 +53,7 @@ func (m Move) mayThaw(r state.Result) bool {
 
 // mayRetry reports whether the move can be retried: it ended only because an agent stopped, and the pod has not moved.
 func (m Move) mayRetry(r state.Result) bool {
-	return !m.Last && phase(r) == state.Aborted && m.mayThaw(r) &&
+	return !m.Last && m.Group == "" && phase(r) == state.Aborted && m.mayThaw(r) &&
 		(r.Migration.Reason == Stopped(m.Source) || r.Migration.Reason == Stopped(m.Target))
 }
 

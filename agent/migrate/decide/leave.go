@@ -5,7 +5,10 @@ import "github.com/drover-mesh/drover/state"
 // see handles a change in this node's view. The view may be stale, but a move that has ended stays ended. A pending
 // proposal will get its own answer; only a node that was declared lost need not wait for it.
 func (t *Target) see(in Seen) {
+	t.seen = in
 	switch {
+	case t.awaitsGroup() && phase(in.result()) == state.Activated:
+		t.activateWon()
 	case !in.over() || t.deferred != nil:
 	case t.part == receiving, t.part == aborting, t.part == takingOver && t.asked == nil:
 		t.resolve(in.result())
@@ -88,6 +91,8 @@ func (t *Target) fired(timer Timer) {
 		t.record(t.retryStep)
 	case timer == TryAgain:
 		t.do(t.retryStep)
+	case timer == LookOver && t.awaitsGroup():
+		t.activate()
 	case timer == Silence && t.part == receiving && t.writing == "":
 		t.part = aborting
 		t.ask(t.move.abort(t.move.Target + " has not heard from " + t.move.Source + " for " + Abandoned.String()))

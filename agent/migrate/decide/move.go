@@ -17,6 +17,8 @@ type Move struct {
 	Memory Memory
 	// Last says that the move has used up its retries: it is not retried if an agent stops.
 	Last bool
+	// Group is the ID of the [state.Group] that the move belongs to, or "". Such a move is never retried.
+	Group string
 }
 
 // Stopped returns the abort reason for a move whose agent on that node stopped or was killed. Agents of different
@@ -30,12 +32,12 @@ type Memory struct {
 }
 
 func (m Move) reserve() state.Command {
-	return state.Reserve{Migration: m.ID, Pod: m.Pod, Source: m.Source, Target: m.Target, Epoch: m.Epoch - 1}
+	return state.Reserve{Migration: m.ID, Pod: m.Pod, Source: m.Source, Target: m.Target, Epoch: m.Epoch - 1, Group: m.Group}
 }
 
 // abort ends the move, even if its Reserve has not been applied yet.
 func (m Move) abort(why string) state.Command {
-	return state.Abort{Migration: m.ID, UID: m.UID, Epoch: m.Epoch, Reason: why}
+	return state.Abort{Migration: m.ID, UID: m.UID, Epoch: m.Epoch, Reason: why, Group: m.Group}
 }
 
 func (m Move) activate() state.Command {

@@ -3,7 +3,11 @@ package decide
 // activate proposes Activate, in parallel with the restore. It does nothing without a lease, because the pod could not
 // run here.
 func (t *Target) activate() {
-	if t.mayRun() {
+	switch {
+	case !t.mayRun():
+	case t.move.Group != "" && !t.activated:
+		t.ask(t.move.verified())
+	default:
 		t.ask(t.move.activate())
 	}
 }
@@ -45,13 +49,13 @@ func (t *Target) lease(valid bool) {
 	if !t.move.Leased {
 		return
 	}
-	t.leased, t.won = valid, false
+	t.leased, t.won, t.verified = valid, false, false
 	if valid && t.part == takingOver {
 		t.activate()
 	}
 }
 
-// giveUp aborts a move that this node has not tried to activate.
+// giveUp aborts a move that is not known to be activated.
 func (t *Target) giveUp(why string) {
 	t.part = aborting
 	t.emit(Tell{GaveUp, why})

@@ -16,6 +16,8 @@ type Target struct {
 	restoreErr string // why the restore failed, or ""
 	activated  bool   // this node owns the pod, or did
 	won        bool   // an Activate proposed under the current lease has confirmed that
+	verified   bool   // the move's group has been told, under the current lease, that all data is here
+	seen       Seen
 
 	deferred *state.Result // an answer that interrupts the take-over; acted on when no step is running
 	outcome  Outcome
@@ -258,6 +260,7 @@ func (t *Target) answered(in Answered) {
 	}
 	_, abort := command.(state.Abort)
 	_, activate := command.(state.Activate)
+	_, verified := command.(state.AdvanceMember)
 	_, giveBack := command.(state.Return)
 	_, complete := command.(state.Complete)
 	switch r := in.Result; {
@@ -265,6 +268,8 @@ func (t *Target) answered(in Answered) {
 		t.ask(t.move.abort("asked by " + t.move.Target))
 	case activate && r.OK:
 		t.activateWon()
+	case verified && r.OK && phase(r).Open():
+		t.verifiedAnswer(r)
 	case complete && r.OK:
 		t.leave(Forget, Moved)
 	case giveBack && !r.OK && phase(r) == state.Activated: // the source has since been removed from the mesh
