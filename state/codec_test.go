@@ -56,9 +56,9 @@ func everyCommand() []Command {
 		AdvanceMember{Migration: "m1", Node: "ams", Stage: MemberReady},
 		AbortGroup{Group: "g1", Reason: "cancelled"},
 		GrantPermit{Permit: Permit{Action: PermitMove, Pod: "redis", Node: "ams", UID: "u1", Epoch: 1, To: "fra"}},
-		Reserve{"m-1", "redis", "ams", "fra", 1},
+		Reserve{Migration: "m-1", Pod: "redis", Source: "ams", Target: "fra", Epoch: 1},
 		Activate{"m-1", "fra", 2},
-		Abort{"m-1", "why", "u-1", 2},
+		Abort{Migration: "m-1", Reason: "why", UID: "u-1", Epoch: 2},
 		Return{Migration: "m-1", Node: "fra", Reason: "why", Ran: true, At: time.Unix(7, 0).UTC()},
 		Complete{"m-1", "fra"},
 		Reign{"ams", 3, 6 * time.Second, true},
@@ -144,7 +144,7 @@ func FuzzDecode(f *testing.F) {
 		m.Apply(RegisterNode{Node{Name: "fra", Site: "f"}})
 		m.Apply(CreatePod{Name: "p", UID: "u", Node: "ams", Containers: testContainers, Manifest: json.RawMessage(`{}`), Failover: FailoverRestart})
 		m.Apply(Reign{Server: "ams", Term: 3})
-		m.Apply(Reserve{"m-1", "p", "ams", "fra", 0})
+		m.Apply(Reserve{Migration: "m-1", Pod: "p", Source: "ams", Target: "fra", Epoch: 0})
 		w := newWatcher()
 		if err := w.check(m.View()); err != nil {
 			t.Fatal(err)

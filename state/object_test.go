@@ -148,7 +148,7 @@ func TestADaemonBelongsToItsNode(t *testing.T) {
 	_, c := ownedPod(t, m, ObjectDaemonSet)
 	must(t, m, CordonNode{"ams", true})
 	must(t, m, c)
-	refuses(t, m, Reserve{"m-1", c.Name, "ams", "fra", 0}, "it belongs to DaemonSet web.shop")
+	refuses(t, m, Reserve{Migration: "m-1", Pod: c.Name, Source: "ams", Target: "fra", Epoch: 0}, "it belongs to DaemonSet web.shop")
 	must(t, m, ForgetNode{Name: "ams"})
 	require.Empty(t, m.View().Pods())
 }
@@ -159,7 +159,7 @@ func TestAReplacedPodKeepsItsAddressesAndVolumes(t *testing.T) {
 	old := must(t, m, c).Pod
 	refuses(t, m, ReplacePod{Name: "db", UID: "db"}, "was changed or deleted")
 	c.UID, c.Object = "next", stored(t, m, newObject(ObjectPod, DefaultNamespace, "db")).Version()
-	must(t, m, Reserve{"m-1", "db", "ams", "fra", 0})
+	must(t, m, Reserve{Migration: "m-1", Pod: "db", Source: "ams", Target: "fra", Epoch: 0})
 	refuses(t, m, ReplacePod{"db", "db", c.Object}, "is moving")
 	must(t, m, Abort{Migration: "m-1"})
 	require.Equal(t, "ams", Schedule(m.View().WithoutPod("db"), Request{Needs: c.Needs}).Node)

@@ -78,12 +78,12 @@ func TestPlacementRules(t *testing.T) {
 		"affinity to nobody": {nil, appTerm("cache", LabelZone, false, 0), "", ""},
 		"first of a group":   {DeletePod{"web", "web"}, appTerm("web", "cores", false, 0), "ams fra", "requires the node label cores"},
 		"second of a group":  {nil, appTerm("web", "cores", false, 0), "ams", ""},
-		"affinity to a move": {Reserve{"m-1", "db", "fra", "nyc", 0}, appTerm("db", LabelHostname, false, 0), "nyc", ""},
+		"affinity to a move": {Reserve{Migration: "m-1", Pod: "db", Source: "fra", Target: "nyc", Epoch: 0}, appTerm("db", LabelHostname, false, 0), "nyc", ""},
 		"preferred affinity": {nil, appTerm("db", LabelHostname, false, 5), "fra ams nyc", "preference +5: 1 pod with app=db"},
 
 		"anti-affinity":           {nil, appTerm("web", LabelZone, true, 0), "nyc", "anti-affinity with pod web in"},
 		"all namespaces":          {nil, everywhere, "fra", ""},
-		"both ends of a move":     {Reserve{"m-1", "web", "ams", "fra", 0}, appTerm("web", LabelHostname, true, 0), "nyc", ""},
+		"both ends of a move":     {Reserve{Migration: "m-1", Pod: "web", Source: "ams", Target: "fra", Epoch: 0}, appTerm("web", LabelHostname, true, 0), "nyc", ""},
 		"another pod's term":      {appPod("shy", "shy", "nyc", appTerm("web", LabelZone, true, 0)), Placement{}, "ams fra", "with pod shy"},
 		"preferred anti-affinity": {nil, appTerm("web", LabelHostname, true, 5), "fra nyc ams", "preference -5"},
 
@@ -126,7 +126,7 @@ func TestCommandsCheckAntiAffinityAgain(t *testing.T) {
 
 	refuses(t, m, appPod("b", "web", "fra", apart), "anti-affinity with pod a")
 	must(t, m, appPod("b", "web", "nyc", Placement{}))
-	move := Reserve{"m-1", "b", "nyc", "fra", 0}
+	move := Reserve{Migration: "m-1", Pod: "b", Source: "nyc", Target: "fra", Epoch: 0}
 	refuses(t, m, move, "anti-affinity with pod a")
 	o := stored(t, m, newObject(ObjectPod, DefaultNamespace, "b"))
 	require.Equal(t, o.Version(), must(t, m, UpdatePod{"b", "b", o.Version(), appManifest("db")}).Pod.Object)

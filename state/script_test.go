@@ -179,7 +179,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 	case "delete":
 		return DeletePod{name, args["uid"]}
 	case "reserve":
-		return Reserve{name, args["pod"], args["from"], args["to"], number(t, args["epoch"])}
+		return Reserve{Migration: name, Pod: args["pod"], Source: args["from"], Target: args["to"], Epoch: number(t, args["epoch"])}
 	case "activate":
 		return Activate{name, args["node"], number(t, args["epoch"])}
 	case "abort":

@@ -163,7 +163,7 @@ func TestReadinessSurvivesAMoveAndNothingElse(t *testing.T) {
 		m, create := networkMesh(t), creation("web", "ams")
 		create.Failover = FailoverRestart
 		for _, c := range []Command{
-			create, report("ams", 1, true), Reserve{"m-1", "web", "ams", "fra", 1}, Activate{"m-1", "fra", 2}, Complete{"m-1", "fra"},
+			create, report("ams", 1, true), Reserve{Migration: "m-1", Pod: "web", Source: "ams", Target: "fra", Epoch: 1}, Activate{"m-1", "fra", 2}, Complete{"m-1", "fra"},
 			report("ams", 2, false), report("fra", 1, false),
 		} {
 			must(t, m, c)

@@ -14,6 +14,14 @@ func (w *world) count(c state.Command, r state.Result) {
 		} else if r.Migration != nil && r.Migration.Phase == state.Activated {
 			w.seen.add(activateWon)
 		}
+	case state.AdvanceMember:
+		switch {
+		case c.Stage != state.MemberVerified || r.Migration == nil:
+		case r.Migration.Phase == state.Activated:
+			w.seen.add(groupActivated)
+		case r.Migration.Phase == state.Aborted:
+			w.seen.add(groupAborted)
+		}
 	case state.Complete:
 		if r.OK {
 			w.seen.add(moved)

@@ -16,7 +16,7 @@ func departure() map[decide.Step]func(*mover, decide.Step) {
 		decide.Reserve:   (*mover).askToPrepare,
 		decide.Presync:   (*mover).presync,
 		decide.Precopy:   (*mover).precopy,
-		decide.Freeze:    (*mover).freeze,
+		decide.Freeze:    (*mover).freezeWithGroup,
 		decide.Final:     (*mover).dump,
 		decide.Retire:    (*mover).retire,
 		decide.Thaw:      (*mover).thaw,

@@ -68,10 +68,12 @@ func (w *world) ambush(a, b *node, action decide.Action) {
 
 // ambushes says how seldom one is laid at an action: more of them where the outcome is decided.
 func ambushes(action decide.Action) int {
-	_, proposal := action.(decide.Propose)
+	p, proposal := action.(decide.Propose)
 	switch {
 	case returns(action):
 		return 2
+	case proposal && p.Command.Kind() == state.KindAdvanceMember:
+		return 5
 	case proposal:
 		return 20
 	}
@@ -226,17 +228,27 @@ func (w *world) operate() {
 		}
 		c := w.clients[w.d.IntN(len(w.clients))]
 		to := w.nodes[w.d.IntN(len(w.nodes))]
-		for _, n := range w.nodes {
-			if n.mind != nil && n.host.awake() {
-				w.begin(n, to, c.pod)
-			}
+		switch {
+		case !w.grouped || w.d.oneIn(10):
+			w.askOwner(c.pod, to, "")
+		case to.alive() && len(w.log.view().OpenMigrations()) == 0:
+			w.beginGroup(to)
 		}
 		w.operate()
 	})
 }
 
+// askOwner asks every node that may own a pod to move it, alone or in a group.
+func (w *world) askOwner(pod string, to *node, group string) {
+	for _, n := range w.nodes {
+		if n.mind != nil && n.host.awake() {
+			w.begin(n, to, pod, group)
+		}
+	}
+}
+
 // begin asks a node to move a pod, if it takes itself for its owner and does nothing else to it.
-func (w *world) begin(n, to *node, name string) {
+func (w *world) begin(n, to *node, name, group string) {
 	pod, ok := n.view().Pod(name)
 	if !ok || pod.Node != n.name || pod.Migration != "" || to == n || !n.mind.synced || n.mind.busy[pod.UID] || n.mind.moving(pod.UID) || n.host.find(pod.UID) == nil {
 		return
@@ -245,9 +257,9 @@ func (w *world) begin(n, to *node, name string) {
 	leased := pod.NeedsLease() // then nothing is left behind: the loss of a node is not to be that of the pod
 	x := n.mind.depart(decide.Move{
 		ID: fmt.Sprintf("m-%d", w.moves), Pod: pod.Name, UID: pod.UID, Epoch: pod.Epoch + 1, Source: n.name, Target: to.name, Leased: leased,
-		Memory: decide.Memory{Ahead: w.d.oneIn(2), Behind: w.d.oneIn(4) && !leased},
+		Memory: decide.Memory{Ahead: w.d.oneIn(2), Behind: w.d.oneIn(4) && !leased}, Group: group,
 	})
-	if w.d.oneIn(4) {
+	if group == "" && w.d.oneIn(4) {
 		w.d.timer(n.agent, w.d.between(0, 2*time.Second), "cancel "+x.move.ID, func() {
 			if !x.over {
 				w.seen.add(cancelled)

@@ -15,6 +15,7 @@ const (
 	ruleLost    = "nothing acknowledged is lost by a move"
 	ruleHealed  = "after healing exactly one copy runs, or the loss is reported"
 	ruleLeftBy  = "nothing is left behind"
+	ruleGroup   = "a group is activated or aborted as a whole"
 	ruleSteps   = "every step can be done"
 	ruleRetired = "the frozen copy stays until the pod runs at the target"
 )
@@ -74,6 +75,7 @@ func (w *world) applied(c state.Command, r state.Result) {
 		}
 		w.owners[key] = pod.Node
 	}
+	w.checkGroups()
 	w.count(c, r)
 }
 

@@ -30,6 +30,8 @@ const (
 	cancelled       rarity = "move_cancelled"
 	abortWon        rarity = "abort_beat_activate"
 	activateWon     rarity = "activate_beat_abort"
+	groupActivated  rarity = "group_activated"
+	groupAborted    rarity = "group_aborted_when_frozen"
 	returned        rarity = "move_returned"
 	movesTakenUp    rarity = "move_taken_up_from_journal"
 	begunAgain      rarity = "move_begun_again"
@@ -52,7 +54,7 @@ func rare() []rarity {
 	return []rarity{
 		unknownOutcome, lateApply, appliedAgain, duplicated, strayed, linkCut, elections, votersChanged,
 		agentDied, hostLost, hostSlept, hostPaused, viewStalled, clockJumped, fenceDied, diskFull, criuDied, restoreFailed, corrupted,
-		moved, pagedIn, bereft, cancelled, abortWon, activateWon, returned, movesTakenUp, begunAgain, foundRunning,
+		moved, pagedIn, bereft, cancelled, abortWon, activateWon, groupActivated, groupAborted, returned, movesTakenUp, begunAgain, foundRunning,
 		failedOver, failedOverMove, revived, refusedFailover, startedOver, lossReported,
 		leaseRefused, fenceFired, fenceFiredAlone, fenceThawed, mutedAlone,
 	}

@@ -23,7 +23,11 @@ func Once(seed uint64, keep bool) Run {
 	d := newDriver(seed, false)
 	names := []string{"ams", "fra", "nyc", "sin", "syd"}[:3+d.IntN(3)]
 	w := newWorld(seed, keep, names, 3)
-	w.found(1 + w.d.IntN(2))
+	pods := 1 + w.d.IntN(2)
+	if w.grouped = seed%4 == 3; w.grouped { // with frequent faults hardly any group would get as far as its freeze
+		pods, w.pace = pods+1, time.Minute
+	}
+	w.found(pods)
 	w.live()
 	for until := w.d.between(30*time.Second, 90*time.Second); w.d.now < until && w.broken == nil; {
 		w.d.run(min(until, w.d.now+looking))

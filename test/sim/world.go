@@ -21,6 +21,7 @@ type world struct {
 	seen    rarities
 	moves   int
 	healed  bool
+	grouped bool          // the pods move as a group
 	pace    time.Duration // the longest time between two faults
 
 	// What is remembered for the sake of the rules.
@@ -78,8 +79,11 @@ func (w *world) faulty() bool { return !w.healed }
 func (w *world) found(pods int) {
 	commands := []state.Command{state.SetMesh{PodCIDR: netip.MustParsePrefix("10.88.0.0/16"), ID: "sim"}}
 	for i, n := range w.nodes {
-		commands = append(commands, state.RegisterNode{Node: state.Node{Name: n.name, Site: n.name, Server: i < len(w.log.voters)}})
+		commands = append(commands, state.RegisterNode{Node: state.Node{
+			Name: n.name, Site: n.name, Server: i < len(w.log.voters), Version: state.VersionWithLevel("sim", state.MaxFeatureLevel),
+		}})
 	}
+	commands = append(commands, state.RaiseFeatureLevel{Level: state.MaxFeatureLevel})
 	for i := range pods {
 		pod := state.CreatePod{
 			Name: fmt.Sprintf("pod-%d", i), UID: fmt.Sprintf("u-%d", i), Node: w.nodes[w.d.IntN(len(w.nodes))].name, Created: wallBegin,

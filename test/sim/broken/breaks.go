@@ -22,6 +22,11 @@ func Breaks() []Break {
 			"	case Reserved:\n",
 			"	case Reserved, Aborted:\n",
 		}}},
+		{"member aborts alone", []Edit{{
+			"state/index.go",
+			"	if phase == Aborted && g.Group != \"\" {\n",
+			"	if false {\n",
+		}}},
 		{"thaw on unknown", []Edit{{
 			"agent/migrate/decide/source.go",
 			"	case Unknown:\n",
