@@ -17,7 +17,8 @@ type indexes struct {
 	usage         table[string, nodeUsage] // of the nodes that have pods
 	open          table[string, struct{}]  // IDs of the open migrations
 
-	podMeta        table[string, podMeta]   // of the pods that agents run
+	podMeta        table[string, podMeta]
+	bounded        table[string, struct{}]  // the pods that have a latency bound
 	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
@@ -51,8 +52,8 @@ func (m *Machine) putPod(pod Pod) {
 	if pod.Stopped || pod.Deleting {
 		m.setReady(pod.UID, false)
 	}
-	if pod.Kubernetes == nil && (!existed || !bytes.Equal(old.Manifest, pod.Manifest)) {
-		t.podMeta.put(pod.Name, metaOf(pod.Manifest))
+	if !existed || !bytes.Equal(old.Manifest, pod.Manifest) {
+		t.indexMeta(pod)
 	}
 	switch {
 	case !existed:
@@ -71,12 +72,23 @@ func (m *Machine) putPod(pod Pod) {
 	}
 }
 
+func (t *tables) indexMeta(pod Pod) {
+	meta := pod.meta()
+	t.podMeta.put(pod.Name, meta)
+	if len(meta.policy.MaxLatency) > 0 {
+		t.bounded.put(pod.Name, struct{}{})
+	} else if t.bounded.has(pod.Name) {
+		t.bounded.remove(pod.Name)
+	}
+}
+
 // dropPod removes a pod, given as it is stored.
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
 	t.pods.remove(pod.Name)
 	m.setReady(pod.UID, false)
 	t.podMeta.remove(pod.Name)
+	t.bounded.remove(pod.Name)
 	t.antiAffinity.remove(pod.Name)
 	t.podByUID.remove(pod.UID)
 	m.retireAddress(pod)

@@ -29,8 +29,10 @@ type Request struct {
 	Open string
 	// Exclude lists nodes that must not be chosen, each with a reason.
 	Exclude map[string]string
-	// Measured is what the mesh has observed, if anything.
+	// Measured is what the mesh has observed, if anything. Without its RTT, latency bounds are not checked.
 	Measured Measurements
+
+	lost []string // the nodes whose pods are being failed over
 }
 
 // A Decision says where a pod may run, and why.
@@ -52,6 +54,8 @@ type Fit struct {
 	Score int
 	// Reasons lists all reasons why the pod doesn't fit, or explains the score.
 	Reasons []string
+	// Terms adjust the score by what was measured, see [Fit.Total].
+	Terms []Term
 
 	hasStandby bool // the pod can move there in seconds
 	sameSite   bool // as the pod's current node
@@ -60,19 +64,13 @@ type Fit struct {
 }
 
 // Schedule chooses a node for a pod. Among the nodes that pass every filter, it prefers the one with the pod's standby, then the
-// one that its placement rules prefer, the highest score, the pod's current site, fewer pods, and finally the first name.
+// one that its placement rules prefer, the highest total score, the pod's current site, fewer pods, and finally the first name.
 // It is deterministic.
 //
-// It only knows the committed state. The preflight of a move finds out whether the node can really take a running pod.
+// It only knows the view and the request. The preflight of a move finds out whether the node can really take a running pod.
 func Schedule(v View, r Request) Decision {
-	s := scheduler{Request: r, view: v}
-	if r.Pod != nil {
-		s.Needs, s.meta = r.Pod.Needs, v.t.podMeta.at(r.Pod.Name)
-		s.from, _ = v.Node(r.Pod.Node)
-	} else {
-		s.meta = metaOf(r.Manifest)
-	}
-	s.rules = s.placementRules()
+	s := newScheduler(v, r)
+	s.rules, s.seen = s.placementRules(), s.observe()
 	s.taken = v.allocations(s.uid(), r.Planned)
 	if r.Pod == nil { // a pod that moves keeps its host ports
 		s.portConflicts = v.portConflicts(s.Needs)
@@ -83,7 +81,7 @@ func Schedule(v View, r Request) Decision {
 	}
 	slices.SortStableFunc(d.Nodes, func(a, b Fit) int {
 		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(a.hasStandby, b.hasStandby), b.preference-a.preference,
-			b.Score-a.Score, trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
+			cmp.Compare(b.Total(), a.Total()), trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
 	})
 	if len(d.Nodes) > 0 && d.Nodes[0].Fits {
 		d.Node = d.Nodes[0].Node
@@ -108,10 +106,25 @@ type scheduler struct {
 	view  View
 	meta  podMeta
 	rules []rule
+	seen  observed
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
 	portConflicts []string // the same at every node
+}
+
+func newScheduler(v View, r Request) scheduler {
+	s := scheduler{Request: r, view: v}
+	if r.Pod == nil {
+		s.meta = metaOf(r.Manifest)
+		return s
+	}
+	s.Needs, s.from = r.Pod.Needs, v.t.nodes.at(r.Pod.Node)
+	var indexed bool
+	if s.meta, indexed = v.t.podMeta.get(r.Pod.Name); !indexed {
+		s.meta = r.Pod.meta()
+	}
+	return s
 }
 
 // candidates returns the node with that name, or else the nodes of that site. "" means all nodes.
@@ -146,6 +159,7 @@ func (s scheduler) fit(n Node) Fit {
 	taken.add(s.Needs)
 	f.Fits, f.sameSite, f.pods = true, n.Site == s.from.Site, taken.Pods
 	f.Score, f.Reasons = score(n, taken)
+	f.Terms = s.terms(n, taken)
 	f.preference, f.Reasons = ruled.points, append(f.Reasons, ruled.notes...)
 	if f.hasStandby = !s.Fresh && s.Pod != nil && s.Pod.Standby != nil && s.Pod.Standby.Node == n.Name; f.hasStandby {
 		f.Reasons = append(f.Reasons, "it has the pod's standby")

@@ -2,7 +2,6 @@ package state
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,24 +10,6 @@ import (
 
 // penalty is the weight of an untolerated PreferNoSchedule taint, and of each pod of skew under a preferred spread rule.
 const penalty = 100
-
-// podMeta is what rules know about a pod. It is the only part of a manifest that this package reads, so that rules also match pods
-// from before [LevelObjects].
-type podMeta struct {
-	Namespace string            `json:"namespace"`
-	Labels    map[string]string `json:"labels"`
-}
-
-func metaOf(manifest json.RawMessage) podMeta {
-	var pod struct {
-		Metadata podMeta `json:"metadata"`
-	}
-	if json.Unmarshal(manifest, &pod) != nil {
-		return podMeta{Namespace: DefaultNamespace}
-	}
-	pod.Metadata.Namespace = cmp.Or(pod.Metadata.Namespace, DefaultNamespace)
-	return pod.Metadata
-}
 
 func (t PodTerm) matches(pod podMeta) bool {
 	return t.Selector.matches(pod.Labels) && slices.ContainsFunc(t.Namespaces, func(s Selector) bool {
@@ -83,7 +64,7 @@ type rule func(n Node, v *verdict)
 
 // placementRules returns all rules that concern the pod.
 func (s scheduler) placementRules() []rule {
-	rules := append(s.antiAffinityRules(), s.nodePreferences)
+	rules := slices.Concat(s.policyRules(), s.antiAffinityRules(), []rule{s.nodePreferences})
 	for _, t := range s.Needs.placement().Pods {
 		if !t.forbids() {
 			rules = append(rules, s.affinityRule(t))
@@ -124,10 +105,10 @@ func (v View) domains(key string) map[string]string {
 	return domains
 }
 
-// eachOther visits the matching pods other than the one being placed, by name.
+// eachOther visits the matching pods other than the one being placed, by name. The kubelet's pods and the agents' don't match each other.
 func (s scheduler) eachOther(matches func(podMeta) bool, visit func(Pod)) {
 	for name, meta := range s.view.t.podMeta.all() {
-		if (s.Pod == nil || s.Pod.Name != name) && matches(meta) {
+		if (s.Pod == nil || s.Pod.Name != name) && meta.kubelet == s.meta.kubelet && matches(meta) {
 			visit(s.view.t.pods.at(name))
 		}
 	}
@@ -137,8 +118,7 @@ func (s scheduler) eachOther(matches func(podMeta) bool, visit func(Pod)) {
 func (s scheduler) countPods(domains map[string]string, matches func(podMeta) bool) map[string]int {
 	counts := map[string]int{}
 	s.eachOther(matches, func(pod Pod) {
-		node := cmp.Or(s.Planned[pod.UID], s.view.t.migrations.at(pod.Migration).Target, pod.Node)
-		if domain, ok := domains[node]; ok && !pod.Deleting {
+		if domain, ok := domains[s.destination(pod)]; ok && !pod.Deleting {
 			counts[domain]++
 		}
 	})

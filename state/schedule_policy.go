@@ -1,0 +1,104 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// PolicyViolations returns why sites and latency bounds forbid a node to a pod, which need not be in the view. planned is as in
+// [Request].
+func (v View) PolicyViolations(pod Pod, node string, m Measurements, planned map[string]string) []string {
+	s := scheduler{Request: Request{Pod: &pod, Measured: m, Planned: planned}, view: v, meta: pod.meta()}
+	return judge(v.t.nodes.at(node), s.policyRules()).against
+}
+
+// policyRules returns the rules for the pod's sites and latency bounds. A caller without round-trip times gets no check of the bounds.
+func (s scheduler) policyRules() []rule {
+	rules := []rule{s.meta.allowedSites}
+	if s.Measured.RTT == nil {
+		return rules
+	}
+	for _, b := range s.meta.policy.MaxLatency {
+		if b.Site != "" {
+			rules = append(rules, s.within(b.Max, "site "+b.Site, s.view.NodesAt(b.Site)))
+		}
+	}
+	s.eachBoundPod(func(other Pod, limit time.Duration) {
+		anchor := s.view.t.nodes.at(s.destination(other))
+		if slices.Contains(s.lost, anchor.Name) { // or two pods that were lost together could never fail over
+			return
+		}
+		near, down := s.within(limit, "pod "+other.Name, []Node{anchor}), len(ready(s, anchor, Allocation{})) > 0
+		rules = append(rules, func(n Node, v *verdict) {
+			if _, known := s.Measured.between(n, anchor); known || !down {
+				near(n, v)
+			}
+		})
+	})
+	return rules
+}
+
+func (m podMeta) allowedSites(n Node, v *verdict) {
+	if m.invalid != "" {
+		v.exclude("%s", m.invalid)
+	}
+	if sites := m.policy.Sites; len(sites) > 0 && !slices.Contains(sites, n.Site) {
+		v.exclude("it is at site %s, and %s allows only %s", n.Site, AnnotationSites, strings.Join(sites, ", "))
+	}
+}
+
+// eachBoundPod visits the pods to which the pod has a latency bound, and those that have one to it.
+func (s scheduler) eachBoundPod(visit func(other Pod, limit time.Duration)) {
+	bind := func(from, to podMeta, name string) {
+		for _, b := range from.policy.MaxLatency {
+			if b.Pod == "" || from.Namespace != to.Namespace || b.Pod != to.name && QualifiedName(to.Namespace, b.Pod) != to.name {
+				continue
+			}
+			if other := s.view.t.pods.at(name); other.UID != s.uid() && !other.Deleting {
+				visit(other, b.Max)
+			}
+		}
+	}
+	if len(s.meta.policy.MaxLatency) > 0 {
+		for name, meta := range s.view.t.podMeta.all() {
+			bind(s.meta, meta, name)
+		}
+	}
+	for name := range s.view.t.bounded.all() {
+		bind(s.view.t.podMeta.at(name), s.meta, name)
+	}
+}
+
+// destination returns a pod's node after the open and planned moves.
+func (s scheduler) destination(pod Pod) string {
+	return cmp.Or(s.Planned[pod.UID], s.view.t.migrations.at(pod.Migration).Target, pod.Node)
+}
+
+// within returns a rule that excludes a node unless one of the anchors is known to be near enough.
+func (s scheduler) within(limit time.Duration, what string, anchors []Node) rule {
+	return func(n Node, v *verdict) {
+		var rtts []time.Duration
+		for _, anchor := range anchors {
+			if rtt, known := s.Measured.between(n, anchor); known {
+				rtts = append(rtts, rtt)
+			}
+		}
+		if len(rtts) == 0 {
+			v.exclude("its round trip to %s is unknown, and %s allows %s", what, AnnotationMaxLatency, limit)
+		} else if rtt := slices.Min(rtts); rtt > limit {
+			v.exclude("its round trip to %s is %s, and %s allows %s", what, rtt.Round(10*time.Microsecond), AnnotationMaxLatency, limit)
+		}
+	}
+}
+
+// between returns the round-trip time between two nodes. Within a site it is 0 until it is measured.
+func (m Measurements) between(a, b Node) (rtt time.Duration, known bool) {
+	if a.Name != b.Name && m.RTT != nil {
+		if rtt, known := m.RTT(a.Name, b.Name); known && rtt >= 0 {
+			return rtt, true
+		}
+	}
+	return 0, a.Site == b.Site
+}
