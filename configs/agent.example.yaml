@@ -122,6 +122,14 @@ registries:
   # Registries to be spoken to in plain HTTP, or that have a certificate that nobody vouches for.
   insecure: [registry.example.org:5000]
 
+# Alarms before this node fails, and the evacuation of pods that opt in.
+health:
+  watch: true
+  hook: "" # a program that prints alarms
+  hookEvery: 5s
+  drainWithin: 5m
+  maxPercent: 34
+
 # Encrypted backups of the mesh, on a server. Default: none.
 backup:
   dir: ""

@@ -82,6 +82,7 @@ type Config struct {
 	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is unlimited"`
 
 	Registries Registries `yaml:"registries"`
+	Health     Health     `yaml:"health"`
 	Backup     Backup     `yaml:"backup"`
 
 	// BulkRate is the bandwidth limit for all moves, standbys and image copies from this node. Control and Raft traffic is not
@@ -167,6 +168,20 @@ type BGPPeer struct {
 	Nodes []string `yaml:"nodes" want:"names of nodes, such as [ams, fra]"`
 }
 
+// Health sets how a node's failure is forecast, and how the mesh responds.
+type Health struct {
+	// Watch is whether the agent raises alarms for memory, disk space and pressure stalls.
+	Watch bool `yaml:"watch" want:"true or false"`
+	// Hook is a program that prints this node's other alarms.
+	Hook string `yaml:"hook" want:"the absolute path of a program"`
+	// HookEvery is the time between runs of the hook.
+	HookEvery Duration `yaml:"hookEvery" want:"a duration of a second or more, such as 5s"`
+	// DrainWithin is how long before an expected failure pods leave. Set it alike on all nodes.
+	DrainWithin Duration `yaml:"drainWithin" want:"a duration of a second or more, such as 5m"`
+	// MaxPercent is the share of nodes with alarms above which the mesh only warns. The leader's value counts.
+	MaxPercent uint16 `yaml:"maxPercent" want:"a number up to 100; with 0 the mesh always only warns"`
+}
+
 // Backup schedules backups of the mesh. Only servers write them.
 type Backup struct {
 	// Dir is where a server writes backups. Without it, there is no schedule.
@@ -235,6 +250,7 @@ func Default() Config {
 		// A pod on a lost host is down for little more than this. A pod on a host that is partitioned for less keeps running.
 		Lease: Duration(6 * time.Second),
 
+		Health: Health{Watch: true, HookEvery: Duration(5 * time.Second), DrainWithin: Duration(5 * time.Minute), MaxPercent: 34},
 		Backup: Backup{Every: Duration(6 * time.Hour), Keep: 28},
 
 		BGP: BGP{

@@ -91,6 +91,9 @@ func (c Config) Format() []byte {
 			line("  insecure", list(r.Insecure, text))
 		}
 	}
+	if h := c.Health; h.HookEvery != 0 && h != d.Health {
+		line("health", h.format())
+	}
 	if b := c.Backup; b.Every != 0 && b.format() != d.Backup.format() {
 		line("backup", b.format())
 	}

@@ -39,6 +39,7 @@ socket: /x/sock
 cgroupDriver: systemd
 cgroupParent: /a:b/c@d.slice
 pageStore: {dir: /x/pages, limit: 1.5GiB}
+health: {watch: false, hook: /x/hook, hookEvery: 1m, drainWithin: 1h, maxPercent: 0}
 backup: {dir: /srv/backups, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq], every: 1h, keep: 3}
 bulkRate: 2.5gbit
 log: {level: debug, format: json}

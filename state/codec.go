@@ -144,6 +144,12 @@ func (e envelope) command() (Command, error) {
 		return strict[AdvanceRotation](e.Body)
 	case KindReportKeys:
 		return strict[ReportKeys](e.Body)
+	case KindSetAlarm:
+		return strict[SetAlarm](e.Body)
+	case KindEvacuate:
+		return strict[Evacuate](e.Body)
+	case KindProtect:
+		return strict[Protect](e.Body)
 	case KindTaintNode:
 		return strict[TaintNode](e.Body)
 	case KindSetTrust:

@@ -46,6 +46,9 @@ type Node struct {
 	Taints []Taint `json:"taints,omitempty"`
 	// Kubernetes is set by [JoinCluster], and nil for a plain host.
 	Kubernetes *KubernetesNode `json:"kubernetes,omitempty"`
+	// Alarms are set by [SetAlarm], and sorted by name. Evacuation is set by [Evacuate].
+	Alarms     []Alarm    `json:"alarms,omitempty"`
+	Evacuation Evacuation `json:"evacuation,omitzero"`
 }
 
 // A Tunnel is a node's WireGuard endpoint for pod traffic. Endpoints of the same generation are peers.
@@ -72,6 +75,9 @@ type RegisterNode struct {
 func (RegisterNode) Kind() Kind { return KindRegisterNode }
 
 func (c RegisterNode) requires() (FeatureLevel, string) {
+	if c.Node.Alarmed() || c.Node.Evacuation != (Evacuation{}) {
+		return SetAlarm{}.requires()
+	}
 	if len(c.Node.Taints) > 0 {
 		return TaintNode{}.requires()
 	}
@@ -122,6 +128,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 	n.Capacity = m.believedCapacity(n)
 	before := m.t.nodes.at(n.Name)
 	n.Set, n.Cordoned, n.Taints, n.Kubernetes = before.Set, before.Cordoned, before.Taints, before.Kubernetes
+	n.Alarms, n.Evacuation = before.Alarms, before.Evacuation
 	m.putNode(n)
 	return Result{OK: true}
 }
@@ -173,7 +180,7 @@ func (c CordonNode) apply(m *Machine) Result {
 	if !ok {
 		return refused("%s", unknownNode(c.Name))
 	}
-	n.Cordoned = c.Cordoned
+	n.Cordoned, n.Evacuation.OwnsCordon = c.Cordoned, false
 	m.putNode(n)
 	return Result{OK: true}
 }

@@ -21,7 +21,7 @@ func (c Replicate) apply(m *Machine) Result {
 		if pod.Standby != nil { // the existing copy stays valid until it is replaced
 			*next = *pod.Standby
 		}
-		next.To, next.Every = c.Standby.To, c.Standby.Every
+		next.To, next.Every, next.ForAlarm = c.Standby.To, c.Standby.Every, false
 	}
 	if reason := next.refusal(); reason != "" {
 		return m.refuse(pod.Name, pod.Migration, "%s", reason)

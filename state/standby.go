@@ -13,6 +13,8 @@ type Standby struct {
 	Every time.Duration `json:"every"`
 	// CommitsOutput means that the pod's output is held back until a standby includes it.
 	CommitsOutput bool `json:"commitsOutput,omitempty"`
+	// ForAlarm means that the mesh asked for it, see [Protect].
+	ForAlarm bool `json:"forAlarm,omitempty"`
 	// Run counts how often such a pod was stopped. A standby of an earlier run lacks that run's last output.
 	Run int `json:"run,omitempty"`
 	// Checkpoint names the latest complete standby, which Node stores. Both are "" while there is none.
@@ -42,6 +44,8 @@ func (s *Standby) refusal() string {
 	switch {
 	case s == nil:
 		return ""
+	case s.ForAlarm:
+		return "only the mesh asks for a standby because of an alarm"
 	case s.Every < MinStandby || s.Every > MaxStandby:
 		return fmt.Sprintf("a standby can't be renewed every %s: from %s to %s is possible", s.Every, MinStandby, MaxStandby)
 	case s.CommitsOutput && s.Every > MaxCommit:
@@ -57,7 +61,7 @@ func (s *Standby) settings() *Standby {
 	if s == nil {
 		return nil
 	}
-	return &Standby{To: s.To, Every: s.Every, CommitsOutput: s.CommitsOutput, Run: s.Run}
+	return &Standby{To: s.To, Every: s.Every, CommitsOutput: s.CommitsOutput, ForAlarm: s.ForAlarm, Run: s.Run}
 }
 
 // recoveryOrigin returns what a pod restarts from when its state is lost: its standby if its policy says so, or else its image.

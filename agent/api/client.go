@@ -20,6 +20,7 @@ type Client struct {
 	target      target
 	http        *http.Client
 	pods        droverv1connect.PodsClient
+	alarms      droverv1connect.AlarmsClient
 	images      droverv1connect.ImagesClient
 	mesh        droverv1connect.MeshClient
 	nodes       droverv1connect.NodesClient
@@ -70,6 +71,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		target:      t,
 		http:        client,
 		pods:        droverv1connect.NewPodsClient(client, url, options...),
+		alarms:      droverv1connect.NewAlarmsClient(client, url, options...),
 		images:      droverv1connect.NewImagesClient(client, url, options...),
 		mesh:        droverv1connect.NewMeshClient(client, url, options...),
 		nodes:       droverv1connect.NewNodesClient(client, url, options...),

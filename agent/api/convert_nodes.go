@@ -6,6 +6,7 @@ func nodeToProto(n Node) *droverv1.Node {
 	return &droverv1.Node{
 		Name: n.Name, Site: n.Site, Address: n.Address, Gossip: n.Gossip, State: string(n.State), Role: n.Role,
 		Version: n.Version, Arch: n.Arch, RttMs: n.RTTms, Pods: int32(n.Pods), Cordoned: n.Cordoned, Labels: n.Labels, Taints: n.Taints,
+		Alarms:   n.Alarms,
 		Capacity: resourcesToProto(n.Capacity), Requested: resourcesToProto(n.Requested), Criu: n.CRIU, Kernel: n.Kernel,
 		Unreachable: n.Unreachable,
 	}
@@ -19,7 +20,7 @@ func nodeFromProto(n *droverv1.Node) Node {
 	return Node{
 		Name: n.GetName(), Site: n.GetSite(), Address: n.GetAddress(), Gossip: n.GetGossip(), State: NodeState(n.GetState()),
 		Role: n.GetRole(), Version: n.GetVersion(), Arch: n.GetArch(), RTTms: n.GetRttMs(), Pods: int(n.GetPods()),
-		Cordoned: n.GetCordoned(), Labels: labels, Taints: n.GetTaints(), Capacity: resourcesFromProto(n.GetCapacity()),
+		Cordoned: n.GetCordoned(), Labels: labels, Taints: n.GetTaints(), Alarms: n.GetAlarms(), Capacity: resourcesFromProto(n.GetCapacity()),
 		Requested: resourcesFromProto(n.GetRequested()), CRIU: n.GetCriu(), Kernel: n.GetKernel(), Unreachable: n.GetUnreachable(),
 	}
 }

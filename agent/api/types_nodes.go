@@ -21,6 +21,8 @@ type Node struct {
 
 	// Taints are in the form KEY[=VALUE]:EFFECT.
 	Taints []string `json:"taints,omitempty"`
+	// Alarms say why the node may fail soon.
+	Alarms []string `json:"alarms,omitempty"`
 
 	// Unreachable says why the asked node can't connect to this one, although gossip says that it is alive.
 	Unreachable string `json:"unreachable,omitempty"`

@@ -82,6 +82,9 @@ func nodeStatus(n api.Node) string {
 	} else if n.State == api.NodeAlive {
 		status = "Ready"
 	}
+	if len(n.Alarms) > 0 {
+		status += ",Alarm"
+	}
 	if n.Cordoned {
 		status += ",SchedulingDisabled"
 	}

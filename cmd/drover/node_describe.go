@@ -107,7 +107,11 @@ func nodeConditions(n api.NodeDetails) [][]string {
 	case n.Cordoned:
 		schedulable = []string{"Schedulable", "False", "cordoned; to undo: drover node uncordon " + n.Name}
 	}
-	return [][]string{ready, schedulable}
+	conditions := [][]string{ready, schedulable}
+	for _, alarm := range n.Alarms {
+		conditions = append(conditions, []string{"Alarm", "True", alarm})
+	}
+	return conditions
 }
 
 // cores formats millicores as Kubernetes does: "2" or "250m".

@@ -101,7 +101,9 @@ type Node struct {
 	// Why the asked node can't connect to it although gossip says that it is alive; empty if it can.
 	Unreachable string `protobuf:"bytes,17,opt,name=unreachable,proto3" json:"unreachable,omitempty"`
 	// Each is KEY[=VALUE]:EFFECT.
-	Taints        []string `protobuf:"bytes,18,rep,name=taints,proto3" json:"taints,omitempty"`
+	Taints []string `protobuf:"bytes,18,rep,name=taints,proto3" json:"taints,omitempty"`
+	// Why it may fail soon, for people.
+	Alarms        []string `protobuf:"bytes,19,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -258,6 +260,13 @@ func (x *Node) GetUnreachable() string {
 func (x *Node) GetTaints() []string {
 	if x != nil {
 		return x.Taints
+	}
+	return nil
+}
+
+func (x *Node) GetAlarms() []string {
+	if x != nil {
+		return x.Alarms
 	}
 	return nil
 }
@@ -1970,7 +1979,7 @@ const file_nodes_proto_rawDesc = "" +
 	"\vnodes.proto\x12\tdrover.v1\x1a\verror.proto\x1a\x10migrations.proto\"K\n" +
 	"\tResources\x12\x1b\n" +
 	"\tcpu_milli\x18\x01 \x01(\x03R\bcpuMilli\x12!\n" +
-	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xbb\x04\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\xd3\x04\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -1990,7 +1999,8 @@ const file_nodes_proto_rawDesc = "" +
 	"\x04criu\x18\x0f \x01(\tR\x04criu\x12\x16\n" +
 	"\x06kernel\x18\x10 \x01(\tR\x06kernel\x12 \n" +
 	"\vunreachable\x18\x11 \x01(\tR\vunreachable\x12\x16\n" +
-	"\x06taints\x18\x12 \x03(\tR\x06taints\x1a9\n" +
+	"\x06taints\x18\x12 \x03(\tR\x06taints\x12\x16\n" +
+	"\x06alarms\x18\x13 \x03(\tR\x06alarms\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x12\n" +

@@ -27,6 +27,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 	return map[state.Kind]Rule[state.Command]{
 		state.KindSetMesh:      when(mayConfirmMesh),
 		state.KindRegisterNode: when(mayRegister),
+		state.KindSetAlarm:     asItself(func(c state.SetAlarm) string { return c.Node }),
 
 		state.KindCreatePod:       when(mayCreatePod),
 		state.KindRestorePod:      when(mayRestorePod),
@@ -67,6 +68,8 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindFailover:          {},
 		state.KindGrantPermit:       {},
 		state.KindLabelNode:         {},
+		state.KindEvacuate:          {},
+		state.KindProtect:           {},
 		state.KindRaiseFeatureLevel: {},
 		state.KindReign:             {},
 		state.KindReplacePod:        {},

@@ -39,6 +39,8 @@ func Methods() map[string]Method {
 		rpc.NodesDrainProcedure:       operator(typed(scope.drain)),
 		rpc.NodesUndrainProcedure:     operator(typed(scope.undrain)),
 		rpc.NodesCancelDrainProcedure: operator(managesNode),
+		rpc.AlarmsSignalNodeProcedure: operator(wholeMesh).nodes(ownSocket), // pods may leave for any site
+		rpc.AlarmsListAlarmsProcedure: viewer(anywhere).nodes(everyNode),
 		rpc.TaintsTaintNodeProcedure:  admin(managesNode),
 		rpc.NodesLabelProcedure:       admin(wholeMesh), // labels attract the pods of other sites
 		rpc.NodesRemoveProcedure:      admin(wholeMesh).nodes(clusterSocket),

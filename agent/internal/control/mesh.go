@@ -86,7 +86,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 			"until a majority of the servers is reachable")
 	}
 	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
-	s.Problems = append(s.Problems, h.NetworkProblems()...)
+	s.Problems = slices.Concat(s.Problems, h.NetworkProblems(), cluster.Alarms(v.Nodes()...))
 	if v.Rotation(state.KeyCA).Busy() {
 		s.Problems = append(s.Problems, "no host can join until the CA is rotated: drover mesh rotate-ca --watch shows what that waits for")
 	}

@@ -56,7 +56,7 @@ func (h *Nodes) node(n state.Node, allocated state.Allocation, states map[string
 	version, _ := n.Agent()
 	x := api.Node{
 		Name: n.Name, Site: n.Site, Address: n.Addr.String(), Gossip: n.Gossip.String(), State: api.NodeUnknown, Cordoned: n.Cordoned,
-		Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU,
+		Alarms: cluster.Alarms(n), Role: role(h.Quorum.Status(), n), Version: version, Arch: n.Arch, Kernel: n.Kernel, CRIU: n.CRIU,
 		Capacity: resources(n.Capacity), Requested: resources(allocated.Requested), Labels: n.Labels(), Pods: allocated.Owned,
 		RTTms: api.Milliseconds(h.Transport.RTT(n.Name)),
 	}

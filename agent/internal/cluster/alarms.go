@@ -1,0 +1,17 @@
+package cluster
+
+import (
+	"fmt"
+
+	"github.com/drover-mesh/drover/state"
+)
+
+// Alarms describes the alarms of nodes, one a line.
+func Alarms(nodes ...state.Node) (lines []string) {
+	for _, n := range nodes {
+		for _, a := range n.Alarms {
+			lines = append(lines, fmt.Sprintf("node %s has the alarm %s", n.Name, a))
+		}
+	}
+	return lines
+}
