@@ -65,7 +65,7 @@ func (a *agent) serve(ctx context.Context) error {
 	a.serveMetrics(running, g, p)
 	server := &serving.Server{
 		Config: a.config, Node: a.node, Links: a.links, Quorum: a.quorum, Reader: p.reader, Proposer: p.proposer,
-		Backend: p.backend, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
+		Backend: p.backend, Dispatch: p.backend.Drainer.Dispatch, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
 	}
 	peers := peer.Server{
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,

@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/control"
+	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/drain"
 	"github.com/drover-mesh/drover/agent/internal/drills"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
@@ -196,9 +197,6 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.History, b.Drills = a.history, drillService
 	stored := &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
 	b.Objects, b.Networks = stored, stored
-	b.Drainer = &drain.Drainer{
-		Node: n, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
-	}
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
 	}
@@ -218,6 +216,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	b.Images = &control.Images{Node: n, Images: fetcher, Quorum: mesh}
 	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
+	b.Drainer = &drain.Drainer{
+		Node: n, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+		Dispatch: &dispatch.Dispatcher{Node: n.Name, Local: b.Migrations, Peers: a.links.Peers, Proposer: proposer, Reader: reader},
+	}
 	b.Nodes = &control.Nodes{
 		Node: n, Drainer: b.Drainer, Gossip: a.links.Gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,
 		Reachable: cluster.NewReachability(a.links.Transport, a.links.Members.Alive), Reader: reader, Readiness: ready, Transport: a.links.Transport,

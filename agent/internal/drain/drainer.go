@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/authz"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -29,6 +29,7 @@ import (
 type Drainer struct {
 	Proposer  *cluster.Proposer
 	Node      *node.Node
+	Dispatch  *dispatch.Dispatcher
 	Events    *events.Log
 	Moves     *migration.Manager
 	Owner     *ownership.Owner
@@ -346,30 +347,8 @@ func targetSpecific(err error) bool {
 	return errors.Is(err, transport.ErrUnreachable) || errors.Is(err, transport.ErrLost)
 }
 
-// undoTimeout is how long a pod's node may take to undo a move.
-const undoTimeout = 2 * time.Minute
-
 // moveBack asks the node that owns a pod to move it to target.
 func (dr *Drainer) moveBack(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
-	if p.Node == dr.Node.Name {
-		report, _, err := dr.moveAway(ctx, p, target, progress)
-		return report, false, err
-	}
-	if err := (authz.Permits{Proposer: dr.Proposer}).Move(ctx, p, target); err != nil {
-		return api.Report{}, false, err
-	}
-	owner := api.NewPeerClient(dr.Peers, dr.Node.Name, p.Node)
-	undone := make(chan struct{})
-	// When ctx ends, cancel the move but not the request, so that the move's outcome is still received.
-	unhook := context.AfterFunc(ctx, func() {
-		defer close(undone)
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), undoTimeout)
-		defer cancel()
-		_, _ = owner.CancelMigration(ctx, p.Name) // if this is too early or too late, Migrate still returns the outcome
-	})
-	report, err := owner.Migrate(context.WithoutCancel(ctx), p.Name, target, api.MoveOptions{}, progress)
-	if !unhook() {
-		<-undone
-	}
+	report, err := dr.Dispatch.Move(ctx, p, target, api.MoveOptions{}, progress)
 	return report, false, err
 }

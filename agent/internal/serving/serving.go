@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/control"
+	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -33,6 +34,7 @@ type Server struct {
 	Reader     *cluster.Reader
 	Proposer   *cluster.Proposer
 	Backend    control.Backend
+	Dispatch   *dispatch.Dispatcher
 	History    *history.Service
 	Placements workloads.Peers
 	Metrics    *metrics.Service
