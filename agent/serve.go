@@ -100,8 +100,10 @@ func (a *agent) serve(ctx context.Context) error {
 		})
 	})
 	g.Go(func() error { return a.join(running, p, finishMoves, arrivals.Held) })
-	run((&recovery.Failovers{Leader: a.quorum, Events: a.events, Readiness: a.links.Members.Readiness, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
-	run(func(ctx context.Context) { p.images.RunPrefetch(ctx, a.quorum, a.links.Members.Readiness) })
+	run((&recovery.Failovers{Leader: a.quorum, Events: a.events, Readiness: a.links.Members.Readiness, Measurer: a.links.Measurer, Counter: a.metrics.Failovers, Log: a.logFor("failover")}).Run)
+	run(func(ctx context.Context) {
+		p.images.RunPrefetch(ctx, a.quorum, a.links.Members.Readiness, a.links.Measurer)
+	})
 
 	a.notify(daemon.SdNotifyReady)
 	a.log.Info("the agent is ready", "node", a.config.Node, "site", a.config.Site, "version", a.version, "socket", a.config.Socket)
@@ -153,7 +155,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	run(func() { a.stores.Cache.Run(ctx, a.quorum) }) // with an older view it would evict the files of pods that exist
 	controller := workloads.Controller{
-		Node: self.Name, State: a.quorum, Nodes: p.placements, Readiness: a.links.Members.Readiness, Events: a.events, Log: a.logFor("workloads"),
+		Node: self.Name, State: a.quorum, Nodes: p.placements, Readiness: a.links.Members.Readiness, Measurer: a.links.Measurer, Events: a.events, Log: a.logFor("workloads"),
 	}
 	run(func() { controller.Run(ctx) })
 	run(func() { a.stores.Quota.Run(ctx) })

@@ -161,7 +161,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	standbys := &standby.Manager{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Owner: owner,
-		Readiness: ready, Replicas: replicas, Router: a.router, Source: from, Transport: a.links.Transport, Events: a.events, Log: a.logFor("standby"),
+		Readiness: ready, Measurer: a.links.Measurer, Replicas: replicas, Router: a.router, Source: from, Transport: a.links.Transport, Events: a.events, Log: a.logFor("standby"),
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
@@ -202,14 +202,14 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	b.Pods = &control.Pods{
 		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, Quorum: mesh, Reader: reader,
-		Readiness: ready, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
+		Readiness: ready, Measurer: a.links.Measurer, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
 	}
 	b.Meter = &usage.Meter{Node: n, Driver: pods, Reader: reader, Quota: quota, Tasks: tasks}
 	b.Collector = &support.Collector{
 		Host: support.Host{Config: a.config, Drover: node.SameVersion(), Kubernetes: a.kubernetes != nil}, Recent: a.recentLog, View: mesh.View,
 	}
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
-	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Kubernetes: nil}
+	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Measurer: a.links.Measurer, Kubernetes: nil}
 	b.Checkpoints = &control.Checkpoints{
 		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.links.Peers, Pods: b.Pods, Quota: quota,
 		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,

@@ -156,6 +156,8 @@ func (e envelope) command() (Command, error) {
 		return strict[SetTrust](e.Body)
 	case KindSetNetwork:
 		return strict[SetNetwork](e.Body)
+	case KindRecordRebalance:
+		return strict[RecordRebalance](e.Body)
 	case KindReportReadiness:
 		return strict[ReportReadiness](e.Body)
 	case KindRaiseFeatureLevel:

@@ -55,6 +55,7 @@ func everyCommand() []Command {
 		StopPod{"redis", "u-1", true},
 		DeletePod{"redis", "u-1"},
 		DeleteVolume{"data", "ams"},
+		RecordRebalance{Moves: []RebalancedMove{{Pod: "redis", From: "ams", To: "fra", At: time.Unix(1, 0).UTC(), Bytes: 1, Failed: true}}},
 		CreateGroup{Group: "g1", Pods: []string{"redis", "web"}},
 		AdvanceMember{Migration: "m1", Node: "ams", Stage: MemberReady},
 		AbortGroup{Group: "g1", Reason: "cancelled"},

@@ -64,6 +64,7 @@ const (
 	KindEvacuate          Kind = "Evacuate"
 	KindProtect           Kind = "Protect"
 	KindSetNetwork        Kind = "SetNetwork"
+	KindRecordRebalance   Kind = "RecordRebalance"
 	KindReportReadiness   Kind = "ReportReadiness"
 	KindSetTrust          Kind = "SetTrust"
 )

@@ -31,18 +31,20 @@ type tables struct {
 	pods         table[string, Pod]
 	migrations   table[string, Migration]
 	groups       []Group // least recently changed first; copied on every write
-	permits      table[string, Permit]
-	volumes      table[string, Volume]
-	tokens       table[string, Token]
-	users        table[string, User]
-	enrolments   table[string, Enrolment]
-	objects      table[string, Object]         // by [ObjectKey.id]
-	services     table[string, ServiceAddress] // by [ObjectKey.id]
-	ready        table[string, string]         // the UIDs of ready pods, as keys and values
-	held         table[string, netip.Addr]     // by the name of a pod that is being replaced
-	freed        table[uint64, netip.Addr]     // a queue, oldest first
-	finished     []string                      // IDs of finished migrations, oldest first
-	outcomes     []outcome                     // of the latest proposals, oldest first
+
+	rebalanced []RebalancedMove // oldest first; copied on every write
+	permits    table[string, Permit]
+	volumes    table[string, Volume]
+	tokens     table[string, Token]
+	users      table[string, User]
+	enrolments table[string, Enrolment]
+	objects    table[string, Object]         // by [ObjectKey.id]
+	services   table[string, ServiceAddress] // by [ObjectKey.id]
+	ready      table[string, string]         // the UIDs of ready pods, as keys and values
+	held       table[string, netip.Addr]     // by the name of a pod that is being replaced
+	freed      table[uint64, netip.Addr]     // a queue, oldest first
+	finished   []string                      // IDs of finished migrations, oldest first
+	outcomes   []outcome                     // of the latest proposals, oldest first
 	indexes
 }
 

@@ -35,11 +35,13 @@ type snapshot struct {
 	Finished     []string      `json:"finished"`
 	Outcomes     []outcome     `json:"outcomes"`
 
-	Groups  []Group               `json:"groups,omitempty"`
-	Permits []Permit              `json:"permits,omitempty"`
-	Objects []Object              `json:"objects,omitempty"`
-	Held    map[string]netip.Addr `json:"heldAddresses,omitempty"`
-	Freed   []netip.Addr          `json:"freedAddresses,omitempty"`
+	Groups []Group `json:"groups,omitempty"`
+
+	Rebalanced []RebalancedMove      `json:"rebalanced,omitempty"`
+	Permits    []Permit              `json:"permits,omitempty"`
+	Objects    []Object              `json:"objects,omitempty"`
+	Held       map[string]netip.Addr `json:"heldAddresses,omitempty"`
+	Freed      []netip.Addr          `json:"freedAddresses,omitempty"`
 
 	Keys keyRecords `json:"keys,omitzero"`
 
@@ -66,7 +68,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: v.t.permits.values(),
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
-		Strict: v.t.strict,
+		Strict: v.t.strict, Rebalanced: v.t.rebalanced,
 	})
 	if err == nil {
 		err = b.Flush()
@@ -98,7 +100,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	fresh.t.level, fresh.t.network, fresh.t.strict = s.FeatureLevel, s.Network, s.Strict
 	fresh.t.index, fresh.t.meshID, fresh.t.podCIDR, fresh.t.finished = s.Index, s.MeshID, s.PodCIDR, s.Finished
 	fresh.t.podCIDR6, fresh.t.backend, fresh.t.reign, fresh.t.longestLease = s.PodCIDR6, s.Backend, s.Reign, s.LongestLease
-	fresh.t.keys, fresh.t.groups = s.Keys, s.Groups
+	fresh.t.keys, fresh.t.groups, fresh.t.rebalanced = s.Keys, s.Groups, s.Rebalanced
 	for _, n := range s.Nodes {
 		fresh.putNode(n)
 	}

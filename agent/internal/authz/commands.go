@@ -63,6 +63,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindAdvanceRotation:   {},
 		state.KindChangeObjects:     {},
 		state.KindCordonNode:        {},
+		state.KindRecordRebalance:   {},
 		state.KindCreateGroup:       {},
 		state.KindAbortGroup:        {},
 		state.KindFailover:          {},

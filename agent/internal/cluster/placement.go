@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 type Readiness func(node string) (why string)
 
 // ChooseTarget returns the target node of a move. to is the name of a node, or of a site whose best node is chosen.
-func ChooseTarget(v state.View, p state.Pod, to string, ready Readiness) (string, error) {
+func (m *Measurer) ChooseTarget(ctx context.Context, v state.View, p state.Pod, to string, ready Readiness) (string, error) {
 	what := fmt.Sprintf("moving %s to %s", p.Name, to)
 	if to == p.Node {
 		return "", api.Errorf(api.FailedPrecondition, what, "it is there already")
@@ -22,7 +23,7 @@ func ChooseTarget(v state.View, p state.Pod, to string, ready Readiness) (string
 		return "", api.Errorf(api.FailedPrecondition, what, "it is there already, on %s", p.Node).WithCure("to move it within the site name a node: drover node ls")
 	}
 	r := state.Request{Pod: &p, To: to, Ready: ready}
-	d := state.Schedule(v, r)
+	d := m.Schedule(ctx, v, &r)
 	if d.Node == "" {
 		return "", Unschedulable(what, v, r, d)
 	}
@@ -57,4 +58,24 @@ func Unschedulable(what string, v state.View, r state.Request, d state.Decision)
 		e.Cure = "see drover pod explain " + r.Pod.Name
 	}
 	return e
+}
+
+// Explanation converts a scheduling decision to its API form.
+func Explanation(p state.Pod, d state.Decision) api.Explanation {
+	x := api.Explanation{Pod: p.Name, Node: p.Node, Target: d.Node, Nodes: []api.Candidate{}}
+	for _, f := range d.Nodes {
+		x.Nodes = append(x.Nodes, api.Candidate{Node: f.Node, Site: f.Site, Fits: f.Fits, Score: f.Score, Reasons: f.Reasons})
+	}
+	return x
+}
+
+// Coordinator returns the first live server by name, or "". It runs the loops that move pods. The Raft leader would be a poor
+// choice, because each move passes the leadership to its target. Nodes may briefly disagree.
+func Coordinator(v state.View, ready Readiness) string {
+	for _, n := range v.Nodes() {
+		if n.Server && ready(n.Name) == "" {
+			return n.Name
+		}
+	}
+	return ""
 }

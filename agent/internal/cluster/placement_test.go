@@ -20,12 +20,12 @@ func TestChooseTarget(t *testing.T) {
 		return ""
 	}
 	for to, want := range map[string]string{"fra": "fra", "ams2": "ams2", "fra-site": "fra2"} {
-		got, err := ChooseTarget(v, p, to, ready)
+		got, err := new(Measurer).ChooseTarget(t.Context(), v, p, to, ready)
 		require.NoError(t, err, to)
 		require.Equal(t, want, got, to)
 	}
 	for to, want := range map[string]api.Code{"ams1": api.FailedPrecondition, "ams-site": api.FailedPrecondition, "fra3": api.Unavailable, "nowhere": api.NotFound} {
-		_, err := ChooseTarget(v, p, to, ready)
+		_, err := new(Measurer).ChooseTarget(t.Context(), v, p, to, ready)
 		require.Equal(t, want, api.AsError(err).Code, "%q: %v", to, err)
 	}
 }

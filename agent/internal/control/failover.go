@@ -38,14 +38,14 @@ func (h *Pods) outageReason(p state.Pod) string {
 	if p.Node == "" || ready(p.Node) == "" {
 		return ""
 	}
-	return describeOutage(h.Quorum.View(), p, ready)
+	return h.describeOutage(h.Quorum.View(), p, ready)
 }
 
 // maxListedNodes limits how many unsuitable nodes are named for a pod. In an outage, they are repeated for every pod in a list.
 const maxListedNodes = 3
 
 // describeOutage describes what will happen to a pod if its node stays unreachable.
-func describeOutage(v state.View, p state.Pod, ready cluster.Readiness) string {
+func (h *Pods) describeOutage(v state.View, p state.Pod, ready cluster.Readiness) string {
 	switch {
 	case p.Deleting:
 		return fmt.Sprintf("it will be removed when %s is back", p.Node)
@@ -61,7 +61,7 @@ func describeOutage(v state.View, p state.Pod, ready cluster.Readiness) string {
 	if g, _ := v.Migration(p.Migration); g.Phase == state.Activated && ready(g.Source) == "" {
 		return fmt.Sprintf("if %s is not back before its lease expires, it resumes on %s from the copy that its move left there", p.Node, g.Source)
 	}
-	r := state.Request{Pod: &p, Fresh: true, Ready: ready}
+	r := state.Request{Pod: &p, Fresh: true, Ready: ready, Measured: h.Measurer.Cached()}
 	if standby {
 		r.Fresh, r.To = false, p.Standby.Node
 	}

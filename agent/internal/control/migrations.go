@@ -23,6 +23,7 @@ type Migrations struct {
 	Quorum    *quorum.Quorum
 	Reader    *cluster.Reader
 	Readiness func() cluster.Readiness
+	Measurer  *cluster.Measurer
 	// Kubernetes is set on a Kubernetes node that allows drills.
 	Kubernetes *kubemove.DrillMoves
 }
@@ -36,7 +37,7 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 	if err != nil {
 		return api.Report{}, err
 	}
-	target, err := cluster.ChooseTarget(h.Quorum.View(), p, to, h.Readiness())
+	target, err := h.Measurer.ChooseTarget(ctx, h.Quorum.View(), p, to, h.Readiness())
 	if err != nil {
 		if e := api.AsError(err); e.Code != api.NotFound {
 			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
@@ -81,7 +82,7 @@ func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveO
 		return api.Preflight{}, err
 	}
 	v := h.Quorum.View()
-	chosen, err := cluster.ChooseTarget(v, p, to, h.Readiness())
+	chosen, err := h.Measurer.ChooseTarget(ctx, v, p, to, h.Readiness())
 	if err == nil {
 		return h.Moves.DryRun(ctx, p, chosen, o)
 	}

@@ -238,21 +238,12 @@ func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.
 	if err != nil {
 		return api.Explanation{}, err
 	}
-	r.Ready = h.Readiness()
+	r.Ready, r.Measured = h.Readiness(), h.Pods.Measurer.Fresh(ctx)
 	d := state.Schedule(v, r)
 	if len(d.Nodes) == 0 {
 		return api.Explanation{}, cluster.Unschedulable(what, v, r, d)
 	}
-	x := explanation(p, d)
+	x := cluster.Explanation(p, d)
 	x.Lost = h.Pods.outageReason(p)
 	return x, nil
-}
-
-// explanation converts a scheduling decision to its API form.
-func explanation(p state.Pod, d state.Decision) api.Explanation {
-	x := api.Explanation{Pod: p.Name, Node: p.Node, Target: d.Node, Nodes: []api.Candidate{}}
-	for _, f := range d.Nodes {
-		x.Nodes = append(x.Nodes, api.Candidate{Node: f.Node, Site: f.Site, Fits: f.Fits, Score: f.Score, Reasons: slices.Clone(f.Reasons)})
-	}
-	return x
 }

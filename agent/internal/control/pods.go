@@ -33,6 +33,7 @@ type Pods struct {
 	Quorum     *quorum.Quorum
 	Reader     *cluster.Reader
 	Readiness  func() cluster.Readiness
+	Measurer   *cluster.Measurer
 	Recovery   *recovery.Recovery
 	Standbys   *standby.Manager
 	Supervisor *supervisor.Supervisor
@@ -66,7 +67,7 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 		return "", err
 	}
 	r := state.Request{Needs: m.Needs(), Manifest: manifest, To: cmp.Or(node, m.NodeName()), Ready: h.Readiness()}
-	d := state.Schedule(v, r)
+	d := h.Measurer.Schedule(ctx, v, &r)
 	if d.Node == "" {
 		return "", cluster.Unschedulable(what, v, r, d)
 	}
@@ -143,7 +144,7 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 	out := h.describe(p)
 	out.Manifest = p.Manifest
 	if p.Node != h.Node.Name { // shown if the owner does not respond, which gossip may not have noticed yet
-		out.Reason = describeOutage(h.Quorum.View(), p, h.Readiness())
+		out.Reason = h.describeOutage(h.Quorum.View(), p, h.Readiness())
 	}
 	return out, nil
 }

@@ -20,7 +20,7 @@ const (
 
 // RunPrefetch fetches the layers of pods that would fail over to this node, until ctx ends. A pod's current node may be the
 // only one that has them.
-func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready func() cluster.Readiness) {
+func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready func() cluster.Readiness, measurer *cluster.Measurer) {
 	var seen uint64
 	var lastRun time.Time
 	lastErr := ""
@@ -30,7 +30,7 @@ func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready fun
 			continue
 		}
 		seen, lastRun = v.Index(), time.Now()
-		err := f.prefetch(ctx, v, ready())
+		err := f.prefetch(ctx, v, ready(), measurer.Cached())
 		if err == nil {
 			lastErr = ""
 		} else if msg := err.Error(); msg != lastErr && ctx.Err() == nil {
@@ -40,13 +40,13 @@ func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready fun
 	}
 }
 
-func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Readiness) error {
+func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Readiness, measured state.Measurements) error {
 	var errs []error
 	for _, s := range v.Pods() {
 		if !s.NeedsLease() || s.Node == f.node || s.Migration != "" {
 			continue
 		}
-		if d := state.Schedule(v, state.Request{Pod: &s, Fresh: true, Ready: ready}); d.Node != f.node {
+		if d := state.Schedule(v, state.Request{Pod: &s, Fresh: true, Ready: ready, Measured: measured}); d.Node != f.node {
 			continue
 		}
 		if err := f.CopyLayers(ctx, s.Layers()); err != nil {

@@ -29,14 +29,14 @@ func TestPrefetchOnFailoverNode(t *testing.T) {
 		return NewFetcher(name, agenttest.NewLayerStore(t), peers, newTestFetcher(t, s, peers).registries, slog.New(slog.DiscardHandler))
 	}
 	ams, nyc := node("ams"), node("nyc")
-	require.NoError(t, nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away()))
+	require.NoError(t, nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away(), state.Measurements{}))
 	require.Empty(t, peers.Asked, "the pod would fail over to ams")
-	err := ams.prefetch(t.Context(), l.Machine.View(), agenttest.Away())
+	err := ams.prefetch(t.Context(), l.Machine.View(), agenttest.Away(), state.Measurements{})
 	require.ErrorContains(t, err, "pod redis: no node has layer", "one failure must not stop the other pods")
 	require.NotContains(t, err.Error(), "pod plain", "it has no failover policy")
 	requireLayers(t, ams, podFrom(s, "tool:1", image))
 
-	err = nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away("ams"))
+	err = nyc.prefetch(t.Context(), l.Machine.View(), agenttest.Away("ams"), state.Measurements{})
 	require.ErrorContains(t, err, "pod redis")
 	requireLayers(t, nyc, podFrom(s, "tool:1", image))
 	require.Equal(t, asked, s.Asked.Load(), "prefetching never uses a registry")

@@ -31,6 +31,7 @@ type failoverCounter interface {
 type Failovers struct {
 	Leader       leader
 	Readiness    func() cluster.Readiness
+	Measurer     *cluster.Measurer
 	Counter      failoverCounter
 	Events       *events.Log
 	Log          *slog.Logger
@@ -47,7 +48,7 @@ func (f *Failovers) Run(ctx context.Context) {
 func (f *Failovers) check() {
 	var stranded []state.Stranded
 	outcomes := f.Leader.FailOver(func(v state.View, l state.Loss) (commands []state.Command) {
-		l.Ready = f.Readiness()
+		l.Ready, l.Measured = f.Readiness(), f.Measurer.Cached() // a failover waits for no node
 		commands, stranded = state.Failovers(v, l)
 		return commands
 	})

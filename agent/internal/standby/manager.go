@@ -36,6 +36,7 @@ type Manager struct {
 	Images       *images.Fetcher
 	Owner        *ownership.Owner
 	Readiness    func() cluster.Readiness
+	Measurer     *cluster.Measurer
 	Replicas     *replica.Store
 	Router       *network.Router
 	Source       *source.Source

@@ -32,6 +32,7 @@ type Links struct {
 	Guard       authz.LinkGuard
 	Gossip      *gossip.Mesh
 	Members     cluster.Members
+	Measurer    *cluster.Measurer
 	Transport   *transport.Transport
 	Peers       *http.Client    // for the control API of other nodes
 	Backups     *backup.Service // set by OpenQuorum
@@ -42,6 +43,7 @@ func Connect(ctx context.Context, n *node.Node, c configs.Config, identity *tran
 	l := &Links{
 		Audit:       audit.Open(n.StatePath("audit"), log),
 		KnownPeers:  cluster.LoadKnownPeers(n.StatePath("peers.json"), log),
+		Measurer:    new(cluster.Measurer),
 		Revocations: enroll.LoadRevocations(n.StatePath("revoked.json"), log),
 	}
 	l.Trust = cluster.LoadTrust(c.Identity, log)

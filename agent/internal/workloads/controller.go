@@ -46,6 +46,7 @@ type Controller struct {
 	State     mesh
 	Nodes     nodes
 	Readiness func() cluster.Readiness
+	Measurer  *cluster.Measurer
 	Events    *events.Log
 	Log       *slog.Logger
 }

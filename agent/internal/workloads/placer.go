@@ -144,6 +144,7 @@ func (p *placer) work(ctx context.Context, v state.View, ready cluster.Readiness
 		assumed = assumed.WithPod(planned)
 	}
 	var statuses []state.StatusChange
+	measured, fresh := p.Measurer.Cached(), false
 	for ; len(p.queue) > 0 && len(p.running) < maxRunning; p.queue = p.queue[1:] {
 		o, ok := v.Object(p.queue[0])
 		name := o.QualifiedName()
@@ -155,7 +156,13 @@ func (p *placer) work(ctx context.Context, v state.View, ready cluster.Readiness
 			continue
 		}
 		a := p.attempt(o)
-		s := a.next(placement{object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, prepared: p.reserved[name].Node})
+		in := placement{object: o, manifest: a.manifest, view: v, assumed: assumed, ready: ready, measured: measured, prepared: p.reserved[name].Node}
+		s := a.next(in)
+		if s.verb == create && !fresh && a.manifest.NodeName() == "" { // pods that only wait must not keep the nodes busy
+			measured, fresh = p.Measurer.Fresh(ctx), true
+			in.measured = measured
+			s = a.next(in)
+		}
 		if s.verb == wait {
 			statuses = append(statuses, p.wait(v, o, s.why)...)
 			continue
