@@ -8,6 +8,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/dispatch"
@@ -70,6 +71,7 @@ type parts struct {
 	resumer    *resume.Resumer
 	recovery   *recovery.Recovery
 	stale      *recovery.StaleCopies
+	cold       *coldmove.Mover
 	faults     *faults.Injector
 	drills     *drills.Service
 	backend    control.Backend
@@ -191,6 +193,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
 	}
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.links.Peers, Router: a.router, Teardown: remover, Log: log}
+	cold := &coldmove.Mover{
+		Node: n, Driver: hostPods, Idle: podSupervisor.Idle, Files: fileSync, Images: fetcher, Owner: owner, Proposer: proposer, Teardown: remover,
+		Peers: a.links.Peers, Transport: a.links.Transport, Events: a.events, Log: a.logFor("migrate"),
+	}
 
 	// The control API.
 	var b control.Backend
@@ -234,7 +240,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	p := &parts{
 		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
-		stale: stale, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
+		stale: stale, cold: cold, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
 		placements: workloads.Peers{Node: n.Name, Client: a.links.Peers, PlaceHere: podSupervisor.Place, ListHere: b.Pods.ListPods},
 	}
 	if a.kubernetes != nil {

@@ -86,6 +86,12 @@ func (e envelope) command() (Command, error) {
 		return strict[MarkDeleting](e.Body)
 	case KindDeleteVolume:
 		return strict[DeleteVolume](e.Body)
+	case KindBeginColdMove:
+		return strict[BeginColdMove](e.Body)
+	case KindEndColdMove:
+		return strict[EndColdMove](e.Body)
+	case KindForgetColdMove:
+		return strict[ForgetColdMove](e.Body)
 	case KindStopPod:
 		return strict[StopPod](e.Body)
 	case KindDeletePod:

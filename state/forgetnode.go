@@ -56,6 +56,7 @@ func (c ForgetNode) apply(m *Machine) Result {
 		pod.DrainedFrom = ""
 		m.putPod(pod)
 	}
+	m.forgetSpareCopies(c.Name)
 	m.revokeNode(c.Name, c.At)
 	m.t.nodes.remove(c.Name)
 	return Result{OK: true}

@@ -35,6 +35,7 @@ type tables struct {
 	rebalanced []RebalancedMove // oldest first; copied on every write
 	permits    table[string, Permit]
 	volumes    table[string, Volume]
+	coldMoves  table[string, ColdMove]
 	tokens     table[string, Token]
 	users      table[string, User]
 	enrolments table[string, Enrolment]

@@ -206,5 +206,5 @@ func (v View) closed(node, uid string, needs Needs, ignoreCordon bool) (reason s
 	if lack := n.shortage(v.allocation(node, uid).Requested, needs); lack != "" {
 		return fmt.Sprintf("node %s has no room: %s", node, lack)
 	}
-	return ""
+	return v.checkSpareCopies(node, uid, needs.Volumes)
 }

@@ -43,6 +43,8 @@ type snapshot struct {
 	Held       map[string]netip.Addr `json:"heldAddresses,omitempty"`
 	Freed      []netip.Addr          `json:"freedAddresses,omitempty"`
 
+	ColdMoves []ColdMove `json:"coldMoves,omitempty"`
+
 	Keys keyRecords `json:"keys,omitzero"`
 
 	Network  Network                   `json:"network,omitzero"`
@@ -64,7 +66,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Version: snapshotVersion, Index: v.t.index, PodCIDR: v.t.podCIDR, PodCIDR6: v.t.podCIDR6, Backend: v.t.backend, MeshID: v.t.meshID,
 		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
-		Volumes: v.Volumes(), Tokens: v.Tokens(), Users: v.Users(), Enrolments: v.Enrolments(),
+		Volumes: v.Volumes(), ColdMoves: v.ColdMoves(), Tokens: v.Tokens(), Users: v.Users(), Enrolments: v.Enrolments(),
 		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: v.t.permits.values(),
 		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
 		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
@@ -115,6 +117,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, x := range s.Volumes {
 		fresh.putVolume(x)
+	}
+	for _, g := range s.ColdMoves {
+		fresh.t.coldMoves.put(g.ID, g)
 	}
 	for _, t := range s.Tokens {
 		fresh.putToken(t)

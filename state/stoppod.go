@@ -25,6 +25,7 @@ func (c StopPod) apply(m *Machine) Result {
 		pod.Standby = pod.Standby.settings()
 		pod.Standby.Run++
 	}
+	m.abortColdMoves(pod.UID)
 	pod.Stopped = c.Stopped
 	m.putPod(pod)
 	return m.succeed(pod.Name, "")

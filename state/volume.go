@@ -31,6 +31,7 @@ func (c DeleteVolume) apply(m *Machine) Result {
 	case v.Node != c.Node:
 		return refused("volume %s is at %s, not at %s", v.Name, v.Node, c.Node)
 	}
+	m.abortColdMoves("", v.Name)
 	m.dropVolume(v)
 	return Result{OK: true}
 }
@@ -57,6 +58,7 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 
 // placeVolumes records that a pod's volumes are on the pod's node.
 func (m *Machine) placeVolumes(pod Pod) {
+	m.abortColdMoves(pod.UID, pod.Needs.Volumes...)
 	for _, name := range pod.Needs.Volumes {
 		m.putVolume(Volume{Name: name, Node: pod.Node, Pod: pod.UID})
 	}

@@ -55,6 +55,14 @@ type ContainerRecord struct {
 	ExitReported bool        `json:"exit_reported,omitempty"` // when Ended; older releases drop it
 }
 
+// Record returns the container's history.
+func (c ContainerStatus) Record() ContainerRecord {
+	return ContainerRecord{
+		Name: c.Name, Live: c.Pid != 0, Starts: c.Starts, Ended: c.Phase == Exited, ExitCode: c.ExitCode, Exited: c.Exited,
+		Startup: c.Startup, OOMKilled: c.OOMKilled, LastRestart: c.LastRestart, ExitReported: c.ExitReported,
+	}
+}
+
 // Checkpoint returns what is needed to dump the pod.
 func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	s, err := r.spec(uid)
@@ -70,10 +78,7 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 	}
 	c := Checkpoint{NetNS: s.NetNS, IPC: r.IPC(uid), Memory: r.memory(s), Apart: r.cgroups.detachPrefix()}
 	for _, one := range status.Containers {
-		c.Record.Containers = append(c.Record.Containers, ContainerRecord{
-			Name: one.Name, Live: one.Pid != 0, Starts: one.Starts, Ended: one.Phase == Exited, ExitCode: one.ExitCode, Exited: one.Exited,
-			Startup: one.Startup, OOMKilled: one.OOMKilled, LastRestart: one.LastRestart, ExitReported: one.ExitReported,
-		})
+		c.Record.Containers = append(c.Record.Containers, one.Record())
 		if one.Phase == Running && one.Pid == 0 {
 			return Checkpoint{}, fmt.Errorf("container %s of pod %s is exiting", one.Name, s.Name)
 		}

@@ -168,6 +168,23 @@ func (r *Runtime) Recall(uid string, record Record) error {
 	return nil
 }
 
+// Install records a pod that has arrived without processes. The pod is then as after a reboot: it has its history and logs,
+// and needs Create before it can start.
+func (r *Runtime) Install(s Spec, record Record) error {
+	if !slices.EqualFunc(s.Containers, record.Containers, func(c Container, h ContainerRecord) bool { return c.Name == h.Name }) {
+		return fmt.Errorf("installing pod %s: its history is of other containers", s.Name)
+	}
+	for _, c := range s.Containers {
+		if err := os.MkdirAll(r.container(s.UID, c.Name).bundle, 0o700); err != nil {
+			return err
+		}
+	}
+	if err := r.Recall(s.UID, record); err != nil {
+		return err
+	}
+	return r.writeSpec(s)
+}
+
 // writeHistory writes a container's history to the files that normally hold it.
 func (p containerPaths) writeHistory(history ContainerRecord) error {
 	err := errors.Join(

@@ -49,6 +49,10 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindComplete:       asItself(func(c state.Complete) string { return c.Node }),
 		state.KindReturn:         asItself(func(c state.Return) string { return c.Node }),
 
+		state.KindBeginColdMove:  {},
+		state.KindEndColdMove:    when(mayEndColdMove),
+		state.KindForgetColdMove: asItself(func(c state.ForgetColdMove) string { return c.Node }),
+
 		state.KindJoinCluster: when(mayJoinCluster),
 		state.KindAdoptPod:    when(mayAdoptPod),
 		state.KindDescribePod: when(mayDescribePod),

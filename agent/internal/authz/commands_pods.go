@@ -90,6 +90,14 @@ func mayAbort(v state.View, node string, c state.Abort) error {
 	return nil
 }
 
+// mayEndColdMove lets only the source commit, because only it knows that the pod has no processes.
+func mayEndColdMove(v state.View, node string, c state.EndColdMove) error {
+	if g, _ := v.ColdMove(c.ID); g.Source != node && (c.Commit || g.Target != node) {
+		return fmt.Errorf("%s does not decide move %.64q", node, c.ID)
+	}
+	return nil
+}
+
 func mayRecordWarnings(v state.View, node string, c state.RecordWarnings) error {
 	if g, _ := v.Migration(c.Migration); g.Source != node {
 		return fmt.Errorf("%s is not the source of migration %.64q", node, c.Migration)

@@ -104,10 +104,12 @@ func Methods() map[string]Method {
 		rpc.DrillsEndDrillProcedure:     admin(wholeMesh),
 
 		// Between agents only. Submit itself drops records that speak for another node.
-		rpc.HistoriesSubmitProcedure:     Method{Effect: Routine}.nodes(everyNode),
-		rpc.HistoriesReadProcedure:       Method{Effect: Routine}.nodes(everyNode),
-		rpc.BackupsGetLastStateProcedure: {Effect: Private},
-		rpc.PlacementsPlaceProcedure:     {Effect: Routine},
+		rpc.HistoriesSubmitProcedure:      Method{Effect: Routine}.nodes(everyNode),
+		rpc.HistoriesReadProcedure:        Method{Effect: Routine}.nodes(everyNode),
+		rpc.ColdMovesInspectColdProcedure: {Effect: Routine},
+		rpc.ColdMovesSendColdProcedure:    {Effect: Routine},
+		rpc.BackupsGetLastStateProcedure:  {Effect: Private},
+		rpc.PlacementsPlaceProcedure:      {Effect: Routine},
 	}
 }
 

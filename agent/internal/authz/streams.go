@@ -62,7 +62,7 @@ func peerRules() map[wire.Type]linkRule {
 
 		frame.Prepare: moveSource, frame.Layer: moveSource, frame.Files: moveSource, frame.Upper: moveSource, frame.Pages: moveSource,
 		frame.Images: moveSource, frame.Ready: moveSource, frame.TakeOver: moveSource, frame.Replace: moveSource,
-		frame.AwaitEnd: moveSource, frame.Held: moveSource,
+		frame.AwaitEnd: moveSource, frame.Held: moveSource, frame.Cold: moveSource,
 
 		frame.Get: moveTarget,
 

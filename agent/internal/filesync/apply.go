@@ -47,6 +47,10 @@ func (s *Syncer) ApplyWithinLimit(ctx context.Context, p state.Pod, r io.Reader)
 	if err != nil {
 		return 0, err
 	}
+	return s.applyMetered(ctx, p, to, r)
+}
+
+func (s *Syncer) applyMetered(ctx context.Context, p state.Pod, to Destination, r io.Reader) (written int64, err error) {
 	in := &meteredReader{check: func() error { return cmp.Or(checkImages(to.Dirs), s.Quota.Admit(ctx, 0, "the pod's files")) }}
 	to.ApplyTree = func(ctx context.Context, r io.Reader, dir string) error {
 		return volumes.ApplyCounted(ctx, r, dir, in.count)

@@ -29,6 +29,7 @@ const (
 	AwaitEnd
 	Token
 	Secret
+	Cold
 )
 
 const (

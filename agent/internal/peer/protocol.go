@@ -62,7 +62,11 @@ import (
 //	standby    request{} body                             response
 //	arrived    request{standby}                           response body
 //
-// Layer, upper, pages and standby are resumable streams (package lasting). Each of their connections starts with the same request.
+// The source of a cold move sends all files of a stopped pod or a volume at once. The response means that they are on disk.
+//
+//	cold       request{move} body                         response
+//
+// Layer, upper, pages, standby and cold are resumable streams (package lasting). Each of their connections starts with the same request.
 
 // Request is the first message on a stream.
 type Request struct {

@@ -24,6 +24,7 @@ type Server struct {
 	Pages    pageServer
 	Packets  packetBuffer
 	Standbys standbyReceiver
+	Cold     coldReceiver
 	Uploads  *Uploads
 	Secrets  secretServer
 	Tokens   tokenIssuer                          // nil on a plain host
@@ -43,6 +44,11 @@ type standbyReceiver interface {
 	Receive(ctx context.Context, from string, r io.ReadCloser) error
 	// Describe writes which parts of a standby have arrived. It aborts a transfer of that standby that is still running.
 	Describe(ctx context.Context, from, standby string, w io.Writer) error
+}
+
+// coldReceiver stores the files of stopped pods and of volumes that move here.
+type coldReceiver interface {
+	Receive(ctx context.Context, from, move string, r io.ReadCloser) error
 }
 
 // pageServer serves the memory of pods that have already resumed on another node.
@@ -94,7 +100,7 @@ func (s Server) handle(ctx context.Context, conn *transport.Conn) error {
 		return s.respondWithBody(ctx, conn, response{}, func() (func(io.Writer) error, error) { return describe, nil })
 	case frame.Held:
 		return s.sendHeld(ctx, conn, req.Move)
-	case frame.Layer, frame.Upper, frame.Pages, frame.Standby:
+	case frame.Layer, frame.Upper, frame.Pages, frame.Standby, frame.Cold:
 		return s.receive(ctx, conn, msg.Type, req)
 	}
 	var resp response

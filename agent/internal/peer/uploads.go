@@ -84,6 +84,8 @@ func (s Server) dispatchBody(ctx context.Context, peer string, t wire.Type, req 
 		return s.Arrivals.Upper(ctx, peer, req.Move, req.After, b)
 	case frame.Pages:
 		return s.Arrivals.Pages(ctx, peer, req.Move, r)
+	case frame.Cold:
+		return s.Cold.Receive(ctx, peer, req.Move, b)
 	case frame.Standby:
 		return s.Standbys.Receive(ctx, peer, b)
 	}

@@ -108,6 +108,9 @@ func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 	for _, d := range v.Duties(sc.Node.Name) {
 		ours[d.Pod.UID] = true
 	}
+	for _, g := range v.ColdMoves() {
+		ours[g.UID] = ours[g.UID] || g.Spare() == sc.Node.Name
+	}
 	var all []state.Pod
 	// An interrupted removal leaves no marker. So each agent process removes, once, every pod that failed over from here.
 	for _, pod := range v.Pods() {
@@ -148,5 +151,6 @@ func minimalPod(uid string, info driver.Info) state.Pod {
 
 // hasDuty reports whether the committed state gives a node anything to do for a pod.
 func hasDuty(v state.View, node, uid string) bool {
-	return slices.ContainsFunc(v.Duties(node), func(d state.Duty) bool { return d.Pod.UID == uid })
+	return slices.ContainsFunc(v.Duties(node), func(d state.Duty) bool { return d.Pod.UID == uid }) ||
+		slices.ContainsFunc(v.ColdMoves(), func(g state.ColdMove) bool { return g.UID == uid && g.Spare() == node })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/control"
 	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/history"
@@ -37,6 +38,7 @@ type Server struct {
 	Dispatch   *dispatch.Dispatcher
 	History    *history.Service
 	Placements workloads.Peers
+	Cold       *coldmove.Mover
 	Metrics    *metrics.Service
 	Log        *slog.Logger
 }
@@ -57,6 +59,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	mesh.Handle("/", control)
 	mesh.Handle(s.History.Handler(options...))
 	mesh.Handle(s.Placements.Handler(options...))
+	s.serveColdMoves(ctx, g, mesh, options)
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(s.Quorum))
 
 	g.Go(func() error { return api.Serve(ctx, socket, s.Metrics.Beside(control), s.Log) })

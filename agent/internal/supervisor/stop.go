@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
@@ -58,6 +59,9 @@ func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startOver f
 	if err := su.Proposer.Commit(ctx, what, state.StopPod{Name: p.Name, UID: p.UID}); err != nil {
 		return err
 	}
+	if _, ours := su.Owner.Owns(p); !ours { // a cold move was committed just before, so its target starts the pod
+		return nil
+	}
 	p.Stopped = false
 	switch startsOver, err := su.Owner.AwaitsStart(p); {
 	case err != nil:
@@ -76,4 +80,27 @@ func (su *Supervisor) EnsureStopped(ctx context.Context, p state.Pod) error {
 	}
 	su.releaseOutput(p)
 	return su.Runtime.Stop(ctx, p.UID, -1)
+}
+
+// Idle reports whether a pod is stopped or has exited for good, and returns the history of its containers.
+func (su *Supervisor) Idle(p state.Pod) (h driver.History, idle bool, err error) {
+	if startsOver, err := su.Owner.AwaitsStart(p); startsOver || err != nil { // the local copy belongs to an earlier incarnation
+		return h, false, err
+	}
+	status, err := su.Runtime.Status(p.UID)
+	if errors.Is(err, pod.ErrNotFound) {
+		return h, false, nil
+	}
+	if err != nil {
+		return h, false, err
+	}
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return h, false, err
+	}
+	for _, c := range status.Containers {
+		h.Containers = append(h.Containers, driver.ContainerHistory(c.Record()))
+	}
+	finished, _ := Finished(m, status)
+	return h, finished || p.Stopped && (status.Phase == pod.Exited || status.Phase == pod.Created), nil
 }

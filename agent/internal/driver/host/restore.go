@@ -61,6 +61,15 @@ func (d *Driver) StageEarly(ctx context.Context, p state.Pod, netns string) (dri
 	return earlyRestore{restore{d, staged}, p}, nil
 }
 
+// Install records a pod that has arrived without processes. It mounts no root file system.
+func (d *Driver) Install(ctx context.Context, p state.Pod, h driver.History) error {
+	spec, err := d.spec(ctx, p, "", d.layers.Prepare)
+	if err != nil {
+		return err
+	}
+	return d.runtime.Install(spec, recordOf(h))
+}
+
 // Finish implements [driver.Restorer].
 func (d *Driver) Finish(uid string) error { return d.runtime.Finish(uid) }
 
