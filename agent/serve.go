@@ -64,13 +64,13 @@ func (a *agent) serve(ctx context.Context) error {
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
 	a.serveMetrics(running, g, p)
 	server := &serving.Server{
-		Config: a.config, Node: a.node, Links: a.links, Quorum: a.quorum, Reader: p.reader, Proposer: p.proposer, Cold: p.cold,
+		Config: a.config, Node: a.node, Links: a.links, Quorum: a.quorum, Reader: p.reader, Proposer: p.proposer, Cold: p.cold, Topology: p.topology,
 		Backend: p.backend, Dispatch: p.backend.Drainer.Dispatch, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
 	}
 	peers := peer.Server{
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,
 		Packets: peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack}, Log: a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
-		Admit: a.links.Guard.PeerRequest, Cold: p.cold,
+		Admit: a.links.Guard.PeerRequest, Cold: p.cold, Topology: p.topology,
 	}
 	if a.kubernetes != nil {
 		peers.Tokens = a.tokenExchange()

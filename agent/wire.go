@@ -43,6 +43,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
+	"github.com/drover-mesh/drover/agent/internal/topology"
 	"github.com/drover-mesh/drover/agent/internal/usage"
 	"github.com/drover-mesh/drover/agent/internal/witness"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
@@ -55,6 +56,7 @@ type parts struct {
 	reader     *cluster.Reader
 	proposer   *cluster.Proposer
 	secrets    *secrets.Service
+	topology   *topology.Service
 	network    *stack.Stack
 	images     *images.Fetcher
 	fence      *fencing.Enforcer
@@ -92,6 +94,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		return nil, err
 	}
 	reader := cluster.NewReader(mesh)
+	measured := topology.New(topology.Config{
+		Node: n.Name, Window: a.config.TrafficWindow, State: mesh, Reader: reader, Driver: pods, Members: a.links.Members,
+		Transport: a.links.Transport, Peers: a.links.Peers, Trusts: a.links.Trust.Trusts, Tasks: tasks, Log: a.logFor("topology"),
+	})
 	proposer := &cluster.Proposer{State: mesh, Log: log}
 	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
 	secretService := &secrets.Service{State: mesh, Transport: a.links.Transport, Readiness: ready}
@@ -167,7 +173,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	moves := &migration.Manager{
 		Config: pipeline, Driver: pods, State: mesh, MemSync: memSync, Owner: owner, Probes: probes, Source: from,
-		Standbys: standbys, Tasks: moveTasks, Transport: a.links.Transport, Kubernetes: nil, Observers: a.observers,
+		Standbys: standbys, Tasks: moveTasks, Transport: a.links.Transport, Kubernetes: nil, Observers: append(a.observers, &measured.Rates),
 	}
 	pageServer := &memsync.PageServer{
 		Node: n, Driver: pods, State: mesh, FrozenCopies: frozenCopies, Moves: moves, LinkRate: a.links.Transport.Rate, Log: log,
@@ -240,7 +246,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	p := &parts{
 		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
-		stale: stale, cold: cold, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
+		stale: stale, cold: cold, topology: measured, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
 		placements: workloads.Peers{Node: n.Name, Client: a.links.Peers, PlaceHere: podSupervisor.Place, ListHere: b.Pods.ListPods},
 	}
 	if a.kubernetes != nil {

@@ -36,6 +36,9 @@ deadServerAfter: 10m
 # is cut off for longer freezes its pods with a failover policy, and others start them. From 2s to 1m. Default: 6s.
 lease: 6s
 
+# The time over which the traffic of pods is averaged, the same on each node. From 2s to 1h. Default: 2m.
+trafficWindow: 2m
+
 # What the manifests of pods may ask of their node (nodeSelector), as Kubernetes has it. Default: none.
 labels:
   disk: ssd

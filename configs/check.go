@@ -47,6 +47,8 @@ func (c *Config) check(doc *document) {
 	k.assert(c.DeadServerAfter == 0 || c.DeadServerAfter >= Duration(time.Minute), "deadServerAfter", "%v is too short", c.DeadServerAfter)
 	k.assert(c.Lease >= Duration(2*time.Second), "lease", "%v is too short", c.Lease)
 	k.assert(c.Lease <= Duration(time.Minute), "lease", "%v is too long", c.Lease)
+	k.assert(c.TrafficWindow == 0 || c.TrafficWindow >= Duration(2*time.Second), "trafficWindow", "%v is too short", c.TrafficWindow)
+	k.assert(c.TrafficWindow <= Duration(time.Hour), "trafficWindow", "%v is too long", c.TrafficWindow)
 	k.assert(c.Trust == "" || c.Trust == Open || c.Trust == Strict, "trust", "%q is not valid", c.Trust)
 	k.assert(c.Trust != Strict || slices.Equal(c.Servers, []string{c.Node}), "trust",
 		"only a node that creates a mesh alone can set it; run drover mesh trust strict instead")

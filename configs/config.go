@@ -43,6 +43,8 @@ type Config struct {
 	// Lease is how long a node can be cut off before it freezes its pods that have a failover policy. Use the same value on all
 	// servers: the leader's applies, and a new leader waits for the longest one ever used.
 	Lease Duration `yaml:"lease" want:"a duration from 2s to 1m, such as 6s"`
+	// TrafficWindow is the time over which the traffic of pods is averaged. Use the same value on all nodes.
+	TrafficWindow Duration `yaml:"trafficWindow" want:"a duration from 2s to 1h, such as 2m"`
 
 	// PodCIDR is the pod network. It is the same on all nodes, must not contain a node's address, and cannot be changed.
 	PodCIDR netip.Prefix `yaml:"podCIDR" want:"an IPv4 network of /8 to /28, such as 10.88.0.0/16"`
@@ -249,6 +251,8 @@ func Default() Config {
 		DeadServerAfter: Duration(10 * time.Minute),
 		// A pod on a lost host is down for little more than this. A pod on a host that is partitioned for less keeps running.
 		Lease: Duration(6 * time.Second),
+
+		TrafficWindow: Duration(2 * time.Minute),
 
 		Health: Health{Watch: true, HookEvery: Duration(5 * time.Second), DrainWithin: Duration(5 * time.Minute), MaxPercent: 34},
 		Backup: Backup{Every: Duration(6 * time.Hour), Keep: 28},

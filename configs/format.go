@@ -37,6 +37,7 @@ func (c Config) Format() []byte {
 	unless("", "trust", string(c.Trust))
 	unless(d.DeadServerAfter.String(), "deadServerAfter", c.DeadServerAfter.String())
 	unless(d.Lease.String(), "lease", c.Lease.String())
+	unless(d.TrafficWindow.String(), "trafficWindow", c.TrafficWindow.String())
 	line("podCIDR", c.PodCIDR.String()) // IPv4
 	if c.PodCIDR6.IsValid() {
 		line("podCIDR6", text(c.PodCIDR6.String()))

@@ -17,6 +17,7 @@ join: [10.77.2.1:7946]
 servers: ["1", "true", x-1]
 deadServerAfter: 1h30m
 lease: 20s
+trafficWindow: 30s
 podCIDR: 10.99.0.0/16
 podCIDR6: fd00:10:99::/64
 trust: open

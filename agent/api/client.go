@@ -31,6 +31,7 @@ type Client struct {
 	enrolment   droverv1connect.EnrolmentClient
 	backups     droverv1connect.BackupsClient
 	usage       droverv1connect.UsageClient
+	topology    droverv1connect.TopologyClient
 	users       droverv1connect.UsersClient
 	support     droverv1connect.SupportClient
 	taints      droverv1connect.TaintsClient
@@ -82,6 +83,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),
 		backups:     droverv1connect.NewBackupsClient(client, url, append(options, connect.WithReadMaxBytes(maxLastState))...),
 		usage:       droverv1connect.NewUsageClient(client, url, options...),
+		topology:    droverv1connect.NewTopologyClient(client, url, options...),
 		users:       droverv1connect.NewUsersClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+	"github.com/hashicorp/serf/coordinate"
 )
 
 // KeySize is the size of a gossip key in bytes: AES-256.
@@ -74,6 +75,8 @@ type Mesh struct {
 	suspected map[string]bool // declared dead by memberlist, but Alive until a probe fails
 	watchers  map[chan struct{}]bool
 	rtts      map[string][]time.Duration
+	acks      map[string]ack
+	vivaldi   *coordinate.Client // this node's network coordinate
 }
 
 // Open starts gossip and returns at once. It looks for peers in the background until it finds some, and again whenever peers
@@ -86,6 +89,10 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 	if err != nil {
 		return nil, fmt.Errorf("describing node %s: %w", config.Node, err)
 	}
+	vivaldi, err := coordinate.NewClient(coordinateConfig())
+	if err != nil {
+		return nil, fmt.Errorf("creating the network coordinate: %w", err)
+	}
 	ctx, stop := context.WithCancel(ctx)
 	m := &Mesh{
 		config:    config,
@@ -97,6 +104,8 @@ func Open(ctx context.Context, config Config) (*Mesh, error) {
 		suspected: make(map[string]bool),
 		watchers:  make(map[chan struct{}]bool),
 		rtts:      make(map[string][]time.Duration),
+		acks:      make(map[string]ack),
+		vivaldi:   vivaldi,
 	}
 	if err := m.listen(ctx, meta); err != nil {
 		stop()

@@ -31,6 +31,11 @@ func Filter(v state.View, u state.User, response proto.Message) {
 		r.Pods = visible(r.GetPods(), func(p *droverv1.Pod) error { return s.pod(p.GetName()) })
 	case *droverv1.TopPodsResponse:
 		r.Pods = visible(r.GetPods(), func(p *droverv1.PodUsage) error { return s.pod(p.GetName()) })
+	case *droverv1.GetTopologyResponse:
+		r.Pods = visible(r.GetPods(), func(p *droverv1.MeasuredPod) error { return s.pod(p.GetName()) })
+		r.Traffic = visible(r.GetTraffic(), func(t *droverv1.PodTraffic) error {
+			return cmp.Or(s.pod(t.GetPod()), s.pod(cmp.Or(t.GetPeer(), t.GetPod())))
+		})
 	case *droverv1.ListObjectsResponse:
 		r.Objects = visible(r.GetObjects(), s.seesObject)
 	case *droverv1.ListMigrationsResponse:

@@ -46,6 +46,9 @@ func Methods() map[string]Method {
 		rpc.NodesRemoveProcedure:      admin(wholeMesh).nodes(clusterSocket),
 		rpc.UsageTopNodesProcedure:    viewer(anywhere).nodes(everyNode),
 
+		rpc.TopologyGetTopologyProcedure:         viewer(seesPodIfNamed).nodes(everyNode),
+		rpc.TopologyGetNodeMeasurementsProcedure: Method{Effect: Routine}.nodes(everyNode),
+
 		rpc.PodsListProcedure:           viewer(filtered).nodes(everyNode),
 		rpc.PodsGetProcedure:            viewer(seesPod).nodes(everyNode),
 		rpc.UsageTopPodsProcedure:       viewer(seesPodIfNamed).nodes(everyNode),

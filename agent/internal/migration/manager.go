@@ -86,7 +86,10 @@ func (m *Manager) open(plan migrate.Plan, recovered bool) *Move {
 // add registers a move, and sets up its pipeline.
 func (m *Manager) add(move *Move) *Move {
 	move.done, move.changed = make(chan struct{}), make(chan struct{})
-	move.recorder = m.Observers.ObserveMove(observe.Move{Move: move.summary(), UID: move.plan.Pod.UID, Epoch: move.plan.Epoch(), Started: time.Now(), Recovered: move.recovered})
+	move.recorder = m.Observers.ObserveMove(observe.Move{
+		Move: move.summary(), UID: move.plan.Pod.UID, Epoch: move.plan.Epoch(), Started: time.Now(), Recovered: move.recovered,
+		Limited: move.plan.Terms.Bandwidth > 0,
+	})
 	link := peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log.With("move", move.plan.ID))
 	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)

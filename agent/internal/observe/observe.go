@@ -14,6 +14,7 @@ type Move struct {
 	Epoch     uint64 // that the pod gets at the target
 	Started   time.Time
 	Recovered bool // an earlier agent began it, so it has no events and no report
+	Limited   bool // it has a bandwidth limit
 }
 
 // Outcome says how a move ended.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/traffic"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
@@ -131,7 +132,7 @@ func (w worker) dial(ctx context.Context, network, address string) (net.Conn, er
 	if w.pod.CommitsOutput() {
 		return w.manager.Router.DialBeside(ctx, w.pod.UID, network, address)
 	}
-	return new(net.Dialer).DialContext(ctx, network, address)
+	return (&net.Dialer{Control: traffic.MarkProbe}).DialContext(ctx, network, address)
 }
 
 // kill is stop after a failed probe.

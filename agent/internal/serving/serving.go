@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/internal/startup"
+	"github.com/drover-mesh/drover/agent/internal/topology"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state/quorum"
@@ -37,6 +38,7 @@ type Server struct {
 	Backend    control.Backend
 	Dispatch   *dispatch.Dispatcher
 	History    *history.Service
+	Topology   *topology.Service
 	Placements workloads.Peers
 	Cold       *coldmove.Mover
 	Metrics    *metrics.Service
@@ -52,6 +54,9 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	s.serveRotations(ctx, g, control, options)
 	control.Handle("/", api.NewHandler(s.Backend, config))
 	control.Handle(droverv1connect.NewTrustHandler(trustService{s.Proposer}, options...))
+	control.Handle(droverv1connect.NewTopologyHandler(s.Topology, options...))
+	g.Go(func() error { s.Topology.Run(ctx); return nil })
+	s.Links.Measurer.Follow(s.Topology)
 	s.serveUsers(ctx, control, options)
 	control.Handle(droverv1connect.NewBackupsHandler(s.Links.Backups, options...))
 

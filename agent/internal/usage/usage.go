@@ -1,4 +1,4 @@
-// Package usage measures the CPU and memory that this node and its pods use, for drover top.
+// Package usage measures the CPU and memory that this node and its pods use, for drover top and for placement.
 package usage
 
 import (
@@ -75,7 +75,7 @@ func (m *Meter) TopPods(ctx context.Context, req *droverv1.TopPodsRequest) (*dro
 	pods := slices.DeleteFunc(v.PodsAt(m.Node.Name), func(p state.Pod) bool { return req.GetPod() != "" && p.Name != req.GetPod() })
 	samples := make([]map[string]sample, len(pods))
 	for i, p := range pods {
-		if samples[i], err = m.beginPod(p); err != nil {
+		if samples[i], err = beginPod(m.Driver, p); err != nil {
 			return nil, fmt.Errorf("measuring pod %s: %w", p.Name, err)
 		}
 	}
@@ -94,10 +94,10 @@ func (m *Meter) TopPods(ctx context.Context, req *droverv1.TopPodsRequest) (*dro
 }
 
 // beginPod samples the containers that have a process.
-func (m *Meter) beginPod(p state.Pod) (map[string]sample, error) {
+func beginPod(cgroups process.Cgroups, p state.Pod) (map[string]sample, error) {
 	samples := map[string]sample{}
 	for _, c := range p.Containers {
-		dir := m.Driver.Cgroup(p.UID, c.Name)
+		dir := cgroups.Cgroup(p.UID, c.Name)
 		g, ok := cgroup.OfFreezer(dir)
 		if pids, _ := cgroup.AllProcesses(dir); !ok || len(pids) == 0 {
 			continue
