@@ -18,7 +18,7 @@ type indexes struct {
 	open          table[string, struct{}]  // IDs of the open migrations
 
 	podMeta        table[string, podMeta]
-	bounded        table[string, struct{}]  // the pods that have a latency bound
+	bounded        table[string, struct{}]  // the pods that have a latency bound to a pod
 	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
@@ -75,7 +75,7 @@ func (m *Machine) putPod(pod Pod) {
 func (t *tables) indexMeta(pod Pod) {
 	meta := pod.meta()
 	t.podMeta.put(pod.Name, meta)
-	if len(meta.policy.MaxLatency) > 0 {
+	if meta.policy.bindsPods() {
 		t.bounded.put(pod.Name, struct{}{})
 	} else if t.bounded.has(pod.Name) {
 		t.bounded.remove(pod.Name)

@@ -3,6 +3,7 @@ package state
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -40,6 +41,10 @@ type LatencyBound struct {
 // IsZero reports whether the policy asks for nothing.
 func (p Policy) IsZero() bool {
 	return len(p.Sites) == 0 && len(p.MaxLatency) == 0 && !p.Rebalance && !p.Evacuate
+}
+
+func (p Policy) bindsPods() bool {
+	return slices.ContainsFunc(p.MaxLatency, func(b LatencyBound) bool { return b.Pod != "" })
 }
 
 // ParsePolicy reads a pod's annotations, and ignores those that are not part of a policy.

@@ -57,6 +57,7 @@ type Fit struct {
 	// Terms adjust the score by what was measured, see [Fit.Total].
 	Terms []Term
 
+	alarmed    bool
 	hasStandby bool // the pod can move there in seconds
 	sameSite   bool // as the pod's current node
 	pods       int
@@ -65,7 +66,7 @@ type Fit struct {
 
 // Schedule chooses a node for a pod. Among the nodes that pass every filter, it prefers the one with the pod's standby, then the
 // one that its placement rules prefer, the highest total score, the pod's current site, fewer pods, and finally the first name.
-// It is deterministic.
+// Nodes with an alarm come last. It is deterministic.
 //
 // It only knows the view and the request. The preflight of a move finds out whether the node can really take a running pod.
 func Schedule(v View, r Request) Decision {
@@ -80,8 +81,8 @@ func Schedule(v View, r Request) Decision {
 		d.Nodes = append(d.Nodes, s.fit(n))
 	}
 	slices.SortStableFunc(d.Nodes, func(a, b Fit) int {
-		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(a.hasStandby, b.hasStandby), b.preference-a.preference,
-			cmp.Compare(b.Total(), a.Total()), trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
+		return cmp.Or(trueFirst(a.Fits, b.Fits), trueFirst(b.alarmed, a.alarmed), trueFirst(a.hasStandby, b.hasStandby),
+			b.preference-a.preference, cmp.Compare(b.Total(), a.Total()), trueFirst(a.sameSite, b.sameSite), a.pods-b.pods)
 	})
 	if len(d.Nodes) > 0 && d.Nodes[0].Fits {
 		d.Node = d.Nodes[0].Node
@@ -158,17 +159,20 @@ func (s scheduler) fit(n Node) Fit {
 	}
 	taken.add(s.Needs)
 	f.Fits, f.sameSite, f.pods = true, n.Site == s.from.Site, taken.Pods
-	f.Score, f.Reasons = score(n, taken)
+	f.Score, f.Reasons = freeShare(n, taken)
 	f.Terms = s.terms(n, taken)
 	f.preference, f.Reasons = ruled.points, append(f.Reasons, ruled.notes...)
+	if f.alarmed = n.Alarmed(); f.alarmed {
+		f.Reasons = append(f.Reasons, "it has an alarm")
+	}
 	if f.hasStandby = !s.Fresh && s.Pod != nil && s.Pod.Standby != nil && s.Pod.Standby.Node == n.Name; f.hasStandby {
 		f.Reasons = append(f.Reasons, "it has the pod's standby")
 	}
 	return f
 }
 
-// score returns the percentage of the node that would remain free, as the mean of CPU and memory.
-func score(n Node, taken Allocation) (int, []string) {
+// freeShare returns the percentage of the node that would remain free, as the mean of CPU and memory.
+func freeShare(n Node, taken Allocation) (int, []string) {
 	if n.Capacity.CPU <= 0 || n.Capacity.Memory <= 0 {
 		return 0, []string{fmt.Sprintf("%s with it; the node has not said what it has", count(taken.Pods, "pod"))}
 	}

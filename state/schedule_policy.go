@@ -20,11 +20,7 @@ func (s scheduler) policyRules() []rule {
 	if s.Measured.RTT == nil {
 		return rules
 	}
-	for _, b := range s.meta.policy.MaxLatency {
-		if b.Site != "" {
-			rules = append(rules, s.within(b.Max, "site "+b.Site, s.view.NodesAt(b.Site)))
-		}
-	}
+	rules = append(rules, s.siteBounds()...)
 	s.eachBoundPod(func(other Pod, limit time.Duration) {
 		anchor := s.view.t.nodes.at(s.destination(other))
 		if slices.Contains(s.lost, anchor.Name) { // or two pods that were lost together could never fail over
@@ -37,6 +33,15 @@ func (s scheduler) policyRules() []rule {
 			}
 		})
 	})
+	return rules
+}
+
+func (s scheduler) siteBounds() (rules []rule) {
+	for _, b := range s.meta.policy.MaxLatency {
+		if b.Site != "" && s.Measured.RTT != nil {
+			rules = append(rules, s.within(b.Max, "site "+b.Site, s.view.NodesAt(b.Site)))
+		}
+	}
 	return rules
 }
 
@@ -61,7 +66,7 @@ func (s scheduler) eachBoundPod(visit func(other Pod, limit time.Duration)) {
 			}
 		}
 	}
-	if len(s.meta.policy.MaxLatency) > 0 {
+	if s.meta.policy.bindsPods() {
 		for name, meta := range s.view.t.podMeta.all() {
 			bind(s.meta, meta, name)
 		}
@@ -86,6 +91,7 @@ func (s scheduler) within(limit time.Duration, what string, anchors []Node) rule
 			}
 		}
 		if len(rtts) == 0 {
+			v.unmeasured++
 			v.exclude("its round trip to %s is unknown, and %s allows %s", what, AnnotationMaxLatency, limit)
 		} else if rtt := slices.Min(rtts); rtt > limit {
 			v.exclude("its round trip to %s is %s, and %s allows %s", what, rtt.Round(10*time.Microsecond), AnnotationMaxLatency, limit)

@@ -46,6 +46,8 @@ type verdict struct {
 	against []string // why the pod can't run there
 	points  int      // the sum of the preferences
 	notes   []string // one for each preference
+
+	unmeasured int // how many of against are only for lack of a measurement
 }
 
 func (v *verdict) exclude(format string, args ...any) {

@@ -1,0 +1,136 @@
+package score
+
+import (
+	"cmp"
+	"slices"
+)
+
+// search is a problem as it stands after its steps: nodes, pods and budgets are kept up to date.
+type search struct {
+	Problem
+	steps     []Step
+	zone      []int    // by pod
+	edgesOf   [][]Edge // by pod, which is A
+	misplaced []bool   // by pod
+	open      [][]int  // nodes, by zone
+	rtt       [][]float64
+
+	member []bool    // scratch space of eachEdge
+	after  []float64 // scratch space of options
+}
+
+// Solve returns steps to take in order. Each fits the nodes and keeps the rules, so a plan may end after any of them. It modifies
+// the problem's slices.
+func Solve(p Problem) []Step {
+	s := newSearch(p)
+	for taken := -1; taken < len(s.steps) && s.MaxMoves > 0 && s.Spend(1); {
+		taken = len(s.steps)
+		sets := s.sets()
+		for _, why := range []Reason{Rule, Load, Latency} {
+			s.descend(sets, why)
+		}
+		if taken == len(s.steps) && !s.Direct {
+			s.makeRoom(sets)
+		}
+	}
+	return s.steps
+}
+
+func newSearch(p Problem) *search {
+	zones, pods := 0, len(p.Pods)
+	for _, n := range p.Nodes {
+		zones = max(zones, n.Zone+1)
+	}
+	s := &search{
+		Problem: p, zone: make([]int, pods), edgesOf: make([][]Edge, pods), misplaced: make([]bool, pods), member: make([]bool, pods),
+		open: make([][]int, zones), rtt: make([][]float64, zones), after: make([]float64, zones),
+	}
+	for i, n := range p.Nodes {
+		if n.Open {
+			s.open[n.Zone] = append(s.open[n.Zone], i)
+		}
+	}
+	for i, pod := range p.Pods {
+		s.zone[i], s.misplaced[i] = p.Nodes[pod.Node].Zone, pod.Movable && p.Misplaced(i)
+	}
+	slices.SortFunc(s.Edges, strongestFirst)
+	for _, e := range s.Edges {
+		if e.RoundTrips > 0 {
+			s.edgesOf[e.A] = append(s.edgesOf[e.A], e)
+			s.edgesOf[e.B] = append(s.edgesOf[e.B], Edge{A: e.B, B: e.A, RoundTrips: e.RoundTrips})
+		}
+	}
+	return s
+}
+
+// descend takes at most one step for each set, the best one first. A set is assessed again only when it reaches the head of the queue.
+func (s *search) descend(sets [][]int, why Reason) {
+	type entry struct {
+		set   int
+		value float64
+	}
+	order := func(a, b entry) int { return cmp.Or(cmp.Compare(a.value, b.value), b.set-a.set) }
+	var queue []entry
+	for i, set := range sets {
+		if s.concerns(set, why) && s.Spend(1) {
+			if options := s.options(set, why); len(options) > 0 {
+				queue = append(queue, entry{i, options[0].gain})
+			}
+		}
+	}
+	slices.SortFunc(queue, order)
+	for len(queue) > 0 && s.MaxMoves > 0 && s.Spend(1) {
+		head := queue[len(queue)-1]
+		if queue = queue[:len(queue)-1]; !s.concerns(sets[head.set], why) {
+			continue
+		}
+		step, ok := s.propose(sets[head.set], why)
+		if !ok {
+			continue
+		}
+		head.value = step.net
+		if i, _ := slices.BinarySearchFunc(queue, head, order); i < len(queue) {
+			queue = slices.Insert(queue, i, head)
+		} else {
+			s.take(step)
+		}
+	}
+}
+
+func (s *search) concerns(set []int, why Reason) bool {
+	if why == Rule { // the move of another pod may have repaired a rule
+		for _, pod := range set {
+			s.misplaced[pod] = s.misplaced[pod] && s.Misplaced(pod)
+		}
+	}
+	return why == Latency || slices.ContainsFunc(set, func(pod int) bool { return s.mustLeave(pod, why) })
+}
+
+func (s *search) take(step Step) {
+	s.steps = append(s.steps, step)
+	s.shift(step.Moves, 1)
+}
+
+// undo takes back all steps but the first n.
+func (s *search) undo(n int) {
+	for _, step := range slices.Backward(s.steps[n:]) {
+		for i, m := range step.Moves {
+			step.Moves[i] = Move{m.Pod, m.To, m.From}
+		}
+		s.shift(step.Moves, -1)
+	}
+	s.steps = s.steps[:n]
+}
+
+// shift moves pods, and charges the budgets (sign 1) or refunds them (sign -1).
+func (s *search) shift(moves []Move, sign int) {
+	for _, m := range moves {
+		p := &s.Pods[m.Pod]
+		s.Nodes[m.From].add(*p, -1)
+		s.Nodes[m.To].add(*p, 1)
+		p.Node, p.Movable, s.zone[m.Pod] = m.To, !s.Direct, s.Nodes[m.To].Zone
+		s.MaxMoves -= sign
+		s.MaxBytes -= int64(sign) * p.Bytes
+	}
+	s.Apply(moves)
+}
