@@ -34,6 +34,7 @@ type Client struct {
 	topology    droverv1connect.TopologyClient
 	users       droverv1connect.UsersClient
 	support     droverv1connect.SupportClient
+	groups      droverv1connect.GroupsClient
 	taints      droverv1connect.TaintsClient
 	upgrades    droverv1connect.UpgradesClient
 	rotations   droverv1connect.RotationsClient
@@ -86,6 +87,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		topology:    droverv1connect.NewTopologyClient(client, url, options...),
 		users:       droverv1connect.NewUsersClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),
+		groups:      droverv1connect.NewGroupsClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),
 		upgrades:    droverv1connect.NewUpgradesClient(client, url, options...),
 		rotations:   droverv1connect.NewRotationsClient(client, url, options...),

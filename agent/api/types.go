@@ -142,6 +142,7 @@ type Migration struct {
 	Step     string         `json:"step"`             // that runs now; "" if unknown
 	Report   *Report        `json:"report,omitempty"` // once it is done; only its source knows it
 	Warnings Warnings       `json:"warnings"`         // what the move does not keep
+	Group    string         `json:"group,omitempty"`  // the ID of the group that the pod moves with
 }
 
 // MigrationPhase is a migration's place in its life, as committed.

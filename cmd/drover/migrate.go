@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,13 +18,13 @@ import (
 )
 
 func (c *cli) migrateCommand() *cobra.Command {
-	var to, bandwidth string
+	var to, bandwidth, selector string
 	var dryRun bool
 	var o api.MoveOptions
 	cmd := &cobra.Command{
 		Use:     "migrate POD --to SITE|NODE",
 		Aliases: []string{"move"},
-		Short:   "Live-migrate a pod to another site or node",
+		Short:   "Live-migrate a pod, or a group of pods, to another site or node",
 		Long: `Moves a running pod to a node, or to any node of a site, and shows each step.
 
 First, both nodes check that the move is possible. If it is not, drover lists every obstacle, the process that
@@ -37,13 +38,25 @@ exits at once, and the agents complete the rollback.
 If an agent restarts while the pod is still running on its old node, the move waits for the agent and resumes with
 the data that was already sent.
 
+With -l instead of POD, up to 32 matching pods of one namespace move as a group. All are copied while they run, and
+then cut over together. If one fails before the point of no return, all are rolled back. They share --bandwidth equally.
+
 --mode, --on-divergence and --downtime-budget override the pod's annotations drover.dev/migration-mode,
 drover.dev/on-divergence and drover.dev/downtime-budget, which override the defaults.`,
 		Example: `  drover migrate redis --to fra
   drover migrate redis --to fra --dry-run
+  drover migrate -l app=shop --to fra
   drover migrate redis --to fra --downtime-budget 20ms --on-divergence fail
   drover migrate redis --to fra --mode hybrid --bandwidth 50mbit --timeout 10m`,
-		Args: argCount(1, 1),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if !cmd.Flags().Changed("selector") {
+				return argCount(1, 1)(cmd, args)
+			}
+			if len(args) > 0 {
+				return errors.New("name a pod or use --selector, not both")
+			}
+			return nil
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := c.checkOutput(); err != nil {
 				return err
@@ -51,12 +64,15 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 			if bandwidth != "" {
 				rate, err := units.ParseRate(bandwidth)
 				if err != nil {
-					return &api.Error{Code: api.InvalidArgument, What: "moving " + args[0], Violations: []api.Violation{{Field: "bandwidth", Why: err.Error()}}}
+					return &api.Error{Code: api.InvalidArgument, What: "moving " + cmp.Or(append(args, "a group")...), Violations: []api.Violation{{Field: "bandwidth", Why: err.Error()}}}
 				}
 				o.Bandwidth = rate / 8
 			}
 			client := c.client()
 			defer client.Close()
+			if len(args) == 0 {
+				return c.migrateGroup(cmd.Context(), client, selector, api.GroupRequest{To: to, DryRun: dryRun, Options: o})
+			}
 			if dryRun {
 				ctx, stop := signal.NotifyContext(cmd.Context(), interrupts()...)
 				defer stop()
@@ -66,6 +82,7 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 		},
 	}
 	cmd.Flags().StringVar(&to, "to", "", "`name` of the target site or node")
+	cmd.Flags().StringVarP(&selector, "selector", "l", "", "move the pods that match this label `selector` together")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only check the move and estimate its cost")
 	cmd.Flags().StringVar(&o.Mode, "mode", "", "migration `mode`: stop-copy, pre-copy, post-copy or hybrid (default: the pod's annotation, or "+string(migrate.DefaultMode)+")")
 	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "", "`action` if the pod dirties memory faster than the link sends it: throttle, freeze, hybrid or fail (default: the pod's annotation, or throttle)")

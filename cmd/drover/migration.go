@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -90,6 +91,10 @@ func (c *cli) migrationList() *cobra.Command {
 
 func (c *cli) migrationTable(w io.Writer, moves []move) error {
 	headings := []string{"ID", "POD", "FROM", "TO", "PHASE", "STEP", "OUTCOME", "DOWNTIME", "STARTED"}
+	grouped := slices.ContainsFunc(moves, func(m move) bool { return m.Group != "" })
+	if grouped {
+		headings = append(headings, "GROUP")
+	}
 	if c.wide() {
 		headings = append(headings, "EPOCH", "REASON")
 	}
@@ -100,6 +105,9 @@ func (c *cli) migrationTable(w io.Writer, moves []move) error {
 			downtime = ui.Milliseconds(m.Report.DowntimeMS)
 		}
 		row := []string{m.ID, m.Pod, m.From, m.To, string(m.Phase), m.Step, m.Outcome, downtime, utcTime(m.Started)}
+		if grouped {
+			row = append(row, m.Group)
+		}
 		if c.wide() {
 			row = append(row, fmt.Sprint(m.Epoch), m.Reason)
 		}
@@ -112,6 +120,9 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 	pairs := [][2]string{
 		{"ID", m.ID}, {"Pod", m.Pod}, {"From", m.From}, {"To", m.To}, {"Epoch", fmt.Sprint(m.Epoch)},
 		{"Phase", string(m.Phase)}, {"Step", m.Step}, {"Outcome", m.Outcome}, {"Reason", m.Reason}, {"Trace ID", m.TraceID},
+	}
+	if m.Group != "" {
+		pairs = append(pairs, [2]string{"Group", m.Group})
 	}
 	if !m.Started.IsZero() {
 		pairs = append(pairs, [2]string{"Started", c.when(m.Started)})

@@ -1254,7 +1254,9 @@ type Migration struct {
 	// Only once it is done, and only known to the source.
 	Report *MigrationReport `protobuf:"bytes,9,opt,name=report,proto3" json:"report,omitempty"`
 	// What the move does not keep.
-	Warnings      []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	Warnings []string `protobuf:"bytes,10,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The ID of the group that the pod moves with, if any.
+	Group         string `protobuf:"bytes,11,opt,name=group,proto3" json:"group,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1357,6 +1359,13 @@ func (x *Migration) GetWarnings() []string {
 		return x.Warnings
 	}
 	return nil
+}
+
+func (x *Migration) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
 }
 
 type ListMigrationsRequest struct {
@@ -1652,7 +1661,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +
-	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\xf9\x01\n" +
+	"\tmigration\x18\x01 \x01(\v2\x14.drover.v1.MigrationR\tmigration\"\x8f\x02\n" +
 	"\tMigration\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1664,7 +1673,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x04step\x18\b \x01(\tR\x04step\x122\n" +
 	"\x06report\x18\t \x01(\v2\x1a.drover.v1.MigrationReportR\x06report\x12\x1a\n" +
 	"\bwarnings\x18\n" +
-	" \x03(\tR\bwarnings\"\x17\n" +
+	" \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05group\x18\v \x01(\tR\x05group\"\x17\n" +
 	"\x15ListMigrationsRequest\"N\n" +
 	"\x16ListMigrationsResponse\x124\n" +
 	"\n" +

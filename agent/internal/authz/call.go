@@ -163,6 +163,13 @@ func (c Call) Names(v state.View, response proto.Message) string {
 	if token, ok := v.Token(c.field("id")); ok { // an unknown ID may be a whole token, pasted by mistake
 		add("token", token.ID)
 	}
+	group, _ := c.Message.(*droverv1.MigrateGroupRequest)
+	for _, pod := range group.GetPods() {
+		add("pod", pod)
+	}
+	if g, ok := v.Group(c.field("id")); ok {
+		add("group", g.ID)
+	}
 	objects := c.objects()
 	switch resp := response.(type) {
 	case *droverv1.RunResponse:

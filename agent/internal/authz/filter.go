@@ -29,6 +29,8 @@ func Filter(v state.View, u state.User, response proto.Message) {
 		r.Drained, r.Moves = visible(r.GetDrained(), s.pod), visible(r.GetMoves(), move)
 	case *droverv1.ListPodsResponse:
 		r.Pods = visible(r.GetPods(), func(p *droverv1.Pod) error { return s.pod(p.GetName()) })
+	case *droverv1.SelectPodsResponse:
+		r.Pods = visible(r.GetPods(), s.pod)
 	case *droverv1.TopPodsResponse:
 		r.Pods = visible(r.GetPods(), func(p *droverv1.PodUsage) error { return s.pod(p.GetName()) })
 	case *droverv1.GetTopologyResponse:

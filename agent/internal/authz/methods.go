@@ -75,6 +75,10 @@ func Methods() map[string]Method {
 		rpc.EventsWatchProcedure:       viewer(filtered).nodes(everyNode),
 		rpc.EventsListMovesProcedure:   viewer(filtered).nodes(everyNode),
 
+		rpc.GroupsSelectPodsProcedure:   viewer(filtered).nodes(everyNode),
+		rpc.GroupsMigrateGroupProcedure: operator(typed(scope.migrateGroup)),
+		rpc.GroupsCancelGroupProcedure:  operator(typed(scope.cancelGroup)),
+
 		rpc.CheckpointsListProcedure:    viewer(filtered).nodes(everyNode),
 		rpc.CheckpointsCreateProcedure:  operator(typed(scope.createCheckpoint)),
 		rpc.CheckpointsRestoreProcedure: operator(ownsCheckpoint),

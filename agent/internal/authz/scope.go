@@ -2,6 +2,7 @@ package authz
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -183,6 +184,9 @@ func (s scope) replicate(req *droverv1.ReplicatePodRequest) error {
 func (s scope) migrate(req *droverv1.MigrateRequest) error {
 	if req.GetFollow() {
 		return s.openMoves(req.GetPod(), s.seesMove)
+	}
+	if req.GetGroup() != "" { // such a move skips the scheduler, and can abort the moves of other pods
+		return errors.New("only agents add a move to a group")
 	}
 	return cmp.Or(s.hasRole(state.RoleOperator), seesPod(s), s.place(req.GetTo()))
 }

@@ -12,6 +12,15 @@ import (
 // Readiness returns why a node can't take a pod right now, or "" if it can.
 type Readiness func(node string) (why string)
 
+// MoveTarget is [Measurer.ChooseTarget], but accepts the node of a group's member. The coordinator has checked the rules for the whole
+// group, and they need not hold for one member alone.
+func (m *Measurer) MoveTarget(ctx context.Context, v state.View, p state.Pod, to string, o api.MoveOptions, ready Readiness) (string, error) {
+	if _, isNode := v.Node(to); o.Group != "" && isNode && to != p.Node {
+		return to, nil
+	}
+	return m.ChooseTarget(ctx, v, p, to, ready)
+}
+
 // ChooseTarget returns the target node of a move. to is the name of a node, or of a site whose best node is chosen.
 func (m *Measurer) ChooseTarget(ctx context.Context, v state.View, p state.Pod, to string, ready Readiness) (string, error) {
 	what := fmt.Sprintf("moving %s to %s", p.Name, to)

@@ -37,7 +37,7 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 	if err != nil {
 		return api.Report{}, err
 	}
-	target, err := h.Measurer.ChooseTarget(ctx, h.Quorum.View(), p, to, h.Readiness())
+	target, err := h.Measurer.MoveTarget(ctx, h.Quorum.View(), p, to, o, h.Readiness())
 	if err != nil {
 		if e := api.AsError(err); e.Code != api.NotFound {
 			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
@@ -82,7 +82,7 @@ func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveO
 		return api.Preflight{}, err
 	}
 	v := h.Quorum.View()
-	chosen, err := h.Measurer.ChooseTarget(ctx, v, p, to, h.Readiness())
+	chosen, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
 	if err == nil {
 		return h.Moves.DryRun(ctx, p, chosen, o)
 	}
@@ -157,7 +157,7 @@ func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration
 func (h *Migrations) migration(m state.Migration) api.Migration {
 	out := api.Migration{
 		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
-		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings),
+		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings), Group: m.Group,
 	}
 	if m.Phase == state.Done && m.Source == h.Node.Name {
 		out.Report = h.Events.Report(m.ID)

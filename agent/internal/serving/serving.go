@@ -57,6 +57,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	control.Handle(droverv1connect.NewTopologyHandler(s.Topology, options...))
 	g.Go(func() error { s.Topology.Run(ctx); return nil })
 	s.Links.Measurer.Follow(s.Topology)
+	s.serveGroups(control, options)
 	s.serveUsers(ctx, control, options)
 	control.Handle(droverv1connect.NewBackupsHandler(s.Links.Backups, options...))
 
