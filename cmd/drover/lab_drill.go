@@ -48,6 +48,9 @@ func (c *cli) runLabDrill(ctx context.Context, s scenario.Scenario, flags drillF
 	if err != nil {
 		return labError(err)
 	}
+	if err := mesh.RunCompanions(ctx, subject, pod.Node, s); err != nil {
+		return labError(err)
+	}
 	place := mesh.Place()
 	s.Pod = pod.Name
 	if flags.manifest == "" {

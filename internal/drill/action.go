@@ -18,12 +18,16 @@ type action struct {
 	step     Step
 	uncordon bool // the step cordons a node that was not cordoned
 	result   report.Step
+	group    string     // its ID, if the step moves one
+	moves    []api.Move // of the group's members
 }
 
 // do returns when the action is over, or the agent that reports on it is gone.
 func (a *action) do(ctx context.Context) error {
 	spec := a.step.spec
 	switch {
+	case len(a.step.With) > 0:
+		return a.moveGroup(ctx)
 	case spec.Move != nil:
 		// The move must outlast this call, since a fault may kill the agent that relays it.
 		moved, err := a.agent().Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})

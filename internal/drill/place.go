@@ -33,6 +33,8 @@ type Agent interface {
 	ListPods(ctx context.Context, local bool) ([]api.Pod, error)
 	Preflight(ctx context.Context, pod, to string, o api.MoveOptions) (api.Preflight, error)
 	Migrate(ctx context.Context, pod, to string, o api.MoveOptions, progress api.Progress) (api.Report, error)
+	SelectPods(ctx context.Context, namespace, selector string) ([]string, error)
+	MigrateGroup(ctx context.Context, r api.GroupRequest, progress api.GroupProgress) (api.GroupReport, error)
 	GetMigration(ctx context.Context, id string) (api.Migration, error)
 	CancelMigration(ctx context.Context, name string) (api.Migration, error)
 	DrainNode(ctx context.Context, node string, o api.DrainOptions, progress api.DrainProgress) (api.DrainReport, error)

@@ -29,11 +29,13 @@ type Step struct {
 	Detail string   `json:"detail"`
 	Source string   `json:"source"`
 	Target string   `json:"target,omitempty"`
+	With   []string `json:"with,omitempty"` // the other pods of its group
 	Faults []Fault  `json:"faults"`
 	Risks  []string `json:"risks"` // what else it affects
 
-	spec    scenario.Step
-	drained string
+	spec       scenario.Step
+	drained    string
+	companions []api.Pod // as they were before the step
 }
 
 // Fault is a fault of a scenario on one node.

@@ -116,6 +116,10 @@ func TestTheCatalogueCanBePlanned(t *testing.T) {
 	for _, name := range scenario.Names() {
 		s, err := scenario.Builtin(name)
 		require.NoError(t, err)
+		place := place
+		if m.others = nil; name == "group" {
+			place, s.Pod = groupMesh{fakeMesh: m}.place(), "web"
+		}
 		plan, err := DryRun(t.Context(), place, s, Options{})
 		require.NoError(t, err, name)
 		assert.Equal(t, []string{"tcp-80"}, plan.Probes, name)

@@ -52,8 +52,14 @@ func (p *planner) chooseAction(ctx context.Context, number int, s *Step) (err er
 	}
 	switch pod := p.mesh.pod.Name; {
 	case s.spec.Move != nil:
+		if err := p.addCompanions(ctx, s); err != nil {
+			return err
+		}
 		s.Target, err = p.chooseTarget(ctx, number, *s, *s.spec.Move)
 		s.Kind, s.Detail = "move", fmt.Sprintf("%s from %s to %s", pod, s.Source, s.Target)
+		if len(s.With) > 0 {
+			s.Detail += ", with " + list(s.With, ", ")
+		}
 	case s.spec.Drain != nil:
 		s.drained = p.role(*s, cmp.Or(s.spec.Drain.Node, scenario.Source))
 		s.Kind, s.Detail = "drain", s.drained
@@ -85,7 +91,7 @@ func (p *planner) chooseTarget(ctx context.Context, number int, s Step, move sce
 	}
 	var reasons []string
 	for _, i := range p.random(number, "target").Perm(len(candidates)) {
-		if err = p.checkFit(ctx, candidates[i], move.Mode); err == nil {
+		if err = p.checkFit(ctx, s, candidates[i], move.Mode); err == nil {
 			return candidates[i], nil
 		}
 		reasons = append(reasons, api.AsError(err).Why)
@@ -94,7 +100,7 @@ func (p *planner) chooseTarget(ctx context.Context, number int, s Step, move sce
 }
 
 // checkFit returns why the drill cannot move the pod to a node. It runs one preflight for each node.
-func (p *planner) checkFit(ctx context.Context, name, mode string) error {
+func (p *planner) checkFit(ctx context.Context, s Step, name, mode string) error {
 	if err := p.mesh.checkOptedIn(name); err != nil {
 		return err
 	}
@@ -106,12 +112,12 @@ func (p *planner) checkFit(ctx context.Context, name, mode string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	found, err := p.place.Agent(p.mesh.pod.Node).Preflight(ctx, p.mesh.pod.Name, name, api.MoveOptions{Mode: mode})
+	refusals, err := p.preflight(ctx, s, name, mode)
 	if err != nil {
 		return err
 	}
-	if len(found.Refusals) > 0 {
-		err = refusal(found.Refusals[0].Cure, "%s: %s", found.Refusals[0].Node, found.Refusals[0].Reason)
+	if len(refusals) > 0 {
+		err = refusal(refusals[0].Cure, "%s: %s", refusals[0].Node, refusals[0].Reason)
 	}
 	p.unfit[name] = err
 	return err

@@ -46,6 +46,12 @@ func (r *run) step(ctx context.Context, number int, spec scenario.Step) error {
 		return err
 	}
 	r.record(number, a, a.outcome(ctx, failure, pod), pod)
+	if err := r.checkGroup(ctx, a); err != nil {
+		if ctx.Err() != nil {
+			return err
+		}
+		r.failures = append(r.failures, fmt.Sprintf("step %d: %v", number, err))
+	}
 	if err := a.restore(ctx); err != nil {
 		return err
 	}
