@@ -25,10 +25,10 @@ const (
 
 // An Alarm says that a node may fail.
 type Alarm struct {
-	Source  AlarmSource `json:"source"`
-	Name    string      `json:"name"`
+	Source  AlarmSource `json:"source,omitempty"`
+	Name    string      `json:"name,omitempty"`
 	Message string      `json:"message,omitempty"`
-	Since   time.Time   `json:"since"`
+	Since   time.Time   `json:"since,omitzero"`
 	// Expected is the time of the failure, or zero if it is unknown.
 	Expected time.Time `json:"expected,omitzero"`
 	// Urgent means that pods should leave now.

@@ -12,6 +12,9 @@ import (
 func (CreatePod) Kind() Kind { return KindCreatePod }
 
 func (c CreatePod) requires() (FeatureLevel, string) {
+	if c.Standby != nil && c.Standby.ForAlarm {
+		return Protect{}.requires()
+	}
 	if c.Object != (ObjectVersion{}) || c.Needs.Daemon {
 		return ChangeObjects{}.requires()
 	}

@@ -10,6 +10,13 @@ type Replicate struct {
 // Kind implements [Command].
 func (Replicate) Kind() Kind { return KindReplicate }
 
+func (c Replicate) requires() (FeatureLevel, string) {
+	if c.Standby != nil && c.Standby.ForAlarm {
+		return Protect{}.requires()
+	}
+	return LevelBase, ""
+}
+
 func (c Replicate) apply(m *Machine) Result {
 	pod, ok := m.View().PodByUID(c.UID)
 	if !ok {
