@@ -70,7 +70,7 @@ func (a *agent) serve(ctx context.Context) error {
 	peers := peer.Server{
 		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,
 		Packets: peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack}, Log: a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
-		Admit: a.links.Guard.PeerRequest, Cold: p.cold, Topology: p.topology,
+		Admit: a.links.Guard.PeerRequest, Cold: p.cold,
 	}
 	if a.kubernetes != nil {
 		peers.Tokens = a.tokenExchange()
