@@ -125,6 +125,14 @@ registries:
   # Registries to be spoken to in plain HTTP, or that have a certificate that nobody vouches for.
   insecure: [registry.example.org:5000]
 
+# Limits on moving the pods that opt in closer to their peers and clients.
+rebalance:
+  auto: true
+  sustain: 5m
+  cooldown: 15m
+  movesPerHour: 32
+  bytesPerHour: 20GiB
+
 # Alarms before this node fails, and the evacuation of pods that opt in.
 health:
   watch: true

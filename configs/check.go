@@ -88,6 +88,7 @@ func (c *Config) check(doc *document) {
 	k.assert(c.CgroupDriver != Systemd || path.Ext(parent) == ".slice", "cgroupParent", "%q is no slice, which the driver systemd needs", parent)
 	k.oneOf("log.level", c.Log.Level, "debug", "info", "warn", "error")
 	k.oneOf("log.format", c.Log.Format, "text", "json")
+	k.rebalance(c)
 	k.health(c)
 	k.backup(c)
 	k.metrics(c)

@@ -84,6 +84,7 @@ type Config struct {
 	KeepLimit Size `yaml:"keepLimit" want:"a size of 1MiB or more such as 20GiB; \"\" is unlimited"`
 
 	Registries Registries `yaml:"registries"`
+	Rebalance  Rebalance  `yaml:"rebalance"`
 	Health     Health     `yaml:"health"`
 	Backup     Backup     `yaml:"backup"`
 
@@ -170,6 +171,20 @@ type BGPPeer struct {
 	Nodes []string `yaml:"nodes" want:"names of nodes, such as [ams, fra]"`
 }
 
+// Rebalance limits the moves that the mesh makes by itself. The settings of the first live server by name count.
+type Rebalance struct {
+	// Auto is whether the mesh moves pods with the annotation `drover.dev/rebalance: auto`. Set this section alike on all servers.
+	Auto bool `yaml:"auto" want:"true or false"`
+	// Sustain is how long a move must stay worthwhile before it is made.
+	Sustain Duration `yaml:"sustain" want:"a duration from 1s to 24h, such as 5m"`
+	// Cooldown is how long a pod stays after a move. It doubles whenever the pod returns to a site.
+	Cooldown Duration `yaml:"cooldown" want:"a duration from 1s to 24h, such as 15m"`
+	// MovesPerHour is the budget of moves for the whole mesh.
+	MovesPerHour uint16 `yaml:"movesPerHour" want:"a number from 1 to 1000"`
+	// BytesPerHour is the budget for the memory and files of those moves.
+	BytesPerHour Size `yaml:"bytesPerHour" want:"a size such as 20GiB; \"\" is unlimited"`
+}
+
 // Health sets how a node's failure is forecast, and how the mesh responds.
 type Health struct {
 	// Watch is whether the agent raises alarms for memory, disk space and pressure stalls.
@@ -254,8 +269,9 @@ func Default() Config {
 
 		TrafficWindow: Duration(2 * time.Minute),
 
-		Health: Health{Watch: true, HookEvery: Duration(5 * time.Second), DrainWithin: Duration(5 * time.Minute), MaxPercent: 34},
-		Backup: Backup{Every: Duration(6 * time.Hour), Keep: 28},
+		Rebalance: Rebalance{Auto: true, Sustain: Duration(5 * time.Minute), Cooldown: Duration(15 * time.Minute), MovesPerHour: 32, BytesPerHour: 20 << 30},
+		Health:    Health{Watch: true, HookEvery: Duration(5 * time.Second), DrainWithin: Duration(5 * time.Minute), MaxPercent: 34},
+		Backup:    Backup{Every: Duration(6 * time.Hour), Keep: 28},
 
 		BGP: BGP{
 			Announce: []Announcement{AnnouncePods, AnnounceClusterIPs, AnnounceLoadBalancers},

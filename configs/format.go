@@ -92,6 +92,9 @@ func (c Config) Format() []byte {
 			line("  insecure", list(r.Insecure, text))
 		}
 	}
+	if r := c.Rebalance; r.Sustain != 0 && r != d.Rebalance {
+		line("rebalance", r.format())
+	}
 	if h := c.Health; h.HookEvery != 0 && h != d.Health {
 		line("health", h.format())
 	}

@@ -40,6 +40,7 @@ socket: /x/sock
 cgroupDriver: systemd
 cgroupParent: /a:b/c@d.slice
 pageStore: {dir: /x/pages, limit: 1.5GiB}
+rebalance: {auto: false, sustain: 1m, cooldown: 1h, movesPerHour: 3, bytesPerHour: ""}
 health: {watch: false, hook: /x/hook, hookEvery: 1m, drainWithin: 1h, maxPercent: 0}
 backup: {dir: /srv/backups, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq], every: 1h, keep: 3}
 bulkRate: 2.5gbit

@@ -26,6 +26,7 @@ type Client struct {
 	nodes       droverv1connect.NodesClient
 	migrations  droverv1connect.MigrationsClient
 	containers  droverv1connect.ContainersClient
+	rebalancing droverv1connect.RebalancingClient
 	volumes     droverv1connect.VolumesClient
 	checkpoints droverv1connect.CheckpointsClient
 	enrolment   droverv1connect.EnrolmentClient
@@ -79,6 +80,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		nodes:       droverv1connect.NewNodesClient(client, url, options...),
 		migrations:  droverv1connect.NewMigrationsClient(client, url, options...),
 		containers:  droverv1connect.NewContainersClient(client, url, options...),
+		rebalancing: droverv1connect.NewRebalancingClient(client, url, options...),
 		volumes:     droverv1connect.NewVolumesClient(client, url, options...),
 		checkpoints: droverv1connect.NewCheckpointsClient(client, url, options...),
 		enrolment:   droverv1connect.NewEnrolmentClient(client, url, options...),

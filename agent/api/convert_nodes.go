@@ -109,7 +109,10 @@ func explanationToProto(x Explanation) *droverv1.ExplainResponse {
 	return &droverv1.ExplainResponse{
 		Pod: x.Pod, Node: x.Node, Target: x.Target, Lost: x.Lost,
 		Nodes: each(x.Nodes, func(c Candidate) *droverv1.Candidate {
-			return &droverv1.Candidate{Node: c.Node, Site: c.Site, Fits: c.Fits, Score: int32(c.Score), Reasons: c.Reasons}
+			terms := each(c.Terms, func(t ScoreTerm) *droverv1.ScoreTerm {
+				return &droverv1.ScoreTerm{Name: t.Name, Points: t.Points, Detail: t.Detail}
+			})
+			return &droverv1.Candidate{Node: c.Node, Site: c.Site, Fits: c.Fits, Score: int32(c.Score), Reasons: c.Reasons, Terms: terms}
 		}),
 	}
 }
@@ -118,7 +121,11 @@ func explanationFromProto(x *droverv1.ExplainResponse) Explanation {
 	return Explanation{
 		Pod: x.GetPod(), Node: x.GetNode(), Target: x.GetTarget(), Lost: x.GetLost(),
 		Nodes: each(x.GetNodes(), func(c *droverv1.Candidate) Candidate {
-			return Candidate{Node: c.GetNode(), Site: c.GetSite(), Fits: c.GetFits(), Score: int(c.GetScore()), Reasons: each(c.GetReasons(), same)}
+			out := Candidate{Node: c.GetNode(), Site: c.GetSite(), Fits: c.GetFits(), Score: int(c.GetScore()), Reasons: each(c.GetReasons(), same)}
+			for _, t := range c.GetTerms() {
+				out.Terms = append(out.Terms, ScoreTerm{Name: t.GetName(), Points: t.GetPoints(), Detail: t.GetDetail()})
+			}
+			return out
 		}),
 	}
 }

@@ -195,4 +195,13 @@ type Candidate struct {
 	Fits    bool     `json:"fits"`
 	Score   int      `json:"score"`   // 0 to 100
 	Reasons []string `json:"reasons"` // why it doesn't fit, or what the score comes from
+
+	Terms []ScoreTerm `json:"terms,omitempty"`
+}
+
+// A ScoreTerm is what measurements add to the score of a [Candidate].
+type ScoreTerm struct {
+	Name   string  `json:"name"`   // peers, clients, use or move
+	Points float64 `json:"points"` // never positive
+	Detail string  `json:"detail"`
 }

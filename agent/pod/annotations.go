@@ -31,7 +31,7 @@ const maxBudget = time.Hour
 
 // annotationChecks maps each annotation to a function that returns why a value is invalid, or "".
 func annotationChecks() map[string]func(value string) string {
-	return map[string]func(string) string{
+	checks := map[string]func(string) string{
 		failoverKey: checkOneOf(string(state.FailoverRestart), string(state.FailoverStandby)),
 		standbyToKey: func(value string) string {
 			if value == "" {
@@ -57,6 +57,20 @@ func annotationChecks() map[string]func(value string) string {
 			return ""
 		},
 	}
+	for _, key := range policyKeys() {
+		checks[key] = func(value string) string {
+			if _, err := state.ParsePolicy(map[string]string{key: value}); err != nil {
+				return strings.TrimPrefix(err.Error(), "annotation "+key+": ")
+			}
+			return ""
+		}
+	}
+	return checks
+}
+
+// policyKeys returns the annotations of a [state.Policy].
+func policyKeys() []string {
+	return []string{state.AnnotationSites, state.AnnotationMaxLatency, state.AnnotationRebalance, state.AnnotationEvacuate}
 }
 
 func checkOneOf(values ...string) func(string) string {

@@ -10,7 +10,7 @@ import (
 
 // Requires returns the feature level from which every agent accepts the manifest, and the feature that needs it.
 func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
-	level = state.LevelBase
+	level, feature = AnnotationsRequire(m.pod.Annotations)
 	uses := func(what string, used bool) {
 		if used && feature == "" {
 			level, feature = state.LevelObjects, "a pod with "+what
@@ -38,6 +38,16 @@ func (m *Manifest) Requires() (level state.FeatureLevel, feature string) {
 		}
 	}
 	return level, feature
+}
+
+// AnnotationsRequire is like [Manifest.Requires], for the annotations of a pod or a template alone.
+func AnnotationsRequire(annotations map[string]string) (level state.FeatureLevel, feature string) {
+	for _, key := range policyKeys() {
+		if _, set := annotations[key]; set {
+			return state.LevelPlacement, "a pod with the annotation " + key
+		}
+	}
+	return state.LevelBase, ""
 }
 
 func comesFromOutside(v corev1.EnvVar) bool {

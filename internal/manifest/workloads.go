@@ -16,10 +16,29 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/state"
 )
 
 // MaxReplicas limits the replicas of a workload, and the completions, parallelism and retries of a Job.
 const MaxReplicas = 10_000
+
+// Requires returns the feature level for the annotations of a Pod or of a workload's template, and the feature that needs it.
+func (o Object) Requires() (level state.FeatureLevel, feature string) {
+	type annotated struct {
+		Metadata metav1.ObjectMeta `json:"metadata"`
+	}
+	var object struct {
+		annotated
+		Spec struct {
+			Template annotated `json:"template"`
+		} `json:"spec"`
+	}
+	_ = json.Unmarshal(o.JSON, &object) // Parse has encoded it
+	if o.Kind == "Pod" {
+		return pod.AnnotationsRequire(object.Metadata.Annotations)
+	}
+	return pod.AnnotationsRequire(object.Spec.Template.Metadata.Annotations)
+}
 
 // pod checks a pod exactly as the node that runs it will.
 func (v *validator) pod(at string, p *corev1.Pod) {

@@ -1902,7 +1902,8 @@ type Candidate struct {
 	// 0 to 100.
 	Score int32 `protobuf:"varint,4,opt,name=score,proto3" json:"score,omitempty"`
 	// Why it does not fit, or what the score comes from.
-	Reasons       []string `protobuf:"bytes,5,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	Reasons       []string     `protobuf:"bytes,5,rep,name=reasons,proto3" json:"reasons,omitempty"`
+	Terms         []*ScoreTerm `protobuf:"bytes,6,rep,name=terms,proto3" json:"terms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1970,6 +1971,75 @@ func (x *Candidate) GetReasons() []string {
 		return x.Reasons
 	}
 	return nil
+}
+
+func (x *Candidate) GetTerms() []*ScoreTerm {
+	if x != nil {
+		return x.Terms
+	}
+	return nil
+}
+
+// A ScoreTerm is what measurements add to a score.
+type ScoreTerm struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// "peers", "clients", "use" or "move".
+	Name          string  `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Points        float64 `protobuf:"fixed64,2,opt,name=points,proto3" json:"points,omitempty"`
+	Detail        string  `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScoreTerm) Reset() {
+	*x = ScoreTerm{}
+	mi := &file_nodes_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScoreTerm) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScoreTerm) ProtoMessage() {}
+
+func (x *ScoreTerm) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScoreTerm.ProtoReflect.Descriptor instead.
+func (*ScoreTerm) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ScoreTerm) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ScoreTerm) GetPoints() float64 {
+	if x != nil {
+		return x.Points
+	}
+	return 0
+}
+
+func (x *ScoreTerm) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
 }
 
 var File_nodes_proto protoreflect.FileDescriptor
@@ -2120,13 +2190,18 @@ const file_nodes_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x16\n" +
 	"\x06target\x18\x03 \x01(\tR\x06target\x12*\n" +
 	"\x05nodes\x18\x04 \x03(\v2\x14.drover.v1.CandidateR\x05nodes\x12\x12\n" +
-	"\x04lost\x18\x05 \x01(\tR\x04lost\"w\n" +
+	"\x04lost\x18\x05 \x01(\tR\x04lost\"\xa3\x01\n" +
 	"\tCandidate\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x12\n" +
 	"\x04fits\x18\x03 \x01(\bR\x04fits\x12\x14\n" +
 	"\x05score\x18\x04 \x01(\x05R\x05score\x12\x18\n" +
-	"\areasons\x18\x05 \x03(\tR\areasons2\xea\x04\n" +
+	"\areasons\x18\x05 \x03(\tR\areasons\x12*\n" +
+	"\x05terms\x18\x06 \x03(\v2\x14.drover.v1.ScoreTermR\x05terms\"O\n" +
+	"\tScoreTerm\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06points\x18\x02 \x01(\x01R\x06points\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail2\xea\x04\n" +
 	"\x05Nodes\x12A\n" +
 	"\x04List\x12\x1b.drover.v1.ListNodesRequest\x1a\x1c.drover.v1.ListNodesResponse\x12<\n" +
 	"\x03Get\x12\x19.drover.v1.GetNodeRequest\x1a\x1a.drover.v1.GetNodeResponse\x12B\n" +
@@ -2150,7 +2225,7 @@ func file_nodes_proto_rawDescGZIP() []byte {
 	return file_nodes_proto_rawDescData
 }
 
-var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_nodes_proto_goTypes = []any{
 	(*Resources)(nil),           // 0: drover.v1.Resources
 	(*Node)(nil),                // 1: drover.v1.Node
@@ -2180,62 +2255,64 @@ var file_nodes_proto_goTypes = []any{
 	(*ExplainRequest)(nil),      // 25: drover.v1.ExplainRequest
 	(*ExplainResponse)(nil),     // 26: drover.v1.ExplainResponse
 	(*Candidate)(nil),           // 27: drover.v1.Candidate
-	nil,                         // 28: drover.v1.Node.LabelsEntry
-	nil,                         // 29: drover.v1.LabelNodeRequest.SetEntry
-	(*Migration)(nil),           // 30: drover.v1.Migration
-	(*MigrationStarted)(nil),    // 31: drover.v1.MigrationStarted
-	(*MigrationEvent)(nil),      // 32: drover.v1.MigrationEvent
-	(*MigrationReport)(nil),     // 33: drover.v1.MigrationReport
-	(*Refusal)(nil),             // 34: drover.v1.Refusal
+	(*ScoreTerm)(nil),           // 28: drover.v1.ScoreTerm
+	nil,                         // 29: drover.v1.Node.LabelsEntry
+	nil,                         // 30: drover.v1.LabelNodeRequest.SetEntry
+	(*Migration)(nil),           // 31: drover.v1.Migration
+	(*MigrationStarted)(nil),    // 32: drover.v1.MigrationStarted
+	(*MigrationEvent)(nil),      // 33: drover.v1.MigrationEvent
+	(*MigrationReport)(nil),     // 34: drover.v1.MigrationReport
+	(*Refusal)(nil),             // 35: drover.v1.Refusal
 }
 var file_nodes_proto_depIdxs = []int32{
-	28, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
+	29, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
 	0,  // 1: drover.v1.Node.capacity:type_name -> drover.v1.Resources
 	0,  // 2: drover.v1.Node.requested:type_name -> drover.v1.Resources
 	1,  // 3: drover.v1.ListNodesResponse.nodes:type_name -> drover.v1.Node
 	1,  // 4: drover.v1.GetNodeResponse.node:type_name -> drover.v1.Node
 	6,  // 5: drover.v1.GetNodeResponse.pods:type_name -> drover.v1.NodePod
-	30, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
+	31, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
 	0,  // 7: drover.v1.NodePod.requested:type_name -> drover.v1.Resources
-	29, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
+	30, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
 	1,  // 9: drover.v1.LabelNodeResponse.node:type_name -> drover.v1.Node
 	1,  // 10: drover.v1.CordonNodeResponse.node:type_name -> drover.v1.Node
 	16, // 11: drover.v1.DrainResponse.plan:type_name -> drover.v1.DrainPlan
-	31, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
+	32, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
 	17, // 13: drover.v1.DrainResponse.event:type_name -> drover.v1.DrainEvent
 	18, // 14: drover.v1.DrainResponse.ended:type_name -> drover.v1.DrainedPod
 	20, // 15: drover.v1.DrainResponse.report:type_name -> drover.v1.DrainReport
-	32, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
+	33, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
 	19, // 17: drover.v1.DrainedPod.nodes:type_name -> drover.v1.NodeReason
-	33, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
-	34, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
+	34, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
+	35, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
 	18, // 20: drover.v1.DrainReport.pods:type_name -> drover.v1.DrainedPod
 	22, // 21: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
 	21, // 22: drover.v1.DrainReport.anchored:type_name -> drover.v1.AnchoredPod
 	27, // 23: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
-	2,  // 24: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
-	4,  // 25: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
-	7,  // 26: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
-	9,  // 27: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
-	11, // 28: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
-	13, // 29: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
-	14, // 30: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
-	23, // 31: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
-	25, // 32: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
-	3,  // 33: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
-	5,  // 34: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
-	8,  // 35: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
-	10, // 36: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
-	12, // 37: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
-	15, // 38: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
-	15, // 39: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
-	24, // 40: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
-	26, // 41: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
-	33, // [33:42] is the sub-list for method output_type
-	24, // [24:33] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	28, // 24: drover.v1.Candidate.terms:type_name -> drover.v1.ScoreTerm
+	2,  // 25: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
+	4,  // 26: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
+	7,  // 27: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
+	9,  // 28: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
+	11, // 29: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
+	13, // 30: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
+	14, // 31: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
+	23, // 32: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
+	25, // 33: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
+	3,  // 34: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
+	5,  // 35: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
+	8,  // 36: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
+	10, // 37: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
+	12, // 38: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
+	15, // 39: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
+	15, // 40: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
+	24, // 41: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
+	26, // 42: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
+	34, // [34:43] is the sub-list for method output_type
+	25, // [25:34] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_nodes_proto_init() }
@@ -2258,7 +2335,7 @@ func file_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_nodes_proto_rawDesc), len(file_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -79,6 +79,10 @@ func Methods() map[string]Method {
 		rpc.GroupsMigrateGroupProcedure: operator(typed(scope.migrateGroup)),
 		rpc.GroupsCancelGroupProcedure:  operator(typed(scope.cancelGroup)),
 
+		rpc.RebalancingPlanRebalanceProcedure:   viewer(wholeMesh).nodes(ownSocket),
+		rpc.RebalancingApplyRebalanceProcedure:  operator(wholeMesh),
+		rpc.RebalancingCancelRebalanceProcedure: operator(wholeMesh),
+
 		rpc.CheckpointsListProcedure:    viewer(filtered).nodes(everyNode),
 		rpc.CheckpointsCreateProcedure:  operator(typed(scope.createCheckpoint)),
 		rpc.CheckpointsRestoreProcedure: operator(ownsCheckpoint),

@@ -73,7 +73,11 @@ func Unschedulable(what string, v state.View, r state.Request, d state.Decision)
 func Explanation(p state.Pod, d state.Decision) api.Explanation {
 	x := api.Explanation{Pod: p.Name, Node: p.Node, Target: d.Node, Nodes: []api.Candidate{}}
 	for _, f := range d.Nodes {
-		x.Nodes = append(x.Nodes, api.Candidate{Node: f.Node, Site: f.Site, Fits: f.Fits, Score: f.Score, Reasons: f.Reasons})
+		c := api.Candidate{Node: f.Node, Site: f.Site, Fits: f.Fits, Score: f.Score, Reasons: f.Reasons}
+		for _, t := range f.Terms {
+			c.Terms = append(c.Terms, api.ScoreTerm(t))
+		}
+		x.Nodes = append(x.Nodes, c)
 	}
 	return x
 }

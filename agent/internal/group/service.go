@@ -51,14 +51,15 @@ func (s Service) SelectPods(ctx context.Context, req *droverv1.SelectPodsRequest
 	}
 	resp := &droverv1.SelectPodsResponse{}
 	for _, p := range v.Pods() {
-		if !p.Deleting && !p.Stopped && selector.Matches(labels.Set(v.PodLabels(p.Name))) && namespaceOf(p) == cmp.Or(req.GetNamespace(), state.DefaultNamespace) {
+		if !p.Deleting && !p.Stopped && selector.Matches(labels.Set(v.PodLabels(p.Name))) && NamespaceOf(p) == cmp.Or(req.GetNamespace(), state.DefaultNamespace) {
 			resp.Pods = append(resp.Pods, p.Name)
 		}
 	}
 	return resp, nil
 }
 
-func namespaceOf(p state.Pod) string {
+// NamespaceOf returns the namespace of a pod.
+func NamespaceOf(p state.Pod) string {
 	var manifest struct {
 		Metadata struct {
 			Namespace string `json:"namespace"`

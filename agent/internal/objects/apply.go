@@ -34,6 +34,9 @@ func (s *Service) ApplyObjects(ctx context.Context, req *droverv1.ApplyObjectsRe
 	}
 	p := plan{start: v, view: v, withDiffs: req.GetDryRun()}
 	for _, in := range set.Objects {
+		if r := v.Require(in.Requires()); !r.OK {
+			p.refuse(in, r.Reason+"; "+r.Cure)
+		}
 		if state.ObjectKind(in.Kind) == state.ObjectSecret {
 			if in.JSON, err = s.Seal(ctx, in.JSON); err != nil {
 				return nil, err

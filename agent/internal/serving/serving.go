@@ -53,6 +53,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	control := http.NewServeMux()
 	s.serveRotations(ctx, g, control, options)
 	control.Handle("/", api.NewHandler(s.Backend, config))
+	s.serveRebalancing(ctx, g, control, options)
 	control.Handle(droverv1connect.NewTrustHandler(trustService{s.Proposer}, options...))
 	control.Handle(droverv1connect.NewTopologyHandler(s.Topology, options...))
 	g.Go(func() error { s.Topology.Run(ctx); return nil })
