@@ -57,14 +57,16 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	p.mover = &kubemove.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
 		Proposer: p.proposer, Readiness: a.links.Members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.links.Transport,
-		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Events: a.events, Log: log,
+		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Events: a.events, Survey: p.backend.Drainer.Dispatch.View, Measurer: a.links.Measurer, Log: log,
 	}
 	p.target = &kubemove.Destination{
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
 	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
+	pods := kubemove.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister}
+	p.backend.Drainer.Dispatch.Kubelet, p.topology.Unadopted = pods, pods.Unadopted
 	if a.config.Drills.Enabled {
-		p.backend.Migrations.Kubernetes = &kubemove.DrillMoves{Mover: p.mover, Requests: k.Requests, Drill: p.drills.Running}
+		p.backend.Migrations.Kubernetes = &kubemove.DrillMoves{Kubelet: pods, Drill: p.drills.Running}
 	}
 	return nil
 }

@@ -230,7 +230,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
 	b.Drainer = &drain.Drainer{
 		Node: n, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
-		Dispatch: &dispatch.Dispatcher{Node: n.Name, Local: b.Migrations, Peers: a.links.Peers, Proposer: proposer, Reader: reader},
+		Dispatch: &dispatch.Dispatcher{Node: n.Name, Local: b.Migrations, Peers: a.links.Peers, Proposer: proposer, Reader: reader, Readiness: ready, Kubelet: nil},
 	}
 	b.Nodes = &control.Nodes{
 		Node: n, Drainer: b.Drainer, Gossip: a.links.Gossip, Migrations: b.Migrations, Pods: b.Pods, Proposer: proposer, Quorum: mesh,

@@ -20,6 +20,7 @@ type indexes struct {
 	podMeta        table[string, podMeta]
 	bounded        table[string, struct{}]  // the pods that have a latency bound to a pod
 	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
+	inventories    table[string, Inventory] // only in a view from [View.WithInventories]
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
 	serviceByClaim table[string, ObjectKey] // see [ServiceAddress.claims]

@@ -37,6 +37,9 @@ func (n Node) Labels() map[string]string {
 	maps.Copy(all, n.Configured)
 	maps.Copy(all, n.Set)
 	all[LabelNodeName], all[LabelHostname], all[LabelSite], all[LabelArch] = n.Name, n.Name, n.Site, n.Arch
+	if n.Set[LabelNodeName] != "" { // from an [Inventory]: pods select the node by its name in its cluster
+		all[LabelNodeName], all[LabelHostname] = n.Set[LabelNodeName], n.Set[LabelHostname]
+	}
 	return all
 }
 

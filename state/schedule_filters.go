@@ -13,7 +13,7 @@ type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 
 // filters returns all filters, in the order in which their reasons are shown.
 func filters() []filter {
-	return []filter{notExcluded, ready, sameKind, uncordoned, selected, tolerated, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
+	return []filter{notExcluded, ready, sameKind, accepted, uncordoned, selected, tolerated, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
 }
 
 func notExcluded(s scheduler, n Node, _ Allocation) []string {

@@ -26,6 +26,11 @@ func (h migrationsHandler) Migrate(ctx context.Context, req *droverv1.MigrateReq
 	if err != nil {
 		return err
 	}
+	return ServeMove(ctx, at, req, stream)
+}
+
+// ServeMove answers a request for a move or a dry run.
+func ServeMove(ctx context.Context, at Mover, req *droverv1.MigrateRequest, stream *connect.ServerStream[droverv1.MigrateResponse]) error {
 	if req.GetDryRun() {
 		p, err := at.Preflight(ctx, req.GetPod(), req.GetTo(), moveOptions(req))
 		if err != nil {

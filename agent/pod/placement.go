@@ -26,6 +26,15 @@ type placementReader struct {
 	rules state.Placement
 }
 
+// PlacementOf returns the placement rules of a kubelet's pod. It returns nil if there are none, or the mesh can't express them.
+func PlacementOf(pod *corev1.Pod) *state.Placement {
+	var errs ManifestError
+	if rules := readPlacement(pod, &errs); len(errs.Problems) == 0 {
+		return rules
+	}
+	return nil
+}
+
 // readPlacement returns the pod's placement rules, or nil if it has none. It adds their mistakes to errs.
 func readPlacement(pod *corev1.Pod, errs *ManifestError) *state.Placement {
 	r := placementReader{errs: errs, pod: pod}

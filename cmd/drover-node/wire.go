@@ -27,13 +27,15 @@ func newNode(k state.KubernetesNode, connection *rest.Config, namespace, webhook
 	}
 	self := kube.Place{Cluster: k.Cluster, Node: k.Name}
 	keeper := tokens.New(objects, namespace, log.With("part", "tokens"))
+	lister := &cluster.Lister{API: objects, Name: k.Name}
 	return kube.Node{
 		KubernetesNode: k,
 		Objects:        cluster.New(objects, self, log.With("part", "cluster"), claims.New(objects, namespace), keeper),
 		Requests:       requests,
+		Lister:         lister,
 		Tokens:         keeper,
 		Run: func(ctx context.Context, mesh kube.Mesh) error {
-			config := controller.Config{REST: connection, Self: self, Namespace: namespace, WebhookAddr: webhookAddr}
+			config := controller.Config{REST: connection, Self: self, Namespace: namespace, WebhookAddr: webhookAddr, ShareCache: lister.UseCache}
 			return controller.Run(ctx, config, mesh, log.With("part", "controller"))
 		},
 	}, nil

@@ -39,15 +39,21 @@ func (c *cli) migrateCommand() *cobra.Command {
 First, both nodes check that the move is possible. If it is not, drover lists every obstacle and its fix, and exits
 with code 6. --dry-run runs only these checks, and estimates the duration and the downtime.
 
+With --together, the selected pods are copied at once and switch over together. If one of them fails, all stay.
+
 A move that fails is rolled back: the pod keeps running on its old node, and the exit code is 5. Ctrl-C deletes the
 Migration and waits for the rollback, unless the move is past its point of no return; then it finishes. A second
 Ctrl-C exits at once, and the agents complete the rollback.`,
 		Example: `  kubectl drover migrate web-0 --to-cluster west
   kubectl drover migrate web-0 --to-node node-2 --dry-run
-  kubectl drover migrate -l app=web --node-selector topology.kubernetes.io/zone=b`,
+  kubectl drover migrate -l app=web --node-selector topology.kubernetes.io/zone=b
+  kubectl drover migrate -l app=shop --together --to-cluster west`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 || (len(args) == 1) == (selector != "") {
 				return errors.New("name one pod, or select pods with -l")
+			}
+			if spec.Together && selector == "" {
+				return errors.New("--together needs pods that are selected with -l")
 			}
 			return nil
 		},
@@ -65,6 +71,7 @@ Ctrl-C exits at once, and the agents complete the rollback.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVarP(&selector, "selector", "l", "", "move all pods that match this label `selector`, a few at a time")
+	flags.BoolVar(&spec.Together, "together", false, "move the selected pods as one group, with one cutover")
 	flags.StringVar(&spec.Target.Cluster, "to-cluster", "", "`name` of the target cluster in the mesh (default: the pod's own)")
 	flags.StringVar(&spec.Target.Node, "to-node", "", "`name` of the target node")
 	flags.StringToStringVar(&spec.Target.NodeSelector, "node-selector", nil, "`labels` that the target node must have, as key=value,...")
@@ -92,7 +99,8 @@ func (c *cli) migrate(ctx context.Context, spec v1alpha1.MigrationSpec, wait boo
 	// An interrupted request could create a Migration that nobody cancels.
 	creating, done := context.WithTimeout(context.WithoutCancel(ctx), createTimeout)
 	defer done()
-	if err := cluster.Create(creating, m); err != nil {
+	// A cluster with an older definition would otherwise drop the fields that it does not know.
+	if err := cluster.Create(creating, m, client.FieldValidation(metav1.FieldValidationStrict)); err != nil {
 		return requestError("moving "+subject(m), err)
 	}
 	if !wait {

@@ -103,6 +103,8 @@ spec:
                 - {rule: "self == oldSelf", message: "spec is immutable: delete the Migration and create another"}
                 - {rule: "has(self.pod) != has(self.selector)", message: set exactly one of pod and selector}
                 - {rule: "has(self.pod) || !has(self.podUID)", message: podUID needs pod}
+                - {rule: "has(self.selector) || !has(self.together) || !self.together", message: together needs selector}
+                - {rule: "has(self.pod) || !has(self.group)", message: group needs pod}
               properties:
                 pod:
                   description: The name of the pod.
@@ -135,6 +137,14 @@ spec:
                           key: {type: string, minLength: 1, maxLength: 317}
                           operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist]}
                           values: {type: array, maxItems: 256, items: {type: string, maxLength: 63}}
+                together:
+                  description: Moves the selector's pods, at most 32, as one group. Either all arrive, with one cutover, or all stay.
+                  type: boolean
+                group:
+                  description: Set by drover, to the ID of the group in the mesh that decides this pod's move.
+                  type: string
+                  maxLength: 63
+                  pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                 target:
                   description: Where the pod may go. The default is any other node of its cluster.
                   type: object
@@ -253,6 +263,7 @@ spec:
                     properties:
                       name: {type: string}
                       uid: {type: string}
+                      node: {type: string, description: The target of a pod that moves together with the others.}
                       migration: {type: string}
                       phase: {type: string}
                       message: {type: string}
@@ -299,7 +310,7 @@ metadata:
   name: drover
   labels: {app.kubernetes.io/name: drover}
 rules:
-  # An agent reads its node's address, and labels the node. Nodes that are gone are removed from the mesh.
+  # An agent reads its node's address, labels the node, and cordons it for a site drain. Nodes that are gone are removed from the mesh.
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, patch]}
   # The UID of kube-system identifies the cluster.
   - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
@@ -327,7 +338,7 @@ rules:
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [drover-reservations]
     verbs: [get]
-  # The agents carry Migrations out, and create them for selectors and evictions. They patch only the finalizer.
+  # The agents carry Migrations out, and create them for selectors, evictions, drains and rebalancing. They patch only the finalizer.
   - {apiGroups: [drover.dev], resources: [migrations], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [drover.dev], resources: [migrations/status], verbs: [update]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}

@@ -23,6 +23,10 @@ type Mesh interface {
 	Cancel(id string)
 	// DryRun checks and forecasts a move. It changes nothing.
 	DryRun(ctx context.Context, r Request) (api.Preflight, error)
+	// OpenGroup chooses a Node for each pod, and opens the group r.ID unless there is only one pod or dryRun is set. It ignores r.Pod.
+	OpenGroup(ctx context.Context, r Request, pods []corev1.Pod, dryRun bool) (nodes []string, err error)
+	// AbortGroup aborts a group, unless it is decided.
+	AbortGroup(ctx context.Context, id, reason string) error
 	// MeshPod returns the mesh's record of a Pod object on this node. A pod that has never moved has none.
 	MeshPod(pod types.UID) (state.Pod, bool)
 	// Join updates the mesh's description of this node.
@@ -50,6 +54,26 @@ type Requests interface {
 	// Create and Refresh update m from the API server's response.
 	Create(ctx context.Context, m *v1alpha1.Migration) error
 	Refresh(ctx context.Context, m *v1alpha1.Migration) error
+	// Delete cancels a Migration.
+	Delete(ctx context.Context, m *v1alpha1.Migration) error
+	// Cordon marks a Node as unschedulable, or undoes that. It leaves a cordon alone that someone else has set.
+	Cordon(ctx context.Context, node string, cordoned bool) error
+}
+
+// Lister tells the mesh what it needs to plan moves from and to this node.
+type Lister interface {
+	// Pods returns the node's pods of the RuntimeClass that have an address and have not ended. It sends no request.
+	Pods(ctx context.Context) ([]ListedPod, error)
+	// Node returns the node's inventory without its pods.
+	Node(ctx context.Context) (state.Inventory, error)
+}
+
+// ListedPod is a Pod object with its requests.
+type ListedPod struct {
+	*corev1.Pod
+	Requests state.Resources
+	// Unmovable is why it can't move to any node, or "".
+	Unmovable string
 }
 
 // Node is what the agent of a Kubernetes node needs besides its configuration.
@@ -57,8 +81,9 @@ type Node struct {
 	state.KubernetesNode
 	// Objects is called during moves.
 	Objects Cluster
-	// Requests starts the moves of drills.
+	// Requests starts the moves that the mesh asks for, and Lister lets it plan them.
 	Requests Requests
+	Lister   Lister
 	// Tokens is run by the agent, and answers other clusters through it.
 	Tokens Tokens
 	// Run runs the controllers until ctx ends. It is called once the node has joined the mesh. An error stops the agent.

@@ -31,6 +31,9 @@ type Move struct {
 	// Pod is the source's Pod object, with its status.
 	Pod *corev1.Pod `json:"pod"`
 
+	// AffinityPlanned means that the pod moves in a group, whose plan satisfies its pod affinity. The target can't check that,
+	// because the other members have not arrived.
+	AffinityPlanned bool `json:"affinityPlanned,omitempty"`
 	// APIClient means that the pod has a connection to the source's API server. It is set after [Cluster.Plan].
 	APIClient bool `json:"apiClient,omitempty"`
 	// Warnings are those of the source's checks.

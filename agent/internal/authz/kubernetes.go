@@ -75,6 +75,32 @@ func mayDescribePod(v state.View, node string, c state.DescribePod) error {
 	return ownsUID(v, node, c.UID)
 }
 
+// kubernetesNode admits the nodes that plan their own moves.
+func kubernetesNode(v state.View, node string, _ Call) error { return inCluster(v, node) }
+
+// clusterRuns admits a node whose cluster runs all these pods, or alone could adopt them.
+func clusterRuns(v state.View, node string, pods ...string) error {
+	own := clusterOf(v, node)
+	for _, name := range pods {
+		if p, adopted := v.Pod(name); adopted && clusterOf(v, p.Node) != own || !adopted && !strings.HasSuffix(name, "."+own) {
+			return fmt.Errorf("pod %.64q is not in the cluster of %s", name, node)
+		}
+	}
+	return inCluster(v, node)
+}
+
+func mayAbortGroup(v state.View, node string, c state.AbortGroup) error {
+	g, ok := v.Group(c.Group)
+	if !ok {
+		return fmt.Errorf("there is no group %.64q", c.Group)
+	}
+	var pods []string
+	for _, member := range g.Members {
+		pods = append(pods, member.Pod)
+	}
+	return clusterRuns(v, node, pods...)
+}
+
 // mayInvite lets a cluster renew the token with which its new nodes join.
 func mayInvite(v state.View, node string, c state.CreateToken) error {
 	if c.Server || c.Maker != (state.Maker{Node: node}) {

@@ -50,6 +50,9 @@ func TestKubernetesNodeMovesOnlyItsOwnPods(t *testing.T) {
 	m.denied("a1", state.DescribePod{UID: "db", Epoch: 1, Kubernetes: in("a", "b")})
 	m.denied("a2", state.Reserve{Migration: "m", Pod: adopt.Name, Source: "a2", Target: "b1", Epoch: 1})
 	m.only("a1", state.Reserve{Migration: "m", Pod: adopt.Name, Source: "a1", Target: "b1", Epoch: 1})
+	m.allowed("b1", state.Activate{Migration: "m", Node: "b1", Epoch: 2})
+	require.Error(t, clusterRuns(m.View(), "a2", adopt.Name), "the pod has left, although its name has not changed")
+	require.NoError(t, clusterRuns(m.View(), "b1", adopt.Name))
 }
 
 func TestClusterKeepsOnlyItsOwnMembership(t *testing.T) {
@@ -80,4 +83,19 @@ func TestClusterKeepsOnlyItsOwnMembership(t *testing.T) {
 
 	require.NoError(t, clusterSocket(m.View(), "a2", Call{Caller: Caller{Local: true}}))
 	require.Error(t, clusterSocket(m.View(), "a2", Call{}), "a server would propose the command in its own name")
+}
+
+func TestClusterGroupsOnlyItsOwnPods(t *testing.T) {
+	m := withClusters(t)
+	for _, n := range m.View().Nodes() {
+		n.Version = state.VersionWithLevel("v1", state.LevelPlacement)
+		m.allowed("hub", state.RegisterNode{Node: n})
+	}
+	m.allowed("hub", state.RaiseFeatureLevel{Level: state.LevelPlacement}, state.CreateGroup{Group: "mixed", Pods: []string{"db.shop.a", "db.shop.b"}})
+	m.denied("a1", state.CreateGroup{Group: "g", Pods: []string{"db.shop.a", "db.shop.b"}}, state.AbortGroup{Group: "mixed"}, state.AbortGroup{Group: "later"})
+	for _, c := range []state.Command{state.CreateGroup{Group: "g", Pods: []string{"db.shop.a", "web.shop.a"}}, state.AbortGroup{Group: "g", Reason: "test"}} {
+		m.denied("b1", c)
+		m.denied("fra", c)
+		m.allowed("a2", c)
+	}
 }

@@ -121,6 +121,11 @@ func Methods() map[string]Method {
 		rpc.ColdMovesSendColdProcedure:    {Effect: Routine},
 		rpc.BackupsGetLastStateProcedure:  {Effect: Private},
 		rpc.PlacementsPlaceProcedure:      {Effect: Routine},
+
+		rpc.KubeletsGetInventoryProcedure:      Method{Effect: Routine}.nodes(kubernetesNode),
+		rpc.KubeletsMoveKubeletPodProcedure:    {Effect: Change},
+		rpc.KubeletsCancelKubeletMoveProcedure: {Effect: Change},
+		rpc.KubeletsCordonKubeletProcedure:     {Effect: Change},
 	}
 }
 

@@ -20,34 +20,48 @@ const (
 	cancelInterval = 100 * time.Millisecond
 )
 
-// Owner moves the pods of one node.
-type Owner interface {
-	Migrate(ctx context.Context, pod, to string, o api.MoveOptions, progress api.Progress) (api.Report, error)
-	Preflight(ctx context.Context, pod, to string, o api.MoveOptions) (api.Preflight, error)
-	CancelMigration(ctx context.Context, pod string) (api.Migration, error)
-}
-
 // Dispatcher starts moves for drains, groups and rebalancing. In a strict mesh it works only on servers.
 type Dispatcher struct {
-	Node     string
-	Local    Owner
-	Peers    *http.Client
-	Proposer *cluster.Proposer
-	Reader   *cluster.Reader
+	Node      string
+	Local     api.Mover
+	Peers     *http.Client
+	Proposer  *cluster.Proposer
+	Reader    *cluster.Reader
+	Readiness func() cluster.Readiness
+	// Kubelet is nil on a plain host.
+	Kubelet Kubelet
+
+	crossings crossings
 }
 
-// View returns the state with every pod that can be moved.
+// View returns the state with every pod that can be moved. Kubernetes nodes are asked for theirs, see [state.View.WithInventories].
 func (d *Dispatcher) View(ctx context.Context) (state.View, error) {
-	return d.Reader.View(ctx, "listing the movable pods")
+	v, err := d.Reader.View(ctx, "listing the movable pods")
+	if err != nil {
+		return v, err
+	}
+	return v.WithInventories(d.inventories(ctx, v)), nil
 }
 
 // Move moves a pod to a node. If ctx ends first, it cancels the move and still waits for the outcome.
 func (d *Dispatcher) Move(ctx context.Context, p state.Pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
-	if p.Node == d.Node {
-		return d.Local.Migrate(ctx, p.Name, node, o, progress)
+	v := d.Proposer.State.View()
+	from, _ := v.Node(p.Node)
+	to, _ := v.Node(node)
+	if from.Kubernetes != nil && to.Kubernetes != nil && from.Kubernetes.Cluster != to.Kubernetes.Cluster && statefulSetOf(p) != "" {
+		return d.crossings.run(ctx, p, o.Group != "", func() (api.Report, error) { return d.move(ctx, p, node, o, progress) })
 	}
-	if err := (authz.Permits{Proposer: d.Proposer}).Move(ctx, p, node); err != nil {
-		return api.Report{}, err
+	return d.move(ctx, p, node, o, progress)
+}
+
+func (d *Dispatcher) move(ctx context.Context, p state.Pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
+	if p.Node == d.Node {
+		return d.owner(p).Migrate(ctx, p.Name, node, o, progress)
+	}
+	if p.Kubernetes == nil { // a Kubernetes node needs no permit
+		if err := (authz.Permits{Proposer: d.Proposer}).Move(ctx, p, node); err != nil {
+			return api.Report{}, err
+		}
 	}
 	return moveRemote(ctx, d.owner(p), p.Name, node, o, progress)
 }
@@ -57,20 +71,30 @@ func (d *Dispatcher) DryRun(ctx context.Context, p state.Pod, node string, o api
 	return d.owner(p).Preflight(ctx, p.Name, node, o)
 }
 
-// Cordon closes a node to new pods, or opens it again.
+// Cordon closes a node to new pods, or opens it again. That includes its Node object, if it has one.
 func (d *Dispatcher) Cordon(ctx context.Context, node string, cordoned bool) error {
-	return d.Proposer.Change(ctx, "changing the cordon of "+node, state.CordonNode{Name: node, Cordoned: cordoned})
+	err := d.Proposer.Change(ctx, "changing the cordon of "+node, state.CordonNode{Name: node, Cordoned: cordoned})
+	v := d.Proposer.State.View()
+	if n, _ := v.Node(node); err == nil && n.Kubernetes != nil && v.FeatureLevel() >= state.LevelPlacement {
+		return d.cordonKubelet(ctx, v, n, cordoned)
+	}
+	return err
 }
 
-func (d *Dispatcher) owner(p state.Pod) Owner {
-	if p.Node == d.Node {
+func (d *Dispatcher) owner(p state.Pod) api.Mover {
+	switch here := p.Node == d.Node; {
+	case here && d.Kubelet != nil:
+		return d.Kubelet
+	case here:
 		return d.Local
+	case p.Kubernetes != nil:
+		return api.NewKubeletMover(d.Peers, d.Node, p.Node)
 	}
 	return api.NewPeerClient(d.Peers, d.Node, p.Node)
 }
 
 // moveRemote cancels the move when ctx ends, but not the request, so that the outcome is still received.
-func moveRemote(ctx context.Context, owner Owner, pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
+func moveRemote(ctx context.Context, owner api.Mover, pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
 	request, ended := context.WithCancel(context.WithoutCancel(ctx))
 	undone := make(chan struct{})
 	unhook := context.AfterFunc(ctx, func() {

@@ -30,6 +30,9 @@ func (mv *Mover) execute(ctx context.Context, r kube.Request, x *run) {
 	p, release, err := mv.acquire(ctx, r)
 	if err == nil {
 		defer release()
+		if o := mv.orderFor(p.Name); o != nil && o.migration == r.Migration.Name {
+			r.Options = o.options
+		}
 		x.move, err = mv.depart(ctx, r, p)
 	}
 	if x.err = err; err != nil && ctx.Err() != nil {

@@ -50,11 +50,15 @@ type Mover struct {
 	Recreate func(ctx context.Context, m kube.Move, dir string) error
 	// Arriving reports whether a move to this node still has work to do for the pod.
 	Arriving func(uid string) bool
+	// Survey returns the state with the movable pods of all clusters.
+	Survey   func(context.Context) (state.View, error)
+	Measurer *cluster.Measurer
 	Log      *slog.Logger
 
-	mu   sync.Mutex
-	runs map[string]*run // by the move's ID
-	busy map[string]bool // by the pod's UID in the mesh
+	mu      sync.Mutex
+	runs    map[string]*run   // by the move's ID
+	busy    map[string]bool   // by the pod's UID in the mesh
+	ordered map[string]*order // by the pod's name in the mesh
 
 	addresses sync.Mutex   // guards reserved
 	reserved  []netip.Addr // as last written for the CNI plugin

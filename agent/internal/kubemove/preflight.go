@@ -30,13 +30,17 @@ func moving(r kube.Request) string {
 // choose returns the plan for the first target that passes preflight. If none does, the result has the refusals of all.
 // p is the pod as the mesh knows it, or would.
 func (mv *Mover) choose(ctx context.Context, r kube.Request, p state.Pod) (migrate.Plan, api.Preflight, error) {
-	nodes, err := mv.candidates(r, p)
+	v, err := mv.Survey(ctx)
+	if err != nil {
+		return migrate.Plan{}, api.Preflight{}, err
+	}
+	nodes, err := mv.candidates(v, r, p)
 	if err != nil {
 		return migrate.Plan{}, api.Preflight{}, err
 	}
 	var refused api.Preflight
 	for i, n := range nodes {
-		plan, result, err := mv.check(ctx, r, p, n)
+		plan, result, err := mv.check(ctx, v, r, p, n)
 		switch {
 		case err != nil && (len(nodes) == 1 || ctx.Err() != nil):
 			return plan, result, err
@@ -61,9 +65,13 @@ func (mv *Mover) choose(ctx context.Context, r kube.Request, p state.Pod) (migra
 }
 
 // candidates returns the nodes that a request allows, those with the fewest moved pods first.
-func (mv *Mover) candidates(r kube.Request, p state.Pod) ([]state.Node, error) {
+func (mv *Mover) candidates(surveyed state.View, r kube.Request, p state.Pod) ([]state.Node, error) {
 	v, ready, want := mv.State.View(), mv.Readiness(), cmp.Or(r.Cluster, mv.Self.Cluster)
 	unfit := api.Errorf(api.FailedPrecondition, moving(r), "no node of cluster %s can take it", want)
+	violations, err := mv.policy(surveyed, r, p)
+	if err != nil {
+		return nil, err
+	}
 	var nodes []state.Node
 	var clusters []string
 	for _, n := range v.Nodes() {
@@ -79,6 +87,8 @@ func (mv *Mover) candidates(r kube.Request, p state.Pod) ([]state.Node, error) {
 			why = "the pod is there already"
 		} else if n.Cordoned {
 			why = "it is cordoned in the mesh"
+		} else if why == "" {
+			why = strings.Join(violations(n.Name), "; ")
 		}
 		if why == "" {
 			nodes = append(nodes, n)
@@ -100,10 +110,10 @@ func (mv *Mover) candidates(r kube.Request, p state.Pod) ([]state.Node, error) {
 }
 
 // check plans the move to one node, and asks both ends whether it is possible.
-func (mv *Mover) check(ctx context.Context, r kube.Request, p state.Pod, to state.Node) (migrate.Plan, api.Preflight, error) {
+func (mv *Mover) check(ctx context.Context, v state.View, r kube.Request, p state.Pod, to state.Node) (migrate.Plan, api.Preflight, error) {
 	m := kube.Move{
 		ID: r.ID, UID: p.UID, Addr: p.Addr, Home: p.Kubernetes.Home(), NodeSelector: r.NodeSelector, Migration: r.Migration, Pod: r.Pod.DeepCopy(),
-		Source: mv.Self, Target: kube.Place{Cluster: to.Kubernetes.Cluster, Node: to.Kubernetes.Name},
+		Source: mv.Self, Target: kube.Place{Cluster: to.Kubernetes.Cluster, Node: to.Kubernetes.Name}, AffinityPlanned: affinityPlanned(v, r, p),
 	}
 	m.Pod.ManagedFields = nil
 	result := api.Preflight{Pod: p.Name, From: p.Node, To: to.Name}

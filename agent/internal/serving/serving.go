@@ -67,6 +67,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	mesh.Handle(s.History.Handler(options...))
 	mesh.Handle(s.Placements.Handler(options...))
 	s.serveColdMoves(ctx, g, mesh, options)
+	s.Dispatch.Mount(mesh, options...)
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(s.Quorum))
 
 	g.Go(func() error { return api.Serve(ctx, socket, s.Metrics.Beside(control), s.Log) })

@@ -23,3 +23,6 @@ const Move = "drover.dev/move"
 
 // ReplacedBy is set by drover on a Pod just before a move deletes it to reuse its name, to the ID of that move.
 const ReplacedBy = "drover.dev/replaced-by"
+
+// Cordoned is set by drover on a Node that it has cordoned, so that it lifts no other cordon.
+const Cordoned = "drover.dev/cordoned"

@@ -81,6 +81,10 @@ func (c *cluster) checkNeighbors(ctx context.Context, m kube.Move, pod *corev1.P
 	if t.namespaces, err = c.labelsOf(ctx, "Namespace"); err != nil {
 		return err
 	}
+	if m.AffinityPlanned && pod.Spec.Affinity != nil {
+		pod = pod.DeepCopy()
+		pod.Spec.Affinity.PodAffinity = nil
+	}
 	t.checkAffinity(pod, node.Name, f)
 	t.checkSpread(pod, node.Name, f)
 	return nil

@@ -103,7 +103,14 @@ func firstRefusal(f kube.Findings) error {
 }
 
 func accepts(namespace *corev1.Namespace, from string) bool {
-	return from != "" && slices.ContainsFunc(strings.Split(namespace.Annotations[annotation.AcceptFrom], ","), func(name string) bool {
-		return strings.TrimSpace(name) == from
-	})
+	return slices.Contains(acceptedClusters(namespace), from)
+}
+
+func acceptedClusters(namespace *corev1.Namespace) (names []string) {
+	for name := range strings.SplitSeq(namespace.Annotations[annotation.AcceptFrom], ",") {
+		if name = strings.TrimSpace(name); name != "" {
+			names = append(names, name)
+		}
+	}
+	return names
 }

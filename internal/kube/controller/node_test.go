@@ -39,6 +39,7 @@ type testMesh struct {
 	calls     chan call
 	cancelled sync.Map
 	reported  []bool
+	aborted   []string
 }
 
 func (m *testMesh) Move(ctx context.Context, r kube.Request, p api.Progress) (api.Report, error) {

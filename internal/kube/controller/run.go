@@ -53,6 +53,8 @@ type Config struct {
 	Namespace string
 	// WebhookAddr is the host and port on which the eviction webhook listens. If it is empty, there is no webhook.
 	WebhookAddr string
+	// ShareCache is given the cache of this node's pods, again whenever its controller restarts.
+	ShareCache func(client.Reader)
 }
 
 // Run runs the controllers until ctx ends. It returns an error only for an invalid configuration: a controller that loses the
@@ -107,6 +109,7 @@ func Run(ctx context.Context, c Config, mesh kube.Mesh, log *slog.Logger) error 
 	keepRunning("node", func() error {
 		ownPods := map[client.Object]cache.ByObject{&corev1.Pod{}: {Field: fields.OneTermEqualSelector("spec.nodeName", c.Self.Node)}}
 		return runManager(manager.Options{Cache: cache.Options{ByObject: ownPods}}, func(mgr manager.Manager) error {
+			c.ShareCache(mgr.GetCache())
 			return errors.Join(node.addTo(mgr), (&readiness{pods: mgr.GetCache(), self: c.Self, mesh: mesh}).addTo(mgr))
 		})
 	})

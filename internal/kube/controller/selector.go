@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
+	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
 	"github.com/drover-mesh/drover/internal/kube"
 )
@@ -30,12 +31,15 @@ func (l *leader) expand(ctx context.Context, m *v1alpha1.Migration) error {
 		if pod.Phase.Finished() {
 			continue
 		}
-		if err := l.advance(ctx, m, i, active < parallelPods); err != nil {
+		if err := l.advance(ctx, m, i, active < parallelPods || m.Spec.Together); err != nil {
 			return err
 		}
 		if pod.Migration != "" && !pod.Phase.Finished() {
 			active++
 		}
+	}
+	if err := l.abortBrokenGroup(ctx, m); err != nil {
+		return err
 	}
 	summarize(m)
 	if equality.Semantic.DeepEqual(before, &m.Status) {
@@ -76,8 +80,13 @@ func (l *leader) selectPods(ctx context.Context, m *v1alpha1.Migration) error {
 	if err := l.setFinalizer(ctx, m, true); err != nil {
 		return err
 	}
-	for _, pod := range pods.Items {
-		m.Status.Pods = append(m.Status.Pods, v1alpha1.SelectedPod{Name: pod.Name, UID: pod.UID})
+	nodes, err := l.openGroup(ctx, m, pods.Items)
+	if err != nil {
+		setError(&m.Status, api.AsError(err))
+		return l.finish(ctx, m, m.Status.Phase, m.Status.Reason, m.Status.Message, m.Status.Fix)
+	}
+	for i, pod := range pods.Items {
+		m.Status.Pods = append(m.Status.Pods, v1alpha1.SelectedPod{Name: pod.Name, UID: pod.UID, Node: nodes[i]})
 	}
 	m.Status.Source.Cluster = l.cluster
 	summarize(m)
@@ -116,6 +125,10 @@ func (l *leader) advance(ctx context.Context, m *v1alpha1.Migration, i int, mayS
 		}
 		child.Spec = *m.Spec.DeepCopy()
 		child.Spec.Pod, child.Spec.PodUID, child.Spec.Selector, child.Spec.TTLSecondsAfterFinished = pod.Name, pod.UID, nil, nil
+		if m.Spec.Together {
+			child.Spec.Together, child.Spec.Group = false, groupOf(m)
+			child.Spec.Target.Node, child.Spec.Target.NodeSelector = pod.Node, nil
+		}
 		switch err := client.IgnoreAlreadyExists(l.Create(ctx, child)); {
 		case apierrors.IsForbidden(err) || apierrors.IsInvalid(err): // a quota or an admission policy
 			pod.Phase, pod.Message = v1alpha1.Refused, clip(err.Error())

@@ -43,6 +43,10 @@ type MigrationSpec struct {
 	// Selector chooses among the pods that run when the Migration starts. Each gets a Migration of its own.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
 	Target   Target                `json:"target,omitzero"`
+	// Together moves the selector's pods as one group: either all arrive, with one cutover, or all stay.
+	Together bool `json:"together,omitempty"`
+	// Group is set by drover, to the ID of the group in the mesh that decides this pod's move.
+	Group string `json:"group,omitempty"`
 	// Mode is stop-copy, pre-copy, post-copy or hybrid.
 	Mode string `json:"mode,omitempty"`
 	// DowntimeBudget is how long the final memory transfer should take at most.
@@ -189,6 +193,8 @@ type Refusal struct {
 type SelectedPod struct {
 	Name string    `json:"name"`
 	UID  types.UID `json:"uid"`
+	// Node is the target that was chosen for a pod that moves together with the others.
+	Node string `json:"node,omitempty"`
 	// Migration is empty until it is the pod's turn.
 	Migration string `json:"migration,omitempty"`
 	Phase     Phase  `json:"phase,omitempty"`

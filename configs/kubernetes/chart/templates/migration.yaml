@@ -39,6 +39,8 @@ spec:
                 - {rule: "self == oldSelf", message: "spec is immutable: delete the Migration and create another"}
                 - {rule: "has(self.pod) != has(self.selector)", message: set exactly one of pod and selector}
                 - {rule: "has(self.pod) || !has(self.podUID)", message: podUID needs pod}
+                - {rule: "has(self.selector) || !has(self.together) || !self.together", message: together needs selector}
+                - {rule: "has(self.pod) || !has(self.group)", message: group needs pod}
               properties:
                 pod:
                   description: The name of the pod.
@@ -71,6 +73,14 @@ spec:
                           key: {type: string, minLength: 1, maxLength: 317}
                           operator: {type: string, enum: [In, NotIn, Exists, DoesNotExist]}
                           values: {type: array, maxItems: 256, items: {type: string, maxLength: 63}}
+                together:
+                  description: Moves the selector's pods, at most 32, as one group. Either all arrive, with one cutover, or all stay.
+                  type: boolean
+                group:
+                  description: Set by drover, to the ID of the group in the mesh that decides this pod's move.
+                  type: string
+                  maxLength: 63
+                  pattern: "^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"
                 target:
                   description: Where the pod may go. The default is any other node of its cluster.
                   type: object
@@ -189,6 +199,7 @@ spec:
                     properties:
                       name: {type: string}
                       uid: {type: string}
+                      node: {type: string, description: The target of a pod that moves together with the others.}
                       migration: {type: string}
                       phase: {type: string}
                       message: {type: string}

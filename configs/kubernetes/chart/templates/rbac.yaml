@@ -12,7 +12,7 @@ metadata:
   name: drover
   labels: {{ include "drover.labels" . }}
 rules:
-  # An agent reads its node's address, and labels the node. Nodes that are gone are removed from the mesh.
+  # An agent reads its node's address, labels the node, and cordons it for a site drain. Nodes that are gone are removed from the mesh.
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, patch]}
   # The UID of kube-system identifies the cluster.
   - {apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get]}
@@ -40,7 +40,7 @@ rules:
     resources: [validatingadmissionpolicies, validatingadmissionpolicybindings]
     resourceNames: [drover-reservations]
     verbs: [get]
-  # The agents carry Migrations out, and create them for selectors and evictions. They patch only the finalizer.
+  # The agents carry Migrations out, and create them for selectors, evictions, drains and rebalancing. They patch only the finalizer.
   - {apiGroups: [drover.dev], resources: [migrations], verbs: [get, list, watch, create, patch, delete]}
   - {apiGroups: [drover.dev], resources: [migrations/status], verbs: [update]}
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}
