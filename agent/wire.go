@@ -229,7 +229,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Images = &control.Images{Node: n, Images: fetcher, Quorum: mesh}
 	b.Volumes = &control.Volumes{Node: n, Cache: cache, Proposer: proposer, Quota: quota, Reader: reader}
 	b.Drainer = &drain.Drainer{
-		Node: n, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
+		Node: n, Cold: cold, Measurer: a.links.Measurer, Events: a.events, Flows: carrier, Moves: moves, Owner: owner, Peers: a.links.Peers, Proposer: proposer, Quorum: mesh, Reader: reader, Readiness: ready, Router: a.router,
 		Dispatch: &dispatch.Dispatcher{Node: n.Name, Local: b.Migrations, Peers: a.links.Peers, Proposer: proposer, Reader: reader, Readiness: ready, Kubelet: nil},
 	}
 	b.Nodes = &control.Nodes{

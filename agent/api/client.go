@@ -34,6 +34,7 @@ type Client struct {
 	usage       droverv1connect.UsageClient
 	topology    droverv1connect.TopologyClient
 	users       droverv1connect.UsersClient
+	siteDrains  droverv1connect.SiteDrainsClient
 	support     droverv1connect.SupportClient
 	groups      droverv1connect.GroupsClient
 	taints      droverv1connect.TaintsClient
@@ -88,6 +89,7 @@ func newClient(client *http.Client, url string, t target, options ...connect.Cli
 		usage:       droverv1connect.NewUsageClient(client, url, options...),
 		topology:    droverv1connect.NewTopologyClient(client, url, options...),
 		users:       droverv1connect.NewUsersClient(client, url, options...),
+		siteDrains:  droverv1connect.NewSiteDrainsClient(client, url, options...),
 		support:     droverv1connect.NewSupportClient(client, url, options...),
 		groups:      droverv1connect.NewGroupsClient(client, url, options...),
 		taints:      droverv1connect.NewTaintsClient(client, url, options...),

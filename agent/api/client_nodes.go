@@ -66,6 +66,10 @@ func (c *Client) followDrain(stream *connect.ServerStreamForClient[droverv1.Drai
 	var report *DrainReport
 	for stream.Receive() {
 		switch part := stream.Msg().GetPart().(type) {
+		case *droverv1.DrainResponse_Forecast:
+			if p, ok := progress.(ForecastProgress); ok {
+				p.Forecast(part.Forecast)
+			}
 		case *droverv1.DrainResponse_Plan:
 			progress.Planned(each(part.Plan.GetPods(), same))
 		case *droverv1.DrainResponse_Started:

@@ -78,8 +78,13 @@ func (h nodesHandler) follow(ctx context.Context, what, node string, o DrainOpti
 	if err != nil {
 		return err
 	}
+	return streamDrain(stream, func(p DrainProgress) (DrainReport, error) { return do(at, ctx, node, o, p) })
+}
+
+// streamDrain sends a drain's progress, and then its report.
+func streamDrain(stream *connect.ServerStream[droverv1.DrainResponse], do func(DrainProgress) (DrainReport, error)) error {
 	relay := startRelay(stream, drainNews)
-	report, err := do(at, ctx, node, o, drainRelay{relay})
+	report, err := do(drainRelay{relay})
 	relay.finish()
 	if report.Node != "" {
 		sent := stream.Send(&droverv1.DrainResponse{Part: &droverv1.DrainResponse_Report{Report: drainReportToProto(report)}})

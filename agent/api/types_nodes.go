@@ -96,6 +96,13 @@ type DrainOptions struct {
 	Return    bool   // of Undrain: moves pods back, instead of only uncordoning
 }
 
+const (
+	// VolumePrefix begins the name under which a drain lists a volume without a pod among the pods.
+	VolumePrefix = "volume/"
+	// ModeCold is the mode in a drain's [Report] for a stopped pod or a volume: only files have moved.
+	ModeCold = "cold"
+)
+
 // DrainedPod is what became of a pod.
 type DrainedPod struct {
 	Pod      string       `json:"pod"`

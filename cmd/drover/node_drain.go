@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/ui"
+	"github.com/drover-mesh/drover/internal/units"
 )
 
 func (c *cli) nodeDrain() *cobra.Command {
@@ -21,7 +22,7 @@ func (c *cli) nodeDrain() *cobra.Command {
 		Short: "Cordon a node and live-migrate all its pods away",
 		Long: `Cordons a node and moves each of its pods to the best node available at that moment. If a pod cannot move, drover
 reports why and continues with the others. It then waits, for at most ten minutes, until the node has sent the
-remaining data of connections that the pods had closed.
+remaining data of connections that the pods had closed. Stopped pods and volumes without a pod move too.
 
 Ctrl-C rolls back the running moves and starts no new ones. A second Ctrl-C, or a lost terminal, exits at once and
 lets the running moves finish. The node stays cordoned until drover node undrain.
@@ -85,7 +86,7 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 			report, err = call(client, ctx, node, o, progress)
 			return err
 		},
-		undo:     func(ctx context.Context) { c.cancelDrain(ctx, client, node) },
+		undo:     func(ctx context.Context) { c.cancelDrain(ctx, client.CancelDrain, node) },
 		exitHint: "running moves will finish; to undo the drain, run drover node undrain " + node + " --return",
 	})
 	if report.Node == "" {
@@ -99,17 +100,17 @@ func (c *cli) drain(ctx context.Context, node string, o api.DrainOptions, call d
 }
 
 // cancelDrain requests the end of a drain. The drain's own response gives the outcome, and ends ctx.
-func (c *cli) cancelDrain(ctx context.Context, client *api.Client, node string) {
+func (c *cli) cancelDrain(ctx context.Context, cancel func(context.Context, string) error, name string) {
 	ctx, done := context.WithTimeout(ctx, cancelTimeout)
 	defer done()
-	if err := client.CancelDrain(ctx, node); err != nil && ctx.Err() == nil {
+	if err := cancel(ctx, name); err != nil && ctx.Err() == nil {
 		fmt.Fprintln(c.err, "drover: could not cancel:", err)
 	}
 }
 
 // writeDrainResult prints the final state. If pods stayed, the progress lines have listed them and the error gives the fix.
 func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Client, r api.DrainReport, o api.DrainOptions) error {
-	_, err := io.WriteString(w, describeAnchored(r))
+	_, err := io.WriteString(w, describeAnchored("node", r))
 	switch {
 	case err != nil:
 	case o.DryRun:
@@ -128,8 +129,8 @@ func (c *cli) writeDrainResult(ctx context.Context, w io.Writer, client *api.Cli
 	return err
 }
 
-// describeAnchored lists the connections that still depend on a drained node, if there are any.
-func describeAnchored(r api.DrainReport) string {
+// describeAnchored lists the connections that still depend on a drained node or site, if there are any.
+func describeAnchored(kind string, r api.DrainReport) string {
 	if len(r.Anchored) == 0 {
 		return ""
 	}
@@ -138,7 +139,7 @@ func describeAnchored(r api.DrainReport) string {
 	for _, p := range r.Anchored {
 		fmt.Fprintf(&text, "  %s: %d outgoing and %d incoming, such as with %s\n", p.Pod, p.Outgoing, p.Incoming, strings.Join(p.Peers, ", "))
 	}
-	fmt.Fprintf(&text, "  to check again: drover node drain %s --dry-run\n", r.Node)
+	fmt.Fprintf(&text, "  to check again: drover %s drain %s --dry-run\n", kind, r.Node)
 	return text.String()
 }
 
@@ -191,6 +192,8 @@ func (p *drainProgress) Ended(d api.DrainedPod) {
 	p.pods = max(p.pods, p.ended) // pods can arrive after the drain was planned
 	turn := fmt.Sprintf("[%d/%d] ", p.ended, p.pods)
 	switch {
+	case d.Report != nil && d.Report.Mode == api.ModeCold:
+		p.Line("%s%s is on %s: %s of files moved in %s.", turn, d.Pod, d.To, units.Size(d.Report.BytesSent), ui.Duration(d.Report.TotalMS))
 	case d.Outcome == api.DrainMoved && d.Report != nil:
 		p.Line("%s%s", turn, ui.Summary(*d.Report))
 	case d.Outcome == api.DrainWouldMove:

@@ -81,7 +81,7 @@ drover pod exec exits with the code of its command.`,
 	root.PersistentFlags().StringVar(&c.context, "context", "", "credential `file` or name, to work from any machine; also set by DROVER_CONTEXT")
 	root.PersistentFlags().StringVarP(&c.output, "output", "o", "table", "output `format`: table, wide, json or yaml")
 	root.AddCommand(
-		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.rebalanceCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.statusCommand(), c.meshCommand(),
+		c.podCommand(), c.migrateCommand(), c.migrationCommand(), c.rebalanceCommand(), c.eventsCommand(), c.imageCommand(), c.volumeCommand(), c.checkpointCommand(), c.nodeCommand(), c.siteCommand(), c.statusCommand(), c.meshCommand(),
 		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.resolverCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
 	root.AddCommand(c.uiCommand(), c.drillCommand(), c.userCommand())

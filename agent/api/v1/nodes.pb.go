@@ -1043,6 +1043,7 @@ type DrainResponse struct {
 	//	*DrainResponse_Event
 	//	*DrainResponse_Ended
 	//	*DrainResponse_Report
+	//	*DrainResponse_Forecast
 	Part          isDrainResponse_Part `protobuf_oneof:"part"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1130,6 +1131,15 @@ func (x *DrainResponse) GetReport() *DrainReport {
 	return nil
 }
 
+func (x *DrainResponse) GetForecast() *DrainForecast {
+	if x != nil {
+		if x, ok := x.Part.(*DrainResponse_Forecast); ok {
+			return x.Forecast
+		}
+	}
+	return nil
+}
+
 type isDrainResponse_Part interface {
 	isDrainResponse_Part()
 }
@@ -1154,6 +1164,11 @@ type DrainResponse_Report struct {
 	Report *DrainReport `protobuf:"bytes,5,opt,name=report,proto3,oneof"`
 }
 
+type DrainResponse_Forecast struct {
+	// Only for a site.
+	Forecast *DrainForecast `protobuf:"bytes,6,opt,name=forecast,proto3,oneof"`
+}
+
 func (*DrainResponse_Plan) isDrainResponse_Part() {}
 
 func (*DrainResponse_Started) isDrainResponse_Part() {}
@@ -1163,6 +1178,287 @@ func (*DrainResponse_Event) isDrainResponse_Part() {}
 func (*DrainResponse_Ended) isDrainResponse_Part() {}
 
 func (*DrainResponse_Report) isDrainResponse_Part() {}
+
+func (*DrainResponse_Forecast) isDrainResponse_Part() {}
+
+// DrainForecast is the plan of a site's drain. Its times count from the request.
+type DrainForecast struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In order; those without a target come last.
+	Moves   []*DrainMove `protobuf:"bytes,1,rep,name=moves,proto3" json:"moves,omitempty"`
+	Links   []*DrainLink `protobuf:"bytes,2,rep,name=links,proto3" json:"links,omitempty"`
+	Bytes   int64        `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	TotalMs float64      `protobuf:"fixed64,4,opt,name=total_ms,json=totalMs,proto3" json:"total_ms,omitempty"`
+	// 0 if there is none.
+	DeadlineMs    float64  `protobuf:"fixed64,5,opt,name=deadline_ms,json=deadlineMs,proto3" json:"deadline_ms,omitempty"`
+	Warnings      []string `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainForecast) Reset() {
+	*x = DrainForecast{}
+	mi := &file_nodes_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainForecast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainForecast) ProtoMessage() {}
+
+func (x *DrainForecast) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainForecast.ProtoReflect.Descriptor instead.
+func (*DrainForecast) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DrainForecast) GetMoves() []*DrainMove {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *DrainForecast) GetLinks() []*DrainLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *DrainForecast) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *DrainForecast) GetTotalMs() float64 {
+	if x != nil {
+		return x.TotalMs
+	}
+	return 0
+}
+
+func (x *DrainForecast) GetDeadlineMs() float64 {
+	if x != nil {
+		return x.DeadlineMs
+	}
+	return 0
+}
+
+func (x *DrainForecast) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+type DrainMove struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A pod's name, or volume/NAME.
+	Pod  string `protobuf:"bytes,1,opt,name=pod,proto3" json:"pod,omitempty"`
+	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	// Empty if it has no target; reason says why.
+	To     string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// It has no process, so only its files move.
+	Cold bool `protobuf:"varint,5,opt,name=cold,proto3" json:"cold,omitempty"`
+	// The first pod of the group that it moves with, if any.
+	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
+	// Before compression, and without images.
+	Bytes   int64   `protobuf:"varint,7,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	StartMs float64 `protobuf:"fixed64,8,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	EndMs   float64 `protobuf:"fixed64,9,opt,name=end_ms,json=endMs,proto3" json:"end_ms,omitempty"`
+	// It ends after the deadline.
+	Late          bool `protobuf:"varint,10,opt,name=late,proto3" json:"late,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainMove) Reset() {
+	*x = DrainMove{}
+	mi := &file_nodes_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainMove) ProtoMessage() {}
+
+func (x *DrainMove) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainMove.ProtoReflect.Descriptor instead.
+func (*DrainMove) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *DrainMove) GetPod() string {
+	if x != nil {
+		return x.Pod
+	}
+	return ""
+}
+
+func (x *DrainMove) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *DrainMove) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *DrainMove) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *DrainMove) GetCold() bool {
+	if x != nil {
+		return x.Cold
+	}
+	return false
+}
+
+func (x *DrainMove) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DrainMove) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *DrainMove) GetStartMs() float64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *DrainMove) GetEndMs() float64 {
+	if x != nil {
+		return x.EndMs
+	}
+	return 0
+}
+
+func (x *DrainMove) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
+// DrainLink connects two sites.
+type DrainLink struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	From           string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To             string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	BytesPerSecond float64                `protobuf:"fixed64,3,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	// False if the rate is assumed.
+	Measured      bool `protobuf:"varint,4,opt,name=measured,proto3" json:"measured,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DrainLink) Reset() {
+	*x = DrainLink{}
+	mi := &file_nodes_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DrainLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DrainLink) ProtoMessage() {}
+
+func (x *DrainLink) ProtoReflect() protoreflect.Message {
+	mi := &file_nodes_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DrainLink.ProtoReflect.Descriptor instead.
+func (*DrainLink) Descriptor() ([]byte, []int) {
+	return file_nodes_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *DrainLink) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *DrainLink) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *DrainLink) GetBytesPerSecond() float64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *DrainLink) GetMeasured() bool {
+	if x != nil {
+		return x.Measured
+	}
+	return false
+}
 
 type DrainPlan struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1174,7 +1470,7 @@ type DrainPlan struct {
 
 func (x *DrainPlan) Reset() {
 	*x = DrainPlan{}
-	mi := &file_nodes_proto_msgTypes[16]
+	mi := &file_nodes_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1186,7 +1482,7 @@ func (x *DrainPlan) String() string {
 func (*DrainPlan) ProtoMessage() {}
 
 func (x *DrainPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[16]
+	mi := &file_nodes_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1199,7 +1495,7 @@ func (x *DrainPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainPlan.ProtoReflect.Descriptor instead.
 func (*DrainPlan) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{16}
+	return file_nodes_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DrainPlan) GetPods() []string {
@@ -1219,7 +1515,7 @@ type DrainEvent struct {
 
 func (x *DrainEvent) Reset() {
 	*x = DrainEvent{}
-	mi := &file_nodes_proto_msgTypes[17]
+	mi := &file_nodes_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1527,7 @@ func (x *DrainEvent) String() string {
 func (*DrainEvent) ProtoMessage() {}
 
 func (x *DrainEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[17]
+	mi := &file_nodes_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1540,7 @@ func (x *DrainEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainEvent.ProtoReflect.Descriptor instead.
 func (*DrainEvent) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{17}
+	return file_nodes_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DrainEvent) GetPod() string {
@@ -1286,7 +1582,7 @@ type DrainedPod struct {
 
 func (x *DrainedPod) Reset() {
 	*x = DrainedPod{}
-	mi := &file_nodes_proto_msgTypes[18]
+	mi := &file_nodes_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1298,7 +1594,7 @@ func (x *DrainedPod) String() string {
 func (*DrainedPod) ProtoMessage() {}
 
 func (x *DrainedPod) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[18]
+	mi := &file_nodes_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1311,7 +1607,7 @@ func (x *DrainedPod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainedPod.ProtoReflect.Descriptor instead.
 func (*DrainedPod) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{18}
+	return file_nodes_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DrainedPod) GetPod() string {
@@ -1394,7 +1690,7 @@ type NodeReason struct {
 
 func (x *NodeReason) Reset() {
 	*x = NodeReason{}
-	mi := &file_nodes_proto_msgTypes[19]
+	mi := &file_nodes_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1702,7 @@ func (x *NodeReason) String() string {
 func (*NodeReason) ProtoMessage() {}
 
 func (x *NodeReason) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[19]
+	mi := &file_nodes_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1715,7 @@ func (x *NodeReason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReason.ProtoReflect.Descriptor instead.
 func (*NodeReason) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{19}
+	return file_nodes_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NodeReason) GetNode() string {
@@ -1451,7 +1747,7 @@ type DrainReport struct {
 
 func (x *DrainReport) Reset() {
 	*x = DrainReport{}
-	mi := &file_nodes_proto_msgTypes[20]
+	mi := &file_nodes_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1759,7 @@ func (x *DrainReport) String() string {
 func (*DrainReport) ProtoMessage() {}
 
 func (x *DrainReport) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[20]
+	mi := &file_nodes_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1772,7 @@ func (x *DrainReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainReport.ProtoReflect.Descriptor instead.
 func (*DrainReport) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{20}
+	return file_nodes_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DrainReport) GetNode() string {
@@ -1535,7 +1831,7 @@ type AnchoredPod struct {
 
 func (x *AnchoredPod) Reset() {
 	*x = AnchoredPod{}
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1843,7 @@ func (x *AnchoredPod) String() string {
 func (*AnchoredPod) ProtoMessage() {}
 
 func (x *AnchoredPod) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[21]
+	mi := &file_nodes_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1856,7 @@ func (x *AnchoredPod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnchoredPod.ProtoReflect.Descriptor instead.
 func (*AnchoredPod) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{21}
+	return file_nodes_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AnchoredPod) GetPod() string {
@@ -1608,7 +1904,7 @@ type ClosingPod struct {
 
 func (x *ClosingPod) Reset() {
 	*x = ClosingPod{}
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1916,7 @@ func (x *ClosingPod) String() string {
 func (*ClosingPod) ProtoMessage() {}
 
 func (x *ClosingPod) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[22]
+	mi := &file_nodes_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1929,7 @@ func (x *ClosingPod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClosingPod.ProtoReflect.Descriptor instead.
 func (*ClosingPod) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{22}
+	return file_nodes_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ClosingPod) GetPod() string {
@@ -1680,7 +1976,7 @@ type CancelDrainRequest struct {
 
 func (x *CancelDrainRequest) Reset() {
 	*x = CancelDrainRequest{}
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1692,7 +1988,7 @@ func (x *CancelDrainRequest) String() string {
 func (*CancelDrainRequest) ProtoMessage() {}
 
 func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[23]
+	mi := &file_nodes_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1705,7 +2001,7 @@ func (x *CancelDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainRequest.ProtoReflect.Descriptor instead.
 func (*CancelDrainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{23}
+	return file_nodes_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CancelDrainRequest) GetNode() string {
@@ -1723,7 +2019,7 @@ type CancelDrainResponse struct {
 
 func (x *CancelDrainResponse) Reset() {
 	*x = CancelDrainResponse{}
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +2031,7 @@ func (x *CancelDrainResponse) String() string {
 func (*CancelDrainResponse) ProtoMessage() {}
 
 func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[24]
+	mi := &file_nodes_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +2044,7 @@ func (x *CancelDrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelDrainResponse.ProtoReflect.Descriptor instead.
 func (*CancelDrainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{24}
+	return file_nodes_proto_rawDescGZIP(), []int{27}
 }
 
 type ExplainRequest struct {
@@ -1765,7 +2061,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1777,7 +2073,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[25]
+	mi := &file_nodes_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1790,7 +2086,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{25}
+	return file_nodes_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExplainRequest) GetPod() string {
@@ -1831,7 +2127,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_nodes_proto_msgTypes[26]
+	mi := &file_nodes_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +2139,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[26]
+	mi := &file_nodes_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +2152,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{26}
+	return file_nodes_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExplainResponse) GetPod() string {
@@ -1910,7 +2206,7 @@ type Candidate struct {
 
 func (x *Candidate) Reset() {
 	*x = Candidate{}
-	mi := &file_nodes_proto_msgTypes[27]
+	mi := &file_nodes_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1922,7 +2218,7 @@ func (x *Candidate) String() string {
 func (*Candidate) ProtoMessage() {}
 
 func (x *Candidate) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[27]
+	mi := &file_nodes_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1935,7 +2231,7 @@ func (x *Candidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
 func (*Candidate) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{27}
+	return file_nodes_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Candidate) GetNode() string {
@@ -1993,7 +2289,7 @@ type ScoreTerm struct {
 
 func (x *ScoreTerm) Reset() {
 	*x = ScoreTerm{}
-	mi := &file_nodes_proto_msgTypes[28]
+	mi := &file_nodes_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2301,7 @@ func (x *ScoreTerm) String() string {
 func (*ScoreTerm) ProtoMessage() {}
 
 func (x *ScoreTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_nodes_proto_msgTypes[28]
+	mi := &file_nodes_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2314,7 @@ func (x *ScoreTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScoreTerm.ProtoReflect.Descriptor instead.
 func (*ScoreTerm) Descriptor() ([]byte, []int) {
-	return file_nodes_proto_rawDescGZIP(), []int{28}
+	return file_nodes_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ScoreTerm) GetName() string {
@@ -2128,14 +2424,40 @@ const file_nodes_proto_rawDesc = "" +
 	"\bparallel\x18\x03 \x01(\x05R\bparallel\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x04 \x01(\x03R\ttimeoutMs\x12\x17\n" +
-	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\x8c\x02\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"\xc4\x02\n" +
 	"\rDrainResponse\x12*\n" +
 	"\x04plan\x18\x01 \x01(\v2\x14.drover.v1.DrainPlanH\x00R\x04plan\x127\n" +
 	"\astarted\x18\x02 \x01(\v2\x1b.drover.v1.MigrationStartedH\x00R\astarted\x12-\n" +
 	"\x05event\x18\x03 \x01(\v2\x15.drover.v1.DrainEventH\x00R\x05event\x12-\n" +
 	"\x05ended\x18\x04 \x01(\v2\x15.drover.v1.DrainedPodH\x00R\x05ended\x120\n" +
-	"\x06report\x18\x05 \x01(\v2\x16.drover.v1.DrainReportH\x00R\x06reportB\x06\n" +
-	"\x04part\"\x1f\n" +
+	"\x06report\x18\x05 \x01(\v2\x16.drover.v1.DrainReportH\x00R\x06report\x126\n" +
+	"\bforecast\x18\x06 \x01(\v2\x18.drover.v1.DrainForecastH\x00R\bforecastB\x06\n" +
+	"\x04part\"\xd5\x01\n" +
+	"\rDrainForecast\x12*\n" +
+	"\x05moves\x18\x01 \x03(\v2\x14.drover.v1.DrainMoveR\x05moves\x12*\n" +
+	"\x05links\x18\x02 \x03(\v2\x14.drover.v1.DrainLinkR\x05links\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x19\n" +
+	"\btotal_ms\x18\x04 \x01(\x01R\atotalMs\x12\x1f\n" +
+	"\vdeadline_ms\x18\x05 \x01(\x01R\n" +
+	"deadlineMs\x12\x1a\n" +
+	"\bwarnings\x18\x06 \x03(\tR\bwarnings\"\xdf\x01\n" +
+	"\tDrainMove\x12\x10\n" +
+	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x12\n" +
+	"\x04cold\x18\x05 \x01(\bR\x04cold\x12\x14\n" +
+	"\x05group\x18\x06 \x01(\tR\x05group\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x03R\x05bytes\x12\x19\n" +
+	"\bstart_ms\x18\b \x01(\x01R\astartMs\x12\x15\n" +
+	"\x06end_ms\x18\t \x01(\x01R\x05endMs\x12\x12\n" +
+	"\x04late\x18\n" +
+	" \x01(\bR\x04late\"u\n" +
+	"\tDrainLink\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x12(\n" +
+	"\x10bytes_per_second\x18\x03 \x01(\x01R\x0ebytesPerSecond\x12\x1a\n" +
+	"\bmeasured\x18\x04 \x01(\bR\bmeasured\"\x1f\n" +
 	"\tDrainPlan\x12\x12\n" +
 	"\x04pods\x18\x01 \x03(\tR\x04pods\"O\n" +
 	"\n" +
@@ -2225,7 +2547,7 @@ func file_nodes_proto_rawDescGZIP() []byte {
 	return file_nodes_proto_rawDescData
 }
 
-var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_nodes_proto_goTypes = []any{
 	(*Resources)(nil),           // 0: drover.v1.Resources
 	(*Node)(nil),                // 1: drover.v1.Node
@@ -2243,76 +2565,82 @@ var file_nodes_proto_goTypes = []any{
 	(*DrainRequest)(nil),        // 13: drover.v1.DrainRequest
 	(*UndrainRequest)(nil),      // 14: drover.v1.UndrainRequest
 	(*DrainResponse)(nil),       // 15: drover.v1.DrainResponse
-	(*DrainPlan)(nil),           // 16: drover.v1.DrainPlan
-	(*DrainEvent)(nil),          // 17: drover.v1.DrainEvent
-	(*DrainedPod)(nil),          // 18: drover.v1.DrainedPod
-	(*NodeReason)(nil),          // 19: drover.v1.NodeReason
-	(*DrainReport)(nil),         // 20: drover.v1.DrainReport
-	(*AnchoredPod)(nil),         // 21: drover.v1.AnchoredPod
-	(*ClosingPod)(nil),          // 22: drover.v1.ClosingPod
-	(*CancelDrainRequest)(nil),  // 23: drover.v1.CancelDrainRequest
-	(*CancelDrainResponse)(nil), // 24: drover.v1.CancelDrainResponse
-	(*ExplainRequest)(nil),      // 25: drover.v1.ExplainRequest
-	(*ExplainResponse)(nil),     // 26: drover.v1.ExplainResponse
-	(*Candidate)(nil),           // 27: drover.v1.Candidate
-	(*ScoreTerm)(nil),           // 28: drover.v1.ScoreTerm
-	nil,                         // 29: drover.v1.Node.LabelsEntry
-	nil,                         // 30: drover.v1.LabelNodeRequest.SetEntry
-	(*Migration)(nil),           // 31: drover.v1.Migration
-	(*MigrationStarted)(nil),    // 32: drover.v1.MigrationStarted
-	(*MigrationEvent)(nil),      // 33: drover.v1.MigrationEvent
-	(*MigrationReport)(nil),     // 34: drover.v1.MigrationReport
-	(*Refusal)(nil),             // 35: drover.v1.Refusal
+	(*DrainForecast)(nil),       // 16: drover.v1.DrainForecast
+	(*DrainMove)(nil),           // 17: drover.v1.DrainMove
+	(*DrainLink)(nil),           // 18: drover.v1.DrainLink
+	(*DrainPlan)(nil),           // 19: drover.v1.DrainPlan
+	(*DrainEvent)(nil),          // 20: drover.v1.DrainEvent
+	(*DrainedPod)(nil),          // 21: drover.v1.DrainedPod
+	(*NodeReason)(nil),          // 22: drover.v1.NodeReason
+	(*DrainReport)(nil),         // 23: drover.v1.DrainReport
+	(*AnchoredPod)(nil),         // 24: drover.v1.AnchoredPod
+	(*ClosingPod)(nil),          // 25: drover.v1.ClosingPod
+	(*CancelDrainRequest)(nil),  // 26: drover.v1.CancelDrainRequest
+	(*CancelDrainResponse)(nil), // 27: drover.v1.CancelDrainResponse
+	(*ExplainRequest)(nil),      // 28: drover.v1.ExplainRequest
+	(*ExplainResponse)(nil),     // 29: drover.v1.ExplainResponse
+	(*Candidate)(nil),           // 30: drover.v1.Candidate
+	(*ScoreTerm)(nil),           // 31: drover.v1.ScoreTerm
+	nil,                         // 32: drover.v1.Node.LabelsEntry
+	nil,                         // 33: drover.v1.LabelNodeRequest.SetEntry
+	(*Migration)(nil),           // 34: drover.v1.Migration
+	(*MigrationStarted)(nil),    // 35: drover.v1.MigrationStarted
+	(*MigrationEvent)(nil),      // 36: drover.v1.MigrationEvent
+	(*MigrationReport)(nil),     // 37: drover.v1.MigrationReport
+	(*Refusal)(nil),             // 38: drover.v1.Refusal
 }
 var file_nodes_proto_depIdxs = []int32{
-	29, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
+	32, // 0: drover.v1.Node.labels:type_name -> drover.v1.Node.LabelsEntry
 	0,  // 1: drover.v1.Node.capacity:type_name -> drover.v1.Resources
 	0,  // 2: drover.v1.Node.requested:type_name -> drover.v1.Resources
 	1,  // 3: drover.v1.ListNodesResponse.nodes:type_name -> drover.v1.Node
 	1,  // 4: drover.v1.GetNodeResponse.node:type_name -> drover.v1.Node
 	6,  // 5: drover.v1.GetNodeResponse.pods:type_name -> drover.v1.NodePod
-	31, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
+	34, // 6: drover.v1.GetNodeResponse.moves:type_name -> drover.v1.Migration
 	0,  // 7: drover.v1.NodePod.requested:type_name -> drover.v1.Resources
-	30, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
+	33, // 8: drover.v1.LabelNodeRequest.set:type_name -> drover.v1.LabelNodeRequest.SetEntry
 	1,  // 9: drover.v1.LabelNodeResponse.node:type_name -> drover.v1.Node
 	1,  // 10: drover.v1.CordonNodeResponse.node:type_name -> drover.v1.Node
-	16, // 11: drover.v1.DrainResponse.plan:type_name -> drover.v1.DrainPlan
-	32, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
-	17, // 13: drover.v1.DrainResponse.event:type_name -> drover.v1.DrainEvent
-	18, // 14: drover.v1.DrainResponse.ended:type_name -> drover.v1.DrainedPod
-	20, // 15: drover.v1.DrainResponse.report:type_name -> drover.v1.DrainReport
-	33, // 16: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
-	19, // 17: drover.v1.DrainedPod.nodes:type_name -> drover.v1.NodeReason
-	34, // 18: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
-	35, // 19: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
-	18, // 20: drover.v1.DrainReport.pods:type_name -> drover.v1.DrainedPod
-	22, // 21: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
-	21, // 22: drover.v1.DrainReport.anchored:type_name -> drover.v1.AnchoredPod
-	27, // 23: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
-	28, // 24: drover.v1.Candidate.terms:type_name -> drover.v1.ScoreTerm
-	2,  // 25: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
-	4,  // 26: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
-	7,  // 27: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
-	9,  // 28: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
-	11, // 29: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
-	13, // 30: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
-	14, // 31: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
-	23, // 32: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
-	25, // 33: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
-	3,  // 34: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
-	5,  // 35: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
-	8,  // 36: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
-	10, // 37: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
-	12, // 38: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
-	15, // 39: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
-	15, // 40: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
-	24, // 41: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
-	26, // 42: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
-	34, // [34:43] is the sub-list for method output_type
-	25, // [25:34] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	19, // 11: drover.v1.DrainResponse.plan:type_name -> drover.v1.DrainPlan
+	35, // 12: drover.v1.DrainResponse.started:type_name -> drover.v1.MigrationStarted
+	20, // 13: drover.v1.DrainResponse.event:type_name -> drover.v1.DrainEvent
+	21, // 14: drover.v1.DrainResponse.ended:type_name -> drover.v1.DrainedPod
+	23, // 15: drover.v1.DrainResponse.report:type_name -> drover.v1.DrainReport
+	16, // 16: drover.v1.DrainResponse.forecast:type_name -> drover.v1.DrainForecast
+	17, // 17: drover.v1.DrainForecast.moves:type_name -> drover.v1.DrainMove
+	18, // 18: drover.v1.DrainForecast.links:type_name -> drover.v1.DrainLink
+	36, // 19: drover.v1.DrainEvent.event:type_name -> drover.v1.MigrationEvent
+	22, // 20: drover.v1.DrainedPod.nodes:type_name -> drover.v1.NodeReason
+	37, // 21: drover.v1.DrainedPod.report:type_name -> drover.v1.MigrationReport
+	38, // 22: drover.v1.DrainedPod.refusals:type_name -> drover.v1.Refusal
+	21, // 23: drover.v1.DrainReport.pods:type_name -> drover.v1.DrainedPod
+	25, // 24: drover.v1.DrainReport.closing:type_name -> drover.v1.ClosingPod
+	24, // 25: drover.v1.DrainReport.anchored:type_name -> drover.v1.AnchoredPod
+	30, // 26: drover.v1.ExplainResponse.nodes:type_name -> drover.v1.Candidate
+	31, // 27: drover.v1.Candidate.terms:type_name -> drover.v1.ScoreTerm
+	2,  // 28: drover.v1.Nodes.List:input_type -> drover.v1.ListNodesRequest
+	4,  // 29: drover.v1.Nodes.Get:input_type -> drover.v1.GetNodeRequest
+	7,  // 30: drover.v1.Nodes.Label:input_type -> drover.v1.LabelNodeRequest
+	9,  // 31: drover.v1.Nodes.Cordon:input_type -> drover.v1.CordonNodeRequest
+	11, // 32: drover.v1.Nodes.Remove:input_type -> drover.v1.RemoveNodeRequest
+	13, // 33: drover.v1.Nodes.Drain:input_type -> drover.v1.DrainRequest
+	14, // 34: drover.v1.Nodes.Undrain:input_type -> drover.v1.UndrainRequest
+	26, // 35: drover.v1.Nodes.CancelDrain:input_type -> drover.v1.CancelDrainRequest
+	28, // 36: drover.v1.Nodes.Explain:input_type -> drover.v1.ExplainRequest
+	3,  // 37: drover.v1.Nodes.List:output_type -> drover.v1.ListNodesResponse
+	5,  // 38: drover.v1.Nodes.Get:output_type -> drover.v1.GetNodeResponse
+	8,  // 39: drover.v1.Nodes.Label:output_type -> drover.v1.LabelNodeResponse
+	10, // 40: drover.v1.Nodes.Cordon:output_type -> drover.v1.CordonNodeResponse
+	12, // 41: drover.v1.Nodes.Remove:output_type -> drover.v1.RemoveNodeResponse
+	15, // 42: drover.v1.Nodes.Drain:output_type -> drover.v1.DrainResponse
+	15, // 43: drover.v1.Nodes.Undrain:output_type -> drover.v1.DrainResponse
+	27, // 44: drover.v1.Nodes.CancelDrain:output_type -> drover.v1.CancelDrainResponse
+	29, // 45: drover.v1.Nodes.Explain:output_type -> drover.v1.ExplainResponse
+	37, // [37:46] is the sub-list for method output_type
+	28, // [28:37] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_nodes_proto_init() }
@@ -2328,6 +2656,7 @@ func file_nodes_proto_init() {
 		(*DrainResponse_Event)(nil),
 		(*DrainResponse_Ended)(nil),
 		(*DrainResponse_Report)(nil),
+		(*DrainResponse_Forecast)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2335,7 +2664,7 @@ func file_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_nodes_proto_rawDesc), len(file_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

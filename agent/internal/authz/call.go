@@ -157,7 +157,7 @@ func (c Call) Names(v state.View, response proto.Message) string {
 			names = append(names, kind+" "+name)
 		}
 	}
-	for _, f := range []protoreflect.Name{"pod", "name", "user", "role", "reference", "tag", "container", "node", "to"} {
+	for _, f := range []protoreflect.Name{"pod", "name", "user", "role", "reference", "tag", "container", "node", "site", "to"} {
 		add(string(f), c.field(f))
 	}
 	if token, ok := v.Token(c.field("id")); ok { // an unknown ID may be a whole token, pasted by mistake

@@ -32,6 +32,10 @@ func Methods() map[string]Method {
 		rpc.UsersListUsersProcedure:        admin(wholeMesh).reads(),
 		rpc.UsersRevokeUserProcedure:       admin(wholeMesh),
 
+		rpc.SiteDrainsDrainSiteProcedure:       operator(typed(scope.drainSite)),
+		rpc.SiteDrainsUndrainSiteProcedure:     operator(typed(scope.undrainSite)),
+		rpc.SiteDrainsCancelSiteDrainProcedure: operator(managesSite),
+
 		rpc.NodesListProcedure:        viewer(anywhere).nodes(everyNode),
 		rpc.NodesGetProcedure:         viewer(filtered).nodes(everyNode),
 		rpc.NodesExplainProcedure:     viewer(seesPodIfNamed).nodes(everyNode),

@@ -174,6 +174,25 @@ func (s scope) undrain(req *droverv1.UndrainRequest) error {
 	return err
 }
 
+func managesSite(s scope) error { return cmp.Or(s.namespace(""), s.site(s.call.field("site"))) }
+
+func (s scope) drainSite(req *droverv1.SiteDrainRequest) error {
+	if err := s.place(req.GetTo()); err != nil {
+		return cmp.Or(managesSite(s), fmt.Errorf("%w: name one of them with --to", err))
+	}
+	return managesSite(s)
+}
+
+func (s scope) undrainSite(req *droverv1.SiteDrainRequest) error {
+	err := managesSite(s)
+	for _, p := range s.view.Pods() {
+		if home, ok := s.view.Node(p.DrainedFrom); ok && req.GetReturnPods() && home.Site == req.GetSite() {
+			err = cmp.Or(err, s.place(p.Node))
+		}
+	}
+	return err
+}
+
 func (s scope) replicate(req *droverv1.ReplicatePodRequest) error {
 	if req.GetStandby() == nil {
 		return seesPod(s)

@@ -1,2 +1,2 @@
-// Package drain moves all pods off a node, and back.
+// Package drain moves all pods and volumes off a node or a site, and the pods back.
 package drain

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -25,10 +26,12 @@ import (
 )
 
 // Drainer moves all pods off this node, and back. It serves the drain methods of the control API. In a strict mesh, a server
-// also drains plain nodes.
+// also drains plain nodes. It coordinates the drain of any site.
 type Drainer struct {
 	Proposer  *cluster.Proposer
 	Node      *node.Node
+	Cold      ColdMover
+	Measurer  *cluster.Measurer
 	Dispatch  *dispatch.Dispatcher
 	Events    *events.Log
 	Moves     *migration.Manager
@@ -41,7 +44,7 @@ type Drainer struct {
 	Router    *network.Router
 
 	mu   sync.Mutex
-	runs map[string]*runs // by node
+	runs map[string]*runs // by node or siteKey
 }
 
 // Running reports whether a drain or undrain of a node is in progress here.
@@ -145,23 +148,17 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		return toDrain(dr.Quorum.View(), node, dr.Owner.Busy)
 	}
 	d.choose = func(p state.Pod, planned, refused map[string]string) (string, *api.Error) {
-		return dr.choose(p, state.Request{To: o.To, Planned: planned, Exclude: refused})
+		return dr.choose(run, p, state.Request{To: o.To, Planned: planned, Exclude: refused})
 	}
 	d.move, d.check = dr.moveAway, dr.checkMove
 	if node != dr.Node.Name {
 		d.move, d.check = dr.moveOffOther, nil
 	}
-	closing, anchored := dr.connections(node)
+	if movesCold(v) {
+		d.includeCold(dr.Cold)
+	}
 	r := dr.execute(run, moving, d, node, o)
-	giveUp := func() bool { return o.DryRun || r.Stayed() > 0 || uncordoned() }
-	if r.Closing, err = awaitClosing(run, closing, giveUp, node, progress); err != nil {
-		r.Stopped = err.Error()
-	} else if unfinished(r) > 0 && !o.DryRun && run.Err() != nil {
-		r.Stopped = context.Cause(run).Error()
-	}
-	if err = anchored(&r); err != nil && r.Stopped == "" {
-		r.Stopped = err.Error()
-	}
+	dr.awaitConnections(run, node, &r, o.DryRun, uncordoned, progress)
 	if uncordoned() {
 		r.Stopped = "it was uncordoned meanwhile"
 	}
@@ -171,6 +168,22 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		dr.Events.Emit(drainEvent(err))
 	}
 	return r, err
+}
+
+// awaitConnections adds the connections that still need a node to r. If the drain has succeeded, it waits for the closed ones.
+func (dr *Drainer) awaitConnections(ctx context.Context, node string, r *api.DrainReport, dryRun bool, uncordoned func() bool, progress api.DrainProgress) {
+	closing, anchored := dr.connections(node)
+	giveUp := func() bool { return dryRun || r.Stayed() > 0 || uncordoned() }
+	pods, err := awaitClosing(ctx, closing, giveUp, node, progress)
+	if r.Closing = append(r.Closing, pods...); err != nil {
+		r.Stopped = err.Error()
+	} else if unfinished(*r) > 0 && !dryRun && ctx.Err() != nil {
+		r.Stopped = context.Cause(ctx).Error()
+	}
+	open, err := anchored()
+	if r.Anchored = append(r.Anchored, open...); err != nil && r.Stopped == "" {
+		r.Stopped = err.Error()
+	}
 }
 
 // drainEvent says how a drain has ended.
@@ -205,9 +218,12 @@ func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOpti
 		return toReturn(dr.Quorum.View(), node)
 	}
 	d.choose = func(p state.Pod, planned, refused map[string]string) (string, *api.Error) {
-		return dr.choose(p, state.Request{To: node, Open: node, Planned: planned, Exclude: refused})
+		return dr.choose(run, p, state.Request{To: node, Open: node, Planned: planned, Exclude: refused})
 	}
 	d.move = dr.moveBack
+	if movesCold(dr.Quorum.View()) {
+		d.includeCold(dr.Cold)
+	}
 	r := dr.execute(run, moving, d, node, o)
 	return r, drainError(what, r, fmt.Sprintf("drover node undrain %s --return", node), "the node is uncordoned")
 }
@@ -260,7 +276,8 @@ func (dr *Drainer) CancelDrain(ctx context.Context, node string) error {
 	}
 }
 
-// toDrain returns the pods that must leave a node: its own, and those of incoming moves that had already started.
+// toDrain returns the pods that must leave a node: its own, and those of incoming moves that had already started. Its unused
+// volumes come last.
 func toDrain(v state.View, node string, busy func(uid string) bool) (free []state.Pod, blocked []blockedPod) {
 	for _, p := range v.Pods() {
 		move, moving := v.Migration(p.Migration)
@@ -277,13 +294,15 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 			free = append(free, p)
 		}
 	}
-	return free, blocked
+	return append(free, unusedVolumes(v, node)...), blocked
 }
 
-// staysBehind reports whether a pod belongs to a DaemonSet, or to a Job and has finished.
+// staysBehind reports whether a pod belongs to a DaemonSet, or to a Job and has finished. A finished pod does leave if it
+// holds a named volume.
 func staysBehind(v state.View, p state.Pod) bool {
 	o, _ := v.ObjectNamed(state.ObjectPod, p.Name)
-	return p.Needs.Daemon || o.UID == p.Object.UID && !o.Status.Finished.IsZero()
+	finished := o.UID == p.Object.UID && !o.Status.Finished.IsZero()
+	return p.Needs.Daemon || finished && (len(p.Needs.Volumes) == 0 || !movesCold(v))
 }
 
 // toReturn returns the pods that a drain moved away from a node, and that have not been moved since.
@@ -302,9 +321,22 @@ func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod
 }
 
 // choose asks the scheduler for a pod's target.
-func (dr *Drainer) choose(p state.Pod, r state.Request) (string, *api.Error) {
-	r.Pod, r.Ready = &p, dr.Readiness()
-	v := dr.Quorum.View()
+func (dr *Drainer) choose(ctx context.Context, p state.Pod, r state.Request) (string, *api.Error) {
+	r.Ready, r.Measured = dr.Readiness(), dr.Measurer.Cached()
+	if _, named := dr.Quorum.View().Node(r.To); !named {
+		r.Measured = dr.Measurer.Fresh(ctx)
+	}
+	return chooseIn(dr.Quorum.View(), p, r)
+}
+
+// chooseIn completes r for a pod, and returns the best node. A volume goes where a new pod without needs would.
+func chooseIn(v state.View, p state.Pod, r state.Request) (string, *api.Error) {
+	r.Pod, r.Fresh = &p, r.Fresh || p.Stopped
+	if _, ok := volumeOf(p); ok {
+		exclude := map[string]string{p.Node: "the volume is there"}
+		maps.Copy(exclude, r.Exclude)
+		r.Pod, r.Exclude = nil, exclude
+	}
 	d := state.Schedule(v, r)
 	if d.Node == "" {
 		return "", cluster.Unschedulable("", v, r, d)
@@ -325,6 +357,11 @@ func (dr *Drainer) moveAway(ctx context.Context, p state.Pod, target string, pro
 // checkMove runs the preflight checks of a move. It returns the warnings, or whether another target might take the pod.
 func (dr *Drainer) checkMove(ctx context.Context, p state.Pod, target string) (api.Warnings, bool, error) {
 	result, err := dr.Moves.Check(ctx, p, target, api.MoveOptions{})
+	return verdict(p, target, result, err)
+}
+
+// verdict turns the result of a preflight into that of a drain's check.
+func verdict(p state.Pod, target string, result api.Preflight, err error) (api.Warnings, bool, error) {
 	if err != nil {
 		return "", api.AsError(err).Code == api.Unavailable, err
 	}

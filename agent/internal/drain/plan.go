@@ -3,6 +3,7 @@ package drain
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -26,6 +27,8 @@ type drain struct {
 
 	// pods returns the pods to move, in order: those that can move now, and those that are blocked by another operation.
 	pods func() (free []state.Pod, blocked []blockedPod)
+	// next, if set, replaces parallel. It returns the free pods to start now, given the UIDs of those that are moving.
+	next func(free []state.Pod, moving map[string]bool) []state.Pod
 	// choose returns a target, or an error with each node's reason. planned has the targets of the moves in progress, and
 	// refused the nodes that have refused this pod.
 	choose func(p state.Pod, planned, refused map[string]string) (string, *api.Error)
@@ -53,37 +56,49 @@ func (d *drain) run(ctx, moving context.Context) []api.DrainedPod {
 	d.planned = map[string]string{}
 	var ended []api.DrainedPod
 	tried := map[string]bool{}
-	done := make(chan api.DrainedPod)
+	type result struct {
+		uid string
+		pod api.DrainedPod
+	}
+	done := make(chan result)
 	ticker := time.NewTicker(retryInterval)
 	defer ticker.Stop()
 	timeout := time.NewTimer(lockedTimeout)
 	defer timeout.Stop()
-	stop, running, waited := ctx.Done(), 0, false
+	stop, running, waited := ctx.Done(), map[string]bool{}, false
 	for {
 		free, blocked := d.untried(tried)
-		for ; len(free) > 0 && running < d.parallel && ctx.Err() == nil; free = free[1:] {
-			p := free[0]
-			tried[p.UID] = true
-			running++
-			go func() { done <- d.movePod(ctx, moving, p) }()
+		for _, p := range d.startable(ctx, free, running) {
+			tried[p.UID], running[p.UID] = true, true
+			go func() { done <- result{p.UID, d.movePod(ctx, moving, p)} }()
 		}
-		if running == 0 && (ctx.Err() != nil || len(free) == 0 && (len(blocked) == 0 || waited)) {
+		if len(running) == 0 && (ctx.Err() != nil || len(free) == 0 && (len(blocked) == 0 || waited)) {
 			return append(ended, d.reportUntried(ctx, free, blocked)...)
 		}
 		select {
-		case p := <-done:
-			running--
-			ended = append(ended, p)
-			d.notify(func() { d.progress.Ended(p) })
+		case r := <-done:
+			delete(running, r.uid)
+			ended = append(ended, r.pod)
+			d.notify(func() { d.progress.Ended(r.pod) })
 			timeout.Reset(lockedTimeout)
 		case <-timeout.C:
-			waited = running == 0
+			waited = len(running) == 0
 		case <-d.changes:
 		case <-ticker.C:
 		case <-stop:
 			stop = nil
 		}
 	}
+}
+
+func (d *drain) startable(ctx context.Context, free []state.Pod, running map[string]bool) []state.Pod {
+	switch {
+	case ctx.Err() != nil:
+		return nil
+	case d.next != nil:
+		return d.next(free, running)
+	}
+	return free[:min(len(free), d.parallel-len(running))]
 }
 
 func (d *drain) untried(tried map[string]bool) (free []state.Pod, blocked []blockedPod) {
@@ -250,6 +265,9 @@ func nodeReasons(noTarget *api.Error) []api.NodeReason {
 // drainError returns nil if the drain moved all pods. Otherwise the error says how to continue or undo it.
 func drainError(what string, r api.DrainReport, again, undo string) error {
 	tally := fmt.Sprintf("not moved: %d of %d pods", r.Stayed(), len(r.Pods))
+	if slices.ContainsFunc(r.Pods, func(p api.DrainedPod) bool { return strings.HasPrefix(p.Pod, api.VolumePrefix) }) {
+		tally += " and volumes"
+	}
 	if n := unfinished(r); n > 0 {
 		tally += fmt.Sprintf("; pods whose closed connections still need the node: %d", n)
 	}

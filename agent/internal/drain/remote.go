@@ -15,22 +15,21 @@ const askTimeout = 30 * time.Second
 // moveOffOther is moveAway for a pod of another node.
 func (dr *Drainer) moveOffOther(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, bool, error) {
 	report, _, err := dr.moveBack(ctx, p, target, progress)
-	if err == nil || ctx.Err() != nil {
-		return report, false, err
-	}
+	return report, err != nil && ctx.Err() == nil && targetFailed(dr.Quorum.View(), p, target, dr.Readiness(), err), err
+}
+
+// targetFailed reports whether another target might succeed, from the error that a pod's node has returned.
+func targetFailed(v state.View, p state.Pod, target string, ready func(string) string, err error) bool {
 	e := api.AsError(err)
 	byTarget := len(e.Refusals) > 0 && !slices.ContainsFunc(e.Refusals, func(r api.Refusal) bool { return r.Node != target })
-	_, unfit := dr.choose(p, state.Request{To: target})
-	return report, byTarget || unfit != nil || e.Code == api.Unavailable, err
+	_, unfit := chooseIn(v, p, state.Request{To: target, Ready: ready})
+	return byTarget || unfit != nil || e.Code == api.Unavailable
 }
 
 // connections returns functions that list what still needs a node after its pods have left. Another node reports both in a dry run.
-func (dr *Drainer) connections(node string) (closing func(context.Context) ([]api.ClosingPod, error), anchored func(*api.DrainReport) error) {
+func (dr *Drainer) connections(node string) (closing func(context.Context) ([]api.ClosingPod, error), anchored func() ([]api.AnchoredPod, error)) {
 	if node == dr.Node.Name {
-		return dr.closing, func(r *api.DrainReport) (err error) {
-			r.Anchored, err = dr.Flows.Anchored()
-			return err
-		}
+		return dr.closing, dr.Flows.Anchored
 	}
 	var last api.DrainReport
 	closing = func(ctx context.Context) (_ []api.ClosingPod, err error) {
@@ -43,10 +42,7 @@ func (dr *Drainer) connections(node string) (closing func(context.Context) ([]ap
 		}
 		return last.Closing, err
 	}
-	return closing, func(r *api.DrainReport) error {
-		r.Anchored = last.Anchored
-		return nil
-	}
+	return closing, func() ([]api.AnchoredPod, error) { return last.Anchored, nil }
 }
 
 // silent discards the progress of a drain.

@@ -59,6 +59,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	g.Go(func() error { s.Topology.Run(ctx); return nil })
 	s.Links.Measurer.Follow(s.Topology)
 	s.serveGroups(control, options)
+	control.Handle(api.NewSiteDrainsHandler(s.Backend.Drainer, options...))
 	s.serveUsers(ctx, control, options)
 	control.Handle(droverv1connect.NewBackupsHandler(s.Links.Backups, options...))
 
