@@ -3,6 +3,7 @@
 package host
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -46,6 +47,11 @@ func (m *mesh) talkingGroup(t *testing.T) (requireOn func(nodes ...string)) {
 	count := fmt.Sprintf(`redis-cli, -h, %s, -r, "-1", -i, "0.02", incr, `, server.Address)
 	m.run(t, "ams", groupMember("cart", "back", count+"cart"))
 	m.run(t, "nyc", groupMember("web", "front", count+"web"))
+	t.Cleanup(func() { // before redis is removed: they would exit, and the mesh's clean-up waits for pods to run
+		for _, name := range []string{"cart", "web"} {
+			assert.NoError(t, m.clients["ams"].RemovePod(context.Background(), name))
+		}
+	})
 	return func(nodes ...string) {
 		t.Helper()
 		for i, name := range []string{"redis", "cart", "web"} {
@@ -94,7 +100,9 @@ func TestGroupMovesAndRollsBackAsOne(t *testing.T) {
 	var moved api.GroupReport
 	require.NoError(t, json.Unmarshal([]byte(drover(0, "migrate -l app=shop --to nyc -o json")), &moved))
 	require.Equal(t, []string{"cart", "redis", "web"}, moved.Pods(api.MemberMoved))
-	require.Equal(t, 3, strings.Count(drover(0, "migration ls"), moved.ID))
+	moves := drover(0, "migration ls")
+	require.Equal(t, 3, strings.Count(moves, moved.ID))
+	require.Regexp(t, `cart .* cancelled `, moves)
 	requireOn("nyc", "nyc", "nyc")
 }
 

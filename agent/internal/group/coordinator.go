@@ -18,11 +18,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-const (
-	// rollbackTimeout limits the wait for the members of a group that has failed. One of their nodes may hang.
-	rollbackTimeout = 2 * time.Minute
-	cancelled       = "it was cancelled"
-)
+// rollbackTimeout limits the wait for the members of a group that has failed. One of their nodes may hang.
+const rollbackTimeout = 2 * time.Minute
 
 // Dispatcher reaches the pods of any node.
 type Dispatcher interface {

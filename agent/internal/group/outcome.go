@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -26,7 +27,7 @@ func reasonFor(cause error) string {
 	if e, ok := errors.AsType[memberError](cause); ok {
 		return e.Error()
 	}
-	return cancelled
+	return migrate.ErrCancelled.Error()
 }
 
 // why returns the text of an error without what was being done.

@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -123,7 +124,7 @@ func (s Service) CancelGroup(ctx context.Context, req *droverv1.CancelGroupReque
 	if len(req.GetId()) > maxID {
 		return nil, invalid("id", fmt.Sprintf("is longer than %d bytes", maxID))
 	}
-	return &droverv1.CancelGroupResponse{}, s.abort(ctx, req.GetId(), cancelled)
+	return &droverv1.CancelGroupResponse{}, s.abort(ctx, req.GetId(), migrate.ErrCancelled.Error())
 }
 
 type memberProgress struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/observe"
@@ -28,10 +29,19 @@ func (m *Manager) result(move *Move) observe.Result {
 		outcome = observe.Interrupted
 	case refused:
 		outcome = observe.Refused
-	case errors.Is(move.err, migrate.ErrCancelled), errors.Is(move.err, context.Canceled):
+	case errors.Is(move.err, migrate.ErrCancelled), errors.Is(move.err, context.Canceled), m.groupCancelled(move.plan.Group):
 		outcome = observe.Cancelled
 	}
 	return observe.Result{Outcome: outcome, Err: api.AsError(moveError(move.plan, move.err))}
+}
+
+// groupCancelled reports whether a user has cancelled a group, or one of its members.
+func (m *Manager) groupCancelled(id string) bool {
+	if id == "" {
+		return false
+	}
+	g, _ := m.State.View().Group(id)
+	return strings.HasSuffix(g.Reason, migrate.ErrCancelled.Error())
 }
 
 // logResult logs the last line of a move.
