@@ -18,7 +18,7 @@ func (c *cli) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "node", Short: "Manage nodes"}
 	cmd.AddCommand(
 		c.nodeList(), c.nodeDescribe(), c.nodeLabel(), c.nodeTaint(), c.nodeCordon(true), c.nodeCordon(false),
-		c.nodeDrain(), c.nodeUndrain(), c.nodeRemove(),
+		c.nodeDrain(), c.nodeUndrain(), c.nodeAlarms(), c.nodeSignal(), c.nodeRemove(),
 	)
 	return cmd
 }

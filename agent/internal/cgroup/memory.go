@@ -19,20 +19,39 @@ func OfFreezer(dir string) (g Group, ok bool) {
 
 // WorkingSet returns the bytes of memory that are charged to the cgroup, less the inactive page cache, which the kernel
 // reclaims first. The kubelet reports the same figure.
-func (g Group) WorkingSet() (int64, error) {
+func (g Group) WorkingSet() (int64, error) { return g.usageWithout("inactive_file") }
+
+// Unreclaimable returns the bytes of memory that are charged to the cgroup, less all caches that the kernel drops before an
+// OOM kill.
+func (g Group) Unreclaimable() (int64, error) {
+	return g.usageWithout("inactive_file", "active_file", "slab_reclaimable")
+}
+
+// MemoryLimit returns the cgroup's own limit in bytes, if it has one.
+func (g Group) MemoryLimit() (bytes int64, ok bool) {
+	text, _ := os.ReadFile(g.memoryFile()) // the root of v2 has none
+	bytes, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	return bytes, err == nil && bytes < 1<<62 // v1 has a huge number for no limit
+}
+
+func (g Group) usageWithout(caches ...string) (int64, error) {
 	dir := g.Dir("memory")
 	text, err := os.ReadFile(filepath.Join(dir, "memory.stat"))
 	if err != nil {
 		return 0, err
 	}
 	stat := parseCounters(string(text))
-	usageFile, inactive := "memory.usage_in_bytes", stat["total_inactive_file"]
+	usageFile, prefix := "memory.usage_in_bytes", "total_"
 	if g.v2 {
-		usageFile, inactive = "memory.current", stat["inactive_file"]
+		usageFile, prefix = "memory.current", ""
+	}
+	var cached int64
+	for _, name := range caches {
+		cached += stat[prefix+name]
 	}
 	text, err = os.ReadFile(filepath.Join(dir, usageFile))
 	if g.v2 && errors.Is(err, os.ErrNotExist) { // the root has no memory.current
-		return max(stat["anon"]+stat["file"]-inactive, 0), nil
+		return max(stat["anon"]+stat["file"]-cached, 0), nil
 	}
 	if err != nil {
 		return 0, err
@@ -41,7 +60,7 @@ func (g Group) WorkingSet() (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("reading %s: %w", filepath.Join(dir, usageFile), err)
 	}
-	return max(usage-inactive, 0), nil
+	return max(usage-cached, 0), nil
 }
 
 // parseCounters reads lines of a name and a number, and skips all others.

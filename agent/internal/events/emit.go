@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"maps"
 	"strconv"
 	"strings"
@@ -34,6 +35,7 @@ type Event struct {
 	Type    string
 	Reason  string
 	Pod     string // "" if it is about the node
+	Node    string // the node that it is about, if that is another one
 	Message string
 	// Series folds repeats: events with the same Reason, Pod and Series become one, with a count. "" never folds.
 	Series string
@@ -59,7 +61,7 @@ func (l *Log) Emit(e Event) {
 		Type: e.Type, Reason: e.Reason, Kind: KindPod, Name: e.Pod, Node: l.node, Message: e.Message,
 	}
 	if e.Pod == "" {
-		out.Kind, out.Name = KindNode, l.node
+		out.Kind, out.Name = KindNode, cmp.Or(e.Node, l.node)
 	}
 	l.AddEvent(l.node, out)
 }

@@ -14,6 +14,7 @@ import (
 
 var (
 	ready          = gauge("drover_ready", "1 if /readyz passes.")
+	alarms         = gauge("drover_node_alarms", "Alarms that say that this node may fail soon.")
 	hasLeader      = gauge("drover_raft_has_leader", "1 if this node knows a leader.")
 	isLeader       = gauge("drover_raft_is_leader", "1 on the leader.")
 	term           = gauge("drover_raft_term", "The current Raft term.")
@@ -79,6 +80,8 @@ func (c *meshCollector) collect(s scrape) {
 	s.add(voters, float64(len(status.Voters)))
 	c.collectNodes(s, view, status.Voters)
 
+	self, _ := view.Node(c.node)
+	s.add(alarms, float64(len(self.Alarms)))
 	s.add(leaseRequired, oneIf(slices.Contains(view.LeaseHolders(), c.node)))
 	s.add(leaseRemaining, c.from.Quorum.Lease().Left(cluster.Clocks()).Seconds())
 

@@ -51,6 +51,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	options := config.Options()
 
 	control := http.NewServeMux()
+	s.serveHealth(ctx, g, control, options)
 	s.serveRotations(ctx, g, control, options)
 	control.Handle("/", api.NewHandler(s.Backend, config))
 	s.serveRebalancing(ctx, g, control, options)

@@ -1,0 +1,48 @@
+package serving
+
+import (
+	"context"
+	"net/http"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
+	"github.com/drover-mesh/drover/agent/internal/health"
+	"github.com/drover-mesh/drover/state"
+)
+
+// serveHealth watches this node and responds to alarms in g, and adds their API to control.
+func (s *Server) serveHealth(ctx context.Context, g *errgroup.Group, control *http.ServeMux, options []connect.HandlerOption) {
+	log, emit := s.Log.With("part", "health"), s.Backend.Migrations.Events.Emit
+	w := &health.Watcher{
+		Node: s.Node.Name, Config: s.Config.Health, Proposer: s.Proposer, Emit: emit, Log: log,
+		Sensors: health.Host{Proc: "/proc", StateDir: s.Node.StateDir, CgroupParent: s.Config.CgroupParent, Cgroup: s.Backend.Meter.Driver.Cgroup},
+	}
+	r := &health.Responder{
+		Node: s.Node.Name, Config: s.Config.Health, Proposer: s.Proposer, Readiness: s.Links.Members.Readiness, Measured: s.Links.Measurer.Cached,
+		Emit: emit, Log: log,
+		Move: func(ctx context.Context, p state.Pod, node string) error {
+			_, err := s.Dispatch.Move(ctx, p, node, api.MoveOptions{}, unwatched{})
+			return err
+		},
+	}
+	control.Handle(droverv1connect.NewAlarmsHandler(r, options...))
+	for _, run := range []func(context.Context){w.Run, r.Run} {
+		g.Go(func() error {
+			select {
+			case <-s.Reader.CaughtUp():
+				run(ctx)
+			case <-ctx.Done():
+			}
+			return nil
+		})
+	}
+}
+
+// unwatched discards the progress of a move.
+type unwatched struct{}
+
+func (unwatched) Started(api.Move) {}
+func (unwatched) Event(api.Event)  {}
