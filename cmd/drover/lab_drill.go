@@ -94,6 +94,11 @@ func (c *cli) labSubject(ctx context.Context, s scenario.Scenario, flags drillFl
 	if s.NeedsFailover {
 		subject = subject.WithFailover()
 	}
+	for step := range s.Unrolled() {
+		if step.Evacuate != nil {
+			return subject.WithEvacuation(), nil
+		}
+	}
 	return subject, nil
 }
 

@@ -33,6 +33,8 @@ func (a *action) do(ctx context.Context) error {
 		moved, err := a.agent().Migrate(ctx, a.pod.Name, a.step.Target, api.MoveOptions{Mode: spec.Move.Mode, Outlast: true}, moveProgress{a})
 		a.result.PauseMS = moved.DowntimeMS
 		return err
+	case spec.Evacuate != nil:
+		return a.awaitEvacuation(ctx)
 	case spec.Drain != nil:
 		drained, err := a.agent().DrainNode(ctx, a.step.drained, api.DrainOptions{To: a.step.Target}, drainProgress{moveProgress{a}})
 		for _, p := range drained.Pods {
@@ -44,6 +46,23 @@ func (a *action) do(ctx context.Context) error {
 	}
 	sleep(ctx, spec.Wait)
 	return ctx.Err()
+}
+
+// awaitEvacuation waits until the pod has left its node.
+func (a *action) awaitEvacuation(ctx context.Context) error {
+	var within time.Duration
+	for _, f := range a.step.spec.Faults {
+		within = max(within, f.After+f.For)
+	}
+	left := poll(ctx, within, func(ctx context.Context) bool {
+		pod, err := a.agent().GetPod(ctx, a.pod.Name)
+		a.result.Migration = cmp.Or(pod.Migration, a.result.Migration)
+		return err == nil && pod.Node != a.pod.Node && pod.Migration == ""
+	})
+	if !left {
+		return errors.New("the mesh did not move the pod: it needs the annotation drover.dev/evacuate: auto, and its node an urgent alarm")
+	}
+	return nil
 }
 
 // awaitMove waits for the end of a move whose progress is no longer reported.

@@ -124,7 +124,7 @@ func (p *planner) plan(ctx context.Context) (Plan, error) {
 			return Plan{}, err
 		}
 		plan.Steps, source = append(plan.Steps, step), cmp.Or(step.Target, source)
-		if spec.Failover != nil {
+		if spec.Failover != nil || spec.Evacuate != nil {
 			source = p.guessSuccessor(source)
 		}
 	}

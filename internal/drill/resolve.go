@@ -68,6 +68,8 @@ func (p *planner) chooseAction(ctx context.Context, number int, s *Step) (err er
 		}
 		s.Target, err = p.chooseTarget(ctx, number, *s, scenario.Move{})
 		s.Detail += " to " + s.Target
+	case s.spec.Evacuate != nil:
+		s.Kind, s.Detail = "evacuation", fmt.Sprintf("of %s from %s", pod, s.Source)
 	case s.spec.Failover != nil:
 		s.Kind, s.Detail = "failover", fmt.Sprintf("of %s from %s", pod, s.Source)
 		isolation := scenario.Fault{Kind: scenario.Partition, For: (p.mesh.lease()*11/10 + takeoverTime).Round(time.Second)}

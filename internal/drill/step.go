@@ -18,7 +18,7 @@ var errUnsettled = errors.New("the mesh did not settle")
 
 // step runs one step until its faults have ended and the mesh has settled. An error stops the drill.
 func (r *run) step(ctx context.Context, number int, spec scenario.Step) error {
-	if spec.Move != nil || spec.Drain != nil {
+	if spec.Move != nil || spec.Drain != nil || spec.Evacuate != nil {
 		defer r.checks.SuspendExec()()
 	}
 	s, err := r.replan(ctx, number, spec)
@@ -137,7 +137,7 @@ func (r *run) record(number int, a *action, failure error, pod api.Pod) {
 		a.result.Error = api.AsError(failure).Why
 		r.journal.logf("  the %s did not succeed: %s", a.step.Kind, a.result.Error)
 		unfaulted := r.journal.all(a.step.Faults, func(f report.Fault) bool { return !started(f) })
-		if unfaulted || a.step.spec.Failover != nil {
+		if unfaulted || a.step.spec.Failover != nil || a.step.spec.Evacuate != nil {
 			r.failures = append(r.failures, fmt.Sprintf("step %d, %s %s: %s", number, a.step.Kind, a.step.Detail, a.result.Error))
 		}
 	}

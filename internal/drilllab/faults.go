@@ -26,6 +26,8 @@ func (m *Mesh) Inject(ctx context.Context, f *droverv1.Fault) (drill.Heal, error
 		return func(ctx context.Context) (bool, string, error) {
 			return true, "cut the power and rebooted", m.Boot(ctx, site)
 		}, m.Crash(ctx, site)
+	case scenario.MemoryLeak:
+		return m.leak(ctx, f)
 	case scenario.Kill:
 		if err := errors.Join(m.KeepAgent(ctx, site, false), m.SignalAgent(ctx, site, unix.SIGKILL)); err != nil {
 			return nil, errors.Join(err, m.KeepAgent(ctx, site, true))

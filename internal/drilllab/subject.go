@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/pod"
@@ -55,6 +56,13 @@ func NewSubject(manifest []byte, archives map[string]string) (Subject, error) {
 // WithFailover returns the subject with a failover policy in place of its annotations.
 func (s Subject) WithFailover() Subject {
 	s.pod.Annotations = map[string]string{"drover.dev/failover": "restart"}
+	return s
+}
+
+// WithEvacuation returns a subject that the mesh moves off a failing node.
+func (s Subject) WithEvacuation() Subject {
+	s.pod = *s.pod.DeepCopy()
+	metav1.SetMetaDataAnnotation(&s.pod.ObjectMeta, "drover.dev/evacuate", "auto")
 	return s
 }
 

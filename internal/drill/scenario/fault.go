@@ -17,6 +17,7 @@ const (
 	DiskFull       = "disk-full"
 	CPUPressure    = "cpu-pressure"
 	MemoryPressure = "memory-pressure"
+	MemoryLeak     = "memory-leak"
 	PowerLoss      = "power-loss"
 	Corruption     = "corruption"
 )
@@ -66,7 +67,7 @@ func (f Fault) Network() bool {
 
 // LabOnly reports whether only a lab can inject the fault.
 func (f Fault) LabOnly() bool {
-	return f.Kind == PowerLoss || f.Kind == Corruption || f.Kind == Kill && f.For > 0
+	return f.Kind == PowerLoss || f.Kind == MemoryLeak || f.Kind == Corruption || f.Kind == Kill && f.For > 0
 }
 
 // Points returns the points of a move at which a fault can strike, in the order in which the move reaches them.

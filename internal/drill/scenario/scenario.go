@@ -40,6 +40,7 @@ type Step struct {
 	Move     *Move         `yaml:"move"`
 	Drain    *Drain        `yaml:"drain"`
 	Failover *Failover     `yaml:"failover"`
+	Evacuate *Evacuate     `yaml:"evacuate"`
 	Wait     time.Duration `yaml:"wait"`
 	Repeat   *Repeat       `yaml:"repeat"`
 	Faults   []Fault       `yaml:"faults"`
@@ -59,6 +60,9 @@ type Drain struct {
 
 // Failover isolates the pod's node until another node has taken the pod over.
 type Failover struct{}
+
+// Evacuate expects the mesh to move the pod by itself, before the step's faults end.
+type Evacuate struct{}
 
 // Repeat runs steps several times.
 type Repeat struct {

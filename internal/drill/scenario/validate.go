@@ -135,7 +135,7 @@ func (v *validator) steps(path string, steps []Step) int {
 }
 
 func (v *validator) step(path string, s Step) int {
-	switch v.exactlyOne(path, "move", "drain", "failover", "wait", "repeat") {
+	switch v.exactlyOne(path, "move", "drain", "failover", "evacuate", "wait", "repeat") {
 	case "move":
 		if to := s.Move.To; to != "" {
 			v.want(to != Source && !isTarget(to) && objectPattern.MatchString(strings.TrimPrefix(to, SitePrefix)),
@@ -147,6 +147,8 @@ func (v *validator) step(path string, s Step) int {
 	case "drain":
 		s.Drain.Node = cmp.Or(s.Drain.Node, Source)
 		v.want(s.Drain.Node != Target && objectPattern.MatchString(s.Drain.Node), path+".drain.node", "source, leader or a node's name")
+	case "evacuate":
+		v.want(len(s.Faults) > 0, path+".faults", "a fault that raises an alarm, such as memory-leak")
 	case "wait":
 		v.want(s.Wait > 0 && s.Wait <= 24*time.Hour, path+".wait", "a duration above 0 and up to 24h")
 	case "repeat":

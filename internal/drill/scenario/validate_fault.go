@@ -28,6 +28,7 @@ func parameters() map[string][]string {
 		DiskFull:       {"for"},
 		CPUPressure:    {"cores", "for"},
 		MemoryPressure: {"memory", "for"},
+		MemoryLeak:     {"memory", "for"},
 		PowerLoss:      {"for"},
 	}
 }
@@ -108,6 +109,8 @@ func (v *validator) faultEffect(path string, f Fault) {
 		v.want(f.Rate >= 8000, path+".rate", "a rate of at least 8kbit")
 	case CPUPressure:
 		v.want(f.Cores > 0 && f.Cores <= maxCores, path+".cores", fmt.Sprintf("1 to %d busy threads", maxCores))
+	case MemoryLeak:
+		v.want(f.Memory >= 256<<20 && f.Memory <= 8<<30, path+".memory", "the limit of the site, from 256MiB to 8GiB")
 	case MemoryPressure:
 		v.want(f.Memory >= 1<<20 && f.Memory <= 64<<30, path+".memory", "a size from 1MiB to 64GiB")
 	}
