@@ -113,7 +113,7 @@ func (m *drainMesh) move(ctx context.Context, p state.Pod, target string, progre
 	if why := m.refuse[key]; why != "" {
 		return api.Report{}, true, api.Errorf(api.FailedPrecondition, "moving "+p.Name, "%s", why)
 	}
-	id := "m-" + p.Name
+	id := fmt.Sprintf("m-%s-%d", p.Name, p.Epoch)
 	m.apply(state.Reserve{Migration: id, Pod: p.Name, Source: p.Node, Target: target})
 	progress.Event(api.Event{Step: "reserve", State: api.StepDone})
 	if m.begun != nil {
