@@ -100,11 +100,11 @@ func (r Resources) amount() score.Amount { return score.Amount{r.CPU, r.Memory} 
 func (m *rebalanceMesh) problem() score.Problem {
 	p, v := score.Problem{Mesh: m}, m.view()
 	s := newScheduler(v, Request{Measured: m.Measured})
-	for _, pod := range m.pods {
-		use := m.Measured.Use[pod.Name]
+	for i, pod := range m.pods {
+		use, movable := m.Measured.Use[pod.Name], m.movable(pod)
 		p.Pods = append(p.Pods, score.Pod{
 			Node: m.nodeIndex[s.destination(pod)], Request: pod.Needs.requests().amount(), Use: use.peak().amount(),
-			Bytes: use.stateBytes(), Movable: m.movable(pod),
+			Bytes: use.stateBytes(), Movable: movable, Misplaced: movable && m.Misplaced(i),
 		})
 	}
 	used := s.observe().used
@@ -129,6 +129,7 @@ func (m *rebalanceMesh) problem() score.Problem {
 		}
 	}
 	p.Edges = append(p.Edges, m.ties()...)
+	m.work = 0 // or a mesh with very many rules would never get a step
 	return p
 }
 

@@ -59,6 +59,9 @@ func selected(s scheduler, n Node, _ Allocation) []string { return n.unselected(
 
 // unselected returns why a pod's node selector or required node affinity excludes the node.
 func (n Node) unselected(needs Needs) (reasons []string) {
+	if len(needs.Selector) == 0 && needs.Placement == nil {
+		return nil
+	}
 	labels := n.Labels()
 	for _, key := range slices.Sorted(maps.Keys(needs.Selector)) {
 		want := needs.Selector[key]

@@ -23,6 +23,8 @@ type Pod struct {
 	// Bytes is what a move sends.
 	Bytes   int64
 	Movable bool
+	// Misplaced is what the [Mesh] says at the start.
+	Misplaced bool
 }
 
 // An Edge joins two pods.

@@ -8,41 +8,67 @@ import (
 const (
 	// roomOptions is in how many of its best zones a set tries to make room.
 	roomOptions = 3
-	// minRoomGain is the share of the whole delay that justifies moving other pods out of the way.
-	minRoomGain = 0.002
+	// minRoomGain is the share of the movable pods' delay that each move of an exchange must save.
+	minRoomGain = 0.001
+	// maxNestedSets is the size of a problem up to which an exchange may contain others, as when two applications swap sites.
+	maxNestedSets = 48
 )
 
-// makeRoom gets out of a local optimum in which the best zones are full. It keeps an exchange only if its steps gain as a whole.
-func (s *search) makeRoom(sets [][]int) {
-	all, total := make([]int, len(s.Pods)), 0.0
-	for i := range all {
-		all[i] = i
+// roomPrice returns what each move of an exchange must save.
+func (s *search) roomPrice() (price float64) {
+	var movable []int
+	for i, p := range s.Pods {
+		if p.Movable {
+			movable = append(movable, i)
+		}
 	}
-	s.eachEdge(all, func(_ Edge, delay float64, _ bool) { total += delay })
+	s.eachEdge(movable, func(_ Edge, delay float64, _ bool) { price += minRoomGain * delay })
+	return price
+}
+
+// makeRoom gets out of a local optimum in which the best zones are full. It keeps an exchange only if its steps gain as a whole.
+func (s *search) makeRoom(sets [][]int, nested bool) {
+	price := s.roomPrice()
 	for _, set := range sets {
 		if !s.Spend(1) {
 			return
 		}
 		before := 0.0
 		s.eachEdge(set, func(_ Edge, delay float64, _ bool) { before += delay })
-		needed := max(minRoomGain*total, s.MinGain*before)
 		options := s.options(set, Latency)
 		for _, o := range options[:min(len(options), roomOptions)] {
-			if o.gain <= needed || s.tryExchange(set, o.zone, sets, needed) {
+			if o.gain <= max(price*float64(len(set)), s.MinGain*before) {
 				break
 			}
+			start := len(s.steps)
+			s.force(set, o.zone)
+			near := s.around(s.steps[start:], sets)
+			if s.descend(near, Latency); nested {
+				s.makeRoom(near, false)
+			}
+			if net, moves := sum(s.steps[start:]); net > max(price*float64(moves), s.MinGain*before) {
+				break
+			}
+			s.undo(start)
 		}
 	}
 }
 
-// tryExchange brings the set into a zone pod by pod, moving others out as needed, and then lets all pods involved settle.
-func (s *search) tryExchange(set []int, zone int, sets [][]int, needed float64) bool {
+func sum(steps []Step) (net float64, moves int) {
+	for _, step := range steps {
+		net, moves = net+step.net, moves+len(step.Moves)
+	}
+	return net, moves
+}
+
+// force brings as much of the set into a zone as it can, pod by pod, and moves others out as needed.
+func (s *search) force(set []int, zone int) {
 	start := len(s.steps)
 	for _, pod := range set {
 		for s.zone[pod] != zone && s.Spend(1) {
 			step, ok := s.stepTo([]int{pod}, zone, Room)
 			if !ok && slices.ContainsFunc(s.open[zone], s.Filter(pod, nil)) && len(s.steps)-start < 4*len(set) {
-				step, ok = s.evict(zone, set)
+				step, ok = s.evict(zone, func(other int) bool { return slices.Contains(set, other) })
 			}
 			if !ok {
 				break
@@ -50,25 +76,50 @@ func (s *search) tryExchange(set []int, zone int, sets [][]int, needed float64) 
 			s.take(step)
 		}
 	}
-	s.descend(s.around(s.steps[start:], sets), Latency)
-	net := 0.0
-	for i := start; i < len(s.steps); i++ {
-		if net += s.steps[i].net; s.steps[i].net > 0 {
-			s.steps[i].Reason = Latency
+}
+
+// straighten replaces all steps but the first n with fewer moves to the same zones, if it finds any. Exchanges make detours.
+func (s *search) straighten(n int) {
+	found, target := slices.Clone(s.steps[n:]), slices.Clone(s.zone)
+	if slices.ContainsFunc(found, func(step Step) bool { return step.Reason == Rule || step.Reason == Load }) {
+		return
+	}
+	_, moves := sum(found)
+	for s.undo(n); len(s.steps)-n < moves-1; {
+		step, ok := s.toward(target)
+		if !ok {
+			break
+		}
+		s.take(step)
+	}
+	if !slices.Equal(s.zone, target) {
+		s.undo(n)
+		for _, step := range found {
+			s.take(step)
 		}
 	}
-	if net <= needed {
-		s.undo(start)
+}
+
+// toward returns a step that takes a pod to its target zone, or else one that makes room for that.
+func (s *search) toward(target []int) (Step, bool) {
+	blocked := -1
+	for pod, zone := range target {
+		if s.zone[pod] != zone {
+			if step, ok := s.stepTo([]int{pod}, zone, Room); ok {
+				return step, true
+			}
+			blocked = zone
+		}
 	}
-	return net > needed
+	return s.evict(blocked, func(pod int) bool { return target[pod] == blocked })
 }
 
 // evict returns the cheapest step that takes a pod out of a zone, other than those to keep.
-func (s *search) evict(zone int, keep []int) (Step, bool) {
+func (s *search) evict(zone int, keep func(pod int) bool) (Step, bool) {
 	var steps []Step
 	s.Spend(len(s.zone) / 8)
 	for pod, at := range s.zone {
-		if p := &s.Pods[pod]; at == zone && p.Movable && (p.Request != Amount{} || p.Use != Amount{}) && !slices.Contains(keep, pod) {
+		if p := &s.Pods[pod]; at == zone && p.Movable && (p.Request != Amount{} || p.Use != Amount{}) && !keep(pod) {
 			if step, ok := s.propose([]int{pod}, Room); ok {
 				steps = append(steps, step)
 			}

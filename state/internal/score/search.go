@@ -2,6 +2,7 @@ package score
 
 import (
 	"cmp"
+	"math"
 	"slices"
 )
 
@@ -22,7 +23,7 @@ type search struct {
 // Solve returns steps to take in order. Each fits the nodes and keeps the rules, so a plan may end after any of them. It modifies
 // the problem's slices.
 func Solve(p Problem) []Step {
-	s := newSearch(p)
+	s, firstExchange := newSearch(p), math.MaxInt
 	for taken := -1; taken < len(s.steps) && s.MaxMoves > 0 && s.Spend(1); {
 		taken = len(s.steps)
 		sets := s.sets()
@@ -30,8 +31,14 @@ func Solve(p Problem) []Step {
 			s.descend(sets, why)
 		}
 		if taken == len(s.steps) && !s.Direct {
-			s.makeRoom(sets)
+			firstExchange = min(firstExchange, taken)
+			if s.makeRoom(sets, false); taken == len(s.steps) && len(sets) <= maxNestedSets {
+				s.makeRoom(sets, true)
+			}
 		}
+	}
+	if firstExchange < len(s.steps) {
+		s.straighten(firstExchange)
 	}
 	return s.steps
 }
@@ -51,7 +58,7 @@ func newSearch(p Problem) *search {
 		}
 	}
 	for i, pod := range p.Pods {
-		s.zone[i], s.misplaced[i] = p.Nodes[pod.Node].Zone, pod.Movable && p.Misplaced(i)
+		s.zone[i], s.misplaced[i] = p.Nodes[pod.Node].Zone, pod.Movable && pod.Misplaced
 	}
 	slices.SortFunc(s.Edges, strongestFirst)
 	for _, e := range s.Edges {
@@ -107,6 +114,9 @@ func (s *search) concerns(set []int, why Reason) bool {
 }
 
 func (s *search) take(step Step) {
+	if step.Reason == Room && step.net > 0 {
+		step.Reason = Latency
+	}
 	s.steps = append(s.steps, step)
 	s.shift(step.Moves, 1)
 }
@@ -114,10 +124,11 @@ func (s *search) take(step Step) {
 // undo takes back all steps but the first n.
 func (s *search) undo(n int) {
 	for _, step := range slices.Backward(s.steps[n:]) {
+		back := make([]Move, len(step.Moves))
 		for i, m := range step.Moves {
-			step.Moves[i] = Move{m.Pod, m.To, m.From}
+			back[i] = Move{m.Pod, m.To, m.From}
 		}
-		s.shift(step.Moves, -1)
+		s.shift(back, -1)
 	}
 	s.steps = s.steps[:n]
 }
