@@ -24,7 +24,7 @@ func newBenchCommand() *cobra.Command {
 		Use:   "bench",
 		Short: "Run benchmarks on this machine",
 	}
-	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchKubernetes())
+	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchKubernetes(), newBenchPlacement())
 	return cmd
 }
 
