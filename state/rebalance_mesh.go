@@ -32,9 +32,12 @@ type rebalanceMesh struct {
 	zones               []int  // the node that stands for each zone
 	flows               []flow
 	flowsOf             map[int][]flow
-	watchers            []int           // the pods with affinity or spread rules, which the moves of others can break
-	watched             map[int][]int   // caches watchersOf
-	boundTo             map[string]bool // the names in latency bounds
+	watchers            []int            // the pods with affinity or spread rules, which the moves of others can break
+	watched             map[int][]int    // caches watchersOf
+	boundTo             map[string]bool  // the names in latency bounds
+	tightBounds         bool             // some bound is so low that the node within a zone matters
+	relatives           map[int]*indexes // caches relativesOf
+	domains             map[string]map[string]string
 
 	draft *Machine
 	stale []int // the pods whose moves draft lacks: most meshes have no rule that needs them
@@ -50,6 +53,7 @@ func newRebalanceMesh(v View, r RebalanceRequest) *rebalanceMesh {
 	m := &rebalanceMesh{
 		RebalanceRequest: r, nodes: v.Nodes(), draft: v.draft(),
 		nodeIndex: map[string]int{}, podIndex: map[string]int{}, flowsOf: map[int][]flow{}, watched: map[int][]int{}, boundTo: map[string]bool{},
+		relatives: map[int]*indexes{}, domains: map[string]map[string]string{},
 	}
 	for i, n := range m.nodes {
 		m.nodeIndex[n.Name] = i
@@ -62,6 +66,7 @@ func newRebalanceMesh(v View, r RebalanceRequest) *rebalanceMesh {
 		m.metas = append(m.metas, v.t.podMeta.at(pod.Name))
 		for _, b := range m.metas[i].policy.MaxLatency {
 			m.boundTo[b.Pod], m.boundTo[QualifiedName(m.metas[i].Namespace, b.Pod)] = true, true
+			m.tightBounds = m.tightBounds || b.Max < zoneRadius
 		}
 		if p := pod.Needs.placement(); len(p.Pods)+len(p.Spread) > 0 && !pod.Deleting {
 			m.watchers = append(m.watchers, i)

@@ -30,10 +30,46 @@ func (m *rebalanceMesh) scheduler(i int, moves []score.Move) scheduler {
 	for _, move := range moves {
 		s.Planned[m.pods[move.Pod].UID] = m.nodes[move.To].Name
 	}
-	p := pod.Needs.placement()
-	scans := len(p.Pods) + len(p.Spread) + len(s.meta.policy.MaxLatency)
-	m.Spend(scans*(len(m.pods)*lookupWork+len(m.nodes)*nodeWork)/2 + (s.view.t.bounded.len()+s.view.t.antiAffinity.len())*lookupWork)
+	r := m.relativesOf(i, s)
+	s.view.t.podMeta, s.view.t.bounded, s.view.t.antiAffinity, s.knownDomains = r.podMeta, r.bounded, r.antiAffinity, m.domains
+	scans := len(pod.Needs.placement().Spread) * nodeWork
+	if slices.ContainsFunc(s.meta.policy.MaxLatency, func(b LatencyBound) bool { return b.Site != "" }) {
+		scans += lookupWork
+	}
+	m.Spend((1+r.podMeta.len())*nodeWork + scans*len(m.nodes))
 	return s
+}
+
+// relativesOf returns the indexes that rules scan, cut down to the pods that matter to one pod. The search judges it many times.
+func (m *rebalanceMesh) relativesOf(i int, s scheduler) *indexes {
+	if m.relatives[i] != nil {
+		return m.relatives[i]
+	}
+	r := &indexes{}
+	add := func(other Pod) {
+		m.Spend(nodeWork)
+		r.podMeta.put(other.Name, s.view.t.podMeta.at(other.Name))
+	}
+	s.eachBoundPod(func(other Pod, _ time.Duration) {
+		add(other)
+		r.bounded.put(other.Name, struct{}{})
+	})
+	if p := s.Needs.placement(); len(p.Pods)+len(p.Spread) > 0 {
+		m.Spend(len(m.pods) * lookupWork / 2)
+		s.eachOther(p.concerns, add)
+	}
+	for _, w := range m.watchersOf(i) {
+		add(m.pods[w])
+		r.antiAffinity.put(m.pods[w].Name, m.pods[w].Needs.placement().Pods)
+	}
+	m.relatives[i] = r
+	return r
+}
+
+// concerns reports whether an affinity or spread rule may match a pod.
+func (p Placement) concerns(pod podMeta) bool {
+	return slices.ContainsFunc(p.Pods, func(t PodTerm) bool { return t.matches(pod) }) ||
+		slices.ContainsFunc(p.Spread, func(r SpreadRule) bool { return r.Selector.matches(pod.Labels) })
 }
 
 // related reports whether the places of other pods can matter to a pod's rules, or its place to theirs.
@@ -50,9 +86,7 @@ func (m *rebalanceMesh) watchersOf(i int) []int {
 	}
 	m.Spend(len(m.watchers) * lookupWork / 2)
 	for _, w := range m.watchers {
-		p := m.pods[w].Needs.placement()
-		if slices.ContainsFunc(p.Pods, func(t PodTerm) bool { return t.matches(m.metas[i]) }) ||
-			slices.ContainsFunc(p.Spread, func(r SpreadRule) bool { return r.Selector.matches(m.metas[i].Labels) }) {
+		if m.pods[w].Needs.placement().concerns(m.metas[i]) {
 			found = append(found, w)
 		}
 	}
@@ -104,9 +138,14 @@ func (m *rebalanceMesh) Filter(i int, earlier []score.Move) func(node int) bool 
 }
 
 // Accepts implements [score.Mesh].
-func (m *rebalanceMesh) Accepts(step score.Step) bool {
+func (m *rebalanceMesh) Accepts(step score.Step) (ok, retry bool) {
+	for _, move := range step.Moves {
+		if m.related(move.Pod) && len(judge(m.nodes[move.To], m.scheduler(move.Pod, step.Moves).policyRules()).against) > 0 {
+			return false, m.tightBounds
+		}
+	}
 	points, broken := m.judgeStep(step.Moves)
-	return broken == "" && (points >= 0 || step.Reason == score.Rule)
+	return broken == "" && (points >= 0 || step.Reason == score.Rule), true
 }
 
 // judgeStep returns how a step changes the preferences of all pods, or a hard rule that it breaks. A pod that stays may go on breaking

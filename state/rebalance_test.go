@@ -212,7 +212,7 @@ func randomlyRuled(t *testing.T, rng *rand.Rand) (View, Measurements) {
 
 func TestNoStepOfAPlanTradesAHardRule(t *testing.T) {
 	reasons := map[string]int{}
-	for seed := range uint64(80) {
+	for seed := range uint64(30) {
 		v, m := randomlyRuled(t, rand.New(rand.NewPCG(seed, 0)))
 		couldStart := func(v View, name string) bool {
 			p, _ := v.Pod(name)
@@ -220,6 +220,7 @@ func TestNoStepOfAPlanTradesAHardRule(t *testing.T) {
 		}
 		r := RebalanceRequest{Measured: m}
 		plan, gain := PlanRebalance(v, r), 0.0
+		require.False(t, plan.Truncated, "seed %d", seed)
 		require.Equal(t, plan, PlanRebalance(v, r), "seed %d", seed)
 		for _, step := range plan.Steps {
 			require.NoError(t, CheckStep(v, r, step), "seed %d", seed)

@@ -111,7 +111,8 @@ type scheduler struct {
 	from  Node                  // the pod's current node; zero for a new pod
 	taken map[string]Allocation // by node, without the pod
 
-	portConflicts []string // the same at every node
+	portConflicts []string                     // the same at every node
+	knownDomains  map[string]map[string]string // caches domains, unless it is nil
 }
 
 func newScheduler(v View, r Request) scheduler {

@@ -96,10 +96,16 @@ func (s scheduler) nodePreferences(n Node, v *verdict) {
 	}
 }
 
-// domains maps each node that has the label to its value.
-func (v View) domains(key string) map[string]string {
+// domains maps each node that has the label to its value. The map must not be modified.
+func (s scheduler) domains(key string) map[string]string {
+	if domains, ok := s.knownDomains[key]; ok {
+		return domains
+	}
 	domains := map[string]string{}
-	for name, n := range v.t.nodes.all() {
+	if s.knownDomains != nil {
+		s.knownDomains[key] = domains
+	}
+	for name, n := range s.view.t.nodes.all() {
 		if value, ok := n.Labels()[key]; ok {
 			domains[name] = value
 		}
@@ -151,7 +157,7 @@ func (s scheduler) antiAffinityRules() (rules []rule) {
 
 // avoid returns a rule that excludes the domains of these pods.
 func (s scheduler) avoid(key string, pods []string) rule {
-	domains, occupant := s.view.domains(key), map[string]string{}
+	domains, occupant := s.domains(key), map[string]string{}
 	for _, name := range pods {
 		pod := s.view.t.pods.at(name)
 		for _, node := range append(s.view.t.nodesOf(pod), s.Planned[pod.UID]) {
@@ -182,7 +188,7 @@ func (v View) checkAntiAffinity(pod Pod, node string) (reason string) {
 
 // affinityRule handles required affinity, and preferred affinity and anti-affinity.
 func (s scheduler) affinityRule(t PodTerm) rule {
-	domains := s.view.domains(t.TopologyKey)
+	domains := s.domains(t.TopologyKey)
 	counts := s.countPods(domains, t.matches)
 	first := len(counts) == 0 && t.matches(s.meta) // or a group that requires itself could never start
 	weight := int(t.Weight)
@@ -203,7 +209,7 @@ func (s scheduler) affinityRule(t PodTerm) rule {
 }
 
 func (s scheduler) spreadRule(r SpreadRule) rule {
-	domains := s.view.domains(r.TopologyKey)
+	domains := maps.Clone(s.domains(r.TopologyKey))
 	maps.DeleteFunc(domains, func(node, _ string) bool { return !s.spreadsOver(s.view.t.nodes.at(node), r) })
 	matches := func(pod podMeta) bool { return pod.Namespace == s.meta.Namespace && r.Selector.matches(pod.Labels) }
 	counts := s.countPods(domains, matches)

@@ -68,8 +68,8 @@ type Mesh interface {
 	Price(Move) float64
 	// Filter returns a test for the nodes that may take a pod, after these moves of the same step.
 	Filter(pod int, earlier []Move) func(node int) bool
-	// Accepts reports whether a whole step keeps the rules.
-	Accepts(Step) bool
+	// Accepts reports whether a whole step keeps the rules, and if not, whether other nodes of the zone might.
+	Accepts(Step) (ok, retry bool)
 	// Misplaced reports whether a pod breaks a rule that a move should repair.
 	Misplaced(pod int) bool
 	Apply([]Move)

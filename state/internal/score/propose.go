@@ -97,8 +97,8 @@ func (s *search) stepTo(set []int, zone int, why Reason) (Step, bool) {
 		if math.IsNaN(step.Gain) || why == Latency && (step.net <= 0 || step.Gain < s.MinGain*before) {
 			break
 		}
-		if s.Accepts(step) {
-			return step, true
+		if ok, retry := s.Accepts(step); ok || !retry {
+			return step, ok
 		}
 	}
 	return Step{}, false

@@ -1,9 +1,6 @@
 package score
 
-import (
-	"cmp"
-	"slices"
-)
+import "slices"
 
 const (
 	// roomOptions is in how many of its best zones a set tries to make room.
@@ -41,7 +38,9 @@ func (s *search) makeRoom(sets [][]int, nested bool) {
 				break
 			}
 			start := len(s.steps)
-			s.force(set, o.zone)
+			if !s.force(set, o.zone) {
+				continue
+			}
 			near := s.around(s.steps[start:], sets)
 			if s.descend(near, Latency); nested {
 				s.makeRoom(near, false)
@@ -61,28 +60,31 @@ func sum(steps []Step) (net float64, moves int) {
 	return net, moves
 }
 
-// force brings as much of the set into a zone as it can, pod by pod, and moves others out as needed.
-func (s *search) force(set []int, zone int) {
+// force brings as much of the set into a zone as it can, pod by pod, and moves others out as needed. It reports whether any pod got there.
+func (s *search) force(set []int, zone int) bool {
 	start := len(s.steps)
 	for _, pod := range set {
+		before := len(s.steps)
 		for s.zone[pod] != zone && s.Spend(1) {
 			step, ok := s.stepTo([]int{pod}, zone, Room)
 			if !ok && slices.ContainsFunc(s.open[zone], s.Filter(pod, nil)) && len(s.steps)-start < 4*len(set) {
 				step, ok = s.evict(zone, func(other int) bool { return slices.Contains(set, other) })
 			}
 			if !ok {
+				s.undo(before)
 				break
 			}
 			s.take(step)
 		}
 	}
+	return len(s.steps) > start
 }
 
-// straighten replaces all steps but the first n with fewer moves to the same zones, if it finds any. Exchanges make detours.
-func (s *search) straighten(n int) {
+// straighten replaces all steps but the first n with fewer moves to the same zones, and reports whether it could. Exchanges make detours.
+func (s *search) straighten(n int) bool {
 	found, target := slices.Clone(s.steps[n:]), slices.Clone(s.zone)
 	if slices.ContainsFunc(found, func(step Step) bool { return step.Reason == Rule || step.Reason == Load }) {
-		return
+		return false
 	}
 	_, moves := sum(found)
 	for s.undo(n); len(s.steps)-n < moves-1; {
@@ -92,12 +94,14 @@ func (s *search) straighten(n int) {
 		}
 		s.take(step)
 	}
-	if !slices.Equal(s.zone, target) {
-		s.undo(n)
-		for _, step := range found {
-			s.take(step)
-		}
+	if slices.Equal(s.zone, target) {
+		return true
 	}
+	s.undo(n)
+	for _, step := range found {
+		s.take(step)
+	}
+	return false
 }
 
 // toward returns a step that takes a pod to its target zone, or else one that makes room for that.
@@ -128,7 +132,7 @@ func (s *search) evict(zone int, keep func(pod int) bool) (Step, bool) {
 	if len(steps) == 0 {
 		return Step{}, false
 	}
-	return slices.MaxFunc(steps, func(a, b Step) int { return cmp.Compare(a.net, b.net) }), true
+	return slices.MaxFunc(steps, byNet), true
 }
 
 // around returns the sets with a pod that these steps move, or with a peer of one.

@@ -23,7 +23,17 @@ type search struct {
 // Solve returns steps to take in order. Each fits the nodes and keeps the rules, so a plan may end after any of them. It modifies
 // the problem's slices.
 func Solve(p Problem) []Step {
-	s, firstExchange := newSearch(p), math.MaxInt
+	s := newSearch(p)
+	for { // a straightened plan ends on other nodes of the same zones, which may allow more
+		if n := s.improve(); n >= len(s.steps) || !s.straighten(n) {
+			return s.steps
+		}
+	}
+}
+
+// improve takes steps until none is left. It returns how many there were when it first tried an exchange.
+func (s *search) improve() int {
+	firstExchange := math.MaxInt
 	for taken := -1; taken < len(s.steps) && s.MaxMoves > 0 && s.Spend(1); {
 		taken = len(s.steps)
 		sets := s.sets()
@@ -37,10 +47,7 @@ func Solve(p Problem) []Step {
 			}
 		}
 	}
-	if firstExchange < len(s.steps) {
-		s.straighten(firstExchange)
-	}
-	return s.steps
+	return firstExchange
 }
 
 func newSearch(p Problem) *search {
@@ -70,7 +77,10 @@ func newSearch(p Problem) *search {
 	return s
 }
 
-// descend takes at most one step for each set, the best one first. A set is assessed again only when it reaches the head of the queue.
+// maxCompared is how many steps are compared before one is taken, so that a search with costly rules makes progress.
+const maxCompared = 64
+
+// descend takes the sets' steps, the best one first. A set is assessed again only when it reaches the head of the queue.
 func (s *search) descend(sets [][]int, why Reason) {
 	type entry struct {
 		set   int
@@ -86,6 +96,7 @@ func (s *search) descend(sets [][]int, why Reason) {
 		}
 	}
 	slices.SortFunc(queue, order)
+	var compared []Step
 	for len(queue) > 0 && s.MaxMoves > 0 && s.Spend(1) {
 		head := queue[len(queue)-1]
 		if queue = queue[:len(queue)-1]; !s.concerns(sets[head.set], why) {
@@ -95,14 +106,19 @@ func (s *search) descend(sets [][]int, why Reason) {
 		if !ok {
 			continue
 		}
-		head.value = step.net
+		head.value, compared = step.net, append(compared, step)
 		if i, _ := slices.BinarySearchFunc(queue, head, order); i < len(queue) {
 			queue = slices.Insert(queue, i, head)
-		} else {
-			s.take(step)
+			if len(compared) < maxCompared {
+				continue
+			}
 		}
+		s.take(slices.MaxFunc(compared, byNet))
+		compared = compared[:0]
 	}
 }
+
+func byNet(a, b Step) int { return cmp.Compare(a.net, b.net) }
 
 func (s *search) concerns(set []int, why Reason) bool {
 	if why == Rule { // the move of another pod may have repaired a rule
