@@ -108,16 +108,28 @@ func (m *rebalanceMesh) ties() (edges []score.Edge) {
 		}
 		for _, t := range pod.Needs.placement().Pods {
 			if !t.Anti && m.Spend(0) {
-				s := m.scheduler(i, nil)
-				s.eachOther(t.matches, func(other Pod) {
-					if s.from.Labels()[t.TopologyKey] == s.view.t.nodes.at(other.Node).Labels()[t.TopologyKey] {
-						tie(other)
-					}
-				})
+				for _, other := range m.scheduler(i, nil).partners(t) {
+					tie(other)
+				}
 			}
 		}
 	}
 	return edges
+}
+
+// partners returns the pods that satisfy an affinity term now, or else those that could.
+func (s scheduler) partners(t PodTerm) []Pod {
+	var all, near []Pod
+	domains := s.domains(t.TopologyKey)
+	s.eachOther(t.matches, func(other Pod) {
+		if all = append(all, other); domains[other.Node] == domains[s.from.Name] {
+			near = append(near, other)
+		}
+	})
+	if len(near) > 0 {
+		return near
+	}
+	return all
 }
 
 // Filter implements [score.Mesh]. It leaves capacity to the search, and to Accepts the rules that later moves of the step may satisfy.
