@@ -50,6 +50,9 @@ func ReadMatrix(r io.Reader) (Matrix, error) {
 			cells[i] = row[1:]
 		}
 	}
+	if all := strings.Join(slices.Concat(cells...), ""); strings.Contains(all, ",") && strings.Contains(all, ".") {
+		return nil, errors.New("its numbers have both commas and points: use one decimal mark, and no thousands separator")
+	}
 	m := make(Matrix, len(names))
 	for i := range m {
 		m[i] = make([]float64, len(names))

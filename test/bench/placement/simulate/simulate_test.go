@@ -50,6 +50,7 @@ func TestReadMatrix(t *testing.T) {
 		"limit of 16 MiB":      strings.Repeat(" ", maxFileBytes+1),
 		"want a square":        ",a,b,c\na,0,1,1\nb,1,0,1",
 		`"c" has no column`:    ",a,b\na,0,1\nc,1,0",
+		"commas and points":    ";a;b\na;0;1.200\nb;1,5;0",
 		"two rows":             ",a,a\na,0,1\na,1,0",
 		"has 1 values":         ",a,b\na,0,1\nb,1",
 		`"NaN" is not`:         ",a,b\na,0,NaN\nb,1,0",
