@@ -3,6 +3,7 @@ package live
 
 import (
 	"context"
+	_ "embed" // for the manifest
 	"errors"
 	"fmt"
 	"net"
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/configs/examples"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -26,6 +26,12 @@ const (
 	// warmUp lets connections open before a measurement.
 	warmUp = 3 * time.Second
 )
+
+// manifest is a copy of the shipped example, which embed can't reach from here.
+//
+//go:generate cp ../../../../configs/examples/visits.yaml .
+//go:embed visits.yaml
+var manifest string
 
 // Options say what is measured.
 type Options struct {
@@ -118,7 +124,7 @@ func (b *bench) deploy(ctx context.Context) error {
 		}
 	}
 	b.status("starting nginx, Python and Redis")
-	if err := b.drover(ctx, examples.Visits, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
+	if err := b.drover(ctx, manifest, "apply", "-f", "-", "--wait", "--timeout", "10m"); err != nil {
 		return err
 	}
 	pods, err := b.api.ListPods(ctx, false)

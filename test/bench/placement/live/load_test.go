@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"testing"
 	"time"
 
@@ -39,4 +40,10 @@ func TestSummarize(t *testing.T) {
 		latencies = append(latencies, (200-ms)*time.Millisecond)
 	}
 	require.Equal(t, Phase{Requests: 200, P50ms: 100, P99ms: 198}, summarize(latencies))
+}
+
+func TestManifestIsTheShippedExample(t *testing.T) {
+	shipped, err := os.ReadFile("../../../../configs/examples/visits.yaml")
+	require.NoError(t, err)
+	require.Equal(t, string(shipped), manifest, "run go generate")
 }
