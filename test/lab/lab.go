@@ -207,7 +207,7 @@ func (w *WAN) SetOneWay(ctx context.Context, from, to string, c wan.Change) erro
 
 // Set changes both directions between two sites.
 func (w *WAN) Set(ctx context.Context, a, b string, c wan.Change) error {
-	return w.client.Change(ctx, wan.ChangeRequest{From: a, To: b, Change: c}, wan.ChangeRequest{From: b, To: a, Change: c})
+	return w.client.Change(ctx, wan.ChangeRequest{From: a, To: b, Change: c}, wan.ChangeRequest{From: b, To: a, Change: c.Reversed()})
 }
 
 // Cut cuts both directions between two sites; what is on its way is lost.

@@ -61,6 +61,7 @@ type LinkStatus struct {
 	MTU        int          `json:"mtu"`
 	Cut        bool         `json:"cut"`
 	Counters   wan.Counters `json:"counters"`
+	BurstMS    float64      `json:"burst_ms,omitempty"`
 }
 
 // NewLinkStatus converts a link's state.
@@ -71,7 +72,7 @@ func NewLinkStatus(l wan.LinkStatus) LinkStatus {
 		From: l.From, To: l.To,
 		DelayMS: ms(c.Delay), JitterMS: ms(c.Jitter), Unordered: c.Unordered, Reorder: c.Reorder, HoldBackMS: ms(c.HoldBack),
 		RateBit: int64(c.Rate), Loss: c.Loss, Duplicate: c.Duplicate, Corrupt: c.Corrupt, Queue: c.QueueBytes(), Cut: c.Cut,
-		MTU: c.MTU, Counters: l.Counters,
+		MTU: c.MTU, Counters: l.Counters, BurstMS: ms(c.Burst),
 	}
 }
 

@@ -23,6 +23,19 @@ type Conditions struct {
 	Queue     int64         `json:"queue_bytes"`  // most bytes that wait for transmission; 0 = one bandwidth-delay product
 	MTU       int           `json:"mtu"`          // larger IP packets are lost, without an ICMP message; 0 = no limit
 	Cut       bool          `json:"cut"`          // nothing arrives, not even what is on its way
+	// Burst makes the losses come in bursts of this mean duration. Loss is then the share of the time that they cover.
+	Burst time.Duration `json:"burst_ns,omitempty"`
+	// ReturnRate, unless it is 0, replaces Rate on a new router's links from a later site to an earlier one.
+	ReturnRate Rate `json:"return_rate_bit,omitempty"`
+}
+
+// directed returns the conditions of one direction.
+func (c Conditions) directed(returning bool) Conditions {
+	if returning && c.ReturnRate != 0 {
+		c.Rate = c.ReturnRate
+	}
+	c.ReturnRate = 0
+	return c
 }
 
 // minMTU is the smallest MTU of IPv4 (RFC 791).
@@ -33,7 +46,7 @@ func (c Conditions) Validate() error {
 	for _, d := range []struct {
 		name  string
 		value time.Duration
-	}{{"delay", c.Delay}, {"jitter", c.Jitter}, {"hold-back", c.HoldBack}} {
+	}{{"delay", c.Delay}, {"jitter", c.Jitter}, {"hold-back", c.HoldBack}, {"burst", c.Burst}} {
 		if d.value < 0 || d.value > time.Minute {
 			return fmt.Errorf("%s %v: want 0 to 1m", d.name, d.value)
 		}
@@ -49,6 +62,8 @@ func (c Conditions) Validate() error {
 	switch {
 	case c.Rate < 0:
 		return fmt.Errorf("rate %d bit/s: want 0 (unlimited) or more", c.Rate)
+	case c.ReturnRate < 0:
+		return fmt.Errorf("return rate %d bit/s: want 0 (the same as the rate) or more", c.ReturnRate)
 	case c.Queue < 0:
 		return fmt.Errorf("queue of %d bytes: want 0 (one bandwidth-delay product) or more", c.Queue)
 	case c.MTU != 0 && c.MTU < minMTU:
@@ -82,6 +97,17 @@ type Change struct {
 	Queue     *int64         `json:"queue_bytes,omitempty"`
 	MTU       *int           `json:"mtu,omitempty"`
 	Cut       *bool          `json:"cut,omitempty"`
+	Burst     *time.Duration `json:"burst_ns,omitempty"`
+	// ReturnRate is the rate of the opposite direction, see [Change.Reversed].
+	ReturnRate *Rate `json:"return_rate_bit,omitempty"`
+}
+
+// Reversed returns the change for the opposite direction.
+func (ch Change) Reversed() Change {
+	if ch.ReturnRate != nil {
+		ch.Rate, ch.ReturnRate = ch.ReturnRate, ch.Rate
+	}
+	return ch
 }
 
 // Apply returns c with the change made.
@@ -98,6 +124,8 @@ func (ch Change) Apply(c Conditions) Conditions {
 	set(&c.Queue, ch.Queue)
 	set(&c.MTU, ch.MTU)
 	set(&c.Cut, ch.Cut)
+	set(&c.Burst, ch.Burst)
+	set(&c.ReturnRate, ch.ReturnRate)
 	return c
 }
 

@@ -1,6 +1,7 @@
 package wan
 
 import (
+	"math"
 	"math/rand/v2"
 	"time"
 )
@@ -34,6 +35,8 @@ type Link struct {
 	maxWait    time.Duration // what the queue's bytes take to transmit
 	busyUntil  time.Duration // when the transmitter is through with what it was given
 	lastArrive time.Duration // of what keeps its order, also when the delay shrinks
+	bursting   bool          // the last packet fell into a burst of losses
+	burstAt    time.Duration // when that packet was transmitted
 }
 
 // dice are the random decisions, of a sequence each: one that is switched on or off changes no other.
@@ -82,7 +85,7 @@ func (l *Link) Enqueue(now time.Duration, size int) Passage {
 	if c.Cut {
 		return Passage{Fate: Severed}
 	}
-	if falls(l.dice.loss, c.Loss) || c.MTU > 0 && size > c.MTU {
+	if c.Burst == 0 && falls(l.dice.loss, c.Loss) || c.MTU > 0 && size > c.MTU {
 		return Passage{Fate: Lost}
 	}
 	took := c.Rate.transmission(int64(size))
@@ -91,6 +94,9 @@ func (l *Link) Enqueue(now time.Duration, size int) Passage {
 		return Passage{Fate: Overflow}
 	}
 	l.busyUntil = max(now, l.busyUntil) + took
+	if c.Burst > 0 && l.inBurst(l.busyUntil) {
+		return Passage{Fate: Lost}
+	}
 	p := Passage{Arrival: l.busyUntil + l.delay()}
 	if !c.Unordered {
 		l.lastArrive = max(l.lastArrive, p.Arrival)
@@ -104,6 +110,22 @@ func (l *Link) Enqueue(now time.Duration, size int) Passage {
 		p.Corrupt, p.Bit = true, l.dice.corrupt.Uint32()
 	}
 	return p
+}
+
+// inBurst samples a Gilbert-Elliott channel, which loses all packets in its bad state and none in its good one. The state changes
+// with time, not with each packet: otherwise a burst on a quiet link would wait for the retransmissions.
+func (l *Link) inBurst(at time.Duration) bool {
+	c := &l.conditions
+	if c.Loss == 0 || c.Loss == 1 {
+		return c.Loss == 1
+	}
+	memory := math.Exp(-float64((at - l.burstAt).Abs()) / (float64(c.Burst) * (1 - c.Loss))) // a cut moves the transmitter's time back
+	chance := c.Loss * (1 - memory)
+	if l.bursting {
+		chance += memory
+	}
+	l.bursting, l.burstAt = falls(l.dice.loss, chance), at
+	return l.bursting
 }
 
 // delay draws from a normal distribution, truncated.

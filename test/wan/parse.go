@@ -13,48 +13,70 @@ const defaultHoldBack = 10 * time.Millisecond
 
 // ParseConditions reads "RATE/RTT[,KEY=VALUE...]", such as "200mbit/50ms,jitter=5ms,loss=0.1%": each
 // direction gets the rate and half of the round-trip time, and the rest as ParseChange reads it.
+// The name of a profile may stand for RATE/RTT.
 func ParseConditions(s string) (Conditions, error) {
 	words := strings.Split(s, ",")
-	rate, rtt, ok := strings.Cut(words[0], "/")
-	if !ok {
-		return Conditions{}, fmt.Errorf("WAN %q: want RATE/RTT, for example 200mbit/50ms", s)
+	change, err := parseLink(words[0])
+	if err == nil {
+		err = change.parseKeys(words[1:])
 	}
-	r, err := ParseRate(rate)
 	if err != nil {
 		return Conditions{}, fmt.Errorf("WAN %q: %w", s, err)
 	}
-	d, err := time.ParseDuration(rtt)
-	if err != nil {
-		return Conditions{}, fmt.Errorf("WAN %q: round-trip time: %w", s, err)
-	}
-	change, err := ParseChange(words[1:])
-	if err != nil {
-		return Conditions{}, fmt.Errorf("WAN %q: %w", s, err)
-	}
-	c := change.Apply(Conditions{Rate: r, Delay: d / 2})
+	c := change.Apply(Conditions{})
 	return c, c.Validate()
 }
 
+// parseLink reads RATE/RTT or the name of a profile.
+func parseLink(word string) (Change, error) {
+	rate, rtt, ok := strings.Cut(word, "/")
+	if !ok {
+		return profileChange(word, "RATE/RTT, for example 200mbit/50ms")
+	}
+	r, err := ParseRate(rate)
+	if err != nil {
+		return Change{}, err
+	}
+	d, err := time.ParseDuration(rtt)
+	if err != nil {
+		return Change{}, fmt.Errorf("round-trip time: %w", err)
+	}
+	return Change{Rate: &r, Delay: new(d / 2)}, nil
+}
+
 // keys are what ParseChange knows, in the order of its messages.
-const keys = "delay, jitter, unordered, reorder, loss, duplicate, corrupt, rate, queue, mtu"
+const keys = "delay, jitter, unordered, reorder, loss, burst, duplicate, corrupt, rate, return-rate, queue, mtu"
 
 // ParseChange reads KEY=VALUE words: delay=40ms and jitter=5ms (one way), unordered=yes|no,
 // reorder=1%[/10ms] (share, and how long they are held back), loss, duplicate and corrupt=0.1%,
-// rate=50mbit, queue=65536 and mtu=1280 (bytes). A key that is given twice is an error.
-func ParseChange(words []string) (Change, error) {
-	var change Change
+// burst=2ms, rate and return-rate=50mbit, queue=65536 and mtu=1280 (bytes). A key that is given twice is an error.
+// The first word may name a profile, which sets all keys that don't follow.
+func ParseChange(words []string) (change Change, err error) {
+	if len(words) > 0 && !strings.Contains(words[0], "=") {
+		if change, err = profileChange(words[0], "KEY=VALUE"); err != nil {
+			return Change{}, fmt.Errorf("%q: %w", words[0], err)
+		}
+		words = words[1:]
+	}
+	if err := change.parseKeys(words); err != nil {
+		return Change{}, err
+	}
+	return change, nil
+}
+
+func (ch *Change) parseKeys(words []string) error {
 	seen := map[string]bool{}
 	for _, word := range words {
 		key, value, ok := strings.Cut(word, "=")
 		if !ok || seen[key] {
-			return Change{}, fmt.Errorf("%q: want KEY=VALUE, each key once: %s", word, keys)
+			return fmt.Errorf("%q: want KEY=VALUE, each key once: %s", word, keys)
 		}
 		seen[key] = true
-		if err := change.parse(key, value); err != nil {
-			return Change{}, fmt.Errorf("%q: %w", word, err)
+		if err := ch.parse(key, value); err != nil {
+			return fmt.Errorf("%q: %w", word, err)
 		}
 	}
-	return change, nil
+	return nil
 }
 
 func (ch *Change) parse(key, value string) (err error) {
@@ -69,12 +91,18 @@ func (ch *Change) parse(key, value string) (err error) {
 		return ch.parseReorder(value)
 	case "loss":
 		ch.Loss, err = pointer(parseShare(value))
+	case "burst":
+		ch.Burst, err = pointer(time.ParseDuration(value))
 	case "duplicate":
 		ch.Duplicate, err = pointer(parseShare(value))
 	case "corrupt":
 		ch.Corrupt, err = pointer(parseShare(value))
 	case "rate":
 		ch.Rate, err = pointer(ParseRate(value))
+	case "return-rate":
+		if ch.ReturnRate, err = pointer(ParseRate(value)); err == nil && *ch.ReturnRate == 0 {
+			err = errors.New("want a limited rate, for example 10mbit")
+		}
 	case "queue":
 		ch.Queue, err = pointer(strconv.ParseInt(value, 10, 64))
 	case "mtu":

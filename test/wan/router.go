@@ -96,10 +96,10 @@ func newRouter(cfg Config, sites []Site) (*Router, error) {
 	sort.SliceStable(r.routes, func(i, j int) bool {
 		return r.routes[i].prefix.Bits() > r.routes[j].prefix.Bits()
 	})
-	for _, to := range sites {
+	for i, to := range sites {
 		var inbound []*lane
-		for _, from := range sites {
-			inbound = append(inbound, newLane(cfg, from.Name, to.Name))
+		for j, from := range sites {
+			inbound = append(inbound, newLane(cfg.Conditions.directed(j > i), cfg.Seed, from.Name, to.Name))
 		}
 		r.lanes = append(r.lanes, inbound)
 	}
@@ -111,10 +111,10 @@ func newRouter(cfg Config, sites []Site) (*Router, error) {
 }
 
 // newLane seeds each direction by the names of its ends, so that adding a site changes no other.
-func newLane(cfg Config, from, to string) *lane {
+func newLane(c Conditions, seed uint64, from, to string) *lane {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s>%s", from, to)
-	return &lane{link: NewLink(cfg.Conditions, cfg.Seed, h.Sum64())}
+	return &lane{link: NewLink(c, seed, h.Sum64())}
 }
 
 // now is the router's clock: monotonic, from its start.
@@ -146,7 +146,7 @@ func (r *Router) Change(from, to string, change Change) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	lane := r.lanes[r.index[to]][r.index[from]]
-	c := change.Apply(lane.link.Conditions())
+	c := change.Apply(lane.link.Conditions()).directed(false)
 	if err := c.Validate(); err != nil {
 		return fmt.Errorf("link %s to %s: %w", from, to, err)
 	}
