@@ -41,7 +41,7 @@ func (c *cli) nodeSignal() *cobra.Command {
 The node's pods with the annotation drover.dev/evacuate: auto get standbys, and then move away. With --within, they
 move when the failure is near: by default 5 minutes before it. The command does not wait for that.`,
 		Example: `  drover node signal fra spot --within 30s
-  drover node signal fra ups --message "on battery"
+  drover node signal fra ups --message discharging
   drover node signal fra ups --clear`,
 		Args: argCount(2, 2),
 	}

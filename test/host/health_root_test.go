@@ -29,7 +29,7 @@ func TestAPlainNodesSignalEvacuatesItsPod(t *testing.T) {
 	_, stderr, _ := m.drover(t, "ams", "node", "signal", "fra", "ups")
 	require.Contains(t, stderr, "only to itself")
 	require.Regexp(t, `fra +ups +signal .* standbys +on battery`, m.inSite(t, "fra", "drover node signal fra ups --within 1h --message 'on battery'"))
-	m.awaitOutput(t, "nyc", `"checkpoint": "\S+"`, "pod", "describe", "redis", "-o", "json")
+	m.awaitOutput(t, "nyc", `"taken": "2`, "pod", "describe", "redis", "-o", "json")
 	m.awaitOutput(t, "nyc", "node fra has the alarm ups: on battery", "status")
 
 	m.inSite(t, "fra", "drover node signal fra ups")
