@@ -195,7 +195,7 @@ type Health struct {
 	HookEvery Duration `yaml:"hookEvery" want:"a duration of a second or more, such as 5s"`
 	// DrainWithin is how long before an expected failure pods leave. Set it alike on all nodes.
 	DrainWithin Duration `yaml:"drainWithin" want:"a duration of a second or more, such as 5m"`
-	// MaxPercent is the share of nodes with alarms above which the mesh only warns. The leader's value counts.
+	// MaxPercent is the share of nodes with alarms above which the mesh only warns. Set it alike on all nodes.
 	MaxPercent uint16 `yaml:"maxPercent" want:"a number up to 100; with 0 the mesh always only warns"`
 }
 
