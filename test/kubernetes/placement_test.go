@@ -107,7 +107,7 @@ func TestSiteDrain(t *testing.T) {
 	require.Regexp(t, `mesh-.*free.*Succeeded`, e.kubectl(west, "get", "migrations"))
 	free.gone()
 
-	_, err = site("undrain", west)
+	_, err = site("undrain", west, "--return")
 	require.NoError(t, err)
 	require.False(t, cordoned())
 	require.Equal(t, node, e.pod(west, "free").Spec.NodeName)

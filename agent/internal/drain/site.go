@@ -159,6 +159,9 @@ func (dr *Drainer) siteView(ctx context.Context, nodes []state.Node) (func() sta
 func (dr *Drainer) finishSite(ctx context.Context, e *evacuation, r *api.DrainReport, progress api.DrainProgress) {
 	uncordoned := func() bool { return !e.options.DryRun && !dr.siteIs(e.site, true) }
 	for _, n := range e.view().NodesAt(e.site) {
+		if why := e.view().Unlisted(n.Name); why != "" {
+			r.Stopped = cmp.Or(r.Stopped, n.Name+" has not listed its pods: "+why)
+		}
 		if n.Kubernetes == nil && e.ready(n.Name) == "" {
 			dr.awaitConnections(ctx, n.Name, r, e.options.DryRun, uncordoned, progress)
 		}
