@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/shim"
@@ -63,7 +64,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
 	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
-	pods := kubemove.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister}
+	pods := kubemove.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister, Rules: pod.PlacementOf}
 	p.backend.Drainer.Dispatch.Kubelet, p.topology.Unadopted = pods, pods.Unadopted
 	if a.config.Drills.Enabled {
 		p.backend.Migrations.Kubernetes = &kubemove.DrillMoves{Kubelet: pods, Drill: p.drills.Running}

@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/pod"
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/state"
 )
@@ -20,6 +21,8 @@ type Kubelet struct {
 	Mover    *Mover
 	Requests kube.Requests
 	Lister   kube.Lister
+	// Rules translates a pod's affinity, spread constraints and tolerations.
+	Rules func(*corev1.Pod) *state.Placement
 }
 
 // Inventory describes this node and its movable pods.
@@ -57,14 +60,14 @@ func (k Kubelet) pods(ctx context.Context) (all []state.Pod, err error) {
 		if p.Manifest, err = json.Marshal(reduced(l.Pod)); err != nil {
 			return nil, err
 		}
-		p.Needs = needsOf(l)
+		p.Needs = k.needsOf(l)
 		all = append(all, p)
 	}
 	return all, nil
 }
 
-func needsOf(l kube.ListedPod) state.Needs {
-	rules := pod.PlacementOf(l.Pod)
+func (k Kubelet) needsOf(l kube.ListedPod) state.Needs {
+	rules := k.Rules(l.Pod)
 	if rules != nil {
 		for i := range rules.Spread { // the mesh does not see all pods that they count, and preflight only warns
 			rules.Spread[i].Preferred = true
