@@ -18,24 +18,34 @@ import (
 func newBenchPlacement() *cobra.Command {
 	var (
 		simulated bool
+		runLive   func() error
 		rttFile   string
 		o         simulate.Options
 	)
 	cmd := &cobra.Command{
 		Use:   "placement",
 		Short: "Benchmark what rebalancing gains",
-		Long: `With --simulate, spreads microservice applications over a generated mesh, and compares drover's plan with a
+		Long: `Starts a temporary lab with nginx, Python and Redis at three sites. It measures response times and the traffic between
+sites before, during and after drover rebalance --apply. The lab is always removed at the end. Needs root.
+
+With --simulate, spreads microservice applications over a generated mesh, and compares drover's plan with a
 greedy strategy. Up to 6 nodes and 12 pods, it also computes the optimum. This needs no root and starts no pod.
 
 --rtt is a square matrix of round trips in ms, as CSV, with the sites' names in its first row and column.`,
-		Example: `  drover bench placement --simulate --rtt regions.csv --nodes 1000 --pods 10000 -o json`,
-		Args:    noArgs,
+		Example: `  drover bench placement -o json
+  drover bench placement --simulate --rtt regions.csv --nodes 1000 --pods 10000 -o json`,
+		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := ui.CheckFormat(outputOf(cmd)); err != nil {
 				return err
 			}
 			if !simulated {
-				return badUsage(cmd, errors.New("want --simulate"))
+				for _, name := range []string{"rtt", "nodes", "pods", "spare", "seed"} {
+					if cmd.Flags().Changed(name) {
+						return badUsage(cmd, fmt.Errorf("--%s needs --simulate", name))
+					}
+				}
+				return runLive()
 			}
 			return runPlacementSimulation(cmd, rttFile, o)
 		},
@@ -46,6 +56,7 @@ greedy strategy. Up to 6 nodes and 12 pods, it also computes the optimum. This n
 	cmd.Flags().IntVar(&o.Pods, "pods", 1000, "`number` of simulated pods")
 	cmd.Flags().Float64Var(&o.Spare, "spare", 0.1, "`share` of the simulated capacity that is free")
 	cmd.Flags().Uint64Var(&o.Seed, "seed", 1, "`number` that determines the simulated load")
+	runLive = addLivePlacement(cmd)
 	return cmd
 }
 
