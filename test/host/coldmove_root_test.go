@@ -27,6 +27,7 @@ spec:
   containers:
   - name: main
     image: nginx
+    imagePullPolicy: Never
     command: [sh, -ec, 'echo | tee -a /runs /scratch/runs >> /data/runs; cat /runs /scratch/runs /data/runs | wc -l; %[4]s']
     volumeMounts: [{name: data, mountPath: /data}, {name: scratch, mountPath: /scratch}]
 `, name, annotations, restart, script)
@@ -95,6 +96,7 @@ func TestDrainTakesStoppedPodsAndVolumes(t *testing.T) {
 	m.do(t, "nyc", "pod", "start", "stopped")
 	require.Equal(t, before.Address, m.awaitPhaseAndLog(t, "stopped", api.PodRunning, "3\ntable: OK\n6\ntable: OK\n").Address)
 	require.Equal(t, inodeBefore, inode())
+	require.NoError(t, m.load(t.Context(), "fra", "nginx", images["nginx"])) // a move brings the layers, but not the name
 	m.run(t, "fra", scribe("gone", "", "Never", "true"))
 	m.awaitPhaseAndLog(t, "gone", api.PodSucceeded, "4\n")
 	failed := m.awaitPhaseAndLog(t, "failed", api.PodFailed, "3\n")
