@@ -49,6 +49,7 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 		return err
 	}
 	tasks.Go(func(ctx context.Context) { shield.Run(ctx, log) })
+	p.topology.Traffic.KubeletSockets = clusternet.KubeletSockets
 	connections := from.Flows.Kubelet()
 	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
 	attachments := kubemove.Attachments{connections.Image(), projected.Volumes{Driver: a.kubelet}}

@@ -85,7 +85,7 @@ drover pod exec exits with the code of its command.`,
 		c.versionCommand(), c.agentCommand(), c.faultCommand(), c.fenceCommand(), c.pagerCommand(), c.resolverCommand(), c.restoreSocketsCommand(), c.smallPagesCommand(), c.tunnelCommand(), c.witnessCommand(), newDoctorCommand(), newLabCommand(), newBenchCommand(), newManCommand(),
 	)
 	root.AddCommand(c.uiCommand(), c.drillCommand(), c.userCommand())
-	root.AddCommand(c.topCommand(), c.supportBundleCommand())
+	root.AddCommand(c.topCommand(), c.topologyCommand(), c.supportBundleCommand())
 	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
 	root.AddCommand(c.shortcuts()...)
 	walk(root, c.qualifyFirstArgument)

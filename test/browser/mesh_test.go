@@ -149,7 +149,7 @@ func newMesh(t testing.TB, sites, nodeCount, podCount, moving int) *mesh {
 			a.addMove(pod, nodes[nodeCount-1].Name, 120+80*random.Float64())
 		}
 		m.socket, m.first = socket, a
-		m.start = func() { m.stop = serve(t, socket, m.asOld(handler)) }
+		m.start = func() { m.stop = serve(t, socket, m.asOld(withTopology(handler))) }
 		m.start()
 	}
 	return m

@@ -123,6 +123,7 @@ func TestViews(t *testing.T) {
 			{"pod", "#/pods/search-6", hostile},
 			{"nodes", "#/nodes?site=amsterdam", "Round trips from amsterdam"},
 			{"node", "#/nodes/frankfurt-1", "note=" + hostile},
+			{"topology", "#/topology", "40.0 KiB/s"},
 			{"moves", "#/moves", "game-8"},
 			{"move", "#/moves/m-game-8", "The pause, magnified"},
 			{"move-live", "#/moves/m-redis-0.1", "Sending memory"},

@@ -22,7 +22,7 @@ set -e -o pipefail
 sed 's/^/mount: /' /proc/1/mountinfo
 ip route show table all | sed 's/^/route: /'
 ip rule | sed 's/^/rule: /'
-nft list ruleset | sed 's/^/nft: /'
+nft list ruleset | sed '/^table inet drover-traffic/,/^}/d; s/^/nft: /' # its counters expire by themselves
 find /var/lib/drover /run/drover -ignore_readdir_race -maxdepth 4 -path /var/lib/drover/kubelet/claims -prune -o -printf 'file: %p\n'
 find /sys/fs/cgroup -ignore_readdir_race -type d -name 'pod*' -prune -printf 'cgroup: %p\n'
 ` + kubelab.NodeCLI + ` get pods | sed 's/^/pod of the mesh: /'

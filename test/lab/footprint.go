@@ -65,7 +65,9 @@ func (f Footprint) Beyond(before Footprint) (more []string) {
 		}
 	}
 	for _, leak := range before.network.Diff(f.network) {
-		more = append(more, leak.String())
+		if !strings.Contains(leak.String(), "drover-traffic") { // the agent adds this table shortly after its start
+			more = append(more, leak.String())
+		}
 	}
 	return more
 }

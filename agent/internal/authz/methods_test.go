@@ -244,6 +244,8 @@ func TestListsAreFiltered(t *testing.T) {
 		{"Nodes/Get", "moves", moved}, {"Mesh/Status", "migrations", moved}, {"Migrations/List", "migrations", moved},
 		{"Events/ListMoves", "moves", moved}, {"Events/List", "events", event}, {"Events/Watch", "events", event},
 		{"Checkpoints/List", "checkpoints", `{"pod":"POD","node":"NODE"}`}, {"Volumes/ListKept", "pods", `{"pod":"POD","node":"NODE"}`},
+		{"Topology/GetTopology", "pods", named}, {"Topology/GetTopology", "traffic", `{"pod":"POD"}`},
+		{"Topology/GetTopology", "traffic", `{"pod":"web.shop","peer":"POD"}`},
 		{"Objects/ListObjects", "objects", `{"object":{"kind":"Pod","name":"POD"}}`},
 	} {
 		item := func(pod, node string) string { return strings.NewReplacer("POD", pod, "NODE", node).Replace(c[2]) }

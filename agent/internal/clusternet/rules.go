@@ -15,6 +15,27 @@ import (
 // in a container can't see. A cgroup's ID is unique, so trying several levels matches nothing else.
 const hiddenLevels = 8
 
+// KubeletSockets returns matches, one of which fits each packet that the kubelet sends. It returns none if no kubelet is found.
+func KubeletSockets() [][]expr.Any {
+	path, err := KubeletCgroup()
+	if err != nil {
+		return nil
+	}
+	id, err := cgroupID(path)
+	if err != nil {
+		return nil
+	}
+	return socketsOf(path, id)
+}
+
+func socketsOf(cgroup string, id uint64) (matches [][]expr.Any) {
+	for hidden := range hiddenLevels + 1 {
+		socket := &expr.Socket{Key: expr.SocketKeyCgroupv2, Level: uint32(strings.Count(cgroup, "/") + hidden), Register: 1}
+		matches = append(matches, []expr.Any{socket, equals(binary.NativeEndian.AppendUint64(nil, id))})
+	}
+	return matches
+}
+
 func shieldTable() *nftables.Table {
 	return &nftables.Table{Name: "drover-shield", Family: nftables.TableFamilyIPv4}
 }
@@ -38,10 +59,8 @@ func writeRules(pods []shielded, kubelet string, id uint64, r *responder) error 
 	}
 	for name, to := range map[string]uint16{"plain": r.plain, "secure": r.secure} {
 		chain := conn.AddChain(&nftables.Chain{Name: name, Table: table})
-		for hidden := range hiddenLevels + 1 {
-			level := uint32(strings.Count(kubelet, "/") + hidden)
-			rule(chain, &expr.Socket{Key: expr.SocketKeyCgroupv2, Level: level, Register: 1}, equals(binary.NativeEndian.AppendUint64(nil, id)),
-				&expr.Immediate{Register: 1, Data: binary.BigEndian.AppendUint16(nil, to)}, &expr.Redir{RegisterProtoMin: 1})
+		for _, match := range socketsOf(kubelet, id) {
+			rule(chain, append(match, &expr.Immediate{Register: 1, Data: binary.BigEndian.AppendUint16(nil, to)}, &expr.Redir{RegisterProtoMin: 1})...)
 		}
 	}
 	output := conn.AddChain(&nftables.Chain{

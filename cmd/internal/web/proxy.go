@@ -28,6 +28,7 @@ func allowed(procedure string) bool {
 	case droverv1connect.MeshStatusProcedure,
 		droverv1connect.NodesListProcedure,
 		droverv1connect.SitesRoundTripsProcedure,
+		droverv1connect.TopologyGetTopologyProcedure,
 		droverv1connect.EventsListProcedure,
 		droverv1connect.EventsListMovesProcedure,
 		droverv1connect.PodsListProcedure,

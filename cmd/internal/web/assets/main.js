@@ -15,8 +15,9 @@ import { node, nodes } from './views/nodes.js';
 import { overview } from './views/overview.js';
 import { pod } from './views/pod.js';
 import { pods } from './views/pods.js';
+import { topology } from './views/topology.js';
 
-const LISTS = new Map(Object.entries({ '': overview, pods, nodes, moves, events }));
+const LISTS = new Map(Object.entries({ '': overview, pods, nodes, topology, moves, events }));
 const DETAILS = new Map(Object.entries({ pods: pod, nodes: node, moves: move }));
 const notFound = () => () => [heading({ title: 'Not found' }), empty('There is no such page')];
 

@@ -6,7 +6,7 @@ import { redraw } from '../core/live.js';
 import { href } from '../core/route.js';
 import { notice } from './widgets.js';
 
-const SECTIONS = ['', 'pods', 'nodes', 'moves', 'events'];
+const SECTIONS = ['', 'pods', 'nodes', 'topology', 'moves', 'events'];
 const NEXT_THEME = { system: 'dark', dark: 'light', light: 'system' };
 const THEME_ICONS = {
   system: 'M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2v12M8 5h5M8 8h6M8 11h5',
