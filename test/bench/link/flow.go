@@ -15,8 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience limits the wait for a connection or a response.
-const patience = 30 * time.Second
+const (
+	// patience limits the wait for a connection or a response.
+	patience = 30 * time.Second
+	// tcpBuffer keeps the comparison fair. The kernel's default limit of 4 MiB would halve TCP's rate on a long, lossy link.
+	tcpBuffer = 32 << 20
+)
 
 // flow copies from a reader at the source to a writer at the target, until the reader or ctx ends.
 type flow func(ctx context.Context, to io.Writer, from io.Reader) error
@@ -37,12 +41,14 @@ func (c *counter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// tcp returns a flow on plain TCP, with the kernel's defaults except for the congestion control.
+// tcp returns a flow on plain TCP with that congestion control.
 func (n *network) tcp(congestion string) flow {
 	return func(ctx context.Context, to io.Writer, from io.Reader) error {
-		var l *net.TCPListener
+		var l net.Listener
+		config := net.ListenConfig{Control: tune(congestion)}
+		config.SetMultipathTCP(false)
 		if err := n.atTarget(func() (err error) {
-			l, err = net.ListenTCP("tcp", net.TCPAddrFromAddrPort(netip.AddrPortFrom(n.addrs[target], 0)))
+			l, err = config.Listen(ctx, "tcp", netip.AddrPortFrom(n.addrs[target], 0).String())
 			return err
 		}); err != nil {
 			return err
@@ -58,14 +64,14 @@ func (n *network) tcp(congestion string) flow {
 			return err
 		})
 		group.Go(func() error {
-			conn, err := dialer(congestion).DialContext(ctx, "tcp", l.Addr().String())
+			dialer := net.Dialer{Timeout: patience, Control: tune(congestion)}
+			conn, err := dialer.DialContext(ctx, "tcp", l.Addr().String())
 			if err != nil {
 				return err
 			}
 			closeAfter(ctx, conn)
 			_, err = io.Copy(conn, from)
-			sender := conn.(*net.TCPConn)
-			return errors.Join(err, sender.CloseWrite())
+			return errors.Join(err, conn.(*net.TCPConn).CloseWrite())
 		})
 		return group.Wait()
 	}
@@ -79,13 +85,17 @@ func closeAfter(ctx context.Context, c io.Closer) {
 	context.AfterFunc(ctx, func() { _ = c.Close() })
 }
 
-func dialer(congestion string) *net.Dialer {
-	return &net.Dialer{Timeout: patience, Control: func(_, _ string, socket syscall.RawConn) (err error) {
+func tune(congestion string) func(network, address string, socket syscall.RawConn) error {
+	return func(_, _ string, socket syscall.RawConn) (err error) {
 		controlErr := socket.Control(func(fd uintptr) {
 			if err = unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, congestion); err != nil {
 				err = fmt.Errorf("the kernel offers no %[1]s (try modprobe tcp_%[1]s): %[2]w", congestion, err)
 			}
+			err = errors.Join(err,
+				unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, tcpBuffer),
+				unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, tcpBuffer),
+			)
 		})
 		return errors.Join(controlErr, err)
-	}}
+	}
 }
