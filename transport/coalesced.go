@@ -2,6 +2,7 @@ package transport
 
 import (
 	"encoding/binary"
+	"hash/maphash"
 	"net"
 
 	"golang.org/x/net/ipv4"
@@ -28,6 +29,8 @@ type coalesced struct {
 	about   []byte // the used part of control
 	from    *net.UDPAddr
 	intake  intake
+	seed    maphash.Seed
+	recent  [4096]uint64 // hashes of datagrams
 }
 
 // coalesce wraps a socket for batched reads. See [intake] for processed.
@@ -35,7 +38,7 @@ func coalesce(socket *net.UDPConn, processed func() uint64) *coalesced {
 	if raw, err := socket.SyscallConn(); err == nil { // if this fails, datagrams are read one by one
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
 	}
-	return &coalesced{UDPConn: socket, intake: intake{processed: processed}}
+	return &coalesced{UDPConn: socket, seed: maphash.MakeSeed(), intake: intake{processed: processed}}
 }
 
 // ReadBatch waits for datagrams and puts one into each message. quic-go uses this method if the socket has it.
@@ -45,13 +48,26 @@ func (c *coalesced) ReadBatch(messages []ipv4.Message, _ int) (n int, err error)
 			return 0, err
 		}
 	}
+	fresh := 0
 	for ; n < len(messages) && len(c.rest) > 0; n++ {
 		m, size := &messages[n], min(c.size, len(c.rest))
 		m.N, m.NN, m.Addr = copy(m.Buffers[0], c.rest[:size]), copy(m.OOB, c.about), c.from
+		if !c.duplicate(c.rest[:size]) {
+			fresh++
+		}
 		c.rest = c.rest[size:]
 	}
-	c.intake.admit(n)
+	c.intake.admit(fresh)
 	return n, nil
+}
+
+// duplicate reports whether a datagram has just arrived before. No connection will count it as processed.
+func (c *coalesced) duplicate(datagram []byte) bool {
+	hash := maphash.Bytes(c.seed, datagram[max(0, len(datagram)-16):]) // the authentication tag
+	slot := &c.recent[hash%uint64(len(c.recent))]
+	seen := *slot == hash
+	*slot = hash
+	return seen
 }
 
 func (c *coalesced) read() error {

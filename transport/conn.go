@@ -135,6 +135,17 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 
 // send writes directly to the QUIC stream. Closing stop ends a wait for the rate limiter.
 func (c *Conn) send(p []byte, stop <-chan struct{}) (n int, err error) {
+	if c.session.lane == urgentLane {
+		c.session.transport.copier.enable(c.session, len(p))
+	}
+	return c.paced(func(chunk []byte) (int, error) {
+		n, err := c.stream.Write(chunk)
+		return n, c.streamError(err)
+	}, p, stop)
+}
+
+// paced passes p to write as fast as the rate limiter allows.
+func (c *Conn) paced(write func([]byte) (int, error), p []byte, stop <-chan struct{}) (n int, err error) {
 	for {
 		chunk := p[n:]
 		if c.limiter != nil && len(chunk) > 0 {
@@ -143,10 +154,10 @@ func (c *Conn) send(p []byte, stop <-chan struct{}) (n int, err error) {
 				return n, err
 			}
 		}
-		wrote, err := c.stream.Write(chunk)
+		wrote, err := write(chunk)
 		n += wrote
 		if err != nil || n == len(p) {
-			return n, c.streamError(err)
+			return n, err
 		}
 	}
 }

@@ -22,6 +22,7 @@ type route struct {
 // A lane numbers a connection to a node. Lanes above bulkLane carry the extra flows of wide streams.
 const (
 	controlLane = iota
+	urgentLane  // for the bytes that follow Expedite. Only copied packets use it, so losses rarely shrink its window
 	bulkLane
 )
 
@@ -37,7 +38,7 @@ func openingOf(kind Kind) opening {
 	if kind.bulk() {
 		o.lane = bulkLane
 	}
-	if kind == Wide {
+	if kind.wide() {
 		_, _ = rand.Read(o.id[:]) // it never fails
 	}
 	return o
@@ -199,7 +200,7 @@ func (t *Transport) connectTo(ctx context.Context, r route, addrs ...netip.AddrP
 	if err != nil {
 		return nil, err
 	}
-	s := &session{transport: t, conn: conn, waits: rests}
+	s := &session{transport: t, conn: conn, lane: r.lane, waits: rests}
 	if r.lane > bulkLane {
 		s.waits = flowIdleBeats
 	}

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -76,20 +77,27 @@ func (g *gather) follow(r io.Reader, first bool) {
 			g.abort(err)
 			return
 		}
-		s.read = read
-		select {
-		case g.come <- s:
-		case <-g.over:
+		if s.read = read; !g.deliver(s) || len(s.content) == 0 {
 			return
 		}
-		if len(s.content) == 0 {
-			return
-		}
-		select {
-		case <-read:
-		case <-g.over:
-			return
-		}
+	}
+}
+
+// deliver passes a segment to Read, and waits until its content has been read. It returns false if the stream has ended.
+func (g *gather) deliver(s segment) bool {
+	select {
+	case g.come <- s:
+	case <-g.over:
+		return false
+	}
+	if len(s.content) == 0 {
+		return true
+	}
+	select {
+	case <-s.read:
+		return true
+	case <-g.over:
+		return false
 	}
 }
 
@@ -124,7 +132,7 @@ func (g *gather) Read(p []byte) (int, error) {
 		g.begun = true
 		g.main.session.transport.wg.Go(func() { g.follow(reader(g.main.receive), true) })
 	}
-	timeout := g.deadline.passed()
+	timeout, connection := g.deadline.passed(), g.main.session.conn.Context()
 	select {
 	case <-timeout:
 		return 0, os.ErrDeadlineExceeded
@@ -144,6 +152,8 @@ func (g *gather) Read(p []byte) (int, error) {
 		select {
 		case s := <-g.come:
 			g.early[s.number] = s
+		case <-connection.Done(): // the first flow may be waiting for a segment of another, and not notice
+			g.abort(g.main.streamError(context.Cause(connection)))
 		case <-g.over:
 			return 0, g.failure
 		case <-timeout:

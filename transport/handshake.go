@@ -36,15 +36,16 @@ func newHandshakeLimiter() *handshakeLimiter {
 
 // admit is quic.Transport.ConnContext. An unverified address may be forged, so it must not use up its owner's share.
 func (l *handshakeLimiter) admit(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
-	if !client.AddrVerified {
-		return ctx, nil
-	}
-	from := addrOf(client.RemoteAddr).Unmap()
-	network := netip.PrefixFrom(from, min(from.BitLen(), 64)).Masked() // one host may own a whole /64
-	if !l.sources[uint8(maphash.Comparable(l.seed, network))].Allow() || !l.total.Allow() {
+	if client.AddrVerified && !l.allow(addrOf(client.RemoteAddr)) {
 		return nil, errors.New("too many handshakes")
 	}
 	return ctx, nil
+}
+
+func (l *handshakeLimiter) allow(from netip.Addr) bool {
+	from = from.Unmap()
+	network := netip.PrefixFrom(from, min(from.BitLen(), 64)).Masked() // one host may own a whole /64
+	return l.sources[uint8(maphash.Comparable(l.seed, network))].Allow() && l.total.Allow()
 }
 
 // addresses returns where a node may be: one address, or two if Config.Resolve and Config.Registered disagree.

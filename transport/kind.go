@@ -15,20 +15,23 @@ const (
 	Enrol Kind = 5
 	// Follow carries a server's committed state to the nodes that follow it.
 	Follow Kind = 6
-	// Wide is Bulk for large transfers. Each direction adds connections as long as they make it faster.
+	// Wide is Bulk for large transfers. On a lossy path each direction moves to TCP, or else adds QUIC connections.
 	Wide Kind = 7
 )
 
 // Kinds that only the transport itself uses.
 const (
-	flow    Kind = 0x7e // an additional flow of a wide stream
-	padding Kind = 0x7f // data that the accepting side throws away, see Transport.Warm
+	widePadding Kind = 0x7d // padding as a wide stream, see Transport.Measure
+	flow        Kind = 0x7e // an additional flow of a wide stream
+	padding     Kind = 0x7f // data that the accepting side throws away, see Transport.Warm
 )
 
 func (k Kind) valid() bool { return k >= Raft && k <= Wide }
 
 // bulk reports whether streams of this kind are paced and use bulk connections.
-func (k Kind) bulk() bool { return k == Bulk || k == Wide || k == flow || k == padding }
+func (k Kind) bulk() bool { return k == Bulk || k.wide() || k == flow || k == padding }
+
+func (k Kind) wide() bool { return k == Wide || k == widePadding }
 
 func (k Kind) String() string {
 	switch k {
@@ -48,7 +51,7 @@ func (k Kind) String() string {
 		return "wide"
 	case flow:
 		return "flow"
-	case padding:
+	case padding, widePadding:
 		return "padding"
 	default:
 		return fmt.Sprintf("kind %d", uint8(k))

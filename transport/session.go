@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/netip"
 	"sync/atomic"
 	"time"
 
@@ -36,6 +37,10 @@ type session struct {
 	peer      string  // "" for a joining host, see acceptJoiner
 	subject   subject // from the peer's certificate
 	waits     int64   // idle heartbeats before it is retired; 0: never, the other end retires it
+	lane      int     // of a connection that this node has dialled
+	path      *path
+	losses    lossDetector
+	beatNow   chan struct{} // asks for a heartbeat out of turn
 
 	broken          atomic.Bool // a stream has failed, which can happen just before the connection's context ends
 	retired         atomic.Bool // takes no new streams, and closes after its last one
@@ -70,7 +75,7 @@ func (s *session) heardWithin(d time.Duration) bool {
 	return last != nil && time.Since(*last) < d
 }
 
-// beat sends heartbeats until the connection ends. They are datagrams (RFC 9221), which the peer acknowledges and drops.
+// beat sends heartbeats until the connection ends. They are datagrams (RFC 9221), which the peer acknowledges.
 // quic-go's own keep-alive is too small to trigger a stateless reset, and does not report whether the peer responded.
 func (s *session) beat() {
 	tick := time.NewTicker(heartbeat)
@@ -79,6 +84,9 @@ func (s *session) beat() {
 	for {
 		select {
 		case <-tick.C:
+		case <-s.beatNow:
+			s.sendHeartbeat()
+			continue
 		case <-s.conn.Context().Done():
 			return
 		}
@@ -97,7 +105,7 @@ func (s *session) beat() {
 			s.retired.Store(true)
 			s.unused.Store(0)
 		}
-		_ = s.conn.SendDatagram(make([]byte, headerSize)) // it fails only if the connection has ended
+		s.sendHeartbeat()
 	}
 }
 
@@ -143,6 +151,10 @@ func (s *session) acceptStream(stream *quic.Stream) {
 		s.transport.wide.join(s.transport.ctx, wideID{s.peer, id}, accept(s, stream, flow))
 		return
 	}
+	if Kind(header[0]) == widePadding {
+		s.swallowWide(stream, id)
+		return
+	}
 	l := s.transport.listening(Kind(header[0]))
 	if admit := s.transport.config.Admit; l == nil || admit != nil && admit(s.peer, l.kind) != nil {
 		refuse(codeUnknownKind)
@@ -153,8 +165,8 @@ func (s *session) acceptStream(stream *quic.Stream) {
 		s.transport.wide.begin(c, id)
 	}
 	// A peer that has written everything and closed the stream no longer reads the response. Its stream is still served.
-	var unwanted *quic.StreamError
-	if _, err := stream.Write([]byte{accepted}); err != nil && !errors.As(err, &unwanted) {
+	var unread *quic.StreamError
+	if _, err := stream.Write([]byte{accepted}); err != nil && !errors.As(err, &unread) {
 		c.Reset(codeNoHeader)
 	} else if !l.offer(c) {
 		c.Reset(codeBusy)
@@ -173,10 +185,14 @@ func (s *session) open(ctx context.Context, o opening) (*Conn, error) {
 		return nil, err
 	}
 	c := newConn(s, stream, o.kind)
-	if o.kind == Wide {
+	if o.kind.wide() {
 		s.transport.wide.begin(c, o.id)
 	}
 	return c, nil
+}
+
+func (s *session) remote() netip.AddrPort {
+	return unmapped(s.conn.RemoteAddr().(*net.UDPAddr).AddrPort())
 }
 
 // perPacket is what UDP and IP add to each of the session's packets.

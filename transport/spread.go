@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/quic-go/quic-go"
@@ -33,9 +34,8 @@ const (
 )
 
 // spread is the sending end of a wide stream. It cuts the data into segments. Each flow takes a new segment as soon as it has
-// sent the previous one, so a fast connection carries more than a slow one. The first flow is the stream itself. More are added
-// while the writer has to wait, as long as they make the stream faster. On a link that one connection or other traffic already
-// fills, there are two flows.
+// sent the previous one, so a fast connection carries more than a slow one. The first flow is the stream itself. On a lossy
+// path a TCP connection replaces it, see spread_lossy.go. Without TCP, more QUIC flows are added as long as they make the stream faster.
 type spread struct {
 	main *Conn
 	id   flowID
@@ -46,6 +46,9 @@ type spread struct {
 	carriers sync.WaitGroup
 	joining  context.Context //nolint:containedctx // context of the flows that are being dialled
 	enough   context.CancelFunc
+	wantsTCP atomic.Bool   // a TCP connection is being dialled or used
+	onTCP    chan struct{} // closed when it carries the stream
+	complete atomic.Bool   // the end marker is sent
 
 	writing         sync.Mutex // held during Write
 	next            uint32     // number of the next segment
@@ -64,7 +67,7 @@ type spread struct {
 func newSpread(main *Conn, id flowID) *spread {
 	s := &spread{
 		congestionCheck: congestionCheck{least: main.session.transport.leastRTT(main.Peer())},
-		main:            main, id: id, deadline: newDeadline(), over: make(chan struct{}),
+		main:            main, id: id, deadline: newDeadline(), over: make(chan struct{}), onTCP: make(chan struct{}),
 		free: make(chan []byte, 2*maxFlows), full: make(chan []byte, 2*maxFlows),
 	}
 	for range cap(s.free) {
@@ -74,26 +77,63 @@ func newSpread(main *Conn, id flowID) *spread {
 	return s
 }
 
-// carry sends segments on a flow until there are no more.
+// carry sends segments on a QUIC flow until there are no more, or TCP has taken over.
 func (s *spread) carry(c *Conn) {
 	defer s.carriers.Done()
-	var train []byte
-	for {
-		select {
-		case segment, more := <-s.full:
-			if !more {
-				return
-			}
-			window := c.session.conn.ConnectionStats().CongestionWindow
-			train = s.couple(train[:0], segment, min(int(window/trains/segmentSize), maxTrain))
-			if _, err := c.send(train, s.over); err != nil {
-				s.abort(err, codeAborted)
-				return
-			}
-		case <-s.over:
-			return
-		}
+	length := func() int { return min(int(c.session.checkLoss().CongestionWindow/trains/segmentSize), maxTrain) }
+	err := s.pump(s.onTCP, length, func(train []byte) (int64, error) {
+		n, err := c.send(train, s.over)
+		return int64(n), err
+	})
+	if err != nil {
+		s.abort(err, codeAborted)
 	}
+}
+
+// pump passes trains of up to length segments to send, which returns how many bytes have been delivered since its last call.
+// Urgent ones take a flow of their own, because each flow has to keep the order of its segments.
+func (s *spread) pump(replaced <-chan struct{}, length func() int, send func(train []byte) (int64, error)) error {
+	var train []byte
+	var urgent *Conn
+	for path := s.main.session.path; ; {
+		segment, more := s.nextToSend(replaced)
+		if !more {
+			return nil
+		}
+		train = s.couple(train[:0], segment, length())
+		expedited := path.takeUrgent(len(train))
+		if expedited && (urgent == nil || !urgent.session.alive()) {
+			urgent = s.openUrgent()
+		}
+		if expedited && urgent != nil {
+			if _, err := urgent.send(train, s.over); err != nil {
+				s.abort(err, codeAborted)
+			}
+			continue
+		}
+		delivered, err := send(train)
+		if err != nil {
+			return err
+		}
+		path.rate.add(delivered, len(s.full) > 0, s.main.session.conn.ConnectionStats().MinRTT, time.Now())
+	}
+}
+
+// nextToSend waits for a segment. It returns false at the end of the stream, or once replaced is closed.
+func (s *spread) nextToSend(replaced <-chan struct{}) (segment []byte, more bool) {
+	select {
+	case <-replaced:
+		return nil, false
+	case <-s.over:
+		return nil, false
+	default:
+	}
+	select {
+	case segment, more = <-s.full:
+	case <-replaced:
+	case <-s.over:
+	}
+	return segment, more
 }
 
 // couple appends segment to train, followed by queued segments, up to n in total.
@@ -136,6 +176,7 @@ func (s *spread) Write(p []byte) (n int, err error) {
 		s.full <- append(segment, part...)
 		s.next++
 		s.sent += len(part)
+		s.considerTCP()
 		s.main.session.payloadSent.Add(int64(len(part)))
 		if n += len(part); n == len(p) {
 			return n, nil
@@ -172,12 +213,12 @@ func (s *spread) take() ([]byte, error) {
 	}
 }
 
-// widen doubles the number of flows if the last doubling helped and the path is not congested.
+// widen doubles the number of QUIC flows if the last doubling helped and the path is not congested.
 func (s *spread) widen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 1 + len(s.flows)
-	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n == maxFlows {
+	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n >= maxFlows || s.wantsTCP.Load() {
 		return
 	}
 	t := s.main.session.transport
@@ -203,15 +244,22 @@ func (s *spread) join(o opening) {
 		t.config.Log.Debug("a transfer gets no further connection", "peer", s.main.Peer(), "err", err)
 		return
 	}
+	s.addFlow(c)
+	s.mu.Lock()
+	s.joins--
+	s.mu.Unlock()
+	s.carry(c)
+}
+
+// addFlow makes a flow end with the stream.
+func (s *spread) addFlow(c *Conn) {
 	s.mu.Lock()
 	s.flows = append(s.flows, c)
-	s.joins--
 	gone := s.failure != nil
 	s.mu.Unlock()
 	if gone {
 		c.Reset(codeAborted)
 	}
-	s.carry(c)
 }
 
 // end sends the queued segments and then the end marker, in the background.
@@ -232,6 +280,7 @@ func (s *spread) end() {
 			s.abort(err, codeAborted)
 			return
 		}
+		s.complete.Store(true)
 		_ = s.main.stream.Close() // it fails only if the stream has already ended
 		for _, c := range s.flows {
 			_ = c.Close()

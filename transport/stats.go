@@ -14,7 +14,7 @@ type Stats struct {
 	PayloadReceived int64 // bytes that users of streams read
 	WireSent        int64 // bytes in IP packets, with all headers and retransmissions
 	WireReceived    int64
-	PacketsSent     int64
+	PacketsSent     int64 // of QUIC alone, like the next two
 	PacketsReceived int64
 	PacketsLost     int64
 }
@@ -44,6 +44,10 @@ func (t *Transport) Stats(node string) Stats {
 			st.add(s)
 		}
 	}
+	if p := t.paths[node]; p != nil {
+		st.WireSent += p.wireSent.Load()
+		st.WireReceived += p.wireReceived.Load()
+	}
 	return st
 }
 
@@ -61,8 +65,8 @@ func (t *Transport) processed() uint64 {
 // BytesSent returns the bytes on the wire to a node since the transport was opened: Stats.WireSent.
 func (t *Transport) BytesSent(node string) int64 { return t.Stats(node).WireSent }
 
-// Rate returns the approximate throughput to a node in bytes per second, as measured by Warm and capped at Config.BulkRate. It
-// is 0 if no connection to the node was warmed.
+// Rate returns the approximate throughput to a node in bytes per second, capped at Config.BulkRate, or 0 if it is unknown. It is what
+// recent transfers or Measure have delivered. On a path without loss, the estimate of Warm stands in for that.
 func (t *Transport) Rate(node string) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,6 +74,11 @@ func (t *Transport) Rate(node string) float64 {
 	for s := range t.sessions {
 		if s.peer == node {
 			rate = max(rate, float64(s.warmRate.Load()))
+		}
+	}
+	if p := t.paths[node]; p != nil {
+		if delivered, steady := p.rate.get(time.Now()); steady || p.lossy.active() {
+			rate = delivered
 		}
 	}
 	if t.limiter != nil {

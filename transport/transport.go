@@ -56,7 +56,7 @@ const verifiedHandshakes = 64
 
 // Config configures a [Transport]. Addr, Identity, Resolve and Log are required.
 type Config struct {
-	Addr     netip.AddrPort                            // UDP address to listen on; port 0 picks one
+	Addr     netip.AddrPort                            // UDP and TCP address to listen on; port 0 picks one
 	Identity *Identity                                 // this node's credentials
 	Resolve  func(node string) (netip.AddrPort, error) // finds a peer's UDP address; must not block long
 	BulkRate int64                                     // limit for all Bulk streams together, bytes/s; 0: unlimited
@@ -78,6 +78,7 @@ type Transport struct {
 	limiter *rate.Limiter // nil: unlimited
 	gate    gate          // limits joining hosts
 	wide    *wideStreams
+	copier  *copier
 
 	identity atomic.Pointer[Identity]
 	users    atomic.Pointer[func(*UserSession)] // see HandleUsers
@@ -94,6 +95,7 @@ type Transport struct {
 	past          map[string]*Stats        // by peer: totals of closed sessions
 	closedPackets uint64                   // datagrams processed by closed sessions
 	trips         map[string]time.Duration // by peer: round-trip time of the last closed session
+	paths         map[string]*path         // by peer
 	listeners     map[Kind]*listener
 }
 
@@ -127,13 +129,15 @@ func Listen(config Config) (*Transport, error) {
 		sessions:  map[*session]struct{}{},
 		past:      map[string]*Stats{},
 		trips:     map[string]time.Duration{},
+		paths:     map[string]*path{},
 		listeners: map[Kind]*listener{},
 		wide:      newWideStreams(),
 	}
-	t.quic.Conn = coalesce(socket, t.processed)
 	if config.BulkRate > 0 {
 		t.limiter = rate.NewLimiter(rate.Limit(config.BulkRate), bulkChunk(config.BulkRate))
 	}
+	t.copier = &copier{coalesced: coalesce(socket, t.processed), limiter: t.limiter, peers: map[netip.AddrPort]*copyPlan{}}
+	t.quic.Conn = t.copier
 	t.identity.Store(config.Identity)
 	t.server, err = t.quic.Listen(t.serverTLS(), quicConfig(maxStreams))
 	if err != nil {
@@ -141,6 +145,7 @@ func Listen(config Config) (*Transport, error) {
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	t.wg.Go(t.acceptConnections)
+	t.listenTCP(newHandshakeLimiter())
 	return t, nil
 }
 
@@ -163,7 +168,10 @@ func quicConfig(incomingStreams int64) *quic.Config {
 
 // Addr returns the UDP address on which the transport listens.
 func (t *Transport) Addr() netip.AddrPort {
-	addr := t.socket.LocalAddr().(*net.UDPAddr).AddrPort()
+	return unmapped(t.socket.LocalAddr().(*net.UDPAddr).AddrPort())
+}
+
+func unmapped(addr netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(addr.Addr().Unmap(), addr.Port())
 }
 
@@ -271,7 +279,9 @@ func (t *Transport) adopt(s *session) bool {
 		s.close("its agent shut down")
 		return false
 	}
+	s.path, s.beatNow = t.pathLocked(s.peer), make(chan struct{}, 1)
 	t.sessions[s] = struct{}{}
+	t.wg.Go(func() { s.readHeartbeats(t.ctx) })
 	t.wg.Go(func() {
 		s.beat()
 		t.recordClosed(s)
@@ -298,6 +308,18 @@ func (t *Transport) recordClosed(s *session) {
 	if restarted := new(quic.StatelessResetError); errors.As(cause, &restarted) {
 		t.distrust(s.peer)
 	}
+}
+
+// sessionsWith returns the connections to and from a node.
+func (t *Transport) sessionsWith(node string) (found []*session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.sessions {
+		if s.peer == node {
+			found = append(found, s)
+		}
+	}
+	return found
 }
 
 // distrust makes the next Dial on each connection to a node wait for its answer. t.mu is held.

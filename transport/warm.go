@@ -24,8 +24,20 @@ const (
 // which is 0 if the connection is already warm. If losses have halved the window since the last Warm, the connection is
 // replaced: open streams stay on the old one and new streams use the new one. quic-go's Reno would need minutes to regain what
 // slow start reaches in half a second.
+//
+// On a lossy path it prepares the connection that [Transport.Expedite] uses instead.
 func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err error) {
-	conn, err := t.open(ctx, node, openingOf(padding))
+	if !t.Lossy(node) {
+		if sent, err = t.warmLane(ctx, node, bulkLane); err != nil || !t.Lossy(node) {
+			return sent, err
+		}
+	}
+	more, err := t.warmLane(ctx, node, urgentLane)
+	return sent + more, err
+}
+
+func (t *Transport) warmLane(ctx context.Context, node string, lane int) (sent int64, err error) {
+	conn, err := t.open(ctx, node, opening{kind: padding, lane: lane})
 	if err != nil {
 		return 0, err
 	}
@@ -35,7 +47,7 @@ func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err erro
 			return 0, nil
 		}
 		conn.session.retired.Store(true)
-		return t.Warm(ctx, node)
+		return t.warmLane(ctx, node, lane)
 	}
 	return conn.warm(ctx)
 }
@@ -68,9 +80,9 @@ func (c *Conn) warm(ctx context.Context) (sent int64, err error) {
 		if err != nil {
 			return sent, fmt.Errorf("warming the connection to node %s: %w", c.Peer(), err)
 		}
-		now := s.conn.ConnectionStats()
-		if now.PacketsLost > last.PacketsLost {
-			break // slow start has ended
+		now := s.checkLoss()
+		if now.PacketsLost > last.PacketsLost || s.lane == urgentLane && now.CongestionWindow >= maxUrgent {
+			break // slow start has ended, or got far enough
 		}
 		if time.Since(lastAt) < now.SmoothedRTT*3/2 {
 			continue

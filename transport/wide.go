@@ -43,9 +43,17 @@ func (w *wideStreams) forget(id wideID) {
 	delete(w.open, id)
 }
 
-// join attaches a flow to its stream and returns when the flow has ended. It waits for the stream, which is on another
-// connection and may arrive later.
+// join attaches a flow to its stream and returns when the flow has ended.
 func (w *wideStreams) join(ctx context.Context, id wideID, c *Conn) {
+	if g := w.await(ctx, id); g != nil {
+		g.join(c)
+	} else {
+		c.Reset(codeUnknownKind) // the stream has already ended
+	}
+}
+
+// await returns the receiving end of a stream, or nil. The stream is on another connection than its flows, and may arrive later.
+func (w *wideStreams) await(ctx context.Context, id wideID) *gather {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
 	for {
@@ -53,14 +61,12 @@ func (w *wideStreams) join(ctx context.Context, id wideID, c *Conn) {
 		g, came := w.open[id], w.came
 		w.mu.Unlock()
 		if g != nil {
-			g.join(c)
-			return
+			return g
 		}
 		select {
 		case <-came:
-		case <-ctx.Done(): // the stream has already ended
-			c.Reset(codeUnknownKind)
-			return
+		case <-ctx.Done():
+			return nil
 		}
 	}
 }

@@ -1,0 +1,129 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// tcpFrom is how many bytes a stream sends on a lossy path before it asks for TCP. Requests and responses stay below it.
+	tcpFrom = 32 << 10
+	// tcpTrain is the most segments in one write to TCP.
+	tcpTrain = 4
+	// tcpGrace is how long the TCP flow of an aborted stream may take to end in order, which keeps its connection usable.
+	tcpGrace = 2 * time.Second
+)
+
+// considerTCP moves the stream to TCP if its path is lossy. QUIC carries it until a connection is there. s.writing is held.
+func (s *spread) considerTCP() {
+	session := s.main.session
+	if s.sent < tcpFrom || s.wantsTCP.Load() || !session.path.lossy.active() || session.path.tcp.blocked.active() {
+		return
+	}
+	s.wantsTCP.Store(true)
+	s.carriers.Add(1)
+	abandoned := context.AfterFunc(s.joining, s.carriers.Done) // the end of the stream must not wait for a dial
+	session.transport.wg.Go(func() {
+		c := session.connectTCP()
+		switch wanted := abandoned(); {
+		case c != nil && wanted:
+			s.useTCP(c)
+		case c != nil:
+			session.path.tcp.put(c)
+		case wanted:
+			s.wantsTCP.Store(false)
+			s.carriers.Done()
+		}
+	})
+}
+
+// useTCP sends the rest of the stream on c.
+func (s *spread) useTCP(c *tcpConn) {
+	session := s.main.session
+	session.streams.Add(1) // the session must outlive the data in flight
+	defer session.streams.Add(-1)
+	close(s.onTCP)
+	finished := make(chan struct{})
+	defer close(finished)
+	session.transport.wg.Go(func() { s.superviseTCP(c, finished) })
+
+	begun, delivered := false, c.count().Delivered
+	err := s.pump(nil, func() int { return tcpTrain }, func(train []byte) (int64, error) {
+		if !begun {
+			begun, train = true, append(s.id[:len(s.id):len(s.id)], train...)
+		}
+		if _, err := s.main.paced(c.tls.Write, train, s.over); err != nil {
+			return 0, err
+		}
+		info, before := c.count(), delivered
+		delivered = info.Delivered
+		return int64(delivered-before) * int64(info.Snd_mss), nil
+	})
+	if err != nil {
+		s.failTCP(c, err) // before the end marker can be sent
+	}
+	s.carriers.Done()
+	if err == nil && begun {
+		if err = c.finish(); err != nil {
+			s.failTCP(c, err)
+		}
+	}
+	if err == nil {
+		session.path.tcp.put(c)
+	}
+}
+
+// superviseTCP ends a stream whose connection has failed, and a connection whose stream has failed.
+func (s *spread) superviseTCP(c *tcpConn, finished <-chan struct{}) {
+	var grace <-chan time.Time
+	for quic, over := s.main.stream.Context().Done(), s.over; ; {
+		select {
+		case <-finished:
+			return
+		case <-c.ctx.Done():
+			s.failTCP(c, context.Cause(c.ctx))
+			return
+		case <-quic: // no write on QUIC would notice that the peer has stopped reading
+			if quic = nil; !s.complete.Load() {
+				s.abort(s.main.streamError(context.Cause(s.main.stream.Context())), codeAborted)
+			}
+		case <-over:
+			over, grace = nil, time.After(tcpGrace)
+		case <-grace:
+			c.close(s.failure)
+		}
+	}
+}
+
+// failTCP handles a flow that may have lost segments. Only the end of the QUIC session tells the peer that for certain: it may have
+// the end marker already. Resumable streams then continue on QUIC.
+func (s *spread) failTCP(c *tcpConn, err error) {
+	if c.close(err); errors.Is(context.Cause(c.ctx), errUnwanted) {
+		s.abort(&ResetError{Peer: s.main.Peer(), Code: codeClosed}, codeAborted)
+	}
+	if ctx := s.main.stream.Context(); ctx.Err() != nil && !s.complete.Load() {
+		s.abort(s.main.streamError(context.Cause(ctx)), codeAborted)
+	}
+	select {
+	case <-s.over:
+	default:
+		s.main.session.tcpFailed(context.Cause(c.ctx))
+		s.main.session.close("its TCP connection failed")
+		s.abort(&lostError{peer: s.main.Peer(), cause: err}, codeAborted)
+	}
+}
+
+// openUrgent adds a flow on the urgent lane, or returns nil. It never waits for the network.
+func (s *spread) openUrgent() *Conn {
+	for _, session := range s.main.session.transport.sessionsWith(s.main.Peer()) {
+		if session.lane != urgentLane || !session.alive() {
+			continue
+		}
+		if c, err := session.open(s.main.stream.Context(), opening{kind: flow, id: s.id}); err == nil {
+			s.addFlow(c)
+			return c
+		}
+	}
+	return nil
+}
