@@ -68,7 +68,7 @@ func (a *agent) serve(ctx context.Context) error {
 		Backend: p.backend, Dispatch: p.backend.Drainer.Dispatch, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
 	}
 	peers := peer.Server{
-		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil,
+		Arrivals: arrivals, Layers: a.stores.Layers, Pages: p.pageServer, Standbys: p.standbys, Uploads: peer.NewUploads(), Prepared: nil, Freezing: nil,
 		Packets: peer.Returner{Node: a.node.Name, State: a.quorum, Take: a.router.HandBack}, Log: a.logFor("migrate"), Secrets: p.secrets, Tokens: nil,
 		Admit: a.links.Guard.PeerRequest, Cold: p.cold,
 	}

@@ -28,9 +28,13 @@ func (d *Departure) freeze(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := d.prepareLossyLink(ctx); err != nil {
+		return err
+	}
 	if err := d.target.Hurry(ctx); err != nil {
 		return err
 	}
+	d.expedite() // a packet that is lost now would hold up those behind it
 	if d.throttles.Swap(false) { // from here on nothing waits for the link to recover
 		d.memory.Ease(false)
 	}
@@ -57,6 +61,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.cutover.FinishHandshakes(ctx); err != nil {
 		return err
 	}
+	d.expedite()
 	d.sentFrozen = d.target.Sent()
 	d.frozen = time.Now()
 	if err := d.cutover.Divert(); err != nil {

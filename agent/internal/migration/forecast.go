@@ -23,7 +23,7 @@ func (m *Manager) forecast(ctx context.Context, result migrate.Preflight) (*api.
 	}
 	limit := float64(p.Terms.Bandwidth)
 	if limit == 0 { // the warm-up traffic would ignore a bandwidth limit
-		if _, err := m.Transport.Warm(ctx, p.Target); err != nil {
+		if err := m.Transport.Measure(ctx, p.Target); err != nil {
 			return nil, err
 		}
 	}

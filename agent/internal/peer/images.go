@@ -15,7 +15,11 @@ import (
 
 // SendImages implements [migrate.Target].
 func (c Client) SendImages(ctx context.Context, plan migrate.Plan) (migrate.ImageWriter, error) {
-	s, err := c.open(ctx, transport.Bulk, frame.Images, Request{Move: plan.ID})
+	kind := transport.Bulk
+	if c.Lossy() {
+		kind = transport.Wide // only this kind can use TCP and redundancy
+	}
+	s, err := c.open(ctx, kind, frame.Images, Request{Move: plan.ID})
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,7 @@ type Server struct {
 	Secrets  secretServer
 	Tokens   tokenIssuer                          // nil on a plain host
 	Prepared func(context.Context)                // optional; called after a successful response to a prepare request
+	Freezing func()                               // optional; called shortly before an incoming move needs a commit
 	Admit    func(peer string, t wire.Type) error // optional; an error refuses the request
 	Log      *slog.Logger
 }
@@ -168,6 +169,9 @@ func (s Server) dispatch(ctx context.Context, conn *transport.Conn, t wire.Type,
 	case frame.Images:
 		return s.images(ctx, conn, req.Move)
 	case frame.Ready:
+		if s.Freezing != nil {
+			s.Freezing()
+		}
 		return s.Arrivals.Ready(ctx, peer, req.Move)
 	case frame.Replace:
 		return s.Arrivals.Replace(ctx, peer, req.Move)

@@ -79,7 +79,17 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 // Peers serves the requests of other nodes for moves, standbys and layers, in g.
 func (s *Server) Peers(ctx context.Context, g *errgroup.Group, server peer.Server) {
 	server.Prepared = cluster.Leadership{Quorum: s.Quorum, RTT: s.Links.Transport.RTT, Log: s.Log.With("part", "quorum")}.Request
+	server.Freezing = s.expediteConsensus
 	for _, kind := range []transport.Kind{transport.Move, transport.Bulk, transport.Wide} {
 		g.Go(func() error { return server.Serve(ctx, s.Links.Transport.Listener(kind)) })
+	}
+}
+
+// expediteConsensus keeps a lost packet to or from a server from delaying the next commits.
+func (s *Server) expediteConsensus() {
+	for _, n := range s.Quorum.View().Nodes() {
+		if n.Server && n.Name != s.Node.Name {
+			s.Links.Transport.Expedite(n.Name)
+		}
 	}
 }
