@@ -177,3 +177,36 @@ func Rest(t *Transport) {
 		s.unused.Store(rests)
 	}
 }
+
+// MarkLossy makes t believe that the path to a node loses packets.
+func MarkLossy(t *Transport, node string) { t.path(node).lossy.set(lossyFor) }
+
+// IdleTCP returns the local addresses of the open, unused TCP connections to a node.
+func IdleTCP(t *Transport, node string) (addrs []string) {
+	pool := &t.path(node).tcp
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	for _, c := range pool.idle {
+		if c.ctx.Err() == nil {
+			addrs = append(addrs, c.socket.LocalAddr().String())
+		}
+	}
+	return addrs
+}
+
+// Copies reports whether t sends datagrams redundantly to any peer.
+func Copies(t *Transport) bool {
+	t.copier.mu.Lock()
+	defer t.copier.mu.Unlock()
+	return len(t.copier.peers) > 0
+}
+
+// UrgentLane returns the statistics of the connection for expedited data.
+func UrgentLane(t *Transport, node string) (stats quic.ConnectionStats) {
+	for _, s := range t.sessionsWith(node) {
+		if s.lane == urgentLane {
+			stats = s.conn.ConnectionStats()
+		}
+	}
+	return stats
+}
