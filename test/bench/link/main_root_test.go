@@ -24,6 +24,7 @@ func TestMain(m *testing.M) {
 	flag.Uint64Var(&o.Seed, "seed", 1, "of the link")
 	flag.BoolVar(&o.BlockTCP, "block-tcp", false, "drop packets to drover's TCP port")
 	flag.StringVar(&o.Compete, "compete", "", "congestion control of a competing flow")
+	_ = flag.Set("test.parallel", "8") // the tests mostly wait for the link
 	flag.Parse()
 	var err error
 	switch {
