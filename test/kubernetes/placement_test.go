@@ -79,7 +79,7 @@ func TestSiteDrain(t *testing.T) {
 	node := e.lab.Clusters()[1].Nodes[0]
 	free, bound := e.runPod(node, "free"), e.runPod(node, "bound")
 	e.kubectl(west, "annotate", "pod", "bound", "drover.dev/sites="+west)
-	client := e.connect("ams", free.counter())
+	client := e.connect(node, free.counter())
 	cordoned := func() bool {
 		var n corev1.Node
 		e.get(west, "/api/v1/nodes/"+node, &n)
