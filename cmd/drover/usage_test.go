@@ -19,7 +19,7 @@ func TestMistypedCommandsGetSuggestions(t *testing.T) {
 		"get nodee/ams":          "drover get node",
 		"agent rest":             "drover agent reset",
 		"lab wan hael ams fra":   "drover lab wan heal",
-		"drain fra --parallel 2": "drover node drain",
+		"drain fra --parallel 2": "drover node drain or drover site drain",
 		"run -f pod.yaml":        "drover drill run or drover pod run",
 	} {
 		c, code := drover(t, "/no/such/socket", strings.Fields(line))
