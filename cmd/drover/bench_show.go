@@ -77,12 +77,17 @@ func showBench(out io.Writer, r migration.Result) {
 	if len(r.Runs) > 0 {
 		undone = r.Runs[0].Undone
 	}
+	p95 := ""
+	if len(r.Runs) > 1 {
+		p95 = ui.Milliseconds(r.ClientGapP95MS)
+	}
 	slowdown := ""
 	if m.SlowdownMS > 0 {
 		slowdown = fmt.Sprintf("for %s, to %.0f %% of its CPU time", ui.Duration(m.SlowdownMS), m.LowestCPU)
 	}
 	_ = ui.Fields(out,
 		[2]string{"client gap", gap(m.ClientGapMS, m.FloorMS, r.RTTms)},
+		[2]string{"gap, p95", p95},
 		[2]string{"downtime", ui.Milliseconds(m.DowntimeMS)},
 		[2]string{"total", fmt.Sprintf("%s, %s", ui.Duration(m.TotalMS), fast)},
 		[2]string{"sent", fmt.Sprintf("%s, %.2f x the %s of pages; %s of it while paused", units.Size(m.BytesSent), sentShare(m), units.Size(m.UniqueBytes), units.Size(m.FrozenBytes))},

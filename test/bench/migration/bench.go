@@ -86,7 +86,7 @@ func Run(ctx context.Context, o Options, s Screen) (r Result, err error) {
 		r.Runs, err = b.runs(ctx)
 		return err
 	})
-	r.Median = median(r.Runs)
+	r.Median, r.ClientGapP95MS = median(r.Runs), clientGapP95(r.Runs)
 	return r, err
 }
 
@@ -119,8 +119,9 @@ func (b *bench) inLab(ctx context.Context, measure func() error) (err error) {
 	}
 	b.client = api.NewClient(socket)
 	defer b.client.Close()
-	// Clients are near the source: what they ask of the pod there takes no time on the wire.
-	near := wan.Change{Delay: new(time.Duration), Rate: new(wan.Rate)}
+	// Clients are near the source: what they ask of the pod there takes no time on the wire, and is not lost. Otherwise the
+	// gap would show timeouts that no move has caused.
+	near := wan.Change{Delay: new(time.Duration), Rate: new(wan.Rate), Jitter: new(time.Duration), Loss: new(float64)}
 	if err := b.lab.WAN().Set(ctx, lab.ClientSite, source, near); err != nil {
 		return err
 	}

@@ -18,6 +18,8 @@ type Result struct {
 	Machine  Machine `json:"machine"`
 	Runs     []Trial `json:"runs"`
 	Median   *Trial  `json:"median"` // of each number by itself; nil without a run
+
+	ClientGapP95MS float64 `json:"client_gap_p95_ms"` // the longest gap if there are fewer than 20 runs
 }
 
 // Trial is one move, and what was seen of it.
@@ -104,13 +106,20 @@ func median(runs []Trial) *Trial {
 }
 
 // middle is the median, of an even number of runs the lower one: a run that there was.
-func middle[T any](runs []T, of func(T) float64) float64 {
+func middle[T any](runs []T, of func(T) float64) float64 { return percentile(runs, 50, of) }
+
+func clientGapP95(runs []Trial) float64 {
+	return percentile(runs, 95, func(r Trial) float64 { return r.ClientGapMS })
+}
+
+// percentile uses the nearest rank. It is 0 without a run.
+func percentile[T any](runs []T, percent int, of func(T) float64) float64 {
 	all := make([]float64, len(runs))
 	for i, r := range runs {
 		all[i] = of(r)
 	}
 	slices.Sort(all)
-	return all[(len(all)-1)/2]
+	return at(all, (len(all)*percent-1)/100)
 }
 
 func at[T any](all []T, i int) (none T) {
