@@ -116,3 +116,12 @@ func wrap(err error, format string, args ...any) error {
 	}
 	return fmt.Errorf(format+": %w", append(args, err)...)
 }
+
+// Namespace returns the path of a local pod's network namespace.
+func (r *Router) Namespace(uid string) (string, error) {
+	ep, err := r.endpoint(uid)
+	if err != nil {
+		return "", err
+	}
+	return ep.path, nil
+}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/inet"
 )
 
 // Unread copies the datagrams that a frozen pod has not read, and the deferred SYNs. They are not part of the checkpoint.
@@ -116,7 +118,7 @@ func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 	if to.Addr().Is4() {
 		ip := append([]byte{0x45, 0, 0, 0, 0, 0, 0, 0, 64, unix.IPPROTO_UDP, 0, 0}, addresses...) // RFC 791, section 3.1
 		be.PutUint16(ip[2:], 20+length)
-		be.PutUint16(ip[10:], checksum(ip))
+		be.PutUint16(ip[10:], inet.Checksum(ip))
 		p = append(be.AppendUint16(p, unix.ETH_P_IP), ip...)
 	} else {
 		p = append(be.AppendUint16(p, unix.ETH_P_IPV6), 0x60, 0, 0, 0) // RFC 8200, section 3
@@ -124,26 +126,10 @@ func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 	}
 	udp := be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, from.Port()), to.Port()), length) // RFC 768
 	udp = append(append(udp, 0, 0), data...)
-	pseudo := append(be.AppendUint16(addresses, unix.IPPROTO_UDP), byte(length>>8), byte(length))
-	sum := checksum(append(pseudo, udp...))
+	sum := inet.TransportChecksum(from.Addr(), to.Addr(), unix.IPPROTO_UDP, udp)
 	if sum == 0 { // 0 would mean no checksum
 		sum = 0xffff
 	}
 	be.PutUint16(udp[6:], sum)
 	return append(p, udp...)
-}
-
-// checksum computes the Internet checksum (RFC 1071).
-func checksum(b []byte) uint16 {
-	var sum uint32
-	for i := 0; i+1 < len(b); i += 2 {
-		sum += uint32(binary.BigEndian.Uint16(b[i:]))
-	}
-	if len(b)%2 == 1 {
-		sum += uint32(b[len(b)-1]) << 8
-	}
-	for sum>>16 != 0 {
-		sum = sum>>16 + sum&0xffff
-	}
-	return ^uint16(sum)
 }

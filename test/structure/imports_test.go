@@ -29,6 +29,7 @@ var importRules = []importRule{
 	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
 	{dir: "internal/manifest", module: []string{"agent/api", "agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
+	{dir: "internal/inet"},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/backup", module: []string{"agent/api", "configs", "durable", "state", "transport$"}, thirdParty: anything},
@@ -78,7 +79,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/bounded", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/bounded", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true

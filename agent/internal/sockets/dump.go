@@ -243,9 +243,10 @@ func (d *Dump) waiting(server tcpSocket, received *backlog.Connection) (tcpWaiti
 		return w, nil
 	}
 	for _, c := range d.Containers {
-		err := readImage(c.Images, fmt.Sprintf("tcp-stream-%x.img", client.inode), func(image []byte) error {
-			rest, end, err := parseSendQueue(image)
+		err := readImage(c.Images, streamImage(client.inode), func(image []byte) error {
+			rest, stream, err := parseSendQueue(image)
 			if err == nil && received != nil { // the server may have received more than it has acknowledged
+				end := stream.GetOutqSeq()
 				if client.sentFIN() {
 					end--
 				}

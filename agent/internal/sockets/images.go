@@ -21,6 +21,7 @@ const maxImageSize = 1 << 30
 
 // Field numbers in CRIU's images/fdinfo.proto, and those that configs/criu/unix-sockets.patch adds.
 const (
+	fileInetSocket = 4
 	fileUnixSocket = 16
 
 	socketUID     = 1100
@@ -93,26 +94,31 @@ func eachField(message []byte, visit func(field protowire.Number, integer uint32
 // have many and the pod is frozen.
 func parseSockets(image []byte) (map[uint32]*socket, error) {
 	all := map[uint32]*socket{}
+	return all, eachFile(image, fileUnixSocket, func(message []byte) error { return parseSocket(message, all) })
+}
+
+// eachFile calls visit with each entry of one kind in files.img.
+func eachFile(image []byte, kind protowire.Number, visit func(message []byte) error) error {
 	for len(image) > 0 {
 		file, rest, err := cutMessage(image)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		image = rest
 		var message []byte
 		err = eachField(file, func(field protowire.Number, _ uint32, bytes []byte) {
-			if field == fileUnixSocket {
+			if field == kind {
 				message = bytes
 			}
 		})
 		if err == nil && message != nil {
-			err = parseSocket(message, all)
+			err = visit(message)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return all, nil
+	return nil
 }
 
 func parseSocket(message []byte, into map[uint32]*socket) error {
@@ -177,12 +183,15 @@ func (p *packet) setField(field protowire.Number, n uint32, bytes []byte) {
 	}
 }
 
-// parseSendQueue returns the unacknowledged and unsent data in a tcp-stream image, and the sequence number after it and any FIN.
-func parseSendQueue(image []byte) (data []byte, end uint32, err error) {
-	var e tcpstream.TcpStreamEntry
+// streamImage names the image of a TCP connection.
+func streamImage(inode uint32) string { return fmt.Sprintf("tcp-stream-%x.img", inode) }
+
+// parseSendQueue returns the unacknowledged and unsent data in a tcp-stream image, and the connection's state.
+func parseSendQueue(image []byte) (data []byte, e *tcpstream.TcpStreamEntry, err error) {
+	e = new(tcpstream.TcpStreamEntry)
 	message, rest, err := cutMessage(image)
 	if err == nil {
-		err = proto.Unmarshal(message, &e)
+		err = proto.Unmarshal(message, e)
 	}
 	if err == nil {
 		_, rest, err = cut(rest, e.GetInqLen())
@@ -190,5 +199,5 @@ func parseSendQueue(image []byte) (data []byte, end uint32, err error) {
 	if err == nil {
 		data, _, err = cut(rest, e.GetOutqLen())
 	}
-	return data, e.GetOutqSeq(), err
+	return data, e, err
 }

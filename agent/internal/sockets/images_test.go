@@ -96,6 +96,9 @@ func FuzzImages(f *testing.F) {
 		}
 		data, _, _ := parseSendQueue(other)
 		require.LessOrEqual(t, len(data), len(other))
+		_, _ = parseConnections(files)
+		segments, _ := unacknowledged(endpoints{}, other)
+		require.LessOrEqual(t, len(segments), maxResentSegments)
 		tcp := tcpSockets{connections: map[endpoints]tcpSocket{}}
 		require.Equal(t, tcp.add(other) == nil, len(tcp.connections)+len(tcp.listeners) == 1)
 	})

@@ -72,13 +72,14 @@ func (s *Source) Cutover(_ context.Context, p state.Pod, target string) (migrate
 	if err != nil {
 		return nil, err
 	}
-	return cutover{c, s.Log.With("pod", p.Name)}, nil
+	return cutover{c, s.Log.With("pod", p.Name), func() { s.Packets.RepeatTails(p, target) }}, nil
 }
 
 // cutover adapts a route cutover to [migrate.Cutover].
 type cutover struct {
 	*route.Cutover
-	log *slog.Logger
+	log         *slog.Logger
+	repeatTails func()
 }
 
 // handshakeTimeout limits how long new connections are held back while earlier ones are accepted. It covers a round trip
@@ -87,6 +88,7 @@ const handshakeTimeout = 400 * time.Millisecond
 
 // FinishHandshakes implements [migrate.Cutover]. A failure affects only the pending connections, so it is just logged.
 func (c cutover) FinishHandshakes(ctx context.Context) error {
+	c.repeatTails() // this is the last call before the downtime
 	left, err := c.Cutover.FinishHandshakes(ctx, handshakeTimeout)
 	if ctx.Err() == nil && (left > 0 || err != nil) {
 		c.log.Warn("connections that are not yet accepted may be reset, and with an older target also those that are closed with unsent data", "connections", left, "err", err)

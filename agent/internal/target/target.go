@@ -162,7 +162,7 @@ func (tr *Target) Cancel(ctx context.Context, p migrate.Plan) error {
 
 // Release implements [migrate.Destination].
 func (tr *Target) Release(ctx context.Context, p migrate.Plan) error {
-	err := tr.Packets.Release(ctx, p.Pod, func() { tr.Packets.DeliverUnread(p) })
+	err := tr.Packets.ReleaseArrived(ctx, p)
 	if errors.Is(err, route.ErrNoPod) { // the host has rebooted, or the pod has left: no packets are held
 		return nil
 	}
