@@ -18,7 +18,7 @@ import (
 // TestMain runs the tests in a network namespace of their own. With -wan it runs the benchmark instead, which spares the build of
 // drover while the transport is tuned.
 func TestMain(m *testing.M) {
-	o := Options{Log: slog.Default()}
+	o := Options{Log: slog.New(slog.NewTextHandler(os.Stderr, nil))}
 	link := flag.String("wan", "", "measure this link instead of testing")
 	flag.DurationVar(&o.Duration, "duration", 20*time.Second, "of each transfer")
 	flag.Uint64Var(&o.Seed, "seed", 1, "of the link")
