@@ -24,7 +24,7 @@ func newBenchCommand() *cobra.Command {
 		Use:   "bench",
 		Short: "Run benchmarks on this machine",
 	}
-	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchKubernetes(), newBenchPlacement())
+	cmd.AddCommand(newBenchMigrate(), newBenchVolume(), newBenchCutover(), newBenchLink(), newBenchKubernetes(), newBenchPlacement())
 	return cmd
 }
 
@@ -69,7 +69,7 @@ with its last acknowledged value. The lab is always removed at the end. Needs ro
 	cmd.Flags().StringVar(&f.memory, "memory", f.memory, "`size` of the data in the pod")
 	cmd.Flags().StringVar(&f.writes, "writes", f.writes, "random 1 KiB writes per second, as `N/s`")
 	cmd.Flags().StringVar(&o.Pattern, "pattern", "uniform", "write `pattern` of memtouch: "+strings.Join(migration.Patterns(), ", "))
-	cmd.Flags().StringVar(&f.network, "wan", f.network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&f.network, "wan", f.network, wanUsage)
 	cmd.Flags().StringVar(&o.Mode, "mode", string(migrate.DefaultMode), "migration `mode`: "+strings.Join(migration.Modes(), ", "))
 	cmd.Flags().StringVar(&o.OnDivergence, "on-divergence", "throttle", "`action` if pre-copy does not converge: "+strings.Join(migration.Answers(), ", "))
 	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of moves; the result is the median")

@@ -49,7 +49,7 @@ learned over BGP. The other half use the direct path during the same moves.`,
 	cmd.Flags().IntVar(&o.Moves, "moves", 10, "`number` of moves")
 	cmd.Flags().IntVar(&o.TCP, "tcp", 200, "`number` of busy TCP connections")
 	cmd.Flags().IntVar(&o.UDP, "udp-pps", 5000, "`number` of UDP requests per second")
-	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&network, "wan", network, wanUsage)
 	cmd.Flags().StringVar((*string)(&o.Backend), "backend", string(state.VXLAN), "pod network `backend`: vxlan, wireguard or routed")
 	cmd.Flags().StringVar((*string)(&o.Via), "via", "", "compare this `path` with the direct one: service, egress or bgp")
 	cmd.Flags().DurationVar(&o.Unattended, "unattended", 0, "after the moves, stop all agents for this `duration` while clients continue")

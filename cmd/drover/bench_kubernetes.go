@@ -48,7 +48,7 @@ is the client's longest wait for an answer during one move. Needs root, and what
 		},
 	}
 	cmd.Flags().IntVar(&o.Moves, "moves", 10, "`number` of moves of each kind")
-	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&network, "wan", network, wanUsage)
 	cmd.Flags().StringVar(&fill, "fill", fill, "`size` of the random data in Redis")
 	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")
 	return cmd

@@ -54,7 +54,7 @@ always removed at the end. Needs root.
 	cmd.Flags().IntVar(&o.Files, "files", 2000, "`number` of files")
 	cmd.Flags().StringVar(&f.size, "size", f.size, "total `size` of the files")
 	cmd.Flags().StringVar(&f.churn, "churn", f.churn, "share of the data overwritten per second, as `N%/s`")
-	cmd.Flags().StringVar(&f.network, "wan", f.network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&f.network, "wan", f.network, wanUsage)
 	cmd.Flags().IntVar(&o.Runs, "runs", 3, "`number` of round trips; the result is the median")
 	cmd.Flags().StringSliceVar(&o.Against, "against", nil, "`tools` to compare with: "+strings.Join(migration.VolumeRivals(), ", "))
 	cmd.Flags().StringVar(&o.Name, "name", "", "lab `name` (default: bench-PID)")

@@ -124,7 +124,7 @@ collector on one of those, such as client.`,
 		},
 	}
 	cmd.Flags().IntVar(&options.Sites, "sites", 3, "`number` of sites")
-	cmd.Flags().StringVar(&network, "wan", "200mbit/50ms", "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&network, "wan", "200mbit/50ms", wanUsage)
 	cmd.Flags().StringVar((*string)(&options.Overlay), "overlay", string(state.VXLAN), "pod network `backend`: vxlan, wireguard or routed")
 	cmd.Flags().BoolVar(&options.Strict, "strict", false, "make the mesh strict, with the last site as its only server")
 	cmd.Flags().TextVar(&options.PodCIDR6, "pod-cidr6", netip.Prefix{}, "IPv6 pod `network`, such as fd00:10:88::/64")

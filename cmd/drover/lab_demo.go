@@ -76,7 +76,7 @@ With --kubernetes, the pod moves between two Kubernetes clusters, and the client
 	}
 	cmd.Flags().IntVar(&o.Sites, "sites", 3, "`number` of sites")
 	cmd.Flags().IntVar(&o.Moves, "moves", 6, "`number` of moves")
-	cmd.Flags().StringVar(&network, "wan", network, "link between sites, as `RATE/RTT[,KEY=VALUE...]`; for the keys see drover lab wan set")
+	cmd.Flags().StringVar(&network, "wan", network, wanUsage)
 	cmd.Flags().StringVar(&fill, "fill", fill, "`size` of the random data in Redis")
 	cmd.Flags().BoolVar(&kubernetes, "kubernetes", false, "move the pod between two Kubernetes clusters; needs make kubernetes")
 	cmd.MarkFlagsMutuallyExclusive("kubernetes", "sites")

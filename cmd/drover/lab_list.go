@@ -139,6 +139,12 @@ func printLinks(w io.Writer, links []lab.LinkStatus) error {
 	t.column("RATE", func(l lab.LinkStatus) string { return wan.Rate(l.RateBit).String() })
 	t.columnIfAny("MTU", func(l lab.LinkStatus) string { return number(l.MTU) })
 	t.column("LOSS", func(l lab.LinkStatus) string { return share(l.Loss) })
+	t.columnIfAny("BURST", func(l lab.LinkStatus) string {
+		if l.BurstMS == 0 {
+			return ""
+		}
+		return fmt.Sprintf("%gms", l.BurstMS)
+	})
 	t.columnIfAny("REORDER", func(l lab.LinkStatus) string {
 		switch {
 		case l.Reorder > 0:

@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -31,7 +33,18 @@ func newLabWAN(flags *labFlags) *cobra.Command {
 	return cmd
 }
 
-const oneWayUsage = "only from SITE-A to SITE-B"
+const (
+	oneWayUsage = "only from SITE-A to SITE-B"
+	wanUsage    = "link between sites, as `RATE/RTT[,KEY=VALUE...]` or a profile such as lte; see drover lab wan set"
+)
+
+func profilesHelp() string {
+	var help strings.Builder
+	for _, p := range wan.Profiles() {
+		fmt.Fprintf(&help, "\n  %-18s %s", p.Name, p.Conditions)
+	}
+	return help.String()
+}
 
 func newLabWANSet(flags *labFlags) *cobra.Command {
 	var oneWay bool
@@ -47,12 +60,18 @@ func newLabWANSet(flags *labFlags) *cobra.Command {
   unordered=yes      let jitter reorder packets
   reorder=1%/10ms    share of packets that are held back, and for how long (default 10ms)
   loss=0.5%          share of packets that are dropped
+  burst=2ms          drop them in bursts of this mean duration; 0 means one by one
   duplicate=0.1%     share of packets that arrive twice
   corrupt=0.1%       share of packets with a flipped bit
   rate=50mbit        or unlimited
+  return-rate=5mbit  another rate from SITE-B to SITE-A
   queue=65536        queue size in bytes; 0 means one bandwidth-delay product, at least 65536
-  mtu=1280           drop larger IP packets, without an ICMP message; 0 means no limit`,
+  mtu=1280           drop larger IP packets, without an ICMP message; 0 means no limit
+
+The name of a profile, before any keys, replaces all settings:
+` + profilesHelp(),
 		Example: `  drover lab wan set ams fra delay=80ms jitter=5ms loss=0.5% rate=50mbit
+  drover lab wan set ams fra satellite
   drover lab wan set ams fra reorder=1% --one-way     # only what ams sends to fra`,
 		Args: argCount(3, unlimited),
 		PreRunE: func(_ *cobra.Command, args []string) (err error) {

@@ -11,7 +11,7 @@ type Profile struct {
 	Conditions string // as ParseConditions reads them
 }
 
-// Profiles returns the named links.
+// Profiles returns the named links. docs/lab-wan.md explains their values.
 func Profiles() []Profile {
 	return []Profile{
 		{"lte", "50mbit/70ms,return-rate=15mbit,jitter=5ms,loss=0.5%,burst=2ms"},
@@ -20,8 +20,7 @@ func Profiles() []Profile {
 	}
 }
 
-// ProfileNames lists the profiles for a message.
-func ProfileNames() string {
+func profileNames() string {
 	var names []string
 	for _, p := range Profiles() {
 		names = append(names, p.Name)
@@ -42,5 +41,5 @@ func profileChange(name, alternative string) (Change, error) {
 			}, err
 		}
 	}
-	return Change{}, fmt.Errorf("want %s, or a profile: %s", alternative, ProfileNames())
+	return Change{}, fmt.Errorf("want %s, or a profile: %s", alternative, profileNames())
 }
