@@ -40,7 +40,12 @@ func (d *Dispatcher) View(ctx context.Context) (state.View, error) {
 	if err != nil {
 		return v, err
 	}
-	return v.WithInventories(d.inventories(ctx, v)), nil
+	return d.WithKubelets(ctx, v), nil
+}
+
+// WithKubelets adds the Kubernetes nodes' inventories to a view.
+func (d *Dispatcher) WithKubelets(ctx context.Context, v state.View) state.View {
+	return v.WithInventories(d.inventories(ctx, v))
 }
 
 // Move moves a pod to a node. If ctx ends first, it cancels the move and still waits for the outcome.
@@ -93,7 +98,8 @@ func (d *Dispatcher) owner(p state.Pod) api.Mover {
 	return api.NewPeerClient(d.Peers, d.Node, p.Node)
 }
 
-// moveRemote cancels the move when ctx ends, but not the request, so that the outcome is still received.
+// moveRemote cancels the move when ctx ends, but not the request, so that the outcome is still received. It gives up on a
+// node that does not answer the cancellation.
 func moveRemote(ctx context.Context, owner api.Mover, pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
 	request, ended := context.WithCancel(context.WithoutCancel(ctx))
 	undone := make(chan struct{})
@@ -104,11 +110,18 @@ func moveRemote(ctx context.Context, owner api.Mover, pod, node string, o api.Mo
 		for {
 			_, err := owner.CancelMigration(ctx, pod)
 			if err == nil || api.AsError(err).Code != api.NotFound || !task.Sleep(ctx, cancelInterval) {
-				return
+				break
 			}
+		}
+		if ctx.Err() != nil {
+			ended()
 		}
 	})
 	report, err := owner.Migrate(request, pod, node, o, progress)
+	if err != nil && request.Err() != nil {
+		err = api.Errorf(api.Unavailable, "cancelling the move of "+pod, "its node has not answered within %s, so the outcome is unknown", undoTimeout).
+			WithCure("see drover migration ls")
+	}
 	ended()
 	if !unhook() {
 		<-undone
