@@ -10,6 +10,10 @@ const (
 	// A measurement covers at least rateWindow and rateBytes. rateBytes is four times what a receiver may leave unacknowledged.
 	rateWindow = 250 * time.Millisecond
 	rateBytes  = 1 << 20
+	// A lost packet holds back the acknowledgements of everything behind it, which then come at once. The bytes in flight swing
+	// by as much, so a measurement covers rateSwings times their swing, unless that takes longer than maxRateWindow.
+	rateSwings    = 4
+	maxRateWindow = 8 * time.Second
 	// A write is treated as a link outage if it took at least standstill, and sudden times longer than expected.
 	outageAfter = time.Second
 	sudden      = 10
@@ -26,6 +30,8 @@ type meter struct {
 	since time.Time     // start of the current window; zero if there is none
 	bytes int           // bytes that arrived in the window
 	busy  time.Duration // time spent in writes
+
+	first, least, most int // bytes in flight at the start of the window, and their extremes in it
 }
 
 // rate returns bytes per second, or 0 if it is unknown.
@@ -41,6 +47,7 @@ func (m *meter) forget() {
 func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
 	took, rate, before := ended.Sub(begun), m.rate(), m.stalled
 	m.bytes, m.busy, m.untaken = m.bytes+m.untaken+n-untaken, m.busy+took, untaken
+	m.least, m.most = min(m.least, untaken), max(m.most, untaken)
 	m.stalled = took >= outageAfter && (rate == 0 || took.Seconds() > sudden*float64(n)/rate)
 	if m.stalled && !before || m.since.IsZero() {
 		m.begin(ended)
@@ -54,14 +61,21 @@ func (m *meter) wrote(n, untaken int, begun, ended time.Time) {
 	if limits && !enough { // a slow link takes longer to measure
 		return
 	}
-	// If the link was mostly idle, the measurement is only a lower bound.
-	if got := float64(m.bytes) / window.Seconds(); enough && (limits || got > rate) {
-		m.set(smoothed(rate, got))
+	// A burst of acknowledgements inflates what has arrived, and a filling buffer what was written, so the smaller one is safe.
+	atLeast := float64(min(m.bytes, m.bytes+untaken-m.first)) / window.Seconds()
+	switch {
+	case limits && m.bytes < rateSwings*(m.most-m.least) && window < maxRateWindow:
+		m.set(max(rate, atLeast))
+		return
+	case limits:
+		m.set(smoothed(rate, float64(m.bytes)/window.Seconds()))
+	case enough && atLeast > rate: // the link was mostly idle
+		m.set(smoothed(rate, atLeast))
 	}
 	m.begin(ended)
 }
 
-// smoothed returns the estimate after a new measurement. One lost packet stalls a third of a window, so measurements are
+// smoothed returns the estimate after a new measurement. Measurements are noisy, so they are
 // averaged unless the rate has changed by more than a factor of two.
 func smoothed(rate, got float64) float64 {
 	if got < rate/2 || got > 2*rate {
@@ -72,4 +86,7 @@ func smoothed(rate, got float64) float64 {
 
 func (m *meter) set(rate float64) { m.measured.Store(math.Float64bits(rate)) }
 
-func (m *meter) begin(now time.Time) { m.since, m.bytes, m.busy = now, 0, 0 }
+func (m *meter) begin(now time.Time) {
+	m.since, m.bytes, m.busy = now, 0, 0
+	m.first, m.least, m.most = m.untaken, m.untaken, m.untaken
+}

@@ -1,6 +1,7 @@
 package send
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -63,4 +64,27 @@ func TestMeterTellsAtLeastWhatHasCrossed(t *testing.T) {
 	c.round(10, time.Second) // mostly zeros
 	c.round(60, 10*time.Millisecond)
 	require.InEpsilon(t, 100*256<<10, c.rate(), 0.2)
+}
+
+// The link delivers steadily, but a frame with a loss takes one or two more round trips, and acknowledgements are in order.
+func TestMeterIsSteadyOnALongLossyLink(t *testing.T) {
+	const frame, each = 256 << 10, 10 * time.Millisecond
+	for _, rtt := range []time.Duration{50 * time.Millisecond, 150 * time.Millisecond, 600 * time.Millisecond} {
+		var m meter
+		var acks []time.Time
+		random, start := rand.New(rand.NewPCG(1, 2)), time.Unix(1, 0)
+		for now := start; now.Sub(start) < time.Minute; now = now.Add(each) {
+			delay := rtt
+			if random.IntN(40) == 0 {
+				delay += time.Duration(1+random.IntN(2)) * rtt
+			}
+			for acks = append(acks, now.Add(delay)); acks[0].Before(now); {
+				acks = acks[1:]
+			}
+			m.wrote(frame, len(acks)*frame, now.Add(-each), now)
+			if now.Sub(start) > 15*rtt {
+				require.InEpsilon(t, frame/each.Seconds(), m.rate(), 0.2, "round trip %s, after %s", rtt, now.Sub(start))
+			}
+		}
+	}
 }
