@@ -1,6 +1,17 @@
 package migrate
 
-import "context"
+import (
+	"context"
+	"time"
+)
+
+// tailRTTs is how many round trips the freeze waits for an acknowledgement that an older target never sends.
+const tailRTTs = 10
+
+// flusher is a stream that can wait until its data has arrived.
+type flusher interface {
+	Flush(ctx context.Context, tail time.Duration) error
+}
 
 // lossyLink is a [Target] that can make up for lost packets.
 type lossyLink interface {
@@ -22,7 +33,20 @@ func (d *Departure) prepareLossyLink(ctx context.Context) error {
 	case d.plan.Mode == StopCopy && d.pace.rate == 0:
 		return link.Measure(ctx)
 	}
-	return d.warm(ctx)
+	if err := d.warm(ctx); err != nil {
+		return err
+	}
+	return d.flushPages(ctx)
+}
+
+// flushPages lets the pod run until the rounds have arrived. A round ends when it is written, and the last pages would queue behind
+// its retransmissions. Flushing each round instead would lengthen it by a round trip, and keep busy pods from converging.
+func (d *Departure) flushPages(ctx context.Context) error {
+	pages, ok := d.pages.(flusher)
+	if !ok {
+		return nil
+	}
+	return during("sending memory", pages.Flush(ctx, tailRTTs*d.target.RTT()))
 }
 
 // expedite keeps a lost packet from holding up the frozen pod.

@@ -20,6 +20,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/drover-mesh/drover/transport/wire"
 )
@@ -40,6 +41,8 @@ const (
 	piece = 256 << 10
 	// ackAfter is how many bytes a receiver reads before it sends an acknowledgement.
 	ackAfter = 256 << 10
+	// ackDelay is how long a stream must pause for the receiver to acknowledge less than that.
+	ackDelay = 20 * time.Millisecond
 	// maxAnswer is the maximum size of an answer, in bytes.
 	maxAnswer = 1 << 20
 )

@@ -14,13 +14,16 @@ type Receiver struct {
 	lost func(error) bool
 	wait time.Duration
 
+	writing sync.Mutex // keeps the frames on a connection in order; taken before mu
+
 	mu      sync.Mutex
 	changed *sync.Cond    // signals changes to the fields below
 	conn    io.ReadWriter // nil while there is none
 	turn    int           // incremented when a connection is attached or detached; data from an old connection is ignored
 	late    *time.Timer
-	taken   int64 // bytes read so far
-	told    int64 // bytes acknowledged to the sender
+	pause   *time.Timer // acknowledges the last bytes before a pause
+	taken   int64       // bytes read so far
+	told    int64       // bytes acknowledged to the sender
 	answer  []byte
 	err     error // why the stream has ended
 }
@@ -30,6 +33,7 @@ type Receiver struct {
 func NewReceiver(lost func(error) bool, wait time.Duration) *Receiver {
 	r := &Receiver{lost: lost, wait: wait, late: time.NewTimer(wait)}
 	r.changed = sync.NewCond(&r.mu)
+	r.pause = time.AfterFunc(ackDelay, r.acknowledge)
 	return r
 }
 
@@ -46,6 +50,8 @@ func (r *Receiver) Carry(conn io.ReadWriter) error {
 		return err
 	}
 	if answer := r.use(conn, turn); answer != nil {
+		r.writing.Lock()
+		defer r.writing.Unlock()
 		return wire.WriteFrame(conn, frameAnswer, answer)
 	}
 	return nil
@@ -107,9 +113,9 @@ func (r *Receiver) Read(p []byte) (int, error) {
 			return 0, err
 		}
 		n, err := conn.Read(p)
-		ours, tell := r.took(turn, n, err)
-		if tell > 0 {
-			_ = writeTaken(conn, tell) // if this fails, the next Read fails too
+		ours, due := r.took(turn, n, err)
+		if due {
+			r.acknowledge()
 		}
 		switch {
 		case ours && n > 0: // the next Read gets the error again
@@ -129,23 +135,33 @@ func (r *Receiver) current() (io.ReadWriter, int, error) {
 	return r.conn, r.turn, r.err
 }
 
-// took records the result of a read. ours is false if the result must be ignored. tell is the offset to acknowledge, or 0 if no
-// acknowledgement is due.
-func (r *Receiver) took(turn, n int, err error) (ours bool, tell int64) {
+// took records the result of a read. ours is false if the result must be ignored. due asks for an acknowledgement.
+func (r *Receiver) took(turn, n int, err error) (ours, due bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.turn != turn {
-		return false, 0
+		return false, false
 	}
 	if n == 0 && err != nil && r.lost(err) {
 		r.await(err)
-		return false, 0
+		return false, false
 	}
-	if r.taken += int64(n); r.taken-r.told < ackAfter {
-		return true, 0
+	r.taken += int64(n)
+	r.pause.Reset(ackDelay)
+	return true, r.taken-r.told >= ackAfter
+}
+
+// acknowledge tells the sender how much has been read, unless it knows.
+func (r *Receiver) acknowledge() {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	r.mu.Lock()
+	conn, taken, news := r.conn, r.taken, r.taken > r.told && r.answer == nil
+	r.told = taken // a new connection begins with it
+	r.mu.Unlock()
+	if conn != nil && news {
+		_ = writeTaken(conn, taken) // if this fails, the next Read fails too
 	}
-	r.told = r.taken
-	return true, r.taken
 }
 
 // Answer ends the stream, even if it was not read to the end. The sender gets the answer on the current or a later connection.

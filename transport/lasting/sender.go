@@ -1,6 +1,7 @@
 package lasting
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -222,11 +223,29 @@ func (s *Sender) await(so func() bool) error {
 	}
 }
 
-// Untaken returns how many written bytes are not yet acknowledged. The receiver acknowledges every 256 KiB.
+// Untaken returns how many written bytes are not yet acknowledged. The receiver acknowledges every 256 KiB, and in a pause.
 func (s *Sender) Untaken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unacked.size
+}
+
+// Flush waits until the receiver has read all that was written, also across reconnections. Older receivers never acknowledge
+// the last 256 KiB, so it waits for those no longer than tail.
+func (s *Sender) Flush(ctx context.Context, tail time.Duration) error {
+	if err := s.awaitBelow(ctx, ackAfter); err != nil {
+		return err
+	}
+	brief, cancel := context.WithTimeout(ctx, tail)
+	defer cancel()
+	return cmp.Or(s.awaitBelow(brief, 1), context.Cause(ctx))
+}
+
+// awaitBelow waits until fewer than n bytes are unacknowledged, or ctx ends. It returns only errors of the stream.
+func (s *Sender) awaitBelow(ctx context.Context, n int) error {
+	defer context.AfterFunc(ctx, func() { s.set(func() {}) })()
+	defer s.mu.Unlock()
+	return s.await(func() bool { return s.unacked.size < n || ctx.Err() != nil })
 }
 
 // CloseWrite tells the receiver that all data was written.

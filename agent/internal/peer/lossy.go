@@ -1,6 +1,13 @@
 package peer
 
-import "context"
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/drover-mesh/drover/transport/lasting"
+)
 
 // Lossy reports whether the link to the node loses packets at random.
 func (c Client) Lossy() bool { return c.Transport.Lossy(c.Node) }
@@ -12,3 +19,12 @@ func (c Client) Measure(ctx context.Context) error {
 
 // Expedite has the next few bytes to the node sent redundantly.
 func (c Client) Expedite() { c.Transport.Expedite(c.Node) }
+
+// Flush is [lasting.Sender.Flush]. If the target has already responded, it returns the target's error.
+func (u upload) Flush(ctx context.Context, tail time.Duration) error {
+	err := u.Sender.Flush(ctx, tail)
+	if errors.Is(err, lasting.ErrAnswered) {
+		err = cmp.Or(u.wait(), err)
+	}
+	return err
+}
