@@ -179,14 +179,16 @@ func TestPartitionCutsOnlyTheAgentsTraffic(t *testing.T) {
 	require.Empty(t, h.sh("nft list ruleset"))
 }
 
-func TestPartitionCutsGossipButNotSSH(t *testing.T) {
+func TestPartitionCutsGossipAndTransfersButNotSSH(t *testing.T) {
 	h := newHosts(t)
 	h.inject("cut", &droverv1.Fault{Kind: Partition})
 	dial := func(host string) {
 		_, err := net.DialTimeout("tcp", host+":22", timeout)
 		require.ErrorIs(t, err, unix.ECONNREFUSED, "the host answers")
-		_, err = net.DialTimeout("tcp", host+gossipPort, 100*time.Millisecond)
-		require.True(t, os.IsTimeout(err), err)
+		for _, port := range []string{gossipPort, agentPort} {
+			_, err = net.DialTimeout("tcp", host+port, 100*time.Millisecond)
+			require.True(t, os.IsTimeout(err), err)
+		}
 	}
 	dial(peer)
 	h.there(func() { dial(self) })

@@ -95,10 +95,10 @@ func (t Traffic) addSets(table table, timeout time.Duration) (s sets, err error)
 	for _, p := range t.Peers {
 		agent, gossip := p.Agent.Addr(), p.Gossip.Addr()
 		peers = append(peers, nftables.SetElement{Key: agent.AsSlice()})
-		// Agents send datagrams from the ports on which they listen. Only gossip over TCP has an ephemeral port at one end.
-		peerPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, p.Agent.Port()),
+		// Agents send datagrams from the ports on which they listen. Only TCP has an ephemeral port at one end.
+		peerPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, p.Agent.Port()), socket(agent, unix.IPPROTO_TCP, p.Agent.Port()),
 			socket(gossip, unix.IPPROTO_UDP, p.Gossip.Port()), socket(gossip, unix.IPPROTO_TCP, p.Gossip.Port()))
-		ownPorts = append(ownPorts, socket(gossip, unix.IPPROTO_TCP, t.Self.Gossip.Port()))
+		ownPorts = append(ownPorts, socket(agent, unix.IPPROTO_TCP, t.Self.Agent.Port()), socket(gossip, unix.IPPROTO_TCP, t.Self.Gossip.Port()))
 		if t.Backend == state.WireGuard { // the second port is for the next key
 			peerPorts = append(peerPorts, socket(agent, unix.IPPROTO_UDP, t.OverlayPort), socket(agent, unix.IPPROTO_UDP, t.OverlayPort+1))
 		}
