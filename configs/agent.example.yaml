@@ -8,7 +8,7 @@ node: ams
 site: amsterdam
 
 # IP address and UDP port for QUIC: control, snapshots and Raft. The packets of pods go between the nodes
-# from this IP too. Peers must be able to reach it.
+# from this IP too. Peers must be able to reach it. On links that lose packets, transfers use the same port over TCP.
 address: 192.0.2.10:7400
 
 # IP address and port for gossip, UDP and TCP, encrypted. Default: the IP of address, port 7946.

@@ -173,6 +173,7 @@ func TestEachFlawIsFound(t *testing.T) {
 		{"no cgroups", func() { h.cgroupsE = errors.New("not mounted") }, "cgroups", Fail, "not mounted"},
 		{"no time namespaces", h.without(TimeNamespace, errors.New("this kernel lacks it")), "time namespaces", Fail, "lacks"},
 		{"no vxlan", h.without(VXLAN, errors.New("this kernel lacks it")), "vxlan", Fail, "lacks"},
+		{"no BBR", h.without(bbr, errors.New("this kernel lacks it")), "TCP BBR", Warn, "lacks"},
 		{"no pagemap scan", h.without(PagemapScan, errors.New("this kernel lacks it")), "pagemap scan", Warn, "lacks"},
 		{"not forwarding", h.set("/proc/sys/net/ipv4/ip_forward", "0"), "net.ipv4.ip_forward", Warn, "0"},
 		{"redirects", h.set("/proc/sys/net/ipv4/conf/all/send_redirects", "1"), "net.ipv4.conf.all.send_redirects", Warn, "1"},

@@ -16,6 +16,7 @@ const (
 	NFTablesNetdev     Feature = "nf_tables netdev"
 	addressTranslation Feature = "nf_tables NAT"
 	SocketDestroy      Feature = "ending connections"
+	bbr                Feature = "TCP BBR"
 	TUN                Feature = "tun"
 	Userfaultfd        Feature = "userfaultfd"
 	PagemapScan        Feature = "pagemap scan"
@@ -42,6 +43,7 @@ var kernelFeatures = []struct {
 	{addressTranslation, Warn, "the CONFIG_NFT_* options of those modules and CONFIG_NF_CT_NETLINK", "Services and egress need it, also to keep their connections in a move",
 		"-a nf_conntrack_netlink nft_chain_nat nft_ct nft_nat nft_masq nft_hash nft_socket nft_dup_ipv4 nft_fib_inet nft_reject_ipv4 nft_reject_inet"},
 	{SocketDestroy, Warn, "CONFIG_INET_DIAG_DESTROY", "a pod that resumes after its move's target was lost must close its old TCP connections; without this, it stays frozen", "tcp_diag"},
+	{bbr, Warn, "CONFIG_TCP_CONG_BBR", "without it, moves from this host are slow on long links that lose packets", "tcp_bbr"},
 	{TUN, Warn, "CONFIG_TUN", "drover lab uses it to emulate a WAN", "tun"},
 	{Userfaultfd, Warn, "CONFIG_USERFAULTFD", "it lets a pod load its memory after it resumes", ""},
 	{PagemapScan, Warn, "CONFIG_PROC_PAGE_MONITOR, kernel 6.7", "it reports which pages are dirty, so that a move reads less memory", ""},

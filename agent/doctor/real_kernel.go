@@ -50,6 +50,8 @@ func (Real) Try(feature Feature, cfg Config) error {
 		})
 	case SocketDestroy:
 		return inNamespaces(unix.CLONE_NEWNET, trySocketDestroy)
+	case bbr:
+		return tryBBR()
 	case NFTables:
 		return inNamespaces(unix.CLONE_NEWNET, tryNFTables)
 	case addressTranslation:
@@ -103,6 +105,19 @@ func trySocketDestroy() error {
 		return explain(err)
 	}
 	return nil
+}
+
+// tryBBR selects BBR for a socket, which also loads its module.
+func tryBBR() error {
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return explain(err)
+	}
+	defer unix.Close(fd)
+	if err = unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr"); errors.Is(err, unix.ENOENT) {
+		err = unix.EOPNOTSUPP
+	}
+	return explain(err)
 }
 
 func tryNFTables() error {

@@ -19,7 +19,7 @@ mesh:
   trust: strict
   # The pod network of plain hosts in the mesh. It must not overlap that of any cluster.
   podCIDR: 10.88.0.0/16
-  # The ports on each node's InternalIP: UDP for moves and Raft, and UDP and TCP for gossip.
+  # The ports on each node's InternalIP, both UDP and TCP: one for moves and Raft, and one for gossip.
   port: 7400
   gossipPort: 7946
 
