@@ -57,7 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName,
+		benchName, alarmName, lossyName,
 	}, meshNames...)
 	for _, name := range labs { // of a run that was killed
 		if err := lab.Down(ctx, name); err != nil {
@@ -116,6 +116,7 @@ var (
 	meshNames  = []string{meshPrefix + "-1", meshPrefix + "-2", meshPrefix + "-3"}
 	egressName = meshPrefix + "-out"
 	strictName = meshPrefix + "-strict"
+	lossyName  = meshPrefix + "-lossy"
 	alarmName  = meshPrefix + "-alarm"
 	rolesName  = meshPrefix + "-roles"
 	benchName  = meshPrefix + "-bench"

@@ -57,7 +57,7 @@ func TestRedisRunsBeforeItsMemoryHasCrossed(t *testing.T) {
 			assert.NoError(t, late.client.Set(t.Context(), "late", value, 0).Err())
 			m.slow(t, from, to, normal.Rate/20)
 		})
-		w := &watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, func() { m.slow(t, from, to, normal.Rate); m.cutForAWhile(t, from, to) })}}
+		w := &watcher{t: t, hooks: []*hook{on("paging", api.StepStarted, func() { m.slow(t, from, to, normal.Rate); m.cutForAWhile(t, from, to, cutFor) })}}
 		report, err := m.clients[sites[(i+2)%3]].Migrate(t.Context(), "redis", to, api.MoveOptions{Mode: mode}, leftWatcher{w, &left})
 		require.NoError(t, err, "move %d", i+1)
 		m.requireCounting(t, counter)
@@ -94,7 +94,7 @@ func (w leftWatcher) Event(e api.Event) {
 }
 
 // cutForAWhile cuts the link between two sites, which comes back by itself.
-func (m *mesh) cutForAWhile(t *testing.T, a, b string) {
+func (m *mesh) cutForAWhile(t *testing.T, a, b string, d time.Duration) {
 	set := func(cut bool) {
 		ctx := context.Background()
 		for _, way := range [][2]string{{a, b}, {b, a}} {
@@ -103,7 +103,7 @@ func (m *mesh) cutForAWhile(t *testing.T, a, b string) {
 	}
 	set(true)
 	back := make(chan struct{})
-	time.AfterFunc(cutFor, func() { set(false); close(back) })
+	time.AfterFunc(d, func() { set(false); close(back) })
 	t.Cleanup(func() { <-back })
 }
 
