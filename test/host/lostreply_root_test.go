@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -48,6 +49,7 @@ func TestAReplyThatWasLostBeforeTheFreezeNeedsNoTimeout(t *testing.T) {
 	_, err := m.migrate(t.Context(), t, "ams", pod.Name, "fra")
 	require.NoError(t, err)
 	expect := func(conn net.Conn, want string) {
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(patience/4)))
 		got, err := io.ReadAll(io.LimitReader(conn, int64(len(want))))
 		require.NoError(t, err)
 		require.Equal(t, want, string(got))
