@@ -90,7 +90,7 @@ func (d failoverPlanner) lost(node string) bool {
 
 // place chooses the pod's new node, and the standby to resume from ("" to restart from the image).
 func (d failoverPlanner) place(pod Pod) (node, checkpoint, why string) {
-	r := Request{Pod: &pod, Fresh: true, Ready: d.Ready, Planned: d.planned, Exclude: d.exclude, lost: d.Nodes, Measured: d.Measured}
+	r := Request{Pod: &pod, Fresh: true, Ready: d.Ready, Planned: d.planned, Exclude: d.exclude, lost: d.Nodes, Measured: d.Measured, Recovery: true}
 	if pod.Failover == FailoverStandby {
 		if pod.Standby == nil || pod.Standby.Checkpoint == "" {
 			return "", "", "there was no standby of it yet: it waits for " + pod.Node

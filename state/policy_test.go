@@ -97,3 +97,25 @@ func TestScheduleWeighsMeasurements(t *testing.T) {
 func TestScheduleRanksAnAlarmedNodeLast(t *testing.T) {
 	require.Equal(t, "ams2 fra nyc ams1", ranking(Schedule(threeSites(t, alarmAt("ams1")), Request{})))
 }
+
+// No round trip of syd is known, as for any node that is down.
+func TestFailoverNeedsNoRoundTrips(t *testing.T) {
+	for _, c := range []struct{ lost, bound, want string }{
+		{"syd", "site/at-syd=20ms", "ams1"},
+		{"ams1 ams2", "site/at-fra=20ms", "fra"}, // known to be near, although syd has more room
+		{"fra", "site/at-fra=1ms", "syd"},        // the others are known to be too far
+	} {
+		lost := strings.Fields(c.lost)
+		web := annotatedPod("web", lost[0], Needs{}, AnnotationMaxLatency, c.bound)
+		web.Failover = FailoverRestart
+		v := three(t, RegisterNode{host("syd")}, web, placedAt("fra", "big", Needs{CPU: 1000}))
+		// The bound of a kubelet's pod, which nothing validates, would allow only nyc.
+		v = v.WithPod(Pod{
+			Name: "near.default.k", UID: "near", Node: "nyc", Kubernetes: &KubernetesPod{Namespace: DefaultNamespace},
+			Manifest: annotatedPod("near", "", Needs{}, AnnotationMaxLatency, "pod/web=1ms").Manifest,
+		})
+		commands, stranded := Failovers(v, Loss{Nodes: lost, Measured: measuredWith()})
+		require.Empty(t, stranded)
+		require.Equal(t, c.want, commands[0].(Failover).To, c.bound)
+	}
+}

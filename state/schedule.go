@@ -31,6 +31,8 @@ type Request struct {
 	Exclude map[string]string
 	// Measured is what the mesh has observed, if anything. Without its RTT, latency bounds are not checked.
 	Measured Measurements
+	// Recovery is for a failover or a standby. The outage itself takes round-trip times away, so an unknown one only ranks a node lower.
+	Recovery bool
 
 	lost []string // the nodes whose pods are being failed over
 }

@@ -7,6 +7,23 @@ import (
 	"time"
 )
 
+// unmeasuredPenalty outweighs a pod's preferences.
+const unmeasuredPenalty = 1000 * penalty
+
+// Tied reports whether one of two pods must be near the other, by a latency bound or by required affinity.
+func (v View) Tied(a, b Pod) bool { return v.follows(a, b) || v.follows(b, a) }
+
+func (v View) follows(a, b Pod) bool {
+	from, to := v.t.podMeta.at(a.Name), v.t.podMeta.at(b.Name)
+	return slices.ContainsFunc(from.policy.MaxLatency, func(bound LatencyBound) bool { return bound.joins(from, to) }) ||
+		slices.ContainsFunc(a.Needs.placement().Pods, func(t PodTerm) bool { return !t.Anti && t.Weight == 0 && t.matches(to) })
+}
+
+// joins reports whether a bound of one pod names the other.
+func (b LatencyBound) joins(from, to podMeta) bool {
+	return b.Pod != "" && from.Namespace == to.Namespace && (b.Pod == to.name || QualifiedName(to.Namespace, b.Pod) == to.name)
+}
+
 // PolicyViolations returns why sites and latency bounds forbid a node to a pod, which need not be in the view. planned is as in
 // [Request].
 func (v View) PolicyViolations(pod Pod, node string, m Measurements, planned map[string]string) []string {
@@ -58,7 +75,7 @@ func (m podMeta) allowedSites(n Node, v *verdict) {
 func (s scheduler) eachBoundPod(visit func(other Pod, limit time.Duration)) {
 	bind := func(from, to podMeta, name string) {
 		for _, b := range from.policy.MaxLatency {
-			if b.Pod == "" || from.Namespace != to.Namespace || b.Pod != to.name && QualifiedName(to.Namespace, b.Pod) != to.name {
+			if !b.joins(from, to) || s.Recovery && from.kubelet && !to.kubelet { // a cluster's users have no say in a host's failovers
 				continue
 			}
 			if other := s.view.t.pods.at(name); other.UID != s.uid() && !other.Deleting {
@@ -90,11 +107,14 @@ func (s scheduler) within(limit time.Duration, what string, anchors []Node) rule
 				rtts = append(rtts, rtt)
 			}
 		}
-		if len(rtts) == 0 {
+		switch {
+		case len(rtts) == 0 && s.Recovery:
+			v.prefer(-unmeasuredPenalty, "its round trip to "+what+" is unknown")
+		case len(rtts) == 0:
 			v.unmeasured++
 			v.exclude("its round trip to %s is unknown, and %s allows %s", what, AnnotationMaxLatency, limit)
-		} else if rtt := slices.Min(rtts); rtt > limit {
-			v.exclude("its round trip to %s is %s, and %s allows %s", what, rtt.Round(10*time.Microsecond), AnnotationMaxLatency, limit)
+		case slices.Min(rtts) > limit:
+			v.exclude("its round trip to %s is %s, and %s allows %s", what, slices.Min(rtts).Round(10*time.Microsecond), AnnotationMaxLatency, limit)
 		}
 	}
 }

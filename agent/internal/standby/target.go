@@ -18,7 +18,7 @@ import (
 // fits, and otherwise asks the scheduler.
 func (m *Manager) chooseNode(pod state.Pod, r *renewal) (string, error) {
 	v, ready := m.State.View(), m.Readiness()
-	req := state.Request{Pod: &pod, To: pod.Standby.To, Ready: ready, Exclude: authz.NoStandbyAt(v, pod), Measured: m.Measurer.Cached()}
+	req := state.Request{Pod: &pod, To: pod.Standby.To, Ready: ready, Exclude: authz.NoStandbyAt(v, pod), Measured: m.Measurer.Cached(), Recovery: true}
 	maps.Copy(req.Exclude, r.refusals)
 	d := state.Schedule(v, req)
 	elsewhere := func(f state.Fit) bool { return f.Node != pod.Node }
