@@ -156,6 +156,7 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 	}
 	if movesCold(v) {
 		d.includeCold(dr.Cold)
+		dr.groups(to).extend(moving, d, o.DryRun)
 	}
 	r := dr.execute(run, moving, d, node, o)
 	dr.awaitConnections(run, node, &r, o.DryRun, uncordoned, progress)
@@ -223,6 +224,7 @@ func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOpti
 	d.move = dr.moveBack
 	if movesCold(dr.Quorum.View()) {
 		d.includeCold(dr.Cold)
+		dr.groups(state.Request{To: node, Open: node}).extend(moving, d, o.DryRun)
 	}
 	r := dr.execute(run, moving, d, node, o)
 	return r, drainError(what, r, fmt.Sprintf("drover node undrain %s --return", node), "the node is uncordoned")

@@ -20,17 +20,23 @@ const (
 // Place chooses targets within r.To so that every pod's rules hold once all have moved. Pods that are there already keep their
 // nodes. It ignores r.Pod.
 func Place(v state.View, pods []state.Pod, r state.Request) ([]Member, error) {
-	s := search{view: v, request: r, targets: map[string]string{}}
-	maps.Copy(s.targets, r.Planned)
+	var leaving []state.Pod
 	_, toNode := v.Node(r.To)
 	for _, p := range pods {
 		if here, _ := v.Node(p.Node); p.Node != r.To && (toNode || here.Site != r.To) {
-			s.pods = append(s.pods, p)
+			leaving = append(leaving, p)
 		}
 	}
-	if len(s.pods) == 0 {
+	if len(leaving) == 0 {
 		return nil, api.Errorf(api.FailedPrecondition, "moving the group to "+r.To, "all its pods are there already")
 	}
+	return placeSome(v, pods, leaving, r)
+}
+
+// placeSome finds other nodes for those of the pods that are leaving. It reorders leaving.
+func placeSome(v state.View, pods, leaving []state.Pod, r state.Request) ([]Member, error) {
+	s := search{view: v, request: r, pods: leaving, targets: map[string]string{}}
+	maps.Copy(s.targets, r.Planned)
 	slices.SortStableFunc(s.pods, func(a, b state.Pod) int { // largest first
 		return cmp.Or(cmp.Compare(b.Needs.Memory, a.Needs.Memory), cmp.Compare(b.Needs.CPU, a.Needs.CPU))
 	})
