@@ -42,16 +42,20 @@ func (r *Responder) SignalNode(ctx context.Context, req *droverv1.SignalNodeRequ
 	if c.Clear == signalled {
 		r.Emit(alarmEvent(c))
 	}
-	return &droverv1.SignalNodeResponse{Alarms: r.situation().describe(n.Name)}, nil
+	return &droverv1.SignalNodeResponse{Alarms: r.describe(ctx, n.Name)}, nil
 }
 
 // ListAlarms returns all nodes' alarms.
-func (r *Responder) ListAlarms(context.Context, *droverv1.ListAlarmsRequest) (*droverv1.ListAlarmsResponse, error) {
-	return &droverv1.ListAlarmsResponse{Alarms: r.situation().describe("")}, nil
+func (r *Responder) ListAlarms(ctx context.Context, _ *droverv1.ListAlarmsRequest) (*droverv1.ListAlarmsResponse, error) {
+	return &droverv1.ListAlarmsResponse{Alarms: r.describe(ctx, "")}, nil
 }
 
 // describe returns the alarms of a node, or with "" of all.
-func (s situation) describe(node string) (alarms []*droverv1.Alarm) {
+func (r *Responder) describe(ctx context.Context, node string) (alarms []*droverv1.Alarm) {
+	s := r.situation()
+	if slices.ContainsFunc(s.view.Nodes(), func(n state.Node) bool { return n.Kubernetes != nil && n.Alarmed() }) {
+		s.view = r.WithKubelets(ctx, s.view)
+	}
 	_, held := s.alarmed()
 	for _, n := range s.view.Nodes() {
 		if n.Name != cmp.Or(node, n.Name) {

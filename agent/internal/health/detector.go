@@ -97,7 +97,7 @@ func (d *detector) samplePods(now time.Time, v state.View, elapsed time.Duration
 		}
 		pods[p.UID] = s
 		young := now.Sub(s.began) < warmUp
-		if !young && !optsIn(v, p) {
+		if !young && p.Kubernetes == nil && !optsIn(v, p) { // only the cluster has the current annotations of its pods
 			continue
 		}
 		growth := d.sensors.PodMemory(p) - s.used

@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/group"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
@@ -34,6 +35,9 @@ type mesh struct {
 	targets  []string // of the moves
 	refusing string   // the nodes that fail moves
 	away     []string
+	message  string // of the last event
+
+	inventories map[string]state.Inventory
 }
 
 func newMesh(t *testing.T) *mesh {
@@ -67,7 +71,9 @@ func (m *mesh) locked(do func()) {
 	do()
 }
 
-func (m *mesh) emit(e events.Event) { m.locked(func() { m.reasons = append(m.reasons, e.Reason) }) }
+func (m *mesh) emit(e events.Event) {
+	m.locked(func() { m.reasons, m.message = append(m.reasons, e.Reason), e.Message })
+}
 
 func (m *mesh) events() (reasons []string) {
 	m.locked(func() { reasons = slices.Clone(m.reasons) })
@@ -82,8 +88,14 @@ func (m *mesh) tried() (nodes string) {
 func (m *mesh) responder(node string) *Responder {
 	log := slog.New(slog.DiscardHandler)
 	return &Responder{
-		Node: node, Config: configs.Default().Health, Proposer: &cluster.Proposer{State: m, Log: log}, Move: m.move, Emit: m.emit, Log: log,
-		Measured: func() state.Measurements { return state.Measurements{} },
+		Node: node, Config: configs.Default().Health, Proposer: &cluster.Proposer{State: m, Log: log}, Move: m.moveAll, Emit: m.emit, Log: log,
+		Measured: func() state.Measurements {
+			return state.Measurements{RTT: func(_, _ string) (time.Duration, bool) { return 10 * time.Millisecond, true }}
+		},
+		WithKubelets: func(_ context.Context, v state.View) state.View {
+			m.locked(func() { v = v.WithInventories(m.inventories) })
+			return v
+		},
 		Readiness: func() (ready cluster.Readiness) {
 			m.locked(func() { ready = agenttest.Away(m.away...) })
 			return ready
@@ -91,7 +103,18 @@ func (m *mesh) responder(node string) *Responder {
 	}
 }
 
-func (m *mesh) move(_ context.Context, p state.Pod, node string) (err error) {
+func (m *mesh) moveAll(_ context.Context, members []group.Member) (err error) {
+	for _, member := range members {
+		err = errors.Join(err, m.move(member.Pod, member.Target))
+	}
+	return err
+}
+
+func (m *mesh) move(p state.Pod, node string) (err error) {
+	if p.Epoch == 0 {
+		m.Commit(m.t, state.AdoptPod{Name: p.Name, UID: p.UID, Manifest: p.Manifest, Containers: p.Containers, Addr: p.Addr, Node: p.Node, Kubernetes: *p.Kubernetes})
+		p = m.pod(p.Name)
+	}
 	m.locked(func() {
 		if m.targets = append(m.targets, node); strings.Contains(m.refusing, node) {
 			err = errors.New("no room")
@@ -137,7 +160,7 @@ func (m *mesh) clear(node string) {
 }
 
 func (m *mesh) response(node string) string {
-	return m.responder("a").situation().describe(node)[0].GetResponse()
+	return m.responder("a").describe(m.t.Context(), node)[0].GetResponse()
 }
 
 func (m *mesh) pod(name string) state.Pod {

@@ -41,7 +41,7 @@ func (s situation) coordinator() string {
 
 // optsIn reports whether the mesh may evacuate a pod.
 func optsIn(v state.View, p state.Pod) bool {
-	return p.Kubernetes == nil && p.Needs.Pinned == "" && !p.Stopped && !p.Deleting && v.Policy(p.Name).Evacuate
+	return p.Needs.Pinned == "" && !p.Stopped && !p.Deleting && v.Policy(p.Name).Evacuate
 }
 
 // due reports whether an alarm's failure is so near that pods should leave.
@@ -98,7 +98,7 @@ func (s situation) precautions(n state.Node, age time.Duration) (commands []stat
 		return nil
 	}
 	left, leaving, wait := s.left(n), s.leaving(n), settleTime
-	if left > shortNotice {
+	if left > shortNotice && n.Kubernetes == nil { // the kubelet's pods have no standbys
 		for _, p := range s.pods(n) {
 			if p.Standby == nil {
 				commands = append(commands, state.Protect{UID: p.UID})
@@ -137,6 +137,8 @@ func (s situation) response(n state.Node, held string) string {
 	switch pods, leaving := len(s.pods(n)), len(s.leaving(n)); {
 	case s.ready(n.Name) != "":
 		return "none: " + s.ready(n.Name)
+	case s.view.Unlisted(n.Name) != "":
+		return "unknown: it has not listed its pods: " + s.view.Unlisted(n.Name)
 	case pods == 0 && n.Evacuation.Started:
 		return "evacuated"
 	case pods == 0:
@@ -147,6 +149,12 @@ func (s situation) response(n state.Node, held string) string {
 		return "none: the node was uncordoned"
 	case n.Evacuation.Started && leaving > 0:
 		return fmt.Sprintf("evacuating, %d left", leaving)
+	case n.Kubernetes != nil && !slices.ContainsFunc(n.Alarms, s.urgent):
+		return "none until an alarm is urgent"
+	case n.Kubernetes != nil && leaving == 0:
+		return "none: the pods may be the cause, and have been drained before"
+	case n.Kubernetes != nil:
+		return "about to evacuate"
 	case leaving == 0 && slices.ContainsFunc(n.Alarms, s.urgent):
 		return "standbys: the pods may be the cause, and have been drained before"
 	}

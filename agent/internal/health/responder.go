@@ -6,12 +6,14 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/group"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/state"
 )
@@ -25,6 +27,8 @@ const (
 	// The bounds of that pause.
 	minRetry = 5 * time.Second
 	maxRetry = 10 * time.Minute
+	// inventoryLife is how long one list of the kubelets' pods is used while nothing is committed.
+	inventoryLife = 15 * time.Second
 )
 
 // Responder acts on all nodes' alarms while this node is the coordinator. What the next one needs is in the committed state.
@@ -34,16 +38,22 @@ type Responder struct {
 	Proposer  *cluster.Proposer
 	Readiness func() cluster.Readiness
 	Measured  func() state.Measurements
-	Move      func(ctx context.Context, p state.Pod, node string) error
-	Emit      func(events.Event)
-	Log       *slog.Logger
+	// WithKubelets adds the pods that only their kubelets know.
+	WithKubelets func(context.Context, state.View) state.View
+	// Move moves one pod, or several as a group.
+	Move func(context.Context, []group.Member) error
+	Emit func(events.Event)
+	Log  *slog.Logger
 
-	idleAt   uint64               // the index of a view that leaves nothing to do
-	held     string               // as last reported
-	since    map[string]time.Time // by node: when its alarms began, by this node's clock
-	attempts map[string]*attempt  // by pod UID
-	moves    sync.WaitGroup
-	ended    chan outcome
+	idleAt      uint64               // the index of a view that leaves nothing to do
+	held        string               // as last reported
+	since       map[string]time.Time // by node: when its alarms began, by this node's clock
+	attempts    map[string]*attempt  // by pod UID
+	listed      state.View           // with the kubelets' pods
+	listedAt    time.Time
+	listedIndex uint64
+	moves       sync.WaitGroup
+	ended       chan outcome
 }
 
 // An attempt is the evacuation of one pod.
@@ -56,8 +66,8 @@ type attempt struct {
 }
 
 type outcome struct {
-	*attempt
-	err error
+	attempts []*attempt
+	err      error
 }
 
 // Run responds until ctx ends.
@@ -71,7 +81,9 @@ func (r *Responder) Run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case o := <-r.ended:
-			r.finish(o)
+			for _, a := range o.attempts {
+				r.finish(a, o.err)
+			}
 		case <-ticker.C:
 		}
 		v := r.Proposer.State.View()
@@ -101,6 +113,9 @@ func (r *Responder) respond(ctx context.Context) {
 			r.Emit(events.Event{Type: events.Warning, Reason: "EvacuationsHeld", Message: held + ": no pod is moved"})
 		}
 	}
+	if slices.ContainsFunc(nodes, func(n state.Node) bool { return n.Kubernetes != nil && slices.ContainsFunc(n.Alarms, s.urgent) }) {
+		s.view = r.list(ctx, s.view)
+	}
 	// A node waits again after a hold, since a mesh-wide alarm doesn't end everywhere at once.
 	since := map[string]time.Time{}
 	for _, n := range nodes {
@@ -128,6 +143,14 @@ func (r *Responder) respond(ctx context.Context) {
 	}
 }
 
+// list spares the API servers, because an alarm can last for days.
+func (r *Responder) list(ctx context.Context, v state.View) state.View {
+	if v.Index() != r.listedIndex || time.Since(r.listedAt) > inventoryLife {
+		r.listed, r.listedIndex, r.listedAt = r.WithKubelets(ctx, v), v.Index(), time.Now()
+	}
+	return r.listed
+}
+
 func (r *Responder) announce(v state.View, command state.Command) {
 	switch c := command.(type) {
 	case state.Protect:
@@ -151,28 +174,38 @@ func (r *Responder) evacuate(ctx context.Context, s situation, n state.Node) {
 			}
 		}
 	}
-	for _, p := range s.leaving(n) {
+	leaving, busy := s.leaving(n), func(p state.Pod) bool { return planned[p.UID] != "" || p.Migration != "" }
+	for _, p := range leaving {
 		if fromNode >= movesPerNode || len(planned) >= maxMoves {
 			return
 		}
-		a := r.attempts[p.UID]
-		if a == nil {
-			a = &attempt{pod: p, failed: map[string]string{}}
-			r.attempts[p.UID] = a
-		}
-		if a.target != "" || p.Migration != "" || s.now.Before(a.retryAt) {
+		if busy(p) || s.now.Before(r.attemptOf(p).retryAt) {
 			continue
 		}
-		if target := r.choose(s, p, a, planned); target != "" {
-			a.target, planned[p.UID] = target, target
-			fromNode++
-			r.moves.Go(func() { r.ended <- outcome{a, r.Move(ctx, p, target)} })
+		members := r.choose(s, p, slices.DeleteFunc(slices.Clone(leaving), busy), planned)
+		var attempts []*attempt
+		for _, m := range members {
+			a := r.attemptOf(m.Pod)
+			a.target, a.retryAt, planned[m.Pod.UID] = m.Target, r.attemptOf(p).retryAt, m.Target
+			attempts = append(attempts, a)
+		}
+		if fromNode += len(members); len(members) > 0 {
+			r.moves.Go(func() { r.ended <- outcome{attempts, r.Move(ctx, members)} })
 		}
 	}
 }
 
-// choose returns the best node without an alarm that has not been tried. After too many failures, it delays the next try.
-func (r *Responder) choose(s situation, p state.Pod, a *attempt, planned map[string]string) string {
+func (r *Responder) attemptOf(p state.Pod) *attempt {
+	if r.attempts[p.UID] == nil {
+		r.attempts[p.UID] = &attempt{pod: p, failed: map[string]string{}}
+	}
+	return r.attempts[p.UID]
+}
+
+// choose places a pod, and those of free that must go with it, on the best nodes without an alarm that have not been tried. After too
+// many failures, it delays the next try.
+func (r *Responder) choose(s situation, p state.Pod, free []state.Pod, planned map[string]string) []group.Member {
+	a := r.attemptOf(p)
 	req := state.Request{Pod: &p, Ready: s.ready, Planned: planned, Exclude: maps.Clone(a.failed), Measured: r.Measured()}
 	for _, n := range s.view.Nodes() {
 		if n.Alarmed() {
@@ -180,33 +213,55 @@ func (r *Responder) choose(s situation, p state.Pod, a *attempt, planned map[str
 		}
 	}
 	d := state.Schedule(s.view, req)
-	if d.Node != "" && len(a.failed) < maxTargets {
-		return d.Node
+	members := []group.Member{{Pod: p, Target: d.Node}}
+	if d.Node == "" {
+		members = group.Together(s.view, p, free, req)
+	}
+	if members != nil && len(a.failed) < maxTargets {
+		return members
 	}
 	a.pause = min(max(2*a.pause, minRetry), maxRetry)
 	a.retryAt = s.now.Add(a.pause)
-	why := "no node took it"
+	why := "no node took it" + heldBy(s.view, p)
 	for _, f := range d.Nodes {
 		if !f.Fits && f.Node != p.Node && len(why) < events.MaxText {
 			why += fmt.Sprintf("; %s: %s", f.Node, f.Reasons[0])
 		}
 	}
 	r.Emit(events.Event{Type: events.Warning, Reason: "EvacuationFailed", Pod: p.Name, Message: why, Series: p.Node})
-	if d.Node == "" {
+	if members == nil {
 		clear(a.failed)
 	}
-	return d.Node
+	return members
 }
 
-func (r *Responder) finish(o outcome) {
-	if o.err != nil {
-		e := api.AsError(o.err)
-		if o.failed[o.target] = e.Why; len(e.Refusals) > 0 {
-			o.failed[o.target] = e.Refusals[0].Reason
+// heldBy names the pods of p's node that are tied to it and don't opt in.
+func heldBy(v state.View, p state.Pod) string {
+	var names []string
+	for _, other := range group.Partners(v, p, v.PodsAt(p.Node)) {
+		if !v.Policy(other.Name).Evacuate {
+			names = append(names, other.Name)
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	command := "drover node drain " + p.Node
+	if p.Kubernetes != nil {
+		command = "kubectl drover migrate -l SELECTOR --together"
+	}
+	return fmt.Sprintf("; it is tied to %s: %s also moves pods that don't opt in", strings.Join(names, ", "), command)
+}
+
+func (r *Responder) finish(a *attempt, err error) {
+	if err != nil {
+		e := api.AsError(err)
+		if a.failed[a.target] = e.Why; len(e.Refusals) > 0 {
+			a.failed[a.target] = e.Refusals[0].Reason
 		}
 	} else {
-		message := fmt.Sprintf("moved to %s, because %s has an alarm", o.target, o.pod.Node)
-		r.Emit(events.Event{Type: events.Normal, Reason: "Evacuated", Pod: o.pod.Name, Message: message})
+		message := fmt.Sprintf("moved to %s, because %s has an alarm", a.target, a.pod.Node)
+		r.Emit(events.Event{Type: events.Normal, Reason: "Evacuated", Pod: a.pod.Name, Message: message})
 	}
-	o.target = ""
+	a.target = ""
 }

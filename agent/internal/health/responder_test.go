@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -147,4 +148,41 @@ func TestInvalidSignalsAreRefused(t *testing.T) {
 		require.Error(t, err, req)
 		require.Equal(t, want, api.AsError(err).Code, req)
 	}
+}
+
+func TestTiedPodsLeaveTogetherIfAllOptIn(t *testing.T) {
+	responding(t, func(t *testing.T, m *mesh) {
+		for name, partner := range map[string]string{"cache": "web", "stuck": "plain"} {
+			m.Commit(t, state.CreatePod{
+				Name: name, UID: name, Node: "b", Containers: m.pod("web").Containers,
+				Manifest: fmt.Appendf(nil, `{"metadata":{"annotations":{"drover.dev/evacuate":"auto","drover.dev/max-latency":"pod/%s=5ms"}}}`, partner),
+			})
+		}
+		m.signal(0, "b")
+		pass(time.Minute)
+		require.Equal(t, "aa", m.tried())
+		require.Equal(t, []state.Pod{m.pod("plain"), m.pod("stuck")}, m.View().PodsAt("b"))
+		m.locked(func() { require.Contains(t, m.message, "tied to plain: drover node drain b") })
+	})
+}
+
+func TestAKubeletsPodLeavesWithoutAStandby(t *testing.T) {
+	responding(t, func(t *testing.T, m *mesh) {
+		for _, node := range []string{"e", "f"} {
+			m.Commit(t, state.JoinCluster{Node: node, Kubernetes: state.KubernetesNode{
+				Cluster: "k", ClusterUID: "k", Name: node, ClusterCIDRs: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")},
+			}})
+		}
+		listed := state.Pod{
+			Name: "db.shop.k", UID: "db", Addr: netip.MustParseAddr("10.0.0.1"), Containers: []state.Container{{Name: "app"}},
+			Manifest: m.pod("web").Manifest, Kubernetes: &state.KubernetesPod{Namespace: "shop", Name: "db", Clusters: []string{"k"}},
+		}
+		m.locked(func() { m.inventories = map[string]state.Inventory{"e": {Pods: []state.Pod{listed}}, "f": {}} })
+		m.signal(10*time.Minute, "e")
+		pass(4 * time.Minute)
+		require.Equal(t, "none until an alarm is urgent", m.response("e"))
+		pass(2 * time.Minute)
+		require.Equal(t, "f", m.pod(listed.Name).Node)
+		require.Equal(t, []string{"Alarm", "Evacuating", "Evacuated"}, m.events())
+	})
 }

@@ -9,8 +9,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
+	"github.com/drover-mesh/drover/agent/internal/group"
 	"github.com/drover-mesh/drover/agent/internal/health"
-	"github.com/drover-mesh/drover/state"
 )
 
 // serveHealth watches this node and responds to alarms in g, and adds their API to control.
@@ -22,9 +22,9 @@ func (s *Server) serveHealth(ctx context.Context, g *errgroup.Group, control *ht
 	}
 	r := &health.Responder{
 		Node: s.Node.Name, Config: s.Config.Health, Proposer: s.Proposer, Readiness: s.Links.Members.Readiness, Measured: s.Links.Measurer.Cached,
-		Emit: emit, Log: log,
-		Move: func(ctx context.Context, p state.Pod, node string) error {
-			_, err := s.Dispatch.Move(ctx, p, node, api.MoveOptions{}, unwatched{})
+		WithKubelets: s.Dispatch.WithKubelets, Emit: emit, Log: log,
+		Move: func(ctx context.Context, members []group.Member) error {
+			_, err := s.groups().Move(ctx, members, api.MoveOptions{}, func(string) api.Progress { return unwatched{} })
 			return err
 		},
 	}
