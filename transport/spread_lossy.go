@@ -9,16 +9,23 @@ import (
 const (
 	// tcpFrom is how many bytes a stream sends on a lossy path before it asks for TCP. Requests and responses stay below it.
 	tcpFrom = 32 << 10
+	// veryLongPath is the round-trip time from which a stream doesn't wait for the first loss: that would take seconds.
+	veryLongPath = 400 * time.Millisecond
 	// tcpTrain is the most segments in one write to TCP.
 	tcpTrain = 4
 	// tcpGrace is how long the TCP flow of an aborted stream may take to end in order, which keeps its connection usable.
 	tcpGrace = 2 * time.Second
 )
 
-// considerTCP moves the stream to TCP if its path is lossy. QUIC carries it until a connection is there. s.writing is held.
+// prefersTCP reports whether large transfers should leave this connection.
+func (s *session) prefersTCP() bool {
+	return (s.path.lossy.active() || s.conn.ConnectionStats().MinRTT >= veryLongPath) && !s.path.tcp.blocked.active()
+}
+
+// considerTCP moves the stream to TCP if that suits its path. QUIC carries it until a connection is there. s.writing is held.
 func (s *spread) considerTCP() {
 	session := s.main.session
-	if s.sent < tcpFrom || s.wantsTCP.Load() || !session.path.lossy.active() || session.path.tcp.blocked.active() {
+	if s.sent < tcpFrom || s.wantsTCP.Load() || !session.prefersTCP() {
 		return
 	}
 	s.wantsTCP.Store(true)

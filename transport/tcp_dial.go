@@ -90,6 +90,22 @@ func (s *session) connectTCP() *tcpConn {
 	return c
 }
 
+// prepareTCP has an unused connection to a node made in the background, unless there is one.
+func (t *Transport) prepareTCP(node string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for s := range t.sessions {
+		if t.closed || s.peer != node || s.lane != bulkLane || !s.alive() {
+			continue
+		}
+		t.wg.Go(func() {
+			if c := s.connectTCP(); c != nil {
+				s.path.tcp.put(c)
+			}
+		})
+	}
+}
+
 // tcpFailed keeps transfers off TCP for a while, unless the whole link is down.
 func (s *session) tcpFailed(err error) {
 	if s.conn.Context().Err() != nil || !s.heardWithin(3*heartbeat) {

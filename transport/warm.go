@@ -32,6 +32,7 @@ func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err erro
 			return sent, err
 		}
 	}
+	t.prepareTCP(node)
 	more, err := t.warmLane(ctx, node, urgentLane)
 	return sent + more, err
 }
