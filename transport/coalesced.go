@@ -43,27 +43,27 @@ func coalesce(socket *net.UDPConn, processed func() uint64) *coalesced {
 
 // ReadBatch waits for datagrams and puts one into each message. quic-go uses this method if the socket has it.
 func (c *coalesced) ReadBatch(messages []ipv4.Message, _ int) (n int, err error) {
-	for len(c.rest) == 0 {
-		if err := c.read(); err != nil {
-			return 0, err
+	for n == 0 || n < len(messages) && len(c.rest) > 0 {
+		if len(c.rest) == 0 {
+			if err := c.read(); err != nil {
+				return 0, err
+			}
+			continue
+		}
+		datagram := c.rest[:min(c.size, len(c.rest))]
+		if c.rest = c.rest[len(datagram):]; !c.duplicate(datagram) {
+			m := &messages[n]
+			m.N, m.NN, m.Addr = copy(m.Buffers[0], datagram), copy(m.OOB, c.about), c.from
+			n++
 		}
 	}
-	fresh := 0
-	for ; n < len(messages) && len(c.rest) > 0; n++ {
-		m, size := &messages[n], min(c.size, len(c.rest))
-		m.N, m.NN, m.Addr = copy(m.Buffers[0], c.rest[:size]), copy(m.OOB, c.about), c.from
-		if !c.duplicate(c.rest[:size]) {
-			fresh++
-		}
-		c.rest = c.rest[size:]
-	}
-	c.intake.admit(fresh)
+	c.intake.admit(n)
 	return n, nil
 }
 
-// duplicate reports whether a datagram has just arrived before. No connection will count it as processed.
+// duplicate reports whether a datagram has just arrived from the same sender. Redundant copies would fill the short queues of quic-go.
 func (c *coalesced) duplicate(datagram []byte) bool {
-	hash := maphash.Bytes(c.seed, datagram[max(0, len(datagram)-16):]) // the authentication tag
+	hash := maphash.Bytes(c.seed, datagram) ^ maphash.Comparable(c.seed, c.from.AddrPort())
 	slot := &c.recent[hash%uint64(len(c.recent))]
 	seen := *slot == hash
 	*slot = hash

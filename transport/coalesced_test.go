@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/net/ipv4"
@@ -14,6 +15,7 @@ func TestDatagramsThatComeTogetherAreReadApart(t *testing.T) {
 	socket, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	require.NoError(t, err)
 	defer socket.Close()
+	require.NoError(t, socket.SetReadDeadline(time.Now().Add(time.Minute)))
 	c := coalesce(socket, func() uint64 { return 0 })
 	want := [][]byte{[]byte("one."), []byte("two."), []byte("end")}
 	for range 2 { // senders
@@ -25,7 +27,7 @@ func TestDatagramsThatComeTogetherAreReadApart(t *testing.T) {
 		require.NoError(t, raw.Control(func(fd uintptr) {
 			require.NoError(t, unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_SEGMENT, len(want[0])))
 		}))
-		for _, all := range [][]byte{nil, bytes.Join(want, nil)} {
+		for _, all := range [][]byte{nil, append([]byte("one."), bytes.Join(want, nil)...)} { // the duplicate is dropped
 			_, err = sender.Write(all)
 			require.NoError(t, err)
 		}

@@ -135,7 +135,7 @@ func (c *Conn) Write(p []byte) (n int, err error) {
 
 // send writes directly to the QUIC stream. Closing stop ends a wait for the rate limiter.
 func (c *Conn) send(p []byte, stop <-chan struct{}) (n int, err error) {
-	if c.session.lane == urgentLane {
+	if c.session.lane == urgentLane && !c.kind.wide() { // an older peer may choose this connection for DialBack
 		c.session.transport.copier.enable(c.session, len(p))
 	}
 	return c.paced(func(chunk []byte) (int, error) {

@@ -29,7 +29,7 @@ const (
 // opening holds the header of a new stream and the lane to open it on.
 type opening struct {
 	kind Kind
-	id   flowID // shared by the flows of a wide stream; zero otherwise
+	id   flowID // shared by the flows of a wide stream; Warm puts its lane into the first byte
 	lane int
 }
 

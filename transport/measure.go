@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// maxMeasure and measureRTTs limit how long Measure sends: the first, plus that many round trips.
+	// Measure sends for at most maxMeasure plus measureRTTs round trips.
 	maxMeasure  = 2 * time.Second
 	measureRTTs = 20
 	// cleanAfter is how many bytes Measure sends on a path that shows no loss.
 	cleanAfter = 4 << 20
 )
 
-// Measure is [Transport.Warm], after which it sends padding the way of a large transfer until [Transport.Rate] is known, at most 32
+// Measure is [Transport.Warm], after which it sends padding on a wide stream until [Transport.Rate] is known, at most 32
 // MiB. That also brings a TCP connection up to speed, if the path needs one.
 func (t *Transport) Measure(ctx context.Context, node string) error {
 	if _, err := t.Warm(ctx, node); err != nil {

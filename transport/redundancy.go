@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"maps"
 	"net"
 	"net/netip"
 	"sync"
@@ -18,14 +19,14 @@ const (
 	copyRate, copyBurst = 32 << 10, 64 << 10
 	// lateCopy is the most that a third copy is delayed to get past a burst of losses.
 	lateCopy = 25 * time.Millisecond
-	// maxUrgent is the most bytes that take the urgent lane after one call of Expedite. More is sooner repaired than sent thrice.
+	// maxUrgent is the most bytes that take the urgent lane after one call of Expedite. Beyond it, a retransmission is faster than three copies.
 	maxUrgent = 512 << 10
 	// wantsCopies is the first byte of a heartbeat that asks the peer for redundancy.
 	wantsCopies = 1
 )
 
 // Expedite keeps lost packets from delaying what is exchanged with a node in the next seconds. Both ends send small datagrams
-// three times. On a lossy path the same goes for the next bytes of wide streams, as many as [Transport.Warm] has made possible.
+// three times. On a lossy path the same goes for the next bytes of wide streams, up to the window that [Transport.Warm] has reached.
 func (t *Transport) Expedite(node string) {
 	p := t.path(node)
 	p.copying.set(copyFor)
@@ -39,7 +40,7 @@ func (t *Transport) Expedite(node string) {
 
 // takeUrgent reports whether n more bytes may take the urgent lane.
 func (p *path) takeUrgent(n int) bool {
-	return p.urgent.Load() > 0 && p.copying.active() && p.urgent.Add(int64(-n)) >= 0
+	return p.urgent.Load() >= int64(n) && p.copying.active() && p.urgent.Add(int64(-n)) >= 0
 }
 
 // requestCopies turns redundancy on at both ends. It doesn't block.
@@ -103,6 +104,7 @@ func (c *copier) enable(s *session, credit int) {
 	defer c.mu.Unlock()
 	plan := c.peers[addr]
 	if plan == nil {
+		maps.DeleteFunc(c.peers, func(_ netip.AddrPort, old *copyPlan) bool { return time.Now().After(old.until) })
 		plan = &copyPlan{small: rate.NewLimiter(copyRate, copyBurst)}
 		c.peers[addr] = plan
 	}

@@ -139,7 +139,9 @@ func (s *session) acceptStream(stream *quic.Stream) {
 	}
 	if Kind(header[0]) == padding {
 		s.unused.Store(0)
-		s.warmed.Store(new(time.Now()))
+		if header[1] != urgentLane { // that connection must stay free of large transfers
+			s.warmed.Store(new(time.Now()))
+		}
 		if _, err := stream.Write([]byte{accepted}); err == nil {
 			swallow(stream)
 		}

@@ -40,15 +40,16 @@ type spread struct {
 	main *Conn
 	id   flowID
 
-	free     chan []byte // unused segment buffers: two for each possible flow
-	full     chan []byte // segments to send; it can hold all buffers
-	deadline *deadline
-	carriers sync.WaitGroup
-	joining  context.Context //nolint:containedctx // context of the flows that are being dialled
-	enough   context.CancelFunc
-	wantsTCP atomic.Bool   // a TCP connection is being dialled or used
-	onTCP    chan struct{} // closed when it carries the stream
-	complete atomic.Bool   // the end marker is sent
+	free       chan []byte // unused segment buffers: two for each possible flow
+	full       chan []byte // segments to send; it can hold all buffers
+	deadline   *deadline
+	carriers   sync.WaitGroup
+	joining    context.Context //nolint:containedctx // context of the flows that are being dialled
+	enough     context.CancelFunc
+	dialledTCP time.Time     // when it last asked for TCP; guarded by writing
+	wantsTCP   atomic.Bool   // a TCP connection is being dialled or used
+	onTCP      chan struct{} // closed when it carries the stream
+	complete   atomic.Bool   // the end marker is sent
 
 	writing         sync.Mutex // held during Write
 	next            uint32     // number of the next segment
@@ -102,7 +103,7 @@ func (s *spread) pump(replaced <-chan struct{}, length func() int, send func(tra
 		}
 		train = s.couple(train[:0], segment, length())
 		expedited := path.takeUrgent(len(train))
-		if expedited && (urgent == nil || !urgent.session.alive()) {
+		if expedited && (urgent == nil || urgent.session.retired.Load()) {
 			urgent = s.openUrgent()
 		}
 		if expedited && urgent != nil {
@@ -218,7 +219,7 @@ func (s *spread) widen() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	n := 1 + len(s.flows)
-	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n >= maxFlows || s.wantsTCP.Load() {
+	if s.joins > 0 || s.failure != nil || s.sent < wideFrom || n >= maxFlows || s.leavesQUIC() {
 		return
 	}
 	t := s.main.session.transport

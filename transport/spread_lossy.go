@@ -29,6 +29,7 @@ func (s *spread) considerTCP() {
 		return
 	}
 	s.wantsTCP.Store(true)
+	s.dialledTCP = time.Now()
 	s.carriers.Add(1)
 	abandoned := context.AfterFunc(s.joining, s.carriers.Done) // the end of the stream must not wait for a dial
 	session.transport.wg.Go(func() {
@@ -43,6 +44,16 @@ func (s *spread) considerTCP() {
 			s.carriers.Done()
 		}
 	})
+}
+
+// leavesQUIC reports whether TCP carries the stream, or is about to. A dial that takes longer is probably filtered.
+func (s *spread) leavesQUIC() bool {
+	select {
+	case <-s.onTCP:
+		return true
+	default:
+		return time.Since(s.dialledTCP) < 4*s.main.session.conn.ConnectionStats().SmoothedRTT
+	}
 }
 
 // useTCP sends the rest of the stream on c.
@@ -121,10 +132,10 @@ func (s *spread) failTCP(c *tcpConn, err error) {
 	}
 }
 
-// openUrgent adds a flow on the urgent lane, or returns nil. It never waits for the network.
+// openUrgent adds a flow on the urgent lane, or returns nil. It dials nothing.
 func (s *spread) openUrgent() *Conn {
 	for _, session := range s.main.session.transport.sessionsWith(s.main.Peer()) {
-		if session.lane != urgentLane || !session.alive() {
+		if session.lane != urgentLane || !session.alive() || !session.heardWithin(3*heartbeat) {
 			continue
 		}
 		if c, err := session.open(s.main.stream.Context(), opening{kind: flow, id: s.id}); err == nil {

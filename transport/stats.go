@@ -66,7 +66,7 @@ func (t *Transport) processed() uint64 {
 func (t *Transport) BytesSent(node string) int64 { return t.Stats(node).WireSent }
 
 // Rate returns the approximate throughput to a node in bytes per second, capped at Config.BulkRate, or 0 if it is unknown. It is what
-// recent transfers or Measure have delivered. On a path without loss, the estimate of Warm stands in for that.
+// recent transfers or Measure have delivered. Until there are any, it is the estimate of Warm.
 func (t *Transport) Rate(node string) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +77,7 @@ func (t *Transport) Rate(node string) float64 {
 		}
 	}
 	if p := t.paths[node]; p != nil {
-		if delivered, steady := p.rate.get(time.Now()); steady || p.lossy.active() {
+		if delivered, steady := p.rate.get(time.Now()); steady || delivered > 0 && p.lossy.active() {
 			rate = delivered
 		}
 	}

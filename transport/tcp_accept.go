@@ -102,8 +102,12 @@ func (g *gather) followTCP(conn io.Reader) error {
 	read, buffer := make(chan struct{}, 1), make([]byte, segmentSize)
 	for {
 		s, err := nextSegment(conn, buffer)
-		if err != nil || len(s.content) == 0 {
-			return err // the sender reports a failure on QUIC
+		if err != nil {
+			g.abort(&lostError{peer: g.main.Peer(), cause: err})
+			return err
+		}
+		if len(s.content) == 0 {
+			return nil
 		}
 		g.main.session.path.wireReceived.Add(int64(len(s.content)))
 		if s.read = read; !g.deliver(s) {

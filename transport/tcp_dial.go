@@ -19,8 +19,8 @@ const (
 	tcpRetry = time.Minute
 	// tcpIdleBeats is after how many heartbeats an unused connection is closed.
 	tcpIdleBeats = 30
-	// tcpStallBeats is for how many heartbeats data may stay unacknowledged. It exceeds DeadAfter, so that QUIC is the first to
-	// notice a link that is down altogether.
+	// tcpStallBeats is for how many heartbeats data may stay unacknowledged while QUIC works. It covers TCP's backoff after the
+	// longest dropout that QUIC survives.
 	tcpStallBeats = 8
 )
 
@@ -169,7 +169,8 @@ func (c *tcpConn) watch() {
 		case <-tick.C:
 		}
 		info := c.count()
-		if stalled++; info.Delivered != delivered || info.Unacked == 0 && info.Probes == 0 {
+		idle, linkDown := info.Unacked == 0 && info.Probes == 0, !c.session.heardWithin(2*heartbeat)
+		if stalled++; info.Delivered != delivered || idle || linkDown {
 			stalled, delivered = 0, info.Delivered
 		}
 		if stalled >= tcpStallBeats {

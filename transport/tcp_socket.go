@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// tcpBuffer holds the data of three round trips, which a lost retransmission takes, at 300 Mbit/s and 150 ms.
+	// tcpBuffer holds three round trips of 150 ms at 300 Mbit/s. A segment that is lost twice stays unacknowledged that long.
 	tcpBuffer = 16 << 20
 	// tcpUnsent limits the data that waits in the kernel, so that a write takes as long as the link does.
 	tcpUnsent = 128 << 10

@@ -38,7 +38,7 @@ func (t *Transport) Warm(ctx context.Context, node string) (sent int64, err erro
 }
 
 func (t *Transport) warmLane(ctx context.Context, node string, lane int) (sent int64, err error) {
-	conn, err := t.open(ctx, node, opening{kind: padding, lane: lane})
+	conn, err := t.open(ctx, node, opening{kind: padding, id: flowID{byte(lane)}, lane: lane})
 	if err != nil {
 		return 0, err
 	}

@@ -19,7 +19,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := d.awaitCopies(ctx, state.MemberStaged); err != nil { // likewise
+	if err := d.awaitCopies(ctx, state.MemberStaged); err != nil { // pre-copy has waited already
 		return err
 	}
 	if d.plan.Mode == PostCopy {
@@ -34,7 +34,7 @@ func (d *Departure) freeze(ctx context.Context) error {
 	if err := d.target.Hurry(ctx); err != nil {
 		return err
 	}
-	d.expedite() // a packet that is lost now would hold up those behind it
+	d.expedite()                 // a packet that is lost now would hold up those behind it
 	if d.throttles.Swap(false) { // from here on nothing waits for the link to recover
 		d.memory.Ease(false)
 	}
