@@ -107,3 +107,20 @@ func TestRaftFilesOfLevel6Open(t *testing.T) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+// level7 is the commit that wrote the fixtures of feature level 7, see testdata/write/placement.
+const level7 = "b47e663"
+
+func TestRaftFilesOfLevel7Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level7, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	assert.True(t, found.View.Owns("fra", "snap-web", 2), "the log activates the snapshot's group")
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level7, "state.json")), snapshot.String(), "a field is lost")
+	kinds := roundTripCommands(t, "testdata/"+level7)
+	for _, kind := range []state.Kind{state.KindAdvanceMember, state.KindEndColdMove, state.KindRecordRebalance, state.KindSetAlarm} {
+		assert.Contains(t, kinds, kind)
+	}
+}

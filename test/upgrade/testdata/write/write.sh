@@ -8,9 +8,10 @@
 #        write.sh COMMIT objects    the same of feature level 4
 #        write.sh COMMIT network    the same of feature level 5
 #        write.sh COMMIT trust      the same of feature level 6
+#        write.sh COMMIT placement  the same of feature level 7
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
-commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|kubernetes]}
+commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|kubernetes]}
 here=$(cd "$(dirname "$0")" && pwd)
 out=$(dirname "$here")/$commit
 release=$("$here/../../release.sh" "$commit")
@@ -31,7 +32,7 @@ if [ "${2-}" = image ]; then
 	pack image "$scratch/image"
 	exit 0
 fi
-if [ "${2-}" = levels ] || [ "${2-}" = objects ] || [ "${2-}" = network ] || [ "${2-}" = trust ]; then
+if [[ ${2-} =~ ^(levels|objects|network|trust|placement)$ ]]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
 	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/$2/"
 	cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
