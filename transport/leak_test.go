@@ -77,7 +77,7 @@ func TestStrayGoroutinesAreFound(t *testing.T) {
 	m := newMesh(t, "ams")
 	before := stacks()
 	tr := m.start(m.config("ams"))
-	if err := awaitNoStrays(before, 20*time.Millisecond); err == nil || !strings.Contains(err.Error(), "quic-go") && !strings.Contains(err.Error(), "acceptConnections") {
+	if err := awaitNoStrays(before, 20*time.Millisecond); err == nil || !strings.Contains(err.Error(), "quic-go") && !strings.Contains(err.Error(), "transport.(*Transport)") {
 		t.Errorf("an open transport was not found: %v", err)
 	}
 	if err := tr.Close(); err != nil {

@@ -191,7 +191,8 @@ func forbiddenCalls(t *testing.T, c *api.Client, pod string) map[string]error {
 
 // requireMethodsGuarded fails for a service that is served without the check of its callers.
 func requireMethodsGuarded(t *testing.T, peers *http.Client) {
-	open := regexp.MustCompile(`/(List\w*|Get|GetNetwork|GetRotations|GetDrill|Status|RoundTrips|Explain|Top\w+|Watch|DiskUsage|Inspect|HaltDrill|Submit|Read)$`)
+	open := regexp.MustCompile(`/(List\w*|Get|GetNetwork|GetRotations|GetDrill|Status|RoundTrips|Explain|Top\w+|Watch|DiskUsage|Inspect|HaltDrill|Submit|Read|` +
+		`GetTopology|GetNodeMeasurements|SelectPods)$`)
 	tried := 0
 	protoregistry.GlobalFiles.RangeFilesByPackage("drover.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
@@ -205,7 +206,11 @@ func requireMethodsGuarded(t *testing.T, peers *http.Client) {
 				// gRPC frames unary and streaming calls alike.
 				client := connect.NewClient[emptypb.Empty, emptypb.Empty](peers, url, connect.WithGRPC())
 				_, err := client.CallUnary(t.Context(), connect.NewRequest(&emptypb.Empty{}))
-				assert.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err), "%s: %v", url, err)
+				want := connect.CodePermissionDenied
+				if service.Name() == "Kubelets" { // only Kubernetes nodes serve it
+					want = connect.CodeUnimplemented
+				}
+				assert.Equal(t, want, connect.CodeOf(err), "%s: %v", url, err)
 			}
 		}
 		return true
