@@ -52,7 +52,9 @@ BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 # The packages that link the Kubernetes client. Compiling that once more for the race detector takes minutes, so only
 # make test-kubernetes does.
 WITH_CLIENT    = $(shell $(GO) list -f '{{range .Deps}}{{if eq . "k8s.io/client-go/rest"}}{{$$.ImportPath}}{{end}}{{end}}' ./...)
-WITHOUT_CLIENT = $(filter-out $(WITH_CLIENT),$(shell $(GO) list ./...))
+# These start no goroutine, and the race detector makes their tests twenty times slower.
+SEQUENTIAL     = $(shell $(GO) list ./test/structure ./internal/manifest ./internal/yamlfile)
+WITH_RACE      = $(filter-out $(WITH_CLIENT) $(SEQUENTIAL),$(shell $(GO) list ./...))
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
@@ -123,8 +125,8 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 
 unit-tests:
 	@echo "test: without root, with the race detector, and with few seeds where they are random"
-	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITHOUT_CLIENT)
-	@$(GO) test -short -timeout 20m $(WITH_CLIENT)
+	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITH_RACE)
+	@$(GO) test -short -timeout 20m $(WITH_CLIENT) $(SEQUENTIAL)
 
 test: ## every test but matrix, test-mesh, test-observability, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
 	@$(ROOT_ONLY)
