@@ -29,7 +29,7 @@ func TestSiteDrain(t *testing.T) {
 	names, began := []string{"one", "two", "near", "redis"}, time.Now()
 	site := func(exit int, args ...string) string {
 		t.Helper()
-		stdout, stderr, code := m.drover(t, "fra", append([]string{"site"}, args...)...)
+		stdout, stderr, code := m.drover(t, m.adminSite("fra"), append([]string{"site"}, args...)...)
 		t.Logf("%v\n%s%s", args, stdout, stderr)
 		require.Equal(t, exit, code)
 		return stdout + stderr
