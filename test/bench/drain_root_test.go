@@ -55,16 +55,19 @@ func BenchmarkSiteDrain(b *testing.B) {
 
 	var drained api.DrainReport
 	var progress keptForecast
+	var sent float64
 	for from, to := "ams", "fra"; b.Loop(); from, to = to, from {
 		_, err = client.CordonNode(ctx, to, false)
 		require.NoError(b, err)
+		before := bytesOnLink(b, l, from, to)
 		drained, err = client.DrainSite(ctx, from, api.DrainOptions{To: to}, &progress)
 		require.NoError(b, err, "%+v", drained)
+		sent = bytesOnLink(b, l, from, to) - before
 	}
 	require.Len(b, drained.Pods, pods)
-	sent, downtimes := 0.0, []float64{}
+	var downtimes []float64
 	for _, p := range drained.Pods {
-		sent, downtimes = sent+float64(p.Report.BytesSent), append(downtimes, p.Report.DowntimeMS)
+		downtimes = append(downtimes, p.Report.DowntimeMS)
 	}
 	slices.Sort(downtimes)
 	b.ReportMetric(sent/1e6, "sent-MB")
@@ -77,6 +80,14 @@ func BenchmarkSiteDrain(b *testing.B) {
 		_, err := counter.Stop(ctx)
 		require.NoError(b, err)
 	}
+}
+
+// bytesOnLink asks the emulated WAN, because the reports of parallel moves include each other's bytes.
+func bytesOnLink(b *testing.B, l *lab.Lab, from, to string) float64 {
+	links, err := l.WAN().Links(b.Context())
+	require.NoError(b, err)
+	i := slices.IndexFunc(links, func(link wan.LinkStatus) bool { return link.From == from && link.To == to })
+	return float64(links[i].Counters.Sent.Bytes)
 }
 
 // keptForecast discards the rest of a drain's progress.
