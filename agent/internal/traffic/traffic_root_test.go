@@ -26,7 +26,7 @@ import (
 
 func TestMain(m *testing.M) { isolation.Main(m, "traffic", nil) }
 
-const patience = 20 * time.Second
+const responseTimeout = 20 * time.Second
 
 // space is a network namespace.
 type space struct {
@@ -90,7 +90,7 @@ func (s space) ask(server space, address string) {
 	}()
 	s.do(func() (err error) { c, err = net.Dial(network, net.JoinHostPort(address, "7")); return err })
 	defer c.Close()
-	require.NoError(s.t, c.SetDeadline(time.Now().Add(patience)))
+	require.NoError(s.t, c.SetDeadline(time.Now().Add(responseTimeout)))
 	_, err := c.Write(make([]byte, question-28))
 	require.NoError(s.t, err)
 	_, err = c.Read(make([]byte, answer))

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// patience limits the wait for a connection or a response.
-	patience = 30 * time.Second
+	// responseTimeout limits the wait for a connection or a response.
+	responseTimeout = 30 * time.Second
 	// tcpBuffer keeps the comparison fair. The kernel's default limit of 4 MiB would halve TCP's rate on a long, lossy link.
 	tcpBuffer = 32 << 20
 )
@@ -64,7 +64,7 @@ func (n *network) tcp(congestion string) flow {
 			return err
 		})
 		group.Go(func() error {
-			dialer := net.Dialer{Timeout: patience, Control: tune(congestion)}
+			dialer := net.Dialer{Timeout: responseTimeout, Control: tune(congestion)}
 			conn, err := dialer.DialContext(ctx, "tcp", l.Addr().String())
 			if err != nil {
 				return err

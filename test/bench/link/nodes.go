@@ -89,7 +89,7 @@ func (p *nodes) serve(l net.Listener, handle func(net.Conn)) {
 // transfer is a flow on a resumable wide stream, which is how a move sends memory.
 func (p *nodes) transfer(ctx context.Context, to io.Writer, from io.Reader) error {
 	group, ctx := errgroup.WithContext(ctx)
-	l, receiver := p.target.Listener(transport.Wide), lasting.NewReceiver(disconnected, 2*patience)
+	l, receiver := p.target.Listener(transport.Wide), lasting.NewReceiver(disconnected, 2*responseTimeout)
 	defer l.Close()
 	closeAfter(ctx, receiver)
 	p.serve(l, func(conn net.Conn) { _ = receiver.Carry(conn) })
@@ -139,7 +139,7 @@ func disconnected(err error) bool {
 
 // retry is a [lasting.Again].
 func retry(ctx context.Context, err error, try func() error) error {
-	for start := time.Now(); disconnected(err) && time.Since(start) < patience; err = try() {
+	for start := time.Now(); disconnected(err) && time.Since(start) < responseTimeout; err = try() {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -156,7 +156,7 @@ func (p *nodes) request(ctx context.Context) error {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(responseTimeout)); err != nil {
 		return err
 	}
 	message := make([]byte, requestSize)
