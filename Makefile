@@ -55,6 +55,9 @@ WITH_CLIENT    = $(shell $(GO) list -f '{{range .Deps}}{{if eq . "k8s.io/client-
 # These start no goroutine, and the race detector makes their tests twenty times slower.
 SEQUENTIAL     = $(shell $(GO) list ./test/structure ./internal/manifest ./internal/yamlfile)
 WITH_RACE      = $(filter-out $(WITH_CLIENT) $(SEQUENTIAL),$(shell $(GO) list ./...))
+# Go's race detector crashes when two threads fire timers of one testing/synctest bubble (https://go.dev/issue/78156), so it
+# gets one thread. It finds races by the lack of synchronization, and doesn't need them to happen at the same instant.
+RACE_TESTS     = CGO_ENABLED=1 $(GO) test -race -cpu 1 -timeout 20m
 
 ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
 MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
@@ -125,7 +128,7 @@ check: build lint ## build, vet, lint, unit and simulation tests with the race d
 
 unit-tests:
 	@echo "test: without root, with the race detector, and with few seeds where they are random"
-	@CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(WITH_RACE)
+	@$(RACE_TESTS) -short $(WITH_RACE)
 	@$(GO) test -short -timeout 20m $(WITH_CLIENT) $(SEQUENTIAL)
 
 test: ## every test but matrix, test-mesh, test-observability, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
@@ -169,7 +172,7 @@ test-hosts: ## install the package on two emulated Debian hosts, move a pod, reb
 
 test-kubernetes: lab-kubernetes ## move the kubelet's pods on two real clusters; ARGS="-containerd 1.7 -proxy-mode iptables" for the other variants
 	@$(if $(findstring 1.7,$(ARGS)),configs/deps.sh kubernetes 1.7)
-	@CGO_ENABLED=1 $(GO) test -race $(WITH_CLIENT)
+	@$(RACE_TESTS) $(WITH_CLIENT)
 	@$(GO) test -tags kubernetes -count 1 ./test/chart
 	@$(GO) test -tags kubernetes -count 1 -timeout 60m -parallel 4 -v ./test/kubernetes $(ARGS)
 
