@@ -94,3 +94,13 @@ func TestColdMoveRefusals(t *testing.T) {
 		require.Contains(t, m.Apply(c).Reason, want)
 	}
 }
+
+func TestScheduleAvoidsTheNodeWithTheSpareCopy(t *testing.T) {
+	m := coldMesh(t)
+	must(t, m, EndColdMove{"p", true})
+	p, _ := m.View().Pod("db")
+	require.Equal(t, "nyc", Schedule(m.View(), Request{Pod: &p}).Node)
+	require.Contains(t, Schedule(m.View(), Request{Pod: &p, To: "ams"}).Nodes[0].Reasons[0], "earlier move of pod db")
+	must(t, m, ForgetColdMove{"p", "ams"})
+	require.Equal(t, "ams", Schedule(m.View(), Request{Pod: &p, To: "ams"}).Node)
+}

@@ -13,7 +13,10 @@ type filter func(s scheduler, n Node, taken Allocation) (reasons []string)
 
 // filters returns all filters, in the order in which their reasons are shown.
 func filters() []filter {
-	return []filter{notExcluded, ready, sameKind, accepted, uncordoned, selected, tolerated, unpinned, besideVolumes, freePorts, enoughCapacity, sameArch, sameFlags, sameCRIU}
+	return []filter{
+		notExcluded, ready, sameKind, accepted, uncordoned, selected, tolerated, unpinned, besideVolumes, noSpareCopy, freePorts,
+		enoughCapacity, sameArch, sameFlags, sameCRIU,
+	}
 }
 
 func notExcluded(s scheduler, n Node, _ Allocation) []string {
@@ -95,6 +98,13 @@ func besideVolumes(s scheduler, n Node, _ Allocation) (reasons []string) {
 		}
 	}
 	return reasons
+}
+
+func noSpareCopy(s scheduler, n Node, _ Allocation) []string {
+	if why := s.view.checkSpareCopies(n.Name, s.uid(), s.Needs.Volumes); why != "" {
+		return []string{why}
+	}
+	return nil
 }
 
 func freePorts(s scheduler, _ Node, _ Allocation) []string { return s.portConflicts }
