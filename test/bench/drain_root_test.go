@@ -66,11 +66,14 @@ func BenchmarkSiteDrain(b *testing.B) {
 	}
 	require.Len(b, drained.Pods, pods)
 	var downtimes []float64
+	var reported int64
 	for _, p := range drained.Pods {
 		downtimes = append(downtimes, p.Report.DowntimeMS)
+		reported += p.Report.BytesSent
 	}
 	slices.Sort(downtimes)
 	b.ReportMetric(sent/1e6, "sent-MB")
+	b.ReportMetric(float64(reported)/1e6, "reported-MB")
 	b.ReportMetric(1.5*8*sent/rate+10, "goal-s")
 	b.ReportMetric(progress.forecast.GetTotalMs()/1000, "forecast-s")
 	b.ReportMetric(downtimes[pods/2], "median-downtime-ms")
@@ -82,7 +85,7 @@ func BenchmarkSiteDrain(b *testing.B) {
 	}
 }
 
-// bytesOnLink asks the emulated WAN, because the reports of parallel moves include each other's bytes.
+// bytesOnLink asks the emulated WAN.
 func bytesOnLink(b *testing.B, l *lab.Lab, from, to string) float64 {
 	links, err := l.WAN().Links(b.Context())
 	require.NoError(b, err)

@@ -53,6 +53,8 @@ type Manager struct {
 	// Kubernetes is set on a Kubernetes node.
 	Kubernetes kubernetesMoves
 
+	meter peer.Meter
+
 	mu      sync.Mutex
 	running map[string]*Move // by id
 }
@@ -91,7 +93,8 @@ func (m *Manager) add(move *Move) *Move {
 		Limited: move.plan.Terms.Bandwidth > 0,
 	})
 	link := peer.NewLink(move.plan.Target, move.plan.Terms.Stall, m.Config.Log.With("move", move.plan.ID))
-	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link}
+	move.share = m.meter.Open(m.Transport, move.plan.Target)
+	to := peer.Client{Node: move.plan.Target, Transport: m.Transport, Link: link, Share: move.share}
 	move.departure = migrate.NewDeparture(m.Config, move.plan, standbySource{m.sourceOf(move.plan), m.Standbys, move.plan.Target}, to, move.publish)
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -145,6 +148,7 @@ func (m *Manager) run(move *Move) {
 	ended := make(chan struct{})
 	recording.Go(func() { m.recordWarnings(move, ended) })
 	move.report, move.err = move.departure.Run(m.Tasks.Context(), move.requestCtx)
+	move.share.Close()
 	close(ended)
 	failed, ok := errors.AsType[*migrate.Error](move.err)
 	if ok && failed.Step == string(decide.Reserve) { // the target may have had no space for the standby's memory
@@ -200,6 +204,7 @@ func (m *Manager) Recover() (finish func()) {
 
 func (m *Manager) recoverMove(move *Move, l migrate.Leftover) {
 	defer m.end(move)
+	move.share.Close() // recovery sends no data
 	p := l.Plan
 	next, err := l.Settle(m.Tasks.Context(), m.Config, lockingSource{m.sourceOf(p), m.Owner})
 	what := fmt.Sprintf("moving %s to %s", p.Pod.Name, p.Target)

@@ -9,6 +9,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/observe"
+	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
@@ -17,6 +18,7 @@ import (
 type Move struct {
 	plan       migrate.Plan
 	departure  *migrate.Departure
+	share      *peer.Share
 	recorder   observe.Recorder
 	requestCtx context.Context //nolint:containedctx // cancels this move and its retries
 	cancel     context.CancelFunc

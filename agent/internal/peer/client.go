@@ -22,14 +22,20 @@ import (
 type Client struct {
 	Node      string
 	Transport *transport.Transport
-	Link      *Link // if nil, requests fail at once when the connection breaks
+	Link      *Link  // if nil, requests fail at once when the connection breaks
+	Share     *Share // if nil, Sent counts all traffic to the node
 }
 
 // RTT implements [migrate.Target].
 func (c Client) RTT() time.Duration { return c.Transport.RTT(c.Node) }
 
 // Sent implements [migrate.Target].
-func (c Client) Sent() int64 { return c.Transport.BytesSent(c.Node) }
+func (c Client) Sent() int64 {
+	if c.Share != nil {
+		return c.Share.bytes()
+	}
+	return c.Transport.BytesSent(c.Node)
+}
 
 // open sends a request on a new stream. The stream is reset when ctx ends.
 func (c Client) open(ctx context.Context, kind transport.Kind, t wire.Type, req Request) (*stream, error) {
@@ -42,7 +48,7 @@ func (c Client) open(ctx context.Context, kind transport.Kind, t wire.Type, req 
 
 // start sends a request on conn, and takes ownership of conn.
 func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, req Request) (*stream, error) {
-	s := &stream{Conn: conn}
+	s := &stream{Conn: conn, share: c.Share}
 	s.stop = context.AfterFunc(ctx, func() { conn.Reset(transport.FirstUserCode) })
 	if err := wire.WriteMessage(conn, t, req); err != nil {
 		s.end()
@@ -54,7 +60,16 @@ func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, re
 // stream carries one request and its response.
 type stream struct {
 	*transport.Conn
-	stop func() bool
+	stop  func() bool
+	share *Share // may be nil
+}
+
+// Write implements [io.Writer].
+func (s *stream) Write(b []byte) (int, error) {
+	if s.share != nil {
+		s.share.queued.Add(int64(len(b)))
+	}
+	return s.Conn.Write(b)
 }
 
 func (s *stream) end() {
