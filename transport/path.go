@@ -14,6 +14,8 @@ const (
 	shortPath = 2 * time.Millisecond
 	// lossyWithin is the distance in packets below which two losses make a path lossy: a loss rate of 0.01 %.
 	lossyWithin = 10_000
+	// lossyWithinQueued replaces it while there is a long queue, which the flows of a wide stream overflow every few thousand packets.
+	lossyWithinQueued = 1000
 	// lossyFor is how long a path counts as lossy after the last sign of it.
 	lossyFor = 10 * time.Minute
 )
@@ -72,7 +74,11 @@ func (d *lossDetector) observe(s quic.ConnectionStats, now time.Time) bool {
 	if d.lost = s.PacketsLost; !fresh || s.MinRTT < shortPath || now.Sub(d.at) < 3*s.SmoothedRTT {
 		return false
 	}
-	repeated := !d.at.IsZero() && s.PacketsSent-d.atSent < lossyWithin
+	within := uint64(lossyWithin)
+	if s.SmoothedRTT > s.MinRTT+s.MinRTT/2 {
+		within = lossyWithinQueued
+	}
+	repeated := !d.at.IsZero() && s.PacketsSent-d.atSent < within
 	d.at, d.atSent = now, s.PacketsSent
 	return repeated || s.SmoothedRTT < s.MinRTT+s.MinRTT/4
 }

@@ -20,8 +20,10 @@ func TestOnlyRandomLossMakesAPathLossy(t *testing.T) {
 	require.False(t, observe(rtt, rtt, 2000, 50), "the queue overflows")
 	require.False(t, observe(rtt, rtt, 3000, 90), "the same overflow")
 	require.False(t, observe(time.Minute, rtt, 900_000, 91), "the next, much later")
-	require.True(t, observe(time.Second, rtt, 901_000, 92), "another soon after")
-	require.True(t, observe(time.Minute, 0, 2_000_000, 93), "a loss without a queue")
+	require.False(t, observe(3*time.Second, rtt, 906_000, 92), "several flows fill the queue again sooner")
+	require.True(t, observe(3*time.Second, rtt/3, 912_000, 93), "the same distance, with jitter and no queue")
+	require.True(t, observe(time.Second, rtt, 912_500, 94), "frequent losses behind the queue of other traffic")
+	require.True(t, observe(time.Minute, 0, 2_000_000, 95), "a loss without a queue")
 	require.False(t, new(lossDetector).observe(quic.ConnectionStats{MinRTT: time.Millisecond, PacketsLost: 1}, now), "a LAN")
 }
 
