@@ -8,6 +8,9 @@ import (
 // tailRTTs is how many round trips the freeze waits for an acknowledgement that an older target never sends.
 const tailRTTs = 10
 
+// redundancy is how many times an expedited byte crosses a lossy link.
+const redundancy = 3
+
 // flusher is a stream that can wait until its data has arrived.
 type flusher interface {
 	Flush(ctx context.Context, tail time.Duration) error
@@ -53,5 +56,21 @@ func (d *Departure) flushPages(ctx context.Context) error {
 func (d *Departure) expedite() {
 	if link, ok := d.target.(lossyLink); ok {
 		link.Expedite()
+	}
+}
+
+// awaitExpedited lets the pod run while all copies of a trailing round leave. The round fits the send buffers and so ends at once,
+// but the frozen pod's bytes would queue behind it. Waiting doesn't help a pod that writes faster than the copies leave.
+func (d *Departure) awaitExpedited(ctx context.Context, bytes int64) error {
+	u := d.unsentMemory
+	if link, ok := d.target.(lossyLink); !ok || !link.Lossy() || u.rate == 0 || redundancy*u.share > minShrink {
+		return nil
+	}
+	takes := time.Duration(redundancy * float64(bytes) / u.rate * float64(time.Second))
+	select {
+	case <-time.After(min(takes, maxTrail/2) - time.Since(u.since)):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }

@@ -22,12 +22,13 @@ const (
 type unsent struct {
 	since time.Time // when the last round started
 	share float64   // write rate divided by link rate; 0 if unknown, or if a round would not reduce the rest
+	rate  float64   // of the link, in bytes per second; set with share
 }
 
 // learn updates the estimate from the last round.
 func (u *unsent) learn(last converge.Decision) {
 	if !last.Diverges && last.LinkRate > 0 {
-		u.share = last.DirtyRate / last.LinkRate
+		u.share, u.rate = last.DirtyRate/last.LinkRate, last.LinkRate
 	}
 }
 
@@ -59,7 +60,11 @@ func (d *Departure) trail(ctx context.Context) error {
 				}
 			})
 		}
-		if _, err := d.round(ctx); err != nil {
+		r, err := d.round(ctx)
+		if err != nil {
+			return err
+		}
+		if err := d.awaitExpedited(ctx, r.Bytes); err != nil {
 			return err
 		}
 		now := left()
