@@ -59,8 +59,8 @@ func (d *Departure) expedite() {
 	}
 }
 
-// awaitExpedited lets the pod run while all copies of a trailing round leave. The round fits the send buffers and so ends at once,
-// but the frozen pod's bytes would queue behind it. Waiting doesn't help a pod that writes faster than the copies leave.
+// awaitExpedited delays the freeze until the last round, which a lossy link carries three times, has left the send buffers. The
+// frozen pod's data would otherwise queue behind it. It doesn't wait if the pod writes faster than those buffers empty.
 func (d *Departure) awaitExpedited(ctx context.Context, bytes int64) error {
 	u := d.unsentMemory
 	if link, ok := d.target.(lossyLink); !ok || !link.Lossy() || u.rate == 0 || redundancy*u.share > minShrink {
