@@ -36,11 +36,9 @@ func (c *congestionCheck) congested(latest, while time.Duration, now time.Time) 
 // leastRTT returns the shortest round-trip time of any connection to a node. A new connection may never have seen the path
 // idle.
 func (t *Transport) leastRTT(node string) time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
 	least := time.Duration(math.MaxInt64)
-	for s := range t.sessions {
-		if rtt := s.conn.ConnectionStats().MinRTT; s.peer == node && rtt > 0 {
+	for _, s := range t.sessionsWith(node) {
+		if rtt := s.conn.ConnectionStats().MinRTT; rtt > 0 {
 			least = min(least, rtt)
 		}
 	}

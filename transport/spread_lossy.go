@@ -103,14 +103,20 @@ func (s *spread) superviseTCP(c *tcpConn, finished <-chan struct{}) {
 			s.failTCP(c, context.Cause(c.ctx))
 			return
 		case <-quic: // no write on QUIC would notice that the peer has stopped reading
-			if quic = nil; !s.complete.Load() {
-				s.abort(s.main.streamError(context.Cause(s.main.stream.Context())), codeAborted)
-			}
+			quic = nil
+			s.abortIfStopped()
 		case <-over:
 			over, grace = nil, time.After(tcpGrace)
 		case <-grace:
 			c.close(s.failure)
 		}
+	}
+}
+
+// abortIfStopped aborts a stream whose QUIC flow has ended before the end marker.
+func (s *spread) abortIfStopped() {
+	if ctx := s.main.stream.Context(); ctx.Err() != nil && !s.complete.Load() {
+		s.abort(s.main.streamError(context.Cause(ctx)), codeAborted)
 	}
 }
 
@@ -120,9 +126,7 @@ func (s *spread) failTCP(c *tcpConn, err error) {
 	if c.close(err); errors.Is(context.Cause(c.ctx), errUnwanted) {
 		s.abort(&ResetError{Peer: s.main.Peer(), Code: codeClosed}, codeAborted)
 	}
-	if ctx := s.main.stream.Context(); ctx.Err() != nil && !s.complete.Load() {
-		s.abort(s.main.streamError(context.Cause(ctx)), codeAborted)
-	}
+	s.abortIfStopped()
 	select {
 	case <-s.over:
 	default:

@@ -249,14 +249,17 @@ func (m *Manager) Follow(ctx context.Context, move *Move, progress api.Progress)
 
 // Wait returns when a move has ended. If ctx ends first, it cancels the move and keeps waiting.
 func (m *Manager) Wait(ctx context.Context, move *Move) {
-	_, _ = m.Follow(ctx, move, unobserved{})
+	_, _ = m.Follow(ctx, move, Unobserved{})
 }
 
-// unobserved is the progress of a move that nobody watches.
-type unobserved struct{}
+// Unobserved is the progress of a move that nobody watches.
+type Unobserved struct{}
 
-func (unobserved) Started(api.Move) {}
-func (unobserved) Event(api.Event)  {}
+// Started implements [api.Progress].
+func (Unobserved) Started(api.Move) {}
+
+// Event implements [api.Progress].
+func (Unobserved) Event(api.Event) {}
 
 // Find returns a running move by its id, by the id of the move that it retries, or by its pod's name.
 func (m *Manager) Find(name string) (*Move, bool) {

@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/group"
 	"github.com/drover-mesh/drover/agent/internal/health"
+	"github.com/drover-mesh/drover/agent/internal/migration"
 )
 
 // serveHealth watches this node and responds to alarms in g, and adds their API to control.
@@ -24,7 +25,7 @@ func (s *Server) serveHealth(ctx context.Context, g *errgroup.Group, control *ht
 		Node: s.Node.Name, Config: s.Config.Health, Proposer: s.Proposer, Readiness: s.Links.Members.Readiness, Measured: s.Links.Measurer.Cached,
 		WithKubelets: s.Dispatch.WithKubelets, Emit: emit, Log: log,
 		Move: func(ctx context.Context, members []group.Member) error {
-			_, err := s.groups().Move(ctx, members, api.MoveOptions{}, func(string) api.Progress { return unwatched{} })
+			_, err := s.groups().Move(ctx, members, api.MoveOptions{}, func(string) api.Progress { return migration.Unobserved{} })
 			return err
 		},
 	}
@@ -40,9 +41,3 @@ func (s *Server) serveHealth(ctx context.Context, g *errgroup.Group, control *ht
 		})
 	}
 }
-
-// unwatched discards the progress of a move.
-type unwatched struct{}
-
-func (unwatched) Started(api.Move) {}
-func (unwatched) Event(api.Event)  {}
