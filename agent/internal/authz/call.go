@@ -32,6 +32,8 @@ type Method struct {
 	// Role is the lowest that may call it.
 	Role   state.UserRole
 	Effect Effect
+	// Immediate methods do not wait for a restarted node to catch up, because they must work in a mesh without a majority.
+	Immediate bool
 	// user checks the request of anyone but an admin without limits.
 	user func(scope) error
 }
@@ -42,8 +44,9 @@ func viewer(check func(scope) error) Method {
 func operator(check func(scope) error) Method { return Method{Role: state.RoleOperator, user: check} }
 func admin(check func(scope) error) Method    { return Method{Role: state.RoleAdmin, user: check} }
 
-func (m Method) reads() Method   { m.Effect = Routine; return m }
-func (m Method) private() Method { m.Effect = Private; return m }
+func (m Method) reads() Method     { m.Effect = Routine; return m }
+func (m Method) private() Method   { m.Effect = Private; return m }
+func (m Method) immediate() Method { m.Immediate = true; return m }
 
 func (m Method) nodes(check func(state.View, string, Call) error) Method {
 	m.Node = check

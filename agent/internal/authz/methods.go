@@ -14,7 +14,7 @@ import (
 // Methods returns the table's section for the control API, by procedure.
 func Methods() map[string]Method {
 	return map[string]Method{
-		rpc.MeshStatusProcedure:             viewer(filtered).nodes(everyNode),
+		rpc.MeshStatusProcedure:             viewer(filtered).nodes(everyNode).immediate(),
 		rpc.SitesRoundTripsProcedure:        viewer(anywhere).nodes(everyNode),
 		rpc.RotationsGetRotationsProcedure:  viewer(anywhere).nodes(everyNode),
 		rpc.RotationsStartRotationProcedure: admin(wholeMesh),
@@ -27,7 +27,7 @@ func Methods() map[string]Method {
 		rpc.EnrolmentCreateTokenProcedure:  admin(wholeMesh).nodes(clusterSocket),
 		rpc.EnrolmentListTokensProcedure:   admin(wholeMesh).nodes(clusterSocket).reads(),
 		rpc.EnrolmentRevokeTokenProcedure:  admin(wholeMesh).nodes(clusterSocket),
-		rpc.SupportCollectProcedure:        admin(wholeMesh).nodes(ownSocket),
+		rpc.SupportCollectProcedure:        admin(wholeMesh).nodes(ownSocket).immediate(),
 		rpc.UsersCreateUserProcedure:       admin(wholeMesh),
 		rpc.UsersListUsersProcedure:        admin(wholeMesh).reads(),
 		rpc.UsersRevokeUserProcedure:       admin(wholeMesh),
@@ -110,13 +110,13 @@ func Methods() map[string]Method {
 		rpc.ImagesTagProcedure:     admin(wholeMesh).nodes(ownSocket),
 		rpc.ImagesRemoveProcedure:  admin(wholeMesh).nodes(ownSocket),
 
-		rpc.DrillsGetDrillProcedure:     viewer(wholeMesh).nodes(everyNode),
-		rpc.DrillsHaltDrillProcedure:    operator(anywhere).nodes(everyNode),
+		rpc.DrillsGetDrillProcedure:     viewer(wholeMesh).nodes(everyNode).immediate(),
+		rpc.DrillsHaltDrillProcedure:    operator(anywhere).nodes(everyNode).immediate(),
 		rpc.DrillsBeginDrillProcedure:   admin(wholeMesh),
-		rpc.DrillsInjectFaultsProcedure: admin(wholeMesh).nodes(movesDrillPod),
-		rpc.DrillsDisarmPointsProcedure: admin(wholeMesh),
-		rpc.DrillsInspectPodProcedure:   admin(wholeMesh).reads(),
-		rpc.DrillsEndDrillProcedure:     admin(wholeMesh),
+		rpc.DrillsInjectFaultsProcedure: admin(wholeMesh).nodes(movesDrillPod).immediate(),
+		rpc.DrillsDisarmPointsProcedure: admin(wholeMesh).immediate(),
+		rpc.DrillsInspectPodProcedure:   admin(wholeMesh).reads().immediate(),
+		rpc.DrillsEndDrillProcedure:     admin(wholeMesh).immediate(),
 
 		// Between agents only. Submit itself drops records that speak for another node.
 		rpc.HistoriesSubmitProcedure:      Method{Effect: Routine}.nodes(everyNode),

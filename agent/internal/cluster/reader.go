@@ -30,8 +30,14 @@ func (r *Reader) CaughtUp() <-chan struct{} { return r.caughtUp }
 // SetCaughtUp records that the node has caught up.
 func (r *Reader) SetCaughtUp() { r.once.Do(func() { close(r.caughtUp) }) }
 
-// wait returns when the node has caught up, after CatchUpTimeout, or when ctx ends.
-func (r *Reader) wait(ctx context.Context) {
+type waitedKey struct{}
+
+// Wait returns when the node has caught up, after CatchUpTimeout, or when ctx ends. Reads with the returned context do not wait
+// again.
+func (r *Reader) Wait(ctx context.Context) context.Context {
+	if ctx.Value(waitedKey{}) != nil {
+		return ctx
+	}
 	timeout := time.NewTimer(CatchUpTimeout)
 	defer timeout.Stop()
 	select {
@@ -39,12 +45,13 @@ func (r *Reader) wait(ctx context.Context) {
 	case <-ctx.Done():
 	case <-timeout.C:
 	}
+	return context.WithValue(ctx, waitedKey{}, true)
 }
 
 // View returns the committed state; what describes the request in errors. It fails if the node has no state yet, so that the
 // node does not report an empty mesh.
 func (r *Reader) View(ctx context.Context, what string) (state.View, error) {
-	r.wait(ctx)
+	r.Wait(ctx)
 	v := r.state.View()
 	if v.Index() == 0 {
 		return v, api.Errorf(api.Unavailable, what, "this node has just started, and has not heard of the mesh yet").

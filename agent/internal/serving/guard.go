@@ -30,6 +30,7 @@ type guard struct {
 	self    string
 	methods map[string]authz.Method
 	state   meshState
+	catchUp func(context.Context) context.Context
 	trusts  func(node string) bool
 	facts   func(context.Context) authz.Facts
 	audit   audit.Recorder
@@ -40,7 +41,7 @@ type guard struct {
 func (s *Server) guard() *guard {
 	return &guard{
 		self: s.Node.Name, methods: authz.Methods(), state: s.Quorum, trusts: s.Links.Trust.Trusts, facts: s.facts, audit: s.Links.Audit,
-		restore: s.prepareRestore,
+		catchUp: s.Reader.Wait, restore: s.prepareRestore,
 	}
 }
 
@@ -52,6 +53,15 @@ type request struct {
 	user      state.User // zero for other callers
 	entry     audit.Entry
 	refusal   error
+}
+
+// awaitState holds a request until a restarted node has replayed its Raft log, so that no handler acts on a past state. Routine
+// requests of peers have short timeouts, and are left to their handlers.
+func (g *guard) awaitState(ctx context.Context, procedure string) context.Context {
+	if m := g.methods[procedure]; m.Immediate || m.Effect == authz.Routine && api.PeerOf(ctx) != "" {
+		return ctx
+	}
+	return g.catchUp(ctx)
 }
 
 // identify finds out who has sent a request, and tells its handler.
@@ -137,6 +147,7 @@ func (r *request) record(result audit.Result, reason string, response proto.Mess
 // WrapUnary implements [connect.Interceptor].
 func (g *guard) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (resp connect.AnyResponse, err error) {
+		ctx = g.awaitState(ctx, req.Spec().Procedure)
 		ctx, r := g.identify(ctx, req.Spec().Procedure, req.Peer().Addr, req.Header().Get(api.OnBehalfHeader))
 		err = r.admit(ctx, req.Any())
 		if restore, ok := req.Any().(*droverv1.RestoreCheckpointRequest); ok && err == nil {
@@ -158,6 +169,7 @@ func (g *guard) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 // handler receives that.
 func (g *guard) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
+		ctx = g.awaitState(ctx, conn.Spec().Procedure)
 		ctx, r := g.identify(ctx, conn.Spec().Procedure, conn.Peer().Addr, conn.RequestHeader().Get(api.OnBehalfHeader))
 		err := next(ctx, guardedStream{conn, r, func(first any) error { return r.admit(ctx, first) }})
 		if r.refusal != nil {

@@ -6,10 +6,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -58,13 +60,63 @@ func (l peerListener) Accept() (net.Conn, error) {
 	return peerConn{c, l.node}, err
 }
 
-// The guard stands at the plain node fra, which runs the pod "plain". ams is the server.
-func TestGuard(t *testing.T) {
-	log, quiet := make(entries, 100), slog.New(slog.DiscardHandler)
-	g := &guard{
+// clientOf serves a handler to one client, which is that peer or else a local user.
+func clientOf(t *testing.T, handler http.Handler, node string) *api.Client {
+	socket := filepath.Join(t.TempDir(), "s")
+	ln, err := api.ListenUnix(socket)
+	require.NoError(t, err)
+	if node != "" {
+		ln = peerListener{ln, node}
+	}
+	peers := api.PeerClient(func(ctx context.Context, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", socket)
+	})
+	served := make(chan error)
+	go func() { served <- api.Serve(t.Context(), ln, handler, slog.New(slog.DiscardHandler)) }()
+	t.Cleanup(func() { peers.CloseIdleConnections(); assert.NoError(t, <-served) })
+	return api.NewPeerClient(peers, "ams", "fra") // the name in the header proves nothing
+}
+
+// newGuard returns the guard of the plain node fra, which runs the pod "plain". ams is the server.
+func newGuard(t *testing.T, log entries) *guard {
+	return &guard{
 		self: "fra", methods: authz.Methods(), state: fixedState{agenttest.ThreeNodes(t).Machine}, audit: log,
 		trusts: func(node string) bool { return node == "ams" }, facts: func(context.Context) authz.Facts { return authz.Facts{} },
+		catchUp: func(ctx context.Context) context.Context { return ctx },
 	}
+}
+
+// A restarted node replays its Raft log. A handler that ran meanwhile would show pods that are long gone.
+func TestRequestsWaitForARestartedNodeToCatchUp(t *testing.T) {
+	var waits atomic.Int32
+	g := newGuard(t, make(entries, 100))
+	g.catchUp = func(ctx context.Context) context.Context { waits.Add(1); return ctx }
+	handler := api.NewHandler(&apitest.Backend{
+		Node: "fra", Pods: []api.Pod{{Name: "plain", Node: "fra"}},
+		OnExec: func(context.Context, api.Exec) (int, error) { return int(waits.Swap(0)), nil },
+	}, api.HandlerConfig{Node: "fra", Log: slog.New(slog.DiscardHandler), Guard: g})
+	ctx, local, server := t.Context(), clientOf(t, handler, ""), clientOf(t, handler, "ams")
+
+	_, err := local.ListPods(ctx, false)
+	require.NoError(t, err)
+	assert.EqualValues(t, 1, waits.Swap(0), "a user's read waits")
+
+	earlier, err := server.Exec(ctx, api.Exec{Pod: "plain", Command: []string{"true"}, Stdout: io.Discard, Stderr: io.Discard})
+	require.NoError(t, err)
+	assert.Equal(t, 1, earlier, "a forwarded stream waits before its handler runs")
+
+	_, err = local.GetStatus(ctx)
+	require.NoError(t, err)
+	assert.Zero(t, waits.Swap(0), "the status explains why a node does not catch up")
+
+	_, err = server.ListPods(ctx, true)
+	require.NoError(t, err)
+	assert.Zero(t, waits.Swap(0), "agents poll each other with short timeouts")
+}
+
+func TestGuard(t *testing.T) {
+	log, quiet := make(entries, 100), slog.New(slog.DiscardHandler)
+	g := newGuard(t, log)
 	delete(g.methods, rpc.NodesListProcedure)
 	ran := make(chan struct{}, 10)
 	handler := api.NewHandler(&apitest.Backend{
@@ -74,22 +126,8 @@ func TestGuard(t *testing.T) {
 			return api.Pod{}, api.Errorf(api.InvalidArgument, "", "%s", m)
 		},
 	}, api.HandlerConfig{Node: "fra", Log: quiet, Guard: g})
-	from := func(node string) *api.Client {
-		socket := filepath.Join(t.TempDir(), "s")
-		ln, err := api.ListenUnix(socket)
-		require.NoError(t, err)
-		if node != "" {
-			ln = peerListener{ln, node}
-		}
-		peers := api.PeerClient(func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", socket)
-		})
-		served := make(chan error)
-		go func() { served <- api.Serve(t.Context(), ln, handler, quiet) }()
-		t.Cleanup(func() { peers.CloseIdleConnections(); assert.NoError(t, <-served) })
-		return api.NewPeerClient(peers, "ams", "fra") // the name in the header proves nothing
-	}
-	ctx, server, other, local := api.OnBehalfOf(t.Context(), "user:ann"), from("ams"), from("nyc"), from("")
+	ctx := api.OnBehalfOf(t.Context(), "user:ann")
+	server, other, local := clientOf(t, handler, "ams"), clientOf(t, handler, "nyc"), clientOf(t, handler, "")
 	exec := func(c *api.Client) error {
 		_, err := c.Exec(ctx, api.Exec{Pod: "plain", Command: []string{"secret"}, Stdout: io.Discard, Stderr: io.Discard})
 		return err
