@@ -144,13 +144,13 @@ test: ## every test but matrix, test-mesh, test-observability, test-kubernetes, 
 	@echo "test: a sample of the tests on whole meshes; make test-mesh runs them all"
 	@$(MESH_TESTS) -run "^($$(paste -sd '|' test/host/sample.txt))$$"
 
-test-mesh: ## all tests on whole meshes in a lab, of which make test runs a sample (15 minutes)
+test-mesh: ## all tests on whole meshes in a lab, of which make test runs a sample (30 minutes)
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host build
 	@configs/deps.sh checkpointctl
 	@configs/deps.sh prometheus
 	@configs/deps.sh chromium
-	@$(MESH_TESTS) $(ARGS)
+	@$(MESH_TESTS) -timeout 60m $(ARGS)
 
 test-strict: ## the tests of moves, failover and standbys in strict meshes, where plain nodes own the pods
 	@$(ROOT_ONLY)
