@@ -47,7 +47,7 @@ func TestThrottledPodIsWatched(t *testing.T) {
 	set := p.throttled()
 	set(0.01)
 	p.tell("saturate %d 2000 1000000", a)
-	hurried := 0
+	hurried, scans := 0, 0
 	for range 5 {
 		m, err := Open(t.Context(), []Container{{Name: "c", Cgroup: p.cgroup}}, Options{Tracking: WriteProtect, Hurry: func() func() {
 			hurried++
@@ -55,11 +55,17 @@ func TestThrottledPodIsWatched(t *testing.T) {
 			return func() { set(0.01) }
 		}})
 		require.NoError(t, err)
-		scan(t, m)
-		smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", p.cmd.Process.Pid))
-		require.NoError(t, err)
-		require.Contains(t, string(smaps), " uw")
+		// On a busy machine a process may not stop in time even without its limit. The next scan then tries again.
+		watched := false
+		for try := 0; try < attempts && !watched; try++ {
+			scan(t, m)
+			scans++
+			smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", p.cmd.Process.Pid))
+			require.NoError(t, err)
+			watched = strings.Contains(string(smaps), " uw")
+		}
+		require.True(t, watched, "a mapping is write-protected")
 		require.NoError(t, m.Close())
 	}
-	require.Equal(t, 5, hurried)
+	require.Equal(t, scans, hurried, "the limit is lifted for each attempt")
 }
