@@ -3,15 +3,11 @@ package drilllab
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill"
@@ -48,7 +44,7 @@ type Mesh struct {
 
 // Up starts a mesh. It first removes the labs of processes that were killed.
 func Up(ctx context.Context, o Options) (*Mesh, error) {
-	if err := removeAbandoned(ctx); err != nil {
+	if err := lab.Down(ctx, Name()); err != nil { // of an earlier process with the same ID
 		return nil, fmt.Errorf("removing the lab of an earlier drill: %w", err)
 	}
 	hosts := map[string]lab.Host{}
@@ -62,17 +58,6 @@ func Up(ctx context.Context, o Options) (*Mesh, error) {
 		return nil, err
 	}
 	return &Mesh{Lab: l, clients: map[string]*api.Client{}}, nil
-}
-
-func removeAbandoned(ctx context.Context) error {
-	labs, err := lab.List(ctx)
-	for _, l := range labs {
-		owner, ours := strings.CutPrefix(l.Name, namePrefix)
-		if pid, _ := strconv.Atoi(owner); ours && pid > 0 && (pid == os.Getpid() || errors.Is(unix.Kill(pid, 0), unix.ESRCH)) {
-			err = errors.Join(err, lab.Down(ctx, l.Name))
-		}
-	}
-	return err
 }
 
 // Down removes the mesh, even if ctx has ended.

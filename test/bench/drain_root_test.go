@@ -15,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
@@ -30,7 +31,7 @@ func BenchmarkSiteDrain(b *testing.B) {
 	archive, err := os.ReadFile(image)
 	require.NoError(b, err)
 	l, err := lab.Up(ctx, lab.Options{
-		Name: "bench-drain", Executable: build(b), Conditions: wan.Conditions{Rate: rate, Delay: 10 * time.Millisecond},
+		Name: testlab.Name("drain"), Executable: build(b), Conditions: wan.Conditions{Rate: rate, Delay: 10 * time.Millisecond},
 	}, quiet)
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, l.Down(context.Background())) })

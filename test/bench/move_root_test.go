@@ -14,6 +14,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/test/demo"
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
@@ -32,7 +33,7 @@ func BenchmarkMoveAgainstRunc(b *testing.B) {
 	image, err := workload.Image(ctx, quiet, "redis-server")
 	require.NoError(b, err)
 	l, err := lab.Up(ctx, lab.Options{
-		Name: "bench", Executable: build(b), Conditions: wan.Conditions{Rate: 200e6, Delay: 25 * time.Millisecond},
+		Name: testlab.Name("move"), Executable: build(b), Conditions: wan.Conditions{Rate: 200e6, Delay: 25 * time.Millisecond},
 	}, quiet)
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, l.Down(context.Background())) })

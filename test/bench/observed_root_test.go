@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
@@ -41,8 +42,8 @@ func BenchmarkObservability(b *testing.B) {
 		b.Cleanup(func() { require.NoError(b, l.Down(context.Background())) })
 		return l
 	}
-	on := up(lab.Options{Name: "bench-on", AgentEnv: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=http://" + collectorAddress}})
-	off := up(lab.Options{Name: "bench-off", NoMetrics: true})
+	on := up(lab.Options{Name: testlab.Name("on"), AgentEnv: []string{"OTEL_EXPORTER_OTLP_ENDPOINT=http://" + collectorAddress}})
+	off := up(lab.Options{Name: testlab.Name("off"), NoMetrics: true})
 	var metrics, traces, events byteCount
 	for _, site := range on.Sites() {
 		scrape(b, on, site.Name, &metrics)

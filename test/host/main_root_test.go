@@ -3,7 +3,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/redis/go-redis/v9/logging"
 
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 	"github.com/drover-mesh/drover/test/workload"
@@ -57,13 +57,8 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName, lossyName,
+		benchName, alarmName, lossyName, followName, shotName,
 	}, meshNames...)
-	for _, name := range labs { // of a run that was killed
-		if err := lab.Down(ctx, name); err != nil {
-			return 1, err
-		}
-	}
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
 		return 1, err
@@ -112,27 +107,25 @@ func prepare(ctx context.Context, dir string) error {
 
 // The names of the labs of these tests. Three tests run at a time, each on a mesh of its own: they mostly wait.
 var (
-	meshPrefix = cmp.Or(os.Getenv("DROVER_TEST_LAB"), "hosttest")
-	meshNames  = []string{meshPrefix + "-1", meshPrefix + "-2", meshPrefix + "-3"}
-	egressName = meshPrefix + "-out"
-	strictName = meshPrefix + "-strict"
-	lossyName  = meshPrefix + "-lossy"
-	alarmName  = meshPrefix + "-alarm"
-	rolesName  = meshPrefix + "-roles"
-	benchName  = meshPrefix + "-bench"
-)
-
-const (
-	demoName   = "hostdemo"
-	tourName   = "hosttour"
-	joinName   = "hostjoin"
-	backupName = "hostbackup"
-	rotateName = "hostrotate"
-	tunnelName = "hosttunnel"
-	routedName = "hostrouted"
-	bgpName    = "hostbgp"
-	tracedName = "hosttraced"
-	faultsName = "hostfaults"
+	meshNames  = []string{testlab.Name("1"), testlab.Name("2"), testlab.Name("3")}
+	egressName = testlab.Name("egress")
+	strictName = testlab.Name("strict")
+	lossyName  = testlab.Name("lossy")
+	alarmName  = testlab.Name("alarm")
+	rolesName  = testlab.Name("roles")
+	benchName  = testlab.Name("bench")
+	demoName   = testlab.Name("demo")
+	tourName   = testlab.Name("tour")
+	joinName   = testlab.Name("join")
+	backupName = testlab.Name("backup")
+	rotateName = testlab.Name("rotate")
+	tunnelName = testlab.Name("tunnel")
+	routedName = testlab.Name("routed")
+	bgpName    = testlab.Name("bgp")
+	tracedName = testlab.Name("traced")
+	faultsName = testlab.Name("faults")
+	followName = testlab.Name("follow")
+	shotName   = testlab.Name("shot")
 )
 
 // normal is the network between the sites, as in the demonstration.

@@ -30,7 +30,7 @@ spec: {nodeName: nyc, containers: [{name: main, image: redis, command: [redis-se
 // The mesh is strict, so sin moves the pods of plain nodes.
 func TestPodsFollowTheirClients(t *testing.T) {
 	t.Parallel()
-	m := &mesh{name: meshPrefix + "-follow", server: "sin"}
+	m := &mesh{name: followName, server: "sin"}
 	t.Cleanup(func() {
 		if t.Failed() {
 			m.keepLogs()

@@ -36,7 +36,7 @@ spec:
 
 // TestWebViewScreenshot takes the README's picture in a lab of five sites with realistic round trips.
 func TestWebViewScreenshot(t *testing.T) {
-	ctx, m := t.Context(), &mesh{name: "hostshot"}
+	ctx, m := t.Context(), &mesh{name: shotName}
 	image, err := workload.ProgramImage(ctx, t.TempDir(), "memtouch")
 	require.NoError(t, err)
 	m.Lab, err = lab.Up(ctx, lab.Options{Name: m.name, Executable: executable, Sites: 5, Conditions: wan.Conditions{Rate: 200e6}, Timeout: patience}, func(string) {})

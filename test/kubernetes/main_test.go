@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/kubelab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -50,10 +51,7 @@ func runSuite(m *testing.M) (err error) {
 			return err
 		}
 	} else {
-		const name = "test-kubernetes"
-		if err := lab.Down(ctx, name); err != nil { // a run that timed out or panicked leaves its lab
-			return err
-		}
+		name := testlab.Name("kube")
 		before, snapshotErr := lab.Snapshot(name)
 		if snapshotErr != nil {
 			return snapshotErr

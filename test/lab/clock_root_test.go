@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // All of a site lives by its own clocks: what its init started, and what is started in it from outside.
 func TestSitesHaveTheirOwnClocks(t *testing.T) {
-	noLeaks(t, "t-clock")
-	o := testOptions("t-clock")
+	noLeaks(t, testlab.Name("clock"))
+	o := testOptions(testlab.Name("clock"))
 	o.Sites = 3
 	o.AgentCommand = []string{"/bin/sh", "-c", "read up rest < /proc/uptime; echo $up > /run/up; exec sleep 1000"}
 	ahead := map[string]time.Duration{"ams": 0, "fra": 100_000*time.Second + 250*time.Millisecond, "nyc": -1500 * time.Millisecond, ClientSite: time.Hour}
@@ -52,13 +54,13 @@ func TestSitesHaveTheirOwnClocks(t *testing.T) {
 }
 
 func TestClocksBelowZeroAreRefused(t *testing.T) {
-	noLeaks(t, "t-below")
-	o := testOptions("t-below")
+	noLeaks(t, testlab.Name("below"))
+	o := testOptions(testlab.Name("below"))
 	o.Hosts = map[string]Host{"fra": {Clock: -time.Duration(uptime(t, "/proc/uptime")+60) * time.Second}}
 	_, err := Up(t.Context(), o, func(string) {})
 	require.ErrorContains(t, err, "site fra: clock -")
 	require.ErrorContains(t, err, "the kernel refuses a ")
-	require.NoDirExists(t, filepath.Join(stateRoot, "t-below"))
+	require.NoDirExists(t, filepath.Join(stateRoot, testlab.Name("below")))
 	o.Hosts = map[string]Host{"nyc": {Clock: time.Second}}
 	_, err = Up(t.Context(), o, func(string) {})
 	require.ErrorContains(t, err, `no site "nyc": want one of [ams fra client]`)

@@ -14,40 +14,42 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 func TestDownAfterTheRouterWasKilled(t *testing.T) {
-	noLeaks(t, "t-router")
-	l := up(t, testOptions("t-router"))
+	noLeaks(t, testlab.Name("router"))
+	l := up(t, testOptions(testlab.Name("router")))
 	require.NoError(t, unix.Kill(l.Status(t.Context()).RouterPID, unix.SIGKILL))
 	eventually(t, "the lab is told to be broken", func() bool {
 		s := l.Status(t.Context())
 		return s.State == "broken" && strings.Contains(s.Problem, "its WAN router has died")
 	})
-	_, err := Up(t.Context(), testOptions("t-router"), func(string) {})
-	require.ErrorContains(t, err, "run drover lab down --name t-router first")
-	require.NoError(t, Down(t.Context(), "t-router"))
+	_, err := Up(t.Context(), testOptions(testlab.Name("router")), func(string) {})
+	require.ErrorContains(t, err, "run drover lab down --name "+l.Name()+" first")
+	require.NoError(t, Down(t.Context(), testlab.Name("router")))
 }
 
 func TestDownAfterAnInitWasKilled(t *testing.T) {
-	noLeaks(t, "t-init")
-	l := up(t, testOptions("t-init"))
+	noLeaks(t, testlab.Name("init"))
+	l := up(t, testOptions(testlab.Name("init")))
 	require.NoError(t, unix.Kill(l.Status(t.Context()).Sites[1].InitPID, unix.SIGKILL))
 	eventually(t, "the lab is told to be broken", func() bool {
 		return strings.Contains(l.Status(t.Context()).Problem, "site fra has died")
 	})
 	require.ErrorContains(t, l.Exec(t.Context(), "fra", "true").Run(), "exit status 1")
-	require.NoError(t, Down(t.Context(), "t-init"))
+	require.NoError(t, Down(t.Context(), testlab.Name("init")))
 }
 
 // The process of drover lab up is killed after each line of progress that it writes.
 func TestDownAfterUpWasKilledInTheMiddle(t *testing.T) {
-	noLeaks(t, "t-killed")
+	noLeaks(t, testlab.Name("killed"))
 	executable, err := os.Executable()
 	require.NoError(t, err)
 	const lines = 6
 	for after := range lines {
-		cmd := exec.Command(executable, "lab", "up", "t-killed")
+		cmd := exec.Command(executable, "lab", "up", testlab.Name("killed"))
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		out, err := cmd.StdoutPipe()
 		require.NoError(t, err)
@@ -59,20 +61,20 @@ func TestDownAfterUpWasKilledInTheMiddle(t *testing.T) {
 		require.NoError(t, cmd.Process.Kill())
 		cmd.Wait() // after the last line it may have ended by itself
 		if after%2 == 0 {
-			l := up(t, testOptions("t-killed")) // cleans up by itself, or finds it complete
+			l := up(t, testOptions(testlab.Name("killed"))) // cleans up by itself, or finds it complete
 			require.Equal(t, "up", l.Status(t.Context()).State)
 			require.NoError(t, l.Down(t.Context()))
 			continue
 		}
-		require.NoError(t, Down(t.Context(), "t-killed"))
-		require.NoDirExists(t, filepath.Join(stateRoot, "t-killed"))
+		require.NoError(t, Down(t.Context(), testlab.Name("killed")))
+		require.NoDirExists(t, filepath.Join(stateRoot, testlab.Name("killed")))
 	}
 }
 
 // What pods are: daemons in cgroups of their own, some of them frozen, with mounts of their own.
 func TestDownKillsDaemonsAndFrozenCgroups(t *testing.T) {
-	noLeaks(t, "t-frozen")
-	l := up(t, testOptions("t-frozen"))
+	noLeaks(t, testlab.Name("frozen"))
+	l := up(t, testOptions(testlab.Name("frozen")))
 	groups, err := openHierarchies()
 	require.NoError(t, err)
 	pods := filepath.Join(l.cgroup("ams"), "pods", "a")
@@ -87,7 +89,7 @@ func TestDownKillsDaemonsAndFrozenCgroups(t *testing.T) {
 		}
 	}
 	require.NoError(t, l.Down(t.Context()))
-	dirs, err := cgroupTree(cgroupOf("t-frozen"))
+	dirs, err := cgroupTree(cgroupOf(testlab.Name("frozen")))
 	require.NoError(t, err)
 	require.Empty(t, dirs)
 }

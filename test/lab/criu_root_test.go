@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // A site must be a place where CRIU works: its PID namespace gives a restored process its old pid.
 func TestCRIUWorksInASite(t *testing.T) {
-	noLeaks(t, "t-criu")
-	l := up(t, testOptions("t-criu"))
+	noLeaks(t, testlab.Name("criu"))
+	l := up(t, testOptions(testlab.Name("criu")))
 	inSite(t, l, "ams", "criu", "check")
 	out := inSite(t, l, "ams", "bash", "-c", `set -e
 		mkdir /run/img

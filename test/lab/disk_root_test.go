@@ -10,12 +10,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // A full disk fills its site, and no other, nor the machine.
 func TestDisksAreApart(t *testing.T) {
-	noLeaks(t, "t-disk")
-	o := testOptions("t-disk")
+	noLeaks(t, testlab.Name("disk"))
+	o := testOptions(testlab.Name("disk"))
 	o.Sites = 3
 	o.Hosts = map[string]Host{"ams": {Disk: 48 << 20}, "fra": {Disk: 1 << 30}}
 	l := up(t, o)
@@ -45,8 +47,8 @@ func TestDisksAreApart(t *testing.T) {
 
 // The disk goes with its site also if the site is killed while a daemon's overlay, as a pod's, lies on it.
 func TestDisksGoWithTheirSite(t *testing.T) {
-	noLeaks(t, "t-dgone")
-	o := testOptions("t-dgone")
+	noLeaks(t, testlab.Name("dgone"))
+	o := testOptions(testlab.Name("dgone"))
 	o.Hosts = map[string]Host{"ams": {Disk: 64 << 20}}
 	for _, kill := range []bool{false, true} {
 		l := up(t, o)
@@ -62,7 +64,7 @@ func TestDisksGoWithTheirSite(t *testing.T) {
 		require.NoError(t, l.Down(t.Context()))
 		left, err := loops(stateRoot)
 		require.NoError(t, err)
-		require.NotContains(t, strings.Join(left, " "), "t-dgone")
+		require.NotContains(t, strings.Join(left, " "), testlab.Name("dgone"))
 	}
 }
 
@@ -84,7 +86,7 @@ func TestDiskWithoutLoopDevicesIsInMemory(t *testing.T) {
 
 // A site's programs find fewer features than the machine has.
 func TestCPUsAreMasked(t *testing.T) {
-	noLeaks(t, "t-cpu")
+	noLeaks(t, testlab.Name("cpu"))
 	var flags []string
 	for line := range strings.Lines(read(cpuInfo)) {
 		if _, f, ok := cpuFlags(line); ok {
@@ -93,7 +95,7 @@ func TestCPUsAreMasked(t *testing.T) {
 	}
 	require.Greater(t, len(flags), 2)
 	mask := []string{flags[0], flags[len(flags)-1]}
-	o := testOptions("t-cpu")
+	o := testOptions(testlab.Name("cpu"))
 	o.Hosts = map[string]Host{"fra": {CPUMask: mask}}
 	l := up(t, o)
 	count := func(site, flag string) string {
@@ -108,7 +110,7 @@ func TestCPUsAreMasked(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, mask, status.CPUMask)
 
-	o = testOptions("t-cpu2")
+	o = testOptions(testlab.Name("cpu2"))
 	o.Hosts = map[string]Host{"fra": {CPUMask: []string{"avx9000"}}}
 	_, err = Up(t.Context(), o, func(string) {})
 	require.ErrorContains(t, err, "this machine's CPU has no flag")

@@ -15,25 +15,27 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 func TestUpAndDownTwice(t *testing.T) {
-	noLeaks(t, "t-twice")
+	noLeaks(t, testlab.Name("twice"))
 	for range 2 {
-		l := up(t, testOptions("t-twice"))
-		again := up(t, testOptions("t-twice"))
+		l := up(t, testOptions(testlab.Name("twice")))
+		again := up(t, testOptions(testlab.Name("twice")))
 		require.Equal(t, l.Status(t.Context()).Sites, again.Status(t.Context()).Sites)
 		require.NoError(t, l.Down(t.Context()))
 		require.NoError(t, l.Down(t.Context()))
-		require.NoError(t, Down(t.Context(), "t-twice"))
-		_, err := Open("t-twice")
+		require.NoError(t, Down(t.Context(), testlab.Name("twice")))
+		_, err := Open(testlab.Name("twice"))
 		require.ErrorIs(t, err, ErrNotUp)
 	}
 }
 
 func TestSiteIsAHostOfItsOwn(t *testing.T) {
-	noLeaks(t, "t-host")
-	l := up(t, testOptions("t-host"))
+	noLeaks(t, testlab.Name("host"))
+	l := up(t, testOptions(testlab.Name("host")))
 	require.Equal(t, "ams", inSite(t, l, "ams", "hostname"))
 	require.Equal(t, "fra", inSite(t, l, "fra", "cat", "/etc/hostname"))
 	require.Equal(t, "site-init", strings.Split(inSite(t, l, "ams", "cat", "/proc/1/cmdline"), "\x00")[2])
@@ -65,8 +67,8 @@ func TestSiteIsAHostOfItsOwn(t *testing.T) {
 }
 
 func TestExecKeepsStdioAndExitCode(t *testing.T) {
-	noLeaks(t, "t-exec")
-	o := testOptions("t-exec")
+	noLeaks(t, testlab.Name("exec"))
+	o := testOptions(testlab.Name("exec"))
 	o.Hosts = map[string]Host{"ams": {Clock: time.Hour}} // another way into the site
 	l := up(t, o)
 	cmd := l.Exec(t.Context(), "ams", "sh", "-c", "read x; echo got $x; pwd; exit 7")
@@ -104,8 +106,8 @@ func TestExecKeepsStdioAndExitCode(t *testing.T) {
 }
 
 func TestDialerAndWAN(t *testing.T) {
-	noLeaks(t, "t-dial")
-	l := up(t, testOptions("t-dial"))
+	noLeaks(t, testlab.Name("dial"))
+	l := up(t, testOptions(testlab.Name("dial")))
 	var listener net.Listener
 	require.NoError(t, l.InNetwork("fra", func() (err error) {
 		listener, err = net.Listen("tcp", "10.77.2.1:7")
@@ -150,8 +152,8 @@ func eventually(t *testing.T, what string, ok func() bool) {
 }
 
 func TestAgentIsSupervised(t *testing.T) {
-	noLeaks(t, "t-agent")
-	l := up(t, testOptions("t-agent"))
+	noLeaks(t, testlab.Name("agent"))
+	l := up(t, testOptions(testlab.Name("agent")))
 	pid, err := l.AgentPID(t.Context(), "ams")
 	require.NoError(t, err)
 	inner := innermostPID(pid)
@@ -203,8 +205,8 @@ func requireReaches(t *testing.T, l *Lab, from, to string) {
 }
 
 func TestTwoLabsAtOnce(t *testing.T) {
-	noLeaks(t, "t-one", "t-two")
-	one, two := up(t, testOptions("t-one")), up(t, testOptions("t-two"))
+	noLeaks(t, testlab.Name("one"), testlab.Name("two"))
+	one, two := up(t, testOptions(testlab.Name("one"))), up(t, testOptions(testlab.Name("two")))
 	require.NoError(t, one.WAN().Cut(t.Context(), "ams", "fra"))
 	requireReaches(t, two, "ams", "fra")
 	require.NoError(t, one.Down(t.Context()))
@@ -213,13 +215,13 @@ func TestTwoLabsAtOnce(t *testing.T) {
 }
 
 func TestFailedUpLeavesNothing(t *testing.T) {
-	noLeaks(t, "t-fail")
-	o := testOptions("t-fail")
+	noLeaks(t, testlab.Name("fail"))
+	o := testOptions(testlab.Name("fail"))
 	o.AgentCommand = []string{"/bin/sh", "-c", "echo it is broken >&2; exit 3"}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	o.Ready = func(ctx context.Context, l *Lab, site string) error { // is impatient as soon as the agent has said why; all are started by then
-		if strings.Contains(read(filepath.Join(stateRoot, "t-fail", "sites", "ams", "agent.log")), "it is broken") {
+		if strings.Contains(read(filepath.Join(stateRoot, testlab.Name("fail"), "sites", "ams", "agent.log")), "it is broken") {
 			cancel()
 		}
 		return agentReady(ctx, l, site)
@@ -227,7 +229,7 @@ func TestFailedUpLeavesNothing(t *testing.T) {
 	_, err := Up(ctx, o, func(string) {})
 	require.ErrorContains(t, err, "the agent of site ams")
 	require.ErrorContains(t, err, "it is broken")
-	_, err = Open("t-fail")
+	_, err = Open(testlab.Name("fail"))
 	require.ErrorIs(t, err, ErrNotUp)
 
 	for _, bad := range []Options{{Name: "Bad/../name"}, {Name: "-x"}, {Sites: 17}, {Sites: -1}} {

@@ -16,6 +16,8 @@ import (
 	"github.com/google/nftables"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // inScratchHost runs f on a thread with network and mounts of its own, so that what f leaks there
@@ -48,9 +50,9 @@ func TestLeaksAreFound(t *testing.T) {
 	}
 	points, err := openHierarchies()
 	require.NoError(t, err)
-	group := filepath.Join(points[0], cgroupOf("t-leaks"))
+	group := filepath.Join(points[0], cgroupOf(testlab.Name("leaks")))
 	marked := exec.Command("sleep", "2222")
-	marked.Env = []string{environmentKey + "=t-leaks"}
+	marked.Env = []string{environmentKey + "=" + testlab.Name("leaks")}
 	grouped := exec.Command("sleep", "1111")
 	table := &nftables.Table{Name: "t-leaks", Family: nftables.TableFamilyINet}
 	nft := func(change func(c *nftables.Conn)) {
@@ -64,7 +66,7 @@ func TestLeaksAreFound(t *testing.T) {
 		require.Error(t, cmd.Wait())
 	}
 	netns := filepath.Join(t.TempDir(), "netns")
-	file := filepath.Join(stateRoot, "t-leaks")
+	file := filepath.Join(stateRoot, testlab.Name("leaks"))
 	var disk *os.File
 
 	cases := []struct {
@@ -100,19 +102,19 @@ func TestLeaksAreFound(t *testing.T) {
 	inScratchHost(t, func(t *testing.T) {
 		ip("link", "set", "lo", "up")
 		for _, c := range cases {
-			before, err := Snapshot("t-leaks")
+			before, err := Snapshot(testlab.Name("leaks"))
 			require.NoError(t, err)
 			c.make()
-			after, err := Snapshot("t-leaks")
+			after, err := Snapshot(testlab.Name("leaks"))
 			require.NoError(t, err)
 			// Other labs may come and go meanwhile, so look for this one's.
 			made := func(l Leak) bool { return l.Kind == c.kind && strings.Contains(l.Name, c.name) }
 			require.True(t, slices.ContainsFunc(before.Diff(after), made), "%s %s isn't in %v", c.kind, c.name, before.Diff(after))
-			others, err := Snapshot("t-other")
+			others, err := Snapshot(testlab.Name("other"))
 			require.NoError(t, err)
 			require.Equal(t, c.marked, !slices.ContainsFunc(before.Diff(others), made), "%s %s, and another lab's leaks", c.kind, c.name)
 			c.mend()
-			mended, err := Snapshot("t-leaks")
+			mended, err := Snapshot(testlab.Name("leaks"))
 			require.NoError(t, err)
 			require.False(t, slices.ContainsFunc(before.Diff(mended), made), "%s %s is still there", c.kind, c.name)
 		}

@@ -11,17 +11,19 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // A site that loses power keeps what is on its disk and nothing else, and comes back as the host that it was.
 func TestCrashAndBoot(t *testing.T) {
-	noLeaks(t, "t-power")
+	noLeaks(t, testlab.Name("power"))
 	for name, hosts := range map[string]map[string]Host{
 		"the machine's disk": nil,
 		"a disk of its own":  {"fra": {Disk: 64 << 20, Clock: time.Hour}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o := testOptions("t-power")
+			o := testOptions(testlab.Name("power"))
 			o.Hosts = hosts
 			l := up(t, o)
 			defer l.Down(context.Background())

@@ -12,12 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // A bare site is a host on which nobody has done anything yet.
 func TestBareSites(t *testing.T) {
-	noLeaks(t, "t-bare")
-	o := testOptions("t-bare")
+	noLeaks(t, testlab.Name("bare"))
+	o := testOptions(testlab.Name("bare"))
 	o.Bare, o.Sites = true, 5
 	l := up(t, o)
 	require.Len(t, l.Sites(), 5)
@@ -46,8 +47,8 @@ func TestBareSites(t *testing.T) {
 }
 
 func TestAgentWithoutConfigurationIsNotStarted(t *testing.T) {
-	noLeaks(t, "t-unconf")
-	o := testOptions("t-unconf")
+	noLeaks(t, testlab.Name("unconf"))
+	o := testOptions(testlab.Name("unconf"))
 	o.Bare, o.AgentCommand = true, nil
 	l := up(t, o)
 	err := l.StartAgent(t.Context(), "ams")
@@ -68,8 +69,8 @@ func TestAgentWithoutConfigurationIsNotStarted(t *testing.T) {
 
 // An agent that ends when it is told to does so by its own way, and one that doesn't is killed.
 func TestAgentIsStoppedGently(t *testing.T) {
-	noLeaks(t, "t-stop")
-	o := testOptions("t-stop")
+	noLeaks(t, testlab.Name("stop"))
+	o := testOptions(testlab.Name("stop"))
 	o.AgentCommand = []string{"/bin/sh", "-c", "trap 'sleep 0.3; exit 4' TERM; [ $HOSTNAME = ams ] || trap '' TERM; echo ready > /run/ready; while :; do sleep 0.05; done"}
 	l := up(t, o)
 	for _, site := range []string{"ams", "fra"} {
@@ -92,8 +93,8 @@ func TestAgentIsStoppedGently(t *testing.T) {
 
 // As under the systemd unit, every end but exit code 2 leads to a restart.
 func TestAgentWithInvalidConfigurationIsNotRestarted(t *testing.T) {
-	noLeaks(t, "t-invalid")
-	o := testOptions("t-invalid")
+	noLeaks(t, testlab.Name("invalid"))
+	o := testOptions(testlab.Name("invalid"))
 	o.Bare, o.AgentCommand = true, []string{"/bin/sh", "-c", "[ -e /run/again ] && exit 2; : > /run/again; exit 1"}
 	l := up(t, o)
 	require.NoError(t, l.KeepAgent(t.Context(), "ams", true))

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/test/internal/testlab"
 )
 
 // terminal returns both ends of a new pseudo-terminal (pty(7)).
@@ -32,8 +34,8 @@ func terminal(t *testing.T) (master, slave *os.File) {
 }
 
 func TestExecOnATerminal(t *testing.T) {
-	noLeaks(t, "t-tty")
-	l := up(t, testOptions("t-tty"))
+	noLeaks(t, testlab.Name("tty"))
+	l := up(t, testOptions(testlab.Name("tty")))
 	master, slave := terminal(t)
 	cmd := l.Exec(t.Context(), "ams", "sh", "-c", `trap "echo interrupted; exit 9" INT; tty; while :; do sleep 0.05; done`)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave

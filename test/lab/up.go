@@ -15,7 +15,7 @@ import (
 
 // Up starts a lab and returns when it serves, telling its progress in lines. A lab of that name that
 // is up already is returned as it is; one that an interrupted Up left behind is cleaned away first.
-// When Up fails or ctx ends, it leaves nothing.
+// So are the labs of drills and tests that were killed. When Up fails or ctx ends, it leaves nothing.
 func Up(ctx context.Context, o Options, progress func(string)) (*Lab, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("a lab needs root to create namespaces and devices: run this with sudo")
@@ -23,6 +23,7 @@ func Up(ctx context.Context, o Options, progress func(string)) (*Lab, error) {
 	if err := o.complete(); err != nil {
 		return nil, err
 	}
+	removeAbandoned(ctx, progress)
 	ctx, cancel := context.WithTimeoutCause(ctx, o.Timeout, fmt.Errorf("it took more than %v", o.Timeout))
 	defer cancel()
 	dir := filepath.Join(stateRoot, o.Name)
