@@ -33,10 +33,10 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		}
 		if sc != nil {
 			next.carryCounts(sc.findings)
-			next.keepPersistent(sc.passing)
+			next.carryUses(sc.passing)
 		}
 		sc = next
-		usesUnconfirmed := len(sc.passing) > 0 && attempt < confirmations-1
+		usesUnconfirmed := slices.ContainsFunc(sc.passing, passingUse.unconfirmed)
 		if attempt == attempts-1 || !usesUnconfirmed && !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
 			break
 		}
@@ -46,7 +46,7 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 			return Report{}, ctx.Err()
 		}
 	}
-	for _, use := range sc.passing {
+	for _, use := range slices.DeleteFunc(sc.passing, passingUse.unconfirmed) {
 		sc.relies(use.process, use.kind)
 	}
 	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))

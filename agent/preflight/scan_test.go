@@ -47,11 +47,15 @@ func TestOnlyConnectionsThatPersistAreUses(t *testing.T) {
 		}
 		return sc
 	}
-	sc := see(nil, "stays", "new")
-	sc.keepPersistent(see(nil, "gone", "stays").passing)
+	sc := see(nil, "gone")
+	for _, other := range []string{"gone", "new", "new"} {
+		before := sc.passing
+		sc = see(nil, "stays", other)
+		sc.carryUses(before)
+	}
 	require.Empty(t, sc.uses)
-	require.Len(t, sc.passing, 1)
-	require.Equal(t, "stays", sc.passing[0].of)
+	require.False(t, sc.passing[0].unconfirmed(), "it need not be in the first scan")
+	require.True(t, sc.passing[1].unconfirmed())
 
 	sc = see(preserve.Set{preserve.SidecarSockets}, "new")
 	require.Empty(t, sc.passing, "both ends keep it, so no further scan is needed")

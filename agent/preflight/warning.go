@@ -33,24 +33,29 @@ type passingUse struct {
 	kind    preserve.Kind
 	of      string // identifies the instance
 	process *process
+	seen    int // number of consecutive scans that found it
 }
 
-// reliesIfSame is relies for state that can refuse a move, and so counts only if every scan finds the same instance of it.
+func (u passingUse) unconfirmed() bool { return u.seen < confirmations }
+
+// reliesIfSame is relies for state that can refuse a move, and so counts only if consecutive scans find the same instance of it.
 func (sc *scanner) reliesIfSame(p *process, of string, kind preserve.Kind) {
 	if sc.kept.Has(kind) {
 		sc.relies(p, kind)
 		return
 	}
-	sc.passing = append(sc.passing, passingUse{kind, of, p})
+	sc.passing = append(sc.passing, passingUse{kind, of, p, 1})
 }
 
-// keepPersistent drops the passing uses that the previous scan did not have.
-func (sc *scanner) keepPersistent(before []passingUse) {
-	seen := map[passingUse]bool{}
+// carryUses adds the previous scan's counts to the passing uses that persist.
+func (sc *scanner) carryUses(before []passingUse) {
+	seen := map[passingUse]int{}
 	for _, u := range before {
-		seen[passingUse{kind: u.kind, of: u.of}] = true
+		seen[passingUse{kind: u.kind, of: u.of}] = u.seen
 	}
-	sc.passing = slices.DeleteFunc(sc.passing, func(u passingUse) bool { return !seen[passingUse{kind: u.kind, of: u.of}] })
+	for i, u := range sc.passing {
+		sc.passing[i].seen += seen[passingUse{kind: u.kind, of: u.of}]
+	}
 }
 
 // warnings returns one line for each reason and container.

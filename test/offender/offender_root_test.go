@@ -207,13 +207,33 @@ func TestAUnixSocketBetweenContainersIsReportedNotRefused(t *testing.T) {
 	p := newPod(t)
 	p.run(t, "a", "abstract listener", options{})
 	p.run(t, "b", "abstract client", options{})
-	var uses []string
-	for range 2 { // a scan can miss a connection that is accepted while it runs, which happens only once
-		report := p.look(t)
-		require.Empty(t, report.Refusals)
-		for _, use := range report.Uses {
-			uses = append(uses, string(use.Kind))
+	requireSidecarSockets(t, p.look(t))
+}
+
+// The first scan reads the listener's descriptors before it accepts, and the sockets afterwards. So it misses the connection.
+func TestAUnixSocketThatIsAcceptedDuringTheScanIsReported(t *testing.T) {
+	p := newPod(t)
+	listener, client := p.run(t, "a", "late listener", options{}), p.run(t, "b", "abstract client", options{})
+	target, accepted := p.target(), func() bool { return read(listener.disk+"/upper/accepted") != "" }
+	target.Landlocked = func(tid int) bool { // called when the scan reaches a thread
+		if tid == client.init && !accepted() {
+			require.NoError(t, unix.Kill(listener.init, unix.SIGUSR1))
+			eventually(t, "the listener accepts", accepted)
 		}
+		return false
+	}
+	report, err := preflight.Scan(limited(t), target)
+	require.NoError(t, err)
+	require.True(t, accepted())
+	requireSidecarSockets(t, report)
+}
+
+func requireSidecarSockets(t *testing.T, report preflight.Report) {
+	t.Helper()
+	require.Empty(t, report.Refusals)
+	var uses []string
+	for _, use := range report.Uses {
+		uses = append(uses, string(use.Kind))
 	}
 	require.Contains(t, uses, "sidecar-sockets")
 }

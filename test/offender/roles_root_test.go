@@ -5,6 +5,7 @@ package offender
 import (
 	"errors"
 	"os"
+	"os/signal"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -42,6 +43,7 @@ func roles() map[string]func() error {
 		"client":               func() error { return client("/outside") },
 		"receiver":             func() error { return receive("/outside") },
 		"abstract listener":    func() error { return listenUnix("\x00offender") },
+		"late listener":        lateListener,
 		"abstract client":      func() error { return client("\x00offender") },
 		"descriptor sender":    descriptorSender,
 		"memory giver":         memoryGiver,
@@ -97,4 +99,18 @@ func result(errno syscall.Errno) error {
 		return errno
 	}
 	return nil
+}
+
+// lateListener is an abstract listener that accepts on SIGUSR1, and then writes /accepted.
+func lateListener() error {
+	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+	asked := make(chan os.Signal, 1)
+	signal.Notify(asked, unix.SIGUSR1)
+	go func() {
+		<-asked
+		if _, _, err := unix.Accept(fd); err == nil {
+			_ = os.WriteFile("/accepted", []byte("yes"), 0o600) // the test waits for it
+		}
+	}()
+	return errors.Join(err, unix.Bind(fd, &unix.SockaddrUnix{Name: "\x00offender"}), unix.Listen(fd, 8))
 }
