@@ -20,14 +20,42 @@ const (
 
 // lockLoopback keeps a pod from sending TCP segments to itself. They are dropped on output, so the kernel knows that they were
 // not sent, and sends them without a timeout after the next ACK.
+//
+// TCP takes a drop at the device's egress hook for local congestion. A drop at any other hook counts as an unanswered keepalive probe,
+// and enough of those end a connection (tcp_keepalive_timer). Linux has that hook since 5.16.
 func lockLoopback(netNS string) error {
-	// The table goes first, alone: a kernel without nf_tables answers a batch once, and Flush waits for an answer to each message.
-	addTable := func(conn *nftables.Conn, table *nftables.Table) { conn.AddTable(table) }
-	err := changeRules(netNS, addTable, func(conn *nftables.Conn, table *nftables.Table) {
-		chain := conn.AddChain(&nftables.Chain{
-			Name: "output", Table: table, Type: nftables.ChainTypeFilter,
-			Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
-		})
+	err := lockAt(netNS, egressChain())
+	if err != nil {
+		err = ignoreUnsupported(lockAt(netNS, outputChain()))
+	}
+	if err != nil {
+		return fmt.Errorf("stopping the pod's loopback traffic (nf_tables): %w", err)
+	}
+	return nil
+}
+
+func egressChain() *nftables.Chain {
+	return &nftables.Chain{
+		Name: "egress", Table: &nftables.Table{Name: lockTable, Family: nftables.TableFamilyNetdev}, Type: nftables.ChainTypeFilter,
+		Hooknum: nftables.ChainHookEgress, Priority: nftables.ChainPriorityRaw, Device: "lo",
+	}
+}
+
+func outputChain() *nftables.Chain {
+	return &nftables.Chain{
+		Name: "output", Table: &nftables.Table{Name: lockTable, Family: nftables.TableFamilyINet}, Type: nftables.ChainTypeFilter,
+		Hooknum: nftables.ChainHookOutput, Priority: nftables.ChainPriorityRaw,
+	}
+}
+
+func lockAt(netNS string, chain *nftables.Chain) error {
+	return withRules(netNS, func(conn *nftables.Conn) error {
+		// The table goes first, alone: a kernel without nf_tables answers a batch once, and Flush waits for an answer to each message.
+		table := conn.AddTable(chain.Table)
+		if err := conn.Flush(); err != nil {
+			return err
+		}
+		conn.AddChain(chain)
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
 			&expr.Meta{Key: expr.MetaKeyOIF, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(loopbackIndex)},
@@ -37,24 +65,28 @@ func lockLoopback(netNS string) error {
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(criuMark)},
 			&expr.Verdict{Kind: expr.VerdictDrop},
 		}})
+		return conn.Flush()
 	})
-	if err != nil {
-		return fmt.Errorf("stopping the pod's loopback traffic (nf_tables): %w", err)
-	}
-	return nil
 }
 
 // unlockLoopback undoes lockLoopback. It is idempotent.
 func unlockLoopback(netNS string) error {
-	err := changeRules(netNS, (*nftables.Conn).DelTable)
+	err := ignoreUnsupported(withRules(netNS, func(conn *nftables.Conn) error {
+		tables, err := conn.ListTables()
+		for _, table := range tables {
+			if table.Name == lockTable {
+				conn.DelTable(table)
+			}
+		}
+		return errors.Join(err, conn.Flush())
+	}))
 	if err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.EINVAL) { // the table or the namespace is gone
 		return fmt.Errorf("resuming the pod's loopback traffic: %w", err)
 	}
 	return nil
 }
 
-// changeRules commits each change in turn. It does nothing on a kernel without nf_tables, of which preflight has warned.
-func changeRules(netNS string, changes ...func(*nftables.Conn, *nftables.Table)) error {
+func withRules(netNS string, change func(*nftables.Conn) error) error {
 	ns, err := netns.GetFromPath(netNS)
 	if err != nil {
 		return err
@@ -62,19 +94,14 @@ func changeRules(netNS string, changes ...func(*nftables.Conn, *nftables.Table))
 	defer ns.Close()
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)), nftables.AsLasting())
 	if err != nil {
-		return ignoreUnsupported(err)
+		return err
 	}
 	// Closing waits 10 to 20 ms for a kernel grace period, which the frozen pod should not.
 	defer func() { go conn.CloseLasting() }() //nolint:errcheck // the change has been committed or refused
-	for _, change := range changes {
-		change(conn, &nftables.Table{Name: lockTable, Family: nftables.TableFamilyINet})
-		if err := conn.Flush(); err != nil {
-			return ignoreUnsupported(err)
-		}
-	}
-	return nil
+	return change(conn)
 }
 
+// ignoreUnsupported drops the error of a kernel without nf_tables, of which preflight has warned.
 func ignoreUnsupported(err error) error {
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EPROTONOSUPPORT) {
 		return nil

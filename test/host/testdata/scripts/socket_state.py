@@ -79,7 +79,6 @@ def changed_sockets() -> Iterator[tuple[str, socket.socket]]:
                         continue
             if s.type == SOCK_STREAM and family in LOOPBACK:
                 s.setsockopt(TCP, socket.TCP_CONGESTION, b"reno")
-                s.setsockopt(TCP, socket.TCP_KEEPIDLE, 1000)  # with 1, a probe that a slow pause loses would end the connection
             if kind == "udp":
                 s.setsockopt(IP, socket.IP_OPTIONS, b"\x01\x01\x01\x00")
                 s.setsockopt(UDP, 1, 1)  # UDP_CORK
