@@ -231,7 +231,16 @@ func TestKernelEndsEveryFault(t *testing.T) {
 		t.Run(kind, func(t *testing.T) {
 			h := newHosts(t)
 			f := h.flow(self+agentPort, peer+agentPort)
-			h.inject(kind, &droverv1.Fault{Kind: kind, Percent: 100, BitsPerSecond: 1e6, Duration: durationpb.New(100 * time.Millisecond)})
+			// A busy machine may send its first packet after a short fault has ended, so each attempt lasts twice as long.
+			for duration := 100 * time.Millisecond; ; duration *= 2 {
+				require.Less(t, duration, timeout, "the fault never touched a packet")
+				h.inject(kind, &droverv1.Fault{Kind: kind, Percent: 100, BitsPerSecond: 1e6, Duration: durationpb.New(duration)})
+				if passed := h.passes(f.near, f.far); h.packets(kind) > 0 {
+					require.True(t, !passed || kind == Rate, "the packet is dropped")
+					break
+				}
+				require.NoError(t, Heal(kind))
+			}
 			h.await("packets pass untouched", func() bool {
 				before := h.packets(kind)
 				return h.passes(f.near, f.far) && h.passes(f.far, f.near) && h.packets(kind) == before
