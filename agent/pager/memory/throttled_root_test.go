@@ -4,8 +4,10 @@ package memory
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -47,25 +49,20 @@ func TestThrottledPodIsWatched(t *testing.T) {
 	set := p.throttled()
 	set(0.01)
 	p.tell("saturate %d 2000 1000000", a)
-	hurried, scans := 0, 0
+	hurried := 0
+	log := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelDebug})) // says why tracking did not start
 	for range 5 {
-		m, err := Open(t.Context(), []Container{{Name: "c", Cgroup: p.cgroup}}, Options{Tracking: WriteProtect, Hurry: func() func() {
+		m, err := Open(t.Context(), []Container{{Name: "c", Cgroup: p.cgroup}}, Options{Tracking: WriteProtect, Log: log, Hurry: func() func() {
 			hurried++
-			set(1)
+			set(float64(runtime.NumCPU()))
 			return func() { set(0.01) }
 		}})
 		require.NoError(t, err)
-		// On a busy machine a process may not stop in time even without its limit. The next scan then tries again.
-		watched := false
-		for try := 0; try < attempts && !watched; try++ {
-			scan(t, m)
-			scans++
-			smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", p.cmd.Process.Pid))
-			require.NoError(t, err)
-			watched = strings.Contains(string(smaps), " uw")
-		}
-		require.True(t, watched, "a mapping is write-protected")
+		scan(t, m)
+		smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", p.cmd.Process.Pid))
+		require.NoError(t, err)
+		require.Contains(t, string(smaps), " uw")
 		require.NoError(t, m.Close())
 	}
-	require.Equal(t, scans, hurried, "the limit is lifted for each attempt")
+	require.Equal(t, 5, hurried)
 }
