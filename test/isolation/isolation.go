@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"strings"
 	"testing"
 
@@ -69,6 +70,8 @@ func isolate(name string) int {
 	}
 	tests := Command(asInit)
 	tests.SysProcAttr = &unix.SysProcAttr{Cloneflags: unix.CLONE_NEWNS | unix.CLONE_NEWNET | unix.CLONE_NEWPID, Pdeathsig: unix.SIGKILL}
+	// The tests get an interrupt too. This process stays, to clean up after them.
+	signal.Notify(make(chan os.Signal, 1), os.Interrupt)
 	code := exitCode(tests.Run())
 	if left, err := sweep(name); err != nil {
 		fmt.Println("the tests left something:", err, left)
