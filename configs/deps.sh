@@ -31,7 +31,7 @@ criu_need=4.1
 # The CRIU that drover is tested with, and its checksum as in Debian's criu_4.2.1-1.dsc.
 criu_pin=4.2.1
 criu_pin_sha256=29ec0ee09e296479fe7048c80980e8ef1d0684d0b0204c2b101dfea19f6725b9
-golangci_pin=2.15.0
+golangci_pin=2.12.2
 govulncheck_pin=1.8.0
 checkpointctl_pin=1.7.0
 
@@ -373,6 +373,8 @@ go_tool() {
 	if there=$(command -v "$1") && go version -m "$there" 2>/dev/null | grep -qE "^\s+mod\s+\S+\s+v$2\s"; then
 		say "$1" "have $2"
 		cp "$there" "$tools/.$1.new" && mv "$tools/.$1.new" "$tools/$1-$2"
+	elif [ "$1" = golangci-lint ] && from_conda "$1" "$2"; then
+		say "$1" "installed $2 from conda-forge, $4"
 	else
 		say "$1" "installing $2, $4 (a few minutes, once)"
 		scratch
@@ -380,6 +382,13 @@ go_tool() {
 		mv "$tmp/$1" "$tools/$1-$2"
 	fi
 	ln -sfn "$1-$2" "$tools/$1"
+}
+
+# from_conda NAME VERSION: takes conda-forge's build of a Go program, which saves minutes of compiling. It fails without micromamba.
+from_conda() {
+	scratch
+	micromamba create --yes --quiet --root-prefix "$tmp/mamba" --prefix "$tmp/conda" --override-channels --channel conda-forge --no-deps \
+		"$1=$2" >/dev/null 2>&1 9>&- && cp "$tmp/conda/bin/$1" "$tools/.$1.new" && mv "$tools/.$1.new" "$tools/$1-$2"
 }
 
 install_protoc() {
