@@ -41,9 +41,11 @@ func (f Flow) SNAT() bool { return !f.Passive && f.Orig.Src != f.Reply.Dst }
 // NAT reports whether the host changes either end of the connection.
 func (f Flow) NAT() bool { return f.DNAT() || f.SNAT() }
 
-// States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). TimeWait and those after it have no socket to move.
+// States of a TCP flow (linux/netfilter/nf_conntrack_tcp.h). In TimeWait and those after it, a SYN replaces the entry.
 const (
+	synReceived = 2
 	Established = 3
+	FinWait     = 4
 	TimeWait    = 7
 )
 
@@ -64,8 +66,11 @@ const (
 // Status bits of a flow (linux/netfilter/nf_conntrack_common.h).
 const seenReply, assured, confirmed, fixedTimeout = 1 << 1, 1 << 2, 1 << 3, 1 << 10
 
-// tcpLiberal turns off the check of sequence numbers, which a new entry does not know.
-const tcpLiberal = 0x08
+// Flags of a TCP flow. A new entry has not seen the connection's earlier segments.
+const (
+	tcpCloseInit = 0x04 // as if it had seen the first FIN; otherwise no SYN would replace the entry
+	tcpLiberal   = 0x08 // turns off the check of sequence numbers
+)
 
 // nest adds a nested attribute.
 func nest(e *netlink.AttributeEncoder, kind uint16, fill func(*netlink.AttributeEncoder)) {
@@ -118,15 +123,20 @@ func (f Flow) encode(e *netlink.AttributeEncoder) {
 	if f.DNAT() {
 		encodeNAT(e, ctaDNAT, f.Reply.Src)
 	}
-	if f.SNAT() {
+	if f.NAT() { // also an unchanged source, or the kernel would pick another port if the reply tuple is taken
 		encodeNAT(e, ctaSNAT, f.Reply.Dst)
 	}
+	f.encodeState(e)
+}
+
+func (f Flow) encodeState(e *netlink.AttributeEncoder) {
+	const flags = tcpCloseInit | tcpLiberal
 	if f.Protocol == unix.IPPROTO_TCP {
 		nest(e, ctaProtoInfo, func(e *netlink.AttributeEncoder) {
 			nest(e, protoInfoTCP, func(e *netlink.AttributeEncoder) {
-				e.Uint8(tcpState, f.State)
-				e.Bytes(tcpFlagsOrig, []byte{tcpLiberal, tcpLiberal}) // flags and mask
-				e.Bytes(tcpFlagsReply, []byte{tcpLiberal, tcpLiberal})
+				e.Uint8(tcpState, max(f.State, synReceived)) // the SYN-ACK may have passed another entry
+				e.Bytes(tcpFlagsOrig, []byte{flags, flags})  // flags and mask
+				e.Bytes(tcpFlagsReply, []byte{flags, flags})
 			})
 		})
 	}

@@ -151,15 +151,40 @@ func (t Table) filtered(addrs []netip.Addr) (all []Flow, err error) {
 func (t Table) Put(f Flow) (err error) {
 	const attempts = 8 // a packet may create another entry meanwhile
 	for range attempts {
-		if _, err = t.request(msgNew, f.Orig.Src.Addr(), netlink.Create|netlink.Excl|netlink.Acknowledge, f.encode); !errors.Is(err, unix.EEXIST) {
+		if err = t.create(f); !errors.Is(err, unix.EEXIST) {
 			break
 		}
 		if err := t.Delete(f); err != nil {
 			return err
 		}
 	}
-	if err != nil {
+	return err
+}
+
+// Add adds a flow, unless an entry has one of its tuples.
+func (t Table) Add(f Flow) error {
+	if err := t.create(f); !errors.Is(err, unix.EEXIST) {
+		return err
+	}
+	return nil
+}
+
+func (t Table) create(f Flow) error {
+	if _, err := t.request(msgNew, f.Orig.Src.Addr(), netlink.Create|netlink.Excl|netlink.Acknowledge, f.encode); err != nil {
 		return fmt.Errorf("tracking the connection from %v to %v: %w", f.Orig.Src, f.Orig.Dst, err)
+	}
+	return nil
+}
+
+// Update sets the state and the timeout of a flow, if it still exists. Unlike with Put, no packet can miss the entry.
+func (t Table) Update(f Flow) error {
+	_, err := t.request(msgNew, f.Orig.Src.Addr(), netlink.Acknowledge, func(e *netlink.AttributeEncoder) {
+		f.Orig.encode(e, ctaOrig, f.Protocol)
+		e.Uint32(ctaTimeout, f.Timeout)
+		f.encodeState(e)
+	})
+	if err != nil && !errors.Is(err, unix.ENOENT) {
+		return fmt.Errorf("updating the connection from %v to %v: %w", f.Orig.Src, f.Orig.Dst, err)
 	}
 	return nil
 }

@@ -39,3 +39,20 @@ func TestBothWaysOfListingFindTheFlowsOfAnAddress(t *testing.T) {
 	requireOwn(table.Of(own...))
 	requireOwn(table.filtered(own))
 }
+
+func TestAFlowKeepsItsPortIfItsReplyTupleIsTaken(t *testing.T) {
+	runtime.LockOSThread() // the thread and its namespace end with the test
+	require.NoError(t, unix.Unshare(unix.CLONE_NEWNET))
+	table, err := Open(0)
+	require.NoError(t, err)
+	defer table.Close()
+	direct := Tuple{netip.MustParseAddrPort("10.0.0.1:5000"), netip.MustParseAddrPort("10.0.0.2:80")}
+	f := Flow{Protocol: unix.IPPROTO_TCP, Orig: direct, Reply: direct.Inverse(), State: Established, Timeout: 600}
+	require.NoError(t, table.Put(f))
+	f.Orig.Dst = netip.MustParseAddrPort("10.1.0.1:80")
+	require.NoError(t, table.Put(f))
+	all, err := table.All()
+	require.NoError(t, err)
+	require.Len(t, all, 1)
+	require.Equal(t, []Tuple{f.Orig, f.Reply}, []Tuple{all[0].Orig, all[0].Reply})
+}
