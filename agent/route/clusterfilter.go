@@ -168,11 +168,12 @@ func (f filter) addHomes(homes []ClusterNode) {
 //	  iifname "drv*" ip daddr @pods goto mesh
 //	}
 //	chain mesh {
-//	  iifname "drv*" oifname != "drv*" snat to ip saddr
+//	  iifname "drv*" oifname != "drv*" goto unchanged
 //	  MARKED snat to NODE
 //	  iifname != "drover-vx" oifname "drover-vx" ip saddr != @pods snat to NODE
-//	  snat to ip saddr
+//	  goto unchanged
 //	}
+//	chain unchanged { the rules of keepPorts; snat to ip saddr }
 //	chain outside { type nat hook postrouting priority srcnat + 10
 //	  iifname "drv*" masquerade
 //	}
@@ -185,7 +186,11 @@ func (f filter) addSourceNAT(pods *nftables.Set, node netip.Addr) {
 	}
 	unmark := masked(^uint32(masqueradeMark), &expr.Meta{Key: expr.MetaKeyMARK, SourceRegister: true, Register: 1})
 	toNode := slices.Concat(unmark, nft.HeaderOf(node).SNAT(node))
-	keep := slices.Concat(unmark, []expr.Any{loadAddress(ipv4Source), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}})
+
+	unchanged := f.Conn.AddChain(&nftables.Chain{Name: "unchanged", Table: f.Table})
+	f.keepPorts(unchanged, nft.HeaderOf(node))
+	f.Rule(unchanged, []expr.Any{loadAddress(ipv4Source), &expr.NAT{Type: expr.NATTypeSourceNAT, Family: unix.NFPROTO_IPV4, RegAddrMin: 1}})
+	keep := slices.Concat(unmark, []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: unchanged.Name}})
 
 	mesh := f.Conn.AddChain(&nftables.Chain{Name: "mesh", Table: f.Table})
 	f.Rule(mesh, nft.InputPrefix(vethPrefix), leaves(expr.CmpOpNeq, []byte(vethPrefix)), keep)

@@ -64,11 +64,7 @@ func (f filter) addMasquerade(answers *nftables.Chain, pods netip.Prefix, direct
 	}, masquerade)
 	f.Rule(egress, out, overlay(expr.CmpOpEq), masquerade)
 	resumes := slices.Concat(nft.Tracked(expr.CtKeySTATE, expr.CtStateBitNEW, expr.CmpOpNeq), overlay(expr.CmpOpEq), out)
-	f.Rule(answers, resumes, nft.Protocol(unix.IPPROTO_TCP), []expr.Any{
-		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
-		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{nft.SYN}, Xor: []byte{0}},
-		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0}},
-	}, nft.Accept())
+	f.Rule(answers, resumes, continuesTCP(), nft.Accept())
 	f.Rule(answers, resumes, nft.Protocol(unix.IPPROTO_UDP), nft.Accept())
 	return err
 }

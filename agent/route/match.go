@@ -22,6 +22,15 @@ func fromOutside(pods netip.Prefix) []expr.Any {
 // overlay compares a packet's input device with the overlay device.
 func overlay(op expr.CmpOp) []expr.Any { return nft.Input(op, Device) }
 
+// continuesTCP matches TCP segments without a SYN.
+func continuesTCP() []expr.Any {
+	return append(nft.Protocol(unix.IPPROTO_TCP),
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 13, Len: 1},
+		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{nft.SYN}, Xor: []byte{0}},
+		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0}},
+	)
+}
+
 // asks matches datagrams to a port below the ephemeral range, which starts at firstChosen.
 func asks() []expr.Any { return nft.DestinationPort(unix.IPPROTO_UDP, expr.CmpOpLt, firstChosen) }
 

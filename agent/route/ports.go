@@ -1,0 +1,29 @@
+package route
+
+import (
+	"slices"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
+)
+
+// keepPorts adds these rules to a chain for source NAT, where MATCH stands for the given expressions:
+//
+//	iifname "drover-vx" meta l4proto tcp MATCH snat to ip saddr : tcp sport
+//	tcp flags & syn == 0 MATCH snat to ip saddr : tcp sport
+//
+// If another entry has the tuple of a new one, the kernel picks another source port, even without a NAT rule. That is right only
+// for a SYN on the client's node, whose entry moves with the client. Elsewhere it leads to a reset, at once or at the next move. With
+// a fixed port the kernel drops the segment instead, and TCP retransmits it.
+func (f filter) keepPorts(chain *nftables.Chain, ip nft.Header, match ...[]expr.Any) {
+	keep := append(slices.Concat(match...),
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: ip.SourceOffset, Len: ip.AddrSize},
+		&expr.Payload{DestRegister: 2, Base: expr.PayloadBaseTransportHeader, Offset: 0, Len: 2},
+		&expr.NAT{Type: expr.NATTypeSourceNAT, Family: ip.NFProto, RegAddrMin: 1, RegProtoMin: 2},
+	)
+	f.Rule(chain, overlay(expr.CmpOpEq), nft.Protocol(unix.IPPROTO_TCP), keep)
+	f.Rule(chain, continuesTCP(), keep)
+}
