@@ -2,14 +2,8 @@ package route
 
 import (
 	"encoding/binary"
-	"errors"
-	"fmt"
 	"net/netip"
 	"slices"
-
-	"github.com/vishvananda/netlink/nl"
-	"github.com/vishvananda/netns"
-	"golang.org/x/sys/unix"
 )
 
 // Connection identifies a TCP connection of a pod, which has one address in each family.
@@ -42,41 +36,15 @@ func (r *Router) Orphans(uid string) (all []Orphan, leftBehind int, err error) {
 	return all, leftBehind, wrap(err, "listing the closed connections of pod %s", uid)
 }
 
-// Offsets in struct inet_diag_msg (linux/inet_diag.h), and its size.
-const diagMsgUnacked, diagMsgInode, diagMsgSize = 60, 68, 72
-
 // orphans lists the orphaned sockets. Those in FIN_WAIT2 have nothing left to send, but some systems discard unread data when
 // they get a reset. Those in TIME_WAIT are finished. The caller holds op.
 func (ep *endpoint) orphans() (all []Orphan, err error) {
-	const finWait1, finWait2, lastAck, closing = 4, 5, 9, 11 // net/tcp_states.h
-	conn, err := nl.GetNetlinkSocketAt(ep.ns, netns.None(), unix.NETLINK_INET_DIAG)
-	if err != nil {
-		return nil, err
-	}
-	defer conn.Close()
-	for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
-		body := diagBody(family)
-		binary.NativeEndian.PutUint32(body[4:], 1<<finWait1|1<<finWait2|1<<lastAck|1<<closing)
-		answers, err := tcpDiag{conn}.request(diagRequest, unix.NLM_F_DUMP, body).Execute(unix.NETLINK_INET_DIAG, 0)
-		if err != nil {
-			return nil, fmt.Errorf("listing sockets: %w", err)
+	err = ep.eachConnection(finSent, func(c Connection, msg []byte) {
+		if binary.NativeEndian.Uint32(msg[diagMsgInode:]) == 0 { // otherwise a process has it, and has only called shutdown
+			all = append(all, Orphan{Connection: c, Unacked: binary.NativeEndian.Uint32(msg[diagMsgUnacked:]), Internal: ep.internal(c.Peer.Addr())})
 		}
-		for _, a := range answers {
-			if len(a) < diagMsgSize {
-				return nil, errors.New("listing sockets: the kernel's answer is too short")
-			}
-			if binary.NativeEndian.Uint32(a[diagMsgInode:]) != 0 { // a process has it, and has only called shutdown
-				continue
-			}
-			id := connectionID(a[diagMsgID : diagMsgID+diagIDSize])
-			peer := netip.AddrPortFrom(id.peer(family), binary.BigEndian.Uint16(id[2:]))
-			all = append(all, Orphan{
-				Connection: Connection{peer, binary.BigEndian.Uint16(id[:])},
-				Unacked:    binary.NativeEndian.Uint32(a[diagMsgUnacked:]), Internal: ep.internal(peer.Addr()),
-			})
-		}
-	}
-	return all, nil
+	})
+	return all, err
 }
 
 // internal reports whether a peer's address is in the pod itself.

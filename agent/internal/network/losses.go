@@ -40,6 +40,7 @@ func (b *Buffer) RepeatTails(p state.Pod, node string) {
 
 // ReleaseArrived is [Buffer.Release] for a pod that was restored here. After a move it also makes up for lost TCP segments.
 func (b *Buffer) ReleaseArrived(ctx context.Context, p migrate.Plan) error {
+	defer b.unmuteSoon(p)
 	fresh := p.Source != p.Target && b.Router.Holds(p.Pod.UID) // otherwise the connections may be far ahead of their images
 	if fresh {
 		b.RepeatTails(p.Pod, p.Source)

@@ -87,7 +87,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 		return nil, err
 	}
 	watchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 2)}
+	d := &dump{images: make(chan migrate.Image), stop: cancel, done: make(chan struct{}), last: make(chan migrate.Image, 3)}
 	d.suspendPriority = s.Freezer.SuspendPriority
 	d.closing = s.Packets.NewClosing(p)
 	d.keepClosing = func() { d.closing.Keep(images, d.last) }
@@ -158,10 +158,12 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 }
 
 func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send chan<- migrate.Image) error {
-	if s.Attach == nil {
-		return nil
+	names, err := s.Packets.SaveOpening(p, dir)
+	if err == nil && s.Attach != nil {
+		var more []string
+		more, err = s.Attach(ctx, p, dir)
+		names = append(names, more...)
 	}
-	names, err := s.Attach(ctx, p, dir)
 	for _, name := range names {
 		select {
 		case send <- migrate.Image{Name: name, Path: filepath.Join(dir, name)}:
