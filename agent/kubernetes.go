@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/target"
 	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -52,7 +53,8 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	p.topology.Traffic.KubeletSockets = clusternet.KubeletSockets
 	connections := from.Flows.Kubelet()
 	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
-	attachments := kubemove.Attachments{connections.Image(), projected.Volumes{Driver: a.kubelet}}
+	volumes := projected.Volumes{Driver: a.kubelet}
+	attachments := kubemove.Attachments{connections.Image(), volumes}
 	recreator := &recreate.Recreator{
 		Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
 	}
@@ -64,7 +66,10 @@ func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target,
 	p.target = &kubemove.Destination{
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
-	p.moves.Kubernetes, from.Attach = p.mover, attachments.Save
+	p.moves.Kubernetes = p.mover
+	from.Attach = func(ctx context.Context, plan migrate.Plan, dir string) ([]string, error) {
+		return kubemove.Attachments{connections.Image().For(plan), volumes}.Save(ctx, plan, dir)
+	}
 	pods := kubemove.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister, Rules: pod.PlacementOf}
 	p.backend.Drainer.Dispatch.Kubelet, p.topology.Unadopted = pods, pods.Unadopted
 	if a.config.Drills.Enabled {

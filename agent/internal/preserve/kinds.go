@@ -11,6 +11,7 @@ const (
 	OpenPorts          Kind = "open-ports"
 	PassedStartupProbe Kind = "passed-startup-probe"
 	ProcessSettings    Kind = "process-settings"
+	RemappedPorts      Kind = "remapped-ports"
 	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
 	SocketState        Kind = "socket-state"
@@ -51,6 +52,7 @@ func rules() []rule {
 			kind: ProcessSettings, patch: "process-settings",
 			what: "settings such as CPU affinity, I/O priority or timer slack", effect: "they are reset",
 		},
+		{kind: RemappedPorts, what: "connections to which its node has given another source port", effect: "they are reset", target: true},
 		{
 			kind: SemaphoreUndo, patch: "process-settings",
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",

@@ -77,7 +77,11 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Uses = append(facts.Uses, closing...)
+	remapped, err := s.Flows.Uses(p)
+	if err != nil {
+		return migrate.Facts{}, err
+	}
+	facts.Uses = slices.Concat(facts.Uses, closing, remapped)
 	warnOfNAT := s.Packets.NATWarnings
 	if s.Flows.Carries(p) {
 		warnOfNAT = s.Flows.Warnings

@@ -37,6 +37,9 @@ func (tr *Target) Image(ctx context.Context, p migrate.Plan, name string, r io.R
 	if err = errors.Join(err, f.Close()); err != nil {
 		return migrate.File{}, err
 	}
+	if err := tr.Flows.ImageArrived(p, name, f.Name()); err != nil {
+		return migrate.File{}, err
+	}
 	tr.Packets.ImageArrived(p, name, f.Name())
 	tr.Restorer.ImageArrived(ctx, p, name, f.Name())
 	return migrate.File{Name: name, Size: size, Digest: memsync.SHA256Digest(digest)}, nil

@@ -141,7 +141,7 @@ func (tr *Target) Restore(ctx context.Context, p migrate.Plan) (migrate.Restore,
 	}}, nil
 }
 
-// restoreWithConnections redirects the pod's closing connections and loads its tracked ones while CRIU restores it.
+// restoreWithConnections redirects the pod's closing connections and completes its tracked ones while CRIU restores it.
 type restoreWithConnections struct {
 	migrate.Restore
 	add func() error

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"sync"
 
@@ -16,13 +17,15 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/bounded"
 )
 
 // router is what a Carrier needs of the node's network.
 type router interface {
 	AnchorsError() error
-	Orphans(uid string) (all []route.Orphan, leftBehind int, err error)
+	Connections(uid string) (map[route.Connection]bool, error)
 	Remnants(ctx context.Context, mesh cluster.State) ([]route.Remnant, error)
 }
 
@@ -34,6 +37,7 @@ type Carrier struct {
 	Table  conntrack.Table
 
 	changing sync.Mutex // keeps the clean-up of one move from deleting what the next has loaded
+	leaving  sync.Map   // the topology, by uid, of each pod that may leave entries for the Cleaner
 }
 
 // anchorWarnings describes the carried TCP connections that depend on another node than the one with the mark target.
@@ -58,9 +62,13 @@ func tooMany(flows []conntrack.Flow) error {
 }
 
 // save returns the image with the entries that the target needs. The source keeps its own, so a rollback has nothing to undo.
-func (c *Carrier) save(t topology) ([]byte, error) {
+func (c *Carrier) save(uid string, t topology) ([]byte, error) {
 	flows, err := c.Table.Of(t.addrs...)
 	if err != nil {
+		return nil, err
+	}
+	c.leaving.Store(uid, t)
+	if t.sockets, err = c.Router.Connections(uid); err != nil {
 		return nil, err
 	}
 	if flows, _ = t.carried(flows); len(flows) > maxFlows {
@@ -72,42 +80,81 @@ func (c *Carrier) save(t topology) ([]byte, error) {
 		if err := lines.Encode(f); err != nil {
 			return nil, err
 		}
-		if t.portable(f) {
-			if err := c.Table.Put(mirror(f)); err != nil {
-				return nil, err
-			}
-		}
 	}
-	return image.Bytes(), nil
+	return image.Bytes(), each(t.mirrors(flows), c.Table.Put)
 }
 
-// load adds the entries of an image. It is idempotent.
-func (c *Carrier) load(t topology, image []byte) error {
-	flows, err := t.parse(image)
-	if err != nil {
-		return err
-	}
-	c.changing.Lock()
-	defer c.changing.Unlock()
-	var plain []conntrack.Flow
+func each(flows []conntrack.Flow, do func(conntrack.Flow) error) error {
 	for _, f := range flows {
-		switch {
-		case f.Mark == t.self: // the pod is back where this connection's entry has stayed
-		case f.Mark != 0:
-			err = c.Table.Put(f)
-		case t.portable(f):
-			err = errors.Join(c.Table.Put(mirror(f)), c.Table.Put(f))
-		default:
-			plain = append(plain, f)
-		}
-		if err != nil {
+		if err := do(f); err != nil {
 			return err
 		}
 	}
-	return c.putPlain(t, plain)
+	return nil
 }
 
-// putPlain adds flows without NAT. It keeps the entries that this node has for a peer, which may translate them.
+// ImageArrived loads the NAT and the anchors of an incoming pod, in place of stale entries. It ignores other images. The restore
+// would be too late: Activate, which runs beside it, lets replies bypass the source's NAT, and CRIU's sockets send.
+func (c *Carrier) ImageArrived(p migrate.Plan, name, file string) error {
+	if c == nil || name != imageName {
+		return nil
+	}
+	if p.Kubernetes != nil {
+		return c.loadFile(c.topology(*p.Kubernetes), file, c.load)
+	}
+	return c.loadFile(c.around(p.Pod), file, c.load)
+}
+
+func (c *Carrier) loadFile(t topology, file string, load func(topology, []byte) error) error {
+	image, err := bounded.ReadFile(file, maxImageSize)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	if err = load(t, image); err != nil {
+		if _, why := c.Table.Of(t.addrs...); errors.Is(why, conntrack.ErrUnsupported) { // as preflight has said
+			return nil
+		}
+	}
+	return err
+}
+
+// entries returns what this node needs for an image: the entries that packets can't do without, and the plain ones.
+func (t topology) entries(image []byte) (essential, tcp, udp []conntrack.Flow, err error) {
+	flows, err := t.parse(image)
+	essential = t.mirrors(flows)
+	for _, f := range flows {
+		switch {
+		case f.Mark == t.self: // the pod is back where this connection's entry has stayed
+		case f.Mark != 0 || t.portable(f):
+			essential = append(essential, f)
+		case f.Protocol == unix.IPPROTO_TCP:
+			tcp = append(tcp, f)
+		default:
+			udp = append(udp, f)
+		}
+	}
+	return essential, tcp, udp, err
+}
+
+// load puts the essential entries of an image. It is idempotent.
+func (c *Carrier) load(t topology, image []byte) error {
+	essential, _, _, err := t.entries(image)
+	c.changing.Lock()
+	defer c.changing.Unlock()
+	return errors.Join(err, each(essential, c.Table.Put))
+}
+
+// complete adds the plain entries of an image, and the others if they were lost since load. It is idempotent.
+func (c *Carrier) complete(t topology, image []byte) error {
+	essential, tcp, udp, err := t.entries(image)
+	c.changing.Lock()
+	defer c.changing.Unlock()
+	return errors.Join(err, each(append(essential, tcp...), c.Table.Add), c.putPlain(t, udp))
+}
+
+// putPlain adds UDP flows without NAT. It keeps the entries that this node has for a peer, which may translate them.
 func (c *Carrier) putPlain(t topology, flows []conntrack.Flow) error {
 	if len(flows) == 0 {
 		return nil
@@ -125,51 +172,4 @@ func (c *Carrier) putPlain(t topology, flows []conntrack.Flow) error {
 		}
 	}
 	return err
-}
-
-// forget removes the entries of a pod that does not run here. Those that its remnant or its peers use stay until they expire.
-func (c *Carrier) forget(ctx context.Context, uid string, t topology) error {
-	closing := sync.OnceValue(func() map[route.Connection]bool { return c.closing(ctx, uid) })
-	c.changing.Lock()
-	defer c.changing.Unlock()
-	if _, _, err := c.Router.Orphans(uid); !errors.Is(err, route.ErrNoPod) { // a later move is bringing it here
-		return err
-	}
-	flows, err := c.Table.Of(t.addrs...)
-	errs := []error{err}
-	for _, f := range flows {
-		sent := t.sent(f)
-		switch _, anchored := t.anchors[f.Mark]; {
-		case f.Passive:
-		case t.masqueraded(f):
-			errs = append(errs, c.Table.Delete(mirror(f)))
-		case !anchored && !t.portable(f):
-		case closing()[route.Connection{Peer: sent.Dst, Port: sent.Src.Port()}]:
-		case t.portable(f):
-			// The backend may be here. A plain entry replaces the flow, its mirror, and any that a packet makes in between.
-			plain := conntrack.Flow{Protocol: f.Protocol, Orig: f.Reply.Inverse(), Reply: f.Reply, State: f.State, Timeout: minTimeout}
-			errs = append(errs, c.Table.Delete(f), c.Table.Put(plain))
-		default:
-			errs = append(errs, c.Table.Delete(f))
-		}
-	}
-	for _, f := range flows { // last, because a mirror is needed for as long as its flow exists
-		if f.Passive && !closing()[route.Connection{Peer: f.Reply.Src, Port: f.Orig.Src.Port()}] {
-			f.Orig = f.Reply // the other tuple may be the plain entry's by now
-			errs = append(errs, c.Table.Delete(f))
-		}
-	}
-	return errors.Join(errs...)
-}
-
-// closing returns the connections that this node still finishes for a pod.
-func (c *Carrier) closing(ctx context.Context, uid string) map[route.Connection]bool {
-	all := map[route.Connection]bool{}
-	remnants, _ := c.Router.Remnants(ctx, c.State) // a remnant that can't be read must not hold up the clean-up
-	for _, r := range remnants {
-		for _, o := range r.Orphans {
-			all[o.Connection] = all[o.Connection] || r.UID == uid
-		}
-	}
-	return all
 }

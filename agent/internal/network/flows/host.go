@@ -5,13 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
@@ -62,6 +63,19 @@ func (c *Carrier) Warnings(p state.Pod) (warnings []string, err error) {
 	return warnings, err
 }
 
+// Uses reports whether a pod of either driver has connections that an older target can't keep.
+func (c *Carrier) Uses(p state.Pod) ([]preserve.Use, error) {
+	if c == nil || p.Kubernetes == nil && !c.Carries(p) {
+		return nil, nil
+	}
+	t := c.around(p)
+	flows, err := c.Table.Of(t.addrs...)
+	if !slices.ContainsFunc(flows, func(f conntrack.Flow) bool { return t.remapped(f) && f.State == conntrack.Established }) {
+		return nil, unlessUnsupported(err)
+	}
+	return []preserve.Use{{Kind: preserve.RemappedPorts, Who: "the pod"}}, nil
+}
+
 // TargetWarnings warns if this node can't keep the translated connections of a pod that moves here.
 func (c *Carrier) TargetWarnings(p migrate.Plan) []string {
 	if p.Source == p.Target || !c.Carries(p.Pod) {
@@ -79,8 +93,10 @@ func (c *Carrier) Save(_ context.Context, p migrate.Plan, dir string) ([]string,
 	if p.Source == p.Target || !c.Carries(p.Pod) {
 		return nil, nil
 	}
-	image, err := c.save(c.around(p.Pod))
-	if len(image) == 0 {
+	t := c.around(p.Pod)
+	t.oldTarget = !p.Preserves.Has(preserve.RemappedPorts)
+	image, err := c.save(p.Pod.UID, t)
+	if err != nil || len(image) == 0 {
 		return nil, unlessUnsupported(err)
 	}
 	return []string{imageName}, os.WriteFile(filepath.Join(dir, imageName), image, 0o600)
@@ -90,8 +106,13 @@ func (c *Carrier) Save(_ context.Context, p migrate.Plan, dir string) ([]string,
 // this node twice.
 func (c *Carrier) Expect(p state.Pod) error { return c.eachMirror(p, conntrack.Table.Put) }
 
-// Arrived undoes Expect after the move.
-func (c *Carrier) Arrived(p state.Pod) error { return c.eachMirror(p, conntrack.Table.Delete) }
+// Arrived cleans up on the target after the move, and undoes Expect.
+func (c *Carrier) Arrived(p state.Pod) error {
+	if !c.Carries(p) {
+		return nil
+	}
+	return errors.Join(unlessUnsupported(c.closeAnchored(p.UID, c.around(p))), c.eachMirror(p, conntrack.Table.Delete))
+}
 
 func (c *Carrier) eachMirror(p state.Pod, change func(conntrack.Table, conntrack.Flow) error) error {
 	if !c.Carries(p) {
@@ -109,28 +130,12 @@ func (c *Carrier) eachMirror(p state.Pod, change func(conntrack.Table, conntrack
 	return unlessUnsupported(err)
 }
 
-// Load adds the entries that Save has written on the source. It must succeed before the pod is activated.
+// Load adds the entries that Save has written on the source, and that ImageArrived has not. It must succeed before the pod resumes.
 func (c *Carrier) Load(p state.Pod, dir string) error {
 	if c == nil || p.Kubernetes != nil { // not Carries: the source may know of the first Service sooner
 		return nil
 	}
-	f, err := os.Open(filepath.Join(dir, imageName))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	} else if err != nil {
-		return err
-	}
-	defer f.Close()
-	image, err := io.ReadAll(io.LimitReader(f, maxImageSize+1))
-	if err != nil {
-		return err
-	}
-	if err = c.load(c.around(p), image); err != nil {
-		if _, why := c.Table.Of(p.Addr); errors.Is(why, conntrack.ErrUnsupported) { // as TargetWarnings has said
-			return nil
-		}
-	}
-	return err
+	return c.loadFile(c.around(p), filepath.Join(dir, imageName), c.complete)
 }
 
 // Forget removes the entries of a pod whose network has been removed from this node. It is idempotent.

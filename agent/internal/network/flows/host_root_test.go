@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"testing"
 	"time"
@@ -154,6 +155,7 @@ func (h *hosts) move(p *hostPod, to string, commit bool, reach func()) {
 	_, err = source.conns.Save(t.Context(), migrate.Plan{Pod: p.Pod, Source: p.Node, Target: to}, dir)
 	require.NoError(t, err)
 	for range 2 {
+		require.NoError(t, target.conns.ImageArrived(migrate.Plan{Pod: p.Pod}, imageName, filepath.Join(dir, imageName)))
 		require.NoError(t, target.conns.Load(p.Pod, dir))
 		reach()
 	}

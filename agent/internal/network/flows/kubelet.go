@@ -3,6 +3,7 @@ package flows
 import (
 	"context"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/kube"
 )
@@ -38,8 +39,11 @@ func (k Kubelet) Check(_ context.Context, m kube.Move, end migrate.Role) (found 
 // Begin does nothing: the connections are known only once the pod is frozen.
 func (Kubelet) Begin(context.Context, kube.Move, migrate.Role) error { return nil }
 
-// Finish removes the pod's own entries from the end at which it does not run.
+// Finish removes the pod's own entries from the end at which it does not run, and cleans up where it has arrived.
 func (k Kubelet) Finish(ctx context.Context, m kube.Move, end migrate.Role, moved bool) error {
+	if end == migrate.AsTarget && moved {
+		return k.c.closeAnchored(m.UID, k.c.topology(m))
+	}
 	if (end == migrate.AsSource) != moved {
 		return nil
 	}
@@ -47,20 +51,30 @@ func (k Kubelet) Finish(ctx context.Context, m kube.Move, end migrate.Role, move
 }
 
 // Image is the attachment that carries a pod's tracked connections.
-type Image struct{ c *Carrier }
+type Image struct {
+	c         *Carrier
+	oldTarget bool
+}
 
 // Image returns the attachment.
-func (k Kubelet) Image() Image { return Image(k) }
+func (k Kubelet) Image() Image { return Image{c: k.c} }
+
+// For returns an attachment that saves only what the target of a move accepts.
+func (i Image) For(p migrate.Plan) Image { return Image{i.c, !p.Preserves.Has(preserve.RemappedPorts)} }
 
 // Name names the image.
 func (Image) Name() string { return imageName }
 
 // Save returns the entries that the target needs.
-func (i Image) Save(_ context.Context, m kube.Move) ([]byte, error) { return i.c.save(i.c.topology(m)) }
+func (i Image) Save(_ context.Context, m kube.Move) ([]byte, error) {
+	t := i.c.topology(m)
+	t.oldTarget = i.oldTarget
+	return i.c.save(m.UID, t)
+}
 
-// Load adds the entries that Save has returned on the source.
+// Load adds the entries that Save has returned on the source, and that [Carrier.ImageArrived] has not.
 func (i Image) Load(_ context.Context, m kube.Move, data []byte) error {
-	return i.c.load(i.c.topology(m), data)
+	return i.c.complete(i.c.topology(m), data)
 }
 
 // Finish does nothing: the mirrors are needed until the source has cleaned up, and expire.

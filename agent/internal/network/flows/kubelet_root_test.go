@@ -206,7 +206,10 @@ func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
 	carry := func(source, target *testNode) {
 		image, err := source.conns.Kubelet().Image().Save(t.Context(), m)
 		require.NoError(t, err)
+		file := filepath.Join(t.TempDir(), imageName)
+		require.NoError(t, os.WriteFile(file, image, 0o600))
 		for range 2 {
+			require.NoError(t, target.conns.ImageArrived(migrate.Plan{Kubernetes: &m}, imageName, file))
 			require.NoError(t, target.conns.Kubelet().Image().Load(t.Context(), m, image))
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
+	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -40,6 +41,9 @@ type topology struct {
 	anchors map[uint32]string // the names of the nodes that can be anchors
 	routed  []netip.Prefix    // the peers that reach the pod, and that it reaches, wherever it runs
 	local   []netip.Prefix    // the pods of this node
+
+	sockets   map[route.Connection]bool // of the frozen pod; see [route.Router.Connections]
+	oldTarget bool                      // the next node refuses an image with remapped ports or plain TCP flows
 }
 
 // anchorOf returns the mark of the connections that must pass through a node. Package route forwards by it.
@@ -80,11 +84,27 @@ func (t topology) sent(f conntrack.Flow) conntrack.Tuple {
 	return f.Reply
 }
 
-// portable reports whether f leads from the pod through a Service to a backend that answers the pod wherever it runs. The NAT of
-// such a flow has to move with the pod.
+// connection returns how the pod's socket knows f.
+func (t topology) connection(f conntrack.Flow) route.Connection {
+	sent := t.sent(f)
+	return route.Connection{Peer: sent.Dst, Port: sent.Src.Port()}
+}
+
+// portable reports whether f leads from the pod, through a Service or with another source port, to a backend that answers the pod
+// wherever it runs. The NAT of such a flow has to move with the pod.
 func (t topology) portable(f conntrack.Flow) bool {
 	backend := f.Reply.Src
-	return t.isPod(f.Orig.Src) && f.DNAT() && (t.isPod(backend) || !f.SNAT() && within(t.routed, backend.Addr()))
+	return t.isPod(f.Orig.Src) && (f.DNAT() && t.isPod(backend) || f.NAT() && t.isPod(f.Reply.Dst) && within(t.routed, backend.Addr()))
+}
+
+// remapped reports whether the kernel has given a portable flow another source port, because an entry had its reply tuple.
+func (t topology) remapped(f conntrack.Flow) bool {
+	return t.portable(f) && f.SNAT() && !t.isPod(f.Reply.Src)
+}
+
+// direct reports whether f is a TCP connection without NAT from the pod to what may be a Service's backend.
+func (t topology) direct(f conntrack.Flow) bool {
+	return f.Protocol == unix.IPPROTO_TCP && !f.NAT() && t.isPod(f.Orig.Src) && within(t.routed, f.Orig.Dst.Addr())
 }
 
 // masqueraded reports whether a host pod has opened f, and this node has given it its own address.
@@ -100,7 +120,7 @@ func (t topology) foreign(f conntrack.Flow) bool {
 	return f.NAT() && !within(t.routed, f.Reply.Dst.Addr())
 }
 
-// carried returns the entries that the pod's next node needs. It omits plain ones beyond maxFlows, which only a policy would miss.
+// carried returns the entries that the pod's next node needs. It omits plain ones beyond maxFlows, which packets can create again.
 func (t topology) carried(flows []conntrack.Flow) (all []conntrack.Flow, omitted int) {
 	var plain []conntrack.Flow
 	for _, f := range flows {
@@ -117,7 +137,16 @@ func (t topology) carried(flows []conntrack.Flow) (all []conntrack.Flow, omitted
 // carry returns the entry that the pod's next node needs for an entry of this node, if it needs one. Unless the flow is portable,
 // that is an entry without NAT. Its mark, if any, names the node that has the NAT or the way to the peer.
 func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
-	if f.Passive || f.State >= conntrack.TimeWait {
+	established, open := t.sockets[t.connection(f)]
+	if open && f.Protocol == unix.IPPROTO_TCP {
+		f.Timeout = max(f.Timeout, minTimeout)
+		if f.State >= conntrack.TimeWait { // conntrack takes a retransmitted FIN for the peer's
+			if f.State = conntrack.FinWait; established {
+				f.State = conntrack.Established
+			}
+		}
+	}
+	if f.Passive || f.State >= conntrack.TimeWait || t.oldTarget && t.remapped(f) {
 		return f, false
 	}
 	if t.portable(f) {
@@ -130,6 +159,8 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 	case anchored && !f.NAT():
 	case t.masqueraded(f):
 		f.Mark = t.self
+	case open && t.direct(f) && !t.oldTarget: // its entry keeps a connection through a Service from taking the same ports
+		f.Mark = 0
 	case t.host && (f.Protocol != unix.IPPROTO_UDP || t.foreign(f) || peer.IsLinkLocalUnicast()):
 		return f, false
 	case t.host: // only its entry tells a datagram that answers from one that asks
@@ -148,8 +179,28 @@ func (t topology) carry(f conntrack.Flow) (_ conntrack.Flow, needed bool) {
 
 // mirror returns an entry that lets the packets of a flow pass if they are translated already. Around a move, packets pass
 // two nodes that have the flow, or one node twice. Without a mirror they would get another port the second time.
+// A mirror outlives its connection. In TimeWait it lets all segments pass, and gives way to a new connection.
 func mirror(f conntrack.Flow) conntrack.Flow {
-	return conntrack.Flow{Protocol: f.Protocol, Orig: f.Reply.Inverse(), Reply: f.Orig.Inverse(), State: f.State, Timeout: mirrorTimeout, Passive: true}
+	return conntrack.Flow{Protocol: f.Protocol, Orig: f.Reply.Inverse(), Reply: f.Orig.Inverse(), State: conntrack.TimeWait, Timeout: mirrorTimeout, Passive: true}
+}
+
+// mirrors returns the mirrors of the portable flows, except those that would replace one of the flows. That happens if the pod
+// reaches a backend from one port both directly and through a Service.
+func (t topology) mirrors(flows []conntrack.Flow) (all []conntrack.Flow) {
+	type key struct {
+		protocol uint8
+		conntrack.Tuple
+	}
+	taken := map[key]bool{}
+	for _, f := range flows {
+		taken[key{f.Protocol, f.Orig}], taken[key{f.Protocol, f.Reply}] = true, true
+	}
+	for _, f := range flows {
+		if m := mirror(f); t.portable(f) && !taken[key{f.Protocol, m.Orig}] && !taken[key{f.Protocol, m.Reply}] {
+			all = append(all, m)
+		}
+	}
+	return all
 }
 
 // parse decodes the image. It accepts only what carry can return, so a peer can't touch the connections of others.
@@ -165,11 +216,13 @@ func (t topology) parse(data []byte) (all []conntrack.Flow, err error) {
 			return nil, fmt.Errorf("reading the list of connections: %w", err)
 		}
 		_, anchored := t.anchors[f.Mark]
-		plain := (anchored || t.host && f.Mark == 0 && f.Protocol == unix.IPPROTO_UDP) && !f.NAT() && t.isPod(t.sent(f).Src)
+		plain := (anchored || f.Mark == 0 && (t.direct(f) || t.host && f.Protocol == unix.IPPROTO_UDP)) && !f.NAT() && t.isPod(t.sent(f).Src)
 		if !f.Valid() || f.State >= conntrack.TimeWait || !plain && (f.Mark != 0 || !t.portable(f)) {
 			return nil, fmt.Errorf("the connection from %v to %v is not one of the pod's", f.Orig.Src, f.Orig.Dst)
 		}
-		f.Timeout = min(max(f.Timeout, minTimeout), maxTimeout)
+		if f.Timeout = min(f.Timeout, maxTimeout); f.State <= conntrack.Established { // frequent moves must not keep closed ones alive
+			f.Timeout = max(f.Timeout, minTimeout)
+		}
 		all = append(all, f)
 	}
 	return nil, fmt.Errorf("the list has more than %d connections", maxFlows)
