@@ -11,9 +11,9 @@ import (
 )
 
 // ProgramImage builds a program that lies below this package, from the module that the working directory is in, and returns
-// the tar of a root file system that holds it alone, as /NAME. dir is where both are put.
+// the tar of a root file system that holds it alone, at its root. dir is where both are put.
 func ProgramImage(ctx context.Context, dir, name string) (path string, err error) {
-	binary := filepath.Join(dir, name)
+	binary := filepath.Join(dir, filepath.Base(name))
 	build := exec.CommandContext(ctx, "go", "build", "-o", binary, "github.com/drover-mesh/drover/test/workload/"+name)
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
@@ -25,7 +25,7 @@ func ProgramImage(ctx context.Context, dir, name string) (path string, err error
 	}
 	var archive bytes.Buffer
 	w := tar.NewWriter(&archive)
-	if err := w.WriteHeader(&tar.Header{Name: name, Mode: 0o755, Size: int64(len(program))}); err != nil {
+	if err := w.WriteHeader(&tar.Header{Name: filepath.Base(name), Mode: 0o755, Size: int64(len(program))}); err != nil {
 		return "", err
 	}
 	if _, err := w.Write(program); err != nil {

@@ -1,0 +1,7 @@
+//go:build root && long
+
+package host
+
+import "testing"
+
+func TestShortConnectionsSurvive300Moves(t *testing.T) { moveWithShortConnections(t, 300) }
