@@ -3,8 +3,10 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -21,6 +23,8 @@ import (
 
 const (
 	podName = "redis"
+	// beyondBuffers is more memory than a source can send while its target reads none: a stream buffers up to 16 MiB.
+	beyondBuffers = 48 << 20
 	// askAgain is for how long a move is asked for that can't even begin, as when the other end's agent has just been started anew
 	// and this one has not noticed, or gossip still takes it for dead.
 	askAgain = 5 * time.Second
@@ -102,10 +106,23 @@ func (t *trial) begin(ctx context.Context, seed uint64, r *result) error {
 	if t.counter, err = drilllab.Count(ctx, g.Dialer(lab.ClientSite), t.pod); err != nil {
 		return err
 	}
+	if t.point == "target.precopy" && t.arrives() {
+		// A point holds only its own node. With little to send, the source would reach the freeze before the fault.
+		return t.fill(ctx, beyondBuffers)
+	}
 	if r.Standby = dice.IntN(2) == 0; r.Standby {
 		return t.replicate(ctx)
 	}
 	return nil
+}
+
+// fill gives the pod more memory, over a connection of its own.
+func (t *trial) fill(ctx context.Context, bytes int64) error {
+	filler, err := workload.NewCounter(ctx, t.ground.Dialer(t.source), net.JoinHostPort(t.pod.Address, "6379"))
+	if err != nil {
+		return err
+	}
+	return errors.Join(filler.Fill(ctx, bytes), filler.Close())
 }
 
 // replicate has the target keep a standby of the pod, which the move then continues.
@@ -146,9 +163,7 @@ func (t *trial) run(ctx context.Context, r *result) {
 	}
 	r.adopt(verdict)
 	t.judge(ctx, r)
-	// The source sends a small pod's memory without waiting for the target, so it may reach the freeze before this fault.
-	tooLate := t.point == "target.precopy" && (strings.Contains(r.Answer, "step freeze") || strings.Contains(r.Answer, "step final"))
-	if t.arrives() && !tooLate && r.At != "" && r.At != t.target {
+	if t.arrives() && r.At != "" && r.At != t.target {
 		r.fail("the move did not continue: the pod is on %s, and the caller got: %s", r.At, r.Answer)
 	}
 }
