@@ -52,7 +52,7 @@ func TestSocketsBetweenContainersSurviveRollbacksMovesAndCheckpoints(t *testing.
 		require.True(t, met(), "%v", err)
 		require.Equal(t, api.Aborted, api.AsError(err).Code, "%v", err)
 	})
-	s.move("fra", api.MoveOptions{})
+	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
 	s.move("nyc", api.MoveOptions{Mode: "stop-copy"})
 	s.during(func() {
 		saved, err := m.clients["nyc"].CreateCheckpoint(t.Context(), "sidecar", "")
