@@ -26,8 +26,15 @@ FUZZ_SECONDS ?= 600
 FUZZ    ?=
 # For `make power`: how often.
 CUTS    ?= 1000
-# For `make test-upgrade`: the commit of the release to upgrade from.
-RELEASE ?= 786edb9
+# For the test targets: a regular expression that selects tests by name. Their ARGS are flags for go test.
+RUN     ?=
+# For `make test-all` and `make test-list`: some of the suites, and a part of the tests, such as 3/12.
+SUITES  ?=
+SHARD   ?=
+# For `make test-all`: failed or all, to repeat tests that have a result.
+AGAIN   ?=
+# For `make test-sample` and `make test-list`: the commit whose sample to take.
+SAMPLE  ?=
 
 # An older Go fetches the toolchain that go.mod names, through the module proxy.
 export GOTOOLCHAIN ?= auto
@@ -41,7 +48,7 @@ TOOLS ?= $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/drover/tools
 export TOOLS
 
 GOLANGCI  := $(TOOLS)/golangci-lint
-ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $@: needs root: it makes namespaces, mounts and cgroups. Run: sudo make $@" >&2; exit 1;; esac
+ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $(MAKECMDGOALS): needs root: it makes namespaces, mounts and cgroups. Run: sudo make $(MAKECMDGOALS)" >&2; exit 1;; esac
 
 # Where transparent huge pages are always on, they keep resident what Go has given back: some 10 MiB of an agent.
 # https://go.dev/doc/gc-guide#Linux_transparent_huge_pages; a //go:debug line can't say this one.
@@ -49,21 +56,15 @@ SMALL_PAGES = -X runtime.godebugDefault=disablethp=1
 
 BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 
-# The packages that link the Kubernetes client. Compiling that once more for the race detector takes minutes, so only
-# make test-kubernetes does.
-WITH_CLIENT    = $(shell $(GO) list -f '{{range .Deps}}{{if eq . "k8s.io/client-go/rest"}}{{$$.ImportPath}}{{end}}{{end}}' ./...)
-# These start no goroutine, and the race detector makes their tests twenty times slower.
-SEQUENTIAL     = $(shell $(GO) list ./test/structure ./internal/manifest ./internal/yamlfile)
-WITH_RACE      = $(filter-out $(WITH_CLIENT) $(SEQUENTIAL),$(shell $(GO) list ./...))
-# Go's race detector crashes when two threads fire timers of one testing/synctest bubble (https://go.dev/issue/78156), so it
-# gets one thread. It finds races by the lack of synchronization, and doesn't need them to happen at the same instant.
-RACE_TESTS     = CGO_ENABLED=1 $(GO) test -race -cpu 1 -timeout 20m
+TAGS = root,hosts,long,matrix,upgrade,packaging,kubernetes,observability
 
-ROOT_TESTS = -exec 'unshare --mount --propagation private' -count 1 -timeout 25m
-MESH_TESTS = $(GO) test -tags root $(ROOT_TESTS) -parallel 3 ./test/host
+# test/internal/runner/suites.go says what each suite runs and needs. With exec, a signal for make reaches the runner.
+RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec build/test-runner -run '$(value RUN)'
+suites = $(RUNNER) -suites '$(1)' -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
-.PHONY: unit-tests test-mesh test-strict test-observability deps-host lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
+.PHONY: test-all test-list test-sample test-components test-prerequisites crash-program
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -100,10 +101,8 @@ cross: ## build and vet all packages and their tests for arm64
 	@GOARCH=arm64 $(GO) build ./...
 	@GOARCH=arm64 $(GO) vet -tags root ./...
 
-test-package: ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host
-	@$(GO) test -tags packaging -count 1 -timeout 30m -v ./test/package $(ARGS)
+test-package: test-prerequisites ## install the packages in a minimal Debian and move a pod; also with an unpatched CRIU, go install, and arm64 under qemu-user
+	@$(call suites,package)
 
 deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and why
 	@configs/deps.sh host
@@ -111,8 +110,11 @@ deps: ## install what this host lacks (runc, conmon, CRIU, ...), saying what and
 	@if command -v micromamba >/dev/null; then configs/deps.sh kubernetes || echo "deps: continuing without Kubernetes, which only the lab needs"; \
 	else echo "deps: skipping Kubernetes for the lab, which needs micromamba; see configs/deps.sh kubernetes"; fi
 
-deps-host:
-	@configs/deps.sh host
+deps-%:
+	@configs/deps.sh $*
+
+deps-containerd-1.7:
+	@configs/deps.sh kubernetes 1.7
 
 demo: ## move a live Redis around three sites on this machine
 	@$(ROOT_ONLY)
@@ -123,62 +125,50 @@ demo: ## move a live Redis around three sites on this machine
 demo-kubernetes: lab-kubernetes ## move a live Redis between two Kubernetes clusters on this machine
 	bin/drover lab demo --kubernetes $(ARGS)
 
-check: build lint ## build, vet, lint, unit and simulation tests with the race detector and few seeds; no root
+check: build lint ## build, lint, and run the unit tests, also with the race detector; no root
 	@$(MAKE) unit-tests
 
 unit-tests:
-	@echo "test: without root, with the race detector, and with few seeds where they are random"
-	@$(RACE_TESTS) -short $(WITH_RACE)
-	@$(GO) test -short -timeout 20m $(WITH_CLIENT) $(SEQUENTIAL)
+	@$(call suites,unit race)
 
-test: ## every test but matrix, test-mesh, test-observability, test-kubernetes, test-hosts, test-upgrade and test-package: those of check, then with all seeds, and those that need root, with real CRIU and namespaces
+# The runner is a Go program, and installs the rest.
+test-prerequisites:
 	@$(ROOT_ONLY)
-	@$(MAKE) deps-host tools
-	@configs/deps.sh checkpointctl
-	@configs/deps.sh chromium
-	@configs/deps.sh prometheus
-	@$(MAKE) build
-	@$(MAKE) unit-tests
-	@echo "test: with all seeds and with root, two packages at a time, each with mounts of its own"
-	@$(GO) test -tags root -p 2 $(ROOT_TESTS) $$(configs/test-packages.sh)
-	@echo "test: a sample of the tests on whole meshes; make test-mesh runs them all"
-	@$(MESH_TESTS) -run "^($$(paste -sd '|' test/host/sample.txt))$$"
+	@configs/deps.sh go
 
-test-mesh: ## all tests on whole meshes in a lab, of which make test runs a sample (30 minutes)
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host build
-	@configs/deps.sh checkpointctl
-	@configs/deps.sh prometheus
-	@configs/deps.sh chromium
-	@$(MESH_TESTS) -timeout 60m $(ARGS)
+test: test-prerequisites ## the unit tests and a few real moves
+	@$(call suites,unit moves)
 
-test-strict: ## the tests of moves, failover and standbys in strict meshes, where plain nodes own the pods
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host build
-	@DROVER_TEST_TRUST=strict $(MESH_TESTS) -run "^($$(paste -sd '|' test/host/strict.txt))$$" $(ARGS)
+test-all: test-prerequisites ## every suite, for hours; writes build/test-all.json and resumes from it; takes SHARD=3/12, SUITES, RUN and AGAIN
+	@$(RUNNER) -report build/test-all.json -suites '$(SUITES)' -shard '$(SHARD)' -again '$(AGAIN)' -- $(ARGS)
 
-test-observability: ## the longer tests of the web view in Chromium, and of the logs with a real journald
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host
-	@configs/deps.sh chromium
-	@configs/deps.sh journald
-	@$(GO) test -tags root,observability $(ROOT_TESTS) ./test/browser ./internal/logs
+test-list: ## print the suite and name of each test; takes SHARD, SUITES, RUN and SAMPLE
+	@$(RUNNER) -list -suites '$(SUITES)' -shard '$(SHARD)' -sample '$(SAMPLE)'
 
-test-hosts: ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge (15 minutes)
-	@$(ROOT_ONLY)
-	@configs/deps.sh test-hosts
-	@$(MAKE) build
-	@$(GO) test -tags hosts -count 1 -timeout 30m -v ./test/hosts
+test-sample: test-prerequisites ## the mesh and Kubernetes tests that CI runs for this commit, or for SAMPLE=COMMIT
+	@$(RUNNER) -sample '$(or $(SAMPLE),$(shell git rev-parse HEAD),none)' -- $(ARGS)
 
-test-kubernetes: lab-kubernetes ## move the kubelet's pods on two real clusters; ARGS="-containerd 1.7 -proxy-mode iptables" for the other variants
-	@$(if $(findstring 1.7,$(ARGS)),configs/deps.sh kubernetes 1.7)
-	@$(RACE_TESTS) $(WITH_CLIENT)
-	@$(GO) test -tags kubernetes -count 1 ./test/chart
-	@$(GO) test -tags kubernetes -count 1 -timeout 60m -parallel 4 -v ./test/kubernetes $(ARGS)
+test-components: test-prerequisites ## each package with the race detector, and against real CRIU, runc, namespaces and Helm
+	@$(call suites,race root chart)
 
-test-kubernetes-sample: lab-kubernetes ## the same for one pod, on one node in each cluster
-	@$(GO) test -tags kubernetes -count 1 ./test/chart
-	@$(GO) test -tags kubernetes -count 1 -timeout 8m -v -run '^TestSample$$' ./test/kubernetes -sites 2
+test-mesh: test-prerequisites ## the tests on whole meshes in a lab
+	@$(call suites,moves mesh)
+
+test-strict: test-prerequisites ## the tests of moves, failover and standbys in strict meshes, where plain nodes own the pods
+	@$(call suites,strict)
+
+test-observability: test-prerequisites ## the longer tests of the web view in Chromium, and of the logs with a real journald
+	@$(call suites,observability)
+
+test-hosts: test-prerequisites ## install the package on two emulated Debian hosts, move a pod, reboot, cut the link, upgrade, purge
+	@$(call suites,hosts)
+
+test-kubernetes: test-prerequisites ## move the kubelet's pods on two real clusters
+	@$(if $(findstring 1.7,$(ARGS)),$(MAKE) deps-containerd-1.7)
+	@$(call suites,kubernetes)
+
+test-kubernetes-sample: ## the same for one pod, on one node in each cluster
+	@$(MAKE) test-kubernetes RUN=/TestSample ARGS=-sites=2
 
 # What drover lab up --kubernetes needs. The download runs while the programs compile.
 lab-kubernetes:
@@ -186,12 +176,8 @@ lab-kubernetes:
 	@$(MAKE) deps-host
 	@configs/deps.sh kubernetes & download=$$!; $(MAKE) build kubernetes; wait $$download
 
-test-upgrade: ## make a mesh with RELEASE=786edb9, upgrade it node by node under a client, move a pod both ways, take a node back
-	@$(ROOT_ONLY)
-	@old=$$(test/upgrade/release.sh $(RELEASE)); \
-	$(MAKE) deps-host build; \
-	$(MAKE) -C "$$old" build VERSION=$(RELEASE); \
-	$(GO) test -tags upgrade -count 1 -timeout 15m -v -run '^TestRollingUpgrade$$' ./test/upgrade -old "$$old/bin/drover" -new "$(CURDIR)/bin/drover"
+test-upgrade: test-prerequisites ## make a mesh with each release, and upgrade it node by node under a client
+	@$(call suites,upgrade)
 
 compat: ## fail if a released Go name, command, flag, JSON field, exit code, config field or API method is gone or changed
 	@echo "compat: comparing this tree with each baseline in test/compat/testdata"
@@ -200,8 +186,8 @@ compat: ## fail if a released Go name, command, flag, JSON field, exit code, con
 lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@echo "lint: go mod tidy, go vet and golangci-lint"
 	@$(GO) mod tidy -diff
-	@$(GO) vet -tags root,hosts,matrix,upgrade,packaging,kubernetes,observability ./...
-	@$(GOLANGCI) run --allow-serial-runners --build-tags root,hosts,matrix,upgrade,packaging,kubernetes,observability ./...
+	@$(GO) vet -tags $(TAGS) ./...
+	@$(GOLANGCI) run --allow-serial-runners --build-tags $(TAGS) ./...
 
 sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/lab.md)
 	@mkdir -p bin
@@ -220,33 +206,25 @@ vuln: ## look for known vulnerabilities in what is called (needs the network)
 	@configs/deps.sh govulncheck
 	@$(TOOLS)/govulncheck ./...
 
-matrix: ## move each of a table of programs by others there and back; prints it, and writes build/matrix.json
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host
-	@$(MAKE) build
-	@echo "matrix: test/programs"
-	@DROVER_MATRIX=$(CURDIR)/build/matrix.json $(GO) test -tags root,matrix -count 1 -timeout 20m -v -run '^(TestPrograms|TestNginxAndPHPFPM.*)$$' ./test/host
+matrix: test-prerequisites ## move each of a table of programs by others there and back; prints it, and writes build/matrix.json
+	@export DROVER_MATRIX=$(CURDIR)/build/matrix.json; $(call suites,matrix) -v
 
-crash: ## strike moves at each step with each fault on a real mesh; writes build/crash.json (all: an hour; CASES=10 SEED=1: 3)
+crash-program:
 	@$(ROOT_ONLY)
 	@$(MAKE) deps-host
 	@$(MAKE) build
 	@$(GO) build -o build/crash ./test/crash
+
+crash: crash-program ## inject each fault at each step of a move, on a real mesh; writes build/crash.json (all: an hour; CASES=10 SEED=1: 3)
 	@rm -rf build/crash-logs
 	build/crash -cases $(CASES) -seed $(or $(SEED),1) -report build/crash.json -logs build/crash-logs
 
-soak: ## move pods and strike at random for MINUTES=60, and look whether anything grows; writes build/soak.json
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host
-	@$(MAKE) build
-	@$(GO) build -o build/crash ./test/crash
+soak: crash-program ## move pods and inject faults at random for MINUTES=60, and look whether anything grows; writes build/soak.json
 	@rm -rf build/soak-logs
 	build/crash -soak $(MINUTES)m -seed $(or $(SEED),1) -report build/soak.json -logs build/soak-logs
 
-power: ## take the power from a node's store, and from the standbys that it keeps, CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
-	@$(ROOT_ONLY)
-	@$(MAKE) deps-host
-	CUTS=$(CUTS) SEED=$(SEED) $(GO) test -tags root $(ROOT_TESTS) -timeout 60m -run '^TestPowerCuts$$' ./test/volatile ./agent
+power: test-prerequisites ## take the power from a node's store, and from the standbys that it keeps, CUTS=1000 times, with what was not flushed: nothing acknowledged may be lost (SEED=7: others)
+	@export CUTS=$(CUTS) SEED=$(SEED); $(call suites,power)
 
 bench: ## the benchmarks, side by side with what one would pick instead
 	@$(ROOT_ONLY)
@@ -278,4 +256,4 @@ clean: ## remove what build and the tests made (not what deps installed)
 	@$(GO) clean -testcache
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-22s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
