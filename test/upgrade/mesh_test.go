@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -19,17 +18,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
 )
 
-var (
-	oldPath = flag.String("old", "", "drover binary of the release")
-	newPath = flag.String("new", "", "drover binary of this tree")
-)
-
 const (
-	labName = "upgrade"
 	// installed is where a site has its drover. Unlike /usr/bin, this directory is the site's own.
 	installed = "/etc/drover/drover"
 	// timeout bounds each command and each wait.
@@ -39,14 +33,19 @@ const (
 // binary is a build of drover.
 type binary struct{ path, version string }
 
-func openBinary(t *testing.T, path string) binary {
+// build returns the binaries of a release and of this tree. The tests tell them apart by their versions.
+func build(t *testing.T, release string) (old, current binary) {
 	t.Helper()
-	require.NotEmpty(t, path, "this test needs two builds of drover; run: make test-upgrade")
-	path, err := filepath.Abs(path)
-	require.NoError(t, err)
-	out, err := exec.CommandContext(t.Context(), path, "version", "-o", "json").Output()
-	require.NoError(t, err)
-	return binary{path, decode[struct{ Version string }](t, string(out)).Version}
+	output := func(name string, args ...string) string {
+		cmd := exec.CommandContext(t.Context(), name, args...)
+		cmd.Env, cmd.Stderr = append(os.Environ(), "CGO_ENABLED=0"), t.Output()
+		out, err := cmd.Output()
+		require.NoError(t, err, cmd.String())
+		return strings.TrimSpace(string(out))
+	}
+	current = binary{filepath.Join(t.TempDir(), "drover"), "current"}
+	output("go", "build", "-trimpath", "-ldflags=-s -w -X main.version="+current.version, "-o", current.path, "../../cmd/drover")
+	return binary{output("./release.sh", release, "binary"), release}, current
 }
 
 func decode[T any](t *testing.T, text string) (v T) {
@@ -66,7 +65,7 @@ type mesh struct {
 // newMesh starts a lab of empty hosts. When the test ends, nothing of the lab may be left.
 func newMesh(t *testing.T, sites int, tool binary) *mesh {
 	t.Helper()
-	require.NoError(t, lab.Down(t.Context(), labName)) // of a run that was killed
+	labName := testlab.Name("upgrade")
 	before, err := lab.Snapshot(labName)
 	require.NoError(t, err)
 	l, err := lab.Up(t.Context(), lab.Options{
@@ -196,9 +195,27 @@ func (m *mesh) await(check func(*assert.CollectT, *api.Client, api.Status)) {
 			require.NoError(t, err)
 			require.NotEmpty(t, status.Leader, "%s has no leader", site)
 			check(t, client, status)
-		}, timeout, 50*time.Millisecond)
+		}, timeout, 50*time.Millisecond, "as %s sees it", site)
 		client.Close()
 	}
+}
+
+// awaitPod waits until the pod passes the check on every node.
+func (m *mesh) awaitPod(name string, check func(*assert.CollectT, api.Pod)) {
+	m.t.Helper()
+	m.await(func(t *assert.CollectT, node *api.Client, _ api.Status) {
+		pod, err := node.GetPod(m.t.Context(), name)
+		require.NoError(t, err)
+		check(t, pod)
+	})
+}
+
+// awaitRunning waits until every node agrees that the pod runs on a site, and does not move.
+func (m *mesh) awaitRunning(name, site string) {
+	m.t.Helper()
+	m.awaitPod(name, func(t *assert.CollectT, pod api.Pod) {
+		require.Equal(t, []string{site, string(api.PodRunning), ""}, []string{pod.Node, string(pod.Phase), pod.Migration})
+	})
 }
 
 // requireNoCrash requires that no agent has ended by itself, as one does at a Raft command that it doesn't know.

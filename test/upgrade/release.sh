@@ -1,9 +1,15 @@
 #!/bin/bash
 # Unpacks a commit of this repository into the cache, unless it is there, and prints that directory.
+# With "binary", it also builds the commit's drover once, and prints the path of that instead.
 set -euo pipefail
-commit=${1:?usage: release.sh COMMIT}
+commit=${1:?usage: release.sh COMMIT [binary]}
 cd "$(dirname "$0")/../.."
 dir=${XDG_CACHE_HOME:-${HOME:-/root}/.cache}/drover/releases/$commit
+
+# Test runs on one machine share the cache.
+mkdir -p "$(dirname "$dir")"
+exec 9>"$dir.lock"
+flock 9
 
 if [ ! -d "$dir" ]; then
 	if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
@@ -17,4 +23,12 @@ if [ ! -d "$dir" ]; then
 	git archive "$commit" | tar -x -C "$dir.new"
 	mv "$dir.new" "$dir"
 fi
-echo "$dir"
+if [ "${2-}" != binary ]; then
+	echo "$dir"
+	exit 0
+fi
+if [ ! -x "$dir.bin/drover" ]; then
+	make -C "$dir" build VERSION="$commit" >&2
+	mv -T "$dir/bin" "$dir.bin" # only now, so that an interrupted build is repeated
+fi
+echo "$dir.bin/drover"

@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"bytes"
-	"context"
 	"net"
 	"os/exec"
 	"slices"
@@ -12,13 +11,11 @@ import (
 	"testing"
 	"unicode"
 
-	"github.com/redis/go-redis/v9/logging"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/state"
-	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
@@ -27,12 +24,8 @@ const archive = "/run/saved.tar.zst"
 
 // The release makes a mesh of three servers and a plain node. The nodes are upgraded one by one, and one goes back,
 // while a client counts in a Redis over one TCP connection. At the end the mesh's feature level is raised.
-func TestRollingUpgrade(t *testing.T) {
-	old, current := openBinary(t, *oldPath), openBinary(t, *newPath)
-	require.NotEqual(t, old.version, current.version, "the test tells the two builds apart by their versions")
-	image, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, "redis-server")
-	require.NoError(t, err)
-	logging.Disable() // the Redis client logs each time that it may not open a second connection
+func TestUpgradeFrom786edb9(t *testing.T) {
+	old, current := build(t, "786edb9")
 	m := newMesh(t, 5, current)
 
 	m.step("the release makes the mesh, two pods and a checkpoint")
@@ -43,8 +36,9 @@ func TestRollingUpgrade(t *testing.T) {
 	m.await(func(t *assert.CollectT, _ *api.Client, status api.Status) {
 		require.ElementsMatch(t, []string{"ams", "fra", "nyc"}, status.Servers)
 	})
-	m.feed("ams", read(t, image), "image", "load", "redis", "-")
-	c := m.runRedis("ams")
+	m.loadRedis()
+	pod := decode[api.Pod](t, m.feed("ams", workload.Redis, "pod", "run", "--node", "ams", "-f", "-", "-o", "json"))
+	c := m.connect(pod.Name, net.JoinHostPort(pod.Address, "6379"))
 	m.feed("ams", bytes.Replace(workload.Redis, []byte("name: redis"), []byte("name: saved"), 1), "pod", "run", "--node", "ams", "-f", "-")
 	m.redis("saved", "OK", "set", "key", "before")
 	m.redis("saved", "OK", "save")
@@ -55,7 +49,7 @@ func TestRollingUpgrade(t *testing.T) {
 	m.step("the pod moves from old to new and from new to old, in each mode")
 	m.replace("fra", current)
 	m.requireUpgradeRefused("fra", "ams", "nyc", "sin")
-	for _, mode := range []string{"pre-copy", "stop-copy", "post-copy", "hybrid"} {
+	for _, mode := range modes {
 		c.move("ams", "fra", mode)
 		c.move("fra", "ams", mode)
 	}
@@ -97,7 +91,7 @@ func TestRollingUpgrade(t *testing.T) {
 	m.step("the release can no longer join; the new version can, with the same token")
 	join := m.invite("ams")
 	m.install("syd", old)
-	_, err = m.try("syd", nil, join...)
+	_, err := m.try("syd", nil, join...)
 	require.ErrorContains(t, err, "node syd is too old")
 	m.add("syd", current, join...)
 	c.move("sin", "syd", "pre-copy")
@@ -123,67 +117,4 @@ func (m *mesh) requireUpgradeRefused(on string, old ...string) {
 		require.Equal(m.t, slices.Contains(old, site), slices.Contains(words, site), "whether it names %s: %v", site, err)
 	}
 	m.t.Logf("refused: %v", err)
-}
-
-// redis runs a command in a Redis pod on ams, once that listens, and requires the answer.
-func (m *mesh) redis(pod, answer string, command ...string) {
-	m.t.Helper()
-	var out string
-	require.EventuallyWithT(m.t, func(t *assert.CollectT) {
-		var err error
-		out, err = m.try("ams", nil, append([]string{"pod", "exec", pod, "--", "redis-cli"}, command...)...)
-		require.NoError(t, err)
-	}, timeout, timeout/1000)
-	require.Equal(m.t, answer+"\n", out)
-}
-
-// client counts in the pod redis from outside the mesh. It never reconnects.
-type client struct {
-	mesh    *mesh
-	counter *workload.Counter
-}
-
-func (m *mesh) runRedis(site string) client {
-	m.t.Helper()
-	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
-	defer cancel()
-	pod := decode[api.Pod](m.t, m.feed(site, workload.Redis, "pod", "run", "--node", site, "-f", "-", "-o", "json"))
-	counter, err := workload.NewCounter(ctx, m.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
-	require.NoError(m.t, err)
-	m.t.Cleanup(func() { _ = counter.Close() })
-	require.NoError(m.t, counter.Fill(ctx, 4<<20))
-	counter.Start()
-	return client{m, counter}
-}
-
-// move moves the pod with the binary of its source, and waits until every node agrees that the move is over.
-func (c client) move(from, to, mode string) {
-	m := c.mesh
-	m.t.Helper()
-	report := decode[api.Report](m.t, m.run(from, "migrate", "redis", "--to", to, "--mode", mode, "-o", "json"))
-	require.Equal(m.t, []string{from, to, mode}, []string{report.From, report.To, report.Mode})
-	m.await(func(t *assert.CollectT, node *api.Client, status api.Status) {
-		pod, err := node.GetPod(m.t.Context(), "redis")
-		require.NoError(t, err)
-		require.Equal(t, []string{to, string(api.PodRunning), ""}, []string{pod.Node, string(pod.Phase), pod.Migration}, "as %s sees it", status.Node)
-	})
-	c.requireAnswers()
-	m.t.Logf("%s from %s (%s) to %s (%s): %.0f ms of downtime", mode, from, m.members[from].version, to, m.members[to].version, report.DowntimeMS)
-}
-
-func (c client) requireAnswers() {
-	c.mesh.t.Helper()
-	ctx, cancel := context.WithTimeout(c.mesh.t.Context(), timeout)
-	defer cancel()
-	require.NoError(c.mesh.t, c.counter.Await(ctx, 10))
-}
-
-func (c client) requireNothingLost() {
-	t := c.mesh.t
-	t.Helper()
-	longest := c.counter.Longest()
-	count, err := c.counter.Stop(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, workload.Count{Connections: 1, Acknowledged: count.Acknowledged}, count)
-	t.Logf("the client got %d answers on one connection, and waited at most %v", count.Acknowledged, longest)
 }
