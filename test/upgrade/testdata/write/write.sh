@@ -1,7 +1,7 @@
 #!/bin/bash
 # Writes the fixtures in test/upgrade/testdata/COMMIT with the code of that commit. Needs root and `make deps`.
 #
-# usage: write.sh COMMIT            all formats
+# usage: write.sh COMMIT            the formats of the first release
 #        write.sh COMMIT journal    the journal alone, for a commit that wrote an earlier version of it
 #        write.sh COMMIT image      a volume on an ext4 image, which the first release does not have
 #        write.sh COMMIT levels     the Raft log, snapshot and commands of feature levels 1 to 3
@@ -12,16 +12,10 @@
 #        write.sh COMMIT kubernetes the files of a Kubernetes node
 set -euo pipefail
 commit=${1:?usage: write.sh COMMIT [journal|image|levels|objects|network|trust|placement|kubernetes]}
-here=$(cd "$(dirname "$0")" && pwd)
-out=$(dirname "$here")/$commit
-release=$("$here/../../release.sh" "$commit")
-scratch=$(mktemp -d)
-trap 'rm -rf "$scratch"' EXIT
-export CGO_ENABLED=0
-mkdir -p "$out"
+. "$(dirname "$0")/common.sh"
 
-# pack NAME DIR keeps owners, modes, times and extended attributes, which Git would lose.
-pack() { tar --create --sparse --format=posix --xattrs --xattrs-include='*' --numeric-owner --sort=name -C "$2" . | gzip -9n >"$out/$1.tar.gz"; }
+# add_fill DIR adds the function fill to a writer.
+add_fill() { sed 's/^package fixture$/package main/' "$here/../../../fixture/fill.go" >"$scratch/tree/$1/fill.go"; }
 
 # The writers of the journal and the Raft log use unexported code, so they are added to a copy of their packages.
 cp -a "$release" "$scratch/tree"
@@ -34,7 +28,8 @@ if [ "${2-}" = image ]; then
 fi
 if [[ ${2-} =~ ^(levels|objects|network|trust|placement)$ ]]; then
 	cp -r "$here/$2" "$scratch/tree/cmd/"
-	cp "$here"/stores/{history,fill}.go "$scratch/tree/cmd/$2/"
+	cp "$here"/stores/{history,must}.go "$scratch/tree/cmd/$2/"
+	add_fill "cmd/$2"
 	cp "$here/quorum.go" "$scratch/tree/state/quorum/fixture.go"
 	go -C "$scratch/tree" run -trimpath "./cmd/$2" "$scratch"
 	pack raft "$scratch/raft"
@@ -47,12 +42,14 @@ if [ "${2-}" = kubernetes ]; then
 	done
 	cp "$here/migrate.go" "$scratch/tree/agent/migrate/fixture.go"
 	mkdir "$scratch/tree/agent/fixture" "$scratch/kubernetes"
-	cp "$here/kubernetes/main/main.go" "$here/stores/fill.go" "$scratch/tree/agent/fixture/"
+	cp "$here/kubernetes/main/main.go" "$here/stores/must.go" "$scratch/tree/agent/fixture/"
+	add_fill agent/fixture
 	go -C "$scratch/tree" run -trimpath ./agent/fixture "$scratch/kubernetes"
 	pack kubernetes "$scratch/kubernetes"
 	exit 0
 fi
 cp -r "$here/journal" "$here/stores" "$scratch/tree/cmd/"
+add_fill cmd/stores
 cp "$here/migrate.go" "$scratch/tree/agent/migrate/fixture.go"
 mkdir "$scratch/journal"
 go -C "$scratch/tree" run -trimpath ./cmd/journal "$scratch/journal"
@@ -65,14 +62,11 @@ for name in raft volumes identities; do pack $name "$scratch/$name"; done
 cp "$scratch/state.json" "$scratch/commands.jsonl" "$out"
 
 # The checkpoint is of a real pod, taken by the release's agent and CRIU in a lab.
-make -C "$release" build VERSION="$commit"
-drover=$release/bin/drover
-mkdir "$scratch/rootfs"
-gcc -static -Os -s -o "$scratch/rootfs/sleeper" "$here/sleeper.c"
+drover=$("$here/../../release.sh" "$commit" binary)
 trap '"$drover" lab down --name fixtures; rm -rf "$scratch"' EXIT
 "$drover" lab up --name fixtures --sites 1
 site() { "$drover" lab exec --name fixtures ams -- "$@"; }
-tar -c -C "$scratch/rootfs" . | site drover image load sleeper -
+sleeper_image | site drover image load sleeper -
 site drover pod run -f - <"$here/sleeper.yaml"
 for _ in $(seq 100); do
 	[ "$(site drover pod logs sleeper)" != ready ] || break

@@ -1,5 +1,5 @@
 // Command levels writes the Raft fixture of feature levels 1 to 3 into the directory that is its argument. It is built together
-// with history.go and fill.go of ../stores.
+// with history.go and must.go of ../stores.
 package main
 
 import (

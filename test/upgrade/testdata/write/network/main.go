@@ -1,5 +1,5 @@
 // Command network writes the Raft fixture of feature level 5 into the directory that is its argument. It is built together with
-// history.go and fill.go of ../stores.
+// history.go and must.go of ../stores.
 package main
 
 import (

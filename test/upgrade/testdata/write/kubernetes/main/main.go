@@ -1,5 +1,5 @@
 // Command main writes the files of a Kubernetes node, with a value in every field, into the directory that is its argument. It is
-// built together with ../../stores/fill.go. The directories beside this one are added to the packages of their names.
+// built together with ../../stores/must.go. The directories beside this one are added to the packages of their names.
 package main
 
 import (
