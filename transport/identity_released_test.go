@@ -3,7 +3,6 @@ package transport
 import (
 	"crypto/tls"
 	"net"
-	"os/exec"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -11,14 +10,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 // The release wrote these identities, see docs/compatibility.md. Their certificates expire, so the test runs in
 // virtual time, on a day when they were valid.
-func TestIdentitiesOfTheReleaseWork(t *testing.T) {
-	dir := t.TempDir()
-	out, err := exec.CommandContext(t.Context(), "tar", "-xp", "-C", dir, "-f", "../test/upgrade/testdata/786edb9/identities.tar.gz").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+func TestIdentitiesOfTheReleaseWork(t *testing.T) { fixture.Each(t, "identities", checkIdentities) }
+
+func checkIdentities(t *testing.T, dir string) {
 	load := func(t *testing.T, node string) *Identity {
 		id, err := LoadIdentity(filepath.Join(dir, node))
 		require.NoError(t, err)

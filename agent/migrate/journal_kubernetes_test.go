@@ -11,8 +11,9 @@ import (
 
 // An earlier commit wrote this file, see docs/compatibility.md.
 func TestKubernetesJournalOfAnEarlierCommitOpens(t *testing.T) {
-	dir := fixture.Unpack(t, "d3c8acb", "kubernetes")
-	j := reopened(t, filepath.Join(dir, "journals"), AsSource)
-	assert.Equal(t, []string{"reserve"}, steps(j))
-	fixture.AssertEncodesTo(t, filepath.Join(dir, "plan.json"), j.Plan)
+	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
+		j := reopened(t, filepath.Join(dir, "journals"), AsSource)
+		assert.Equal(t, []string{"reserve"}, steps(j))
+		fixture.AssertEncodesTo(t, filepath.Join(dir, "plan.json"), j.Plan)
+	})
 }

@@ -1,8 +1,11 @@
 package migrate
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/netip"
 	"os/exec"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -11,6 +14,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 // Earlier commits wrote these journals, see docs/compatibility.md.
@@ -33,8 +37,9 @@ func TestJournalsOfEarlierCommitsOpen(t *testing.T) {
 		plan   Plan
 		source []string
 	}{
-		"4cfeb90": {version1, []string{"reserve", "presync", "freeze"}},
-		"786edb9": {version2, []string{"reserve", "presync", "freeze", "final", "restore", "activate", "release"}},
+		"4cfeb90":  {version1, []string{"reserve", "presync", "freeze"}},
+		"786edb9":  {version2, []string{"reserve", "presync", "freeze", "final", "restore", "activate", "release"}},
+		"b805b1c0": {version2, []string{"reserve", "presync", "freeze", "final", "restore", "activate", "release"}},
 	} {
 		t.Run(commit, func(t *testing.T) {
 			dir := memory(t)
@@ -51,4 +56,18 @@ func TestJournalsOfEarlierCommitsOpen(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestReleasedJournalsOfARealMoveOpen(t *testing.T) {
+	fixture.Each(t, "mesh", func(t *testing.T, dir string) {
+		for role, node := range map[Role]string{AsSource: "ams", AsTarget: "fra"} {
+			journals := filepath.Join(dir, "moving", node, "var/lib/drover/moves")
+			released := fixture.Read(t, journals, "m-*")
+			j := reopened(t, journals, role)
+			assert.Contains(t, steps(j), "restore")
+			plan, err := json.Marshal(j.Plan)
+			require.NoError(t, err)
+			assert.True(t, bytes.Contains(released, plan), "a field of the plan is lost: %s", plan)
+		}
+	})
 }

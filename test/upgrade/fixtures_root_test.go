@@ -11,11 +11,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/test/fixture"
 	"github.com/drover-mesh/drover/volumes"
 )
 
-func TestVolumeStoreOpens(t *testing.T) {
-	store, err := volumes.OpenStore(unpack(t, "volumes"))
+func TestVolumeStoreOpens(t *testing.T) { fixture.Each(t, "volumes", checkVolumeStore) }
+
+func checkVolumeStore(t *testing.T, dir string) {
+	store, err := volumes.OpenStore(dir)
 	require.NoError(t, err)
 	images, err := store.Images()
 	require.NoError(t, err)
@@ -48,4 +52,12 @@ func TestVolumeStoreOpens(t *testing.T) {
 	assert.NoFileExists(t, filepath.Join(root.Path, "etc/greeting2"), "the pod had deleted it")
 	assert.Len(t, read(t, root.Path, "etc/greeting"), 27, "it is in the lowest layer")
 	assert.NoFileExists(t, filepath.Join(root.Path, "etc/removed"), "the second layer deletes it")
+}
+
+func TestMemoryVolumeOfAMoveUnpacks(t *testing.T) {
+	fixture.Each(t, "mesh", func(t *testing.T, dir string) {
+		images, volume := fixture.Find(t, dir, "moving/fra/run/drover/moves/*/images/main"), t.TempDir()
+		require.NoError(t, criu.UnpackTmpfs(images, map[string]string{"/inputs": volume}, t.TempDir()))
+		require.Equal(t, fixture.Read(t, dir, "fra/run/drover/pods/*/_volumes/_inputs/main.json"), read(t, volume, "main.json"))
+	})
 }

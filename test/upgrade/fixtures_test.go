@@ -22,13 +22,16 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// fixtures holds what the release wrote, see testdata/write/write.sh.
-const fixtures = "testdata/786edb9"
-
-// unpack returns a fresh copy of a directory that the release wrote.
-func unpack(t *testing.T, name string) string {
+// eachRelease runs a check with the commit of each release. These are the commits that have a baseline.
+func eachRelease(t *testing.T, check func(t *testing.T, release string)) {
 	t.Helper()
-	return fixture.Unpack(t, "786edb9", name)
+	baselines, err := filepath.Glob("../compat/testdata/*/go.txtar")
+	require.NoError(t, err)
+	require.NotEmpty(t, baselines)
+	for _, baseline := range baselines {
+		release := filepath.Base(filepath.Dir(baseline))
+		t.Run(release, func(t *testing.T) { check(t, release) })
+	}
 }
 
 func read(t *testing.T, path ...string) []byte {
@@ -39,8 +42,10 @@ func read(t *testing.T, path ...string) []byte {
 }
 
 // The fixture has the same history twice: with names that begin with "snap" only in the snapshot, with "log" only in the log.
-func TestRaftLogAndSnapshotOpen(t *testing.T) {
-	found, err := quorum.Inspect(unpack(t, "raft"), slog.New(slog.DiscardHandler))
+func TestRaftLogAndSnapshotOpen(t *testing.T) { eachRelease(t, checkRaftFiles) }
+
+func checkRaftFiles(t *testing.T, release string) {
+	found, err := quorum.Inspect(fixture.Unpack(t, release, "raft"), slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	assert.Equal(t, []string{"ams"}, found.Servers)
 	view := found.View
@@ -71,7 +76,7 @@ func TestRaftLogAndSnapshotOpen(t *testing.T) {
 	// state.json is the release's own view of the same log, so this compares every field of every record.
 	var snapshot bytes.Buffer
 	require.NoError(t, view.Snapshot(&snapshot))
-	assert.JSONEq(t, string(read(t, fixtures, "state.json")), snapshot.String())
+	assert.JSONEq(t, string(read(t, "testdata", release, "state.json")), snapshot.String())
 }
 
 // noPeers is the network of a server that is alone: nobody connects until it is closed.
@@ -84,10 +89,12 @@ func (l noPeers) Accept() (net.Conn, error) { <-l.ctx.Done(); return nil, net.Er
 func (l noPeers) Close() error              { l.cancel(); return nil }
 func (noPeers) Addr() net.Addr              { return &net.UnixAddr{Name: "ams"} }
 
-func TestServerContinuesTheRaftLog(t *testing.T) {
+func TestServerContinuesTheRaftLog(t *testing.T) { eachRelease(t, continueRaftLog) }
+
+func continueRaftLog(t *testing.T, release string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	dir, log, alone := unpack(t, "raft"), slog.New(slog.DiscardHandler), errors.New("there is no other node")
+	dir, log, alone := fixture.Unpack(t, release, "raft"), slog.New(slog.DiscardHandler), errors.New("there is no other node")
 	q, err := quorum.Open(ctx, quorum.Config{
 		Node: "ams", Dir: dir, Server: true, Bootstrap: []quorum.Server{{Name: "ams"}}, Log: log,
 		Dial: func(context.Context, string, quorum.Kind) (net.Conn, error) { return nil, alone },
@@ -114,7 +121,9 @@ func TestServerContinuesTheRaftLog(t *testing.T) {
 
 // Agents of the release refuse a field that they don't know, so a command must also encode to what it was.
 func TestEveryRaftCommandDecodes(t *testing.T) {
-	assert.Len(t, roundTripCommands(t, fixtures), 26)
+	eachRelease(t, func(t *testing.T, release string) {
+		assert.Len(t, roundTripCommands(t, "testdata/"+release), 26)
+	})
 }
 
 // roundTripCommands checks that each command of a fixture encodes to what it was, and returns their kinds.
@@ -133,22 +142,26 @@ func roundTripCommands(t *testing.T, from string) map[state.Kind]bool {
 }
 
 func TestCheckpointOpens(t *testing.T) {
-	store, err := checkpoint.Open(unpack(t, "checkpoints"))
-	require.NoError(t, err)
-	requireSleeper(t, store)
+	eachRelease(t, func(t *testing.T, release string) {
+		store, err := checkpoint.Open(fixture.Unpack(t, release, "checkpoints"))
+		require.NoError(t, err)
+		requireSleeper(t, release, store)
+	})
 }
 
 func TestCheckpointArchiveImports(t *testing.T) {
-	store, err := checkpoint.Open(t.TempDir())
-	require.NoError(t, err)
-	archive := bytes.NewReader(read(t, fixtures, "checkpoint-archive.tar.zst"))
-	_, err = store.Import(t.Context(), "", archive, func(checkpoint.Checkpoint) error { return nil })
-	require.NoError(t, err)
-	requireSleeper(t, store)
+	eachRelease(t, func(t *testing.T, release string) {
+		store, err := checkpoint.Open(t.TempDir())
+		require.NoError(t, err)
+		archive := bytes.NewReader(read(t, "testdata", release, "checkpoint-archive.tar.zst"))
+		_, err = store.Import(t.Context(), "", archive, func(checkpoint.Checkpoint) error { return nil })
+		require.NoError(t, err)
+		requireSleeper(t, release, store)
+	})
 }
 
 // requireSleeper requires that the store holds exactly the checkpoint of testdata/write/sleeper.c.
-func requireSleeper(t *testing.T, store *checkpoint.Store) {
+func requireSleeper(t *testing.T, release string, store *checkpoint.Store) {
 	t.Helper()
 	all, err := store.List()
 	require.NoError(t, err)
@@ -159,7 +172,7 @@ func requireSleeper(t *testing.T, store *checkpoint.Store) {
 
 	record, err := json.Marshal(c)
 	require.NoError(t, err)
-	assert.JSONEq(t, string(read(t, unpack(t, "checkpoints"), "noon/checkpoint.json")), string(record), "a field of the record is lost")
+	assert.JSONEq(t, string(read(t, fixture.Unpack(t, release, "checkpoints"), "noon/checkpoint.json")), string(record), "a field of the record is lost")
 
 	var memory []byte
 	for _, f := range c.Files {

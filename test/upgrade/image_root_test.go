@@ -3,19 +3,18 @@
 package upgrade
 
 import (
-	"os/exec"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
-func TestAVolumeOnAnImageOpens(t *testing.T) {
-	volume := t.TempDir()
-	out, err := exec.CommandContext(t.Context(), "tar", "--extract", "-C", volume, "-f", "testdata/05f0e05/image.tar.gz").CombinedOutput()
-	require.NoError(t, err, "%s", out)
+func TestAVolumeOnAnImageOpens(t *testing.T) { fixture.Each(t, "image", checkVolumeImage) }
+
+func checkVolumeImage(t *testing.T, volume string) {
 	dir := filepath.Join(volume, "data")
 	require.NoError(t, inodes.Mount(dir))
 	t.Cleanup(func() { require.NoError(t, inodes.Unmount(dir)) })

@@ -14,7 +14,11 @@ import (
 
 // Most strings in the fixture are the names of their fields, see testdata/write/kubernetes.
 func TestStoreOfAKubernetesNodeOpens(t *testing.T) {
-	store := shim.Store(filepath.Join(fixture.Unpack(t, level3, "kubernetes"), "store"))
+	fixture.Each(t, "kubernetes", checkKubernetesStore)
+}
+
+func checkKubernetesStore(t *testing.T, dir string) {
+	store := shim.Store(filepath.Join(dir, "store"))
 
 	moved, err := store.CopyOf("Pod")
 	require.NoError(t, err)

@@ -11,9 +11,10 @@ import (
 
 // An earlier commit wrote this file, see docs/compatibility.md.
 func TestRecordOfAnEarlierCommitOpens(t *testing.T) {
-	dir := fixture.Unpack(t, "d3c8acb", "kubernetes")
-	all, err := records(filepath.Join(dir, "moves")).all()
-	require.NoError(t, err)
-	require.Len(t, all, 1)
-	fixture.AssertEncodesTo(t, filepath.Join(dir, "moves/ID.json"), all[0])
+	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
+		all, err := records(filepath.Join(dir, "moves")).all()
+		require.NoError(t, err)
+		require.Len(t, all, 1)
+		fixture.AssertEncodesTo(t, filepath.Join(dir, "moves/ID.json"), all[0])
+	})
 }

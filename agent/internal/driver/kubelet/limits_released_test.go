@@ -12,8 +12,9 @@ import (
 
 // An earlier commit wrote this file, see docs/compatibility.md.
 func TestSavedLimitsOfAnEarlierCommitOpen(t *testing.T) {
-	dir := fixture.Unpack(t, "d3c8acb", "kubernetes")
-	saved, err := shim.ReadJSON[savedLimits](shim.Container{Bundle: filepath.Join(dir, "bundle")}.RunFile(savedFile))
-	require.NoError(t, err)
-	fixture.AssertEncodesTo(t, filepath.Join(dir, "bundle/drover/saved-limits.json"), saved)
+	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
+		saved, err := shim.ReadJSON[savedLimits](shim.Container{Bundle: filepath.Join(dir, "bundle")}.RunFile(savedFile))
+		require.NoError(t, err)
+		fixture.AssertEncodesTo(t, filepath.Join(dir, "bundle/drover/saved-limits.json"), saved)
+	})
 }

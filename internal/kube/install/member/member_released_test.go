@@ -12,10 +12,11 @@ import (
 
 // An earlier commit wrote this file, see docs/compatibility.md.
 func TestRecordOfAnEarlierCommitOpens(t *testing.T) {
-	dir := fixture.Unpack(t, "d3c8acb", "kubernetes")
-	require.NoError(t, os.Mkdir(filepath.Join(dir, "identity"), 0o700))
-	r, admitted, err := (&Member{Dir: dir}).load()
-	require.NoError(t, err)
-	require.True(t, admitted)
-	fixture.AssertEncodesTo(t, filepath.Join(dir, "member.json"), r)
+	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
+		require.NoError(t, os.Mkdir(filepath.Join(dir, "identity"), 0o700))
+		r, admitted, err := (&Member{Dir: dir}).load()
+		require.NoError(t, err)
+		require.True(t, admitted)
+		fixture.AssertEncodesTo(t, filepath.Join(dir, "member.json"), r)
+	})
 }
