@@ -5,17 +5,28 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 )
 
 // hiddenCommands are in no help text. They count because a process of one version starts them from the binary of
-// another during an upgrade, or because packaging scripts call them.
-var hiddenCommands = []string{"fence", "pager", "small-pages", "tunnel", "man", "lab wan-router", "lab site-init", "lab site-exec"}
+// another during an upgrade, because packaging scripts call them, or because they are shortcuts that users type.
+var hiddenCommands = []string{
+	"fault", "fence", "pager", "resolver", "restore-sockets", "small-pages", "tunnel", "witness",
+	"man", "lab wan-router", "lab site-init", "lab site-exec",
+	"ps", "pods", "nodes", "migrations", "images", "volumes", "checkpoints",
+}
 
-// binary is the path of a built drover. Commands and flags are read from its help, not from its source.
+// binary is the path of a built drover or kubectl-drover. Commands and flags are read from its help, not from its source.
 type binary string
+
+// name is what a user types to run the binary.
+func (b binary) name() string { return strings.ReplaceAll(filepath.Base(string(b)), "-", " ") }
+
+// args returns the arguments that select a command.
+func (b binary) args(c command) []string { return strings.Fields(strings.TrimPrefix(c.path, b.name())) }
 
 // command is what the help says about one command.
 type command struct {
@@ -39,7 +50,7 @@ var (
 	optionLine = regexp.MustCompile(`^  (?:(-\w), |    )(--[\w-]+)( \S)?`)
 	// fallbackText is what pflag appends for a default: a quoted string, or a value without blanks.
 	fallbackText = regexp.MustCompile(` \(default (".*"|\S+)\)$`)
-	usagePath    = regexp.MustCompile(`^  (drover(?: [a-z][a-z0-9-]*)*)(?: |$)`)
+	usagePath    = regexp.MustCompile(`^  ((?:kubectl )?drover(?: [a-z][a-z0-9-]*)*)(?: |$)`)
 )
 
 // parseHelp reads cobra's help of one command.
@@ -84,15 +95,15 @@ func (b binary) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// commands returns every command of the binary.
-func (b binary) commands(ctx context.Context) ([]command, error) {
-	queue := []command{{path: "drover"}}
-	for _, hidden := range hiddenCommands {
-		queue = append(queue, command{path: "drover " + hidden})
+// commands returns the commands in the help of the binary, and those of the hidden ones that it has.
+func (b binary) commands(ctx context.Context, hidden ...string) ([]command, error) {
+	queue := []command{{path: b.name()}}
+	for _, name := range hidden {
+		queue = append(queue, command{path: b.name() + " " + name})
 	}
 	var all []command
 	for ; len(queue) > 0; queue = queue[1:] {
-		out, err := b.command(ctx, append([]string{"help"}, strings.Fields(queue[0].path)[1:]...)...).CombinedOutput()
+		out, err := b.command(ctx, append([]string{"help"}, b.args(queue[0])...)...).CombinedOutput()
 		if err != nil {
 			return nil, fmt.Errorf("help of %s: %w\n%s", queue[0].path, err, out)
 		}
@@ -156,7 +167,7 @@ func (b binary) flagType(ctx context.Context, c command, f option) (string, erro
 	if !f.takesValue {
 		return "switch", nil
 	}
-	out, err := b.command(ctx, append(strings.Fields(c.path)[1:], f.name+"=x", "--help")...).CombinedOutput()
+	out, err := b.command(ctx, append(b.args(c), f.name+"=x", "--help")...).CombinedOutput()
 	if err == nil {
 		return "text", nil
 	}

@@ -28,6 +28,12 @@ service {name: "Pods"
   method {name: "Logs" input_type: ".drover.v1.Pod" output_type: ".drover.v1.Pod" server_streaming: true}}`
 	mainFile  = "cmd/drover/main.go"
 	stateFile = "state/state.go"
+
+	pluginFile   = "cmd/kubectl-drover/main.go"
+	crdFile      = chartDir + "/templates/migration.yaml"
+	schemaFile   = chartDir + "/values.schema.json"
+	metricsFile  = "agent/internal/metrics/metrics.go"
+	scenarioFile = "internal/drill/scenario/scenario.go"
 )
 
 // edit replaces text in a file of the test module. With an empty old it writes the whole file.
@@ -101,6 +107,35 @@ var breaks = []struct {
 	{"API stream now unary", edit{protoFile, "server_streaming: true", ""}, "api.txt: gone or changed: /drover.v1.Pods/Logs (drover.v1.Pod) returns (stream drover.v1.Pod)"},
 	{"API field renumbered", edit{protoFile, "number: 2", "number: 3"}, "api.txt: gone or changed: drover.v1.Pod: uint64 epoch = 2, JSON epoch"},
 	{"API enum value renamed", edit{protoFile, "RUNNING", "UP"}, "api.txt: gone or changed: drover.v1.Phase: RUNNING = 0"},
+	{"plugin command renamed", edit{pluginFile, `"cancel"`, `"abort"`}, "commands.txt: gone or changed: kubectl drover cancel"},
+	{"plugin flag renamed", edit{pluginFile, `"dry-run"`, `"check"`}, "commands.txt: gone or changed: kubectl drover migrate --dry-run switch"},
+	{"plugin JSON field renamed", edit{pluginFile, `"phase"`, `"state"`}, "output.txt: gone or changed: kubectl drover migrate: .phase string"},
+	{"plugin exit code changed", edit{pluginFile, "Exit(2)", "Exit(1)"}, "exit-codes.txt: gone or changed: kubectl drover: unknown flag: 2"},
+	{"resource scope changed", edit{crdFile, "Namespaced", "Cluster"}, "resources.txt: gone or changed: Migration/v1 is migrations.drover.dev, Namespaced"},
+	{"resource version not served", edit{crdFile, "v0, served: true", "v0, served: false"}, "resources.txt: gone or changed: Migration/v0 object"},
+	{"subresource removed", edit{crdFile, "{status: {}}", "{}"}, "resources.txt: gone or changed: Migration/v1 has the subresource status"},
+	{"resource field renamed", edit{crdFile, "dryRun:", "check:"}, "resources.txt: gone or changed: Migration/v1.dryRun boolean"},
+	{"resource type changed", edit{crdFile, "items: {type: integer}", "items: {type: string}"}, "resources.txt: gone or changed: Migration/v1.rounds[] integer"},
+	{"resource enum value removed", edit{crdFile, ", hybrid", ""}, `resources.txt: gone or changed: Migration/v1.mode allows "hybrid"`},
+	{"resource enum imposed", edit{crdFile, "pod: {", "pod: {enum: [web], "}, "resources.txt: new restriction: Migration/v1.pod string requires a listed value"},
+	{"resource field now required", edit{crdFile, "[pod]", "[pod, check]"}, "resources.txt: new restriction: Migration/v1 object requires .check"},
+	{"chart value renamed", edit{schemaFile, `"labels"`, `"tags"`}, "chart.txt: gone or changed: .Values.labels.* string"},
+	{"chart type changed", edit{schemaFile, `"integer"`, `"string"`}, "chart.txt: gone or changed: .Values.port integer"},
+	{"chart default changed", edit{chartDir + "/values.yaml", "7400", "7401"}, "chart.txt: gone or changed: .Values.port = 7400"},
+	{"annotation renamed", edit{"agent/pod/pod.go", `"failover"`, `"recovery"`}, "annotations.txt: gone or changed: drover.dev/failover"},
+	{"annotation unused on hosts", edit{"agent/pod/pod.go", ", budgetKey}", "}"}, "annotations.txt: gone or changed: drover.dev/budget on hosts"},
+	{"annotation unused on Kubernetes", edit{"internal/kube/kube.go", "{modeKey, ", "{"}, "annotations.txt: gone or changed: drover.dev/mode on Kubernetes"},
+	{"metric renamed", edit{metricsFile, "drover_ready", "drover_up"}, "metrics.txt: gone or changed: drover_ready gauge"},
+	{"metric type changed", edit{metricsFile, "NewCounterVec(prometheus.Counter", "NewGaugeVec(prometheus.Gauge"}, "metrics.txt: gone or changed: drover_moves_total counter"},
+	{"metric label removed", edit{metricsFile, `, "phase"`, ""}, "metrics.txt: gone or changed: drover_pods has the label phase"},
+	{"vector label renamed", edit{metricsFile, `"result"`, `"outcome"`}, "metrics.txt: gone or changed: drover_moves_total has the label result"},
+	{"scenario removed", edit{"internal/drill/scenario/catalogue/drain.yaml", "", ""}, "drills.txt: gone or changed: scenario drain"},
+	{"scenario field renamed", edit{scenarioFile, `yaml:"at"`, `yaml:"when"`}, "drills.txt: gone or changed: .at string"},
+	{"action renamed", edit{scenarioFile, `"failover"`, `"isolate"`}, "drills.txt: gone or changed: .failover object"},
+	{"fault kind removed", edit{scenarioFile, `, "panic": {}`, ""}, "drills.txt: gone or changed: kind panic"},
+	{"fault parameter removed", edit{scenarioFile, `{"process"}`, "{}"}, "drills.txt: gone or changed: kind kill takes process"},
+	{"point removed", edit{scenarioFile, `, "target.gate"`, ""}, "drills.txt: gone or changed: point target.gate"},
+	{"node selector renamed", edit{scenarioFile, `"leader"`, `"head"`}, "drills.txt: gone or changed: word leader"},
 }
 
 // harmless are additions, and changes that no user can see.
@@ -114,6 +149,10 @@ var harmless = []edit{
 	{mainFile, "Show a pod", "Print one pod"},
 	{mainFile, `Use: "rm",`, `Use: "delete", Aliases: []string{"rm"},`},
 	{mainFile, `get.Flags().Bool(`, `get.Flags().Bool("all", false, "new")` + "\n\troot.PersistentFlags().Bool("},
+	{crdFile, "[pod]", "[]"},
+	{crdFile, "hybrid]}", "hybrid, cold]}\n            target: {type: object, required: [node]}"},
+	{metricsFile, `"Pods.", "phase"`, `"Pods by phase.", "phase", "site"`},
+	{scenarioFile, `"target.gate"`, `"target.gate", "target.resume"`},
 	// The code that prints moves to another package and gets another name.
 	{"cmd/internal/ui/ui.go", "", "package ui\n\nfunc Show(v any) error { return nil }\n\n" +
 		"type gone struct {\nName string `json:\"name\"`\nRemoved bool `json:\"removed\"`\n}\n\nfunc Gone(name string) error { return Show(gone{}) }\n"},

@@ -94,7 +94,11 @@ func (d *declarer) constant(c *types.Const) string {
 }
 
 func (d *declarer) function(receiver string, f *types.Func) string {
-	return fmt.Sprintf("func %s%s%s\n", receiver, f.Name(), strings.TrimPrefix(d.typ(f.Type()), "func"))
+	body := ""
+	if f.Signature().TypeParams().Len() > 0 {
+		body = " {}" // the type checker requires one
+	}
+	return fmt.Sprintf("func %s%s%s%s\n", receiver, f.Name(), strings.TrimPrefix(d.typ(f.Type()), "func"), body)
 }
 
 func (d *declarer) named(t *types.Named) string {

@@ -32,11 +32,18 @@ func (b binary) exitCodes(ctx context.Context, dir string) ([]string, error) {
 		return nil, err
 	}
 	var lines []string
-	// try runs one case. agent, unless it is nil, answers on the socket, and gets the running command.
-	try := func(name, args string, agent func(http.ResponseWriter, *http.Request, *os.Process)) error {
+	// try runs one case. agent, unless it is nil, answers on the socket.
+	try := func(name, args string, agent handler) (err error) {
+		var listener net.Listener
+		if agent != nil {
+			if listener, err = net.Listen("unix", socket); err != nil {
+				return err
+			}
+			defer listener.Close()
+		}
 		cmd := b.command(ctx, append([]string{"--socket", socket}, strings.Fields(args)...)...)
 		cmd.Dir = dir
-		code, err := runAgainst(cmd, socket, agent)
+		code, err := runAgainst(cmd, listener, agent)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return fmt.Errorf("running drover %s (%s): %w", args, name, err)
 		}
@@ -50,10 +57,7 @@ func (b binary) exitCodes(ctx context.Context, dir string) ([]string, error) {
 		try("missing argument", "pod get", nil),
 		try("invalid configuration", "agent --config "+filepath.Base(config), nil),
 		try("no agent at the socket", "pod get web", nil),
-		try("interrupted", "pod get web", func(_ http.ResponseWriter, r *http.Request, p *os.Process) {
-			_ = p.Signal(os.Interrupt) // if it has exited, its exit code tells
-			<-r.Context().Done()
-		}),
+		try("interrupted", "pod get web", interrupt),
 	}
 	for _, code := range errorCodes {
 		failure := connect.NewError(code, errors.New("as requested"))
@@ -63,29 +67,29 @@ func (b binary) exitCodes(ctx context.Context, dir string) ([]string, error) {
 		}
 		failure.AddDetail(detail)
 		errs = append(errs, try("the agent answers "+code.String(), "pod get web", func(w http.ResponseWriter, r *http.Request, _ *os.Process) {
-			_ = connect.NewErrorWriter().Write(w, r, failure) // likewise
+			_ = connect.NewErrorWriter().Write(w, r, failure) // a failure shows in the exit code
 		}))
 	}
 	return lines, errors.Join(errs...)
 }
 
-// runAgainst runs cmd while agent serves on the socket, and returns its exit code.
-func runAgainst(cmd *exec.Cmd, socket string, agent func(http.ResponseWriter, *http.Request, *os.Process)) (int, error) {
-	var listener net.Listener
-	if agent != nil {
-		var err error
-		if listener, err = net.Listen("unix", socket); err != nil {
-			return 0, err
-		}
-		defer listener.Close()
-	}
+// handler answers a request of the running command.
+type handler func(http.ResponseWriter, *http.Request, *os.Process)
+
+func interrupt(_ http.ResponseWriter, r *http.Request, p *os.Process) {
+	_ = p.Signal(os.Interrupt) // if it has exited, its exit code tells
+	<-r.Context().Done()
+}
+
+// runAgainst runs cmd while answer, unless it is nil, serves on the listener. It returns the exit code.
+func runAgainst(cmd *exec.Cmd, listener net.Listener, answer handler) (int, error) {
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}
-	if agent != nil {
+	if answer != nil {
 		server := &http.Server{
 			Protocols: new(http.Protocols),
-			Handler:   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { agent(w, r, cmd.Process) }),
+			Handler:   http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answer(w, r, cmd.Process) }),
 		}
 		server.Protocols.SetHTTP1(true)
 		server.Protocols.SetUnencryptedHTTP2(true)

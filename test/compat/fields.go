@@ -54,6 +54,9 @@ func fields(tag, path string, t types.Type, outer []types.Type) []string {
 
 func structFields(tag, path string, s *types.Struct, outer []types.Type) []string {
 	var lines []string
+	if tag == "yaml" && path != "" {
+		lines = append(lines, path+" object") // in an input file, an object without fields has a meaning too
+	}
 	for i := range s.NumFields() {
 		f := s.Field(i)
 		name, options, _ := strings.Cut(reflect.StructTag(s.Tag(i)).Get(tag), ",")

@@ -1,5 +1,6 @@
 // Command compat fails when the source tree breaks the public surface of a release: exported Go names, commands and
-// flags, JSON output, exit codes, configuration fields and the control API. Additions pass.
+// flags, JSON output, exit codes, configuration fields, the control API, custom resources, chart values, annotations,
+// metrics and drill scenarios. Additions pass.
 //
 // A baseline is a directory of text files that describes one release, so the check needs no Git history.
 // See docs/compatibility.md.

@@ -5,6 +5,7 @@ import (
 	"go/constant"
 	"go/types"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,7 +13,7 @@ import (
 	"golang.org/x/tools/go/types/typeutil"
 )
 
-// source is the code under cmd/. Many commands need root, a mesh or minutes to run, so their JSON output is derived
+// source is the code of one program under cmd/. Many commands need root, a mesh or minutes to run, so their JSON output is derived
 // from the types of the values that they print.
 type source struct {
 	prefix    string // of the import paths
@@ -23,9 +24,9 @@ type source struct {
 }
 
 // outputLines lists the JSON fields that each command prints, as lines such as "drover pod ls: .pods[].name string".
-// What is printed outside the commands, the error object, is listed under "drover".
-func (t *tree) outputLines(commands []command) []string {
-	s := t.commandSource()
+// What is printed outside the commands, the error object, is listed under the program's name.
+func (t *tree) outputLines(b binary, commands []command) []string {
+	s := t.commandSource(filepath.Base(string(b)))
 	var lines []string
 	claimed := map[ast.Expr]bool{}
 	list := func(path string, value ast.Expr) {
@@ -34,6 +35,9 @@ func (t *tree) outputLines(commands []command) []string {
 		}
 	}
 	for _, c := range commands {
+		if strings.HasPrefix(c.summary, "Same as ") {
+			continue // a shortcut: its summary is next to the code of other commands
+		}
 		for _, value := range s.printedBy(c) {
 			claimed[value] = true
 			for _, path := range c.spellings() {
@@ -43,22 +47,24 @@ func (t *tree) outputLines(commands []command) []string {
 	}
 	for file := range s.root.Children() {
 		for _, value := range s.printedIn(file.Node(), map[ast.Node]bool{}) {
-			if !claimed[value] {
-				list("drover", value)
+			// A command may also print the error object itself, as drover diff does.
+			isError := slices.ContainsFunc(s.fields("", value), func(line string) bool { return strings.HasPrefix(line, ".error.") })
+			if isError || !claimed[value] {
+				list(b.name(), value)
 			}
 		}
 	}
 	return lines
 }
 
-func (t *tree) commandSource() *source {
+func (t *tree) commandSource(program string) *source {
 	s := &source{
 		prefix: t.module + "/cmd/", functions: map[types.Object]ast.Node{}, variables: map[types.Object]ast.Expr{},
 		info: types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Defs: map[*ast.Ident]types.Object{}, Uses: map[*ast.Ident]types.Object{}},
 	}
 	var files []*ast.File
 	for _, p := range t.packages {
-		if strings.HasPrefix(p.PkgPath, s.prefix) {
+		if p.PkgPath == s.prefix+program || strings.HasPrefix(p.PkgPath, s.prefix) && p.Name != "main" {
 			files = append(files, p.Syntax...)
 			maps.Copy(s.info.Types, p.TypesInfo.Types)
 			maps.Copy(s.info.Defs, p.TypesInfo.Defs)
@@ -84,7 +90,7 @@ func (t *tree) commandSource() *source {
 func (s *source) printedBy(c command) []ast.Expr {
 	var values []ast.Expr
 	for literal := range s.root.Preorder((*ast.BasicLit)(nil), (*ast.BinaryExpr)(nil), (*ast.Ident)(nil)) {
-		if text, ok := s.text(literal.Node().(ast.Expr)); !ok || text == "" || text != c.summary {
+		if text, ok := stringValue(&s.info, literal.Node().(ast.Expr)); !ok || text == "" || text != c.summary {
 			continue
 		}
 		for around := range literal.Enclosing((*ast.CompositeLit)(nil), (*ast.CallExpr)(nil), (*ast.FuncDecl)(nil)) {
@@ -161,15 +167,15 @@ func (s *source) fields(path string, value ast.Expr) []string {
 	var lines []string
 	for _, e := range literal.Elts {
 		pair := e.(*ast.KeyValueExpr)
-		key, _ := s.text(pair.Key)
+		key, _ := stringValue(&s.info, pair.Key)
 		lines = append(lines, s.fields(path+"."+key, pair.Value)...)
 	}
 	return lines
 }
 
-// text returns the value of a string constant.
-func (s *source) text(e ast.Expr) (string, bool) {
-	if v := s.info.Types[e].Value; v != nil && v.Kind() == constant.String {
+// stringValue returns the value of a string constant.
+func stringValue(info *types.Info, e ast.Expr) (string, bool) {
+	if v := info.Types[e].Value; v != nil && v.Kind() == constant.String {
 		return constant.StringVal(v), true
 	}
 	return "", false
