@@ -70,7 +70,7 @@ func New(c Config) *Stack {
 		Node: c.Node.Name, Interface: c.Agent.Neighbors.Interface, LoadBalancerNodes: c.Agent.Neighbors.LoadBalancerNodes,
 		Members: c.Members.Members, ServesServices: s.servesServices.Load, State: c.State, Log: c.Log.With("part", "neighbor"),
 	}
-	s.others = append(s.others, s.BGP.Run, proxy.Run)
+	s.others = append(s.others, s.BGP.Run, proxy.Run, c.Flows.Cleaner(c.Log).Run)
 	c.Router.AfterFlush = s.restoreTables
 	return s
 }
@@ -86,7 +86,7 @@ func (s *Stack) addHostParts(c Config) {
 	})
 	s.tables = append(s.tables, services)
 	resolver := &dns.Keeper{RunDir: c.Node.RunDir, Detach: c.Detach, State: c.State, Catalog: s.catalog.Of, Log: c.Log}
-	s.others = append(s.others, resolver.Run, c.Flows.Sweeper(c.Log).Run, c.Flows.Cleaner(c.Log).Run)
+	s.others = append(s.others, resolver.Run, c.Flows.Sweeper(c.Log).Run)
 	nameservers := podconfig.Nameservers()
 	policies := policy.New(policy.Config{Node: c.Node.Name, State: c.State, Catalog: &s.catalog, Resolvers: nameservers[:], Log: c.Log})
 	s.tables, c.Router.BeforePod = append(s.tables, policies), policies.BeforePod

@@ -11,12 +11,12 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 )
 
-func TestAKubernetesNodeOnlyAnnouncesAddresses(t *testing.T) {
+func TestAKubernetesNodeLeavesServicesAndNamesToItsCluster(t *testing.T) {
 	c := Config{Node: &node.Node{Name: "ams"}, Router: &network.Router{}, Flows: &flows.Carrier{}, Log: slog.New(slog.DiscardHandler), Kubernetes: true}
 	s := New(c)
 	assert.Empty(t, s.tables, "Services and policies are the cluster's")
 	assert.Nil(t, c.Router.BeforePod)
-	assert.Len(t, s.others, 2, "BGP and neighbor announcements, but no resolver")
+	assert.Len(t, s.others, 3, "BGP, neighbor announcements and the clean-up after moves, but no resolver")
 	assert.NotNil(t, s.BGP)
 
 	c.Kubernetes = false
