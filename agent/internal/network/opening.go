@@ -32,11 +32,23 @@ func (b *Buffer) SaveOpening(p migrate.Plan, dir string) ([]string, error) {
 	if err != nil || len(all) == 0 {
 		return nil, err
 	}
+	return []string{openingImage}, writeOpening(dir, all)
+}
+
+func writeOpening(dir string, all []route.Connection) error {
 	text, err := json.Marshal(all)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	return []string{openingImage}, os.WriteFile(filepath.Join(dir, openingImage), text, 0o600)
+	return os.WriteFile(filepath.Join(dir, openingImage), text, 0o600)
+}
+
+func readOpening(dir string) (all []route.Connection, err error) {
+	text, err := bounded.ReadFile(filepath.Join(dir, openingImage), maxOpeningSize)
+	if err == nil {
+		err = json.Unmarshal(text, &all)
+	}
+	return all, err
 }
 
 // ImageArrived keeps the connections in the image of SaveOpening from sending a SYN before ReleaseArrived. It ignores other images.
@@ -45,11 +57,7 @@ func (b *Buffer) ImageArrived(p migrate.Plan, name, file string) {
 	if name != openingImage {
 		return
 	}
-	var all []route.Connection
-	text, err := bounded.ReadFile(file, maxOpeningSize)
-	if err == nil {
-		err = json.Unmarshal(text, &all)
-	}
+	all, err := readOpening(filepath.Dir(file))
 	if err == nil {
 		err = b.Router.MuteSYNs(p.Pod.UID, all)
 	}
