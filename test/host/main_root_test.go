@@ -57,7 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName, lossyName, followName, shotName,
+		benchName, alarmName, lossyName, followName, shotName, shortName, longName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -125,6 +125,8 @@ var (
 	tracedName = testlab.Name("traced")
 	faultsName = testlab.Name("faults")
 	followName = testlab.Name("follow")
+	shortName  = testlab.Name("short")
+	longName   = testlab.Name("long")
 	shotName   = testlab.Name("shot")
 )
 

@@ -4,4 +4,4 @@ package host
 
 import "testing"
 
-func TestShortConnectionsSurvive300Moves(t *testing.T) { moveWithShortConnections(t, 300) }
+func TestShortConnectionsSurvive300Moves(t *testing.T) { moveWithShortConnections(t, longName, 300) }

@@ -22,17 +22,16 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/test/internal/testlab"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
-func TestShortConnectionsSurviveMoves(t *testing.T) { moveWithShortConnections(t, 12) }
+func TestShortConnectionsSurviveMoves(t *testing.T) { moveWithShortConnections(t, shortName, 12) }
 
 // moveWithShortConnections moves a client that many times. Its server moves after every sixth of these moves, and during another
 // sixth. Every twelfth is rolled back once.
-func moveWithShortConnections(t *testing.T, moves int) {
-	m := ownLab(t, lab.Options{Name: testlab.Name(fmt.Sprint("c", moves)), Sites: 3, Drills: true})
+func moveWithShortConnections(t *testing.T, labName string, moves int) {
+	m := ownLab(t, lab.Options{Name: labName, Sites: 3, Drills: true})
 	client, addresses := m.startCaller(t)
 	at, random := map[string]string{"caller": "ams", "db": "ams"}, rand.New(rand.NewPCG(1, 2))
 	elsewhere := func(pod string) string {

@@ -104,6 +104,7 @@ func (m *mesh) awaitStandby(site string) {
 	m.t.Helper()
 	now := time.Now()
 	m.awaitPod("bank", func(t *assert.CollectT, pod api.Pod) {
+		require.NotNil(t, pod.Standby)
 		require.Equal(t, site, pod.Standby.Node, pod.Standby.Problem)
 		require.True(t, pod.Standby.Taken.After(now), pod.Standby.Problem)
 	})
