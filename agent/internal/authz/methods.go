@@ -163,7 +163,7 @@ func holdsVolume(v state.View, node string, c Call) error {
 func restoresPod(v state.View, node string, c Call) error {
 	p, _ := v.Pod(c.pod())
 	if permit, ok := v.Permit(node, state.PermitRestore, p.Name, time.Now()); !ok || permit.UID != p.UID || permit.Epoch != p.Epoch {
-		return fmt.Errorf("%s is a plain node, and no server has asked it to restore the pod", node)
+		return fmt.Errorf("%s is a plain node, and may stop a pod only while a server has asked it to restore that pod", node)
 	}
 	return nil
 }
