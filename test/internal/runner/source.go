@@ -2,9 +2,11 @@ package main
 
 import (
 	"go/ast"
+	"go/build"
 	"go/build/constraint"
 	"go/parser"
 	"go/token"
+	"io"
 	"io/fs"
 	"path"
 	"regexp"
@@ -69,6 +71,9 @@ func (p *goPackage) read(tree fs.FS, name string) error {
 		return err
 	}
 	tags := constraintOf(file)
+	if !namedForThisPlatform(name) {
+		tags = otherPlatform
+	}
 	for _, decl := range file.Decls {
 		f, ok := decl.(*ast.FuncDecl)
 		if ok && strings.HasSuffix(name, "_test.go") && f.Recv == nil && f.Name.Name != "TestMain" && testFunction.MatchString(f.Name.Name) {
@@ -91,6 +96,16 @@ func (p *goPackage) read(tree fs.FS, name string) error {
 		}
 	}
 	return nil
+}
+
+// otherPlatform is the constraint of a file that its name excludes here, such as cpu_arm64_test.go.
+const otherPlatform = "another platform"
+
+func namedForThisPlatform(name string) bool {
+	platform := build.Default
+	platform.OpenFile = func(string) (io.ReadCloser, error) { return io.NopCloser(strings.NewReader("package p")), nil }
+	match, err := platform.MatchFile(".", path.Base(name))
+	return match && err == nil
 }
 
 func constraintOf(file *ast.File) string {

@@ -37,9 +37,13 @@ type test struct {
 const (
 	meshDir       = "test/host"
 	kubernetesDir = "test/kubernetes"
-	// The tests of guestDir need another kernel. TestHosts runs them in its guests.
-	guestDir = "agent/bpf/writes"
 )
+
+// emulated reports whether another test runs this one under QEMU: TestHosts on its guests' kernel, or TestInstall on arm64.
+func (t goTest) emulated() bool {
+	return t.dir == "agent/bpf/writes" && t.constraint == "hosts" ||
+		t.dir == "agent/criu" && t.constraint == otherPlatform && strings.Contains(t.function, "CPU")
+}
 
 // suites lists every suite, the quickest first.
 func suites(found []goTest) []*suite {
@@ -99,7 +103,7 @@ func suites(found []goTest) []*suite {
 		{name: "package", needs: "deps-host", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
 			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=60m",
-			has: func(t goTest) bool { return t.constraint == "hosts" && t.dir != guestDir },
+			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() },
 		},
 		{
 			name: "power", needs: "deps-host", has: func(t goTest) bool { return t.constraint == "root" && t.function == "TestPowerCuts" },
@@ -163,7 +167,7 @@ func catalog(suites []*suite, found []goTest) (tests []test, err error) {
 		}
 	}
 	for _, t := range found {
-		if !placed[t] && (t.dir != guestDir || t.constraint != "hosts") {
+		if !placed[t] && !t.emulated() {
 			return nil, fmt.Errorf("%s/%s is in no suite, so nothing would run it: change its build constraint %q, or add a suite to test/internal/runner/suites.go",
 				t.dir, t.function, t.constraint)
 		}

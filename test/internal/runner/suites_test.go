@@ -76,14 +76,18 @@ func TestRepository(t *testing.T) {
 		_, rest, _ := strings.Cut(string(makefile), "\nTAGS = ")
 		linted := strings.Split(strings.Fields(rest)[0], ",")
 		for _, f := range found {
-			require.Subset(t, linted, strings.Fields(strings.ReplaceAll(f.constraint, "&&", "")))
+			if f.constraint != otherPlatform {
+				require.Subset(t, linted, strings.Fields(strings.ReplaceAll(f.constraint, "&&", "")))
+			}
 		}
 	})
 }
 
 func TestATestInNoSuiteIsAnError(t *testing.T) {
-	for _, constraint := range []string{"weekly", "root && weekly", "ignore", "!linux"} {
-		found, err := findTests(fstest.MapFS{"a/a_test.go": {Data: []byte("//go:build " + constraint + "\n\npackage a\nfunc TestLost(t *testing.T) {}")}})
+	for file, header := range map[string]string{
+		"a/a_test.go": "//go:build weekly", "a/b_test.go": "//go:build root && weekly", "a/c_test.go": "//go:build !linux", "a/d_mips_test.go": "",
+	} {
+		found, err := findTests(fstest.MapFS{file: {Data: []byte(header + "\n\npackage a\nfunc TestLost(t *testing.T) {}")}})
 		require.NoError(t, err)
 		_, err = catalog(suites(found), found)
 		require.ErrorContains(t, err, "a/TestLost is in no suite")
