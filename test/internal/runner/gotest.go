@@ -121,6 +121,7 @@ type packageRun struct {
 	functions map[string]*functionRun
 	output    strings.Builder // outside the selected tests
 	failed    bool            // one of them
+	panicked  bool            // one of them is known to have ended the process, so the others that ran are not to blame
 }
 
 type functionRun struct {
@@ -151,6 +152,7 @@ func (p *packageRun) handle(e event) {
 
 func (p *packageRun) record(f *functionRun, verdict string, seconds float64) {
 	f.running, f.done, p.failed = false, true, p.failed || verdict == fail
+	p.panicked = verdict == fail && strings.Contains(f.output.String(), "[recovered")
 	p.runner.record(verdict, seconds, f.output.String(), f.id())
 	f.output.Reset()
 }
@@ -160,7 +162,7 @@ func (p *packageRun) finish(e event, build string) (left []test) {
 	output := build + p.output.String()
 	for _, t := range p.tests {
 		switch f := p.functions[t.function]; {
-		case f.running:
+		case f.running && !p.panicked:
 			f.output.WriteString(output)
 			p.record(f, fail, time.Since(f.since).Seconds())
 		case !f.done:
@@ -173,7 +175,7 @@ func (p *packageRun) finish(e event, build string) (left []test) {
 	defer p.runner.save()
 	switch first := p.tests[0]; {
 	case p.failed:
-		fmt.Fprint(p.runner.out, tail(p.output.String()))
+		fmt.Fprint(p.runner.out, excerpt(p.output.String()))
 		return left
 	case len(left) > 0:
 		p.runner.record(fail, 0, output+"go test did not run this test\n", ids(left)...)

@@ -125,7 +125,7 @@ func (r *runner) record(verdict string, seconds float64, output string, tests ..
 	switch {
 	case verdict != pass:
 		r.progress(strings.ToUpper(verdict), tests[0], seconds)
-		fmt.Fprint(r.out, tail(output))
+		fmt.Fprint(r.out, excerpt(output))
 	case seconds >= slowSeconds:
 		r.progress("ok", tests[0], seconds)
 	}
@@ -140,11 +140,11 @@ func (r *runner) progress(word string, t id, seconds float64) {
 	fmt.Fprintf(r.out, "%-4s [%d/%d] %s %s (%.1f s)\n", word, min(len(r.results), r.total), r.total, t.Suite, t.Name, seconds)
 }
 
-// tail indents the end of a test's output.
-func tail(output string) (text string) {
+// excerpt indents a test's output. Of a long one it keeps both ends: some tests log before they fail, and others afterwards.
+func excerpt(output string) (text string) {
 	lines := slices.DeleteFunc(slices.Collect(strings.Lines(output)), func(line string) bool { return strings.HasPrefix(line, "=== ") })
 	if omitted := len(lines) - shownLines; omitted > 0 {
-		text, lines = fmt.Sprintf("    (%d earlier lines are in the log)\n", omitted), lines[omitted:]
+		lines = slices.Replace(lines, shownLines/2, shownLines/2+omitted, fmt.Sprintf("(%d more lines are in the log)", omitted))
 	}
 	for _, line := range lines {
 		text += "    " + strings.TrimSuffix(line, "\n") + "\n"

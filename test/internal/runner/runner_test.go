@@ -163,3 +163,13 @@ func TestAFailureAmongRepeatsCounts(t *testing.T) {
 	passed, failed := result{Result: pass}, result{Result: fail}
 	require.Equal(t, []result{failed}, merge(nil, passed, failed, passed))
 }
+
+func TestTheTestsBesideAPanicRunAgain(t *testing.T) {
+	enterProject(t, map[string]string{"a": `var begun = make(chan bool)
+		func TestPanics(t *testing.T) { t.Parallel(); <-begun; panic("out of range") }
+		func TestBeside(t *testing.T) { t.Parallel(); close(begun); if os.Mkdir("../build/once", 0o700) == nil { hang() } }`})
+	out, err := runProject(t, options{goFlags: []string{"-parallel=2"}})
+	require.ErrorIs(t, err, errFailed, out)
+	_, results := reported(t)
+	require.Equal(t, map[string]any{"unit a/TestPanics": "fail", "unit a/TestBeside": "pass"}, results)
+}
