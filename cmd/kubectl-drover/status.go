@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/util/resourceversion"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
@@ -64,7 +65,11 @@ func (c *cli) listMigrations(ctx context.Context, all bool) error {
 	if err := cluster.List(ctx, &list, client.InNamespace(namespace)); err != nil {
 		return requestError("listing Migrations", err)
 	}
-	slices.SortStableFunc(list.Items, func(a, b v1alpha1.Migration) int { return a.CreationTimestamp.Compare(b.CreationTimestamp.Time) })
+	slices.SortStableFunc(list.Items, func(a, b v1alpha1.Migration) int {
+		// Creation times are whole seconds, and names are random. Within a second, the last change decides.
+		changed, _ := resourceversion.CompareResourceVersion(a.ResourceVersion, b.ResourceVersion) // 0 if they are not numbers
+		return cmp.Or(a.CreationTimestamp.Compare(b.CreationTimestamp.Time), changed)
+	})
 	headings := []string{"NAMESPACE", "NAME", "POD", "FROM", "TO", "PHASE", "STEP", "DOWNTIME", "AGE", "MESSAGE"}
 	end := len(headings)
 	if c.output != "wide" {
