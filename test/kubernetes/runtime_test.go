@@ -117,7 +117,7 @@ spec:
 	e.eventually("the container has restarted", func() error {
 		var now corev1.Pod
 		e.get(east, "pods/"+p.Name, &now)
-		if s := now.Status.ContainerStatuses[0]; s.RestartCount != 1 || s.State.Running == nil || s.LastTerminationState.Terminated.ExitCode != 3 {
+		if s := now.Status.ContainerStatuses[0]; !restartedOnce(s) || s.LastTerminationState.Terminated.ExitCode != 3 {
 			return fmt.Errorf("its status is %+v", s)
 		}
 		return nil
@@ -129,7 +129,7 @@ spec:
 	e.eventually("the sidecar has restarted for lack of memory", func() error {
 		var now corev1.Pod
 		e.get(east, "pods/"+p.Name, &now)
-		if s := now.Status.InitContainerStatuses[1]; s.RestartCount != 1 || s.State.Running == nil || s.LastTerminationState.Terminated.Reason != "OOMKilled" {
+		if s := now.Status.InitContainerStatuses[1]; !restartedOnce(s) || s.LastTerminationState.Terminated.Reason != "OOMKilled" {
 			return fmt.Errorf("its status is %+v", s)
 		}
 		return nil
@@ -139,6 +139,11 @@ spec:
 	p = e.pod(east, p.Name).migrate("--to-cluster", west)
 	require.Equal(t, restarted, p.state().Boot)
 	require.Equal(t, "kept", p.exec("cat /disk/open"))
+}
+
+// restartedOnce reports whether a container runs for the second time, and the kubelet has reported how the first time ended.
+func restartedOnce(s corev1.ContainerStatus) bool {
+	return s.RestartCount == 1 && s.State.Running != nil && s.LastTerminationState.Terminated != nil
 }
 
 // throughPortForward returns what testapp answers through kubectl port-forward.

@@ -100,7 +100,7 @@ func TestAnAPIClientStaysAClientOfItsHome(t *testing.T) {
 	accepted := func() bool {
 		review := filepath.Join(t.TempDir(), "review.json")
 		require.NoError(t, os.WriteFile(review, fmt.Appendf(nil, `{"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": %q}}`, token), 0o600))
-		return e.kubectl(east, "create", "--filename", review, "--output=jsonpath={.status.authenticated}") == "true"
+		return e.kubectl(east, "create", "--validate=false", "--filename", review, "--output=jsonpath={.status.authenticated}") == "true"
 	}
 	require.True(t, accepted())
 
