@@ -30,6 +30,8 @@ type Flow struct {
 	// Passive means that the packets of both tuples pass unchanged, even if the tuples are not each other's inverse. Packets
 	// don't extend the timeout of such a flow.
 	Passive bool `json:"-"`
+	// Unanswered means that the host has seen packets of Orig only.
+	Unanswered bool `json:"-"`
 }
 
 // DNAT reports whether the host changes the destination of the connection.
@@ -195,7 +197,8 @@ func decode(attributes []byte) (f Flow, ok bool, err error) {
 		case ctaReply:
 			f.Reply, _ = decodeTuple(d)
 		case ctaStatus:
-			f.Passive = d.Uint32()&fixedTimeout != 0
+			status := d.Uint32()
+			f.Passive, f.Unanswered = status&fixedTimeout != 0, status&seenReply == 0
 		case ctaTimeout:
 			f.Timeout = d.Uint32()
 		case ctaMark:

@@ -60,6 +60,18 @@ func (c *Carrier) closeAnchored(uid string, t topology) error {
 	})
 }
 
+// forgetStrays removes the entries that passing segments have made in the middle of a connection, and that the pod never answered
+// from here. One that a Service's translated reply has made would let the next connection from that port skip the NAT. If the
+// connection still exists, its next segment makes a new entry.
+func (c *Carrier) forgetStrays(t topology, flows []conntrack.Flow) error {
+	return each(flows, func(f conntrack.Flow) error {
+		if !f.Unanswered || f.State < conntrack.Established || f.NAT() || f.Mark != 0 || !t.isPod(f.Orig.Dst) {
+			return nil
+		}
+		return c.Table.Delete(f)
+	})
+}
+
 // eachWithoutSocket calls do for the TCP entries for which a pod has no socket. It does nothing if the pod's network is not here.
 func (c *Carrier) eachWithoutSocket(uid string, t topology, do func(conntrack.Flow) error) error {
 	flows, err := c.Table.Of(t.addrs...)

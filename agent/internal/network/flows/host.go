@@ -104,17 +104,18 @@ func (c *Carrier) Save(_ context.Context, p migrate.Plan, dir string) ([]string,
 
 // Expect prepares the target for a pod whose connections it anchors. Once the source diverts the pod's packets, the replies pass
 // this node twice.
-func (c *Carrier) Expect(p state.Pod) error { return c.eachMirror(p, conntrack.Table.Put) }
+func (c *Carrier) Expect(p state.Pod) error { return c.tidyTarget(p, conntrack.Table.Put) }
 
 // Arrived cleans up on the target after the move, and undoes Expect.
 func (c *Carrier) Arrived(p state.Pod) error {
 	if !c.Carries(p) {
 		return nil
 	}
-	return errors.Join(unlessUnsupported(c.closeAnchored(p.UID, c.around(p))), c.eachMirror(p, conntrack.Table.Delete))
+	return errors.Join(unlessUnsupported(c.closeAnchored(p.UID, c.around(p))), c.tidyTarget(p, conntrack.Table.Delete))
 }
 
-func (c *Carrier) eachMirror(p state.Pod, change func(conntrack.Table, conntrack.Flow) error) error {
+// tidyTarget removes stray entries, and changes the mirrors of the connections that this node anchors.
+func (c *Carrier) tidyTarget(p state.Pod, change func(conntrack.Table, conntrack.Flow) error) error {
 	if !c.Carries(p) {
 		return nil
 	}
@@ -122,6 +123,9 @@ func (c *Carrier) eachMirror(p state.Pod, change func(conntrack.Table, conntrack
 	c.changing.Lock()
 	defer c.changing.Unlock()
 	flows, err := c.Table.Of(p.Addr)
+	if err == nil {
+		err = c.forgetStrays(t, flows)
+	}
 	for _, f := range flows {
 		if err == nil && t.masqueraded(f) {
 			err = change(c.Table, mirror(f))

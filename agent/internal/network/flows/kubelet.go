@@ -2,6 +2,7 @@ package flows
 
 import (
 	"context"
+	"errors"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -36,13 +37,24 @@ func (k Kubelet) Check(_ context.Context, m kube.Move, end migrate.Role) (found 
 	return found, nil
 }
 
-// Begin does nothing: the connections are known only once the pod is frozen.
-func (Kubelet) Begin(context.Context, kube.Move, migrate.Role) error { return nil }
+// Begin removes stray entries from the target. The pod's connections are known only once it is frozen.
+func (k Kubelet) Begin(_ context.Context, m kube.Move, end migrate.Role) error {
+	if end != migrate.AsTarget {
+		return nil
+	}
+	return k.tidyTarget(k.c.topology(m))
+}
+
+func (k Kubelet) tidyTarget(t topology) error {
+	flows, err := k.c.Table.Of(t.addrs...)
+	return errors.Join(unlessUnsupported(err), k.c.forgetStrays(t, flows))
+}
 
 // Finish removes the pod's own entries from the end at which it does not run, and cleans up where it has arrived.
 func (k Kubelet) Finish(ctx context.Context, m kube.Move, end migrate.Role, moved bool) error {
 	if end == migrate.AsTarget && moved {
-		return k.c.closeAnchored(m.UID, k.c.topology(m))
+		t := k.c.topology(m)
+		return errors.Join(k.c.closeAnchored(m.UID, t), k.tidyTarget(t))
 	}
 	if (end == migrate.AsSource) != moved {
 		return nil

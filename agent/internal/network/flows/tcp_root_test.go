@@ -275,3 +275,28 @@ func TestTheEntriesOfARemnantEndWithIt(t *testing.T) {
 	c.clean()
 	require.Empty(t, c.translated(c.ams))
 }
+
+// A diverted reply is translated already, and makes an entry on the target. If no image replaces that entry, as after this rollback,
+// it would keep the next connection from its port away from the Service.
+func TestADivertedReplyLeavesNothingForTheNextConnection(t *testing.T) {
+	c := newTCPClient(t)
+	c.connect(viaService)
+	before := *c.pod
+	c.prepare(c.pod, "fra", true)
+	cutover, err := c.nodes["ams"].router.Cutover(c.pod.UID, "fra")
+	require.NoError(t, err)
+	require.NoError(t, cutover.Divert())
+	_, err = c.open[0].Write([]byte("x"))
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		all, err := c.fra.Table.Of(c.pod.Addr)
+		return err == nil && len(all) > 0
+	}, 10*time.Second, time.Millisecond)
+	c.abort()
+	require.NoError(t, errors.Join(c.nodes["fra"].router.RemovePod(t.Context(), c.pod.UID), c.fra.Forget(t.Context(), c.pod.Pod)))
+	*c.pod = before
+
+	require.NoError(t, c.fra.Expect(c.pod.Pod))
+	c.migrate()
+	c.connect(viaService)
+}
