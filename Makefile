@@ -131,10 +131,10 @@ check: build lint ## build, lint, and run the unit tests, also with the race det
 unit-tests:
 	@$(call suites,unit race)
 
-# The runner is a Go program, and installs the rest.
+# What most suites need, including Go and a C compiler. The runner installs the rest.
 test-prerequisites:
 	@$(ROOT_ONLY)
-	@configs/deps.sh go
+	@configs/deps.sh host
 
 test: test-prerequisites ## the unit tests and a few real moves
 	@$(call suites,unit moves)
@@ -179,7 +179,7 @@ lab-kubernetes:
 test-upgrade: test-prerequisites ## make a mesh with each release, and upgrade it node by node under a client
 	@$(call suites,upgrade)
 
-compat: ## fail if a released Go name, command, flag, JSON field, exit code, config field or API method is gone or changed
+compat: ## fail if a released Go name, command, flag, JSON field, exit code, config field, API method, chart value, metric or the like is gone or changed
 	@echo "compat: comparing this tree with each baseline in test/compat/testdata"
 	@$(GO) run ./test/compat $(wildcard test/compat/testdata/*/)
 

@@ -13,7 +13,7 @@ import (
 // suite is a set of tests that run in the same way: Go tests, or commands that pass by exiting with 0.
 type suite struct {
 	name  string
-	needs string // make targets, which install and build what the tests use
+	needs string // make targets, which install and build what the tests use beyond test-prerequisites
 
 	has      func(goTest) bool
 	flags    string // for go test
@@ -68,25 +68,25 @@ func suites(found []goTest) []*suite {
 		},
 		{name: "static", commands: targets("lint", "compat", "cross")},
 		{name: "sim", commands: targets("sim", "sim-breaks")},
-		{name: "moves", needs: "deps-host", has: listed(meshDir, firstMoves), flags: mesh, isolated: true},
+		{name: "moves", has: listed(meshDir, firstMoves), flags: mesh, isolated: true},
 		{
-			name: "root", needs: "deps-host deps-prometheus", flags: "-tags=root -p=2 -timeout=30m", isolated: true,
+			name: "root", needs: "deps-prometheus", flags: "-tags=root -p=2 -timeout=30m", isolated: true,
 			has: func(t goTest) bool { return t.constraint == "root" && t.dir != meshDir },
 		},
 		{
-			name: "mesh", needs: "deps-host deps-checkpointctl deps-prometheus deps-chromium", flags: mesh, isolated: true,
+			name: "mesh", needs: "deps-checkpointctl deps-prometheus deps-chromium", flags: mesh, isolated: true,
 			has: func(t goTest) bool {
 				return t.constraint == "root" && t.dir == meshDir && !slices.Contains(firstMoves, t.function)
 			},
 		},
-		{name: "strict", needs: "deps-host", has: listed(meshDir, inStrictMeshes), flags: mesh, env: []string{"DROVER_TEST_TRUST=strict"}, isolated: true},
-		{name: "long", needs: "deps-host", has: tagged("root && long"), flags: "-tags=root,long -timeout=60m", isolated: true},
-		{name: "matrix", needs: "deps-host", has: tagged("root && matrix"), flags: "-tags=root,matrix -timeout=40m", isolated: true},
+		{name: "strict", has: listed(meshDir, inStrictMeshes), flags: mesh, env: []string{"DROVER_TEST_TRUST=strict"}, isolated: true},
+		{name: "long", has: tagged("root && long"), flags: "-tags=root,long -timeout=60m", isolated: true},
+		{name: "matrix", has: tagged("root && matrix"), flags: "-tags=root,matrix -timeout=40m", isolated: true},
 		{
-			name: "observability", needs: "deps-host deps-chromium deps-journald", has: tagged("root && observability"),
+			name: "observability", needs: "deps-chromium deps-journald", has: tagged("root && observability"),
 			flags: "-tags=root,observability -p=1 -timeout=30m", isolated: true,
 		},
-		{name: "upgrade", needs: "deps-host", has: tagged("upgrade"), flags: "-tags=upgrade -timeout=30m"},
+		{name: "upgrade", has: tagged("upgrade"), flags: "-tags=upgrade -timeout=30m"},
 		{
 			name: "chart", needs: "deps-kubernetes deps-prometheus", flags: "-tags=kubernetes",
 			has: func(t goTest) bool { return t.constraint == "kubernetes" && t.dir != kubernetesDir },
@@ -100,13 +100,13 @@ func suites(found []goTest) []*suite {
 			flags: kubernetes + " -containerd=1.7 -proxy-mode=iptables",
 		},
 		{name: "demo", commands: targets("demo", "demo-kubernetes")},
-		{name: "package", needs: "deps-host", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
+		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
 			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=60m",
 			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() },
 		},
 		{
-			name: "power", needs: "deps-host", has: func(t goTest) bool { return t.constraint == "root" && t.function == "TestPowerCuts" },
+			name: "power", has: func(t goTest) bool { return t.constraint == "root" && t.function == "TestPowerCuts" },
 			flags: "-tags=root -timeout=90m", env: []string{"CUTS=" + cmp.Or(os.Getenv("CUTS"), "1000")}, isolated: true,
 		},
 		{name: "fuzz", commands: fuzzCommands(found)},
