@@ -1,4 +1,4 @@
-# golangci-lint v2. `make lint` runs it with the version pinned in configs/deps.sh.
+# golangci-lint v2. `make lint` runs it with the version pinned in configs/deps.sh, after go vet.
 version: "2"
 
 run:
@@ -13,7 +13,6 @@ linters:
     - exhaustruct
     - errcheck
     - errorlint
-    - govet
     - ineffassign
     - misspell
     - nolintlint

@@ -47,7 +47,8 @@ export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/nu
 TOOLS ?= $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/drover/tools
 export TOOLS
 
-GOLANGCI  := $(TOOLS)/golangci-lint
+# The linter caches findings with absolute paths. In another checkout they would escape the exclusions, so each has its own cache.
+GOLANGCI  := GOLANGCI_LINT_CACHE='$(CURDIR)/build/lint-cache' $(TOOLS)/golangci-lint
 ROOT_ONLY = case $$(id -u) in 0) ;; *) echo "make $(MAKECMDGOALS): needs root: it makes namespaces, mounts and cgroups. Run: sudo make $(MAKECMDGOALS)" >&2; exit 1;; esac
 
 # Where transparent huge pages are always on, they keep resident what Go has given back: some 10 MiB of an agent.
