@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
@@ -48,11 +49,11 @@ func (c Client) open(ctx context.Context, kind transport.Kind, t wire.Type, req 
 
 // start sends a request on conn, and takes ownership of conn.
 func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, req Request) (*stream, error) {
-	s := &stream{Conn: conn, share: c.Share}
+	s := &stream{Conn: conn, cause: func() error { return context.Cause(ctx) }, share: c.Share}
 	s.stop = context.AfterFunc(ctx, func() { conn.Reset(transport.FirstUserCode) })
 	if err := wire.WriteMessage(conn, t, req); err != nil {
 		s.end()
-		return nil, fmt.Errorf("calling %s: %w", c.Node, err)
+		return nil, fmt.Errorf("calling %s: %w", c.Node, s.withCause(err))
 	}
 	return s, nil
 }
@@ -60,8 +61,24 @@ func (c Client) start(ctx context.Context, conn *transport.Conn, t wire.Type, re
 // stream carries one request and its response.
 type stream struct {
 	*transport.Conn
+	cause func() error // why the request's context has ended
 	stop  func() bool
 	share *Share // may be nil
+}
+
+// withCause replaces the error of a stream that its context has reset, which says only that it is closed. It does not wrap the
+// cause: a move that fails cancels its other requests, and must not count as cancelled.
+func (s *stream) withCause(err error) error {
+	if errors.Is(err, net.ErrClosed) && s.cause() != nil {
+		return fmt.Errorf("stopped waiting for %s: %s", s.Peer(), s.cause().Error())
+	}
+	return err
+}
+
+// Read implements [io.Reader].
+func (s *stream) Read(b []byte) (int, error) {
+	n, err := s.Conn.Read(b)
+	return n, s.withCause(err)
 }
 
 // Write implements [io.Writer].
@@ -69,7 +86,8 @@ func (s *stream) Write(b []byte) (int, error) {
 	if s.share != nil {
 		s.share.queued.Add(int64(len(b)))
 	}
-	return s.Conn.Write(b)
+	n, err := s.Conn.Write(b)
+	return n, s.withCause(err)
 }
 
 func (s *stream) end() {
@@ -229,7 +247,7 @@ func (c Client) callForBody(ctx context.Context, t wire.Type, req Request, read 
 	if _, err := readResponse(s); err != nil {
 		return err
 	}
-	return read(newBody(s.Conn))
+	return s.withCause(read(newBody(s.Conn)))
 }
 
 // SendUpper implements [migrate.Target].
