@@ -195,6 +195,7 @@ func (r *Router) addClients(x index, ports []published) error {
 	if ip := nft.HeaderOf(r.cfg.PodCIDR.Addr()); x.tracking.on { // after all other source NAT
 		unchanged := f.Chain("unchanged", nftables.ChainTypeNAT, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -20)
 		f.keepPorts(unchanged, ip, ip.Family(), ip.Destination(expr.CmpOpEq, r.cfg.PodCIDR))
+		f.remapOnce(ip.Family(), ip.Source(expr.CmpOpEq, r.cfg.PodCIDR))
 	}
 	if len(ports) > 0 {
 		r.addHostPorts(f, clients, r.networks(x), ports)

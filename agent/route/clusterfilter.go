@@ -75,6 +75,7 @@ func (r *Router) addClusterRules(f filter, c clusters, overlay int) error {
 	f.addReturns(all, node)
 	f.addHomes(c.homes)
 	f.addSourceNAT(pods, r.cfg.Underlay)
+	f.remapOnce(addressIn(ipv4Source, pods))
 	peers := slices.Compact(slices.SortedFunc(maps.Values(c.via), netip.Addr.Compare))
 	return errors.Join(err1, err2, err3, f.addAnchors(peers, overlay), f.addPause())
 }

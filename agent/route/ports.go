@@ -27,3 +27,18 @@ func (f filter) keepPorts(chain *nftables.Chain, ip nft.Header, match ...[]expr.
 	f.Rule(chain, overlay(expr.CmpOpEq), nft.Protocol(unix.IPPROTO_TCP), keep)
 	f.Rule(chain, continuesTCP(), keep)
 }
+
+// remapOnce adds this chain, where FROMPOD stands for the given expressions:
+//
+//	chain remapped { type filter hook postrouting priority srcnat + 30
+//	  iifname "drover-vx" meta l4proto tcp FROMPOD ct direction original ct status snat ct status ! dnat drop
+//	}
+//
+// A remapped port is for the packets of a pod on this node. A packet from the overlay is translated already, so if it matches such
+// an entry around a move, it belongs to another connection: one from the same port to the same backend, through a Service.
+func (f filter) remapOnce(fromPod ...[]expr.Any) {
+	chain := f.Chain("remapped", nftables.ChainTypeFilter, nftables.ChainHookPostrouting, nftables.ChainPriorityNATSource, -30)
+	original := []expr.Any{&expr.Ct{Key: expr.CtKeyDIRECTION, Register: 1}, &expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0}}}
+	f.Rule(chain, overlay(expr.CmpOpEq), nft.Protocol(unix.IPPROTO_TCP), slices.Concat(fromPod...), original,
+		nft.Status(nft.StatusSNAT, expr.CmpOpNeq), nft.Status(nft.StatusDNAT, expr.CmpOpEq), nft.Drop())
+}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -118,7 +119,7 @@ func (c *tcpClient) activate() {
 	c.set()
 }
 
-// restore copies the open connections to fra, and finishes the move.
+// restore copies the open connections to fra.
 func (c *tcpClient) restore() {
 	const receiveQueue, sendQueue = 1, 2
 	t := c.t
@@ -144,10 +145,15 @@ func (c *tcpClient) restore() {
 			require.NoError(t, unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_REPAIR, unix.TCP_REPAIR_OFF_NO_WP))
 		})
 	}
-	require.NoError(t, errors.Join(c.nodes["ams"].router.RemovePod(t.Context(), c.pod.UID), c.ams.Forget(t.Context(), c.pod.Pod), c.fra.Arrived(c.pod.Pod)))
 }
 
-func (c *tcpClient) migrate() { c.activate(); c.restore() }
+// finish cleans up at both ends.
+func (c *tcpClient) finish() {
+	ctx := c.t.Context()
+	require.NoError(c.t, errors.Join(c.nodes["ams"].router.RemovePod(ctx, c.pod.UID), c.ams.Forget(ctx, c.pod.Pod), c.fra.Arrived(c.pod.Pod)))
+}
+
+func (c *tcpClient) migrate() { c.activate(); c.restore(); c.finish() }
 
 // translated returns the client's entries with NAT on a node.
 func (c *tcpClient) translated(on *Carrier) []conntrack.Flow {
@@ -184,6 +190,26 @@ func TestARemappedPortMovesWithThePod(t *testing.T) {
 			c.talk()
 		})
 	}
+}
+
+// Until ams has cleaned up, the reply passes both nodes' NAT, and fra takes it for one of the closed connection. The pod's reset
+// would be translated twice too, and hit the open one.
+func TestAClosedConnectionDoesNotResetItsRemappedSuccessor(t *testing.T) {
+	c := newTCPClient(t)
+	c.connect(viaService)
+	c.abort()
+	closed := c.translated(c.ams)[0]
+	closed.State, closed.Timeout = conntrack.FinWait, 600
+	require.NoError(t, c.ams.Table.Put(closed))
+	c.connect(c.direct)
+	c.activate()
+	c.restore()
+	require.NoError(t, c.open[0].(*net.TCPConn).CloseWrite())
+	c.pod.netns.run("timeout 10 sh -c 'until nstat -as TcpOutRsts | grep -q Rsts; do :; done'") // the pod has sent that reset
+	c.finish()
+	require.NoError(t, c.open[0].SetDeadline(time.Now().Add(30*time.Second)))
+	_, err := c.open[0].Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
 }
 
 func TestAnOlderTargetGetsOnlyWhatItAccepts(t *testing.T) {
@@ -236,6 +262,7 @@ func TestAClosedConnectionFreesItsPortFromTheAnchor(t *testing.T) {
 	require.NoError(t, remnant.OpenEgress())
 	c.abort() // fra does not see it end
 	c.restore()
+	c.finish()
 	c.connect(public + ":80")
 }
 
