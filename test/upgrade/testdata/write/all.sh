@@ -2,6 +2,7 @@
 # Writes every fixture of a release into test/upgrade/testdata/COMMIT, with the code of that commit. Needs root and `make deps`.
 #
 # usage: all.sh COMMIT [stores|levels|mesh|formats]...
+# With PACKAGES=./DIR, formats writes only the fixtures of those packages, and keeps the commit's others.
 set -euo pipefail
 commit=${1:?usage: all.sh COMMIT [stores|levels|mesh|formats]...}
 . "$(dirname "$0")/common.sh"
@@ -23,11 +24,12 @@ mesh() { "$here/mesh.sh" "$commit"; }
 # These writers are tests, because they call unexported code. Only they and their helper are added to the release's tree.
 formats() (
 	cd "$here/../../../.."
-	tests=$(grep -rl --include='*_test.go' '^func TestFormatOf' .)
+	tests=$(grep -rl --include='*_test.go' '^func TestFormatOf' ${PACKAGES:-.})
 	cp -a "$release" "$scratch/tree"
 	cp --parents $tests test/fixture/*.go "$scratch/tree"
 	mkdir "$scratch/formats"
-	DROVER_WRITE_FIXTURES=$scratch/formats go -C "$scratch/tree" test -trimpath -vet=off -count 1 -run '^TestFormatOf' $(dirname $tests)
+	DROVER_WRITE_FIXTURES=$scratch/formats go -C "$scratch/tree" test -tags root -trimpath -vet=off -count 1 -run '^TestFormatOf' $(dirname $tests)
+	[ ! -e "$out/formats.tar.gz" ] || tar -xf "$out/formats.tar.gz" --skip-old-files -C "$scratch/formats"
 	pack formats "$scratch/formats"
 )
 
