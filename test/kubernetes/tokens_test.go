@@ -4,15 +4,18 @@ package kubernetes
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/test/kubelab"
+	"github.com/drover-mesh/drover/test/lab"
 )
 
 // startAPIClient makes a pod of east keep reading a ConfigMap that only east has.
@@ -119,6 +122,42 @@ func TestAnAPIClientStaysAClientOfItsHome(t *testing.T) {
 		return nil
 	})
 	p.requireAPIAnswers(0)
+}
+
+// A token takes several requests to home's API server. Here two of them wait for an admission webhook that never answers.
+func TestPodLeavesAClusterWhoseAPIServerIsSlow(t *testing.T) {
+	const delay = 6 * time.Second
+	e := newEnv(t)
+	p := e.runPod("ams", "web")
+	var silent net.Listener
+	require.NoError(t, e.lab.InNetwork(lab.ClientSite, func() (err error) {
+		silent, err = net.Listen("tcp4", e.address(lab.ClientSite)+":0")
+		return err
+	}))
+	defer silent.Close()
+	e.apply(east, fmt.Sprintf(`
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: $NAMESPACE}
+webhooks:
+  - name: slow.example.com
+    clientConfig: {url: "https://%v"}
+    timeoutSeconds: %v
+    failurePolicy: Ignore
+    sideEffects: None
+    admissionReviewVersions: [v1]
+    namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: $NAMESPACE}}
+    rules: [{operations: [CREATE], apiGroups: [""], apiVersions: [v1], resources: [secrets, serviceaccounts/token]}]
+`, silent.Addr(), delay.Seconds()))
+	defer e.kubectl(east, "delete", "validatingwebhookconfiguration", e.ns)
+	e.eventually("the webhook delays requests", func() error {
+		start := time.Now()
+		if e.kubectl(east, "create", "token", "default"); time.Since(start) < delay {
+			return fmt.Errorf("one took %v", time.Since(start))
+		}
+		return nil
+	})
+	require.Equal(t, p.state().Boot, p.migrate("--to-cluster", west).state().Boot)
 }
 
 func TestAgentsMayWriteOnlyTheirOwnSecrets(t *testing.T) {

@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	// maxTries is how many of home's nodes one request asks, each for at most callTimeout.
+	// maxTries is how many of home's nodes one request asks, each for at most callTimeout. A node needs several requests to its
+	// API server, which admission webhooks may delay by 10 seconds each.
 	maxTries    = 3
-	callTimeout = 10 * time.Second
+	callTimeout = 30 * time.Second
 )
 
 // Exchange is both ends of the call. It implements [kube.TokenMesh].
@@ -47,8 +48,9 @@ func (e Exchange) HomeToken(ctx context.Context, uid string) (kube.Token, error)
 		return kube.Token{}, fmt.Errorf("no agent of cluster %s is ready", pod.Kubernetes.Home())
 	}
 	var errs []error
+	slow := fmt.Errorf("no token within %v; check its cluster's API server and admission webhooks", callTimeout)
 	for _, i := range rand.Perm(len(nodes))[:min(len(nodes), maxTries)] {
-		call, cancel := context.WithTimeout(ctx, callTimeout)
+		call, cancel := context.WithTimeoutCause(ctx, callTimeout, slow)
 		token, err := peer.Client{Node: nodes[i].Name, Transport: e.Transport}.Token(call, uid)
 		cancel()
 		if err == nil {

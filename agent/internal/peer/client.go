@@ -70,7 +70,7 @@ type stream struct {
 // cause: a move that fails cancels its other requests, and must not count as cancelled.
 func (s *stream) withCause(err error) error {
 	if errors.Is(err, net.ErrClosed) && s.cause() != nil {
-		return fmt.Errorf("stopped waiting for %s: %s", s.Peer(), s.cause().Error())
+		return fmt.Errorf("gave up the request: %s", s.cause().Error())
 	}
 	return err
 }

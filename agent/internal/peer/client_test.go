@@ -97,5 +97,5 @@ func TestCallThatIsGivenUpSaysWhy(t *testing.T) {
 		}
 	}()
 	_, err := Client{Node: "fra", Transport: nodes.listen("ams")}.Token(ctx, "u1")
-	require.EqualError(t, err, "stopped waiting for fra: it took too long")
+	require.EqualError(t, err, "gave up the request: it took too long")
 }
