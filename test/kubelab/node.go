@@ -137,6 +137,9 @@ func nodeServices(v values, proxyMode string) [][]string {
 	return [][]string{
 		{Containerd, "--log-level=warn"},
 		{Kubelet, "--config=" + configDir + "/kubelet.yaml", "--kubeconfig=" + configDir + "/kubelet.conf", "--node-ip=" + v.Address.String(),
+			// The kubelet counts a container that is created but not yet started as dead. With the default of 1, its garbage
+			// collection may then remove the previous one, and the pod's status loses how that ended.
+			"--maximum-dead-containers-per-container=2",
 			"--housekeeping-interval=1m", "--v=2"},
 		// The size of the conntrack table belongs to the whole machine.
 		{Proxy, "--kubeconfig=" + configDir + "/admin.conf", "--proxy-mode=" + proxyMode, "--cluster-cidr=" + v.PodCIDR.String(),
