@@ -104,24 +104,34 @@ func allFaultCases() (all []faultCase) {
 	return all
 }
 
-// sampleFaultCases returns the two cases in which a pod is most at risk, and a random one for each fault.
-func sampleFaultCases(seed uint64) []faultCase {
-	sample := []faultCase{{statefulSet, "recreate.unpack", killSourceAgent}, {statefulSet, "source.freeze", restartSourceKubelet}}
+// riskiestFaultCases returns the two cases in which a pod is most at risk.
+func riskiestFaultCases() []faultCase {
+	return []faultCase{{statefulSet, "recreate.unpack", killSourceAgent}, {statefulSet, "source.freeze", restartSourceKubelet}}
+}
+
+// sampleFaultCases returns another, random case for each fault.
+func sampleFaultCases(seed uint64) (sample []faultCase) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	for _, fault := range faults() {
-		choice := slices.DeleteFunc(allFaultCases(), func(c faultCase) bool { return c.fault != fault || slices.Contains(sample, c) })
+		choice := slices.DeleteFunc(allFaultCases(), func(c faultCase) bool { return c.fault != fault || slices.Contains(riskiestFaultCases(), c) })
 		sample = append(sample, choice[random.IntN(len(choice))])
 	}
 	return sample
 }
 
-// TestFaults pauses a move, injects a fault, and lets it go on. The pod must keep its state on one of the two nodes, unless its Pod
-// was deleted on purpose. It never runs twice, and nothing is left behind.
+func TestRiskiestFaults(t *testing.T) { runFaults(t, riskiestFaultCases()) }
+
 func TestFaults(t *testing.T) {
 	cases := sampleFaultCases(*faultSeedFlag)
 	if *allFaultsFlag {
 		cases = allFaultCases()
 	}
+	runFaults(t, cases)
+}
+
+// runFaults pauses a move, injects a fault, and lets it go on. The pod must keep its state on one of the two nodes, unless its Pod
+// was deleted on purpose. It never runs twice, and nothing is left behind.
+func runFaults(t *testing.T, cases []faultCase) {
 	for _, c := range cases {
 		t.Run(c.kind+"/"+c.point+"/"+c.fault, func(t *testing.T) {
 			e := newExclusiveEnv(t)

@@ -35,9 +35,10 @@ var broadMeshTests = []string{
 	"TestWorkloadsRunMoveAndUpdate",
 }
 
-// broadKubernetesTests are in every sample too.
+// broadKubernetesTests are in every sample too. The first two show that a pod never runs twice.
 var broadKubernetesTests = []string{
 	"TestPodOfAnUnknownMoveNeverStarts",
+	"TestRiskiestFaults",
 	"TestSample",
 }
 
