@@ -33,7 +33,7 @@ SUITES  ?=
 SHARD   ?=
 # For `make test-all`: failed or all, to repeat tests that have a result.
 AGAIN   ?=
-# For `make test-sample` and `make test-list`: the commit whose sample to take.
+# For `make test-sample` and `make test-list`: the hash of the commit whose sample to take.
 SAMPLE  ?=
 
 # An older Go fetches the toolchain that go.mod names, through the module proxy.
@@ -60,7 +60,7 @@ BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION) $(SMALL_PAGES)'
 TAGS = root,hosts,long,matrix,upgrade,packaging,kubernetes,observability
 
 # test/internal/runner/suites.go says what each suite runs and needs. With exec, a signal for make reaches the runner.
-RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec build/test-runner -run '$(value RUN)'
+RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec build/test-runner -run '$(subst ','\'',$(value RUN))'
 suites = $(RUNNER) -suites '$(1)' -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
@@ -147,7 +147,7 @@ test-list: ## print the suite and name of each test; takes SHARD, SUITES, RUN an
 	@$(RUNNER) -list -suites '$(SUITES)' -shard '$(SHARD)' -sample '$(SAMPLE)'
 
 test-sample: test-prerequisites ## the mesh and Kubernetes tests that CI runs for this commit, or for SAMPLE=COMMIT
-	@$(RUNNER) -sample '$(or $(SAMPLE),$(shell git rev-parse HEAD),none)' -- $(ARGS)
+	@$(RUNNER) -sample '$(or $(SAMPLE),$(shell git rev-parse HEAD),0000000)' -- $(ARGS)
 
 test-components: test-prerequisites ## each package with the race detector, and against real CRIU, runc, namespaces and Helm
 	@$(call suites,race root chart)

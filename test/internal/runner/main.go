@@ -107,8 +107,14 @@ func (o options) choose(tests []test, out io.Writer) ([]test, error) {
 	}
 	if o.sample != "" {
 		seed := fmt.Sprintf("%.7s", o.sample) // every abbreviation of a commit has these
+		if len(seed) < 7 || strings.Trim(o.sample, "0123456789abcdef") != "" {
+			return nil, fmt.Errorf("SAMPLE=%s is not a commit's hash: write at least its first 7 digits, which git rev-parse prints", o.sample)
+		}
 		fixed, drawn := sample(tests, seed)
 		tests = filter(tests, func(t test) bool { return slices.Contains(fixed, t) || slices.Contains(drawn, t) })
+		if len(tests) == 0 {
+			return nil, errors.New("a sample has only mesh and Kubernetes tests: omit SAMPLE or SUITES")
+		}
 		if !o.list {
 			fmt.Fprintf(out, "sample %s: %d fixed tests and the %d below; to repeat it: make test-sample SAMPLE=%[1]s\n", seed, len(fixed), len(drawn))
 			for _, t := range drawn {
@@ -128,7 +134,7 @@ func (o options) resume(ctx context.Context, r *runner, tests []test) (todo []te
 	if r.flagsSelect() {
 		return nil, errors.New("the report would count tests of which ARGS runs only a part: select tests with RUN instead")
 	}
-	r.report = &report{path: o.report}
+	r.report = &report{path: o.report, out: r.out}
 	if r.report.Commit, err = currentCommit(ctx); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -37,11 +38,12 @@ type result struct {
 // report is the file of results, from which a run that was stopped resumes.
 type report struct {
 	path   string
+	out    io.Writer
 	Commit string   `json:"commit"`
 	Tests  []result `json:"tests"`
 }
 
-// update changes the results in the file. Shards that run side by side share it. The results of another commit are dropped.
+// update changes the results in the file. Shards that run side by side share it. The results of another commit are set aside.
 func (r *report) update(change func([]result) []result) error {
 	if err := os.MkdirAll(filepath.Dir(r.path), 0o755); err != nil {
 		return err
@@ -63,6 +65,12 @@ func (r *report) update(change func([]result) []result) error {
 		return fmt.Errorf("reading %s: %w; remove it to start over", r.path, err)
 	}
 	if stored.Commit != r.Commit {
+		if len(stored.Tests) > 0 {
+			if err := os.Rename(r.path, r.path+".old"); err != nil {
+				return err
+			}
+			fmt.Fprintf(r.out, "test: the checkout has changed, so all tests start over; the results of %s are now in %s.old\n", stored.Commit, r.path)
+		}
 		stored.Tests = []result{}
 	}
 	r.Tests = change(stored.Tests)
@@ -96,6 +104,9 @@ func (r *report) resume(tests []test, again string) (kept []result, todo []test,
 		for _, s := range stored {
 			drop[s.id] = selected[s.id] && (again == "all" || again == "failed" && s.Result == fail)
 		}
+		for _, t := range tests { // a failed test hides what TestMain has found
+			drop[t.packageID()] = drop[t.packageID()] || drop[t.id()] && t.goPackage != nil && t.hasMain
+		}
 		for _, t := range tests { // any test may have caused the failure of its package
 			drop[t.id()] = drop[t.id()] || drop[t.packageID()]
 		}
@@ -112,7 +123,7 @@ func (r *report) resume(tests []test, again string) (kept []result, todo []test,
 // currentCommit names the code under test: the commit, and a checksum of the changes to it, if there are any.
 func currentCommit(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "sh", "-ec",
-		`git rev-parse HEAD; git diff --no-ext-diff HEAD; git ls-files -z --others --exclude-standard '*.go' | xargs -0 -r sha256sum`).CombinedOutput()
+		`git rev-parse HEAD; git diff --no-ext-diff HEAD; git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum -- || true`).CombinedOutput()
 	if err != nil {
 		return "", fmt.Errorf("finding the commit, which needs a Git clone: %w: %s", err, out)
 	}

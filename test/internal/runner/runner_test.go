@@ -140,11 +140,12 @@ func TestAStoppedRunResumes(t *testing.T) {
 	_, results = reported(t)
 	require.Len(t, results, 4, "a shard keeps the results of the others")
 
-	require.NoError(t, os.WriteFile("a/new.go", []byte("package x\n"), 0o600))
+	require.NoError(t, os.WriteFile("a/input.txt", nil, 0o600))
 	requireRuns(options{run: "^TestPasses$"}, "TestPasses", nil)
 	commit, results := reported(t)
 	require.Contains(t, commit, "-dirty-")
 	require.Len(t, results, 1, "results of other code don't count")
+	require.FileExists(t, reportFile+".old")
 }
 
 func TestBadInputRunsNothing(t *testing.T) {
@@ -152,6 +153,7 @@ func TestBadInputRunsNothing(t *testing.T) {
 	for message, o := range map[string]options{
 		"SHARD=13/12 is not a shard": {shard: "13/12"}, "choose from: unit": {suites: "unit,mash"}, "matches no test": {run: "Nothing"},
 		"missing closing )": {run: "("}, "AGAIN=yes is unknown": {again: "yes"}, "with RUN instead": {goFlags: []string{"-run=A/b"}},
+		"SAMPLE=HEAD is not": {sample: "HEAD"}, "SAMPLE=abcdef is not": {sample: "abcdef"}, "only mesh and Kubernetes": {sample: "abcdef0"},
 	} {
 		_, err := runProject(t, o)
 		require.ErrorContains(t, err, message)
@@ -172,4 +174,17 @@ func TestTheTestsBesideAPanicRunAgain(t *testing.T) {
 	require.ErrorIs(t, err, errFailed, out)
 	_, results := reported(t)
 	require.Equal(t, map[string]any{"unit a/TestPanics": "fail", "unit a/TestBeside": "pass"}, results)
+}
+
+func TestAFailedTestHidesNoLeakOfAnother(t *testing.T) {
+	enterProject(t, map[string]string{"a": `var leaks int
+		func TestMain(m *testing.M) { status := m.Run(); os.Exit(status + leaks) }
+		func TestLeaks(t *testing.T) { leaks++ }
+		func TestFailsOnce(t *testing.T) { if os.Mkdir("../build/once", 0o700) == nil { t.Fail() } }`})
+	for range 2 {
+		out, err := runProject(t, options{again: "failed"})
+		require.ErrorIs(t, err, errFailed, out)
+	}
+	_, results := reported(t)
+	require.Equal(t, map[string]any{"unit a/TestMain": "fail", "unit a/TestLeaks": "pass", "unit a/TestFailsOnce": "pass"}, results)
 }

@@ -28,6 +28,7 @@ type goPackage struct {
 	dir        string
 	tests      []goTest
 	imports    []string
+	hasMain    bool // it has a TestMain, which may check for leaks
 	seeded     bool // its tests do less with -short
 	concurrent bool // it or its tests start or synchronize goroutines
 	kubeClient bool // its tests link the Kubernetes client
@@ -76,7 +77,11 @@ func (p *goPackage) read(tree fs.FS, name string) error {
 	}
 	for _, decl := range file.Decls {
 		f, ok := decl.(*ast.FuncDecl)
-		if ok && strings.HasSuffix(name, "_test.go") && f.Recv == nil && f.Name.Name != "TestMain" && testFunction.MatchString(f.Name.Name) {
+		switch {
+		case !ok || !strings.HasSuffix(name, "_test.go") || f.Recv != nil:
+		case f.Name.Name == "TestMain":
+			p.hasMain = true
+		case testFunction.MatchString(f.Name.Name):
 			p.tests = append(p.tests, goTest{p, f.Name.Name, tags})
 		}
 	}
