@@ -77,7 +77,7 @@ func ParseToken(text string) (Token, error) {
 		return Token{}, errors.New("it has a letter that tokens don't have: they have a-z and 2-7")
 	}
 	data, sum := b[:tokenSize-crc32.Size], b[tokenSize-crc32.Size:]
-	if crc32.ChecksumIEEE(data) != binary.BigEndian.Uint32(sum) {
+	if crc32.ChecksumIEEE(data) != binary.BigEndian.Uint32(sum) || tokenLetters.EncodeToString(b) != letters { // the last letter has unused bits
 		return Token{}, errors.New("a letter of it is wrong: its checksum doesn't fit")
 	}
 	return Token{Secret: [tokenSecret]byte(data), Authority: Fingerprint(data[tokenSecret:])}, nil
