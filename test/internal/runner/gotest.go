@@ -178,7 +178,7 @@ func (p *packageRun) finish(e event, build string) (left []test) {
 		fmt.Fprint(p.runner.out, excerpt(p.output.String()))
 		return left
 	case len(left) > 0:
-		p.runner.record(fail, 0, output+"go test did not run this test; if it is an Example, it needs an Output comment\n", ids(left)...)
+		p.runner.record(fail, 0, output+"go test did not run this test\n", ids(left)...)
 	case e.Action == fail:
 		p.runner.record(fail, 0, output, first.packageID())
 	default:
