@@ -136,6 +136,10 @@ func (y *Ready) hangUp() {
 
 // Cancel stops the restore. It is idempotent.
 func (y *Ready) Cancel(ctx context.Context) error {
+	var err error
+	if y.restore.options.KeepCgroup && !exists(y.restore.path(gateRestored)) {
+		err = y.restore.killMonitor() // before it sees the restore fail
+	}
 	y.hangUp()
-	return y.restore.Cancel(ctx)
+	return errors.Join(err, y.restore.Cancel(ctx))
 }

@@ -45,6 +45,7 @@ type RestoreOptions struct {
 	ReadOnly   []string          // paths below /proc that must be read-only, wherever the pod comes from
 	Lazy       bool              // the images lack memory; a pager on lazy-pages.socket in Work supplies it, starting before Restored returns
 	Shared     string            // directory of the omitted shared memory: a memfd for each, named by its source inode in hexadecimal; may be empty
+	KeepCgroup bool              `json:"-"` // the monitor is runc itself, and [Ready.Cancel] must not let it remove the cgroup
 	LeaveIPC   bool              // another restore into the same IPC namespace restores the System V objects
 }
 

@@ -46,6 +46,16 @@ func (r *Restore) killAll(ctx context.Context) error {
 	return fmt.Errorf("the processes in %s did not exit after SIGKILL", r.options.Cgroup)
 }
 
+// killMonitor kills the monitor, if it runs, and does not wait for it.
+func (r *Restore) killMonitor() error {
+	monitor, err := r.openMonitor()
+	if monitor >= 0 {
+		_ = unix.PidfdSendSignal(monitor, unix.SIGKILL, nil, 0) // it may just have exited
+		unix.Close(monitor)
+	}
+	return err
+}
+
 // sweep removes what a killed CRIU has left: mounts in its work directory, and an empty directory in /tmp that its log
 // names.
 func (r *Restore) sweep() error {

@@ -335,3 +335,27 @@ spec:
 	require.Zero(t, moved.restarts())
 	e.unbroken(client)
 }
+
+// A slow target gives up the restore that it has started early. containerd still needs the cgroups that it saw at the placeholders'
+// start, for statistics and OOM events.
+func TestContainerdKeepsItsCgroupsWhenARestoreStartsOver(t *testing.T) {
+	e := newExclusiveEnv(t)
+	e.apply(east, `
+{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {runtimeClassName: drover, nodeName: ams, containers: [
+  {name: first, image: $IMAGE}, {name: second, image: $IMAGE, args: [-offset=1]}]}}`)
+	paused := e.breakAt("ams", "source.precopy")
+	migration := e.pod(east, "web").startMigration("--to-cluster", west)
+	paused.await()
+	var runcs string
+	e.eventually("runc waits for the images", func() (err error) {
+		runcs, err = e.tryOn("fra", "sh", "-c", "grep -h . /run/containerd/*/k8s.io/*/drover/"+shim.AttemptFile)
+		return err
+	})
+	e.on("fra", "sh", "-c", "kill -STOP "+strings.Fields(runcs)[0]+" || true") // a busy target may have given up already
+	paused.release()
+	p := e.moved(e.finished(east, migration))
+	require.Regexp(t, `could not start .* early.*`+e.ns, e.lab.Log("fra", kubelab.Agent, 2000))
+	for _, s := range p.Status.ContainerStatuses {
+		require.Contains(t, e.on("fra", "ctr", "--namespace=k8s.io", "tasks", "metrics", strings.TrimPrefix(s.ContainerID, "containerd://")), "memory.usage")
+	}
+}

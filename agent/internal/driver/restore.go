@@ -62,6 +62,7 @@ type Bundle struct {
 	CRIUConfig string            // file of CRIU options that the runtime passes on
 	Gate       string            // where the agent may put a script for CRIU to run
 	Cgroup     string            // directory of the cgroup in which the restore runs
+	KeepCgroup bool              // another program watches that cgroup, so it must outlive an early restore that is cancelled
 	RuntimeLog string            // the OCI runtime's log, in JSON lines
 	ReadOnly   []string          // paths under /proc that the container must not write to
 	Mounts     map[string]string // mounts that the runtime doesn't know: names in the images, and their sources here

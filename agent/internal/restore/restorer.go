@@ -194,7 +194,7 @@ func (rs *Restorer) containerOptions(ctx context.Context, dir string, workDirs m
 	o := criu.RestoreOptions{
 		Images: filepath.Join(dir, "images", c.Name), Work: workDirs[c.Name], Gate: c.Gate, Command: c.Command, Env: c.Env,
 		MonitorPid: c.MonitorPid, CRIUConfig: c.CRIUConfig, Cgroup: c.Cgroup, RuntimeLog: c.RuntimeLog, Mounts: c.Mounts,
-		ReadOnly: c.ReadOnly, Lazy: lazy,
+		ReadOnly: c.ReadOnly, KeepCgroup: c.KeepCgroup, Lazy: lazy,
 	}
 	if !lazy {
 		return o, nil

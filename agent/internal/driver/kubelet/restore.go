@@ -132,6 +132,7 @@ func (d *Driver) bundle(l local, c shim.Container) (driver.Bundle, error) {
 		Name: c.Name, Command: []string{c.Wrapper, shim.RestoreCommand, c.ID}, Env: detached.Environ(), MonitorPid: c.RunFile(shim.AttemptFile),
 		CRIUConfig: c.RunFile(criuConfigFile), Gate: filepath.Join(filepath.Dir(c.Root), "gate.sh"), Cgroup: freezerOf(c).Path(),
 		RuntimeLog: c.RunFile(shim.RuncLogFile), ReadOnly: spec.Linux.ReadonlyPaths, Mounts: view.Sources(),
+		KeepCgroup: true, // containerd opens it only once, for statistics and OOM events
 	}
 	for destination, source := range c.Binds {
 		b.Mounts[mountName(destination)] = source
