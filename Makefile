@@ -43,6 +43,9 @@ export GOTOOLCHAIN ?= auto
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null)) -trimpath
 
+# Compiling is most of a first test run. Collecting garbage late speeds it up, but takes memory that a small host may lack for make build.
+test test-% lint compat cross: GOFLAGS += '-toolexec=env GOGC=off GOMEMLIMIT=1GiB'
+
 # Where the pinned linters and code generators are kept, so that they outlive `make clean` and a clone.
 TOOLS ?= $(or $(XDG_CACHE_HOME),$(or $(HOME),/root)/.cache)/drover/tools
 export TOOLS

@@ -122,6 +122,7 @@ func (r *report) resume(tests []test, again string) (kept []result, todo []test,
 
 // currentCommit names the code under test: the commit, and a checksum of the changes to it, if there are any.
 func currentCommit(ctx context.Context) (string, error) {
+	// sha256sum fails for a dangling link or a nested clone. Its message then stands for that entry.
 	out, err := exec.CommandContext(ctx, "sh", "-ec",
 		`git rev-parse HEAD; git diff --no-ext-diff HEAD; git ls-files -z --others --exclude-standard | xargs -0 -r sha256sum -- || true`).CombinedOutput()
 	if err != nil {

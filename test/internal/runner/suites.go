@@ -50,7 +50,8 @@ func suites(found []goTest) []*suite {
 	const (
 		// The race detector crashes when two threads fire timers of one testing/synctest bubble (https://go.dev/issue/78156), so it
 		// gets one thread. It finds races by the lack of synchronization, and doesn't need them to happen at the same instant.
-		race       = "-short -race -cpu=1 -timeout=30m"
+		// It also compiles everything again, which takes longer than the tests. Without inlining that is a third quicker.
+		race       = "-short -race -cpu=1 -gcflags=all=-l -timeout=30m"
 		mesh       = "-tags=root -parallel=3 -timeout=120m"
 		kubernetes = "-tags=kubernetes -parallel=4 -timeout=120m"
 	)
