@@ -34,6 +34,8 @@ type guest struct {
 	process *os.Process
 	ended   chan struct{} // closed when the process has ended
 	shell   *shell
+
+	pristine string // what drover could leave behind, as it was before it was installed
 }
 
 // address is where its peer and its pods' clients find it.

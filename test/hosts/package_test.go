@@ -30,7 +30,7 @@ func (w *world) install(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if w.before[g], err = g.shell.run(ctx, traces); err != nil {
+		if g.pristine, err = g.shell.run(ctx, traces); err != nil {
 			return err
 		}
 		_, err = g.shell.run(ctx, "export DEBIAN_FRONTEND=noninteractive; apt-get install --yes --quiet=2 /root/old.deb")
@@ -81,7 +81,7 @@ func (w *world) purge(t *testing.T) {
 	must(t, w.h2, "cd /root && drover image load other redis.tar && sed 's/: redis$/: other/' redis.yaml | drover pod run --node h2 -f -")
 	must(t, w.h2, "pgrep --count redis-server")
 	must(t, w.h2, "apt-get purge --yes --quiet=2 drover")
-	require.Equal(t, w.before[w.h2], must(t, w.h2, traces)+"\n")
+	require.Equal(t, w.h2.pristine, must(t, w.h2, traces)+"\n")
 	must(t, w.h1, "drover pod get redis")
 	// What was on a node that is gone for good is gone too.
 	must(t, w.h1, "drover node rm h2 --delete-pods; ! drover pod get other")

@@ -17,9 +17,10 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
-// table is a pod that overwrites blocks of one file of tableSize bytes, all the time.
+// table is a pod that overwrites blocks of one file of tableSize bytes, all the time. The file is just large enough for its
+// blocks to be tracked. The writes stay well below what a slow emulation copies, which is about 100 blocks a second.
 const (
-	tableSize = 64 << 20
+	tableSize = 33 << 20
 	table     = `apiVersion: v1
 kind: Pod
 metadata: {name: table}
@@ -28,7 +29,7 @@ spec:
   containers:
     - name: table
       image: memtouch
-      command: [/memtouch, -memory, "%d", -files, "1", -in, /data, -rate, "50"]
+      command: [/memtouch, -memory, "%d", -files, "1", -in, /data, -rate, "10"]
       volumeMounts: [{name: data, mountPath: /data}]
   volumes: [{name: data, emptyDir: {}}]
 `

@@ -27,7 +27,6 @@ const (
 // world is what the steps of the test share.
 type world struct {
 	h1, h2  *guest
-	before  map[*guest]string // what drover could leave behind, as it was before it was installed
 	counter *workload.Counter
 	address string // of the pod
 }
@@ -52,7 +51,7 @@ func newWorld(t *testing.T) *world {
 	cargo, err := packCargo(t.Context(), dir)
 	require.NoError(t, err)
 	say("packages built")
-	w := &world{before: map[*guest]string{}}
+	w := &world{}
 	for slot, g := range []**guest{&w.h1, &w.h2} {
 		*g = &guest{name: fmt.Sprintf("h%d", slot+1), slot: slot + 1, cpu: full, image: image, dir: dir, cargo: cargo}
 		t.Cleanup(func() { require.NoError(t, (*g).kill()) })

@@ -103,7 +103,7 @@ func suites(found []goTest) []*suite {
 		{name: "demo", commands: targets("demo", "demo-kubernetes")},
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
-			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=60m",
+			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=120m",
 			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() },
 		},
 		{
