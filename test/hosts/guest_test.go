@@ -20,7 +20,7 @@ import (
 )
 
 // patience is how long the test waits for anything: an emulation on a busy machine may be slow, and only a fault is slower.
-const patience = 8 * time.Minute
+const patience = 15 * time.Minute
 
 // guest is an emulated host. Its first network card is for us alone, with no way out; the second leads to the other guest.
 type guest struct {

@@ -18,7 +18,7 @@ import (
 )
 
 // table is a pod that overwrites blocks of one file of tableSize bytes, all the time. The file is just large enough for its
-// blocks to be tracked. The writes stay well below what a slow emulation copies, which is about 100 blocks a second.
+// blocks to be tracked. The writes stay well below what a slow emulation copies, which can be 35 blocks a second.
 const (
 	tableSize = 33 << 20
 	table     = `apiVersion: v1
@@ -59,7 +59,9 @@ func (w *world) moveTable(t *testing.T) {
 	})
 	must(t, w.h1, "drover migrate table --to h2 --downtime-budget 10s")
 	require.Equal(t, fmt.Sprint(tableSize/4096, " 0"), must(t, w.h2, verify), "blocks, and wrong ones")
-	read, err := strconv.Atoi(must(t, w.h1, "journalctl --unit drover-agent | grep --only-matching --perl-regexp 'read_bytes=\\K\\d+' | tail -n 1"))
+	// The volume is packed more than once after the freeze has begun.
+	const sum = `awk -F read_bytes= '/step=freeze/ { frozen = 1 } frozen { n += $2 } END { print n }'`
+	read, err := strconv.Atoi(must(t, w.h1, "journalctl --unit drover-agent | "+sum))
 	require.NoError(t, err)
 	say("%d KiB of %d MiB were read while it stood still", read>>10, tableSize>>20)
 	require.Positive(t, read)
