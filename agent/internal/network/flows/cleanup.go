@@ -22,7 +22,10 @@ func (c *Carrier) Cleaner(log *slog.Logger) *follow.Loop[map[string]topology] {
 	plan := func(v state.View) map[string]topology {
 		left := map[string]topology{}
 		for uid, t := range c.leaving.Range {
-			if p, _ := v.PodByUID(uid.(string)); p.Node != c.Node {
+			switch p, inMesh := v.PodByUID(uid.(string)); {
+			case !inMesh && !t.(topology).host: // after a rollback it runs on in its cluster's network, with these entries
+				c.leaving.Delete(uid)
+			case p.Node != c.Node:
 				left[uid.(string)] = t.(topology)
 			}
 		}

@@ -229,6 +229,17 @@ func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
 	own("ams")
 	talk("after the adoption")
 
+	// A pod whose first move fails leaves the mesh again, and keeps running.
+	carry(ams, nodes["fra"])
+	finish(ams, nodes["fra"], false)
+	desired.Pods = nil
+	own("")
+	require.NoError(t, ams.router.DetachPod(t.Context(), m.UID))
+	require.NoError(t, ams.conns.Cleaner(nil).Sync(t.Context()))
+	talk("back in its cluster's network")
+	attach(ams)
+	own("ams")
+
 	// The same namespace is attached to one node after the other, so its sockets need no dump.
 	source := ams
 	for i, name := range []string{"nyc", "fra", "ams", "fra", "nyc"} {
