@@ -45,12 +45,16 @@ func (t goTest) emulated() bool {
 		t.dir == "agent/criu" && t.constraint == otherPlatform && strings.Contains(t.function, "CPU")
 }
 
+// slowWithRace reports whether the race detector costs too much for every push. The Kubernetes client compiles for minutes, and
+// the tools under test/ compute for minutes.
+func (t goTest) slowWithRace() bool { return t.kubeClient || strings.HasPrefix(t.dir, "test/") }
+
 // suites lists every suite, the quickest first.
 func suites(found []goTest) []*suite {
 	const (
 		// The race detector crashes when two threads fire timers of one testing/synctest bubble (https://go.dev/issue/78156), so it
 		// gets one thread. It finds races by the lack of synchronization, and doesn't need them to happen at the same instant.
-		// It also compiles everything again, which takes longer than the tests. Without inlining that is a third quicker.
+		// It also compiles everything again, which takes longer than the tests. Without inlining that is quicker.
 		race       = "-short -race -cpu=1 -gcflags=all=-l -timeout=30m"
 		mesh       = "-tags=root -parallel=3 -timeout=120m"
 		kubernetes = "-tags=kubernetes -parallel=4 -timeout=120m"
@@ -61,11 +65,11 @@ func suites(found []goTest) []*suite {
 		{name: "seeds", has: func(t goTest) bool { return t.constraint == "" && t.seeded }, flags: "-timeout=30m", hermetic: true},
 		{
 			name: "race", flags: race, env: cgo, hermetic: true,
-			has: func(t goTest) bool { return t.constraint == "" && t.concurrent && !t.kubeClient },
+			has: func(t goTest) bool { return t.constraint == "" && t.concurrent && !t.slowWithRace() },
 		},
 		{
-			name: "race-kubernetes", flags: race, env: cgo, hermetic: true, // a suite of its own, since the client compiles for minutes
-			has: func(t goTest) bool { return t.constraint == "" && t.concurrent && t.kubeClient },
+			name: "race-slow", flags: race, env: cgo, hermetic: true,
+			has: func(t goTest) bool { return t.constraint == "" && t.concurrent && t.slowWithRace() },
 		},
 		{name: "static", commands: targets("lint", "compat", "cross")},
 		{name: "sim", commands: targets("sim", "sim-breaks")},

@@ -104,6 +104,7 @@ func TestAPackagesCodeDecidesItsSuites(t *testing.T) {
 		"busy/x_test.go":           "func TestC() {}",
 		"client/x.go":              `import "k8s.io/client-go/rest"`,
 		"kube/x_test.go":           `import "` + module + `client"; var mu sync.Mutex; func TestD() {}`,
+		"test/tool/e_test.go":      "func TestE(t *testing.T) { go f() }",
 	} {
 		tree[name] = &fstest.MapFile{Data: []byte("package x; " + text)}
 	}
@@ -112,8 +113,8 @@ func TestAPackagesCodeDecidesItsSuites(t *testing.T) {
 	tests, err := catalog(suites(found), found)
 	require.NoError(t, err)
 	require.Equal(t, []id{
-		{"unit", "busy/TestC"}, {"unit", "kube/TestD"}, {"unit", "plain/TestA"}, {"unit", "random/FuzzB"},
-		{"seeds", "random/FuzzB"}, {"race", "busy/TestC"}, {"race-kubernetes", "kube/TestD"}, {"fuzz", "random"},
+		{"unit", "busy/TestC"}, {"unit", "kube/TestD"}, {"unit", "plain/TestA"}, {"unit", "random/FuzzB"}, {"unit", "test/tool/TestE"},
+		{"seeds", "random/FuzzB"}, {"race", "busy/TestC"}, {"race-slow", "kube/TestD"}, {"race-slow", "test/tool/TestE"}, {"fuzz", "random"},
 	}, ids(filter(tests, func(t test) bool { return t.script == "" || t.suite.name == "fuzz" })))
 }
 
