@@ -265,7 +265,12 @@ func TestUninstallAndJoinAgain(t *testing.T) {
 		require.ErrorContains(t, err, reason)
 		require.Equal(t, withoutWest, e.meshNodes())
 	}
-	require.Contains(t, e.kubectl(west, "get", inDroverNamespace, "events"), "run kubectl drover join", "the readiness probe says why")
+	e.eventually("the readiness probe says why", func() error { // the node reports the refusal for some seconds first
+		if events := e.kubectl(west, "get", inDroverNamespace, "events"); !strings.Contains(events, "run kubectl drover join") {
+			return errors.New(events)
+		}
+		return nil
+	})
 
 	t.Log("helm uninstall leaves nothing either")
 	out, err = helmUninstall()
