@@ -23,7 +23,7 @@ func (c *Carrier) Cleaner(log *slog.Logger) *follow.Loop[map[string]topology] {
 		left := map[string]topology{}
 		for uid, t := range c.leaving.Range {
 			switch p, inMesh := v.PodByUID(uid.(string)); {
-			case !inMesh && !t.(topology).host: // after a rollback it runs on in its cluster's network, with these entries
+			case !inMesh && !t.(topology).host: // a rolled-back Kubernetes pod still uses these entries in its cluster's network
 				c.leaving.Delete(uid)
 			case p.Node != c.Node:
 				left[uid.(string)] = t.(topology)
