@@ -97,8 +97,10 @@ func TestLeasesOutliveAChangeOfLeader(t *testing.T) {
 			before, lost := m.nodes["syd"].Lease(), time.Now()
 			m.net.isolate(leader, m.names(), true)
 			require.Eventually(t, func() bool { return m.nodes["syd"].Lease().Term > before.Term }, time.Minute, time.Millisecond)
-			t.Logf("%s after the leader was lost, there is a lease of the next one", time.Since(lost))
-			require.Less(t, time.Since(lost), state.TakeOverAfter(lease))
+			// Raft's timeouts are random. Each split vote uses up a term, and up to twice the election timeout.
+			splitVotes := m.nodes["syd"].Lease().Term - before.Term - 1
+			t.Logf("%s and %d split votes after the leader was lost, there is a lease of the next one", time.Since(lost), splitVotes)
+			require.Less(t, time.Since(lost), state.TakeOverAfter(lease)+time.Duration(splitVotes)*2*wan().election)
 			m.net.isolate(leader, m.names(), false)
 		})
 	}
