@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // Abort ends a migration before its Activate, so the pod stays on the source. The source thaws the pod only after its Abort has
 // succeeded. The first of Activate and Abort in the log wins, and the other is always refused. It is idempotent.
 type Abort struct {
@@ -19,7 +21,7 @@ func (Abort) Kind() Kind { return KindAbort }
 func (c Abort) requires() (FeatureLevel, string) { return groupLevel(c.Group != "") }
 
 func (c Abort) apply(m *Machine) Result {
-	g, ok := m.t.migrations.get(c.Migration)
+	g, ok := table.Get(m.t.migrations, c.Migration)
 	if !ok {
 		return c.abortUnknown(m)
 	}
@@ -35,7 +37,7 @@ func (c Abort) apply(m *Machine) Result {
 }
 
 func (m *Machine) abort(g Migration, reason string) {
-	pod := m.t.pods.at(g.Pod)
+	pod := table.At(m.t.pods, g.Pod)
 	pod.Migration = ""
 	m.putPod(pod)
 	m.finish(g, Aborted, reason)

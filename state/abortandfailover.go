@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // AbortAndFailover ends a migration whose owning node is lost, and reassigns the pod in the same command. It competes with
 // Activate, Abort, Complete and Return: the first in the log wins. In other respects it works like [Failover]. It is idempotent.
@@ -33,7 +37,7 @@ type AbortAndFailover struct {
 func (AbortAndFailover) Kind() Kind { return KindAbortAndFailover }
 
 func (c AbortAndFailover) apply(m *Machine) Result {
-	g, ok := m.t.migrations.get(c.Migration)
+	g, ok := table.Get(m.t.migrations, c.Migration)
 	if !ok || g.UID != c.UID {
 		return refused("there is no migration %s of a pod with the UID %s", c.Migration, c.UID)
 	}

@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // Activate makes the target the pod's owner. It is the point of no return. The target proposes it when it has received and
 // verified all of the pod, and resumes the pod only after it has succeeded. The first of Activate and Abort in the log wins, and
 // the other is always refused.
@@ -42,7 +44,7 @@ func (c Activate) apply(m *Machine) Result {
 }
 
 func (m *Machine) activate(g Migration) {
-	pod := m.t.pods.at(g.Pod)
+	pod := table.At(m.t.pods, g.Pod)
 	pod.Node, pod.Epoch = g.Target, g.Epoch
 	m.putPod(pod)
 	m.usePermit(PermitMove, pod.Name)

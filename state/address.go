@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"sort"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // An IPFamily restricts a pod to one address family. "" means every family that the mesh has.
@@ -45,7 +47,7 @@ func (m *Machine) checkAddress(c CreatePod) (reason string) {
 	if !cidr.Contains(c.Addr) {
 		return fmt.Sprintf("pod %s had the address %s at its checkpoint, which is outside the pod CIDR %s", c.Name, c.Addr, cidr)
 	}
-	if other := m.t.podByAddr.at(addrKey(c.Addr)); other != "" && other != c.Name {
+	if other := table.At(m.t.podByAddr, addrKey(c.Addr)); other != "" && other != c.Name {
 		return fmt.Sprintf("pod %s had the address %s at its checkpoint, and pod %s has it now", c.Name, c.Addr, other)
 	}
 	return ""
@@ -56,8 +58,8 @@ func (m *Machine) checkAddress(c CreatePod) (reason string) {
 func (m *Machine) freeAddress() (netip.Addr, bool) {
 	used, first := m.t.podByAddr, addrKey(m.t.podCIDR.Addr())+2
 	// The keys are sorted and distinct, so binary search finds the end of the unbroken run that starts at first.
-	below := sort.Search(used.len(), func(i int) bool { return used.keyAt(i) >= first })
-	run := sort.Search(used.len()-below, func(i int) bool { return used.keyAt(below+i) != first+uint32(i) })
+	below := sort.Search(table.Len(used), func(i int) bool { return table.KeyAt(used, i) >= first })
+	run := sort.Search(table.Len(used)-below, func(i int) bool { return table.KeyAt(used, below+i) != first+uint32(i) })
 	var four [4]byte
 	binary.BigEndian.PutUint32(four[:], first+uint32(run))
 	addr := netip.AddrFrom4(four)

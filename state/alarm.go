@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // An AlarmSource says what raised an alarm. Only the same source ends it.
@@ -74,7 +76,7 @@ func (SetAlarm) Kind() Kind { return KindSetAlarm }
 func (SetAlarm) requires() (FeatureLevel, string) { return LevelPlacement, "a node alarm" }
 
 func (c SetAlarm) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Node)
+	n, ok := table.Get(m.t.nodes, c.Node)
 	if !ok {
 		return refused("%s", unknownNode(c.Node))
 	}
@@ -125,7 +127,7 @@ func (Evacuate) Kind() Kind { return KindEvacuate }
 func (Evacuate) requires() (FeatureLevel, string) { return SetAlarm{}.requires() }
 
 func (c Evacuate) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Node)
+	n, ok := table.Get(m.t.nodes, c.Node)
 	switch {
 	case !ok:
 		return refused("%s", unknownNode(c.Node))

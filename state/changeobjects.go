@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // MaxObject is the largest manifest of an object, in bytes. An object has to fit into one command.
@@ -98,7 +100,7 @@ func (c ChangeObjects) apply(m *Machine) Result {
 			return refused("%s", reason)
 		}
 		if c.Resealed && o.Kind == ObjectSecret && o.Generation > 0 {
-			stored := draft.t.objects.at(o.Key().id())
+			stored := table.At(draft.t.objects, o.Key().id())
 			stored.Generation = o.Generation
 			draft.putObject(stored)
 		}
@@ -194,7 +196,7 @@ func (m *Machine) deleteObject(o Object) {
 		return
 	}
 	m.releaseHeldAddress(o.QualifiedName())
-	if pod, ok := m.t.pods.get(o.QualifiedName()); ok && pod.Object.UID == o.UID {
+	if pod, ok := table.Get(m.t.pods, o.QualifiedName()); ok && pod.Object.UID == o.UID {
 		pod.Deleting = true
 		m.putPod(pod)
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // maxColdMoves limits the records of cold moves in a mesh.
@@ -48,10 +50,10 @@ func (g ColdMove) carries(uid string, volumes []string) bool {
 }
 
 // ColdMoves returns the cold moves that are open or have left a spare copy, sorted by ID.
-func (v View) ColdMoves() []ColdMove { return v.t.coldMoves.values() }
+func (v View) ColdMoves() []ColdMove { return table.Values(v.t.coldMoves) }
 
 // ColdMove returns the cold move with that ID.
-func (v View) ColdMove(id string) (ColdMove, bool) { return v.t.coldMoves.get(id) }
+func (v View) ColdMove(id string) (ColdMove, bool) { return table.Get(v.t.coldMoves, id) }
 
 // BeginColdMove opens a cold move of the pod with UID at Epoch, or else of Volume. Only the source knows whether the pod has
 // processes. It is idempotent.
@@ -72,7 +74,7 @@ func (BeginColdMove) requires() (FeatureLevel, string) {
 }
 
 func (c BeginColdMove) apply(m *Machine) Result {
-	if m.t.coldMoves.has(c.ID) {
+	if table.Has(m.t.coldMoves, c.ID) {
 		return Result{OK: true}
 	}
 	g := ColdMove{ID: c.ID, Source: c.Source, Target: c.Target, UID: c.UID, Volumes: []string{c.Volume}, Phase: Reserved}
@@ -82,7 +84,7 @@ func (c BeginColdMove) apply(m *Machine) Result {
 			g.Containers = append(g.Containers, container.Name)
 		}
 	}
-	for _, other := range m.t.coldMoves.all() {
+	for _, other := range table.All(m.t.coldMoves) {
 		if other.Phase == Reserved && other.carries(g.UID, g.Volumes) {
 			return refused("%s is already moving to %s", other, other.Target).withHint("try again when that has ended")
 		}
@@ -90,16 +92,16 @@ func (c BeginColdMove) apply(m *Machine) Result {
 	if reason := cmp.Or(checkName("ID of the move", c.ID), m.View().checkColdMove(g)); reason != "" {
 		return refused("%s", reason)
 	}
-	if m.t.coldMoves.len() >= maxColdMoves {
+	if table.Len(m.t.coldMoves) >= maxColdMoves {
 		return refused("%d moves of stopped pods and volumes are unfinished", maxColdMoves).withHint("start or remove the nodes that are down")
 	}
-	m.t.coldMoves.put(g.ID, g)
+	table.Put(&m.t.coldMoves, g.ID, g)
 	return Result{OK: true}
 }
 
 // checkColdMove returns why a move can't begin or be committed, or "".
 func (v View) checkColdMove(g ColdMove) (reason string) {
-	v.t.coldMoves.remove(g.ID) // its own copy does not close the target
+	table.Remove(&v.t.coldMoves, g.ID) // its own copy does not close the target
 	if g.Source == g.Target {
 		return fmt.Sprintf("%s is at %s already", g, g.Target)
 	}
@@ -139,7 +141,7 @@ func (EndColdMove) Kind() Kind { return KindEndColdMove }
 func (EndColdMove) requires() (FeatureLevel, string) { return BeginColdMove{}.requires() }
 
 func (c EndColdMove) apply(m *Machine) Result {
-	g, ok := m.t.coldMoves.get(c.ID)
+	g, ok := table.Get(m.t.coldMoves, c.ID)
 	switch {
 	case ok && g.Phase != Reserved && c.Commit == (g.Phase == Done):
 		return Result{OK: true}
@@ -154,7 +156,7 @@ func (c EndColdMove) apply(m *Machine) Result {
 		m.commitColdMove(g)
 		g.Phase = Done
 	}
-	m.t.coldMoves.put(g.ID, g)
+	table.Put(&m.t.coldMoves, g.ID, g)
 	return Result{OK: true}
 }
 
@@ -165,7 +167,7 @@ func (m *Machine) commitColdMove(g ColdMove) {
 		return
 	}
 	pod.Node, pod.Epoch = g.Target, pod.Epoch+1
-	pod.DrainedFrom = drainedFrom(pod, Migration{Source: g.Source, Target: g.Target, Drain: m.t.nodes.at(g.Source).Cordoned})
+	pod.DrainedFrom = drainedFrom(pod, Migration{Source: g.Source, Target: g.Target, Drain: table.At(m.t.nodes, g.Source).Cordoned})
 	if pod.Standby != nil && pod.Standby.Node == g.Target {
 		pod.Standby = pod.Standby.settings()
 	}
@@ -185,35 +187,35 @@ func (ForgetColdMove) Kind() Kind { return KindForgetColdMove }
 func (ForgetColdMove) requires() (FeatureLevel, string) { return BeginColdMove{}.requires() }
 
 func (c ForgetColdMove) apply(m *Machine) Result {
-	if g, ok := m.t.coldMoves.get(c.ID); ok && (g.Phase == Reserved || g.Spare() != c.Node) {
+	if g, ok := table.Get(m.t.coldMoves, c.ID); ok && (g.Phase == Reserved || g.Spare() != c.Node) {
 		return refused("%s has no spare copy of %s to remove", c.Node, g)
 	}
-	m.t.coldMoves.remove(c.ID)
+	table.Remove(&m.t.coldMoves, c.ID)
 	return Result{OK: true}
 }
 
 // abortColdMoves aborts the open moves of a pod or of volumes whose files are about to change.
 func (m *Machine) abortColdMoves(uid string, volumes ...string) {
-	for id, g := range m.t.coldMoves.all() {
+	for id, g := range table.All(m.t.coldMoves) {
 		if g.Phase == Reserved && g.carries(uid, volumes) {
 			g.Phase = Aborted
-			m.t.coldMoves.put(id, g)
+			table.Put(&m.t.coldMoves, id, g)
 		}
 	}
 }
 
 // forgetSpareCopies removes the records that wait for a removed node.
 func (m *Machine) forgetSpareCopies(node string) {
-	for id, g := range m.t.coldMoves.all() {
+	for id, g := range table.All(m.t.coldMoves) {
 		if g.Spare() == node {
-			m.t.coldMoves.remove(id)
+			table.Remove(&m.t.coldMoves, id)
 		}
 	}
 }
 
 // checkSpareCopies keeps a pod and its volumes from a node that may yet remove files of the same names.
 func (v View) checkSpareCopies(node, uid string, volumes []string) (reason string) {
-	for _, g := range v.t.coldMoves.all() {
+	for _, g := range table.All(v.t.coldMoves) {
 		if g.Spare() == node && g.carries(uid, volumes) {
 			return fmt.Sprintf("node %s has not finished an earlier move of %s: try again later", node, g)
 		}

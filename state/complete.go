@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // Complete records that the pod runs on the target. Only then does the source destroy its frozen copy. It is idempotent.
 type Complete struct {
 	Migration string `json:"migration"`
@@ -17,7 +19,7 @@ func (c Complete) apply(m *Machine) Result {
 	}
 	switch g.Phase {
 	case Activated:
-		pod := m.t.pods.at(g.Pod)
+		pod := table.At(m.t.pods, g.Pod)
 		pod.Migration, pod.DrainedFrom = "", drainedFrom(pod, g)
 		m.putPod(pod)
 		m.finish(g, Done, "")

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // Kind implements [Command].
@@ -31,7 +33,7 @@ func (c CreatePod) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
 		return refused("%s", reason)
 	}
-	if pod, ok := m.t.pods.get(c.Name); ok {
+	if pod, ok := table.Get(m.t.pods, c.Name); ok {
 		if pod.UID == c.UID {
 			return m.succeed(c.Name, "")
 		}
@@ -46,7 +48,7 @@ func (c CreatePod) apply(m *Machine) Result {
 		}
 	}
 	// A replacement may be tied to a cordoned node by its volumes.
-	if reason := m.View().closed(c.Node, c.UID, c.Needs, m.t.held.has(c.Name)); reason != "" {
+	if reason := m.View().closed(c.Node, c.UID, c.Needs, table.Has(m.t.held, c.Name)); reason != "" {
 		return refused("%s", reason)
 	}
 	manifest, err := compactObject(c.Manifest)
@@ -120,7 +122,7 @@ func (c CreatePod) refusal(m *Machine) string {
 	case c.Failover != FailoverNone && c.Needs.Pinned != "":
 		return fmt.Sprintf("pod %s has the failover policy %s, and can't leave its node: %s", c.Name, c.Failover, c.Needs.Pinned)
 	}
-	if !m.t.nodes.has(c.Node) {
+	if !table.Has(m.t.nodes, c.Node) {
 		return unknownNode(c.Node)
 	}
 	if !m.t.podCIDR.IsValid() {

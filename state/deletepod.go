@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // MarkDeleting asks for a pod to be removed. The owner removes it as soon as it learns of this, after any open migration has
 // ended.
 type MarkDeleting struct {
@@ -12,7 +14,7 @@ type MarkDeleting struct {
 func (MarkDeleting) Kind() Kind { return KindMarkDeleting }
 
 func (c MarkDeleting) apply(m *Machine) Result {
-	pod, ok := m.t.pods.get(c.Name)
+	pod, ok := table.Get(m.t.pods, c.Name)
 	if !ok || c.UID != "" && pod.UID != c.UID {
 		return refused("%s", unknownPod(c.Name))
 	}
@@ -32,12 +34,12 @@ type DeletePod struct {
 func (DeletePod) Kind() Kind { return KindDeletePod }
 
 func (c DeletePod) apply(m *Machine) Result {
-	pod, ok := m.t.pods.get(c.Name)
+	pod, ok := table.Get(m.t.pods, c.Name)
 	if !ok || pod.UID != c.UID {
 		return Result{OK: true}
 	}
 	if pod.Migration != "" {
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	}
 	m.freeVolumes(pod)
 	m.dropPod(pod)

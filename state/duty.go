@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // A Role is a node's responsibility for a pod.
 type Role string
 
@@ -34,7 +36,7 @@ type Duty struct {
 func (v View) Duties(node string) []Duty {
 	var duties []Duty
 	for name := range v.t.podsByNode.names(node) {
-		pod := v.t.pods.at(name)
+		pod := table.At(v.t.pods, name)
 		d := Duty{Pod: pod}
 		if g, ok := v.Migration(pod.Migration); ok {
 			d.Migration = &g

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // RevokedFor is how long the mesh remembers that a removed node's certificates are revoked. No certificate is valid for that
 // long.
@@ -47,7 +51,7 @@ func (e Enrolment) prunable(now time.Time) bool {
 // enrolled returns a successful result with the node's enrolment.
 func (m *Machine) enrolled(node string) Result {
 	r := Result{OK: true}
-	if e, ok := m.t.enrolments.get(node); ok {
+	if e, ok := table.Get(m.t.enrolments, node); ok {
 		r.Enrolment = &e
 	}
 	return r
@@ -55,8 +59,8 @@ func (m *Machine) enrolled(node string) Result {
 
 // revokeNode revokes a removed node's certificates, its gossip key, and the tokens and users that it could come back with.
 func (m *Machine) revokeNode(node string, at time.Time) {
-	e, enrolled := m.t.enrolments.get(node)
-	if !m.t.nodes.has(node) && !enrolled || e.Removed {
+	e, enrolled := table.Get(m.t.enrolments, node)
+	if !table.Has(m.t.nodes, node) && !enrolled || e.Removed {
 		return
 	}
 	m.revokeUsers(func(u User) bool { return u.ByNode == node }, "node "+node+", which created it, was removed")
@@ -64,7 +68,7 @@ func (m *Machine) revokeNode(node string, at time.Time) {
 	m.putEnrolment(e)
 	m.rotateWithout(node)
 	m.revokeMadeBy(func(by Maker) bool { return by.Node == node }, "node "+node+", which made it, was removed")
-	for _, t := range m.t.tokens.all() {
+	for _, t := range table.All(m.t.tokens) {
 		if t.Left() > 0 && t.usedBy(node, e.Key) {
 			m.revoke(t, "node "+node+", which joined with it, was removed")
 		}

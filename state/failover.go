@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A Failover reassigns a pod of a lost node, if the pod is not migrating. The pod restarts from its image, or resumes from its
@@ -45,7 +47,7 @@ func (c Failover) apply(m *Machine) Result {
 	}
 	switch {
 	case pod.Migration != "":
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end with the failover", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end with the failover", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.refuse(pod.Name, "", "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	case pod.Deleting:

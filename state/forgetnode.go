@@ -3,6 +3,8 @@ package state
 import (
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // ForgetNode removes a node and revokes its certificates, so the host can only come back by joining again. The node must have no
@@ -52,12 +54,12 @@ func (c ForgetNode) apply(m *Machine) Result {
 		m.dropVolume(volume)
 	}
 	for name := range m.t.podsDrained.names(c.Name) {
-		pod := m.t.pods.at(name)
+		pod := table.At(m.t.pods, name)
 		pod.DrainedFrom = ""
 		m.putPod(pod)
 	}
 	m.forgetSpareCopies(c.Name)
 	m.revokeNode(c.Name, c.At)
-	m.t.nodes.remove(c.Name)
+	table.Remove(&m.t.nodes, c.Name)
 	return Result{OK: true}
 }

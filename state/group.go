@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 const (
@@ -181,7 +183,7 @@ func (AdvanceMember) Kind() Kind { return KindAdvanceMember }
 func (AdvanceMember) requires() (FeatureLevel, string) { return groupLevel(true) }
 
 func (c AdvanceMember) apply(m *Machine) Result {
-	move := m.t.migrations.at(c.Migration)
+	move := table.At(m.t.migrations, c.Migration)
 	reporter := move.Source
 	if c.Stage == MemberVerified {
 		reporter = move.Target
@@ -200,7 +202,7 @@ func (c AdvanceMember) apply(m *Machine) Result {
 		if len(g.Behind(MemberVerified)) == 0 {
 			g.Phase = Activated
 			for _, member := range g.Members {
-				m.activate(m.t.migrations.at(member.Migration))
+				m.activate(table.At(m.t.migrations, member.Migration))
 			}
 		}
 		m.putGroup(g)
@@ -240,7 +242,7 @@ func (m *Machine) abortGroup(id, reason string) {
 	g.Phase, g.Reason = Aborted, clip(reason, maxReason)
 	m.putGroup(g)
 	for _, member := range g.Members {
-		if move := m.t.migrations.at(member.Migration); move.Phase == Reserved {
+		if move := table.At(m.t.migrations, member.Migration); move.Phase == Reserved {
 			m.abort(move, "its group was aborted: "+g.Reason)
 		}
 	}

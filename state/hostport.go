@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A HostPort is a port on which every node forwards outside traffic to a pod, wherever the pod runs.
@@ -54,10 +56,10 @@ func (v View) portConflicts(needs Needs) (reasons []string) {
 		if v.usedByMesh(p.Port) {
 			reasons = append(reasons, fmt.Sprintf("port %d is the mesh's own", p.Port))
 		}
-		if pod, ok := v.t.podByHostPort.get(p.String()); ok {
+		if pod, ok := table.Get(v.t.podByHostPort, p.String()); ok {
 			reasons = append(reasons, fmt.Sprintf("host port %s leads to pod %s already, at every node", p, pod))
 		}
-		if service, ok := v.t.serviceByClaim.get(p.String()); ok {
+		if service, ok := table.Get(v.t.serviceByClaim, p.String()); ok {
 			reasons = append(reasons, fmt.Sprintf("host port %s is a node port of %s", p, service))
 		}
 	}
@@ -66,7 +68,7 @@ func (v View) portConflicts(needs Needs) (reasons []string) {
 
 // usedByMesh reports whether any node uses the port for mesh traffic.
 func (v View) usedByMesh(port uint16) bool {
-	for _, n := range v.t.nodes.all() {
+	for _, n := range table.All(v.t.nodes) {
 		if port == n.Addr.Port() || port == n.Gossip.Port() || slices.ContainsFunc(n.Tunnels, func(t Tunnel) bool { return t.Port == port }) {
 			return true
 		}

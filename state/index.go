@@ -3,27 +3,29 @@ package state
 import (
 	"bytes"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // indexes are derived from the records, so snapshots leave them out. Only the functions in this file and in address_reuse.go
 // write to them, or to the tables of pods, migrations, volumes and objects.
 type indexes struct {
-	podByUID      table[string, string]
-	podByAddr     table[uint32, string] // see addrKey and retireAddress
-	podByHostPort table[string, string] // by [HostPort.String]
-	podsByNode    nameIndex             // by each node of nodesOf
-	podsDrained   nameIndex             // by Pod.DrainedFrom
+	podByUID      table.Map[string, string]
+	podByAddr     table.Map[uint32, string] // see addrKey and retireAddress
+	podByHostPort table.Map[string, string] // by [HostPort.String]
+	podsByNode    nameIndex                 // by each node of nodesOf
+	podsDrained   nameIndex                 // by Pod.DrainedFrom
 	volumesByNode nameIndex
-	usage         table[string, nodeUsage] // of the nodes that have pods
-	open          table[string, struct{}]  // IDs of the open migrations
+	usage         table.Map[string, nodeUsage] // of the nodes that have pods
+	open          table.Map[string, struct{}]  // IDs of the open migrations
 
-	podMeta        table[string, podMeta]
-	bounded        table[string, struct{}]  // the pods that have a latency bound to a pod
-	antiAffinity   table[string, []PodTerm] // of the pods that have a required anti-affinity term
-	inventories    table[string, Inventory] // only in a view from [View.WithInventories]
+	podMeta        table.Map[string, podMeta]
+	bounded        table.Map[string, struct{}]  // the pods that have a latency bound to a pod
+	antiAffinity   table.Map[string, []PodTerm] // of the pods that have a required anti-affinity term
+	inventories    table.Map[string, Inventory] // only in a view from [View.WithInventories]
 	objectsByKind  nameIndex
 	objectsByOwner nameIndex
-	serviceByClaim table[string, ObjectKey] // see [ServiceAddress.claims]
+	serviceByClaim table.Map[string, ObjectKey] // see [ServiceAddress.claims]
 }
 
 // nodeUsage sums up the pods that occupy a node.
@@ -35,7 +37,7 @@ type nodeUsage struct {
 // nodesOf returns the nodes that a pod occupies: its owner first, then the other end of its open migration.
 func (t *tables) nodesOf(pod Pod) []string {
 	nodes := []string{pod.Node}
-	if g, moving := t.migrations.get(pod.Migration); moving {
+	if g, moving := table.Get(t.migrations, pod.Migration); moving {
 		for _, node := range []string{g.Source, g.Target} {
 			if !slices.Contains(nodes, node) {
 				nodes = append(nodes, node)
@@ -48,8 +50,8 @@ func (t *tables) nodesOf(pod Pod) []string {
 // putPod stores a pod. Its migration must be stored first. A pod keeps its UID, addresses, needs and failover policy for life.
 func (m *Machine) putPod(pod Pod) {
 	t := &m.t
-	old, existed := t.pods.get(pod.Name)
-	t.pods.put(pod.Name, pod)
+	old, existed := table.Get(t.pods, pod.Name)
+	table.Put(&t.pods, pod.Name, pod)
 	if pod.Stopped || pod.Deleting {
 		m.setReady(pod.UID, false)
 	}
@@ -59,12 +61,12 @@ func (m *Machine) putPod(pod Pod) {
 	switch {
 	case !existed:
 		if terms := pod.Needs.placement().Pods; slices.ContainsFunc(terms, PodTerm.forbids) {
-			t.antiAffinity.put(pod.Name, terms)
+			table.Put(&t.antiAffinity, pod.Name, terms)
 		}
-		t.podByUID.put(pod.UID, pod.Name)
+		table.Put(&t.podByUID, pod.UID, pod.Name)
 		m.claimAddress(pod)
 		for _, port := range pod.Needs.HostPorts {
-			t.podByHostPort.put(port.String(), pod.Name)
+			table.Put(&t.podByHostPort, port.String(), pod.Name)
 		}
 		t.indexPlacement(pod)
 	case old.Node != pod.Node || old.Migration != pod.Migration || old.DrainedFrom != pod.DrainedFrom:
@@ -75,26 +77,26 @@ func (m *Machine) putPod(pod Pod) {
 
 func (t *tables) indexMeta(pod Pod) {
 	meta := pod.meta()
-	t.podMeta.put(pod.Name, meta)
+	table.Put(&t.podMeta, pod.Name, meta)
 	if meta.policy.bindsPods() {
-		t.bounded.put(pod.Name, struct{}{})
-	} else if t.bounded.has(pod.Name) {
-		t.bounded.remove(pod.Name)
+		table.Put(&t.bounded, pod.Name, struct{}{})
+	} else if table.Has(t.bounded, pod.Name) {
+		table.Remove(&t.bounded, pod.Name)
 	}
 }
 
 // dropPod removes a pod, given as it is stored.
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
-	t.pods.remove(pod.Name)
+	table.Remove(&t.pods, pod.Name)
 	m.setReady(pod.UID, false)
-	t.podMeta.remove(pod.Name)
-	t.bounded.remove(pod.Name)
-	t.antiAffinity.remove(pod.Name)
-	t.podByUID.remove(pod.UID)
+	table.Remove(&t.podMeta, pod.Name)
+	table.Remove(&t.bounded, pod.Name)
+	table.Remove(&t.antiAffinity, pod.Name)
+	table.Remove(&t.podByUID, pod.UID)
 	m.retireAddress(pod)
 	for _, port := range pod.Needs.HostPorts {
-		t.podByHostPort.remove(port.String())
+		table.Remove(&t.podByHostPort, port.String())
 	}
 	t.unindexPlacement(pod)
 }
@@ -121,24 +123,24 @@ func (t *tables) unindexPlacement(pod Pod) {
 
 // countUsage adds a pod to the usage of a node (sign 1), or subtracts it (sign -1).
 func (t *tables) countUsage(node string, pod Pod, sign int) {
-	u := t.usage.at(node)
+	u := table.At(t.usage, node)
 	u.count(pod.Needs, pod.Node == node, sign)
 	if pod.NeedsLease() {
 		u.leased += sign
 	}
 	if u.Pods == 0 {
-		t.usage.remove(node)
+		table.Remove(&t.usage, node)
 	} else {
-		t.usage.put(node, u)
+		table.Put(&t.usage, node, u)
 	}
 }
 
 func (m *Machine) putMigration(g Migration) {
-	m.t.migrations.put(g.ID, g)
+	table.Put(&m.t.migrations, g.ID, g)
 	if g.Phase.Open() {
-		m.t.open.put(g.ID, struct{}{})
+		table.Put(&m.t.open, g.ID, struct{}{})
 	} else {
-		m.t.open.remove(g.ID)
+		table.Remove(&m.t.open, g.ID)
 	}
 }
 
@@ -148,7 +150,7 @@ func (m *Machine) finish(g Migration, phase MigrationPhase, reason string) {
 	m.putMigration(g)
 	m.t.finished = append(m.t.finished, g.ID)
 	if len(m.t.finished) > FinishedMigrations {
-		m.t.migrations.remove(m.t.finished[0])
+		table.Remove(&m.t.migrations, m.t.finished[0])
 		m.t.finished = m.t.finished[1:]
 	}
 	if phase == Aborted && g.Group != "" {
@@ -158,8 +160,8 @@ func (m *Machine) finish(g Migration, phase MigrationPhase, reason string) {
 
 func (m *Machine) putObject(o Object) {
 	id := o.Key().id()
-	old, existed := m.t.objects.get(id)
-	m.t.objects.put(id, o)
+	old, existed := table.Get(m.t.objects, id)
+	table.Put(&m.t.objects, id, o)
 	if !existed {
 		m.t.objectsByKind.add(string(o.Kind), id)
 	}
@@ -174,7 +176,7 @@ func (m *Machine) putObject(o Object) {
 // dropObject removes an object, given as it is stored.
 func (m *Machine) dropObject(o Object) {
 	id := o.Key().id()
-	m.t.objects.remove(id)
+	table.Remove(&m.t.objects, id)
 	m.dropService(o.Key())
 	m.t.objectsByKind.remove(string(o.Kind), id)
 	m.t.objectsByOwner.remove(o.Owner.id(), id)
@@ -182,31 +184,31 @@ func (m *Machine) dropObject(o Object) {
 
 // putService stores the addresses of a Service that has none.
 func (m *Machine) putService(key ObjectKey, a ServiceAddress) {
-	m.t.services.put(key.id(), a)
+	table.Put(&m.t.services, key.id(), a)
 	for _, id := range a.claims() {
-		m.t.serviceByClaim.put(id, key)
+		table.Put(&m.t.serviceByClaim, id, key)
 	}
 }
 
 func (m *Machine) dropService(key ObjectKey) {
-	if a, ok := m.t.services.get(key.id()); ok {
-		m.t.services.remove(key.id())
+	if a, ok := table.Get(m.t.services, key.id()); ok {
+		table.Remove(&m.t.services, key.id())
 		for _, id := range a.claims() {
-			m.t.serviceByClaim.remove(id)
+			table.Remove(&m.t.serviceByClaim, id)
 		}
 	}
 }
 
 func (m *Machine) putVolume(v Volume) {
-	if old, existed := m.t.volumes.get(v.Name); existed {
+	if old, existed := table.Get(m.t.volumes, v.Name); existed {
 		m.t.volumesByNode.remove(old.Node, old.Name)
 	}
-	m.t.volumes.put(v.Name, v)
+	table.Put(&m.t.volumes, v.Name, v)
 	m.t.volumesByNode.add(v.Node, v.Name)
 }
 
 // dropVolume removes a volume, given as it is stored.
 func (m *Machine) dropVolume(v Volume) {
-	m.t.volumes.remove(v.Name)
+	table.Remove(&m.t.volumes, v.Name)
 	m.t.volumesByNode.remove(v.Node, v.Name)
 }

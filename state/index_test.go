@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // TestIndexesMatchAScan compares every index with a scan of the records after each command, and after restores from a snapshot.
@@ -33,7 +35,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 				require.True(t, ok == wantOK && (!ok || got == want), "seed %d, step %d: got %s, want %s", seed, step, got, want)
 				full = full || !ok
 			}
-			drained, leased = drained || v.t.podsDrained.keys.len() > 0, leased || len(v.LeaseHolders()) > 0
+			drained, leased = drained || table.Len(v.t.podsDrained.keys) > 0, leased || len(v.LeaseHolders()) > 0
 			if step%100 == 0 {
 				require.Equal(t, oldSnapshot, snapshotOf(t, old), "seed %d, step %d", seed, step)
 				require.Equal(t, scanRecords(old), readIndexes(old), "seed %d, step %d", seed, step)
@@ -71,12 +73,12 @@ func newLookups() lookups {
 
 func readIndexes(v View) lookups {
 	l := newLookups()
-	for uid := range v.t.podByUID.all() {
+	for uid := range table.All(v.t.podByUID) {
 		pod, _ := v.PodByUID(uid)
 		l.ByUID[uid] = pod.Name
 	}
-	maps.Insert(l.ByPort, v.t.podByHostPort.all())
-	maps.Insert(l.ByAddr, v.t.podByAddr.all())
+	maps.Insert(l.ByPort, table.All(v.t.podByHostPort))
+	maps.Insert(l.ByAddr, table.All(v.t.podByAddr))
 	for _, node := range workloadNodes {
 		for _, pod := range v.PodsAt(node) {
 			l.Owned[node] = append(l.Owned[node], pod.Name)
@@ -126,7 +128,7 @@ func scanRecords(v View) lookups {
 	for _, volume := range v.Volumes() {
 		l.Volumes[volume.Node] = append(l.Volumes[volume.Node], volume.Name)
 	}
-	for id, g := range v.t.migrations.all() {
+	for id, g := range table.All(v.t.migrations) {
 		if g.Phase.Open() {
 			l.Open = append(l.Open, id)
 		}

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // MaxInventory is the most movable pods that count on one Kubernetes node.
@@ -33,15 +35,15 @@ func (v View) WithInventories(all map[string]Inventory) View {
 	m := v.draft()
 	var listed []string
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		n, inventory := m.t.nodes.at(name), all[name]
+		n, inventory := table.At(m.t.nodes, name), all[name]
 		if n.Kubernetes == nil {
 			continue
 		}
-		m.t.inventories.put(name, inventory)
+		table.Put(&m.t.inventories, name, inventory)
 		if inventory.Missing != "" {
 			continue
 		}
-		m.t.nodes.put(name, inventory.describe(n))
+		table.Put(&m.t.nodes, name, inventory.describe(n))
 		for _, reported := range inventory.Pods[:min(len(inventory.Pods), MaxInventory)] {
 			if p, ok := m.believe(n, reported); ok {
 				m.t, listed = m.View().WithPod(p).t, append(listed, p.Name)
@@ -49,7 +51,7 @@ func (v View) WithInventories(all map[string]Inventory) View {
 		}
 	}
 	for _, name := range listed {
-		m.dropBlindAffinity(m.t.pods.at(name))
+		m.dropBlindAffinity(table.At(m.t.pods, name))
 	}
 	return m.View()
 }
@@ -90,7 +92,7 @@ func (m *Machine) dropBlindAffinity(p Pod) {
 		if t.Anti {
 			return false
 		}
-		for name, meta := range m.t.podMeta.all() {
+		for name, meta := range table.All(m.t.podMeta) {
 			if meta.kubelet && name != p.Name && t.matches(meta) {
 				return false
 			}
@@ -104,11 +106,11 @@ func (m *Machine) dropBlindAffinity(p Pod) {
 }
 
 // Unlisted returns why a view from [View.WithInventories] may lack pods of a node, or "".
-func (v View) Unlisted(node string) string { return v.t.inventories.at(node).Missing }
+func (v View) Unlisted(node string) string { return table.At(v.t.inventories, node).Missing }
 
 // accepted excludes a node whose cluster would refuse the pod.
 func accepted(s scheduler, n Node, _ Allocation) []string {
-	inventory, asked := s.view.t.inventories.get(n.Name)
+	inventory, asked := table.Get(s.view.t.inventories, n.Name)
 	if !asked || s.Pod == nil || s.Pod.Kubernetes == nil {
 		return nil
 	}

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // KeepStandby is the owner's report that a node has stored a newer, complete standby of a pod. A failover then resumes from that
 // standby. One that is older than the recorded one, or from an earlier epoch, is refused. It is idempotent.
@@ -41,7 +45,7 @@ func (c KeepStandby) apply(m *Machine) Result {
 	case c.Epoch == pod.Standby.Epoch && !canonicalTime(c.Taken).After(pod.Standby.Taken): // same epoch, so the same node's clock
 		return m.refuse(pod.Name, pod.Migration, "there is a newer standby of pod %s", pod.Name)
 	}
-	if !m.t.nodes.has(c.Node) {
+	if !table.Has(m.t.nodes, c.Node) {
 		return m.refuse(pod.Name, pod.Migration, "%s", unknownNode(c.Node))
 	}
 	if reason := checkName("name of the checkpoint", c.Checkpoint); reason != "" {

@@ -6,6 +6,8 @@ import (
 	"net/netip"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // Limits on the size of the Kubernetes records, which the log has to store.
@@ -70,7 +72,7 @@ func (JoinCluster) Kind() Kind { return KindJoinCluster }
 func (JoinCluster) requires() (FeatureLevel, string) { return LevelKubernetes, "a Kubernetes node" }
 
 func (c JoinCluster) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Node)
+	n, ok := table.Get(m.t.nodes, c.Node)
 	if !ok {
 		return refused("%s", unknownNode(c.Node))
 	}
@@ -94,7 +96,7 @@ func (v View) AdmitsCluster(node string, k KubernetesNode) Result {
 	if a, b, ok := overlap(k.ClusterCIDRs, []netip.Prefix{v.t.podCIDR}); ok {
 		return refused("the pod network %s of cluster %s overlaps the mesh's own pod network %s", a, k.Cluster, b).withHint(fix)
 	}
-	for name, n := range v.t.nodes.all() {
+	for name, n := range table.All(v.t.nodes) {
 		other := n.Kubernetes
 		switch {
 		case other == nil || name == node:
@@ -166,7 +168,7 @@ func (c AdoptPod) apply(m *Machine) Result {
 	if reason := c.refusal(m); reason != "" {
 		return refused("pod %.253s: %s", c.Name, reason)
 	}
-	if pod, ok := m.t.pods.get(c.Name); ok {
+	if pod, ok := table.Get(m.t.pods, c.Name); ok {
 		if pod.UID == c.UID {
 			return m.succeed(c.Name, "")
 		}
@@ -175,7 +177,7 @@ func (c AdoptPod) apply(m *Machine) Result {
 	if pod, ok := m.View().PodByUID(c.UID); ok {
 		return m.refuse(pod.Name, "", "pod %s has the UID %s already", pod.Name, c.UID)
 	}
-	if other, ok := m.t.podByAddr.get(addrKey(c.Addr)); ok {
+	if other, ok := table.Get(m.t.podByAddr, addrKey(c.Addr)); ok {
 		return refused("pod %s has the address %s, which pod %s is using", c.Name, c.Addr, other)
 	}
 	manifest, err := compactObject(c.Manifest)
@@ -203,7 +205,7 @@ func (c AdoptPod) refusal(m *Machine) string {
 			return reason
 		}
 	}
-	k := m.t.nodes.at(c.Node).Kubernetes
+	k := table.At(m.t.nodes, c.Node).Kubernetes
 	switch {
 	case k == nil:
 		return fmt.Sprintf("%.253s is not a Kubernetes node of the mesh", c.Node)

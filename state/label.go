@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // The built-in labels of every node. Nobody can set them, or any other label with the prefix drover.dev/.
@@ -95,7 +97,7 @@ type LabelNode struct {
 func (LabelNode) Kind() Kind { return KindLabelNode }
 
 func (c LabelNode) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Name)
+	n, ok := table.Get(m.t.nodes, c.Name)
 	if !ok {
 		return refused("%s", unknownNode(c.Name))
 	}

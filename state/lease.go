@@ -3,6 +3,8 @@ package state
 import (
 	"fmt"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // Lease durations. The lease is about half of the time from the loss of a host to the restart of its pods. A longer lease lets
@@ -78,7 +80,7 @@ func (p Pod) NeedsLease() bool { return p.Failover != FailoverNone }
 // of such a pod's migration. The target needs it to resume the pod, and the source to take it back.
 func (v View) LeaseHolders() []string {
 	var nodes []string
-	for node, u := range v.t.usage.all() {
+	for node, u := range table.All(v.t.usage) {
 		if u.leased > 0 {
 			nodes = append(nodes, node)
 		}

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A FeatureLevel numbers the sets of commands and fields that agents understand. Each level includes the ones below it.
@@ -65,17 +67,17 @@ func (v View) NodesBelow(level FeatureLevel, others ...string) []string {
 		return nil // older agents are refused
 	}
 	members := slices.Clone(others)
-	for name := range v.t.nodes.all() {
+	for name := range table.All(v.t.nodes) {
 		members = append(members, name)
 	}
-	for name, e := range v.t.enrolments.all() {
+	for name, e := range table.All(v.t.enrolments) {
 		if !e.Removed {
 			members = append(members, name)
 		}
 	}
 	slices.Sort(members)
 	return slices.DeleteFunc(slices.Compact(members), func(name string) bool {
-		_, has := v.t.nodes.at(name).Agent()
+		_, has := table.At(v.t.nodes, name).Agent()
 		return has >= level
 	})
 }

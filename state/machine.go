@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A Machine is the deterministic state machine that decides placement. It is not safe for concurrent use, but its views are.
@@ -27,25 +29,25 @@ type tables struct {
 	network      Network // without defaults
 	keys         keyRecords
 	strict       bool
-	nodes        table[string, Node]
-	pods         table[string, Pod]
-	migrations   table[string, Migration]
+	nodes        table.Map[string, Node]
+	pods         table.Map[string, Pod]
+	migrations   table.Map[string, Migration]
 	groups       []Group // least recently changed first; copied on every write
 
 	rebalanced []RebalancedMove // oldest first; copied on every write
-	permits    table[string, Permit]
-	volumes    table[string, Volume]
-	coldMoves  table[string, ColdMove]
-	tokens     table[string, Token]
-	users      table[string, User]
-	enrolments table[string, Enrolment]
-	objects    table[string, Object]         // by [ObjectKey.id]
-	services   table[string, ServiceAddress] // by [ObjectKey.id]
-	ready      table[string, string]         // the UIDs of ready pods, as keys and values
-	held       table[string, netip.Addr]     // by the name of a pod that is being replaced
-	freed      table[uint64, netip.Addr]     // a queue, oldest first
-	finished   []string                      // IDs of finished migrations, oldest first
-	outcomes   []outcome                     // of the latest proposals, oldest first
+	permits    table.Map[string, Permit]
+	volumes    table.Map[string, Volume]
+	coldMoves  table.Map[string, ColdMove]
+	tokens     table.Map[string, Token]
+	users      table.Map[string, User]
+	enrolments table.Map[string, Enrolment]
+	objects    table.Map[string, Object]         // by [ObjectKey.id]
+	services   table.Map[string, ServiceAddress] // by [ObjectKey.id]
+	ready      table.Map[string, string]         // the UIDs of ready pods, as keys and values
+	held       table.Map[string, netip.Addr]     // by the name of a pod that is being replaced
+	freed      table.Map[uint64, netip.Addr]     // a queue, oldest first
+	finished   []string                          // IDs of finished migrations, oldest first
+	outcomes   []outcome                         // of the latest proposals, oldest first
 	indexes
 }
 
@@ -67,10 +69,10 @@ func (m *Machine) View() View { return View{t: m.t} }
 // succeed returns a successful result with the named pod and migration. Either name may be "".
 func (m *Machine) succeed(pod, migration string) Result {
 	r := Result{OK: true}
-	if p, ok := m.t.pods.get(pod); ok {
+	if p, ok := table.Get(m.t.pods, pod); ok {
 		r.Pod = &p
 	}
-	if g, ok := m.t.migrations.get(migration); ok {
+	if g, ok := table.Get(m.t.migrations, migration); ok {
 		r.Migration = &g
 	}
 	return r
@@ -85,7 +87,7 @@ func (m *Machine) refuse(pod, migration, format string, args ...any) Result {
 
 // migrationTo returns the migration if node is its target, or else a reason.
 func (m *Machine) migrationTo(id, node string) (g Migration, reason string) {
-	g, ok := m.t.migrations.get(id)
+	g, ok := table.Get(m.t.migrations, id)
 	if !ok {
 		return g, "there is no migration " + id
 	}
@@ -95,6 +97,6 @@ func (m *Machine) migrationTo(id, node string) (g Migration, reason string) {
 	return g, ""
 }
 
-func (m *Machine) putNode(n Node)           { m.t.nodes.put(n.Name, n) }
-func (m *Machine) putToken(t Token)         { m.t.tokens.put(t.ID, t) }
-func (m *Machine) putEnrolment(e Enrolment) { m.t.enrolments.put(e.Node, e) }
+func (m *Machine) putNode(n Node)           { table.Put(&m.t.nodes, n.Name, n) }
+func (m *Machine) putToken(t Token)         { table.Put(&m.t.tokens, t.ID, t) }
+func (m *Machine) putEnrolment(e Enrolment) { table.Put(&m.t.enrolments, e.Node, e) }

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // maxRanges is the limit for each list of [Network].
@@ -76,8 +78,8 @@ func (c SetNetwork) apply(m *Machine) Result {
 		return refused("%s", reason).withHint("choose a range that nothing else uses")
 	}
 	const hint = "keep that address in the range, or delete the Service first"
-	for id, a := range m.t.services.all() {
-		switch key := m.t.objects.at(id).Key(); {
+	for id, a := range table.All(m.t.services) {
+		switch key := table.At(m.t.objects, id).Key(); {
 		case a.ClusterIP.IsValid() && !n.ServiceCIDR.Contains(a.ClusterIP):
 			return refused("%s has the address %s, which is outside %s", key, a.ClusterIP, n.ServiceCIDR).withHint(hint)
 		case a.LoadBalancerIP.IsValid() && !n.inPool(a.LoadBalancerIP):
@@ -139,7 +141,7 @@ func (v View) checkOverlaps(n Network) (reason string) {
 // checkNodesOutside names a node or cluster that uses one of the ranges, or returns "". Once a Service has an address, nodes
 // capture all traffic to the ranges, which would cut that node off.
 func (v View) checkNodesOutside(ranges ...netip.Prefix) (reason string) {
-	for _, n := range v.t.nodes.all() {
+	for _, n := range table.All(v.t.nodes) {
 		if reason := n.checkOutside(ranges); reason != "" {
 			return reason
 		}
@@ -161,7 +163,7 @@ func (n Node) checkOutside(ranges []netip.Prefix) (reason string) {
 
 // admitAddresses refuses a node inside the ranges of Services, if those are in use.
 func (v View) admitAddresses(n Node) Result {
-	if v.t.serviceByClaim.len() > 0 {
+	if table.Len(v.t.serviceByClaim) > 0 {
 		if reason := n.checkOutside(v.Network().ranges()); reason != "" {
 			return refused("%s", reason).withHint("use other addresses, or delete the Services and change the range with drover mesh network")
 		}

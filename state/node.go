@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A Node is a host of the mesh: what its agent reported at its last start, and what operators have set. Its maps and slices must
@@ -95,10 +97,10 @@ func (c RegisterNode) apply(m *Machine) Result {
 	if reason := checkName("site of node "+n.Name, n.Site); reason != "" {
 		return refused("%s", reason)
 	}
-	switch e := m.t.enrolments.at(n.Name); {
+	switch e := table.At(m.t.enrolments, n.Name); {
 	case e.Removed:
 		return refused("node %s was removed from the mesh", n.Name).withHint("join it again, with a new token")
-	case e.Generation == 0 && !m.t.nodes.has(n.Name) && m.View().Rotation(KeyCA).Busy(): // the old CA's key can sign any name
+	case e.Generation == 0 && !table.Has(m.t.nodes, n.Name) && m.View().Rotation(KeyCA).Busy(): // the old CA's key can sign any name
 		return refused("node %s is new, and the mesh is rotating its CA", n.Name).withHint("wait for drover mesh rotate-ca, then give it a new identity")
 	case n.Server && e.Generation > 0 && !e.Server:
 		return refused("node %s is configured as a server, and was admitted as a plain node", n.Name).
@@ -126,7 +128,7 @@ func (c RegisterNode) apply(m *Machine) Result {
 		return r
 	}
 	n.Capacity = m.believedCapacity(n)
-	before := m.t.nodes.at(n.Name)
+	before := table.At(m.t.nodes, n.Name)
 	n.Set, n.Cordoned, n.Taints, n.Kubernetes = before.Set, before.Cordoned, before.Taints, before.Kubernetes
 	n.Alarms, n.Evacuation = before.Alarms, before.Evacuation
 	m.putNode(n)
@@ -176,7 +178,7 @@ type CordonNode struct {
 func (CordonNode) Kind() Kind { return KindCordonNode }
 
 func (c CordonNode) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Name)
+	n, ok := table.Get(m.t.nodes, c.Name)
 	if !ok {
 		return refused("%s", unknownNode(c.Name))
 	}
@@ -192,7 +194,7 @@ func (v View) Closed(node, uid string, needs Needs) (reason string) {
 }
 
 func (v View) closed(node, uid string, needs Needs, ignoreCordon bool) (reason string) {
-	n, ok := v.t.nodes.get(node)
+	n, ok := table.Get(v.t.nodes, node)
 	switch {
 	case !ok:
 		return unknownNode(node)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // An ObjectKind is the Kubernetes kind of an [Object].
@@ -135,7 +137,7 @@ func (s ObjectStatus) Canonical() ObjectStatus {
 }
 
 // Object returns the object with that key.
-func (v View) Object(key ObjectKey) (Object, bool) { return v.t.objects.get(key.id()) }
+func (v View) Object(key ObjectKey) (Object, bool) { return table.Get(v.t.objects, key.id()) }
 
 // ObjectNamed returns the Pod or claim object with that mesh name.
 func (v View) ObjectNamed(kind ObjectKind, qualified string) (Object, bool) {
@@ -150,7 +152,7 @@ func (v View) ObjectNamed(kind ObjectKind, qualified string) (Object, bool) {
 // Objects returns the objects of a kind, or all objects for "", sorted by kind, namespace and name.
 func (v View) Objects(kind ObjectKind) []Object {
 	if kind == "" {
-		return v.t.objects.values()
+		return table.Values(v.t.objects)
 	}
 	return v.objectsIn(v.t.objectsByKind, string(kind))
 }
@@ -162,7 +164,7 @@ func (v View) ObjectsOwnedBy(owner ObjectKey) []Object {
 
 func (v View) objectsIn(index nameIndex, group string) (objects []Object) {
 	for id := range index.names(group) {
-		objects = append(objects, v.t.objects.at(id))
+		objects = append(objects, table.At(v.t.objects, id))
 	}
 	return objects
 }

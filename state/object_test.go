@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // objectMesh returns a mesh at LevelObjects without pods. Its nodes are ams and fra at site eu, and nyc at site us.
@@ -217,10 +219,10 @@ func TestAddressesUnderRandomCommands(t *testing.T) {
 		c := []Command{putObjects(o), deletion(o), create, restore, DeletePod{name, name}}[random.IntN(5)]
 		require.Equal(t, m.Apply(c), twin.Apply(c))
 		twin = reopened(t, twin)
-		require.Equal(t, m.t.pods.len()+m.t.held.len()+m.t.freed.len(), m.t.podByAddr.len())
-		for pod := range m.t.held.all() {
+		require.Equal(t, table.Len(m.t.pods)+table.Len(m.t.held)+table.Len(m.t.freed), table.Len(m.t.podByAddr))
+		for pod := range table.All(m.t.held) {
 			_, desired := m.View().ObjectNamed(ObjectPod, pod)
-			require.True(t, desired && !m.t.pods.has(pod))
+			require.True(t, desired && !table.Has(m.t.pods, pod))
 		}
 	}
 }

@@ -3,6 +3,8 @@ package state
 import (
 	"cmp"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // maxPermits is how many unused permits the mesh keeps.
@@ -52,7 +54,7 @@ func (v View) MayMove(pod Pod, to string, now time.Time) bool {
 }
 
 func (v View) permit(want Permit, now time.Time) (Permit, bool) {
-	if p, ok := v.t.permits.get(want.key()); ok && p.Node == want.Node && now.Before(p.Expires) {
+	if p, ok := table.Get(v.t.permits, want.key()); ok && p.Node == want.Node && now.Before(p.Expires) {
 		return p, true
 	}
 	return Permit{}, false
@@ -76,13 +78,13 @@ func (c GrantPermit) apply(m *Machine) Result {
 		return refused("%s", reason)
 	}
 	kept := m.t.permits
-	for key, old := range kept.all() {
+	for key, old := range table.All(kept) {
 		if !c.At.Before(old.Expires) {
-			kept.remove(key)
+			table.Remove(&kept, key)
 		}
 	}
 	p.Expires = canonicalTime(p.Expires)
-	if kept.put(p.key(), p); kept.len() > maxPermits {
+	if table.Put(&kept, p.key(), p); table.Len(kept) > maxPermits {
 		return refused("plain nodes have yet to start or move %d pods", maxPermits).withHint("try again later")
 	}
 	m.t.permits = kept
@@ -91,7 +93,7 @@ func (c GrantPermit) apply(m *Machine) Result {
 
 func (p Permit) refusal(m *Machine) string {
 	switch {
-	case !m.t.nodes.has(p.Node):
+	case !table.Has(m.t.nodes, p.Node):
 		return unknownNode(p.Node)
 	case !encodable(p.Expires):
 		return "the permit does not expire within the years 0 to 9999"
@@ -102,9 +104,9 @@ func (p Permit) refusal(m *Machine) string {
 
 // usePermit removes a pod's permits for an action that has been done.
 func (m *Machine) usePermit(action PermitAction, pod string) {
-	for key, p := range m.t.permits.all() {
+	for key, p := range table.All(m.t.permits) {
 		if p.Action == action && p.Pod == pod {
-			m.t.permits.remove(key)
+			table.Remove(&m.t.permits, key)
 		}
 	}
 }
@@ -112,7 +114,7 @@ func (m *Machine) usePermit(action PermitAction, pod string) {
 // believedCapacity returns the capacity to record for a node that reports n. More capacity attracts pods, so in a strict mesh that
 // of a plain node grows only while it is cordoned. A refusal would stop an agent whose new kernel leaves a little more memory.
 func (m *Machine) believedCapacity(n Node) Resources {
-	before, known := m.t.nodes.get(n.Name)
+	before, known := table.Get(m.t.nodes, n.Name)
 	if !m.t.strict || !known || n.Server || before.Cordoned {
 		return n.Capacity
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 func TestPermitsAreStoredLimitedAndExpire(t *testing.T) {
@@ -34,10 +36,10 @@ func TestPermitsAreStoredLimitedAndExpire(t *testing.T) {
 	require.False(t, has("ams", PermitMove, later))
 
 	for i := range maxPermits - 1 {
-		m.t.permits.put(fmt.Sprint(i), Permit{Expires: later})
+		table.Put(&m.t.permits, fmt.Sprint(i), Permit{Expires: later})
 	}
 	require.False(t, grant("db", now).OK)
 	require.True(t, grant("web", now).OK, "it replaces one")
 	require.True(t, grant("db", later).OK)
-	require.Equal(t, 1, m.t.permits.len())
+	require.Equal(t, 1, table.Len(m.t.permits))
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // The annotations of a pod's [Policy].
@@ -115,7 +117,7 @@ func parseSwitch(annotations map[string]string, key string) (bool, error) {
 }
 
 // Policy returns the valid parts of a pod's policy.
-func (v View) Policy(pod string) Policy { return v.t.podMeta.at(pod).policy }
+func (v View) Policy(pod string) Policy { return table.At(v.t.podMeta, pod).policy }
 
 // PodLabels returns the labels of a pod. They must not be modified.
-func (v View) PodLabels(pod string) map[string]string { return v.t.podMeta.at(pod).Labels }
+func (v View) PodLabels(pod string) map[string]string { return table.At(v.t.podMeta, pod).Labels }

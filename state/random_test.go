@@ -9,6 +9,8 @@ import (
 	"reflect"
 	"testing"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // TestRandomDelivery lets every command that anybody might have sent arrive in any order, late, doubled
@@ -33,7 +35,7 @@ func TestRandomDelivery(t *testing.T) {
 				origins[p.Origin.Kind]++
 			}
 		}
-		for _, e := range m.View().t.enrolments.all() {
+		for _, e := range table.All(m.View().t.enrolments) {
 			if e.Generation > 1 {
 				rejoined++
 			}

@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // ReportReadiness is a node's report that some of its pods have become ready or unready. An entry is skipped unless the node owns
 // the pod at that epoch. It is idempotent.
 type ReportReadiness struct {
@@ -30,12 +32,12 @@ func (c ReportReadiness) apply(m *Machine) Result {
 
 func (m *Machine) setReady(uid string, ready bool) {
 	if ready {
-		m.t.ready.put(uid, uid)
-	} else if m.t.ready.has(uid) {
-		m.t.ready.remove(uid)
+		table.Put(&m.t.ready, uid, uid)
+	} else if table.Has(m.t.ready, uid) {
+		table.Remove(&m.t.ready, uid)
 	}
 }
 
 // PodReady reports whether the pod may get new connections from Services. A move keeps it. The command that stops, deletes or
 // replaces the pod, or begins a new incarnation, also resets it.
-func (v View) PodReady(uid string) bool { return v.t.ready.has(uid) }
+func (v View) PodReady(uid string) bool { return table.Has(v.t.ready, uid) }

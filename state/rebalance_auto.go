@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A PastMove is a move that a rebalance made or tried.
@@ -52,14 +54,14 @@ func (a *AutoRebalancer) Decide(v View, r RebalanceRequest, history []PastMove, 
 		mustWait := func(m RebalanceMove) bool {
 			t, persist := trails[m.UID], a.Persist
 			cooldown := a.Cooldown << min(t.returns, maxDoublings)
-			if step.Reason != ReasonRule && t.leadsBack(r.Measured, v.t.nodes.at(m.From), v.t.nodes.at(m.To)) {
+			if step.Reason != ReasonRule && t.leadsBack(r.Measured, table.At(v.t.nodes, m.From), table.At(v.t.nodes, m.To)) {
 				persist = max(persist, returnCooldowns*cooldown)
 			}
 			return now.Sub(a.since[m.UID]) < persist || now.Sub(t.last) < cooldown
 		}
 		if !slices.ContainsFunc(step.Moves, mustWait) {
 			for _, m := range step.Moves {
-				ripe[m.UID] = v.t.nodes.at(m.To).Site
+				ripe[m.UID] = table.At(v.t.nodes, m.To).Site
 			}
 		}
 	}
@@ -111,10 +113,10 @@ func (a *AutoRebalancer) trails(v View, measured Measurements, history []PastMov
 			continue
 		}
 		t := trails[m.UID]
-		if t.leadsBack(measured, v.t.nodes.at(m.From), v.t.nodes.at(m.To)) {
+		if t.leadsBack(measured, table.At(v.t.nodes, m.From), table.At(v.t.nodes, m.To)) {
 			t.returns++
 		}
-		t.last, t.left = m.At, append(t.left, v.t.nodes.at(m.From))
+		t.last, t.left = m.At, append(t.left, table.At(v.t.nodes, m.From))
 		trails[m.UID] = t
 	}
 	return trails

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/state/internal/score"
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 const (
@@ -60,10 +61,10 @@ func newRebalanceMesh(v View, r RebalanceRequest) *rebalanceMesh {
 		m.down = append(m.down, r.Ready != nil && r.Ready(n.Name) != "")
 		m.zoneOf = append(m.zoneOf, m.findZone(i))
 	}
-	m.pods = slices.DeleteFunc(v.Pods(), func(p Pod) bool { return !v.t.nodes.has(p.Node) })
+	m.pods = slices.DeleteFunc(v.Pods(), func(p Pod) bool { return !table.Has(v.t.nodes, p.Node) })
 	for i, pod := range m.pods {
 		m.podIndex[pod.Name] = i
-		m.metas = append(m.metas, v.t.podMeta.at(pod.Name))
+		m.metas = append(m.metas, table.At(v.t.podMeta, pod.Name))
 		for _, b := range m.metas[i].policy.MaxLatency {
 			m.boundTo[b.Pod], m.boundTo[QualifiedName(m.metas[i].Namespace, b.Pod)] = true, true
 			m.tightBounds = m.tightBounds || b.Max < zoneRadius
@@ -116,7 +117,7 @@ func (m *rebalanceMesh) problem() score.Problem {
 	for i, n := range m.nodes {
 		p.Pods = append(p.Pods, score.Pod{Node: i})
 		p.Nodes = append(p.Nodes, score.Node{
-			Zone: m.zoneOf[i], Capacity: n.Capacity.amount(), Requested: v.t.usage.at(n.Name).Requested.amount(), Used: used[n.Name].amount(),
+			Zone: m.zoneOf[i], Capacity: n.Capacity.amount(), Requested: table.At(v.t.usage, n.Name).Requested.amount(), Used: used[n.Name].amount(),
 			Open: !m.down[i] && !n.Cordoned && !n.Alarmed(),
 		})
 	}

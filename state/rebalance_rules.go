@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/state/internal/score"
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // What the scheduler's operations count against maxWork.
@@ -36,7 +37,7 @@ func (m *rebalanceMesh) scheduler(i int, moves []score.Move) scheduler {
 	if slices.ContainsFunc(s.meta.policy.MaxLatency, func(b LatencyBound) bool { return b.Site != "" }) {
 		scans += lookupWork
 	}
-	m.Spend((1+r.podMeta.len())*nodeWork + scans*len(m.nodes))
+	m.Spend((1+table.Len(r.podMeta))*nodeWork + scans*len(m.nodes))
 	return s
 }
 
@@ -48,11 +49,11 @@ func (m *rebalanceMesh) relativesOf(i int, s scheduler) *indexes {
 	r := &indexes{}
 	add := func(other Pod) {
 		m.Spend(nodeWork)
-		r.podMeta.put(other.Name, s.view.t.podMeta.at(other.Name))
+		table.Put(&r.podMeta, other.Name, table.At(s.view.t.podMeta, other.Name))
 	}
 	s.eachBoundPod(func(other Pod, _ time.Duration) {
 		add(other)
-		r.bounded.put(other.Name, struct{}{})
+		table.Put(&r.bounded, other.Name, struct{}{})
 	})
 	if p := s.Needs.placement(); len(p.Pods)+len(p.Spread) > 0 {
 		m.Spend(len(m.pods) * lookupWork / 2)
@@ -60,7 +61,7 @@ func (m *rebalanceMesh) relativesOf(i int, s scheduler) *indexes {
 	}
 	for _, w := range m.watchersOf(i) {
 		add(m.pods[w])
-		r.antiAffinity.put(m.pods[w].Name, m.pods[w].Needs.placement().Pods)
+		table.Put(&r.antiAffinity, m.pods[w].Name, m.pods[w].Needs.placement().Pods)
 	}
 	m.relatives[i] = r
 	return r

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // rebuildIndexJump puts a rebuilt state ahead of whatever the lost servers committed and no node has seen.
@@ -36,15 +38,15 @@ type Rebuild struct {
 func (r Rebuild) View() View {
 	m := &Machine{t: r.Newest.t}
 	m.t.index += rebuildIndexJump
-	m.t.permits, m.t.outcomes = table[string, Permit]{}, nil
+	m.t.permits, m.t.outcomes = table.Map[string, Permit]{}, nil
 	all := append([]View{r.Backup}, r.Reported...)
 	for _, v := range all {
 		if v.t.strict {
 			m.t.strict, m.t.users, m.t.tokens = true, r.Backup.t.users, r.Backup.t.tokens
 		}
 	}
-	for name, e := range r.Backup.t.enrolments.all() {
-		if !e.Removed && e.Supersedes(m.t.enrolments.at(name)) {
+	for name, e := range table.All(r.Backup.t.enrolments) {
+		if !e.Removed && e.Supersedes(table.At(m.t.enrolments, name)) {
 			m.putEnrolment(e)
 		}
 	}
@@ -52,7 +54,7 @@ func (r Rebuild) View() View {
 		m.keepRevocations(v, r.At)
 	}
 	m.demote(func(node string) bool {
-		return slices.Contains(r.Lost, node) || m.t.strict && !r.Backup.t.nodes.at(node).Server
+		return slices.Contains(r.Lost, node) || m.t.strict && !table.At(r.Backup.t.nodes, node).Server
 	})
 	r.keepServerKeys(m)
 	for _, name := range r.Lost {
@@ -60,7 +62,7 @@ func (r Rebuild) View() View {
 			m.revokeNode(name, r.At)
 		}
 	}
-	e := m.t.enrolments.at(r.Server.Node)
+	e := table.At(m.t.enrolments, r.Server.Node)
 	e.Node, e.Generation, e.Key, e.Server = r.Server.Node, r.Server.Generation, r.Server.Key, true
 	m.putEnrolment(e)
 	m.rotateSoon(KeyGossip) // the lost hosts have it
@@ -68,18 +70,18 @@ func (r Rebuild) View() View {
 }
 
 func (m *Machine) keepRevocations(v View, now time.Time) {
-	for name, e := range v.t.enrolments.all() {
-		if e.Removed && e.Supersedes(m.t.enrolments.at(name)) && !e.prunable(now) {
+	for name, e := range table.All(v.t.enrolments) {
+		if e.Removed && e.Supersedes(table.At(m.t.enrolments, name)) && !e.prunable(now) {
 			m.putEnrolment(e)
 		}
 	}
-	for id, u := range v.t.users.all() {
+	for id, u := range table.All(v.t.users) {
 		if u.Revoked != "" {
 			m.revokeUsers(func(u User) bool { return u.ID == id }, clip(u.Revoked, maxUserReason))
 		}
 	}
-	for id, t := range m.t.tokens.all() {
-		known := v.t.tokens.at(id)
+	for id, t := range table.All(m.t.tokens) {
+		known := table.At(v.t.tokens, id)
 		if len(known.Used) > len(t.Used) {
 			t.Used = known.Used
 			m.putToken(t)
@@ -92,13 +94,13 @@ func (m *Machine) keepRevocations(v View, now time.Time) {
 
 // demote makes plain nodes of those that match.
 func (m *Machine) demote(match func(node string) bool) {
-	for name, n := range m.t.nodes.all() {
+	for name, n := range table.All(m.t.nodes) {
 		if match(name) {
 			n.Server, n.Enrols = false, false
 			m.putNode(n)
 		}
 	}
-	for name, e := range m.t.enrolments.all() {
+	for name, e := range table.All(m.t.enrolments) {
 		if match(name) {
 			e.Server = false
 			m.putEnrolment(e)
@@ -116,7 +118,7 @@ func (r Rebuild) LosesSecrets() bool {
 // replaced, Secrets go back to the backup's values too.
 func (r Rebuild) keepServerKeys(m *Machine) {
 	for _, o := range m.View().Objects(ObjectSecret) {
-		if old, ok := r.Backup.t.objects.get(o.Key().id()); ok && r.LosesSecrets() {
+		if old, ok := table.Get(r.Backup.t.objects, o.Key().id()); ok && r.LosesSecrets() {
 			o.Manifest = old.Manifest
 			m.putObject(o)
 		}

@@ -3,6 +3,8 @@ package state
 import (
 	"encoding/json"
 	"fmt"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // ReplacePod begins the replacement of a pod that has a Pod object, by marking it as deleting. After the owner's [DeletePod], the
@@ -60,14 +62,14 @@ func (c UpdatePod) apply(m *Machine) Result {
 }
 
 func (m *Machine) podToChange(name, uid string, version ObjectVersion) (pod Pod, reason string) {
-	pod, ok := m.t.pods.get(name)
+	pod, ok := table.Get(m.t.pods, name)
 	switch {
 	case !ok || pod.UID != uid:
 		return pod, unknownPod(name)
 	case pod.Kubernetes != nil:
 		return pod, fmt.Sprintf("pod %s belongs to a Kubernetes cluster: choose another name", name)
 	case pod.Migration != "":
-		return pod, fmt.Sprintf("pod %s is moving: %s has to end first", name, m.t.migrations.at(pod.Migration))
+		return pod, fmt.Sprintf("pod %s is moving: %s has to end first", name, table.At(m.t.migrations, pod.Migration))
 	}
 	return pod, m.checkVersion(name, version)
 }

@@ -1,6 +1,10 @@
 package state
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // Reserve opens a migration. It locks the pod against other migrations, and doesn't change the owner. It is refused if the target
 // is cordoned or lacks capacity, or if anti-affinity forbids it. It is idempotent.
@@ -25,16 +29,16 @@ func (c Reserve) apply(m *Machine) Result {
 	if reason := checkName("ID of the migration", c.Migration); reason != "" {
 		return refused("%s", reason)
 	}
-	if g, ok := m.t.migrations.get(c.Migration); ok {
+	if g, ok := table.Get(m.t.migrations, c.Migration); ok {
 		return c.repeat(m, g)
 	}
-	pod, ok := m.t.pods.get(c.Pod)
+	pod, ok := table.Get(m.t.pods, c.Pod)
 	if !ok {
 		return refused("%s", unknownPod(c.Pod))
 	}
 	switch {
 	case pod.Migration != "":
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving already: %s", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case pod.Deleting:
 		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	case pod.Stopped:
@@ -56,7 +60,7 @@ func (c Reserve) apply(m *Machine) Result {
 	}
 	m.putMigration(Migration{
 		ID: c.Migration, Pod: pod.Name, UID: pod.UID, Source: c.Source, Target: c.Target, Group: c.Group,
-		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: m.t.nodes.at(c.Source).Cordoned,
+		Epoch: pod.Epoch + 1, Phase: Reserved, Drain: table.At(m.t.nodes, c.Source).Cordoned,
 	})
 	pod.Migration = c.Migration
 	m.putPod(pod)

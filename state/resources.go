@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // Resources are amounts of CPU and memory.
@@ -94,8 +96,8 @@ func (v View) Allocations() map[string]Allocation { return v.allocations("", nil
 
 // allocations is [View.Allocations] without the pod with that UID, and with each pod in planned also counted at its planned node.
 func (v View) allocations(uid string, planned map[string]string) map[string]Allocation {
-	taken := make(map[string]Allocation, v.t.usage.len())
-	for node, u := range v.t.usage.all() {
+	taken := make(map[string]Allocation, table.Len(v.t.usage))
+	for node, u := range table.All(v.t.usage) {
 		taken[node] = u.Allocation
 	}
 	if pod, ok := v.PodByUID(uid); ok {
@@ -115,7 +117,7 @@ func (v View) allocations(uid string, planned map[string]string) map[string]Allo
 
 // allocation returns what pods take of one node, without the pod with that UID.
 func (v View) allocation(node, uid string) Allocation {
-	a := v.t.usage.at(node).Allocation
+	a := table.At(v.t.usage, node).Allocation
 	if pod, ok := v.PodByUID(uid); ok && slices.Contains(v.t.nodesOf(pod), node) {
 		a.count(pod.Needs, pod.Node == node, -1)
 	}

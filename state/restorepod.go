@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // RestorePod restarts a stopped pod from a checkpoint, at the next epoch, on a node that stores the checkpoint. Everything that
 // the pod did after the checkpoint is lost. Propose it once the pod has stopped and the node has all the data it needs. It is
@@ -34,7 +38,7 @@ func (c RestorePod) apply(m *Machine) Result {
 	case pod.Node != c.From || pod.Epoch != c.Epoch:
 		return m.refuse(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.From, c.Epoch)
 	case pod.Migration != "":
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case pod.Deleting:
 		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	case !pod.Stopped:

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // Return gives a pod back after Activate. The target proposes it when it owns the pod, has not resumed it and never will. The
 // source becomes the owner at the next epoch, and thaws its frozen copy without any loss. It is refused if the source was removed
@@ -35,7 +39,7 @@ func (c Return) apply(m *Machine) Result {
 		if reason := m.copyLost(g); reason != "" {
 			return m.refuse(g.Pod, g.ID, "%s", reason)
 		}
-		pod := m.t.pods.at(g.Pod)
+		pod := table.At(m.t.pods, g.Pod)
 		if c.Ran {
 			m.finish(g, Returned, c.Reason)
 			m.restart(pod, g.Source, g.Epoch+1, Origin{From: g.Target, Kind: OriginFrozen, Move: g.ID, At: c.At, Reason: c.Reason})
@@ -55,7 +59,7 @@ func (c Return) apply(m *Machine) Result {
 
 // copyLost returns why the source's frozen copy is no longer available, or "".
 func (m *Machine) copyLost(g Migration) (reason string) {
-	if !m.t.nodes.has(g.Source) {
+	if !table.Has(m.t.nodes, g.Source) {
 		return "the frozen copy of pod " + g.Pod + " is lost: node " + g.Source + " was removed from the mesh"
 	}
 	return ""

@@ -3,6 +3,8 @@ package state
 import (
 	"maps"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A KeyPurpose names one of the keys that the nodes of a mesh share.
@@ -209,7 +211,7 @@ func (ReportKeys) Kind() Kind { return KindReportKeys }
 func (ReportKeys) requires() (FeatureLevel, string) { return LevelTrust, "rotating keys" }
 
 func (c ReportKeys) apply(m *Machine) Result {
-	if !m.t.nodes.has(c.Node) {
+	if !table.Has(m.t.nodes, c.Node) {
 		return refused("%s", unknownNode(c.Node))
 	}
 	if m.View().NodeKey(c.Node) == "" && c.Key.Validate() == nil {

@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A Request asks where a pod may run.
@@ -123,9 +125,9 @@ func newScheduler(v View, r Request) scheduler {
 		s.meta = metaOf(r.Manifest)
 		return s
 	}
-	s.Needs, s.from = r.Pod.Needs, v.t.nodes.at(r.Pod.Node)
+	s.Needs, s.from = r.Pod.Needs, table.At(v.t.nodes, r.Pod.Node)
 	var indexed bool
-	if s.meta, indexed = v.t.podMeta.get(r.Pod.Name); !indexed {
+	if s.meta, indexed = table.Get(v.t.podMeta, r.Pod.Name); !indexed {
 		s.meta = r.Pod.meta()
 	}
 	return s

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A filter tells the user why a pod can't run on a node with that allocation. It returns nil if the pod can.
@@ -43,7 +45,7 @@ func sameKind(s scheduler, n Node, _ Allocation) []string {
 	if why := n.wrongKind(s.Pod != nil && s.Pod.Kubernetes != nil); why != "" {
 		return []string{why}
 	}
-	if n.Kubernetes == nil && s.view.t.enrolments.at(n.Name).Cluster != "" {
+	if n.Kubernetes == nil && table.At(s.view.t.enrolments, n.Name).Cluster != "" {
 		return []string{"it has not joined its Kubernetes cluster yet"}
 	}
 	return nil

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // unmeasuredPenalty outweighs a pod's preferences.
@@ -14,7 +16,7 @@ const unmeasuredPenalty = 1000 * penalty
 func (v View) Tied(a, b Pod) bool { return v.follows(a, b) || v.follows(b, a) }
 
 func (v View) follows(a, b Pod) bool {
-	from, to := v.t.podMeta.at(a.Name), v.t.podMeta.at(b.Name)
+	from, to := table.At(v.t.podMeta, a.Name), table.At(v.t.podMeta, b.Name)
 	return slices.ContainsFunc(from.policy.MaxLatency, func(bound LatencyBound) bool { return bound.joins(from, to) }) ||
 		slices.ContainsFunc(a.Needs.placement().Pods, func(t PodTerm) bool { return !t.Anti && t.Weight == 0 && t.matches(to) })
 }
@@ -28,7 +30,7 @@ func (b LatencyBound) joins(from, to podMeta) bool {
 // [Request].
 func (v View) PolicyViolations(pod Pod, node string, m Measurements, planned map[string]string) []string {
 	s := scheduler{Request: Request{Pod: &pod, Measured: m, Planned: planned}, view: v, meta: pod.meta()}
-	return judge(v.t.nodes.at(node), s.policyRules()).against
+	return judge(table.At(v.t.nodes, node), s.policyRules()).against
 }
 
 // policyRules returns the rules for the pod's sites and latency bounds. A caller without round-trip times gets no check of the bounds.
@@ -39,7 +41,7 @@ func (s scheduler) policyRules() []rule {
 	}
 	rules = append(rules, s.siteBounds()...)
 	s.eachBoundPod(func(other Pod, limit time.Duration) {
-		anchor := s.view.t.nodes.at(s.destination(other))
+		anchor := table.At(s.view.t.nodes, s.destination(other))
 		if slices.Contains(s.lost, anchor.Name) { // or two pods that were lost together could never fail over
 			return
 		}
@@ -78,24 +80,24 @@ func (s scheduler) eachBoundPod(visit func(other Pod, limit time.Duration)) {
 			if !b.joins(from, to) || s.Recovery && from.kubelet && !to.kubelet { // a cluster's users have no say in a host's failovers
 				continue
 			}
-			if other := s.view.t.pods.at(name); other.UID != s.uid() && !other.Deleting {
+			if other := table.At(s.view.t.pods, name); other.UID != s.uid() && !other.Deleting {
 				visit(other, b.Max)
 			}
 		}
 	}
 	if s.meta.policy.bindsPods() {
-		for name, meta := range s.view.t.podMeta.all() {
+		for name, meta := range table.All(s.view.t.podMeta) {
 			bind(s.meta, meta, name)
 		}
 	}
-	for name := range s.view.t.bounded.all() {
-		bind(s.view.t.podMeta.at(name), s.meta, name)
+	for name := range table.All(s.view.t.bounded) {
+		bind(table.At(s.view.t.podMeta, name), s.meta, name)
 	}
 }
 
 // destination returns a pod's node after the open and planned moves.
 func (s scheduler) destination(pod Pod) string {
-	return cmp.Or(s.Planned[pod.UID], s.view.t.migrations.at(pod.Migration).Target, pod.Node)
+	return cmp.Or(s.Planned[pod.UID], table.At(s.view.t.migrations, pod.Migration).Target, pod.Node)
 }
 
 // within returns a rule that excludes a node unless one of the anchors is known to be near enough.

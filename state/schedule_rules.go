@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // penalty is the weight of an untolerated PreferNoSchedule taint, and of each pod of skew under a preferred spread rule.
@@ -105,7 +107,7 @@ func (s scheduler) domains(key string) map[string]string {
 	if s.knownDomains != nil {
 		s.knownDomains[key] = domains
 	}
-	for name, n := range s.view.t.nodes.all() {
+	for name, n := range table.All(s.view.t.nodes) {
 		if value, ok := n.Labels()[key]; ok {
 			domains[name] = value
 		}
@@ -115,9 +117,9 @@ func (s scheduler) domains(key string) map[string]string {
 
 // eachOther visits the matching pods other than the one being placed, by name. The kubelet's pods and the agents' don't match each other.
 func (s scheduler) eachOther(matches func(podMeta) bool, visit func(Pod)) {
-	for name, meta := range s.view.t.podMeta.all() {
+	for name, meta := range table.All(s.view.t.podMeta) {
 		if (s.Pod == nil || s.Pod.Name != name) && meta.kubelet == s.meta.kubelet && matches(meta) {
-			visit(s.view.t.pods.at(name))
+			visit(table.At(s.view.t.pods, name))
 		}
 	}
 }
@@ -142,7 +144,7 @@ func (s scheduler) antiAffinityRules() (rules []rule) {
 			s.eachOther(t.matches, func(pod Pod) { rivals[t.TopologyKey] = append(rivals[t.TopologyKey], pod.Name) })
 		}
 	}
-	for name, terms := range s.view.t.antiAffinity.all() {
+	for name, terms := range table.All(s.view.t.antiAffinity) {
 		for _, t := range terms {
 			if t.forbids() && t.matches(s.meta) && (s.Pod == nil || s.Pod.Name != name) {
 				rivals[t.TopologyKey] = append(rivals[t.TopologyKey], name)
@@ -159,7 +161,7 @@ func (s scheduler) antiAffinityRules() (rules []rule) {
 func (s scheduler) avoid(key string, pods []string) rule {
 	domains, occupant := s.domains(key), map[string]string{}
 	for _, name := range pods {
-		pod := s.view.t.pods.at(name)
+		pod := table.At(s.view.t.pods, name)
 		for _, node := range append(s.view.t.nodesOf(pod), s.Planned[pod.UID]) {
 			if domain, ok := domains[node]; ok {
 				occupant[domain] = cmp.Or(occupant[domain], name)
@@ -176,11 +178,11 @@ func (s scheduler) avoid(key string, pods []string) rule {
 // checkAntiAffinity returns why the pod can't be on that node, or "". Commands check it again, because two concurrent requests may
 // have chosen the same domain.
 func (v View) checkAntiAffinity(pod Pod, node string) (reason string) {
-	if pod.Needs.Placement == nil && v.t.antiAffinity.len() == 0 {
+	if pod.Needs.Placement == nil && table.Len(v.t.antiAffinity) == 0 {
 		return ""
 	}
 	s := scheduler{Request: Request{Pod: &pod, Needs: pod.Needs}, view: v, meta: metaOf(pod.Manifest)}
-	if against := judge(v.t.nodes.at(node), s.antiAffinityRules()).against; len(against) > 0 {
+	if against := judge(table.At(v.t.nodes, node), s.antiAffinityRules()).against; len(against) > 0 {
 		return fmt.Sprintf("node %s can't take the pod: %s", node, against[0])
 	}
 	return ""
@@ -210,10 +212,10 @@ func (s scheduler) affinityRule(t PodTerm) rule {
 
 func (s scheduler) spreadRule(r SpreadRule) rule {
 	domains := maps.Clone(s.domains(r.TopologyKey))
-	maps.DeleteFunc(domains, func(node, _ string) bool { return !s.spreadsOver(s.view.t.nodes.at(node), r) })
+	maps.DeleteFunc(domains, func(node, _ string) bool { return !s.spreadsOver(table.At(s.view.t.nodes, node), r) })
 	matches := func(pod podMeta) bool { return pod.Namespace == s.meta.Namespace && r.Selector.matches(pod.Labels) }
 	counts := s.countPods(domains, matches)
-	fewest, most, own := s.view.t.pods.len(), 0, 0
+	fewest, most, own := table.Len(s.view.t.pods), 0, 0
 	for _, domain := range domains {
 		fewest, most = min(fewest, counts[domain]), max(most, counts[domain])
 	}

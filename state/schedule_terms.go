@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A Term is a part of a node's score that comes from measurements.
@@ -100,7 +102,7 @@ func (s scheduler) observe() observed {
 		}
 		list, node := &o.clients, t.Via
 		if t.Peer != "" {
-			list, node = &o.peers, s.destination(s.view.t.pods.at(t.Peer))
+			list, node = &o.peers, s.destination(table.At(s.view.t.pods, t.Peer))
 		}
 		if n, ok := s.view.Node(node); ok {
 			*list = append(*list, contact{n, t.roundTrips()})

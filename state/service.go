@@ -8,6 +8,8 @@ import (
 	"hash/crc32"
 	"net/netip"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // The range of node ports, as in Kubernetes.
@@ -50,7 +52,7 @@ func (a ServiceAddress) claims() (ids []string) {
 
 // ServiceAddress returns the addresses of a Service. From [LevelNetwork] on, every Service has a record.
 func (v View) ServiceAddress(key ObjectKey) (ServiceAddress, bool) {
-	a, ok := v.t.services.get(key.id())
+	a, ok := table.Get(v.t.services, key.id())
 	a.NodePorts = slices.Clone(a.NodePorts)
 	return a, ok
 }
@@ -72,8 +74,8 @@ func (m *Machine) assignPending() {
 	}
 	for _, fromPool := range []bool{false, true} {
 		for id := range m.t.objectsByKind.names(string(ObjectService)) {
-			if a, ok := m.t.services.get(id); !ok || a.Pending != "" {
-				m.assign(m.t.objects.at(id), fromPool)
+			if a, ok := table.Get(m.t.services, id); !ok || a.Pending != "" {
+				m.assign(table.At(m.t.objects, id), fromPool)
 			}
 		}
 	}
@@ -83,7 +85,7 @@ func (m *Machine) assignPending() {
 // refused, or "". Waiting for other network settings is no such reason.
 func (m *Machine) assign(o Object, fromPool bool) (reason string) {
 	key := o.Key()
-	old := m.t.services.at(key.id())
+	old := table.At(m.t.services, key.id())
 	m.dropService(key)
 	var manifest struct {
 		Spec serviceSpec `json:"spec"`
@@ -168,7 +170,7 @@ func (v View) nodePorts(key ObjectKey, spec serviceSpec, old []NodePort) (ports 
 	take := func(p NodePort) (user string) {
 		if user = v.portUser(p); user == "" {
 			ports = append(ports, p)
-			v.t.serviceByClaim.put(p.id(), key) // only in this copy of the view
+			table.Put(&v.t.serviceByClaim, p.id(), key) // only in this copy of the view
 		}
 		return user
 	}
@@ -215,7 +217,7 @@ func probe(key ObjectKey, n uint32, accept func(uint32) bool) bool {
 
 // addrUser names what has the address, or returns "".
 func (v View) addrUser(addr netip.Addr) string {
-	if key, ok := v.t.serviceByClaim.get(addr.String()); ok {
+	if key, ok := table.Get(v.t.serviceByClaim, addr.String()); ok {
 		return key.String()
 	}
 	return ""
@@ -223,10 +225,10 @@ func (v View) addrUser(addr netip.Addr) string {
 
 // portUser names what has the port on the nodes, or returns "".
 func (v View) portUser(p NodePort) string {
-	if key, ok := v.t.serviceByClaim.get(p.id()); ok {
+	if key, ok := table.Get(v.t.serviceByClaim, p.id()); ok {
 		return key.String()
 	}
-	if pod, ok := v.t.podByHostPort.get(p.id()); ok {
+	if pod, ok := table.Get(v.t.podByHostPort, p.id()); ok {
 		return "pod " + pod + " as a host port"
 	}
 	if v.usedByMesh(p.NodePort) {

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 func raiseToNetwork(t *testing.T, m *Machine, newMesh bool) *Machine {
@@ -185,8 +187,8 @@ func FuzzServicesShareNoAddress(f *testing.F) {
 		must(t, raiseToNetwork(t, m, false), setPool("192.0.2.0/31"))
 		m.Apply(putObjects(service(m, "c", spec)))
 		claims := slices.Concat(allocated(m, "a").claims(), allocated(m, "b").claims(), allocated(m, "c").claims())
-		require.Len(t, claims, m.t.serviceByClaim.len())
-		require.Equal(t, m.t.services.values(), reopened(t, m).t.services.values())
+		require.Len(t, claims, table.Len(m.t.serviceByClaim))
+		require.Equal(t, table.Values(m.t.services), table.Values(reopened(t, m).t.services))
 	})
 }
 

@@ -9,6 +9,8 @@ import (
 	"maps"
 	"net/netip"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // snapshotVersion is the version of the snapshot format. A reader refuses any other.
@@ -67,9 +69,9 @@ func (v View) Snapshot(w io.Writer) error {
 		FeatureLevel: v.t.level, Reign: v.t.reign, LongestLease: v.t.longestLease,
 		Nodes: v.Nodes(), Pods: v.Pods(), Migrations: v.Migrations(),
 		Volumes: v.Volumes(), ColdMoves: v.ColdMoves(), Tokens: v.Tokens(), Users: v.Users(), Enrolments: v.Enrolments(),
-		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: v.t.permits.values(),
-		Objects: v.Objects(""), Held: maps.Collect(v.t.held.all()), Freed: v.t.freed.values(),
-		Network: v.t.network, Services: maps.Collect(v.t.services.all()), Ready: v.t.ready.values(),
+		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: table.Values(v.t.permits),
+		Objects: v.Objects(""), Held: maps.Collect(table.All(v.t.held)), Freed: table.Values(v.t.freed),
+		Network: v.t.network, Services: maps.Collect(table.All(v.t.services)), Ready: table.Values(v.t.ready),
 		Strict: v.t.strict, Rebalanced: v.t.rebalanced,
 	})
 	if err == nil {
@@ -113,19 +115,19 @@ func (m *Machine) Restore(r io.Reader) error {
 		fresh.putPod(p)
 	}
 	for _, p := range s.Permits {
-		fresh.t.permits.put(p.key(), p)
+		table.Put(&fresh.t.permits, p.key(), p)
 	}
 	for _, x := range s.Volumes {
 		fresh.putVolume(x)
 	}
 	for _, g := range s.ColdMoves {
-		fresh.t.coldMoves.put(g.ID, g)
+		table.Put(&fresh.t.coldMoves, g.ID, g)
 	}
 	for _, t := range s.Tokens {
 		fresh.putToken(t)
 	}
 	for _, u := range s.Users {
-		fresh.t.users.put(u.ID, u)
+		table.Put(&fresh.t.users, u.ID, u)
 	}
 	for _, e := range s.Enrolments {
 		fresh.putEnrolment(e)

@@ -1,6 +1,10 @@
 package state
 
-import "time"
+import (
+	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
+)
 
 // StartOver is the owner's report that a pod's state is gone from its host, for example after a reboot, or that the frozen copy
 // to resume from is gone. The pod restarts from its image on the same node, at the next epoch. With FailoverStandby it resumes
@@ -29,7 +33,7 @@ func (c StartOver) apply(m *Machine) Result {
 	case pod.Node != c.Node || pod.Epoch != c.Epoch:
 		return m.refuse(pod.Name, pod.Migration, "pod %s is at %s in epoch %d, not at %s in epoch %d", pod.Name, pod.Node, pod.Epoch, c.Node, c.Epoch)
 	case pod.Migration != "":
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case !pod.NeedsLease():
 		return m.refuse(pod.Name, "", "pod %s has no failover policy: it never begins anew by itself", pod.Name)
 	case pod.Deleting:

@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // StopPod records whether a pod should be stopped. The owner then stops or starts its containers. It is refused while the pod is
 // migrating. It is idempotent.
 type StopPod struct {
@@ -12,12 +14,12 @@ type StopPod struct {
 func (StopPod) Kind() Kind { return KindStopPod }
 
 func (c StopPod) apply(m *Machine) Result {
-	pod, ok := m.t.pods.get(c.Name)
+	pod, ok := table.Get(m.t.pods, c.Name)
 	switch {
 	case !ok || pod.UID != c.UID:
 		return refused("%s", unknownPod(c.Name))
 	case pod.Migration != "":
-		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, m.t.migrations.at(pod.Migration))
+		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	case pod.Deleting:
 		return m.refuse(pod.Name, "", "pod %s is being removed", pod.Name)
 	}

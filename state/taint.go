@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A TaintEffect says what a taint does to pods that don't tolerate it.
@@ -92,7 +94,7 @@ func (TaintNode) Kind() Kind { return KindTaintNode }
 func (TaintNode) requires() (FeatureLevel, string) { return LevelObjects, "tainting a node" }
 
 func (c TaintNode) apply(m *Machine) Result {
-	n, ok := m.t.nodes.get(c.Name)
+	n, ok := table.Get(m.t.nodes, c.Name)
 	switch {
 	case !ok:
 		return refused("%s", unknownNode(c.Name))

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 const (
@@ -110,7 +112,7 @@ func (c CreateToken) refusal(m *Machine) string {
 		return fmt.Sprintf("token %s would expire before it is made", c.ID)
 	}
 	kept := 0
-	for _, t := range m.t.tokens.all() {
+	for _, t := range table.All(m.t.tokens) {
 		if t.ID == c.ID {
 			return "there is a token " + c.ID + " already"
 		}
@@ -128,14 +130,14 @@ func (t Token) prunable(now time.Time) bool { return t.Expires.Add(expiredTokens
 
 // pruneTokens removes tokens that expired long ago, and revocations whose certificates have all expired.
 func (m *Machine) pruneTokens(now time.Time) {
-	for _, t := range m.t.tokens.all() {
+	for _, t := range table.All(m.t.tokens) {
 		if t.prunable(now) {
-			m.t.tokens.remove(t.ID)
+			table.Remove(&m.t.tokens, t.ID)
 		}
 	}
-	for _, e := range m.t.enrolments.all() {
+	for _, e := range table.All(m.t.enrolments) {
 		if e.prunable(now) {
-			m.t.enrolments.remove(e.Node)
+			table.Remove(&m.t.enrolments, e.Node)
 		}
 	}
 }
@@ -177,7 +179,7 @@ func (c UseToken) apply(m *Machine) Result {
 	if !encodable(c.At) {
 		return refused("the time at which token %s is used is not within the years 0 to 9999", c.ID)
 	}
-	t, ok := m.t.tokens.get(c.ID)
+	t, ok := table.Get(m.t.tokens, c.ID)
 	if !ok || t.Hash != c.Hash {
 		return refused("token %s is not known to this mesh", c.ID).withHint(newTokenHint)
 	}
@@ -193,7 +195,7 @@ func (c UseToken) apply(m *Machine) Result {
 	if r := m.View().admitLevel(c.Node, c.FeatureLevel); !r.OK {
 		return r.withHint("join again after the upgrade, with the same token")
 	}
-	e, enrolled := m.t.enrolments.get(c.Node)
+	e, enrolled := table.Get(m.t.enrolments, c.Node)
 	if enrolled && !e.Removed && e.Key == c.Key && t.usedBy(c.Node, c.Key) {
 		return m.enrolled(c.Node)
 	}
@@ -204,7 +206,7 @@ func (c UseToken) apply(m *Machine) Result {
 		return refused("token %s admits only a node of the name %s, not %s", c.ID, t.Node, c.Node).
 			withHint("join with --node " + t.Node)
 	}
-	if m.t.nodes.has(c.Node) || enrolled && !e.Removed {
+	if table.Has(m.t.nodes, c.Node) || enrolled && !e.Removed {
 		return refused("the mesh has a node %s already", c.Node).
 			withHint("choose another name with --node; or, if that host is gone for good: drover node rm " + c.Node)
 	}
@@ -217,11 +219,11 @@ func (c UseToken) apply(m *Machine) Result {
 // invitingCluster returns the only cluster that a token admits nodes to, or "". A stolen node could otherwise join again with any
 // labels. A cluster that has a server is not confined, because each of its nodes can run a pod there.
 func (m *Machine) invitingCluster(t Token) string {
-	maker := m.t.nodes.at(t.Maker.Node).Kubernetes
+	maker := table.At(m.t.nodes, t.Maker.Node).Kubernetes
 	if !m.t.strict || maker == nil {
 		return ""
 	}
-	for _, n := range m.t.nodes.all() {
+	for _, n := range table.All(m.t.nodes) {
 		if n.Server && n.Kubernetes != nil && n.Kubernetes.Cluster == maker.Cluster {
 			return ""
 		}
@@ -252,7 +254,7 @@ type RevokeToken struct {
 func (RevokeToken) Kind() Kind { return KindRevokeToken }
 
 func (c RevokeToken) apply(m *Machine) Result {
-	t, ok := m.t.tokens.get(c.ID)
+	t, ok := table.Get(m.t.tokens, c.ID)
 	if !ok {
 		return refused("there is no token %s", c.ID)
 	}

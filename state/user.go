@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 const (
@@ -50,10 +52,10 @@ type User struct {
 }
 
 // Users returns all users, sorted by ID, including revoked ones and those that expired in the last day.
-func (v View) Users() []User { return v.t.users.values() }
+func (v View) Users() []User { return table.Values(v.t.users) }
 
 // User returns the user with that ID. See [User.Unusable].
-func (v View) User(id string) (User, bool) { return v.t.users.get(id) }
+func (v View) User(id string) (User, bool) { return table.Get(v.t.users, id) }
 
 // Unusable returns why the credential does not work at that time, or "".
 func (u User) Unusable(now time.Time) (reason string) {
@@ -102,14 +104,14 @@ func (c CreateUser) apply(m *Machine) Result {
 	if reason := u.Invalid(); reason != "" {
 		return refused("%s", reason)
 	}
-	if m.t.users.has(u.ID) {
+	if table.Has(m.t.users, u.ID) {
 		return refused("there is a user with the ID %s already", u.ID)
 	}
-	if u.ByNode != "" && !m.t.nodes.has(u.ByNode) {
+	if u.ByNode != "" && !table.Has(m.t.nodes, u.ByNode) {
 		return refused("the node that creates user %s is not in the mesh", u.Name)
 	}
 	if u.ByUser != "" {
-		maker, ok := m.t.users.get(u.ByUser)
+		maker, ok := table.Get(m.t.users, u.ByUser)
 		if !ok || maker.Unusable(u.Created) != "" {
 			return refused("the credential that creates user %s is no longer valid", u.Name)
 		}
@@ -118,17 +120,17 @@ func (c CreateUser) apply(m *Machine) Result {
 		}
 	}
 	kept := m.t.users
-	for id, old := range kept.all() {
+	for id, old := range table.All(kept) {
 		if old.Expires.Add(expiredUsers).Before(u.Created) {
-			kept.remove(id)
+			table.Remove(&kept, id)
 		}
 	}
-	if kept.len() >= maxUsers {
-		return refused("the mesh has %d credentials already", kept.len()).withHint("wait: each is dropped a day after it expires")
+	if table.Len(kept) >= maxUsers {
+		return refused("the mesh has %d credentials already", table.Len(kept)).withHint("wait: each is dropped a day after it expires")
 	}
 	u.Created, u.Expires, u.Revoked = canonicalTime(u.Created), canonicalTime(u.Expires), ""
 	u.Namespaces, u.Sites = slices.Compact(slices.Sorted(slices.Values(u.Namespaces))), slices.Compact(slices.Sorted(slices.Values(u.Sites)))
-	kept.put(u.ID, u)
+	table.Put(&kept, u.ID, u)
 	m.t.users = kept
 	return Result{OK: true}
 }
@@ -146,7 +148,7 @@ func (RevokeUser) requires() (FeatureLevel, string) { return LevelTrust, "revoki
 
 func (c RevokeUser) apply(m *Machine) Result {
 	named := func(u User) bool { return u.ID == c.User || u.Name == c.User }
-	if !slices.ContainsFunc(m.t.users.values(), named) {
+	if !slices.ContainsFunc(table.Values(m.t.users), named) {
 		return refused("the mesh has no user %.64q", c.User).withHint("drover user ls shows the users")
 	}
 	m.revokeUsers(named, clip(cmp.Or(c.Reason, "no reason given"), maxUserReason))
@@ -155,12 +157,12 @@ func (c RevokeUser) apply(m *Machine) Result {
 
 // revokeUsers revokes the users that match, and those that they have created.
 func (m *Machine) revokeUsers(match func(User) bool, reason string) {
-	for id, u := range m.t.users.all() {
-		if !match(u) || m.t.users.at(id).Revoked != "" {
+	for id, u := range table.All(m.t.users) {
+		if !match(u) || table.At(m.t.users, id).Revoked != "" {
 			continue
 		}
 		u.Revoked = reason
-		m.t.users.put(id, u)
+		table.Put(&m.t.users, id, u)
 		m.revokeMadeBy(func(by Maker) bool { return by.UserID == id }, "user "+u.Name+", who made it, was revoked")
 		m.revokeUsers(func(made User) bool { return made.ByUser == id }, "user "+u.Name+", who created it, was revoked")
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+
+	"github.com/drover-mesh/drover/state/internal/table"
 )
 
 // A View is an immutable snapshot of the state, so it is safe for concurrent use. The caller owns the slices that it returns. The
@@ -37,22 +39,24 @@ func (v View) Backend() Backend { return cmp.Or(v.t.backend, VXLAN) }
 
 // Pods returns all pods, sorted by name. [View.PodsAt] and [View.PodByUID] are cheaper.
 func (v View) Pods() []Pod {
-	return v.t.pods.values()
+	return table.Values(v.t.pods)
 }
 
 // Pod returns the pod of that name.
 func (v View) Pod(name string) (Pod, bool) {
-	return v.t.pods.get(name)
+	return table.Get(v.t.pods, name)
 }
 
 // PodByUID returns the pod with that UID.
-func (v View) PodByUID(uid string) (Pod, bool) { return v.t.pods.get(v.t.podByUID.at(uid)) }
+func (v View) PodByUID(uid string) (Pod, bool) {
+	return table.Get(v.t.pods, table.At(v.t.podByUID, uid))
+}
 
 // PodsAt returns the pods that a node owns, sorted by name. Its cost depends on those pods, not on the size of the mesh.
 func (v View) PodsAt(node string) []Pod {
 	var pods []Pod
 	for name := range v.t.podsByNode.names(node) {
-		if pod := v.t.pods.at(name); pod.Node == node {
+		if pod := table.At(v.t.pods, name); pod.Node == node {
 			pods = append(pods, pod)
 		}
 	}
@@ -61,12 +65,12 @@ func (v View) PodsAt(node string) []Pod {
 
 // Nodes returns all nodes, sorted by name.
 func (v View) Nodes() []Node {
-	return v.t.nodes.values()
+	return table.Values(v.t.nodes)
 }
 
 // Node returns the node of that name.
 func (v View) Node(name string) (Node, bool) {
-	return v.t.nodes.get(name)
+	return table.Get(v.t.nodes, name)
 }
 
 // NodesAt returns the nodes of a site, sorted by name.
@@ -78,44 +82,44 @@ func (v View) NodesAt(site string) []Node {
 func (v View) Migrations() []Migration {
 	var all []Migration
 	for _, id := range v.t.finished {
-		all = append(all, v.t.migrations.at(id))
+		all = append(all, table.At(v.t.migrations, id))
 	}
 	return append(all, v.OpenMigrations()...)
 }
 
 // OpenMigrations returns the migrations in progress, sorted by ID.
 func (v View) OpenMigrations() []Migration {
-	open := make([]Migration, 0, v.t.open.len())
-	for id := range v.t.open.all() {
-		open = append(open, v.t.migrations.at(id))
+	open := make([]Migration, 0, table.Len(v.t.open))
+	for id := range table.All(v.t.open) {
+		open = append(open, table.At(v.t.migrations, id))
 	}
 	return open
 }
 
 // Migration returns the migration of that ID.
 func (v View) Migration(id string) (Migration, bool) {
-	return v.t.migrations.get(id)
+	return table.Get(v.t.migrations, id)
 }
 
 // Tokens returns all tokens, sorted by ID, including those that expired in the last week.
-func (v View) Tokens() []Token { return v.t.tokens.values() }
+func (v View) Tokens() []Token { return table.Values(v.t.tokens) }
 
 // Token returns the token of that ID.
 func (v View) Token(id string) (Token, bool) {
-	return v.t.tokens.get(id)
+	return table.Get(v.t.tokens, id)
 }
 
 // Enrolments returns each node's latest enrolment, sorted by node name.
-func (v View) Enrolments() []Enrolment { return v.t.enrolments.values() }
+func (v View) Enrolments() []Enrolment { return table.Values(v.t.enrolments) }
 
 // Enrolment returns the latest enrolment of a node.
 func (v View) Enrolment(node string) (Enrolment, bool) {
-	return v.t.enrolments.get(node)
+	return table.Get(v.t.enrolments, node)
 }
 
 // Revoked returns why a node's certificates of this generation are revoked, or "".
 func (v View) Revoked(node string, generation uint64) (reason string) {
-	if e, ok := v.t.enrolments.get(node); ok {
+	if e, ok := table.Get(v.t.enrolments, node); ok {
 		return e.Revoked(generation)
 	}
 	return ""

@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // A Volume is a named directory that outlives its pods. It is stored on one node, and moves with its pod.
 type Volume struct {
 	Name string `json:"name"`
@@ -21,7 +23,7 @@ type DeleteVolume struct {
 func (DeleteVolume) Kind() Kind { return KindDeleteVolume }
 
 func (c DeleteVolume) apply(m *Machine) Result {
-	v, ok := m.t.volumes.get(c.Name)
+	v, ok := table.Get(m.t.volumes, c.Name)
 	switch {
 	case !ok:
 		return Result{OK: true}
@@ -42,7 +44,7 @@ func (m *Machine) checkVolumes(pod string, needs Needs, node string) (reason str
 		if reason := checkName("name of a volume of pod "+pod, name); reason != "" {
 			return reason
 		}
-		v, ok := m.t.volumes.get(name)
+		v, ok := table.Get(m.t.volumes, name)
 		if !ok {
 			continue
 		}
@@ -67,7 +69,7 @@ func (m *Machine) placeVolumes(pod Pod) {
 // freeVolumes marks a pod's volumes as unused. They stay on their node.
 func (m *Machine) freeVolumes(pod Pod) {
 	for _, name := range pod.Needs.Volumes {
-		if v, ok := m.t.volumes.get(name); ok && v.Pod == pod.UID {
+		if v, ok := table.Get(m.t.volumes, name); ok && v.Pod == pod.UID {
 			v.Pod = ""
 			m.putVolume(v)
 		}
@@ -75,18 +77,18 @@ func (m *Machine) freeVolumes(pod Pod) {
 }
 
 // Volumes returns all named volumes, sorted by name.
-func (v View) Volumes() []Volume { return v.t.volumes.values() }
+func (v View) Volumes() []Volume { return table.Values(v.t.volumes) }
 
 // Volume returns the volume of that name.
 func (v View) Volume(name string) (Volume, bool) {
-	return v.t.volumes.get(name)
+	return table.Get(v.t.volumes, name)
 }
 
 // VolumesAt returns the volumes of a node, sorted by name.
 func (v View) VolumesAt(node string) []Volume {
 	volumes := []Volume{}
 	for name := range v.t.volumesByNode.names(node) {
-		volumes = append(volumes, v.t.volumes.at(name))
+		volumes = append(volumes, table.At(v.t.volumes, name))
 	}
 	return volumes
 }

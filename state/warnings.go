@@ -1,5 +1,7 @@
 package state
 
+import "github.com/drover-mesh/drover/state/internal/table"
+
 // maxWarnings is the longest text of warnings that is stored for a migration, in bytes.
 const maxWarnings = 8192
 
@@ -19,7 +21,7 @@ func (RecordWarnings) requires() (FeatureLevel, string) {
 }
 
 func (c RecordWarnings) apply(m *Machine) Result {
-	g, ok := m.t.migrations.get(c.Migration)
+	g, ok := table.Get(m.t.migrations, c.Migration)
 	if !ok {
 		return refused("there is no migration %.64q", c.Migration)
 	}
