@@ -68,7 +68,7 @@ suites = $(RUNNER) -suites '$(1)' -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 .PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
-.PHONY: test-all test-list test-sample test-components test-prerequisites crash-program
+.PHONY: test-all test-list test-sample test-race test-components test-prerequisites crash-program
 
 build: ## build bin/drover, one static binary
 	@echo "build: bin/drover $(VERSION)"
@@ -152,8 +152,11 @@ test-list: ## print the suite and name of each test; takes SHARD, SUITES, RUN an
 test-sample: test-prerequisites ## the mesh and Kubernetes tests that CI runs for this commit, or for SAMPLE=COMMIT
 	@$(RUNNER) -sample '$(or $(SAMPLE),$(shell git rev-parse HEAD),0000000)' -- $(ARGS)
 
-test-components: test-prerequisites ## each package with the race detector, and against real CRIU, runc, namespaces and Helm
-	@$(call suites,race root chart)
+test-race: ## the packages that use goroutines, with the race detector; takes SHARD
+	@$(RUNNER) -suites race -shard '$(SHARD)' -- $(ARGS)
+
+test-components: test-prerequisites ## each package against real CRIU, runc, namespaces and Helm
+	@$(call suites,root chart)
 
 test-mesh: test-prerequisites ## the tests on whole meshes in a lab
 	@$(call suites,moves mesh)
