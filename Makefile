@@ -40,8 +40,10 @@ SAMPLE  ?=
 export GOTOOLCHAIN ?= auto
 
 # The binary, the tests, the linters and whatever the tests build use the same settings, so each package is compiled only once.
+# All are linked without debug information, so the compiler need not write any.
+COMPILE := -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
-export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS 2>/dev/null)) -trimpath
+export GOFLAGS     := $(filter-out $(COMPILE),$(shell $(GO) env GOFLAGS 2>/dev/null)) $(COMPILE)
 
 # Compiling is most of a first test run. Collecting garbage late speeds it up, but takes memory that a small host may lack for make build.
 test test-% lint compat cross: GOFLAGS += '-toolexec=env GOGC=off GOMEMLIMIT=1GiB'

@@ -378,7 +378,7 @@ go_tool() {
 	else
 		say "$1" "installing $2, $4 (a few minutes, once)"
 		scratch
-		(cd "$tmp" && unset CGO_ENABLED && GOFLAGS="-mod=mod -trimpath" GOBIN=$tmp go install "$3@v$2" 9>&-) || die "$1" "go install failed; is the module proxy ($(go env GOPROXY)) reachable?"
+		(cd "$tmp" && unset CGO_ENABLED && GOFLAGS="-mod=mod -trimpath -gcflags=all=-dwarf=false" GOBIN=$tmp go install "$3@v$2" 9>&-) || die "$1" "go install failed; is the module proxy ($(go env GOPROXY)) reachable?"
 		mv "$tmp/$1" "$tools/$1-$2"
 	fi
 	ln -sfn "$1-$2" "$tools/$1"
