@@ -40,7 +40,7 @@ SAMPLE  ?=
 export GOTOOLCHAIN ?= auto
 
 # The binary, the tests, the linters and whatever the tests build use the same settings, so each package is compiled only once.
-# All are linked without debug information, so the compiler need not write any.
+# The binary and the tests are linked without debug information, so the compiler need not write any.
 COMPILE := -trimpath -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 export GOFLAGS     := $(filter-out $(COMPILE),$(shell $(GO) env GOFLAGS 2>/dev/null)) $(COMPILE)
@@ -66,7 +66,7 @@ TAGS = root,hosts,long,matrix,upgrade,packaging,kubernetes,observability
 
 # test/internal/runner/suites.go says what each suite runs and needs. With exec, a signal for make reaches the runner.
 RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec build/test-runner -run '$(subst ','\'',$(value RUN))'
-suites = $(RUNNER) -suites '$(1)' -- $(ARGS)
+suites = $(RUNNER) -suites '$(1)' $(2) -- $(ARGS)
 
 .PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
 .PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
@@ -155,7 +155,7 @@ test-sample: test-prerequisites ## the mesh and Kubernetes tests that CI runs fo
 	@$(RUNNER) -sample '$(or $(SAMPLE),$(shell git rev-parse HEAD),0000000)' -- $(ARGS)
 
 test-race: ## the packages that use goroutines, with the race detector; takes SHARD
-	@$(RUNNER) -suites race -shard '$(SHARD)' -- $(ARGS)
+	@$(call suites,race,-shard '$(SHARD)')
 
 test-components: test-prerequisites ## each package against real CRIU, runc, namespaces and Helm
 	@$(call suites,root chart)
