@@ -31,7 +31,7 @@ func TestSharedMemoryMoves(t *testing.T) {
 	m := take(t)
 	var flags []string
 	for _, kind := range kinds {
-		flags = append(flags, "-rate=100, -in="+kind)
+		flags = append(flags, "-rate=100, -pattern=sparse, -in="+kind) // however slow a round is, less than one kind's size changes
 	}
 	flags[0] += ", -threads=200"
 	pod := m.memtouch(t, sharedFill, flags...)

@@ -19,7 +19,7 @@ import (
 func main() {
 	size := flag.Int64("memory", 64<<20, "bytes to fill")
 	rate := flag.Float64("rate", 0, "pages to overwrite a second")
-	how := flag.String("pattern", "uniform", "which: uniform; hot, nine in ten of them a tenth of the memory; sequential")
+	how := flag.String("pattern", "uniform", "which: uniform; sparse, only every sixteenth; hot, nine in ten of them a tenth of the memory; sequential")
 	kind := flag.String("in", private, "what to fill: private memory, locked or huge; memory that could be shared: anonymous, anonymous-huge, memfd, sysv; or the path of a file to make and map")
 	files := flag.Int("files", 0, "put the pages into so many files in the directory that -in names, which are written, not mapped")
 	threads := flag.Int("threads", 1, "that overwrite")

@@ -27,7 +27,7 @@ func ask(t *testing.T, m *memory) func(line string) string {
 
 func TestMemoryIsVerified(t *testing.T) {
 	const pages = 100
-	for _, name := range []string{"uniform", "hot", "sequential"} {
+	for _, name := range []string{"uniform", "sparse", "hot", "sequential"} {
 		m, err := fill(private, pages*pageSize, 0, 7)
 		require.NoError(t, err)
 		m.next, err = pattern(name, pages)

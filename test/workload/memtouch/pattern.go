@@ -10,6 +10,8 @@ func pattern(name string, pages int) (next func() int, err error) {
 	switch name {
 	case "uniform":
 		return func() int { return rand.IntN(pages) }, nil
+	case "sparse":
+		return func() int { return rand.IntN(pages) &^ 15 }, nil
 	case "hot":
 		hot := max(pages/10, 1)
 		return func() int {
@@ -25,5 +27,5 @@ func pattern(name string, pages int) (next func() int, err error) {
 			return at
 		}, nil
 	}
-	return nil, fmt.Errorf("pattern %q: want uniform, hot or sequential", name)
+	return nil, fmt.Errorf("pattern %q: want uniform, sparse, hot or sequential", name)
 }
