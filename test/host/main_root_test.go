@@ -57,7 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName, lossyName, followName, shotName, shortName, longName,
+		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -128,6 +128,7 @@ var (
 	shortName  = testlab.Name("short")
 	longName   = testlab.Name("long")
 	shotName   = testlab.Name("shot")
+	initName   = testlab.Name("init")
 )
 
 // normal is the network between the sites, as in the demonstration.

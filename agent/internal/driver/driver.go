@@ -135,7 +135,7 @@ type Remover interface {
 // Supervisor starts pods from their images, after a failover or a reboot. It is separate from [Driver] because it needs
 // the pod's network and lease.
 type Supervisor interface {
-	// Start creates the pod and starts its containers.
+	// Start creates the pod and starts its first containers. It waits for none to end.
 	Start(ctx context.Context, p state.Pod) error
 	// Restart is Start for a pod that ran here before: it keeps its files, and its init containers run again.
 	Restart(ctx context.Context, p state.Pod) error

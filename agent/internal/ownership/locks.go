@@ -6,12 +6,14 @@ import "time"
 type Purpose int
 
 const (
-	// Operation is a start, a move or a removal. A second operation is refused at once.
+	// Operation is a user's request, such as a move or a removal. A second operation is refused at once.
 	Operation Purpose = iota
 	// Maintenance is periodic work of the agent, which usually finds nothing to do.
 	Maintenance
 	// Checkpointing is a checkpoint, or a restore that is being retried. The pod does not count as busy.
 	Checkpointing
+	// Starting is the creation of a new pod, until its first containers run.
+	Starting
 )
 
 // waitTimeout returns how long others wait for a lock with this purpose.
@@ -19,7 +21,7 @@ func (p Purpose) waitTimeout() time.Duration {
 	switch p {
 	case Maintenance:
 		return 5 * time.Second
-	case Checkpointing:
+	case Checkpointing, Starting:
 		return time.Minute
 	default:
 		return 0

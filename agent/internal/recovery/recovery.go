@@ -3,8 +3,8 @@ package recovery
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
+	"maps"
 	"sync"
 	"time"
 
@@ -51,21 +51,18 @@ type Recovery struct {
 	Log          *slog.Logger
 
 	mu         sync.Mutex
-	lastErrors map[string]string // why pods could not start over yet, by UID
+	lastErrors map[string]string // why pods could not be recovered yet, by UID
+
+	retrying sync.Mutex // held while a failed restore is repeated
 }
 
 // Run reconciles the pods periodically until ctx ends. Once is not enough: a recovered move may finish later, or a pod may have
 // been deleted while this node was disconnected. arriving reports whether a pod has an incoming move.
 func (rc *Recovery) Run(ctx context.Context, arriving func(uid string) bool) {
-	lastErr := ""
+	var workers sync.WaitGroup
+	defer workers.Wait()
 	for {
-		err := rc.reconcile(ctx, arriving)
-		if now := fmt.Sprint(err); now != lastErr && ctx.Err() == nil {
-			lastErr = now
-			if err != nil {
-				rc.Log.Error("recovering pods", "err", err)
-			}
-		}
+		rc.reconcile(ctx, &workers, arriving)
 		if !task.Sleep(ctx, reconcileInterval) {
 			return
 		}
@@ -74,31 +71,35 @@ func (rc *Recovery) Run(ctx context.Context, arriving func(uid string) bool) {
 
 // reconcile restarts the pods that a reboot ended, and continues the removals that an earlier agent started. It leaves running
 // pods alone: they are not affected by an agent restart.
-func (rc *Recovery) reconcile(ctx context.Context, arriving func(uid string) bool) error {
-	var errs []error
-	for _, pod := range rc.State.View().Pods() {
-		if err := rc.reconcileLocked(ctx, pod, arriving); err != nil {
-			errs = append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
-		}
+func (rc *Recovery) reconcile(ctx context.Context, workers *sync.WaitGroup, arriving func(uid string) bool) {
+	v := rc.State.View()
+	for _, pod := range v.PodsAt(rc.Node.Name) {
+		rc.begin(ctx, workers, pod, arriving)
 	}
-	return errors.Join(errs...)
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	maps.DeleteFunc(rc.lastErrors, func(uid, _ string) bool { pod, _ := v.PodByUID(uid); return pod.Node != rc.Node.Name })
 }
 
-// reconcileLocked locks and reconciles a pod, if this node owns it and it is not locked already.
-func (rc *Recovery) reconcileLocked(ctx context.Context, pod state.Pod, arriving func(uid string) bool) error {
+// begin locks and reconciles a pod, if this node owns it and it is not locked already. Each pod has its own goroutine, so that
+// none waits for another's image, Secret or lease.
+func (rc *Recovery) begin(ctx context.Context, workers *sync.WaitGroup, pod state.Pod, arriving func(uid string) bool) {
 	if _, ok := rc.Owner.Owns(pod); !ok || !rc.Owner.TryLockFor(ownership.Maintenance, pod.UID) {
-		return nil
+		return
 	}
-	defer rc.Owner.Unlock(pod.UID)
-	// Read the pod again: it may have moved while earlier pods were started.
-	now, ok := rc.Owner.Owns(pod)
-	if ok && ownership.StartsOver(now) { // this may fail and repeat, so let user requests wait for the lock
-		rc.Owner.SetPurpose(ownership.Checkpointing, pod.UID)
-	}
-	if !ok || arriving(pod.UID) {
-		return nil
-	}
-	return rc.reconcilePod(ctx, now)
+	workers.Go(func() {
+		defer rc.Owner.Unlock(pod.UID)
+		now, ok := rc.Owner.Owns(pod) // it may have moved before it was locked
+		if !ok || arriving(pod.UID) {
+			return
+		}
+		if ownership.StartsOver(now) { // this may fail and repeat, so let user requests wait for the lock
+			rc.Owner.SetPurpose(ownership.Checkpointing, pod.UID)
+		}
+		if err := rc.reconcilePod(ctx, now); rc.recordError(pod.UID, err) && ctx.Err() == nil {
+			rc.Log.Error("recovering a pod", "pod", pod.Name, "err", err)
+		}
+	})
 }
 
 // reconcilePod brings a locked pod to the state that the mesh wants.

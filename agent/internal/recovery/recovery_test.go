@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,7 +19,10 @@ func TestPodThatHasJustLeftIsNotStarted(t *testing.T) {
 	before, after := agenttest.Placed(t)
 	n, mesh := &node.Node{Name: "ams1"}, &agenttest.Views{Next: []state.View{before, before, after}}
 	rc := &Recovery{Node: n, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}}
-	require.NoError(t, rc.reconcile(t.Context(), func(string) bool { return false }))
+	var workers sync.WaitGroup
+	rc.reconcile(t.Context(), &workers, func(string) bool { return false })
+	workers.Wait()
+	require.Empty(t, rc.lastErrors)
 	require.False(t, rc.Owner.Busy("u1"))
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -14,6 +15,10 @@ import (
 // StartOver starts a new incarnation of a pod from its origin, a checkpoint or its image. Any earlier copy is removed first.
 func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {
 	if pod.Origin.Checkpoint != "" {
+		if rc.lastError(pod.UID) != "" { // restores may fail only because they don't fit into the page store together
+			rc.retrying.Lock()
+			defer rc.retrying.Unlock()
+		}
 		return rc.Resumer.Resume(ctx, pod)
 	}
 	begun := time.Now()
@@ -76,20 +81,19 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod) error {
 // RunStartOver starts the pods that fail over to this node as soon as it sees them, until ctx ends. A start that fails, or
 // waits for a move to be cleaned up, is retried every second.
 func (rc *Recovery) RunStartOver(ctx context.Context, arriving func(uid string) bool) {
+	var workers sync.WaitGroup
+	defer workers.Wait()
 	changes := rc.State.Watch(ctx)
 	for {
 		var retry <-chan time.Time
-		for _, pod := range rc.State.View().Pods() {
+		for _, pod := range rc.State.View().PodsAt(rc.Node.Name) {
 			if _, ours := rc.Owner.Owns(pod); !ours || !ownership.StartsOver(pod) {
 				continue
-			}
-			err := rc.reconcileLocked(ctx, pod, arriving)
-			if rc.recordError(pod.UID, err) && ctx.Err() == nil {
-				rc.Log.Error("starting a pod of a lost node", "pod", pod.Name, "from", pod.Origin.From, "err", err)
 			}
 			if waiting, _ := rc.Owner.AwaitsStart(pod); waiting && retry == nil {
 				retry = time.After(pollInterval)
 			}
+			rc.begin(ctx, &workers, pod, arriving)
 		}
 		select {
 		case <-ctx.Done():
@@ -116,18 +120,22 @@ func (rc *Recovery) recordError(uid string, err error) bool {
 	return before != err.Error()
 }
 
+func (rc *Recovery) lastError(uid string) string {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	return rc.lastErrors[uid]
+}
+
 // Pending describes why a pod is waiting to start over here. ok is false if it is not waiting.
 func (rc *Recovery) Pending(pod state.Pod) (why string, ok bool) {
 	if waiting, err := rc.Owner.AwaitsStart(pod); err != nil || !waiting {
 		return "", false
 	}
-	rc.mu.Lock()
-	defer rc.mu.Unlock()
 	why = "it is restarting here, because " + pod.Origin.From + " was lost"
 	if pod.Origin.Checkpoint != "" {
 		why = "it is being restored from checkpoint " + pod.Origin.Checkpoint
 	}
-	if lastErr := rc.lastErrors[pod.UID]; lastErr != "" {
+	if lastErr := rc.lastError(pod.UID); lastErr != "" {
 		why += "; last error: " + lastErr
 	}
 	return why, true

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -30,19 +29,7 @@ func (su *Supervisor) Place(ctx context.Context, name string, version state.Obje
 	}
 	c.Object = version
 	// The loss of the leader must not undo a start.
-	_, err = su.commitAndStart(context.WithoutCancel(ctx), c, func(ctx context.Context, p state.Pod) error { return su.launch(ctx, p, m) })
-	return err
-}
-
-// launch starts a pod's first containers, and leaves the others to Run. An init container may wait for a pod that is placed later.
-func (su *Supervisor) launch(ctx context.Context, p state.Pod, m *pod.Manifest) error {
-	if err := su.create(ctx, p); err != nil {
-		return err
-	}
-	if err := su.Fence.Await(ctx, p, fencing.LeaseWait); err != nil {
-		return err
-	}
-	_, err := su.advance(ctx, p, m)
+	_, err = su.commitAndStart(context.WithoutCancel(ctx), c, su.Start)
 	return err
 }
 

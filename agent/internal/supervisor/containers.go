@@ -12,7 +12,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
-	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
@@ -21,7 +20,7 @@ import (
 // How often containers are checked for an exit.
 const (
 	pollInterval     = time.Second           // normally
-	initPollInterval = 20 * time.Millisecond // while Start waits for an init container
+	initPollInterval = 20 * time.Millisecond // while a user waits for an init container
 )
 
 // due returns the containers of a pod that should start now. Init containers start one at a time, each after the previous one
@@ -126,8 +125,8 @@ func (su *Supervisor) create(ctx context.Context, p state.Pod) error {
 	return su.provideInputs(ctx, p)
 }
 
-// Start creates a pod and starts it. It returns when all containers have started or an init container has failed, which is not
-// an error. It does not wait for a postStart hook or a sidecar's startup probe.
+// Start creates a locked pod and starts its first containers. It leaves the others to Run: an init container may wait for
+// another pod, or never end.
 func (su *Supervisor) Start(ctx context.Context, p state.Pod) error {
 	if err := su.create(ctx, p); err != nil {
 		return err
@@ -139,15 +138,8 @@ func (su *Supervisor) Start(ctx context.Context, p state.Pod) error {
 	if err := su.Fence.Await(ctx, p, fencing.LeaseWait); err != nil {
 		return err
 	}
-	for {
-		status, err := su.advance(ctx, p, m)
-		if err != nil || allStarted(m, status) {
-			return err
-		}
-		if !task.Sleep(ctx, initPollInterval) {
-			return ctx.Err()
-		}
-	}
+	_, err = su.advance(ctx, p, m)
+	return err
 }
 
 // advance starts the containers that are due, and returns the pod's status afterwards.
@@ -206,18 +198,15 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
 			}
-			if su.upToDate(p) || !su.Owner.TryLockFor(ownership.Maintenance, p.UID) {
+			if _, awaited := su.awaited.Load(p.UID); awaited || su.upToDate(p) || !su.lockRunnable(p) {
 				continue
 			}
-			// The pod may have been moved or removed before it was locked.
-			if now, ok := su.Owner.Owns(p); ok && now.Epoch == p.Epoch && !now.Deleting && !now.Stopped {
-				if err := su.reconcile(ctx, now); err != nil && ctx.Err() == nil {
-					su.Log.Error("reconciling a pod's containers", "pod", p.Name, "err", err)
-				}
-				if su.onlySidecarsRun(now) { // other pods must not wait for their grace period
-					stopping.Go(func() { su.stopSidecars(ctx, now) })
-					continue
-				}
+			if err := su.reconcile(ctx, p); err != nil && ctx.Err() == nil {
+				su.Log.Error("reconciling a pod's containers", "pod", p.Name, "err", err)
+			}
+			if su.onlySidecarsRun(p) { // other pods must not wait for their grace period
+				stopping.Go(func() { su.stopSidecars(ctx, p) })
+				continue
 			}
 			su.Owner.Unlock(p.UID)
 		}

@@ -42,17 +42,28 @@ func (su *Supervisor) releaseOutput(p state.Pod) {
 	}
 }
 
-// StartStopped starts a stopped pod again. It does nothing if the pod is not stopped.
+// StartStopped starts a stopped pod again, and waits for its init containers. It does nothing if the pod is not stopped.
 func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startOver func(context.Context, state.Pod) error) error {
 	what := "starting pod " + p.Name
 	p, err := su.Owner.LockOwned(what, p)
 	if err != nil {
 		return err
 	}
-	defer su.Owner.Unlock(p.UID)
 	if !p.Stopped {
+		su.Owner.Unlock(p.UID)
 		return nil
 	}
+	defer su.reserveStart(p.UID)()
+	err = su.startStopped(ctx, what, p, startOver)
+	su.Owner.Unlock(p.UID)
+	if err != nil {
+		return err
+	}
+	return su.awaitStart(ctx, what, p)
+}
+
+// startStopped commits the start of a locked pod, and starts its first containers.
+func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod, startOver func(context.Context, state.Pod) error) error {
 	if err := su.Teardown.ClearFailure(p.UID); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,17 +43,31 @@ type Supervisor struct {
 	Log      *slog.Logger
 
 	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
+	awaited      sync.Map                               // the UIDs of reserveStart
 }
 
 var _ driver.Supervisor = (*Supervisor)(nil)
 
-// Create creates a pod on this node and starts it. If that fails, the pod is removed again.
+// Create creates a pod on this node and waits for its init containers. If that fails, the pod is removed again.
 func (su *Supervisor) Create(ctx context.Context, m *pod.Manifest) (state.Pod, error) {
 	c, err := su.prepare(ctx, m)
 	if err != nil {
 		return state.Pod{}, err
 	}
-	return su.commitAndStart(ctx, c, su.Start)
+	defer su.reserveStart(c.UID)()
+	p, err := su.commitAndStart(ctx, c, su.Start)
+	if err != nil {
+		return p, err
+	}
+	what := "running pod " + p.Name
+	if err = su.awaitStart(ctx, what, p); err == nil || !su.runnable(p) || !su.Owner.Lock(p.UID) {
+		return p, err
+	}
+	defer su.Owner.Unlock(p.UID)
+	if !su.runnable(p) {
+		return p, err
+	}
+	return state.Pod{}, errors.Join(fmt.Errorf("%s: %w", what, err), su.Teardown.Delete(context.WithoutCancel(ctx), p))
 }
 
 // prepare fetches a pod's images, and returns the command that creates it on this node.
@@ -81,7 +96,7 @@ func (su *Supervisor) prepare(ctx context.Context, m *pod.Manifest) (state.Creat
 // commitAndStart removes the pod again if start fails.
 func (su *Supervisor) commitAndStart(ctx context.Context, c state.CreatePod, start func(context.Context, state.Pod) error) (state.Pod, error) {
 	what := "running pod " + c.Name
-	su.Owner.TryLock(c.UID)
+	su.Owner.TryLockFor(ownership.Starting, c.UID)
 	defer su.Owner.Unlock(c.UID)
 	r, err := su.Proposer.ProposeAndSync(ctx, what, c)
 	if err != nil {

@@ -1,0 +1,74 @@
+//go:build root
+
+package host
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/lab"
+)
+
+// sleeper is a pod on fra whose init container runs a script.
+func sleeper(name, annotations, script string) string {
+	return fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: %s, annotations: {%s}}, spec: {nodeName: fra, terminationGracePeriodSeconds: 0,
+  initContainers: [{name: first, image: nginx, command: [sh, -c, %q]}], containers: [{name: main, image: nginx, command: [sleep, 1d]}]}}`,
+		name, annotations, script)
+}
+
+// applyAll applies manifests without waiting for their pods.
+func (m *mesh) applyAll(t *testing.T, manifests ...string) {
+	t.Helper()
+	m.do(t, "ams", "apply", "-f", m.file(t, m.adminSite("ams"), "all.yaml", []byte(strings.Join(manifests, "\n---\n"))))
+}
+
+// awaitListed waits until pod ls has a line that begins with each pattern.
+func (m *mesh) awaitListed(t *testing.T, patterns ...string) {
+	t.Helper()
+	for _, pattern := range patterns {
+		m.awaitOutput(t, m.adminSite("ams"), "(?m)^"+pattern, "pod", "ls")
+	}
+}
+
+// The names make the pods that never start come first.
+func TestAnEndlessInitContainerBlocksOnlyItsPod(t *testing.T) {
+	const endless, failsOver = "exec sleep 1d", "drover.dev/failover: restart"
+	m := ownLab(t, lab.Options{Name: initName})
+	require.NoError(t, m.load(t.Context(), "ams", "nginx", images["nginx"]))
+	m.do(t, "ams", "node", "cordon", "nyc")
+	m.applyAll(t, sleeper("a-changed", "", endless), sleeper("a-deleted", "", endless), sleeper("a-stopped", "", endless), sleeper("b", "", "true"),
+		sleeper("c-waits", failsOver, endless), sleeper("d", failsOver, "true"))
+	m.awaitListed(t, "a-changed .*Init:0/1", "a-deleted .*Init:0/1", "a-stopped .*Init:0/1", "b .*Running", "c-waits .*Init:0/1", "d .*Running")
+
+	m.crash(t, "fra")
+	m.awaitListed(t, "c-waits .*Init:0/1.* ams", "d .*Running.* ams")
+	m.do(t, "ams", "pod", "stop", "c-waits")
+
+	m.boot(t, "fra")
+	m.awaitListed(t, "b .*Running")
+	m.do(t, "ams", "pod", "stop", "a-stopped")
+	m.do(t, "ams", "delete", "pod", "a-deleted")
+	m.applyAll(t, sleeper("a-changed", "", "true"))
+	m.awaitListed(t, "a-changed .*Running")
+	require.ElementsMatch(t, []string{"a-changed", "a-stopped", "b"}, m.at(t, "fra"))
+
+	for name, start := range map[string]func() error{
+		"a-stopped": func() error { return m.clients["ams"].StartPod(t.Context(), "a-stopped") },
+		"run": func() error {
+			return errorOf(m.clients["ams"].RunPod(t.Context(), []byte(sleeper("run", "", endless)), ""))
+		},
+	} {
+		started := make(chan error, 1)
+		go func() { started <- start() }()
+		m.awaitOutput(t, "ams", "init container first is running", "pod", "get", name)
+		eventually(t, "stopping a pod that a user waits for", func() error { return m.clients["ams"].StopPod(t.Context(), name, 0) })
+		err := <-started
+		require.ErrorContains(t, err, "stopped or removed before its containers had started")
+		require.Equal(t, api.Aborted, api.AsError(err).Code)
+		m.awaitListed(t, name+" .*Stopped")
+	}
+}
