@@ -3,6 +3,7 @@ package pod
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -34,6 +35,26 @@ const restartFileVersion = 1
 func (r *Runtime) StartAfter(ctx context.Context, uid, container string, backOff time.Duration) error {
 	if err := r.start(ctx, uid, container, backOff); err != nil {
 		return fmt.Errorf("starting container %s: %w", container, err)
+	}
+	return nil
+}
+
+// syncStart makes the count of a container's starts durable, so that a power cut can't hide that its program has run.
+func (r *Runtime) syncStart(uid, container string) error {
+	p := r.container(uid, container)
+	return syncPaths(p.starts(), p.bundle, r.pod(uid).bundles, r.bundles())
+}
+
+// syncPaths syncs files and directories.
+func syncPaths(paths ...string) error {
+	for _, path := range paths {
+		f, err := os.Open(path)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(f.Sync(), f.Close()); err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -324,6 +324,11 @@ func (r *Runtime) start(ctx context.Context, uid, container string, backOff time
 	if err := r.container(uid, container).writeHistory(history); err != nil {
 		return err
 	}
+	if s.Manifest.RestartPolicy() != "Always" {
+		if err := r.syncStart(uid, container); err != nil {
+			return err
+		}
+	}
 	if err := r.prepareRoot(s, s.container(container)); err != nil {
 		return err
 	}

@@ -159,7 +159,12 @@ func (r *Runtime) containerStatus(s Spec, name string) (ContainerStatus, error) 
 
 // MarkExitReported records that a container's exit was reported. The mark moves with the pod, and the next start clears it.
 func (r *Runtime) MarkExitReported(uid, container string) error {
-	if err := setMarker(r.container(uid, container).reported(), true); err != nil {
+	p := r.container(uid, container)
+	err := syncPaths(p.exit, r.exits()) // or a power cut would turn a success into a failure
+	if err == nil || errors.Is(err, os.ErrNotExist) {
+		err = setMarker(p.reported(), true)
+	}
+	if err != nil {
 		return fmt.Errorf("recording the exit of container %s: %w", container, err)
 	}
 	return nil

@@ -72,3 +72,29 @@ func TestAnEndlessInitContainerBlocksOnlyItsPod(t *testing.T) {
 		m.awaitListed(t, name+" .*Stopped")
 	}
 }
+
+func TestRestartPolicyAppliesAfterAReboot(t *testing.T) {
+	const spec = `{nodeName: fra, restartPolicy: %s, containers: [{name: main, image: nginx, command: [sh, -c, "echo ran; exec sleep 1d"]}]}`
+	pod := func(name, policy string) string {
+		return fmt.Sprintf("{apiVersion: v1, kind: Pod, metadata: {name: %s}, spec: "+spec+"}", name, policy)
+	}
+	m := ownLab(t, lab.Options{Name: rebootName})
+	require.NoError(t, m.load(t.Context(), "fra", "nginx", images["nginx"]))
+	m.run(t, "fra", []byte(pod("run", "Never")))
+	m.applyAll(t, pod("always", "Always"), pod("retries", "OnFailure"),
+		fmt.Sprintf("{apiVersion: batch/v1, kind: Job, metadata: {name: once}, spec: {backoffLimit: 0, template: {spec: "+spec+"}}}", "Never"))
+	m.awaitListed(t, "always .*Running", "retries .*Running", "once-.*Running")
+	names := m.at(t, "fra")
+	for _, name := range names {
+		m.awaitPhaseAndLog(t, name, api.PodRunning, "ran\n")
+	}
+
+	m.crash(t, "fra")
+	m.boot(t, "fra")
+	for name, restarts := range map[string]int{"always": 1, "retries": 1, "run": 0} {
+		require.Equal(t, restarts, m.awaitPhaseAndLog(t, name, api.PodRunning, "ran\nran\n").Restarts(), name)
+	}
+	m.awaitOutput(t, "ams", "Failed", "get", "job", "once")
+	require.Contains(t, m.awaitPhaseAndLog(t, names[1], api.PodFailed, "ran\n").Reason, "ended by a reboot")
+	t.Log(m.do(t, "ams", "pod", "ls"), m.do(t, "ams", "events"))
+}

@@ -137,8 +137,8 @@ type Remover interface {
 type Supervisor interface {
 	// Start creates the pod and starts its first containers. It waits for none to end.
 	Start(ctx context.Context, p state.Pod) error
-	// Restart is Start for a pod that ran here before: it keeps its files, and its init containers run again.
-	Restart(ctx context.Context, p state.Pod) error
+	// Recover applies the restartPolicy to an interrupted pod. It keeps its files, and its init containers run again.
+	Recover(ctx context.Context, p state.Pod) error
 	// Interrupted reports whether a reboot ended the pod before it had finished, or returns ErrNotFound.
 	Interrupted(p state.Pod) (bool, error)
 	// EnsureStopped ends the processes that a stopped pod still has.

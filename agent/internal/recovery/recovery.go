@@ -139,7 +139,7 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 	} else if elsewhere {
 		return rc.reportLoss(ctx, pod)
 	}
-	return rc.Supervisor.Restart(ctx, pod)
+	return rc.Supervisor.Recover(ctx, pod)
 }
 
 // startMissing handles a pod that this node owns but has no copy of.

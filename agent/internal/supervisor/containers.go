@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/task"
@@ -101,6 +100,9 @@ func DescribeExit(c pod.ContainerStatus) string {
 	}
 	if c.OOMKilled {
 		return fmt.Sprintf("%s %s ran out of memory (%s, exit code %d)", kind, c.Name, ExitReason(c), c.ExitCode)
+	}
+	if c.ExitCode == unobserved {
+		return fmt.Sprintf("%s %s was ended by a reboot, or lost its monitor", kind, c.Name)
 	}
 	return fmt.Sprintf("%s %s exited with code %d", kind, c.Name, c.ExitCode)
 }
@@ -247,30 +249,10 @@ func (su *Supervisor) reconcile(ctx context.Context, p state.Pod) error {
 	return errors.Join(err, su.reportExits(p, m, status))
 }
 
-// Restart implements [driver.Supervisor].
+// Restart is Start for a pod that ran here before. It keeps its files, and all its containers run again.
 func (su *Supervisor) Restart(ctx context.Context, p state.Pod) error {
 	if err := su.Runtime.Reset(ctx, p.UID); err != nil && !errors.Is(err, pod.ErrNotFound) {
 		return fmt.Errorf("starting pod %s: %w", p.Name, err)
 	}
 	return su.Start(ctx, p)
-}
-
-// Interrupted implements [driver.Supervisor].
-func (su *Supervisor) Interrupted(p state.Pod) (bool, error) {
-	if su.Runtime.Ready(p.UID) {
-		return false, nil
-	}
-	status, err := su.Runtime.Status(p.UID)
-	if errors.Is(err, pod.ErrNotFound) {
-		return false, driver.ErrNotFound
-	}
-	if err != nil {
-		return false, err
-	}
-	m, err := pod.ParseManifest(p.Manifest)
-	if err != nil {
-		return false, err
-	}
-	finished, _ := Finished(m, status)
-	return !finished, nil
 }
