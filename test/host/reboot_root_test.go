@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -97,4 +98,35 @@ func TestRestartPolicyAppliesAfterAReboot(t *testing.T) {
 	m.awaitOutput(t, "ams", "Failed", "get", "job", "once")
 	require.Contains(t, m.awaitPhaseAndLog(t, names[1], api.PodFailed, "ran\n").Reason, "ended by a reboot")
 	t.Log(m.do(t, "ams", "pod", "ls"), m.do(t, "ams", "events"))
+}
+
+// awaitNewStandby waits for a standby that has all that a pod has done so far, and returns the pod.
+func (m *mesh) awaitNewStandby(t *testing.T, name string) (p api.Pod) {
+	t.Helper()
+	since := time.Now()
+	eventually(t, "a new standby of "+name, func() (err error) {
+		if p, err = m.clients["ams"].GetPod(t.Context(), name); err == nil && !p.Standby.Taken.After(since) {
+			err = fmt.Errorf("it is %s: %s: %+v", p.Phase, p.Reason, *p.Standby)
+		}
+		return err
+	})
+	return p
+}
+
+// A host loses a pod that has once failed over to it, as a restored server does. The pod is stopped, so that no lease decides.
+func TestAPodThatItsHostHasLostResumesFromItsNewestStandby(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: emptyName})
+	require.NoError(t, m.load(t.Context(), "fra", "nginx", images["nginx"]))
+	m.run(t, "fra", []byte(sleeper("db", "drover.dev/failover: standby, drover.dev/standby-every: 1s, drover.dev/standby-to: nyc", "true")))
+	m.awaitNewStandby(t, "db")
+	m.crash(t, "fra")
+	m.awaitListed(t, "db .*Running.* nyc")
+	m.do(t, "ams", "pod", "exec", "db", "--", "sh", "-c", "echo paid >/log")
+	db := m.awaitNewStandby(t, "db")
+	m.do(t, "ams", "pod", "stop", "db")
+	m.inSite(t, "nyc", "rm -r /var/lib/drover/runtime/pods/"+db.UID)
+
+	m.do(t, "ams", "pod", "start", "db")
+	m.awaitListed(t, "db .*Running.* ams")
+	require.Equal(t, "paid\n", m.do(t, "ams", "pod", "exec", "db", "--", "cat", "/log"))
 }

@@ -198,5 +198,5 @@ func (h *Pods) StartPod(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	return h.Supervisor.StartStopped(ctx, p, h.Recovery.StartOver)
+	return h.Supervisor.StartStopped(ctx, p, h.Recovery.StartLost)
 }

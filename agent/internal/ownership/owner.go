@@ -46,6 +46,9 @@ func StartsOver(s state.Pod) bool {
 	return s.Origin != nil && s.Origin.Kind != state.OriginFrozen && s.Origin.Epoch == s.Epoch
 }
 
+// HasStandby reports whether a node stores a standby of the pod's current incarnation.
+func HasStandby(s state.Pod) bool { return s.Standby != nil && s.Standby.Checkpoint != "" }
+
 // Applied reports whether a pod was made from a Pod object, or is being taken over by one.
 func Applied(v state.View, s state.Pod) bool {
 	_, wanted := v.ObjectNamed(state.ObjectPod, s.Name)
@@ -58,8 +61,8 @@ func (o *Owner) AwaitsStart(s state.Pod) (bool, error) {
 		return false, nil
 	}
 	info, err := o.Driver.Info(s.UID)
-	if errors.Is(err, driver.ErrNotFound) {
-		return true, nil
+	if errors.Is(err, driver.ErrNotFound) { // a standby shows that it has run, and that this host has lost it since
+		return !HasStandby(s), nil
 	}
 	return err == nil && info.Epoch < s.Epoch, err
 }

@@ -145,7 +145,7 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 // startMissing handles a pod that this node owns but has no copy of.
 func (rc *Recovery) startMissing(ctx context.Context, pod state.Pod) error {
 	// A pod that moved here or has a standby had state. That is lost now, and starting it from its image would hide the loss.
-	if pod.Epoch > 1 || pod.Standby != nil && pod.Standby.Checkpoint != "" {
+	if pod.Epoch > 1 || ownership.HasStandby(pod) {
 		return rc.reportLoss(ctx, pod)
 	}
 	if ours, err := rc.Owner.StillOwns(ctx, pod); err != nil || !ours {

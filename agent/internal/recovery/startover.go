@@ -8,9 +8,28 @@ import (
 	"sync"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/state"
 )
+
+// StartLost starts a locked pod that has no current copy here, for a user. It returns false if the pod has one, or has only its
+// image to start from.
+func (rc *Recovery) StartLost(ctx context.Context, pod state.Pod) (bool, error) {
+	switch startsOver, err := rc.Owner.AwaitsStart(pod); {
+	case err != nil:
+		return false, err
+	case startsOver:
+		return true, rc.StartOver(ctx, pod)
+	}
+	if _, err := rc.Driver.Info(pod.UID); errors.Is(err, driver.ErrNotFound) && pod.Failover == state.FailoverStandby && ownership.HasStandby(pod) {
+		if err := rc.reportLoss(ctx, pod); err != nil { // an empty pod would overwrite the standby
+			return true, err
+		}
+		return true, rc.State.Sync(ctx)
+	}
+	return false, nil
+}
 
 // StartOver starts a new incarnation of a pod from its origin, a checkpoint or its image. Any earlier copy is removed first.
 func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {

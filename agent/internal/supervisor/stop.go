@@ -43,7 +43,7 @@ func (su *Supervisor) releaseOutput(p state.Pod) {
 }
 
 // StartStopped starts a stopped pod again, and waits for its init containers. It does nothing if the pod is not stopped.
-func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startOver func(context.Context, state.Pod) error) error {
+func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startLost func(context.Context, state.Pod) (bool, error)) error {
 	what := "starting pod " + p.Name
 	p, err := su.Owner.LockOwned(what, p)
 	if err != nil {
@@ -54,7 +54,7 @@ func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startOver f
 		return nil
 	}
 	defer su.reserveStart(p.UID)()
-	err = su.startStopped(ctx, what, p, startOver)
+	err = su.startStopped(ctx, what, p, startLost)
 	su.Owner.Unlock(p.UID)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (su *Supervisor) StartStopped(ctx context.Context, p state.Pod, startOver f
 }
 
 // startStopped commits the start of a locked pod, and starts its first containers.
-func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod, startOver func(context.Context, state.Pod) error) error {
+func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod, startLost func(context.Context, state.Pod) (bool, error)) error {
 	if err := su.Teardown.ClearFailure(p.UID); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
@@ -74,11 +74,8 @@ func (su *Supervisor) startStopped(ctx context.Context, what string, p state.Pod
 		return nil
 	}
 	p.Stopped = false
-	switch startsOver, err := su.Owner.AwaitsStart(p); {
-	case err != nil:
-		return fmt.Errorf("%s: %w", what, err)
-	case startsOver: // its node was lost while it was stopped
-		return startOver(ctx, p)
+	if lost, err := startLost(ctx, p); lost || err != nil {
+		return err
 	}
 	return su.Restart(ctx, p)
 }
