@@ -170,7 +170,7 @@ func (s scope) object(key state.ObjectKey, data []byte) error {
 	}
 	switch {
 	case slices.Contains(workloadKinds(), key.Kind):
-		return s.workload(key.Kind, data)
+		return cmp.Or(s.workload(key.Kind, data), s.placedPods(key))
 	case key.Kind == state.ObjectClaim:
 		return s.volume(state.QualifiedName(key.Namespace, key.Name))
 	case key.Kind == state.ObjectConfigMap, key.Kind == state.ObjectSecret:
@@ -182,6 +182,21 @@ func (s scope) object(key state.ObjectKey, data []byte) error {
 		}
 	}
 	return s.site("") // Services and policies apply at all sites
+}
+
+// placedPods checks the pods that a change of an object would replace or remove. They need not match its stored manifest: one
+// may come from pod run, or still wait for an update.
+func (s scope) placedPods(key state.ObjectKey) (err error) {
+	name := state.QualifiedName(key.Namespace, key.Name)
+	if _, placed := s.view.Pod(name); placed && key.Kind == state.ObjectPod {
+		return s.enter(name)
+	}
+	for _, o := range s.view.ObjectsOwnedBy(key) {
+		if p, _ := s.view.Pod(o.QualifiedName()); p.Object.UID == o.UID {
+			err = cmp.Or(err, s.enter(p.Name))
+		}
+	}
+	return err
 }
 
 // consumers checks the pods that a ConfigMap or Secret may configure. Any mention of its name counts, so that no field is missed.

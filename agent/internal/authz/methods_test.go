@@ -225,6 +225,9 @@ func TestManifestsGiveNoMoreRights(t *testing.T) {
 	const service = `{"apiVersion":"v1","kind":"Service","metadata":{"name":"s"},"spec":{%s"type":"LoadBalancer","selector":{"a":"b"},"ports":[{"port":80}]}}`
 	for data, want := range map[string]string{
 		podJSON("shop", "taken", inEurope, ""):                "operator shop",
+		podJSON("shop", "web", inEurope, ""):                  "operator shop eu eu-admin",
+		podJSON("bank", "db", inEurope, ""):                   "operator", // it would replace a pod at us
+		podJSON("shop", "host", inEurope, ""):                 "",
 		fmt.Sprintf(configMap, "unused"):                      "operator shop eu eu-admin",
 		fmt.Sprintf(configMap, "script"):                      "",
 		fmt.Sprintf(job, ""):                                  "operator default",
