@@ -34,7 +34,7 @@ const restartFileVersion = 1
 // StartAfter is Start for a container that has waited for a back-off. It records the back-off in [LastRestart].
 func (r *Runtime) StartAfter(ctx context.Context, uid, container string, backOff time.Duration) error {
 	if err := r.start(ctx, uid, container, backOff); err != nil {
-		return fmt.Errorf("starting container %s: %w", container, err)
+		return fmt.Errorf("starting container %s: %w", container, r.redact(uid, container, err))
 	}
 	return nil
 }

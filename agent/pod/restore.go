@@ -74,7 +74,7 @@ func (r *Runtime) BindSubPaths(of Restore) error {
 	}
 	for _, c := range of.Containers {
 		if err := r.bindSubPaths(s, s.container(c.Name)); err != nil {
-			return fmt.Errorf("restoring pod %s: container %s: %w", s.Name, c.Name, err)
+			return fmt.Errorf("restoring pod %s: container %s: %w", s.Name, c.Name, r.redact(s.UID, c.Name, err))
 		}
 	}
 	return nil

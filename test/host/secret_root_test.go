@@ -154,3 +154,17 @@ func (m *mesh) awaitReason(t *testing.T, site, want string) {
 		return err
 	})
 }
+
+func TestAFailedStartQuotesNoSecret(t *testing.T) {
+	m := begin(t)
+	m.applyAll(t, `{apiVersion: v1, kind: Secret, metadata: {name: flower}, stringData: {WORD: snapdragon}}`,
+		`{apiVersion: v1, kind: Pod, metadata: {name: leaky}, spec: {nodeName: ams,
+  containers: [{name: main, image: redis, command: ["/opt/$(WORD)"], envFrom: [{secretRef: {name: flower}}]}]}}`)
+	m.awaitOutput(t, m.adminSite("ams"), "leaky.*no such file or directory", "events")
+	shown := m.do(t, "ams", "events") + m.do(t, "ams", "pod", "get", "leaky")
+	m.do(t, "ams", "delete", "pod", "leaky")
+	m.do(t, "ams", "delete", "secret", "flower")
+	require.NotContains(t, shown, "snapdragon")
+	require.Contains(t, shown, "/opt/$(WORD)")
+	require.Empty(t, m.filesWith(t, "ams", "snapdragon", "/var/lib/drover/raft /var/lib/drover/history*"))
+}

@@ -1,0 +1,72 @@
+package pod
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"github.com/drover-mesh/drover/agent/internal/podconfig"
+	"github.com/drover-mesh/drover/state"
+)
+
+// redact keeps the values of Secrets out of the error of a container's start or restore. Such errors reach events and the
+// committed state.
+func (r *Runtime) redact(uid, container string, failure error) error {
+	s, err := r.spec(uid)
+	if err == nil {
+		s, err = r.asStarted(s, container)
+	}
+	if err != nil { // then no path was expanded either
+		return failure
+	}
+	return s.redact(container, failure)
+}
+
+// redact keeps only the cause of an error if a path depends on a Secret. Replacing the value would not do: runc and the
+// kernel quote, split and shorten paths.
+func (s Spec) redact(container string, failure error) error {
+	paths := s.secretPaths(container)
+	if len(paths) == 0 {
+		return failure
+	}
+	cause := "it failed"
+	causes := []string{"executable file not found"}
+	for errno := unix.EPERM; errno <= unix.EDQUOT; errno++ {
+		causes = append(causes, errno.Error())
+	}
+	if i := slices.IndexFunc(causes, func(known string) bool { return strings.Contains(failure.Error(), ": "+known) }); i >= 0 {
+		cause = causes[i]
+	}
+	return fmt.Errorf("%s; the details are withheld, because a Secret is part of the path %s", cause, strings.Join(paths, " and of "))
+}
+
+// secretPaths returns the program, PATH and subPathExprs of a container, unexpanded, if they depend on a Secret.
+func (s Spec) secretPaths(container string) []string {
+	if s.inputs == nil {
+		return nil
+	}
+	c := s.Manifest.container(container)
+	_, all := s.environment(c, ImageConfig{})
+	public := *s.inputs
+	public.Objects = maps.Clone(public.Objects)
+	maps.DeleteFunc(public.Objects, func(ref string, _ podconfig.Object) bool {
+		return strings.HasPrefix(ref, podconfig.Ref{Kind: state.ObjectSecret}.String())
+	})
+	s.inputs = &public
+	_, harmless := s.environment(c, ImageConfig{})
+	return slices.DeleteFunc(pathsOf(c, s.container(container).Image), func(path string) bool { return expand(path, all) == expand(path, harmless) })
+}
+
+// pathsOf returns the paths in a container's manifest that can refer to variables.
+func pathsOf(c *corev1.Container, image ImageConfig) []string {
+	words := slices.Concat(c.Command, image.Entrypoint, c.Args, []string{""})
+	paths := []string{words[0], "$(PATH)"}
+	for _, m := range c.VolumeMounts {
+		paths = append(paths, m.SubPathExpr)
+	}
+	return paths
+}
