@@ -52,6 +52,7 @@ func (r *Runtime) unfence(uid string, containers []string) error {
 		return nil
 	}
 	for _, name := range containers {
+		r.settleOOM(uid, name)
 		if _, err := r.Freezer(uid, name).cgroup.Kill(); err != nil {
 			return err
 		}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -81,18 +82,52 @@ func resetOOMScores(pids []int, usual int) error {
 // oomKilled reports whether the kernel killed a process in the container's latest run for lack of memory. conmon notes
 // that in a file, which outlasts the cgroup; but it misses a shortage of the whole host, and a kill just after the start.
 func (r *Runtime) oomKilled(uid, container string) bool {
-	if exists(r.container(uid, container).oom()) {
+	return r.container(uid, container).oomKilled(cgroup.At(r.cgroups.container(uid, container)).Dir("memory"), r.podMemory(uid))
+}
+
+func (r *Runtime) podMemory(uid string) string { return cgroup.At(r.cgroups.pod(uid)).Dir("memory") }
+
+// oomKilled takes the memory cgroups of the container and of its pod. systemd removes the first as soon as it is empty, but
+// with cgroup v2 the second has counted the kill too.
+func (p containerPaths) oomKilled(own, pod string) bool {
+	if exists(p.oom()) {
 		return true
 	}
-	dir := cgroup.At(r.cgroups.container(uid, container)).Dir("memory")
+	if kills, ok := oomKills(own); ok {
+		return kills > 0
+	}
+	kills, _ := oomKills(pod)
+	earlier, _ := readNumber(p.earlierOOMKills())
+	code, _ := readNumber(p.exit)
+	return kills > earlier && code == 128+int(unix.SIGKILL)
+}
+
+// settleOOM comes before each start and each SIGKILL of ours, so that neither is blamed on the pod's earlier OOM kills. It
+// ignores errors: a full disk must not prevent a removal.
+func (r *Runtime) settleOOM(uid, container string) {
+	p := r.container(uid, container)
+	if r.oomKilled(uid, container) {
+		_ = setMarker(p.oom(), true)
+	}
+	if kills, _ := oomKills(r.podMemory(uid)); kills > 0 {
+		_ = writeJSON(p.earlierOOMKills(), kills)
+	}
+}
+
+// oomKills reads a memory cgroup's counter.
+func oomKills(dir string) (kills int, ok bool) {
 	for _, file := range []string{"/memory.events", "/memory.oom_control"} { // cgroup v2 and v1
 		counters, _ := os.ReadFile(dir + file)
-		if _, kills, found := strings.Cut(string(counters), "\noom_kill "); found {
-			return !strings.HasPrefix(kills, "0")
+		if _, rest, found := strings.Cut(string(counters), "\noom_kill "); found {
+			_, err := fmt.Sscan(rest, &kills)
+			return kills, err == nil
 		}
 	}
-	return false
+	return 0, false
 }
+
+// earlierOOMKills holds the pod's counter as of the last settleOOM.
+func (p containerPaths) earlierOOMKills() string { return filepath.Join(p.run, "oom-kills") }
 
 // setMarker creates or removes an empty file.
 func setMarker(path string, set bool) error {

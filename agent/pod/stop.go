@@ -199,6 +199,7 @@ func (r *Runtime) RemoveAll(ctx context.Context) error {
 func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 	p, id := r.container(uid, container), containerID(uid, container)
 	conmon, _ := readPid(p.conmonPid())
+	r.settleOOM(uid, container)
 	if err := r.Freezer(uid, container).cgroup.KillAndWait(ctx); err != nil {
 		return err
 	}
@@ -237,9 +238,6 @@ func (r *Runtime) discard(ctx context.Context, uid, container string) error {
 		}
 	}
 	r.states.forget(p.runcState())
-	if r.oomKilled(uid, container) {
-		_ = setMarker(p.oom(), true) // a full disk must not prevent a removal
-	}
 	if err := cgroup.At(r.cgroups.container(uid, container)).Remove(); err != nil {
 		return err
 	}
