@@ -20,6 +20,9 @@ const (
 	// warnFactor times drainWithin is how long before the failure an alarm begins.
 	warnFactor = 6
 
+	// fullDisk is the free space below which a disk is full, unless that is more than a hundredth of it.
+	fullDisk = 256 << 20
+
 	// The percentages of stalled time that raise an alarm.
 	memoryStalls       = 10
 	urgentMemoryStalls = 40
@@ -112,8 +115,14 @@ func (d *detector) samplePods(now time.Time, v state.View, elapsed time.Duration
 	return warming
 }
 
-// shortage returns the alarm for a resource that is mostly used, and will run out soon.
+// shortage returns the alarm for a resource that is mostly used, and will run out soon. A disk can fill too fast for a forecast.
 func (d *detector) shortage(now time.Time, g Gauge, s *series) (state.Alarm, bool) {
+	if g.Resource == disk && g.Free < min(fullDisk, g.Total/100) {
+		return state.Alarm{
+			Name: disk, Urgent: true, Suspects: d.newPods(now),
+			Message: fmt.Sprintf("full, with %s free %s: pods may fail to start or to write", units.Size(g.Free), g.Where),
+		}, true
+	}
 	if g.Free > g.Total/2 || g.Resource == disk && g.Free > g.Total/5 {
 		return state.Alarm{}, false
 	}

@@ -109,6 +109,17 @@ func TestLeaksAreForecast(t *testing.T) {
 	}
 }
 
+func TestADiskThatFillsAtOnceRaisesAnAlarm(t *testing.T) {
+	inSecondHour := func(s float64) float64 { return 100 + 900*float64(int(s)/3600%2) }
+	watching(t, curve{resource: disk, host: inSecondHour}, func(t *testing.T, m *mesh) {
+		pass(time.Hour + 2*sampleEvery)
+		require.Len(t, m.node("b").Alarms, 1)
+		require.Contains(t, m.node("b").Alarms[0].String(), "disk: full, with 0 B free")
+		pass(time.Hour + quietTime)
+		require.Equal(t, []string{"Alarm", "AlarmEnded"}, m.events())
+	})
+}
+
 func TestAnAlarmEndsAfterAQuietTime(t *testing.T) {
 	watching(t, curve{resource: memory, host: func(s float64) float64 { return min(10*s, 700) }}, func(t *testing.T, m *mesh) {
 		pass(quietTime)
