@@ -20,16 +20,6 @@ type ColdMover interface {
 
 func movesCold(v state.View) bool { return v.FeatureLevel() >= state.LevelPlacement }
 
-// unusedVolumes returns a placeholder pod for each of a node's volumes that no pod would take along.
-func unusedVolumes(v state.View, node string) (all []state.Pod) {
-	for _, volume := range v.VolumesAt(node) {
-		if name := api.VolumePrefix + volume.Name; volume.Pod == "" && movesCold(v) {
-			all = append(all, state.Pod{Name: name, UID: name, Node: node})
-		}
-	}
-	return all
-}
-
 // volumeOf returns the volume that a placeholder stands for.
 func volumeOf(p state.Pod) (name string, ok bool) { return strings.CutPrefix(p.Name, api.VolumePrefix) }
 

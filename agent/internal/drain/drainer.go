@@ -287,16 +287,17 @@ func toDrain(v state.View, node string, busy func(uid string) bool) (free []stat
 		case p.Node != node && !(moving && move.Target == node):
 		case staysBehind(v, p):
 		case p.Deleting:
-			blocked = append(blocked, blockedPod{p, "it is being removed"})
+			blocked = append(blocked, blockedPod{Pod: p, why: "it is being removed"})
 		case moving:
-			blocked = append(blocked, blockedPod{p, "it is moving: " + move.String()})
+			blocked = append(blocked, blockedPod{Pod: p, why: "it is moving: " + move.String()})
 		case busy(p.UID):
-			blocked = append(blocked, blockedPod{p, "it is being started, moved or removed"})
+			blocked = append(blocked, blockedPod{Pod: p, why: "it is being started, moved or removed"})
 		default:
 			free = append(free, p)
 		}
 	}
-	return append(free, unusedVolumes(v, node)...), blocked
+	unused, awaited := unusedVolumes(v, node)
+	return append(free, unused...), append(blocked, awaited...)
 }
 
 // staysBehind reports whether a pod belongs to a DaemonSet, or to a Job and has finished. A finished pod does leave if it
@@ -314,7 +315,7 @@ func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod
 		switch {
 		case p.DrainedFrom != node || p.Node == node || p.Deleting:
 		case moving:
-			blocked = append(blocked, blockedPod{p, "it is moving: " + move.String()})
+			blocked = append(blocked, blockedPod{Pod: p, why: "it is moving: " + move.String()})
 		default:
 			free = append(free, p)
 		}

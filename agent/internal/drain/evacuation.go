@@ -62,7 +62,7 @@ func (e *evacuation) pods() (free []state.Pod, blocked []blockedPod) {
 		}
 		for _, p := range now {
 			if why := e.unreachable(p); why != "" {
-				later = append(later, blockedPod{p, why})
+				later = append(later, blockedPod{Pod: p, why: why})
 			} else {
 				free = append(free, p)
 			}

@@ -47,7 +47,8 @@ type drain struct {
 // blockedPod is a pod that can't be moved yet.
 type blockedPod struct {
 	state.Pod
-	why string
+	why     string
+	movable bool // it is moved all the same after lockedTimeout
 }
 
 // run tries each pod once, and returns when no move is in progress. When ctx ends, no more moves start. When moving ends, the
@@ -67,7 +68,7 @@ func (d *drain) run(ctx, moving context.Context) []api.DrainedPod {
 	defer timeout.Stop()
 	stop, running, waited := ctx.Done(), map[string]bool{}, false
 	for {
-		free, blocked := d.untried(tried)
+		free, blocked := d.untried(tried, waited)
 		for _, p := range d.startable(ctx, free, running) {
 			tried[p.UID], running[p.UID] = true, true
 			go func() { done <- result{p.UID, d.movePod(ctx, moving, p)} }()
@@ -101,7 +102,7 @@ func (d *drain) startable(ctx context.Context, free []state.Pod, running map[str
 	return free[:min(len(free), d.parallel-len(running))]
 }
 
-func (d *drain) untried(tried map[string]bool) (free []state.Pod, blocked []blockedPod) {
+func (d *drain) untried(tried map[string]bool, waited bool) (free []state.Pod, blocked []blockedPod) {
 	all, others := d.pods()
 	for _, p := range all {
 		if !tried[p.UID] {
@@ -109,7 +110,11 @@ func (d *drain) untried(tried map[string]bool) (free []state.Pod, blocked []bloc
 		}
 	}
 	for _, p := range others {
-		if !tried[p.UID] {
+		switch {
+		case tried[p.UID]:
+		case p.movable && waited:
+			free = append(free, p.Pod)
+		default:
 			blocked = append(blocked, p)
 		}
 	}

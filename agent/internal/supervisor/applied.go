@@ -3,6 +3,7 @@ package supervisor
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -28,9 +29,30 @@ func (su *Supervisor) Place(ctx context.Context, name string, version state.Obje
 		return err
 	}
 	c.Object = version
+	tied := o.Owner.Kind == state.ObjectDaemonSet || slices.ContainsFunc(c.Needs.Volumes, func(name string) bool {
+		volume, _ := su.State.View().Volume(name)
+		return volume.Node == su.Node.Name
+	})
+	if err := su.checkCordon(tied); err != nil {
+		return err
+	}
 	// The loss of the leader must not undo a start.
-	_, err = su.commitAndStart(context.WithoutCancel(ctx), c, su.Start)
+	_, err = su.commitAndStart(context.WithoutCancel(ctx), c, func(ctx context.Context, p state.Pod) error {
+		if err := su.checkCordon(tied); err != nil { // a drain that begins later sees the pod
+			return err
+		}
+		return su.Start(ctx, p)
+	})
 	return err
+}
+
+// checkCordon refuses a pod that is not tied to this node, if the node is cordoned. The mesh admits any replacement there, but a
+// whole drain may have passed since the leader chose the node.
+func (su *Supervisor) checkCordon(tied bool) error {
+	if n, _ := su.State.View().Node(su.Node.Name); n.Cordoned && !tied {
+		return errors.New("the node was cordoned meanwhile")
+	}
+	return nil
 }
 
 // removeApplied starts to remove an applied pod that is marked as deleting. Each has its own goroutine, because of its grace period.

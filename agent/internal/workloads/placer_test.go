@@ -29,6 +29,23 @@ func TestAReplacedPodKeepsItsNodeAddressAndVolume(t *testing.T) {
 	})
 }
 
+func TestOnlyAVolumeKeepsAReplacementOnACordonedNode(t *testing.T) {
+	for spec, stays := range map[string]bool{"": false, "nodeName: fra": false, claim: true} {
+		simulate(t, func(t *testing.T, m *simMesh) {
+			m.apply(state.ObjectPod, "db", runs("v1")+spec)
+			old := m.pod("db")
+			m.pass(time.Second) // or the old pod would be removed at the instant at which it is marked
+			require.Zero(t, m.apply(state.ObjectPod, "db", runs("v2")+spec, func() {
+				if m.pod("db").Deleting {
+					m.must(state.CordonNode{Name: old.Node, Cordoned: true})
+				}
+			}))
+			require.Equal(t, []string{"v2"}, m.images())
+			require.Equal(t, stays, m.pod("db").Node == old.Node, spec)
+		})
+	}
+}
+
 func TestPlainNodesOfAStrictMeshCreateAndReplacePods(t *testing.T) {
 	simulate(t, func(t *testing.T, m *simMesh) {
 		m.must(state.RaiseFeatureLevel{Level: state.LevelTrust})

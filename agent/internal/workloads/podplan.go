@@ -1,6 +1,7 @@
 package workloads
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
@@ -68,13 +69,19 @@ func (p placement) next() step {
 // formerNode returns where a replacement should run, or "". It overrides nodeName, because the old pod may have moved since.
 func (p placement) formerNode() string {
 	if p.object.Generation > 1 && p.object.Owner.Kind != state.ObjectDaemonSet {
-		for _, name := range p.manifest.Needs().Volumes {
-			if volume, ok := p.view.Volume(name); ok {
-				return volume.Node
-			}
-		}
+		return cmp.Or(p.volumeNode(), p.prepared)
 	}
 	return p.prepared
+}
+
+// volumeNode returns the node that has the pod's named volumes, or "".
+func (p placement) volumeNode() string {
+	for _, name := range p.manifest.Needs().Volumes {
+		if volume, ok := p.view.Volume(name); ok {
+			return volume.Node
+		}
+	}
+	return ""
 }
 
 // schedule completes s with a node: the preferred one if the pod fits there.
@@ -86,8 +93,8 @@ func (p placement) schedule(s step, preferred string) step {
 	r := state.Request{Needs: p.manifest.Needs(), Manifest: p.object.Manifest, To: preferred, Ready: p.ready, Measured: p.measured}
 	if p.object.Owner.Kind == state.ObjectDaemonSet {
 		r.Open = p.manifest.NodeName()
-	} else if s.verb == create {
-		r.Open = preferred // the old pod is gone, so a cordon must not strand its replacement
+	} else if s.verb == create && preferred == p.volumeNode() {
+		r.Open = preferred // the old pod is gone, and its replacement can't start elsewhere. A drain waits for it
 	}
 	if preferred != "" {
 		if s.node = state.Schedule(v, r).Node; s.node != "" {
@@ -95,6 +102,9 @@ func (p placement) schedule(s step, preferred string) step {
 		}
 	}
 	r.To = p.manifest.NodeName()
+	if n, _ := v.Node(preferred); s.verb == create && n.Cordoned && r.To == preferred && r.Open == "" && r.Needs.Pinned == "" {
+		r.To = "" // a drain would have moved the old pod despite its nodeName
+	}
 	d := state.Schedule(v, r)
 	if s.node = d.Node; s.node != "" {
 		return s
