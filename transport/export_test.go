@@ -15,7 +15,7 @@ import (
 
 // TLS returns this identity's TLS configuration for dialling want, for peers that the tests build by hand.
 func (id *Identity) TLS(want string) *tls.Config {
-	return id.tlsConfig(want, func(subject) string { return "" })
+	return id.tlsConfig(want, new(Transport))
 }
 
 // Reissue writes a certificate for the key of dir/node that ends at until and names another node and mesh,

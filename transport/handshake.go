@@ -73,7 +73,7 @@ func (t *Transport) handshake(ctx context.Context, node string, addrs []netip.Ad
 	conns, failures := make(chan *quic.Conn), make(chan error)
 	for _, addr := range addrs {
 		go func() {
-			conn, err := t.quic.Dial(ctx, net.UDPAddrFromAddrPort(addr), t.identity.Load().tlsConfig(node, t.revoked), quicConfig(maxStreams))
+			conn, err := t.quic.Dial(ctx, net.UDPAddrFromAddrPort(addr), t.identity.Load().tlsConfig(node, t), quicConfig(maxStreams))
 			if err != nil {
 				failures <- err
 				return

@@ -31,7 +31,7 @@ type Identity struct {
 }
 
 // LoadIdentity reads a node's identity directory, as created by [Found], [InitMesh], [AddNode] or an [Admission]. It refuses
-// keys that anyone but their owner can access. It accepts an expired certificate, which peers will then refuse.
+// keys that anyone but their owner can access. It accepts an expired certificate; see [Config.MemberKey].
 func LoadIdentity(dir string) (*Identity, error) {
 	id, err := loadIdentity(dir)
 	if err != nil {
@@ -121,11 +121,12 @@ func (id *Identity) Renew(dir string, certificate []byte) (*Identity, error) {
 	if err != nil {
 		return fail(err)
 	}
-	name, err := id.check(cert)
+	name, err := id.check(cert, time.Now())
 	if err != nil {
 		return fail(err)
 	}
-	if was := id.subject(); name != was || !cert.NotAfter.After(id.Expires) && cert.CheckSignatureFrom(id.ca) == nil {
+	noBetter := id.ValidAt(time.Now()) && !cert.NotAfter.After(id.Expires) && cert.CheckSignatureFrom(id.ca) == nil
+	if was := id.subject(); name != was || noBetter {
 		return fail(fmt.Errorf("got one for %s until %s in place of one for %s until %s", name.uri(), cert.NotAfter, was.uri(), id.Expires))
 	}
 	if key, ok := id.certificate.PrivateKey.(crypto.Signer); !ok || !belongs(key, cert) {

@@ -44,7 +44,7 @@ func requireHandshake(t *testing.T, client, server *Identity) {
 	t.Helper()
 	near, far := net.Pipe()
 	defer near.Close()
-	notRevoked := func(subject) string { return "" }
+	notRevoked := new(Transport)
 	accepted := make(chan error, 1)
 	go func() {
 		defer far.Close()

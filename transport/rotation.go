@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -44,7 +45,7 @@ func (t *Transport) CloseUntrusted(nodeKey func(node string) state.Digest) {
 		if s.peer == "" || keyOf(s.certificate()) == nodeKey(s.peer) {
 			continue
 		}
-		if _, err := t.Identity().check(s.certificate()); err != nil {
+		if _, err := t.Identity().check(s.certificate(), time.Now()); err != nil {
 			t.config.Log.Warn("closing a connection", "peer", s.peer, "reason", err)
 			s.close("its certificate is no longer trusted there")
 		}

@@ -58,7 +58,7 @@ func (t *Transport) acceptTCP(l net.Listener, limiter *handshakeLimiter) {
 func (t *Transport) serveTCP(socket net.Conn, handshakeEnded func()) {
 	defer socket.Close()
 	defer context.AfterFunc(t.ctx, func() { _ = socket.Close() })()
-	conn := tls.Server(socket, t.identity.Load().tlsConfig("", t.revoked))
+	conn := tls.Server(socket, t.identity.Load().tlsConfig("", t))
 	ctx, cancel := context.WithTimeout(t.ctx, dialTimeout)
 	defer cancel()
 	err := conn.HandshakeContext(ctx)

@@ -122,7 +122,7 @@ func (s *session) dialTCP() (*tcpConn, error) {
 	t := s.transport
 	ctx, cancel := context.WithTimeout(s.conn.Context(), dialTimeout)
 	defer cancel()
-	dialer := tls.Dialer{NetDialer: &net.Dialer{Control: tuneSender}, Config: t.identity.Load().tlsConfig(s.peer, t.revoked)}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Control: tuneSender}, Config: t.identity.Load().tlsConfig(s.peer, t)}
 	if local := t.Addr().Addr(); !local.IsUnspecified() {
 		dialer.NetDialer.LocalAddr = &net.TCPAddr{IP: local.AsSlice(), Zone: local.Zone()}
 	}

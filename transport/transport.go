@@ -15,6 +15,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"golang.org/x/time/rate"
+
+	"github.com/drover-mesh/drover/state"
 )
 
 const (
@@ -63,6 +65,9 @@ type Config struct {
 	Log      *slog.Logger
 	// Revoked returns why a node's certificates of that generation are revoked, or "" if they are not. It must not block.
 	Revoked func(node string, generation uint64) (reason string)
+	// MemberKey returns the key of a node that is known to be a member right now, or "". Its certificate is accepted even if it
+	// has expired or is not valid yet. It must not block.
+	MemberKey func(node string) state.Digest
 	// Registered returns a second address of a node, or the zero value. If it differs from that of Resolve, both are dialled.
 	Registered func(node string) netip.AddrPort
 	// Admit returns an error if a node may not open a kind of stream.

@@ -51,15 +51,16 @@ func nameOf(cert *x509.Certificate) (subject, error) {
 }
 
 // verify returns the subject of the peer's certificate, or an error that explains to the user why it is refused.
-func (id *Identity) verify(state tls.ConnectionState) (subject, error) {
+func (id *Identity) verify(state tls.ConnectionState, nodes roster) (subject, error) {
 	if len(state.PeerCertificates) == 0 {
 		return subject{}, errors.New("the peer presented no certificate")
 	}
-	return id.check(state.PeerCertificates[0])
+	cert := state.PeerCertificates[0]
+	return id.check(cert, timeToCheck(cert, nodes))
 }
 
 // check returns the subject of a certificate, if it belongs to this mesh and is valid now.
-func (id *Identity) check(cert *x509.Certificate) (subject, error) {
+func (id *Identity) check(cert *x509.Certificate, now time.Time) (subject, error) {
 	name, err := nameOf(cert)
 	if err != nil {
 		return subject{}, err
@@ -67,10 +68,10 @@ func (id *Identity) check(cert *x509.Certificate) (subject, error) {
 	if name.mesh != id.Mesh {
 		return subject{}, fmt.Errorf("node %s presented a certificate of mesh %s (this is mesh %s)", name.node, name.mesh, id.Mesh)
 	}
-	if err := checkTime(name.node, cert, time.Now()); err != nil {
+	if err := checkTime(name.node, cert, now); err != nil {
 		return subject{}, err
 	}
-	if err := checkSignature(cert, id.roots, time.Now()); err != nil {
+	if err := checkSignature(cert, id.roots, now); err != nil {
 		return subject{}, fmt.Errorf("the certificate of node %s was not signed by the authority of mesh %s: %w", name.node, id.Mesh, err)
 	}
 	return name, nil
@@ -96,9 +97,8 @@ func checkSignature(cert *x509.Certificate, roots *x509.CertPool, now time.Time)
 }
 
 // tlsConfig returns the TLS configuration for either side. want is the node being dialled, or "" to accept any node of the
-// mesh. revoked returns why a certificate is revoked, or "". The verification in crypto/tls is not used: it needs host names,
-// which nodes don't have, and it hides why it failed.
-func (id *Identity) tlsConfig(want string, revoked func(subject) string) *tls.Config {
+// mesh. The verification in crypto/tls is not used: it needs host names, which nodes don't have, and it hides why it failed.
+func (id *Identity) tlsConfig(want string, nodes roster) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		NextProtos:             []string{alpn},
@@ -107,14 +107,14 @@ func (id *Identity) tlsConfig(want string, revoked func(subject) string) *tls.Co
 		InsecureSkipVerify:     true, //nolint:gosec // VerifyConnection does it, see above
 		SessionTicketsDisabled: true, // a resumed session would outlive its certificate
 		VerifyConnection: func(state tls.ConnectionState) error {
-			got, err := id.verify(state)
+			got, err := id.verify(state, nodes)
 			if err != nil {
 				return err
 			}
 			if want != "" && got.node != want {
 				return fmt.Errorf("node %s answered at the address of node %s", got.node, want)
 			}
-			if reason := revoked(got); reason != "" {
+			if reason := nodes.revoked(got); reason != "" {
 				return fmt.Errorf("the certificate of node %s is revoked: %s", got.node, reason)
 			}
 			return nil
@@ -127,7 +127,7 @@ func (id *Identity) tlsConfig(want string, revoked func(subject) string) *tls.Co
 func (t *Transport) serverTLS() *tls.Config {
 	var sometimes rate.Sometimes
 	sometimes.Interval = time.Second
-	server := t.identity.Load().tlsConfig("", t.revoked)
+	server := t.identity.Load().tlsConfig("", t)
 	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		from := hello.Conn.RemoteAddr()
 		if slices.Contains(hello.SupportedProtos, joinALPN) {
@@ -136,7 +136,7 @@ func (t *Transport) serverTLS() *tls.Config {
 		if slices.Contains(hello.SupportedProtos, userALPN) {
 			return t.identity.Load().userTLS(), nil
 		}
-		accept := t.identity.Load().tlsConfig("", t.revoked)
+		accept := t.identity.Load().tlsConfig("", t)
 		verify := accept.VerifyConnection
 		accept.VerifyConnection = func(state tls.ConnectionState) error {
 			err := verify(state)

@@ -38,6 +38,7 @@ type testNode struct {
 	*transport.Transport
 	identity *transport.Identity
 	enroller *Enroller
+	revoked  *Revocations
 }
 
 // logBuffer collects log output.
@@ -80,7 +81,7 @@ func (w *testMesh) open(node string, addr netip.AddrPort, l cluster.State) (*tes
 	revoked := LoadRevocations(filepath.Join(w.dir, node+"-revoked.json"), log)
 	revoked.Follow(w)
 	tr, err := transport.Listen(transport.Config{
-		Addr: addr, Identity: id, Log: log, Revoked: revoked.Reason,
+		Addr: addr, Identity: id, Log: log, Revoked: revoked.Reason, MemberKey: revoked.MemberKey,
 		Resolve: func(name string) (netip.AddrPort, error) {
 			n, ok := w.View().Node(name)
 			if !ok {
@@ -101,7 +102,7 @@ func (w *testMesh) open(node string, addr netip.AddrPort, l cluster.State) (*tes
 	parts.Go(func() { _ = e.Serve(ctx, tr.Listener(transport.Enrol)) })
 	parts.Go(func() { revoked.Enforce(ctx, w, tr) })
 	var once sync.Once
-	return &testNode{Transport: tr, identity: id, enroller: e}, func() {
+	return &testNode{Transport: tr, identity: id, enroller: e, revoked: revoked}, func() {
 		once.Do(func() {
 			cancel()
 			_ = tr.Close()

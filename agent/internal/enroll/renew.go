@@ -7,6 +7,8 @@ import (
 	"log/slog"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
@@ -15,8 +17,10 @@ import (
 const (
 	// renewBelow is the remaining validity at which a certificate is renewed. It leaves a month to repair a partitioned mesh.
 	renewBelow = transport.NodeLifetime / 3
-	// renewEvery is how often the expiry is checked, and a failed renewal retried.
-	renewEvery = time.Hour
+	// checkEvery is how often the certificate is compared with the clock, which may be set at any time.
+	checkEvery = 10 * time.Second
+	// retryEvery is how often a renewal is repeated while the certificate is still valid.
+	retryEvery = time.Hour
 )
 
 // Renewer keeps this node's certificate valid.
@@ -27,18 +31,21 @@ type Renewer struct {
 	Log       *slog.Logger
 }
 
-// Run renews the certificate when it is due, until ctx ends.
+// Run renews the certificate when it is due, until ctx ends. One that is not valid yet is due too: a wrong clock has signed it.
 func (r *Renewer) Run(ctx context.Context) {
+	var tried time.Time
+	warn := rate.Sometimes{Interval: retryEvery / 2}
 	for {
-		if id := r.Transport.Identity(); time.Until(id.Expires) < renewBelow {
+		if id := r.Transport.Identity(); !id.ValidAt(time.Now()) || time.Until(id.Expires) < renewBelow && time.Since(tried) >= retryEvery {
+			tried = time.Now()
 			attempt, cancel := context.WithTimeout(ctx, time.Minute)
 			err := r.Renew(attempt)
 			cancel()
 			if err != nil && ctx.Err() == nil {
-				r.Log.Warn("this node's certificate could not be renewed", "expires", id.Expires, "err", err)
+				warn.Do(func() { r.Log.Warn("this node's certificate could not be renewed", "expires", id.Expires, "err", err) })
 			}
 		}
-		if !task.Sleep(ctx, renewEvery) {
+		if !task.Sleep(ctx, checkEvery) {
 			return
 		}
 	}

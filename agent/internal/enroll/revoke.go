@@ -14,9 +14,10 @@ import (
 // Revocations tells the transport which certificates are revoked. The transport starts before the state is available, so the
 // list is kept in a file. Otherwise a removed node could feed false state to a node that has just started.
 type Revocations struct {
-	saved *cluster.Persisted[state.Enrolment]
-	log   *slog.Logger
-	state atomic.Pointer[cluster.State]
+	saved   *cluster.Persisted[state.Enrolment]
+	log     *slog.Logger
+	state   atomic.Pointer[cluster.State]
+	current atomic.Pointer[ledMesh] // set once the view has caught up
 }
 
 // LoadRevocations reads the list that an earlier agent has saved at path.
@@ -39,6 +40,24 @@ func (r *Revocations) Reason(node string, generation uint64) string {
 	}
 	return ""
 }
+
+// ledMesh is the committed state and its leader.
+type ledMesh interface {
+	View() state.View
+	Leader() string
+}
+
+// MemberKey returns a member's key; see [transport.Config]. It knows none unless the view is current: an old one may have
+// nodes that were removed since.
+func (r *Revocations) MemberKey(node string) state.Digest {
+	if mesh := r.current.Load(); mesh != nil && (*mesh).Leader() != "" {
+		return (*mesh).View().NodeKey(node)
+	}
+	return ""
+}
+
+// caughtUp makes MemberKey consult the committed state.
+func (r *Revocations) caughtUp(mesh ledMesh) { r.current.Store(&mesh) }
 
 // Follow makes Reason consult the committed state too.
 func (r *Revocations) Follow(mesh cluster.State) { r.state.Store(&mesh) }

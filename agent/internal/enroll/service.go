@@ -43,4 +43,9 @@ func (s *Service) Run(ctx context.Context) {
 	})
 	loops.Go(func() { s.Revocations.Enforce(ctx, s.Quorum, s.Transport) })
 	loops.Go(func() { s.Revocations.Persist(ctx, s.Quorum, s.CaughtUp) })
+	select {
+	case <-s.CaughtUp:
+		s.Revocations.caughtUp(s.Quorum)
+	case <-ctx.Done():
+	}
 }

@@ -58,7 +58,7 @@ func Connect(ctx context.Context, n *node.Node, c configs.Config, identity *tran
 	l.Members = cluster.Members{Self: c.Node, Gossip: l.Gossip}
 	l.Transport, err = transport.Listen(transport.Config{
 		Addr: c.Address, Identity: identity, Resolve: l.Gossip.Addr, Registered: l.Trust.Registered, Admit: l.Guard.Open,
-		BulkRate: int64(c.BulkRate), Log: log.With("part", "transport"), Revoked: l.Revocations.Reason,
+		BulkRate: int64(c.BulkRate), Log: log.With("part", "transport"), Revoked: l.Revocations.Reason, MemberKey: l.Revocations.MemberKey,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Gossip.Close())
