@@ -240,7 +240,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Mesh = &control.Mesh{
 		Config: a.config, Migrations: b.Migrations, Nodes: b.Nodes, Pods: b.Pods, Quorum: mesh, Router: a.router, Started: started, Version: a.version,
 		RunningDrill: drillService.Running, BGPSessions: podNetwork.BGP.Sessions, NetworkProblems: podNetwork.Problems,
-		BackupProblem: a.links.Backups.Problem,
+		BackupProblem: a.links.Backups.Problem, ClockOffsets: a.links.Gossip.ClockOffsets,
 	}
 
 	p := &parts{

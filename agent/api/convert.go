@@ -99,7 +99,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
 		Trust:   s.Trust,
-		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(),
+		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(), ClockProblem: s.ClockProblem,
 		BgpSessions: each(s.BGPSessions, BGPSession.toProto),
 	}
 }
@@ -114,7 +114,8 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(), Trust: s.GetTrust(),
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
 		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(), Drill: runningDrillFromProto(s.GetDrill()),
-		BGPSessions: bgpSessionsFromProto(s.GetBgpSessions()),
+		ClockProblem: s.GetClockProblem(),
+		BGPSessions:  bgpSessionsFromProto(s.GetBgpSessions()),
 	}
 }
 

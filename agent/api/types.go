@@ -120,6 +120,8 @@ type Status struct {
 
 	Trust string `json:"trust,omitempty"` // TrustStrict or TrustOpen; empty if not known
 
+	ClockProblem string `json:"clock_problem,omitempty"` // why this node's wall clock seems wrong
+
 	Drill *RunningDrill `json:"drill,omitempty"`
 
 	BGPSessions []BGPSession `json:"bgp_sessions,omitempty"`

@@ -67,6 +67,8 @@ type Config struct {
 	Lease, SafeLease, ServerRTT time.Duration
 	// Trust is strict or open, or "" unless the agent runs.
 	Trust string
+	// ClockProblem is why the running agent takes this host's clock for wrong, or "".
+	ClockProblem string
 }
 
 // conflictLevel is the level of a conflict with a mesh-wide setting. Without a configuration the setting is only a default,

@@ -97,9 +97,12 @@ func checkCgroups(_ context.Context, host Host, _ Config) []Finding {
 	return []Finding{f}
 }
 
-func checkClock(_ context.Context, host Host, _ Config) []Finding {
+func checkClock(_ context.Context, host Host, cfg Config) []Finding {
 	const why = "a clock jump can expire leases and invalidate certificates"
 	const fix = "apt-get install chrony"
+	if cfg.ClockProblem != "" {
+		return []Finding{findingFor("clock", why, "", errors.New(cfg.ClockProblem), Warn, "timedatectl set-ntp true # on the host whose clock is wrong")}
+	}
 	bound, synced, err := host.ClockError()
 	if err == nil && !synced {
 		err = errors.New("not synchronised")

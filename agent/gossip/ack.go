@@ -11,8 +11,11 @@ import (
 
 const (
 	ackVersion = 1
-	// maxAckRTTs keeps an ack near 300 bytes, and covers every pair in a mesh of 65 nodes.
-	maxAckRTTs = 32
+	// maxAckRTTs keeps an ack near 300 bytes, and covers every pair in a mesh of 63 nodes. With the clock, that makes the 32
+	// pairs that older agents accept.
+	maxAckRTTs = 31
+	// clockHash marks the pair that has the clock. Older agents take it for the round trip to a node without a name.
+	clockHash = 0
 	// maxDistance limits each round trip, and each part of a coordinate.
 	maxDistance = 10 * time.Second
 	dimensions  = 8
@@ -22,6 +25,8 @@ const (
 type ack struct {
 	coordinate *coordinate.Coordinate
 	rtts       map[uint32]time.Duration // by [nameHash]
+	clock      uint32                   // the sender's Unix time, or 0
+	received   time.Time                // not sent
 }
 
 func nameHash(node string) uint32 { return crc32.ChecksumIEEE([]byte(node)) }
@@ -50,13 +55,16 @@ func (a ack) encode() []byte {
 		b = binary.BigEndian.AppendUint32(b, hash)
 		b = binary.BigEndian.AppendUint32(b, uint32(rtt.Microseconds()))
 	}
+	if a.clock != 0 {
+		b = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(b, clockHash), a.clock)
+	}
 	return b
 }
 
 func decodeAck(b []byte) (_ ack, ok bool) {
 	a := ack{coordinate: coordinate.NewCoordinate(coordinateConfig()), rtts: map[uint32]time.Duration{}}
 	all := parts(a.coordinate)
-	if rest := len(b) - 1 - 4*len(all); rest < 0 || rest%8 != 0 || rest/8 > maxAckRTTs || b[0] != ackVersion {
+	if rest := len(b) - 1 - 4*len(all); rest < 0 || rest%8 != 0 || rest/8 > maxAckRTTs+1 || b[0] != ackVersion {
 		return ack{}, false
 	}
 	b = b[1:]
@@ -70,7 +78,11 @@ func decodeAck(b []byte) (_ ack, ok bool) {
 		return ack{}, false
 	}
 	for ; len(b) > 0; b = b[8:] {
-		a.rtts[binary.BigEndian.Uint32(b)] = min(time.Duration(binary.BigEndian.Uint32(b[4:]))*time.Microsecond, maxDistance)
+		if hash, value := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:]); hash == clockHash {
+			a.clock = value
+		} else {
+			a.rtts[hash] = min(time.Duration(value)*time.Microsecond, maxDistance)
+		}
 	}
 	return a, true
 }

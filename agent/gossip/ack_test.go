@@ -59,11 +59,30 @@ func TestOnlyConvergedCoordinatesGiveAnEstimate(t *testing.T) {
 	require.InEpsilon(t, 0.012, onALine(t, 8, 100).Estimated("1", "7").Seconds(), 0.25)
 }
 
+func TestAcksCarryTheClock(t *testing.T) {
+	vivaldi, err := coordinate.NewClient(coordinateConfig())
+	require.NoError(t, err)
+	p := &pings{members: map[string]Member{}, vivaldi: vivaldi, acks: map[string]ack{}, rtts: map[string][]time.Duration{}}
+	for node, payload := range map[string][]byte{
+		"right":  p.AckPayload(),
+		"behind": ack{coordinate: vivaldi.GetCoordinate(), clock: uint32(time.Now().Add(-3 * time.Hour).Unix())}.encode(),
+		"older":  ack{coordinate: vivaldi.GetCoordinate()}.encode(),
+	} {
+		p.members[node] = Member{State: Alive}
+		p.NotifyPingComplete(&memberlist.Node{Name: node}, time.Millisecond, payload)
+	}
+	offsets := (*Mesh)(p).ClockOffsets()
+	for node, offset := range offsets {
+		offsets[node] = offset.Round(time.Hour)
+	}
+	require.Equal(t, map[string]time.Duration{"right": 0, "behind": 3 * time.Hour}, offsets)
+}
+
 func FuzzDecodeAck(f *testing.F) {
 	for _, height := range []float64{0.001, -1, 1e30, math.NaN()} {
 		c := coordinate.NewCoordinate(coordinateConfig())
 		c.Height = height
-		f.Add(ack{c, map[uint32]time.Duration{1: time.Millisecond, 2: time.Hour}}.encode())
+		f.Add(ack{coordinate: c, rtts: map[uint32]time.Duration{1: time.Millisecond, 2: time.Hour}, clock: 1}.encode())
 	}
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -53,7 +53,7 @@ func (d Distances) Estimated(a, b string) time.Duration {
 // ownAck has the round trips to at most limit live nodes. It takes those whose names follow this node's, in a ring, so that the
 // acks of all nodes cover as many pairs as possible. The caller holds m.mu.
 func (m *Mesh) ownAck(limit int) ack {
-	a := ack{coordinate: m.vivaldi.GetCoordinate(), rtts: map[uint32]time.Duration{}}
+	a := ack{coordinate: m.vivaldi.GetCoordinate(), rtts: map[uint32]time.Duration{}, clock: uint32(time.Now().Unix())}
 	names := slices.Sorted(maps.Keys(m.rtts))
 	next, _ := slices.BinarySearch(names, m.config.Node)
 	for _, name := range slices.Concat(names[next:], names[:next]) {
@@ -79,6 +79,7 @@ func (p *pings) NotifyPingComplete(node *memberlist.Node, rtt time.Duration, pay
 	recent := p.rtts[node.Name]
 	p.rtts[node.Name] = append(recent[max(0, len(recent)-rttSamples+1):], rtt)
 	a, ok := decodeAck(payload) // an older agent sends none
+	a.received = time.Now()
 	p.acks[node.Name] = a
 	if ok {
 		_, _ = p.vivaldi.Update(node.Name, a.coordinate, rtt) // it only refuses a round trip of over 10 s

@@ -93,7 +93,7 @@ func askAgent(ctx context.Context, socket string, settings *doctor.Config) {
 	if s, err := client.GetStatus(ctx); err == nil {
 		duration := func(ms float64) time.Duration { return time.Duration(ms) * time.Millisecond }
 		settings.Lease, settings.SafeLease, settings.ServerRTT = duration(s.LeaseMS), duration(s.SafeLeaseMS), duration(s.ServerRTTms)
-		settings.Trust = s.Trust
+		settings.Trust, settings.ClockProblem = s.Trust, s.ClockProblem
 	}
 }
 

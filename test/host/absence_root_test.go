@@ -55,4 +55,7 @@ func TestNodesWithInvalidCertificatesReturnByThemselves(t *testing.T) {
 	require.True(t, waitFor(func() bool { return valid(server) && valid(plain) }))
 	m.awaitLog(t, server, "the certificate of node "+removed+" expired")
 	require.False(t, valid(removed))
+	for _, command := range []string{"status", "doctor"} {
+		m.awaitOutput(t, removed, "the clock of this node says", command)
+	}
 }

@@ -173,7 +173,9 @@ type StatusResponse struct {
 	Drill       *Drill        `protobuf:"bytes,25,opt,name=drill,proto3" json:"drill,omitempty"`
 	BgpSessions []*BgpSession `protobuf:"bytes,26,rep,name=bgp_sessions,json=bgpSessions,proto3" json:"bgp_sessions,omitempty"`
 	// strict or open; empty from an older agent, and until the node has the mesh's state.
-	Trust         string `protobuf:"bytes,27,opt,name=trust,proto3" json:"trust,omitempty"`
+	Trust string `protobuf:"bytes,27,opt,name=trust,proto3" json:"trust,omitempty"`
+	// Why this node's wall clock seems wrong, if it does.
+	ClockProblem  string `protobuf:"bytes,28,opt,name=clock_problem,json=clockProblem,proto3" json:"clock_problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,6 +399,13 @@ func (x *StatusResponse) GetTrust() string {
 	return ""
 }
 
+func (x *StatusResponse) GetClockProblem() string {
+	if x != nil {
+		return x.ClockProblem
+	}
+	return ""
+}
+
 // BgpSession is this node's session with one router.
 type BgpSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -498,7 +507,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\x9e\a\n" +
+	"\x12RotateKeysResponse\"\xc3\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -532,7 +541,8 @@ const file_mesh_proto_rawDesc = "" +
 	"\rsafe_lease_ms\x18\x18 \x01(\x01R\vsafeLeaseMs\x12&\n" +
 	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill\x128\n" +
 	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\x12\x14\n" +
-	"\x05trust\x18\x1b \x01(\tR\x05trust\"\xba\x01\n" +
+	"\x05trust\x18\x1b \x01(\tR\x05trust\x12#\n" +
+	"\rclock_problem\x18\x1c \x01(\tR\fclockProblem\"\xba\x01\n" +
 	"\n" +
 	"BgpSession\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +

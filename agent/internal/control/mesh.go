@@ -21,6 +21,7 @@ import (
 type Mesh struct {
 	BackupProblem   func() string
 	BGPSessions     func(context.Context) []api.BGPSession
+	ClockOffsets    func() map[string]time.Duration
 	Config          configs.Config
 	Migrations      *Migrations
 	NetworkProblems func() []string
@@ -55,13 +56,16 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	if v.PodCIDR6().IsValid() {
 		s.PodCIDR6 = v.PodCIDR6().String()
 	}
+	id := h.Nodes.Transport.Identity()
+	checkClocks(&s, h.ClockOffsets()) // first, because a wrong clock causes other problems
+	checkCertificate(&s, time.Now(), id.ValidFrom(), id.Expires)
 	for _, n := range nodes {
 		if n.State == api.NodeAlive {
 			s.NodesAlive++
 		} else {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s is %s", n.Name, n.State))
 		}
-		if n.Unreachable != "" {
+		if n.Unreachable != "" && s.ClockProblem == "" {
 			s.Problems = append(s.Problems, fmt.Sprintf("node %s answers gossip, but not at %s (%s): allow that UDP port in both directions, "+
 				"and check that the path's MTU is at least 1280", n.Name, n.Address, n.Unreachable))
 		}
