@@ -96,6 +96,7 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	}
 	unlock()
 	if err == nil && c.Standby {
+		c.Taken = inOrder(c.Taken, pod, chain.Last)
 		c.Trees, err = json.Marshal(chain.Files.Fingerprints())
 	}
 	if err == nil {

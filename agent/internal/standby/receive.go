@@ -27,7 +27,7 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 		if !c.Standby || now.UID != c.Pod.UID || now.Node != from || now.Epoch != c.Pod.Epoch || now.Standby == nil {
 			return fmt.Errorf("no standby of pod %s is expected from %s", c.Pod.Name, from)
 		}
-		if err := m.checkClaims(c, now); err != nil {
+		if err := errors.Join(m.checkClaims(c, now), checkDate(c.Taken, *now.Standby, time.Now())); err != nil {
 			return err
 		}
 		end = m.incoming.add(from, c.Name, r)
@@ -56,6 +56,14 @@ func (m *Manager) Receive(ctx context.Context, from string, r io.ReadCloser) err
 	}
 	if err := m.Images.CopyLayers(ctx, c.Pod.Layers()); err != nil { // the owner may be the only node that has them
 		return fmt.Errorf("%w: %w", err, peer.ErrRetry)
+	}
+	return nil
+}
+
+// checkDate refuses a standby from a clock that has jumped ahead. All later ones would have to be dated after it.
+func checkDate(taken time.Time, last state.Standby, now time.Time) error {
+	if last.Checkpoint != "" && taken.Sub(now) > time.Hour && taken.Sub(last.Taken) > last.Every+time.Hour {
+		return fmt.Errorf("the standby is dated %s ahead: check the clocks of both nodes", taken.Sub(now).Round(time.Minute))
 	}
 	return nil
 }

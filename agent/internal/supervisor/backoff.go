@@ -31,6 +31,12 @@ func NextRestart(c pod.ContainerStatus) time.Time {
 	return cmp.Or(c.Exited, c.LastRestart.At).Add(backOff(c))
 }
 
+// mayRestart reports whether a container's back-off is over. It is if the clock was set back by more than any back-off.
+func mayRestart(c pod.ContainerStatus, now time.Time) bool {
+	left := NextRestart(c).Sub(now)
+	return left <= 0 || left > 2*maxBackOff
+}
+
 // WantsRestart reports whether the restartPolicy restarts a container that has exited.
 func WantsRestart(m *pod.Manifest, c pod.ContainerStatus) bool {
 	switch policy := m.RestartPolicy(); {

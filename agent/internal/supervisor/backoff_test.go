@@ -48,3 +48,12 @@ func TestRestartPolicy(t *testing.T) {
 		require.Equal(t, c.wantsRestart, WantsRestart(m, pod.ContainerStatus{ExitCode: c.code}), fmt.Sprintf("%q after code %d", c.policy, c.code))
 	}
 }
+
+func TestAnExitWithAWrongClockDelaysNoRestart(t *testing.T) {
+	now := time.Now()
+	exited := func(at time.Time) pod.ContainerStatus {
+		return pod.ContainerStatus{Phase: pod.Exited, Exited: at, LastRestart: pod.LastRestart{At: at, BackOff: maxBackOff}}
+	}
+	require.False(t, mayRestart(exited(now), now))
+	require.True(t, mayRestart(exited(now.AddDate(0, 0, 70)), now))
+}

@@ -151,7 +151,7 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 		return status, err
 	}
 	now := time.Now()
-	start := due(m, status, func(c pod.ContainerStatus) bool { return !now.Before(NextRestart(c)) })
+	start := due(m, status, func(c pod.ContainerStatus) bool { return mayRestart(c, now) })
 	if len(start) > 0 {
 		if err := su.Fence.Allowed(ctx, p); err != nil {
 			return status, err

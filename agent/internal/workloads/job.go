@@ -50,7 +50,7 @@ func (w *workload) job(spec *batchv1.JobSpec) {
 		}
 	case deadline != nil && w.seen.now.Sub(s.Started).Seconds() >= float64(*deadline):
 		w.end(Failed, fmt.Sprintf("it ran longer than its activeDeadlineSeconds of %d", *deadline))
-	case w.seen.now.Before(t.lastFailure.Add(backOff(firstJobRetry, s.Failed))):
+	case w.seen.now.Sub(t.lastFailure).Abs() < backOff(firstJobRetry, s.Failed): // a wrong clock may have dated it ahead
 		s.Reason = "a pod has failed, and the next starts after a back-off of " + backOff(firstJobRetry, s.Failed).String()
 	case s.Succeeded < s.Desired:
 		for i, free := 0, parallelism-len(t.active); free > 0 && i < or(spec.Completions, parallelism); i++ {
