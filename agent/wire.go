@@ -196,7 +196,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	}
 	recoverer := &recovery.Recovery{
 		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
-		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Log: log,
+		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Events: a.events, Log: log,
 	}
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.links.Peers, Router: a.router, Teardown: remover, Log: log}
 	cold := &coldmove.Mover{

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/staleness"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -32,6 +33,10 @@ const maxBudget = time.Hour
 // annotationChecks maps each annotation to a function that returns why a value is invalid, or "".
 func annotationChecks() map[string]func(value string) string {
 	checks := map[string]func(string) string{
+		staleness.AfterRebootKey: checkOneOf("keep-files", "resume"),
+		staleness.OwnerWaitKey:   staleness.CheckDuration,
+		staleness.MaxExecKey:     staleness.CheckDuration,
+
 		failoverKey: checkOneOf(string(state.FailoverRestart), string(state.FailoverStandby)),
 		standbyToKey: func(value string) string {
 			if value == "" {
@@ -157,5 +162,7 @@ func (e *ManifestError) validateAnnotations(m *Manifest) {
 
 func reservedKeys(all map[string]string) []string {
 	keys := slices.Sorted(maps.Keys(all))
-	return slices.DeleteFunc(keys, func(key string) bool { return !strings.HasPrefix(key, keyPrefix) && key != fileIdentityKey })
+	return slices.DeleteFunc(keys, func(key string) bool {
+		return !strings.HasPrefix(key, keyPrefix) && !strings.HasPrefix(key, staleness.Prefix) && key != fileIdentityKey
+	})
 }

@@ -168,14 +168,14 @@ func (x *execution) wait(ctx context.Context) (int, error) {
 // end stops a command whose caller has gone: first with SIGHUP, then with SIGKILL.
 func (x *execution) end() {
 	pid, err := readPid(x.pidFile)
-	if err != nil {
+	if err != nil || pid <= 1 {
 		_ = x.cmd.Process.Kill()
 		return
 	}
-	_ = unix.Kill(pid, unix.SIGHUP)
+	_ = unix.Kill(-pid, unix.SIGHUP) // runc makes it the leader of a process group
 	limit, cancel := context.WithTimeout(context.Background(), exitGrace)
 	defer cancel()
 	if detached.Wait(limit, pid) != nil {
-		_ = unix.Kill(pid, unix.SIGKILL)
+		_ = unix.Kill(-pid, unix.SIGKILL)
 	}
 }

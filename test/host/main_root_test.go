@@ -57,7 +57,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
-		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, absentName,
+		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -129,6 +129,7 @@ var (
 	longName   = testlab.Name("long")
 	shotName   = testlab.Name("shot")
 	initName   = testlab.Name("init")
+	powerName  = testlab.Name("power")
 	absentName = testlab.Name("absent")
 	emptyName  = testlab.Name("empty")
 	rebootName = testlab.Name("reboot")

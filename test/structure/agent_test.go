@@ -17,7 +17,7 @@ const agentInternal = "agent/internal/"
 var agentLayers = slices.Concat([]string{
 	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
 	"cluster", "audit", "authz", "users", "ownership", "peer", "enroll", "podconfig", "secrets", "rotation",
-	"storage", "images",
+	"staleness", "storage", "images",
 	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/policy",
 	"network/bgp", "network/neighbor", "network/stack",
 	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",

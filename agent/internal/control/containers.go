@@ -87,11 +87,7 @@ func (h *Containers) Exec(ctx context.Context, e api.Exec) (int, error) {
 			}
 		}()
 	}
-	code, err := h.Runtime.Exec(ctx, p.UID, container, x)
-	if err != nil && ctx.Err() == nil {
-		return 0, api.Errorf(api.FailedPrecondition, what, "%w", err)
-	}
-	return code, err
+	return h.execLimited(ctx, what, p, container, x)
 }
 
 // CopyFrom implements [api.Containers].

@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/staleness"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -66,6 +67,10 @@ func (h *Pods) describeOutage(v state.View, p state.Pod, ready cluster.Readiness
 		r.Fresh, r.To = false, p.Standby.Node
 	}
 	d := state.Schedule(v, r)
+	if wait := staleness.OwnerWait(p, time.Now()); d.Node != "" && wait > 0 {
+		return fmt.Sprintf("its standby of %s is stale, so it waits up to %s for %s before it resumes on %s",
+			p.Standby.Taken.Format(time.DateTime+" MST"), wait, p.Node, d.Node)
+	}
 	if d.Node != "" && standby {
 		return fmt.Sprintf("if %s is not back before its lease expires, it resumes on %s from its standby of %s",
 			p.Node, d.Node, p.Standby.Taken.Format("15:04:05 MST"))

@@ -31,7 +31,7 @@ type situation struct {
 // coordinator returns the first reachable server, if possible without an alarm. The leader won't do, because moves change it.
 func (s situation) coordinator() string {
 	healthy := func(node string) string {
-		if n, _ := s.view.Node(node); n.Alarmed() {
+		if n, _ := s.view.Node(node); mayFail(n) {
 			return "it has an alarm"
 		}
 		return s.ready(node)
@@ -69,7 +69,7 @@ func (s situation) left(n state.Node) time.Duration {
 func (s situation) alarmed() (nodes []state.Node, held string) {
 	nodes = slices.DeleteFunc(s.view.Nodes(), func(n state.Node) bool { return s.ready(n.Name) != "" })
 	total, percent := len(nodes), int(s.config.MaxPercent)
-	nodes = slices.DeleteFunc(nodes, func(n state.Node) bool { return !n.Alarmed() })
+	nodes = slices.DeleteFunc(nodes, func(n state.Node) bool { return !mayFail(n) })
 	slices.SortStableFunc(nodes, func(a, b state.Node) int { return cmp.Compare(s.left(a), s.left(b)) })
 	if len(nodes) > max(total*percent/100, min(percent, 1)) {
 		held = fmt.Sprintf("%d of %d nodes have alarms, and health.maxPercent is %d", len(nodes), total, percent)
@@ -125,7 +125,7 @@ func undo(v state.View) (commands []state.Command) {
 		if p.Standby == nil || !p.Standby.ForAlarm || p.Migration != "" {
 			continue
 		}
-		if n, _ := v.Node(p.Node); !n.Alarmed() || !v.Policy(p.Name).Evacuate {
+		if n, _ := v.Node(p.Node); !mayFail(n) || !v.Policy(p.Name).Evacuate {
 			commands = append(commands, state.Protect{UID: p.UID, End: true})
 		}
 	}
@@ -137,6 +137,8 @@ func (s situation) response(n state.Node, held string) string {
 	switch pods, leaving := len(s.pods(n)), len(s.leaving(n)); {
 	case s.ready(n.Name) != "":
 		return "none: " + s.ready(n.Name)
+	case !mayFail(n):
+		return "a failover to a stale standby waits for this node first"
 	case s.view.Unlisted(n.Name) != "":
 		return "unknown: it has not listed its pods: " + s.view.Unlisted(n.Name)
 	case pods == 0 && n.Evacuation.Started:

@@ -208,7 +208,7 @@ func (r *Responder) choose(s situation, p state.Pod, free []state.Pod, planned m
 	a := r.attemptOf(p)
 	req := state.Request{Pod: &p, Ready: s.ready, Planned: planned, Exclude: maps.Clone(a.failed), Measured: r.Measured()}
 	for _, n := range s.view.Nodes() {
-		if n.Alarmed() {
+		if mayFail(n) {
 			req.Exclude[n.Name] = "it has an alarm"
 		}
 	}

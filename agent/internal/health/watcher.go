@@ -36,10 +36,12 @@ func (w *Watcher) Run(ctx context.Context) {
 	hooks.Go(func() { w.runHooks(ctx) })
 
 	d := detector{node: w.Node, sensors: w.Sensors, drainWithin: time.Duration(w.Config.DrainWithin)}
+	standbys := standbyWatch{node: w.Node}
 	for task.Sleep(ctx, sampleEvery) {
-		var alarms []state.Alarm
+		v := w.Proposer.State.View()
+		alarms := standbys.sample(time.Now(), v)
 		if w.Config.Watch {
-			alarms = d.sample(time.Now(), w.Proposer.State.View(), w.current(state.FromWatch))
+			alarms = append(alarms, d.sample(time.Now(), v, slices.DeleteFunc(w.current(state.FromWatch), named(staleStandby)))...)
 		}
 		w.publish(ctx, state.FromWatch, alarms)
 	}
@@ -77,7 +79,8 @@ func (w *Watcher) publish(ctx context.Context, source state.AlarmSource, alarms 
 	var changes []state.SetAlarm
 	current := w.current(source)
 	for _, a := range alarms { // first, so that the node doesn't look healthy in between
-		if i := slices.IndexFunc(current, named(a.Name)); i < 0 || current[i].Urgent != a.Urgent {
+		if i := slices.IndexFunc(current, named(a.Name)); i < 0 || current[i].Urgent != a.Urgent ||
+			source == state.FromWatch && a.Name == staleStandby && current[i].Message != a.Message {
 			a.Source, a.Since = source, time.Now()
 			changes = append(changes, state.SetAlarm{Node: w.Node, Alarm: a})
 		}

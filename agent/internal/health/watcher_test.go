@@ -120,6 +120,21 @@ func TestADiskThatFillsAtOnceRaisesAnAlarm(t *testing.T) {
 	})
 }
 
+func TestAStandbyThatMissesThreeUpdatesRaisesAnAlarm(t *testing.T) {
+	watching(t, curve{resource: memory}, func(t *testing.T, m *mesh) {
+		m.Commit(t, state.Replicate{UID: "web", Standby: &state.Standby{Every: time.Minute}})
+		for _, name := range []string{"first", "second"} {
+			m.Commit(t, state.KeepStandby{UID: "web", Epoch: 1, Owner: "b", Node: "a", Checkpoint: name, Taken: time.Now()})
+			pass(3*time.Minute - time.Second)
+			require.Empty(t, m.node("b").Alarms)
+			pass(3 * sampleEvery)
+			require.Len(t, m.node("b").Alarms, 1)
+			require.Contains(t, m.node("b").Alarms[0].String(), "stale-standby: standby updates are overdue for pod web")
+			require.False(t, mayFail(m.node("b")))
+		}
+	})
+}
+
 func TestAnAlarmEndsAfterAQuietTime(t *testing.T) {
 	watching(t, curve{resource: memory, host: func(s float64) float64 { return min(10*s, 700) }}, func(t *testing.T, m *mesh) {
 		pass(quietTime)

@@ -36,6 +36,7 @@ type Failovers struct {
 	Events       *events.Log
 	Log          *slog.Logger
 	lastStranded string // the last logged reasons why pods are stranded
+	waits        ownerWaits
 }
 
 // Run checks for lost nodes until ctx ends.
@@ -47,9 +48,14 @@ func (f *Failovers) Run(ctx context.Context) {
 
 func (f *Failovers) check() {
 	var stranded []state.Stranded
+	earlier := f.waits
+	f.waits = nil // unless a node is still lost
 	outcomes := f.Leader.FailOver(func(v state.View, l state.Loss) (commands []state.Command) {
 		l.Ready, l.Measured = f.Readiness(), f.Measurer.Cached() // a failover waits for no node
 		commands, stranded = state.Failovers(v, l)
+		f.waits = earlier.next(v, l.Nodes, time.Now())
+		commands, held := f.waits.hold(v, commands, time.Now())
+		stranded = append(stranded, held...)
 		return commands
 	})
 	for _, o := range outcomes {

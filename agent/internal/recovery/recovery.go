@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
@@ -48,6 +49,7 @@ type Recovery struct {
 	Started      time.Time // when this agent started
 	Teardown     *teardown.Teardown
 	Supervisor   driver.Supervisor
+	Events       *events.Log
 	Log          *slog.Logger
 
 	mu         sync.Mutex
@@ -134,12 +136,7 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 	case err != nil || !interrupted:
 		return err
 	}
-	if elsewhere, err := rc.failsOverToStandby(pod); err != nil {
-		return err
-	} else if elsewhere {
-		return rc.reportLoss(ctx, pod)
-	}
-	return rc.Supervisor.Recover(ctx, pod)
+	return rc.afterReboot(ctx, pod)
 }
 
 // startMissing handles a pod that this node owns but has no copy of.

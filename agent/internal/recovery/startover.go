@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,25 +52,6 @@ func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {
 	rc.Log.Warn("restarted a lost pod here from its image", "pod", pod.Name, "from", pod.Origin.From, "epoch", pod.Epoch,
 		"lost", pod.Origin.Lost, "ms", time.Since(begun).Milliseconds())
 	return nil
-}
-
-// standbyBootTimeout is how much longer than this node a standby node may take to return after a power failure.
-const standbyBootTimeout = 2 * time.Minute
-
-// failsOverToStandby reports whether a pod that a reboot ended resumes from its standby, which has the only copy of its memory.
-// Otherwise it restarts with its files here. While that is undecided, the error says what the pod waits for.
-func (rc *Recovery) failsOverToStandby(pod state.Pod) (bool, error) {
-	if pod.Failover != state.FailoverStandby || pod.Standby.Checkpoint == "" || pod.Standby.Node == rc.Node.Name {
-		return false, nil
-	}
-	why := cmp.Or(rc.Readiness()(pod.Standby.Node), rc.State.View().Closed(pod.Standby.Node, pod.UID, pod.Needs))
-	if why == "" {
-		return true, nil
-	}
-	if pod.CommitsOutput() || time.Since(rc.Started) < standbyBootTimeout {
-		return false, fmt.Errorf("waiting for %s, which has its standby: %s", pod.Standby.Node, why)
-	}
-	return false, nil
 }
 
 // reportLoss handles a pod that has lost its state on this node. With a failover policy, it asks the mesh to start the pod
