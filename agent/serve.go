@@ -149,6 +149,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 		run(func() { p.supervisor.Run(ctx, arriving) })
 		run(func() { p.supervisor.RunInputs(ctx, arriving) })
 		run(func() { p.stale.Run(ctx, arriving) })
+		run(func() { p.copies.Run(ctx) })
 		run(func() { p.probes.Run(ctx) })
 		run(func() { p.standbys.Run(ctx) })
 		run(func() { p.standbys.RunReplicas(ctx) })

@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/control"
+	"github.com/drover-mesh/drover/agent/internal/copies"
 	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/drain"
 	"github.com/drover-mesh/drover/agent/internal/drills"
@@ -73,6 +74,7 @@ type parts struct {
 	resumer    *resume.Resumer
 	recovery   *recovery.Recovery
 	stale      *recovery.StaleCopies
+	copies     *copies.Keeper
 	cold       *coldmove.Mover
 	faults     *faults.Injector
 	drills     *drills.Service
@@ -135,6 +137,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	replicas := &replica.Store{Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, PageReceiver: pageReceiver, Quota: quota, Log: log}
 	remover := &teardown.Teardown{
 		Node: n, Events: a.events, Driver: pods, State: mesh, Cache: cache, Fence: fence, Flows: carrier, Pagers: pagers, Replicas: replicas, Router: a.router,
+		Copies: &copies.Store{Node: n, OwnDirs: hostPods.OwnDirs},
 	}
 
 	// Fault drills.
@@ -247,6 +250,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		reader: reader, proposer: proposer, secrets: secretService, images: fetcher, fence: fence, pagers: pagers, restorer: restorer, target: to, moves: moves,
 		pageServer: pageServer, standbys: standbys, supervisor: podSupervisor, probes: probes, resumer: resumer, recovery: recoverer,
 		stale: stale, cold: cold, topology: measured, faults: injector, drills: drillService, network: podNetwork, backend: b, mover: nil,
+		copies:     &copies.Keeper{Store: remover.Copies, Proposer: proposer, TakeStandby: replicas.TakeVolume, Events: a.events},
 		placements: workloads.Peers{Node: n.Name, Client: a.links.Peers, PlaceHere: podSupervisor.Place, ListHere: b.Pods.ListPods},
 	}
 	if a.kubernetes != nil {

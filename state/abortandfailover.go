@@ -75,6 +75,7 @@ func (c AbortAndFailover) apply(m *Machine) Result {
 		phase = FailedOver
 	}
 	m.finish(g, phase, c.Reason)
+	m.keepLeftFiles(pod, c.To, c.At)
 	m.restart(pod, c.To, epoch, origin)
 	return m.succeed(pod.Name, g.ID)
 }

@@ -92,6 +92,14 @@ func (e envelope) command() (Command, error) {
 		return strict[EndColdMove](e.Body)
 	case KindForgetColdMove:
 		return strict[ForgetColdMove](e.Body)
+	case KindUseCopy:
+		return strict[UseCopy](e.Body)
+	case KindDeleteCopy:
+		return strict[DeleteCopy](e.Body)
+	case KindReportCopy:
+		return strict[ReportCopy](e.Body)
+	case KindFailoverUpdate:
+		return strict[FailoverUpdate](e.Body)
 	case KindStopPod:
 		return strict[StopPod](e.Body)
 	case KindDeletePod:

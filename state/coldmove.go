@@ -220,5 +220,5 @@ func (v View) checkSpareCopies(node, uid string, volumes []string) (reason strin
 			return fmt.Sprintf("node %s has not finished an earlier move of %s: try again later", node, g)
 		}
 	}
-	return ""
+	return v.checkCopies(node, uid, volumes)
 }

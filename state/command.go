@@ -70,6 +70,10 @@ const (
 	KindRecordRebalance   Kind = "RecordRebalance"
 	KindReportReadiness   Kind = "ReportReadiness"
 	KindSetTrust          Kind = "SetTrust"
+	KindUseCopy           Kind = "UseCopy"
+	KindDeleteCopy        Kind = "DeleteCopy"
+	KindReportCopy        Kind = "ReportCopy"
+	KindFailoverUpdate    Kind = "FailoverUpdate"
 )
 
 // A Result is the machine's answer to a command. A refusal is a final answer, not an error.

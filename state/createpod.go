@@ -77,6 +77,9 @@ func (c CreatePod) apply(m *Machine) Result {
 		return refused("%s", reason)
 	}
 	m.usePermit(PermitCreate, pod.Name)
+	if pod.Standby == nil {
+		m.dropStandbyCopies(pod.Needs.Volumes...)
+	}
 	if c.Checkpoint != "" {
 		m.restart(pod, c.Node, 1, Origin{
 			From: c.Node, Kind: OriginCheckpoint, Checkpoint: c.Checkpoint, Taken: canonicalTime(c.Taken), At: c.Created, Reason: "somebody has asked for it",

@@ -41,7 +41,15 @@ func (c DeletePod) apply(m *Machine) Result {
 	if pod.Migration != "" {
 		return m.refuse(pod.Name, pod.Migration, "pod %s is moving: %s has to end first", pod.Name, table.At(m.t.migrations, pod.Migration))
 	}
+	m.removePod(pod)
+	return Result{OK: true}
+}
+
+// removePod keeps the pod's volumes, and their standby if the pod is being replaced.
+func (m *Machine) removePod(pod Pod) {
+	if _, replaced := m.View().ObjectNamed(ObjectPod, pod.Name); replaced {
+		m.keepStandbyVolumes(pod)
+	}
 	m.freeVolumes(pod)
 	m.dropPod(pod)
-	return Result{OK: true}
 }

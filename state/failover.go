@@ -14,8 +14,8 @@ import (
 // Only the leader proposes it. It is refused in any other term, because a later leader may have granted the node a lease. It is
 // idempotent.
 //
-// The pod's named volumes move to the new node, and their contents are lost. A stopped pod stays where it is, with its data,
-// until it is started. A pod that is being removed waits for its node.
+// The pod's named volumes move to the new node, and their files stay behind as a [Copy]. A stopped pod stays where it is, with its
+// data, until it is started. A pod that is being removed waits for its node, unless [FailoverUpdate] applies.
 type Failover struct {
 	UID string `json:"uid"`
 	// Epoch is the pod's epoch when the leader decided.
@@ -63,6 +63,7 @@ func (c Failover) apply(m *Machine) Result {
 		return m.refuse(pod.Name, "", "%s", reason)
 	}
 	origin.From, origin.At, origin.Reason = c.From, c.At, c.Reason
+	m.keepLeftFiles(pod, c.To, c.At)
 	m.restart(pod, c.To, c.Epoch+1, origin)
 	return m.succeed(pod.Name, "")
 }

@@ -25,8 +25,8 @@ type Stranded struct {
 	Reason string
 }
 
-// Failovers plans the failover of the lost nodes' pods. It returns one [Failover] or [AbortAndFailover] per pod, sorted by pod
-// name. Pods that no node can take are stranded. Call it again after a change to reconsider the pods that got no command.
+// Failovers plans the failover of the lost nodes' pods. It returns one [Failover], [AbortAndFailover] or [FailoverUpdate] per pod,
+// sorted by pod name. Pods that no node can take are stranded. Call it again after a change to reconsider the pods that got no command.
 func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 	d := failoverPlanner{Loss: l, view: v, planned: map[string]string{}, exclude: map[string]string{}}
 	var pods []Pod
@@ -34,8 +34,13 @@ func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 		d.exclude[node] = "it was given up: it does not renew its lease"
 		pods = append(pods, v.PodsAt(node)...)
 	}
+	for _, c := range v.awaitingPod() {
+		if volume, _ := v.Volume(c.Volume); slices.Contains(l.Nodes, volume.Node) {
+			pods = append(pods, Pod{Name: c.Pod, Node: volume.Node, Failover: FailoverStandby, Deleting: true})
+		}
+	}
 	slices.SortFunc(pods, func(a, b Pod) int { return cmp.Compare(a.Name, b.Name) })
-	for _, pod := range pods {
+	for _, pod := range slices.CompactFunc(pods, func(a, b Pod) bool { return a.Name == b.Name }) {
 		if !pod.NeedsLease() {
 			continue
 		}
@@ -66,6 +71,9 @@ func (d failoverPlanner) decide(pod Pod) (c Command, why string) {
 			Migration: g.ID, UID: pod.UID, Epoch: pod.Epoch, From: pod.Node, To: g.Source, Term: d.Term, At: d.At, Reason: reason,
 		}, ""
 	}
+	if d.view.updating(pod) && !pod.Stopped {
+		return d.decideUpdate(pod)
+	}
 	if pod.Deleting || pod.Stopped {
 		return nil, ""
 	}
@@ -80,6 +88,18 @@ func (d failoverPlanner) decide(pod Pod) (c Command, why string) {
 		}, ""
 	}
 	return Failover{UID: pod.UID, Epoch: pod.Epoch, From: pod.Node, To: to, Checkpoint: checkpoint, Term: d.Term, At: d.At, Reason: reason}, ""
+}
+
+func (d failoverPlanner) decideUpdate(pod Pod) (Command, string) {
+	c := FailoverUpdate{Pod: pod.Name, UID: pod.UID, From: pod.Node, Term: d.Term, At: d.At}
+	s, why := c.Standby(d.view)
+	if s != nil && (d.lost(s.Node) || d.Ready != nil && d.Ready(s.Node) != "") {
+		why = "the standby of its volumes is on " + s.Node + ", which is down too"
+	}
+	if why != "" {
+		return nil, why + ": it waits for " + pod.Node
+	}
+	return c, ""
 }
 
 // lost reports whether a node is lost or was removed from the mesh.

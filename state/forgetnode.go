@@ -14,14 +14,24 @@ import (
 // learns that the pages will never arrive.
 type ForgetNode struct {
 	Name string `json:"name"`
-	// DeletePods also removes the node's pods and volumes, for a host that is lost with its data.
+	// DeletePods also removes the node's pods and volumes, for a host that is lost with its data. From [LevelCopies] on, a volume
+	// with a standby continues from that.
 	DeletePods bool `json:"deletePods,omitempty"`
 	// At is the proposer's time. Without it, the revocation is never pruned.
 	At time.Time `json:"at,omitzero"`
+	// UseStandbys makes DeletePods resume the pods that have a standby, whatever their policy.
+	UseStandbys bool `json:"useStandbys,omitempty"`
 }
 
 // Kind implements [Command].
 func (ForgetNode) Kind() Kind { return KindForgetNode }
+
+func (c ForgetNode) requires() (FeatureLevel, string) {
+	if c.UseStandbys {
+		return LevelCopies, "resuming the pods of a removed node"
+	}
+	return LevelBase, ""
+}
 
 func (c ForgetNode) apply(m *Machine) Result {
 	v := m.View()
@@ -47,12 +57,11 @@ func (c ForgetNode) apply(m *Machine) Result {
 	if !encodable(c.At) {
 		return refused("the time at which node %s is removed is not within the years 0 to 9999", c.Name)
 	}
-	for _, pod := range v.PodsAt(c.Name) {
-		m.dropPod(pod)
+	next := v.draft() // a refusal must change nothing
+	if reason := c.takeData(next); reason != "" {
+		return refused("%s", reason)
 	}
-	for _, volume := range volumes {
-		m.dropVolume(volume)
-	}
+	m.t = next.t
 	for name := range m.t.podsDrained.names(c.Name) {
 		pod := table.At(m.t.pods, name)
 		pod.DrainedFrom = ""
@@ -62,4 +71,37 @@ func (c ForgetNode) apply(m *Machine) Result {
 	m.revokeNode(c.Name, c.At)
 	table.Remove(&m.t.nodes, c.Name)
 	return Result{OK: true}
+}
+
+// takeData drops the node's pods, volumes and copies, except for what continues from a standby.
+func (c ForgetNode) takeData(m *Machine) (reason string) {
+	for _, pod := range m.View().PodsAt(c.Name) {
+		s := pod.Standby
+		if !c.UseStandbys || !pod.hasStandby() || pod.Deleting || s.Node == c.Name || !table.Has(m.t.nodes, s.Node) {
+			m.keepStandbyVolumes(pod)
+			m.dropPod(pod)
+			continue
+		}
+		if reason := m.checkNewOwner(pod, c.Name, s.Node); reason != "" {
+			return "pod " + pod.Name + " can't resume from its standby: " + reason
+		}
+		m.restart(pod, s.Node, pod.Epoch+1, Origin{
+			From: c.Name, Kind: OriginStandby, Checkpoint: s.Checkpoint, Taken: s.Taken, At: c.At, Reason: "node " + c.Name + " was removed",
+		})
+	}
+	for _, lost := range m.View().CopiesAt(c.Name) {
+		table.Remove(&m.t.copies, lost.Name)
+	}
+	for _, volume := range m.View().VolumesAt(c.Name) {
+		s, ok := m.View().StandbyCopy(volume.Name)
+		if !ok {
+			m.dropVolume(volume)
+			continue
+		}
+		if reason := m.View().checkSpareCopies(s.Node, "", []string{volume.Name}); reason != "" {
+			return reason
+		}
+		m.useCopy(s, volume.Name)
+	}
+	return ""
 }

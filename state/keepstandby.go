@@ -55,5 +55,6 @@ func (c KeepStandby) apply(m *Machine) Result {
 	next.Node, next.Checkpoint, next.Epoch, next.Taken, next.Paused = c.Node, c.Checkpoint, c.Epoch, canonicalTime(c.Taken), c.Paused
 	pod.Standby = &next
 	m.putPod(pod)
+	m.dropStandbyCopies(pod.Needs.Volumes...)
 	return m.succeed(pod.Name, pod.Migration)
 }

@@ -2,6 +2,7 @@ package state
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/state/internal/table"
@@ -77,7 +78,8 @@ func (l Lease) Valid(boot time.Duration, wall time.Time, index uint64) bool {
 func (p Pod) NeedsLease() bool { return p.Failover != FailoverNone }
 
 // LeaseHolders returns the sorted names of the nodes that must hold a lease: the owner of each pod that needs one, and both ends
-// of such a pod's migration. The target needs it to resume the pod, and the source to take it back.
+// of such a pod's migration. The target needs it to resume the pod, and the source to take it back. So does a node with volumes that
+// would fail over, while it has no pod for them.
 func (v View) LeaseHolders() []string {
 	var nodes []string
 	for node, u := range table.All(v.t.usage) {
@@ -85,5 +87,9 @@ func (v View) LeaseHolders() []string {
 			nodes = append(nodes, node)
 		}
 	}
-	return nodes
+	for _, c := range v.awaitingPod() {
+		nodes = append(nodes, table.At(v.t.volumes, c.Volume).Node)
+	}
+	slices.Sort(nodes)
+	return slices.Compact(nodes)
 }

@@ -32,9 +32,11 @@ const (
 	LevelTrust FeatureLevel = 6
 	// LevelPlacement adds group moves, moves of stopped pods and of volumes, and the annotations that place a pod by the network.
 	LevelPlacement FeatureLevel = 7
+	// LevelCopies adds the records of [Copy] with their commands, [FailoverUpdate], [ForgetNode.UseStandbys] and [StartOver.SameFiles].
+	LevelCopies FeatureLevel = 8
 
 	// MaxFeatureLevel is the highest level that this build understands. A command's result must never depend on it.
-	MaxFeatureLevel = LevelPlacement
+	MaxFeatureLevel = LevelCopies
 )
 
 // levelMark precedes the level at the end of [Node.Version]. Agents of the first release reject unknown fields but accept any version,

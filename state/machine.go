@@ -38,6 +38,7 @@ type tables struct {
 	permits    table.Map[string, Permit]
 	volumes    table.Map[string, Volume]
 	coldMoves  table.Map[string, ColdMove]
+	copies     table.Map[string, Copy]
 	tokens     table.Map[string, Token]
 	users      table.Map[string, User]
 	enrolments table.Map[string, Enrolment]

@@ -186,7 +186,7 @@ func (g *generator) command(v View) Command {
 	case 48, 49, 50, 51, 52, 53:
 		return g.abortAndFailover(v, current, record, node, nodes[g.IntN(3)])
 	case 54:
-		return StartOver{current.UID, node, current.Epoch - uint64(g.IntN(2)), time.Unix(int64(g.count), 0), "its host was rebooted"}
+		return StartOver{current.UID, node, current.Epoch - uint64(g.IntN(2)), time.Unix(int64(g.count), 0), "its host was rebooted", false}
 	case 55:
 		now := v.Reign()
 		return Reign{nodes[g.IntN(3)], now.Term + uint64(g.IntN(3)), time.Duration(2+g.IntN(3)) * time.Second, g.IntN(3) == 0}

@@ -81,3 +81,6 @@ func (m *Machine) checkVersion(pod string, version ObjectVersion) (reason string
 	}
 	return ""
 }
+
+// AwaitsReplacement reports whether a Pod object had a pod, and has none now.
+func (v View) AwaitsReplacement(name string) bool { return table.Has(v.t.held, name) }

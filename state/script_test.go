@@ -151,7 +151,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 			Capacity: Resources{CPU: int64(number(t, args["cpu"])), Memory: int64(number(t, args["memory"])) << 20},
 		}}
 	case "forget":
-		return ForgetNode{name, args["pods"] == "delete", time.Unix(2, 0)}
+		return ForgetNode{name, args["pods"] == "delete", time.Unix(2, 0), false}
 	case "label":
 		c := LabelNode{Name: name, Set: labels(args), Overwrite: args["overwrite"] != ""}
 		if key := args["remove"]; key != "" {
@@ -197,7 +197,7 @@ func parse(t *testing.T, verb, name string, args map[string]string) Command {
 			name, args["uid"], number(t, args["epoch"]), args["from"], args["to"], args["checkpoint"], args["source"] == "lost", number(t, args["term"]), time.Unix(3, 0), args["reason"],
 		}
 	case "start-over":
-		return StartOver{args["uid"], name, number(t, args["epoch"]), time.Unix(3, 0), args["reason"]}
+		return StartOver{args["uid"], name, number(t, args["epoch"]), time.Unix(3, 0), args["reason"], false}
 	case "replicate":
 		return Replicate{args["uid"], standby(t, args)}
 	case "keep-standby":

@@ -46,6 +46,7 @@ type snapshot struct {
 	Freed      []netip.Addr          `json:"freedAddresses,omitempty"`
 
 	ColdMoves []ColdMove `json:"coldMoves,omitempty"`
+	Copies    []Copy     `json:"copies,omitempty"`
 
 	Keys keyRecords `json:"keys,omitzero"`
 
@@ -72,7 +73,7 @@ func (v View) Snapshot(w io.Writer) error {
 		Finished: v.t.finished, Outcomes: v.t.outcomes, Keys: v.t.keys, Groups: v.t.groups, Permits: table.Values(v.t.permits),
 		Objects: v.Objects(""), Held: maps.Collect(table.All(v.t.held)), Freed: table.Values(v.t.freed),
 		Network: v.t.network, Services: maps.Collect(table.All(v.t.services)), Ready: table.Values(v.t.ready),
-		Strict: v.t.strict, Rebalanced: v.t.rebalanced,
+		Strict: v.t.strict, Rebalanced: v.t.rebalanced, Copies: v.Copies(),
 	})
 	if err == nil {
 		err = b.Flush()
@@ -122,6 +123,9 @@ func (m *Machine) Restore(r io.Reader) error {
 	}
 	for _, g := range s.ColdMoves {
 		table.Put(&fresh.t.coldMoves, g.ID, g)
+	}
+	for _, c := range s.Copies {
+		fresh.putCopy(c)
 	}
 	for _, t := range s.Tokens {
 		fresh.putToken(t)

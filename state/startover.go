@@ -18,10 +18,19 @@ type StartOver struct {
 	// At is the proposer's time.
 	At     time.Time `json:"at"`
 	Reason string    `json:"reason"`
+	// SameFiles says that the standby has all of the pod's files, so that no [Copy] is needed.
+	SameFiles bool `json:"sameFiles,omitempty"`
 }
 
 // Kind implements [Command].
 func (StartOver) Kind() Kind { return KindStartOver }
+
+func (c StartOver) requires() (FeatureLevel, string) {
+	if c.SameFiles {
+		return UseCopy{}.requires()
+	}
+	return LevelBase, ""
+}
 
 func (c StartOver) apply(m *Machine) Result {
 	pod, ok := m.View().PodByUID(c.UID)
@@ -56,6 +65,9 @@ func (c StartOver) apply(m *Machine) Result {
 		}
 	}
 	origin.From, origin.At, origin.Reason = c.Node, c.At, c.Reason
+	if !c.SameFiles {
+		m.keepLeftFiles(pod, to, c.At)
+	}
 	m.restart(pod, to, c.Epoch+1, origin)
 	return m.succeed(pod.Name, "")
 }

@@ -34,6 +34,7 @@ func (c DeleteVolume) apply(m *Machine) Result {
 		return refused("volume %s is at %s, not at %s", v.Name, v.Node, c.Node)
 	}
 	m.abortColdMoves("", v.Name)
+	m.dropStandbyCopies(v.Name)
 	m.dropVolume(v)
 	return Result{OK: true}
 }

@@ -34,8 +34,11 @@ func (c *Client) CordonNode(ctx context.Context, name string, cordoned bool) (No
 
 // RemoveNode makes the mesh forget a node.
 func (c *Client) RemoveNode(ctx context.Context, name string, o RemoveNodeOptions) (Removal, error) {
-	resp, err := c.nodes.Remove(ctx, &droverv1.RemoveNodeRequest{Name: name, Force: o.Force, DeletePods: o.DeletePods})
-	return Removal{Node: name, Pods: each(resp.GetLostPods(), same), Volumes: each(resp.GetLostVolumes(), same)}, c.wrap(err)
+	resp, err := c.nodes.Remove(ctx, &droverv1.RemoveNodeRequest{Name: name, Force: o.Force, DeletePods: o.DeletePods, UseStandbys: o.UseStandbys})
+	return Removal{
+		Node: name, Pods: each(resp.GetLostPods(), same), Volumes: each(resp.GetLostVolumes(), same),
+		SavedPods: resp.GetSavedPods(), SavedVolumes: resp.GetSavedVolumes(),
+	}, c.wrap(err)
 }
 
 // DrainNode cordons a node and moves its pods away. When ctx ends it returns at once, and the node ends the drain after

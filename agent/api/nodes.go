@@ -50,11 +50,11 @@ func (h nodesHandler) Cordon(ctx context.Context, req *droverv1.CordonNodeReques
 }
 
 func (h nodesHandler) Remove(ctx context.Context, req *droverv1.RemoveNodeRequest) (*droverv1.RemoveNodeResponse, error) {
-	r, err := h.backend.RemoveNode(ctx, req.GetName(), RemoveNodeOptions{Force: req.GetForce(), DeletePods: req.GetDeletePods()})
+	r, err := h.backend.RemoveNode(ctx, req.GetName(), RemoveNodeOptions{Force: req.GetForce(), DeletePods: req.GetDeletePods(), UseStandbys: req.GetUseStandbys()})
 	if err != nil {
 		return nil, err
 	}
-	return &droverv1.RemoveNodeResponse{LostPods: r.Pods, LostVolumes: r.Volumes}, nil
+	return &droverv1.RemoveNodeResponse{LostPods: r.Pods, LostVolumes: r.Volumes, SavedPods: r.SavedPods, SavedVolumes: r.SavedVolumes}, nil
 }
 
 func (h nodesHandler) Drain(ctx context.Context, req *droverv1.DrainRequest, stream *connect.ServerStream[droverv1.DrainResponse]) error {

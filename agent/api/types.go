@@ -122,6 +122,8 @@ type Status struct {
 
 	ClockProblem string `json:"clock_problem,omitempty"` // why this node's wall clock seems wrong
 
+	Copies []string `json:"copies,omitempty"` // the names of those that failovers have left, see [SavedCopy]
+
 	Drill *RunningDrill `json:"drill,omitempty"`
 
 	BGPSessions []BGPSession `json:"bgp_sessions,omitempty"`

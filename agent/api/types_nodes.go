@@ -76,8 +76,9 @@ type LabelChange struct {
 
 // RemoveNodeOptions say what may go with a node.
 type RemoveNodeOptions struct {
-	Force      bool // it may be alive
-	DeletePods bool // its pods and volumes, if it is lost
+	Force       bool // it may be alive
+	DeletePods  bool // its pods and volumes, if it is lost
+	UseStandbys bool // with DeletePods: resume the pods that have a standby
 }
 
 // Removal is what went with a node.
@@ -85,6 +86,9 @@ type Removal struct {
 	Node    string   `json:"node"`
 	Pods    []string `json:"lost_pods"`
 	Volumes []string `json:"lost_volumes"`
+	// SavedPods and SavedVolumes continue from their standbys.
+	SavedPods    []string `json:"saved_pods,omitempty"`
+	SavedVolumes []string `json:"saved_volumes,omitempty"`
 }
 
 // DrainOptions say how a node is drained, or how its pods are moved back.

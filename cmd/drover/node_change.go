@@ -83,8 +83,9 @@ func (c *cli) nodeRemove() *cobra.Command {
 
 Drain the node first: a node that has pods is not removed. A node whose agent is alive needs --force.
 
-If the host is lost, --delete-pods deletes its pods and volumes, which no other node has. Make sure that the host is
-powered off. If it is only partitioned, its pods keep running while the mesh reuses their names and addresses.`,
+If the host is lost, --delete-pods deletes its pods and volumes. A volume with a standby continues from that, and with
+--use-standbys so does a pod. The host must stay off until it is reset: it would run its pods without the mesh, while the
+mesh reuses their names and addresses.`,
 		Example: "  drover node drain fra && drover node rm fra --force\n  drover node rm fra --delete-pods    # the host is lost for good",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
@@ -92,13 +93,18 @@ powered off. If it is only partitioned, its pods keep running while the mesh reu
 			if err != nil {
 				return err
 			}
+			if len(lost.Pods)+len(lost.SavedPods) > 0 {
+				c.warnf("keep %s off, or off the network, until you have run drover agent reset there: it would start its pods again", lost.Node)
+			}
 			return c.print(lost, func(w io.Writer) error {
 				fmt.Fprintf(w, "%s is removed from the mesh\n", lost.Node)
-				return ui.Fields(w, [2]string{"lost pods", strings.Join(lost.Pods, ", ")}, [2]string{"lost volumes", strings.Join(lost.Volumes, ", ")})
+				return ui.Fields(w, [2]string{"lost pods", strings.Join(lost.Pods, ", ")}, [2]string{"lost volumes", strings.Join(lost.Volumes, ", ")},
+					[2]string{"pods from standbys", strings.Join(lost.SavedPods, ", ")}, [2]string{"volumes from standbys", strings.Join(lost.SavedVolumes, ", ")})
 			})
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Force, "force", false, "remove it even if its agent is alive")
 	cmd.Flags().BoolVar(&o.DeletePods, "delete-pods", false, "delete the pods and volumes of a lost host")
+	cmd.Flags().BoolVar(&o.UseStandbys, "use-standbys", false, "with --delete-pods, resume the pods that have a standby")
 	return cmd
 }

@@ -106,7 +106,9 @@ func TestNodeOutput(t *testing.T) {
 				d, code := drover(t, socket, append(c.args, "--output", format), func(c *cli) { c.in = strings.NewReader(redisPod) })
 				require.Equal(t, c.code, code, &d.stderr)
 				golden(t, name+"."+format, d.stdout.String())
-				assert.Equal(t, c.code == exitOK, d.stderr.Len() == 0)
+				warns := name == "node-rm-pods"
+				assert.Equal(t, warns, strings.Contains(d.stderr.String(), "keep nyc off"))
+				assert.Equal(t, c.code == exitOK && !warns, d.stderr.Len() == 0)
 			})
 		}
 	}

@@ -57,6 +57,9 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	if s.Trust != "" {
 		fields = append(fields, [2]string{"Trust", describeTrust(s.Trust)})
 	}
+	if n := len(s.Copies); n > 0 {
+		fields = append(fields, [2]string{"Copies", fmt.Sprintf("%d with files from before a failover; drover volume ls shows them", n)})
+	}
 	if err := ui.Fields(w, fields...); err != nil {
 		return err
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -24,7 +25,9 @@ its manifest. The first such pod creates the volume on its node. The volume move
 		&cobra.Command{
 			Use: "ls", Short: "List named volumes and cached pod files",
 			Long: `Lists the named volumes. A second table lists the files that nodes have cached for pods that moved away, including
-the files of their volumes. If such a pod returns, only the differences are sent.`,
+the files of their volumes. If such a pod returns, only the differences are sent.
+
+A third lists copies, such as the files that a failover has left. Those stay until you recover or remove them.`,
 			Example: "  drover volume ls\n  drover volume ls -o yaml", Args: noArgs,
 			RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 				volumes, err := client.ListVolumes(ctx)
@@ -35,7 +38,13 @@ the files of their volumes. If such a pod returns, only the differences are sent
 				if err != nil {
 					return err
 				}
-				return c.print(map[string]any{"volumes": volumes, "kept": kept}, func(w io.Writer) error { return c.volumeTable(w, volumes, kept) })
+				copies, err := client.ListCopies(ctx)
+				if err != nil {
+					return err
+				}
+				return c.print(map[string]any{"volumes": volumes, "kept": kept, "copies": copies}, func(w io.Writer) error {
+					return errors.Join(c.volumeTable(w, volumes, kept), c.copyTable(w, copies))
+				})
 			}),
 		},
 		&cobra.Command{
@@ -52,17 +61,19 @@ has space. If the volume returns, only the differences are sent.`,
 			}),
 		},
 		&cobra.Command{
-			Use: "rm VOLUME", Short: "Delete an unused volume and its files", Example: "  drover volume rm data", Args: argCount(1, 1),
+			Use: "rm VOLUME", Short: "Delete an unused volume or a copy, with its files", Example: "  drover volume rm data", Args: argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-				if err := client.RemoveVolume(ctx, args[0]); err != nil {
+				kind, err := removeVolumeOrCopy(ctx, client, args[0])
+				if err != nil {
 					return err
 				}
 				return c.print(map[string]any{"name": args[0], "removed": true}, func(w io.Writer) error {
-					_, err := fmt.Fprintf(w, "volume %s is removed\n", args[0])
+					_, err := fmt.Fprintf(w, "%s %s is removed\n", kind, args[0])
 					return err
 				})
 			}),
 		},
+		c.volumeRecover(),
 		c.volumeDF(),
 		c.volumeScrub(),
 	)

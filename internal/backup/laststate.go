@@ -139,6 +139,9 @@ func (s *Service) essentials(v state.View) []string {
 	for _, d := range v.Duties(s.Config.Node) {
 		all = append(all, fmt.Sprint(d.Role, d.Pod.UID, d.Pod.Epoch, d.Pod.Stopped, d.Pod.Deleting))
 	}
+	for _, c := range v.CopiesAt(s.Config.Node) {
+		all = append(all, fmt.Sprint(c.Name, c.Pending, c.Becomes, c.Deleting))
+	}
 	return all
 }
 

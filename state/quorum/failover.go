@@ -30,7 +30,7 @@ func (q *Quorum) Lost() []string {
 // commands. It does nothing unless this node leads and a node is lost. Call it periodically, for example twice a second.
 //
 // A lost node gets no lease until every command has a result. If this server loses leadership first, it never grants that node a
-// lease, and the command is refused in the next term. decide must return only Failover and AbortAndFailover commands of the given
+// lease, and the command is refused in the next term. decide must return only failover commands of the given
 // term. This is the only way to commit them.
 func (q *Quorum) FailOver(decide func(state.View, state.Loss) []state.Command) []Outcome {
 	if s := q.raftNode.Load(); s != nil {
@@ -80,6 +80,8 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 		has = c.Term
 	case state.AbortAndFailover:
 		has = c.Term
+	case state.FailoverUpdate:
+		has = c.Term
 	default:
 		return notProposed(fmt.Errorf("%s is not a failover command", c.Kind()))
 	}
@@ -92,7 +94,7 @@ func checkFailoverTerm(c state.Command, term uint64) error {
 // checkProposable returns an error for the commands that only the leader itself may commit.
 func checkProposable(c state.Command) error {
 	switch c.Kind() {
-	case state.KindReign, state.KindFailover, state.KindAbortAndFailover:
+	case state.KindReign, state.KindFailover, state.KindAbortAndFailover, state.KindFailoverUpdate:
 		return fmt.Errorf("only the leader may commit %s, see FailOver", c.Kind())
 	}
 	return nil

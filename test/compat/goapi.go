@@ -65,7 +65,8 @@ func (t *tree) incompatibleWith(declarations []byte) ([]string, error) {
 			continue
 		}
 		for _, change := range apidiff.Changes(old, current).Changes {
-			if !change.Compatible {
+			// That constant is defined as the newest level.
+			if !change.Compatible && !strings.HasPrefix(change.Message, "MaxFeatureLevel: value changed") {
 				problems = append(problems, fmt.Sprintf("%s: %s: %s", goFile, name, change.Message))
 			}
 		}

@@ -163,6 +163,9 @@ func (g *ground) clear(ctx context.Context, r *result) {
 	}
 	var leaks []string
 	err = until(ctx, cleanWithin, func(ctx context.Context) (err error) {
+		if err := g.removeCopies(ctx); err != nil {
+			return err
+		}
 		if leaks, err = g.leaks(ctx); err != nil {
 			return err
 		}
@@ -176,4 +179,14 @@ func (g *ground) clear(ctx context.Context, r *result) {
 		r.fail("left behind: %v", err)
 		r.Dirty = true
 	}
+}
+
+// removeCopies removes the files that failovers have left on purpose.
+func (g *ground) removeCopies(ctx context.Context) error {
+	server := g.Client(g.Sites()[0].Name)
+	all, err := server.ListCopies(ctx)
+	for _, c := range all {
+		err = errors.Join(err, server.RemoveCopy(ctx, c.Name))
+	}
+	return err
 }

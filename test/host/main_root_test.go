@@ -58,6 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
+		leftName, updateName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -131,6 +132,8 @@ var (
 	initName   = testlab.Name("init")
 	powerName  = testlab.Name("power")
 	absentName = testlab.Name("absent")
+	leftName   = testlab.Name("left")
+	updateName = testlab.Name("update")
 	emptyName  = testlab.Name("empty")
 	rebootName = testlab.Name("reboot")
 )

@@ -134,6 +134,7 @@ func take(t *testing.T) *mesh {
 				return err
 			})
 		}
+		m.removeCopies(t)
 		m.requireFootprints(t, before)
 	})
 	return m

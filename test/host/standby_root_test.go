@@ -143,7 +143,7 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	eventually(t, "it has saved", func() error { return client.Save(t.Context()).Err() })
 	require.NoError(t, client.Set(t.Context(), "what", "only memory has", 0).Err())
 	m.inSite(t, "fra", inIPC+`perl -e 'shmwrite(shmget(77, 2 << 20, 01600), "a segment", 1 << 20, 9) or die'`) // that nobody stays attached to
-	set, saved := time.Now(), m.inSite(t, "fra", "sha256sum "+volume+"/dump.rdb")
+	set, saved := time.Now(), m.inSite(t, "fra", "sha256sum <"+volume+"/dump.rdb")
 	m.do(t, "fra", "pod", "replicate", "redis", "--to", "nyc", "--every", "1s")
 	awaitStandby("it is renewed", func(s api.Standby) bool { return s.Taken.After(set) })
 
@@ -152,7 +152,8 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	defer booted()
 	met := m.meet(t, "nyc", "checkpoint.gate", func() {
 		<-booting.Done()
-		kept = m.inSite(t, "fra", "sha256sum "+volume+"/dump.rdb || true")
+		// If the reboot took longer than the lease, the volume is a copy by now.
+		kept = m.inSite(t, "fra", "cat "+volume+"/dump.rdb /var/lib/drover/copies/left-*/data/dump.rdb 2>/dev/null | sha256sum")
 	})
 	m.crash(t, "fra")
 	m.boot(t, "fra")
@@ -164,7 +165,7 @@ func TestPodGoesOnFromItsStandbyAfterAReboot(t *testing.T) {
 	require.Equal(t, "only memory has", client.Get(t.Context(), "what").Val())
 	require.Equal(t, "a segment", m.inSite(t, "nyc", inIPC+`perl -e 'shmread(shmget(77, 0, 0), $_, 1 << 20, 9); print'`))
 	require.Equal(t, saved, kept, "at fra")
-	require.Equal(t, saved, m.inSite(t, "nyc", "sha256sum "+volume+"/dump.rdb"))
+	require.Equal(t, saved, m.inSite(t, "nyc", "sha256sum <"+volume+"/dump.rdb"))
 	m.awaitGone(t, "fra", redis.UID)
 }
 

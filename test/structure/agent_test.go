@@ -20,7 +20,7 @@ var agentLayers = slices.Concat([]string{
 	"staleness", "storage", "images",
 	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/policy",
 	"network/bgp", "network/neighbor", "network/stack",
-	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "teardown",
+	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "copies", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "usage",
 	"traffic", "topology", "dispatch", "coldmove", "group", "drain", "rebalance", "health", "scrub",
 	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup", "objects",

@@ -175,7 +175,9 @@ type StatusResponse struct {
 	// strict or open; empty from an older agent, and until the node has the mesh's state.
 	Trust string `protobuf:"bytes,27,opt,name=trust,proto3" json:"trust,omitempty"`
 	// Why this node's wall clock seems wrong, if it does.
-	ClockProblem  string `protobuf:"bytes,28,opt,name=clock_problem,json=clockProblem,proto3" json:"clock_problem,omitempty"`
+	ClockProblem string `protobuf:"bytes,28,opt,name=clock_problem,json=clockProblem,proto3" json:"clock_problem,omitempty"`
+	// The names of the copies that failovers have left.
+	Copies        []string `protobuf:"bytes,29,rep,name=copies,proto3" json:"copies,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +408,13 @@ func (x *StatusResponse) GetClockProblem() string {
 	return ""
 }
 
+func (x *StatusResponse) GetCopies() []string {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 // BgpSession is this node's session with one router.
 type BgpSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -507,7 +516,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xc3\a\n" +
+	"\x12RotateKeysResponse\"\xdb\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -542,7 +551,8 @@ const file_mesh_proto_rawDesc = "" +
 	"\x05drill\x18\x19 \x01(\v2\x10.drover.v1.DrillR\x05drill\x128\n" +
 	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\x12\x14\n" +
 	"\x05trust\x18\x1b \x01(\tR\x05trust\x12#\n" +
-	"\rclock_problem\x18\x1c \x01(\tR\fclockProblem\"\xba\x01\n" +
+	"\rclock_problem\x18\x1c \x01(\tR\fclockProblem\x12\x16\n" +
+	"\x06copies\x18\x1d \x03(\tR\x06copies\"\xba\x01\n" +
 	"\n" +
 	"BgpSession\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +

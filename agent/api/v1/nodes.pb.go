@@ -768,7 +768,9 @@ type RemoveNodeRequest struct {
 	// Removes a node that is alive.
 	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
 	// Removes the pods and volumes of a node that is lost.
-	DeletePods    bool `protobuf:"varint,3,opt,name=delete_pods,json=deletePods,proto3" json:"delete_pods,omitempty"`
+	DeletePods bool `protobuf:"varint,3,opt,name=delete_pods,json=deletePods,proto3" json:"delete_pods,omitempty"`
+	// With delete_pods: resumes the pods that have a standby.
+	UseStandbys   bool `protobuf:"varint,4,opt,name=use_standbys,json=useStandbys,proto3" json:"use_standbys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -824,11 +826,21 @@ func (x *RemoveNodeRequest) GetDeletePods() bool {
 	return false
 }
 
+func (x *RemoveNodeRequest) GetUseStandbys() bool {
+	if x != nil {
+		return x.UseStandbys
+	}
+	return false
+}
+
 type RemoveNodeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// What went with it.
-	LostPods      []string `protobuf:"bytes,1,rep,name=lost_pods,json=lostPods,proto3" json:"lost_pods,omitempty"`
-	LostVolumes   []string `protobuf:"bytes,2,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
+	LostPods    []string `protobuf:"bytes,1,rep,name=lost_pods,json=lostPods,proto3" json:"lost_pods,omitempty"`
+	LostVolumes []string `protobuf:"bytes,2,rep,name=lost_volumes,json=lostVolumes,proto3" json:"lost_volumes,omitempty"`
+	// What continues from a standby.
+	SavedPods     []string `protobuf:"bytes,3,rep,name=saved_pods,json=savedPods,proto3" json:"saved_pods,omitempty"`
+	SavedVolumes  []string `protobuf:"bytes,4,rep,name=saved_volumes,json=savedVolumes,proto3" json:"saved_volumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -873,6 +885,20 @@ func (x *RemoveNodeResponse) GetLostPods() []string {
 func (x *RemoveNodeResponse) GetLostVolumes() []string {
 	if x != nil {
 		return x.LostVolumes
+	}
+	return nil
+}
+
+func (x *RemoveNodeResponse) GetSavedPods() []string {
+	if x != nil {
+		return x.SavedPods
+	}
+	return nil
+}
+
+func (x *RemoveNodeResponse) GetSavedVolumes() []string {
+	if x != nil {
+		return x.SavedVolumes
 	}
 	return nil
 }
@@ -2401,15 +2427,19 @@ const file_nodes_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bcordoned\x18\x02 \x01(\bR\bcordoned\"9\n" +
 	"\x12CordonNodeResponse\x12#\n" +
-	"\x04node\x18\x01 \x01(\v2\x0f.drover.v1.NodeR\x04node\"^\n" +
+	"\x04node\x18\x01 \x01(\v2\x0f.drover.v1.NodeR\x04node\"\x81\x01\n" +
 	"\x11RemoveNodeRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05force\x18\x02 \x01(\bR\x05force\x12\x1f\n" +
 	"\vdelete_pods\x18\x03 \x01(\bR\n" +
-	"deletePods\"T\n" +
+	"deletePods\x12!\n" +
+	"\fuse_standbys\x18\x04 \x01(\bR\vuseStandbys\"\x98\x01\n" +
 	"\x12RemoveNodeResponse\x12\x1b\n" +
 	"\tlost_pods\x18\x01 \x03(\tR\blostPods\x12!\n" +
-	"\flost_volumes\x18\x02 \x03(\tR\vlostVolumes\"\x86\x01\n" +
+	"\flost_volumes\x18\x02 \x03(\tR\vlostVolumes\x12\x1d\n" +
+	"\n" +
+	"saved_pods\x18\x03 \x03(\tR\tsavedPods\x12#\n" +
+	"\rsaved_volumes\x18\x04 \x03(\tR\fsavedVolumes\"\x86\x01\n" +
 	"\fDrainRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bparallel\x18\x02 \x01(\x05R\bparallel\x12\x0e\n" +

@@ -38,6 +38,7 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindReportReadiness: asItself(func(c state.ReportReadiness) string { return c.Node }),
 		state.KindReportKeys:      asItself(func(c state.ReportKeys) string { return c.Node }),
 		state.KindDeleteVolume:    asItself(func(c state.DeleteVolume) string { return c.Node }),
+		state.KindReportCopy:      asItself(func(c state.ReportCopy) string { return c.Node }),
 		state.KindKeepStandby:     when(mayKeepStandby),
 		state.KindDropStandby:     asItself(func(c state.DropStandby) string { return c.Node }),
 
@@ -71,6 +72,9 @@ func commandRules() map[state.Kind]Rule[state.Command] {
 		state.KindCordonNode:        {},
 		state.KindRecordRebalance:   {},
 		state.KindFailover:          {},
+		state.KindFailoverUpdate:    {},
+		state.KindDeleteCopy:        {},
+		state.KindUseCopy:           {},
 		state.KindGrantPermit:       {},
 		state.KindLabelNode:         {},
 		state.KindEvacuate:          {},

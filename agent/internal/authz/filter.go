@@ -21,6 +21,7 @@ func Filter(v state.View, u state.User, response proto.Message) {
 	switch r := response.(type) {
 	case *droverv1.StatusResponse:
 		r.Migrations, r.Problems = visible(r.GetMigrations(), move), nil // problems name any pod
+		r.Copies = visible(r.GetCopies(), s.savedCopy)
 		if s.pod(r.GetDrill().GetPod()) != nil {
 			r.Drill = nil
 		}
@@ -52,6 +53,8 @@ func Filter(v state.View, u state.User, response proto.Message) {
 		r.Checkpoints = visible(r.GetCheckpoints(), func(c *droverv1.Checkpoint) error { return s.seesCopy(c.GetPod(), c.GetNode()) })
 	case *droverv1.ListKeptResponse:
 		r.Pods = visible(r.GetPods(), func(k *droverv1.KeptPod) error { return s.seesCopy(k.GetPod(), k.GetNode()) })
+	case *droverv1.ListCopiesResponse:
+		r.Copies = visible(r.GetCopies(), func(c *droverv1.SavedCopy) error { return s.seesCopy(c.GetPod(), c.GetNode()) })
 	case *droverv1.ListVolumesResponse:
 		r.Volumes = visible(r.GetVolumes(), func(volume *droverv1.Volume) error { return s.volume(volume.GetName()) })
 	}

@@ -102,6 +102,10 @@ func Methods() map[string]Method {
 		rpc.VolumesRemoveProcedure:    operator(seesVolume),
 		rpc.VolumesScrubProcedure:     admin(managesNode).nodes(ownSocket),
 
+		rpc.CopiesListCopiesProcedure:  viewer(filtered).nodes(everyNode),
+		rpc.CopiesRecoverCopyProcedure: operator(recoversCopy),
+		rpc.CopiesRemoveCopyProcedure:  operator(managesCopy),
+
 		// Whoever names an image chooses what the pods of all namespaces run.
 		rpc.ImagesListProcedure:    viewer(anywhere).nodes(everyNode),
 		rpc.ImagesInspectProcedure: viewer(anywhere).nodes(everyNode),

@@ -113,6 +113,17 @@ func (s scope) enter(name string) error {
 	return cmp.Or(err, w.confined())
 }
 
+func (s scope) savedCopy(name string) error {
+	if c, ok := s.view.Copy(name); ok {
+		return s.seesCopy(c.Pod, c.Node)
+	}
+	return cmp.Or(s.namespace(""), s.place("")) // the handler may find it in a newer view
+}
+
+func managesCopy(s scope) error { return s.savedCopy(s.call.field("name")) }
+
+func recoversCopy(s scope) error { return cmp.Or(managesCopy(s), s.volume(s.call.field("volume"))) }
+
 func (s scope) volume(name string) error {
 	if err := s.namespace(namespaceIn(name)); err != nil {
 		return err

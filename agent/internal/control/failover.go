@@ -47,7 +47,10 @@ const maxListedNodes = 3
 
 // describeOutage describes what will happen to a pod if its node stays unreachable.
 func (h *Pods) describeOutage(v state.View, p state.Pod, ready cluster.Readiness) string {
-	switch {
+	update := state.FailoverUpdate{Pod: p.Name, UID: p.UID, From: p.Node, Term: v.Reign().Term}
+	switch _, r := v.Try(update); {
+	case r.OK:
+		return fmt.Sprintf("if %s stays down, its update continues on another node", p.Node)
 	case p.Deleting:
 		return fmt.Sprintf("it will be removed when %s is back", p.Node)
 	case p.Stopped:

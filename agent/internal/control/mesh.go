@@ -48,7 +48,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	levels := h.Quorum.Levels()
 	s.FeatureLevel, s.LatestFeatureLevel, s.NodesToUpgrade = uint32(levels.Mesh), uint32(levels.Latest), levels.Behind
-	s.Trust = cluster.TrustOf(v)
+	s.Trust, s.Copies = cluster.TrustOf(v), leftCopies(v)
 	s.UpgradeAvailable = len(nodes) > 0 && levels.Mesh < levels.Latest && len(levels.Behind) == 0
 	if v.PodCIDR().IsValid() {
 		s.PodCIDR, s.Overlay = v.PodCIDR().String(), string(v.Backend())
@@ -105,6 +105,16 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Migrations = append(s.Migrations, h.Migrations.migration(m))
 	}
 	return s, nil
+}
+
+// leftCopies names the copies that wait for a user's decision.
+func leftCopies(v state.View) (names []string) {
+	for _, c := range v.Copies() {
+		if c.Kept() && c.Kind != state.CopyStandby {
+			names = append(names, c.Name)
+		}
+	}
+	return names
 }
 
 // addBGP adds the sessions, and a problem for each that is down.

@@ -2,10 +2,7 @@ package control
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/gossip"
@@ -146,68 +143,6 @@ func (h *Nodes) change(ctx context.Context, what, name string, c state.Command) 
 	v := h.Quorum.View()
 	n, _ := v.Node(name)
 	return h.node(n, v.Allocations()[name], h.nodeStates()), nil
-}
-
-// RemoveNode implements [api.Nodes].
-func (h *Nodes) RemoveNode(ctx context.Context, name string, o api.RemoveNodeOptions) (api.Removal, error) {
-	what := "removing node " + name
-	v, err := h.Reader.View(ctx, what)
-	if err != nil {
-		return api.Removal{}, err
-	}
-	if e, enrolled := v.Enrolment(name); !enrolled || e.Removed { // a node may have enrolled but never registered
-		if _, err := h.Reader.ViewWithNode(ctx, what, name); err != nil {
-			return api.Removal{}, err
-		}
-	}
-	lost := api.Removal{Node: name, Pods: []string{}, Volumes: []string{}}
-	for _, p := range v.Pods() {
-		if p.Node == name && !p.Needs.Daemon {
-			lost.Pods = append(lost.Pods, p.Name)
-		}
-	}
-	for _, x := range v.VolumesAt(name) {
-		lost.Volumes = append(lost.Volumes, x.Name)
-	}
-	if e := removalRefused(what, h.Readiness()(name), lost, o); e != nil {
-		return api.Removal{}, e
-	}
-	r, err := h.Proposer.Propose(ctx, what, state.ForgetNode{Name: name, DeletePods: len(lost.Pods)+len(lost.Volumes) > 0, At: time.Now()})
-	if err != nil {
-		return api.Removal{}, err
-	}
-	if !r.OK {
-		return api.Removal{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
-	}
-	return lost, nil
-}
-
-// removalRefused returns why a node can't be removed yet, or nil. has lists its pods and volumes. unreachable says why the node
-// does not respond, and is "" if it is alive. A node with running pods is never removed: they would keep running, unknown to
-// the mesh.
-func removalRefused(what, unreachable string, has api.Removal, o api.RemoveNodeOptions) *api.Error {
-	alive := unreachable == ""
-	all := slices.Clone(has.Pods)
-	for _, volume := range has.Volumes {
-		all = append(all, "volume "+volume)
-	}
-	list := strings.Join(all, ", ")
-	deleteHint := fmt.Sprintf("drover node rm %s --delete-pods deletes %s", has.Node, list)
-	switch {
-	case alive && len(has.Pods) > 0:
-		return api.Errorf(api.FailedPrecondition, what, "it runs %s", strings.Join(has.Pods, ", ")).
-			WithCure("move them away first: drover node drain " + has.Node)
-	case len(all) > 0 && !o.DeletePods && alive:
-		return api.Errorf(api.FailedPrecondition, what, "it has %s, which no other node has", list).
-			WithCure("remove the volumes that you don't need, or run and move the pods that use them; " + deleteHint)
-	case len(all) > 0 && !o.DeletePods:
-		return api.Errorf(api.FailedPrecondition, what, "%s, and it has the only copy of %s", unreachable, list).
-			WithCure("if the host or its agent can be restarted, do that, and drain it.\nOtherwise switch it off; then " + deleteHint + ". Their data is lost")
-	case alive && !o.Force:
-		return api.Errorf(api.FailedPrecondition, what, "its agent is alive").
-			WithCure("stop it there first: systemctl disable --now drover-agent; or remove it anyway with --force")
-	}
-	return nil
 }
 
 // Explain implements [api.Nodes].

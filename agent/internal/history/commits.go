@@ -73,7 +73,11 @@ func changes(c quorum.Commit) (all []*droverv1.Event) {
 		return nodeChanges(c, command.Name)
 	case state.ForgetNode:
 		for _, p := range c.Before.PodsAt(command.Name) {
-			all = append(all, podEvent(events.Warning, "Removed", p, "removed with its node"))
+			e := podEvent(events.Warning, "Removed", p, "removed with its node")
+			if resumed, ok := c.After.PodByUID(p.UID); ok {
+				e = restartEvent(command, resumed)
+			}
+			all = append(all, e)
 		}
 		return append(all, nodeChanges(c, command.Name)...)
 	case state.Reign:
@@ -81,6 +85,10 @@ func changes(c quorum.Commit) (all []*droverv1.Event) {
 			all = append(all, nodeEvent(events.Normal, "LeaderElected", after.Server, fmt.Sprintf("it is the leader in term %d", after.Term)))
 		}
 		return all
+	case state.FailoverUpdate:
+		return updateFailedOver(c, command)
+	case state.ReportCopy:
+		return filesKept(c, command.Name)
 	case state.DeletePod:
 		return podChanges(c, command.UID)
 	}

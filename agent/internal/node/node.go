@@ -23,6 +23,7 @@ const (
 	EmptyDirs      = "emptydirs"   // UID/VOLUME/data, removed with the pod
 	NamedVolumes   = "named"       // VOLUME/data, which outlives its pods
 	CacheDir       = "kept"        // UID: files of pods that have left
+	CopiesDir      = "copies"      // NAME: files that no pod uses, and that are never evicted
 	ReplicasDir    = "replicas"    // UID: standby data of other nodes' pods
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory
@@ -64,7 +65,7 @@ func (n *Node) RunPath(elem ...string) string { return filepath.Join(n.RunDir, f
 func (n *Node) MakeDirs() error {
 	for _, dir := range []string{
 		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(ChainsDir),
-		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir),
+		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir), n.StatePath(CopiesDir),
 	} {
 		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return err

@@ -53,7 +53,7 @@ func (f *Failovers) check() {
 	outcomes := f.Leader.FailOver(func(v state.View, l state.Loss) (commands []state.Command) {
 		l.Ready, l.Measured = f.Readiness(), f.Measurer.Cached() // a failover waits for no node
 		commands, stranded = state.Failovers(v, l)
-		f.waits = earlier.next(v, l.Nodes, time.Now())
+		f.waits = earlier.next(l.Nodes, time.Now())
 		commands, held := f.waits.hold(v, commands, time.Now())
 		stranded = append(stranded, held...)
 		return commands
@@ -71,6 +71,9 @@ func (f *Failovers) report(o quorum.Outcome) {
 		f.Log.Warn("the outcome of a failover is not known yet", "command", o.Command, "err", o.Err)
 	case !o.Result.OK:
 		f.Log.Info("a failover was refused", "command", o.Command, "reason", o.Result.Reason)
+	case o.Command.Kind() == state.KindFailoverUpdate:
+		f.Counter.FailedOver(state.OriginImage)
+		f.Log.Warn("a pod that was being updated is replaced elsewhere", "command", o.Command)
 	case p != nil && p.Origin != nil:
 		f.Counter.FailedOver(p.Origin.Kind)
 		f.Log.Warn("a pod is started elsewhere", "pod", p.Name, "from", p.Origin.From, "to", p.Node, "epoch", p.Origin.Epoch,

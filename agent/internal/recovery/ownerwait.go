@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,41 +10,46 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// ownerWaits holds, by UID, until when the pods of lost nodes wait for them. A new leader begins again.
+// ownerWaits holds since when each node is lost. A standby's age counts at that time: no write is made later. A new leader begins again.
 type ownerWaits map[string]time.Time
 
-// next returns the waits for a loss. A standby's age counts only when the node is first found lost: no write is made later.
-func (w ownerWaits) next(v state.View, nodes []string, now time.Time) ownerWaits {
+func (w ownerWaits) next(lost []string, now time.Time) ownerWaits {
 	next := ownerWaits{}
-	for _, node := range nodes {
-		for _, pod := range v.PodsAt(node) {
-			until, known := w[pod.UID]
-			if !known {
-				until = now.Add(staleness.OwnerWait(pod, now))
-			}
-			next[pod.UID] = until
-		}
+	for _, node := range lost {
+		next[node] = cmp.Or(w[node], now)
 	}
 	return next
 }
 
-// hold removes the failovers to a standby that still wait.
+// hold removes the failovers to a stale standby that still wait for the pod's node.
 func (w ownerWaits) hold(v state.View, commands []state.Command, now time.Time) (due []state.Command, held []state.Stranded) {
 	due = slices.DeleteFunc(commands, func(command state.Command) bool {
-		var uid, standby string
-		switch c := command.(type) {
-		case state.Failover:
-			uid, standby = c.UID, c.Checkpoint
-		case state.AbortAndFailover:
-			uid, standby = c.UID, c.Checkpoint
-		}
-		if standby == "" || !now.Before(w[uid]) {
+		pod := resumed(v, command)
+		until := w[pod.Node].Add(staleness.OwnerWait(pod, w[pod.Node]))
+		if !now.Before(until) {
 			return false
 		}
-		pod, _ := v.PodByUID(uid)
 		held = append(held, state.Stranded{Pod: pod.Name, Reason: fmt.Sprintf("its standby of %s is stale, so it waits for %s until %s",
-			pod.Standby.Taken.Format(time.DateTime+" MST"), pod.Node, w[uid].UTC().Format(time.TimeOnly+" MST"))})
+			pod.Standby.Taken.Format(time.DateTime+" MST"), pod.Node, until.UTC().Format(time.TimeOnly+" MST"))})
 		return true
 	})
 	return due, held
+}
+
+// resumed returns the pod that a command takes back to a standby, with that standby. It is zero for other commands.
+func resumed(v state.View, command state.Command) (pod state.Pod) {
+	switch c := command.(type) {
+	case state.Failover:
+		pod, _ = v.PodByUID(c.UID)
+	case state.AbortAndFailover:
+		if c.Checkpoint != "" {
+			pod, _ = v.PodByUID(c.UID)
+		}
+	case state.FailoverUpdate:
+		if standby, _ := c.Standby(v); standby != nil {
+			o, _ := v.ObjectNamed(state.ObjectPod, c.Pod)
+			pod = state.Pod{Name: c.Pod, Node: c.From, Manifest: o.Manifest, Failover: state.FailoverStandby, Standby: standby}
+		}
+	}
+	return pod
 }

@@ -126,7 +126,7 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 	}
 	if rc.Teardown.Failure(pod.UID) != "" {
 		if pod.NeedsLease() {
-			return rc.reportLoss(ctx, pod)
+			return rc.reportLoss(ctx, pod, false)
 		}
 		return nil // it stays failed until a user starts it
 	}
@@ -143,7 +143,7 @@ func (rc *Recovery) reconcilePod(ctx context.Context, pod state.Pod) error {
 func (rc *Recovery) startMissing(ctx context.Context, pod state.Pod) error {
 	// A pod that moved here or has a standby had state. That is lost now, and starting it from its image would hide the loss.
 	if pod.Epoch > 1 || ownership.HasStandby(pod) {
-		return rc.reportLoss(ctx, pod)
+		return rc.reportLoss(ctx, pod, false)
 	}
 	if ours, err := rc.Owner.StillOwns(ctx, pod); err != nil || !ours {
 		return err

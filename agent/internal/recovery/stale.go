@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/copies"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -72,11 +73,13 @@ func (sc *StaleCopies) sweep(ctx context.Context, arriving func(uid string) bool
 	return errors.Join(errs...)
 }
 
-// mayBeLastCopy reports whether the files here may be a pod's only copy. That is so while the pod is failing over to its
+// mayBeLastCopy reports whether a removal could discard a pod's only files. That is so while the pod is failing over to its
 // standby and is not known to run there.
 func (sc *StaleCopies) mayBeLastCopy(ctx context.Context, pod state.Pod) bool {
-	now, ok := sc.State.View().Pod(pod.Name)
-	if !ok || now.UID != pod.UID || now.Deleting || !ownership.StartsOver(now) ||
+	v := sc.State.View()
+	now, ok := v.Pod(pod.Name)
+	kept := slices.ContainsFunc(v.CopiesAt(sc.Node.Name), func(c state.Copy) bool { return c.UID == pod.UID && c.Pending })
+	if kept || !ok || now.UID != pod.UID || now.Deleting || !ownership.StartsOver(now) ||
 		now.Origin.Kind != state.OriginStandby || now.Standby.Checkpoint != "" {
 		return false
 	}
@@ -116,6 +119,11 @@ func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 	for _, pod := range v.Pods() {
 		if pod.Origin != nil && pod.Origin.From == sc.Node.Name && sc.swept[pod.UID] < pod.Epoch && !ours[pod.UID] {
 			all = append(all, pod)
+		}
+	}
+	for _, c := range copies.Left(v, sc.Node.Name) {
+		if !ours[c.UID] && !slices.ContainsFunc(all, func(pod state.Pod) bool { return pod.UID == c.UID }) {
+			all = append(all, minimalPod(c.UID, driver.Info{Name: c.Pod, Containers: c.Containers}))
 		}
 	}
 	here, err := sc.Driver.UIDs()

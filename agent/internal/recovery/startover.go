@@ -22,7 +22,7 @@ func (rc *Recovery) StartLost(ctx context.Context, pod state.Pod) (bool, error) 
 		return true, rc.StartOver(ctx, pod)
 	}
 	if _, err := rc.Driver.Info(pod.UID); errors.Is(err, driver.ErrNotFound) && pod.Failover == state.FailoverStandby && ownership.HasStandby(pod) {
-		if err := rc.reportLoss(ctx, pod); err != nil { // an empty pod would overwrite the standby
+		if err := rc.reportLoss(ctx, pod, false); err != nil { // an empty pod would overwrite the standby
 			return true, err
 		}
 		return true, rc.State.Sync(ctx)
@@ -55,8 +55,8 @@ func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {
 }
 
 // reportLoss handles a pod that has lost its state on this node. With a failover policy, it asks the mesh to start the pod
-// over. Without one it returns an error, because a fresh start would hide the loss.
-func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod) error {
+// over. Without one it returns an error, because a fresh start would hide the loss. sameFiles says that its standby has all its files.
+func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, sameFiles bool) error {
 	lost := "its state is not on this host any more"
 	if why := rc.Teardown.Failure(pod.UID); why != "" {
 		lost = why
@@ -64,7 +64,10 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod) error {
 	if !pod.NeedsLease() {
 		return errors.New(lost)
 	}
-	r, err := rc.State.Propose(ctx, state.StartOver{UID: pod.UID, Node: rc.Node.Name, Epoch: pod.Epoch, At: time.Now(), Reason: lost})
+	r, err := rc.State.Propose(ctx, state.StartOver{
+		UID: pod.UID, Node: rc.Node.Name, Epoch: pod.Epoch, At: time.Now(), Reason: lost,
+		SameFiles: sameFiles && rc.State.View().FeatureLevel() >= state.LevelCopies,
+	})
 	switch {
 	case err != nil:
 		return fmt.Errorf("%s: reporting it to the mesh: %w", lost, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/control"
+	"github.com/drover-mesh/drover/agent/internal/copies"
 	"github.com/drover-mesh/drover/agent/internal/dispatch"
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/metrics"
@@ -61,6 +62,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	s.Links.Measurer.Follow(s.Topology)
 	s.serveGroups(control, options)
 	control.Handle(api.NewSiteDrainsHandler(s.Backend.Drainer, options...))
+	control.Handle(droverv1connect.NewCopiesHandler(copies.Service{Reader: s.Reader, Proposer: s.Proposer}, options...))
 	s.serveUsers(ctx, control, options)
 	control.Handle(droverv1connect.NewBackupsHandler(s.Links.Backups, options...))
 

@@ -222,7 +222,7 @@ func (s *Source) Retire(ctx context.Context, p migrate.Plan) error {
 	if err := errors.Join(awaitDump(ctx, dir), s.FrozenCopies.Close(p.ID)); err != nil {
 		return err
 	}
-	if err := s.Teardown.RemovePod(ctx, p.Pod, true); err != nil {
+	if err := s.Teardown.Retire(ctx, p.Pod); err != nil {
 		return err
 	}
 	return os.RemoveAll(dir)

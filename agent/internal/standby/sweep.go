@@ -2,6 +2,7 @@ package standby
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
@@ -28,11 +29,13 @@ func (m *Manager) sweep(v state.View) error {
 	return errors.Join(m.Checkpoints.DropParts(unwanted), m.Checkpointer.SweepSavedChains(v), m.Replicas.Sweep(all))
 }
 
-// needed reports whether c is a pod's committed standby, is about to become it, or is being restored.
+// needed reports whether c is a pod's committed standby, is about to become it, is being restored, or has volumes that outlive the pod.
 func (m *Manager) needed(v state.View, c checkpoint.Checkpoint) bool {
 	pod, ok := v.Pod(c.Pod.Name)
 	if !ok || pod.UID != c.Pod.UID {
-		return false
+		return slices.ContainsFunc(v.CopiesAt(m.Node.Name), func(s state.Copy) bool {
+			return s.Pending && s.Standby != nil && s.Standby.Checkpoint == c.Name
+		})
 	}
 	if pod.Origin != nil && pod.Origin.Checkpoint == c.Name && pod.Node == m.Node.Name {
 		waiting, err := m.Owner.AwaitsStart(pod)

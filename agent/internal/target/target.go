@@ -206,7 +206,7 @@ func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
 	if err := tr.Restorer.Destroy(ctx, p); err != nil {
 		return err
 	}
-	if err := tr.Teardown.RemovePod(ctx, p.Pod, true); err != nil {
+	if err := tr.Teardown.Retire(ctx, p.Pod); err != nil {
 		return err
 	}
 	if err := tr.PageReceiver.Discard(ctx, p); err != nil {

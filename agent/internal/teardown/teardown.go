@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/copies"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/events"
@@ -32,6 +33,7 @@ type Teardown struct {
 	Node     *node.Node
 	State    cluster.State
 	Cache    *storage.Cache
+	Copies   *copies.Store
 	Fence    *fencing.Enforcer
 	Flows    *flows.Carrier
 	Pagers   *paging.Pagers
@@ -56,9 +58,20 @@ func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
 }
 
 // RemovePod removes a pod and its data without sending a packet on its connections. If the pod has left for another node, its
-// files are cached for a move back and its named volumes are removed. RemovePod is idempotent.
+// files are cached for a move back and its named volumes are removed. What a failover has left is kept. RemovePod is idempotent.
 func (t *Teardown) RemovePod(ctx context.Context, p state.Pod, left bool) error {
 	return t.Fence.Without(ctx, p.UID, func() error { return t.removeAll(ctx, p, left) })
+}
+
+// Retire is RemovePod for a pod that has run here, when a move ends with another owner. That may have been a failover, which the
+// view must show for the files to be kept.
+func (t *Teardown) Retire(ctx context.Context, p state.Pod) error {
+	if p.NeedsLease() {
+		if err := t.State.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	return t.RemovePod(ctx, p, true)
 }
 
 func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error {
@@ -73,6 +86,9 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 		return err
 	}
 	if err := t.Driver.Unmount(p); err != nil {
+		return err
+	}
+	if err := t.Copies.SetAside(ctx, t.State.View(), p.UID); err != nil {
 		return err
 	}
 	if left && p.Kubernetes == nil { // the files of a kubelet's pod are not ours to keep

@@ -58,7 +58,7 @@ func (p placement) next() step {
 		return step{verb: update, old: old}
 	case old.Stopped:
 		return step{why: "it is stopped, and is replaced after drover pod start"}
-	case down != "": // a pod that is being removed would not fail over
+	case down != "": // it may still fail over with its memory
 		return step{why: "it is replaced when node " + old.Node + " is back: " + down}
 	case p.manifest.NodeName() != "" && p.manifest.NodeName() != running.NodeName():
 		return p.schedule(step{verb: replace, old: old}, "")
@@ -68,10 +68,15 @@ func (p placement) next() step {
 
 // formerNode returns where a replacement should run, or "". It overrides nodeName, because the old pod may have moved since.
 func (p placement) formerNode() string {
-	if p.object.Generation > 1 && p.object.Owner.Kind != state.ObjectDaemonSet {
+	if p.replaces() && p.object.Owner.Kind != state.ObjectDaemonSet {
 		return cmp.Or(p.volumeNode(), p.prepared)
 	}
 	return p.prepared
+}
+
+// replaces reports whether the object had a pod before.
+func (p placement) replaces() bool {
+	return p.object.Generation > 1 || p.view.AwaitsReplacement(p.object.QualifiedName())
 }
 
 // volumeNode returns the node that has the pod's named volumes, or "".
@@ -104,6 +109,9 @@ func (p placement) schedule(s step, preferred string) step {
 	r.To = p.manifest.NodeName()
 	if n, _ := v.Node(preferred); s.verb == create && n.Cordoned && r.To == preferred && r.Open == "" && r.Needs.Pinned == "" {
 		r.To = "" // a drain would have moved the old pod despite its nodeName
+	}
+	if s.verb == create && r.To != "" && p.ready(r.To) != "" && p.manifest.Failover() != state.FailoverNone && p.view.AwaitsReplacement(p.object.QualifiedName()) {
+		r.To = "" // and so would a failover
 	}
 	d := state.Schedule(v, r)
 	if s.node = d.Node; s.node != "" {

@@ -39,6 +39,25 @@ func (d *Driver) Dirs(p state.Pod) ([]driver.Dir, error) {
 	return append(all, d.volumes(p.UID, m)...), nil
 }
 
+// OwnDirs returns a pod's writable layers and emptyDirs. It needs no manifest.
+func (d *Driver) OwnDirs(uid string, containers []string) (all []driver.Dir, err error) {
+	for _, name := range containers {
+		upper, err := d.layers.Upper(RootID(uid, name))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, driver.Dir{Name: driver.RootPrefix + name, Path: upper})
+	}
+	names, err := os.ReadDir(d.node.StatePath(node.EmptyDirs, uid))
+	for _, v := range names {
+		all = append(all, driver.Dir{Name: driver.VolumePrefix + v.Name(), Path: d.node.StatePath(node.EmptyDirs, uid, v.Name(), "data")})
+	}
+	if errors.Is(err, os.ErrNotExist) {
+		return all, nil
+	}
+	return all, err
+}
+
 // MakeDirs implements [driver.Files].
 func (d *Driver) MakeDirs(p state.Pod) ([]driver.Dir, error) {
 	m, err := pod.ParseManifest(p.Manifest)
