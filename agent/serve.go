@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
@@ -12,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/enroll"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/offline"
 	"github.com/drover-mesh/drover/agent/internal/peer"
 	"github.com/drover-mesh/drover/agent/internal/probe"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
@@ -118,6 +120,17 @@ func (a *agent) serve(ctx context.Context) error {
 // join registers this node, then runs everything that needs a current view of the mesh, until ctx ends. finishMoves starts
 // to finish the moves of the previous agent; arriving reports whether a pod is moving here.
 func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving func(uid string) bool) error {
+	g, ctx := errgroup.WithContext(ctx)
+	run := func(loop func()) { g.Go(func() error { loop(); return nil }) }
+	runPods := sync.OnceFunc(func() { a.runPods(ctx, p, run, arriving) })
+	run(func() {
+		if a.kubernetes == nil && task.Sleep(ctx, offline.After) && a.links.Offline.Begin(a.links.Backups.Last()) {
+			a.log.Warn("no quorum yet; running the pods that no other node can have", "state_saved", a.links.Offline.Saved())
+			p.reader.SetOffline()
+			runPods()
+		}
+	})
+
 	self := a.node.Describe(ctx, a.config, a.version, a.log)
 	self.Enrols = a.links.Transport.Identity().Authority != nil
 	if a.router.Tunnels != nil {
@@ -125,7 +138,7 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	created, ok := p.proposer.Register(ctx, a.config, self)
 	if !ok {
-		return nil
+		return g.Wait()
 	}
 	p.reader.SetCaughtUp()
 	if err := a.router.Apply(ctx, self.Name, a.quorum.View()); err != nil {
@@ -133,24 +146,21 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	}
 	finishMoves() // in the background: a move whose target is lost stays open, and must not hold up other pods
 
-	g, ctx := errgroup.WithContext(ctx)
-	run := func(loop func()) { g.Go(func() error { loop(); return nil }) }
+	runPods()
 	if created {
 		run(func() { a.quorum.RaiseNewMesh(ctx) })
 	}
 	if a.kubernetes != nil {
 		g.Go(func() error { return a.runKubernetes(ctx, p.mover) })
 	} else {
-		readiness := probe.Reporter{Node: self.Name, Proposer: p.proposer, ListPods: p.backend.ListPods, Log: a.log}
-		readiness.Report(ctx)
-		run(func() { readiness.Run(ctx) })
-		run(func() { p.recovery.Run(ctx, arriving) })
+		records := offline.Keeper{
+			Node: self.Name, Records: a.links.Offline.Records, State: a.quorum, Inputs: a.runtime.Inputs, Log: a.log,
+			StoreSecrets: !a.config.Offline.NoSecrets && !self.Enrols, // with the CA key it can decrypt them itself
+		}
+		run(func() { records.Run(ctx) })
 		run(func() { p.recovery.RunStartOver(ctx, arriving) })
-		run(func() { p.supervisor.Run(ctx, arriving) })
-		run(func() { p.supervisor.RunInputs(ctx, arriving) })
 		run(func() { p.stale.Run(ctx, arriving) })
 		run(func() { p.copies.Run(ctx) })
-		run(func() { p.probes.Run(ctx) })
 		run(func() { p.standbys.Run(ctx) })
 		run(func() { p.standbys.RunReplicas(ctx) })
 	}
@@ -163,9 +173,24 @@ func (a *agent) join(ctx context.Context, p *parts, finishMoves func(), arriving
 	if a.router.Tunnels != nil {
 		run(func() { a.router.AdvertiseTunnels(ctx, self, p.proposer) })
 	}
-	run(func() { a.router.Run(ctx, self.Name, a.quorum, a.log) })
-	run(func() { p.network.Run(ctx) })
 	return g.Wait()
+}
+
+// runPods starts what this node's pods and their network need, also without a quorum.
+func (a *agent) runPods(ctx context.Context, p *parts, run func(func()), arriving func(uid string) bool) {
+	mesh := a.links.Offline
+	if a.kubernetes == nil {
+		proposer := &cluster.Proposer{State: offline.Local{Mesh: mesh}, Log: a.log}
+		readiness := probe.Reporter{Node: a.node.Name, Proposer: proposer, ListPods: p.backend.ListPods, Log: a.log}
+		readiness.Report(ctx)
+		run(func() { readiness.Run(ctx) })
+		run(func() { p.recovery.Run(ctx, p.reader.CaughtUp(), arriving) })
+		run(func() { p.supervisor.Run(ctx, arriving) })
+		run(func() { p.supervisor.RunInputs(ctx, arriving) })
+		run(func() { p.probes.Run(ctx) })
+	}
+	run(func() { a.router.Run(ctx, a.node.Name, mesh, a.log) })
+	run(func() { p.network.Run(ctx) })
 }
 
 func (a *agent) notify(state string) {

@@ -29,6 +29,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/network/stack"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/objects"
+	"github.com/drover-mesh/drover/agent/internal/offline"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/probe"
@@ -85,6 +86,7 @@ type parts struct {
 // background work in tasks.
 func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*parts, error) {
 	n, mesh, log, ready, started := a.node, a.quorum, a.log, a.links.Members.Readiness, time.Now()
+	lastKnown := a.links.Offline // for what also runs without a quorum
 	layers, checkpoints, cache, quota := a.stores.Layers, a.stores.Checkpoints, a.stores.Cache, a.stores.Quota
 	detach := a.runtime.Apart("KillSignal=SIGKILL")
 
@@ -95,14 +97,14 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	if err != nil {
 		return nil, err
 	}
-	reader := cluster.NewReader(mesh)
+	reader := cluster.NewReader(lastKnown)
 	measured := topology.New(topology.Config{
 		Node: n.Name, Window: a.config.TrafficWindow, State: mesh, Reader: reader, Driver: pods, Members: a.links.Members,
 		Transport: a.links.Transport, Peers: a.links.Peers, Trusts: a.links.Trust.Trusts, Tasks: tasks, Log: a.logFor("topology"),
 	})
-	proposer := &cluster.Proposer{State: mesh, Log: log}
-	owner := &ownership.Owner{Node: n, Driver: pods, State: mesh}
-	secretService := &secrets.Service{State: mesh, Transport: a.links.Transport, Readiness: ready}
+	proposer := &cluster.Proposer{State: offline.Committed{Mesh: lastKnown}, Log: log}
+	owner := &ownership.Owner{Node: n, Driver: pods, State: lastKnown, Waits: lastKnown.Waits}
+	secretService := &secrets.Service{State: lastKnown, Transport: a.links.Transport, Readiness: ready}
 	imagePeers := images.MeshPeers{Members: a.links.Members, Transport: a.links.Transport, Client: a.links.Peers, Trusts: a.links.Trust.Trusts}
 	fetcher := images.NewFetcher(n.Name, layers, imagePeers, a.config.Registries, a.logFor("images"))
 	fetcher.PullSecrets = secretService.PullSecrets
@@ -123,12 +125,12 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		return nil, err
 	}
 	a.onClose(tracked.Close)
-	carrier := &flows.Carrier{Node: n.Name, Router: a.router, State: mesh, Table: tracked}
+	carrier := &flows.Carrier{Node: n.Name, Router: a.router, State: lastKnown, Table: tracked}
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
 	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
 	podNetwork := stack.New(stack.Config{
-		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: mesh, Router: a.router, Members: a.links.Gossip,
-		Detach: detach, Flows: carrier, Log: log,
+		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: lastKnown, Router: a.router, Members: a.links.Gossip,
+		Announced: offline.Announced{Mesh: lastKnown, Present: a.runtime.Ready}, Detach: detach, Flows: carrier, Log: log,
 	})
 	freezer := &freeze.Freezer{Driver: pods, Log: log}
 	fileSync := &filesync.Syncer{Driver: pods, Freezer: freezer, Quota: quota, Log: log}
@@ -151,11 +153,11 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	pipeline.ReachPod = drillService.Reach
 
 	// The life cycle of host pods.
-	probes := &probe.Manager{Runtime: a.runtime, State: mesh, Owner: owner, Router: a.router, Events: a.events, Log: log}
+	probes := &probe.Manager{Runtime: a.runtime, State: lastKnown, Owner: owner, Router: a.router, Events: a.events, Log: log}
 	a.runtime.OnPreStop(probes.PreStop)
 	podSupervisor := &supervisor.Supervisor{
-		Node: n, Driver: hostPods, Runtime: a.runtime, State: mesh, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
-		Router: a.router, Secrets: secretService, Teardown: remover, Events: a.events, Log: log,
+		Node: n, Driver: hostPods, Runtime: a.runtime, State: lastKnown, Fence: fence, Images: fetcher, Owner: owner, Proposer: proposer,
+		Router: a.router, Secrets: secretService, Stored: lastKnown.Records, Teardown: remover, Events: a.events, Log: log,
 	}
 	a.runtime.UseClusterDNS(podSupervisor.UsesClusterDNS)
 
@@ -198,7 +200,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Target: to, Teardown: remover, Log: log,
 	}
 	recoverer := &recovery.Recovery{
-		Node: n, Driver: pods, State: mesh, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
+		Node: n, Driver: pods, State: lastKnown, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
 		Resumer: resumer, Started: started, Supervisor: podSupervisor, Teardown: remover, Events: a.events, Log: log,
 	}
 	stale := &recovery.StaleCopies{Node: n, Driver: pods, State: mesh, Owner: owner, Peers: a.links.Peers, Router: a.router, Teardown: remover, Log: log}
@@ -216,7 +218,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
 	}
 	b.Pods = &control.Pods{
-		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, Quorum: mesh, Reader: reader,
+		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, State: lastKnown, Reader: reader,
 		Readiness: ready, Measurer: a.links.Measurer, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
 	}
 	b.Meter = &usage.Meter{Node: n, Driver: pods, Reader: reader, Quota: quota, Tasks: tasks}

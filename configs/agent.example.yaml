@@ -155,6 +155,10 @@ log:
   level: info # debug, info, warn or error
   format: text # text or json
 
+offline:
+  # Keep the Secrets of this node's pods off its disk. After a reboot, such pods then wait for a server.
+  noSecrets: false
+
 metrics:
   # TCP address of /metrics, /healthz and /readyz, without TLS or authentication. Default: "", which is off.
   listen: 127.0.0.1:9464

@@ -93,6 +93,7 @@ type Config struct {
 	BulkRate Rate `yaml:"bulkRate" want:"a rate such as 800kbit, 100mbit or 2.5gbit; \"\" is unlimited"`
 	Log      Log  `yaml:"log"`
 
+	Offline Offline `yaml:"offline"`
 	Metrics Metrics `yaml:"metrics"`
 	Drills  Drills  `yaml:"drills"`
 
@@ -250,6 +251,12 @@ type Log struct {
 type Metrics struct {
 	// Listen is the TCP address of `/metrics`, `/healthz` and `/readyz`. They have no TLS and no authentication.
 	Listen netip.AddrPort `yaml:"listen" want:"an IP address and port, such as 127.0.0.1:9464, or 0.0.0.0:9464 for all IPv4 addresses; \"\" is off"`
+}
+
+// Offline configures how this node starts its pods while it can't reach the mesh.
+type Offline struct {
+	// NoSecrets is whether the Secrets of this node's pods must stay off its disk. After a reboot, such pods then wait for a server.
+	NoSecrets bool `yaml:"noSecrets" want:"true or false"`
 }
 
 // Drills configures fault injection.

@@ -108,6 +108,9 @@ func (c Config) Format() []byte {
 	if c.Metrics.Listen.IsValid() {
 		line("metrics", "{listen: "+addrPort(c.Metrics.Listen)+"}")
 	}
+	if c.Offline.NoSecrets {
+		line("offline", "{noSecrets: true}")
+	}
 	if c.Drills.Enabled {
 		line("drills", "{enabled: true}")
 	}

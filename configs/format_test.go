@@ -49,6 +49,7 @@ diskLimit: 100GiB
 keepLimit: 1.5GiB
 registries: {authFile: /x/auth.json, insecure: ["registry.example.org:5000", localhost]}
 metrics: {listen: "[::1]:9464"}
+offline: {noSecrets: true}
 drills: {enabled: true}
 drill: /x/drills
 `

@@ -98,7 +98,7 @@ func statusToProto(s Status) *droverv1.StatusResponse {
 		NodesKnown: int32(s.NodesKnown), PodsHere: int32(s.PodsHere), PodsTotal: int32(s.PodsTotal),
 		Migrations: each(s.Migrations, migrationToProto), Problems: s.Problems,
 		FeatureLevel: s.FeatureLevel, LatestFeatureLevel: s.LatestFeatureLevel, UpgradeAvailable: s.UpgradeAvailable, NodesToUpgrade: s.NodesToUpgrade,
-		Trust: s.Trust, Copies: s.Copies,
+		Trust: s.Trust, Copies: s.Copies, StateSaved: timeToProto(s.StateSaved),
 		LeaseMs: s.LeaseMS, ServerRttMs: s.ServerRTTms, SafeLeaseMs: s.SafeLeaseMS, Drill: s.Drill.toProto(), ClockProblem: s.ClockProblem,
 		BgpSessions: each(s.BGPSessions, BGPSession.toProto),
 	}
@@ -114,7 +114,7 @@ func statusFromProto(s *droverv1.StatusResponse) Status {
 		FeatureLevel: s.GetFeatureLevel(), LatestFeatureLevel: s.GetLatestFeatureLevel(), Trust: s.GetTrust(),
 		UpgradeAvailable: s.GetUpgradeAvailable(), NodesToUpgrade: each(s.GetNodesToUpgrade(), same),
 		LeaseMS: s.GetLeaseMs(), ServerRTTms: s.GetServerRttMs(), SafeLeaseMS: s.GetSafeLeaseMs(), Drill: runningDrillFromProto(s.GetDrill()),
-		ClockProblem: s.GetClockProblem(), Copies: s.GetCopies(),
+		ClockProblem: s.GetClockProblem(), Copies: s.GetCopies(), StateSaved: timeFromProto(s.GetStateSaved()),
 		BGPSessions: bgpSessionsFromProto(s.GetBgpSessions()),
 	}
 }

@@ -124,6 +124,8 @@ type Status struct {
 
 	Copies []string `json:"copies,omitempty"` // the names of those that failovers have left, see [SavedCopy]
 
+	StateSaved time.Time `json:"state_saved,omitzero"` // see [StateSavedHeader]
+
 	Drill *RunningDrill `json:"drill,omitempty"`
 
 	BGPSessions []BGPSession `json:"bgp_sessions,omitempty"`

@@ -6,11 +6,13 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/cmd/internal/credential"
+	"github.com/drover-mesh/drover/cmd/internal/ui"
 )
 
 // loadContext reads the credential that --context or DROVER_CONTEXT names. Either flag, --socket too, overrides the variable.
@@ -55,5 +57,9 @@ func (c *cli) client() *api.Client {
 	if c.credential != nil {
 		return api.NewRemoteClient(c.credential.Dial)
 	}
-	return api.NewClient(c.socket)
+	client := api.NewClient(c.socket)
+	client.OnSavedState(func(saved time.Time) {
+		c.warnf("this node can't reach the mesh, and works from the state that it saved %s ago", ui.Age(c.now(), saved))
+	})
+	return client
 }

@@ -84,7 +84,7 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is valid
 	for _, path := range append(drafts, file, c.Identity, nodeFilesOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
 		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "keyservers.json"), filepath.Join(c.StateDir, "revoked.json"),
-		filepath.Join(c.StateDir, backup.LastStateFile)) {
+		filepath.Join(c.StateDir, backup.LastStateFile), filepath.Join(c.StateDir, "offline")) {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

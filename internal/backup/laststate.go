@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -21,7 +22,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// LastStateFile is in the state directory, and has the last state that the node saw. Only a restore uses it.
+// LastStateFile is in the state directory, and has the last state that the node saw. It serves a restore, and a start without a quorum.
 const LastStateFile = "last-state"
 
 // saveEvery is how often changes that don't concern this node are saved. Edge hosts have flash that wears out.
@@ -97,6 +98,17 @@ func (s *Service) newest() (v state.View, generation uint64) {
 	return v, max(s.generation, s.Mesh.Generation())
 }
 
+// Last returns the newest state that this node has seen, and when it last saved one. The time is zero if it never has.
+func (s *Service) Last() (v state.View, saved time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	v, _ = s.newest()
+	if info, err := os.Stat(s.path()); err == nil && s.saved.Index() > 0 {
+		saved = info.ModTime()
+	}
+	return v, saved
+}
+
 func parseLastState(data []byte) (state.View, uint64, error) {
 	var last droverv1.LastState
 	if err := proto.Unmarshal(data, &last); err != nil {
@@ -133,11 +145,22 @@ func (s *Service) save(now time.Time, stopping bool) error {
 	return err
 }
 
-// essentials describes this node's pods, and who has access to the mesh.
+// essentials describes who has access to the mesh, the pods of this node's site, and what they need to run without a quorum.
 func (s *Service) essentials(v state.View) []string {
-	all := []string{fmt.Sprint(v.Strict(), v.Enrolments(), v.Users(), v.Tokens())}
+	all := []string{fmt.Sprint(v.Strict(), v.Network(), v.Enrolments(), v.Users(), v.Tokens())}
 	for _, d := range v.Duties(s.Config.Node) {
 		all = append(all, fmt.Sprint(d.Role, d.Pod.UID, d.Pod.Epoch, d.Pod.Stopped, d.Pod.Deleting))
+	}
+	self, _ := v.Node(s.Config.Node)
+	for _, n := range v.NodesAt(self.Site) {
+		for _, p := range v.PodsAt(n.Name) {
+			all = append(all, fmt.Sprint(p.Node, p.UID, p.Object, p.Node != self.Name && v.PodReady(p.UID)))
+		}
+	}
+	for _, kind := range []state.ObjectKind{state.ObjectService, state.ObjectNetworkPolicy, state.ObjectConfigMap, state.ObjectSecret} {
+		for _, o := range v.Objects(kind) {
+			all = append(all, fmt.Sprint(o.Version()))
+		}
 	}
 	for _, c := range v.CopiesAt(s.Config.Node) {
 		all = append(all, fmt.Sprint(c.Name, c.Pending, c.Becomes, c.Deleting))

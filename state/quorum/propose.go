@@ -34,6 +34,13 @@ func (q *Quorum) Propose(ctx context.Context, c state.Command) (state.Result, er
 	} else if !r.OK {
 		return r, nil
 	}
+	if q.cfg.BeforePropose != nil {
+		done, err := q.cfg.BeforePropose(ctx, q, c)
+		if err != nil {
+			return state.Result{}, fmt.Errorf("proposing %s: %w", c.Kind(), notProposed(err))
+		}
+		defer done()
+	}
 	a, err := q.ask(ctx, request{Command: data})
 	if err != nil {
 		return state.Result{}, fmt.Errorf("proposing %s: %w", c.Kind(), err)

@@ -63,6 +63,8 @@ type Config struct {
 	// Committed is called on a server for each command that it applies from its Raft log, also when it replays the log after a
 	// start. Calls come one at a time, and must neither block nor use the Quorum. It may be nil.
 	Committed func(Commit)
+	// BeforePropose is called before a command of Propose leaves this node, and done when Propose returns. It may be nil.
+	BeforePropose func(ctx context.Context, q *Quorum, c state.Command) (done func(), err error)
 	// Guard limits what other nodes may do; nil trusts them all. It needs to know who calls: use HandleForwardFrom, and give the
 	// connections of Listen a method Peer() string.
 	Guard Guard

@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
-		leftName, updateName,
+		leftName, updateName, offlineName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -108,34 +108,35 @@ func prepare(ctx context.Context, dir string) error {
 
 // The names of the labs of these tests. Three tests run at a time, each on a mesh of its own: they mostly wait.
 var (
-	meshNames  = []string{testlab.Name("1"), testlab.Name("2"), testlab.Name("3")}
-	egressName = testlab.Name("egress")
-	strictName = testlab.Name("strict")
-	lossyName  = testlab.Name("lossy")
-	alarmName  = testlab.Name("alarm")
-	rolesName  = testlab.Name("roles")
-	benchName  = testlab.Name("bench")
-	demoName   = testlab.Name("demo")
-	tourName   = testlab.Name("tour")
-	joinName   = testlab.Name("join")
-	backupName = testlab.Name("backup")
-	rotateName = testlab.Name("rotate")
-	tunnelName = testlab.Name("tunnel")
-	routedName = testlab.Name("routed")
-	bgpName    = testlab.Name("bgp")
-	tracedName = testlab.Name("traced")
-	faultsName = testlab.Name("faults")
-	followName = testlab.Name("follow")
-	shortName  = testlab.Name("short")
-	longName   = testlab.Name("long")
-	shotName   = testlab.Name("shot")
-	initName   = testlab.Name("init")
-	powerName  = testlab.Name("power")
-	absentName = testlab.Name("absent")
-	leftName   = testlab.Name("left")
-	updateName = testlab.Name("update")
-	emptyName  = testlab.Name("empty")
-	rebootName = testlab.Name("reboot")
+	meshNames   = []string{testlab.Name("1"), testlab.Name("2"), testlab.Name("3")}
+	egressName  = testlab.Name("egress")
+	strictName  = testlab.Name("strict")
+	lossyName   = testlab.Name("lossy")
+	alarmName   = testlab.Name("alarm")
+	rolesName   = testlab.Name("roles")
+	benchName   = testlab.Name("bench")
+	demoName    = testlab.Name("demo")
+	tourName    = testlab.Name("tour")
+	joinName    = testlab.Name("join")
+	backupName  = testlab.Name("backup")
+	rotateName  = testlab.Name("rotate")
+	tunnelName  = testlab.Name("tunnel")
+	routedName  = testlab.Name("routed")
+	bgpName     = testlab.Name("bgp")
+	tracedName  = testlab.Name("traced")
+	faultsName  = testlab.Name("faults")
+	followName  = testlab.Name("follow")
+	shortName   = testlab.Name("short")
+	longName    = testlab.Name("long")
+	shotName    = testlab.Name("shot")
+	initName    = testlab.Name("init")
+	powerName   = testlab.Name("power")
+	absentName  = testlab.Name("absent")
+	leftName    = testlab.Name("left")
+	updateName  = testlab.Name("update")
+	offlineName = testlab.Name("offline")
+	emptyName   = testlab.Name("empty")
+	rebootName  = testlab.Name("reboot")
 )
 
 // normal is the network between the sites, as in the demonstration.

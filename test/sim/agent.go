@@ -29,6 +29,8 @@ func (n *node) begin() {
 		a.renew()
 		a.poll()
 		a.recover()
+		a.workOffline()
+		a.save()
 		a.catchUp()
 	})
 }

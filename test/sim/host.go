@@ -24,6 +24,10 @@ type host struct {
 	mutes   map[string]time.Duration
 	stopped map[string]bool // pods whose cgroup the fence has frozen, by UID
 	disk    disk
+
+	// These two are synced to the disk.
+	lastState uint64            // the index of a view
+	exclusive map[string]uint64 // the epochs of the pods that no other node can have, by name
 }
 
 // A copied is a copy of a pod: one set of processes.

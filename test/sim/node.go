@@ -23,6 +23,7 @@ func newNode(w *world, name string) *node {
 	n := &node{w: w, name: name}
 	// Any two clocks differ by less than the tenth that a lease allows for.
 	n.host = &host{name: name, clock: clock{d: d, rate: 1 + (d.Float64()-0.5)*0.09}, up: true, images: map[string]*checkpoint{}, failed: map[string]bool{}, mutes: map[string]time.Duration{}, stopped: map[string]bool{}}
+	n.host.exclusive = map[string]uint64{}
 	n.host.kernel = &process{name: name + "/kernel", host: n.host}
 	n.agent = &process{name: name, host: n.host}
 	n.fence = newFence(n)

@@ -22,6 +22,7 @@ type proposal struct {
 // propose has a command committed, under one ID however often it is sent. done hears of the answer, or, after patience,
 // that the outcome is unknown. It hears nothing if the agent dies.
 func (l *log) propose(n *node, c state.Command, patience time.Duration, done func(r state.Result, known bool)) {
+	n.handOver(c)
 	l.proposed++
 	p := &proposal{id: fmt.Sprintf("p-%d", l.proposed), by: n, life: n.agent.life, command: c, slow: l.w.strikes(slowness(c))}
 	l.proposals[p.id] = p

@@ -41,6 +41,7 @@ const (
 	revived         rarity = "frozen_copy_revived"
 	refusedFailover rarity = "failover_of_earlier_reign_refused"
 	startedOver     rarity = "started_over"
+	startedOffline  rarity = "started_without_mesh"
 	lossReported    rarity = "loss_reported"
 	leaseRefused    rarity = "lease_refused"
 	fenceFired      rarity = "fence_fired"
@@ -55,7 +56,7 @@ func rare() []rarity {
 		unknownOutcome, lateApply, appliedAgain, duplicated, strayed, linkCut, elections, votersChanged,
 		agentDied, hostLost, hostSlept, hostPaused, viewStalled, clockJumped, fenceDied, diskFull, criuDied, restoreFailed, corrupted,
 		moved, pagedIn, bereft, cancelled, abortWon, activateWon, groupActivated, groupAborted, returned, movesTakenUp, begunAgain, foundRunning,
-		failedOver, failedOverMove, revived, refusedFailover, startedOver, lossReported,
+		failedOver, failedOverMove, revived, refusedFailover, startedOver, startedOffline, lossReported,
 		leaseRefused, fenceFired, fenceFiredAlone, fenceThawed, mutedAlone,
 	}
 }

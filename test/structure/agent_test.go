@@ -16,7 +16,7 @@ const agentInternal = "agent/internal/"
 // before it.
 var agentLayers = slices.Concat([]string{
 	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "landlock", "backlog", "sockets",
-	"cluster", "audit", "authz", "users", "ownership", "peer", "enroll", "podconfig", "secrets", "rotation",
+	"cluster", "audit", "authz", "users", "ownership", "peer", "enroll", "podconfig", "offline", "secrets", "rotation",
 	"staleness", "storage", "images",
 	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/policy",
 	"network/bgp", "network/neighbor", "network/stack",

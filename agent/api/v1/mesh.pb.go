@@ -177,7 +177,9 @@ type StatusResponse struct {
 	// Why this node's wall clock seems wrong, if it does.
 	ClockProblem string `protobuf:"bytes,28,opt,name=clock_problem,json=clockProblem,proto3" json:"clock_problem,omitempty"`
 	// The names of the copies that failovers have left.
-	Copies        []string `protobuf:"bytes,29,rep,name=copies,proto3" json:"copies,omitempty"`
+	Copies []string `protobuf:"bytes,29,rep,name=copies,proto3" json:"copies,omitempty"`
+	// Set while the node works from a saved state, because it has not reached a quorum since it started.
+	StateSaved    *timestamppb.Timestamp `protobuf:"bytes,30,opt,name=state_saved,json=stateSaved,proto3" json:"state_saved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +417,13 @@ func (x *StatusResponse) GetCopies() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetStateSaved() *timestamppb.Timestamp {
+	if x != nil {
+		return x.StateSaved
+	}
+	return nil
+}
+
 // BgpSession is this node's session with one router.
 type BgpSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -516,7 +525,7 @@ const file_mesh_proto_rawDesc = "" +
 	"mesh.proto\x12\tdrover.v1\x1a\fdrills.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x10migrations.proto\"\x0f\n" +
 	"\rStatusRequest\"\x13\n" +
 	"\x11RotateKeysRequest\"\x14\n" +
-	"\x12RotateKeysResponse\"\xdb\a\n" +
+	"\x12RotateKeysResponse\"\x98\b\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04site\x18\x02 \x01(\tR\x04site\x12\x18\n" +
@@ -552,7 +561,9 @@ const file_mesh_proto_rawDesc = "" +
 	"\fbgp_sessions\x18\x1a \x03(\v2\x15.drover.v1.BgpSessionR\vbgpSessions\x12\x14\n" +
 	"\x05trust\x18\x1b \x01(\tR\x05trust\x12#\n" +
 	"\rclock_problem\x18\x1c \x01(\tR\fclockProblem\x12\x16\n" +
-	"\x06copies\x18\x1d \x03(\tR\x06copies\"\xba\x01\n" +
+	"\x06copies\x18\x1d \x03(\tR\x06copies\x12;\n" +
+	"\vstate_saved\x18\x1e \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"stateSaved\"\xba\x01\n" +
 	"\n" +
 	"BgpSession\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x10\n" +
@@ -595,16 +606,17 @@ var file_mesh_proto_depIdxs = []int32{
 	6, // 1: drover.v1.StatusResponse.migrations:type_name -> drover.v1.Migration
 	7, // 2: drover.v1.StatusResponse.drill:type_name -> drover.v1.Drill
 	4, // 3: drover.v1.StatusResponse.bgp_sessions:type_name -> drover.v1.BgpSession
-	5, // 4: drover.v1.BgpSession.since:type_name -> google.protobuf.Timestamp
-	0, // 5: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
-	1, // 6: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
-	3, // 7: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
-	2, // 8: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
-	7, // [7:9] is the sub-list for method output_type
-	5, // [5:7] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	5, // 4: drover.v1.StatusResponse.state_saved:type_name -> google.protobuf.Timestamp
+	5, // 5: drover.v1.BgpSession.since:type_name -> google.protobuf.Timestamp
+	0, // 6: drover.v1.Mesh.Status:input_type -> drover.v1.StatusRequest
+	1, // 7: drover.v1.Mesh.RotateKeys:input_type -> drover.v1.RotateKeysRequest
+	3, // 8: drover.v1.Mesh.Status:output_type -> drover.v1.StatusResponse
+	2, // 9: drover.v1.Mesh.RotateKeys:output_type -> drover.v1.RotateKeysResponse
+	8, // [8:10] is the sub-list for method output_type
+	6, // [6:8] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_mesh_proto_init() }

@@ -19,16 +19,22 @@ type Reader struct {
 	state    State
 	once     sync.Once
 	caughtUp chan struct{}
+	offline  chan struct{}
 }
 
 // NewReader returns a reader that has not caught up yet.
-func NewReader(s State) *Reader { return &Reader{state: s, caughtUp: make(chan struct{})} }
+func NewReader(s State) *Reader {
+	return &Reader{state: s, caughtUp: make(chan struct{}), offline: make(chan struct{})}
+}
 
 // CaughtUp is closed by SetCaughtUp.
 func (r *Reader) CaughtUp() <-chan struct{} { return r.caughtUp }
 
 // SetCaughtUp records that the node has caught up.
 func (r *Reader) SetCaughtUp() { r.once.Do(func() { close(r.caughtUp) }) }
+
+// SetOffline ends all waiting, because the node works from its saved state. Call it at most once.
+func (r *Reader) SetOffline() { close(r.offline) }
 
 type waitedKey struct{}
 
@@ -42,6 +48,7 @@ func (r *Reader) Wait(ctx context.Context) context.Context {
 	defer timeout.Stop()
 	select {
 	case <-r.caughtUp:
+	case <-r.offline:
 	case <-ctx.Done():
 	case <-timeout.C:
 	}

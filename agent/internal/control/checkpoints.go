@@ -105,7 +105,7 @@ func (h *Checkpoints) checkLevel(name string) error {
 	if err != nil {
 		return err
 	}
-	if r := h.Pods.Quorum.View().Require(m.Requires()); !r.OK {
+	if r := h.Pods.State.View().Require(m.Requires()); !r.OK {
 		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	return nil

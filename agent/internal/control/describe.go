@@ -18,7 +18,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		Epoch: p.Epoch, Migration: p.Migration, Created: p.Created, Phase: api.PodUnknown,
 		Failover: string(p.Failover), Origin: originOf(p.Origin), Standby: standbyOf(p.Standby),
 	}
-	if n, ok := h.Quorum.View().Node(p.Node); ok {
+	if n, ok := h.State.View().Node(p.Node); ok {
 		out.Site = n.Site
 	}
 	if p.Kubernetes != nil {
@@ -46,6 +46,10 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 	}
 	if !here {
 		out.Reason = h.outageReason(p)
+		return out
+	}
+	if why := h.State.Waits(p); why != "" && !p.Stopped && !h.Runtime.Ready(p.UID) {
+		out.Phase, out.Reason = api.PodPending, why
 		return out
 	}
 	if why, ok := h.Recovery.Pending(p); ok && !p.Deleting && !p.Stopped {
@@ -76,7 +80,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Phase, out.Reason = api.PodFailed, errors.Join(err, manifestErr).Error()
 	default:
 		out.Phase, out.Reason = podPhase(m, status)
-		out.Reason = cmp.Or(objects.PendingUpdate(h.Quorum.View(), p), out.Reason)
+		out.Reason = cmp.Or(objects.PendingUpdate(h.State.View(), p), out.Reason)
 		out.Reason = cmp.Or(out.Reason, h.Supervisor.InputsProblem(p.UID))
 		if since, fenced := h.Fence.FrozenSince(p.UID); fenced && out.Phase == api.PodFrozen {
 			out.Reason = "no lease since " + since.UTC().Format("2006-01-02 15:04:05 MST") +

@@ -39,7 +39,7 @@ func (h *Pods) outageReason(p state.Pod) string {
 	if p.Node == "" || ready(p.Node) == "" {
 		return ""
 	}
-	return h.describeOutage(h.Quorum.View(), p, ready)
+	return h.describeOutage(h.State.View(), p, ready)
 }
 
 // maxListedNodes limits how many unsuitable nodes are named for a pod. In an outage, they are repeated for every pod in a list.

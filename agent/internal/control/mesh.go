@@ -36,7 +36,7 @@ type Mesh struct {
 
 // GetStatus implements [api.Mesh].
 func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
-	v := h.Quorum.View()
+	v := h.Pods.State.View()
 	nodes, err := h.Nodes.ListNodes(ctx)
 	if err != nil {
 		return api.Status{}, err
@@ -85,6 +85,11 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
+	if s.StateSaved = h.Pods.State.Saved(); !s.StateSaved.IsZero() {
+		s.FeatureLevel, s.UpgradeAvailable = uint32(v.FeatureLevel()), false
+		s.Problems = append(s.Problems, "this node has not reached a majority of the servers since it started: it runs the pods that no other node can have, "+
+			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST"))
+	}
 	if s.Leader == "" {
 		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
 			"until a majority of the servers is reachable")

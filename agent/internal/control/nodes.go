@@ -31,7 +31,7 @@ type Nodes struct {
 
 // ListNodes implements [api.Nodes].
 func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
-	v := h.Quorum.View()
+	v := h.Pods.State.View()
 	allocated, states := v.Allocations(), h.nodeStates()
 	var out []api.Node
 	for _, n := range v.Nodes() {

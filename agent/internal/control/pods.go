@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/offline"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/probe"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
@@ -19,7 +20,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
-	"github.com/drover-mesh/drover/state/quorum"
 )
 
 // Pods serves the API for pods.
@@ -30,7 +30,7 @@ type Pods struct {
 	Owner      *ownership.Owner
 	Probes     *probe.Manager
 	Proposer   *cluster.Proposer
-	Quorum     *quorum.Quorum
+	State      *offline.Mesh
 	Reader     *cluster.Reader
 	Readiness  func() cluster.Readiness
 	Measurer   *cluster.Measurer
@@ -144,7 +144,7 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 	out := h.describe(p)
 	out.Manifest = p.Manifest
 	if p.Node != h.Node.Name { // shown if the owner does not respond, which gossip may not have noticed yet
-		out.Reason = h.describeOutage(h.Quorum.View(), p, h.Readiness())
+		out.Reason = h.describeOutage(h.State.View(), p, h.Readiness())
 	}
 	return out, nil
 }

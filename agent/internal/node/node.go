@@ -27,6 +27,7 @@ const (
 	ReplicasDir    = "replicas"    // UID: standby data of other nodes' pods
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory
+	OfflineDir     = "offline"     // UID: proof that a pod may start without the mesh
 	JournalsDir    = "moves"       // journals of moves
 	HistoryFile    = "history"     // events and finished moves
 
@@ -66,6 +67,7 @@ func (n *Node) MakeDirs() error {
 	for _, dir := range []string{
 		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(ChainsDir),
 		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir), n.StatePath(CopiesDir),
+		n.StatePath(OfflineDir),
 	} {
 		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return err

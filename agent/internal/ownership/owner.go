@@ -18,6 +18,8 @@ type Owner struct {
 	Node   *node.Node
 	Driver driver.Inventory
 	State  cluster.State
+	// Waits says why a pod that State places here may not be this node's, or returns "". It may be nil.
+	Waits func(state.Pod) string
 
 	mu    sync.Mutex
 	locks map[string]lock // by UID
@@ -26,8 +28,16 @@ type Owner struct {
 // Owns returns the current record of a pod, and whether this node owns it with no move in progress. The result stays valid
 // while the caller holds the pod's lock, because a pod can't move away without this node.
 func (o *Owner) Owns(s state.Pod) (state.Pod, bool) {
+	waits := o.waits(s) // first: once it is "" for all pods, the view is current
 	current, ok := o.State.View().Pod(s.Name)
-	return current, ok && current.UID == s.UID && current.Node == o.Node.Name && current.Migration == ""
+	return current, ok && waits == "" && current.UID == s.UID && current.Node == o.Node.Name && current.Migration == ""
+}
+
+func (o *Owner) waits(s state.Pod) string {
+	if o.Waits == nil {
+		return ""
+	}
+	return o.Waits(s)
 }
 
 // StillOwns is [Owner.Owns] on the latest committed state, and also compares the epoch. The local view may not yet show that a
@@ -70,6 +80,9 @@ func (o *Owner) AwaitsStart(s state.Pod) (bool, error) {
 // LockOwned locks a pod of this node for a user's request, and returns its current record. The caller must call Unlock. what
 // describes the request in errors.
 func (o *Owner) LockOwned(what string, s state.Pod) (state.Pod, error) {
+	if why := o.waits(s); why != "" {
+		return s, api.Errorf(api.Unavailable, what, "%s", why).WithCure("this needs a majority of the servers: see drover status")
+	}
 	if !o.Lock(s.UID) {
 		return s, api.Errorf(api.FailedPrecondition, what, "it is being started, moved or removed").WithCure("try again when that has ended")
 	}

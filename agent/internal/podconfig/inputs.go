@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -19,7 +20,7 @@ const (
 )
 
 // Inputs is what a pod's variables and files are made from, apart from its manifest. It holds Secret values, so it is stored
-// only on a tmpfs. That tmpfs moves with the pod: this is a stored format.
+// only on a tmpfs, and by package offline. That tmpfs moves with the pod: this is a stored format.
 type Inputs struct {
 	Node        string            `json:"node"`
 	HostIP      string            `json:"host_ip"`
@@ -40,6 +41,16 @@ func (in Inputs) Equal(other Inputs) bool {
 	return in.Node == other.Node && in.HostIP == other.HostIP && maps.Equal(in.Labels, other.Labels) &&
 		maps.Equal(in.Annotations, other.Annotations) &&
 		maps.EqualFunc(in.Objects, other.Objects, func(a, b Object) bool { return a.Version == b.Version })
+}
+
+// HasSecret reports whether one of the objects is a Secret.
+func (in Inputs) HasSecret() bool {
+	for ref := range in.Objects {
+		if strings.HasPrefix(ref, Ref{Kind: state.ObjectSecret}.String()) {
+			return true
+		}
+	}
+	return false
 }
 
 // Secrets decrypts what a pod uses of a Secret.

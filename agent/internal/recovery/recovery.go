@@ -17,7 +17,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/resume"
-	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
 	"github.com/drover-mesh/drover/state"
 )
@@ -59,14 +58,19 @@ type Recovery struct {
 }
 
 // Run reconciles the pods periodically until ctx ends. Once is not enough: a recovered move may finish later, or a pod may have
-// been deleted while this node was disconnected. arriving reports whether a pod has an incoming move.
-func (rc *Recovery) Run(ctx context.Context, arriving func(uid string) bool) {
+// been deleted while this node was disconnected. arriving reports whether a pod has an incoming move. joined is closed when the
+// node has reached the mesh.
+func (rc *Recovery) Run(ctx context.Context, joined <-chan struct{}, arriving func(uid string) bool) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
 	for {
 		rc.reconcile(ctx, &workers, arriving)
-		if !task.Sleep(ctx, reconcileInterval) {
+		select {
+		case <-ctx.Done():
 			return
+		case <-joined:
+			joined = nil
+		case <-time.After(reconcileInterval):
 		}
 	}
 }

@@ -74,7 +74,7 @@ func (s *Server) API(ctx context.Context, g *errgroup.Group, socket net.Listener
 	s.Dispatch.Mount(mesh, options...)
 	mesh.Handle("POST "+cluster.ForwardPath, cluster.ServeForwards(s.Quorum))
 
-	g.Go(func() error { return api.Serve(ctx, socket, s.Metrics.Beside(control), s.Log) })
+	g.Go(func() error { return api.Serve(ctx, socket, s.Metrics.Beside(s.withStateAge(control)), s.Log) })
 	g.Go(func() error { return api.Serve(ctx, s.Links.Transport.Listener(transport.API), mesh, s.Log) })
 }
 

@@ -17,8 +17,10 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/history"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/offline"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/backup"
+	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -36,6 +38,7 @@ type Links struct {
 	Transport   *transport.Transport
 	Peers       *http.Client    // for the control API of other nodes
 	Backups     *backup.Service // set by OpenQuorum
+	Offline     *offline.Mesh   // set by OpenQuorum
 }
 
 // Connect joins the gossip and listens for other nodes.
@@ -78,12 +81,19 @@ func (l *Links) OpenQuorum(ctx context.Context, n *node.Node, c configs.Config, 
 	if err != nil {
 		return nil, err
 	}
+	records, err := offline.Load(n.StatePath(node.OfflineDir), log)
+	if err != nil {
+		return nil, err
+	}
 	streams := cluster.RaftStreams{Transport: l.Transport}
 	q, err := quorum.Open(ctx, quorum.Config{
 		Node: c.Node, Dir: n.StatePath("raft"),
 		Server: c.Role == configs.Server, Bootstrap: servers, Peers: l.Members.Alive,
 		DeadAfter: time.Duration(c.DeadServerAfter), Lease: time.Duration(c.Lease), Clock: cluster.Clocks, Committed: history.Commits(commits),
 		Dial: streams.Dial, Listen: streams.Listen, Forward: cluster.Forwarder{Peers: l.Peers}.Forward, Guard: l.Guard, Log: log,
+		BeforePropose: func(ctx context.Context, q *quorum.Quorum, c state.Command) (func(), error) {
+			return records.BeforePropose(ctx, q, c)
+		},
 	})
 	if err != nil {
 		return nil, err
@@ -91,5 +101,6 @@ func (l *Links) OpenQuorum(ctx context.Context, n *node.Node, c configs.Config, 
 	l.Revocations.Follow(q)
 	l.Trust.Follow(q)
 	l.Backups = &backup.Service{Config: c, Mesh: q, Identity: l.Transport.Identity, Log: log}
+	l.Offline = &offline.Mesh{State: q, Node: c.Node, Records: records}
 	return q, nil
 }

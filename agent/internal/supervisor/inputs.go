@@ -26,8 +26,9 @@ func (su *Supervisor) fetchInputs(ctx context.Context, p state.Pod) (*podconfig.
 	if !needed {
 		return nil, nil
 	}
-	next, err := cmp.Or(has, &podconfig.Inputs{}).Update(ctx, su.State.View(), p, su.Secrets)
-	if has == nil && err != nil || has != nil && has.Equal(next) {
+	known := cmp.Or(has, su.Stored.Inputs(p))
+	next, err := cmp.Or(known, &podconfig.Inputs{}).Update(ctx, su.State.View(), p, su.Secrets)
+	if known == nil && err != nil || has != nil && has.Equal(next) {
 		return nil, err
 	}
 	return &next, err
@@ -51,6 +52,7 @@ func (su *Supervisor) provideInputs(ctx context.Context, p state.Pod) error {
 	next, err := su.fetchInputs(ctx, p)
 	if next != nil {
 		err = su.Runtime.SetInputs(p.UID, *next)
+		su.Stored.InputsChanged()
 	}
 	if err != nil && su.awaitsInputs(p.UID) {
 		return api.Errorf(api.FailedPrecondition, "configuring pod "+p.Name, "%w", err).
@@ -62,6 +64,7 @@ func (su *Supervisor) provideInputs(ctx context.Context, p state.Pod) error {
 // inputsCheck is the result of the last update of a pod's inputs.
 type inputsCheck struct {
 	index   uint64 // of the committed state
+	latest  string // an offline node counts the index on by itself
 	at      time.Time
 	problem string
 }
@@ -87,14 +90,14 @@ func (su *Supervisor) RunInputs(ctx context.Context, arriving func(uid string) b
 			}
 			last := su.lastCheck(p.UID)
 			checks[p.UID] = last
-			if last.index == v.Index() && (last.problem == "" || time.Since(last.at) < inputsRetry) || arriving(p.UID) {
+			if last.index == v.Index() && last.latest == v.Latest() && (last.problem == "" || time.Since(last.at) < inputsRetry) || arriving(p.UID) {
 				continue
 			}
 			problem, done := su.updateInputs(ctx, p)
 			if !done || ctx.Err() != nil {
 				continue
 			}
-			checks[p.UID] = inputsCheck{index: v.Index(), at: time.Now(), problem: problem}
+			checks[p.UID] = inputsCheck{index: v.Index(), latest: v.Latest(), at: time.Now(), problem: problem}
 			if problem != "" && problem != last.problem {
 				su.Events.Emit(events.Event{Type: events.Warning, Reason: "ConfigFailed", Pod: p.Name, Series: problem, Message: problem})
 			}
@@ -118,6 +121,7 @@ func (su *Supervisor) updateInputs(ctx context.Context, p state.Pod) (problem st
 			return "", false
 		}
 		err = cmp.Or(su.Runtime.SetInputs(p.UID, *next), err)
+		su.Stored.InputsChanged()
 	}
 	switch {
 	case err == nil:

@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/offline"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/teardown"
@@ -37,6 +38,7 @@ type Supervisor struct {
 	Proposer *cluster.Proposer
 	Router   *network.Router
 	Secrets  podconfig.Secrets
+	Stored   *offline.Records
 	Teardown *teardown.Teardown
 	Driver   *host.Driver
 	Events   *events.Log

@@ -11,6 +11,7 @@ var firstMoves = []string{
 
 // atMostOneCopy are the mesh tests which show that a pod never runs twice. Every sample has them.
 var atMostOneCopy = []string{
+	"TestANodeWorksWithoutTheMeshAfterAReboot",
 	"TestAShortCutFailsNothingOver",
 	"TestFenceNeedsNoAgent",
 	"TestFrozenCopyIsRevivedWhenTheTargetIsLost",

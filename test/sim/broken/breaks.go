@@ -52,6 +52,11 @@ func Breaks() []Break {
 			"	s.record(s.step())\n	if s.step() == Restore {\n",
 			"	switch s.step() {\n	case Presync, Precopy, Freeze:\n		s.do(s.step())\n		return\n	}\n	s.record(s.step())\n	if s.step() == Restore {\n",
 		}}},
+		{"last state trusted", []Edit{{
+			"state/offline.go",
+			"	case Reserve:\n		return c.Pod\n",
+			"	case Reserve:\n",
+		}}},
 		{"epoch reused", []Edit{{
 			"state/return.go",
 			"pod.Node, pod.Epoch, pod.Migration = g.Source, g.Epoch+1, \"\"",

@@ -32,6 +32,7 @@ type Config struct {
 	// Kubernetes is set on a node of a cluster, whose own DNS, Services and policy stay in charge.
 	Kubernetes bool
 	State      cluster.State
+	Announced  follow.State // the part of State whose addresses this node may attract
 	Router     *network.Router
 	Flows      *flows.Carrier
 	Members    *gossip.Mesh
@@ -64,11 +65,11 @@ func New(c Config) *Stack {
 		s.addHostParts(c)
 	}
 	s.BGP = bgp.New(bgp.Config{
-		BGP: c.Agent.BGP, Node: c.Node.Name, RouterID: c.Agent.Address.Addr(), ServesServices: s.servesServices.Load, State: c.State, Log: c.Log.With("part", "bgp"),
+		BGP: c.Agent.BGP, Node: c.Node.Name, RouterID: c.Agent.Address.Addr(), ServesServices: s.servesServices.Load, State: c.Announced, Log: c.Log.With("part", "bgp"),
 	})
 	proxy := &neighbor.Proxy{
 		Node: c.Node.Name, Interface: c.Agent.Neighbors.Interface, LoadBalancerNodes: c.Agent.Neighbors.LoadBalancerNodes,
-		Members: c.Members.Members, ServesServices: s.servesServices.Load, State: c.State, Log: c.Log.With("part", "neighbor"),
+		Members: c.Members.Members, ServesServices: s.servesServices.Load, State: c.Announced, Log: c.Log.With("part", "neighbor"),
 	}
 	s.others = append(s.others, s.BGP.Run, proxy.Run, c.Flows.Cleaner(c.Log).Run)
 	c.Router.AfterFlush = s.restoreTables
@@ -121,7 +122,7 @@ func (s *Stack) restoreTables(ctx context.Context) {
 	}
 }
 
-// Run runs all parts until ctx ends. The agent must have caught up with the committed state.
+// Run runs all parts until ctx ends. The agent must have caught up with the committed state, or work from its saved one.
 func (s *Stack) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	for _, t := range s.tables {

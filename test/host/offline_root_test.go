@@ -1,0 +1,78 @@
+//go:build root
+
+package host
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/test/lab"
+)
+
+// fra is a plain node of a strict mesh, whose only server is nyc.
+func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
+	const (
+		server  = `$s = IO::Socket::INET->new(LocalPort => 80, Listen => 5, ReuseAddr => 1); while ($c = $s->accept) { print $c "$ENV{WORD} $ENV{KEY}"; close $c }`
+		request = `$c = IO::Socket::INET->new(PeerAddr => "stock:80", Timeout => 3); print $c ? <$c> : "failed: $@"`
+	)
+	m := ownLab(t, lab.Options{Name: offlineName, Strict: true})
+	m.server = "nyc"
+	m.connect(t)
+	require.NoError(t, m.load(t.Context(), "nyc", "nginx", images["nginx"]))
+	m.applyAll(t,
+		"{apiVersion: v1, kind: ConfigMap, metadata: {name: c}, data: {WORD: open}}",
+		"{apiVersion: v1, kind: Secret, metadata: {name: s}, stringData: {KEY: sesame}}",
+		"{apiVersion: v1, kind: Service, metadata: {name: stock}, spec: {selector: {app: stock}, ports: [{port: 80}]}}",
+		`{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: tills}, spec: {podSelector: {matchLabels: {app: stock}},
+  ingress: [{from: [{podSelector: {matchLabels: {app: till}}}]}]}}`,
+		fmt.Sprintf(`{apiVersion: v1, kind: Pod, metadata: {name: stock, labels: {app: stock}}, spec: {nodeName: fra, terminationGracePeriodSeconds: 0,
+  containers: [{name: main, image: nginx, command: [perl, -MIO::Socket::INET, -e, %q], envFrom: [{configMapRef: {name: c}}, {secretRef: {name: s}}],
+  readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 1},
+  livenessProbe: {exec: {command: [sh, -c, "! rm /sick"]}, periodSeconds: 3, timeoutSeconds: 30, failureThreshold: 1}}]}}`, `$SIG{PIPE} = "IGNORE"; `+server),
+		sleeper("till, labels: {app: till}", "", "echo ran"), sleeper("guest", "", "true"), sleeper("stopped", "", "true"),
+		sleeper("leased", "drover.dev/failover: restart", "true"))
+	ask := func(pod, want string) {
+		t.Helper()
+		m.awaitOutput(t, "fra", want, "pod", "exec", pod, "--", "perl", "-MIO::Socket::INET", "-e", request)
+	}
+	m.awaitListed(t, "guest .*Running", "stopped .*Running", "leased .*Running")
+	ask("till", "^open sesame$")
+
+	// The saved state is made to lag behind a hand-over. An agent saves it when it stops.
+	require.NoError(t, m.StopAgent(t.Context(), "nyc"))
+	require.NoError(t, m.StopAgent(t.Context(), "fra"))
+	m.inSite(t, "fra", "cp /var/lib/drover/last-state /var/lib/drover/earlier")
+	require.NoError(t, m.KeepAgent(t.Context(), "fra", true))
+	ask("till", "^open sesame$") // an agent restart without a quorum
+	m.heal(t)
+	m.awaitWhole(t)
+	m.awaitOutput(t, "nyc", "stopped", "pod", "stop", "stopped")
+	require.Equal(t, "600", m.inSite(t, "fra", "stat -c %a $(grep -l KEY /var/lib/drover/offline/*)"))
+	require.NoError(t, m.StopAgent(t.Context(), "nyc"))
+	require.NoError(t, m.StopAgent(t.Context(), "fra"))
+	m.inSite(t, "fra", "mv /var/lib/drover/earlier /var/lib/drover/last-state")
+	m.crash(t, "fra")
+	m.boot(t, "fra")
+
+	ask("till", "^open sesame$")
+	ask("guest", "^failed: .*timeout")
+	for _, args := range [][]string{{"ls"}, {"logs", "till", "-c", "first"}, {"exec", "stock", "--", "sh", "-c", ">/sick"}} {
+		stdout, stderr, exit := m.drover(t, "fra", append([]string{"pod"}, args...)...)
+		require.Zero(t, exit, stderr)
+		require.Regexp(t, `state that it saved \d\w+ ago`, stderr)
+		t.Log(stdout, stderr)
+	}
+	m.awaitOutput(t, "fra", `(?m)^stock +1/1 +Running +2`, "pod", "ls")
+	ask("till", "^open sesame$")
+	for _, name := range []string{"leased", "stopped"} {
+		m.awaitOutput(t, "fra", "(?s)Pending.*it waits for the mesh", "pod", "get", name)
+	}
+	t.Log(m.drover(t, "fra", "status"))
+
+	m.heal(t)
+	m.awaitListed(t, "leased .*Running", "stopped .*Stopped", "stock +1/1 +Running +2")
+	m.do(t, "nyc", "delete", "pod", "stock")
+	require.Empty(t, m.inSite(t, "fra", "grep -l KEY /var/lib/drover/offline/* || true"))
+}
