@@ -124,3 +124,20 @@ func TestRaftFilesOfLevel7Open(t *testing.T) {
 		assert.Contains(t, kinds, kind)
 	}
 }
+
+// level8 is the commit that wrote the fixtures of feature level 8, see testdata/write/copies.
+const level8 = "9e0403fd"
+
+func TestRaftFilesOfLevel8Open(t *testing.T) {
+	found, err := quorum.Inspect(fixture.Unpack(t, level8, "raft"), slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	assert.Len(t, found.View.Copies(), 6)
+
+	var snapshot bytes.Buffer
+	require.NoError(t, found.View.Snapshot(&snapshot))
+	assert.JSONEq(t, string(read(t, "testdata/"+level8, "state.json")), snapshot.String(), "a field is lost")
+	kinds := roundTripCommands(t, "testdata/"+level8)
+	for _, kind := range []state.Kind{state.KindUseCopy, state.KindDeleteCopy, state.KindReportCopy, state.KindFailoverUpdate} {
+		assert.Contains(t, kinds, kind)
+	}
+}
