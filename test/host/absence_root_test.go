@@ -47,6 +47,7 @@ func TestNodesWithInvalidCertificatesReturnByThemselves(t *testing.T) {
 	require.NoError(t, m.StartAgent(t.Context(), server))
 	require.NoError(t, m.StartAgent(t.Context(), removed))
 	m.boot(t, plain)
+	require.NoError(t, m.StartAgent(t.Context(), plain))
 	m.awaitOutput(t, server, "^3\n6\n$", "logs", "till")
 	valid := func(site string) bool {
 		id, err := transport.LoadIdentity(identity(site))

@@ -43,7 +43,7 @@ const (
 func TestTheOldHostsFilesOutliveAFailover(t *testing.T) {
 	m := ownLab(t, lab.Options{Name: leftName})
 	require.NoError(t, m.load(t.Context(), "fra", "nginx", images["nginx"]))
-	m.run(t, "fra", []byte(keeper("db", "fra", standbyOnNYC+"1h, drover.dev/file-identity: keep", noGrace, sleeps)))
+	m.run(t, "fra", []byte(keeper("db", "fra", standbyOnNYC+"1h, storage.drover.dev/file-identity: keep", noGrace, sleeps)))
 	m.run(t, "fra", []byte(keeper("idle", "fra", standbyOnNYC+"1h", noGrace, sleeps)))
 	m.awaitOutput(t, "fra", `(?s)"taken".*"taken"`, "pod", "ls", "-o", "json")
 	m.do(t, "fra", "pod", "exec", "db", "--", "sh", "-c", "echo paid >/v/log; echo own >/log; sync /v/log /log /v /")

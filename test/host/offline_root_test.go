@@ -67,7 +67,7 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 	m.awaitOutput(t, "fra", `(?m)^stock +1/1 +Running +2`, "pod", "ls")
 	ask("till", "^open sesame$")
 	for _, name := range []string{"leased", "stopped"} {
-		m.awaitOutput(t, "fra", "(?s)Pending.*it waits for the mesh", "pod", "get", name)
+		m.awaitOutput(t, "fra", `(?s)"phase": "Pending".*it waits for the mesh`, "pod", "get", name, "-o", "json")
 	}
 	t.Log(m.drover(t, "fra", "status"))
 
