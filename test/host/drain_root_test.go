@@ -208,10 +208,13 @@ func TestNodeCommands(t *testing.T) {
 
 	run(0, "node", "label", "nyc", "disk=ssd")
 	require.Contains(t, run(6, "node", "label", "nyc", "disk=hdd"), "--overwrite")
-	require.Contains(t, run(0, "pod", "explain", "redis"), "If it had to leave, it would go to fra")
-	run(0, "node", "cordon", "fra")
-	require.Contains(t, run(0, "pod", "explain", "redis"), "If it had to leave, it would go to nyc")
-	run(0, "node", "uncordon", "fra")
+	// With both open, the link rates that earlier tests have measured would decide.
+	m.opened(t, "nyc")
+	for cordoned, other := range map[string]string{"fra": "nyc", "nyc": "fra"} {
+		run(0, "node", "cordon", cordoned)
+		require.Contains(t, run(0, "pod", "explain", "redis"), "If it had to leave, it would go to "+other)
+		run(0, "node", "uncordon", cordoned)
+	}
 	run(0, "node", "label", "nyc", "disk-")
 
 	require.Contains(t, run(6, "node", "rm", "ams"), "drover node drain ams")
