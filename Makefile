@@ -17,6 +17,7 @@ BREAK   ?=
 # For `make crash` and `make soak`: how many cases, 0 for all; how long to soak.
 CASES   ?= 0
 MINUTES ?= 60
+STEPS   ?= 40
 # For `make deb`: amd64 or arm64. It is not read from the environment, where ARCH often means something else.
 NATIVE   = $(shell $(GO) env GOHOSTARCH)
 ARCH     = $(NATIVE)
@@ -68,7 +69,7 @@ TAGS = root,hosts,long,matrix,upgrade,packaging,kubernetes,observability
 RUNNER = $(GO) build -o build/test-runner ./test/internal/runner; GO=$(GO) exec build/test-runner -run '$(subst ','\'',$(value RUN))'
 suites = $(RUNNER) -suites '$(1)' $(2) -- $(ARGS)
 
-.PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash soak compat test-upgrade
+.PHONY: fuzz kubernetes manifests power sim sim-breaks matrix build man deb cross test-package deps demo test test-hosts check lint vuln bench bench-table clean proto fmt help tools crash life soak compat test-upgrade
 .PHONY: unit-tests test-mesh test-strict test-observability lab-kubernetes demo-kubernetes test-kubernetes test-kubernetes-sample
 .PHONY: test-all test-list test-sample test-race test-components test-prerequisites crash-program
 
@@ -227,6 +228,11 @@ crash-program:
 crash: crash-program ## inject each fault at each step of a move, on a real mesh; writes build/crash.json (all: an hour; CASES=10 SEED=1: 3)
 	@rm -rf build/crash-logs
 	build/crash -cases $(CASES) -seed $(or $(SEED),1) -report build/crash.json -logs build/crash-logs
+
+life: crash-program ## mix STEPS=40 operations and faults by SEED=1, under clients that write; writes build/life.json
+	@[ '$(STEPS)' -gt 0 ] || { echo 'life: STEPS must be a number above 0' >&2; exit 2; }
+	@rm -rf build/life-logs build/life.json
+	build/crash -life $(STEPS) -seed $(or $(SEED),1) -report build/life.json -logs build/life-logs $(ARGS)
 
 soak: crash-program ## move pods and inject faults at random for MINUTES=60, and look whether anything grows; writes build/soak.json
 	@rm -rf build/soak-logs

@@ -31,6 +31,7 @@ func Name() string { return namePrefix + strconv.Itoa(os.Getpid()) }
 type Options struct {
 	Sites      int
 	Disk       int64  // the size of each site's own disk; with 0 the sites share the host's
+	Strict     bool   // the last site is the only server
 	Executable string // drover; the default is this program
 }
 
@@ -53,6 +54,7 @@ func Up(ctx context.Context, o Options) (*Mesh, error) {
 	}
 	l, err := lab.Up(ctx, lab.Options{
 		Name: Name(), Sites: o.Sites, Executable: o.Executable, Conditions: wan.Conditions{Rate: linkRate, Delay: linkDelay}, Hosts: hosts, Drills: true,
+		Strict: o.Strict,
 	}, func(string) {})
 	if err != nil {
 		return nil, err

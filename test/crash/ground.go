@@ -28,6 +28,7 @@ type ground struct {
 	out     io.Writer
 	drover  string
 	redis   drilllab.Subject
+	strict  bool // with one server, which a backup can restore
 	freezer string
 	clean   map[string]lab.Footprint // of each site without a pod
 	used    map[string]seen          // by it and its agent then
@@ -41,7 +42,7 @@ func newGround(ctx context.Context, o options, out io.Writer) (*ground, error) {
 	if _, err := os.Stat(drover); err != nil {
 		return nil, fmt.Errorf("%w: run make build", err)
 	}
-	g := &ground{out: out, drover: drover, freezer: freezerRoot()}
+	g := &ground{out: out, drover: drover, freezer: freezerRoot(), strict: o.life > 0 && o.seed%3 == 0}
 	if g.redis, err = drilllab.Redis(ctx, g.say); err != nil {
 		return nil, err
 	}
@@ -51,25 +52,33 @@ func newGround(ctx context.Context, o options, out io.Writer) (*ground, error) {
 	return g, nil
 }
 
+// server returns a site whose node may do everything.
+func (g *ground) server() string {
+	if g.strict {
+		return g.Sites()[sites-1].Name
+	}
+	return g.Sites()[0].Name
+}
+
 func (g *ground) say(line string) { fmt.Fprintln(g.out, "crash:", line) }
 
 // up starts the lab, gives each site the image, and lets a pod go round once, so that all is there that the first one makes.
 func (g *ground) up(ctx context.Context) error {
 	begun := time.Now()
 	var err error
-	if g.Mesh, err = drilllab.Up(ctx, drilllab.Options{Sites: sites, Disk: diskSize, Executable: g.drover}); err != nil {
+	if g.Mesh, err = drilllab.Up(ctx, drilllab.Options{Sites: sites, Disk: diskSize, Executable: g.drover, Strict: g.strict}); err != nil {
 		return err
 	}
 	if err := g.LoadImages(ctx, g.redis, g.say); err != nil {
 		return err
 	}
-	first := g.Sites()[0].Name
+	first := g.server()
 	if _, err := g.Run(ctx, g.redis, first); err != nil {
 		return err
 	}
 	for i := range g.Sites() {
 		to := g.Sites()[(i+1)%sites].Name
-		if _, err := g.Client(g.Sites()[i].Name).Migrate(ctx, podName, to, api.MoveOptions{}, silent{}); err != nil {
+		if _, err := g.Client(first).Migrate(ctx, podName, to, api.MoveOptions{}, silent{}); err != nil {
 			return err
 		}
 	}

@@ -183,7 +183,7 @@ func (g *ground) clear(ctx context.Context, r *result) {
 
 // removeCopies removes the files that failovers have left on purpose.
 func (g *ground) removeCopies(ctx context.Context) error {
-	server := g.Client(g.Sites()[0].Name)
+	server := g.Client(g.server())
 	all, err := server.ListCopies(ctx)
 	for _, c := range all {
 		err = errors.Join(err, server.RemoveCopy(ctx, c.Name))

@@ -24,6 +24,7 @@ type options struct {
 	seed   uint64        // of the sample, of who moves where, and of a soak
 	only   string        // part of a case's name
 	soak   time.Duration // instead of the table
+	life   int           // steps, instead of the table
 	logs   string        // directory for the agents' logs if something fails
 }
 
@@ -35,6 +36,7 @@ func main() {
 	flag.Uint64Var(&o.seed, "seed", 1, "`seed` of all that is chosen")
 	flag.StringVar(&o.only, "only", "", "only cases whose name contains this `text`, such as source.final or target-host")
 	flag.DurationVar(&o.soak, "soak", 0, "move and strike at random for so long, instead of the table")
+	flag.IntVar(&o.life, "life", 0, "mix this `number` of operations and faults, instead of the table; -only lists their kinds")
 	flag.StringVar(&o.logs, "logs", "", "`directory` for the agents' logs of cases that failed")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -69,6 +71,9 @@ func run(ctx context.Context, o options, out io.Writer) (err error) {
 			err = errors.Join(err, fmt.Errorf("left behind on this machine: %v", leaks))
 		}
 	}()
+	if o.life > 0 {
+		return live(ctx, g, o)
+	}
 	if o.soak > 0 {
 		return soak(ctx, g, o)
 	}
