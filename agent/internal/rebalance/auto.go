@@ -75,6 +75,9 @@ func anyOptsIn(v state.View) bool {
 
 func history(v state.View) (past []state.PastMove) {
 	for _, m := range v.Rebalanced() {
+		if time.Until(m.At) > time.Hour { // a wrong clock has dated it, and it would use up the budget until then
+			continue
+		}
 		if m.Failed { // the next attempt then counts as a return, so a pod that can't move is tried less and less often
 			m.From = m.To
 		}

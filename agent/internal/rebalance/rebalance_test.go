@@ -288,3 +288,13 @@ func TestAnIdleLoopAsksNoNode(t *testing.T) {
 		})
 	}
 }
+
+func TestMovesFromTheFutureDoNotCount(t *testing.T) {
+	m := newMesh(t, state.LevelPlacement)
+	for uid, at := range map[string]time.Time{"now": time.Now(), "ahead": time.Now().AddDate(0, 2, 0)} {
+		m.Commit(t, state.RecordRebalance{Moves: []state.RebalancedMove{{Pod: uid, UID: uid, From: "ams", To: "fra", At: at}}})
+	}
+	past := history(m.View())
+	require.Len(t, past, 1)
+	require.Equal(t, "now", past[0].UID)
+}
