@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -40,19 +41,14 @@ const (
 
 func (s *Store) dir(c state.Copy) string { return s.Node.StatePath(node.CopiesDir, c.Name) }
 
-// Left returns the copies of what failovers have left on a node, and that it has not reported yet.
-func Left(v state.View, node string) (all []state.Copy) {
-	for _, c := range v.CopiesAt(node) {
-		if c.Pending && c.Kind != state.CopyStandby {
-			all = append(all, c)
-		}
-	}
-	return all
+// Left returns the copies of what failovers have left on this node, and that are still in their old place.
+func (s *Store) Left(v state.View) []state.Copy {
+	return slices.DeleteFunc(v.CopiesAt(s.Node.Name), func(c state.Copy) bool { return !c.Pending || c.Kind == state.CopyStandby || exists(s.dir(c)) })
 }
 
 // SetAside saves the files that a pod has left here, before the pod is removed. They must not be in use. It is idempotent.
 func (s *Store) SetAside(ctx context.Context, v state.View, uid string) error {
-	for _, c := range Left(v, s.Node.Name) {
+	for _, c := range s.Left(v) {
 		if c.UID != uid {
 			continue
 		}
@@ -152,11 +148,13 @@ func (s *Store) remove(c state.Copy) error {
 	return errors.Join(os.RemoveAll(s.dir(c)), os.RemoveAll(s.dir(c)+draftSuffix))
 }
 
-// empty reports whether a copy has only directories, and the empty files that runc makes as mount points.
+// empty reports whether a copy has only directories and what runc makes: /dev, and empty files as mount points.
 func (s *Store) empty(c state.Copy) (bool, error) {
 	empty, roots := true, filepath.Join(s.dir(c), dataDir, driver.RootPrefix)+"/"
 	err := filepath.Walk(s.dir(c), func(path string, info fs.FileInfo, err error) error {
-		if err != nil || info.IsDir() || c.Kind == state.CopyFiles && strings.HasPrefix(path, roots) && info.Size() == 0 {
+		name, inRoot := strings.CutPrefix(path, roots)
+		_, name, _ = strings.Cut(name, "/")
+		if err != nil || info.IsDir() || c.Kind == state.CopyFiles && inRoot && (info.Size() == 0 || strings.HasPrefix(name, "dev/")) {
 			return err
 		}
 		empty = false

@@ -10,7 +10,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/copies"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -121,7 +120,7 @@ func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 			all = append(all, pod)
 		}
 	}
-	for _, c := range copies.Left(v, sc.Node.Name) {
+	for _, c := range sc.Teardown.Copies.Left(v) {
 		if !ours[c.UID] && !slices.ContainsFunc(all, func(pod state.Pod) bool { return pod.UID == c.UID }) {
 			all = append(all, minimalPod(c.UID, driver.Info{Name: c.Pod, Containers: c.Containers}))
 		}

@@ -95,7 +95,9 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 		if err := t.Replicas.Demote(p); err != nil {
 			return err
 		}
-		t.Cache.Add(t.Driver, p)
+		if p.Manifest != nil { // else the mesh has forgotten the pod
+			t.Cache.Add(t.Driver, p)
+		}
 	} else if err := t.Cache.Remove(p.UID); err != nil {
 		return err
 	}
