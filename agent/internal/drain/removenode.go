@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
 	"github.com/drover-mesh/drover/state"
 )
@@ -40,7 +41,7 @@ func (dr *Drainer) RemoveNode(ctx context.Context, name string, o api.RemoveNode
 		}
 	}
 	unreachable := dr.Readiness()(name)
-	if e := cmp.Or(offerStandbys(what, unreachable, v, name, o), removalRefused(what, unreachable, lost, o)); e != nil {
+	if e := cmp.Or(offerStandbys(what, unreachable, v, name, o), removalRefused(what, unreachable, lost, o), keepLastStandby(what, v, dr.Readiness(), name, o)); e != nil {
 		return api.Removal{}, e
 	}
 	c := state.ForgetNode{Name: name, DeletePods: len(lost.Pods)+len(lost.Volumes) > 0, UseStandbys: o.UseStandbys, At: time.Now()}
@@ -94,6 +95,24 @@ func offerStandbys(what, unreachable string, v state.View, node string, o api.Re
 	}
 	return api.Errorf(api.FailedPrecondition, what, "%s, and it has pods or volumes; %s", unreachable, strings.Join(all, ", ")).
 		WithCure("if the host or its agent can be restarted, do that, and drain it.\nOtherwise switch it off; then drover node rm " + node + " --delete-pods " + then)
+}
+
+// keepLastStandby refuses to remove a node with a standby whose original is on a node that is down.
+func keepLastStandby(what string, v state.View, ready cluster.Readiness, node string, o api.RemoveNodeOptions) (refusal *api.Error) {
+	check := func(of, owner string, s *state.Standby) {
+		if !o.DeletePods && s != nil && s.Node == node && owner != node && ready(owner) != "" {
+			refusal = api.Errorf(api.FailedPrecondition, what, "its standby of %s may be the last copy, because %s is down", of, owner).
+				WithCure("bring " + owner + " back or remove it first; or give up the standby with --delete-pods")
+		}
+	}
+	for _, p := range v.Pods() {
+		check("pod "+p.Name, p.Node, p.Standby)
+	}
+	for _, volume := range v.Volumes() {
+		c, _ := v.StandbyCopy(volume.Name)
+		check("volume "+volume.Name, volume.Node, c.Standby)
+	}
+	return refusal
 }
 
 // removalRefused returns why a node can't be removed yet, or nil. has lists its pods and volumes. unreachable says why the node

@@ -2,10 +2,12 @@ package drain
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/state"
 )
 
 func TestRemovalRefused(t *testing.T) {
@@ -45,4 +47,15 @@ func TestRemovalRefused(t *testing.T) {
 		require.Contains(t, err.Why, c.why, name)
 		require.Contains(t, err.Cure, c.fix, name)
 	}
+}
+
+func TestANodeWithTheLastCopyInAStandbyIsNotRemovedUnasked(t *testing.T) {
+	db := podAt("ams", "db", state.Needs{})
+	db.Standby = &state.Standby{Every: time.Second}
+	v := newDrainMesh(t, db, state.KeepStandby{UID: db.UID, Epoch: 1, Owner: "ams", Node: "fra", Checkpoint: "s", Taken: time.Now()}).view()
+	up, down := func(string) string { return "" }, func(string) string { return "it is dead" }
+	require.Nil(t, keepLastStandby("", v, up, "fra", api.RemoveNodeOptions{}))
+	require.Nil(t, keepLastStandby("", v, down, "nyc", api.RemoveNodeOptions{}))
+	require.Nil(t, keepLastStandby("", v, down, "fra", api.RemoveNodeOptions{DeletePods: true}))
+	require.ErrorContains(t, keepLastStandby("", v, down, "fra", api.RemoveNodeOptions{Force: true}), "pod db may be the last copy")
 }
