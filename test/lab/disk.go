@@ -17,6 +17,45 @@ import (
 // leastDisk is what an agent needs to begin, in bytes.
 const leastDisk = 32 << 20
 
+// journalFrom is the size from which a disk has room for a journal, which [Lab.CutPower] needs.
+const journalFrom = 1 << 30
+
+// CutPower is [Lab.Crash] for a site with its own disk of at least 1 GiB. It also loses the writes that were not synced.
+func (l *Lab) CutPower(ctx context.Context, site string) error {
+	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN
+	path, err := l.Path(site, "/var/lib/drover")
+	if err != nil {
+		return err
+	}
+	disk, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	if err = l.checkOwnDisk(site, disk); err == nil {
+		err = l.plugSite(ctx, site, false) // nobody may hear of the errors that follow
+	}
+	if err == nil {
+		err = unix.IoctlSetPointerInt(int(disk.Fd()), shutdown, noLogFlush)
+	}
+	if err = errors.Join(err, disk.Close()); err != nil {
+		return fmt.Errorf("cutting the power of site %s: %w", site, err)
+	}
+	return l.Crash(ctx, site)
+}
+
+// checkOwnDisk makes sure that a directory is on a site's loop device, and never on a disk of the host.
+func (l *Lab) checkOwnDisk(site string, dir *os.File) error {
+	var st unix.Stat_t
+	if err := unix.Fstat(int(dir.Fd()), &st); err != nil {
+		return err
+	}
+	image, _ := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/loop/backing_file", unix.Major(st.Dev), unix.Minor(st.Dev)))
+	if s, _ := l.Site(site); s.Disk < journalFrom || strings.TrimSpace(string(image)) != l.sitePath(site, "disk.img") {
+		return errors.New("it needs a disk of its own with at least 1 GiB, on a loop device")
+	}
+	return nil
+}
+
 func checkDisk(size int64) error {
 	if size != 0 && size < leastDisk {
 		return fmt.Errorf("disk of %d bytes: want at least %d MiB", size, leastDisk>>20)
@@ -74,8 +113,12 @@ func makeDisk(path string, size int64) (*os.File, error) {
 	if err := image.Truncate(size); err != nil {
 		return nil, err
 	}
-	// Without a journal and room that only root may use: it need not outlive a crash, and all who write are root.
-	if out, err := exec.Command(mkfs, "-q", "-F", "-m", "0", "-O", "^has_journal", path).CombinedOutput(); err != nil {
+	journal := "-O^has_journal"
+	if size >= journalFrom {
+		journal = "-Jsize=16"
+	}
+	// Without room that only root may use: all who write are root.
+	if out, err := exec.Command(mkfs, "-q", "-F", "-m", "0", journal, path).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("mkfs.ext4: %w: %s", err, strings.TrimSpace(string(out)))
 	}
 	return attachFree(control, image)
