@@ -21,7 +21,10 @@ func (e *edge) faults() []kind {
 	at := func(name, what string, do func(ctx context.Context, site string) error) kind {
 		return kind{name, func() step {
 			site := e.anyHost()
-			return step{name: fmt.Sprintf("FAULT "+what, site), do: func(ctx context.Context) error { return do(ctx, site) }}
+			return step{name: fmt.Sprintf("FAULT "+what, site), do: func(ctx context.Context) error {
+				e.found(&e.report.Stuck, "the fault failed", do(ctx, site))
+				return nil
+			}}
 		}}
 	}
 	return []kind{
@@ -32,7 +35,7 @@ func (e *edge) faults() []kind {
 		at("cut", "cut the links of %s", func(ctx context.Context, site string) error {
 			return errors.Join(e.isolate(ctx, site, true), pause(ctx, 2*longOutage), e.isolate(ctx, site, false))
 		}),
-		at("offline", "cut the links of %s, and reboot it", e.rebootOffline),
+		at("offline", "cut the links and the power of %s; the power returns first", e.rebootOffline),
 		at("disk", "fill the disk of %s", func(ctx context.Context, site string) error {
 			return e.Exec(ctx, site, "sh", "-c", `cd /var/lib/drover; fallocate -l $(df -B1 --output=avail . | tail -1) full; cat /dev/zero >>full; sleep 8; rm full`).Run()
 		}),
@@ -47,7 +50,7 @@ func (e *edge) reboot(ctx context.Context, site string) error {
 
 // powerCut lasts until the pod with a standby has left the site, or the mesh has a reason to wait.
 func (e *edge) powerCut(ctx context.Context, site string) error {
-	err := errors.Join(e.Crash(ctx, site), pause(ctx, longOutage))
+	err := errors.Join(e.CutPower(ctx, site), pause(ctx, longOutage))
 	ask := e.server()
 	if ask == site && !e.strict {
 		ask = e.Sites()[1].Name
@@ -69,7 +72,7 @@ func (e *edge) powerCut(ctx context.Context, site string) error {
 
 func (e *edge) blackout(ctx context.Context, first string) (err error) {
 	for _, s := range e.Sites() {
-		err = errors.Join(err, e.Crash(ctx, s.Name))
+		err = errors.Join(err, e.CutPower(ctx, s.Name))
 	}
 	err = errors.Join(err, e.Boot(ctx, first))
 	for _, s := range e.Sites() {
@@ -91,7 +94,7 @@ func (e *edge) isolate(ctx context.Context, site string, cut bool) (err error) {
 
 // rebootOffline checks that the site answers, and runs the pod without a policy or says that it may have left.
 func (e *edge) rebootOffline(ctx context.Context, site string) error {
-	err := errors.Join(e.isolate(ctx, site, true), e.reboot(ctx, site))
+	err := errors.Join(e.isolate(ctx, site, true), e.CutPower(ctx, site), e.Boot(ctx, site))
 	e.found(&e.report.Stuck, "down without the mesh", until(ctx, time.Minute, func(ctx context.Context) error {
 		pods, err := e.Client(site).ListPods(ctx, true)
 		for _, p := range pods {
@@ -119,14 +122,17 @@ func (e *edge) wrongClock(ctx context.Context, site string, shift time.Duration)
 		program = bytes.ReplaceAll(program, old, binary.LittleEndian.AppendUint32([]byte{mov}, uint32(from1885+shift/time.Second)))
 	}
 	if found != 1 {
-		e.found(&e.report.Stuck, "the clock can't be shifted", fmt.Errorf("its constant is in %d places of %s", found, e.drover))
-		return nil
+		return fmt.Errorf("the clock's constant is in %d places of %s, not in one", found, e.drover)
 	}
 	shifted := filepath.Join(e.scratch, "drover")
 	if err := errors.Join(os.RemoveAll(shifted), os.WriteFile(shifted, program, 0o700)); err != nil {
 		return err
 	}
-	err = e.StopAgent(ctx, site)
-	agent := fmt.Sprintf("timeout --preserve-status 15 %s agent --config /etc/drover/agent.yaml >>%s 2>&1", shifted, e.AgentLog(site))
-	return errors.Join(err, e.Exec(ctx, site, "sh", "-c", agent).Run(), e.reboot(ctx, site))
+	log, err := os.OpenFile(e.AgentLog(site), os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	agent := e.Exec(ctx, site, "timeout", "--foreground", "--preserve-status", "15", shifted, "agent", "--config", "/etc/drover/agent.yaml")
+	agent.Stderr = log
+	return errors.Join(e.StopAgent(ctx, site), agent.Run(), log.Close(), e.reboot(ctx, site))
 }

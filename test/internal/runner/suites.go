@@ -116,6 +116,7 @@ func suites(found []goTest) []*suite {
 		},
 		{name: "fuzz", commands: fuzzCommands(found)},
 		{name: "crash", needs: "crash-program", commands: crashCommands()},
+		{name: "life", needs: "crash-program", commands: lifeCommands()},
 		{name: "soak", commands: []command{{"soak", "make soak MINUTES=10"}}},
 	}
 }
@@ -154,6 +155,13 @@ func fuzzCommands(found []goTest) (commands []command) {
 func crashCommands() (commands []command) {
 	for _, point := range scenario.Points() {
 		commands = append(commands, command{point, fmt.Sprintf("build/crash -only '%s x' -logs build/crash-logs", point)})
+	}
+	return commands
+}
+
+func lifeCommands() (commands []command) {
+	for seed := 1; seed <= 12; seed++ {
+		commands = append(commands, command{fmt.Sprint("seed-", seed), fmt.Sprint("build/crash -life 40 -logs build/life-logs -seed ", seed)})
 	}
 	return commands
 }
