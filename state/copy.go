@@ -80,13 +80,21 @@ func (m *Machine) addCopy(c Copy) {
 	m.putCopy(c)
 }
 
-// keepLeftFiles records what a pod leaves on its node in a failover. Its volumes count unless it stays there.
-func (m *Machine) keepLeftFiles(pod Pod, to string, at time.Time) {
-	c := Copy{Kind: CopyFiles, Node: pod.Node, Pod: pod.Name, UID: pod.UID, At: at}
-	for _, container := range pod.Containers {
+// ownFiles describes a pod's writable layers and emptyDirs.
+func (p Pod) ownFiles(at time.Time) Copy {
+	c := Copy{Kind: CopyFiles, Node: p.Node, Pod: p.Name, UID: p.UID, At: at}
+	for _, container := range p.Containers {
 		c.Containers = append(c.Containers, container.Name)
 	}
-	m.addCopy(c)
+	return c
+}
+
+// keepLeftFiles records what a pod leaves on its node in a failover. Its volumes count unless it stays there.
+func (m *Machine) keepLeftFiles(pod Pod, to string, at time.Time) {
+	c := pod.ownFiles(at)
+	if len(c.Containers) > 0 {
+		m.addCopy(c)
+	}
 	for _, name := range pod.Needs.Volumes {
 		if c.Kind, c.Volume = CopyLeft, name; to != pod.Node {
 			m.addCopy(c)
@@ -97,11 +105,12 @@ func (m *Machine) keepLeftFiles(pod Pod, to string, at time.Time) {
 // checkCopies keeps a pod and its volumes from a node where their places are not free yet, and from all nodes while a volume lacks
 // its files.
 func (v View) checkCopies(node, uid string, volumes []string) (reason string) {
+	hasOne := slices.ContainsFunc(volumes, func(name string) bool { return table.At(v.t.volumes, name) == Volume{Name: name, Node: node} }) // see abandon
 	for _, c := range table.All(v.t.copies) {
 		switch {
 		case slices.Contains(volumes, c.Becomes):
 			return fmt.Sprintf("volume %s is being recovered on %s", c.Becomes, c.Node)
-		case c.Pending && c.Kind != CopyStandby && c.Node == node && (c.UID == uid || slices.Contains(volumes, c.Volume)):
+		case c.Pending && c.Kind != CopyStandby && c.Node == node && (c.UID == uid || slices.Contains(volumes, c.Volume) || c.Deleting && hasOne):
 			return fmt.Sprintf("node %s has not yet set aside the files that pod %s left there: try again later", node, c.Pod)
 		}
 	}
@@ -130,6 +139,8 @@ func (u UseCopy) apply(m *Machine) Result {
 		return refused("there is no such copy")
 	case c.Pending:
 		return refused("its node %s has not set the files aside yet", c.Node).withHint("try again when that node is up")
+	case table.Has(m.t.copies, u.Volume):
+		return refused("%s is the name of a copy", u.Volume).withHint("choose another name for the volume")
 	case table.Has(m.t.volumes, u.Volume):
 		return refused("volume %s exists already", u.Volume).withHint("choose another name, or remove that volume first")
 	}

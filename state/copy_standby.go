@@ -1,6 +1,7 @@
 package state
 
 import (
+	"encoding/json"
 	"slices"
 	"time"
 
@@ -45,21 +46,51 @@ func (m *Machine) dropStandbyCopies(volumes ...string) {
 	}
 }
 
-// awaitingPod returns the standby copies of the volumes that lie on another node, between a pod and its replacement.
-func (v View) awaitingPod() (all []Copy) {
+// awaitingPods returns a stand-in for each applied pod that has no node yet, and wants a volume that could fail over. It has the
+// node of that volume, and all of the pod's volumes that exist.
+func (v View) awaitingPods() (all []Pod) {
+	unused := map[string]Copy{}
 	for _, c := range table.All(v.t.copies) {
-		if !c.FailsOver || !c.Kept() || !v.AwaitsReplacement(c.Pod) {
-			continue
+		if volume, ok := v.Volume(c.Volume); ok && c.FailsOver && c.Kept() && volume.Pod == "" && volume.Node != c.Node {
+			unused[c.Volume] = c
 		}
-		if volume, ok := v.Volume(c.Volume); ok && volume.Pod == "" && volume.Node != c.Node {
-			all = append(all, c)
+	}
+	if len(unused) == 0 {
+		return nil
+	}
+	for _, o := range v.Objects(ObjectPod) {
+		volumes := v.AwaitedVolumes(o)
+		if i := slices.IndexFunc(volumes, func(name string) bool { return unused[name].FailsOver }); i >= 0 {
+			all = append(all, Pod{
+				Name: o.QualifiedName(), UID: unused[volumes[i]].UID, Node: table.At(v.t.volumes, volumes[i]).Node,
+				Failover: FailoverStandby, Needs: Needs{Volumes: volumes},
+			})
 		}
 	}
 	return all
 }
 
+// AwaitedVolumes returns the existing volumes that a Pod object names, if its pod is still to be created.
+func (v View) AwaitedVolumes(o Object) (names []string) {
+	var pod struct {
+		Spec struct {
+			Volumes []struct{ PersistentVolumeClaim struct{ ClaimName string } }
+		}
+	}
+	if table.Has(v.t.pods, o.QualifiedName()) || !o.Status.Finished.IsZero() || json.Unmarshal(o.Manifest, &pod) != nil {
+		return nil
+	}
+	for _, volume := range pod.Spec.Volumes {
+		if name := QualifiedName(o.Namespace, volume.PersistentVolumeClaim.ClaimName); table.Has(v.t.volumes, name) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // FailoverUpdate is [Failover] for an applied pod that is being replaced: the old pod is ending or gone, or the new one has no standby
 // yet. The pod on the lost node is dropped, so that the controller creates another. Its volumes continue from the last standby's files.
+// If its Pod object is gone, they stay where they are until another pod wants them.
 type FailoverUpdate struct {
 	Pod string `json:"pod"`
 	// UID is that of the placed pod, or "" if there is none.
@@ -87,15 +118,12 @@ func (c FailoverUpdate) apply(m *Machine) Result {
 
 func (c FailoverUpdate) try(m *Machine) (reason string) {
 	pod, placed := m.View().Pod(c.Pod)
-	if _, wanted := m.View().ObjectNamed(ObjectPod, c.Pod); !wanted || pod.UID != c.UID {
+	if pod.UID != c.UID {
 		return "it was removed or replaced"
 	}
-	if !placed {
-		pod = Pod{Name: c.Pod, Node: c.From}
-		for _, s := range m.View().awaitingPod() {
-			if s.Pod == c.Pod && table.At(m.t.volumes, s.Volume).Node == c.From {
-				pod.UID, pod.Failover, pod.Needs.Volumes = s.UID, FailoverStandby, append(pod.Needs.Volumes, s.Volume)
-			}
+	for _, standIn := range m.View().awaitingPods() {
+		if standIn.Name == c.Pod {
+			pod = standIn
 		}
 	}
 	if reason := m.checkFailover(pod, c.Term, c.At); reason != "" {
@@ -104,6 +132,9 @@ func (c FailoverUpdate) try(m *Machine) (reason string) {
 	if pod.Node != c.From || pod.Migration != "" || pod.Stopped || placed && !m.View().updating(pod) {
 		return "it is not being updated on " + c.From
 	}
+	if _, wanted := m.View().ObjectNamed(ObjectPod, c.Pod); !wanted {
+		return m.abandon(pod, c.At)
+	}
 	m.keepLeftFiles(pod, "", c.At)
 	if placed {
 		m.removePod(pod)
@@ -111,10 +142,30 @@ func (c FailoverUpdate) try(m *Machine) (reason string) {
 	return m.continueVolumes(pod)
 }
 
+// abandon drops a deleted pod without its node, so that its name and volumes are free for a workload's next pod. The record of its
+// files makes the node remove it before another pod gets those volumes there.
+func (m *Machine) abandon(pod Pod, at time.Time) (reason string) {
+	files := pod.ownFiles(at)
+	files.Deleting = true
+	m.addCopy(files)
+	m.removePod(pod)
+	for _, name := range pod.Needs.Volumes {
+		if s, _ := m.View().StandbyCopy(name); !s.FailsOver {
+			return "volume " + name + " has no standby to continue from"
+		}
+	}
+	return ""
+}
+
+// applied reports whether a pod was made from a Pod object, or is being taken over by one.
+func (v View) applied(pod Pod) bool {
+	_, wanted := v.ObjectNamed(ObjectPod, pod.Name)
+	return wanted || pod.Object.UID != ""
+}
+
 // updating reports whether a placed pod needs [FailoverUpdate] instead of [Failover].
 func (v View) updating(pod Pod) bool {
-	_, wanted := v.ObjectNamed(ObjectPod, pod.Name)
-	return wanted && (pod.Deleting || pod.Failover == FailoverStandby && !pod.hasStandby() &&
+	return v.applied(pod) && (pod.Deleting || pod.Failover == FailoverStandby && !pod.hasStandby() &&
 		slices.ContainsFunc(pod.Needs.Volumes, func(name string) bool { _, ok := v.StandbyCopy(name); return ok }))
 }
 
@@ -124,6 +175,8 @@ func (m *Machine) continueVolumes(pod Pod) (reason string) {
 	for _, name := range pod.Needs.Volumes {
 		s, ok := m.View().StandbyCopy(name)
 		switch {
+		case table.At(m.t.volumes, name) != Volume{Name: name, Node: pod.Node}:
+			return "volume " + name + " is in use, or on another node"
 		case !ok || s.Node == pod.Node || to != "" && s.Node != to:
 			return "no other node has a standby of all its volumes"
 		case !s.FailsOver || pod.Failover != FailoverStandby:

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 func copiesMesh(t *testing.T, commitsOutput bool) (*Machine, CreatePod) {
 	m := small(t)
 	m.t.level = LevelCopies
-	o := newObject(ObjectPod, DefaultNamespace, "db")
+	o := claiming("db", "data")
 	c := using("db", "old", "ams", "data")
 	c.Object, c.Failover, c.Standby = stored(t, m, o).Version(), FailoverStandby, &Standby{Every: time.Second, CommitsOutput: commitsOutput}
 	must(t, m, Reign{Server: "fra", Term: 3})
@@ -19,6 +20,13 @@ func copiesMesh(t *testing.T, commitsOutput bool) (*Machine, CreatePod) {
 	must(t, m, KeepStandby{UID: "old", Epoch: 1, Owner: "ams", Node: "fra", Checkpoint: "s", Taken: time.Unix(5, 0)})
 	c.UID = "new"
 	return m, c
+}
+
+func claiming(name string, volumes ...string) Object {
+	o := newObject(ObjectPod, DefaultNamespace, name)
+	const claim = `{"persistentVolumeClaim":{"claimName":"`
+	o.Manifest = []byte(`{"spec":{"volumes":[` + claim + strings.Join(volumes, `"}},`+claim) + `"}}]}}`)
+	return o
 }
 
 func loseAms(t *testing.T, m *Machine) []Stranded {
@@ -56,6 +64,7 @@ func TestAFailoverKeepsTheOldNodesFiles(t *testing.T) {
 
 	refuses(t, m, UseCopy{left.Name, "data"}, "exists already")
 	refuses(t, m, UseCopy{left.Name, "../x"}, "lower-case letters")
+	refuses(t, m, UseCopy{left.Name, files.Name}, "is the name of a copy")
 	must(t, m, UseCopy{left.Name, "old"})
 	reader := using("reader", "u-reader", "ams", "old")
 	refuses(t, m, reader, "is being recovered")
@@ -87,6 +96,35 @@ func TestAVolumeFailsOverAtEachStepOfAnUpdate(t *testing.T) {
 			must(t, m, next)
 		}
 	}
+}
+
+// A workload deletes the Pod object for pod rm, for a scale to zero, and when its next pod has another name.
+func TestTheVolumeOfADeletedPodFailsOverWhenAnotherWantsIt(t *testing.T) {
+	for _, ended := range []bool{false, true} {
+		m, _ := copiesMesh(t, false)
+		must(t, m, deletion(claiming("db")))
+		if ended {
+			must(t, m, DeletePod{"db", "old"})
+		} else {
+			require.Empty(t, loseAms(t, m))
+			refuses(t, m, using("next", "u-next", "ams", "data"), "has not yet set aside")
+		}
+		require.Equal(t, []Volume{{Name: "data", Node: "ams"}}, m.View().Volumes())
+		require.Empty(t, m.View().LeaseHolders())
+		stored(t, m, claiming("next", "data", "new"))
+		require.Empty(t, loseAms(t, m))
+		require.Equal(t, []Volume{{Name: "data", Node: "fra"}}, m.View().Volumes())
+	}
+}
+
+func TestAFailoverDoesNotSeparateAPodsVolumes(t *testing.T) {
+	m, _ := copiesMesh(t, false)
+	for _, c := range []Command{deletion(claiming("db")), DeletePod{"db", "old"}, using("x", "x", "ams", "extra"), DeletePod{"x", "x"}} {
+		must(t, m, c)
+	}
+	stored(t, m, claiming("db", "data", "extra"))
+	require.Len(t, loseAms(t, m), 1)
+	require.Len(t, m.View().VolumesAt("ams"), 2)
 }
 
 func TestTheNextStandbyReplacesTheCopy(t *testing.T) {

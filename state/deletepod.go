@@ -45,9 +45,9 @@ func (c DeletePod) apply(m *Machine) Result {
 	return Result{OK: true}
 }
 
-// removePod keeps the pod's volumes, and their standby if the pod is being replaced.
+// removePod keeps the pod's volumes, and their standby if a controller may replace the pod.
 func (m *Machine) removePod(pod Pod) {
-	if _, replaced := m.View().ObjectNamed(ObjectPod, pod.Name); replaced {
+	if m.View().applied(pod) {
 		m.keepStandbyVolumes(pod)
 	}
 	m.freeVolumes(pod)

@@ -34,13 +34,13 @@ func Failovers(v View, l Loss) (commands []Command, stranded []Stranded) {
 		d.exclude[node] = "it was given up: it does not renew its lease"
 		pods = append(pods, v.PodsAt(node)...)
 	}
-	for _, c := range v.awaitingPod() {
-		if volume, _ := v.Volume(c.Volume); slices.Contains(l.Nodes, volume.Node) {
-			pods = append(pods, Pod{Name: c.Pod, Node: volume.Node, Failover: FailoverStandby, Deleting: true})
+	for _, pod := range v.awaitingPods() {
+		if slices.Contains(l.Nodes, pod.Node) {
+			pods = append(pods, Pod{Name: pod.Name, Node: pod.Node, Failover: FailoverStandby, Deleting: true})
 		}
 	}
 	slices.SortFunc(pods, func(a, b Pod) int { return cmp.Compare(a.Name, b.Name) })
-	for _, pod := range slices.CompactFunc(pods, func(a, b Pod) bool { return a.Name == b.Name }) {
+	for _, pod := range pods {
 		if !pod.NeedsLease() {
 			continue
 		}

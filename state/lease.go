@@ -87,8 +87,8 @@ func (v View) LeaseHolders() []string {
 			nodes = append(nodes, node)
 		}
 	}
-	for _, c := range v.awaitingPod() {
-		nodes = append(nodes, table.At(v.t.volumes, c.Volume).Node)
+	for _, pod := range v.awaitingPods() {
+		nodes = append(nodes, pod.Node)
 	}
 	slices.Sort(nodes)
 	return slices.Compact(nodes)

@@ -50,7 +50,7 @@ func (h *Pods) describeOutage(v state.View, p state.Pod, ready cluster.Readiness
 	update := state.FailoverUpdate{Pod: p.Name, UID: p.UID, From: p.Node, Term: v.Reign().Term}
 	switch _, r := v.Try(update); {
 	case r.OK:
-		return fmt.Sprintf("if %s stays down, its update continues on another node", p.Node)
+		return fmt.Sprintf("if %s stays down, it is removed without that node, and its replacement can start elsewhere", p.Node)
 	case p.Deleting:
 		return fmt.Sprintf("it will be removed when %s is back", p.Node)
 	case p.Stopped:

@@ -1,10 +1,7 @@
 package drain
 
 import (
-	"encoding/json"
 	"slices"
-
-	corev1 "k8s.io/api/core/v1"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/state"
@@ -34,14 +31,8 @@ func unusedVolumes(v state.View, node string) (free []state.Pod, blocked []block
 func awaitedVolumes(v state.View) map[string]string {
 	awaited := map[string]string{}
 	for _, o := range v.Objects(state.ObjectPod) {
-		var pod corev1.Pod
-		if _, placed := v.Pod(o.QualifiedName()); placed || !o.Status.Finished.IsZero() || json.Unmarshal(o.Manifest, &pod) != nil {
-			continue
-		}
-		for _, volume := range pod.Spec.Volumes {
-			if claim := volume.PersistentVolumeClaim; claim != nil {
-				awaited[state.QualifiedName(o.Namespace, claim.ClaimName)] = o.QualifiedName()
-			}
+		for _, name := range v.AwaitedVolumes(o) {
+			awaited[name] = o.QualifiedName()
 		}
 	}
 	return awaited

@@ -12,12 +12,15 @@ import (
 
 // updateFailedOver says what a pod has lost with its node during an update.
 func updateFailedOver(c quorum.Commit, f state.FailoverUpdate) []*droverv1.Event {
+	pod := state.Pod{Name: f.Pod, Node: f.From}
+	if _, wanted := c.Before.ObjectNamed(state.ObjectPod, f.Pod); !wanted {
+		return []*droverv1.Event{podEvent(events.Normal, "Removed", pod, "removed from the mesh without its node, which is lost")}
+	}
 	how := "starts elsewhere; lost: all files that it had written"
 	if s, _ := f.Standby(c.Before); s != nil {
 		how = fmt.Sprintf("starts on %s with the volumes of its standby; lost: what it wrote after %s", s.Node, s.Taken.Format(time.DateTime+" MST"))
 	}
-	return []*droverv1.Event{podEvent(events.Warning, "FailedOver", state.Pod{Name: f.Pod, Node: f.From},
-		"node "+f.From+" is lost during an update; the new pod "+how)}
+	return []*droverv1.Event{podEvent(events.Warning, "FailedOver", pod, "node "+f.From+" is lost during an update; the new pod "+how)}
 }
 
 // filesKept announces the files that a node has saved from before a failover.

@@ -73,7 +73,7 @@ func (f *Failovers) report(o quorum.Outcome) {
 		f.Log.Info("a failover was refused", "command", o.Command, "reason", o.Result.Reason)
 	case o.Command.Kind() == state.KindFailoverUpdate:
 		f.Counter.FailedOver(state.OriginImage)
-		f.Log.Warn("a pod that was being updated is replaced elsewhere", "command", o.Command)
+		f.Log.Warn("a pod that was being replaced no longer waits for its node", "command", o.Command)
 	case p != nil && p.Origin != nil:
 		f.Counter.FailedOver(p.Origin.Kind)
 		f.Log.Warn("a pod is started elsewhere", "pod", p.Name, "from", p.Origin.From, "to", p.Node, "epoch", p.Origin.Epoch,

@@ -74,9 +74,9 @@ func (p placement) formerNode() string {
 	return p.prepared
 }
 
-// replaces reports whether the object had a pod before.
+// replaces reports whether the object, or its workload, may have had a pod before.
 func (p placement) replaces() bool {
-	return p.object.Generation > 1 || p.view.AwaitsReplacement(p.object.QualifiedName())
+	return p.object.Generation > 1 || p.object.Owner.Kind != "" || p.view.AwaitsReplacement(p.object.QualifiedName())
 }
 
 // volumeNode returns the node that has the pod's named volumes, or "".
