@@ -66,25 +66,35 @@ func TestTheOldHostsFilesOutliveAFailover(t *testing.T) {
 	require.Empty(t, m.inSite(t, "fra", "ls /var/lib/drover/copies"))
 }
 
-// When the host dies, one pod is in its grace period, one's new version never starts, and one has no policy but a standby.
+// When the host dies, one pod is in its grace period, one's new version never starts, one is being deleted, one is stopped, and one has
+// no policy but a standby.
 func TestVolumesOutliveAHostThatIsLostDuringAnUpdate(t *testing.T) {
 	const policy, first = standbyOnNYC + "5s", "echo paid >/v/log; " + sleeps
+	all := []string{"ending", "broken", "deleted", "stopped", "manual"}
 	m := ownLab(t, lab.Options{Name: updateName})
 	for _, site := range []string{"fra", "nyc"} {
 		require.NoError(t, m.load(t.Context(), site, "nginx", images["nginx"]))
 	}
 	m.applyAll(t, keeper("ending", "fra", policy, "terminationGracePeriodSeconds: 600", first), keeper("broken", "fra", policy, noGrace, first))
+	m.applyAll(t, keeper("deleted", "fra", policy, "terminationGracePeriodSeconds: 600", first))
+	m.run(t, "fra", []byte(keeper("stopped", "fra", policy, noGrace, first)))
 	m.run(t, "fra", []byte(keeper("manual", "fra", "", noGrace, first)))
 	m.do(t, "ams", "pod", "replicate", "manual", "--to", "nyc", "--every", "5s")
-	for _, name := range []string{"ending", "broken", "manual"} {
+	for _, name := range all {
 		m.awaitListed(t, name+" .*Running")
 		m.awaitNewStandby(t, name)
 	}
 	m.applyAll(t, keeper("ending", "fra", policy, noGrace, sleeps), keeper("broken", "fra", policy, noGrace, "exit 1"))
-	m.awaitListed(t, "ending .*Terminating", "broken .*CrashLoopBackOff")
+	m.do(t, "ams", "pod", "stop", "stopped")
+	deleting := m.Exec(t.Context(), "ams", "drover", "pod", "rm", "deleted")
+	require.NoError(t, deleting.Start())
+	t.Cleanup(func() { _ = deleting.Wait() })
+	m.awaitListed(t, "ending .*Terminating", "broken .*CrashLoopBackOff", "deleted .*Terminating")
 	m.crash(t, "fra")
+	m.awaitOutput(t, "ams", "deleted.*without its node", "events")
+	m.applyAll(t, keeper("deleted", "nyc", policy, noGrace, sleeps))
 
-	m.awaitListed(t, "ending .*Running.* nyc", "broken .* nyc")
+	m.awaitListed(t, "ending .*Running.* nyc", "broken .* nyc", "deleted .*Running.* nyc")
 	m.applyAll(t, keeper("broken", "fra", policy, noGrace, sleeps))
 	m.awaitOutput(t, "ams", "FailedOver.*ending.*lost: what it wrote after", "events")
 	_, stderr, _ := m.drover(t, "ams", "node", "rm", "fra")
@@ -93,7 +103,9 @@ func TestVolumesOutliveAHostThatIsLostDuringAnUpdate(t *testing.T) {
 	require.Zero(t, exit, warning)
 	require.Contains(t, warning, "keep fra off")
 	t.Log(stderr, stdout, warning)
-	for _, name := range []string{"ending", "broken", "manual"} {
+	m.do(t, "ams", "pod", "rm", "stopped") // before it has resumed
+	m.run(t, "nyc", []byte(keeper("stopped", "nyc", "", noGrace, sleeps)))
+	for _, name := range all {
 		m.awaitListed(t, name+" .*Running.* nyc")
 		m.awaitOutput(t, "ams", "^paid\n$", "pod", "exec", name, "--", "cat", "/v/log")
 	}

@@ -239,30 +239,6 @@ func (rs *Store) Promote(ctx context.Context, p state.Pod, standby string) error
 	return nil
 }
 
-// TakeVolume moves a named volume out of the replica of a pod that is gone. It is idempotent.
-func (rs *Store) TakeVolume(ctx context.Context, standby, volume, to string) error {
-	if _, err := os.Lstat(to); err == nil {
-		return nil
-	}
-	c, err := rs.Checkpoints.Get(standby)
-	if err != nil {
-		return err
-	}
-	mu := rs.lockOf(c.Pod.UID)
-	mu.Lock()
-	defer mu.Unlock()
-	dirs, err := rs.dirs(c.Pod)
-	if err := errors.Join(err, rs.advance(ctx, c)); err != nil {
-		return err
-	}
-	for _, d := range dirs {
-		if d.Claim == volume {
-			return durable.Rename(d.Path, to)
-		}
-	}
-	return fmt.Errorf("standby %s has no volume %s", standby, volume)
-}
-
 // SetRunning records whether the pod may run with the promoted files, and so change them.
 func (rs *Store) SetRunning(uid string, running bool) error {
 	mu := rs.lockOf(uid)

@@ -3,6 +3,7 @@ package teardown
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -46,6 +47,9 @@ type Teardown struct {
 func (t *Teardown) Delete(ctx context.Context, s state.Pod) error {
 	if err := t.RemovePod(ctx, s, false); err != nil {
 		return err
+	}
+	if err := t.Replicas.PromoteVolumes(ctx, s); err != nil {
+		return fmt.Errorf("saving the volumes of its standby (drover volume scrub drops a damaged one): %w", err)
 	}
 	r, err := t.State.Propose(ctx, state.DeletePod{Name: s.Name, UID: s.UID})
 	if err != nil {
