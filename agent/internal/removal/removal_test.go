@@ -1,4 +1,4 @@
-package drain
+package removal
 
 import (
 	"testing"
@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -37,7 +38,7 @@ func TestRemovalRefused(t *testing.T) {
 		if c.alive {
 			unreachable = ""
 		}
-		err := removalRefused("removing node ams", unreachable, c.has, c.o)
+		err := removalRefused("removing node ams", unreachable, holdings{Removal: c.has}, c.o)
 		if c.why == "" {
 			require.Nil(t, err, name)
 			continue
@@ -50,12 +51,34 @@ func TestRemovalRefused(t *testing.T) {
 }
 
 func TestANodeWithTheLastCopyInAStandbyIsNotRemovedUnasked(t *testing.T) {
-	db := podAt("ams", "db", state.Needs{})
-	db.Standby = &state.Standby{Every: time.Second}
-	v := newDrainMesh(t, db, state.KeepStandby{UID: db.UID, Epoch: 1, Owner: "ams", Node: "fra", Checkpoint: "s", Taken: time.Now()}).view()
-	up, down := func(string) string { return "" }, func(string) string { return "it is dead" }
+	v := withStandby(t)
 	require.Nil(t, keepLastStandby("", v, up, "fra", api.RemoveNodeOptions{}))
 	require.Nil(t, keepLastStandby("", v, down, "nyc", api.RemoveNodeOptions{}))
 	require.Nil(t, keepLastStandby("", v, down, "fra", api.RemoveNodeOptions{DeletePods: true}))
 	require.ErrorContains(t, keepLastStandby("", v, down, "fra", api.RemoveNodeOptions{Force: true}), "pod db may be the last copy")
+}
+
+func TestAFinishedPodNeedsNoDrain(t *testing.T) {
+	v, finished := withStandby(t), func(state.View, state.Pod) bool { return true }
+	_, refusal := Check("", v, up, finished, "ams", api.RemoveNodeOptions{Force: true})
+	require.ErrorContains(t, refusal, "finished pod db")
+	lost, refusal := Check("", v, up, finished, "ams", api.RemoveNodeOptions{Force: true, DeletePods: true})
+	require.Nil(t, refusal)
+	require.Contains(t, lost.Pods, "db")
+}
+
+func up(string) string   { return "" }
+func down(string) string { return "it is dead" }
+
+// withStandby has the pod db on ams, and its standby on fra.
+func withStandby(t *testing.T) state.View {
+	m := agenttest.ThreeNodes(t).Machine
+	plain, _ := m.View().Pod("plain")
+	for _, c := range []state.Command{
+		state.CreatePod{Name: "db", UID: "u", Node: "ams", Containers: plain.Containers, Manifest: plain.Manifest, Standby: &state.Standby{Every: time.Second}},
+		state.KeepStandby{UID: "u", Epoch: 1, Owner: "ams", Node: "fra", Checkpoint: "s", Taken: time.Now()},
+	} {
+		require.Empty(t, m.Apply(c).Reason)
+	}
+	return m.View()
 }
