@@ -212,7 +212,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	// The control API.
 	var b control.Backend
 	b.History, b.Drills = a.history, drillService
-	stored := &objects.Service{State: mesh, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
+	stored := &objects.Service{State: lastKnown, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
 	b.Objects, b.Networks = stored, stored
 	b.Scrubber = &scrub.Scrubber{
 		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -50,7 +51,7 @@ func (c *cli) describeStatus(w io.Writer, s api.Status) error {
 	fields := [][2]string{
 		{"Node", fmt.Sprintf("%s at %s, version %s, up %s", s.Node, s.Site, s.Version, ui.Age(c.now(), s.Started))},
 		{"Mesh", fmt.Sprintf("%d of %d nodes alive", s.NodesAlive, s.NodesKnown)},
-		{"Consensus", fmt.Sprintf("%s; servers %s; applied index %d", leader, strings.Join(s.Servers, ", "), s.AppliedIndex)},
+		{"Consensus", fmt.Sprintf("%s; servers %s; applied index %d", leader, cmp.Or(strings.Join(s.Servers, ", "), "unknown"), s.AppliedIndex)},
 		{"Pods", pods},
 		{"Features", describeFeatureLevel(s)},
 	}

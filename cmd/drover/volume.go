@@ -23,7 +23,7 @@ its manifest. The first such pod creates the volume on its node. The volume move
 	}
 	cmd.AddCommand(
 		&cobra.Command{
-			Use: "ls", Short: "List named volumes and cached pod files",
+			Use: "ls", Short: "List named volumes, copies and cached pod files",
 			Long: `Lists the named volumes. A second table lists the files that nodes have cached for pods that moved away, including
 the files of their volumes. If such a pod returns, only the differences are sent.
 

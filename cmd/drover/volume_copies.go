@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -13,13 +14,13 @@ import (
 )
 
 func (c *cli) volumeRecover() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "recover COPY VOLUME", Short: "Make a volume of the files that a failover has left",
-		Long: `Turns a copy from drover volume ls into a new volume on the copy's node. Outside the default namespace, write the
-volume as CLAIM.NAMESPACE. To replace a volume, remove its pod and the volume first.`,
+		Long: `Turns a copy from drover volume ls into a new volume on the copy's node. To replace a volume, first scale
+its workload to 0 or delete its pod, and remove the volume.`,
 		Example: "  drover volume recover left-412-data old-data", Args: argCount(2, 2),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
-			v, err := client.RecoverCopy(ctx, args[0], args[1])
+			v, err := client.RecoverCopy(ctx, c.podName(args[0]), c.podName(args[1]))
 			if err != nil {
 				return err
 			}
@@ -29,20 +30,20 @@ volume as CLAIM.NAMESPACE. To replace a volume, remove its pod and the volume fi
 			})
 		}),
 	}
+	c.addNamespaceFlag(cmd)
+	return cmd
 }
 
 // removeVolumeOrCopy returns which of the two it has removed.
 func removeVolumeOrCopy(ctx context.Context, client *api.Client, name string) (string, error) {
-	copies, err := client.ListCopies(ctx)
-	if err != nil {
-		return "", err
+	err := client.RemoveVolume(ctx, name)
+	if err == nil || api.AsError(err).Code != api.NotFound {
+		return "volume", err
 	}
-	for _, s := range copies {
-		if s.Name == name {
-			return "copy", client.RemoveCopy(ctx, name)
-		}
+	if copies, _ := client.ListCopies(ctx); slices.ContainsFunc(copies, func(s api.SavedCopy) bool { return s.Name == name }) {
+		return "copy", client.RemoveCopy(ctx, name)
 	}
-	return "volume", client.RemoveVolume(ctx, name)
+	return "", err
 }
 
 func (c *cli) copyTable(w io.Writer, copies []api.SavedCopy) error {

@@ -22,7 +22,7 @@ func (h *Containers) execLimited(ctx context.Context, what string, p state.Pod, 
 	case err == nil || ctx.Err() != nil:
 		return code, err
 	case limited.Err() != nil:
-		return 0, api.Errorf(api.Aborted, what, "it was ended after %s, because the pod's standby is not updated while it runs", limit).
+		return 0, api.Errorf(api.FailedPrecondition, what, "it was ended after %s, because the pod's standby is not updated while it runs", limit).
 			WithCure("run it again, or allow more with the annotation " + staleness.MaxExecKey)
 	}
 	return 0, api.Errorf(api.FailedPrecondition, what, "%w", err)

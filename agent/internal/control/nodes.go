@@ -77,7 +77,7 @@ func role(q quorum.Status, n state.Node) string {
 	switch {
 	case n.Name == q.Leader:
 		return "leader"
-	case slices.Contains(q.Voters, n.Name):
+	case slices.Contains(q.Voters, n.Name), n.Server && len(q.Voters) == 0: // an offline node knows no better
 		return "voter"
 	case n.Server:
 		return "joining"

@@ -60,6 +60,8 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, sameFiles boo
 	lost := "its state is not on this host any more"
 	if why := rc.Teardown.Failure(pod.UID); why != "" {
 		lost = why
+	} else if _, err := rc.Driver.Info(pod.UID); err == nil {
+		lost = "a reboot of " + rc.Node.Name + " has ended it"
 	}
 	if !pod.NeedsLease() {
 		return errors.New(lost)
