@@ -70,6 +70,7 @@ func (e *edge) operations() []kind {
 			return typed("scale deployment/app --replicas %d", e.wanted.replicas)
 		}},
 		{"delete", func() step { return typed("delete deployment app") }},
+		{"replace", func() step { return typed("pod rm %s", e.anyDatabase()) }},
 		{"move", func() step { return typed("migrate %s --to %s --timeout 1m", e.anyDatabase(), e.anySite()) }},
 		{"group", func() step { return typed("migrate -l tier=db --to %s --timeout 1m", e.anySite()) }},
 		{"drain", e.drain},

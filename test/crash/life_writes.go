@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -24,15 +25,22 @@ type writer struct {
 	pod    string
 	client *redis.Client
 
-	mu    sync.Mutex
-	acked map[string]time.Time
+	mu      sync.Mutex
+	acked   map[string]time.Time
+	address string // a new pod may have another
 }
 
 func newWriter(g *ground, p api.Pod) *writer {
 	logging.Disable()
-	return &writer{pod: p.Name, acked: map[string]time.Time{}, client: redis.NewClient(&redis.Options{
-		Addr: net.JoinHostPort(p.Address, "6379"), Dialer: g.Dialer(lab.ClientSite), MaxRetries: -1, DialTimeout: 2 * time.Second,
-	})}
+	w := &writer{pod: p.Name, address: p.Address, acked: map[string]time.Time{}}
+	dial := func(ctx context.Context, network, _ string) (net.Conn, error) {
+		w.mu.Lock()
+		address := net.JoinHostPort(w.address, "6379")
+		w.mu.Unlock()
+		return g.Dialer(lab.ClientSite)(ctx, network, address)
+	}
+	w.client = redis.NewClient(&redis.Options{Addr: net.JoinHostPort(p.Address, "6379"), Dialer: dial, MaxRetries: -1, DialTimeout: 2 * time.Second})
+	return w
 }
 
 func (w *writer) run(ctx context.Context) {
@@ -48,7 +56,9 @@ func (w *writer) run(ctx context.Context) {
 
 // audit looks for acknowledged writes that a pod lacks. It returns an error if it can't tell yet.
 func (e *edge) audit(ctx context.Context, w *writer) error {
+	address := e.pod(ctx, w.pod).Address
 	w.mu.Lock()
+	w.address = cmp.Or(address, w.address)
 	lost := maps.Clone(w.acked)
 	w.mu.Unlock()
 	has, err := w.client.SMembers(ctx, "writes").Result()
