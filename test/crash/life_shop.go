@@ -57,8 +57,8 @@ func (e *edge) open(ctx context.Context) error {
 		return err
 	}
 	for _, s := range e.Sites() {
-		if _, err := e.command(ctx, s.Name, "image load shop "+image); err != nil {
-			return err
+		if out, err := e.Exec(ctx, s.Name, e.drover, "image", "load", "shop", image).CombinedOutput(); err != nil {
+			return fmt.Errorf("%w: %s", err, out)
 		}
 	}
 	if err := e.withManifests(ctx, "apply", e.wanted); err != nil {

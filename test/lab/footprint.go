@@ -19,7 +19,7 @@ type Footprint struct {
 // which are there each time, cancel out.
 const look = `
 find /run/drover /var/lib/drover \( -path /var/lib/drover/raft -o -path '/var/lib/drover/*last-state*' \
-	-o -path /var/lib/drover/keyservers.json -o -path /var/lib/drover/audit \
+	-o -path /var/lib/drover/keyservers.json -o -path /var/lib/drover/revoked.json -o -path /var/lib/drover/audit \
 	-o -path '*/volumes/layers/*' -o -path '*/volumes/images/*' -o -path '*/volumes/blobs/*' -o -path '/var/lib/drover/kept/*' \
 	-o -path '/run/drover/drill.*' -o -path /run/drover/faults \) -prune -o -print 2>/dev/null || true
 while read -r _ _ _ _ point _; do echo "mount $point"; done < /proc/1/mountinfo
