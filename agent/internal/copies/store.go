@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -148,13 +149,15 @@ func (s *Store) remove(c state.Copy) error {
 	return errors.Join(os.RemoveAll(s.dir(c)), os.RemoveAll(s.dir(c)+draftSuffix))
 }
 
-// empty reports whether a copy has only directories and what runc makes: /dev, and empty files as mount points.
+// generated matches what each start writes to a container's layer.
+var generated = regexp.MustCompile(`^[^/]+/(dev/|etc/(hosts|hostname|resolv\.conf)$)`)
+
+// empty reports whether a copy has only directories, generated files, and the empty files that runc makes as mount points.
 func (s *Store) empty(c state.Copy) (bool, error) {
 	empty, roots := true, filepath.Join(s.dir(c), dataDir, driver.RootPrefix)+"/"
 	err := filepath.Walk(s.dir(c), func(path string, info fs.FileInfo, err error) error {
 		name, inRoot := strings.CutPrefix(path, roots)
-		_, name, _ = strings.Cut(name, "/")
-		if err != nil || info.IsDir() || c.Kind == state.CopyFiles && inRoot && (info.Size() == 0 || strings.HasPrefix(name, "dev/")) {
+		if err != nil || info.IsDir() || c.Kind == state.CopyFiles && inRoot && (info.Size() == 0 || generated.MatchString(name)) {
 			return err
 		}
 		empty = false
