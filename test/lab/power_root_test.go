@@ -81,3 +81,16 @@ func TestCrashOfNoSite(t *testing.T) {
 	require.ErrorContains(t, l.Crash(t.Context(), "xxx"), "no site")
 	require.ErrorContains(t, l.Boot(t.Context(), "xxx"), "no site")
 }
+
+func TestCutPowerLosesWhatWasNotSynced(t *testing.T) {
+	noLeaks(t, testlab.Name("cut"))
+	o := testOptions(testlab.Name("cut"))
+	o.Hosts = map[string]Host{"fra": {Disk: journalFrom}, "ams": {Disk: leastDisk}}
+	l := up(t, o)
+	defer l.Down(context.Background())
+	require.ErrorContains(t, l.CutPower(t.Context(), "ams"), "at least 1 GiB")
+	inSite(t, l, "fra", "sh", "-ec", "cd /var/lib/drover; echo synced >x; sync x .; echo lost >>x")
+	require.NoError(t, l.CutPower(t.Context(), "fra"))
+	require.NoError(t, l.Boot(t.Context(), "fra"))
+	require.Equal(t, "synced", inSite(t, l, "fra", "cat", "/var/lib/drover/x"))
+}
