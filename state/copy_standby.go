@@ -179,6 +179,8 @@ func (m *Machine) continueVolumes(pod Pod) (reason string) {
 			return "volume " + name + " is in use, or on another node"
 		case !ok || s.Node == pod.Node || to != "" && s.Node != to:
 			return "no other node has a standby of all its volumes"
+		case table.At(m.t.nodes, s.Node).Cordoned:
+			return "the standby of its volumes is on " + s.Node + ", which is cordoned"
 		case !s.FailsOver || pod.Failover != FailoverStandby:
 			return "the standby of its volumes may lack writes that its policy does not allow it to lose"
 		}

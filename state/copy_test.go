@@ -127,6 +127,15 @@ func TestAFailoverDoesNotSeparateAPodsVolumes(t *testing.T) {
 	require.Len(t, m.View().VolumesAt("ams"), 2)
 }
 
+func TestAnUpdateDoesNotFailOverToACordonedNode(t *testing.T) {
+	m, _ := copiesMesh(t, false)
+	must(t, m, DeletePod{"db", "old"})
+	must(t, m, CordonNode{Name: "fra", Cordoned: true})
+	require.Len(t, loseAms(t, m), 1)
+	must(t, m, CordonNode{Name: "fra"})
+	require.Empty(t, loseAms(t, m))
+}
+
 func TestTheNextStandbyReplacesTheCopy(t *testing.T) {
 	m, next := copiesMesh(t, false)
 	must(t, m, DeletePod{"db", "old"})
