@@ -162,7 +162,7 @@ func (e *edge) command(ctx context.Context, site, line string) (string, error) {
 	defer cancel()
 	out, err := e.Exec(ctx, site, append([]string{e.drover}, strings.Fields(line)...)...).CombinedOutput()
 	if out = bytes.TrimSpace(out); err != nil {
-		err = fmt.Errorf("%w: %s", err, out[max(bytes.LastIndex(out, []byte("Error")), 0):])
+		err = fmt.Errorf("%w: %s", err, out[max(bytes.LastIndex(out, []byte("drover: ")), 0):])
 	}
 	return string(out), err
 }
