@@ -30,7 +30,7 @@ func (rc *Recovery) afterReboot(ctx context.Context, pod state.Pod) error {
 	if elsewhere, err := rc.failsOverToStandby(pod); err != nil {
 		return err
 	} else if elsewhere {
-		return rc.reportLoss(ctx, pod, !staleness.AlwaysResumes(pod))
+		return rc.reportLoss(ctx, pod, true)
 	}
 	return rc.Supervisor.Recover(ctx, pod)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/ownership"
+	"github.com/drover-mesh/drover/agent/internal/staleness"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -55,12 +56,12 @@ func (rc *Recovery) StartOver(ctx context.Context, pod state.Pod) error {
 }
 
 // reportLoss handles a pod that has lost its state on this node. With a failover policy, it asks the mesh to start the pod
-// over. Without one it returns an error, because a fresh start would hide the loss. sameFiles says that its standby has all its files.
-func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, sameFiles bool) error {
+// over. Without one it returns an error, because a fresh start would hide the loss. rebooted says that afterReboot has chosen its standby.
+func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, rebooted bool) error {
 	lost := "its state is not on this host any more"
 	if why := rc.Teardown.Failure(pod.UID); why != "" {
 		lost = why
-	} else if _, err := rc.Driver.Info(pod.UID); err == nil {
+	} else if rebooted {
 		lost = "a reboot of " + rc.Node.Name + " has ended it"
 	}
 	if !pod.NeedsLease() {
@@ -68,7 +69,7 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, sameFiles boo
 	}
 	r, err := rc.State.Propose(ctx, state.StartOver{
 		UID: pod.UID, Node: rc.Node.Name, Epoch: pod.Epoch, At: time.Now(), Reason: lost,
-		SameFiles: sameFiles && rc.State.View().FeatureLevel() >= state.LevelCopies,
+		SameFiles: rebooted && !staleness.AlwaysResumes(pod) && rc.State.View().FeatureLevel() >= state.LevelCopies,
 	})
 	switch {
 	case err != nil:
