@@ -213,7 +213,9 @@ func (c *Cache) Run(ctx context.Context, mesh cluster.State) {
 
 // sweep removes the files of deleted pods, and entries older than maxAge.
 func (c *Cache) sweep(v state.View, now time.Time) error {
+	c.mu.Lock() // an entry that is being added has no date yet
 	all, err := c.List()
+	c.mu.Unlock()
 	if err != nil || len(all) == 0 || v.Index() == 0 {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,4 +59,22 @@ func TestCacheRestoresAndExpires(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, left, 1)
 	require.Equal(t, "u-there", left[0].UID)
+}
+
+type noDirs struct{ driver.Files }
+
+func (noDirs) Dirs(state.Pod) ([]driver.Dir, error) { return nil, nil }
+
+func TestASweepLeavesTheEntryThatIsBeingAdded(t *testing.T) {
+	c := newCache(t.TempDir(), agenttest.NewLayerStore(t), 0, slog.New(slog.DiscardHandler))
+	v := agenttest.ThreeNodes(t, "there").Machine.View()
+	for range 10 {
+		var added atomic.Bool
+		go func() { c.Add(noDirs{}, state.Pod{UID: "u-there"}); added.Store(true) }()
+		for !added.Load() {
+			require.NoError(t, c.sweep(v, time.Now()))
+		}
+		require.DirExists(t, filepath.Join(c.Dir, "u-there"))
+		require.NoError(t, c.Remove("u-there"))
+	}
 }
