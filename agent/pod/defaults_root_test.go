@@ -29,15 +29,15 @@ stat -f -c %T /dev/mqueue; test /dev/stdin -ef /dev/null && echo stdin`, ImageCo
 func TestImageVolumesAreWritable(t *testing.T) {
 	r, s := newRuntime(t, "")
 	root := s.Containers[0].Root
-	shell(t, "cd %s; mkdir seeded; echo seed > seeded/file; chown 4000 seeded; ln -s /seeded/inner link", root)
+	shell(t, "cd %s; install -d -o 4000 other; mkdir seeded; echo seed > seeded/file; chown 4000 seeded; ln -s /seeded/inner link", root)
 	s = specOf(t, root, "volumes: [{name: disk}]", `
 securityContext: {runAsUser: 4000, readOnlyRootFilesystem: true}
 volumeMounts: [{name: disk, mountPath: /replaced}, {name: disk, mountPath: /seeded/disk}]`, `
 set -e; cat /seeded/file; touch /seeded/new /replaced/one /seeded/disk/two; stat -c '%n %a' /new/cache
-grep -c -e ' /seeded ' -e ' /seeded/inner ' /proc/self/mountinfo; touch /tmp/x 2>&1 || true`,
+grep -c -e ' /seeded ' -e ' /seeded/inner ' /proc/self/mountinfo; touch /other/x 2>&1 || true`,
 		ImageConfig{Volumes: map[string]struct{}{"/seeded": {}, "/new/cache": {}, "/replaced": {}, "/link": {}, "/": {}, "/proc/x": {}}})
 	s.Volumes = map[string]string{"disk": volumeOf(t)}
-	require.Equal(t, "seed\n/new/cache 755\n1\ntouch: cannot touch '/tmp/x': Read-only file system\n", output(t, r, s))
+	require.Equal(t, "seed\n/new/cache 755\n1\ntouch: cannot touch '/other/x': Read-only file system\n", output(t, r, s))
 	require.Equal(t, "one\ntwo\n", shell(t, "ls %s", s.Volumes["disk"]))
 }
 
