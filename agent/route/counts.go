@@ -1,6 +1,8 @@
 package route
 
 import (
+	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strconv"
@@ -106,4 +108,16 @@ func sumDiscards(table string) (total uint64) {
 		}
 	}
 	return total
+}
+
+// transmitted returns the number of packets that the host device has sent to the pod.
+func (r *Router) transmitted(ep *endpoint) (uint64, error) {
+	link, err := r.host.LinkByIndex(ep.device)
+	if err != nil {
+		return 0, fmt.Errorf("reading its host device: %w", err)
+	}
+	if link.Attrs().Statistics == nil {
+		return 0, errors.New("its host device has no counters")
+	}
+	return link.Attrs().Statistics.TxPackets, nil
 }

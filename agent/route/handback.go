@@ -3,8 +3,8 @@ package route
 import (
 	"errors"
 	"fmt"
-	"time"
 
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
 
@@ -31,9 +31,6 @@ func (c *Cutover) CallBack() (away bool, err error) {
 	}
 	return true, c.Undivert()
 }
-
-// handBackLimit bounds how long HandBack waits for a packet that the kernel has counted.
-const handBackLimit = time.Second
 
 // HandBack extracts the packets held for a pod, in order, and forwards later packets to the pod's owner, even after RemovePod.
 // The pod must never run here afterwards, and the owner must have called CallBack. HandBack returns no packets if the pod is
@@ -76,8 +73,7 @@ func (r *Router) Drop(uid string) (lost int, err error) {
 }
 
 // takeOut empties the queue of a hold. The queue belongs to the pod's host device, so its packets can only go into the
-// namespace. takeOut captures them there, on the other end of the veth pair. It first removes the address and shuts egress, so
-// nothing replies.
+// namespace. takeOut copies them as that device sends them. It first removes the address and shuts egress, so nothing replies.
 func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	r.mu.Lock()
 	held := ep.held
@@ -89,40 +85,28 @@ func (r *Router) takeOut(ep *endpoint) (Packets, error) {
 	if err := errors.Join(ep.shut(), ep.leaveAddress()); err != nil {
 		return nil, err
 	}
-	eth0, err := ep.eth0()
-	if err != nil {
-		return nil, err
-	}
-	tap, err := openTap(ep.ns, eth0.Attrs().Index)
+	tap, err := openTap(r.ns, ep.device, unicastToPod()...)
 	if err != nil {
 		return nil, err
 	}
 	defer tap.close()
-	before, err := r.transmitted(ep)
-	if err != nil {
+	if err := r.passAll(ep); err != nil { // the tap has all packets when this returns
 		return nil, err
 	}
-	if err := r.passAll(ep); err != nil { // all packets have crossed the veth when this returns
-		return nil, err
-	}
-	after, err := r.transmitted(ep)
-	if err != nil {
-		return nil, err
-	}
-	all, err := tap.read(int(after-before), handBackLimit)
-	return all, errors.Join(err, r.note(ep, func(s *state) { s.held = false }))
+	all, err := tap.waiting()
+	return all, errors.Join(err, tap.overflow(), r.note(ep, func(s *state) { s.held = false }))
 }
 
-// transmitted returns the number of packets that the host device has sent to the pod.
-func (r *Router) transmitted(ep *endpoint) (uint64, error) {
-	link, err := r.host.LinkByIndex(ep.device)
-	if err != nil {
-		return 0, fmt.Errorf("reading its host device: %w", err)
+// unicastToPod selects the frames that a pod's host device sends, except for the host's own multicast.
+func unicastToPod() []bpf.Instruction {
+	return []bpf.Instruction{
+		bpf.LoadExtension{Num: bpf.ExtType},
+		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: unix.PACKET_OUTGOING, SkipTrue: 3},
+		bpf.LoadAbsolute{Off: 0, Size: 1},
+		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: 1, SkipTrue: 1}, // the group bit of the destination
+		bpf.RetConstant{Val: maxPacket},
+		bpf.RetConstant{Val: 0},
 	}
-	if link.Attrs().Statistics == nil {
-		return 0, errors.New("its host device has no counters")
-	}
-	return link.Attrs().Statistics.TxPackets, nil
 }
 
 // Deliver sends packets to a local pod, ahead of any that are held for it.

@@ -4,13 +4,18 @@ package route
 
 import (
 	"bytes"
+	"context"
 	"net"
 	"net/netip"
 	"os"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 )
 
@@ -43,6 +48,9 @@ func (m *mover) undo() {
 	held, err := m.fra.r.HandBack(uidOf(5), "ams")
 	require.NoError(m.t, err)
 	require.NotEmpty(m.t, held)
+	for _, p := range held {
+		require.Equal(m.t, podMAC(podAddr(5)), net.HardwareAddr(p[vnetHeader:][:6]))
+	}
 	var wire bytes.Buffer
 	require.NoError(m.t, held.Write(&wire))
 	held, err = ReadPackets(&wire)
@@ -79,10 +87,10 @@ func (m *mover) keepsConnection(to netip.Addr) {
 		}
 	}
 	read(0, size/4)
-	forwarded := m.fra.counter("Ip ForwDatagrams")
+	someHeld := m.fra.forwards(10)
 	require.NoError(t, m.cut.Divert())
 	require.NoError(t, m.cut.ShutEgress())
-	require.Eventually(t, func() bool { return m.fra.counter("Ip ForwDatagrams") > forwarded+10 }, time.Minute, time.Millisecond, "some are held")
+	require.Eventually(t, someHeld, time.Minute, time.Millisecond, "some are held")
 	m.undo()
 	require.NoError(t, m.ams.r.Release(uidOf(5)))
 	read(size/4, size)
@@ -184,4 +192,47 @@ func receiveBuffer(t *testing.T, conn *net.UDPConn) (size int) {
 	require.NoError(t, raw.Control(func(fd uintptr) { size, failed = unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF) }))
 	require.NoError(t, failed)
 	return size
+}
+
+// The host sends frames of its own to a new device, such as multicast listener reports. None may displace a held packet.
+func TestHandBackIgnoresTheHostsOwnFrames(t *testing.T) {
+	m := newMover(t, "nyc")
+	for range 20 { // a frame has to fall between two system calls
+		require.NoError(t, m.cut.Divert())
+		require.NoError(t, m.cut.ShutEgress())
+		require.Eventually(t, m.fra.forwards(10), time.Minute, time.Millisecond, "some are held")
+		m.fra.whileMulticasting(5, m.undo)
+		require.NoError(t, m.ams.r.Release(uidOf(5)))
+		m.flow.more(100)
+		m.fra.remove(5)
+		m.fra.pod(5, true)
+	}
+	m.flow.complete()
+}
+
+// forwards returns whether the site has forwarded over n packets from now on.
+func (s *site) forwards(n int) func() bool {
+	before := s.counter("Ip ForwDatagrams")
+	return func() bool { return s.counter("Ip ForwDatagrams") > before+n }
+}
+
+// whileMulticasting sends multicast frames to pod i as fast as it can, until f returns.
+func (s *site) whileMulticasting(i int, f func()) {
+	s.t.Helper()
+	ep, err := s.r.endpoint(uidOf(i))
+	require.NoError(s.t, err)
+	out, err := openTap(s.ns, ep.device, bpf.RetConstant{Val: 0})
+	require.NoError(s.t, err)
+	defer out.close()
+	frame := slices.Concat(make([]byte, vnetHeader), []byte{0x33, 0x33, 0, 0, 0, 0x16}, gatewayMAC(), make([]byte, 48))
+	ctx, stop := context.WithTimeout(s.t.Context(), time.Minute)
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer stop()
+	sending.Go(func() {
+		for ctx.Err() == nil {
+			assert.NoError(s.t, out.write(Packets{frame}))
+		}
+	})
+	f()
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"time"
 
 	"github.com/vishvananda/netns"
 	"golang.org/x/net/bpf"
@@ -96,29 +95,6 @@ func (t tap) attach(filter []bpf.Instruction) error {
 // close blocks for a kernel grace period, 10 to 20 ms.
 func (t tap) close() { _ = unix.Close(t.fd) }
 
-// read returns the next n packets that come in.
-func (t tap) read(n int, limit time.Duration) (all Packets, err error) {
-	wait := unix.NsecToTimeval(limit.Nanoseconds())
-	if err := unix.SetsockoptTimeval(t.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &wait); err != nil {
-		return nil, err
-	}
-	buf := make([]byte, maxPacket)
-	for len(all) < n {
-		size, from, err := unix.Recvfrom(t.fd, buf, 0)
-		if errors.Is(err, unix.EINTR) {
-			continue
-		}
-		if err != nil {
-			return all, fmt.Errorf("%d of %d packets are lost: %w", n-len(all), n, err)
-		}
-		if ll, ok := from.(*unix.SockaddrLinklayer); ok && ll.Pkttype == unix.PACKET_OUTGOING {
-			continue
-		}
-		all = append(all, append([]byte(nil), buf[:size]...))
-	}
-	return all, nil
-}
-
 // waiting returns the packets captured so far, in either direction, without blocking.
 func (t tap) waiting() (all Packets, err error) {
 	buf := make([]byte, maxPacket)
@@ -132,6 +108,15 @@ func (t tap) waiting() (all Packets, err error) {
 		}
 		all = append(all, append([]byte(nil), buf[:size]...))
 	}
+}
+
+// overflow returns an error if the tap's buffer had no space for some packets.
+func (t tap) overflow() error {
+	stats, err := unix.GetsockoptTpacketStats(t.fd, unix.SOL_PACKET, unix.PACKET_STATISTICS)
+	if err == nil && stats.Drops > 0 {
+		err = fmt.Errorf("%d of %d packets are lost", stats.Drops, stats.Packets)
+	}
+	return err
 }
 
 func (t tap) write(all Packets) error {

@@ -66,7 +66,7 @@ func ipv6Sysctls(device string, on bool) []sysctl {
 	}
 	return []sysctl{
 		{conf + "/addr_gen_mode", "1"}, // IN6_ADDR_GEN_MODE_NONE
-		{conf + "/forwarding", "0"},    // only "all" matters. A router sends multicast joins, which HandBack would count
+		{conf + "/forwarding", "0"},    // only "all" matters. A router would send multicast joins to the pod
 		{conf + "/accept_ra", "0"},
 		{conf + "/accept_redirects", "0"},
 		{conf + "/ndisc_evict_nocarrier", "0"},
