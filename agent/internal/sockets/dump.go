@@ -51,7 +51,7 @@ func (d *Dump) Lock(ctx context.Context) (err error) {
 	if err := os.WriteFile(filepath.Join(d.Dir, lockMarker), []byte(d.NetNS), 0o600); err != nil {
 		return err
 	}
-	return lockLoopback(d.NetNS)
+	return lockLoopback(d.NetNS, d.tcp.sending())
 }
 
 // Unlock undoes Lock. It is idempotent.

@@ -96,7 +96,7 @@ func FuzzImages(f *testing.F) {
 		}
 		data, _, _ := parseSendQueue(other)
 		require.LessOrEqual(t, len(data), len(other))
-		_, _ = parseConnections(files)
+		_, _ = parseConnections(files, stateEstablished)
 		segments, _ := unacknowledged(endpoints{}, other)
 		require.LessOrEqual(t, len(segments), maxResentSegments)
 		tcp := tcpSockets{connections: map[endpoints]tcpSocket{}}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/binaryutil"
@@ -21,12 +22,16 @@ const (
 // lockLoopback keeps a pod from sending TCP segments to itself. They are dropped on output, so the kernel knows that they were
 // not sent, and sends them without a timeout after the next ACK.
 //
-// TCP takes a drop at the device's egress hook for local congestion. A drop at any other hook counts as an unanswered keepalive probe,
-// and enough of those end a connection (tcp_keepalive_timer). Linux has that hook since 5.16.
-func lockLoopback(netNS string) error {
-	err := lockAt(netNS, egressChain())
+// TCP takes a drop at the device's egress hook, which Linux has since 5.16, for local congestion. That spares a keepalive probe
+// from counting as unanswered (tcp_keepalive_timer). But a window probe counts in any case, and after local congestion it is
+// repeated without a back-off, which ends its connection in 8 s (tcp_send_probe0). So the ends that are sending, which get window
+// probes and no keepalive, are dropped at the output hook.
+func lockLoopback(netNS string, sending []endpoints) error {
+	err := lockAt(netNS, egressChain(), nil)
 	if err != nil {
-		err = ignoreUnsupported(lockAt(netNS, outputChain()))
+		err = ignoreUnsupported(lockAt(netNS, outputChain(), nil))
+	} else if len(sending) > 0 {
+		err = lockAt(netNS, outputChain(), sending)
 	}
 	if err != nil {
 		return fmt.Errorf("stopping the pod's loopback traffic (nf_tables): %w", err)
@@ -48,25 +53,54 @@ func outputChain() *nftables.Chain {
 	}
 }
 
-func lockAt(netNS string, chain *nftables.Chain) error {
+// lockAt drops the segments of some ends at a chain's hook, or all segments if only is empty.
+func lockAt(netNS string, chain *nftables.Chain, only []endpoints) error {
 	return withRules(netNS, func(conn *nftables.Conn) error {
 		// The table goes first, alone: a kernel without nf_tables answers a batch once, and Flush waits for an answer to each message.
 		table := conn.AddTable(chain.Table)
 		if err := conn.Flush(); err != nil {
 			return err
 		}
+		ports, err := matchPorts(conn, table, only)
+		if err != nil {
+			return err
+		}
 		conn.AddChain(chain)
-		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: []expr.Any{
+		conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: slices.Concat([]expr.Any{
 			&expr.Meta{Key: expr.MetaKeyOIF, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(loopbackIndex)},
 			&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{unix.IPPROTO_TCP}},
 			&expr.Meta{Key: expr.MetaKeyMARK, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpNeq, Register: 1, Data: binaryutil.NativeEndian.PutUint32(criuMark)},
-			&expr.Verdict{Kind: expr.VerdictDrop},
-		}})
+		}, ports, []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}})})
 		return conn.Flush()
 	})
+}
+
+// matchPorts adds a set of the ends' ports to a table, and returns what selects their segments.
+func matchPorts(conn *nftables.Conn, table *nftables.Table, ends []endpoints) ([]expr.Any, error) {
+	const perMessage = 500 // a netlink attribute holds 64 KiB
+	if len(ends) == 0 {
+		return nil, nil
+	}
+	set := &nftables.Set{Table: table, Name: "ports", KeyType: nftables.TypeInteger}
+	if err := conn.AddSet(set, nil); err != nil {
+		return nil, err
+	}
+	for some := range slices.Chunk(ends, perMessage) {
+		var elements []nftables.SetElement
+		for _, e := range some {
+			elements = append(elements, nftables.SetElement{Key: binaryutil.BigEndian.PutUint32(uint32(e.local.Port())<<16 | uint32(e.remote.Port()))})
+		}
+		if err := errors.Join(conn.SetAddElements(set, elements), conn.Flush()); err != nil {
+			return nil, err
+		}
+	}
+	return []expr.Any{
+		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Len: 4},
+		&expr.Lookup{SourceRegister: 1, SetName: set.Name},
+	}, nil
 }
 
 // unlockLoopback undoes lockLoopback. It is idempotent.

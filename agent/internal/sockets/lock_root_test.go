@@ -3,6 +3,7 @@
 package sockets
 
 import (
+	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -20,7 +21,7 @@ func TestTheLoopbackLockComesAndGoes(t *testing.T) {
 		for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 			t.Run(chain.Name+" "+address, func(t *testing.T) {
 				client, server := loopbackConnection(t, address)
-				require.NoError(t, lockAt(ownNetNS, chain))
+				require.NoError(t, lockAt(ownNetNS, chain, nil))
 				_, err := client.Write(make([]byte, 100_000))
 				require.NoError(t, err)
 				require.ErrorIs(t, readWithin(server, 50*time.Millisecond), os.ErrDeadlineExceeded)
@@ -38,12 +39,33 @@ func TestTheLoopbackLockComesAndGoes(t *testing.T) {
 func TestKeepaliveEndsNoLockedConnection(t *testing.T) {
 	client, server := loopbackConnection(t, "127.0.0.1:0")
 	require.NoError(t, client.SetKeepAliveConfig(net.KeepAliveConfig{Enable: true, Idle: time.Second, Interval: time.Second, Count: 1}))
-	require.NoError(t, lockLoopback(ownNetNS))
+	require.NoError(t, lockLoopback(ownNetNS, make([]endpoints, 5000)), "other connections are sending")
 	require.ErrorIs(t, readWithin(client, 3*time.Second), os.ErrDeadlineExceeded, "a lost probe would end it after 2 s")
 	require.NoError(t, unlockLoopback(ownNetNS))
 	_, err := server.Write([]byte{1})
 	require.NoError(t, err)
 	require.NoError(t, readWithin(client, time.Minute))
+}
+
+func TestWindowProbesEndNoLockedConnection(t *testing.T) {
+	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
+		t.Run(address, func(t *testing.T) {
+			t.Parallel()
+			client, server := loopbackConnection(t, address)
+			require.NoError(t, os.WriteFile("/proc/sys/net/ipv4/tcp_retries2", []byte("7"), 0))
+			require.NoError(t, client.SetWriteDeadline(time.Now().Add(500*time.Millisecond)))
+			sent, err := client.Write(make([]byte, 64<<20))
+			require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the buffers are full")
+
+			d := &Dump{Pod: Pod{NetNS: ownNetNS}, Dir: t.TempDir()}
+			require.NoError(t, d.Lock(t.Context()))
+			require.ErrorIs(t, readWithin(client, 6*time.Second), os.ErrDeadlineExceeded, "seven probes take 4 s, or 50 with a back-off")
+			require.NoError(t, d.Unlock())
+			require.NoError(t, server.SetReadDeadline(time.Now().Add(time.Minute)))
+			_, err = io.ReadFull(server, make([]byte, sent))
+			require.NoError(t, err)
+		})
+	}
 }
 
 const ownNetNS = "/proc/thread-self/ns/net"

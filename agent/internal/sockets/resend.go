@@ -41,7 +41,7 @@ func Resend(p Pod) error {
 		for _, c := range p.Containers {
 			var inodes map[endpoints]uint32
 			errs = append(errs, readImage(c.Images, "files.img", func(image []byte) (err error) {
-				inodes, err = parseConnections(image)
+				inodes, err = parseConnections(image, stateEstablished, stateCloseWait)
 				return err
 			}))
 			for ends, inode := range inodes {
@@ -55,8 +55,8 @@ func Resend(p Pod) error {
 	})
 }
 
-// parseConnections returns the inodes of the TCP connections in files.img that are open for writing.
-func parseConnections(image []byte) (map[endpoints]uint32, error) {
+// parseConnections returns the inodes of the TCP connections in files.img that are in one of the states.
+func parseConnections(image []byte, states ...uint32) (map[endpoints]uint32, error) {
 	endpoint := func(words []uint32, port uint32) netip.AddrPort {
 		raw, _ := binary.Append(nil, binary.NativeEndian, words) // fails only for other types
 		addr, _ := netip.AddrFromSlice(raw)                      // an invalid address matches no socket
@@ -66,7 +66,7 @@ func parseConnections(image []byte) (map[endpoints]uint32, error) {
 	return all, eachFile(image, fileInetSocket, func(message []byte) error {
 		var e skinet.InetSkEntry
 		err := proto.Unmarshal(message, &e)
-		if err == nil && e.GetProto() == unix.IPPROTO_TCP && (e.GetState() == stateEstablished || e.GetState() == stateCloseWait) {
+		if err == nil && e.GetProto() == unix.IPPROTO_TCP && slices.Contains(states, e.GetState()) {
 			all[endpoints{endpoint(e.GetSrcAddr(), e.GetSrcPort()), endpoint(e.GetDstAddr(), e.GetDstPort())}] = e.GetIno()
 		}
 		return err

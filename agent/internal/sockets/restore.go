@@ -20,7 +20,10 @@ func Prepare(ctx context.Context, p Pod, patched bool) (*Restore, error) {
 	saved, found, err := p.readRecord()
 	r := &Restore{pod: p, record: saved}
 	if err == nil && saved.Loopback { // or the end that is restored first would get a reset
-		err = lockLoopback(p.NetNS)
+		var sending []endpoints
+		if sending, err = p.sendingAtDump(); err == nil {
+			err = lockLoopback(p.NetNS, sending)
+		}
 	}
 	switch {
 	case err != nil || !found:

@@ -18,6 +18,8 @@ const (
 	stateFinWait1    = unix.BPF_TCP_FIN_WAIT1
 	stateFinWait2    = unix.BPF_TCP_FIN_WAIT2
 	stateCloseWait   = unix.BPF_TCP_CLOSE_WAIT
+	stateLastAck     = unix.BPF_TCP_LAST_ACK
+	stateClosing     = unix.BPF_TCP_CLOSING
 	stateListen      = unix.BPF_TCP_LISTEN
 )
 
