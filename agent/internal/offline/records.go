@@ -72,6 +72,17 @@ func (r *Records) Inputs(p state.Pod) *podconfig.Inputs {
 	return one.Inputs
 }
 
+// ForgetInputs removes all stored Secrets from the disk, which needs no quorum. Call it right after Load. On a full disk it removes
+// the whole record, and the pod waits for the mesh as it would for its Secrets.
+func (r *Records) ForgetInputs() (err error) {
+	for uid, one := range r.all {
+		if one.Inputs != nil && r.put(uid, record{Pod: one.Pod, Epoch: one.Epoch}) != nil {
+			err = errors.Join(err, r.remove(uid))
+		}
+	}
+	return err
+}
+
 // InputsChanged has the records brought up to date.
 func (r *Records) InputsChanged() { signal(r.changed) }
 

@@ -82,6 +82,9 @@ func (l *Links) OpenQuorum(ctx context.Context, n *node.Node, c configs.Config, 
 		return nil, err
 	}
 	records, err := offline.Load(n.StatePath(node.OfflineDir), log)
+	if err == nil && c.Offline.NoSecrets {
+		err = records.ForgetInputs()
+	}
 	if err != nil {
 		return nil, err
 	}
