@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -89,12 +90,15 @@ mesh reuses their names and addresses.`,
 		Example: "  drover node drain fra && drover node rm fra --force\n  drover node rm fra --delete-pods    # the host is lost for good",
 		Args:    argCount(1, 1),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
+			if o.UseStandbys && !o.DeletePods {
+				return usageError{err: errors.New("--use-standbys needs --delete-pods"), hint: "that deletes the pods and volumes without a standby"}
+			}
 			lost, err := client.RemoveNode(ctx, args[0], o)
 			if err != nil {
 				return err
 			}
 			if len(lost.Pods)+len(lost.SavedPods) > 0 {
-				c.warnf("keep %s off, or off the network, until you have run drover agent reset there: it would start its pods again", lost.Node)
+				c.warnf("keep %s off, or off the network, until you have run drover agent reset --force there: it would start its pods again", lost.Node)
 			}
 			return c.print(lost, func(w io.Writer) error {
 				fmt.Fprintf(w, "%s is removed from the mesh\n", lost.Node)

@@ -99,6 +99,8 @@ func TestVolumesOutliveAHostThatIsLostDuringAnUpdate(t *testing.T) {
 	m.awaitOutput(t, "ams", "FailedOver.*ending.*lost: what it wrote after", "events")
 	_, stderr, _ := m.drover(t, "ams", "node", "rm", "fra")
 	require.Contains(t, stderr, "nyc has a standby of pod manual")
+	_, usage, _ := m.drover(t, "ams", "node", "rm", "fra", "--use-standbys")
+	require.Contains(t, usage, "--use-standbys needs --delete-pods")
 	stdout, warning, exit := m.drover(t, "ams", "node", "rm", "fra", "--delete-pods", "--use-standbys")
 	require.Zero(t, exit, warning)
 	require.Contains(t, warning, "keep fra off")

@@ -4,6 +4,7 @@ package host
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -16,6 +17,8 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 	const (
 		server  = `$s = IO::Socket::INET->new(LocalPort => 80, Listen => 5, ReuseAddr => 1); while ($c = $s->accept) { print $c "$ENV{WORD} $ENV{KEY}"; close $c }`
 		request = `$c = IO::Socket::INET->new(PeerAddr => "stock:80", Timeout => 3); print $c ? <$c> : "failed: $@"`
+
+		storedSecrets = "grep -l KEY /var/lib/drover/offline/* || true"
 	)
 	m := ownLab(t, lab.Options{Name: offlineName, Strict: true})
 	m.server = "nyc"
@@ -32,12 +35,12 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
   readinessProbe: {tcpSocket: {port: 80}, periodSeconds: 1},
   livenessProbe: {exec: {command: [sh, -c, "! rm /sick"]}, periodSeconds: 3, timeoutSeconds: 30, failureThreshold: 1}}]}}`, `$SIG{PIPE} = "IGNORE"; `+server),
 		sleeper("till, labels: {app: till}", "", "echo ran"), sleeper("guest", "", "true"), sleeper("stopped", "", "true"),
-		sleeper("leased", "drover.dev/failover: restart", "true"))
+		sleeper("leased", "drover.dev/failover: restart", "true"), strings.Replace(sleeper("remote", "", "true"), "fra", "nyc", 1))
 	ask := func(pod, want string) {
 		t.Helper()
 		m.awaitOutput(t, "fra", want, "pod", "exec", pod, "--", "perl", "-MIO::Socket::INET", "-e", request)
 	}
-	m.awaitListed(t, "guest .*Running", "stopped .*Running", "leased .*Running")
+	m.awaitListed(t, "guest .*Running", "stopped .*Running", "leased .*Running", "remote .*Running")
 	ask("till", "^open sesame$")
 
 	// The saved state is made to lag behind a hand-over. An agent saves it when it stops.
@@ -69,10 +72,30 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 	for _, name := range []string{"leased", "stopped"} {
 		m.awaitOutput(t, "fra", `(?s)"phase": "Pending".*it waits for the mesh`, "pod", "get", name, "-o", "json")
 	}
-	t.Log(m.drover(t, "fra", "status"))
+	m.awaitOutput(t, "fra", "it does not know where the pod runs now", "pod", "get", "remote")
+	status, _, _ := m.drover(t, "fra", "status")
+	require.Contains(t, status, "it runs the pods that no other node can have")
+	require.NotContains(t, status, "none can be started")
 
 	m.heal(t)
 	m.awaitListed(t, "leased .*Running", "stopped .*Stopped", "stock +1/1 +Running +2")
 	m.do(t, "nyc", "delete", "pod", "stock")
-	require.Empty(t, m.inSite(t, "fra", "grep -l KEY /var/lib/drover/offline/* || true"))
+	require.Empty(t, m.inSite(t, "fra", storedSecrets))
+
+	// A node is forbidden to store Secrets while it can't reach the mesh.
+	m.applyAll(t, `{apiVersion: v1, kind: Pod, metadata: {name: safe}, spec: {nodeName: fra, terminationGracePeriodSeconds: 0,
+  containers: [{name: main, image: nginx, command: [sleep, 1d], envFrom: [{secretRef: {name: s}}]}]}}`)
+	m.awaitListed(t, "safe .*Running")
+	require.True(t, waitFor(func() bool { return m.inSite(t, "fra", storedSecrets) != "" }))
+	require.NoError(t, m.StopAgent(t.Context(), "nyc"))
+	require.NoError(t, m.StopAgent(t.Context(), "fra"))
+	m.inSite(t, "fra", "echo 'offline: {noSecrets: true}' >>/etc/drover/agent.yaml")
+	m.crash(t, "fra")
+	m.boot(t, "fra")
+	m.awaitOutput(t, "fra", `(?m)^till +1/1 +Running`, "pod", "ls")
+	require.Empty(t, m.inSite(t, "fra", storedSecrets))
+	m.awaitOutput(t, "fra", `(?m)^safe +0/1`, "pod", "ls")
+	m.heal(t)
+	m.awaitListed(t, "safe .*Running")
+	require.Empty(t, m.inSite(t, "fra", storedSecrets))
 }

@@ -39,6 +39,14 @@ func (h *Pods) outageReason(p state.Pod) string {
 	if p.Node == "" || ready(p.Node) == "" {
 		return ""
 	}
+	return h.forecast(p, ready)
+}
+
+// forecast is describeOutage for the current state. An offline node can't tell which side of the outage it is on.
+func (h *Pods) forecast(p state.Pod, ready cluster.Readiness) string {
+	if !h.State.Saved().IsZero() {
+		return "this node can't reach the mesh, so it does not know where the pod runs now"
+	}
 	return h.describeOutage(h.State.View(), p, ready)
 }
 

@@ -88,9 +88,9 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	if s.StateSaved = h.Pods.State.Saved(); !s.StateSaved.IsZero() {
 		s.FeatureLevel, s.UpgradeAvailable = uint32(v.FeatureLevel()), false
 		s.Problems = append(s.Problems, "this node has not reached a majority of the servers since it started: it runs the pods that no other node can have, "+
-			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST"))
-	}
-	if s.Leader == "" {
+			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST")+
+			". If the node was removed from the mesh, switch it off: those pods may run twice")
+	} else if s.Leader == "" {
 		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
 			"until a majority of the servers is reachable")
 	}

@@ -144,7 +144,7 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 	out := h.describe(p)
 	out.Manifest = p.Manifest
 	if p.Node != h.Node.Name { // shown if the owner does not respond, which gossip may not have noticed yet
-		out.Reason = h.describeOutage(h.State.View(), p, h.Readiness())
+		out.Reason = h.forecast(p, h.Readiness())
 	}
 	return out, nil
 }

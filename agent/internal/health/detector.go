@@ -120,7 +120,7 @@ func (d *detector) shortage(now time.Time, g Gauge, s *series) (state.Alarm, boo
 	if g.Resource == disk && g.Free < min(fullDisk, g.Total/100) {
 		return state.Alarm{
 			Name: disk, Urgent: true, Suspects: d.newPods(now),
-			Message: fmt.Sprintf("full, with %s free %s: pods may fail to start or to write", units.Size(g.Free), g.Where),
+			Message: fmt.Sprintf("became full, with %s free %s: pods may fail to start or to write", units.Size(g.Free), g.Where),
 		}, true
 	}
 	if g.Free > g.Total/2 || g.Resource == disk && g.Free > g.Total/5 {

@@ -114,7 +114,7 @@ func TestADiskThatFillsAtOnceRaisesAnAlarm(t *testing.T) {
 	watching(t, curve{resource: disk, host: inSecondHour}, func(t *testing.T, m *mesh) {
 		pass(time.Hour + 2*sampleEvery)
 		require.Len(t, m.node("b").Alarms, 1)
-		require.Contains(t, m.node("b").Alarms[0].String(), "disk: full, with 0 B free")
+		require.Contains(t, m.node("b").Alarms[0].String(), "disk: became full, with 0 B free")
 		pass(time.Hour + quietTime)
 		require.Equal(t, []string{"Alarm", "AlarmEnded"}, m.events())
 	})

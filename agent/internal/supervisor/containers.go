@@ -102,7 +102,7 @@ func DescribeExit(c pod.ContainerStatus) string {
 		return fmt.Sprintf("%s %s ran out of memory (%s, exit code %d)", kind, c.Name, ExitReason(c), c.ExitCode)
 	}
 	if c.ExitCode == unobserved {
-		return fmt.Sprintf("%s %s was ended by a reboot, or lost its monitor", kind, c.Name)
+		return fmt.Sprintf("%s %s was ended by a reboot, or its exit code is unknown", kind, c.Name)
 	}
 	return fmt.Sprintf("%s %s exited with code %d", kind, c.Name, c.ExitCode)
 }
