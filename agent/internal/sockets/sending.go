@@ -1,5 +1,7 @@
 package sockets
 
+import "errors"
+
 // sending returns the ends of the connections within the pod that have unsent or unacknowledged data.
 func (all tcpSockets) sending() (ends []endpoints) {
 	for _, s := range all.connections {
@@ -11,33 +13,26 @@ func (all tcpSockets) sending() (ends []endpoints) {
 }
 
 // sendingAtDump is [tcpSockets.sending] for a pod that is still in its images.
-func (p Pod) sendingAtDump() ([]endpoints, error) {
+func (p Pod) sendingAtDump() (_ []endpoints, err error) {
 	all, images := tcpSockets{connections: map[endpoints]tcpSocket{}}, map[endpoints]string{}
 	for _, c := range p.Containers {
-		err := readImage(c.Images, "files.img", func(image []byte) error {
+		err = errors.Join(err, readImage(c.Images, "files.img", func(image []byte) error {
 			inodes, err := parseConnections(image, stateEstablished, stateCloseWait, stateFinWait1, stateFinWait2, stateLastAck, stateClosing)
 			for ends, inode := range inodes {
 				all.connections[ends], images[ends] = tcpSocket{endpoints: ends, inode: inode}, c.Images
 			}
 			return err
-		})
-		if err != nil {
-			return nil, err
+		}))
+	}
+	for ends, s := range all.connections {
+		if all.internal(s) {
+			err = errors.Join(err, readImage(images[ends], streamImage(s.inode), func(image []byte) error {
+				data, _, err := parseSendQueue(image)
+				s.unsent = uint32(len(data))
+				return err
+			}))
+			all.connections[ends] = s
 		}
 	}
-	for _, s := range all.connections {
-		if !all.internal(s) {
-			continue
-		}
-		err := readImage(images[s.endpoints], streamImage(s.inode), func(image []byte) error {
-			data, _, err := parseSendQueue(image)
-			s.unsent = uint32(len(data))
-			return err
-		})
-		if err != nil {
-			return nil, err
-		}
-		all.connections[s.endpoints] = s
-	}
-	return all.sending(), nil
+	return all.sending(), err
 }
