@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"log/slog"
@@ -538,6 +539,25 @@ func TestMeshLeave(t *testing.T) {
 	assert.DirExists(t, filepath.Join(h.stateDir(), "volumes", "layers"))
 	_, code = h.drover("mesh", "init", "--node", "ams")
 	assert.Equal(t, exitOK, code, "as good as new")
+}
+
+func TestMeshLeaveKeepsVolumesFromTheNextMesh(t *testing.T) {
+	h := newHost(t)
+	_, code := h.drover("mesh", "init", "--node", "ams")
+	require.Equal(t, exitOK, code)
+	files := []string{"named/db/data/rows", "copies/left-7-db/data/rows"}
+	for _, path := range files {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(h.stateDir(), path)), 0o700))
+		require.NoError(t, os.WriteFile(filepath.Join(h.stateDir(), path), nil, 0o600))
+	}
+	c, code := h.drover("mesh", "leave", "-o", "json")
+	require.Equal(t, exitOK, code, &c.stderr)
+	var left leaveResult
+	require.NoError(t, json.Unmarshal(c.stdout.Bytes(), &left))
+	for _, path := range files {
+		assert.NoFileExists(t, filepath.Join(h.stateDir(), path))
+		assert.FileExists(t, filepath.Join(left.Kept, path))
+	}
 }
 
 func TestMeshLeaveWithAnAgent(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/backup"
 )
 
@@ -23,6 +24,8 @@ type leaveResult struct {
 	Node    string   `json:"node"` // "" if the configuration could not be read
 	Removed []string `json:"removed"`
 	Pods    []string `json:"pods"` // UIDs of the pods that still have files on the host
+	// Kept is the directory that now has the host's volumes and copies, or "" if it had none.
+	Kept string `json:"kept,omitempty"`
 }
 
 func (c *cli) meshLeave() *cobra.Command {
@@ -32,6 +35,7 @@ func (c *cli) meshLeave() *cobra.Command {
 		Use:   "leave",
 		Short: "Remove this host's configuration, identity and Raft log",
 		Long: `Removes this host's configuration, its identity and its copy of the Raft log. Images are kept.
+So are volumes and copies that are still here: they go to a directory that no later mesh uses.
 
 Stop the agent first. Also run "drover node rm" on another node, or the mesh will keep waiting for this host.`,
 		Example: `  drover node drain fra                      # move its pods away
@@ -81,6 +85,11 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 		return leaveResult{}, api.Errorf(api.FailedPrecondition, what, "this host still has pods: %s", strings.Join(result.Pods, ", ")).
 			WithCure("start the agent again and move them away: drover node drain " + c.Node + "\nor pass --force to leave them unmanaged")
 	}
+	if _, err := os.Lstat(c.Identity); err == nil {
+		if result.Kept, err = setVolumesAside(c.StateDir); err != nil {
+			return leaveResult{}, meshError(what, err)
+		}
+	}
 	drafts, _ := filepath.Glob(filepath.Join(filepath.Dir(file), ".joining-*")) // the pattern is valid
 	for _, path := range append(drafts, file, c.Identity, nodeFilesOf(file, c).quorumDir(), filepath.Join(c.StateDir, "moves"),
 		filepath.Join(c.StateDir, "peers.json"), filepath.Join(c.StateDir, "keyservers.json"), filepath.Join(c.StateDir, "revoked.json"),
@@ -97,6 +106,24 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 		return leaveResult{}, api.Errorf(api.NotFound, what, "this host is not a node: neither %s nor %s exists", file, c.Identity)
 	}
 	return result, nil
+}
+
+// setVolumesAside keeps the next mesh from showing old files in a new volume of the same name, or from replacing them.
+func setVolumesAside(stateDir string) (aside string, err error) {
+	for _, name := range []string{"named", "copies"} {
+		if entries, _ := os.ReadDir(filepath.Join(stateDir, name)); len(entries) == 0 {
+			continue
+		}
+		if aside == "" {
+			if aside, err = os.MkdirTemp(stateDir, "left-"); err != nil {
+				return "", err
+			}
+		}
+		if err := durable.Rename(filepath.Join(stateDir, name), filepath.Join(aside, name)); err != nil {
+			return "", fmt.Errorf("setting the volumes aside: %w", err)
+		}
+	}
+	return aside, nil
 }
 
 // agentRunning reports whether an agent listens on the socket.
@@ -123,6 +150,9 @@ func (l leaveResult) write(w io.Writer) error {
 	fmt.Fprintln(w, "This host has left the mesh. Removed:")
 	for _, path := range l.Removed {
 		fmt.Fprintln(w, "  "+path)
+	}
+	if l.Kept != "" {
+		fmt.Fprintf(w, "Its volumes and copies are now in %s. drover agent reset deletes them.\n", l.Kept)
 	}
 	_, err := fmt.Fprintln(w, "If the mesh still lists it, run on another node: drover node rm "+l.Node)
 	return err
