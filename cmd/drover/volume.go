@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -43,7 +42,11 @@ A third lists copies, such as the files that a failover has left. Those stay unt
 					return err
 				}
 				return c.print(map[string]any{"volumes": volumes, "kept": kept, "copies": copies}, func(w io.Writer) error {
-					return errors.Join(c.volumeTable(w, volumes, kept), c.copyTable(w, copies))
+					if err := c.volumeTable(w, volumes, kept); err != nil || len(copies) == 0 {
+						return err
+					}
+					fmt.Fprintln(w)
+					return c.copyTable(w, copies)
 				})
 			}),
 		},
@@ -55,6 +58,9 @@ has space. If the volume returns, only the differences are sent.`,
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				v, err := client.GetVolume(ctx, args[0])
 				if err != nil {
+					if s, ok := findCopy(ctx, client, args[0]); ok {
+						return c.print(s, func(w io.Writer) error { return c.copyTable(w, []api.SavedCopy{s}) })
+					}
 					return err
 				}
 				return c.print(v, func(w io.Writer) error { return c.describeVolume(w, v) })

@@ -20,9 +20,13 @@ func (c *cli) volumeRecover() *cobra.Command {
 its workload to 0 or delete its pod, and remove the volume.`,
 		Example: "  drover volume recover left-412-data old-data", Args: argCount(2, 2),
 		RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
+			was, _ := findCopy(ctx, client, c.podName(args[0]))
 			v, err := client.RecoverCopy(ctx, c.podName(args[0]), c.podName(args[1]))
 			if err != nil {
 				return err
+			}
+			if was.Kind == "standby" && was.Volume != v.Name {
+				c.warnf("that was the standby of volume %s, which cannot fail over until its pod has made a new one", was.Volume)
 			}
 			return c.print(v, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "volume %s on %s has the files of %s\n", v.Name, v.Node, args[0])
@@ -40,16 +44,21 @@ func removeVolumeOrCopy(ctx context.Context, client *api.Client, name string) (s
 	if err == nil || api.AsError(err).Code != api.NotFound {
 		return "volume", err
 	}
-	if copies, _ := client.ListCopies(ctx); slices.ContainsFunc(copies, func(s api.SavedCopy) bool { return s.Name == name }) {
+	if _, ok := findCopy(ctx, client, name); ok {
 		return "copy", client.RemoveCopy(ctx, name)
 	}
 	return "", err
 }
 
-func (c *cli) copyTable(w io.Writer, copies []api.SavedCopy) error {
-	if len(copies) == 0 {
-		return nil
+func findCopy(ctx context.Context, client *api.Client, name string) (api.SavedCopy, bool) {
+	copies, _ := client.ListCopies(ctx) // the caller's own request reports what is wrong
+	if i := slices.IndexFunc(copies, func(s api.SavedCopy) bool { return s.Name == name }); i >= 0 {
+		return copies[i], true
 	}
+	return api.SavedCopy{}, false
+}
+
+func (c *cli) copyTable(w io.Writer, copies []api.SavedCopy) error {
 	var rows [][]string
 	for _, s := range copies {
 		size, has := units.Size(s.Bytes), "volume "+s.Volume+" before a failover"
@@ -64,6 +73,5 @@ func (c *cli) copyTable(w io.Writer, copies []api.SavedCopy) error {
 		}
 		rows = append(rows, []string{s.Name, s.Node, size, ui.Age(c.now(), s.Time), has})
 	}
-	fmt.Fprintln(w)
 	return ui.Table(w, []string{"COPY", "NODE", "SIZE", "AGE", "KEEPS"}, rows)
 }

@@ -57,7 +57,9 @@ func TestTheOldHostsFilesOutliveAFailover(t *testing.T) {
 	list := m.do(t, "ams", "volume", "ls")
 	t.Log(list, m.do(t, "ams", "events"))
 	for kind, file := range map[string][2]string{"left": {"/v/log", "paid\n"}, "files": {"/v/root/main/log", "own\n"}} {
-		m.do(t, "ams", "volume", "recover", regexp.MustCompile(kind+`-\d+-db`).FindString(list), kind)
+		name := regexp.MustCompile(kind + `-\d+-db`).FindString(list)
+		require.Contains(t, m.do(t, "ams", "volume", "get", name), "before a failover")
+		m.do(t, "ams", "volume", "recover", name, kind)
 		m.run(t, "fra", []byte(keeper(kind, "fra", "", noGrace, sleeps)))
 		require.Equal(t, file[1], m.do(t, "ams", "pod", "exec", kind, "--", "cat", file[0]))
 	}
