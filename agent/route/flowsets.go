@@ -73,19 +73,10 @@ func (s flowSet) load(toPod bool) []expr.Any {
 
 // fill sends the pending changes of conn, and adds each element to the set of its family.
 func (sets flowSets) fill(conn *nftables.Conn, elements []nftables.SetElement) error {
-	const perMessage = 500 // a netlink attribute holds 64 KiB
 	for _, s := range sets {
 		own := slices.DeleteFunc(slices.Clone(elements), func(e nftables.SetElement) bool { return len(e.Key) != int(s.KeyType.Bytes) })
-		for chunk := range slices.Chunk(own, perMessage) {
-			if err := conn.SetAddElements(s.Set, chunk); err != nil {
-				return err
-			}
-			if len(chunk) < perMessage {
-				break
-			}
-			if err := conn.Flush(); err != nil {
-				return err
-			}
+		if err := nft.AddElements(conn, s.Set, own); err != nil {
+			return err
 		}
 	}
 	return conn.Flush()

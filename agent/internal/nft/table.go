@@ -56,6 +56,20 @@ func (c Change) Rule(chain *nftables.Chain, parts ...[]expr.Any) {
 	c.Conn.AddRule(&nftables.Rule{Table: c.Table, Chain: chain, Exprs: slices.Concat(parts...)})
 }
 
+// AddElements adds any number of elements to a set. It may send the pending changes of conn; the caller sends the rest.
+func AddElements(conn *nftables.Conn, set *nftables.Set, elements []nftables.SetElement) error {
+	const perMessage = 500 // a netlink attribute holds 64 KiB
+	for chunk := range slices.Chunk(elements, perMessage) {
+		if err := conn.SetAddElements(set, chunk); err != nil || len(chunk) < perMessage {
+			return err
+		}
+		if err := conn.Flush(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Exists reports whether there is an inet table with that name.
 func Exists(netns int, table string) (bool, error) {
 	c, err := Edit(netns, table)

@@ -11,6 +11,8 @@ import (
 	"github.com/google/nftables/expr"
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/nft"
 )
 
 const (
@@ -80,7 +82,6 @@ func lockAt(netNS string, chain *nftables.Chain, only []endpoints) error {
 
 // matchPorts adds a set of the ends' ports to a table, and returns what selects their segments.
 func matchPorts(conn *nftables.Conn, table *nftables.Table, ends []endpoints) ([]expr.Any, error) {
-	const perMessage = 500 // a netlink attribute holds 64 KiB
 	if len(ends) == 0 {
 		return nil, nil
 	}
@@ -88,14 +89,12 @@ func matchPorts(conn *nftables.Conn, table *nftables.Table, ends []endpoints) ([
 	if err := conn.AddSet(set, nil); err != nil {
 		return nil, err
 	}
-	for some := range slices.Chunk(ends, perMessage) {
-		var elements []nftables.SetElement
-		for _, e := range some {
-			elements = append(elements, nftables.SetElement{Key: binaryutil.BigEndian.PutUint32(uint32(e.local.Port())<<16 | uint32(e.remote.Port()))})
-		}
-		if err := errors.Join(conn.SetAddElements(set, elements), conn.Flush()); err != nil {
-			return nil, err
-		}
+	var elements []nftables.SetElement
+	for _, e := range ends {
+		elements = append(elements, nftables.SetElement{Key: binaryutil.BigEndian.PutUint32(uint32(e.local.Port())<<16 | uint32(e.remote.Port()))})
+	}
+	if err := errors.Join(nft.AddElements(conn, set, elements), conn.Flush()); err != nil {
+		return nil, err
 	}
 	return []expr.Any{
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Len: 4},
