@@ -71,6 +71,7 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 	ask("till", "^open sesame$")
 	for _, name := range []string{"leased", "stopped"} {
 		m.awaitOutput(t, "fra", `(?s)"phase": "Pending".*it waits for the mesh`, "pod", "get", name, "-o", "json")
+		m.awaitOutput(t, "fra", `(?m)^`+name+` +0/1 +Pending`, "pod", "ls")
 	}
 	m.awaitOutput(t, "fra", "it does not know where the pod runs now", "pod", "get", "remote")
 	status, _, _ := m.drover(t, "fra", "status")

@@ -49,6 +49,9 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		return out
 	}
 	if why := h.State.Waits(p); why != "" && !p.Stopped && !h.Runtime.Ready(p.UID) {
+		for i := range out.Containers { // how they ended before the reboot is not why the pod waits
+			out.Containers[i].State = ""
+		}
 		out.Phase, out.Reason = api.PodPending, why
 		return out
 	}
