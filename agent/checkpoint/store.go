@@ -252,7 +252,7 @@ func (s *Store) Room(bytes int64) error {
 		return fmt.Errorf("reading the free space of %s: %w", s.dir, err)
 	}
 	if free := int64(st.Bavail) * st.Bsize; free < bytes+Spare {
-		return fmt.Errorf("%w: %d MiB are free in %s, and it needs up to %d MiB and a spare %d", ErrFull, free>>20, s.dir, bytes>>20, Spare>>20)
+		return fmt.Errorf("%w: %d MiB are free in %s, and it needs up to %d MiB, of which %d MiB must stay free", ErrFull, free>>20, s.dir, (bytes+Spare)>>20, Spare>>20)
 	}
 	return nil
 }

@@ -129,7 +129,7 @@ func (e *ManifestError) validateAnnotations(m *Manifest) {
 	for _, key := range reservedKeys(m.pod.Annotations) {
 		check, ok := known[key]
 		if !ok {
-			e.add(at+key, "unknown annotation; those that start with %s are %s", keyPrefix, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+			e.add(at+key, "unknown annotation; drover knows %s", strings.Join(slices.Sorted(maps.Keys(known)), ", "))
 			continue
 		}
 		if why := check(m.pod.Annotations[key]); why != "" {

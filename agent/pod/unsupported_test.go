@@ -37,7 +37,7 @@ func TestBadManifests(t *testing.T) {
 
 		"bad name":           {replaced("{name: redis}", "{name: Re/dis}"), []string{"metadata.name: a lowercase RFC 1123 subdomain"}},
 		"no name":            {replaced("{name: redis}", "{labels: {a: b}}"), []string{"metadata.name: a lowercase RFC 1123 subdomain"}},
-		"own annotation":     {replaced("{name: redis}", "{name: a, annotations: {drover.dev/failovr: x}}"), []string{"metadata.annotations.drover.dev/failovr: unknown annotation; those that start with drover.dev/ are drover.dev/downtime-budget, drover.dev/evacuate, drover.dev/failover, drover.dev/ip-family"}},
+		"own annotation":     {replaced("{name: redis}", "{name: a, annotations: {drover.dev/failovr: x}}"), []string{"metadata.annotations.drover.dev/failovr: unknown annotation; drover knows drover.dev/downtime-budget, drover.dev/evacuate, drover.dev/failover, drover.dev/ip-family"}},
 		"own label":          {replaced("{name: redis}", "{name: a, labels: {drover.dev/site: x}}"), []string{"metadata.labels.drover.dev/site: unknown label; the prefix drover.dev/ is reserved"}},
 		"failover as label":  {replaced("{name: redis}", "{name: a, labels: {drover.dev/failover: restart}}"), []string{"metadata.labels.drover.dev/failover: this is an annotation, not a label: move it to metadata.annotations"}},
 		"bad failover":       {replaced("{name: redis}", "{name: a, annotations: {drover.dev/failover: Restart}}"), []string{`metadata.annotations.drover.dev/failover: "Restart" is not one of restart`}},

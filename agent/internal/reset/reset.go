@@ -37,11 +37,11 @@ import (
 // Host resets this host; see agent.Reset.
 func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	if err := os.MkdirAll(filepath.Dir(c.Socket), 0o700); err != nil {
-		return fmt.Errorf("resetting the host: %w", err)
+		return err
 	}
 	place, err := api.ListenUnix(c.Socket) // so that none is started meanwhile
 	if err != nil {
-		return fmt.Errorf("resetting the host: %w", err)
+		return err
 	}
 	// Their network goes first: a copy that waits here for its pod's arrival elsewhere must not tell clients that it ends.
 	errs := []error{fencing.EndAll(ctx, c.RunDir), route.Sweep(ctx, route.Config{Log: log}), clusternet.RemoveShield(), tunnel.Sweep(), fence.NewMute(0).Sweep()}
@@ -57,15 +57,12 @@ func Host(ctx context.Context, c configs.Config, log *slog.Logger) error {
 	errs = append(errs, err, place.Close())
 	for _, dir := range []string{c.RunDir, c.StateDir} {
 		if err := errors.Join(errs...); err != nil { // a removal would go through what is mounted, and take the traces of what runs
-			return fmt.Errorf("resetting the host: %w", err)
+			return err
 		}
 		errs = append(errs, clearOut(dir))
 	}
 	inodes.Sweep()
-	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("resetting the host: %w", err)
-	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // endDrill removes what a drill has on this host.
