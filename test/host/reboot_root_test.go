@@ -118,6 +118,7 @@ func TestAPodThatItsHostHasLostResumesFromItsNewestStandby(t *testing.T) {
 	m := ownLab(t, lab.Options{Name: emptyName})
 	require.NoError(t, m.load(t.Context(), "fra", "nginx", images["nginx"]))
 	m.run(t, "fra", []byte(sleeper("db", "drover.dev/failover: standby, drover.dev/standby-every: 1s, drover.dev/standby-to: nyc", "true")))
+	m.awaitNewStandby(t, "db") // the first brings the image, and can be stale on arrival: a failover would wait for fra
 	m.awaitNewStandby(t, "db")
 	m.crash(t, "fra")
 	m.awaitListed(t, "db .*Running.* nyc")
