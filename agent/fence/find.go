@@ -85,7 +85,10 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 	defer stop()
 	line, err := io.ReadAll(heard)
 	if text := strings.TrimSpace(string(line)); text != ready {
-		return nil, errors.Join(fmt.Errorf("unexpected output %q", text), err, cmd.Process.Kill())
+		err = errors.Join(fmt.Errorf("unexpected output %q", text), err, cmd.Process.Kill())
+		_ = os.Remove(socketPath(dir, cmd.Process.Pid)) // it may not have come that far
+		_ = os.Remove(dir)                              // unless another fence has its socket there
+		return nil, err
 	}
 	f, err := dial(socketPath(dir, cmd.Process.Pid))
 	if err != nil {

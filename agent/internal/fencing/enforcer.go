@@ -39,6 +39,7 @@ type Enforcer struct {
 	expected  map[string]bool // by UID: incoming pods
 	last      fence.Status    // the fence's last response
 	scanned   bool            // the local pods were listed at least once; the view may not include them all
+	unswept   bool            // the egress filter may exist
 	sentLease fence.Instant   // the lease expiry last sent to the fence
 }
 
@@ -104,6 +105,9 @@ func (f *Enforcer) Expect(ctx context.Context, s state.Pod) error {
 	f.expected[s.UID] = true
 	if err := f.egress.Add(s.UID, route.DeviceOf(s.UID)); err != nil {
 		return err
+	}
+	if live, err := f.pods.Live(); err == nil && f.process == nil && len(live)+len(f.fenced) == 0 {
+		return f.launch(ctx) // nothing runs without it, so a slow host may take its time
 	}
 	return f.ensure(ctx)
 }

@@ -1,6 +1,7 @@
 package fencing
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -237,4 +238,32 @@ func TestAwaitNeedsLease(t *testing.T) {
 	require.Equal(t, api.Unavailable, api.AsError(err).Code)
 	h.renew()
 	require.NoError(t, h.Await(t.Context(), h.pod("web"), time.Millisecond))
+}
+
+func TestAFenceMayStartSlowlyWhileNoPodNeedsIt(t *testing.T) {
+	for name, live := range map[string][]string{"no pod runs": nil, "a pod runs": {"other"}} {
+		h := newFencedHost(t, "db")
+		h.live = live
+		h.renew()
+		limited := false
+		h.start = func(ctx context.Context) (fenceProcess, error) {
+			_, limited = ctx.Deadline()
+			return h.newFence("v2"), nil
+		}
+		require.NoError(t, h.Expect(t.Context(), h.pod("db")))
+		require.Equal(t, live != nil, limited, name)
+	}
+}
+
+func TestAFenceThatNeverStartedLeavesNoFilter(t *testing.T) {
+	h := newFencedHost(t, "db")
+	h.startErr = errors.New("too slow")
+	db := h.pod("db")
+	require.ErrorIs(t, h.Expect(t.Context(), db), h.startErr)
+	require.NoError(t, h.Without(t.Context(), db.UID, func() error { return nil }))
+	h.events()
+	for _, want := range []string{"sweep", ""} {
+		require.NoError(t, h.reconcile(t.Context()))
+		require.Equal(t, want, h.events())
+	}
 }

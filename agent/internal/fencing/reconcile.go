@@ -81,7 +81,7 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	v := f.leases.View()
-	if f.scanned && f.process == nil && len(f.fenced)+len(f.expected) == 0 && !slices.Contains(v.LeaseHolders(), f.node) {
+	if f.scanned && f.process == nil && !f.unswept && len(f.fenced)+len(f.expected) == 0 && !slices.Contains(v.LeaseHolders(), f.node) {
 		return nil // the common case
 	}
 	live, err := f.pods.Live()
@@ -176,16 +176,29 @@ func (f *Enforcer) prune(ctx context.Context) {
 
 // endIdle stops a fence that holds no pods. f.mu must be held.
 func (f *Enforcer) endIdle(ctx context.Context) error {
-	if f.process == nil {
+	if f.process != nil {
+		err := f.process.End(ctx, false)
+		f.disconnect()
+		f.last, f.unswept = fence.Status{}, err == nil
+		if err != nil {
+			return err
+		}
+	}
+	if !f.unswept {
 		return nil
 	}
-	err := f.process.End(ctx, false)
-	f.disconnect()
-	f.last = fence.Status{}
-	if err != nil {
-		return err
-	}
+	f.unswept = false
 	return f.egress.Sweep()
+}
+
+// launch starts a fence process. f.mu must be held.
+func (f *Enforcer) launch(ctx context.Context) error {
+	f.unswept = true
+	proc, err := f.start(ctx)
+	if err == nil {
+		f.process = proc
+	}
+	return err
 }
 
 // ensure starts a fence if there is none, and gives it the pods of the previous one. f.mu must be held.
@@ -200,11 +213,9 @@ func (f *Enforcer) ensure(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	proc, err := f.start(ctx)
-	if err != nil {
+	if err := f.launch(ctx); err != nil {
 		return err
 	}
-	f.process = proc
 	if ok {
 		if err := f.sendLease(ctx, end); err != nil {
 			return err
