@@ -286,3 +286,10 @@ func TestFenceRefusesWhatItCantHoldAndLeavesNothing(t *testing.T) {
 	require.NoError(t, f.End(t.Context(), false))
 	require.Eventually(t, func() bool { return !exists(dir) }, time.Minute, time.Millisecond)
 }
+
+func TestFenceThatFailsToStartLeavesNothing(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "fence")
+	_, err := Start(t.Context(), dir, "sh", "-c", "echo no memory")
+	require.ErrorContains(t, err, "no memory")
+	require.NoDirExists(t, dir)
+}

@@ -87,7 +87,7 @@ func start(ctx context.Context, dir string, command []string) (*Fence, error) {
 	if text := strings.TrimSpace(string(line)); text != ready {
 		err = errors.Join(fmt.Errorf("unexpected output %q", text), err, cmd.Process.Kill())
 		_ = os.Remove(socketPath(dir, cmd.Process.Pid)) // it may not have come that far
-		_ = os.Remove(dir)                              // unless another fence has its socket there
+		_ = os.Remove(dir)                              // fails, harmlessly, while another fence has its socket there
 		return nil, err
 	}
 	f, err := dial(socketPath(dir, cmd.Process.Pid))

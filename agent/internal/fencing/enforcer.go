@@ -2,6 +2,7 @@ package fencing
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
@@ -103,13 +104,7 @@ func (f *Enforcer) Expect(ctx context.Context, s state.Pod) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.expected[s.UID] = true
-	if err := f.egress.Add(s.UID, route.DeviceOf(s.UID)); err != nil {
-		return err
-	}
-	if live, err := f.pods.Live(); err == nil && f.process == nil && len(live)+len(f.fenced) == 0 {
-		return f.launch(ctx) // nothing runs without it, so a slow host may take its time
-	}
-	return f.ensure(ctx)
+	return f.prepare(ctx, s.UID)
 }
 
 // Allowed returns nil if the pod may run here now. A pod with a failover policy needs a valid lease, the fence's
@@ -120,15 +115,33 @@ func (f *Enforcer) Allowed(ctx context.Context, s state.Pod) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	end, ok := f.expiry(f.leases.View())
+	if _, ok := f.expiry(f.leases.View()); !ok {
+		return f.noLease(s)
+	}
+	if err := f.prepare(ctx, s.UID); err != nil {
+		return noFence(s, err)
+	}
+	end, ok := f.expiry(f.leases.View()) // the start of a fence can outlast a lease
 	if !ok {
 		return f.noLease(s)
 	}
 	if err := f.admit(ctx, s, end); err != nil {
-		return api.Errorf(api.FailedPrecondition, "running pod "+s.Name, "it has a failover policy, and this host can't fence it: %w", err).
-			WithCure("see drover doctor; without the annotation drover.dev/failover it needs no fence")
+		return noFence(s, err)
 	}
 	return nil
+}
+
+// prepare gives a pod an egress filter, which passes nothing yet, and starts a fence if there is none. f.mu must be held.
+func (f *Enforcer) prepare(ctx context.Context, uid string) error {
+	if err := f.egress.Add(uid, route.DeviceOf(uid)); err != nil {
+		return err
+	}
+	return f.ensure(ctx)
+}
+
+func noFence(s state.Pod, err error) error {
+	return api.Errorf(api.FailedPrecondition, "running pod "+s.Name, "it has a failover policy, and this host can't fence it: %w", err).
+		WithCure("see drover doctor; without the annotation drover.dev/failover it needs no fence")
 }
 
 // Await is [Enforcer.Allowed], but waits up to timeout for a lease.
@@ -136,9 +149,9 @@ func (f *Enforcer) Await(ctx context.Context, s state.Pod, timeout time.Duration
 	if !s.NeedsLease() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	renewals, views := f.leases.WatchLease(ctx), f.leases.Watch(ctx)
+	renewals, views := f.leases.WatchLease(waiting), f.leases.Watch(waiting)
 	for {
 		err := f.Allowed(ctx, s)
 		if err == nil || api.AsError(err).Code != api.Unavailable {
@@ -147,7 +160,7 @@ func (f *Enforcer) Await(ctx context.Context, s state.Pod, timeout time.Duration
 		select {
 		case <-renewals:
 		case <-views:
-		case <-ctx.Done():
+		case <-waiting.Done():
 			return err
 		}
 	}
@@ -200,13 +213,10 @@ func (f *Enforcer) expiry(v state.View) (end fence.Instant, ok bool) {
 	return end, l.Valid(now.Boot, time.Unix(0, now.Wall), v.Index())
 }
 
-// admit puts a pod under the fence and the egress filter. f.mu must be held.
+// admit puts a prepared pod under the fence, and lets it send. f.mu must be held.
 func (f *Enforcer) admit(ctx context.Context, s state.Pod, end fence.Instant) error {
-	if err := f.egress.Add(s.UID, route.DeviceOf(s.UID)); err != nil {
-		return err
-	}
-	if err := f.ensure(ctx); err != nil {
-		return err
+	if f.process == nil {
+		return errors.New("there is no fence")
 	}
 	if err := f.sendLease(ctx, end); err != nil {
 		return err

@@ -241,18 +241,36 @@ func TestAwaitNeedsLease(t *testing.T) {
 }
 
 func TestAFenceMayStartSlowlyWhileNoPodNeedsIt(t *testing.T) {
-	for name, live := range map[string][]string{"no pod runs": nil, "a pod runs": {"other"}} {
-		h := newFencedHost(t, "db")
-		h.live = live
-		h.renew()
-		limited := false
-		h.start = func(ctx context.Context) (fenceProcess, error) {
-			_, limited = ctx.Deadline()
-			return h.newFence("v2"), nil
+	for _, live := range [][]string{nil, {"other"}} {
+		for _, incoming := range []bool{true, false} {
+			h := newFencedHost(t, "db")
+			h.live = live
+			h.renew()
+			limited := false
+			h.start = func(ctx context.Context) (fenceProcess, error) {
+				_, limited = ctx.Deadline()
+				return h.newFence("v2"), nil
+			}
+			if incoming {
+				require.NoError(t, h.Expect(t.Context(), h.pod("db")))
+			} else {
+				require.NoError(t, h.Await(t.Context(), h.pod("db"), time.Minute))
+			}
+			require.Equal(t, live != nil, limited, "running: %v, incoming: %v", live, incoming)
 		}
-		require.NoError(t, h.Expect(t.Context(), h.pod("db")))
-		require.Equal(t, live != nil, limited, name)
 	}
+}
+
+func TestALeaseThatEndsWhileTheFenceStartsAdmitsNoPod(t *testing.T) {
+	h := newFencedHost(t, "db")
+	h.renew()
+	h.start = func(context.Context) (fenceProcess, error) {
+		late := h.clock()
+		late.Boot += time.Hour
+		h.clock = func() fence.Instant { return late }
+		return h.newFence("v2"), nil
+	}
+	require.ErrorContains(t, h.Allowed(t.Context(), h.pod("db")), "this node has no lease")
 }
 
 func TestAFenceThatNeverStartedLeavesNoFilter(t *testing.T) {

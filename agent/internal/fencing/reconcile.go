@@ -16,7 +16,7 @@ import (
 const (
 	// reconcileInterval is how often the fence is checked when no change is known.
 	reconcileInterval = time.Second
-	// startTimeout limits how long a fence may take to start, since pods may be running without one.
+	// startTimeout limits how long a fence may take to start while pods run without one.
 	startTimeout = 2 * time.Second
 )
 
@@ -93,10 +93,10 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 	if len(f.fenced)+len(live)+len(f.expected) == 0 {
 		return f.endIdle(ctx)
 	}
-	end, ok := f.expiry(v)
 	if err := f.ensure(ctx); err != nil {
 		return errors.Join(err, f.freezeAll(ctx))
 	}
+	end, ok := f.expiry(v)
 	if ok {
 		if err := f.sendLease(ctx, end); err != nil {
 			return err
@@ -179,20 +179,29 @@ func (f *Enforcer) endIdle(ctx context.Context) error {
 	if f.process != nil {
 		err := f.process.End(ctx, false)
 		f.disconnect()
-		f.last, f.unswept = fence.Status{}, err == nil
-		if err != nil {
+		f.last = fence.Status{}
+		if err != nil { // it still holds a pod, which needs its filter
+			f.unswept = false
 			return err
 		}
-	}
-	if !f.unswept {
+	} else if !f.unswept {
 		return nil
 	}
 	f.unswept = false
 	return f.egress.Sweep()
 }
 
-// launch starts a fence process. f.mu must be held.
+// launch starts a fence process. A slow host may take its time, unless pods run without one meanwhile. f.mu must be held.
 func (f *Enforcer) launch(ctx context.Context) error {
+	if live, err := f.pods.Live(); err != nil || len(live)+len(f.fenced) > 0 {
+		timeout := startTimeout
+		if end, ok := f.expiry(f.leases.View()); ok {
+			timeout = min(timeout, end.Left(f.clock()))
+		}
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
 	f.unswept = true
 	proc, err := f.start(ctx)
 	if err == nil {
@@ -206,17 +215,10 @@ func (f *Enforcer) ensure(ctx context.Context) error {
 	if f.process != nil {
 		return nil
 	}
-	timeout := startTimeout
-	end, ok := f.expiry(f.leases.View())
-	if ok {
-		timeout = min(timeout, end.Left(f.clock()))
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	if err := f.launch(ctx); err != nil {
 		return err
 	}
-	if ok {
+	if end, ok := f.expiry(f.leases.View()); ok {
 		if err := f.sendLease(ctx, end); err != nil {
 			return err
 		}
