@@ -10,6 +10,8 @@ import (
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,14 +21,22 @@ import (
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 )
 
+// inProcess is an HTTP client that needs no socket.
+type inProcess struct{ http.Handler }
+
+func (h inProcess) Do(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
 // roundTrips serves the first of nodes, and returns a function that asks it for the round trips.
 func roundTrips(t *testing.T, nodes []api.Node, dial func(ctx context.Context, node string) (net.Conn, error)) func() []string {
 	peers := api.PeerClient(dial)
 	t.Cleanup(peers.CloseIdleConnections)
-	server := httptest.NewServer(api.NewHandler(&apitest.Backend{Nodes: nodes}, api.HandlerConfig{Node: nodes[0].Name, Peers: peers, Log: slog.New(slog.DiscardHandler)}))
-	t.Cleanup(server.Close)
+	handler := api.NewHandler(&apitest.Backend{Nodes: nodes}, api.HandlerConfig{Node: nodes[0].Name, Peers: peers, Log: slog.New(slog.DiscardHandler)})
 	return func() (pairs []string) {
-		resp, err := droverv1connect.NewSitesClient(http.DefaultClient, server.URL).RoundTrips(t.Context(), &droverv1.RoundTripsRequest{})
+		resp, err := droverv1connect.NewSitesClient(inProcess{handler}, "http://agent").RoundTrips(t.Context(), &droverv1.RoundTripsRequest{})
 		require.NoError(t, err)
 		for _, r := range resp.GetRoundTrips() {
 			pairs = append(pairs, fmt.Sprint(r.GetA(), "-", r.GetB(), " ", r.GetRttMs()))
@@ -63,12 +73,17 @@ func TestRoundTripsAreBoundedAndCached(t *testing.T) {
 	for i := range 100 {
 		nodes = append(nodes, api.Node{Name: fmt.Sprint("node-", i), Site: fmt.Sprint("site-", i), State: api.NodeAlive, RTTms: float64(i)})
 	}
-	var dials atomic.Int32
-	ask := roundTrips(t, nodes, func(context.Context, string) (net.Conn, error) {
-		dials.Add(1)
-		return nil, errors.New("the link is down")
+	synctest.Test(t, func(t *testing.T) { // on the real clock, a starved process can miss the deadline for asking
+		var dials atomic.Int32
+		ask := roundTrips(t, nodes, func(context.Context, string) (net.Conn, error) {
+			dials.Add(1)
+			return nil, errors.New("the link is down")
+		})
+		require.Len(t, ask(), 99)
+		require.Len(t, ask(), 99)
+		require.EqualValues(t, 31, dials.Load())
+		time.Sleep(time.Hour)
+		require.Len(t, ask(), 99)
+		require.EqualValues(t, 2*31, dials.Load())
 	})
-	require.Len(t, ask(), 99)
-	require.Len(t, ask(), 99)
-	require.EqualValues(t, 31, dials.Load())
 }
