@@ -111,7 +111,11 @@ func leave(ctx context.Context, file, socket string, force bool) (leaveResult, e
 // setVolumesAside keeps the next mesh from showing old files in a new volume of the same name, or from replacing them.
 func setVolumesAside(stateDir string) (aside string, err error) {
 	for _, name := range []string{"named", "copies"} {
-		if entries, _ := os.ReadDir(filepath.Join(stateDir, name)); len(entries) == 0 {
+		entries, err := os.ReadDir(filepath.Join(stateDir, name))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return "", fmt.Errorf("looking for volumes: %w", err)
+		}
+		if len(entries) == 0 {
 			continue
 		}
 		if aside == "" {

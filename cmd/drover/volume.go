@@ -57,10 +57,12 @@ has space. If the volume returns, only the differences are sent.`,
 			Example: "  drover volume get data\n  drover volume get data -o json", Args: argCount(1, 1),
 			RunE: c.query(func(ctx context.Context, client *api.Client, args []string) error {
 				v, err := client.GetVolume(ctx, args[0])
-				if err != nil {
+				if err != nil && api.AsError(err).Code == api.NotFound {
 					if s, ok := findCopy(ctx, client, args[0]); ok {
 						return c.print(s, func(w io.Writer) error { return c.copyTable(w, []api.SavedCopy{s}) })
 					}
+				}
+				if err != nil {
 					return err
 				}
 				return c.print(v, func(w io.Writer) error { return c.describeVolume(w, v) })
