@@ -249,13 +249,13 @@ build_criu() {
 	fi
 	scratch
 	mkdir -p "$tmp/criu"
-	criu_fetch_pinned || criu_fetch_newest
+	criu_fetch
 	tar -xJf "$tmp/criu.orig.tar.xz" -C "$tmp/criu" --strip-components=1
 	# `criu --version` prints this as its Git ID, which tells the agent what the patches are.
 	local change id=
 	for change; do
 		id=${id:-drover}+$(basename "$change" .patch)
-		patch --quiet -d "$tmp/criu" -p1 <"$change" || die criu "$change does not apply"
+		patch --quiet --batch -d "$tmp/criu" -p1 <"$change" || die criu "$change does not apply"
 	done
 	say criu "compiling with $# patches (about a minute)"
 	# CRIU's makefiles would pick up variables of drover's make, such as ARCH.
@@ -278,39 +278,16 @@ debian_mirror() {
 	echo "${uri%/}/"
 }
 
-criu_fetch_pinned() {
-	local uri
-	uri=$(debian_mirror)pool/main/c/criu/criu_$criu_pin.orig.tar.xz
+# criu_fetch puts the pinned source into $tmp/criu.orig.tar.xz. It takes no other version: a patch may apply to that, and be wrong.
+# apt verifies the checksum, and its proxies apply.
+criu_fetch() {
+	local uri file=criu_$criu_pin.orig.tar.xz
+	if [ -n "${CRIU_SOURCE:-}" ]; then uri=copy:$(realpath -m "$CRIU_SOURCE"); else uri=$(debian_mirror)pool/main/c/criu/$file; fi
 	say criu "fetching Debian's source of $criu_pin, checksum pinned"
-	fetch "$uri" "SHA256:$criu_pin_sha256" && return
-	say criu "$criu_pin could not be downloaded (see above)"
-	return 1
-}
-
-# criu_fetch_newest downloads the source from Debian unstable. apt verifies the index's signature and the checksum in it.
-# An outdated mirror is accepted if its CRIU is new enough.
-criu_fetch_newest() {
-	local keyring=/usr/share/keyrings/debian-archive-keyring.gpg
-	[ -e $keyring ] || apt_install debian-archive-keyring
-	mkdir -p "$tmp/apt/lists/partial"
-	echo "deb-src [signed-by=$keyring] $(debian_mirror) sid main" >"$tmp/apt/sources.list"
-	local sid=("${apt_options[@]}" -o "Dir::Etc::SourceList=$tmp/apt/sources.list" -o Dir::Etc::SourceParts=/dev/null -o "Dir::State::Lists=$tmp/apt/lists"
-		-o Acquire::Check-Valid-Until=false)
-	say criu "looking for a newer one in Debian sid"
-	apt-get "${sid[@]}" update >/dev/null || die criu "the index of Debian's sources could not be read; is the network up?"
-	local uri name size hash
-	read -r uri name size hash < <(apt-get "${sid[@]}" source --print-uris --download-only criu | grep -F .orig.tar.xz\') ||
-		die criu "Debian's source package was not found; is the network up?"
-	local version=${name#criu_}
-	at_least "${version%.orig.tar.xz}" $criu_need || die criu "Debian's newest is ${version%.orig.tar.xz}, too old (need $criu_need)"
-	say criu "fetching Debian's source ${name%.orig.tar.xz}, checksum from the signed index"
-	fetch "${uri//\'/}" "$hash" || die criu "could not fetch $uri; is the network up?"
-}
-
-# fetch URI HASH: downloads to $tmp/criu.orig.tar.xz and verifies the hash. It uses apt, so that apt's proxies apply.
-fetch() {
-	/usr/lib/apt/apt-helper "${apt_options[@]}" download-file "$1" "$tmp/criu.orig.tar.xz" "$2" >"$tmp/fetch.log" 2>&1 ||
-		{ tail -n 3 "$tmp/fetch.log" >&2; return 1; }
+	/usr/lib/apt/apt-helper "${apt_options[@]}" download-file "$uri" "$tmp/criu.orig.tar.xz" "SHA256:$criu_pin_sha256" >"$tmp/fetch.log" 2>&1 || {
+		tail -n 3 "$tmp/fetch.log" >&2
+		die criu "could not get $file (see above), and the patches fit no other version; get it from Debian's snapshot archive, and run again with CRIU_SOURCE=FILE"
+	}
 }
 
 # ---- Go and its tools -----------------------------------------------------------------------------------

@@ -29,3 +29,15 @@ chmod 700 "$GOBIN/golangci-lint"
 	require.NoError(t, err)
 	require.Empty(t, left)
 }
+
+func TestDepsPatchesOnlyThePinnedCRIU(t *testing.T) {
+	other := filepath.Join(t.TempDir(), "criu_9.9.orig.tar.xz")
+	require.NoError(t, os.WriteFile(other, []byte("another version"), 0o600))
+	cache := t.TempDir()
+	cmd := exec.CommandContext(t.Context(), "./deps.sh", "criu-build")
+	cmd.Env = append(os.Environ(), "CRIU_SOURCE="+other, "XDG_CACHE_HOME="+cache)
+	out, err := cmd.CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(out), "the patches fit no other version")
+	require.NoDirExists(t, filepath.Join(cache, "drover", "criu"))
+}
