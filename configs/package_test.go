@@ -27,14 +27,14 @@ func TestDocsExplainEveryCRIUPatch(t *testing.T) {
 	require.NotEmpty(t, files)
 	page, err := os.ReadFile("../docs/development.md")
 	require.NoError(t, err)
-	_, table, _ := strings.Cut(string(page), "| Patch | Purpose | Without it |\n")
+	_, table, _ := strings.Cut(string(page), "| Patch | Upstream | Purpose | Without it |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 
 	var listed []string
-	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| [^|]+ \\| [^|]+ \\|$").FindAllStringSubmatch(table, -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (?:Fix|Speed|No) \\| [^|]+ \\| [^|]+ \\|$").FindAllStringSubmatch(table, -1) {
 		listed = append(listed, "criu/"+row[1]+".patch")
 	}
-	assert.ElementsMatch(t, files, listed, "each patch needs one row in docs/development.md, with both columns filled")
+	assert.ElementsMatch(t, files, listed, "each patch needs one row in docs/development.md, with all columns filled")
 }
 
 // A later build is always an upgrade.

@@ -53,7 +53,13 @@ func (sc *scanner) checkDescriptor(p *process, d descriptor) error {
 		if err != nil {
 			return err
 		}
-		if f.is(unix.S_IFDIR) {
+		var pid, tid int
+		switch n, _ := fmt.Sscanf(d.link, "/proc/%d/task/%d", &pid, &tid); {
+		case n == 2 && pid != tid:
+			sc.relies(p, preserve.ProcFiles)
+		case f.is(unix.S_IFIFO):
+			sc.relies(p, preserve.NamedPipes)
+		case f.is(unix.S_IFDIR):
 			sc.checkListing(p, d)
 		}
 		return sc.checkFile(p, f, d.link, fmt.Sprintf("/proc/%d/fd/%d", p.pid, d.fd))
@@ -80,6 +86,16 @@ func (sc *scanner) checkDescriptor(p *process, d descriptor) error {
 
 // link is the path of a descriptor in /proc.
 func (p *process) link(fd int) string { return fmt.Sprintf("/proc/%d/fd/%d", p.pid, fd) }
+
+// borrow duplicates a descriptor of the process. The caller closes it.
+func (p *process) borrow(fd int) (int, error) {
+	pidfd, err := unix.PidfdOpen(p.pid, 0)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(pidfd)
+	return unix.PidfdGetfd(pidfd, fd, 0)
+}
 
 // fdinfo reads /proc/PID/fdinfo/FD (proc_pid_fdinfo(5)).
 func (p *process) fdinfo(fd int) ([]byte, error) {

@@ -16,6 +16,7 @@ func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
 	if s.name != "" {
 		sc.report.TalksToItself = true
 		sc.relies(p, preserve.UnixIdentity)
+		sc.checkPaths(s)
 	}
 	switch {
 	case s.peer != 0:

@@ -2,18 +2,22 @@ package preserve
 
 // A kind's name travels between agents and is stored in checkpoints, so it never changes.
 const (
+	AcceptQueues       Kind = "accept-queues"
 	ClosingConnections Kind = "closing-connections"
 	EventDescriptors   Kind = "event-descriptors"
 	InodeNumbers       Kind = "inode-numbers"
 	InodeOwners        Kind = "inode-owners"
 	Inotify            Kind = "inotify"
 	LoopbackTCP        Kind = "loopback-tcp"
+	NamedPipes         Kind = "named-pipes"
 	OpenPorts          Kind = "open-ports"
 	PassedStartupProbe Kind = "passed-startup-probe"
+	ProcFiles          Kind = "proc-files"
 	ProcessSettings    Kind = "process-settings"
 	RemappedPorts      Kind = "remapped-ports"
 	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
+	SocketPaths        Kind = "socket-paths"
 	SocketState        Kind = "socket-state"
 	StoppedProcesses   Kind = "stopped-processes"
 	SystemVState       Kind = "system-v-state"
@@ -28,6 +32,10 @@ const (
 // rules returns every kind of state that some nodes can't keep, in alphabetical order.
 func rules() []rule {
 	return []rule{
+		{
+			kind: AcceptQueues, patch: "unix-sockets", modules: "the current drover, drover-criu, and Linux 6.9 or newer with BTF", refuse: true,
+			what: "connections from other hosts that wait to be accepted", effect: "they would be reset",
+		},
 		{
 			kind: ClosingConnections, modules: "the kernel modules sch_ingress, cls_u32, act_mirred, nf_tables and nft_dup_netdev",
 			what: "connections that it has closed with unsent data", effect: "they are reset",
@@ -46,8 +54,10 @@ func rules() []rule {
 			kind: LoopbackTCP, modules: "the kernel module nf_tables",
 			what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails",
 		},
+		{kind: NamedPipes, patch: "named-pipes", what: "a named pipe", effect: "without a writer, it reports a hang-up"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
+		{kind: ProcFiles, patch: "proc-files", what: "a thread's file in /proc open", effect: "it gets the file of the whole process"},
 		{
 			kind: ProcessSettings, patch: "process-settings",
 			what: "settings such as CPU affinity, I/O priority or timer slack", effect: "they are reset",
@@ -58,6 +68,10 @@ func rules() []rule {
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",
 		},
 		{kind: SidecarSockets, patch: "unix-sockets", what: "a unix socket connected to another container", effect: "the restore would fail", refuse: true},
+		{
+			kind: SocketPaths, patch: "unix-vfs-names", refuse: true,
+			what: "a unix socket that was renamed or linked", effect: "it would take no more connections",
+		},
 		{kind: SocketState, patch: "socket-state", what: "options of IP sockets", effect: "the less common options, multicast memberships and pending errors are lost"},
 		{
 			kind: StoppedProcesses, patch: "stopped-tasks", refuse: true,
