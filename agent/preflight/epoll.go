@@ -10,8 +10,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
-// checkPoll checks the files in an epoll set. A file that the process has closed stays in the set while another process has it
-// open, and CRIU can't restore that (criu/eventpoll.c, flush_eventpoll_dinfo_queue).
+// checkPoll checks the files in an epoll set. It can have files that only other processes have open: one that this process has
+// closed, or that another has added. CRIU restores a set in one process, so it can't restore those (criu/eventpoll.c, flush_eventpoll_dinfo_queue).
 func (sc *scanner) checkPoll(p *process, d descriptor) error {
 	info, err := p.fdinfo(d.fd)
 	if err != nil {
@@ -29,8 +29,8 @@ func (sc *scanner) checkPoll(p *process, d descriptor) error {
 		nth := seen[fd]
 		seen[fd]++
 		if !polls(p.pid, d.fd, fd, nth, fd) && !p.pollsAnother(d.fd, fd, nth) && !p.inherited(d) {
-			sc.refuseIfPersistent(p, "restart the container; the program should remove a file from its epoll set before closing it",
-				"it polls a file (descriptor %d) that it has closed and another process has open", fd)
+			sc.refuseIfPersistent(p, "create each epoll set after the fork, and remove a file from it before closing that",
+				"its epoll set has a file (added as descriptor %d) that only other processes have open", fd)
 		}
 	}
 	return nil

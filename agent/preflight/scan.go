@@ -16,17 +16,19 @@ import (
 
 // A transient obstacle, such as a process that is being created or a connection that is being accepted, is refused only if
 // consecutive scans find it confirmations times. New obstacles can appear meanwhile, so attempts limits the number of scans.
+// One that a slow disk or a busy CPU can prolong must last for patientConfirmations.
 const (
-	confirmations = 3
-	attempts      = 6
-	pause         = 100 * time.Millisecond
+	confirmations        = 3
+	patientConfirmations = 50
+	attempts             = 6
+	pause                = 100 * time.Millisecond
 )
 
 // Scan inspects a pod. An error means that the inspection itself failed.
 func Scan(ctx context.Context, t Target) (Report, error) {
 	start := time.Now()
 	var sc *scanner
-	for attempt := range attempts {
+	for attempt := range attempts + patientConfirmations {
 		next, err := scanOnce(ctx, t)
 		if err != nil {
 			return Report{}, fmt.Errorf("inspecting the pod's processes: %w", err)
@@ -37,7 +39,8 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		}
 		sc = next
 		usesUnconfirmed := slices.ContainsFunc(sc.passing, passingUse.unconfirmed)
-		if attempt == attempts-1 || !usesUnconfirmed && !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
+		lasting := slices.ContainsFunc(sc.findings, func(f finding) bool { return f.patient && f.unconfirmed() && f.seen > attempt-confirmations })
+		if attempt >= attempts-1 && !lasting || !usesUnconfirmed && !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
 			break
 		}
 		select {
@@ -62,6 +65,7 @@ type finding struct {
 	reason    string
 	fix       string
 	transient bool   // it may go away by itself
+	patient   bool   // see patientConfirmations
 	of        string // identifies the instance, if a process can have several with the same reason
 	seen      int    // number of consecutive scans that found it
 }
@@ -74,7 +78,9 @@ func (f finding) same(other finding) bool {
 }
 
 // unconfirmed reports whether the finding may still go away by itself.
-func (f finding) unconfirmed() bool { return f.transient && f.seen < confirmations }
+func (f finding) unconfirmed() bool {
+	return f.transient && f.seen < confirmations || f.patient && f.seen < patientConfirmations
+}
 
 // carryCounts adds the previous scan's counts to the findings that persist.
 func (sc *scanner) carryCounts(before []finding) {
@@ -172,7 +178,9 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	}
 	sc.checkSharing()
 	sc.checkAttached()
-	sc.checkWatches()
+	if err := sc.checkWatches(ctx); err != nil {
+		return nil, err
+	}
 	if err := sc.checkIPC(); err != nil {
 		return nil, err
 	}
@@ -210,6 +218,12 @@ func (sc *scanner) refuseIfPersistent(p *process, fix, reason string, args ...an
 // refuseIfSame is refuseIfPersistent for obstacles that share a reason. of tells them apart.
 func (sc *scanner) refuseIfSame(p *process, of, fix, reason string, args ...any) {
 	sc.findings = append(sc.findings, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix, transient: true, of: of, seen: 1})
+}
+
+// refuseIfStuck is refuseIfSame for an obstacle that a slow node can prolong.
+func (sc *scanner) refuseIfStuck(p *process, of, fix, reason string, args ...any) {
+	sc.refuseIfSame(p, of, fix, reason, args...)
+	sc.findings[len(sc.findings)-1].patient = true
 }
 
 // refuseContainer records that a container can't move, without naming a process.

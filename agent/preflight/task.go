@@ -42,6 +42,7 @@ func (sc *scanner) checkTask(p *process) error {
 	}
 	if p.parent != nil {
 		sc.checkSharedResources(p)
+		sc.checkSession(p)
 	}
 	threads, err := numbers(fmt.Sprintf("/proc/%d/task", p.pid))
 	if err != nil {
@@ -69,8 +70,8 @@ func (sc *scanner) checkThread(p *process, tid int) error {
 	case s.flags&ioWorker != 0: // criu/seize.c treats them as threads of the process, and can't stop them
 		sc.refuse(p, fixIOURing, reasonIOURing)
 	case s.state == 'D': // the freezer can't stop it; an unchanged switch count means that it is still the same wait
-		sc.refuseIfSame(p, switches(p.pid, tid), "find out what it is waiting for, such as an unresponsive disk or file server",
-			"it is in uninterruptible sleep and can't be frozen")
+		sc.refuseIfStuck(p, switches(p.pid, tid), "find out what it is waiting for, such as an unresponsive disk or file server",
+			"it has been in uninterruptible sleep for %v, and can't be frozen in it", patientConfirmations*pause)
 	case s.policy == schedDeadline:
 		sc.refuse(p, "run it without SCHED_DEADLINE", "it has the scheduling policy SCHED_DEADLINE, which can't be restored")
 	case s.policy == schedExt:
@@ -133,10 +134,34 @@ var sharedResources = []struct {
 func (sc *scanner) checkSharedResources(p *process) {
 	for _, t := range sharedResources {
 		if same, err := compare(t.kind, p.parent.pid, p.pid); err == nil && same {
-			sc.refuseIfPersistent(p, "use a thread or a separate process instead", "it shares its %s with its parent without being a thread of it", t.name)
+			sc.refuseIfStuck(p, "", "use a thread or a separate process instead", "it shares its %s with its parent without being a thread of it", t.name)
 			return // vfork shares all of them
 		}
 	}
+}
+
+// checkSession refuses a process whose session CRIU can't create again. It needs the session's leader among the ancestors, and
+// makes a stand-in only below the init process (criu/pstree.c, prepare_pstree_ids).
+func (sc *scanner) checkSession(p *process) {
+	session := p.session()
+	if session == p.parent.session() {
+		return
+	}
+	for a := p; a.parent != nil; a = a.parent {
+		if a.nsPID == session || a.parent.nsPID == session || a.parent.parent == nil && a.session() == session {
+			return
+		}
+	}
+	sc.refuseIfPersistent(p, "run it in the foreground, or let the container's first process adopt it",
+		"it has lost the leader of its session, and its parent %s (pid %d) is not the container's first process", p.parent.name, p.parent.nsPID)
+}
+
+// session returns the ID of the process's session in its container.
+func (p *process) session() int {
+	if ids := p.status.pids("NSsid"); len(ids) > p.container.level {
+		return ids[p.container.level]
+	}
+	return 0
 }
 
 // compare reports whether two processes share a resource (kcmp(2)).

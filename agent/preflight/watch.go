@@ -1,6 +1,7 @@
 package preflight
 
 import (
+	"context"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -88,12 +89,7 @@ const fixUnreadEvents = "wait until the program reads them"
 
 // unread reports whether a descriptor has queued events. It is false if the process or the descriptor is gone.
 func (p *process) unread(fd int) bool {
-	pidfd, err := unix.PidfdOpen(p.pid, 0)
-	if err != nil {
-		return false
-	}
-	defer unix.Close(pidfd)
-	queue, err := unix.PidfdGetfd(pidfd, fd, 0)
+	queue, err := p.borrow(fd)
 	if err != nil {
 		return false
 	}
@@ -113,7 +109,7 @@ func (sc *scanner) noteWatch(p *process, line, by string) {
 }
 
 // checkWatches finds a path for each watched file. CRIU can't restore a watch without one (criu/fsnotify.c, check_open_handle).
-func (sc *scanner) checkWatches() {
+func (sc *scanner) checkWatches(ctx context.Context) error {
 	paths := map[string][]string{}
 	sc.report.Watched = paths
 	for _, c := range sc.containers {
@@ -122,11 +118,17 @@ func (sc *scanner) checkWatches() {
 			continue
 		}
 		found, wanted := c.openAll(mine)
-		searched := c.search(wanted)
+		searched, complete := c.search(ctx, wanted)
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		for _, w := range mine {
 			path, ok := searched[w.node]
 			switch {
 			case found[w.node]:
+			case !ok && !complete:
+				sc.refuse(w.process, "keep the watched files on a volume", "it uses %s to watch a file (inode %d) that is not among the first %d of the container",
+					w.by, w.node.ino, maxSearched)
 			case !ok:
 				sc.refuse(w.process, "remove watches on deleted or moved files, or restart the container",
 					"it uses %s to watch a file whose path can't be found (inode %d)", w.by, w.node.ino)
@@ -137,4 +139,5 @@ func (sc *scanner) checkWatches() {
 		// Deepest first: CRIU searches the paths in order, each with everything under it.
 		slices.SortFunc(paths[c.Name], func(a, b string) int { return strings.Count(b, "/") - strings.Count(a, "/") })
 	}
+	return nil
 }

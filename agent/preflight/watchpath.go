@@ -1,17 +1,17 @@
 package preflight
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// searchTimeout limits the search for watched files in a container.
-const searchTimeout = 2 * time.Second
+// maxSearched limits the search for watched files in a container. It counts files: a time would refuse a pod for a slow node.
+const maxSearched = 2_000_000
 
 // inCRIUSearchPath reports whether CRIU itself searches path for a watched file that it can't open by handle (criu/irmap.c).
 func inCRIUSearchPath(path string) bool {
@@ -81,12 +81,12 @@ func pathByHandle(root int, m mount, w watch) (path string, ok bool) {
 }
 
 // search looks for files in the container's root file system. It checks the directories first, from the top, because they are
-// few and most watches are on directories.
-func (c *container) search(wanted map[node]bool) map[node]string {
-	found := map[node]string{}
-	s := search{root: fmt.Sprintf("/proc/%d/root/", c.Init), deadline: time.Now().Add(searchTimeout), wanted: wanted, found: found}
+// few and most watches are on directories. complete is false if it has stopped at maxSearched.
+func (c *container) search(ctx context.Context, wanted map[node]bool) (found map[node]string, complete bool) {
+	found = map[node]string{}
+	s := search{root: fmt.Sprintf("/proc/%d/root/", c.Init), cancelled: ctx.Err, wanted: wanted, found: found}
 	if len(wanted) == 0 {
-		return found
+		return found, true
 	}
 	dirs := s.directories()
 	for _, dir := range dirs {
@@ -100,21 +100,25 @@ func (c *container) search(wanted map[node]bool) map[node]string {
 			}
 		}
 	}
-	return found
+	return found, s.visited < maxSearched
 }
 
 // search is one search for files.
 type search struct {
-	root     string
-	deadline time.Time
-	wanted   map[node]bool
-	found    map[node]string
+	root      string
+	cancelled func() error
+	visited   int
+	wanted    map[node]bool
+	found     map[node]string
 }
 
-func (s *search) over() bool { return len(s.found) == len(s.wanted) || time.Now().After(s.deadline) }
+func (s *search) over() bool {
+	return len(s.found) == len(s.wanted) || s.visited >= maxSearched || s.cancelled() != nil
+}
 
 // visit records path if it is one of the wanted files.
 func (s *search) visit(path string) (file, error) {
+	s.visited++
 	f, err := statAt(s.root+path, unix.AT_SYMLINK_NOFOLLOW)
 	if n := (node{f.dev, f.ino}); err == nil && s.wanted[n] {
 		if _, ok := s.found[n]; !ok {

@@ -3,6 +3,7 @@
 package offender
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -23,6 +24,7 @@ type offender struct {
 	options options
 	after   func(*testing.T, *container) // what is done to it when it runs
 	reason  string                       // part of what preflight says
+	process string                       // the one to blame, if not the offender
 	nobody  bool                         // none of the processes is to blame
 	more    int                          // how many other reasons there are, because of the same
 	criu    string                       // matches part of what CRIU says
@@ -63,6 +65,8 @@ func offenders() []offender {
 		{name: "traced", reason: "it is traced by offender (pid 1)", criu: "found while seizing"},
 		{name: "traced from outside", role: "idle", after: traces, reason: "it is traced by exe (pid ", slow: true},
 		{name: "vfork", after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
+		{name: "adopted by a subreaper", process: "sleep", reason: "it has lost the leader of its session, and its parent offender (pid "},
+		{name: "socket linked elsewhere", reason: "its unix socket /socket has a hard link in another directory", criu: "link in another directory"},
 		{name: "shared directories", reason: "it shares its directories", criu: "Can't make FS id"},
 		{name: "thread's descriptors", reason: "a descriptor table of its own", criu: lost},
 		{name: "first thread ended", reason: "its main thread has exited", criu: "Zombies with threads"},
@@ -87,7 +91,7 @@ func offenders() []offender {
 		{name: "fanotify system", options: mighty(), reason: "a whole file system with fanotify", criu: lost},
 		{name: "packet pipe", reason: "a pipe in packet mode", criu: "packetized mode"},
 		{name: "pipes", reason: "pipes, and CRIU can dump at most 1024", nobody: true, criu: "OOM storing pipe"},
-		{name: "closed but polled", reason: "it polls a file (descriptor ", criu: "Dump eventpoll"},
+		{name: "closed but polled", reason: "that only other processes have open", criu: "Dump eventpoll"},
 		{name: "alarm clock", options: mighty(), reason: "a timer on an alarm clock", criu: "Unknown clock type 9"},
 
 		{name: "userfaultfd", reason: "page faults with userfaultfd", criu: "userfaultfd"},
@@ -124,7 +128,7 @@ func TestOffenders(t *testing.T) {
 			if o.nobody {
 				assert.Empty(t, r.Process)
 			} else {
-				assert.Equal(t, "offender", r.Process)
+				assert.Equal(t, cmp.Or(o.process, "offender"), r.Process)
 				assert.Equal(t, r.PID, inside(t, r.HostPID), "what the container counts and what the host counts is one process")
 			}
 			if o.criu == "" || o.slow {
@@ -167,7 +171,10 @@ func inside(t *testing.T, pid int) int {
 
 // What CRIU dumps is not refused.
 func TestClean(t *testing.T) {
-	for _, role := range []string{"idle", "clean", "packet socket", "raw socket", "watch", "deleted names", "fanotify", "tmpfs", "bind mount of its own", "workers"} {
+	for _, role := range []string{
+		"idle", "clean", "packet socket", "raw socket", "watch", "deleted names", "fanotify", "tmpfs", "bind mount of its own", "workers",
+		"adopted by the first process", "socket with a symbolic link",
+	} {
 		t.Run(role, func(t *testing.T) {
 			p := newPod(t)
 			c := p.run(t, "app", role, mighty())

@@ -14,9 +14,15 @@ import (
 // roles are what a container's process may do. Descriptors are left open on purpose.
 func roles() map[string]func() error {
 	return map[string]func() error{
-		"idle":     func() error { return nil },
-		"clean":    clean,
-		"io_uring": func() error { _, err := ring(); return err },
+		"idle":                         func() error { return nil },
+		"clean":                        clean,
+		"adopted by a subreaper":       func() error { return daemon(true) },
+		"adopted by the first process": func() error { return daemon(false) },
+		"subreaper":                    func() error { return supervise(1) },
+		"supervisor":                   func() error { return supervise(0) },
+		"socket linked elsewhere":      func() error { return errors.Join(listenUnix("/socket"), os.Link("/socket", "/tmp/socket")) },
+		"socket with a symbolic link":  func() error { return errors.Join(listenUnix("/socket"), os.Symlink("/socket", "/tmp/socket")) },
+		"io_uring":                     func() error { _, err := ring(); return err },
 		"io_uring mapped": func() error {
 			fd, err := ring()
 			if err == nil {

@@ -115,3 +115,27 @@ func workers(processes, files int) error {
 	}
 	return nil
 }
+
+// daemon starts a process whose session's leader exits. With subreaper, the first process's child adopts it.
+func daemon(subreaper bool) error {
+	cmd := exec.Command("/offender")
+	cmd.Env = []string{isolation.Environ(map[bool]string{true: "subreaper", false: "supervisor"}[subreaper])}
+	out, err := cmd.StdoutPipe()
+	if err := errors.Join(err, cmd.Start()); err != nil {
+		return err
+	}
+	_, err = out.Read(make([]byte, 1))
+	return err
+}
+
+// supervise is that child. It writes a line when the daemon has its new parent.
+func supervise(subreaper uintptr) error {
+	cmd := exec.Command("/bin/sh", "-c", "/bin/sleep infinity &")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	if err := errors.Join(unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, subreaper, 0, 0, 0), cmd.Run()); err != nil {
+		return err
+	}
+	fmt.Println()
+	forever()
+	return nil
+}
