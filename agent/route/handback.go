@@ -3,6 +3,7 @@ package route
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
@@ -120,8 +121,9 @@ func (r *Router) Deliver(uid string, all Packets) error {
 		if err != nil {
 			return err
 		}
-		defer r.closing.Go(tap.close) // close in the background: held packets wait until Deliver returns
-		return wrap(tap.write(all), "giving pod %s its packets back", uid)
+		defer r.closing.Go(tap.close)                                                 // close in the background: held packets wait until Deliver returns
+		tap.oversized = func(frame []byte) error { return ep.inject(Packets{frame}) } // a datagram that arrived in fragments
+		return wrap(tap.write(slices.DeleteFunc(slices.Clone(all), ep.sent)), "giving pod %s its packets back", uid)
 	})
 }
 

@@ -56,7 +56,10 @@ func ReadPackets(r io.Reader) (all Packets, err error) {
 }
 
 // tap is a packet socket that sends and receives frames on a device, below the IP layer.
-type tap struct{ fd int }
+type tap struct {
+	fd        int
+	oversized func(frame []byte) error // sends what exceeds the MTU; may be nil
+}
 
 // openTap opens a tap that receives the frames that filter accepts, or all frames if there is no filter.
 func openTap(ns netns.NsHandle, device int, filter ...bpf.Instruction) (t tap, err error) {
@@ -122,7 +125,11 @@ func (t tap) overflow() error {
 func (t tap) write(all Packets) error {
 	lost, last := 0, error(nil)
 	for _, p := range all {
-		if _, err := unix.Write(t.fd, p); err != nil {
+		_, err := unix.Write(t.fd, p)
+		if errors.Is(err, unix.EMSGSIZE) && t.oversized != nil {
+			err = t.oversized(p)
+		}
+		if err != nil {
 			lost, last = lost+1, err
 		}
 	}

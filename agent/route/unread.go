@@ -1,10 +1,12 @@
 package route
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -13,8 +15,7 @@ import (
 )
 
 // Unread copies the datagrams that a frozen pod has not read, and the deferred SYNs. They are not part of the checkpoint.
-// Deliver passes them to the pod at the target, except datagrams that arrived in fragments. Datagrams that the pod sent to
-// itself are left out.
+// At the target, DeliverOwn passes those to the pod that it has sent itself, and Deliver the others.
 func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
@@ -34,7 +35,7 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	err = withSockets(pids, sockets, func(fd int, s *netlink.Socket) error {
 		defer unix.Close(fd) //nolint:errcheck // only read
 		return peekAll(fd, func(from netip.AddrPort, data []byte) {
-			if to, ok := ep.addressFor(from.Addr()); ok {
+			if to, ok := ep.addressFor(from.Addr(), addrOf(s.ID.Source)); ok {
 				all = append(all, datagram(ep.addrs[0], from, netip.AddrPortFrom(to, s.ID.SourcePort), data))
 			}
 		})
@@ -42,17 +43,69 @@ func (r *Router) Unread(uid string, pids []int) (Packets, error) {
 	return all, wrap(errors.Join(unread, err), "reading what pod %s has not read", uid)
 }
 
-// addressFor returns the pod address that the sender from would use. It returns false if the sender is the pod itself.
-func (ep *endpoint) addressFor(from netip.Addr) (to netip.Addr, ok bool) {
-	for _, addr := range ep.addrs {
-		if from == addr || from.IsLoopback() {
-			return to, false
+// addressFor returns the address that a sender has used for a socket that is bound to another. It returns false if the pod has none.
+func (ep *endpoint) addressFor(from, bound netip.Addr) (to netip.Addr, ok bool) {
+	if ep.internal(from) {
+		if ep.internal(bound) && familyOf(bound) == familyOf(from) {
+			return bound, true
 		}
+		return from, true
+	}
+	for _, addr := range ep.addrs {
 		if familyOf(from) == familyOf(addr) {
 			to, ok = addr, true
 		}
 	}
 	return to, ok
+}
+
+// DeliverOwn sends a local pod those of some packets that are datagrams from itself. pids returns its processes.
+func (r *Router) DeliverOwn(ctx context.Context, uid string, all Packets, pids func() []int) error {
+	ep, err := r.endpoint(uid)
+	if err != nil {
+		return err
+	}
+	if all = slices.DeleteFunc(slices.Clone(all), func(frame []byte) bool { return !ep.sent(frame) }); len(all) == 0 {
+		return nil
+	}
+	room, err := r.MakeRoom(uid, pids()) // the same data can take more space than it did
+	err = errors.Join(err, ep.use(func() error { return ep.inject(all) }), room.Close(ctx, 0))
+	return wrap(err, "giving pod %s its own datagrams back", uid)
+}
+
+// sent reports whether a frame is a datagram from the pod itself.
+func (ep *endpoint) sent(frame []byte) bool {
+	from, _, ok := datagramAddresses(frame)
+	return ok && ep.internal(from)
+}
+
+// inject sends datagrams over the pod's loopback device. The caller holds op.
+func (ep *endpoint) inject(all Packets) error {
+	return inside(ep.ns, func() (err error) {
+		for _, frame := range all {
+			if _, to, ok := datagramAddresses(frame); ok && ep.internal(to) && err == nil {
+				err = inet.Inject(to, frame[ipAt:], 0)
+			}
+		}
+		return err
+	})
+}
+
+// ipAt is the offset of the IP header in a frame.
+const ipAt = vnetHeader + 14
+
+// datagramAddresses returns the addresses in a frame as [datagram] builds it. It returns false for any other.
+func datagramAddresses(frame []byte) (from, to netip.Addr, ok bool) {
+	if len(frame) < ipAt+28 || [vnetHeader]byte(frame) != [vnetHeader]byte{} {
+		return from, to, false
+	}
+	switch ip := frame[ipAt:]; {
+	case ip[0] == 0x45 && ip[9] == unix.IPPROTO_UDP:
+		return netip.AddrFrom4([4]byte(ip[12:])), netip.AddrFrom4([4]byte(ip[16:])), true
+	case ip[0] == 0x60 && ip[6] == unix.IPPROTO_UDP && len(ip) >= 48:
+		return netip.AddrFrom16([16]byte(ip[8:])), netip.AddrFrom16([16]byte(ip[24:])), true
+	}
+	return from, to, false
 }
 
 // peekAll calls show for each datagram in a socket's queue without removing it.
@@ -111,18 +164,9 @@ func joined(control []byte) int {
 // datagram builds the frame for a UDP datagram to a pod. The pod argument is the pod's first address.
 func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 	be := binary.BigEndian
-	p := make([]byte, vnetHeader, vnetHeader+14+40+8+len(data))
-	p = append(append(p, podMAC(pod)...), gatewayMAC()...)
-	length := uint16(8 + len(data))
-	addresses := append(from.Addr().AsSlice(), to.Addr().AsSlice()...)
+	length, ethertype := uint16(8+len(data)), uint16(unix.ETH_P_IPV6)
 	if to.Addr().Is4() {
-		ip := append([]byte{0x45, 0, 0, 0, 0, 0, 0, 0, 64, unix.IPPROTO_UDP, 0, 0}, addresses...) // RFC 791, section 3.1
-		be.PutUint16(ip[2:], 20+length)
-		be.PutUint16(ip[10:], inet.Checksum(ip))
-		p = append(be.AppendUint16(p, unix.ETH_P_IP), ip...)
-	} else {
-		p = append(be.AppendUint16(p, unix.ETH_P_IPV6), 0x60, 0, 0, 0) // RFC 8200, section 3
-		p = append(append(be.AppendUint16(p, length), unix.IPPROTO_UDP, 64), addresses...)
+		ethertype = unix.ETH_P_IP
 	}
 	udp := be.AppendUint16(be.AppendUint16(be.AppendUint16(nil, from.Port()), to.Port()), length) // RFC 768
 	udp = append(append(udp, 0, 0), data...)
@@ -131,5 +175,5 @@ func datagram(pod netip.Addr, from, to netip.AddrPort, data []byte) []byte {
 		sum = 0xffff
 	}
 	be.PutUint16(udp[6:], sum)
-	return append(p, udp...)
+	return slices.Concat(make([]byte, vnetHeader), podMAC(pod), gatewayMAC(), be.AppendUint16(nil, ethertype), inet.Packet(from.Addr(), to.Addr(), unix.IPPROTO_UDP, udp))
 }

@@ -38,7 +38,7 @@ func TestUnreadDatagramsGoWithThePod(t *testing.T) {
 	var unread Packets
 	require.Eventually(t, func() bool {
 		unread, err = ams.r.Unread(uidOf(5), []int{os.Getpid()})
-		return err == nil && len(unread) == len(sent)
+		return err == nil && len(unread) == len(sent)+1
 	}, time.Minute, time.Millisecond)
 
 	read := func(conn net.PacketConn) (got []message) {
@@ -55,5 +55,8 @@ func TestUnreadDatagramsGoWithThePod(t *testing.T) {
 	require.Equal(t, sent, read(here))
 	there := listen(fra.pod(5, true))
 	require.NoError(t, fra.r.Deliver(uidOf(5), unread))
+	require.Equal(t, sent, read(there))
+	require.NoError(t, fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} }))
+	sent = []message{{own.LocalAddr().String(), "to itself"}}
 	require.Equal(t, sent, read(there))
 }

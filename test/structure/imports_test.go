@@ -29,7 +29,7 @@ var importRules = []importRule{
 	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
 	{dir: "internal/manifest", module: []string{"agent/api", "agent/pod$", "state$"}, thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/"}},
 	{dir: "internal/logs", thirdParty: []string{"github.com/coreos/go-systemd/"}},
-	{dir: "internal/inet"},
+	{dir: "internal/inet", thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/inodes", module: []string{"durable"}, thirdParty: []string{"golang.org/x/sys"}},
 	{dir: "internal/runc", thirdParty: []string{"golang.org/x/sys", "github.com/cyphar/", "github.com/moby/sys/mountinfo", "github.com/opencontainers/runtime-spec"}},
 	{dir: "internal/backup", module: []string{"agent/api", "configs", "durable", "state", "transport$"}, thirdParty: anything},

@@ -2,6 +2,7 @@ package network
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -34,16 +35,33 @@ func (b *Buffer) SaveUnread(p state.Pod, images string, send chan<- migrate.Imag
 	}
 }
 
-// DeliverUnread delivers the saved datagrams to the pod, at most once.
-func (b *Buffer) DeliverUnread(p migrate.Plan) {
-	f, err := os.Open(b.unreadFile(p))
+func readUnread(file string) (route.Packets, error) {
+	f, err := os.Open(file)
 	if errors.Is(err, os.ErrNotExist) {
-		return
+		return nil, nil
 	}
-	if err == nil {
-		var unread route.Packets
-		unread, err = route.ReadPackets(f)
-		err = errors.Join(err, f.Close(), b.DropUnread(p), b.Router.Deliver(p.Pod.UID, unread))
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return route.ReadPackets(f)
+}
+
+// RequeueOwn gives a restored pod the saved datagrams that it had sent to itself. It must not run yet, or newer ones would overtake
+// them. They are part of its state, so it also gets them from a checkpoint.
+func (r *Router) RequeueOwn(ctx context.Context, uid, images string, pids func() []int) error {
+	unread, err := readUnread(filepath.Join(images, unreadImage))
+	if err != nil || len(unread) == 0 {
+		return err
+	}
+	return r.DeliverOwn(ctx, uid, unread, pids)
+}
+
+// DeliverUnread delivers the other saved datagrams to the pod, at most once.
+func (b *Buffer) DeliverUnread(p migrate.Plan) {
+	unread, err := readUnread(b.unreadFile(p))
+	if len(unread) > 0 {
+		err = errors.Join(err, b.DropUnread(p), b.Router.Deliver(p.Pod.UID, unread))
 	}
 	if err != nil {
 		b.Log.Warn("could not deliver a pod's unread datagrams; they are lost", "pod", p.Pod.Name, "err", err)

@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
+	"github.com/drover-mesh/drover/agent/internal/process"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/pager/sysv"
@@ -68,7 +69,12 @@ func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restor
 		out.sockets.Close()
 		return nil, errors.Join(err, early.cancel(context.WithoutCancel(ctx)))
 	}
-	out.finish = func() error { return errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, history.IPC)) }
+	out.finish = func() error {
+		if err := errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, history.IPC)); err != nil {
+			return err
+		}
+		return rs.Router.RequeueOwn(ctx, p.Pod.UID, filepath.Join(dir, "images"), func() []int { return process.IDs(rs.Driver, p.Pod) })
+	}
 	out.allow = func(ctx context.Context) error {
 		if _, err := rs.Pagers.Find(ctx, p.Pod.UID); err != nil { // without its pager the pod would read zeros; the move can still be undone
 			return err

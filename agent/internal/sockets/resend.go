@@ -104,7 +104,7 @@ func resend(ends endpoints, images string, inode uint32) error {
 
 // unacknowledged rebuilds the first segments that were in flight (RFC 9293, section 3.1) from a tcp-stream image.
 func unacknowledged(ends endpoints, image []byte) (segments [][]byte, err error) {
-	const hasTimestamps, ackAndPush, headerSize, checksumAt = 1, 0x18, 20, 16
+	const hasTimestamps = 1
 	data, e, err := parseSendQueue(image)
 	if err == nil {
 		data, _, err = cut(data, e.GetOutqLen()-e.GetUnsqLen())
@@ -112,21 +112,18 @@ func unacknowledged(ends endpoints, image []byte) (segments [][]byte, err error)
 	if err != nil {
 		return nil, err
 	}
-	be := binary.BigEndian
 	var options []byte
 	if e.GetOptMask()&hasTimestamps != 0 { // RFC 7323. The peer's echo gives the socket its first RTT sample
-		options = be.AppendUint32(be.AppendUint32([]byte{1, 1, 8, 10}, e.GetTimestamp()), 0)
+		options = inet.Timestamps(e.GetTimestamp(), 0)
 	}
 	window := min(max(int32(e.GetRcvWup()+e.GetRcvWnd()-e.GetInqSeq()), 0)>>e.GetRcvWscale(), math.MaxUint16)
 	size := max(int(min(e.GetMssClamp(), maxResentSize))-len(options), 1)
 	sequence := e.GetOutqSeq() - e.GetOutqLen()
 	for part := range slices.Chunk(data[:min(len(data), maxResentSegments*size)], size) {
-		s := be.AppendUint16(be.AppendUint16(nil, ends.local.Port()), ends.remote.Port())
-		s = be.AppendUint32(be.AppendUint32(s, sequence), e.GetInqSeq())
-		s = be.AppendUint16(append(s, byte((headerSize+len(options))/4<<4), ackAndPush), uint16(window))
-		s = slices.Concat(s, make([]byte, headerSize-checksumAt), options, part)
-		be.PutUint16(s[checksumAt:], inet.TransportChecksum(ends.local.Addr(), ends.remote.Addr(), unix.IPPROTO_TCP, s))
-		segments, sequence = append(segments, s), sequence+uint32(len(part))
+		s := inet.Segment{
+			From: ends.local, To: ends.remote, Sequence: sequence, Ack: e.GetInqSeq(), Flags: inet.ACK | inet.PSH, Window: uint16(window), Options: options, Data: part,
+		}
+		segments, sequence = append(segments, s.Bytes()), sequence+uint32(len(part))
 	}
 	return segments, nil
 }
