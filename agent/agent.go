@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
 	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/history"
@@ -62,6 +63,7 @@ type agent struct {
 	runtime *pod.Runtime
 	router  *network.Router
 	kernel  source.KernelReaders
+	backlog backlog.Reader
 
 	observers observe.Observers
 	tracer    *tracing.Tracer
@@ -97,7 +99,8 @@ func (a *agent) open(ctx context.Context) error {
 	if identity.Node != c.Node {
 		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
 	}
-	lacks := sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log) })
+	a.onClose(a.backlog.Close)
+	lacks := sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log, &a.backlog) })
 	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir, KernelLacks: lacks}
 	if err := startup.MakeDirs(a.node, c, a.log); err != nil {
 		return err

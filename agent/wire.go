@@ -5,7 +5,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/admission"
-	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/coldmove"
@@ -162,10 +161,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.runtime.UseClusterDNS(podSupervisor.UsesClusterDNS)
 
 	// Pods that leave, as a move, a checkpoint or a standby.
-	backlogs := &backlog.Reader{}
-	a.onClose(backlogs.Close)
 	from := &source.Source{
-		Node: n, Driver: pods, Backlog: backlogs, FileSync: fileSync, Flags: a.kernel.Flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
+		Node: n, Driver: pods, Backlog: &a.backlog, FileSync: fileSync, Flags: a.kernel.Flags, Freezer: freezer, FrozenCopies: frozenCopies, Layers: layers,
 		Kernel: a.kernel.State, Landlocked: a.kernel.Landlocked, Attach: carrier.Save, Flows: carrier, MemSync: memSync, Packets: packets, Router: a.router, Teardown: remover, Log: log,
 	}
 	taker := &checkpointer.Checkpointer{
@@ -188,7 +185,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	checker := &admission.Checker{
 		Node: n, Driver: pods, Cache: cache, Checkpoints: checkpoints, Fence: fence, Layers: layers, PageReceiver: pageReceiver, Quota: quota,
 	}
-	restorer := &restore.Restorer{Node: n, Driver: pods, Fence: fence, PageReceiver: pageReceiver, Pagers: pagers, Router: a.router, Log: log}
+	restorer := &restore.Restorer{Node: n, Driver: pods, Backlog: &a.backlog, Fence: fence, PageReceiver: pageReceiver, Pagers: pagers, Router: a.router, Log: log}
 	to := &target.Target{
 		Node: n, Driver: pods, Admission: checker, Cache: cache, Departures: moves, Fence: fence, FileSync: fileSync, Freezer: freezer,
 		Layers: layers, Packets: packets, PageReceiver: pageReceiver, Pagers: pagers, Replicas: replicas, Restorer: restorer,

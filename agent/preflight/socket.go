@@ -49,6 +49,7 @@ func (sc *scanner) checkSockets(ns netns.NsHandle) error {
 		case unix.AF_NETLINK:
 			sc.checkNetlink(e.process, s)
 		default:
+			sc.report.Listens = sc.report.Listens || s.state == tcpListen
 			sc.checkTCP(e.process, s, known)
 			if s.internal && strings.HasPrefix(protocol, "TCP") {
 				sc.relies(e.process, preserve.LoopbackTCP)
@@ -102,20 +103,23 @@ func (sc *scanner) checkTCP(p *process, s socket, known sockets) {
 	case s.state == tcpListen && s.waiting > 0:
 		// A busy server always has a backlog. Only a connection that stays in it is an obstacle.
 		for _, waiting := range known.waiting[s.port] {
-			if waiting.internal && sc.keepsWaiting(p, waiting.ends) {
-				continue
+			kind := preserve.AcceptQueues
+			if waiting.internal {
+				kind = preserve.WaitingConnections
 			}
-			sc.refuseIfSame(p, waiting.ends, "wait until the program accepts them", "it does not accept the connections that are waiting on port %d", s.port)
+			if !sc.keepsWaiting(p, waiting.ends, kind) {
+				sc.refuseIfSame(p, waiting.ends, fixWaiting, "it has connections that are waiting on port %d to be accepted, and this node can't read them", s.port)
+			}
 		}
 	}
 }
 
-// keepsWaiting reports whether a dump can save a connection within the pod that waits to be accepted. of identifies it.
-func (sc *scanner) keepsWaiting(p *process, of string) bool {
+// keepsWaiting reports whether a dump can save a connection that waits to be accepted. of identifies it.
+func (sc *scanner) keepsWaiting(p *process, of string, kind preserve.Kind) bool {
 	if sc.readsBacklog == nil || !sc.readsBacklog() {
 		return false
 	}
-	sc.reliesIfSame(p, of, preserve.WaitingConnections)
+	sc.reliesIfSame(p, of, kind)
 	return true
 }
 

@@ -18,7 +18,7 @@ type Target struct {
 	PagemapScan bool
 	// Reservations requests [Report.Reservation]. For a process with reservations, that costs about 10 ms per GiB in use.
 	Reservations bool
-	// ReadsBacklog reports whether a dump can save connections within the pod that are not accepted yet. If nil, it can't.
+	// ReadsBacklog reports whether a dump can save connections that are not accepted yet. If nil, it can't.
 	ReadsBacklog func() bool
 	// Kept has kinds that both ends are known to keep. Connections of these kinds are reported without a check that they persist.
 	Kept preserve.Set
@@ -84,6 +84,7 @@ type Report struct {
 	IPv6         bool // the pod has IPv6 sockets, such as a listener on [::]
 	// TalksToItself means that the pod has connections to itself, or may well have some when it is frozen.
 	TalksToItself bool
+	Listens       bool // the pod has a TCP listener
 	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.
 	Watched map[string][]string
 	Took    time.Duration

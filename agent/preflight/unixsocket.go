@@ -25,7 +25,7 @@ func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
 		sc.checkWaiting(p, s, known)
 	case s.state == tcpListen && len(s.pending) > 0:
 		sc.checkInFlight(s, "a connection to its unix socket%s that is not accepted yet")
-		if slices.Contains(s.pending, 0) && !sc.keepsWaiting(p, fmt.Sprint(s.ino)) {
+		if slices.Contains(s.pending, 0) && !sc.keepsWaiting(p, fmt.Sprint(s.ino), preserve.WaitingConnections) {
 			sc.refuseIfPersistent(p, fixWaiting, "a client of its unix socket %s disconnected before it was accepted", s.name)
 		}
 	}
@@ -88,7 +88,7 @@ func (sc *scanner) checkWaiting(p *process, s socket, known sockets) {
 		if !sc.holds(p.container, ino) {
 			sc.reliesIfSame(p, fmt.Sprint(s.ino), preserve.SidecarSockets)
 		}
-		if s.unread && !sc.keepsWaiting(p, fmt.Sprint(s.ino)) {
+		if s.unread && !sc.keepsWaiting(p, fmt.Sprint(s.ino), preserve.WaitingConnections) {
 			sc.refuseIfSame(p, fmt.Sprint(s.ino), fixWaiting, "it has sent data to the unix socket %s, which has not accepted the connection", listener.name)
 		}
 		return

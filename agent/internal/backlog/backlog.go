@@ -3,6 +3,8 @@
 // No system call shows that data without accepting the connection, and an accepted connection can't be put back for a pod that
 // keeps running. So a BPF program copies it from the kernel's socket buffers, and changes nothing. The queue must stand still
 // meanwhile: the pod is frozen, and none of its packets are delivered.
+//
+// The package also puts connections from other hosts back into a queue. Their clients can't be made to connect again.
 package backlog
 
 import (
@@ -25,6 +27,7 @@ type Connection struct {
 
 	Cookie uint64 // identifies a TCP socket in sock_diag(7), once that has listed it
 	Next   uint32 // the TCP sequence number after Messages
+	Handshake
 }
 
 // Reader reads accept queues. It needs root and a kernel with BTF. The zero value is ready to use, and safe for concurrent use.
@@ -98,8 +101,22 @@ func (r *Reader) TCP(listener int) (all []Connection, err error) {
 				data = data[min(int(repeated), len(data)):]
 				c.Messages, c.Next = append(c.Messages, data), c.Next+uint32(len(data))
 			}
+			c.Handshake = k.handshake(sock)
+			c.Shutdown = k.uint32(sock, tcpReceived) == c.Next+1
 			all = append(all, c)
 		}
 	})
 	return all, err
+}
+
+// handshake reads a connection that was not accepted yet.
+func (k *kernel) handshake(sock uint64) Handshake {
+	options := sock + k.offsets[tcpOptions]
+	return Handshake{
+		ClientSequence: k.uint32(sock, tcpUnread), ServerSequence: k.uint32(sock, tcpSendNext), Window: k.uint32(sock, tcpWindow),
+		MSS: uint16(k.uint32(options, optionMSS)), SACK: k.bits(options, optionSACK) != 0,
+		Scaling: k.bits(options, optionScaling) != 0, ClientScale: k.bits(options, optionPeerScale), ServerScale: k.bits(options, optionOwnScale),
+		Timestamps: k.bits(options, optionTimestamps) != 0, ClientTime: k.uint32(options, optionPeerTime),
+		ServerTime: uint32(k.uint64(sock, tcpLastActive)/1000) + k.uint32(sock, tcpTimeOffset) + 1, RTT: k.uint32(sock, tcpRTT) >> 3 / 1000,
+	}
 }

@@ -11,17 +11,24 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/btf"
 	"golang.org/x/sys/unix"
 )
 
 // windowSize is how many bytes one run of the program copies.
 const windowSize = 1 << 16
 
+// license is that of the programs' instructions. The kernel lets only GPL-compatible programs read its structures.
+const license = "Dual MIT/GPL"
+
 // kernel follows the kernel's structures from a descriptor of this process. After an error, all reads return zeros.
 type kernel struct {
 	layout
 	program *ebpf.Program
 	window  []byte // the program's output
+
+	assigner   *ebpf.Program
+	noAssigner error // why it is nil
 
 	page, pageAddress uint64 // one struct page, and the address of the memory that it describes
 
@@ -30,7 +37,11 @@ type kernel struct {
 }
 
 func openKernel() (*kernel, error) {
-	l, err := readLayout()
+	types, err := btf.LoadKernelSpec()
+	if err != nil {
+		return nil, fmt.Errorf("the kernel needs CONFIG_DEBUG_INFO_BTF: %w", err)
+	}
+	l, err := readLayout(types)
 	if err != nil {
 		return nil, err
 	}
@@ -44,8 +55,7 @@ func openKernel() (*kernel, error) {
 		return nil, fmt.Errorf("mapping the program's output: %w", err)
 	}
 	k.program, err = ebpf.NewProgram(&ebpf.ProgramSpec{
-		Name: "backlog", Type: ebpf.RawTracepoint, Instructions: instructions(output),
-		License: "Dual MIT/GPL", // of the instructions; the kernel lets only GPL-compatible programs read its structures
+		Name: "backlog", Type: ebpf.RawTracepoint, Instructions: instructions(output), License: license,
 	})
 	if err == nil {
 		err = k.findPages()
@@ -56,10 +66,13 @@ func openKernel() (*kernel, error) {
 	if err != nil {
 		return nil, errors.Join(err, k.close())
 	}
+	k.assigner, k.noAssigner = loadAssigner(types)
 	return k, nil
 }
 
-func (k *kernel) close() error { return errors.Join(k.program.Close(), unix.Munmap(k.window)) }
+func (k *kernel) close() error {
+	return errors.Join(k.program.Close(), k.assigner.Close(), unix.Munmap(k.window))
+}
 
 // instructions returns a program that is never attached, only run. Its arguments are an address and a length, and it copies
 // those bytes to the output. If the length is 0, it writes the address of the calling task instead.
@@ -102,6 +115,12 @@ func (k *kernel) uint64(structure uint64, f field) uint64 {
 
 func (k *kernel) uint32(structure uint64, f field) uint32 {
 	return binary.NativeEndian.Uint32(k.run(structure+k.offsets[f], 4))
+}
+
+// bits reads a bit field, as a little-endian machine lays it out.
+func (k *kernel) bits(structure uint64, f field) uint8 {
+	m := k.members[f]
+	return uint8(k.uint32(structure, f) >> (m.Offset % 8) & (1<<m.BitfieldSize - 1))
 }
 
 // object returns the socket or pipe behind a descriptor.

@@ -29,6 +29,22 @@ const (
 	requestSock     field = "request_sock.sk"
 	tcpUnread       field = "tcp_sock.copied_seq"
 
+	tcpReceived   field = "tcp_sock.rcv_nxt"
+	tcpSendNext   field = "tcp_sock.snd_nxt"
+	tcpWindow     field = "tcp_sock.snd_wnd"
+	tcpRTT        field = "tcp_sock.srtt_us"    // times 8
+	tcpLastActive field = "tcp_sock.tcp_mstamp" // in microseconds
+	tcpTimeOffset field = "tcp_sock.tsoffset"
+	tcpOptions    field = "tcp_sock.rx_opt"
+
+	optionMSS        field = "tcp_options_received.mss_clamp"
+	optionSACK       field = "tcp_options_received.sack_ok"
+	optionScaling    field = "tcp_options_received.wscale_ok"
+	optionPeerScale  field = "tcp_options_received.snd_wscale"
+	optionOwnScale   field = "tcp_options_received.rcv_wscale"
+	optionTimestamps field = "tcp_options_received.tstamp_ok"
+	optionPeerTime   field = "tcp_options_received.ts_recent"
+
 	skbNext      field = "sk_buff.next"
 	skbSock      field = "sk_buff.sk"
 	skbSequence  field = "sk_buff.cb" // for TCP, starts with the sequence number
@@ -50,30 +66,30 @@ const (
 // layout says where the running kernel has those fields.
 type layout struct {
 	offsets    map[field]uint64
-	pageStruct int64 // size of a struct page
+	members    map[field]btf.Member // with the offset in the outermost structure
+	pageStruct int64                // size of a struct page
 }
 
-func readLayout() (layout, error) {
-	types, err := btf.LoadKernelSpec()
-	if err != nil {
-		return layout{}, fmt.Errorf("the kernel needs CONFIG_DEBUG_INFO_BTF: %w", err)
-	}
+func readLayout(types *btf.Spec) (layout, error) {
 	var page *btf.Struct
 	if err := types.TypeByName("page", &page); err != nil {
 		return layout{}, fmt.Errorf("looking for the kernel's struct page: %w", err)
 	}
-	l := layout{offsets: map[field]uint64{}, pageStruct: int64(page.Size)}
+	l := layout{offsets: map[field]uint64{}, members: map[field]btf.Member{}, pageStruct: int64(page.Size)}
 	for _, f := range []field{
 		taskFiles, filesTable, tableFiles, fileObject, socketSock, sockCookie, sockQueue, sockPeerCred, credUID, credGID, unixDescriptors,
 		acceptQueue, acceptQueueHead, requestNext, requestSock, tcpUnread, skbNext, skbSock, skbSequence, skbLength, skbPaged, skbData,
 		skbHead, skbEnd, skbFragCount, skbFrags, packetRing, ringBlocks, blockBuffer, pipeBuffers, pipePage,
+		tcpReceived, tcpSendNext, tcpWindow, tcpRTT, tcpLastActive, tcpTimeOffset, tcpOptions,
+		optionMSS, optionSACK, optionScaling, optionPeerScale, optionOwnScale, optionTimestamps, optionPeerTime,
 	} {
 		structure, member, _ := strings.Cut(string(f), ".")
 		candidates, _ := types.AnyTypesByName(structure) // a function or a variable can have the same name
 		found := false
 		for i := 0; i < len(candidates) && !found; i++ {
-			l.offsets[f], found = offset(candidates[i], member)
+			l.members[f], found = findMember(candidates[i], member)
 		}
+		l.offsets[f] = uint64(l.members[f].Offset.Bytes())
 		if !found {
 			return layout{}, fmt.Errorf("the kernel's BTF has no %s", f)
 		}
@@ -81,8 +97,8 @@ func readLayout() (layout, error) {
 	return l, nil
 }
 
-// offset finds a member, including one inside an anonymous struct or union.
-func offset(in btf.Type, name string) (_ uint64, found bool) {
+// findMember finds a member, including one inside an anonymous struct or union.
+func findMember(in btf.Type, name string) (_ btf.Member, found bool) {
 	var members []btf.Member
 	switch in := btf.UnderlyingType(in).(type) {
 	case *btf.Struct:
@@ -92,14 +108,15 @@ func offset(in btf.Type, name string) (_ uint64, found bool) {
 	}
 	for _, m := range members {
 		if m.Name == name {
-			return uint64(m.Offset.Bytes()), true
+			return m, true
 		}
 		if m.Name != "" {
 			continue
 		}
-		if inner, found := offset(m.Type, name); found {
-			return uint64(m.Offset.Bytes()) + inner, true
+		if inner, found := findMember(m.Type, name); found {
+			inner.Offset += m.Offset
+			return inner, true
 		}
 	}
-	return 0, false
+	return btf.Member{}, false
 }

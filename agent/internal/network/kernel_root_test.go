@@ -7,8 +7,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 )
 
 func TestAKernelWithAllModulesLacksNothing(t *testing.T) {
-	require.Empty(t, KernelLacks(slog.New(slog.NewTextHandler(t.Output(), nil))))
+	var queues backlog.Reader
+	defer queues.Close()
+	require.Empty(t, KernelLacks(slog.New(slog.NewTextHandler(t.Output(), nil)), &queues))
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/criu"
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/fencing"
@@ -17,8 +18,8 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/paging"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/internal/process"
+	"github.com/drover-mesh/drover/agent/internal/sockets"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/pager/sysv"
@@ -35,6 +36,7 @@ type podDriver interface {
 type Restorer struct {
 	Driver       podDriver
 	Node         *node.Node
+	Backlog      *backlog.Reader
 	Fence        *fencing.Enforcer
 	PageReceiver *paging.Receiver
 	Pagers       *paging.Pagers
@@ -153,7 +155,7 @@ func (rs *Restorer) prepareSockets(ctx context.Context, p migrate.Plan, r driver
 		images := filepath.Join(rs.Node.MoveDir(p.ID), "images", c.Name)
 		pod.Containers = append(pod.Containers, sockets.Container{Name: c.Name, Images: images, Work: workDirs[c.Name], Cgroup: c.Cgroup})
 	}
-	return sockets.Prepare(ctx, pod, preserve.Supported(features.HasPatch).Has(preserve.SidecarSockets))
+	return sockets.Prepare(ctx, pod, preserve.Supported(features.HasPatch).Has(preserve.SidecarSockets), rs.Backlog)
 }
 
 // unpackTmpfs restores the pod's tmpfs files, which are stored with the images of its first container.

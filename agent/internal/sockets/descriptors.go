@@ -5,70 +5,21 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/process"
 )
 
-// borrowed holds duplicates of a pod's sockets, by inode.
-type borrowed map[uint32]int
-
 // borrow duplicates those of the given sockets that the pod's processes have open. The pod must not be running.
-func (p Pod) borrow(inodes []uint32) (borrowed, error) {
-	wanted, found := map[string]uint32{}, borrowed{}
-	for _, inode := range inodes {
-		wanted[fmt.Sprintf("socket:[%d]", inode)] = inode
-	}
+func (p Pod) borrow(inodes []uint32) (process.Sockets, error) {
+	var cgroups []string
 	for _, c := range p.Containers {
-		if len(wanted) == 0 {
-			break
-		}
-		pids, err := cgroup.AllProcesses(c.Cgroup)
-		for i := 0; i < len(pids) && len(wanted) > 0 && err == nil; i++ {
-			if err = found.addFrom(pids[i], wanted); errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
-				err = nil // one of CRIU's helpers has exited
-			}
-		}
-		if err != nil {
-			found.close()
-			return nil, fmt.Errorf("opening the sockets of container %s: %w", c.Name, err)
-		}
+		cgroups = append(cgroups, c.Cgroup)
 	}
-	return found, nil
-}
-
-func (b borrowed) addFrom(pid int, wanted map[string]uint32) error {
-	process, err := unix.PidfdOpen(pid, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(process)
-	dir := fmt.Sprintf("/proc/%d/fd/", pid)
-	entries, err := os.ReadDir(dir)
-	for _, e := range entries {
-		link, _ := os.Readlink(dir + e.Name())
-		inode, ok := wanted[link]
-		if !ok {
-			continue
-		}
-		number, _ := strconv.Atoi(e.Name())
-		fd, err := unix.PidfdGetfd(process, number, 0)
-		if err != nil {
-			return err
-		}
-		b[inode] = fd
-		delete(wanted, link)
-	}
-	return err
-}
-
-func (b borrowed) close() {
-	for _, fd := range b {
-		unix.Close(fd)
-	}
+	return process.BorrowSockets(cgroups, inodes)
 }
 
 // hostPIDs returns the PIDs on the host of a container's processes, by their PIDs in the container.

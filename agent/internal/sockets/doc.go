@@ -1,5 +1,5 @@
 // Package sockets moves the connections that stay inside a pod, as far as the CRIU of one container can't: unix sockets between
-// containers, TCP over loopback, and connections that wait to be accepted. It also restarts connections that lost a segment just
+// containers, and TCP over loopback. It moves all connections that wait to be accepted. It also restarts connections that lost a segment just
 // before the dump. DESIGN.md explains how.
 package sockets
 

@@ -25,6 +25,8 @@ type Dump struct {
 	Unix bool
 	// Backlog is set if CRIU has also left the connections that wait to be accepted to the caller.
 	Backlog *backlog.Reader
+	// KeepOutside saves those that come from other hosts, and DropOutside leaves them out. With neither, they fail the dump.
+	KeepOutside, DropOutside bool
 
 	tcp    tcpSockets
 	locked bool
@@ -94,7 +96,7 @@ func (d *Dump) receiveFromClosed(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer receivers.close()
+	defer receivers.Close()
 	ctx, cancel := context.WithTimeout(ctx, receiveTimeout)
 	defer cancel()
 	for _, fd := range receivers {
@@ -121,7 +123,7 @@ func awaitFIN(ctx context.Context, fd int) error {
 
 // Save checks that the pod's sockets can be restored, and adds an image with what CRIU has left out. All containers must have
 // been dumped, and not yet released.
-func (d *Dump) Save() (err error) {
+func (d *Dump) Save() error {
 	if d == nil {
 		return nil
 	}
@@ -132,7 +134,7 @@ func (d *Dump) Save() (err error) {
 		}
 	}
 	if d.Backlog != nil {
-		if r.TCPWaiting, err = d.saveTCP(); err != nil {
+		if err := d.saveTCP(&r); err != nil {
 			return err
 		}
 	}
@@ -172,7 +174,7 @@ func (d *Dump) eachQueue(inodes []uint32, read func(int) ([]backlog.Connection, 
 	if err != nil {
 		return err
 	}
-	defer listeners.close()
+	defer listeners.Close()
 	for _, inode := range inodes {
 		fd, found := listeners[inode]
 		if !found {
@@ -189,10 +191,10 @@ func (d *Dump) eachQueue(inodes []uint32, read func(int) ([]backlog.Connection, 
 	return nil
 }
 
-func (d *Dump) saveTCP() (all []tcpWaiting, err error) {
+func (d *Dump) saveTCP(r *record) (err error) {
 	if d.locked { // segments were still delivered after the first list
 		if d.tcp, err = d.listTCP(); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	var inodes []uint32
@@ -206,8 +208,14 @@ func (d *Dump) saveTCP() (all []tcpWaiting, err error) {
 		byCookie[s.cookie] = s
 	}
 	add := func(server tcpSocket, received *backlog.Connection) error {
+		if !d.tcp.internal(server) && (d.KeepOutside || d.DropOutside) {
+			if d.KeepOutside {
+				r.Outside = append(r.Outside, backlog.Outside{Client: server.remote, Server: server.local, Data: slices.Concat(received.Messages...), Handshake: received.Handshake})
+			}
+			return nil
+		}
 		w, err := d.waiting(server, received)
-		all = append(all, w)
+		r.TCPWaiting = append(r.TCPWaiting, w)
 		return err
 	}
 	err = d.eachQueue(inodes, d.Backlog.TCP, func(_ uint32, c backlog.Connection) error {
@@ -223,7 +231,7 @@ func (d *Dump) saveTCP() (all []tcpWaiting, err error) {
 			err = add(s, nil)
 		}
 	}
-	return all, err
+	return err
 }
 
 // waiting describes a connection that was not accepted yet. received is nil if the server's end can't receive yet.

@@ -10,20 +10,24 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 )
 
 // connectTimeout limits a handshake over the loopback device, which usually completes within connect(2).
 const connectTimeout = 3 * time.Second
 
 // reconnect unlocks the loopback device, and puts the waiting TCP connections back into their accept queues. CRIU has restored
-// only their clients, so each of those connects again from the same port and writes what it had written.
+// only their clients, so each of those connects again from the same port and writes what it had written. Those from other
+// hosts follow.
 func (r *Restore) reconnect() error {
 	tcp, err := r.pod.listTCP()
 	if err != nil {
 		return err
 	}
 	listeners := slices.DeleteFunc(tcp.listeners, func(l tcpSocket) bool {
-		return !slices.ContainsFunc(r.record.TCPWaiting, func(w tcpWaiting) bool { return w.Server.Port() == l.local.Port() })
+		return !slices.ContainsFunc(r.record.TCPWaiting, func(w tcpWaiting) bool { return w.Server.Port() == l.local.Port() }) &&
+			!slices.ContainsFunc(r.record.Outside, func(o backlog.Outside) bool { return o.Server.Port() == l.local.Port() })
 	})
 	var inodes []uint32
 	for _, l := range listeners {
@@ -39,7 +43,7 @@ func (r *Restore) reconnect() error {
 	if err != nil {
 		return err
 	}
-	defer fds.close()
+	defer fds.Close()
 	if len(fds) != len(inodes) {
 		return errors.New("no process has one of their sockets open")
 	}
@@ -71,13 +75,32 @@ func (r *Restore) reconnect() error {
 				return fmt.Errorf("from %s to %s: %w", w.Client, w.Server, err)
 			}
 		}
-		return nil
+		return r.refill(listeners, fds)
 	})
 	for _, l := range listeners {
 		fd := fds[l.inode]
 		err = errors.Join(err, unix.Listen(fd, int(l.unsent)), unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_DEFER_ACCEPT, deferrals[l.inode]))
 	}
 	return err
+}
+
+// refill puts back the connections from other hosts. The calling thread must be in the pod's network namespace.
+func (r *Restore) refill(listeners []tcpSocket, fds map[uint32]int) error {
+	if len(r.record.Outside) == 0 {
+		return nil
+	}
+	var queues []int
+	for _, l := range listeners {
+		queues = append(queues, fds[l.inode])
+	}
+	return r.queues.Refill(queues, r.record.Outside, func() (map[[2]netip.AddrPort]uint32, error) {
+		tcp, err := r.pod.listTCP()
+		unread := map[[2]netip.AddrPort]uint32{}
+		for ends, s := range tcp.connections {
+			unread[[2]netip.AddrPort{ends.local, ends.remote}] = s.unread
+		}
+		return unread, err
+	})
 }
 
 // disconnect ends the connection of a socket in repair mode, without a packet. The socket keeps its address.

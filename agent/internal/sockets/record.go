@@ -9,9 +9,11 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 )
 
-// recordImage holds a record. It is among the images of the first container, and exists only if the pod talks to itself.
+// recordImage holds a record. It is among the images of the first container, and exists only if the pod talks to itself or listens.
 const recordImage = "sockets.json"
 
 // maxRecordSize limits that image, in bytes.
@@ -38,6 +40,7 @@ type record struct {
 	// UnixWaiting is the accept queue of each unix listener, by the listener's inode.
 	UnixWaiting map[uint32][]unixWaiting `json:"unix_waiting,omitempty"`
 	TCPWaiting  []tcpWaiting             `json:"tcp_waiting,omitempty"`
+	Outside     []backlog.Outside        `json:"outside,omitempty"`
 }
 
 // unixWaiting is a unix connection that was not accepted yet.

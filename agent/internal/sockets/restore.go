@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/drover-mesh/drover/agent/internal/backlog"
 )
 
 // Restore accompanies the CRIU restores of a pod's containers. It keeps its state in memory: if the agent dies before the pod
@@ -11,14 +13,18 @@ import (
 type Restore struct {
 	pod    Pod
 	record record
+	queues *backlog.Reader
 	helper *helper // nil unless unix sockets are provided
 }
 
 // Prepare creates what CRIU needs before it reads the images. patched says whether CRIU has unix-sockets.patch. The caller must
 // close the result before the pod resumes.
-func Prepare(ctx context.Context, p Pod, patched bool) (*Restore, error) {
+func Prepare(ctx context.Context, p Pod, patched bool, queues *backlog.Reader) (*Restore, error) {
 	saved, found, err := p.readRecord()
-	r := &Restore{pod: p, record: saved}
+	r := &Restore{pod: p, record: saved, queues: queues}
+	if len(saved.Outside) > 0 && queues.CheckRefill() != nil { // a move was refused; a failover is worth more than these connections
+		r.record.Outside = nil
+	}
 	if err == nil && saved.Loopback { // or the end that is restored first would get a reset
 		var sending []endpoints
 		if sending, err = p.sendingAtDump(); err == nil {
@@ -49,7 +55,7 @@ func (r *Restore) Finish(ctx context.Context) error {
 		}
 	}
 	switch {
-	case len(r.record.TCPWaiting) > 0:
+	case len(r.record.TCPWaiting)+len(r.record.Outside) > 0:
 		if err := r.reconnect(); err != nil {
 			return fmt.Errorf("restoring the TCP connections that wait to be accepted: %w", err)
 		}

@@ -28,7 +28,11 @@ func (s *Source) CheckpointFacts(ctx context.Context, p state.Pod) (migrate.Fact
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	return s.facts(ctx, p, preserve.Supported(features.HasPatch))
+	facts, err := s.facts(ctx, p, preserve.Supported(features.HasPatch))
+	if !p.CommitsOutput() { // a restore ends the connections with other hosts anyway
+		facts.Uses = slices.DeleteFunc(facts.Uses, func(u preserve.Use) bool { return u.Kind == preserve.AcceptQueues })
+	}
+	return facts, err
 }
 
 func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (migrate.Facts, error) {

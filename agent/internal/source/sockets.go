@@ -10,9 +10,9 @@ import (
 	"github.com/drover-mesh/drover/agent/preflight"
 )
 
-// dumpSockets prepares to dump the connections within a pod. It returns nil if the pod has no sign of any.
+// dumpSockets prepares to dump the connections within a pod, and its accept queues. It returns nil if the pod has no sign of any.
 func (s *Source) dumpSockets(p migrate.Plan, kinds preserve.Set, layout driver.Layout, found preflight.Report, images string) (*sockets.Dump, error) {
-	if !found.TalksToItself {
+	if !found.TalksToItself && !(found.Listens && kinds.Has(preserve.AcceptQueues)) {
 		return nil, nil
 	}
 	if p.Source == p.Target { // a checkpoint or a standby
@@ -23,12 +23,14 @@ func (s *Source) dumpSockets(p migrate.Plan, kinds preserve.Set, layout driver.L
 		}
 	}
 	d := &sockets.Dump{Pod: sockets.Pod{NetNS: layout.NetNS}, Dir: s.Node.MoveDir(p.ID), Unix: kinds.Has(preserve.SidecarSockets)}
+	d.DropOutside = p.Source == p.Target && !p.Pod.CommitsOutput() // a restore would end them
+	d.KeepOutside = !d.DropOutside && kinds.Has(preserve.AcceptQueues)
 	for _, c := range layout.Containers {
 		d.Containers = append(d.Containers, sockets.Container{Name: c.Name, Images: filepath.Join(images, c.Name), Cgroup: c.Cgroup.Path()})
 	}
 	if kinds.Has(preserve.WaitingConnections) {
 		if err := s.Backlog.Check(); err != nil {
-			s.Log.Debug("the dump fails if a connection within the pod waits to be accepted", "pod", p.Pod.Name, "err", err)
+			s.Log.Debug("the dump fails if a connection waits to be accepted", "pod", p.Pod.Name, "err", err)
 		} else {
 			d.Backlog = s.Backlog
 		}

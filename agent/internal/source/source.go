@@ -90,8 +90,12 @@ const handshakeTimeout = 400 * time.Millisecond
 func (c cutover) FinishHandshakes(ctx context.Context) error {
 	c.repeatTails() // this is the last call before the downtime
 	left, err := c.Cutover.FinishHandshakes(ctx, handshakeTimeout)
-	if ctx.Err() == nil && (left > 0 || err != nil) {
-		c.log.Warn("connections that are not yet accepted may be reset, and with an older target also those that are closed with unsent data", "connections", left, "err", err)
+	switch {
+	case ctx.Err() != nil:
+	case err != nil:
+		c.log.Warn("could not wait for new connections; an unfinished handshake may be reset", "err", err)
+	case left > 0:
+		c.log.Debug("connections are still being opened, accepted or closed", "connections", left)
 	}
 	return ctx.Err()
 }
