@@ -34,6 +34,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/probe"
 	"github.com/drover-mesh/drover/agent/internal/recovery"
 	"github.com/drover-mesh/drover/agent/internal/replica"
+	"github.com/drover-mesh/drover/agent/internal/restart"
 	"github.com/drover-mesh/drover/agent/internal/restore"
 	"github.com/drover-mesh/drover/agent/internal/resume"
 	"github.com/drover-mesh/drover/agent/internal/scrub"
@@ -211,9 +212,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.History, b.Drills = a.history, drillService
 	stored := &objects.Service{State: lastKnown, Proposer: proposer, Reader: reader, Seal: secretService.Seal}
 	b.Objects, b.Networks = stored, stored
-	b.Scrubber = &scrub.Scrubber{
-		Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log,
-	}
+	b.Scrubber = &scrub.Scrubber{Node: n, State: mesh, Cache: cache, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Replicas: replicas, Log: log}
 	b.Pods = &control.Pods{
 		Node: n, Runtime: a.runtime, Fence: fence, Owner: owner, Probes: probes, Proposer: proposer, State: lastKnown, Reader: reader,
 		Readiness: ready, Measurer: a.links.Measurer, Recovery: recoverer, Standbys: standbys, Supervisor: podSupervisor, Teardown: remover,
@@ -223,7 +222,10 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 		Host: support.Host{Config: a.config, Drover: node.SameVersion(), Kubernetes: a.kubernetes != nil}, Recent: a.recentLog, View: mesh.View,
 	}
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
-	b.Migrations = &control.Migrations{Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Measurer: a.links.Measurer, Kubernetes: nil}
+	b.Migrations = &control.Migrations{
+		Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Measurer: a.links.Measurer, Kubernetes: nil,
+		Restarts: &restart.Mover{Node: n.Name, Host: restart.Hosts(n.Name, b.Pods, a.links.Peers), Cold: cold, View: mesh.View, Events: a.events},
+	}
 	b.Checkpoints = &control.Checkpoints{
 		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.links.Peers, Pods: b.Pods, Quota: quota,
 		Reader: reader, Resumer: resumer, Supervisor: podSupervisor,

@@ -34,7 +34,10 @@ func originToProto(o *Origin) *droverv1.Origin {
 	if o == nil {
 		return nil
 	}
-	return &droverv1.Origin{Epoch: o.Epoch, From: o.From, Kind: o.Kind, Move: o.Move, At: timeToProto(o.At), Reason: o.Reason, Lost: o.Lost, Checkpoint: o.Checkpoint, Taken: timeToProto(o.Taken)}
+	return &droverv1.Origin{
+		Epoch: o.Epoch, From: o.From, Kind: o.Kind, Move: o.Move, At: timeToProto(o.At),
+		Reason: o.Reason, Lost: o.Lost, Checkpoint: o.Checkpoint, Taken: timeToProto(o.Taken), Restarted: o.Restarted,
+	}
 }
 
 func originFromProto(o *droverv1.Origin) *Origin {
@@ -43,7 +46,7 @@ func originFromProto(o *droverv1.Origin) *Origin {
 	}
 	return &Origin{
 		Epoch: o.GetEpoch(), From: o.GetFrom(), Kind: o.GetKind(), Move: o.GetMove(), At: timeFromProto(o.GetAt()),
-		Reason: o.GetReason(), Lost: o.GetLost(), Checkpoint: o.GetCheckpoint(), Taken: timeFromProto(o.GetTaken()),
+		Reason: o.GetReason(), Lost: o.GetLost(), Checkpoint: o.GetCheckpoint(), Taken: timeFromProto(o.GetTaken()), Restarted: o.GetRestarted(),
 	}
 }
 
@@ -174,7 +177,7 @@ func reportToProto(r Report) *droverv1.MigrationReport {
 		Steps:  each(r.Steps, func(s Step) *droverv1.MigrationStep { return &droverv1.MigrationStep{Name: s.Name, Ms: s.MS} }),
 		Rounds: int32(r.Rounds), ThrottledMs: r.ThrottledMS, LowestCpuPct: r.LowestCPUPct, MemoryBytes: r.MemoryBytes, SavedBytes: r.SavedBytes,
 		FilesBytes: r.FilesBytes, FilesFrozenBytes: r.FilesFrozenBytes, FilesFrozenMs: r.FilesFrozenMS,
-		ClosingConnections: uint32(r.ClosingConnections), Warnings: r.Warnings.List(),
+		ClosingConnections: uint32(r.ClosingConnections), Warnings: r.Warnings.List(), Notes: r.Notes.List(),
 	}
 }
 
@@ -186,7 +189,7 @@ func reportFromProto(r *droverv1.MigrationReport) Report {
 		Rounds: int(r.GetRounds()), ThrottledMS: r.GetThrottledMs(), LowestCPUPct: r.GetLowestCpuPct(), MemoryBytes: r.GetMemoryBytes(),
 		SavedBytes: r.GetSavedBytes(), FilesBytes: r.GetFilesBytes(), FilesFrozenBytes: r.GetFilesFrozenBytes(), FilesFrozenMS: r.GetFilesFrozenMs(),
 		ClosingConnections: int(r.GetClosingConnections()),
-		Warnings:           JoinWarnings(r.GetWarnings()),
+		Warnings:           JoinWarnings(r.GetWarnings()), Notes: JoinWarnings(r.GetNotes()),
 	}
 }
 

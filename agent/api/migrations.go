@@ -22,6 +22,9 @@ func (h migrationsHandler) Migrate(ctx context.Context, req *droverv1.MigrateReq
 	if req.GetTo() == "" {
 		return &Error{Code: InvalidArgument, What: "moving " + req.GetPod(), Violations: []Violation{{"to", "is missing: a node or a site"}}}
 	}
+	if req.GetMode() == ModeRestart { // the pod's own node may lack the right to move it
+		return ServeMove(ctx, h.backend, req, stream)
+	}
 	at, err := h.atOwner(ctx, req.GetPod())
 	if err != nil {
 		return err

@@ -6,9 +6,12 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 )
 
+// ModeRestart is the mode of a move that stops the pod, and starts it at the target with its files.
+const ModeRestart = "restart"
+
 // MoveOptions are what a caller asks for of a move. What is zero is as the pod's annotations say, or else the default.
 type MoveOptions struct {
-	Mode         string        // stop-copy, pre-copy, post-copy or hybrid
+	Mode         string        // stop-copy, pre-copy, post-copy, hybrid or ModeRestart
 	OnDivergence string        // what to do about a pod that writes faster than the link carries: throttle, freeze, hybrid or fail
 	Budget       time.Duration // that the transfer under the freeze may take
 	Bandwidth    int64         // bytes a second that are sent at most
@@ -17,6 +20,7 @@ type MoveOptions struct {
 	Outlast      bool          // the move goes on if the caller goes away: only CancelMigration ends it
 	FilesLast    bool          // the pod's own files are sent once it is frozen, and not before: to measure what that costs
 	Group        string        // the ID of the committed group that the move joins
+	Accept       string        // the names of the refusals that the caller accepts, separated by commas
 }
 
 // Round is a round of memory, and what was decided after it.
@@ -51,7 +55,7 @@ func (o MoveOptions) request(pod, to string) *droverv1.MigrateRequest {
 	return &droverv1.MigrateRequest{
 		Pod: pod, To: to, Mode: o.Mode, OnDivergence: o.OnDivergence, DowntimeBudgetMs: Milliseconds(o.Budget),
 		Bandwidth: o.Bandwidth, TimeoutMs: Milliseconds(o.Timeout), StallTimeoutMs: Milliseconds(o.Stall), FilesLast: o.FilesLast, Outlast: o.Outlast,
-		Group: o.Group,
+		Group: o.Group, Accept: o.Accept,
 	}
 }
 
@@ -59,7 +63,7 @@ func moveOptions(r *droverv1.MigrateRequest) MoveOptions {
 	return MoveOptions{
 		Mode: r.GetMode(), OnDivergence: r.GetOnDivergence(), Budget: milliseconds(r.GetDowntimeBudgetMs()),
 		Bandwidth: r.GetBandwidth(), Timeout: milliseconds(r.GetTimeoutMs()), Stall: milliseconds(r.GetStallTimeoutMs()), FilesLast: r.GetFilesLast(), Outlast: r.GetOutlast(),
-		Group: r.GetGroup(),
+		Group: r.GetGroup(), Accept: r.GetAccept(),
 	}
 }
 

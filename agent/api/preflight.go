@@ -10,9 +10,10 @@ import (
 type Preflight struct {
 	Pod           string    `json:"pod"`
 	From          string    `json:"from"`
-	To            string    `json:"to"`       // the node that was chosen
-	Refusals      []Refusal `json:"refusals"` // everything that is against it; without any it can be
-	Warnings      []string  `json:"warnings"` // what may go wrong after it
+	To            string    `json:"to"`              // the node that was chosen
+	Refusals      []Refusal `json:"refusals"`        // everything that is against it; without any it can be
+	Warnings      []string  `json:"warnings"`        // what may go wrong after it
+	Notes         []string  `json:"notes,omitempty"` // what is not kept, and most programs don't miss
 	Processes     int       `json:"processes"`
 	Descriptors   int       `json:"descriptors"`
 	MemoryBytes   int64     `json:"memory_bytes"` // at most
@@ -34,6 +35,7 @@ type Refusal struct {
 	Others    []int  `json:"others"`    // more processes of the container of which the same is true, as it counts
 	Reason    string `json:"reason"`
 	Cure      string `json:"cure"`
+	Name      string `json:"name,omitempty"` // by which a user can accept it
 }
 
 // Who is what the reason is about: a process of a container, a container, or a node.
@@ -52,20 +54,20 @@ func (r Refusal) Who() string {
 func refusalToProto(r Refusal) *droverv1.Refusal {
 	return &droverv1.Refusal{
 		Node: r.Node, Container: r.Container, Process: r.Process, Pid: int32(r.PID), HostPid: int32(r.HostPID),
-		Others: each(r.Others, func(pid int) int32 { return int32(pid) }), Reason: r.Reason, Cure: r.Cure,
+		Others: each(r.Others, func(pid int) int32 { return int32(pid) }), Reason: r.Reason, Cure: r.Cure, Name: r.Name,
 	}
 }
 
 func refusalFromProto(r *droverv1.Refusal) Refusal {
 	return Refusal{
 		Node: r.GetNode(), Container: r.GetContainer(), Process: r.GetProcess(), PID: int(r.GetPid()), HostPID: int(r.GetHostPid()),
-		Others: each(r.GetOthers(), func(pid int32) int { return int(pid) }), Reason: r.GetReason(), Cure: r.GetCure(),
+		Others: each(r.GetOthers(), func(pid int32) int { return int(pid) }), Reason: r.GetReason(), Cure: r.GetCure(), Name: r.GetName(),
 	}
 }
 
 func preflightToProto(p Preflight) *droverv1.Preflight {
 	return &droverv1.Preflight{
-		Pod: p.Pod, From: p.From, To: p.To, Refusals: each(p.Refusals, refusalToProto), Warnings: p.Warnings,
+		Pod: p.Pod, From: p.From, To: p.To, Refusals: each(p.Refusals, refusalToProto), Warnings: p.Warnings, Notes: p.Notes,
 		Processes: int32(p.Processes), Descriptors: int32(p.Descriptors), MemoryBytes: p.MemoryBytes, FilesBytes: p.FilesBytes, Files: p.Files,
 		MissingLayers: p.MissingLayers, MissingBytes: p.MissingBytes, Ms: p.MS, Forecast: forecastToProto(p.Forecast),
 	}
@@ -76,6 +78,6 @@ func preflightFromProto(p *droverv1.Preflight) Preflight {
 		Pod: p.GetPod(), From: p.GetFrom(), To: p.GetTo(), Refusals: each(p.GetRefusals(), refusalFromProto), Warnings: append([]string{}, p.GetWarnings()...),
 		Processes: int(p.GetProcesses()), Descriptors: int(p.GetDescriptors()), MemoryBytes: p.GetMemoryBytes(), FilesBytes: p.GetFilesBytes(), Files: p.GetFiles(),
 		MissingLayers: append([]string{}, p.GetMissingLayers()...), MissingBytes: p.GetMissingBytes(), MS: p.GetMs(),
-		Forecast: forecastFromProto(p.GetForecast()),
+		Forecast: forecastFromProto(p.GetForecast()), Notes: p.GetNotes(),
 	}
 }

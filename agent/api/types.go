@@ -35,6 +35,8 @@ type Origin struct {
 	Lost       string    `json:"lost"`                 // what was lost, for people
 	Checkpoint string    `json:"checkpoint,omitempty"` // that it went on from
 	Taken      time.Time `json:"taken,omitzero"`       // of when that is
+	// Restarted is why it has started on the files of that checkpoint, without its memory.
+	Restarted string `json:"restarted,omitempty"`
 }
 
 // Standby is what a running pod was a while ago, kept on another node and renewed again and again.
@@ -229,7 +231,8 @@ type Report struct {
 	// ClosingConnections is how many connections stay behind: the pod had closed them, and the source finishes them.
 	ClosingConnections int `json:"closing_connections"`
 
-	Warnings Warnings `json:"warnings"` // what the move has not kept
+	Warnings Warnings `json:"warnings"`        // what the move has not kept
+	Notes    Warnings `json:"notes,omitempty"` // the same, where most programs don't care
 }
 
 // Step is one step of a finished migration.

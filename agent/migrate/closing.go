@@ -32,7 +32,7 @@ func (d *Departure) announceClosing() {
 func (d *Departure) noteClosing() {
 	if dump, ok := d.dump.(closingDump); ok {
 		c := dump.Closing()
-		lost, _ := d.checked.losses(c.Uses)
+		lost, _ := d.checked.judge(nil, c.Uses)
 		d.closing = c.Kept
 		d.warn(slices.Concat(c.Warnings, lost)...)
 	}

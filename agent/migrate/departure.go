@@ -149,7 +149,7 @@ func (d *Departure) Run(lifetime, ctx context.Context) (Report, error) {
 		Throttled:   d.throttled,
 		LowestShare: d.lowestShare,
 		MemoryBytes: d.memoryBytes, SavedBytes: d.savedBytes,
-		Files: d.files, Warnings: d.warnings, Closing: d.closing,
+		Files: d.files, Warnings: d.warnings, Notes: d.checked.Notes(), Closing: d.closing,
 	}, nil
 }
 

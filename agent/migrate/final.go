@@ -198,6 +198,9 @@ func (d *Departure) runDump(lifetime, ctx context.Context, fail func(error), pac
 		}
 	}, func() error {
 		d.drillPoint(ctx, dumped)
+		if _, err := d.findings(); err != nil { // only a frozen pod can't open another database
+			return err
+		}
 		if err := d.finishLastFiles(ctx, files); err != nil {
 			return err
 		}

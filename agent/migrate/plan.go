@@ -40,7 +40,12 @@ type Terms struct {
 	// Insists says that a mode or a downtime budget was requested explicitly. The move is then refused instead of
 	// falling back to stop-copy.
 	Insists bool `json:"insists,omitempty"`
+	// Accept lists the findings that don't refuse this move, separated by commas.
+	Accept string `json:"accept,omitempty"`
 }
+
+// Accepts reports whether the user has accepted a finding.
+func (t Terms) Accepts(f preserve.Finding) bool { return preserve.Accepted(t.Accept).Has(f) }
 
 // Limits returns the limits for the pre-copy rounds.
 func (t Terms) Limits() converge.Limits {

@@ -19,6 +19,10 @@ type Facts struct {
 	Warnings []string  `json:"warnings,omitempty"` // about the pod's connections
 	// NotKept warns of process state that no move or checkpoint keeps. Older releases don't report it.
 	NotKept []string `json:"not_kept,omitempty"`
+	// Classed says that Harms and Notes are reported. Older releases have them among the warnings.
+	Classed bool            `json:"classed,omitempty"`
+	Harms   []preserve.Harm `json:"harms,omitempty"`
+	Notes   []string        `json:"notes,omitempty"` // what is not kept, and most programs don't miss
 	// Uses is the state that only some nodes can keep. Older releases don't report it.
 	Uses []preserve.Use `json:"uses,omitempty"`
 	// Numbered has the directories that keep their inode numbers, by name. The value is the device number to keep, or 0.
@@ -103,6 +107,10 @@ type Offer struct {
 	Warnings []string       `json:"warnings,omitempty"` // what may go wrong later
 	Missing  []state.Digest `json:"missing,omitempty"`  // layers that the target lacks
 	Note     string         `json:"note,omitempty"`     // for the user: why the target can take the pod
+	// Notes has the differences of the target that most programs don't care about.
+	Notes []string `json:"notes,omitempty"`
+	// Renumbered has those of [Facts.Numbered] that can't keep their device number there.
+	Renumbered []string `json:"renumbered,omitempty"`
 	// NoPages is why memory can't be sent as pages, or "". All of it is then sent while the pod is frozen.
 	NoPages string `json:"no_pages,omitempty"`
 	// Omissions are those from the Facts that the target can restore.
@@ -130,6 +138,7 @@ type Refusal struct {
 	Others    []int  `json:"others,omitempty"`    // PIDs, inside the container, of more processes with the same problem
 	Reason    string `json:"reason"`
 	Cure      string `json:"cure"`
+	Name      string `json:"name,omitempty"` // by which the user can accept it; "" if nothing would work
 }
 
 // String formats the refusal as one line.
@@ -142,7 +151,7 @@ func (r Refusal) String() string {
 		line = "container " + r.Container + ": " + line
 	}
 	if r.Cure != "" {
-		line += " (" + r.Cure + ")"
+		line += " (" + strings.ReplaceAll(r.Cure, "\n", "; ") + ")"
 	}
 	return line
 }
@@ -199,7 +208,7 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 		})
 	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
-	lost, refusals := ahead.losses(facts.Uses)
+	lost, refusals := ahead.judge(facts.Harms, facts.Uses)
 	ahead.Offer.Warnings, ahead.Offer.Refusals = slices.Concat(offer.Warnings, lost), slices.Concat(offer.Refusals, refusals)
 	if p.Mode != StopCopy && offer.NoPages != "" {
 		ahead.withoutPages()
@@ -230,6 +239,15 @@ func (p Preflight) Refusals() []Refusal { return slices.Concat(p.Facts.Refusals,
 // Warnings returns the warnings of both ends. The caller owns the slice.
 func (p Preflight) Warnings() []string {
 	return slices.Concat(p.Facts.NotKept, p.Facts.Warnings, p.Offer.Warnings)
+}
+
+// Notes returns the findings of both ends that most programs don't care about, each as one line.
+func (p Preflight) Notes() []string {
+	notes := slices.Concat(p.Facts.Notes, p.Offer.Notes)
+	for i := range notes {
+		notes[i] = oneLine(notes[i])
+	}
+	return notes
 }
 
 // MissingBytes returns the compressed size of the layers that the target lacks.

@@ -75,6 +75,7 @@ type Report struct {
 	SavedBytes  int64         // what the rounds saved compared with sending each page raw
 	Files       FilesSent
 	Warnings    []string // what the move has not kept
+	Notes       []string // see [Preflight.Notes]
 	Closing     int      // connections that the pod had closed, and that the source finishes
 }
 

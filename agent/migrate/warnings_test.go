@@ -28,6 +28,8 @@ func (s changingSource) Dump(ctx context.Context, p Plan) (Dump, error) {
 
 type inspectedDump struct{ Dump }
 
+func (inspectedDump) Harms() []preserve.Harm { return nil }
+
 func (inspectedDump) Findings() ([]string, []preserve.Use) {
 	return []string{"db (pid 8 and 1 more) in container main: it has a lease"}, []preserve.Use{{Kind: "events", Who: "the pod"}}
 }

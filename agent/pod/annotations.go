@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/staleness"
 	"github.com/drover-mesh/drover/state"
 )
@@ -36,6 +37,8 @@ func annotationChecks() map[string]func(value string) string {
 		staleness.AfterRebootKey: checkOneOf("keep-files", "resume"),
 		staleness.OwnerWaitKey:   staleness.CheckDuration,
 		staleness.MaxExecKey:     staleness.CheckDuration,
+
+		preserve.AcceptAnnotation: func(value string) string { return preserve.Accepted(value).Check() },
 
 		failoverKey: checkOneOf(string(state.FailoverRestart), string(state.FailoverStandby)),
 		standbyToKey: func(value string) string {
@@ -91,12 +94,13 @@ func checkOneOf(values ...string) func(string) string {
 type Moving struct {
 	Mode, OnDivergence string
 	Budget             time.Duration // how long the transfer may take while the pod is frozen
+	Accept             string        // the findings that don't refuse a move, separated by commas
 }
 
 // Moving returns the move preferences from the pod's annotations.
 func (m *Manifest) Moving() Moving {
 	budget, _ := time.ParseDuration(m.pod.Annotations[budgetKey]) // absent, or already validated
-	return Moving{Mode: m.pod.Annotations[modeKey], OnDivergence: m.pod.Annotations[divergenceKey], Budget: budget}
+	return Moving{Mode: m.pod.Annotations[modeKey], OnDivergence: m.pod.Annotations[divergenceKey], Budget: budget, Accept: m.pod.Annotations[preserve.AcceptAnnotation]}
 }
 
 // FileIdentity returns "keep", "off", or "" if the annotations leave the choice to drover.
@@ -163,6 +167,7 @@ func (e *ManifestError) validateAnnotations(m *Manifest) {
 func reservedKeys(all map[string]string) []string {
 	keys := slices.Sorted(maps.Keys(all))
 	return slices.DeleteFunc(keys, func(key string) bool {
-		return !strings.HasPrefix(key, keyPrefix) && !strings.HasPrefix(key, staleness.Prefix) && key != fileIdentityKey
+		return !strings.HasPrefix(key, keyPrefix) && !strings.HasPrefix(key, staleness.Prefix) && key != fileIdentityKey &&
+			!strings.HasPrefix(key, "move."+keyPrefix)
 	})
 }

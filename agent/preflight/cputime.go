@@ -9,21 +9,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// checkCPUTime warns of a process that depends on its CPU time. Linux can't set it, so it restarts at zero in a move.
+// checkCPUTime notes a process that depends on its CPU time. Linux can't set it, so it restarts at zero in a move.
 func (sc *scanner) checkCPUTime(p *process) error {
 	limits, err := os.ReadFile(fmt.Sprintf("/proc/%d/limits", p.pid))
 	if err != nil {
 		return err
 	}
 	if limitsCPUTime(string(limits)) {
-		sc.warn(p, "", "it has a limit on its CPU time (RLIMIT_CPU), and a move resets the time used to zero")
+		sc.note(p, "it has a limit on its CPU time (RLIMIT_CPU), and a move resets the time used to zero")
 	}
 	timers, err := os.ReadFile(fmt.Sprintf("/proc/%d/timers", p.pid))
 	if err != nil {
 		return err
 	}
 	if hasCPUTimer(string(timers)) {
-		sc.warn(p, "", "it has a timer on a CPU-time clock; the timer keeps its remaining time, but a move resets the clock to zero")
+		sc.note(p, "it has a timer on a CPU-time clock; the timer keeps its remaining time, but a move resets the clock to zero")
 	}
 	return nil
 }

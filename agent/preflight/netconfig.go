@@ -7,13 +7,15 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
-// checkNetworkConfig warns of what a pod with CAP_NET_ADMIN has added to its network. The target creates only one address and
+// checkNetworkConfig finds what a pod with CAP_NET_ADMIN has added to its network. The target creates only one address and
 // one default route per family.
 func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
 	lost := func(format string, args ...any) {
-		sc.warnPod("add it again after the move", "the pod's network has %s, which will be lost", fmt.Sprintf(format, args...))
+		sc.harm(nil, preserve.NetworkSetup, "remove it, and add it again after the move", "the pod's network has %s, which would be lost", fmt.Sprintf(format, args...))
 	}
 	var errs []error
 	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
@@ -45,7 +47,7 @@ func (sc *scanner) checkNetworkConfig(h *netlink.Handle) error {
 	qdiscs, err := h.QdiscList(nil)
 	for _, q := range qdiscs {
 		if q.Attrs().Parent == netlink.HANDLE_ROOT && q.Attrs().Handle != 0 { // default ones have no handle
-			lost("a queueing discipline (%s)", q.Type())
+			sc.warnPod("add it again after the move", "the pod's network has a queueing discipline (%s), which will be lost", q.Type())
 		}
 	}
 	return errors.Join(slices.DeleteFunc(append(errs, err), func(err error) bool { return errors.Is(err, netlink.ErrDumpInterrupted) })...)

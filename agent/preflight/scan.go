@@ -53,7 +53,7 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		sc.relies(use.process, use.kind)
 	}
 	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))
-	sc.report.Warnings, sc.report.Uses = sc.warnings(), sc.usedKinds()
+	sc.report.Harms, sc.report.Warnings, sc.report.Notes, sc.report.Uses = sc.harms(), sc.lines(sc.warned), sc.lines(sc.noted), sc.usedKinds()
 	sc.report.Took = time.Since(start)
 	return sc.report, nil
 }
@@ -127,10 +127,12 @@ type scanner struct {
 	kernel       *kernelstate.Reader // may be nil
 	landlocked   func(tid int) bool
 	findings     []finding
-	warned       []finding                    // see warn
-	uses         map[preserve.Kind][]*process // see relies
-	passing      []passingUse                 // see reliesIfSame
-	kept         preserve.Set                 // see Target.Kept
+	warned       []finding                      // see warn
+	noted        []finding                      // see note
+	harmed       map[preserve.Finding][]finding // see harm
+	uses         map[preserve.Kind][]*process   // see relies
+	passing      []passingUse                   // see reliesIfSame
+	kept         preserve.Set                   // see Target.Kept
 	report       Report
 }
 
@@ -149,7 +151,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
 		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
-		uses: map[preserve.Kind][]*process{}, landlocked: t.Landlocked, kernel: t.Kernel, kept: t.Kept,
+		uses: map[preserve.Kind][]*process{}, harmed: map[preserve.Finding][]finding{}, landlocked: t.Landlocked, kernel: t.Kernel, kept: t.Kept,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}
 	for _, c := range t.Containers {

@@ -30,16 +30,25 @@ func (sc *scanner) checkSettings(p *process) error {
 			sc.relies(p, preserve.ProcessSettings)
 		}
 		if sc.landlocked != nil && sc.landlocked(tid) {
-			sc.warn(p, "restart the container after the move", "it is restricted by Landlock, and will run without those restrictions")
+			sc.harm(p, preserve.Landlock, "", "it is restricted by Landlock, and would run without those restrictions")
 		}
 		// CRIU gives all threads those of the main thread (criu/pie/restorer.c). A thread that is exiting has none.
 		if unshared(kcmpFiles, p.pid, tid) {
 			sc.refuseIfSame(p, fmt.Sprint(tid), "use a process instead of that thread", "one of its threads has a descriptor table of its own (CLONE_FILES)")
 		} else if unshared(kcmpFS, p.pid, tid) && procLink(tid, "cwd") != "" {
-			sc.warn(p, "restart the container after the move", "one of its threads has a working directory and umask of its own (CLONE_FS), and will share the main thread's")
+			sc.checkOwnDirectory(p, tid)
 		}
 	}
 	return nil
+}
+
+// checkOwnDirectory checks a thread that has a working directory and umask of its own.
+func (sc *scanner) checkOwnDirectory(p *process, tid int) {
+	if dir := procLink(tid, "cwd"); dir != "" && dir != procLink(p.pid, "cwd") {
+		sc.harm(p, preserve.ThreadDirectory, "", "one of its threads works in %s (CLONE_FS), and would get the main thread's directory", dir)
+		return
+	}
+	sc.warn(p, "restart the container after the move", "one of its threads has a working directory and umask of its own (CLONE_FS), and will share the main thread's")
 }
 
 // hasOwnSettings reports whether a thread differs from the agent, from which it has inherited these settings. Others, such as

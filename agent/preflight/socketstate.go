@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // checkSocketState warns of the state of sockets that not even a patched CRIU restores (configs/criu/socket-state.patch).
@@ -43,13 +44,13 @@ func (sc *scanner) warnOfSocket(p *process, protocol string, s kernelstate.Socke
 	case !tcp:
 		sc.warn(p, wait, "it has a %s socket with the pending error %s, which is lost", protocol, unix.ErrnoName(s.Error))
 	case slices.Contains([]unix.Errno{unix.ETIMEDOUT, unix.ECONNABORTED}, s.Error):
-		sc.warn(p, wait, "it has a TCP socket with the pending error %s, which becomes ECONNRESET", unix.ErrnoName(s.Error))
+		sc.note(p, "it has a TCP socket with the pending error %s, which becomes ECONNRESET", unix.ErrnoName(s.Error))
 	}
 	if s.Queued > 0 {
 		sc.warn(p, wait, "it has a socket with an unread error queue (MSG_ERRQUEUE), whose messages are lost")
 	}
 	if s.ZeroCopies > 0 {
-		sc.warn(p, "disable MSG_ZEROCOPY in the program", "it sends with MSG_ZEROCOPY, and the numbers of the notifications restart at 0")
+		sc.harm(p, preserve.ZeroCopy, "disable MSG_ZEROCOPY in the program", "it sends with MSG_ZEROCOPY, and the numbers of the notifications would restart at 0")
 	}
 	if s.TimestampKey > 0 {
 		sc.warn(p, "", "it numbers its packets' timestamps (SOF_TIMESTAMPING_OPT_ID), and the numbers restart at 0")

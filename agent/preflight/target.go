@@ -61,8 +61,10 @@ func (r Refusal) Who() string {
 // Report is the result of a scan.
 type Report struct {
 	Refusals    []Refusal
-	Warnings    []string       // what no move keeps
-	Uses        []preserve.Use // what only some nodes keep
+	Harms       []preserve.Harm // what no move keeps, and the pod needs
+	Warnings    []string        // what no move keeps, and the pod is likely to miss
+	Notes       []string        // what no move keeps, and most programs don't miss
+	Uses        []preserve.Use  // what only some nodes keep
 	Processes   int
 	Descriptors int
 	Memory      int64 // upper bound on the size of a dump, in bytes

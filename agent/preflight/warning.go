@@ -11,7 +11,7 @@ import (
 // maxWarnings limits the warnings of one scan. Reasons can name files, and a pod can have any number of those.
 const maxWarnings = 20
 
-// warn records that a process has state which no move keeps, but which does not prevent a move.
+// warn records that a process has state which no move keeps, and that it is likely to notice the loss.
 func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix})
 }
@@ -19,6 +19,20 @@ func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
 // warnPod is warn for state that belongs to the whole pod.
 func (sc *scanner) warnPod(fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: sc.containers[0], reason: fmt.Sprintf(reason, args...), fix: fix})
+}
+
+// note is warn for a loss that most programs don't care about.
+func (sc *scanner) note(p *process, reason string, args ...any) {
+	sc.noted = append(sc.noted, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...)})
+}
+
+// harm is warn for a loss of data or confinement, or one that breaks the program. p is nil if the state belongs to the whole pod.
+func (sc *scanner) harm(p *process, name preserve.Finding, fix, reason string, args ...any) {
+	f := finding{container: sc.containers[0], process: p, reason: fmt.Sprintf(reason, args...), fix: fix}
+	if p != nil {
+		f.container = p.container
+	}
+	sc.harmed[name] = append(sc.harmed[name], f)
 }
 
 // relies records that a process has state which only some nodes can keep. p is nil if the state belongs to the whole pod.
@@ -58,25 +72,40 @@ func (sc *scanner) carryUses(before []passingUse) {
 	}
 }
 
-// warnings returns one line for each reason and container.
-func (sc *scanner) warnings() []string {
-	slices.SortStableFunc(sc.warned, sc.order)
-	var lines []string
-	all := refusals(sc.warned)
+// lines returns one line for each reason and container.
+func (sc *scanner) lines(found []finding) (lines []string) {
+	slices.SortStableFunc(found, sc.order)
+	all := refusals(found)
 	for i, r := range all {
 		if i == maxWarnings {
-			return append(lines, fmt.Sprintf("%d more warnings are not shown", len(all)-i))
+			return append(lines, fmt.Sprintf("%d more are not shown", len(all)-i))
 		}
-		line := r.Reason
-		if r.Process != "" {
-			line = fmt.Sprintf("%s in container %s: %s", r.Who(), r.Container, r.Reason)
-		}
+		line := r.sentence()
 		if r.Cure != "" {
 			line += " (" + r.Cure + ")"
 		}
 		lines = append(lines, line)
 	}
 	return lines
+}
+
+func (r Refusal) sentence() string {
+	if r.Process == "" {
+		return r.Reason
+	}
+	return fmt.Sprintf("%s in container %s: %s", r.Who(), r.Container, r.Reason)
+}
+
+// harms returns one entry for each reason and container, and at most maxWarnings of each name.
+func (sc *scanner) harms() (all []preserve.Harm) {
+	for _, name := range slices.Sorted(maps.Keys(sc.harmed)) {
+		slices.SortStableFunc(sc.harmed[name], sc.order)
+		merged := refusals(sc.harmed[name])
+		for _, r := range merged[:min(len(merged), maxWarnings)] {
+			all = append(all, preserve.Harm{Name: name, Reason: r.sentence(), Fix: r.Cure})
+		}
+	}
+	return all
 }
 
 // usedKinds returns one entry for each kind that the pod relies on, and names the first process that does.

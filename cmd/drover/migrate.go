@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,7 +20,8 @@ import (
 
 func (c *cli) migrateCommand() *cobra.Command {
 	var to, bandwidth, selector string
-	var dryRun bool
+	var dryRun, restart bool
+	var accept []string
 	var o api.MoveOptions
 	cmd := &cobra.Command{
 		Use:     "migrate POD --to SITE|NODE",
@@ -30,6 +32,9 @@ func (c *cli) migrateCommand() *cobra.Command {
 First, both nodes check that the move is possible. If it is not, drover lists every obstacle, the process that
 causes it and the fix, and exits with code 6. --dry-run runs only these checks, and estimates the duration and the
 downtime.
+
+A move that would lose data or break the program is refused too. --accept lets it go ahead despite the findings that
+you name. --restart avoids them: it stops the pod, and starts it at the target with its files, but not its memory.
 
 A move that fails is rolled back: the pod keeps running on its old node, and the exit code is 5. Ctrl-C cancels the
 move and waits for the rollback, unless the move is past its point of no return; then it finishes. A second Ctrl-C
@@ -46,6 +51,7 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 		Example: `  drover migrate redis --to fra
   drover migrate redis --to fra --dry-run
   drover migrate -l app=shop --to fra
+  drover migrate grafana --to fra --restart
   drover migrate redis --to fra --downtime-budget 20ms --on-divergence fail
   drover migrate redis --to fra --mode hybrid --bandwidth 50mbit --timeout 10m`,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -67,6 +73,9 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 					return &api.Error{Code: api.InvalidArgument, What: "moving " + cmp.Or(append(args, "a group")...), Violations: []api.Violation{{Field: "bandwidth", Why: err.Error()}}}
 				}
 				o.Bandwidth = rate / 8
+			}
+			if o.Accept = strings.Join(accept, ","); restart {
+				o.Mode = api.ModeRestart
 			}
 			client := c.client()
 			defer client.Close()
@@ -90,6 +99,11 @@ drover.dev/on-divergence and drover.dev/downtime-budget, which override the defa
 	cmd.Flags().StringVar(&bandwidth, "bandwidth", "", "`rate` limit, such as 50mbit; also applies while the pod is paused")
 	cmd.Flags().DurationVar(&o.Timeout, "timeout", 0, "roll back after this `duration`, unless past the point of no return")
 	cmd.Flags().DurationVar(&o.Stall, "stall-timeout", 0, "roll back if nothing could be sent for this `duration` (default: 2m if the link is down, otherwise never)")
+	cmd.Flags().StringSliceVar(&accept, "accept", nil, "move despite the findings with these `names`, besides those in the annotation move.drover.dev/accept")
+	cmd.Flags().BoolVar(&restart, "restart", false, "stop the pod, and start it at the target with its files")
+	for _, live := range []string{"selector", "dry-run", "mode", "on-divergence", "downtime-budget", "bandwidth", "timeout", "stall-timeout", "accept"} {
+		cmd.MarkFlagsMutuallyExclusive("restart", live)
+	}
 	_ = cmd.MarkFlagRequired("to") // fails only if the flag is undefined
 	return cmd
 }
@@ -108,7 +122,13 @@ func (c *cli) migrate(ctx context.Context, client *api.Client, pod, to string, o
 			report, err = c.follow(ctx, client, pod, progress, func(p api.Progress) (api.Report, error) { return client.Migrate(ctx, pod, to, o, p) })
 			return err
 		},
-		undo:     func(ctx context.Context) { c.cancel(ctx, client, pod) },
+		undo: func(ctx context.Context) {
+			if o.Mode == api.ModeRestart {
+				fmt.Fprintln(c.err, "drover: a restart can't be cancelled")
+				return
+			}
+			c.cancel(ctx, client, pod)
+		},
 		exitHint: "drover pod get " + pod + " shows where it runs",
 	})
 	if err != nil {

@@ -134,6 +134,9 @@ func (c *cli) describeMigration(w io.Writer, m move) error {
 		pairs = append(pairs, [2]string{"Warning", warning})
 	}
 	if r := m.Report; r != nil {
+		for _, note := range r.Notes.List() {
+			pairs = append(pairs, [2]string{"Note", note})
+		}
 		pairs = append(pairs, [2]string{"Mode", r.Mode}, [2]string{"Downtime", ui.Milliseconds(r.DowntimeMS)}, [2]string{"Total", ui.Duration(r.TotalMS)},
 			[2]string{"Sent", fmt.Sprintf("%s, %s of it while paused", units.Size(r.BytesSent), units.Size(r.FrozenBytes))})
 		if r.Rounds > 0 {

@@ -62,11 +62,11 @@ func (m *mesh) runIdentity(t *testing.T, name, annotations string, pauses int) *
 func TestSQLiteKeepsWritingOverThreeMoves(t *testing.T) {
 	m := begin(t)
 	s := m.runIdentity(t, "sqlite", "", 3)
-	first := s.move("fra", api.MoveOptions{})
-	s.move("ams", api.MoveOptions{})
-	s.move("fra", api.MoveOptions{Mode: "stop-copy"})
+	first := s.move("fra", api.MoveOptions{Accept: "sqlite"}) // it opens no second connection
+	s.move("ams", api.MoveOptions{Accept: "sqlite"})
+	s.move("fra", api.MoveOptions{Accept: "sqlite", Mode: "stop-copy"})
 	s.finish()
-	require.Regexp(t, "python3 in container main has the SQLite database /.* device number changes.*file-identity: keep", first.Warnings)
+	require.Regexp(t, "python3 in container main has the SQLite database /.* device number changes.*accepted: sqlite", first.Warnings)
 }
 
 func TestAnAnnotatedPodKeepsAllInodeNumbers(t *testing.T) {

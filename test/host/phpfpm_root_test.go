@@ -124,9 +124,7 @@ func TestNginxAndPHPFPMMoveTogetherUnderLoad(t *testing.T) {
 		require.NoError(t, m.clients[saved.Node].RemoveCheckpoint(t.Context(), saved.Name))
 		report, err := m.migrate(t.Context(), t, "ams", "php", to)
 		require.NoError(t, err)
-		for _, warning := range report.Warnings.List() { // during a request, PHP has its script open, and a large upload
-			require.Regexp(t, `^php-fpm\S* in container \S+ has (/srv/\w+\.php|/tmp/php\w+) .*open: inode and device numbers change`, warning)
-		}
+		require.Empty(t, report.Warnings)
 		for _, b := range clients {
 			require.NoError(t, b.await(1), "after the move to %s", to)
 		}

@@ -30,11 +30,16 @@ spec:
   - {name: events, image: python, command: [python3, -B, /scripts/events.py]}
 `))
 	s.checkpoint()
-	warnings := string(s.move("fra", api.MoveOptions{}).Warnings)
+	report := s.move("fra", api.MoveOptions{})
 	s.move("ams", api.MoveOptions{Mode: "stop-copy"})
 	s.finish()
-	for _, want := range []string{"unread inotify events", "MSG_ERRQUEUE", "RLIMIT_CPU", "timer on a CPU-time clock"} {
+	warnings, shown := string(report.Warnings), m.do(t, "ams", "migration", "get", report.ID)
+	for _, want := range []string{"unread inotify events", "MSG_ERRQUEUE"} {
 		require.Contains(t, warnings, want)
+	}
+	for _, want := range []string{"RLIMIT_CPU", "timer on a CPU-time clock"} {
+		require.NotContains(t, warnings, want)
+		require.Regexp(t, `\nNote: .*`+want, shown)
 	}
 	require.NotContains(t, warnings, "can't keep")
 }

@@ -177,7 +177,7 @@ func TestImageVolumesAndInodeNumbersMove(t *testing.T) {
 	e.apply(east, `
 apiVersion: v1
 kind: Pod
-metadata: {name: web}
+metadata: {name: web, annotations: {move.drover.dev/accept: sqlite}}
 spec:
   runtimeClassName: drover
   nodeName: ams

@@ -32,7 +32,8 @@ func lossy() error {
 	dir, err := unix.Open("/usr/bin", unix.O_DIRECTORY, 0)
 	_, err2 := unix.Getdents(dir, make([]byte, 256))
 	_, err3 := unix.SysvShmGet(unix.IPC_PRIVATE, 1, unix.IPC_CREAT|0o600)
-	return errors.Join(err, err2, err3, messageQueue(), onThread(func() error { return unix.Unshare(unix.CLONE_FS) }))
+	return errors.Join(err, err2, err3, messageQueue(), onThread(func() error { return unix.Unshare(unix.CLONE_FS) }),
+		onThread(func() error { return errors.Join(unix.Unshare(unix.CLONE_FS), unix.Chdir("/usr")) }))
 }
 
 // demanding has one of each kind of state that needs a patched CRIU.
@@ -64,11 +65,15 @@ tc -n %[1]s qdisc add dev lo root pfifo`, p.netns, c.init)
 	target.Landlocked = func(tid int) bool { return tid == c.init }
 	report, err := preflight.Scan(limited(t), target)
 	require.NoError(t, err)
-	want := []string{
-		"offender (pid 1) in container app: it is listing the directory /usr/bin,", "it is restricted by Landlock", "(CLONE_FS)",
-		"the POSIX message queue /queue will be lost", "a System V shared memory segment is not attached",
-		"192.0.2.2", "a route to 198.51.100.0/24", "a routing rule (priority 9)", "a queueing discipline (pfifo)",
+	harms := []string{
+		"landlock .*restricted by Landlock", "message-queue .*/queue", "network-setup .*routing rule .priority 9", "network-setup .*a route to 198.51.100.0/24",
+		"network-setup .*192.0.2.2", "shared-segment .*not attached", "thread-directory .*works in /usr ",
 	}
+	require.Len(t, report.Harms, len(harms))
+	for _, want := range harms {
+		require.Regexp(t, want, strings.ReplaceAll(fmt.Sprint(report.Harms), "} {", "\n"))
+	}
+	want := []string{"offender (pid 1) in container app: it is listing the directory /usr/bin,", "of its own (CLONE_FS)", "a queueing discipline (pfifo)"}
 	for _, part := range want {
 		require.Contains(t, strings.Join(report.Warnings, "\n"), part)
 	}

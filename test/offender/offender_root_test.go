@@ -182,6 +182,7 @@ func TestClean(t *testing.T) {
 			t.Logf("%d processes, %d descriptors, %d MiB in %v", report.Processes, report.Descriptors, report.Memory>>20, report.Took)
 			require.Empty(t, report.Refusals)
 			require.Empty(t, report.Warnings)
+			require.Empty(t, report.Harms)
 			require.NoError(t, c.dump(t))
 		})
 	}

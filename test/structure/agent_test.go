@@ -22,7 +22,7 @@ var agentLayers = slices.Concat([]string{
 	"network/bgp", "network/neighbor", "network/stack",
 	"fencing", "freeze", "filesync", "paging", "memsync", "replica", "copies", "teardown",
 	"source", "admission", "restore", "target", "checkpointer", "standby", "migration", "resume", "recovery", "usage",
-	"traffic", "topology", "dispatch", "coldmove", "group", "removal", "drain", "rebalance", "health", "scrub",
+	"traffic", "topology", "dispatch", "coldmove", "restart", "group", "removal", "drain", "rebalance", "health", "scrub",
 	"driver/kubelet", "clusternet", "projected", "witness", "faults", "drills", "hometoken", "kubemove", "recreate", "metrics", "startup", "objects",
 }, hostPodLayers, testLayers)
 

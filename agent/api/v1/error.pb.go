@@ -172,9 +172,11 @@ type Refusal struct {
 	Pid     int32  `protobuf:"varint,4,opt,name=pid,proto3" json:"pid,omitempty"`
 	HostPid int32  `protobuf:"varint,5,opt,name=host_pid,json=hostPid,proto3" json:"host_pid,omitempty"`
 	// More processes of the container of which the same is true, as it counts.
-	Others        []int32 `protobuf:"varint,6,rep,packed,name=others,proto3" json:"others,omitempty"`
-	Reason        string  `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
-	Cure          string  `protobuf:"bytes,8,opt,name=cure,proto3" json:"cure,omitempty"`
+	Others []int32 `protobuf:"varint,6,rep,packed,name=others,proto3" json:"others,omitempty"`
+	Reason string  `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
+	Cure   string  `protobuf:"bytes,8,opt,name=cure,proto3" json:"cure,omitempty"`
+	// By which a user can accept it. Empty if the move would not work at all.
+	Name          string `protobuf:"bytes,9,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +267,13 @@ func (x *Refusal) GetCure() string {
 	return ""
 }
 
+func (x *Refusal) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
 var File_error_proto protoreflect.FileDescriptor
 
 const file_error_proto_rawDesc = "" +
@@ -281,7 +290,7 @@ const file_error_proto_rawDesc = "" +
 	"\brefusals\x18\x06 \x03(\v2\x12.drover.v1.RefusalR\brefusals\"3\n" +
 	"\tViolation\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xc6\x01\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xda\x01\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1c\n" +
 	"\tcontainer\x18\x02 \x01(\tR\tcontainer\x12\x18\n" +
@@ -290,7 +299,8 @@ const file_error_proto_rawDesc = "" +
 	"\bhost_pid\x18\x05 \x01(\x05R\ahostPid\x12\x16\n" +
 	"\x06others\x18\x06 \x03(\x05R\x06others\x12\x16\n" +
 	"\x06reason\x18\a \x01(\tR\x06reason\x12\x12\n" +
-	"\x04cure\x18\b \x01(\tR\x04cureB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
+	"\x04cure\x18\b \x01(\tR\x04cure\x12\x12\n" +
+	"\x04name\x18\t \x01(\tR\x04nameB5Z3github.com/drover-mesh/drover/agent/api/v1;droverv1b\x06proto3"
 
 var (
 	file_error_proto_rawDescOnce sync.Once

@@ -29,7 +29,7 @@ type MigrateRequest struct {
 	// Only look whether the pod can move: the stream is one `preflight`. That it can't is no error.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// Of the rest, empty and 0 mean: what the pod's annotations say, or else the default.
-	// stop-copy, pre-copy, post-copy or hybrid.
+	// stop-copy, pre-copy, post-copy or hybrid. With restart the pod is stopped, and started at the target with its files.
 	Mode string `protobuf:"bytes,4,opt,name=mode,proto3" json:"mode,omitempty"`
 	// What is done about a pod that writes memory faster than the link carries it: throttle, freeze, hybrid or fail.
 	OnDivergence string `protobuf:"bytes,5,opt,name=on_divergence,json=onDivergence,proto3" json:"on_divergence,omitempty"`
@@ -48,7 +48,9 @@ type MigrateRequest struct {
 	// Only tell how the move of the pod goes on that is under way: to and the rest count for nothing. It goes on if the caller goes away.
 	Follow bool `protobuf:"varint,12,opt,name=follow,proto3" json:"follow,omitempty"`
 	// The ID of the committed group that the move joins. Only the agent that coordinates the group sets it.
-	Group         string `protobuf:"bytes,13,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,13,opt,name=group,proto3" json:"group,omitempty"`
+	// The names of the refusals that the caller accepts, separated by commas.
+	Accept        string `protobuf:"bytes,14,opt,name=accept,proto3" json:"accept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -170,6 +172,13 @@ func (x *MigrateRequest) GetFollow() bool {
 func (x *MigrateRequest) GetGroup() string {
 	if x != nil {
 		return x.Group
+	}
+	return ""
+}
+
+func (x *MigrateRequest) GetAccept() string {
+	if x != nil {
+		return x.Accept
 	}
 	return ""
 }
@@ -311,7 +320,9 @@ type Preflight struct {
 	MissingBytes  int64    `protobuf:"varint,12,opt,name=missing_bytes,json=missingBytes,proto3" json:"missing_bytes,omitempty"`
 	Ms            float64  `protobuf:"fixed64,13,opt,name=ms,proto3" json:"ms,omitempty"`
 	// What the move would take; without it nobody could tell.
-	Forecast      *Forecast `protobuf:"bytes,14,opt,name=forecast,proto3" json:"forecast,omitempty"`
+	Forecast *Forecast `protobuf:"bytes,14,opt,name=forecast,proto3" json:"forecast,omitempty"`
+	// What is not kept, and most programs don't miss.
+	Notes         []string `protobuf:"bytes,15,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -440,6 +451,13 @@ func (x *Preflight) GetMs() float64 {
 func (x *Preflight) GetForecast() *Forecast {
 	if x != nil {
 		return x.Forecast
+	}
+	return nil
+}
+
+func (x *Preflight) GetNotes() []string {
+	if x != nil {
+		return x.Notes
 	}
 	return nil
 }
@@ -976,8 +994,10 @@ type MigrationReport struct {
 	Warnings []string `protobuf:"bytes,19,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// Connections that the pod had closed, and that the source finishes.
 	ClosingConnections uint32 `protobuf:"varint,20,opt,name=closing_connections,json=closingConnections,proto3" json:"closing_connections,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// What is not kept, and most programs don't miss.
+	Notes         []string `protobuf:"bytes,21,rep,name=notes,proto3" json:"notes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MigrationReport) Reset() {
@@ -1148,6 +1168,13 @@ func (x *MigrationReport) GetClosingConnections() uint32 {
 		return x.ClosingConnections
 	}
 	return 0
+}
+
+func (x *MigrationReport) GetNotes() []string {
+	if x != nil {
+		return x.Notes
+	}
+	return nil
 }
 
 type CancelRequest struct {
@@ -1540,7 +1567,7 @@ var File_migrations_proto protoreflect.FileDescriptor
 
 const file_migrations_proto_rawDesc = "" +
 	"\n" +
-	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\x80\x03\n" +
+	"\x10migrations.proto\x12\tdrover.v1\x1a\verror.proto\"\x98\x03\n" +
 	"\x0eMigrateRequest\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x17\n" +
@@ -1557,13 +1584,14 @@ const file_migrations_proto_rawDesc = "" +
 	" \x01(\bR\tfilesLast\x12\x18\n" +
 	"\aoutlast\x18\v \x01(\bR\aoutlast\x12\x16\n" +
 	"\x06follow\x18\f \x01(\bR\x06follow\x12\x14\n" +
-	"\x05group\x18\r \x01(\tR\x05group\"\xf1\x01\n" +
+	"\x05group\x18\r \x01(\tR\x05group\x12\x16\n" +
+	"\x06accept\x18\x0e \x01(\tR\x06accept\"\xf1\x01\n" +
 	"\x0fMigrateResponse\x127\n" +
 	"\astarted\x18\x01 \x01(\v2\x1b.drover.v1.MigrationStartedH\x00R\astarted\x121\n" +
 	"\x05event\x18\x02 \x01(\v2\x19.drover.v1.MigrationEventH\x00R\x05event\x124\n" +
 	"\x06report\x18\x03 \x01(\v2\x1a.drover.v1.MigrationReportH\x00R\x06report\x124\n" +
 	"\tpreflight\x18\x04 \x01(\v2\x14.drover.v1.PreflightH\x00R\tpreflightB\x06\n" +
-	"\x04part\"\xb4\x03\n" +
+	"\x04part\"\xca\x03\n" +
 	"\tPreflight\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -1580,7 +1608,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x0emissing_layers\x18\v \x03(\tR\rmissingLayers\x12#\n" +
 	"\rmissing_bytes\x18\f \x01(\x03R\fmissingBytes\x12\x0e\n" +
 	"\x02ms\x18\r \x01(\x01R\x02ms\x12/\n" +
-	"\bforecast\x18\x0e \x01(\v2\x13.drover.v1.ForecastR\bforecast\"\xa5\x02\n" +
+	"\bforecast\x18\x0e \x01(\v2\x13.drover.v1.ForecastR\bforecast\x12\x14\n" +
+	"\x05notes\x18\x0f \x03(\tR\x05notes\"\xa5\x02\n" +
 	"\bForecast\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\tR\x04mode\x12\x19\n" +
 	"\btotal_ms\x18\x02 \x01(\x01R\atotalMs\x12\x1f\n" +
@@ -1631,7 +1660,7 @@ const file_migrations_proto_rawDesc = "" +
 	"\x03why\x18\t \x01(\tR\x03why\"3\n" +
 	"\rMigrationStep\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\x82\x05\n" +
+	"\x02ms\x18\x02 \x01(\x01R\x02ms\"\x98\x05\n" +
 	"\x0fMigrationReport\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03pod\x18\x02 \x01(\tR\x03pod\x12\x12\n" +
@@ -1657,7 +1686,8 @@ const file_migrations_proto_rawDesc = "" +
 	"\x12files_frozen_bytes\x18\x11 \x01(\x03R\x10filesFrozenBytes\x12&\n" +
 	"\x0ffiles_frozen_ms\x18\x12 \x01(\x01R\rfilesFrozenMs\x12\x1a\n" +
 	"\bwarnings\x18\x13 \x03(\tR\bwarnings\x12/\n" +
-	"\x13closing_connections\x18\x14 \x01(\rR\x12closingConnections\"#\n" +
+	"\x13closing_connections\x18\x14 \x01(\rR\x12closingConnections\x12\x14\n" +
+	"\x05notes\x18\x15 \x03(\tR\x05notes\"#\n" +
 	"\rCancelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"D\n" +
 	"\x0eCancelResponse\x122\n" +

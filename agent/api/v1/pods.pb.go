@@ -437,8 +437,10 @@ type Origin struct {
 	// Why the node was given up, for people.
 	Reason string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The checkpoint that it went on from, and of when that is.
-	Checkpoint    string                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
-	Taken         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=taken,proto3" json:"taken,omitempty"`
+	Checkpoint string                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	Taken      *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=taken,proto3" json:"taken,omitempty"`
+	// Why it has restarted on the files of that checkpoint, without its memory. Only the node where that happened knows.
+	Restarted     string `protobuf:"bytes,10,opt,name=restarted,proto3" json:"restarted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -534,6 +536,13 @@ func (x *Origin) GetTaken() *timestamppb.Timestamp {
 		return x.Taken
 	}
 	return nil
+}
+
+func (x *Origin) GetRestarted() string {
+	if x != nil {
+		return x.Restarted
+	}
+	return ""
 }
 
 type Container struct {
@@ -1452,7 +1461,7 @@ const file_pods_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\astandby\x18\x02 \x01(\v2\x12.drover.v1.StandbyR\astandby\"8\n" +
 	"\x14ReplicatePodResponse\x12 \n" +
-	"\x03pod\x18\x01 \x01(\v2\x0e.drover.v1.PodR\x03pod\"\x84\x02\n" +
+	"\x03pod\x18\x01 \x01(\v2\x0e.drover.v1.PodR\x03pod\"\xa2\x02\n" +
 	"\x06Origin\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x12\n" +
@@ -1464,7 +1473,9 @@ const file_pods_proto_rawDesc = "" +
 	"\n" +
 	"checkpoint\x18\b \x01(\tR\n" +
 	"checkpoint\x120\n" +
-	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\x89\x03\n" +
+	"\x05taken\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\x12\x1c\n" +
+	"\trestarted\x18\n" +
+	" \x01(\tR\trestarted\"\x89\x03\n" +
 	"\tContainer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04init\x18\x02 \x01(\bR\x04init\x12\x14\n" +

@@ -125,6 +125,10 @@ func (out *findings) warn(format string, args ...any) {
 	out.offer.Warnings = append(out.offer.Warnings, fmt.Sprintf(format, args...))
 }
 
+func (out *findings) note(format string, args ...any) {
+	out.offer.Notes = append(out.offer.Notes, fmt.Sprintf(format, args...))
+}
+
 // preserved checks that this node can keep the pod's state. In a move, a current source does that itself.
 func (out *findings) preserved(p migrate.Plan, f migrate.Facts, here migrate.HostFacts) {
 	switch {
@@ -147,7 +151,7 @@ func (out *findings) programs(from, here migrate.HostFacts) {
 		out.refuse("install the same CRIU there, or a newer one", "its CRIU is %s, older than the %s that would write the images", reads, wrote)
 	}
 	if older(here.Runtime, from.Runtime) {
-		out.warn("%s has runc %s, older than the source's %s", out.node, here.Runtime, from.Runtime)
+		out.note("%s has runc %s, older than the source's %s", out.node, here.Runtime, from.Runtime)
 	}
 }
 
@@ -164,7 +168,7 @@ func (out *findings) kernel(from, here migrate.HostFacts) {
 		out.refuse("boot it with a kernel that has CONFIG_TIME_NS", "its kernel has no time namespaces: the pod's monotonic clock would jump")
 	}
 	if older(here.Kernel, from.Kernel) {
-		out.warn("%s has Linux %s, older than the %s that the pod was started on: a system call that the pod uses may be missing",
+		out.note("%s has Linux %s, older than the %s that the pod was started on: a system call that the pod uses may be missing",
 			out.node, here.Kernel, from.Kernel)
 	}
 }

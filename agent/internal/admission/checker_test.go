@@ -37,8 +37,8 @@ func hostFacts(t *testing.T) migrate.HostFacts {
 
 func TestCheckComparesHosts(t *testing.T) {
 	for name, x := range map[string]struct {
-		edit            func(*migrate.HostFacts) // of the target
-		refusal, warned string
+		edit           func(*migrate.HostFacts) // of the target
+		refusal, noted string
 	}{
 		"the same":             {func(*migrate.HostFacts) {}, "", ""},
 		"an older CRIU":        {func(h *migrate.HostFacts) { h.CRIU = [3]int{4, 1, 1} }, "its CRIU is 4.1.1, older than the 4.2.1", ""},
@@ -63,10 +63,11 @@ func TestCheckComparesHosts(t *testing.T) {
 				assert.NotEmpty(t, c.offer.Refusals[0].Cure)
 				assert.Equal(t, "fra", c.offer.Refusals[0].Node)
 			}
-			if x.warned == "" {
-				assert.Empty(t, c.offer.Warnings)
-			} else if assert.Len(t, c.offer.Warnings, 1) {
-				assert.Contains(t, c.offer.Warnings[0], x.warned)
+			assert.Empty(t, c.offer.Warnings)
+			if x.noted == "" {
+				assert.Empty(t, c.offer.Notes)
+			} else if assert.Len(t, c.offer.Notes, 1) {
+				assert.Contains(t, c.offer.Notes[0], x.noted)
 			}
 		})
 	}

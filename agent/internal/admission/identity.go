@@ -20,12 +20,14 @@ func (ck *Checker) checkIdentity(out *findings, p migrate.Plan, f migrate.Facts)
 			continue
 		}
 		if err := inodes.UsableFor(dir.Path); err != nil {
-			out.warn("%s can't keep the inode numbers in %s, so SQLite databases there become read-only until they are opened again: %v", ck.Node.Name, dir.Name, err)
+			out.warn("%s can't keep the inode numbers in %s, so a program that remembers them sees other files: %v", ck.Node.Name, dir.Name, err)
+			out.offer.Renumbered = append(out.offer.Renumbered, dir.Name)
 		} else if device != 0 && device != inodes.Device(dir.Path) && p.Source != p.Target { // a local copy is removed first, which frees its device
 			changed = append(changed, dir.Name)
 		}
 	}
 	if len(changed) > 0 {
+		out.offer.Renumbered = append(out.offer.Renumbered, changed...)
 		out.warn("the device number of %s changes, because its loop device is taken on one of the nodes, as it always is when both share a kernel; "+
 			"a program that remembers that number sees other files", strings.Join(changed, ", "))
 	}

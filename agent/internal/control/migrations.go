@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
 	"github.com/drover-mesh/drover/agent/internal/migration"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/restart"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 )
@@ -24,6 +25,7 @@ type Migrations struct {
 	Reader    *cluster.Reader
 	Readiness func() cluster.Readiness
 	Measurer  *cluster.Measurer
+	Restarts  *restart.Mover
 	// Kubernetes is set on a Kubernetes node that allows drills.
 	Kubernetes *kubemove.DrillMoves
 }
@@ -43,6 +45,9 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
 		}
 		return api.Report{}, cluster.Unchanged(err)
+	}
+	if o.Mode == api.ModeRestart && o.Group == "" {
+		return h.Restarts.Move(ctx, p, target, progress)
 	}
 	x, err := h.Moves.Start(p, target, o)
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // Phase is what a pod is doing.
@@ -34,8 +36,9 @@ type Info struct {
 // Settings are the parts of a manifest that affect a move. Zero values leave the choice to the caller.
 type Settings struct {
 	Mode, OnDivergence string
-	Budget             time.Duration    // the downtime budget
-	FileIdentity       string           // see package identity
+	Budget             time.Duration // the downtime budget
+	FileIdentity       string        // see package identity
+	Accept             preserve.Accepted
 	MemoryLimits       map[string]int64 // in bytes, for each container that has one
 }
 

@@ -173,7 +173,7 @@ func endEvent(m *droverv1.FinishedMove) *droverv1.Event {
 func clipMove(m *droverv1.FinishedMove) {
 	m.Reason, m.Warnings = events.Clip(m.GetReason()), clipAll(m.GetWarnings())
 	if m.GetReport() != nil {
-		m.Report.Warnings = m.GetWarnings()
+		m.Report.Warnings, m.Report.Notes = m.GetWarnings(), clipAll(m.GetReport().GetNotes())
 	}
 	for _, r := range m.GetRefusals() {
 		r.Process, r.Reason, r.Cure = events.Clip(r.GetProcess()), events.Clip(r.GetReason()), events.Clip(r.GetCure())

@@ -1,5 +1,5 @@
 // Package identity finds the open files whose inode and device numbers a pod may rely on, decides which of its directories keep
-// their inode numbers in a move, and warns of the rest.
+// their inode numbers in a move, and reports on the rest.
 package identity
 
 import (
@@ -17,20 +17,36 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/process"
 	"github.com/drover-mesh/drover/state"
 )
 
 // File is a regular file that a process of a pod has open, in one of the directories that move with the pod.
 type File struct {
-	Who     string     // the process and its container
-	Path    string     // in the container
-	Dir     driver.Dir // that holds it
-	Inode   uint64
-	SQLite  bool // an SQLite database that is open for writing
-	Locked  bool
-	Log     bool // it is open only for appending
-	Deleted bool
+	Who      string     // the process and its container
+	Path     string     // in the container
+	Dir      driver.Dir // that holds it
+	Inode    uint64
+	SQLite   bool // an SQLite database that is open for writing, or locked for reading
+	ReadOnly bool
+	Locked   bool
+	Log      bool // it is open only for appending
+	Deleted  bool
+}
+
+// program returns the finding for a program that is known to compare the file's identity, or "".
+func (f File) program() preserve.Finding {
+	switch name := filepath.Base(f.Path); {
+	case f.SQLite:
+		return preserve.SQLite
+	case f.Deleted:
+	case name == "dovecot.index.log", name == "dovecot.list.index.log":
+		return preserve.Dovecot
+	case name == "write.lock" && f.Locked:
+		return preserve.BirthTime
+	}
+	return ""
 }
 
 // OpenFiles lists the files that a pod has open in dirs. It leaves out files of the image that the pod has not changed.
@@ -102,7 +118,8 @@ func (f *finder) add(container string, pid int, fd string) error {
 	}
 	file.Path = strings.TrimSuffix(file.Path, " (deleted)")
 	leased := bytes.Contains(info, []byte(" LEASE ")) // opening the file would break the lease
-	file.SQLite = flags&unix.O_ACCMODE == unix.O_RDWR && !file.Deleted && !leased && isSQLite(link, file.Path, st.Size)
+	file.ReadOnly = flags&unix.O_ACCMODE == unix.O_RDONLY
+	file.SQLite = (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased && isSQLite(link, file.Path, st.Size)
 	if f.onlySQLite && !file.SQLite {
 		return nil
 	}

@@ -1,9 +1,13 @@
 package identity
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,37 +21,43 @@ func TestAssess(t *testing.T) {
 	for name, c := range map[string]struct {
 		policy Policy
 		file   File
-		want   change
+		want   string // the class or the name of the finding, and its effect
 		image  bool
 	}{
-		"a followed log":          {file: File{Dir: volume}, want: bothChange},
-		"a lock file":             {file: File{Dir: volume, Log: true, Locked: true}, want: bothChange},
+		"a data file":             {file: File{Dir: volume}, want: "note: its inode and device numbers change"},
+		"a followed log":          {file: File{Dir: volume, Path: "/data/a.log", ReadOnly: true}, want: "warning: its inode number changes"},
+		"a lock file":             {file: File{Dir: volume, Log: true, Locked: true}, want: "note: its inode and device numbers change"},
 		"its own log":             {file: File{Dir: volume, Log: true}},
 		"a temporary file":        {file: File{Dir: volume, Deleted: true}},
 		"shared memory":           {file: File{Dir: shm}},
-		"a database":              {file: File{Dir: volume, SQLite: true, Inode: 99}, want: databaseDevice, image: true},
-		"with a 64-bit number":    {file: File{Dir: volume, SQLite: true, Inode: 1 << 63}, want: databaseBeyond, image: true},
-		"late in a tmpfs":         {file: File{Dir: shm, SQLite: true, Inode: criu.MaxTmpfsInode + 1}, want: databaseBeyond},
+		"a database":              {file: File{Dir: volume, SQLite: true, Inode: 99}, want: "sqlite: its device number changes", image: true},
+		"with a 64-bit number":    {file: File{Dir: volume, SQLite: true, Inode: 1 << 63}, want: "sqlite: its inode number changes", image: true},
+		"in a tmpfs":              {file: File{Dir: shm, SQLite: true, Inode: 99}, want: "sqlite: its device number changes"},
+		"late in a tmpfs":         {file: File{Dir: shm, SQLite: true, Inode: criu.MaxTmpfsInode + 1}, want: "sqlite: its inode number changes"},
+		"a mailbox":               {file: File{Dir: volume, Path: "/mail/dovecot.index.log"}, want: "dovecot: its inode number changes"},
+		"a search index":          {file: File{Dir: volume, Path: "/data/write.lock", Locked: true}, want: "birth-time: its birth time changes"},
 		"turned off":              {policy: Off, file: File{Dir: volume, Locked: true}},
-		"turned off, with SQLite": {policy: Off, file: File{Dir: volume, SQLite: true}, want: databaseOff},
-		"annotated, deleted":      {policy: Keep, file: File{Dir: volume, Deleted: true, Inode: 99}, want: inodeBeyond, image: true},
-		"annotated, in memory":    {policy: Keep, file: File{Dir: shm, Inode: 99}, want: deviceChanges, image: true},
+		"turned off, with SQLite": {policy: Off, file: File{Dir: volume, SQLite: true}, want: "sqlite: its inode number changes"},
+		"annotated, deleted":      {policy: Keep, file: File{Dir: volume, Deleted: true, Inode: 99}, want: "note: its inode number changes", image: true},
+		"annotated, a lock":       {policy: Keep, file: File{Dir: shm, Inode: 99, Locked: true}, want: "warning: its device number changes", image: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.file.Who, c.file.Path = "tail in container logs", "/data/x"
+			c.file.Who, c.file.Path = "tail in container logs", cmp.Or(c.file.Path, "/data/x")
 			r, err := c.policy.Assess([]File{c.file}, []driver.Dir{volume}, []driver.Dir{shm})
 			require.NoError(t, err)
 			require.Equal(t, c.image, len(r.Images) == 1)
 			if c.image {
 				require.Len(t, r.Uses, 1, "an older target must be warned of")
 			}
-			if c.want == "" {
-				require.Empty(t, r.Warnings)
-				return
+			found := map[string][]string{"note": r.Notes, "warning": r.Warnings}
+			for _, h := range r.Harms {
+				require.Empty(t, h.Dir, "no target would do better")
+				found[string(h.Name)] = append(found[string(h.Name)], h.Reason)
 			}
-			require.Len(t, r.Warnings, 1)
-			require.Regexp(t, "^tail in container logs has .*/data/x open: ", r.Warnings[0])
-			require.Contains(t, r.Warnings[0], c.want)
+			require.Len(t, slices.Concat(slices.Collect(maps.Values(found))...), min(len(c.want), 1))
+			if class, effect, ok := strings.Cut(c.want, ": "); ok {
+				require.Regexp(t, `^\[tail in container logs has .*`+c.file.Path+" open: "+effect, fmt.Sprint(found[class]))
+			}
 		})
 	}
 }

@@ -68,7 +68,7 @@ func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Pre
 func preflightOf(result migrate.Preflight) api.Preflight {
 	plan, f := result.Plan, result.Facts
 	out := api.Preflight{
-		Pod: plan.Pod.Name, From: plan.Source, To: plan.Target, Refusals: cluster.APIRefusals(result.Refusals()), Warnings: result.Warnings(),
+		Pod: plan.Pod.Name, From: plan.Source, To: plan.Target, Refusals: cluster.APIRefusals(result.Refusals()), Warnings: result.Warnings(), Notes: result.Notes(),
 		Processes: f.Processes, Descriptors: f.Descriptors, MemoryBytes: f.MemoryBytes, FilesBytes: f.UpperBytes, Files: f.UpperFiles,
 		MissingBytes: result.MissingBytes(), MS: api.Milliseconds(result.Took),
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 	"github.com/drover-mesh/drover/state"
@@ -27,6 +28,8 @@ func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrat
 		OnDivergence: converge.Answer(cmp.Or(o.OnDivergence, settings.OnDivergence)),
 		Budget:       cmp.Or(o.Budget, settings.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
 	}
+	accepted := settings.Accept.With(preserve.Accepted(o.Accept))
+	terms.Accept = string(accepted)
 	terms.Insists = o.Mode != "" || settings.Mode != "" || terms.Budget != 0 || terms.OnDivergence != "" && terms.OnDivergence != converge.AnswerFreeze
 	refused := &api.Error{Code: api.InvalidArgument, What: what}
 	if !slices.Contains(migrate.Modes(), mode) {
@@ -34,6 +37,9 @@ func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrat
 	}
 	if all := converge.Answers(); terms.OnDivergence != "" && !slices.Contains(all, terms.OnDivergence) {
 		refused.Violations = append(refused.Violations, api.Violation{Field: "on-divergence", Why: notOneOf(terms.OnDivergence, all)})
+	}
+	if why := accepted.Check(); why != "" {
+		refused.Violations = append(refused.Violations, api.Violation{Field: "accept", Why: why})
 	}
 	if p.NeedsLease() {
 		refused.Violations = append(refused.Violations, failoverConflicts(mode, terms.OnDivergence)...)

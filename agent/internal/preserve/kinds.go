@@ -64,7 +64,7 @@ func rules() []rule {
 		},
 		{kind: RemappedPorts, what: "connections to which its node has given another source port", effect: "they are reset", target: true},
 		{
-			kind: SemaphoreUndo, patch: "process-settings",
+			kind: SemaphoreUndo, patch: "process-settings", harms: true,
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",
 		},
 		{kind: SidecarSockets, patch: "unix-sockets", what: "a unix socket connected to another container", effect: "the restore would fail", refuse: true},
@@ -86,7 +86,7 @@ func rules() []rule {
 			kind: Timers, patch: "timers",
 			what: "a timerfd that watches for changes of the wall clock", effect: "it can fire early",
 		},
-		{kind: TmpfsAttributes, what: "ACLs or extended attributes in a tmpfs", effect: "they are lost"},
+		{kind: TmpfsAttributes, what: "ACLs or extended attributes in a tmpfs", effect: "they are lost", harms: true},
 		{kind: UnixIdentity, patch: "unix-sockets", what: "named unix sockets", effect: "their peers appear as root, and without an address"},
 		{kind: WaitingConnections, patch: "unix-sockets", what: "connections that wait to be accepted", effect: "they would be lost", refuse: true},
 		{kind: Waits, patch: "waits", what: "sleeping calls such as nanosleep or poll", effect: "they fail with EINTR"},

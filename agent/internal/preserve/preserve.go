@@ -3,6 +3,8 @@
 // Each node reports the [Set] of kinds that it can keep. Preflight reports a [Use] for each kind that a pod has. [Losses]
 // compares them, and the move warns of the result or is refused.
 //
+// A [Harm] is a loss that would break the program, whichever nodes cause it.
+//
 // To add a kind, declare it in kinds.go, add its rule there, and call relies in package preflight where a process has such state.
 package preserve
 
@@ -23,6 +25,7 @@ type rule struct {
 	what    string // completes "nginx (pid 7) has ..."
 	effect  string // what the program sees if the state is lost, such as "they are lost"
 	refuse  bool   // the move is refused instead of warned of
+	harms   bool   // the move is refused, unless the user accepts the loss by the kind's name
 	target  bool   // only an older target loses it
 }
 
@@ -78,7 +81,8 @@ type Loss struct {
 	Node   string // the end that can't keep it
 	Reason string
 	Fix    string
-	Refuse bool // the pod would not work without it
+	Refuse bool    // the pod would not work without it
+	Harm   Finding // set if the loss is a [Harm]
 }
 
 // String formats the loss as a warning.
@@ -103,8 +107,12 @@ func losses(rules []rule, uses []Use, ends []End) []Loss {
 		for _, e := range lacking {
 			nodes, fixes = append(nodes, e.Node), append(fixes, r.fix(e))
 		}
+		var harm Finding
+		if r.harms {
+			harm = Finding(r.kind)
+		}
 		all = append(all, Loss{
-			Node: nodes[0], Refuse: r.refuse, Fix: strings.Join(slices.Compact(fixes), "; "),
+			Node: nodes[0], Harm: harm, Refuse: r.refuse, Fix: strings.Join(slices.Compact(fixes), "; "),
 			Reason: fmt.Sprintf("%s has %s, which %s can't keep: %s", use.Who, r.what, strings.Join(slices.Compact(nodes), " and "), r.effect),
 		})
 	}

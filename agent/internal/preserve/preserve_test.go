@@ -24,17 +24,17 @@ func TestLosses(t *testing.T) {
 		"the pod has none":   {source: nil, target: nil},
 		"no patch is needed": {uses: links, source: stock, target: stock},
 		"unpatched source": {events, stock, patched, []Loss{
-			{"ams", "tail (pid 3) has unread events, which ams can't keep: they are lost", "install the current drover-criu on ams", false},
+			{"ams", "tail (pid 3) has unread events, which ams can't keep: they are lost", "install the current drover-criu on ams", false, ""},
 		}},
 		"both ends": {events, stock, nil, []Loss{{
 			"ams", "tail (pid 3) has unread events, which ams and fra can't keep: they are lost",
-			"install the current drover-criu on ams; upgrade drover and drover-criu on fra", false,
+			"install the current drover-criu on ams; upgrade drover and drover-criu on fra", false, "",
 		}}},
 		"older target": {links, patched, nil, []Loss{
-			{"fra", "the pod has links, which fra can't keep: they break", "upgrade drover on fra", true},
+			{"fra", "the pod has links, which fra can't keep: they break", "upgrade drover on fra", true, ""},
 		}},
 		"a newer agent's kind": {[]Use{{"novel", "the pod"}}, Set{"novel"}, patched, []Loss{
-			{"fra", "the pod has state of the kind novel, which fra can't keep: it is lost", "upgrade drover on fra", false},
+			{"fra", "the pod has state of the kind novel, which fra can't keep: it is lost", "upgrade drover on fra", false, ""},
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -15,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -28,8 +30,10 @@ import (
 // seized their processes, and none releases them until all are done. The images thus show the traffic between containers at a
 // single moment.
 type dump struct {
-	found           preflight.Report // of the scan before the dump
-	sockets         *sockets.Dump    // nil unless the pod talks to itself
+	found           preflight.Report                // of the scan before the dump
+	assess          func() (identity.Report, error) // looks at the open files
+	frozen          identity.Report                 // what assess has found in the frozen pod
+	sockets         *sockets.Dump                   // nil unless the pod talks to itself
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func())        // suspends the CPU priority of pods during Run
@@ -58,8 +62,14 @@ func (s *Source) Dump(ctx context.Context, p migrate.Plan) (migrate.Dump, error)
 	return s.DumpTo(ctx, p, filepath.Join(s.Node.MoveDir(p.ID), "images"))
 }
 
+// InspectedDump is a dump that knows what its restore would break.
+type InspectedDump interface {
+	migrate.Dump
+	Harms() []preserve.Harm
+}
+
 // DumpTo is like Dump, but writes the images to the given directory.
-func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ migrate.Dump, err error) {
+func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ InspectedDump, err error) {
 	if err := s.MemSync.AwaitResident(ctx, p.Pod); err != nil {
 		return nil, err
 	}
@@ -145,6 +155,9 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ m
 	if err != nil {
 		return nil, err
 	}
+	if d.assess, err = s.identityOf(p.Pod, c); err != nil {
+		return nil, err
+	}
 	d.packTmpfs = func() error { return criu.PackTmpfsWithInodes(d.parts[0].dir, c.Tmpfs, sentAsPages, highestInode) }
 	for _, container := range c.Containers {
 		part, err := s.startContainer(ctx, watchCtx, filepath.Join(images, container.Name), filepath.Join(work, container.Name), c, container, found.Watched[container.Name], omit)
@@ -178,6 +191,9 @@ func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send ch
 func (d *dump) Findings() (notKept []string, uses []preserve.Use) {
 	return d.found.Warnings, d.found.Uses
 }
+
+// Harms returns those of that scan. Once the images are complete, it also returns those of the open files.
+func (d *dump) Harms() []preserve.Harm { return slices.Concat(d.found.Harms, d.frozen.Harms) }
 
 // omitted says which memory the images leave out, because it is sent as pages or is in a parent's image.
 type omitted struct {
@@ -274,6 +290,10 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 		}
 		d.keepClosing()
 		attaching.Go(func() error { return d.attach(groupCtx) })
+		attaching.Go(func() (err error) { // CRIU takes longer for each descriptor
+			d.frozen, err = d.assess()
+			return err
+		})
 		return nil
 	})
 	dumped := newBarrier(len(d.parts), func() error {

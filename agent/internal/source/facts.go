@@ -56,7 +56,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 		return migrate.Facts{}, err
 	}
 	facts := migrate.Facts{
-		Cgroups: c.SeesCgroups, Uses: found.Uses, NotKept: found.Warnings,
+		Cgroups: c.SeesCgroups, Uses: found.Uses, NotKept: found.Warnings, Classed: true, Harms: found.Harms, Notes: slices.Concat(found.Notes, s.kernelNotes(found)),
 		Processes: found.Processes, Descriptors: found.Descriptors, MemoryBytes: found.Memory + detached, HugeBytes: found.Huge,
 		ImageBytes: found.Images, SpaceBytes: found.Space,
 		ReservedBytes: found.Reserved, LargestBytes: found.Reservation, SharedHugeBytes: found.SharedHuge, HugePool: found.HugePool,
@@ -93,7 +93,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 	if facts.Warnings, err = warnOfNAT(p); err != nil {
 		return migrate.Facts{}, err
 	}
-	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p), s.kernelWarnings(found))
+	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p))
 	if err := s.assessIdentity(p, c, &facts); err != nil {
 		return migrate.Facts{}, err
 	}
@@ -139,8 +139,8 @@ func outputCommitWarnings(p state.Pod) []string {
 	return []string{"the pod has drover.dev/output-commit: its clients get no response during the move, and until its new node has sent a full standby"}
 }
 
-// kernelWarnings warns of state that even a patched CRIU loses on this node.
-func (s *Source) kernelWarnings(found preflight.Report) (lines []string) {
+// kernelNotes names the state that even a patched CRIU loses on this node.
+func (s *Source) kernelNotes(found preflight.Report) (lines []string) {
 	const fix = " (use Linux 6.1 or newer on amd64, with CONFIG_DEBUG_INFO_BTF)"
 	for _, use := range found.Uses {
 		switch {

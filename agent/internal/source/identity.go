@@ -10,23 +10,32 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// assessIdentity adds what a move does to the inode and device numbers of a pod's files.
-func (s *Source) assessIdentity(p state.Pod, c driver.Layout, f *migrate.Facts) error {
+// identityOf returns a function that reports what a move does to the identity of a pod's files.
+func (s *Source) identityOf(p state.Pod, c driver.Layout) (func() (identity.Report, error), error) {
 	settings, err := s.Driver.Settings(p)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	onDisk, err := s.Driver.MakeDirs(p)
-	if err != nil {
-		return err
-	}
 	inMemory := identity.InMemory(c.Tmpfs)
-	open, err := identity.OpenFiles(s.Driver, p, slices.Concat(onDisk, inMemory))
+	return func() (identity.Report, error) {
+		open, err := identity.OpenFiles(s.Driver, p, slices.Concat(onDisk, inMemory))
+		if err != nil {
+			return identity.Report{}, err
+		}
+		return identity.Policy(settings.FileIdentity).Assess(open, onDisk, inMemory)
+	}, err
+}
+
+// assessIdentity adds what a move does to the identity of a pod's files.
+func (s *Source) assessIdentity(p state.Pod, c driver.Layout, f *migrate.Facts) error {
+	assess, err := s.identityOf(p, c)
 	if err != nil {
 		return err
 	}
-	report, err := identity.Policy(settings.FileIdentity).Assess(open, onDisk, inMemory)
-	f.Warnings, f.Uses, f.Numbered = append(f.Warnings, report.Warnings...), append(f.Uses, report.Uses...), report.Images
+	r, err := assess()
+	f.Harms, f.Warnings, f.Notes = append(f.Harms, r.Harms...), append(f.Warnings, r.Warnings...), append(f.Notes, r.Notes...)
+	f.Uses, f.Numbered = append(f.Uses, r.Uses...), r.Images
 	return err
 }
 

@@ -29,6 +29,9 @@ func WritePreflight(w io.Writer, p api.Preflight) error {
 	for _, warning := range p.Warnings {
 		fmt.Fprintf(w, "  %-9s  %s\n", "warning", hanging(warning, "             "))
 	}
+	for _, note := range p.Notes {
+		fmt.Fprintf(w, "  %-9s  %s\n", "note", hanging(note, "             "))
+	}
 	if len(p.Refusals) == 0 {
 		_, err := fmt.Fprintf(w, "%s can move to %s. Nothing was changed.\n", p.Pod, p.To)
 		return err

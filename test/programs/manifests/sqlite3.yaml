@@ -3,6 +3,8 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: sqlite3
+  annotations:
+    move.drover.dev/accept: sqlite # each process has one connection
 spec:
   terminationGracePeriodSeconds: 1
   containers:

@@ -2,6 +2,7 @@ package host
 
 import (
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )
@@ -70,7 +71,10 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 		return driver.Settings{}, err
 	}
 	moving := m.Moving()
-	s := driver.Settings{Mode: moving.Mode, OnDivergence: moving.OnDivergence, Budget: moving.Budget, FileIdentity: m.FileIdentity(), MemoryLimits: map[string]int64{}}
+	s := driver.Settings{
+		Mode: moving.Mode, OnDivergence: moving.OnDivergence, Budget: moving.Budget, Accept: preserve.Accepted(moving.Accept),
+		FileIdentity: m.FileIdentity(), MemoryLimits: map[string]int64{},
+	}
 	for _, c := range m.Containers() {
 		if limit, ok := m.MemoryLimit(c.Name); ok {
 			s.MemoryLimits[c.Name] = limit

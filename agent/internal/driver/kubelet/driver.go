@@ -23,6 +23,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"
@@ -233,7 +234,7 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 	}
 	s := driver.Settings{
 		Mode: pod.Annotations[modeKey], OnDivergence: pod.Annotations[divergenceKey], FileIdentity: pod.Annotations[fileIdentityKey],
-		MemoryLimits: map[string]int64{},
+		Accept: preserve.Accepted(pod.Annotations[preserve.AcceptAnnotation]), MemoryLimits: map[string]int64{},
 	}
 	s.Budget, _ = time.ParseDuration(pod.Annotations[budgetKey]) // absent, or refused by CheckMove
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
