@@ -195,7 +195,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	resumer := &resume.Resumer{
 		Node: n, Driver: pods, State: mesh, Cache: cache, Checkpoints: checkpoints, FileSync: fileSync, Images: fetcher, Owner: owner,
 		Packets: packets, Proposer: proposer, Reach: pipeline.Reach, Replicas: replicas, Restorer: restorer, Router: a.router,
-		Target: to, Teardown: remover, Log: log,
+		Start: podSupervisor.Start, Target: to, Teardown: remover, Events: a.events, Log: log,
 	}
 	recoverer := &recovery.Recovery{
 		Node: n, Driver: pods, State: lastKnown, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,

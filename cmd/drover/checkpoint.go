@@ -95,6 +95,9 @@ The pod keeps its address, but its TCP connections are closed: clients must reco
 			}
 			return c.print(pod, func(w io.Writer) error {
 				_, err := fmt.Fprintf(w, "%s runs on %s with the %s, as it was at %s\n", pod.Name, pod.Node, addressPhrase(pod), c.when(pod.Origin.Taken))
+				if why := pod.Origin.Restarted; why != "" {
+					(&ui.Screen{Out: w}).Warnings(api.Warnings("it has restarted on those files, without its memory, because " + why))
+				}
 				return err
 			})
 		}),

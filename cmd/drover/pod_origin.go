@@ -37,14 +37,18 @@ func (c *cli) originFields(o *api.Origin) [][2]string {
 	if o.Kind == "frozen" {
 		state = "the frozen copy left by move " + o.Move + "; its TCP connections were closed"
 	}
+	lost := o.Lost
+	if o.Restarted != "" {
+		lost += ". Also its memory: it has restarted on those files, because " + o.Restarted
+	}
 	if o.Kind == "checkpoint" {
 		return [][2]string{
 			{"Restored", fmt.Sprintf("at %s, epoch %d", c.when(o.At), o.Epoch)},
-			{"From checkpoint", fmt.Sprintf("%s, as it was at %s", o.Checkpoint, c.when(o.Taken))}, {"Lost", o.Lost},
+			{"From checkpoint", fmt.Sprintf("%s, as it was at %s", o.Checkpoint, c.when(o.Taken))}, {"Lost", lost},
 		}
 	}
 	return [][2]string{
 		{"Failed over", fmt.Sprintf("from %s at %s, epoch %d", o.From, c.when(o.At), o.Epoch)}, {"Why", o.Reason},
-		{"Recovered from", state}, {"Lost", o.Lost},
+		{"Recovered from", state}, {"Lost", lost},
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/source"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -22,9 +23,9 @@ import (
 
 // capture writes a consistent copy of a pod's memory and files to dir. It returns when the copy was taken and how long the pod
 // was frozen. The pod is resumed on every path. CRIU may write up to imageBytes. dumped is called when everything is written
-// and the pod is still frozen.
+// and the pod is still frozen, with the harms that a restore would do.
 func (cp *Checkpointer) capture(
-	ctx context.Context, p state.Pod, dir string, chain *Chain, imageBytes int64, dumped func(),
+	ctx context.Context, p state.Pod, dir string, chain *Chain, imageBytes int64, dumped func([]preserve.Harm),
 ) (taken time.Time, paused time.Duration, err error) {
 	plan := cp.Node.LocalPlan(p)
 	if chain.Memory != nil {
@@ -66,7 +67,7 @@ func (cp *Checkpointer) capture(
 	}()
 	taken = time.Now()
 	err = cp.dumpFrozen(ctx, p, dump, chain.Memory, func() error {
-		defer dumped()
+		defer dumped(dump.Harms())
 		if chain.Memory != nil {
 			if err := chain.Memory.Check(filepath.Join(dir, "images")); err != nil {
 				return err

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -74,7 +75,8 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 		e.Refusals = cluster.APIRefusals(facts.Refusals)
 		return c, e
 	}
-	if c.Needs, err = json.Marshal(facts); err != nil {
+	settings, err := cp.Source.Driver.Settings(pod)
+	if err != nil {
 		return c, err
 	}
 	if !c.Standby { // a standby stays here only until it is sent, and a running pod must not go without one
@@ -89,7 +91,14 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	c.Pod, c.Node = pod, cp.Node.Name
 	c.Since = chain.Last.Name
 	if err = os.Mkdir(filepath.Join(draft.Dir, storage.FilesDir), 0o700); err == nil {
-		c.Taken, c.Paused, err = cp.capture(ctx, pod, draft.Dir, chain, chain.imageBytes(facts), func() { cp.Reach(ctx, "checkpoint.dumped") })
+		c.Taken, c.Paused, err = cp.capture(ctx, pod, draft.Dir, chain, chain.imageBytes(facts), func(harms []preserve.Harm) {
+			facts.Harms = harms
+			cp.Reach(ctx, "checkpoint.dumped")
+		})
+	}
+	if err == nil {
+		facts.NotKept = append(facts.NotKept, harmWarnings(facts.Harms, settings.Accept)...)
+		c.Needs, err = json.Marshal(facts)
 	}
 	if err == nil && chain.Memory != nil {
 		c.Pages, err = json.Marshal(chain.Memory.Sum)
@@ -112,6 +121,32 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	}
 	cp.Log.Log(ctx, level, "took a checkpoint", "pod", pod.Name, "checkpoint", c.Name, "bytes", c.Size(), "paused_ms", c.Paused.Milliseconds())
 	return c, nil
+}
+
+// restartsBecause starts the warning that a checkpoint's memory won't be restored.
+const restartsBecause = "a restore restarts the pod on its files, without its memory, because "
+
+// harmWarnings says what the harms mean for a restore on any node.
+func harmWarnings(harms []preserve.Harm, accepted preserve.Accepted) (lines []string) {
+	for _, h := range preserve.Done(harms, nil) {
+		line := fmt.Sprintf("%s (accepted: %s)", h.Reason, h.Name)
+		if !accepted.Has(h.Name) {
+			accept := fmt.Sprintf("to resume it all the same, annotate it with %s: %s", preserve.AcceptAnnotation, h.Name)
+			line = fmt.Sprintf("%s%s (%s)", restartsBecause, h.Reason, strings.TrimPrefix(h.Fix+"; "+accept, "; "))
+		}
+		lines = append(lines, strings.ReplaceAll(line, "\n", " "))
+	}
+	return lines
+}
+
+// Restarts returns the warning that a checkpoint's memory won't be restored on any node, or "".
+func Restarts(c checkpoint.Checkpoint) string {
+	for _, w := range Warnings(c) {
+		if strings.HasPrefix(w, restartsBecause) {
+			return w
+		}
+	}
+	return ""
 }
 
 // Warnings returns what a checkpoint has not kept of its pod.

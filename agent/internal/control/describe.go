@@ -18,6 +18,9 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		Epoch: p.Epoch, Migration: p.Migration, Created: p.Created, Phase: api.PodUnknown,
 		Failover: string(p.Failover), Origin: originOf(p.Origin), Standby: standbyOf(p.Standby),
 	}
+	if out.Origin != nil {
+		out.Origin.Restarted = h.Teardown.Restarted(p)
+	}
 	if n, ok := h.State.View().Node(p.Node); ok {
 		out.Site = n.Site
 	}

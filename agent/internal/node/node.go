@@ -26,7 +26,7 @@ const (
 	CopiesDir      = "copies"      // NAME: files that no pod uses, and that are never evicted
 	ReplicasDir    = "replicas"    // UID: standby data of other nodes' pods
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
-	FailuresDir    = "bereft"      // UID: why a pod has lost its memory
+	FailuresDir    = "bereft"      // UID: why a pod has lost its memory; UID.restarted: why that of its checkpoint was not restored
 	OfflineDir     = "offline"     // UID: proof that a pod may start without the mesh
 	JournalsDir    = "moves"       // journals of moves
 	HistoryFile    = "history"     // events and finished moves

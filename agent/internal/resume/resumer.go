@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/images"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -30,9 +31,16 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// podDriver is what this package needs of the driver.
+type podDriver interface {
+	driver.Restorer
+	driver.Files
+	driver.Manifests
+}
+
 // Resumer starts pods on this node from checkpoints and standbys.
 type Resumer struct {
-	Driver      driver.Restorer
+	Driver      podDriver
 	Node        *node.Node
 	State       cluster.State
 	Cache       *storage.Cache
@@ -46,8 +54,10 @@ type Resumer struct {
 	Replicas    *replica.Store
 	Restorer    *restore.Restorer
 	Router      *network.Router
+	Start       func(context.Context, state.Pod) error // creates a locked pod on the files that it has, and starts it
 	Target      *target.Target
 	Teardown    *teardown.Teardown
+	Events      *events.Log
 	Log         *slog.Logger
 }
 
@@ -196,7 +206,15 @@ func (rs *Resumer) Resume(ctx context.Context, pod state.Pod) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, rs.Checkpoints.Return(plan.ID)) }()
-	if err := rs.unpack(ctx, plan, c); err != nil {
+	if err := rs.unpackFiles(ctx, plan.Pod, c); err != nil {
+		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
+	}
+	if why, err := rs.harm(pod, c); err != nil {
+		return err
+	} else if why != "" {
+		return rs.restart(ctx, pod, why)
+	}
+	if err := rs.unpackMemory(ctx, plan, c); err != nil {
 		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
 	}
 	if err := rs.runRestored(ctx, plan); err != nil {
@@ -232,11 +250,8 @@ func (rs *Resumer) Gated(uid string) bool {
 	return false
 }
 
-// unpack puts a checkpoint's files, memory and images where the restore expects them.
-func (rs *Resumer) unpack(ctx context.Context, plan migrate.Plan, c checkpoint.Checkpoint) error {
-	if err := rs.unpackFiles(ctx, plan.Pod, c); err != nil {
-		return err
-	}
+// unpackMemory puts a checkpoint's memory and images where the restore expects them.
+func (rs *Resumer) unpackMemory(ctx context.Context, plan migrate.Plan, c checkpoint.Checkpoint) error {
 	if len(c.Pages) > 0 {
 		if err := rs.Target.LoadStandby(ctx, plan, c); err != nil {
 			return err

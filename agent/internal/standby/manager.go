@@ -67,6 +67,7 @@ const (
 type renewal struct {
 	chain   *checkpointer.Chain // nil if the next renewal starts a new chain
 	node    string              // the standby node of chain
+	warned  bool                // see reportRestart
 	begun   time.Time           // when the latest renewal started
 	ended   time.Time           // when the last finished renewal ended
 	next    time.Time           // when the next renewal is due

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/checkpointer"
+	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/frame"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -56,6 +58,7 @@ func (m *Manager) renew(ctx context.Context, pod state.Pod, r *renewal) (err err
 			return err
 		}
 		r.chain.Pending, arrived = true, nil
+		m.reportRestart(pod, r)
 		m.saveFirst(pod, r)
 	}
 	if err := m.deliver(ctx, pod.UID, to, r.chain, arrived); err != nil {
@@ -74,6 +77,14 @@ func (m *Manager) renew(ctx context.Context, pod state.Pod, r *renewal) (err err
 		}
 	}
 	return err
+}
+
+// reportRestart tells the user, once, that a failover would not keep the pod's memory.
+func (m *Manager) reportRestart(pod state.Pod, r *renewal) {
+	if why := checkpointer.Restarts(r.chain.Last); why != "" && !r.warned {
+		r.warned = true
+		m.Events.Emit(events.Event{Type: events.Warning, Reason: "StandbyRestarts", Pod: pod.Name, Message: why})
+	}
 }
 
 // withGrace returns a context that is cancelled a grace period after ctx.
@@ -140,8 +151,9 @@ func (m *Manager) begin(ctx context.Context, pod state.Pod, node string) (*check
 	if err != nil {
 		return nil, fmt.Errorf("asking %s: %w", node, err)
 	}
-	if len(dryRun.Offer.Refusals) > 0 {
-		return nil, &refusedError{node, dryRun.Offer.Refusals[0]}
+	// A finding that a user could accept costs only the memory, and the files are still worth a standby.
+	if at := slices.IndexFunc(dryRun.Offer.Refusals, func(r migrate.Refusal) bool { return r.Name == "" }); at >= 0 {
+		return nil, &refusedError{node, dryRun.Offer.Refusals[at]}
 	}
 	chain := &checkpointer.Chain{Chunks: dryRun.Offer.Chunks}
 	if dryRun.Offer.PagedStandbys {

@@ -115,7 +115,7 @@ func (t *Teardown) removeAll(ctx context.Context, p state.Pod, left bool) error 
 			}
 		}
 	}
-	return errors.Join(t.Flows.Forget(ctx, p), t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
+	return errors.Join(t.Flows.Forget(ctx, p), os.RemoveAll(t.restartFile(p.UID)), t.ClearFailure(p.UID), t.removeCheckpointWork(p.UID))
 }
 
 // removeCheckpointWork removes the work directories that checkpoints and restores of a removed pod have left.

@@ -1,0 +1,78 @@
+package resume
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/checkpoint"
+	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/state"
+)
+
+// harm returns why the memory of a checkpoint must not be restored, or "". Its files must be in place.
+func (rs *Resumer) harm(pod state.Pod, c checkpoint.Checkpoint) (string, error) {
+	var needs migrate.Facts
+	if err := json.Unmarshal(c.Needs, &needs); err != nil {
+		return "", fmt.Errorf("reading the requirements of checkpoint %s: %w", c.Name, err)
+	}
+	settings, settingsErr := rs.Driver.Settings(pod)
+	dirs, err := rs.Driver.Dirs(pod)
+	if err := errors.Join(settingsErr, err); err != nil {
+		return "", err
+	}
+	var renumbered []string
+	for _, dir := range dirs {
+		if !inodes.OnImage(dir.Path) || inodes.Device(dir.Path) != needs.Numbered[dir.Name] {
+			renumbered = append(renumbered, dir.Name)
+		}
+	}
+	for _, h := range preserve.Done(harmsOf(needs), renumbered) {
+		if !settings.Accept.Has(h.Name) {
+			return h.Reason, nil
+		}
+	}
+	return "", nil
+}
+
+// harmsOf returns the harms of a checkpoint. An older release has only noted that a process had a database open.
+func harmsOf(needs migrate.Facts) []preserve.Harm {
+	harms := needs.Harms
+	if needs.Classed {
+		return harms
+	}
+	for _, w := range needs.Warnings {
+		if reason, _, _ := strings.Cut(w, " open: "); strings.Contains(reason, " has the SQLite database ") {
+			harms = append(harms, preserve.Harm{Name: preserve.SQLite, Reason: reason + " open, whose numbers change"})
+		}
+	}
+	for _, use := range needs.Uses {
+		for dir, device := range needs.Numbered {
+			if use.Kind == preserve.InodeNumbers && use.Who != "the pod" && device != 0 {
+				harms = append(harms, preserve.Harm{Name: preserve.SQLite, Dir: dir, Reason: use.Who + " has an SQLite database open, and " + dir + " gets another device number"})
+			}
+		}
+	}
+	return harms
+}
+
+// restart starts a pod on the files of a checkpoint, instead of restoring its memory.
+func (rs *Resumer) restart(ctx context.Context, pod state.Pod, why string) error {
+	if err := errors.Join(rs.Router.RemovePod(ctx, pod.UID), rs.Target.Forget(ctx, rs.plan(pod)), rs.FileSync.Sync(pod)); err != nil {
+		return err
+	}
+	if err := errors.Join(rs.Teardown.NoteRestart(pod, why), rs.Replicas.SetRunning(pod.UID, true)); err != nil {
+		return err
+	}
+	rs.Events.Emit(events.Event{
+		Type: events.Warning, Reason: "RestartedOnFiles", Pod: pod.Name, Series: pod.Origin.Checkpoint,
+		Message: fmt.Sprintf("restarting on the files of its %s, without its memory: %s", pod.Origin.Kind, why),
+	})
+	rs.Log.Warn("restarting a pod on the files of a checkpoint, without its memory", "pod", pod.Name, "checkpoint", pod.Origin.Checkpoint, "why", why)
+	return rs.Start(ctx, pod)
+}

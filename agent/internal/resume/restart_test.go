@@ -1,0 +1,26 @@
+package resume
+
+import (
+	"encoding/json"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/migrate"
+)
+
+func TestTheDatabasesOfAnOlderCheckpointAreFound(t *testing.T) {
+	const database = `"uses": [{"kind": "inode-numbers", "who": "app in container main"}], `
+	for needs, want := range map[string][2]bool{ // whether it is harmed where volume/db keeps its number, and where not
+		`{` + database + `"numbered": {"volume/db": 0}, "warnings": ["app in container main has the SQLite database /db/a open: the inode number is kept"]}`: {true, true},
+		`{` + database + `"numbered": {"volume/db": 7, "root/main": 0}}`:                                                                                     {false, true},
+		`{"uses": [{"kind": "inode-numbers", "who": "the pod"}], "numbered": {"volume/db": 7}}`:                                                              {false, false},
+		`{"warnings": ["tail in container main has /log open: inode and device numbers"]}`:                                                                   {false, false},
+	} {
+		var facts migrate.Facts
+		require.NoError(t, json.Unmarshal([]byte(needs), &facts))
+		harmed := func(renumbered ...string) bool { return len(preserve.Done(harmsOf(facts), renumbered)) > 0 }
+		require.Equal(t, want, [2]bool{harmed("root/main"), harmed("root/main", "volume/db")}, needs)
+	}
+}
