@@ -11,7 +11,11 @@ import (
 )
 
 // Flags of a TCP segment.
-const FIN, PSH, ACK = 0x01, 0x08, 0x10
+const (
+	FIN = 0x01
+	PSH = 0x08
+	ACK = 0x10
+)
 
 // Segment is a TCP segment (RFC 9293, section 3.1).
 type Segment struct {
