@@ -103,7 +103,7 @@ type DrainOptions struct {
 const (
 	// VolumePrefix begins the name under which a drain lists a volume without a pod among the pods.
 	VolumePrefix = "volume/"
-	// ModeCold is the mode in a drain's [Report] for a stopped pod or a volume: only files have moved.
+	// ModeCold is the mode in a [Report] for a stopped pod or a volume: only files have moved.
 	ModeCold = "cold"
 )
 

@@ -55,8 +55,11 @@ func (p *Preflight) renumbered() (dirs []string) {
 
 // remedies returns what a user can do about a harm, one way per line.
 func (p Plan) remedies(h preserve.Harm) string {
-	accept := fmt.Sprintf("to accept this: --accept %s, or the annotation %s: %[1]s", h.Name, preserve.AcceptAnnotation)
-	ways := []string{h.Fix, fmt.Sprintf("to restart the pod there with its files: drover migrate %s --to %s --restart", p.Pod.Name, p.Target), accept}
+	move := fmt.Sprintf("drover migrate %s --to %s", p.Pod.Name, p.Target)
+	ways := []string{
+		h.Fix, "to restart the pod there with its files: " + move + " --restart",
+		fmt.Sprintf("to accept this: %s --accept %s, or the annotation %s: %[2]s", move, h.Name, preserve.AcceptAnnotation),
+	}
 	if p.Pod.Kubernetes != nil {
 		ways = []string{h.Fix, fmt.Sprintf("to accept this, annotate the pod with %s=%s", preserve.AcceptAnnotation, h.Name)}
 	}

@@ -80,7 +80,9 @@ func TestSQLiteIsRefusedAndEachRemedyWorks(t *testing.T) {
 	t.Log(saved, m.do(t, "ams", "migrate", "shop", "--to", "nyc", "--restart"))
 	m.awaitShop(t, "nyc", "shop", 2)
 	require.Contains(t, m.do(t, "ams", "migrate", "shop", "--to", "ams", "--accept", "sqlite"), "(accepted: sqlite)")
-	m.do(t, "ams", "migrate", "shop", "--to", "nyc", "--restart")
+	m.do(t, "ams", "pod", "stop", "shop")
+	require.Contains(t, m.do(t, "ams", "migrate", "shop", "--to", "nyc", "--restart"), "shop is on nyc, and still does not run")
+	m.do(t, "ams", "pod", "start", "shop")
 	m.awaitShop(t, "nyc", "shop", 3)
 
 	restored := m.do(t, "ams", "checkpoint", "restore", "noon", "--to", "fra")

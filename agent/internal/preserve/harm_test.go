@@ -1,6 +1,7 @@
 package preserve
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -16,6 +17,14 @@ func TestAcceptedNamesEachFindingExactly(t *testing.T) {
 	require.False(t, Accepted("sqlite3").Has(SQLite))
 	require.Contains(t, Accepted("sqlite,all").Check(), `"all" is not one of sqlite, `)
 	require.Contains(t, Accepted(strings.Repeat("sqlite,", 200)).Check(), "longer than 1024 bytes")
+}
+
+func TestDocsExplainEveryFinding(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/limits.md")
+	require.NoError(t, err)
+	for _, name := range Findings() {
+		require.Contains(t, string(page), "\n| `"+name+"` | ")
+	}
 }
 
 func FuzzAccepted(f *testing.F) {

@@ -55,8 +55,12 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 		return api.Report{}, err
 	}
 	ctx = context.WithoutCancel(ctx) // a caller that leaves must not leave the pod stopped
-	progress.Started(api.Move{Pod: p.Name, From: p.Node, To: target, Mode: api.ModeRestart})
-	r := run{progress: progress, report: api.Report{Pod: p.Name, From: p.Node, To: target, Mode: api.ModeRestart, LowestCPUPct: 100}}
+	mode := api.ModeRestart
+	if was.Idle {
+		mode = api.ModeCold
+	}
+	progress.Started(api.Move{Pod: p.Name, From: p.Node, To: target, Mode: mode})
+	r := run{progress: progress, report: api.Report{Pod: p.Name, From: p.Node, To: target, Mode: mode, LowestCPUPct: 100}}
 	start := func(node string) error {
 		if was.Idle {
 			return nil
@@ -84,7 +88,9 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 		return api.Report{}, api.Errorf(api.Internal, what, "its files have arrived, but it has not started: %s", api.AsError(err).Why).
 			WithCure("see drover pod get " + p.Name + "; if it is stopped: drover pod start " + p.Name)
 	}
-	r.report.DowntimeMS, r.report.FilesBytes = r.report.TotalMS, r.report.BytesSent
+	if r.report.FilesBytes = r.report.BytesSent; !was.Idle {
+		r.report.DowntimeMS = r.report.TotalMS
+	}
 	return r.report, nil
 }
 

@@ -72,6 +72,9 @@ func Transferred(e api.Event) string {
 
 // Summary describes a finished move in one line.
 func Summary(r api.Report) string {
+	if r.Mode == api.ModeCold {
+		return fmt.Sprintf("%s is on %s, and still does not run; %s sent in %s.", r.Pod, r.To, units.Size(r.BytesSent), Duration(r.TotalMS))
+	}
 	line := fmt.Sprintf("%s runs on %s. Downtime %s; %s sent in %s.",
 		r.Pod, r.To, Milliseconds(r.DowntimeMS), units.Size(r.BytesSent), Duration(r.TotalMS))
 	if r.ClosingConnections > 0 {
