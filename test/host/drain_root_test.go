@@ -65,6 +65,7 @@ func TestDrainUnderLoad(t *testing.T) {
 	m.opened(t, "ams")
 	names := []string{"one", "two", "three", "four"}
 	counters := m.counted(t, "ams", names...)
+	t.Log(m.do(t, "ams", "pod", "explain", "one")) // measured round trips and use also decide where they go
 
 	begun := time.Now()
 	var report api.DrainReport
