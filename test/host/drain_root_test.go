@@ -7,7 +7,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -24,9 +26,14 @@ import (
 // counted starts Redis pods on a site, each with a client outside that holds one connection to it and counts.
 func (m *mesh) counted(t *testing.T, site string, names ...string) map[string]*workload.Counter {
 	t.Helper()
+	return m.countedFrom(t, site, workload.Redis, names...)
+}
+
+func (m *mesh) countedFrom(t *testing.T, site string, manifest []byte, names ...string) map[string]*workload.Counter {
+	t.Helper()
 	counters := map[string]*workload.Counter{}
 	for _, name := range names {
-		pod := m.run(t, site, bytes.Replace(workload.Redis, []byte("name: redis"), []byte("name: "+name), 1))
+		pod := m.run(t, site, bytes.Replace(manifest, []byte("name: redis"), []byte("name: "+name), 1))
 		c, err := workload.NewCounter(t.Context(), m.Dialer(lab.ClientSite), net.JoinHostPort(pod.Address, "6379"))
 		require.NoError(t, err)
 		require.NoError(t, c.Fill(t.Context(), 1<<20))
@@ -64,8 +71,10 @@ func TestDrainUnderLoad(t *testing.T) {
 	m := begin(t)
 	m.opened(t, "ams")
 	names := []string{"one", "two", "three", "four"}
-	counters := m.counted(t, "ams", names...)
-	t.Log(m.do(t, "ams", "pod", "explain", "one")) // measured round trips and use also decide where they go
+	// A fifth of a node is worth 10 points of its score. The noise of measured round trips, a few points, must not decide.
+	large := bytes.Replace(workload.Redis, []byte("resources:\n"), fmt.Appendf(nil, "resources:\n        requests: {cpu: %dm}\n", 200*runtime.NumCPU()), 1)
+	counters := m.countedFrom(t, "ams", large, names...)
+	t.Log(m.do(t, "ams", "pod", "explain", "one"))
 
 	begun := time.Now()
 	var report api.DrainReport
