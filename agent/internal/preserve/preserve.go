@@ -45,7 +45,7 @@ func supported(rules []rule, hasPatch func(name string) bool) Set {
 	return s
 }
 
-// Patches returns the CRIU patches that some kind needs.
+// Patches returns the CRIU patches that some kind needs, in alphabetical order.
 func Patches() []string {
 	var names []string
 	for _, r := range rules() {
@@ -53,6 +53,7 @@ func Patches() []string {
 			names = append(names, r.patch)
 		}
 	}
+	slices.Sort(names)
 	return names
 }
 
