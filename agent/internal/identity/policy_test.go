@@ -39,6 +39,7 @@ func TestAssess(t *testing.T) {
 		"turned off":              {policy: Off, file: File{Dir: volume, Locked: true}},
 		"turned off, with SQLite": {policy: Off, file: File{Dir: volume, SQLite: true}, want: "sqlite: its inode number changes"},
 		"annotated, deleted":      {policy: Keep, file: File{Dir: volume, Deleted: true, Inode: 99}, want: "note: its inode number changes", image: true},
+		"annotated, in memory":    {policy: Keep, file: File{Dir: shm, Inode: 99}, want: "note: its device number changes", image: true},
 		"annotated, a lock":       {policy: Keep, file: File{Dir: shm, Inode: 99, Locked: true}, want: "warning: its device number changes", image: true},
 	} {
 		t.Run(name, func(t *testing.T) {
