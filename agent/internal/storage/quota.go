@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-
+	"math"
 	"sync"
 	"time"
 
@@ -98,7 +98,7 @@ func (q *Quota) Admit(ctx context.Context, need int64, what string) error {
 	if bound, known := q.estimate(free); known && bound+need <= limit {
 		return nil
 	}
-	used, err := q.used(ctx, pauseOnDemand)
+	used, err := q.used(ctx, pauseOnDemand, limit-need)
 	if err == nil && used+need > limit {
 		used, err = q.evict(ctx, used, need)
 	}
@@ -121,13 +121,13 @@ func (q *Quota) evict(ctx context.Context, used, need int64) (int64, error) {
 	if err != nil || freed == 0 {
 		return used, err
 	}
-	return q.used(ctx, pauseOnDemand)
+	return q.used(ctx, pauseOnDemand, q.Limit-need)
 }
 
 // Run scans periodically until ctx ends, and evicts cached data when pods have grown past the limit.
 func (q *Quota) Run(ctx context.Context) {
 	for wasOver := false; q.Limit > 0; {
-		used, err := q.used(ctx, pausePeriodic)
+		used, err := q.used(ctx, pausePeriodic, q.Limit)
 		if err == nil && used > q.Limit {
 			used, err = q.evict(ctx, used, 0)
 		}
@@ -154,11 +154,14 @@ func (q *Quota) estimate(free int64) (bytes int64, known bool) {
 }
 
 // Used returns drover's disk usage. It does not repeat a slow scan at once.
-func (q *Quota) Used(ctx context.Context) (int64, error) { return q.used(ctx, pauseOnDemand) }
+func (q *Quota) Used(ctx context.Context) (int64, error) {
+	return q.used(ctx, pauseOnDemand, math.MaxInt64)
+}
 
-// used scans drover's disk usage. If the last scan was slow and ended less than pause times its duration ago, used adjusts that
-// result by the change in free space instead.
-func (q *Quota) used(ctx context.Context, pause time.Duration) (int64, error) {
+// used scans drover's disk usage. If the last scan was slow and ended less than pause times its duration ago, used adds the
+// disk's growth to that result instead. Freed space may be another program's, so it counts only after a scan: used scans at once
+// if that space decides whether the usage is within allowed.
+func (q *Quota) used(ctx context.Context, pause time.Duration, allowed int64) (int64, error) {
 	q.scanning.Lock()
 	defer q.scanning.Unlock()
 	free, err := disk.Free(q.Node.StateDir)
@@ -166,7 +169,10 @@ func (q *Quota) used(ctx context.Context, pause time.Duration) (int64, error) {
 		return 0, err
 	}
 	if c := q.last; c.took > quickScan && time.Since(c.ended) < pause*c.took {
-		return c.used + c.free - free, nil
+		net := c.used + c.free - free
+		if bound, _ := q.estimate(free); bound <= allowed || net > allowed {
+			return max(net, c.used), nil
+		}
 	}
 	start := time.Now()
 	u, err := q.Usage(ctx)

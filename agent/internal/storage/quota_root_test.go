@@ -38,10 +38,20 @@ func TestQuotaScansOnlyWhenEstimateIsOver(t *testing.T) {
 	require.NoError(t, os.RemoveAll(others))
 	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"), "removing unrelated files frees no quota")
 
+	agenttest.Occupy(t, others, 20*agenttest.MiB)
+	h.Quota.last.took = 0
+	require.True(t, scanned(6*agenttest.MiB))
 	h.Quota.last.took = time.Hour
 	before := h.Quota.last
 	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"))
+	require.Equal(t, before, h.Quota.last, "repeated requests must not repeat a slow scan")
+	require.NoError(t, os.RemoveAll(others))
+	used, err := h.Quota.Used(t.Context())
+	require.NoError(t, err)
+	require.Equal(t, before.used, used, "removing unrelated files frees no quota after a slow scan either")
+	require.Error(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"))
+
+	h.Quota.last.took = time.Hour
 	require.NoError(t, os.RemoveAll(n.VolumeDir("running")))
 	require.NoError(t, h.Quota.Admit(t.Context(), 8*agenttest.MiB, "it"))
-	require.Equal(t, before, h.Quota.last, "repeated requests must not repeat a slow scan")
 }
