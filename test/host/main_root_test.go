@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
-		leftName, updateName, offlineName,
+		leftName, updateName, offlineName, quotaName, standbyName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -66,11 +66,7 @@ func runAll(m *testing.M) (code int, err error) {
 	}
 	meshes = make(chan *mesh, len(meshNames))
 	for _, name := range meshNames {
-		shared := &mesh{name: name}
-		if os.Getenv("DROVER_TEST_TRUST") == "strict" {
-			shared.server = lab.SiteNames(4)[3]
-		}
-		meshes <- shared
+		meshes <- newMesh(name)
 	}
 	code = m.Run()
 	for range meshNames {
@@ -136,6 +132,8 @@ var (
 	updateName  = testlab.Name("update")
 	offlineName = testlab.Name("offline")
 	emptyName   = testlab.Name("empty")
+	quotaName   = testlab.Name("quota")
+	standbyName = testlab.Name("standby")
 	rebootName  = testlab.Name("reboot")
 )
 

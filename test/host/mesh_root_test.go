@@ -36,13 +36,23 @@ type mesh struct {
 	clients  map[string]*api.Client
 	// server is set in a strict mesh. It is a fourth site that all clients talk to, and the other three are plain nodes.
 	server string
+	lease  time.Duration // 0 for the default
+}
+
+// newMesh returns a mesh that has no lab yet.
+func newMesh(name string) *mesh {
+	m := &mesh{name: name}
+	if os.Getenv("DROVER_TEST_TRUST") == "strict" {
+		m.server = lab.SiteNames(4)[3]
+	}
+	return m
 }
 
 // start starts the lab and gives every site the Redis, so that moves carry only the pod.
 func (m *mesh) start(t *testing.T) {
 	t.Helper()
 	options := lab.Options{
-		Name: m.name, Executable: executable, Conditions: normal, Hosts: apart(), Drills: true, PodCIDR6: podCIDR6,
+		Name: m.name, Executable: executable, Conditions: normal, Hosts: apart(), Drills: true, PodCIDR6: podCIDR6, Lease: m.lease,
 	}
 	if m.server != "" {
 		options.Sites, options.Strict = 4, true
@@ -113,6 +123,26 @@ func take(t *testing.T) *mesh {
 	t.Helper()
 	m := <-meshes
 	t.Cleanup(func() { meshes <- m })
+	return m.use(t)
+}
+
+// beginFresh is begin on a mesh that no other test has used.
+func beginFresh(t *testing.T, name string, lease time.Duration) *mesh {
+	t.Helper()
+	t.Parallel()
+	m := newMesh(name)
+	m.lease = lease
+	t.Cleanup(func() {
+		if t.Failed() {
+			m.keepLogs()
+		}
+		require.NoError(t, m.end())
+	})
+	return m.use(t)
+}
+
+func (m *mesh) use(t *testing.T) *mesh {
+	t.Helper()
 	if m.Lab == nil {
 		m.start(t)
 	}

@@ -15,7 +15,7 @@ import (
 
 // A pod outgrows the diskLimit of its node, and notices nothing of it. That node takes no other pod, standby or checkpoint then, and says why.
 func TestNodeOverItsDiskLimit(t *testing.T) {
-	m := begin(t)
+	m := beginFresh(t, quotaName, 0) // the node could evict the layers that another test has left
 	configure := func(script string) {
 		m.inSite(t, "fra", script+" /etc/drover/agent.yaml")
 		m.kill(t, "fra")

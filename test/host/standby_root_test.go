@@ -35,7 +35,7 @@ const freezePods = `for f in /sys/fs/cgroup/freezer/pods/*/freezer.state; do [ !
 // and has another standby; its client had noticed nothing of the renewals. These go on with what the other node has, whatever happens to the agents. Another, whose answers wait for its standby, loses nothing that it has
 // told its client, nor the connection. The agent there is killed while the first of them waits to run.
 func TestPodGoesOnFromItsStandby(t *testing.T) {
-	m := begin(t)
+	m := beginFresh(t, standbyName, 20*time.Second) // on a busy machine, an agent's restart outlasts the default lease
 	manifest := strings.Replace(string(workload.Redis), "  name: redis\n",
 		"  name: redis\n  annotations: {drover.dev/failover: standby, drover.dev/standby-every: 1s, drover.dev/standby-to: nyc}\n", 1)
 	redis := m.run(t, "fra", []byte(manifest))

@@ -108,6 +108,9 @@ func (l *Lab) agentYAML(index int) string {
 	if l.plan.Strict && l.isServer(index) {
 		optional += "trust: strict\n"
 	}
+	if l.plan.Lease != 0 {
+		optional += "lease: " + l.plan.Lease.String() + "\n"
+	}
 	if l.plan.BGP {
 		optional += l.bgpYAML()
 	}

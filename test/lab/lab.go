@@ -75,6 +75,7 @@ type plan struct {
 	Strict       bool           `json:"strict,omitempty"`
 	Bare         bool           `json:"bare"`
 	Drills       bool           `json:"drills,omitempty"`
+	Lease        time.Duration  `json:"lease_ns,omitempty"`
 	NoMetrics    bool           `json:"no_metrics,omitempty"`
 	BGP          bool           `json:"bgp,omitempty"`
 	Sites        []Site         `json:"sites"`

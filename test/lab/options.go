@@ -32,6 +32,7 @@ type Options struct {
 	BGP          bool            // the sites share an Ethernet, and agents announce routes to the outside host: see StartBIRD
 	Strict       bool            // the mesh is strict, and the last site is its only server
 	NoMetrics    bool            // agents don't listen on MetricsAddress or allow faults; the first release refuses those settings
+	Lease        time.Duration   // default: the agent's
 	// Ready returns nil once a site's agent serves. Default: it answers on its socket, knows a
 	// leader and sees all sites; with another AgentCommand: it runs.
 	Ready   func(ctx context.Context, l *Lab, site string) error
@@ -120,7 +121,7 @@ func (o *Options) plan() plan {
 	p := plan{
 		Name: o.Name, Created: time.Now().UTC(), Executable: o.Executable, AgentCommand: o.AgentCommand, AgentEnv: o.AgentEnv,
 		Conditions: o.Conditions, Seed: o.Seed, PodCIDR: o.PodCIDR, PodCIDR6: o.PodCIDR6, Overlay: o.Overlay, Bare: o.Bare, Drills: o.Drills,
-		NoMetrics: o.NoMetrics, BGP: o.BGP, Strict: o.Strict,
+		NoMetrics: o.NoMetrics, BGP: o.BGP, Strict: o.Strict, Lease: o.Lease,
 	}
 	for i := range o.Sites {
 		p.Sites = append(p.Sites, newSite(siteNames[i], byte(i+1), true))
