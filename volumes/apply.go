@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/internal/inodes"
 )
 
 // Apply applies a snapshot written by Pack to an upper directory, which must not be mounted. It reads exactly the snapshot from
@@ -35,6 +36,9 @@ func (a *applier) run(ctx context.Context, r io.Reader, upper string) error {
 	path, err := filepath.EvalSymlinks(upper)
 	if err == nil {
 		err = a.apply(ctx, &contextReader{ctx, r}, path)
+	}
+	if err == nil {
+		err = inodes.SetBirths(ctx, path, a.births)
 	}
 	if err != nil {
 		return fmt.Errorf("applying a snapshot to %s: %w", upper, explainFull(err, upper))
@@ -83,6 +87,9 @@ func (a *applier) apply(ctx context.Context, r io.Reader, upper string) error {
 	if err := a.renumberAll(ctx, upper); err != nil {
 		return err
 	}
+	if a.births, err = a.wrongBirths(); err != nil {
+		return err
+	}
 	if err := a.finish(); err != nil {
 		return err
 	}
@@ -128,6 +135,7 @@ type applier struct {
 	entries bool   // the first entry has been read
 	again   bool   // part of the snapshot may have been applied before
 	copied  func(bytes int)
+	births  []inodes.Birth // to set once the tree is closed
 }
 
 // begin reads the base frame and checks that the upper matches it. For a full snapshot it empties the upper.

@@ -6,15 +6,22 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/drover-mesh/drover/internal/inodes"
 )
 
 // Copy replaces the content of an upper with a copy of another directory. The upper must not be mounted, nor the source change
 // meanwhile. Holes are preserved, and blocks are shared where the file system supports it, as XFS and Btrfs do. Copy does not
-// sync to disk: see SyncFS. On an image of package inodes, files get the inode numbers that [Apply] noted, or else their own.
+// sync to disk: see SyncFS. On an image of package inodes, files get the inode numbers that [Apply] noted, or else their own,
+// and the birth times that it noted.
 func Copy(ctx context.Context, from, to string) error {
+	var c copier
 	upper, err := filepath.EvalSymlinks(to)
 	if err == nil {
-		err = copyTree(ctx, from, upper)
+		err = c.copyTree(ctx, from, upper)
+	}
+	if err == nil {
+		err = inodes.SetBirths(ctx, upper, c.births)
 	}
 	if err != nil {
 		return fmt.Errorf("copying %s to %s: %w", from, to, explainFull(err, to))
@@ -22,7 +29,7 @@ func Copy(ctx context.Context, from, to string) error {
 	return nil
 }
 
-func copyTree(ctx context.Context, from, upper string) error {
+func (c *copier) copyTree(ctx context.Context, from, upper string) error {
 	if err := checkNotMounted(upper); err != nil {
 		return err
 	}
@@ -43,7 +50,7 @@ func copyTree(ctx context.Context, from, upper string) error {
 	if err := target.empty(upper); err != nil {
 		return err
 	}
-	c := copier{from: source, to: newPlacer(target, true), names: make(map[uint64]string)}
+	c.from, c.to, c.names = source, newPlacer(target, true), make(map[uint64]string)
 	if c.to.numbers, err = openNumbers(target); err != nil {
 		return err
 	}
@@ -59,13 +66,17 @@ func copyTree(ctx context.Context, from, upper string) error {
 	if err := c.to.renumberAll(ctx, upper); err != nil {
 		return err
 	}
+	if c.births, err = c.to.wrongBirths(); err != nil {
+		return err
+	}
 	return c.to.finish()
 }
 
 type copier struct {
-	from  *tree
-	to    *placer
-	names map[uint64]string // by inode: the first name of each hard-linked file
+	from   *tree
+	to     *placer
+	names  map[uint64]string // by inode: the first name of each hard-linked file
+	births []inodes.Birth    // to set once the trees are closed
 }
 
 // file copies a file of any type.
@@ -81,7 +92,7 @@ func (c *copier) file(ctx context.Context, name string, r record) error {
 		return err
 	}
 	if c.to.numbers != nil && !e.isDevice() {
-		e.ino = c.from.notedInode(name, r)
+		e.ino, e.xattrs = c.from.notedInode(name, r), withBirth(e.xattrs, c.from.notedBirth(name))
 	}
 	return c.to.place(e, func(to *os.File) error {
 		from, err := c.from.openRecorded(name, r)

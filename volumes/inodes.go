@@ -69,6 +69,8 @@ type numbers struct {
 	goal  *inodes.Goal
 	owed  map[uint64]string   // by inode number: the file that should have it, but doesn't yet
 	names map[uint64][]string // by inode number: all names in the tree; nil until needed
+
+	births map[string]int64 // by name: the birth times that entries have asked for
 }
 
 func openNumbers(t *tree) (*numbers, error) {
@@ -76,7 +78,7 @@ func openNumbers(t *tree) (*numbers, error) {
 	if goal == nil {
 		return nil, err
 	}
-	return &numbers{goal: goal, owed: map[uint64]string{}}, nil
+	return &numbers{goal: goal, owed: map[uint64]string{}, births: map[string]int64{}}, nil
 }
 
 func (n *numbers) close() {

@@ -4,8 +4,10 @@ package volumes
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync/atomic"
 	"testing"
 
@@ -13,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/test/fixture"
 )
 
 // imageLike returns an empty directory on an image, for copies of another.
@@ -42,6 +45,21 @@ func requireSameInodes(t *testing.T, want, got string) {
 	}
 	requireSameTree(t, want, got)
 	require.Equal(t, numbers(want), numbers(got))
+	require.Equal(t, birthsIn(t, want), birthsIn(t, got))
+}
+
+func birthsIn(t *testing.T, dir string) map[string]int64 {
+	t.Helper()
+	all, err := Scan(t.Context(), dir)
+	require.NoError(t, err)
+	byName := map[string]int64{}
+	for name, r := range all.files {
+		if !(&entry{mode: r.mode}).isDevice() {
+			require.NotZero(t, r.born)
+			byName[name] = r.born
+		}
+	}
+	return byName
 }
 
 // The source is on an image too, where ext4 reuses each freed number at once. The replica is a plain directory, as on the node
@@ -54,7 +72,7 @@ func TestInodeNumbersSurviveRandomChanges(t *testing.T) {
 	round := func() {
 		var wire bytes.Buffer
 		var err error
-		known, _, err = Hints{KeepInodes: true}.Pack(t.Context(), &wire, m.root, known)
+		known, _, err = Hints{KeepInodes: true, KeepBirths: true}.Pack(t.Context(), &wire, m.root, known)
 		require.NoError(t, err)
 		require.NoError(t, Apply(t.Context(), bytes.NewReader(wire.Bytes()), to))
 		require.NoError(t, Apply(t.Context(), &wire, replica))
@@ -95,8 +113,24 @@ func TestCachedFilesAreRenumbered(t *testing.T) {
 	shell(t, to, "echo b > b; mknod w c 0 0; ln w w2; echo a > a; mkdir d; mv b d; ln a d/link; ln -s a s")
 	shell(t, from, "mknod w c 0 0; mknod w2 c 0 0")
 	var wire bytes.Buffer
-	_, _, err := Hints{KeepInodes: true}.Pack(t.Context(), &wire, from, describeThere(t, to))
+	_, _, err := Hints{KeepInodes: true, KeepBirths: true}.Pack(t.Context(), &wire, from, describeThere(t, to))
 	require.NoError(t, err)
 	require.NoError(t, Apply(t.Context(), &wire, to))
 	requireSameInodes(t, from, to)
+}
+
+// A checkpoint stores such snapshots.
+func TestFormatOfBirthTimes(t *testing.T) {
+	fixture.Format(t, "births", func(dir string) error {
+		from := imageLike(t, t.TempDir())
+		shell(t, from, "touch write.lock")
+		var wire bytes.Buffer
+		_, _, err := Hints{KeepInodes: true, KeepBirths: true}.Pack(t.Context(), &wire, from, Manifest{})
+		born := strconv.AppendInt(nil, birthsIn(t, from)["write.lock"], 10)
+		return errors.Join(err, os.WriteFile(filepath.Join(dir, "snapshot"), wire.Bytes(), 0o600), os.WriteFile(filepath.Join(dir, "born"), born, 0o600))
+	}, func(t *testing.T, dir string) {
+		to := imageLike(t, t.TempDir())
+		require.NoError(t, Apply(t.Context(), bytes.NewReader(fixture.Read(t, dir, "snapshot")), to))
+		require.Equal(t, string(fixture.Read(t, dir, "born")), strconv.FormatInt(birthsIn(t, to)["write.lock"], 10))
+	})
 }

@@ -293,7 +293,9 @@ func (p *packer) shipLink(name, first string) error {
 func (p *packer) entry(e *entry) error {
 	p.stats.Shipped++
 	if p.hints.KeepInodes && !e.hard {
-		e.ino = p.shownInode(e)
+		if e.ino = p.shownInode(e); p.hints.KeepBirths {
+			e.xattrs = withBirth(e.xattrs, p.now.files[e.path].born)
+		}
 	}
 	return p.out.frame(frameEntry, e.encode(nil))
 }

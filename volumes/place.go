@@ -53,6 +53,7 @@ func (p *placer) place(e *entry, write func(*os.File) error) error {
 			return err
 		}
 	}
+	p.numbers.takeBirth(e)
 	if err := p.put(e, write); err != nil || e.ino == 0 || e.hard {
 		return err
 	}

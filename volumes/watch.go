@@ -34,6 +34,8 @@ type Hints struct {
 	// KeepInodes sends the inode number of each file that is compared. To set it after the first round, make that round compare
 	// all files: see [Manifest.Doubt].
 	KeepInodes bool
+	// KeepBirths sends birth times along with the inode numbers. To set them, a receiver must mount its image again.
+	KeepBirths bool
 }
 
 // A Watch packs a directory in time proportional to the number of changed files, not of all files. It learns which files

@@ -24,7 +24,7 @@ type xattr struct {
 // numbers, and file system internals. Such attributes are neither read nor written.
 func hostBound(name string) bool {
 	switch name {
-	case "security.selinux", "security.SMACK64", "security.apparmor", "security.evm", "security.ima", inodeXattr,
+	case "security.selinux", "security.SMACK64", "security.apparmor", "security.evm", "security.ima", inodeXattr, birthXattr,
 		"trusted.SGI_ACL_FILE", "trusted.SGI_ACL_DEFAULT": // XFS shows root a second copy of ACLs, in its own format
 		return true
 	}

@@ -1,5 +1,5 @@
-// Package inodes gives a directory a file system of its own, on which inode numbers can be chosen and whose device number is
-// the same on every host.
+// Package inodes gives a directory a file system of its own, on which inode numbers and birth times can be chosen and whose
+// device number is the same on every host.
 //
 // The file system is a sparse ext4 image on a loop device. It is stored in the directory's parent and mounted over that parent,
 // so the directory keeps its path:

@@ -134,8 +134,8 @@ func format(ctx context.Context, image *os.File, l Layout) error {
 	if err := image.Truncate(int64(powerOfTwo(host.Blocks*uint64(host.Bsize), l.Inodes*bytesPerInode, maxSize))); err != nil {
 		return err
 	}
-	mkfs := exec.CommandContext(ctx, "mkfs.ext4", "-q", "-F", "-b", "4096", "-I", "256", "-m", "0", "-N", fmt.Sprint(l.Inodes), "-J", "size=64",
-		"-O", "sparse_super2,^resize_inode", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", "/proc/self/fd/3")
+	mkfs := exec.CommandContext(ctx, "mkfs.ext4", "-q", "-F", "-b", fmt.Sprint(blockSize), "-I", fmt.Sprint(inodeSize), "-m", "0", "-N", fmt.Sprint(l.Inodes),
+		"-J", "size=64", "-O", "sparse_super2,^resize_inode", "-E", "lazy_itable_init=1,lazy_journal_init=1,nodiscard", "/proc/self/fd/3")
 	mkfs.ExtraFiles = []*os.File{image}
 	if out, err := mkfs.CombinedOutput(); err != nil {
 		return fmt.Errorf("mkfs.ext4: %w: %s", err, bytes.TrimSpace(out))
@@ -277,15 +277,19 @@ func mount(image *os.File, dir, at string) error {
 	if err := unix.Fstatfs(int(image.Fd()), &host); err != nil {
 		return err
 	}
-	flags := uintptr(host.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC | unix.MS_NOATIME) // as the operator chose for the disk
 	loop, err := attach(image, dir)
 	if err != nil {
 		return err
 	}
 	defer loop.Close()
+	return mountDevice(loop.Name(), at, &host)
+}
+
+func mountDevice(device, at string, like *unix.Statfs_t) error {
+	flags := uintptr(like.Flags) & (unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC | unix.MS_NOATIME) // as the operator chose for the disk
 	// discard returns the space of deleted files to the host. noinit_itable keeps the kernel from filling the image with zeros.
-	if err := unix.Mount(loop.Name(), at, "ext4", flags, "discard,noinit_itable,errors=remount-ro"); err != nil {
-		return fmt.Errorf("mounting %s: %w", loop.Name(), err)
+	if err := unix.Mount(device, at, "ext4", flags, "discard,noinit_itable,errors=remount-ro"); err != nil {
+		return fmt.Errorf("mounting %s: %w", device, err)
 	}
 	return nil
 }

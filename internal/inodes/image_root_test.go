@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -101,4 +103,45 @@ func TestImageLifetime(t *testing.T) {
 		}
 		return true
 	}, releaseTimeout, releaseTimeout/1000)
+}
+
+func birthOf(t *testing.T, path string) Birth {
+	t.Helper()
+	var st unix.Statx_t
+	require.NoError(t, unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_INO|unix.STATX_BTIME, &st))
+	return Birth{Inode: st.Ino, From: st.Btime.Sec*1e9 + int64(st.Btime.Nsec)}
+}
+
+func TestSetBirths(t *testing.T) {
+	for _, features := range []string{"64bit,metadata_csum", "64bit,metadata_csum,metadata_csum_seed", "uninit_bg"} {
+		t.Run(features, func(t *testing.T) {
+			dir, config := filepath.Join(t.TempDir(), "data"), filepath.Join(t.TempDir(), "mke2fs.conf")
+			require.NoError(t, os.WriteFile(config, []byte("[fs_types]\next4 = {\nfeatures = has_journal,extent,flex_bg,"+features+"\n}\n"), 0o600))
+			t.Setenv("MKE2FS_CONFIG", config)
+			require.NoError(t, os.Mkdir(dir, 0o700))
+			require.NoError(t, Ensure(t.Context(), dir, Layout{Inodes: minInodes, Root: 9_000_001}, copyFiles))
+			defer Unmount(dir)
+			device, b := Device(dir), birthOf(t, dir)
+			for _, year := range []int{1969, 2020, 2040, 2110} {
+				b.To = time.Date(year, 1, 2, 3, 4, 5, 999_999_999, time.UTC).UnixNano()
+				require.NoError(t, SetBirths(t.Context(), dir, []Birth{b}))
+				b.From = b.To
+				require.Equal(t, b.To, birthOf(t, dir).From)
+			}
+			require.ErrorContains(t, SetBirths(t.Context(), dir, []Birth{{Inode: b.Inode, From: 1, To: 2}}), "does not hold")
+
+			user, err := os.Open(dir)
+			require.NoError(t, err)
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			require.ErrorContains(t, SetBirths(ended, dir, []Birth{{Inode: b.Inode, From: b.From, To: 2}}), "uses the volume")
+			require.NoError(t, user.Close())
+			require.Equal(t, b.From, birthOf(t, dir).From, "a failure must leave the image mounted and unchanged")
+			require.Equal(t, device, Device(dir))
+
+			require.NoError(t, Unmount(dir))
+			out, err := exec.CommandContext(t.Context(), "e2fsck", "-fn", filepath.Join(filepath.Dir(dir), imageName)).CombinedOutput()
+			require.NoError(t, err, "%s", out)
+		})
+	}
 }

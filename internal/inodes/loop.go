@@ -91,6 +91,10 @@ func openLoop(control *os.File, minor uint32) (*os.File, error) {
 	if err := unix.IoctlSetInt(int(control.Fd()), unix.LOOP_CTL_ADD, int(minor)); err != nil && !errors.Is(err, unix.EEXIST) {
 		return nil, err
 	}
+	return openNode(minor)
+}
+
+func openNode(minor uint32) (*os.File, error) {
 	path := fmt.Sprint("/dev/loop", minor)
 	// Only a devtmpfs gets the node from the kernel; a container's /dev doesn't.
 	if err := unix.Mknod(path, unix.S_IFBLK|0o600, int(unix.Mkdev(loopMajor, minor))); err != nil && !errors.Is(err, unix.EEXIST) {
