@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -103,4 +104,15 @@ func TestScanOfNothing(t *testing.T) {
 	report, err := Scan(t.Context(), Target{})
 	require.NoError(t, err, "a pod without containers")
 	require.Empty(t, report.Refusals)
+}
+
+func TestASlowDiskIsNotARefusal(t *testing.T) {
+	p, sc := &process{container: &container{}}, &scanner{}
+	for scans := 1; scans <= patientConfirmations; scans++ {
+		next := &scanner{}
+		next.refuseIfStuck(p, "one wait", "fix", "it sleeps")
+		next.carryCounts(sc.findings)
+		sc = next
+		require.Equal(t, time.Duration(scans)*pause < 5*time.Second, sc.findings[0].unconfirmed())
+	}
 }

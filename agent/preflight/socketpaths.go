@@ -22,11 +22,13 @@ func (sc *scanner) checkPaths(s socket) {
 		return
 	}
 	c := e.process.container
-	if file.nlink == 1 && (strings.HasSuffix(path, "/"+strings.TrimPrefix(s.name, "./")) && s.name[0] != '/' || c.countLinks(s.name, file) == 1) {
+	atName, _ := c.countLinks(s.name, file) // its directory may be gone
+	if file.nlink == 1 && (strings.HasSuffix(path, "/"+strings.TrimPrefix(s.name, "./")) && s.name[0] != '/' || atName == 1) {
 		return
 	}
 	sc.relies(e.process, preserve.SocketPaths)
-	if c.countLinks(filepath.Dir(path)+"/", file) < int(file.nlink) {
+	// If the directory can't be read, CRIU finds out.
+	if n, err := c.countLinks(filepath.Dir(path)+"/", file); (err == nil || isGone(err)) && n < int(file.nlink) {
 		sc.refuseIfPersistent(e.process, "use a symbolic link instead", "its unix socket %s has a hard link in another directory", strings.TrimSuffix(path, " (deleted)"))
 	}
 }
@@ -55,23 +57,23 @@ func (e socketRef) boundFile() (path string, f file, ok bool) {
 }
 
 // countLinks counts the names of a file: at a path in the container, or in that directory if the path ends with a slash.
-func (c *container) countLinks(path string, of file) (n int) {
+func (c *container) countLinks(path string, of file) (n int, err error) {
 	root, err := unix.Open(fmt.Sprintf("/proc/%d/root", c.Init), unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	defer unix.Close(root)
 	parent, name := filepath.Split(path)
 	how := unix.OpenHow{Flags: unix.O_RDONLY | unix.O_DIRECTORY | unix.O_NOATIME | unix.O_CLOEXEC, Resolve: unix.RESOLVE_IN_ROOT}
 	fd, err := unix.Openat2(root, parent, &how)
 	if err != nil {
-		return 0
+		return 0, err
 	}
 	dir := os.NewFile(uintptr(fd), parent)
 	defer dir.Close()
 	names := []string{name}
 	if name == "" {
-		names, _ = dir.Readdirnames(-1)
+		names, err = dir.Readdirnames(-1)
 	}
 	for _, name := range names {
 		var st unix.Stat_t
@@ -79,5 +81,5 @@ func (c *container) countLinks(path string, of file) (n int) {
 			n++
 		}
 	}
-	return n
+	return n, err
 }
