@@ -103,6 +103,9 @@ func (ck *Checker) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (
 	if err := ck.space(ctx, out, p, f, images); err != nil {
 		return out.offer, err
 	}
+	if !f.Classed { // an older source shows only warnings
+		out.offer.Warnings, out.offer.Notes = append(out.offer.Warnings, out.offer.Notes...), nil
+	}
 	out.offer.Note = fmt.Sprintf("%s can take it: CRIU %s, %s free", ck.Node.Name, features.Version, p.Pod.Addr)
 	return out.offer, nil
 }
