@@ -42,6 +42,9 @@ type Terms struct {
 	Insists bool `json:"insists,omitempty"`
 	// Accept lists the findings that don't refuse this move, separated by commas.
 	Accept string `json:"accept,omitempty"`
+	// Restart lets the kubelet at the target restart the containers, whose processes never run there. Preflight clears it unless
+	// that avoids a refusal.
+	Restart bool `json:"restart,omitempty"`
 }
 
 // Accepts reports whether the user has accepted a finding.

@@ -111,6 +111,8 @@ type Offer struct {
 	Notes []string `json:"notes,omitempty"`
 	// Renumbered has those of [Facts.Numbered] that can't keep their device number there.
 	Renumbered []string `json:"renumbered,omitempty"`
+	// KeepsBirths has those of [Facts.Numbered] in which the target can set birth times.
+	KeepsBirths []string `json:"keeps_births,omitempty"`
 	// NoPages is why memory can't be sent as pages, or "". All of it is then sent while the pod is frozen.
 	NoPages string `json:"no_pages,omitempty"`
 	// Omissions are those from the Facts that the target can restore.
@@ -122,6 +124,8 @@ type Offer struct {
 	Chunks bool `json:"chunks,omitempty"`
 	// Cgroups says that containers can see their cgroups at the target.
 	Cgroups bool `json:"cgroups,omitempty"`
+	// Restarts says that the target honours [Terms.Restart].
+	Restarts bool `json:"restarts,omitempty"`
 	// Standby repeats the one from the Facts if the target has its memory and accepts the changes since then.
 	Standby string `json:"standby,omitempty"`
 	// Preserves is the kinds of state that the target can keep. It is nil for older releases.
@@ -208,7 +212,7 @@ func LookAhead(ctx context.Context, p Plan, s Source, t Target) (Preflight, erro
 		})
 	}
 	ahead := Preflight{Plan: p, Facts: facts, Offer: offer, Took: time.Since(begun)}
-	lost, refusals := ahead.judge(facts.Harms, facts.Uses)
+	lost, refusals := ahead.judgeFacts()
 	ahead.Offer.Warnings, ahead.Offer.Refusals = slices.Concat(offer.Warnings, lost), slices.Concat(offer.Refusals, refusals)
 	if p.Mode != StopCopy && offer.NoPages != "" {
 		ahead.withoutPages()
@@ -279,7 +283,7 @@ func (d *Departure) preflight(ctx context.Context) error {
 	if d.plan.Mode != StopCopy {
 		d.plan.Omissions = d.offer.Omissions
 	}
-	d.plan.Chunks = d.offer.Chunks
+	d.plan.Chunks, d.plan.Terms.Restart = d.offer.Chunks, ahead.Plan.Terms.Restart
 	d.plan.Preserves = ahead.Facts.Host.Preserves.Intersect(d.offer.Preserves)
 	d.plan.Standby = ""
 	if d.plan.memory().Ahead { // otherwise the pod would be frozen while its memory is compared

@@ -8,16 +8,30 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
+// judgeFacts is judge for preflight, which also decides whether the pod restarts.
+func (p *Preflight) judgeFacts() (warnings []string, refusals []Refusal) {
+	allowed := p.Plan.Terms.Restart && p.Offer.Restarts
+	p.Plan.Terms.Restart = false
+	if warnings, refusals = p.judge(p.Facts.Harms, p.Facts.Uses); len(refusals) == 0 || !allowed {
+		return warnings, refusals
+	}
+	p.Plan.Terms.Restart = true
+	return p.judge(p.Facts.Harms, p.Facts.Uses)
+}
+
 // judge sorts out the harms that this move would do, and the uses that an older agent or an unpatched CRIU would lose.
 func (p *Preflight) judge(harms []preserve.Harm, uses []preserve.Use) (warnings []string, refusals []Refusal) {
 	add := func(node string, h preserve.Harm) {
-		if p.Plan.Terms.Accepts(h.Name) {
-			warnings = append(warnings, fmt.Sprintf("%s (accepted: %s)", h.Reason, h.Name))
-		} else {
-			refusals = append(refusals, Refusal{Node: node, Reason: h.Reason, Cure: p.Plan.remedies(h), Name: string(h.Name)})
+		switch {
+		case p.Plan.Terms.Accepts(h.Name):
+			warnings = append(warnings, h.AsAccepted())
+		case p.Plan.Terms.Restart && !h.InLayer:
+			warnings = append(warnings, h.Reason+" (avoided: the containers restart at the target, and keep only their volumes)")
+		default:
+			refusals = append(refusals, Refusal{Node: node, Reason: h.Reason, Cure: p.remedies(h), Name: string(h.Name)})
 		}
 	}
-	for _, h := range preserve.Done(harms, p.renumbered()) {
+	for _, h := range preserve.Done(harms, preserve.Changes{Device: p.renumbered(), Births: p.reborn()}) {
 		if h.Dir == "" {
 			add(p.Plan.Source, h)
 		} else { // another target may keep the number
@@ -53,17 +67,44 @@ func (p *Preflight) renumbered() (dirs []string) {
 	return dirs
 }
 
+// reborn returns the directories whose files can't keep their birth times at the target.
+func (p *Preflight) reborn() (dirs []string) {
+	for dir := range p.Facts.Numbered {
+		if !slices.Contains(p.Offer.KeepsBirths, dir) {
+			dirs = append(dirs, dir)
+		}
+	}
+	return dirs
+}
+
 // remedies returns what a user can do about a harm, one way per line.
-func (p Plan) remedies(h preserve.Harm) string {
-	move := fmt.Sprintf("drover migrate %s --to %s", p.Pod.Name, p.Target)
+func (p *Preflight) remedies(h preserve.Harm) string {
+	move := fmt.Sprintf("drover migrate %s --to %s", p.Plan.Pod.Name, p.Plan.Target)
 	ways := []string{
 		h.Fix, "to restart the pod there with its files: " + move + " --restart",
 		fmt.Sprintf("to accept this: %s --accept %s, or the annotation %s: %[2]s", move, h.Name, preserve.AcceptAnnotation),
 	}
-	if p.Pod.Kubernetes != nil {
-		ways = []string{h.Fix, fmt.Sprintf("to accept this, annotate the pod with %s=%s", preserve.AcceptAnnotation, h.Name)}
+	if p.Plan.Pod.Kubernetes != nil {
+		ways = p.kubernetesRemedies(h)
 	}
 	return strings.TrimPrefix(strings.Join(ways, "\n"), "\n")
+}
+
+func (p *Preflight) kubernetesRemedies(h preserve.Harm) []string {
+	if h.Name == preserve.SQLite || h.Name == preserve.Dovecot {
+		h.Fix = "" // no volume of a kubelet's pod keeps its device number
+	}
+	restart := "annotate the pod with " + preserve.RestartAnnotation + "=true"
+	if h.InLayer {
+		restart = "keep such files on a volume, and " + restart
+	}
+	if !p.Offer.Restarts {
+		restart = "upgrade drover on " + p.Plan.Target + ", and " + restart
+	}
+	return []string{
+		h.Fix, "to restart its containers there with their volumes, " + restart,
+		fmt.Sprintf("to accept this, annotate the pod with %s=%s", preserve.AcceptAnnotation, h.Name),
+	}
 }
 
 // warn adds warnings to the running step and to the move's report.

@@ -19,6 +19,7 @@ type Checkpoint struct {
 	Record     Record                // container history for the next node
 	Cgroups    bool                  // the containers see their cgroups, so the next node must mount them too
 	Apart      []string              // command prefix for a process that must outlive the agent
+	SubPaths   []runc.SubPath        // of those containers
 }
 
 // ContainerCheckpoint holds what is needed to dump one container.
@@ -96,6 +97,9 @@ func (r *Runtime) Checkpoint(uid string) (Checkpoint, error) {
 		external, err := r.external(s, container, one.Pid)
 		if err != nil {
 			return Checkpoint{}, err
+		}
+		if err := r.eachSubPath(s, container, func(m runc.SubPath) error { c.SubPaths = append(c.SubPaths, m); return nil }); err != nil {
+			return Checkpoint{}, r.redact(uid, one.Name, err)
 		}
 		c.Cgroups = c.Cgroups || external[runc.CgroupPoint] != ""
 		c.Containers = append(c.Containers, ContainerCheckpoint{

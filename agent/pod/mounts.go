@@ -89,17 +89,17 @@ func (r *Runtime) prepareStart(s Spec, c Container) error {
 			}
 		}
 	}
-	if err := r.bindSubPaths(s, c); err != nil {
+	if err := r.eachSubPath(s, c, runc.SubPath.Bind); err != nil {
 		return err
 	}
 	return r.makeNestedMountPoints(s, c)
 }
 
-// bindSubPaths stages a container's subPath mounts in a directory that the agent owns. Passing runc a path would be
+// eachSubPath visits a container's subPath mounts. They are staged in a directory that the agent owns. Passing runc a path would be
 // unsafe: between the check and the mount, another container could swap in a symbolic link and expose the host's files.
-func (r *Runtime) bindSubPaths(s Spec, c Container) error {
+func (r *Runtime) eachSubPath(s Spec, c Container, visit func(runc.SubPath) error) error {
 	containerSpec, err := s.containerSpec(c)
-	if err != nil {
+	if err != nil || !slices.ContainsFunc(containerSpec.VolumeMounts, hasSubPath) {
 		return err
 	}
 	if s, err = r.asStarted(s, c.Name); err != nil {
@@ -118,7 +118,8 @@ func (r *Runtime) bindSubPaths(s Spec, c Container) error {
 		if s.Manifest.isProjected(m.Name) {
 			dir, name = r.pod(s.UID).inputs(), pinnedName(c.Name, i)
 		}
-		if err := runc.BindSubPath(dir, name, r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))); err != nil {
+		at := r.pod(s.UID).subPath(c.Name, strconv.Itoa(i))
+		if err := visit(runc.SubPath{Container: c.Name, Index: i, Point: m.MountPath, Dir: dir, Name: name, At: at}); err != nil {
 			return fmt.Errorf("path %s of volume %s: %w", m.SubPath+m.SubPathExpr, v.Name, err)
 		}
 	}

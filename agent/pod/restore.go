@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // Restore holds what is needed to restore a pod.
@@ -67,13 +68,16 @@ func (r *Runtime) Restore(ctx context.Context, s Spec, record Record) (Restore, 
 
 // BindSubPaths stages the subPath mounts of the containers being restored. Call it after all files have arrived,
 // because a subPath may be a file.
-func (r *Runtime) BindSubPaths(of Restore) error {
+func (r *Runtime) BindSubPaths(of Restore) error { return r.BindSubPathsWith(of, runc.SubPath.Bind) }
+
+// BindSubPathsWith is BindSubPaths for a caller that makes each mount itself.
+func (r *Runtime) BindSubPathsWith(of Restore, bind func(runc.SubPath) error) error {
 	s, err := r.spec(of.UID)
 	if err != nil {
 		return err
 	}
 	for _, c := range of.Containers {
-		if err := r.bindSubPaths(s, s.container(c.Name)); err != nil {
+		if err := r.eachSubPath(s, s.container(c.Name), bind); err != nil {
 			return fmt.Errorf("restoring pod %s: container %s: %w", s.Name, c.Name, r.redact(s.UID, c.Name, err))
 		}
 	}

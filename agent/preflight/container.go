@@ -29,6 +29,8 @@ type process struct {
 	status     status
 	parent     *process // nil for the init process
 	ownMountNS bool     // it has its own mount namespace
+
+	files map[string][]int // its descriptors of regular files, by path
 }
 
 // openContainer finds a container's processes. It refuses those that don't descend from the init process: CRIU would not dump
@@ -92,7 +94,7 @@ func (c *container) read(pid int) (*process, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &process{container: c, pid: pid, nsPID: pid, name: s["Name"], status: s}
+	p := &process{container: c, pid: pid, nsPID: pid, name: s["Name"], status: s, files: map[string][]int{}}
 	if ids := s.pids("NSpid"); len(ids) > c.level {
 		p.nsPID = ids[c.level]
 	}

@@ -57,6 +57,8 @@ func (sc *scanner) checkDescriptor(p *process, d descriptor) error {
 		switch n, _ := fmt.Sscanf(d.link, "/proc/%d/task/%d", &pid, &tid); {
 		case n == 2 && pid != tid:
 			sc.relies(p, preserve.ProcFiles)
+		case f.is(unix.S_IFREG):
+			p.files[d.link] = append(p.files[d.link], d.fd)
 		case f.is(unix.S_IFIFO):
 			sc.relies(p, preserve.NamedPipes)
 		case f.is(unix.S_IFDIR):

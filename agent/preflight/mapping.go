@@ -2,12 +2,15 @@ package preflight
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // mapped identifies a mapped file as /proc/PID/maps does.
@@ -74,6 +77,7 @@ func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
 	if strings.HasPrefix(m.path, "/SYSV") { // as the kernel names it (ipc/shm.c)
 		p.container.attached = p
 	}
+	sc.checkRecordLocks(p, m.path)
 	link := fmt.Sprintf("/proc/%d/map_files/%s", p.pid, addresses)
 	switch {
 	case isInternal(m.path) && m.dev != fmt.Sprintf("%02x:%02x", unix.Major(sc.shmem), unix.Minor(sc.shmem)):
@@ -94,7 +98,21 @@ func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
 	if err != nil {
 		return err
 	}
+	// An overlay maps the file below it, and not the one that has the locks. Anonymous memory never had a descriptor.
+	if p.container.mounts[f.mount].kind != "overlay" && (f.dev != sc.shmem || strings.HasPrefix(m.path, "/memfd:")) {
+		sc.report.MapsFiles = true
+	}
 	return sc.checkFile(p, f, m.path, link)
+}
+
+// checkRecordLocks finds a POSIX lock on a mapped file, which an unpatched CRIU releases.
+func (sc *scanner) checkRecordLocks(p *process, path string) {
+	for _, fd := range p.files[path] {
+		if info, _ := p.fdinfo(fd); bytes.Contains(info, []byte(" POSIX ")) {
+			sc.relies(p, preserve.MappedLocks)
+		}
+	}
+	delete(p.files, path) // a file has many mappings
 }
 
 // countHuge counts a mapping of huge pages as CRIU restores it: once if it is shared, and otherwise for each process. A restore

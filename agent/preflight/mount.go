@@ -9,6 +9,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
 // mount is one mount of a container (proc_pid_mountinfo(5)).
@@ -69,6 +71,7 @@ func (sc *scanner) checkMounts(c *container) {
 		if m.kind == "mqueue" {
 			sc.checkQueues(c, m)
 		}
+		sc.checkReplaced(c, m)
 		const fix = "unmount it, or make it a volume of the pod"
 		switch {
 		case c.migrates(m):
@@ -82,6 +85,16 @@ func (sc *scanner) checkMounts(c *container) {
 		if m.master != "" && !c.any(func(o mount) bool { return o.shared == m.master }) && !c.migrates(m) {
 			sc.refuseContainer(c, "make the mount private (mount --make-private)", "it receives the host's mounts under %s", m.point)
 		}
+	}
+}
+
+// checkReplaced finds a deleted file that the pod has mounted by itself. CRIU mounts an empty one (criu/mount.c, do_bind_mount).
+func (sc *scanner) checkReplaced(c *container, m mount) {
+	if !strings.HasSuffix(m.root, "//deleted") {
+		return
+	}
+	if f, err := statFile(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point)); err == nil && f.is(unix.S_IFREG) && f.length > 0 {
+		sc.harm(nil, preserve.Finding(preserve.ReplacedMounts), "", "container %s has mounted a file at %s that is now replaced or deleted: its content would be lost", c.Name, m.point)
 	}
 }
 

@@ -87,6 +87,8 @@ type Report struct {
 	// TalksToItself means that the pod has connections to itself, or may well have some when it is frozen.
 	TalksToItself bool
 	Listens       bool // the pod has a TCP listener
+	// MapsFiles means that a process has a mapping that can hold a lock without a descriptor.
+	MapsFiles bool
 	// Watched lists, by container, the watched files that CRIU finds only if it is given their paths.
 	Watched map[string][]string
 	Took    time.Duration

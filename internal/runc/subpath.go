@@ -15,8 +15,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BindSubPath bind-mounts a path within dir at another place. If the path does not exist, it is created as a directory.
-func BindSubPath(dir, name, at string) error {
+// SubPath is a container's mount of a part of a volume.
+type SubPath struct {
+	Container string
+	Index     int    // among the container's volume mounts
+	Point     string // in the container
+	Dir       string // the volume; "" if a move does not copy it
+	Name      string // within Dir
+	At        string // where it is bind-mounted on the host, for the runtime
+}
+
+// ID identifies the mount within its pod, on every node.
+func (s SubPath) ID() string { return fmt.Sprint(s.Container, "/", s.Index) }
+
+// Names reports whether Name leads to a file.
+func (s SubPath) Names(file *unix.Stat_t) bool {
+	part, err := openBeneath(s.Dir, s.Name, unix.O_PATH)
+	if err != nil {
+		return false
+	}
+	defer part.Close()
+	var st unix.Stat_t
+	return unix.Fstat(int(part.Fd()), &st) == nil && st.Dev == file.Dev && st.Ino == file.Ino
+}
+
+// Bind makes the mount on the host. If Name does not exist, it is created as a directory.
+func (s SubPath) Bind() error {
+	dir, name, at := s.Dir, s.Name, s.At
 	part, err := openBeneath(dir, name, unix.O_PATH)
 	if errors.Is(err, os.ErrNotExist) {
 		if err = mkdirBeneath(dir, name); err == nil {

@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
-		leftName, updateName, offlineName, quotaName, standbyName,
+		leftName, updateName, offlineName, quotaName, standbyName, sqliteName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -134,6 +134,7 @@ var (
 	emptyName   = testlab.Name("empty")
 	quotaName   = testlab.Name("quota")
 	standbyName = testlab.Name("standby")
+	sqliteName  = testlab.Name("sqlite")
 	rebootName  = testlab.Name("reboot")
 )
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/workload"
 )
 
 // shop opens a database on its volume once the file "open" is there, and adds a row for each of its starts.
@@ -24,12 +26,12 @@ db.executescript("create table if not exists starts (n); insert into starts valu
 open("/disk/starts", "w").write("%d %s" % (db.execute("select count(*) from starts").fetchone() + db.execute("pragma integrity_check").fetchone()))
 time.sleep(1e6)`
 
-func (m *mesh) runShop(t *testing.T, name, annotations string) {
+func (m *mesh) runShop(t *testing.T, name, annotations string, sidecars ...string) {
 	t.Helper()
 	m.loadPython(t)
 	m.run(t, "fra", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {name: %s, annotations: {%s}}, spec: {terminationGracePeriodSeconds: 0,
-		containers: [{name: main, image: python, command: [python3, -c, %q], volumeMounts: [{name: v, mountPath: /disk}]}],
-		volumes: [{name: v, persistentVolumeClaim: {claimName: %[1]s}}]}}`, name, annotations, shop))
+		containers: [{name: main, image: python, command: [python3, -c, %q], volumeMounts: [{name: v, mountPath: /disk}]}, %s],
+		volumes: [{name: v, persistentVolumeClaim: {claimName: %[1]s}}]}}`, name, annotations, shop, strings.Join(sidecars, ", ")))
 	m.removeWithVolume(t, name, name)
 }
 
@@ -90,6 +92,27 @@ func TestSQLiteIsRefusedAndEachRemedyWorks(t *testing.T) {
 	t.Log(restored, m.do(t, "ams", "pod", "get", "shop"))
 	require.Contains(t, restored, "it has restarted on those files, without its memory, because "+reason)
 	m.awaitShop(t, "fra", "shop", 2)
+}
+
+// The Redis beside the database has a client that draws the pod to nyc.
+func TestNeitherARebalanceNorAnAlarmMovesSQLite(t *testing.T) {
+	const reason = "has the SQLite database /disk/shop.db open"
+	m := beginFresh(t, sqliteName, 0)
+	m.runShop(t, "shop", "drover.dev/evacuate: auto", `{name: cache, image: redis, command: [redis-server, --protected-mode, "no", --save, ""]}`)
+	m.openShop(t, "shop")
+	client, err := workload.NewCounter(t.Context(), m.Dialer("nyc"), net.JoinHostPort(m.awaitSettled(t, "shop").Address, "6379"))
+	require.NoError(t, err)
+	client.Start()
+	m.awaitOutput(t, "ams", "shop +fra +nyc", "rebalance")
+	stdout, stderr, exit := m.drover(t, "ams", "rebalance", "--apply")
+	require.NotZero(t, exit)
+	require.Contains(t, stdout+stderr, reason)
+
+	m.do(t, "fra", "node", "signal", "fra", "ups")
+	m.awaitOutput(t, "ams", "EvacuationFailed .*"+reason, "events")
+	m.do(t, "fra", "node", "signal", "fra", "ups", "--clear")
+	require.Equal(t, "fra", m.awaitSettled(t, "shop").Node)
+	m.requireUnharmed(t, client)
 }
 
 // The lost host frees the device number, as if the sites did not share a kernel.

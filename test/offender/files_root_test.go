@@ -90,8 +90,8 @@ func pipes() error {
 	return nil
 }
 
-// closedButPolled polls a pipe that only a child of it still has.
-func closedButPolled() error {
+// closedButPolled polls a pipe that only a child of it still has, unless it removes that from the set first.
+func closedButPolled(remove bool) error {
 	var fds [2]int
 	set, err := unix.EpollCreate1(0)
 	if err := errors.Join(err, unix.Pipe(fds[:])); err != nil {
@@ -100,7 +100,10 @@ func closedButPolled() error {
 	if err := unix.EpollCtl(set, unix.EPOLL_CTL_ADD, fds[0], &unix.EpollEvent{Events: unix.EPOLLIN}); err != nil {
 		return err
 	}
-	return errors.Join(fork(0), unix.Close(fds[0]))
+	if err = fork(0); err == nil && remove {
+		err = unix.EpollCtl(set, unix.EPOLL_CTL_DEL, fds[0], nil)
+	}
+	return errors.Join(err, unix.Close(fds[0]))
 }
 
 func deleted(size int64) error {

@@ -5,6 +5,7 @@ package offender
 import (
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"strings"
 	"testing"
@@ -46,7 +47,7 @@ func demanding() error {
 	semaphores, _, errno := unix.Syscall(unix.SYS_SEMGET, unix.IPC_PRIVATE, 1, 0o600)
 	raise := [3]int16{0, 1, 0} // struct sembuf
 	_, _, errno2 := unix.Syscall(unix.SYS_SEMOP, semaphores, uintptr(unsafe.Pointer(&raise)), 1)
-	return errors.Join(err, err2, err3, result(errno), result(errno2),
+	return errors.Join(err, err2, err3, result(errno), result(errno2), lockedMapping(),
 		unix.EpollCtl(set, unix.EPOLL_CTL_ADD, timer, &unix.EpollEvent{Events: unix.EPOLLONESHOT}),
 		unix.TimerfdSettime(timer, unix.TFD_TIMER_ABSTIME|unix.TFD_TIMER_CANCEL_ON_SET, &unix.ItimerSpec{}, nil),
 		unix.Pipe(pipe[:]), unix.Fchown(pipe[0], 1000, 1000), unix.Setxattr("/dev/shm", "system.posix_acl_default", acl, 0),
@@ -78,6 +79,31 @@ tc -n %[1]s qdisc add dev lo root pfifo`, p.netns, c.init)
 		require.Contains(t, strings.Join(report.Warnings, "\n"), part)
 	}
 	require.Len(t, report.Warnings, len(want))
+
+	// The remedies that the findings recommend.
+	shell(t, `nsenter --ipc --target %[2]d unshare --mount sh -c 'echo 0 >/proc/sys/kernel/shm_rmid_forced; mount -t mqueue none %[3]s; rm %[3]s/queue'
+ip -n %[1]s address del 192.0.2.2/32 dev lo; ip -n %[1]s route flush table 7; ip -n %[1]s rule del priority 9`, p.netns, c.init, t.TempDir())
+	left := p.look(t).Harms
+	require.Len(t, left, 1)
+	require.Empty(t, left[0].Fix)
+}
+
+func replacedMount() error {
+	return errors.Join(os.WriteFile("/source", []byte("old"), 0o600), os.WriteFile("/shown", nil, 0o600),
+		unix.Mount("/source", "/shown", "", unix.MS_BIND, ""), os.Remove("/source"))
+}
+
+func TestAPodsOwnMountOfADeletedFile(t *testing.T) {
+	t.Parallel()
+	p := newPod(t)
+	p.run(t, "app", "replaced mount", mighty())
+	require.Regexp(t, "replaced-mount container app has mounted a file at /shown", fmt.Sprint(p.look(t).Harms))
+}
+
+func lockedMapping() error {
+	fd, err := unix.Open("/index", unix.O_CREAT|unix.O_RDWR, 0o600)
+	_, err2 := unix.Mmap(fd, 0, 1, unix.PROT_READ, unix.MAP_SHARED)
+	return errors.Join(err, err2, unix.FcntlFlock(uintptr(fd), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
 }
 
 func TestStateThatNeedsPatches(t *testing.T) {
@@ -91,7 +117,7 @@ func TestStateThatNeedsPatches(t *testing.T) {
 		return all
 	}
 	idle, found := kinds("idle"), kinds("demanding")
-	for _, kind := range []string{"event-descriptors", "inode-owners", "process-settings", "semaphore-undo", "system-v-state", "timers", "tmpfs-attributes"} {
+	for _, kind := range []string{"event-descriptors", "inode-owners", "mapped-lock", "process-settings", "semaphore-undo", "system-v-state", "timers", "tmpfs-attributes"} {
 		require.Contains(t, found, kind)
 		require.NotContains(t, idle, kind)
 	}

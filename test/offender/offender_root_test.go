@@ -173,7 +173,7 @@ func inside(t *testing.T, pid int) int {
 func TestClean(t *testing.T) {
 	for _, role := range []string{
 		"idle", "clean", "packet socket", "raw socket", "watch", "deleted names", "fanotify", "tmpfs", "bind mount of its own", "workers",
-		"adopted by the first process", "socket with a symbolic link",
+		"adopted by the first process", "socket with a symbolic link", "removed, then closed",
 	} {
 		t.Run(role, func(t *testing.T) {
 			p := newPod(t)

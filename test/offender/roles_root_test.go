@@ -87,7 +87,9 @@ func roles() map[string]func() error {
 		"pipes":                pipes,
 		"alarm clock":          func() error { _, err := unix.TimerfdCreate(unix.CLOCK_BOOTTIME_ALARM, 0); return err },
 		"deadline":             deadline,
-		"closed but polled":    closedButPolled,
+		"closed but polled":    func() error { return closedButPolled(false) },
+		"removed, then closed": func() error { return closedButPolled(true) },
+		"replaced mount":       replacedMount,
 		"first thread ended":   firstThreadEnded,
 		"large deleted file":   func() error { return deleted(1100 << 20) },
 		"tmpfs": func() error {

@@ -22,7 +22,10 @@ func (ck *Checker) checkIdentity(out *findings, p migrate.Plan, f migrate.Facts)
 		if err := inodes.UsableFor(dir.Path); err != nil {
 			out.warn("%s can't keep the inode numbers in %s, so a program that remembers them sees other files: %v", ck.Node.Name, dir.Name, err)
 			out.offer.Renumbered = append(out.offer.Renumbered, dir.Name)
-		} else if device != 0 && device != inodes.Device(dir.Path) && p.Source != p.Target { // a local copy is removed first, which frees its device
+			continue
+		}
+		out.offer.KeepsBirths = append(out.offer.KeepsBirths, dir.Name)
+		if device != 0 && device != inodes.Device(dir.Path) && p.Source != p.Target { // a local copy is removed first, which frees its device
 			changed = append(changed, dir.Name)
 		}
 	}

@@ -128,10 +128,10 @@ const restartsBecause = "a restore restarts the pod on its files, without its me
 
 // harmWarnings says what the harms mean for a restore on any node.
 func harmWarnings(harms []preserve.Harm, accepted preserve.Accepted) (lines []string) {
-	for _, h := range preserve.Done(harms, nil) {
-		line := fmt.Sprintf("%s (accepted: %s)", h.Reason, h.Name)
+	for _, h := range preserve.Done(harms, preserve.Changes{}) {
+		line := h.AsAccepted()
 		if !accepted.Has(h.Name) {
-			accept := fmt.Sprintf("to resume it all the same, annotate it with %s: %s", preserve.AcceptAnnotation, h.Name)
+			accept := fmt.Sprintf("to let later checkpoints resume all the same, annotate it with %s: %s", preserve.AcceptAnnotation, h.Name)
 			line = fmt.Sprintf("%s%s (%s)", restartsBecause, h.Reason, strings.TrimPrefix(h.Fix+"; "+accept, "; "))
 		}
 		lines = append(lines, strings.ReplaceAll(line, "\n", " "))

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // Phase is what a pod is doing.
@@ -39,6 +40,7 @@ type Settings struct {
 	Budget             time.Duration // the downtime budget
 	FileIdentity       string        // see package identity
 	Accept             preserve.Accepted
+	Restart            bool             // see [preserve.RestartAnnotation]
 	MemoryLimits       map[string]int64 // in bytes, for each container that has one
 }
 
@@ -49,8 +51,9 @@ type Layout struct {
 	Containers  []Container       // those that have a process, in the manifest's order
 	Tmpfs       map[string]string // in-memory directories, by names that are the same on every node
 	History     History
-	SeesCgroups bool     // the containers have their cgroups mounted
-	Detach      []string // command prefix that runs a program where it outlives the agent
+	SeesCgroups bool           // the containers have their cgroups mounted
+	Detach      []string       // command prefix that runs a program where it outlives the agent
+	SubPaths    []runc.SubPath // of Containers
 }
 
 // Container is what a dump needs to know about one container.

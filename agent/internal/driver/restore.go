@@ -3,6 +3,7 @@ package driver
 import (
 	"context"
 
+	"github.com/drover-mesh/drover/internal/runc"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -40,7 +41,8 @@ type Restore interface {
 	// Tmpfs returns the pod's in-memory directories as in [Layout], for the agent to fill.
 	Tmpfs() map[string]string
 	// Bind makes the last mounts. The agent calls it when all files are in place, just before CRIU reads the images.
-	Bind() error
+	// It leaves each subPath of a volume that has moved to bind.
+	Bind(bind func(runc.SubPath) error) error
 }
 
 // EarlyRestore is a restore that was staged before the dump. It has a bundle for each container that is not an init

@@ -22,7 +22,8 @@ func TestTheFreezeDoesNotSearchForDatabasesWithoutNeed(t *testing.T) {
 	}
 	require.Empty(t, numbered(identity.Off))
 	require.Len(t, numbered(identity.Keep), 2)
-	s.NoteDatabases("u", []identity.File{{Dir: data, SQLite: true}})
+	done := s.ShareSearch("u", func() ([]identity.File, error) { return []identity.File{{Dir: data, SQLite: true}}, nil })
 	require.Contains(t, numbered(""), "data")
-	require.Empty(t, s.databases, "a note is used once")
+	done()
+	require.Nil(t, s.sharedSearch("u"), "a search serves one dump")
 }

@@ -23,7 +23,7 @@ func (s *Syncer) PackIdle(ctx context.Context, w io.Writer, p state.Pod, dirs []
 		if err != nil {
 			return err
 		}
-		packer.numbered[dir.Name] = &numberedDir{layout: layout}
+		packer.numbered[dir.Name] = &numberedDir{layout: layout, births: !dir.IsRoot()}
 	}
 	return compress(w, func(z *zstd.Encoder) error { return packer.pack(ctx, z, dirs, inUse{}) })
 }

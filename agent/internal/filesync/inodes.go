@@ -15,12 +15,7 @@ import (
 
 // chooseNumbered finds the directories that must keep their inode numbers from this generation on. It runs for each generation,
 // because a pod can open a database at any time.
-func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) (err error) {
-	var databases []identity.File
-	var noted bool
-	if frozen {
-		databases, noted = p.syncer.takeDatabases(p.pod.UID)
-	}
+func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) error {
 	dirs = slices.DeleteFunc(slices.Clone(dirs), func(dir driver.Dir) bool { return p.numbered[dir.Name] != nil })
 	if len(dirs) == 0 {
 		return nil
@@ -32,49 +27,43 @@ func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) (err error) {
 		}
 		p.policy, p.numbered = identity.Policy(settings.FileIdentity), map[string]*numberedDir{}
 	}
-	if !noted {
-		if databases, err = p.policy.Databases(p.syncer.Driver, p.pod, dirs); err != nil {
-			return err
-		}
+	search := p.syncer.sharedSearch(p.pod.UID)
+	if search == nil || !frozen {
+		search = func() ([]identity.File, error) { return p.policy.Databases(p.syncer.Driver, p.pod, dirs) }
+	}
+	open, err := search()
+	if err != nil {
+		return err
 	}
 	for _, dir := range dirs {
-		if !p.policy.Keeps(dir, databases) {
+		if !p.policy.Keeps(dir, open) {
 			continue
 		}
 		layout, err := inodes.LayoutOf(dir.Path)
 		if err != nil {
 			return err
 		}
-		p.numbered[dir.Name] = &numberedDir{layout: layout}
+		p.numbered[dir.Name] = &numberedDir{layout: layout, births: p.policy.KeepsBirths(dir)}
 	}
 	return nil
 }
 
-// NoteDatabases records the databases that a pod has open just before its dump. The next generation of the frozen pod uses them
-// instead of searching its descriptors.
-func (s *Syncer) NoteDatabases(uid string, databases []identity.File) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.databases == nil {
-		s.databases = map[string][]identity.File{}
-	}
-	s.databases[uid] = databases
+// ShareSearch lets the generations of a frozen pod use the dump's search for open files instead of their own, until done is called.
+func (s *Syncer) ShareSearch(uid string, search func() ([]identity.File, error)) (done func()) {
+	s.searches.Store(uid, search)
+	return func() { s.searches.Delete(uid) }
 }
 
-// ForgetDatabases drops what was noted for a dump that failed.
-func (s *Syncer) ForgetDatabases(uid string) { s.takeDatabases(uid) }
-
-func (s *Syncer) takeDatabases(uid string) (databases []identity.File, noted bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	databases, noted = s.databases[uid]
-	delete(s.databases, uid)
-	return databases, noted
+func (s *Syncer) sharedSearch(uid string) func() ([]identity.File, error) {
+	stored, _ := s.searches.Load(uid)
+	search, _ := stored.(func() ([]identity.File, error))
+	return search
 }
 
 // numberedDir is a directory whose inode numbers are sent.
 type numberedDir struct {
 	layout inodes.Layout
+	births bool // birth times are sent too
 	begun  bool // a generation has had the numbers of all files
 }
 
@@ -83,7 +72,7 @@ func (n *numberedDir) describe(s *section, hints *volumes.Hints, last volumes.Ma
 	if n == nil {
 		return
 	}
-	s.Inodes, hints.KeepInodes = &n.layout, true
+	s.Inodes, hints.KeepInodes, hints.KeepBirths = &n.layout, true, n.births
 	if !n.begun {
 		last.Doubt(time.Time{})
 		hints.Open, n.begun = nil, true

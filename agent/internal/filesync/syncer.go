@@ -6,7 +6,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
-	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -28,8 +27,7 @@ type Syncer struct {
 	Quota   *storage.Quota
 	Log     *slog.Logger
 
-	mu        sync.Mutex
-	databases map[string][]identity.File // by pod uid; see NoteDatabases
+	searches sync.Map // by pod uid; see ShareSearch
 }
 
 // Sync flushes an incoming pod's files to disk. Call it before the source's copy is destroyed.

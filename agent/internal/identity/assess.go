@@ -39,7 +39,7 @@ func (p Policy) Assess(open []File, onDisk, inMemory []driver.Dir) (Report, erro
 		if !dir.IsRoot() && inodes.OnImage(dir.Path) {
 			r.Images[dir.Name] = inodes.Device(dir.Path)
 		}
-		places[dir] = place{keepsInode: layout.Has, keepsDevice: r.Images[dir.Name] != 0}
+		places[dir] = place{keepsInode: layout.Has, keepsDevice: r.Images[dir.Name] != 0, keepsBirth: p.KeepsBirths(dir)}
 	}
 	keepsAny := len(places) > 0
 	for _, dir := range inMemory {
@@ -63,6 +63,7 @@ func (p Policy) Assess(open []File, onDisk, inMemory []driver.Dir) (Report, erro
 type place struct {
 	keepsInode  func(uint64) bool // nil if it keeps no inode number
 	keepsDevice bool              // if the target has that device free
+	keepsBirth  bool              // if the target can
 	inMemory    bool
 }
 
@@ -70,7 +71,7 @@ type place struct {
 type change struct {
 	effect, fix string
 	harm        preserve.Finding // "" unless it breaks the program
-	ifDevice    string           // see [preserve.Harm.Dir]
+	ifDir       string           // see [preserve.Harm.Dir]
 	noticed     bool             // the pod shows that it cares
 }
 
@@ -94,7 +95,13 @@ func (r *Report) add(p Policy, open []File, places map[driver.Dir]place) {
 		reason := describe(affected[c]) + ": " + c.effect
 		switch {
 		case c.harm != "":
-			r.Harms = append(r.Harms, preserve.Harm{Name: c.harm, Reason: reason, Fix: c.fix, Dir: c.ifDevice})
+			h := preserve.Harm{Name: c.harm, Reason: reason, Fix: c.fix, Dir: c.ifDir}
+			for _, f := range affected[c] {
+				if !slices.Contains(h.In, f.Dir.Name) {
+					h.In, h.InLayer = append(h.In, f.Dir.Name), h.InLayer || f.Dir.IsRoot()
+				}
+			}
+			r.Harms = append(r.Harms, h)
 		case c.noticed:
 			r.Warnings = append(r.Warnings, reason+" ("+c.fix+")")
 		default:
@@ -126,7 +133,12 @@ func harmOf(f File, at place) change {
 	case "":
 		return change{}
 	case preserve.BirthTime:
-		return change{harm: c.harm, effect: "its birth time changes, and on Java 21 or newer Lucene then stops writing its index"}
+		if c.effect = "its birth time changes, and on Java 21 or newer Lucene then stops writing its index"; at.keepsBirth {
+			c.ifDir, c.fix = f.Dir.Name, "choose a node that has loop devices and the current drover"
+		}
+		return c
+	case preserve.WriteLease:
+		return change{harm: c.harm, effect: "copying it breaks the write lease, whose signal ends a program that does not expect it"}
 	case preserve.SQLite:
 		c.effect = "a connection that the process opens later ignores the locks of this one, which can corrupt the database"
 	default:
@@ -140,7 +152,7 @@ func harmOf(f File, at place) change {
 	case !at.keepsDevice:
 		c.effect = "its device number changes, so " + c.effect
 	default:
-		c.effect, c.ifDevice = "the target can't give "+f.Dir.Name+" the same device number, so "+c.effect, f.Dir.Name
+		c.effect, c.ifDir = "the target can't give "+f.Dir.Name+" the same device number, so "+c.effect, f.Dir.Name
 		c.fix = "choose a node that has loop devices, and does not share this one's kernel as the sites of a lab do"
 	}
 	return c
@@ -156,11 +168,16 @@ func (p Policy) changeOf(f File, at place, followed bool) change {
 	case at.keepsInode == nil && followed:
 		c.effect, c.fix = "its inode number changes, so a program that follows the log reads it again from the start", annotate
 	case at.keepsInode == nil:
-		c.effect = "its inode and device numbers change"
+		c.effect = "its inode and device numbers change, and its birth time"
 	case f.Deleted || !at.keepsInode(f.Inode):
 		c.effect = "its inode number changes, because it is deleted, was copied up from the image after a move, or has a very high number"
-	case !at.keepsDevice && !f.Log:
+	case f.Log:
+	case !at.keepsDevice && !at.keepsBirth:
+		c.effect = "its device number changes, and its birth time, so a program that compares them sees another file"
+	case !at.keepsDevice:
 		c.effect = "its device number changes, so a program that compares it sees another file"
+	case !at.keepsBirth:
+		c.effect = "its birth time changes"
 	}
 	return c
 }

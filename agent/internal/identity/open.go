@@ -33,11 +33,14 @@ type File struct {
 	Locked   bool
 	Log      bool // it is open only for appending
 	Deleted  bool
+	Leased   bool // for writing
 }
 
 // program returns the finding for a program that is known to compare the file's identity, or "".
 func (f File) program() preserve.Finding {
 	switch name := filepath.Base(f.Path); {
+	case f.Leased:
+		return preserve.WriteLease
 	case f.SQLite:
 		return preserve.SQLite
 	case f.Deleted:
@@ -118,6 +121,7 @@ func (f *finder) add(container string, pid int, fd string) error {
 	}
 	file.Path = strings.TrimSuffix(file.Path, " (deleted)")
 	leased := bytes.Contains(info, []byte(" LEASE ")) // opening the file would break the lease
+	file.Leased = bytes.Contains(info, []byte(" ACTIVE    WRITE "))
 	file.ReadOnly = flags&unix.O_ACCMODE == unix.O_RDONLY
 	file.SQLite = (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased && isSQLite(link, file.Path, st.Size)
 	if f.onlySQLite && !file.SQLite {

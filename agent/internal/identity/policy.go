@@ -27,6 +27,9 @@ func (p Policy) Keeps(dir driver.Dir, open []File) bool {
 	return p == Keep || inodes.OnImage(dir.Path) || slices.ContainsFunc(open, func(f File) bool { return f.SQLite && f.Dir == dir })
 }
 
+// KeepsBirths reports whether a directory on disk keeps the birth times of its files.
+func (p Policy) KeepsBirths(dir driver.Dir) bool { return p == Keep && !dir.IsRoot() }
+
 // InMemory returns a pod's tmpfs directories; see [driver.Layout].
 func InMemory(tmpfs map[string]string) (dirs []driver.Dir) {
 	for _, name := range slices.Sorted(maps.Keys(tmpfs)) {
@@ -35,14 +38,14 @@ func InMemory(tmpfs map[string]string) (dirs []driver.Dir) {
 	return dirs
 }
 
-// Highest returns the highest inode number to keep in a tmpfs, given the pod's open databases. Each number up to it lengthens
+// Highest returns the highest inode number to keep in a tmpfs, given the pod's open files. Each number up to it lengthens
 // the pause, whether or not a file has it.
-func (p Policy) Highest(tmpfs string, databases []File) (inode uint64) {
+func (p Policy) Highest(tmpfs string, open []File) (inode uint64) {
 	if p == Keep {
 		return criu.MaxTmpfsInode
 	}
-	for _, f := range databases {
-		if p != Off && f.Dir.Name == tmpfs && f.Inode <= criu.MaxTmpfsInode {
+	for _, f := range open {
+		if p != Off && f.SQLite && f.Dir.Name == tmpfs && f.Inode <= criu.MaxTmpfsInode {
 			inode = max(inode, f.Inode)
 		}
 	}

@@ -36,6 +36,7 @@ func TestAssess(t *testing.T) {
 		"late in a tmpfs":         {file: File{Dir: shm, SQLite: true, Inode: criu.MaxTmpfsInode + 1}, want: "sqlite: its inode number changes"},
 		"a mailbox":               {file: File{Dir: volume, Path: "/mail/dovecot.index.log"}, want: "dovecot: its inode number changes"},
 		"a search index":          {file: File{Dir: volume, Path: "/data/write.lock", Locked: true}, want: "birth-time: its birth time changes"},
+		"a write lease":           {file: File{Dir: volume, Leased: true}, want: "write-lease: copying it breaks"},
 		"turned off":              {policy: Off, file: File{Dir: volume, Locked: true}},
 		"turned off, with SQLite": {policy: Off, file: File{Dir: volume, SQLite: true}, want: "sqlite: its inode number changes"},
 		"annotated, deleted":      {policy: Keep, file: File{Dir: volume, Deleted: true, Inode: 99}, want: "note: its inode number changes", image: true},

@@ -47,7 +47,7 @@ func (d *Destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts
 		return migrate.Offer{}, err
 	}
 	if len(found.Refusals) > 0 { // nothing else may look at a description that the cluster has rejected
-		return migrate.Offer{Cgroups: true, Preserves: f.Host.Preserves, Refusals: refusalsOf(d.Node.Name, found)}, nil
+		return migrate.Offer{Cgroups: true, Restarts: true, Preserves: f.Host.Preserves, Refusals: refusalsOf(d.Node.Name, found)}, nil
 	}
 	more, err := checkHooks(ctx, d.Hooks, *p.Kubernetes, migrate.AsTarget)
 	if err != nil {
@@ -55,6 +55,7 @@ func (d *Destination) Check(ctx context.Context, p migrate.Plan, f migrate.Facts
 	}
 	found.Add(more)
 	offer, err := d.Target.Check(ctx, p, f)
+	offer.Restarts = true
 	offer.Refusals, offer.Warnings = append(offer.Refusals, refusalsOf(d.Node.Name, found)...), append(offer.Warnings, found.Warnings...)
 	return offer, err
 }
@@ -165,6 +166,11 @@ func (r guardedRestore) Resume(ctx context.Context) error {
 // Forget implements [migrate.Destination]. The pod runs here, and the mesh has completed the move.
 func (d *Destination) Forget(ctx context.Context, p migrate.Plan) error {
 	m := *p.Kubernetes
+	if p.Terms.Restart {
+		if err := d.Driver.KillRestored(m.UID); err != nil {
+			return err
+		}
+	}
 	// The pod is an ordinary one from here on, even if the API server is unreachable.
 	if err := errors.Join(d.Driver.Unprotect(m.UID), d.Attachments.Finish(ctx, m), finishHooks(ctx, d.Hooks, m, migrate.AsTarget, true)); err != nil {
 		return err

@@ -21,6 +21,7 @@ type podDriver interface {
 	Native(uid string) bool
 	CheckMove(m kube.Move) kube.Findings
 	Protect(m kube.Move) error
+	KillRestored(uid string) error
 	Unprotect(uid string) error
 	Expect(m kube.Move) error
 	Assign(m kube.Move) error

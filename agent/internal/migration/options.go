@@ -29,7 +29,7 @@ func options(manifests driver.Manifests, p state.Pod, o api.MoveOptions) (migrat
 		Budget:       cmp.Or(o.Budget, settings.Budget), Bandwidth: o.Bandwidth, Timeout: o.Timeout, Stall: o.Stall, FilesLast: o.FilesLast,
 	}
 	accepted := settings.Accept.With(preserve.Accepted(o.Accept))
-	terms.Accept = string(accepted)
+	terms.Accept, terms.Restart = string(accepted), settings.Restart
 	terms.Insists = o.Mode != "" || settings.Mode != "" || terms.Budget != 0 || terms.OnDivergence != "" && terms.OnDivergence != converge.AnswerFreeze
 	refused := &api.Error{Code: api.InvalidArgument, What: what}
 	if !slices.Contains(migrate.Modes(), mode) {

@@ -9,6 +9,9 @@ import (
 // AcceptAnnotation lists the findings that a pod's owner accepts. It is outside drover.dev/, where older agents would reject it.
 const AcceptAnnotation = "move.drover.dev/accept"
 
+// RestartAnnotation, if "true", lets a move restart the containers of a kubelet's pod where it would otherwise do a [Harm].
+const RestartAnnotation = "move.drover.dev/restart"
+
 // Finding names a kind of [Harm]. Users type these names, and checkpoints store them, so they never change.
 type Finding string
 
@@ -17,6 +20,7 @@ const (
 	SQLite          Finding = "sqlite"
 	Dovecot         Finding = "dovecot"
 	BirthTime       Finding = "birth-time"
+	WriteLease      Finding = "write-lease"
 	Landlock        Finding = "landlock"
 	ZeroCopy        Finding = "zerocopy"
 	MessageQueue    Finding = "message-queue"
@@ -27,7 +31,7 @@ const (
 
 // Findings returns all names that a user can accept. Some are those of a [Kind] that only some nodes keep.
 func Findings() []Finding {
-	all := []Finding{SQLite, Dovecot, BirthTime, Landlock, ZeroCopy, MessageQueue, SharedSegment, NetworkSetup, ThreadDirectory}
+	all := []Finding{SQLite, Dovecot, BirthTime, WriteLease, Landlock, ZeroCopy, MessageQueue, SharedSegment, NetworkSetup, ThreadDirectory}
 	for _, r := range rules() {
 		if r.harms {
 			all = append(all, Finding(r.kind))
@@ -42,13 +46,30 @@ type Harm struct {
 	Name   Finding `json:"name"`
 	Reason string  `json:"reason"`
 	Fix    string  `json:"fix,omitempty"`
-	// Dir, if set, names a volume. The harm is done only where that gets another device number.
+	// Dir, if set, names a volume. The harm is done only where that gets another device number or, for [BirthTime], other
+	// birth times.
 	Dir string `json:"dir,omitempty"`
+	// In names the directories of the files concerned, if any.
+	In []string `json:"in,omitempty"`
+	// InLayer means that one of them is a writable layer, which the kubelet drops when it restarts a container.
+	InLayer bool `json:"in_layer,omitempty"`
 }
 
-// Done returns the harms that are done if the named volumes get other device numbers, in a new slice.
-func Done(harms []Harm, renumbered []string) []Harm {
-	return slices.DeleteFunc(slices.Clone(harms), func(h Harm) bool { return h.Dir != "" && !slices.Contains(renumbered, h.Dir) })
+// AsAccepted formats the warning of a harm that the user has accepted.
+func (h Harm) AsAccepted() string { return fmt.Sprintf("%s (accepted: %s)", h.Reason, h.Name) }
+
+// Changes names the volumes whose files get another identity on a node.
+type Changes struct{ Device, Births []string }
+
+// Done returns the harms that are done with these changes, in a new slice.
+func Done(harms []Harm, c Changes) []Harm {
+	return slices.DeleteFunc(slices.Clone(harms), func(h Harm) bool {
+		changed := c.Device
+		if h.Name == BirthTime {
+			changed = c.Births
+		}
+		return h.Dir != "" && !slices.Contains(changed, h.Dir)
+	})
 }
 
 // Accepted is a list of findings, separated by commas.

@@ -9,12 +9,14 @@ const (
 	InodeOwners        Kind = "inode-owners"
 	Inotify            Kind = "inotify"
 	LoopbackTCP        Kind = "loopback-tcp"
+	MappedLocks        Kind = "mapped-lock"
 	NamedPipes         Kind = "named-pipes"
 	OpenPorts          Kind = "open-ports"
 	PassedStartupProbe Kind = "passed-startup-probe"
 	ProcFiles          Kind = "proc-files"
 	ProcessSettings    Kind = "process-settings"
 	RemappedPorts      Kind = "remapped-ports"
+	ReplacedMounts     Kind = "replaced-mount"
 	SemaphoreUndo      Kind = "semaphore-undo"
 	SidecarSockets     Kind = "sidecar-sockets"
 	SocketPaths        Kind = "socket-paths"
@@ -54,6 +56,7 @@ func rules() []rule {
 			kind: LoopbackTCP, modules: "the kernel module nf_tables",
 			what: "TCP connections within the pod", effect: "with data in transit, they are reset or the move fails",
 		},
+		{kind: MappedLocks, patch: "mapped-locks", harms: true, what: "a lock on a mapped file", effect: "it is lost, so another process can corrupt the file"},
 		{kind: NamedPipes, patch: "named-pipes", what: "a named pipe", effect: "without a writer, it reports a hang-up"},
 		{kind: OpenPorts, what: "a ping socket, or a port below 1024 without NET_BIND_SERVICE", effect: "it can't open another", target: true},
 		{kind: PassedStartupProbe, what: "a startup probe that has passed", effect: "it runs again, and may restart the container", target: true},
@@ -63,6 +66,7 @@ func rules() []rule {
 			what: "settings such as CPU affinity, I/O priority or timer slack", effect: "they are reset",
 		},
 		{kind: RemappedPorts, what: "connections to which its node has given another source port", effect: "they are reset", target: true},
+		{kind: ReplacedMounts, harms: true, what: "a subPath mount whose source was replaced", effect: "it shows another file"},
 		{
 			kind: SemaphoreUndo, patch: "process-settings", harms: true,
 			what: "System V semaphores in use", effect: "SEM_UNDO adjustments are lost, which can leave a lock taken forever",

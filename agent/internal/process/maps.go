@@ -14,7 +14,9 @@ import (
 // Mapping is a line of proc_pid_maps(5) that has a path.
 type Mapping struct {
 	addresses        string // 7f00-7f01
+	offset           string
 	Writable, Shared bool
+	Device           string // 08:01
 	Inode            uint64
 	Path             string // a newline appears as \012, and a deleted file ends in " (deleted)"
 }
@@ -32,10 +34,18 @@ func Mappings(pid int) ([]Mapping, error) {
 		}
 		if path := strings.TrimLeft(line, " "); strings.HasPrefix(path, "/") {
 			inode, _ := strconv.ParseUint(fields[4], 10, 64) // 0 on error, which matches no file
-			all = append(all, Mapping{fields[0], fields[1][1] == 'w', fields[1][3] == 's', inode, strings.TrimSuffix(path, "\n")})
+			all = append(all, Mapping{fields[0], fields[2], fields[1][1] == 'w', fields[1][3] == 's', fields[3], inode, strings.TrimSuffix(path, "\n")})
 		}
 	}
 	return all, err
+}
+
+// Position returns where the mapping starts in memory, and in its file.
+func (m Mapping) Position() (address, offset uint64) {
+	first, _, _ := strings.Cut(m.addresses, "-")
+	address, _ = strconv.ParseUint(first, 16, 64)
+	offset, _ = strconv.ParseUint(m.offset, 16, 64)
+	return address, offset
 }
 
 // MayStore reports whether the process can modify a file on disk through this mapping, now or after an mprotect. upper is the

@@ -34,6 +34,7 @@ type podDriver interface {
 	Await(ctx context.Context, m kube.Move) error
 	Assign(m kube.Move) error
 	Disturbed(uid string) bool
+	KillRestored(uid string) error
 	Unprotect(uid string) error
 }
 

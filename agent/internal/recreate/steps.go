@@ -123,6 +123,9 @@ func (j *job) dump(ctx context.Context) (err error) {
 	if err := d.Run(ctx, cutover.ShutEgress, func() error { return filesync.PackToFile(ctx, j.filesFile(), files.PackFrozen) }); err != nil {
 		return err
 	}
+	if err := j.noteRestart(d.Harms(), files.Skip); err != nil {
+		return err
+	}
 	return os.Symlink(j.imagesDir(), filepath.Join(j.workDir(), "images"))
 }
 
@@ -152,6 +155,7 @@ func (j *job) restore(ctx context.Context, reach func(point string)) error {
 	if err := j.Attachments.Load(ctx, j.move, j.imagesDir()); err != nil {
 		return err
 	}
+	j.plan.Terms.Restart = j.restarts()
 	r, err := j.Target.Restore(ctx, j.plan)
 	if err != nil {
 		return err
@@ -168,6 +172,11 @@ func (j *job) restore(ctx context.Context, reach func(point string)) error {
 func (j *job) release(ctx context.Context) error {
 	if _, err := j.Driver.Sandbox(j.move.UID); !errors.Is(err, driver.ErrNotFound) {
 		if err := j.Target.Release(ctx, j.plan); err != nil {
+			return err
+		}
+	}
+	if j.restarts() {
+		if err := j.Driver.KillRestored(j.move.UID); err != nil {
 			return err
 		}
 	}

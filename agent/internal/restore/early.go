@@ -282,7 +282,7 @@ func (rs *Restorer) continueEarly(ctx context.Context, p migrate.Plan, early *ea
 	if err := rs.unpackTmpfs(p, early.pod, workDirs); err != nil {
 		return out, err
 	}
-	if err := early.pod.Bind(); err != nil {
+	if out.subPaths, err = rs.bind(p, early.pod); err != nil {
 		return out, err
 	}
 	if out.sockets, err = rs.prepareSockets(ctx, p, early.pod, early.netns, workDirs); err != nil {

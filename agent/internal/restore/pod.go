@@ -13,6 +13,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
+	"github.com/drover-mesh/drover/agent/internal/subpath"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
 )
@@ -26,11 +27,12 @@ const maxJSONSize = 8 << 20
 // runs. So an agent that finds the first container waiting may destroy all of them, and one that finds that it ran resumes the
 // rest.
 type podRestore struct {
-	parts   []*criu.Restore
-	names   []string // the container of each part
-	sockets *sockets.Restore
-	finish  func() error // completes what CRIU does not restore, once all containers are restored
-	check   func() error // verifies that all memory is here; nil if the memory is in the images
+	parts    []*criu.Restore
+	names    []string // the container of each part
+	sockets  *sockets.Restore
+	subPaths *subpath.Restore
+	finish   func() error // completes what CRIU does not restore, once all containers are restored
+	check    func() error // verifies that all memory is here; nil if the memory is in the images
 	// allow returns nil once this node's lease allows the pod to run.
 	allow func(ctx context.Context) error
 }
@@ -111,7 +113,7 @@ func (r podRestore) Wait(ctx context.Context) error {
 		}
 		checked <- r.check()
 	}()
-	if err := errors.Join(r.each(func(p *criu.Restore) error { return p.Restored(ctx) }), <-checked); err != nil {
+	if err := errors.Join(r.each(func(p *criu.Restore) error { return p.Restored(ctx) }), <-checked, r.subPaths.Finish()); err != nil {
 		return err
 	}
 	return errors.Join(r.sockets.Finish(ctx), r.finish())

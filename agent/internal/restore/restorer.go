@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/process"
 	"github.com/drover-mesh/drover/agent/internal/sockets"
+	"github.com/drover-mesh/drover/agent/internal/subpath"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pager/store"
 	"github.com/drover-mesh/drover/agent/pager/sysv"
@@ -53,6 +54,13 @@ func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restor
 	if err := readJSON(filepath.Join(dir, "images", driver.HistoryImage), &history); err != nil {
 		return nil, fmt.Errorf("reading the container history: %w", err)
 	}
+	for _, c := range history.Containers {
+		if c.Live && p.Terms.Restart {
+			if err := criu.LeaveStopped(filepath.Join(dir, "images", filepath.Base(c.Name))); err != nil {
+				return nil, err
+			}
+		}
+	}
 	early := rs.early.take(p.ID)
 	if !early.matches(history) {
 		// An unused early restore has restored nothing. It leaves no sockets, so the held packets can stay.
@@ -69,7 +77,7 @@ func (rs *Restorer) Restore(ctx context.Context, p migrate.Plan) (migrate.Restor
 	out, err := rs.begin(ctx, p, early, history)
 	if err != nil {
 		out.sockets.Close()
-		return nil, errors.Join(err, early.cancel(context.WithoutCancel(ctx)))
+		return nil, errors.Join(err, out.subPaths.Finish(), early.cancel(context.WithoutCancel(ctx)))
 	}
 	out.finish = func() error {
 		if err := errors.Join(rs.Driver.Finish(p.Pod.UID), rs.removeSegments(p, history.IPC)); err != nil {
@@ -123,7 +131,7 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 	if err := rs.unpackTmpfs(p, r, workDirs); err != nil {
 		return out, err
 	}
-	if err := r.Bind(); err != nil {
+	if out.subPaths, err = rs.bind(p, r); err != nil {
 		return out, err
 	}
 	if out.sockets, err = rs.prepareSockets(ctx, p, r, netns, workDirs); err != nil {
@@ -142,6 +150,15 @@ func (rs *Restorer) startRestore(ctx context.Context, p migrate.Plan, r driver.R
 		out.parts = append(out.parts, part)
 	}
 	return out, nil
+}
+
+// bind makes the last mounts of a restore.
+func (rs *Restorer) bind(p migrate.Plan, r driver.Restore) (*subpath.Restore, error) {
+	subPaths, err := subpath.Load(filepath.Join(rs.Node.MoveDir(p.ID), "images"))
+	if err != nil {
+		return nil, err
+	}
+	return subPaths, r.Bind(subPaths.Bind)
 }
 
 // prepareSockets prepares the connections within the pod, which the CRIU of one container can't restore.

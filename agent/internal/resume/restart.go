@@ -26,13 +26,16 @@ func (rs *Resumer) harm(pod state.Pod, c checkpoint.Checkpoint) (string, error) 
 	if err := errors.Join(settingsErr, err); err != nil {
 		return "", err
 	}
-	var renumbered []string
+	var changes preserve.Changes
 	for _, dir := range dirs {
 		if !inodes.OnImage(dir.Path) || inodes.Device(dir.Path) != needs.Numbered[dir.Name] {
-			renumbered = append(renumbered, dir.Name)
+			changes.Device = append(changes.Device, dir.Name)
+		}
+		if !inodes.OnImage(dir.Path) {
+			changes.Births = append(changes.Births, dir.Name)
 		}
 	}
-	for _, h := range preserve.Done(harmsOf(needs), renumbered) {
+	for _, h := range preserve.Done(harmsOf(needs), changes) {
 		if !settings.Accept.Has(h.Name) {
 			return h.Reason, nil
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/memsync"
 	"github.com/drover-mesh/drover/agent/internal/network"
@@ -30,10 +29,11 @@ import (
 // seized their processes, and none releases them until all are done. The images thus show the traffic between containers at a
 // single moment.
 type dump struct {
-	found           preflight.Report                // of the scan before the dump
-	assess          func() (identity.Report, error) // looks at the open files
-	frozen          identity.Report                 // what assess has found in the frozen pod
-	sockets         *sockets.Dump                   // nil unless the pod talks to itself
+	found           preflight.Report            // of the scan before the dump
+	saveFiles       func(context.Context) error // sets frozen, and saves what CRIU does not keep of the pod's files
+	frozen          fileReport
+	shareSearch     func() (done func()) // with the file packer
+	sockets         *sockets.Dump        // nil unless the pod talks to itself
 	parts           []*containerDump
 	images          chan migrate.Image
 	suspendPriority func() (done func())        // suspends the CPU priority of pods during Run
@@ -151,14 +151,18 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	if omit.SharedPages {
 		sentAsPages = memsync.SentAsPages
 	}
-	highestInode, err := s.findDatabases(p.Pod, c, found.Descriptors)
+	files, err := s.newFileInspector(p.Pod, c, found)
+	if err == nil {
+		err = files.skipUnusedLocks()
+	}
 	if err != nil {
 		return nil, err
 	}
-	if d.assess, err = s.identityOf(p.Pod, c); err != nil {
-		return nil, err
+	d.shareSearch = func() func() { return s.FileSync.ShareSearch(p.Pod.UID, files.open) }
+	d.saveFiles = func(ctx context.Context) error { return d.inspectFrozen(ctx, files, images) }
+	d.packTmpfs = func() error {
+		return criu.PackTmpfsWithInodes(d.parts[0].dir, c.Tmpfs, sentAsPages, files.highestInode)
 	}
-	d.packTmpfs = func() error { return criu.PackTmpfsWithInodes(d.parts[0].dir, c.Tmpfs, sentAsPages, highestInode) }
 	for _, container := range c.Containers {
 		part, err := s.startContainer(ctx, watchCtx, filepath.Join(images, container.Name), filepath.Join(work, container.Name), c, container, found.Watched[container.Name], omit)
 		if err != nil {
@@ -177,6 +181,21 @@ func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send ch
 		more, err = s.Attach(ctx, p, dir)
 		names = append(names, more...)
 	}
+	return errors.Join(err, sendImages(ctx, dir, names, send))
+}
+
+func (d *dump) inspectFrozen(ctx context.Context, files *fileInspector, dir string) (err error) {
+	if d.frozen, err = files.inspect(); err != nil {
+		return err
+	}
+	names, err := d.frozen.save(dir)
+	if err != nil {
+		return err
+	}
+	return sendImages(ctx, dir, names, d.last)
+}
+
+func sendImages(ctx context.Context, dir string, names []string, send chan<- migrate.Image) error {
 	for _, name := range names {
 		select {
 		case send <- migrate.Image{Name: name, Path: filepath.Join(dir, name)}:
@@ -184,12 +203,12 @@ func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send ch
 			return ctx.Err()
 		}
 	}
-	return err
+	return nil
 }
 
-// Findings returns what the scan before the dump has found.
+// Findings returns what the scan before the dump has found, and later also what the frozen pod's files use.
 func (d *dump) Findings() (notKept []string, uses []preserve.Use) {
-	return d.found.Warnings, d.found.Uses
+	return d.found.Warnings, slices.Concat(d.found.Uses, d.frozen.Uses)
 }
 
 // Harms returns those of that scan. Once the images are complete, it also returns those of the open files.
@@ -276,6 +295,7 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 	d.ran = true
 	defer close(d.done)
 	defer d.suspendPriority()()
+	defer d.shareSearch()()
 	g, groupCtx := errgroup.WithContext(ctx)
 	defer func() { err = errors.Join(err, d.sockets.Unlock()) }()
 	defer d.closing.Wait()
@@ -290,10 +310,7 @@ func (d *dump) Run(ctx context.Context, onLock, onDumped func() error) (err erro
 		}
 		d.keepClosing()
 		attaching.Go(func() error { return d.attach(groupCtx) })
-		attaching.Go(func() (err error) { // CRIU takes longer for each descriptor
-			d.frozen, err = d.assess()
-			return err
-		})
+		attaching.Go(func() error { return d.saveFiles(groupCtx) }) // CRIU takes longer for each descriptor
 		return nil
 	})
 	dumped := newBarrier(len(d.parts), func() error {

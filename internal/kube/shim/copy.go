@@ -230,15 +230,34 @@ func (s Store) subPath(c Copy, m Member, index int) string {
 }
 
 // BindSubPaths mounts the sources that [Store.Redirect] names for a subPath.
-func (s Store) BindSubPaths(c Copy, container Container) error {
+func (s Store) BindSubPaths(c Copy, container Container, bind func(runc.SubPath) error) error {
 	member, _ := c.Member(container.Name)
 	for i, m := range member.Mounts {
 		if !c.stages(m) {
 			continue
 		}
-		if err := runc.BindSubPath(c.Volume(m.Volume).Path(container.KubeletDir()), m.SubPath, s.subPath(c, member, i)); err != nil {
+		if err := bind(c.subPathAt(container, i, m, s.subPath(c, member, i))); err != nil {
 			return fmt.Errorf("path %s of volume %s: %w", m.SubPath, m.Volume, err)
 		}
 	}
 	return nil
+}
+
+// SubPaths returns the subPath mounts of a running container, except those of projected volumes.
+func (c Copy) SubPaths(container Container) (all []runc.SubPath) {
+	member, _ := c.Member(container.Name)
+	for i, m := range member.Mounts {
+		if at := container.Binds[m.Destination]; at != "" && m.SubPath != "" && c.Volume(m.Volume).Kind != Projected {
+			all = append(all, c.subPathAt(container, i, m, at))
+		}
+	}
+	return all
+}
+
+func (c Copy) subPathAt(container Container, index int, m Mount, at string) runc.SubPath {
+	s := runc.SubPath{Container: container.Name, Index: index, Point: m.Destination, Name: m.SubPath, At: at}
+	if v := c.Volume(m.Volume); v.Kind != "" {
+		s.Dir = v.Path(container.KubeletDir())
+	}
+	return s
 }

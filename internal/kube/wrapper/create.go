@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/internal/kube/annotation"
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // The annotations that containerd puts on a container (internal/cri/annotations in containerd).
@@ -138,7 +139,7 @@ func (w Wrapper) rejoin(moving shim.Copy, container *shim.Container, spec *specs
 			}
 		}
 	}
-	if err := w.Store.BindSubPaths(moving, *container); err != nil {
+	if err := w.Store.BindSubPaths(moving, *container, runc.SubPath.Bind); err != nil {
 		return err
 	}
 	container.Binds = w.Store.Redirect(moving, *container)

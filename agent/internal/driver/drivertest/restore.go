@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/internal/runc"
 )
 
 // checkpoint is a dumped pod that has been removed but for its directories, as if those had arrived from another node.
@@ -49,7 +50,7 @@ func (c checkpoint) options(b driver.Bundle) criu.RestoreOptions {
 // bind fills the pod's tmpfs directories and makes its last mounts.
 func (c checkpoint) bind(r driver.Restore) {
 	require.NoError(c, criu.UnpackTmpfs(filepath.Join(c.images, "app"), r.Tmpfs(), c.TempDir()))
-	require.NoError(c, r.Bind())
+	require.NoError(c, r.Bind(runc.SubPath.Bind))
 }
 
 // restore restores the containers, and leaves them waiting to resume.

@@ -36,6 +36,7 @@ func (d *Driver) Layout(uid string) (driver.Layout, error) {
 		return driver.Layout{}, translate(err)
 	}
 	l := driver.Layout{NetNS: c.NetNS, IPC: c.IPC, Tmpfs: c.Memory, History: driver.History{IPC: c.Record.IPC}, SeesCgroups: c.Cgroups, Detach: c.Apart}
+	l.SubPaths = c.SubPaths
 	for _, one := range c.Containers {
 		l.Containers = append(l.Containers, driver.Container{
 			Name: one.Name, Pid: one.Pid, Root: one.Root, Cgroup: one.Freezer, External: one.External, Skipped: one.Masks,

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/runc"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -136,7 +137,9 @@ func (r restore) Bundles() (all []driver.Bundle) {
 
 func (r restore) Tmpfs() map[string]string { return r.staged.Memory }
 
-func (r restore) Bind() error { return r.driver.runtime.BindSubPaths(r.staged) }
+func (r restore) Bind(bind func(runc.SubPath) error) error {
+	return r.driver.runtime.BindSubPathsWith(r.staged, bind)
+}
 
 // earlyRestore implements [driver.EarlyRestore].
 type earlyRestore struct {
@@ -177,7 +180,7 @@ func (r earlyRestore) Complete(ctx context.Context, h driver.History) error {
 	return nil
 }
 
-func (r earlyRestore) Bind() error {
+func (r earlyRestore) Bind(func(runc.SubPath) error) error {
 	for _, c := range r.staged.Containers {
 		if err := unix.Mount(c.Root, c.Bound, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return fmt.Errorf("container %s: binding its root file system: %w", c.Name, err)

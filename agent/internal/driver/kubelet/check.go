@@ -9,6 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 )
@@ -66,7 +67,17 @@ func checkSpec(m kube.Move) (f kube.Findings) {
 		f.Add(checkContainer(c, copied))
 	}
 	f.Add(checkAnnotations(m.Pod.Annotations))
+	if m.Pod.Annotations[preserve.RestartAnnotation] == "true" && !restartsKilled(m.Pod.Spec) {
+		f.Refuse("the pod has "+preserve.RestartAnnotation+", but its restartPolicy would not restart every container", "remove the annotation")
+	}
 	return f
+}
+
+// restartsKilled reports whether the kubelet is sure to restart each container after SIGKILL.
+func restartsKilled(spec corev1.PodSpec) bool {
+	return spec.RestartPolicy != corev1.RestartPolicyNever && !slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
+		return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyNever
+	})
 }
 
 func checkContainer(c corev1.Container, copied map[string]bool) (f kube.Findings) {
@@ -95,6 +106,7 @@ func checkAnnotations(all map[string]string) (f kube.Findings) {
 		{modeKey, []string{"stop-copy", "pre-copy", "post-copy", "hybrid"}},
 		{divergenceKey, []string{"throttle", "freeze", "hybrid", "fail"}},
 		{fileIdentityKey, []string{"keep", "off"}},
+		{preserve.RestartAnnotation, []string{"true", "false"}},
 	} {
 		if value, set := all[a.key]; set && !slices.Contains(a.values, value) {
 			f.Refuse(fmt.Sprintf("the annotation %s is %.40q", a.key, value), "set it to one of "+strings.Join(a.values, ", "))

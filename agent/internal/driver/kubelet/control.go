@@ -98,6 +98,14 @@ func (d *Driver) KillFenced(uid string) error {
 	return g.Freezer().Thaw()
 }
 
+// KillRestored kills the containers that a move has just restored, for the kubelet to restart them. After Unprotect it does nothing.
+func (d *Driver) KillRestored(uid string) error {
+	if l, err := d.present(uid); err != nil || l.Phase != shim.Arriving {
+		return ignoreNotFound(err)
+	}
+	return d.eachLive(uid, func(f cgroup.Freezer) error { _, err := f.Kill(); return err })
+}
+
 // Prioritize implements [driver.Priority]. It does nothing, because the kubelet sets the weight of its pods.
 func (*Driver) Prioritize(string) error { return nil }
 

@@ -236,6 +236,7 @@ func (*Driver) Settings(p state.Pod) (driver.Settings, error) {
 		Mode: pod.Annotations[modeKey], OnDivergence: pod.Annotations[divergenceKey], FileIdentity: pod.Annotations[fileIdentityKey],
 		Accept: preserve.Accepted(pod.Annotations[preserve.AcceptAnnotation]), MemoryLimits: map[string]int64{},
 	}
+	s.Restart = pod.Annotations[preserve.RestartAnnotation] == "true"
 	s.Budget, _ = time.ParseDuration(pod.Annotations[budgetKey]) // absent, or refused by CheckMove
 	for _, c := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
 		if limit := c.Resources.Limits.Memory().Value(); limit > 0 {

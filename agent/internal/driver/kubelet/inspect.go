@@ -44,6 +44,7 @@ func (d *Driver) Layout(uid string) (driver.Layout, error) {
 				return driver.Layout{}, fmt.Errorf("container %s: %w", m.Name, err)
 			}
 			layout.Containers, layout.History.IPC = append(layout.Containers, container), cmp.Or(layout.History.IPC, m.Name)
+			layout.SubPaths = append(layout.SubPaths, l.SubPaths(c)...)
 		case m.Once:
 			history.Ended = true
 		default: // only the kubelet learns its exit code

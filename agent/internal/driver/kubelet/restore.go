@@ -181,9 +181,9 @@ func (r *restore) Complete(context.Context, driver.History) error {
 	return nil
 }
 
-func (r *restore) Bind() error {
+func (r *restore) Bind(bind func(runc.SubPath) error) error {
 	for _, c := range r.containers {
-		err := r.driver.store.BindSubPaths(r.pod.Copy, c)
+		err := r.driver.store.BindSubPaths(r.pod.Copy, c, bind)
 		if err == nil && r.early {
 			err = unix.Mount(c.Root, runc.CRIURoot(c.RuncRoot, c.ID), "", unix.MS_BIND|unix.MS_REC, "")
 		}

@@ -1,5 +1,6 @@
-"""Checks that files keep their inode numbers and locks. Arguments: the number of pauses, and "sqlite" or "files"."""
+"""Checks that files keep their inode numbers, birth times and locks. Arguments: the number of pauses, and "sqlite" or "files"."""
 
+import ctypes
 import fcntl
 import os
 import sqlite3
@@ -17,6 +18,13 @@ COPIED_UP = "/scripts/runtime.py"  # any file of the image
 def inodes(top: str) -> dict[str, int]:
     """Return the inode number of everything below top."""
     return {path: os.lstat(path).st_ino for at, dirs, files in os.walk(top) for path in [at] + [f"{at}/{name}" for name in dirs + files]}
+
+
+def birth(path: str) -> bytes:
+    """Return stx_btime of statx(2)."""
+    result = ctypes.create_string_buffer(256)
+    assert ctypes.CDLL(None).statx(-100, path.encode(), 0x100, 0x800, result) == 0  # AT_FDCWD, AT_SYMLINK_NOFOLLOW, STATX_BTIME
+    return result.raw[80:92]
 
 
 def write(path: str, size: int = 1) -> None:
@@ -107,7 +115,9 @@ def main() -> None:
         for tree in trees:
             # Without the annotation, a tmpfs keeps the numbers up to that of its last database.
             before |= {} if with_sqlite and tree.startswith(("/memory", "/dev")) else inodes(tree)
+        births = {path: birth(path) for path in before if not with_sqlite and path.startswith(("/disk", "/named", "/part"))}
         harness.pause()
+        harness.equal(f"files with another birth time after pause {step + 1}", [p for p in births if birth(p) != births[p]], [])
         harness.equal(f"files with another inode number after pause {step + 1}", [p for p in before if os.lstat(p).st_ino != before[p]], [])
         for path, fd in held.items():
             harness.equal(f"whether the descriptor of {path} is that file", os.path.samestat(os.fstat(fd), os.stat(path)), True)

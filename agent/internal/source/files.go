@@ -1,0 +1,102 @@
+package source
+
+import (
+	"errors"
+	"slices"
+	"sync"
+
+	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/filelock"
+	"github.com/drover-mesh/drover/agent/internal/identity"
+	"github.com/drover-mesh/drover/agent/internal/subpath"
+	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/agent/preflight"
+	"github.com/drover-mesh/drover/internal/runc"
+	"github.com/drover-mesh/drover/state"
+)
+
+// fileInspector finds what CRIU does not keep of a pod's files: their identity, the locks of mappings, and the sources of mounts.
+type fileInspector struct {
+	policy           identity.Policy
+	onDisk, inMemory []driver.Dir
+	subPaths         []runc.SubPath
+	open             func() ([]identity.File, error) // searches once, for all callers
+	locks            func() (filelock.Report, error) // nil if no mapping can hold a lock
+}
+
+// fileReport is what a fileInspector has found. Harms and Uses include those of the locks and mounts.
+type fileReport struct {
+	identity.Report
+	locks  filelock.Report
+	mounts subpath.Report
+}
+
+func (s *Source) newFileInspector(p state.Pod, c driver.Layout, found preflight.Report) (*fileInspector, error) {
+	settings, settingsErr := s.Driver.Settings(p)
+	onDisk, err := s.Driver.MakeDirs(p)
+	i := &fileInspector{policy: identity.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: identity.InMemory(c.Tmpfs), subPaths: c.SubPaths}
+	i.open = sync.OnceValues(func() ([]identity.File, error) {
+		return identity.OpenFiles(s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
+	})
+	if found.MapsFiles {
+		i.locks = func() (filelock.Report, error) { return filelock.Find(s.Driver, p) }
+	}
+	return i, errors.Join(settingsErr, err)
+}
+
+// skipUnusedLocks keeps the slow search for locks out of the pause, unless a mapped file is locked now.
+func (i *fileInspector) skipUnusedLocks() error {
+	if i.locks == nil {
+		return nil
+	}
+	now, err := i.locks()
+	if !now.Any {
+		i.locks = nil
+	}
+	return err
+}
+
+func (i *fileInspector) inspect() (r fileReport, err error) {
+	open, err := i.open()
+	if err != nil {
+		return r, err
+	}
+	if r.Report, err = i.policy.Assess(open, i.onDisk, i.inMemory); err != nil {
+		return r, err
+	}
+	if r.mounts, err = subpath.Find(i.subPaths); err == nil && i.locks != nil {
+		r.locks, err = i.locks()
+	}
+	r.Harms, r.Uses = slices.Concat(r.Harms, r.locks.Harms, r.mounts.Harms), slices.Concat(r.Uses, r.locks.Uses, r.mounts.Uses)
+	return r, err
+}
+
+// highestInode returns the highest inode number to keep in a tmpfs.
+func (i *fileInspector) highestInode(tmpfs string) (uint64, error) {
+	open, err := i.open()
+	return i.policy.Highest(tmpfs, open), err
+}
+
+// save writes the images of a frozen pod. It returns the names of those that belong to no container.
+func (r fileReport) save(images string) (names []string, err error) {
+	saved, err := r.mounts.Save(images)
+	if saved {
+		names = []string{subpath.Image}
+	}
+	return names, errors.Join(err, r.locks.Save(images))
+}
+
+// addFileFacts adds what a move does to a pod's files.
+func (s *Source) addFileFacts(p state.Pod, c driver.Layout, found preflight.Report, f *migrate.Facts) error {
+	i, err := s.newFileInspector(p, c, found)
+	if err != nil {
+		return err
+	}
+	if i.locks != nil {
+		i.locks = func() (filelock.Report, error) { return filelock.FindLasting(s.Driver, p) }
+	}
+	r, err := i.inspect()
+	f.Harms, f.Warnings, f.Notes = append(f.Harms, r.Harms...), append(f.Warnings, r.Warnings...), append(f.Notes, r.Notes...)
+	f.Uses, f.Numbered = append(f.Uses, r.Uses...), r.Images
+	return err
+}
