@@ -147,8 +147,9 @@ func (dr *Drainer) DrainNode(ctx context.Context, node string, o api.DrainOption
 		}
 		return toDrain(dr.Quorum.View(), node, dr.Owner.Busy)
 	}
+	trips := shortestTrips{} // guarded by d.plannedMu
 	d.choose = func(p state.Pod, planned, refused map[string]string) (string, *api.Error) {
-		return dr.choose(run, p, state.Request{To: o.To, Planned: planned, Exclude: refused})
+		return dr.choose(run, p, state.Request{To: o.To, Planned: planned, Exclude: refused}, trips)
 	}
 	d.move, d.check = dr.moveAway, dr.checkMove
 	if node != dr.Node.Name {
@@ -219,7 +220,7 @@ func (dr *Drainer) UndrainNode(ctx context.Context, node string, o api.DrainOpti
 		return toReturn(dr.Quorum.View(), node)
 	}
 	d.choose = func(p state.Pod, planned, refused map[string]string) (string, *api.Error) {
-		return dr.choose(run, p, state.Request{To: node, Open: node, Planned: planned, Exclude: refused})
+		return dr.choose(run, p, state.Request{To: node, Open: node, Planned: planned, Exclude: refused}, shortestTrips{})
 	}
 	d.move = dr.moveBack
 	if movesCold(dr.Quorum.View()) {
@@ -324,11 +325,12 @@ func toReturn(v state.View, node string) (free []state.Pod, blocked []blockedPod
 }
 
 // choose asks the scheduler for a pod's target.
-func (dr *Drainer) choose(ctx context.Context, p state.Pod, r state.Request) (string, *api.Error) {
+func (dr *Drainer) choose(ctx context.Context, p state.Pod, r state.Request, trips shortestTrips) (string, *api.Error) {
 	r.Ready, r.Measured = dr.Readiness(), dr.Measurer.Cached()
 	if _, named := dr.Quorum.View().Node(r.To); !named {
 		r.Measured = dr.Measurer.Fresh(ctx)
 	}
+	r.Measured = trips.correct(r.Measured)
 	return chooseIn(dr.Quorum.View(), p, r)
 }
 
