@@ -64,6 +64,16 @@ type Reference struct {
 // CrossesClusters reports whether the pod leaves its cluster.
 func (m Move) CrossesClusters() bool { return m.Source.Cluster != m.Target.Cluster }
 
+// RestartsKilled reports whether the pod's restart policies let the kubelet restart each container after SIGKILL.
+func (m Move) RestartsKilled() bool {
+	for _, c := range m.Pod.Spec.Containers {
+		if c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyNever {
+			return false
+		}
+	}
+	return m.Pod.Spec.RestartPolicy != corev1.RestartPolicyNever
+}
+
 // Replaces reports whether the target's Pod object needs the name of the source's. Then it is created only after pre-copy, once
 // the source's is deleted. Any other is created when the move begins.
 func (m Move) Replaces() bool { return !m.CrossesClusters() && m.TargetName == m.Pod.Name }

@@ -5,8 +5,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
@@ -29,7 +27,7 @@ func (j *job) noteRestart(harms []preserve.Harm, inPlace []string) error {
 		return nil
 	}
 	log := j.Log.With("pod", j.plan.Pod.Name, "move", j.aborted.ID, "why", harms[0].Reason)
-	if j.aborted.Pod.Spec.RestartPolicy == corev1.RestartPolicyNever || slices.ContainsFunc(harms, func(h preserve.Harm) bool { return h.InLayer }) {
+	if !j.aborted.RestartsKilled() || slices.ContainsFunc(harms, func(h preserve.Harm) bool { return h.InLayer }) {
 		log.Error("the pod of an aborted move may misbehave, but a restart would lose its files; save them, and restart it")
 		return nil
 	}

@@ -67,17 +67,10 @@ func checkSpec(m kube.Move) (f kube.Findings) {
 		f.Add(checkContainer(c, copied))
 	}
 	f.Add(checkAnnotations(m.Pod.Annotations))
-	if m.Pod.Annotations[preserve.RestartAnnotation] == "true" && !restartsKilled(m.Pod.Spec) {
+	if m.Pod.Annotations[preserve.RestartAnnotation] == "true" && !m.RestartsKilled() {
 		f.Refuse("the pod has "+preserve.RestartAnnotation+", but its restartPolicy would not restart every container", "remove the annotation")
 	}
 	return f
-}
-
-// restartsKilled reports whether the kubelet is sure to restart each container after SIGKILL.
-func restartsKilled(spec corev1.PodSpec) bool {
-	return spec.RestartPolicy != corev1.RestartPolicyNever && !slices.ContainsFunc(spec.Containers, func(c corev1.Container) bool {
-		return c.RestartPolicy != nil && *c.RestartPolicy == corev1.ContainerRestartPolicyNever
-	})
 }
 
 func checkContainer(c corev1.Container, copied map[string]bool) (f kube.Findings) {
