@@ -30,11 +30,34 @@ func Image(ctx context.Context, progress func(string), packages ...string) (path
 	if err != nil {
 		return "", err
 	}
+	return release.image(ctx, progress, packages)
+}
+
+// TrixieImage is Image with the packages of Debian 13, whatever this host runs.
+func TrixieImage(ctx context.Context, progress func(string), packages ...string) (path string, err error) {
+	keyring := "/usr/share/keyrings/debian-archive-keyring.gpg"
+	if _, err := os.Stat(keyring); err != nil { // Ubuntu has the package, but does not install it
+		dir, err := os.MkdirTemp("", "drover-keyring-")
+		if err != nil {
+			return "", err
+		}
+		defer func() { _ = os.RemoveAll(dir) }()
+		fetch := exec.CommandContext(ctx, "sh", "-ec", "chmod 755 .; apt-get download debian-archive-keyring; dpkg-deb --extract *.deb .")
+		fetch.Dir, keyring = dir, dir+keyring
+		if out, err := fetch.CombinedOutput(); err != nil {
+			return "", fmt.Errorf("fetching Debian's keys: %w: %s; run: apt install debian-archive-keyring", err, lastLines(string(out), 5))
+		}
+	}
+	// base-files has the links /bin and /lib64, without which no program starts.
+	return release{codename: "trixie", components: "main"}.image(ctx, progress, packages, "--keyring="+keyring, "--include=base-files")
+}
+
+func (r release) image(ctx context.Context, progress func(string), packages []string, options ...string) (path string, err error) {
 	if err := os.MkdirAll(cacheDir, 0o755); err != nil {
 		return "", err
 	}
 	sum := sha256.Sum256([]byte(strings.Join(packages, " ")))
-	path = filepath.Join(cacheDir, fmt.Sprintf("%s-%s-%x.tar", release.codename, packages[0], sum[:4]))
+	path = filepath.Join(cacheDir, fmt.Sprintf("%s-%s-%x.tar", r.codename, packages[0], sum[:4]))
 	unlock, err := lock(path + ".lock")
 	if err != nil {
 		return "", err
@@ -43,12 +66,12 @@ func Image(ctx context.Context, progress func(string), packages ...string) (path
 	if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) < staleAfter {
 		return path, nil
 	}
-	progress(fmt.Sprintf("building a root file system with %s from the packages of %s", strings.Join(packages, ", "), release.codename))
+	progress(fmt.Sprintf("building a root file system with %s from the packages of %s", strings.Join(packages, ", "), r.codename))
 	partial := path + ".partial.tar"
 	defer func() { _ = os.Remove(partial) }() // it is there only if something failed
 	args := []string{"--quiet", "--mode=root", "--variant=extract", "--format=tar", "--aptopt=APT::Install-Recommends false",
-		"--include=" + strings.Join(packages, ","), "--components=" + release.components, release.codename, partial}
-	cmd := exec.CommandContext(ctx, "mmdebstrap", args...)
+		"--include=" + strings.Join(packages, ","), "--components=" + r.components, r.codename, partial}
+	cmd := exec.CommandContext(ctx, "mmdebstrap", slices.Concat(options, args)...)
 	cmd.WaitDelay = time.Second
 	if out, err := cmd.CombinedOutput(); err != nil {
 		if errors.Is(err, exec.ErrNotFound) {
