@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 	"text/tabwriter"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -34,9 +35,11 @@ type row struct {
 	Program     string  `json:"program"`
 	Version     string  `json:"version"`
 	Moves       int     `json:"moves"`
-	ClientGapMS float64 `json:"client_gap_ms"` // the longest of all moves
+	ClientGapMS float64 `json:"client_gap_ms,omitempty"` // the longest of all moves
 	Resets      int     `json:"resets"`
 	StateOK     bool    `json:"state_ok"`
+	// RestartedFor is the finding for which its live move was refused. It was restarted instead, and no client stayed connected.
+	RestartedFor string `json:"restarted_for,omitempty"`
 }
 
 // Programs that other people wrote run, are loaded by clients that other people wrote, move there and back, and are checked.
@@ -44,6 +47,9 @@ func TestPrograms(t *testing.T) {
 	var rows []row
 	for _, p := range programs.All() {
 		t.Run(p.Name, func(t *testing.T) { rows = append(rows, movedTwice(t, p)) })
+	}
+	for _, s := range programs.AllStock() {
+		t.Run(s.Name, func(t *testing.T) { rows = append(rows, movedAndUsed(t, s)) })
 	}
 	t.Run("consumer", func(t *testing.T) { rows = append(rows, movedUnderAStream(t)...) })
 	writeMatrix(t, rows)
@@ -60,8 +66,7 @@ func movedTwice(t *testing.T, p programs.Program) row {
 	for _, to := range []string{"fra", "ams"} {
 		require.NoError(t, beats.await(5), "before the move to %s", to)
 		beats.longest()
-		_, err := m.migrate(t.Context(), t, "ams", p.Name, to)
-		require.NoError(t, err)
+		m.moveProgram(t, p, to)
 		assert.NoError(t, beats.await(5), "after the move to %s", to)
 		out.Moves++
 		out.ClientGapMS = max(out.ClientGapMS, api.Milliseconds(beats.longest()))
@@ -69,6 +74,55 @@ func movedTwice(t *testing.T, p programs.Program) row {
 	if err := beats.end(); !assert.NoError(t, err) {
 		out.Resets, out.StateOK = 1, false
 	}
+	return out
+}
+
+// moveProgram moves a program live, and checks what the move warns of.
+func (m *mesh) moveProgram(t *testing.T, p programs.Program, to string) {
+	t.Helper()
+	report, err := m.migrate(t.Context(), t, "ams", p.Name, to)
+	require.NoError(t, err)
+	if p.Warning == "" {
+		assert.Empty(t, report.Warnings, "the move to %s", to)
+	} else {
+		assert.Contains(t, report.Warnings, p.Warning, "the move to %s", to)
+		assert.NotContains(t, report.Warnings, "\n", "a second warning")
+	}
+}
+
+// movedAndUsed moves a program in its stock configuration there and back, and then uses all of it.
+func movedAndUsed(t *testing.T, s programs.Stock) row {
+	m := take(t)
+	image, err := workload.TrixieImage(t.Context(), func(line string) { t.Log(line) }, s.Packages...)
+	require.NoError(t, err)
+	m.run(t, "ams", m.loadProgramImage(t, s.Name, image, "ams", "fra"))
+	trial := s.Begin(t, programs.Mesh{
+		Dial: programs.Dialer(m.Dialer(lab.ClientSite)), Eventually: eventually, Timeout: patience,
+		Drover: func(args ...string) (string, error) {
+			stdout, stderr, exit := m.drover(t, "ams", args...)
+			if exit != 0 {
+				return "", fmt.Errorf("exit code %d: %s%s", exit, stdout, stderr)
+			}
+			return stdout, nil
+		},
+	})
+	out := row{Program: s.Name, Version: version(t, image, s.Packages[0]), RestartedFor: s.SharedKernelFinding}
+	for _, to := range []string{"fra", "ams"} {
+		if out.RestartedFor == "" {
+			gap := trial.During(time.Millisecond, func() { m.moveProgram(t, s.Program, to) })
+			out.ClientGapMS = max(out.ClientGapMS, api.Milliseconds(gap))
+		} else {
+			trial.During(time.Millisecond, func() { m.refused(t, "--accept "+out.RestartedFor, "ams", "migrate", s.Name, "--to", to) })
+			m.do(t, "ams", "migrate", s.Name, "--to", to, "--restart")
+			out.Resets++
+			trial.Disconnect()
+		}
+		require.Equal(t, to, m.awaitSettled(t, s.Name).Node)
+		out.Moves++
+		trial.Use()
+	}
+	trial.Finish()
+	out.StateOK = true
 	return out
 }
 
@@ -90,8 +144,9 @@ func movedUnderAStream(t *testing.T) (rows []row) {
 		for _, to := range []string{"fra", "ams"} {
 			require.NoError(t, beats.await(settled), "before the move to %s", to)
 			beats.longest()
-			_, err := m.clients[to].Migrate(t.Context(), consumer.Name, to, api.MoveOptions{Mode: mode}, &watcher{t: t})
+			report, err := m.clients[to].Migrate(t.Context(), consumer.Name, to, api.MoveOptions{Mode: mode}, &watcher{t: t})
 			require.NoError(t, err)
+			assert.Empty(t, report.Warnings)
 			require.NoError(t, beats.await(settled), "after the move to %s", to)
 			out.Moves++
 			out.ClientGapMS = max(out.ClientGapMS, api.Milliseconds(beats.longest()))
@@ -107,12 +162,18 @@ func (m *mesh) loadProgram(t *testing.T, p programs.Program, sites ...string) (i
 	t.Helper()
 	image, err := workload.Image(t.Context(), func(line string) { t.Log(line) }, p.Packages...)
 	require.NoError(t, err)
+	return image, m.loadProgramImage(t, p.Name, image, sites...)
+}
+
+// loadProgramImage is loadProgram for an image that is already built.
+func (m *mesh) loadProgramImage(t *testing.T, name, image string, sites ...string) (manifest []byte) {
+	t.Helper()
 	for _, site := range sites {
-		require.NoError(t, m.load(t.Context(), site, p.Name, image))
+		require.NoError(t, m.load(t.Context(), site, name, image))
 	}
-	manifest, err = manifests.Of(p.Name)
+	manifest, err := manifests.Of(name)
 	require.NoError(t, err)
-	return image, manifest
+	return manifest
 }
 
 // dialProgram connects from outside of the mesh, once the program is up.
@@ -152,6 +213,10 @@ func writeMatrix(t *testing.T, rows []row) {
 		state := "ok"
 		if !r.StateOK {
 			state = "LOST"
+		}
+		if r.RestartedFor != "" {
+			fmt.Fprintf(w, "%s\t%s\t%d\t-\t%d\tfiles %s; restarted, live move refused (%s)\n", r.Program, r.Version, r.Moves, r.Resets, state, r.RestartedFor)
+			continue
 		}
 		fmt.Fprintf(w, "%s\t%s\t%d\t%.0f ms\t%d\t%s\n", r.Program, r.Version, r.Moves, r.ClientGapMS, r.Resets, state)
 	}

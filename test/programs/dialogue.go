@@ -68,7 +68,7 @@ func beatSQLite(d *dialogue, n int) error {
 	return d.ask(fmt.Sprintf("insert into beats values (%d); select count(*) from beats;\n", n), fmt.Sprintln(n))
 }
 
-func beatTail(d *dialogue, n int) error { return d.ask(fmt.Sprintln(n), fmt.Sprintln(n)) }
+func beatEcho(d *dialogue, n int) error { return d.ask(fmt.Sprintln(n), fmt.Sprintln(n)) }
 
 // beatTmux starts a foreground job that writes to its controlling terminal, and ends it with Ctrl-C. The job counts in the shell's
 // memory, and its output differs from the echo of what was typed.

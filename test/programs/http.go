@@ -67,6 +67,27 @@ func (c *webClient) Beat(ctx context.Context) error {
 	return err
 }
 
+// visitor opens a connection for each request, for servers that keep none.
+type visitor struct {
+	dial    Dialer
+	address string
+}
+
+func dialVisitor(ctx context.Context, dial Dialer, address string) (Client, error) {
+	conn, err := dial(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return visitor{dial, address}, conn.Close()
+}
+
+func (v visitor) Beat(ctx context.Context) error {
+	c, err := dialHTTP(ctx, v.dial, v.address)
+	return errors.Join(err, c.Close())
+}
+
+func (visitor) Close() error { return nil }
+
 // etcdClient speaks etcd's JSON over HTTP.
 type etcdClient struct {
 	web

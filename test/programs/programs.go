@@ -27,9 +27,11 @@ type Program struct {
 	Port     string
 	// Dial connects to the server and prepares what Beat needs; it is called until the server is up.
 	Dial func(ctx context.Context, dial Dialer, address string) (Client, error)
+	// Warning is part of the one warning that its move prints in a lab. An ordinary server has none.
+	Warning string
 }
 
-// All is the table.
+// All is the table of programs that are checked through one connection. [AllStock] has the others.
 func All() []Program {
 	shell := []string{"dash", "coreutils"}
 	with := func(packages ...string) []string { return append(packages, shell...) }
@@ -39,7 +41,6 @@ func All() []Program {
 		{Name: "mariadb", Packages: with("mariadb-server", "sed", "grep", "hostname"), Port: "3306", Dial: dialMariaDB},
 		{Name: "memcached", Packages: with("memcached"), Port: "11211", Dial: dialMemcached},
 		{Name: "nginx", Packages: with("nginx"), Port: "80", Dial: dialHTTP},
-		{Name: "haproxy", Packages: with("haproxy"), Port: "80", Dial: dialHTTP},
 		{Name: "mosquitto", Packages: with("mosquitto"), Port: "1883", Dial: dialMQTT},
 		{Name: "etcd", Packages: with("etcd-server"), Port: "2379", Dial: dialEtcd},
 		{Name: "openssh", Packages: with("openssh-client", "openssh-server"), Port: "22", Dial: dialSSH},
@@ -47,8 +48,8 @@ func All() []Program {
 		{Name: "php", Packages: with("nginx", "php8.2-fpm", "php8.2-opcache"), Port: "80", Dial: dialHTTP},
 		{Name: "node", Packages: with("nodejs"), Port: "80", Dial: dialHTTP},
 		{Name: "dnsmasq", Packages: with("dnsmasq-base"), Port: "53", Dial: dialDNS},
-		{Name: "sqlite3", Packages: with("sqlite3", "socat"), Port: "7000", Dial: dialDialogue(beatSQLite)},
-		{Name: "tail", Packages: []string{"coreutils", "dash", "socat"}, Port: "7000", Dial: dialDialogue(beatTail)},
+		{Name: "sqlite3", Packages: with("sqlite3", "socat"), Port: "7000", Dial: dialDialogue(beatSQLite), Warning: "(accepted: sqlite)"},
+		{Name: "tail", Packages: []string{"coreutils", "dash", "socat"}, Port: "7000", Dial: dialDialogue(beatEcho), Warning: "/logs/app.log"},
 		{Name: "tmux", Packages: with("tmux", "bash", "socat", "ncurses-base", "libc-bin"), Port: "7000", Dial: dialDialogue(beatTmux)},
 		RabbitMQ(),
 	}

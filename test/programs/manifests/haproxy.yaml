@@ -1,32 +1,27 @@
-# The image holds nothing but the packages' files: no accounts, no configuration of its own. What the pod needs it writes
-# when it starts.
+# Debian's haproxy.cfg and the command line of its unit, with one site added. HAProxy renames its sockets after it binds them.
 apiVersion: v1
 kind: Pod
 metadata:
   name: haproxy
 spec:
-  terminationGracePeriodSeconds: 5
   containers:
     - name: haproxy
       image: haproxy
       command: [/bin/dash, -euc]
       args:
         - |
-          mkdir -p /etc /tmp /run /var/log /var/lib
-          chmod 1777 /tmp
-          printf "root:x:0:0::/root:/bin/dash\nnobody:x:65534:65534::/:/bin/dash\n" > /etc/passwd
-          printf "root:x:0:\nnogroup:x:65534:\n" > /etc/group
-          cat > /run/haproxy.cfg <<END
-          defaults
-            mode http
-            timeout client 1h
-            timeout connect 10s
-            timeout server 1h
-          frontend web
-            bind 0.0.0.0:80
+          echo haproxy:x:99:99::/var/lib/haproxy: > /etc/passwd
+          echo haproxy:x:99: > /etc/group
+          mkdir -p /run/haproxy /var/lib/haproxy
+          cat > /etc/haproxy/site.cfg <<END
+          listen web
+            bind :80
+            server origin 127.0.0.1:8080
+          frontend origin
+            bind 127.0.0.1:8080
             http-request return status 200 content-type text/plain string "the file"
           END
-          exec haproxy -W -f /run/haproxy.cfg
+          exec haproxy -Ws -f /etc/haproxy/haproxy.cfg -f /etc/haproxy/site.cfg -p /run/haproxy.pid -S /run/haproxy-master.sock
       resources:
         limits:
           memory: 512Mi
