@@ -19,31 +19,36 @@ const (
 	secondVersion = "v0.1.1"
 )
 
-// packCargo makes what the guests find as their second disk: a tar with old.deb, new.deb, and the pods that they run.
-func packCargo(ctx context.Context, dir string) (string, error) {
+// packCargo makes what the guests find as their second disk: a tar with old.deb, and what fill adds.
+func packCargo(ctx context.Context, dir string, fill func(ctx context.Context, dir string) error) (string, error) {
 	content := filepath.Join(dir, "cargo")
 	if err := os.MkdirAll(content, 0o700); err != nil {
 		return "", err
 	}
-	for name, version := range map[string]string{"old.deb": firstVersion, "new.deb": secondVersion} {
-		if err := pack(ctx, content, name, version); err != nil {
-			return "", fmt.Errorf("packing %s: %w", version, err)
-		}
+	if err := pack(ctx, content, "old.deb", firstVersion); err != nil {
+		return "", fmt.Errorf("packing %s: %w", firstVersion, err)
 	}
-	tar, err := workload.Image(ctx, func(line string) { say("%s", line) }, "redis-server")
-	if err != nil {
-		return "", err
-	}
-	err = errors.Join(
-		lean(tar, "usr/bin/redis-server", filepath.Join(content, "redis.tar")),
-		os.WriteFile(filepath.Join(content, "redis.yaml"), workload.Redis, 0o600),
-		packTable(ctx, content),
-	)
-	if err != nil {
+	if err := fill(ctx, content); err != nil {
 		return "", err
 	}
 	cargo := filepath.Join(dir, "cargo.tar")
 	return cargo, run(ctx, "tar", "--create", "--file", cargo, "--directory", content, ".")
+}
+
+// packLife adds new.deb and the pods of TestHosts.
+func packLife(ctx context.Context, dir string) error {
+	if err := pack(ctx, dir, "new.deb", secondVersion); err != nil {
+		return fmt.Errorf("packing %s: %w", secondVersion, err)
+	}
+	tar, err := workload.Image(ctx, func(line string) { say("%s", line) }, "redis-server")
+	if err != nil {
+		return err
+	}
+	return errors.Join(
+		lean(tar, "usr/bin/redis-server", filepath.Join(dir, "redis.tar")),
+		os.WriteFile(filepath.Join(dir, "redis.yaml"), workload.Redis, 0o600),
+		packTable(ctx, dir),
+	)
 }
 
 // pack builds drover of that version and packs it for Debian, quickly rather than tightly.

@@ -8,7 +8,7 @@ import (
 
 // One host after the other through the life of a mesh. Each step builds on those before it.
 func TestHosts(t *testing.T) {
-	w := newWorld(t)
+	w := newWorld(t, packLife)
 	say("two hosts up")
 	for _, step := range []struct {
 		name string

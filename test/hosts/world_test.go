@@ -38,8 +38,8 @@ func say(format string, args ...any) {
 	fmt.Printf("%4.0f s  %s\n", time.Since(began).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// newWorld boots two guests.
-func newWorld(t *testing.T) *world {
+// newWorld boots two guests. fill adds what the test needs to their cargo.
+func newWorld(t *testing.T, fill func(ctx context.Context, dir string) error) *world {
 	t.Helper()
 	require.Zero(t, os.Geteuid(), "needs root, to build an image: run make test-hosts")
 	dir, err := os.MkdirTemp("", "drover-hosts-")
@@ -48,7 +48,7 @@ func newWorld(t *testing.T) *world {
 	image, err := makeImage(t.Context())
 	require.NoError(t, err)
 	say("image of %s in %s", suite, image.dir)
-	cargo, err := packCargo(t.Context(), dir)
+	cargo, err := packCargo(t.Context(), dir, fill)
 	require.NoError(t, err)
 	say("packages built")
 	w := &world{}
