@@ -9,7 +9,7 @@ import (
 // AcceptAnnotation lists the findings that a pod's owner accepts. It is outside drover.dev/, where older agents would reject it.
 const AcceptAnnotation = "move.drover.dev/accept"
 
-// RestartAnnotation, if "true", lets a move restart the containers of a kubelet's pod where it would otherwise do a [Harm].
+// RestartAnnotation set to "true" lets a move restart the containers of a kubelet's pod where it would otherwise do a [Harm].
 const RestartAnnotation = "move.drover.dev/restart"
 
 // Finding names a kind of [Harm]. Users type these names, and checkpoints store them, so they never change.

@@ -20,7 +20,9 @@ func TestTheDatabasesOfAnOlderCheckpointAreFound(t *testing.T) {
 	} {
 		var facts migrate.Facts
 		require.NoError(t, json.Unmarshal([]byte(needs), &facts))
-		harmed := func(renumbered ...string) bool { return len(preserve.Done(harmsOf(facts), preserve.Changes{Device: renumbered})) > 0 }
+		harmed := func(renumbered ...string) bool {
+			return len(preserve.Done(harmsOf(facts), preserve.Changes{Device: renumbered})) > 0
+		}
 		require.Equal(t, want, [2]bool{harmed("root/main"), harmed("root/main", "volume/db")}, needs)
 	}
 }
