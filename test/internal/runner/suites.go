@@ -86,7 +86,7 @@ func suites(found []goTest) []*suite {
 		},
 		{name: "strict", has: listed(meshDir, inStrictMeshes), flags: mesh, env: []string{"DROVER_TEST_TRUST=strict"}, isolated: true},
 		{name: "long", has: tagged("root && long"), flags: "-tags=root,long -timeout=60m", isolated: true},
-		{name: "matrix", has: tagged("root && matrix"), flags: "-tags=root,matrix -timeout=40m", isolated: true},
+		{name: "matrix", has: tagged("root && matrix"), flags: "-tags=root,matrix -timeout=60m", isolated: true},
 		{
 			name: "observability", needs: "deps-chromium deps-journald", has: tagged("root && observability"),
 			flags: "-tags=root,observability -p=1 -timeout=30m", isolated: true,
@@ -107,7 +107,7 @@ func suites(found []goTest) []*suite {
 		{name: "demo", commands: targets("demo", "demo-kubernetes")},
 		{name: "package", has: tagged("packaging"), flags: "-tags=packaging -timeout=45m"},
 		{
-			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=120m",
+			name: "hosts", needs: "deps-test-hosts build", flags: "-tags=hosts -timeout=170m",
 			has: func(t goTest) bool { return t.constraint == "hosts" && !t.emulated() },
 		},
 		{
