@@ -16,14 +16,15 @@ import (
 )
 
 // harm returns why the memory of a checkpoint must not be restored, or "". Its files must be in place.
-func (rs *Resumer) harm(pod state.Pod, c checkpoint.Checkpoint) (string, error) {
+func (rs *Resumer) harm(ctx context.Context, pod state.Pod, c checkpoint.Checkpoint) (string, error) {
 	var needs migrate.Facts
 	if err := json.Unmarshal(c.Needs, &needs); err != nil {
 		return "", fmt.Errorf("reading the requirements of checkpoint %s: %w", c.Name, err)
 	}
 	settings, settingsErr := rs.Driver.Settings(pod)
 	dirs, err := rs.Driver.Dirs(pod)
-	if err := errors.Join(settingsErr, err); err != nil {
+	features, featuresErr := rs.Node.Features(ctx)
+	if err := errors.Join(settingsErr, featuresErr, err); err != nil {
 		return "", err
 	}
 	var changes preserve.Changes
@@ -35,12 +36,23 @@ func (rs *Resumer) harm(pod state.Pod, c checkpoint.Checkpoint) (string, error) 
 			changes.Births = append(changes.Births, dir.Name)
 		}
 	}
-	for _, h := range preserve.Done(harmsOf(needs), changes) {
+	here := preserve.End{Node: rs.Node.Name, Kinds: preserve.Supported(features.HasPatch)}
+	for _, h := range append(preserve.Done(harmsOf(needs), changes), lostAt(here, needs.Uses)...) {
 		if !settings.Accept.Has(h.Name) {
 			return h.Reason, nil
 		}
 	}
 	return "", nil
+}
+
+// lostAt returns the harms that a node does for lack of a CRIU patch.
+func lostAt(node preserve.End, uses []preserve.Use) (harms []preserve.Harm) {
+	for _, loss := range preserve.Losses(uses, node) {
+		if loss.Harm != "" {
+			harms = append(harms, preserve.Harm{Name: loss.Harm, Reason: loss.Reason})
+		}
+	}
+	return harms
 }
 
 // harmsOf returns the harms of a checkpoint. An older release has only noted that a process had a database open.

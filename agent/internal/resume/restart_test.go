@@ -26,3 +26,14 @@ func TestTheDatabasesOfAnOlderCheckpointAreFound(t *testing.T) {
 		require.Equal(t, want, [2]bool{harmed("root/main"), harmed("root/main", "volume/db")}, needs)
 	}
 }
+
+func TestANodeThatWouldDropLocksRestoresNoMemory(t *testing.T) {
+	uses := []preserve.Use{{Kind: preserve.MappedLocks}, {Kind: preserve.Timers}}
+	node := func(patched bool) preserve.End {
+		return preserve.End{Kinds: preserve.Supported(func(string) bool { return patched })}
+	}
+	require.Empty(t, lostAt(node(true), uses))
+	harms := lostAt(node(false), uses)
+	require.Len(t, harms, 1)
+	require.EqualValues(t, "mapped-lock", harms[0].Name)
+}

@@ -209,7 +209,7 @@ func (rs *Resumer) Resume(ctx context.Context, pod state.Pod) (err error) {
 	if err := rs.unpackFiles(ctx, plan.Pod, c); err != nil {
 		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
 	}
-	if why, err := rs.harm(pod, c); err != nil {
+	if why, err := rs.harm(ctx, pod, c); err != nil {
 		return err
 	} else if why != "" {
 		return rs.restart(ctx, pod, why)
