@@ -19,15 +19,6 @@ func withBirth(attrs []xattr, born int64) []xattr {
 	return append(slices.Clip(attrs), xattr{birthXattr, strconv.AppendInt(nil, born, 10)})
 }
 
-// notedBirth returns the time in a file's birthXattr, or 0.
-func (t *tree) notedBirth(name string) (born int64) {
-	if dir, base, err := t.parent(name); err == nil {
-		text, _ := readXattr(procPath(dir, base), birthXattr)
-		born, _ = strconv.ParseInt(string(text), 10, 64)
-	}
-	return born
-}
-
 // takeBirth removes birthXattr from an entry, and remembers it for the end of the snapshot.
 func (n *numbers) takeBirth(e *entry) {
 	at := slices.IndexFunc(e.xattrs, func(x xattr) bool { return x.name == birthXattr })

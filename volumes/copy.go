@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -92,7 +93,12 @@ func (c *copier) file(ctx context.Context, name string, r record) error {
 		return err
 	}
 	if c.to.numbers != nil && !e.isDevice() {
-		e.ino, e.xattrs = c.from.notedInode(name, r), withBirth(e.xattrs, c.from.notedBirth(name))
+		ino, inoErr := c.from.noted(name, inodeXattr)
+		born, bornErr := c.from.noted(name, birthXattr)
+		if err := cmp.Or(inoErr, bornErr); err != nil {
+			return err
+		}
+		e.ino, e.xattrs = cmp.Or(ino, r.ino), withBirth(e.xattrs, int64(born))
 	}
 	return c.to.place(e, func(to *os.File) error {
 		from, err := c.from.openRecorded(name, r)

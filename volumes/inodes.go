@@ -50,15 +50,18 @@ func (t *tree) inodeOf(name string) (uint64, error) {
 	return r.ino, err
 }
 
-// notedInode returns the number in a file's inodeXattr, or else its own.
-func (t *tree) notedInode(name string, r record) uint64 {
-	if dir, base, err := t.parent(name); err == nil {
-		text, _ := readXattr(procPath(dir, base), inodeXattr)
-		if noted, err := strconv.ParseUint(string(text), 10, 64); err == nil {
-			return noted
-		}
+// noted returns the number in a file's inodeXattr or birthXattr, or 0 if it has none.
+func (t *tree) noted(name, attribute string) (uint64, error) {
+	dir, base, err := t.parent(name)
+	if err != nil {
+		return 0, err
 	}
-	return r.ino
+	text, err := readXattr(procPath(dir, base), attribute)
+	if err != nil && !errors.Is(err, unix.ENODATA) && !errors.Is(err, unix.EOPNOTSUPP) {
+		return 0, fmt.Errorf("reading attribute %s of %s: %w", attribute, name, err)
+	}
+	number, _ := strconv.ParseUint(string(text), 10, 64) // any other text is not ours
+	return number, nil
 }
 
 // numbers gives the files of a tree on an image the inode numbers of their entries. A nil *numbers creates files as usual.
