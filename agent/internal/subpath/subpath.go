@@ -100,7 +100,7 @@ func (r *Report) add(m runc.SubPath, st *unix.Stat_t) (*source, error) {
 	if why != "" {
 		r.Harms = append(r.Harms, preserve.Harm{
 			Name:   preserve.Finding(preserve.ReplacedMounts),
-			Reason: fmt.Sprintf("%s has a replaced or deleted file mounted at %s, which %s: it would see what has that subPath now", who, m.Point, why),
+			Reason: fmt.Sprintf("%s has a replaced or deleted file mounted at %s, which %s: after a move, the mount would no longer show that file", who, m.Point, why),
 		})
 		return nil, nil
 	}
