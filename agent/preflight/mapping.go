@@ -108,7 +108,7 @@ func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
 // checkRecordLocks finds a POSIX lock on a mapped file, which an unpatched CRIU releases.
 func (sc *scanner) checkRecordLocks(p *process, path string) {
 	for _, fd := range p.files[path] {
-		if info, _ := p.fdinfo(fd); bytes.Contains(info, []byte(" POSIX ")) {
+		if info, _ := p.fdinfo(fd); bytes.Contains(info, []byte(" POSIX ")) { // a descriptor that was closed meanwhile has no lock
 			sc.relies(p, preserve.MappedLocks)
 		}
 	}

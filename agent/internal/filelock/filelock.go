@@ -1,4 +1,4 @@
-// Package filelock finds the file locks that only a mapping holds, and describes them for CRIU's restore.
+// Package filelock finds the file locks that mappings hold, and describes them for CRIU's restore.
 //
 // A flock, an OFD lock or a lease belongs to an open file, which a mapping keeps open after its descriptor is closed. CRIU sees
 // only the locks of descriptors. /proc/locks has the others, but does not say which mapping holds them.
@@ -7,92 +7,114 @@ package filelock
 import (
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 
+	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 	"github.com/drover-mesh/drover/agent/internal/process"
 	"github.com/drover-mesh/drover/state"
 )
 
-// Image is the file that configs/criu/mapped-locks.patch reads among a container's images.
-const Image = "mapped-locks"
-
-// Report is the result of [Find].
+// Report is the result of a search.
 type Report struct {
-	Any   bool // some mapped file has such a lock, with or without a descriptor
 	Harms []preserve.Harm
+	Notes []string
 	Uses  []preserve.Use
 
 	holders []*holder
 }
 
-// holder is the mappings that stem from one call of mmap: those that fork has copied, and that mprotect has split.
+// holder is the mappings that a container has of one open file.
 type holder struct {
 	container, path string
-	base            uint64 // the address of the file's first byte
+	open            kernelstate.OpenFile // 0 if the kernel can't tell
+	base            uint64               // then the address of the file's first byte, which fork and mprotect keep
 	mappings        []mapping
-	locks           []lock
+	locks           []lock // those without a descriptor
 }
 
 type mapping struct {
 	pid     int
 	address uint64
+	fd      int // of the same process and open file, from which CRIU can map it again; or -1
 }
 
-// Find inspects a frozen pod. Reading /proc/locks waits for an RCU grace period, so it takes some milliseconds.
-func Find(cgroups process.Cgroups, p state.Pod) (Report, error) {
+// Finder searches a pod. Reading /proc/locks waits for an RCU grace period, so each search takes some milliseconds.
+type Finder struct {
+	Cgroups process.Cgroups
+	Pod     state.Pod
+	Kernel  *kernelstate.Reader // may be nil
+}
+
+// Any reports whether the pod maps a file that has such a lock, with or without a descriptor.
+func (f Finder) Any() (bool, error) {
 	locks, err := hostLocks()
 	if err != nil {
-		return Report{}, err
+		return false, err
 	}
-	mapped, err := mappedFiles(cgroups, p, locks)
-	if err != nil || len(mapped) == 0 {
-		return Report{}, err
-	}
-	maps.DeleteFunc(locks, func(l lock, _ int) bool { return len(mapped[l.file]) == 0 })
-	err = dropDescribed(locks, process.IDs(cgroups, p))
-	r := Report{Any: true}
-	for l, n := range locks {
-		r.assign(l, n, mapped[l.file])
-	}
-	return r, err
+	mapped, err := f.mappedFiles(locks, &openFiles{})
+	return len(mapped) > 0, err
 }
 
-// FindLasting is Find for a pod that runs. A lock that it releases during one search seems to have no descriptor.
-func FindLasting(cgroups process.Cgroups, p state.Pod) (r Report, err error) {
+// Frozen searches a frozen pod.
+func (f Finder) Frozen() (r Report, err error) {
+	locks, err := hostLocks()
+	if err != nil {
+		return r, err
+	}
+	open := &openFiles{kernel: f.Kernel, byPID: map[int]kernelstate.OpenFiles{}}
+	mapped, err := f.mappedFiles(locks, open)
+	if err != nil || len(mapped) == 0 {
+		return r, err
+	}
+	maps.DeleteFunc(locks, func(l lock, _ int) bool { return len(mapped[l.file]) == 0 })
+	described, err := dropDescribed(locks, process.IDs(f.Cgroups, f.Pod))
+	if err != nil {
+		return r, err
+	}
+	for l, descriptors := range described {
+		for _, d := range descriptors {
+			files, err := open.of(d.PID)
+			if err != nil {
+				return r, err
+			}
+			mapped[l.file] = r.link(files.ByDescriptor[uint64(d.FD)], mapped[l.file])
+		}
+	}
+	for l, n := range locks {
+		if candidates := mapped[l.file]; len(candidates) > 0 {
+			r.assign(l, n, candidates)
+		}
+	}
+	slices.Sort(r.Notes)
+	r.Notes = slices.Compact(r.Notes)
+	return r, nil
+}
+
+// Running searches a pod that runs. A lock that it releases during one search seems to have no descriptor.
+func (f Finder) Running() (r Report, err error) {
 	const searches = 8
 	for range searches {
-		if r, err = Find(cgroups, p); err != nil || len(r.Harms)+len(r.Uses) == 0 {
+		if r, err = f.Frozen(); err != nil || len(r.Harms)+len(r.Uses) == 0 {
 			break
 		}
 	}
 	return r, err
 }
 
-// mappedFiles returns the pod's mappings of locked files.
-func mappedFiles(cgroups process.Cgroups, p state.Pod, locks map[lock]int) (map[fileID][]*holder, error) {
-	locked, found := map[fileID]bool{}, map[fileID][]*holder{}
-	for l := range locks {
-		locked[l.file] = true
-	}
-	return found, process.Each(cgroups, p, func(container string, pid int) error {
-		all, err := process.Mappings(pid)
-		for _, m := range all {
-			file := fileID{m.Device, m.Inode}
-			if !locked[file] {
-				continue
-			}
-			address, offset := m.Position()
-			at := slices.IndexFunc(found[file], func(h *holder) bool { return h.container == container && h.base == address-offset })
-			if at < 0 {
-				at, found[file] = len(found[file]), append(found[file], &holder{container: container, path: m.Path, base: address - offset})
-			}
-			found[file][at].mappings = append(found[file][at].mappings, mapping{pid, address})
+// link keeps the mappings of a locked descriptor's open file with that descriptor. It returns the holders that may be of other open files.
+func (r *Report) link(locked kernelstate.OpenFile, holders []*holder) (others []*holder) {
+	for _, h := range holders {
+		if h.open == locked && slices.ContainsFunc(h.mappings, func(m mapping) bool { return m.fd < 0 }) {
+			r.Notes = append(r.Notes, fmt.Sprintf("container %s maps and locks %s: once its descriptors are closed, the lock can end before the mapping does", h.container, h.path))
 		}
-		return err
-	})
+		if h.open == locked && locked != 0 {
+			r.holders = append(r.holders, h)
+		} else {
+			others = append(others, h)
+		}
+	}
+	return others
 }
 
 // assign gives n equal locks to the mappings that hold them, if only n can.
@@ -117,37 +139,4 @@ func (r *Report) assign(l lock, n int, candidates []*holder) {
 			r.holders = append(r.holders, h)
 		}
 	}
-}
-
-// Save writes an [Image] for each container that has such locks, in the directory of its name. The pod must be frozen.
-func (r Report) Save(images string) error {
-	texts := map[string][]byte{}
-	for _, h := range r.holders {
-		text, err := h.encode(innerPID)
-		if err != nil {
-			return err
-		}
-		texts[h.container] = append(texts[h.container], text...)
-	}
-	for container, text := range texts {
-		if err := os.WriteFile(filepath.Join(images, container, Image), text, 0o600); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (h *holder) encode(inner func(pid int) (string, error)) ([]byte, error) {
-	text := []byte("file\n")
-	for _, l := range h.locks {
-		text = fmt.Appendf(text, "lock %d %d %d %d\n", l.kind, l.mode, l.start, l.length)
-	}
-	for _, m := range h.mappings {
-		pid, err := inner(m.pid)
-		if err != nil {
-			return nil, err
-		}
-		text = fmt.Appendf(text, "mapping %s %x\n", pid, m.address)
-	}
-	return text, nil
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -47,13 +46,30 @@ func TestALockGoesToTheMappingOfItsTaker(t *testing.T) {
 	require.Empty(t, reader.locks)
 }
 
+func TestADescriptorKeepsOnlyItsOwnMappings(t *testing.T) {
+	own, other := &holder{open: 1, mappings: []mapping{{fd: 3}}}, &holder{open: 2, mappings: []mapping{{fd: -1}}}
+	var r Report
+	require.Equal(t, []*holder{other}, r.link(1, []*holder{own, other}))
+	require.Equal(t, Report{holders: []*holder{own}}, r)
+
+	unknown := []*holder{{mappings: []mapping{{fd: -1}}}}
+	r = Report{}
+	require.Equal(t, unknown, r.link(0, unknown))
+	require.Empty(t, r.holders)
+	require.Len(t, r.Notes, 1)
+}
+
 // CRIU reads this file, in a checkpoint too.
 func TestFormatOfMappedLocks(t *testing.T) {
-	h := holder{locks: []lock{{kind: kindOFD, mode: unix.F_WRLCK, start: 5, length: 10}}, mappings: []mapping{{7, 0x7f00a000}}}
-	text, err := h.encode(func(pid int) (string, error) { return strconv.Itoa(pid), nil })
-	fixture.Format(t, "mapped-locks", func(dir string) error {
-		return errors.Join(err, os.WriteFile(filepath.Join(dir, Image), text, 0o600))
-	}, func(t *testing.T, dir string) {
-		require.Equal(t, string(fixture.Read(t, dir, Image)), string(text))
-	})
+	for name, h := range map[string]holder{
+		"mapped-locks":       {locks: []lock{{kind: kindOFD, mode: unix.F_WRLCK, start: 5, length: 10}}, mappings: []mapping{{7, 0x7f00a000, -1}}},
+		"mapped-descriptors": {mappings: []mapping{{7, 0x7f00a000, 3}, {8, 0x7f00a000, -1}}},
+	} {
+		text, err := h.encode(func(pid int) (int, error) { return pid, nil })
+		fixture.Format(t, name, func(dir string) error {
+			return errors.Join(err, os.WriteFile(filepath.Join(dir, Image), text, 0o600))
+		}, func(t *testing.T, dir string) {
+			require.Equal(t, string(fixture.Read(t, dir, Image)), string(text))
+		})
+	}
 }

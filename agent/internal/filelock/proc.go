@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/process"
 )
 
 // The kinds of lock, as criu/include/file-lock.h numbers them.
@@ -61,33 +63,25 @@ func hostLocks() (map[lock]int, error) {
 	return all, err
 }
 
-type descriptor struct{ pid, fd int }
-
-// same reports whether two descriptors share an open file.
-func (d descriptor) same(other descriptor) bool {
-	const kcmpFile = 0
-	order, _, errno := unix.Syscall6(unix.SYS_KCMP, uintptr(d.pid), uintptr(other.pid), kcmpFile, uintptr(d.fd), uintptr(other.fd), 0)
-	return errno == 0 && order == 0
-}
-
-// dropDescribed removes the locks that have a descriptor in one of these processes, or in the one that has taken them.
-func dropDescribed(locks map[lock]int, pids []int) error {
+// dropDescribed removes the locks that have a descriptor in one of these processes, or in the one that has taken them. It returns
+// one descriptor for each.
+func dropDescribed(locks map[lock]int, pids []int) (map[lock][]process.Descriptor, error) {
 	for l := range locks {
 		if l.pid > 0 && !slices.Contains(pids, l.pid) { // such as a backup program on the host
 			pids = append(pids, l.pid)
 		}
 	}
-	counted := map[lock][]descriptor{}
+	counted := map[lock][]process.Descriptor{}
 	for _, pid := range pids {
 		fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fdinfo", pid))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ESRCH) {
-			return err
+			return nil, err
 		}
 		for i := 0; i < len(fds) && len(locks) > 0; i++ {
 			fd, _ := strconv.Atoi(fds[i].Name())
-			d := descriptor{pid, fd}
-			for _, l := range d.locks() {
-				if slices.ContainsFunc(counted[l], d.same) {
+			d := process.Descriptor{PID: pid, FD: fd}
+			for _, l := range locksOf(d) {
+				if slices.ContainsFunc(counted[l], d.Same) {
 					continue
 				}
 				counted[l] = append(counted[l], d)
@@ -97,11 +91,11 @@ func dropDescribed(locks map[lock]int, pids []int) error {
 			}
 		}
 	}
-	return nil
+	return counted, nil
 }
 
-func (d descriptor) locks() (all []lock) {
-	info, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", d.pid, d.fd)) // it may have been closed
+func locksOf(d process.Descriptor) (all []lock) {
+	info, _ := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%d", d.PID, d.FD)) // it may have been closed
 	for line := range strings.Lines(string(info)) {
 		if rest, ok := strings.CutPrefix(line, "lock:"); ok {
 			if l, ok := parseLock(rest); ok {
@@ -110,12 +104,4 @@ func (d descriptor) locks() (all []lock) {
 		}
 	}
 	return all
-}
-
-// innerPID returns the ID of a process in its own namespace.
-func innerPID(pid int) (string, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	_, ids, _ := strings.Cut(string(status), "\nNSpid:")
-	ids, _, _ = strings.Cut(ids, "\n")
-	return ids[strings.LastIndexByte(ids, '\t')+1:], err
 }

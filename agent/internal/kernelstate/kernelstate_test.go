@@ -25,9 +25,11 @@ func TestDeadlinesAreParsed(t *testing.T) {
 func FuzzParseLines(f *testing.F) {
 	f.Add("7 futex_wait_restart 500 9 9 9 9 100 100 \n")
 	f.Add("4711 104 2 0 0 0 \n4712 0 0 1 0 0 \n")
+	f.Add("3 18446612682139852800 \n3 18446612682139852800 \n")
 	f.Fuzz(func(t *testing.T, text string) {
 		deadlines, _ := parseLines(strings.NewReader(text), parseDeadline)
 		sockets, _ := parseLines(strings.NewReader(text), parseSocket)
-		require.LessOrEqual(t, max(len(deadlines), len(sockets)), 1+strings.Count(text, "\n"))
+		files, _ := parseOpenFiles(strings.NewReader(text))
+		require.LessOrEqual(t, max(len(deadlines), len(sockets), len(files)), 1+strings.Count(text, "\n"))
 	})
 }

@@ -1,5 +1,5 @@
-// Package kernelstate reads, with BPF, state of threads and sockets that a dump needs and that no system call reports without
-// destroying it.
+// Package kernelstate reads, with BPF, state of threads, files and sockets that a dump needs and that no system call reports
+// without destroying it.
 package kernelstate
 
 import (
@@ -17,25 +17,34 @@ import (
 )
 
 // Reader holds the BPF programs. It is safe for concurrent use.
-type Reader struct{ threads, files *ebpf.Program }
+type Reader struct{ threads, files, mappings, descriptors *ebpf.Program }
 
 // Open needs root and Linux 6.1 with BTF. The caller closes the Reader.
-func Open() (*Reader, error) {
+func Open() (_ *Reader, err error) {
 	var k bpf.Kernel
 	k.Field("bpf_iter_aux_info.task") // older kernels can't iterate over one process
-	threads, err := k.Load("deadlines", ebpf.AttachTraceIter, "task", deadlinesProgram(&k))
-	if err != nil {
-		return nil, fmt.Errorf("preparing to read the deadlines of sleeping calls: %w", err)
+	r := &Reader{}
+	for _, p := range []struct {
+		into           **ebpf.Program
+		name, iterator string
+		code           asm.Instructions
+	}{
+		{&r.threads, "deadlines", "task", deadlinesProgram(&k)},
+		{&r.files, "sockets", "task_file", socketsProgram(&k)},
+		{&r.mappings, "mappings", "task_vma", mappingsProgram(&k)},
+		{&r.descriptors, "descriptors", "task_file", descriptorsProgram()},
+	} {
+		if *p.into, err = k.Load(p.name, ebpf.AttachTraceIter, p.iterator, p.code); err != nil {
+			return nil, errors.Join(fmt.Errorf("preparing to read the %s of processes: %w", p.name, err), r.Close())
+		}
 	}
-	files, err := k.Load("sockets", ebpf.AttachTraceIter, "task_file", socketsProgram(&k))
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("preparing to read the errors of sockets: %w", err), threads.Close())
-	}
-	return &Reader{threads, files}, nil
+	return r, nil
 }
 
 // Close unloads the programs.
-func (r *Reader) Close() error { return errors.Join(r.threads.Close(), r.files.Close()) }
+func (r *Reader) Close() error {
+	return errors.Join(r.threads.Close(), r.files.Close(), r.mappings.Close(), r.descriptors.Close())
+}
 
 // collect runs a program over a process, and parses each line that it prints.
 func collect[T any](program *ebpf.Program, pid int, parse func(line string) (T, error)) ([]T, error) {

@@ -43,7 +43,7 @@ func Mappings(pid int) ([]Mapping, error) {
 // Position returns where the mapping starts in memory, and in its file.
 func (m Mapping) Position() (address, offset uint64) {
 	first, _, _ := strings.Cut(m.addresses, "-")
-	address, _ = strconv.ParseUint(first, 16, 64)
+	address, _ = strconv.ParseUint(first, 16, 64) // the kernel has printed both
 	offset, _ = strconv.ParseUint(m.offset, 16, 64)
 	return address, offset
 }

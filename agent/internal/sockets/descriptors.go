@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"strings"
 
 	"golang.org/x/sys/unix"
 
@@ -27,12 +26,8 @@ func (c *Container) hostPIDs() (map[uint32]int, error) {
 	pids, err := cgroup.AllProcesses(c.Cgroup)
 	all := map[uint32]int{}
 	for _, pid := range pids {
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		_, rest, _ := strings.Cut(string(status), "\nNSpid:")
-		var onHost, inside uint32
-		line, _, _ := strings.Cut(rest, "\n")
-		if _, err := fmt.Sscan(line, &onHost, &inside); err == nil { // CRIU itself has only one
-			all[inside] = pid
+		if inside, err := process.InnerPID(pid); err == nil { // not CRIU itself
+			all[uint32(inside)] = pid
 		}
 	}
 	return all, err

@@ -151,10 +151,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	if omit.SharedPages {
 		sentAsPages = memsync.SentAsPages
 	}
-	files, err := s.newFileInspector(p.Pod, c, found)
-	if err == nil {
-		err = files.skipUnusedLocks()
-	}
+	files, err := s.frozenFileInspector(p.Pod, c, found)
 	if err != nil {
 		return nil, err
 	}

@@ -31,29 +31,30 @@ type fileReport struct {
 	mounts subpath.Report
 }
 
-func (s *Source) newFileInspector(p state.Pod, c driver.Layout, found preflight.Report) (*fileInspector, error) {
+func (s *Source) newFileInspector(p state.Pod, c driver.Layout, locks func() (filelock.Report, error)) (*fileInspector, error) {
 	settings, settingsErr := s.Driver.Settings(p)
 	onDisk, err := s.Driver.MakeDirs(p)
-	i := &fileInspector{policy: identity.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: identity.InMemory(c.Tmpfs), subPaths: c.SubPaths}
+	i := &fileInspector{policy: identity.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: identity.InMemory(c.Tmpfs), subPaths: c.SubPaths, locks: locks}
 	i.open = sync.OnceValues(func() ([]identity.File, error) {
 		return identity.OpenFiles(s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
 	})
-	if found.MapsFiles {
-		i.locks = func() (filelock.Report, error) { return filelock.Find(s.Driver, p) }
-	}
 	return i, errors.Join(settingsErr, err)
 }
 
-// skipUnusedLocks keeps the slow search for locks out of the pause, unless a mapped file is locked now.
-func (i *fileInspector) skipUnusedLocks() error {
-	if i.locks == nil {
-		return nil
+// frozenFileInspector prepares to inspect a pod in its pause. That has time to search for locks only if a mapped file is locked now.
+func (s *Source) frozenFileInspector(p state.Pod, c driver.Layout, found preflight.Report) (*fileInspector, error) {
+	if finder := s.lockFinder(p); found.MapsFiles {
+		if locked, err := finder.Any(); err != nil {
+			return nil, err
+		} else if locked {
+			return s.newFileInspector(p, c, finder.Frozen)
+		}
 	}
-	now, err := i.locks()
-	if !now.Any {
-		i.locks = nil
-	}
-	return err
+	return s.newFileInspector(p, c, nil)
+}
+
+func (s *Source) lockFinder(p state.Pod) filelock.Finder {
+	return filelock.Finder{Cgroups: s.Driver, Pod: p, Kernel: s.Kernel}
 }
 
 func (i *fileInspector) inspect() (r fileReport, err error) {
@@ -88,15 +89,16 @@ func (r fileReport) save(images string) (names []string, err error) {
 
 // addFileFacts adds what a move does to a pod's files.
 func (s *Source) addFileFacts(p state.Pod, c driver.Layout, found preflight.Report, f *migrate.Facts) error {
-	i, err := s.newFileInspector(p, c, found)
+	var locks func() (filelock.Report, error)
+	if found.MapsFiles {
+		locks = s.lockFinder(p).Running
+	}
+	i, err := s.newFileInspector(p, c, locks)
 	if err != nil {
 		return err
 	}
-	if i.locks != nil {
-		i.locks = func() (filelock.Report, error) { return filelock.FindLasting(s.Driver, p) }
-	}
 	r, err := i.inspect()
-	f.Harms, f.Warnings, f.Notes = append(f.Harms, r.Harms...), append(f.Warnings, r.Warnings...), append(f.Notes, r.Notes...)
+	f.Harms, f.Warnings, f.Notes = append(f.Harms, r.Harms...), append(f.Warnings, r.Warnings...), slices.Concat(f.Notes, r.Notes, r.locks.Notes)
 	f.Uses, f.Numbered = append(f.Uses, r.Uses...), r.Images
 	return err
 }

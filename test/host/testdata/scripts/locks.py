@@ -78,6 +78,14 @@ def main() -> None:
         descriptors.append(fd)
         mappings.append(address)
         locks[f"{place}/closed-later"] = exclusive
+    unmapped = os.open("/disk/apart", os.O_CREAT | os.O_RDWR)
+    exclusive(unmapped)
+    descriptors.append(unmapped)
+    mappings.append(hold_by_mapping("/disk/apart", lambda _: None))
+    fd, address = hold("/disk/mapped-again", exclusive)
+    mappings += [address, ctypes.c_void_p(libc.mmap(None, SIZE, mmap.PROT_READ, mmap.MAP_SHARED, fd, 0))]
+    os.close(fd)
+    locks["/disk/mapped-again"] = exclusive
     records = {f"{place}/posix": posix for place in ("/disk", "/dev/shm", "/tmp")}
     for path in records:
         hold(path, posix)
@@ -92,6 +100,7 @@ def main() -> None:
                 os.close(descriptors.pop())
         for path, lock in (locks | records).items():
             expect(f"after {step} pauses", path, lock, True)
+        expect(f"by a descriptor that was not mapped, after {step} pauses", "/disk/apart", exclusive, step == 0)
         expect("against readers", "/disk/readers", shared, False)
         expect("behind the range", "/disk/ofd", lambda fd: ofd(fd, 15, 0), False)
         expect("at the end of the range", "/disk/ofd", lambda fd: ofd(fd, 14, 1), True)
