@@ -33,19 +33,21 @@ func TestWaitingConnectionsAndDatagramsMoveWithThePod(t *testing.T) {
 	var clients errgroup.Group
 	finished := make(chan struct{})
 	for _, address := range s.pod.Addresses {
-		dial := func(network string) net.Conn {
-			conn, err := m.Dialer(lab.ClientSite)(t.Context(), network, net.JoinHostPort(address, "7000"))
+		dial := func(network, port string) net.Conn {
+			conn, err := m.Dialer(lab.ClientSite)(t.Context(), network, net.JoinHostPort(address, port))
 			require.NoError(t, err)
 			t.Cleanup(func() { conn.Close() })
 			require.NoError(t, conn.SetDeadline(time.Now().Add(10*time.Minute)))
 			return conn
 		}
 		for _, size := range []int{0, 5, 8 << 20} { // the last fills the buffers at both ends
-			early, late := dial("tcp").(*net.TCPConn), dial("tcp").(*net.TCPConn)
+			early, late := dial("tcp", "7000").(*net.TCPConn), dial("tcp", "7000").(*net.TCPConn)
 			clients.Go(func() error { return askEcho(early, size, nil) })
 			clients.Go(func() error { return askEcho(late, size, finished) })
 		}
-		datagrams := dial("udp")
+		silent := dial("tcp", "7001").(*net.TCPConn) // its listener has TCP_DEFER_ACCEPT
+		clients.Go(func() error { <-finished; return askEcho(silent, 1<<20, nil) })
+		datagrams := dial("udp", "7000")
 		raw, err := datagrams.(*net.UDPConn).SyscallConn()
 		require.NoError(t, err)
 		require.NoError(t, raw.Control(func(fd uintptr) { // no router splits IPv6 for the overlay; an IPv4 socket refuses the option

@@ -52,10 +52,10 @@ func loadAssigner(types *btf.Spec) (*ebpf.Program, error) {
 // assignInstructions drops a marked ACK unless it becomes a connection, because the pod would answer it with a reset.
 func assignInstructions(assign btf.TypeID) asm.Instructions {
 	const (
-		mark, protocol       = 8, 16              // in struct __sk_buff
-		tuple, attributes    = -40, -64           // on the stack
-		ethernet, next, drop = 14, -1, 2          // next and drop are TCX_NEXT and TCX_DROP
-		ipv4                 = unix.ETH_P_IP >> 8 // in network order
+		mark, protocol    = 8, 16              // in struct __sk_buff
+		tuple, attributes = -40, -64           // on the stack
+		next, drop        = -1, 2              // TCX_NEXT and TCX_DROP
+		ipv4              = unix.ETH_P_IP >> 8 // in network order
 	)
 	load := func(offset, to, size int32) asm.Instructions {
 		return asm.Instructions{
@@ -67,7 +67,7 @@ func assignInstructions(assign btf.TypeID) asm.Instructions {
 	lookUp := func(name string, header, addresses int32) asm.Instructions {
 		return slices.Concat(
 			asm.Instructions{asm.Mov.Imm(asm.R8, drop).WithSymbol(name)},
-			load(ethernet+header-addresses, tuple, addresses+4), load(ethernet+header+attributesAt, attributes, attributesSize),
+			load(ethernetHeader+header-addresses, tuple, addresses+4), load(ethernetHeader+header+attributesAt, attributes, attributesSize),
 			asm.Instructions{asm.Mov.Imm(asm.R3, addresses+4), asm.Ja.Label("lookup")},
 		)
 	}

@@ -27,8 +27,8 @@ type kernel struct {
 	program *ebpf.Program
 	window  []byte // the program's output
 
-	assigner   *ebpf.Program
-	noAssigner error // why it is nil
+	assigner, finder *ebpf.Program
+	noAssigner       error // why one of them is nil
 
 	page, pageAddress uint64 // one struct page, and the address of the memory that it describes
 
@@ -66,12 +66,14 @@ func openKernel() (*kernel, error) {
 	if err != nil {
 		return nil, errors.Join(err, k.close())
 	}
-	k.assigner, k.noAssigner = loadAssigner(types)
+	if k.assigner, k.noAssigner = loadAssigner(types); k.noAssigner == nil {
+		k.finder, k.noAssigner = loadFinder(output)
+	}
 	return k, nil
 }
 
 func (k *kernel) close() error {
-	return errors.Join(k.program.Close(), k.assigner.Close(), unix.Munmap(k.window))
+	return errors.Join(k.program.Close(), k.assigner.Close(), k.finder.Close(), unix.Munmap(k.window))
 }
 
 // instructions returns a program that is never attached, only run. Its arguments are an address and a length, and it copies

@@ -45,6 +45,18 @@ const (
 	optionTimestamps field = "tcp_options_received.tstamp_ok"
 	optionPeerTime   field = "tcp_options_received.ts_recent"
 
+	requestMSS        field = "request_sock.mss"
+	requestPeerTime   field = "request_sock.ts_recent"
+	requestAcked      field = "inet_request_sock.acked"
+	requestSACK       field = "inet_request_sock.sack_ok"
+	requestScaling    field = "inet_request_sock.wscale_ok"
+	requestPeerScale  field = "inet_request_sock.snd_wscale"
+	requestOwnScale   field = "inet_request_sock.rcv_wscale"
+	requestTimestamps field = "inet_request_sock.tstamp_ok"
+	requestPeerISN    field = "tcp_request_sock.rcv_isn"
+	requestOwnISN     field = "tcp_request_sock.snt_isn"
+	requestTimeOffset field = "tcp_request_sock.ts_off"
+
 	skbNext      field = "sk_buff.next"
 	skbSock      field = "sk_buff.sk"
 	skbSequence  field = "sk_buff.cb" // for TCP, starts with the sequence number
@@ -82,6 +94,8 @@ func readLayout(types *btf.Spec) (layout, error) {
 		skbHead, skbEnd, skbFragCount, skbFrags, packetRing, ringBlocks, blockBuffer, pipeBuffers, pipePage,
 		tcpReceived, tcpSendNext, tcpWindow, tcpRTT, tcpLastActive, tcpTimeOffset, tcpOptions,
 		optionMSS, optionSACK, optionScaling, optionPeerScale, optionOwnScale, optionTimestamps, optionPeerTime,
+		requestMSS, requestPeerTime, requestAcked, requestSACK, requestScaling, requestPeerScale, requestOwnScale, requestTimestamps,
+		requestPeerISN, requestOwnISN, requestTimeOffset,
 	} {
 		structure, member, _ := strings.Cut(string(f), ".")
 		candidates, _ := types.AnyTypesByName(structure) // a function or a variable can have the same name

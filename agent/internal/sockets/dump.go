@@ -231,7 +231,10 @@ func (d *Dump) saveTCP(r *record) (err error) {
 			err = add(s, nil)
 		}
 	}
-	return err
+	if err != nil || !d.KeepOutside {
+		return err
+	}
+	return d.saveDeferred(r)
 }
 
 // waiting describes a connection that was not accepted yet. received is nil if the server's end can't receive yet.

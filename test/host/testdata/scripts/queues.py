@@ -14,6 +14,8 @@ def echo(conn: socket.socket) -> None:
 
 def main() -> None:
     listener = socket.create_server(("::", 7000), family=socket.AF_INET6, dualstack_ipv6=True)
+    deferring = socket.create_server(("::", 7001), family=socket.AF_INET6, dualstack_ipv6=True)
+    deferring.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, 600)
     outside = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
     outside.bind(("::", 7000))
     sent = [b"first", bytes(50_000), b"last"]
@@ -32,16 +34,16 @@ def main() -> None:
         got = [receiver.recvfrom(1 << 16, socket.MSG_DONTWAIT) for _ in range(len(sent) + 1)]
         harness.equal(f"the datagrams at {receiver.getsockname()}", got, [(data, sender.getsockname()) for data in [*sent, b"new"]])
 
-    def serve() -> None:
+    def serve(port: socket.socket) -> None:
         while True:
-            threading.Thread(target=echo, args=(listener.accept()[0],), daemon=True).start()
+            threading.Thread(target=echo, args=(port.accept()[0],), daemon=True).start()
 
     def answer() -> None:
         while True:
             data, sender = outside.recvfrom(1 << 16)
             outside.sendto(b"%d" % len(data), sender)
 
-    for work in serve, answer:
+    for work in lambda: serve(listener), lambda: serve(deferring), answer:
         threading.Thread(target=work, daemon=True).start()
 
 
