@@ -30,7 +30,9 @@ type Source interface {
 	Abort(ctx context.Context, m Move) (deleted bool, err error)
 	// Recreate creates the deleted Pod object again on the source node, marked with id as [annotation.Move]. It does so
 	// only once: if that object has gone since, it returns [ErrPodGone]. No other pod gets the name until the next Abort.
-	Recreate(ctx context.Context, m Move, id string) error
+	Recreate(ctx context.Context, m Move, id string) (*corev1.Pod, error)
+	// ReportBlocked records an event that says why the pod can't go into the object that Recreate has returned.
+	ReportBlocked(ctx context.Context, pod *corev1.Pod, why string) error
 	// Abandon gives up a pod that can't be restored after all. It deletes what Recreate has created, if anything.
 	Abandon(ctx context.Context, m Move, id string) error
 	// Retire removes the source's Pod object, so that its workload starts no replacement and counts no failure. The pod runs on

@@ -4,6 +4,7 @@ package kubernetes
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -91,4 +92,39 @@ func TestARollbackRestartsADatabaseThatItWouldCorrupt(t *testing.T) {
 	p = e.restartedOnce("db")
 	require.Equal(t, "ams", p.Spec.NodeName)
 	require.Equal(t, page, p.exec("cat /disk/shop.sqlite"))
+}
+
+// A restart would drop the writable layer.
+func TestARollbackWaitsForADatabaseThatCannotRestart(t *testing.T) {
+	e := newExclusiveEnv(t)
+	p := e.runWithVolume("")
+	e.kubectl(east, "label", "pod", "db", "app=db")
+	service := e.kubectl(east, "expose", "pod", "db", "--selector=app=db", "--port=7000", "--output=jsonpath={.spec.clusterIP}:7000")
+	boot, client := p.state().Boot, e.connect("ams", p.counter())
+	at := e.breakAt("ams", "source.freeze")
+	name := p.startMigration("--to-node", "nyc")
+	at.await()
+	page := fmt.Sprintf("%0512d", 7)
+	p.do("open?path=/shop.sqlite&text=" + page)
+	at.release()
+	e.eventually("the pod says why it waits", func() error {
+		if said := e.kubectl(east, "get", "events", "--field-selector=reason=RollbackBlocked"); !strings.Contains(said, "move.drover.dev/accept=sqlite") {
+			return fmt.Errorf("its events are %q", said)
+		}
+		return nil
+	})
+	e.eventually("its Service reaches it meanwhile", func() error {
+		conn, err := e.lab.Dialer("nyc")(e.ctx(), "tcp", service)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+
+	e.kubectl(east, "annotate", "pod", "db", "move.drover.dev/accept=sqlite")
+	require.Contains(t, fmt.Sprint(e.finished(east, name).Status), "SQLite database /shop.sqlite")
+	p = e.pod(east, "db")
+	require.Equal(t, boot, p.state().Boot)
+	require.Equal(t, page, p.exec("cat /shop.sqlite"))
+	e.unbroken(client)
 }

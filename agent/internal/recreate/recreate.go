@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"github.com/drover-mesh/drover/agent/internal/cluster"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/kubemove"
@@ -56,6 +58,7 @@ type job struct {
 	aborted kube.Move    // the move that has deleted the Pod object
 	move    kube.Move    // from the old Pod object to the new one
 	plan    migrate.Plan // of move
+	object  *corev1.Pod  // the new one, as of the last check
 	dir     string       // on disk
 }
 

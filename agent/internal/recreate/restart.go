@@ -1,10 +1,14 @@
 package recreate
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
@@ -16,21 +20,50 @@ func (j *job) restarts() bool {
 	return err == nil
 }
 
-// noteRestart decides that for a dumped pod, which can no longer be refused. inPlace names the volumes that are not copied.
-func (j *job) noteRestart(harms []preserve.Harm, inPlace []string) error {
-	accepted := preserve.Accepted(j.aborted.Pod.Annotations[preserve.AcceptAnnotation])
-	harms = slices.DeleteFunc(harms, func(h preserve.Harm) bool {
+// inPlace names the volumes that are not copied, because the kubelet mounts them again.
+func (j *job) inPlace() (dirs []string) {
+	for _, claim := range j.aborted.Claims {
+		dirs = append(dirs, driver.VolumePrefix+claim.Volume)
+	}
+	return dirs
+}
+
+// needsRestart returns why the containers must restart, or "". It fails if they would lose files by that.
+func (j *job) needsRestart(harms []preserve.Harm) (why string, err error) {
+	accepted, inPlace := preserve.Accepted(j.object.Annotations[preserve.AcceptAnnotation]), j.inPlace()
+	for _, h := range harms {
 		copied := len(h.In) == 0 || slices.ContainsFunc(h.In, func(dir string) bool { return !slices.Contains(inPlace, dir) })
-		return !copied || accepted.Has(h.Name) || h.Name == preserve.BirthTime && h.Dir != ""
-	})
-	if len(harms) == 0 {
+		switch {
+		case !copied || accepted.Has(h.Name) || h.Name == preserve.BirthTime && h.Dir != "":
+		case h.InLayer || !j.aborted.RestartsKilled():
+			return "", fmt.Errorf("the pod keeps running in its old containers, and the rollback waits while %s; to accept this, annotate the pod with %s=%s",
+				h.Reason, preserve.AcceptAnnotation, accepted.With(preserve.Accepted(h.Name)))
+		default:
+			why = h.Reason
+		}
+	}
+	return why, nil
+}
+
+// checkHarms spares the pod the pause of a dump that noteRestart would reject.
+func (j *job) checkHarms(ctx context.Context) error {
+	facts, err := j.Source.CheckpointFacts(ctx, j.plan.Pod)
+	if err != nil {
+		j.Log.Debug("could not inspect a pod before its dump, which inspects it again", "pod", j.plan.Pod.Name, "err", err)
 		return nil
 	}
-	log := j.Log.With("pod", j.plan.Pod.Name, "move", j.aborted.ID, "why", harms[0].Reason)
-	if !j.aborted.RestartsKilled() || slices.ContainsFunc(harms, func(h preserve.Harm) bool { return h.InLayer }) {
-		log.Error("the pod of an aborted move may misbehave, but a restart would lose its files; save them, and restart it")
-		return nil
+	if _, err := j.needsRestart(facts.Harms); err != nil {
+		return errors.Join(err, j.Cluster.ReportBlocked(ctx, j.object, err.Error()))
 	}
-	log.Warn("the containers of an aborted move restart with their volumes")
+	return nil
+}
+
+// noteRestart records whether a dumped pod restarts.
+func (j *job) noteRestart(harms []preserve.Harm) error {
+	why, err := j.needsRestart(harms)
+	if why == "" {
+		return err
+	}
+	j.Log.Warn("the containers of an aborted move restart with their volumes", "pod", j.plan.Pod.Name, "move", j.aborted.ID, "why", why)
 	return os.WriteFile(j.restartFile(), nil, 0o600)
 }

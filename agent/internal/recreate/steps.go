@@ -51,7 +51,7 @@ func (j *job) check(ctx context.Context) error {
 	} else if err != nil {
 		return err
 	}
-	err = j.Cluster.Recreate(ctx, j.aborted, j.move.ID)
+	j.object, err = j.Cluster.Recreate(ctx, j.aborted, j.move.ID)
 	if errors.Is(err, kube.ErrPodGone) {
 		return fmt.Errorf("%w: %w", errLost, err)
 	}
@@ -66,7 +66,10 @@ func (j *job) dumpOrResume(ctx, paused context.Context) error {
 	if err := j.check(ctx); err != nil {
 		return err
 	}
-	err := j.dump(paused)
+	err := j.checkHarms(ctx)
+	if err == nil {
+		err = j.dump(paused)
+	}
 	if err != nil {
 		err = errors.Join(err, j.resume(paused))
 		task.Sleep(ctx, dumpPause)
@@ -91,9 +94,7 @@ func (j *job) dump(ctx context.Context) (err error) {
 		return err
 	}
 	files := s.FileSync.NewPacker(pod)
-	for _, claim := range j.aborted.Claims { // the kubelet mounts them again
-		files.Skip = append(files.Skip, driver.VolumePrefix+claim.Volume)
-	}
+	files.Skip = append(files.Skip, j.inPlace()...)
 	cutover, err := s.Cutover(ctx, pod, "")
 	if err != nil {
 		return err
@@ -123,7 +124,7 @@ func (j *job) dump(ctx context.Context) (err error) {
 	if err := d.Run(ctx, cutover.ShutEgress, func() error { return filesync.PackToFile(ctx, j.filesFile(), files.PackFrozen) }); err != nil {
 		return err
 	}
-	if err := j.noteRestart(d.Harms(), files.Skip); err != nil {
+	if err := j.noteRestart(d.Harms()); err != nil {
 		return err
 	}
 	return os.Symlink(j.imagesDir(), filepath.Join(j.workDir(), "images"))

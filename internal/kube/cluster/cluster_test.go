@@ -95,7 +95,8 @@ func TestNameStaysReservedUntilRecreate(t *testing.T) {
 		require.True(t, r.abort(t))
 		require.True(t, r.reserved(t))
 		for range 2 {
-			require.NoError(t, r.source.Recreate(t.Context(), r.Move, "m-2"))
+			_, err := r.source.Recreate(t.Context(), r.Move, "m-2")
+			require.NoError(t, err)
 			require.NoError(t, r.target.Discard(t.Context(), r.Move))
 			require.True(t, r.reserved(t), "the pod is not restored into the new Pod yet")
 		}
@@ -125,7 +126,8 @@ func TestPodThatSomeoneElseDeletedIsNotRecreated(t *testing.T) {
 		}
 		require.ErrorIs(t, r.target.Create(t.Context(), r.Move), errSourceDeleted)
 		require.False(t, r.abort(t))
-		require.ErrorIs(t, r.source.Recreate(t.Context(), r.Move, "m-2"), kube.ErrPodGone)
+		_, gone := r.source.Recreate(t.Context(), r.Move, "m-2")
+		require.ErrorIs(t, gone, kube.ErrPodGone)
 		require.Empty(t, r.pod(t).Name)
 		require.False(t, r.reserved(t))
 	}

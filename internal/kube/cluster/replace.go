@@ -100,19 +100,29 @@ func (c *cluster) keepName(ctx context.Context, m kube.Move) (deleted bool, err 
 }
 
 // Recreate implements [kube.Source].
-func (c *cluster) Recreate(ctx context.Context, m kube.Move, id string) error {
+func (c *cluster) Recreate(ctx context.Context, m kube.Move, id string) (*corev1.Pod, error) {
 	deleted, err := c.deletedByMove(ctx, m)
 	if deleted {
 		err = c.createAgain(ctx, m, id)
 	}
 	if err != nil {
-		return err
+		return nil, err
 	}
 	pod, err := c.recreatedPod(ctx, m, id)
 	if err == nil && (!alive(pod) || finished(pod)) {
-		return kube.ErrPodGone
+		return nil, kube.ErrPodGone
 	}
-	return err
+	return pod, err
+}
+
+// ReportBlocked implements [kube.Source].
+func (c *cluster) ReportBlocked(ctx context.Context, pod *corev1.Pod, why string) error {
+	return client.IgnoreAlreadyExists(c.api.Create(ctx, &corev1.Event{
+		ObjectMeta:     metav1.ObjectMeta{Namespace: pod.Namespace, Name: "rollback-blocked-" + string(pod.UID)},
+		InvolvedObject: corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name, UID: pod.UID},
+		Source:         corev1.EventSource{Component: "drover", Host: c.self.Node},
+		Type:           corev1.EventTypeWarning, Reason: "RollbackBlocked", Message: why, Count: 1, FirstTimestamp: metav1.Now(), LastTimestamp: metav1.Now(),
+	}))
 }
 
 func (c *cluster) createAgain(ctx context.Context, m kube.Move, id string) error {
