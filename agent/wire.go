@@ -195,7 +195,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	resumer := &resume.Resumer{
 		Node: n, Driver: pods, State: mesh, Cache: cache, Checkpoints: checkpoints, FileSync: fileSync, Images: fetcher, Owner: owner,
 		Packets: packets, Proposer: proposer, Reach: pipeline.Reach, Replicas: replicas, Restorer: restorer, Router: a.router,
-		Start: podSupervisor.Start, Target: to, Teardown: remover, Events: a.events, Log: log,
+		MountTmpfs: hostPods.MountMemoryDirs, Start: podSupervisor.Start, Target: to, Teardown: remover, Events: a.events, Log: log,
 	}
 	recoverer := &recovery.Recovery{
 		Node: n, Driver: pods, State: lastKnown, Checkpointer: taker, Images: fetcher, Owner: owner, Pagers: pagers, Readiness: ready,
@@ -224,7 +224,7 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	b.Containers = &control.Containers{Runtime: a.runtime, Owner: owner, Proposer: proposer, Reader: reader}
 	b.Migrations = &control.Migrations{
 		Node: n, Events: a.events, Moves: moves, Quorum: mesh, Reader: reader, Readiness: ready, Measurer: a.links.Measurer, Kubernetes: nil,
-		Restarts: &restart.Mover{Node: n.Name, Host: restart.Hosts(n.Name, b.Pods, a.links.Peers), Cold: cold, View: mesh.View, Events: a.events},
+		Restarts: &restart.Mover{Node: n, Tasks: tasks, Host: restart.Hosts(n.Name, b.Pods, a.links.Peers), Cold: cold, View: mesh.View, Events: a.events},
 	}
 	b.Checkpoints = &control.Checkpoints{
 		Node: n, Checkpointer: taker, Checkpoints: checkpoints, Images: fetcher, Peers: a.links.Peers, Pods: b.Pods, Quota: quota,

@@ -210,6 +210,21 @@ func (r *Runtime) writeBundle(s Spec, c Container, limited bool) (err error) {
 
 // makeMemory mounts the pod's in-memory file systems: /dev/shm, its memory volumes and its inputs.
 func (r *Runtime) makeMemory(s Spec) error {
+	if err := r.MountMemoryDirs(s); err != nil {
+		return err
+	}
+	return r.mountInputs(s)
+}
+
+// MemoryDirs is like Memory, but has only /dev/shm and the memory volumes. The pod need not exist.
+func (r *Runtime) MemoryDirs(s Spec) map[string]string {
+	dirs := r.memory(s)
+	delete(dirs, inputsMount)
+	return dirs
+}
+
+// MountMemoryDirs mounts those directories. Create keeps the files that they have by then.
+func (r *Runtime) MountMemoryDirs(s Spec) error {
 	p := r.pod(s.UID)
 	if err := mountTmpfs(p.shm(), shmSize, unix.MS_NOEXEC); err != nil {
 		return fmt.Errorf("creating its shared memory: %w", err)
@@ -222,7 +237,7 @@ func (r *Runtime) makeMemory(s Spec) error {
 			return fmt.Errorf("creating volume %s: %w", v.Name, err)
 		}
 	}
-	return r.mountInputs(s)
+	return nil
 }
 
 // mountTmpfs mounts a tmpfs unless dir is already a mount point. size is in bytes; 0 sets no limit.

@@ -17,21 +17,29 @@ import (
 	"github.com/drover-mesh/drover/test/workload"
 )
 
-// shop opens a database on its volume once the file "open" is there, and adds a row for each of its starts.
+// shop opens a database on its volume once the file "open" is there, and adds a row for each of its starts. It does the same
+// in a memory volume and in /dev/shm, with rows so large that a standby has them among its pages.
 const shop = `
 import os, sqlite3, time
 while not os.path.exists("/disk/open"): time.sleep(0.05)
 db = sqlite3.connect("/disk/shop.db", isolation_level=None)
 db.executescript("create table if not exists starts (n); insert into starts values (1)")
-open("/disk/starts", "w").write("%d %s" % (db.execute("select count(*) from starts").fetchone() + db.execute("pragma integrity_check").fetchone()))
+def check(db): return "%d %s" % (db.execute("select count(*) from starts").fetchone() + db.execute("pragma integrity_check").fetchone())
+found = {check(db)}
+for path in "/memory/shop.db", "/dev/shm/shop.db":
+    other = sqlite3.connect(path, isolation_level=None)
+    other.executescript("create table if not exists starts (n, filler); insert into starts values (1, randomblob(2000000))")
+    found.add(check(other))
+    other.close()
+open("/disk/starts", "w").write(", ".join(found))
 time.sleep(1e6)`
 
 func (m *mesh) runShop(t *testing.T, name, annotations string, sidecars ...string) {
 	t.Helper()
 	m.loadPython(t)
 	m.run(t, "fra", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {name: %s, annotations: {%s}}, spec: {terminationGracePeriodSeconds: 0,
-		containers: [{name: main, image: python, command: [python3, -c, %q], volumeMounts: [{name: v, mountPath: /disk}]}, %s],
-		volumes: [{name: v, persistentVolumeClaim: {claimName: %[1]s}}]}}`, name, annotations, shop, strings.Join(sidecars, ", ")))
+		containers: [{name: main, image: python, command: [python3, -c, %q], volumeMounts: [{name: v, mountPath: /disk}, {name: m, mountPath: /memory}]}, %s],
+		volumes: [{name: v, persistentVolumeClaim: {claimName: %[1]s}}, {name: m, emptyDir: {medium: Memory}}]}}`, name, annotations, shop, strings.Join(sidecars, ", ")))
 	m.removeWithVolume(t, name, name)
 }
 
@@ -92,6 +100,35 @@ func TestSQLiteIsRefusedAndEachRemedyWorks(t *testing.T) {
 	t.Log(restored, m.do(t, "ams", "pod", "get", "shop"))
 	require.Contains(t, restored, "it has restarted on those files, without its memory, because "+reason)
 	m.awaitShop(t, "fra", "shop", 2)
+}
+
+func TestARestartOutlastsTheAgentThatWasAsked(t *testing.T) {
+	m := begin(t)
+	m.loadPython(t)
+	const slow = `
+import os, signal, time
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+print("started", flush=True)
+signal.sigwait([signal.SIGTERM])
+print("stopping", flush=True)
+while not os.path.exists("/disk/go"): time.sleep(0.05)`
+	m.run(t, "fra", fmt.Appendf(nil, `{apiVersion: v1, kind: Pod, metadata: {name: slow}, spec: {terminationGracePeriodSeconds: 120,
+		containers: [{name: main, image: python, command: [python3, -c, %q], volumeMounts: [{name: v, mountPath: /disk}]}],
+		volumes: [{name: v, persistentVolumeClaim: {claimName: slow}}]}}`, slow))
+	m.removeWithVolume(t, "slow", "slow")
+	m.awaitOutput(t, "fra", "started", "pod", "logs", "slow")
+	exited := make(chan int, 1)
+	go func() {
+		_, stderr, exit := m.drover(t, "nyc", "migrate", "slow", "--to", "ams", "--restart")
+		t.Log(stderr)
+		exited <- exit
+	}()
+	m.awaitOutput(t, "fra", "stopping", "pod", "logs", "slow")
+	m.kill(t, "nyc")
+	require.NotZero(t, <-exited)
+	m.inSite(t, "fra", "touch /var/lib/drover/named/slow/data/go")
+	m.awaitOutput(t, "fra", `started\s*$`, "pod", "logs", "slow")
+	m.awaitWhole(t)
 }
 
 // The Redis beside the database has a client that draws the pod to nyc.

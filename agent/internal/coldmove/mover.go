@@ -42,6 +42,8 @@ type podDriver interface {
 	driver.Files
 	driver.Checker
 	Install(ctx context.Context, p state.Pod, h driver.History) error
+	MemoryDirs(p state.Pod) (map[string]string, error)
+	MountMemoryDirs(p state.Pod) (map[string]string, error)
 }
 
 // Mover starts cold moves between any two nodes, and does this node's part of them.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/netip"
 	"os"
@@ -200,4 +201,11 @@ func TestEitherEndAbortsAnAbandonedMove(t *testing.T) {
 		p.fra.reconcile(t.Context(), nil, now)
 		p.requireOnlyAt(t, p.ams, "first")
 	}
+}
+
+func TestMemoryVolumesNeedAnUpgradedMesh(t *testing.T) {
+	const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {containers: [{name: db, image: db}], volumes: [{name: v, emptyDir: {%s}}]}}`
+	m := newPair(t).ams
+	require.NoError(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "")}))
+	require.ErrorContains(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "medium: Memory")}), "feature level 8")
 }

@@ -127,9 +127,14 @@ func (m *Mover) find(g state.ColdMove) (c contents, err error) {
 	if c.pod, _ = m.view().PodByUID(g.UID); c.pod.Node != m.Node.Name {
 		return c, api.Errorf(api.NotFound, "", "it is no longer on %s", m.Node.Name)
 	}
-	if c.History, c.idle, err = m.Idle(c.pod); err == nil && c.idle {
-		c.dirs, err = m.Driver.Dirs(c.pod)
+	if c.History, c.idle, err = m.Idle(c.pod); err != nil || !c.idle {
+		return c, err
 	}
+	if c.dirs, err = m.Driver.Dirs(c.pod); err != nil {
+		return c, err
+	}
+	tmpfs, err := m.tmpfsToSend(c.pod)
+	c.dirs = append(c.dirs, tmpfs...)
 	return c, err
 }
 

@@ -45,7 +45,11 @@ func (m *Mover) receive(ctx context.Context, g state.ColdMove, r io.Reader) erro
 	if err := m.checkSpace(ctx, g, h, dirs); err != nil {
 		return err
 	}
-	if err := m.Files.ApplyIdle(ctx, r, p, dirs); err != nil || g.UID == "" {
+	tmpfs, err := m.tmpfsToReceive(p, h)
+	if err != nil {
+		return err
+	}
+	if err := m.Files.ApplyIdle(ctx, r, p, append(dirs, tmpfs...)); err != nil || g.UID == "" {
 		return err
 	}
 	p.Epoch = g.Epoch + 1

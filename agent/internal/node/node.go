@@ -28,6 +28,7 @@ const (
 	CheckpointsDir = "checkpoints" // checkpoints and standbys
 	FailuresDir    = "bereft"      // UID: why a pod has lost its memory; UID.restarted: why that of its checkpoint was not restored
 	OfflineDir     = "offline"     // UID: proof that a pod may start without the mesh
+	RestartsDir    = "restarts"    // UID: an empty file, while this node has stopped a pod to start it elsewhere
 	JournalsDir    = "moves"       // journals of moves
 	HistoryFile    = "history"     // events and finished moves
 
@@ -67,7 +68,7 @@ func (n *Node) MakeDirs() error {
 	for _, dir := range []string{
 		n.StateDir, n.RunDir, n.RunPath(MovesDir), n.RunPath(ChainsDir),
 		n.StatePath(EmptyDirs), n.StatePath(NamedVolumes), n.StatePath(CacheDir), n.StatePath(ReplicasDir), n.StatePath(CopiesDir),
-		n.StatePath(OfflineDir),
+		n.StatePath(OfflineDir), n.StatePath(RestartsDir),
 	} {
 		if err := durable.MkdirAll(dir, 0o700); err != nil {
 			return err

@@ -41,6 +41,15 @@ func (rc *Receiver) OfferShared(p migrate.Plan, names []string, workDirs map[str
 	return nil
 }
 
+// OfferFiles is OfferShared for the tmpfs files alone.
+func (rc *Receiver) OfferFiles(p migrate.Plan, dir string) error {
+	shared, err := rc.sharedOf(p)
+	if err != nil {
+		return err
+	}
+	return shared.OfferFiles(dir, criu.LeftFile)
+}
+
 // places returns where an incoming pod will look for its shared memory. It is empty until the pod is prepared.
 func (rc *Receiver) places(uid string) (store.Places, error) {
 	tmpfs, err := rc.Driver.Tmpfs(uid)

@@ -3,13 +3,17 @@ package restart
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/coldmove"
 	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -30,13 +34,15 @@ func Hosts(self string, local Host, peers *http.Client) func(node string) Host {
 }
 
 type coldMover interface {
+	CheckMemoryVolumes(p state.Pod) error
 	InspectPod(ctx context.Context, p state.Pod) (coldmove.Info, error)
 	MovePod(ctx context.Context, p state.Pod, node string) (bytes int64, err error)
 }
 
 // Mover restarts any pod of the mesh at another node. In a strict mesh it works only on servers.
 type Mover struct {
-	Node   string
+	Node   *node.Node
+	Tasks  *task.Group
 	Host   func(node string) Host
 	Cold   coldMover
 	View   func() state.View
@@ -46,9 +52,12 @@ type Mover struct {
 // Move restarts a pod at the target. If its files don't arrive, it starts the pod where it was. A pod that did not run stays as it is.
 func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress api.Progress) (api.Report, error) {
 	what := fmt.Sprintf("restarting %s on %s", p.Name, target)
-	if n, _ := m.View().Node(m.Node); m.View().Strict() && !n.Server {
-		return api.Report{}, api.Errorf(api.PermissionDenied, what, "the mesh is strict, and %s is a plain node", m.Node).
+	if n, _ := m.View().Node(m.Node.Name); m.View().Strict() && !n.Server {
+		return api.Report{}, api.Errorf(api.PermissionDenied, what, "the mesh is strict, and %s is a plain node", m.Node.Name).
 			WithCure("ask a server, as root there or with drover --context")
+	}
+	if err := m.Cold.CheckMemoryVolumes(p); err != nil {
+		return api.Report{}, err
 	}
 	was, err := m.Cold.InspectPod(ctx, p)
 	if err != nil {
@@ -58,6 +67,10 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 	mode := api.ModeRestart
 	if was.Idle {
 		mode = api.ModeCold
+	} else if err := m.markPending(p.UID); errors.Is(err, fs.ErrExist) {
+		return api.Report{}, api.Errorf(api.FailedPrecondition, what, "an earlier restart has not ended").WithCure("try again when the pod runs")
+	} else if err != nil {
+		return api.Report{}, api.Errorf(api.FailedPrecondition, what, "%s can't record the restart: %w", m.Node.Name, err).WithCure("ask another node")
 	}
 	progress.Started(api.Move{Pod: p.Name, From: p.Node, To: target, Mode: mode})
 	r := run{progress: progress, report: api.Report{Pod: p.Name, From: p.Node, To: target, Mode: mode, LowestCPUPct: 100}}
@@ -65,7 +78,11 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 		if was.Idle {
 			return nil
 		}
-		return r.step("start", node, func() error { return m.Host(node).StartPod(ctx, p.Name) })
+		err := r.step("start", node, func() error { return m.Host(node).StartPod(ctx, p.Name) })
+		if err != nil || m.clearPending(p.UID) != nil {
+			m.Tasks.Go(func(ctx context.Context) { m.retryStart(ctx, p.UID) })
+		}
+		return err
 	}
 	if !was.Idle {
 		m.Events.Emit(events.Event{Type: events.Normal, Reason: "Restarting", Pod: p.Name, Series: target, Message: "stopping it, to start it on " + target + " with its files"})
@@ -80,13 +97,13 @@ func (m *Mover) Move(ctx context.Context, p state.Pod, target string, progress a
 	if err != nil {
 		cure := "the pod stays on " + p.Node + " with its files"
 		if start(p.Node) != nil {
-			cure += "; if it is stopped: drover pod start " + p.Name
+			cure += "; " + m.Node.Name + " keeps trying to start it"
 		}
 		return api.Report{}, api.Errorf(api.Aborted, what, "%s", api.AsError(err).Why).WithCure(cure)
 	}
 	if err := start(target); err != nil {
 		return api.Report{}, api.Errorf(api.Internal, what, "its files have arrived, but it has not started: %s", api.AsError(err).Why).
-			WithCure("see drover pod get " + p.Name + "; if it is stopped: drover pod start " + p.Name)
+			WithCure("see drover pod get " + p.Name + "; " + m.Node.Name + " keeps trying to start it")
 	}
 	if r.report.FilesBytes = r.report.BytesSent; !was.Idle {
 		r.report.DowntimeMS = r.report.TotalMS

@@ -77,8 +77,15 @@ func harmsOf(needs migrate.Facts) []preserve.Harm {
 }
 
 // restart starts a pod on the files of a checkpoint, instead of restoring its memory.
-func (rs *Resumer) restart(ctx context.Context, pod state.Pod, why string) error {
-	if err := errors.Join(rs.Router.RemovePod(ctx, pod.UID), rs.Target.Forget(ctx, rs.plan(pod)), rs.FileSync.Sync(pod)); err != nil {
+func (rs *Resumer) restart(ctx context.Context, plan migrate.Plan, pod state.Pod, why string) error {
+	tmpfs, err := rs.MountTmpfs(pod)
+	if err == nil {
+		err = rs.Restorer.RestoreTmpfs(plan, tmpfs)
+	}
+	if err := errors.Join(err, rs.Target.PageReceiver.Discard(ctx, plan)); err != nil {
+		return err
+	}
+	if err := errors.Join(rs.Router.RemovePod(ctx, pod.UID), rs.Target.Forget(ctx, plan), rs.FileSync.Sync(pod)); err != nil {
 		return err
 	}
 	if err := errors.Join(rs.Teardown.NoteRestart(pod, why), rs.Replicas.SetRunning(pod.UID, true)); err != nil {

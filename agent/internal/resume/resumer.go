@@ -47,6 +47,7 @@ type Resumer struct {
 	Checkpoints *checkpoint.Store
 	FileSync    *filesync.Syncer
 	Images      *images.Fetcher
+	MountTmpfs  func(state.Pod) (map[string]string, error) // mounts /dev/shm and the memory volumes of a pod that is yet to start
 	Owner       *ownership.Owner
 	Packets     *network.Buffer
 	Proposer    *cluster.Proposer
@@ -209,13 +210,13 @@ func (rs *Resumer) Resume(ctx context.Context, pod state.Pod) (err error) {
 	if err := rs.unpackFiles(ctx, plan.Pod, c); err != nil {
 		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
 	}
+	if err := rs.unpackMemory(ctx, plan, c); err != nil {
+		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
+	}
 	if why, err := rs.harm(ctx, pod, c); err != nil {
 		return err
 	} else if why != "" {
-		return rs.restart(ctx, pod, why)
-	}
-	if err := rs.unpackMemory(ctx, plan, c); err != nil {
-		return fmt.Errorf("reading checkpoint %s: %w", c.Name, err)
+		return rs.restart(ctx, plan, pod, why)
 	}
 	if err := rs.runRestored(ctx, plan); err != nil {
 		if cancelErr := rs.Target.Cancel(context.WithoutCancel(ctx), plan); !errors.Is(cancelErr, migrate.ErrRan) {

@@ -13,6 +13,9 @@ import (
 // serveColdMoves does this node's part of cold moves in g, and adds their API to mesh.
 func (s *Server) serveColdMoves(ctx context.Context, g *errgroup.Group, mesh *http.ServeMux, options []connect.HandlerOption) {
 	mesh.Handle(droverv1connect.NewColdMovesHandler(s.Cold, options...))
+	if err := s.Backend.Migrations.Restarts.Recover(s.Reader.CaughtUp()); err != nil {
+		s.Log.Error("could not read the unfinished restarts; their pods need drover pod start", "err", err)
+	}
 	g.Go(func() error {
 		select {
 		case <-s.Reader.CaughtUp():

@@ -71,6 +71,25 @@ func (d *Driver) Install(ctx context.Context, p state.Pod, h driver.History) err
 	return d.runtime.Install(spec, recordOf(h))
 }
 
+// MemoryDirs returns a pod's /dev/shm and memory volumes, named as in [driver.Layout]. They may not exist.
+func (d *Driver) MemoryDirs(p state.Pod) (map[string]string, error) {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	return d.runtime.MemoryDirs(pod.Spec{UID: p.UID, Manifest: m}), nil
+}
+
+// MountMemoryDirs mounts and returns them, so that the caller can fill them before the pod starts.
+func (d *Driver) MountMemoryDirs(p state.Pod) (map[string]string, error) {
+	m, err := pod.ParseManifest(p.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	spec := pod.Spec{UID: p.UID, Manifest: m}
+	return d.runtime.MemoryDirs(spec), d.runtime.MountMemoryDirs(spec)
+}
+
 // Finish implements [driver.Restorer].
 func (d *Driver) Finish(uid string) error { return d.runtime.Finish(uid) }
 
