@@ -91,7 +91,7 @@ func (p *Preflight) remedies(h preserve.Harm) string {
 }
 
 func (p *Preflight) kubernetesRemedies(h preserve.Harm) []string {
-	if h.Name == preserve.SQLite || h.Name == preserve.Dovecot {
+	if h.Name == preserve.SQLite || h.Name == preserve.Dovecot || h.Name == preserve.Samba {
 		h.Fix = "" // no volume of a kubelet's pod keeps its device number
 	}
 	restart := "annotate the pod with " + preserve.RestartAnnotation + "=true"

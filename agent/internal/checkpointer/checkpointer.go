@@ -79,6 +79,9 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 	if err != nil {
 		return c, err
 	}
+	if err := checkLeases(what, facts.Harms, settings.Accept); err != nil {
+		return c, err
+	}
 	if !c.Standby { // a standby stays here only until it is sent, and a running pod must not go without one
 		if err := cp.Quota.Admit(ctx, chain.spaceNeeded(facts), "the checkpoint"); err != nil {
 			return c, storage.CheckpointError(what, err)
@@ -179,4 +182,15 @@ func (cp *Checkpointer) Remove(_ context.Context, name string) error {
 		}
 	}
 	return storage.CheckpointError(what, cp.Checkpoints.Remove(name))
+}
+
+// checkLeases refuses the one harm that taking a checkpoint does to the running pod.
+func checkLeases(what string, harms []preserve.Harm, accepted preserve.Accepted) error {
+	for _, h := range harms {
+		if h.Name == preserve.WriteLease && !accepted.Has(h.Name) {
+			return api.Errorf(api.FailedPrecondition, what, "%s", h.Reason).
+				WithCure(fmt.Sprintf("to accept this, annotate the pod with %s: %s", preserve.AcceptAnnotation, h.Name))
+		}
+	}
+	return nil
 }

@@ -122,8 +122,8 @@ func withoutJournals(open []File) []File {
 }
 
 const (
-	annotate = "annotate the pod with storage.drover.dev/file-identity: keep"
-	onVolume = "keep such files on a disk volume, and " + annotate
+	annotate = "annotate the pod with storage.drover.dev/file-identity: keep; drover apply then replaces the pod, and keeps only its named volumes"
+	onVolume = "first move such files to a named volume, and then " + annotate
 )
 
 // harmOf returns how a move breaks the program that has a file open, if it is one that is known to compare the file's identity.
@@ -141,6 +141,8 @@ func harmOf(f File, at place) change {
 		return change{harm: c.harm, effect: "copying it breaks the write lease, whose signal ends a program that does not expect it"}
 	case preserve.SQLite:
 		c.effect = "a connection that the process opens later ignores the locks of this one, which can corrupt the database"
+	case preserve.Samba:
+		c.effect = "Samba forgets its locks and share modes, and lets another client change or delete it"
 	default:
 		c.effect = "Dovecot takes its index for corrupted, and ends the session"
 	}

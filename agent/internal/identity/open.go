@@ -48,8 +48,16 @@ func (f File) program() preserve.Finding {
 		return preserve.Dovecot
 	case name == "write.lock" && f.Locked:
 		return preserve.BirthTime
+	case f.servedBySamba():
+		return preserve.Samba
 	}
 	return ""
+}
+
+// servedBySamba tells a client's file from Samba's own logs, databases and lock files.
+func (f File) servedBySamba() bool {
+	own := f.Log || slices.Contains([]string{".tdb", ".ldb", ".pid"}, filepath.Ext(f.Path)) || filepath.Base(filepath.Dir(f.Path)) == "msg.lock"
+	return strings.HasPrefix(f.Who, "smbd") && !own
 }
 
 // OpenFiles lists the files that a pod has open in dirs. It leaves out files of the image that the pod has not changed.

@@ -36,6 +36,8 @@ func TestAssess(t *testing.T) {
 		"late in a tmpfs":         {file: File{Dir: shm, SQLite: true, Inode: criu.MaxTmpfsInode + 1}, want: "sqlite: its inode number changes"},
 		"a mailbox":               {file: File{Dir: volume, Path: "/mail/dovecot.index.log"}, want: "dovecot: its inode number changes"},
 		"a search index":          {file: File{Dir: volume, Path: "/data/write.lock", Locked: true}, want: "birth-time: its birth time changes"},
+		"a shared file":           {file: File{Dir: volume, Who: "smbd"}, want: "samba: its inode number changes"},
+		"Samba's own":             {file: File{Dir: volume, Who: "smbd", Path: "/run/locking.tdb"}, want: "note: its inode and device numbers change"},
 		"a write lease":           {file: File{Dir: volume, Leased: true}, want: "write-lease: copying it breaks"},
 		"turned off":              {policy: Off, file: File{Dir: volume, Locked: true}},
 		"turned off, with SQLite": {policy: Off, file: File{Dir: volume, SQLite: true}, want: "sqlite: its inode number changes"},
@@ -44,7 +46,7 @@ func TestAssess(t *testing.T) {
 		"annotated, a lock":       {policy: Keep, file: File{Dir: shm, Inode: 99, Locked: true}, want: "warning: its device number changes", image: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c.file.Who, c.file.Path = "tail in container logs", cmp.Or(c.file.Path, "/data/x")
+			c.file.Who, c.file.Path = cmp.Or(c.file.Who, "tail in container logs"), cmp.Or(c.file.Path, "/data/x")
 			r, err := c.policy.Assess([]File{c.file}, []driver.Dir{volume}, []driver.Dir{shm})
 			require.NoError(t, err)
 			require.Equal(t, c.image, len(r.Images) == 1)
@@ -58,7 +60,7 @@ func TestAssess(t *testing.T) {
 			}
 			require.Len(t, slices.Concat(slices.Collect(maps.Values(found))...), min(len(c.want), 1))
 			if class, effect, ok := strings.Cut(c.want, ": "); ok {
-				require.Regexp(t, `^\[tail in container logs has .*`+c.file.Path+" open: "+effect, fmt.Sprint(found[class]))
+				require.Regexp(t, `^\[`+c.file.Who+" has .*"+c.file.Path+" open: "+effect, fmt.Sprint(found[class]))
 			}
 		})
 	}

@@ -19,6 +19,7 @@ type Finding string
 const (
 	SQLite          Finding = "sqlite"
 	Dovecot         Finding = "dovecot"
+	Samba           Finding = "samba"
 	BirthTime       Finding = "birth-time"
 	WriteLease      Finding = "write-lease"
 	Landlock        Finding = "landlock"
@@ -31,7 +32,7 @@ const (
 
 // Findings returns all names that a user can accept. Some are those of a [Kind] that only some nodes keep.
 func Findings() []Finding {
-	all := []Finding{SQLite, Dovecot, BirthTime, WriteLease, Landlock, ZeroCopy, MessageQueue, SharedSegment, NetworkSetup, ThreadDirectory}
+	all := []Finding{SQLite, Dovecot, Samba, BirthTime, WriteLease, Landlock, ZeroCopy, MessageQueue, SharedSegment, NetworkSetup, ThreadDirectory}
 	for _, r := range rules() {
 		if r.harms {
 			all = append(all, Finding(r.kind))
