@@ -29,6 +29,7 @@ type offender struct {
 	more    int                          // how many other reasons there are, because of the same
 	criu    string                       // matches part of what CRIU says
 	slow    bool                         // CRIU runs into its time-out, and isn't asked
+	lasting bool                         // a running Go program can't undo it, so its remedy is not applied
 }
 
 // lost stands for what CRIU says when it doesn't notice: it dumps the container, and something would be lost.
@@ -64,19 +65,19 @@ func offenders() []offender {
 		{name: "executed", role: "idle", after: executes, reason: "it was started in the container from outside", criu: lost},
 		{name: "traced", reason: "it is traced by offender (pid 1)", criu: "found while seizing"},
 		{name: "traced from outside", role: "idle", after: traces, reason: "it is traced by exe (pid ", slow: true},
-		{name: "vfork", after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
+		{name: "vfork", lasting: true, after: hasForked, reason: "it shares its memory with its parent", more: 1, criu: "Timeout", slow: true},
 		{name: "adopted by a subreaper", process: "sleep", reason: "it has lost the leader of its session, and its parent offender (pid "},
 		{name: "socket linked elsewhere", reason: "its unix socket /socket has a hard link in another directory", criu: "link in another directory"},
 		{name: "shared directories", reason: "it shares its directories", criu: "Can't make FS id"},
-		{name: "thread's descriptors", reason: "a descriptor table of its own", criu: lost},
-		{name: "first thread ended", reason: "its main thread has exited", criu: "Zombies with threads"},
+		{name: "thread's descriptors", lasting: true, reason: "a descriptor table of its own", criu: lost},
+		{name: "first thread ended", lasting: true, reason: "its main thread has exited", criu: "Zombies with threads"},
 		{name: "deadline", options: mighty(), reason: "SCHED_DEADLINE", criu: lost},
 
 		{name: "user namespace", options: mighty(), reason: "in a user namespace of its own", criu: "nested user namespace"},
 		{name: "PID namespace", options: mighty(), reason: "in a PID namespace of its own", criu: "nested pid namespace"},
 		{name: "network namespace", options: mighty(), reason: "in a network namespace of its own"},
 		{name: "mount namespace", options: mighty(), reason: "in a mount namespace of its own"},
-		{name: "thread's namespace", options: mighty(), reason: "one of its threads is in a network namespace of its own", criu: lost},
+		{name: "thread's namespace", lasting: true, options: mighty(), reason: "one of its threads is in a network namespace of its own", criu: lost},
 		{name: "namespace of another", role: "receiver", options: given(func() (int, error) { return unix.Open("/proc/self/ns/net", unix.O_RDONLY, 0) }),
 			reason: "a network namespace open that is not the container's", criu: lost},
 
@@ -131,15 +132,15 @@ func TestOffenders(t *testing.T) {
 				assert.Equal(t, cmp.Or(o.process, "offender"), r.Process)
 				assert.Equal(t, r.PID, inside(t, r.HostPID), "what the container counts and what the host counts is one process")
 			}
-			if o.criu == "" || o.slow {
-				return
-			}
-			err := c.dump(t)
 			if o.criu == lost {
-				require.NoError(t, err)
-			} else {
+				require.NoError(t, c.dump(t))
+			} else if o.criu != "" && !o.slow {
+				err := c.dump(t)
 				require.Error(t, err)
 				require.Regexp(t, o.criu, err.Error())
+			}
+			if !o.lasting {
+				requireRemedy(t, c, r.Cure)
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -108,10 +109,11 @@ func traces(t *testing.T, c *container) {
 		ended <- unix.PtraceDetach(c.init)
 	}()
 	require.NoError(t, <-begun)
-	t.Cleanup(func() {
+	c.detach = sync.OnceFunc(func() {
 		close(end)
 		require.NoError(t, <-ended)
 	})
+	t.Cleanup(c.detach)
 }
 
 func addsDevice(t *testing.T, c *container) {

@@ -32,6 +32,7 @@ func play(role string) int {
 		fmt.Println("no such role:", role)
 		return 1
 	}
+	undoOnSignal()
 	note := "ready"
 	if err := do(); err != nil {
 		note = err.Error()
@@ -52,6 +53,9 @@ func forever() {
 	}
 }
 
+// maxDescriptors is the limit of open files in a container.
+const maxDescriptors = 4096
+
 // options say how a container differs from a pod's usual one.
 type options struct {
 	capabilities []string
@@ -70,6 +74,7 @@ type container struct {
 	id, dir, disk string
 	pod           *pod
 	init          int
+	detach        func() // ends the tracing from outside, if any
 }
 
 // pods counts them, for their names.
@@ -126,7 +131,7 @@ func (c *container) config(role string, o options) map[string]any {
 		"ociVersion": "1.0.2", "hostname": "pod", "root": map[string]any{"path": c.dir + "/root"},
 		"process": map[string]any{
 			"args": []string{"/offender"}, "env": []string{isolation.Environ(role), "GODEBUG=multipathtcp=0"}, "cwd": "/", "capabilities": sets,
-			"rlimits": []map[string]any{{"type": "RLIMIT_NOFILE", "hard": 4096, "soft": 4096}},
+			"rlimits": []map[string]any{{"type": "RLIMIT_NOFILE", "hard": maxDescriptors, "soft": maxDescriptors}},
 		},
 		"mounts": []map[string]any{
 			{"destination": "/proc", "type": "proc", "source": "proc"},
