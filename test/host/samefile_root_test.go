@@ -40,6 +40,17 @@ func (s *script) requireRefused(to string, findings ...string) {
 	})
 }
 
+// moveAccepting moves the pod during its next pause, and checks that each accepted finding has become a warning.
+func (s *script) moveAccepting(to string, findings ...string) {
+	s.t.Helper()
+	s.during(func() {
+		out := s.m.do(s.t, "ams", "migrate", s.pod.Name, "--to", to, "--accept", strings.Join(findings, ","))
+		for _, name := range findings {
+			require.Contains(s.t, out, "(accepted: "+name+")")
+		}
+	})
+}
+
 func TestLocksOnMappedFilesStayHeld(t *testing.T) {
 	m := begin(t)
 	s := m.script(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: locks}, spec: {
@@ -48,6 +59,7 @@ func TestLocksOnMappedFilesStayHeld(t *testing.T) {
 	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
 	s.restoreCheckpoint("fra")
 	s.requireRefused("ams", "mapped-lock", "write-lease")
+	s.moveAccepting("ams", "mapped-lock", "write-lease")
 	s.finish()
 }
 
@@ -68,5 +80,6 @@ func TestMountsKeepTheirReplacedSources(t *testing.T) {
 	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
 	s.restoreCheckpoint("fra")
 	s.requireRefused("ams", "replaced-mount")
+	s.moveAccepting("ams", "replaced-mount")
 	s.finish()
 }

@@ -120,5 +120,10 @@ def main() -> None:
     hold_by_mapping("/disk/twice", lambda _: None)
     harness.pause()
 
+    signal.signal(signal.SIGIO, lambda *_: fcntl.fcntl(leased, fcntl.F_SETLEASE, fcntl.F_UNLCK))
+    harness.pause()
+    for path, lock in records.items():
+        expect("after the accepted move", path, lock, True)
+
 
 harness.run(main)

@@ -48,6 +48,8 @@ def main() -> None:
             harness.equal(f"{volume}: what the descriptor wrote", Path(f"{volume}-again").read_text(), "old" + "+" * step)
     os.truncate("/disk-deleted", 17 << 20)
     harness.pause()
+    harness.pause()
+    harness.equal("another mount after the accepted move", Path("/memory-deleted").read_text(), "old")
 
 
 if sys.argv[1:]:
