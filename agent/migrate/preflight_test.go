@@ -81,6 +81,12 @@ func TestWithoutPagesAMoveFallsBackOrIsRefused(t *testing.T) {
 		require.Len(t, ahead.Refusals(), 1)
 		require.Equal(t, "fra", ahead.Refusals()[0].Node)
 		require.Equal(t, "it can't move by pre-copy: fra has no room", ahead.Refusals()[0].Reason)
+
+		require.Contains(t, ahead.Refusals()[0].Cure, "--mode stop-copy")
+		plan.Mode = StopCopy
+		ahead, err = LookAhead(t.Context(), plan, source{ams}, peer{ams, w.hosts["fra"]})
+		require.NoError(t, err)
+		require.Empty(t, ahead.Refusals())
 	})
 }
 
