@@ -49,7 +49,7 @@ func (sc *scanner) checkSystemV() {
 		sc.relies(nil, preserve.SystemVState)
 	}
 	if forced, _ := os.ReadFile("/proc/sys/kernel/shm_rmid_forced"); string(forced) == "1\n" && slices.Contains(systemV("shm", "nattch"), "0") {
-		sc.harm(nil, preserve.SharedSegment, "attach the segment, or unset kernel.shm_rmid_forced", "a System V shared memory segment is not attached, and would be removed")
+		sc.refuseContainer(sc.containers[0], "attach the segment, or unset kernel.shm_rmid_forced", "a System V shared memory segment is not attached, and a dump would remove it")
 	}
 }
 
@@ -87,7 +87,7 @@ func (sc *scanner) checkMessageQueues() error {
 	defer unix.Close(root)
 	queues, err := os.ReadDir(fmt.Sprintf("/proc/thread-self/fd/%d", root))
 	for _, q := range queues {
-		sc.harm(nil, preserve.MessageQueue, "remove the queue, or use another kind", "the POSIX message queue /%s would be lost", q.Name())
+		sc.refuseContainer(sc.containers[0], "use another kind of queue, or remove it", "it has the POSIX message queue /%s", q.Name())
 	}
 	return err
 }

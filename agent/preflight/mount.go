@@ -68,9 +68,6 @@ func (sc *scanner) checkMounts(c *container) {
 			sc.countMemory(c, m)
 			continue
 		}
-		if m.kind == "mqueue" {
-			sc.checkQueues(c, m)
-		}
 		sc.checkReplaced(c, m)
 		const fix = "unmount it, or make it a volume of the pod"
 		switch {
@@ -95,14 +92,6 @@ func (sc *scanner) checkReplaced(c *container, m mount) {
 	}
 	if f, err := statFile(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point)); err == nil && f.is(unix.S_IFREG) && f.length > 0 {
 		sc.harm(nil, preserve.Finding(preserve.ReplacedMounts), "", "container %s has mounted a file at %s that is now replaced or deleted: its content would be lost", c.Name, m.point)
-	}
-}
-
-// checkQueues refuses a POSIX message queue that still exists, even if no process has it open (criu/filesystems.c,
-// dump_empty_fs).
-func (sc *scanner) checkQueues(c *container, m mount) {
-	if queues, _ := os.ReadDir(fmt.Sprintf("/proc/%d/root%s", c.Init, m.point)); len(queues) > 0 {
-		sc.refuseContainer(c, "use another kind of queue, or remove it from "+m.point, "it has the POSIX message queue /%s", queues[0].Name())
 	}
 }
 

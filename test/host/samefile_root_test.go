@@ -58,6 +58,7 @@ func TestLocksOnMappedFilesStayHeld(t *testing.T) {
 		containers: [{name: main, image: python, command: [python3, -B, /scripts/locks.py], volumeMounts: [{name: disk, mountPath: /disk}]}]}}`))
 	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
 	s.restoreCheckpoint("fra")
+	s.during(func() { m.refused(t, "move.drover.dev/accept: write-lease", "ams", "checkpoint", "create", "locks") })
 	s.requireRefused("ams", "mapped-lock", "write-lease")
 	s.moveAccepting("ams", "mapped-lock", "write-lease")
 	s.finish()

@@ -66,9 +66,11 @@ tc -n %[1]s qdisc add dev lo root pfifo`, p.netns, c.init)
 	target.Landlocked = func(tid int) bool { return tid == c.init }
 	report, err := preflight.Scan(limited(t), target)
 	require.NoError(t, err)
+	require.NotNil(t, find(report.Refusals, "the POSIX message queue /queue"))
+	require.NotNil(t, find(report.Refusals, "segment is not attached"))
 	harms := []string{
-		"landlock .*restricted by Landlock", "message-queue .*/queue", "network-setup .*routing rule .priority 9", "network-setup .*a route to 198.51.100.0/24",
-		"network-setup .*192.0.2.2", "shared-segment .*not attached", "thread-directory .*works in /usr ",
+		"landlock .*restricted by Landlock", "network-setup .*routing rule .priority 9", "network-setup .*a route to 198.51.100.0/24",
+		"network-setup .*192.0.2.2", "thread-directory .*works in /usr ",
 	}
 	require.Len(t, report.Harms, len(harms))
 	for _, want := range harms {
@@ -83,9 +85,10 @@ tc -n %[1]s qdisc add dev lo root pfifo`, p.netns, c.init)
 	// The remedies that the findings recommend.
 	shell(t, `nsenter --ipc --target %[2]d unshare --mount sh -c 'echo 0 >/proc/sys/kernel/shm_rmid_forced; mount -t mqueue none %[3]s; rm %[3]s/queue'
 ip -n %[1]s address del 192.0.2.2/32 dev lo; ip -n %[1]s route flush table 7; ip -n %[1]s rule del priority 9`, p.netns, c.init, t.TempDir())
-	left := p.look(t).Harms
-	require.Len(t, left, 1)
-	require.Empty(t, left[0].Fix)
+	left := p.look(t)
+	require.Len(t, left.Refusals, 1, "only the descriptor of the queue")
+	require.Len(t, left.Harms, 1)
+	require.Empty(t, left.Harms[0].Fix)
 }
 
 func replacedMount() error {

@@ -29,6 +29,9 @@ func requireRemedy(t *testing.T, c *container, remedy string) {
 		shell(t, "ip -n %s link delete extra0", c.pod.netns)
 	case strings.HasPrefix(remedy, "remove them,"):
 		shell(t, "ip netns exec %s nft delete table inet extra", c.pod.netns)
+	case remedy == "use another kind of queue":
+		shell(t, "nsenter --ipc --target %d unshare --mount sh -c 'mount -t mqueue none %[2]s; rm %[2]s/queue'", c.init, t.TempDir())
+		fallthrough
 	default: // close it, stop it, or run without it
 		require.NoError(t, unix.Kill(c.init, unix.SIGUSR2))
 		eventually(t, "it has undone its role", func() bool { return exists(c.disk + "/upper/undone") })

@@ -24,15 +24,13 @@ const (
 	WriteLease      Finding = "write-lease"
 	Landlock        Finding = "landlock"
 	ZeroCopy        Finding = "zerocopy"
-	MessageQueue    Finding = "message-queue"
-	SharedSegment   Finding = "shared-segment"
 	NetworkSetup    Finding = "network-setup"
 	ThreadDirectory Finding = "thread-directory"
 )
 
 // Findings returns all names that a user can accept. Some are those of a [Kind] that only some nodes keep.
 func Findings() []Finding {
-	all := []Finding{SQLite, Dovecot, Samba, BirthTime, WriteLease, Landlock, ZeroCopy, MessageQueue, SharedSegment, NetworkSetup, ThreadDirectory}
+	all := []Finding{SQLite, Dovecot, Samba, BirthTime, WriteLease, Landlock, ZeroCopy, NetworkSetup, ThreadDirectory}
 	for _, r := range rules() {
 		if r.harms {
 			all = append(all, Finding(r.kind))

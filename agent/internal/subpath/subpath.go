@@ -74,7 +74,7 @@ func Find(mounts []runc.SubPath) (r Report, err error) {
 	return r, nil
 }
 
-// add records the source of a mount. If no move can keep it, add records a harm and returns nil.
+// add records the source of a mount. If no move can keep it, add records a harm, and returns nil or an empty stand-in.
 func (r *Report) add(m runc.SubPath, st *unix.Stat_t) (*source, error) {
 	s, why := &source{}, ""
 	switch kind := st.Mode & unix.S_IFMT; {
@@ -102,7 +102,11 @@ func (r *Report) add(m runc.SubPath, st *unix.Stat_t) (*source, error) {
 			Name:   preserve.Finding(preserve.ReplacedMounts),
 			Reason: fmt.Sprintf("%s has a replaced or deleted file mounted at %s, which %s: after a move, the mount would no longer show that file", who, m.Point, why),
 		})
-		return nil, nil
+		if now, err := os.Stat(filepath.Join(m.Dir, m.Name)); m.Dir == "" || st.Mode&unix.S_IFMT == unix.S_IFDIR || err == nil && !now.IsDir() {
+			return nil, nil
+		}
+		// Should the user accept that, no new file can take its place.
+		s.Deleted = &deleted{Mode: unix.S_IFREG | st.Mode&0o777, UID: st.Uid, GID: st.Gid, Modified: time.Unix(st.Mtim.Unix()), at: os.DevNull}
 	}
 	r.sources, r.Uses = append(r.sources, s), []preserve.Use{{Kind: preserve.ReplacedMounts, Who: who}}
 	return s, nil

@@ -119,6 +119,8 @@ def main() -> None:
     hold_by_mapping("/disk/twice", exclusive)
     hold_by_mapping("/disk/twice", lambda _: None)
     harness.pause()
+    harness.pause()
+    harness.equal("the lease after the refusals", fcntl.fcntl(leased, fcntl.F_GETLEASE), fcntl.F_WRLCK)
 
     signal.signal(signal.SIGIO, lambda *_: fcntl.fcntl(leased, fcntl.F_SETLEASE, fcntl.F_UNLCK))
     harness.pause()

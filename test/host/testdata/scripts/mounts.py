@@ -49,6 +49,7 @@ def main() -> None:
     os.truncate("/disk-deleted", 17 << 20)
     harness.pause()
     harness.pause()
+    harness.equal("the mount after the accepted move", Path("/disk-deleted").read_text(), "")
     harness.equal("another mount after the accepted move", Path("/memory-deleted").read_text(), "old")
 
 

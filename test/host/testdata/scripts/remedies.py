@@ -146,7 +146,7 @@ def passed_descriptor() -> Case:
 
 def segment() -> Case:
     shmid = call("shmget", 1, 4096, IPC_CREAT | 0o600)
-    yield ["shared-segment .*attach the segment"]
+    yield ["not attached.*attach the segment"]
     ctypes.memmove(call("shmat", shmid, 0, 0), b"kept", 4)
     yield
     harness.equal("the segment", ctypes.string_at(call("shmat", call("shmget", 1, 0, 0), 0, 0)), b"kept")
@@ -154,7 +154,7 @@ def segment() -> Case:
 
 def message_queue() -> Case:
     Path("/dev/mqueue/jobs").touch()
-    yield ["message-queue .*remove the queue, or use another kind", "use another kind of queue, or remove it from /dev/mqueue"]
+    yield ["use another kind of queue, or remove it"]
     os.remove("/dev/mqueue/jobs")
     queue = call("msgget", 0, 0o600)
     call("msgsnd", queue, struct.pack("l3s", 1, b"job"), 3, 0)
@@ -311,7 +311,7 @@ def harms() -> Case:
     call("syscall", SYS_LANDLOCK_RESTRICT_SELF, ruleset, 0)
     shmid = call("shmget", 1, 4096, IPC_CREAT | 0o600)
     s, thread = send(zero_copy=True), on_thread(lambda: (call("unshare", CLONE_FS), os.chdir("/disk")))
-    yield ["Landlock ruleset open.*close the ruleset after enforcing it", "shared-segment .*unset kernel.shm_rmid_forced"]
+    yield ["Landlock ruleset open.*close the ruleset after enforcing it", "not attached.*unset kernel.shm_rmid_forced"]
     os.close(ruleset)
     yield
     harness.equal("the thread's directory", thread.submit(os.getcwd).result(), os.getcwd())
