@@ -1,9 +1,13 @@
 package backlog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"net/netip"
+	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/cilium/ebpf"
@@ -18,30 +22,52 @@ const (
 
 const ethernetHeader = 14
 
-// Deferred returns a handshake that the client has completed, but the listener has not: it has TCP_DEFER_ACCEPT, or its queue is full.
-// ok is false for any other, whose client may still need a SYN-ACK. cookie is that of the request socket in sock_diag(7). The calling
-// thread must be in its network namespace.
-func (r *Reader) Deferred(client, server netip.AddrPort, cookie uint64) (h Handshake, ok bool, err error) {
+// Request is a socket in the state SYN_RECV, as sock_diag(7) lists it.
+type Request struct {
+	Client, Server netip.AddrPort
+	Cookie         uint64
+}
+
+// Deferred returns the requests that the client has completed, but the listener has not: it has TCP_DEFER_ACCEPT, or its queue is full.
+// It returns no more than fit into a queue behind so many others. The calling thread must be in their network namespace.
+func (r *Reader) Deferred(requests []Request, others int) (all []Outside, err error) {
+	setting, err := os.ReadFile("/proc/sys/net/core/somaxconn")
+	if err != nil {
+		return nil, err
+	}
+	limit, err := strconv.Atoi(strings.TrimSpace(string(setting)))
+	if err != nil {
+		return nil, err
+	}
 	err = r.with(func(k *kernel) {
-		request, now := k.lookUp(client, server)
-		if request == 0 || k.uint64(request, sockCookie) != cookie {
-			return
+		for _, q := range requests {
+			if h, ok := k.deferred(q); ok && others+len(all) < limit {
+				all = append(all, Outside{Client: q.Client, Server: q.Server, Handshake: h})
+			}
 		}
-		h = Handshake{
-			ClientSequence: k.uint32(request, requestPeerISN) + 1, ServerSequence: k.uint32(request, requestOwnISN) + 1,
-			MSS: uint16(k.uint32(request, requestMSS)), SACK: k.bits(request, requestSACK) != 0, Window: assumedWindow, RTT: assumedRTT,
-			Scaling: k.bits(request, requestScaling) != 0, ClientScale: k.bits(request, requestPeerScale), ServerScale: k.bits(request, requestOwnScale),
-			Timestamps: k.bits(request, requestTimestamps) != 0, ClientTime: k.uint32(request, requestPeerTime),
-			ServerTime: uint32(now.Milliseconds()) + k.uint32(request, requestTimeOffset) + 1,
-		}
-		ok = k.bits(request, requestAcked) != 0 && k.uint64(request, sockCookie) == cookie // its timer may have freed it meanwhile
 	})
-	return h, ok, err
+	return all, err
+}
+
+// deferred reads a request. ok is false if it is gone, or if its client may still need a SYN-ACK.
+func (k *kernel) deferred(q Request) (h Handshake, ok bool) {
+	request, now := k.lookUp(q.Client, q.Server)
+	if request == 0 || k.uint64(request, sockCookie) != q.Cookie {
+		return h, false
+	}
+	h = Handshake{
+		ClientSequence: k.uint32(request, requestPeerISN) + 1, ServerSequence: k.uint32(request, requestOwnISN) + 1,
+		MSS: uint16(k.uint32(request, requestMSS)), SACK: k.bits(request, requestSACK) != 0, Window: assumedWindow, RTT: assumedRTT,
+		Scaling: k.bits(request, requestScaling) != 0, ClientScale: k.bits(request, requestPeerScale), ServerScale: k.bits(request, requestOwnScale),
+		Timestamps: k.bits(request, requestTimestamps) != 0, ClientTime: k.uint32(request, requestPeerTime),
+		ServerTime: uint32(now.Milliseconds()) + k.uint32(request, requestTimeOffset) + 1,
+	}
+	return h, k.bits(request, requestAcked) != 0 && k.uint64(request, sockCookie) == q.Cookie // its timer may have freed it meanwhile
 }
 
 // lookUp returns the socket that would get a client's segment, or 0, and TCP's clock, which ignores time namespaces.
 func (k *kernel) lookUp(client, server netip.AddrPort) (sock uint64, now time.Duration) {
-	if k.err = k.noAssigner; k.err != nil {
+	if k.err = cmp.Or(k.err, k.noAssigner); k.err != nil {
 		return 0, 0
 	}
 	frame := slices.Concat(make([]byte, ethernetHeader), client.Addr().AsSlice(), server.Addr().AsSlice())

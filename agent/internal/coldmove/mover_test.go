@@ -18,10 +18,12 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
 	"github.com/drover-mesh/drover/agent/internal/filesync"
 	"github.com/drover-mesh/drover/agent/internal/frame"
 	"github.com/drover-mesh/drover/agent/internal/nodetest"
 	"github.com/drover-mesh/drover/agent/internal/peer"
+	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport/wire"
 )
@@ -206,6 +208,7 @@ func TestEitherEndAbortsAnAbandonedMove(t *testing.T) {
 func TestMemoryVolumesNeedAnUpgradedMesh(t *testing.T) {
 	const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {containers: [{name: db, image: db}], volumes: [{name: v, emptyDir: {%s}}]}}`
 	m := newPair(t).ams
+	m.Driver = host.New(m.Node, new(pod.Runtime), nil)
 	require.NoError(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "")}))
 	require.ErrorContains(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "medium: Memory")}), "feature level 8")
 }

@@ -225,16 +225,24 @@ func (d *Dump) saveTCP(r *record) (err error) {
 		return nil
 	})
 	// With a full queue or TCP_DEFER_ACCEPT, the server's end is not complete although the client's is.
+	var outside []backlog.Request
 	for _, s := range d.tcp.connections {
-		client := d.tcp.connections[s.reversed()]
-		if err == nil && s.state == stateSynReceived && s.inode == 0 && (client.state == stateEstablished || client.sentFIN()) {
+		switch client := d.tcp.connections[s.reversed()]; {
+		case err != nil || s.state != stateSynReceived || s.inode != 0:
+		case client.state == stateEstablished || client.sentFIN():
 			err = add(s, nil)
+		case d.KeepOutside && !d.tcp.internal(s):
+			outside = append(outside, backlog.Request{Client: s.remote, Server: s.local, Cookie: s.cookie})
 		}
 	}
-	if err != nil || !d.KeepOutside {
+	if err != nil || len(outside) == 0 {
 		return err
 	}
-	return d.saveDeferred(r)
+	return inNetwork(d.NetNS, func(*thread) error {
+		deferred, err := d.Backlog.Deferred(outside, len(r.Outside)+len(r.TCPWaiting))
+		r.Outside = append(r.Outside, deferred...)
+		return err
+	})
 }
 
 // waiting describes a connection that was not accepted yet. received is nil if the server's end can't receive yet.
