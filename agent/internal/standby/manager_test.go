@@ -51,6 +51,15 @@ func TestRescheduleAfterShorterIntervalOrLoss(t *testing.T) {
 	}
 }
 
+func TestAViewThatLagsBehindTheFirstStandbyCausesNoSecond(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := renewal{chain: &checkpointer.Chain{}, ended: time.Now(), next: time.Now().Add(time.Hour)}
+		r.reschedule(state.Standby{Every: time.Hour})
+		r.reschedule(state.Standby{Every: time.Hour, Checkpoint: "s-1"})
+		require.Equal(t, time.Hour, time.Until(r.next))
+	})
+}
+
 func TestChooseNodeWaitsForHolderAndSkipsRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := agenttest.ThreeNodes(t).Machine.View()

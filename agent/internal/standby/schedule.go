@@ -94,8 +94,8 @@ func (r *renewal) reschedule(pod state.Standby) {
 	if r.running || r.problem != "" || r.chain == nil {
 		return
 	}
-	if pod.Checkpoint == "" {
-		pod.Every = retryDelay // long enough for a standby that was just committed to appear in the view
+	if pod.Checkpoint == "" && time.Since(r.ended) >= retryDelay { // a standby that was just committed may not be in the view yet
+		pod.Every = retryDelay
 	}
 	if latest := r.ended.Add(max(pod.Every, r.chain.Last.Paused)); latest.Before(r.next) {
 		r.next = latest
