@@ -39,10 +39,11 @@ spec:
     image: python
     command:
     - python3
-    - -uSc
+    - -Sc
     - |
-      import select, time
+      import select, sys, time
       from socket import *
+      sys.stdout.reconfigure(line_buffering=True)  # with -u, a line takes two writes, and the log can be read between them
       addresses = '%[3]s'.split()
       def dial(address, kind, port, timeout=None):
           s = socket(AF_INET6 if ':' in address else AF_INET, kind)
