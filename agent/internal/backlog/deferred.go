@@ -1,7 +1,6 @@
 package backlog
 
 import (
-	"cmp"
 	"encoding/binary"
 	"net/netip"
 	"os"
@@ -67,7 +66,7 @@ func (k *kernel) deferred(q Request) (h Handshake, ok bool) {
 
 // lookUp returns the socket that would get a client's segment, or 0, and TCP's clock, which ignores time namespaces.
 func (k *kernel) lookUp(client, server netip.AddrPort) (sock uint64, now time.Duration) {
-	if k.err = cmp.Or(k.err, k.noAssigner); k.err != nil {
+	if k.err != nil || k.finder == nil { // on an older kernel, a standby is worth more than these connections
 		return 0, 0
 	}
 	frame := slices.Concat(make([]byte, ethernetHeader), client.Addr().AsSlice(), server.Addr().AsSlice())
