@@ -131,7 +131,10 @@ func (f *finder) add(container string, pid int, fd string) error {
 	leased := bytes.Contains(info, []byte(" LEASE ")) // opening the file would break the lease
 	file.Leased = bytes.Contains(info, []byte(" ACTIVE    WRITE "))
 	file.ReadOnly = flags&unix.O_ACCMODE == unix.O_RDONLY
-	file.SQLite = (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased && isSQLite(link, file.Path, st.Size)
+	if (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
+		d := descriptor{pid: pid, path: file.Path, flags: flags, lock: field(info, "lock"), size: st.Size, mode: st.Mode}
+		file.SQLite = isSQLite(link, file.Path, st.Size) || d.openedBySQLite()
+	}
 	if f.onlySQLite && !file.SQLite {
 		return nil
 	}
@@ -156,42 +159,6 @@ func field(info []byte, name string) string {
 		}
 	}
 	return ""
-}
-
-// See "The Database Header" in https://sqlite.org/fileformat.html.
-const (
-	sqliteMagic = "SQLite format 3\x00"
-	sqlitePage  = 512 // the smallest page size
-)
-
-// isSQLite recognizes a database by its header. One that is still empty, or encrypted, has none, so the name counts too.
-func isSQLite(link, path string, size int64) bool {
-	switch ext := filepath.Ext(path); {
-	case size%sqlitePage != 0:
-		return false
-	case ext == ".sqlite", ext == ".sqlite3", ext == ".db3":
-		return true
-	case size == 0:
-		return ext == ".db"
-	}
-	// The pod may have reused the descriptor for a pipe or a device. O_PATH holds the file without opening it.
-	held, err := unix.Open(link, unix.O_PATH|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return false
-	}
-	defer unix.Close(held)
-	var st unix.Stat_t
-	if unix.Fstat(held, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {
-		return false
-	}
-	f, err := os.OpenFile(fmt.Sprint("/proc/self/fd/", held), os.O_RDONLY|unix.O_NONBLOCK|unix.O_NOATIME, 0)
-	if err != nil {
-		return false
-	}
-	defer f.Close()
-	var header [len(sqliteMagic)]byte
-	_, err = f.ReadAt(header[:], 0)
-	return err == nil && string(header[:]) == sqliteMagic
 }
 
 // mount returns a container's mount with that ID, or nil.

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -78,6 +79,25 @@ func TestSQLiteIsRecognized(t *testing.T) {
 		path := filepath.Join(t.TempDir(), name)
 		require.NoError(t, os.WriteFile(path, c.content, 0o600))
 		require.Equal(t, c.want, isSQLite(path, path, int64(len(c.content))), name)
+	}
+}
+
+func TestAnEncryptedDatabaseIsRecognizedByItsUse(t *testing.T) {
+	const lock = "1: POSIX  ADVISORY  READ 487 fe:00:998 "
+	for name, c := range map[string]struct {
+		descriptor
+		want bool
+	}{
+		"a reader's lock":  {descriptor{lock: lock + "1073741826 1073742335"}, true},
+		"a writer's lock":  {descriptor{lock: lock + "1073741824 1073742335"}, true},
+		"a longer lock":    {descriptor{lock: lock + "1073741824 EOF"}, false},
+		"another lock":     {descriptor{path: "/bolt.db", flags: unix.O_NOFOLLOW, lock: lock + "0 EOF"}, false},
+		"flag and name":    {descriptor{path: "/mail.db", flags: unix.O_NOFOLLOW, size: 4096}, true},
+		"only the name":    {descriptor{path: "/aliases.db", size: 4096}, false},
+		"only the flag":    {descriptor{pid: os.Getpid(), path: "/state", flags: unix.O_NOFOLLOW, mode: 0o644}, false},
+		"a part of a page": {descriptor{path: "/mail.db", flags: unix.O_NOFOLLOW, size: 100}, false},
+	} {
+		require.Equal(t, c.want, c.openedBySQLite(), name)
 	}
 }
 
