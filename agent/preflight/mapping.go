@@ -82,8 +82,8 @@ func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
 	switch {
 	case isInternal(m.path) && m.dev != fmt.Sprintf("%02x:%02x", unix.Major(sc.shmem), unix.Minor(sc.shmem)):
 		return sc.countHuge(p, m, link, length(addresses))
-	case m.path == "[uprobes]":
-		sc.refuse(p, "stop the tracer", "it contains a tracer's breakpoints (uprobes)")
+	case m.path == "[uprobes]": // the kernel keeps this mapping after the tracer has gone
+		sc.refuse(p, "stop the tracer, and then restart the container", "it contains a tracer's breakpoints (uprobes)")
 		return nil
 	case strings.HasPrefix(m.path, "/[aio]"):
 		return sc.checkAsynchronous(p)

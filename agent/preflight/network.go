@@ -69,7 +69,6 @@ const parkedDevice, savedRoutes = "parked0", 8800
 
 // checkRules finds firewall rules inside the pod.
 func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
-	const fix, reason = "remove them, or filter outside the pod", "the pod's network has %s rules, which would be lost"
 	conn, err := nftables.New(nftables.WithNetNSFd(int(ns)))
 	if err != nil {
 		return fmt.Errorf("listing the pod's packet filters: %w", err)
@@ -79,11 +78,13 @@ func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 		return fmt.Errorf("listing the pod's packet filters: %w", err)
 	}
 	if slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name != detourTable }) {
-		sc.refuseContainer(c, fix, reason, "nftables")
+		sc.refuseContainer(c, "remove them, or filter outside the pod", "the pod's network has nftables rules, which would be lost")
 	}
 	for _, list := range []string{"ip_tables_names", "ip6_tables_names"} {
 		if names, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", c.Init, list)); err == nil && strings.TrimSpace(string(names)) != "" {
-			sc.refuseContainer(c, fix, reason, strings.TrimSuffix(list, "_names"))
+			// A legacy table lasts as long as its network namespace, even without rules.
+			sc.refuseContainer(c, "filter outside the pod; then move it once with --restart, or recreate it",
+				"the pod's network has a table of %s, whose rules would be lost", strings.TrimSuffix(list, "_names"))
 		}
 	}
 	return nil

@@ -127,9 +127,9 @@ func (sc *scanner) keepsWaiting(p *process, of string, kind preserve.Kind) bool 
 func (sc *scanner) checkNetlink(p *process, s socket) {
 	switch {
 	case s.groups > 1:
-		sc.refuse(p, "restart the container; the program must subscribe to fewer netlink groups", "it listens to netlink groups above 32")
+		sc.refuse(p, "close the socket, and subscribe only to the first 32 groups", "it listens to netlink groups above 32")
 	case s.groups > 0 && s.address == 0:
-		sc.refuse(p, "restart the container", "it has a netlink socket with groups and no address")
+		sc.refuse(p, "bind the socket, or close it", "it has a netlink socket with groups and no address")
 	case s.routes:
 		// A move blocks the pod's egress with a route, so an event is queued on this socket when CRIU dumps it.
 		if !sc.events {

@@ -36,7 +36,7 @@ func (sc *scanner) checkTask(p *process) error {
 	}
 	if p.exited() {
 		if s.number("Threads") > 1 { // criu/seize.c, collect_threads
-			sc.refuseIfPersistent(p, "restart the container", "its main thread has exited while other threads are running")
+			sc.refuseIfPersistent(p, "let the main thread wait for the others", "its main thread has exited while other threads are running")
 		}
 		return nil
 	}

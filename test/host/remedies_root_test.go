@@ -84,7 +84,7 @@ func TestAPodMovesWithItsFindingsAccepted(t *testing.T) {
 		s.assertFindings()
 		s.configure(networkSetup("add") + "echo 0 >/proc/sys/kernel/shm_rmid_forced")
 	})
-	s.moveAccepting("fra", "landlock", "zerocopy", "thread-directory", "network-setup")
+	s.moveAccepting("fra", "landlock", "zerocopy", "thread-directory", "network-setup", "sqlite", "dovecot", "samba", "birth-time")
 	s.finish()
 }
 
@@ -95,5 +95,24 @@ func TestALogFollowerKeepsItsFileAfterTheRemedy(t *testing.T) {
 	s := m.script(t, "ams", kept)
 	s.during(func() {})
 	require.NotContains(t, s.move("fra", api.MoveOptions{}).Warnings, "inode number")
+	s.finish()
+}
+
+func TestAPodMovesAfterTheRestartThatItsFindingsRecommend(t *testing.T) {
+	m := begin(t)
+	s := m.script(t, "ams", []byte(`{apiVersion: v1, kind: Pod, metadata: {name: leftovers}, spec: {
+		terminationGracePeriodSeconds: 0, volumes: [{name: disk, emptyDir: {}}],
+		containers: [{name: main, image: python, command: [python3, -B, /scripts/leftovers.py], volumeMounts: [{name: disk, mountPath: /disk}],
+			securityContext: {capabilities: {add: [SYS_ADMIN, NET_ADMIN, NET_RAW]}, seccompProfile: {type: Unconfined}}}]}}`))
+	s.assertFindings()
+	m.do(t, "ams", "pod", "stop", s.pod.Name)
+	m.do(t, "ams", "pod", "start", s.pod.Name)
+	s.await("START 2\n")
+	left := m.preflight(t, "ams", s.pod.Name, "fra").Refusals
+	require.Len(t, left, 1)
+	require.Contains(t, left[0].Reason, "ip_tables", "a stopped pod keeps its network namespace")
+	m.do(t, "ams", "migrate", s.pod.Name, "--to", "fra", "--restart")
+	s.await("START 3\n")
+	require.Empty(t, s.move("ams", api.MoveOptions{}).Warnings)
 	s.finish()
 }

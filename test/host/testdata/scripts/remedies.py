@@ -5,13 +5,17 @@ the remedy, and yields for the move. Then it checks that the result works.
 """
 
 import ctypes
+import fcntl
 import mmap
 import os
 import select
 import signal
 import socket
+import sqlite3
 import struct
 import sys
+import tempfile
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -22,13 +26,15 @@ from probe_linux import IPC_CREAT, IPC_NOWAIT, call, prctl
 Case = Iterator[list[str] | None]
 
 TIMEOUT = 60
-CLONE_FS, CLONE_FILES = 0x200, 0x400
-PR_SET_CHILD_SUBREAPER = 36
+CLONE_FS, CLONE_FILES, CLONE_NEWNET = 0x200, 0x400, 0x40000000
+PR_SET_NAME, PR_SET_CHILD_SUBREAPER = 15, 36
+SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NSID, RTNLGRP_STATS = 270, 1, 28, 36
 IN_MODIFY = FAN_MODIFY = 2
 FAN_MARK_ADD, FAN_MARK_MOUNT, FAN_MARK_FILESYSTEM, FAN_EVENT_ON_CHILD = 1, 0x10, 0x100, 0x8000000
 IP_RECVERR, SO_ZEROCOPY, MSG_ZEROCOPY = 11, 60, 0x4000000
 CLOCK_BOOTTIME, CLOCK_BOOTTIME_ALARM = 7, 9
-SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_RESTRICT_SELF = 444, 446
+SYS_FSOPEN, SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_RESTRICT_SELF = 430, 444, 446
+SYS_EXIT = {"x86_64": 60, "aarch64": 93}[os.uname().machine]
 
 
 def await_event(fd: int | socket.socket, events: int = select.POLLIN) -> None:
@@ -119,6 +125,68 @@ def descriptor_table() -> Case:
     worker = Worker()
     yield
     harness.equal("the worker's answer", worker.parent(), 1)
+
+
+def main_thread() -> Case:
+    def start(wait: bool) -> Worker:
+        def answer(fd: int) -> None:
+            while os.read(fd, 1):
+                os.write(fd, b"%d" % os.getppid())
+            os._exit(0)
+
+        def setup(fd: int) -> None:
+            thread = threading.Thread(target=answer, args=[fd])
+            thread.start()
+            thread.join() if wait else call("syscall", SYS_EXIT, 0)
+
+        return Worker(setup)
+
+    worker = start(wait=False)
+    while "State:\tZ" not in Path(f"/proc/{worker.pid}/status").read_text():
+        worker.parent()
+    yield ["main thread has exited.*let the main thread wait"]
+    worker.stop()
+    worker = start(wait=True)
+    yield
+    harness.equal("the other thread's answer", worker.parent(), 1)
+
+
+def other_network() -> Case:
+    own, thread = os.open("/proc/self/ns/net", os.O_RDONLY), on_thread(call, "unshare", CLONE_NEWNET)
+    with thread.submit(socket.socket, socket.AF_UNIX).result():
+        yield ["threads is in a network namespace.*keep all threads in the namespaces", "from another network namespace.*close the socket"]
+    thread.submit(call, "setns", own, CLONE_NEWNET).result()
+    os.close(own)
+    yield
+    harness.equal("the thread's interfaces", thread.submit(socket.if_nameindex).result(), socket.if_nameindex())
+
+
+def netlink_groups() -> Case:
+    unbound, high = (socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) for _ in range(2))
+    unbound.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NSID)
+    high.setsockopt(SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_STATS)
+    yield ["groups and no address.*bind the socket", "groups above 32.*only to the first 32 groups"]
+    high.close()
+    groups = 1 << RTNLGRP_NSID - 1
+    unbound.bind((0, groups))
+    yield
+    harness.equal("the netlink groups", unbound.getsockname()[1], groups)
+
+
+def unfinished_mount() -> Case:
+    fd = call("syscall", SYS_FSOPEN, b"tmpfs", 0)
+    yield ["about to mount.*close the fscontext descriptor"]
+    os.close(fd)
+    yield
+
+
+def thread_pidfd() -> Case:
+    fd = os.pidfd_open(1, os.O_EXCL)  # PIDFD_THREAD
+    yield ["descriptor of a thread.*use pidfds of processes"]
+    os.close(fd)
+    fd = os.pidfd_open(1)
+    yield
+    signal.pidfd_send_signal(fd, 0)
 
 
 def linked_socket() -> Case:
@@ -291,6 +359,13 @@ def extra_mount() -> Case:
     yield
 
 
+def no_database() -> Case:
+    """An empty temporary file is no obstacle, although this process has loaded SQLite."""
+    with tempfile.NamedTemporaryFile(dir="/disk"):
+        yield
+        yield
+
+
 def shared_memory() -> Case:
     """Both containers run this."""
     address = call("shmat", call("shmget", 2, 4096, IPC_CREAT | 0o600), 0, 0)
@@ -303,6 +378,22 @@ def shared_memory() -> Case:
     memory[sys.argv[1] == "sidecar"] = 1
     harness.pause()
     harness.equal("what both containers wrote", memory[:], b"\1\1")
+
+
+def known_programs() -> Case:
+    """The test accepts these. The database is still empty, and its name says nothing."""
+
+    def samba(_: int) -> None:
+        prctl(PR_SET_NAME, b"smbd")
+        os.open("/disk/letter.odt", os.O_CREAT | os.O_RDWR)
+
+    worker, database = Worker(samba), sqlite3.connect("/disk/orders")
+    os.open("/disk/dovecot.index.log", os.O_CREAT | os.O_RDWR)
+    fcntl.lockf(os.open("/disk/write.lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX)
+    yield ["sqlite .*/disk/orders", "samba .*/disk/letter.odt", "dovecot .*/disk/dovecot.index.log", "birth-time .*/disk/write.lock"]
+    yield
+    database.execute("create table orders (n)")
+    harness.equal("the file server's answer", worker.parent(), 1)
 
 
 def harms() -> Case:
@@ -331,10 +422,11 @@ def follower() -> Case:
 GROUPS = {
     "main": [
         daemon, epoll_set, descriptor_table, linked_socket, passed_descriptor, segment, message_queue, zerocopy, socket_errors, netlink,
-        listing, inotify, fanotify, packet_pipe, alarm_clock, extra_mount, shared_memory,
+        listing, inotify, fanotify, packet_pipe, alarm_clock, extra_mount, main_thread, other_network, netlink_groups,
+        unfinished_mount, thread_pidfd, no_database, shared_memory,
     ],
     "sidecar": [shared_memory],
-    "harms": [harms],
+    "harms": [known_programs, harms],
     "follower": [follower],
 }  # fmt: skip
 
