@@ -88,7 +88,7 @@ func offenders() []offender {
 			reason: "a descriptor of a process outside of its container: exe (pid ", criu: "not a part of process tree"},
 		{name: "large deleted file", reason: "a deleted file of 1100 MiB open (/large)", criu: "Can't dump ghost file"},
 		{name: "message queue", reason: "the POSIX message queue /queue open", more: 1, criu: "Can't lookup mount"},
-		{name: "watch of the deleted", reason: "a file whose path can't be found", criu: "Can't dump that handle"},
+		{name: "watch of the deleted", options: options{emptyRoot: true}, reason: "a file whose path can't be found", criu: "Can't dump that handle"},
 		{name: "fanotify system", options: mighty(), reason: "a whole file system with fanotify", criu: lost},
 		{name: "packet pipe", reason: "a pipe in packet mode", criu: "packetized mode"},
 		{name: "pipes", reason: "pipes, and CRIU can dump at most 1024", nobody: true, criu: "OOM storing pipe"},

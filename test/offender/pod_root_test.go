@@ -60,6 +60,7 @@ const maxDescriptors = 4096
 type options struct {
 	capabilities []string
 	devices      bool                             // all of the host's may be opened
+	emptyRoot    bool                             // instead of the host's files, which take minutes to search
 	before       func(t *testing.T, c *container) // is called when its root file system is there, and nothing runs
 }
 
@@ -99,9 +100,13 @@ func (p *pod) run(t *testing.T, name, role string, o options) *container {
 	p.containers = append(p.containers, c)
 	self, err := os.Executable()
 	require.NoError(t, err)
-	shell(t, `mkdir -p %[1]s/bundle %[1]s/root %[1]s/shm %[2]s/upper %[2]s/work; cp %[3]s %[2]s/upper/offender
+	lower := "/"
+	if o.emptyRoot {
+		lower = c.disk + "/lower"
+	}
+	shell(t, `mkdir -p %[4]s %[1]s/bundle %[1]s/root %[1]s/shm %[2]s/upper %[2]s/work; cp %[3]s %[2]s/upper/offender
 mount -t tmpfs -o mode=1777 shm %[1]s/shm
-mount -t overlay overlay -o lowerdir=/,upperdir=%[2]s/upper,workdir=%[2]s/work %[1]s/root`, c.dir, c.disk, self)
+mount -t overlay overlay -o lowerdir=%[4]s,upperdir=%[2]s/upper,workdir=%[2]s/work %[1]s/root`, c.dir, c.disk, self, lower)
 	t.Cleanup(func() {
 		c.end(t)
 		shell(t, "umount %[1]s/root %[1]s/shm; rm -rf %[1]s %[2]s", c.dir, c.disk)
