@@ -18,9 +18,7 @@ func (m *mesh) loadPackages(t *testing.T, name string, packages ...string) {
 	t.Helper()
 	image, err := workload.TrixieImage(t.Context(), func(line string) { t.Log(line) }, append(packages, "dash", "coreutils", "grep", "sed")...)
 	require.NoError(t, err)
-	for _, site := range []string{"ams", "fra"} {
-		require.NoError(t, m.load(t.Context(), site, name, image))
-	}
+	m.loadOn(t, name, image, "ams", "fra")
 }
 
 // runShell runs commands in a pod on ams.
@@ -47,6 +45,7 @@ func TestProgramsThatAMoveWouldHarmRestartWithTheirFiles(t *testing.T) {
 		{"sqlcipher", "sqlcipher", encrypted("vault", "delete"), "sqlite"},
 		{"sqlcipher-wal", "sqlcipher", "umask 077; " + encrypted("vault", "wal"), "sqlite"},
 		{"sqlcipher-db", "sqlcipher", "umask 077; " + encrypted("vault.db", "delete"), "sqlite"},
+		{"sqlcipher-private", "sqlcipher", "umask 077; " + encrypted("vault", "delete"), "sqlite"},
 		{"samba", "samba smbclient", samba, "samba"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -168,12 +168,17 @@ func (m *mesh) loadProgram(t *testing.T, p programs.Program, sites ...string) (i
 // loadProgramImage is loadProgram for an image that is already built.
 func (m *mesh) loadProgramImage(t *testing.T, name, image string, sites ...string) (manifest []byte) {
 	t.Helper()
-	for _, site := range sites {
-		require.NoError(t, m.load(t.Context(), site, name, image))
-	}
+	m.loadOn(t, name, image, sites...)
 	manifest, err := manifests.Of(name)
 	require.NoError(t, err)
 	return manifest
+}
+
+func (m *mesh) loadOn(t *testing.T, name, image string, sites ...string) {
+	t.Helper()
+	for _, site := range sites {
+		require.NoError(t, m.load(t.Context(), site, name, image))
+	}
 }
 
 // dialProgram connects from outside of the mesh, once the program is up.

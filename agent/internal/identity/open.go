@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -95,10 +96,12 @@ type use struct {
 
 func (f *finder) find(cgroups process.Cgroups, p state.Pod) ([]File, error) {
 	f.mounts, f.seen = map[string][]*mountinfo.Info{}, map[use]bool{}
+	known := binaries{}
 	err := process.Each(cgroups, p, func(container string, pid int) error {
+		hasSQLite := sync.OnceValue(func() bool { return known.haveSQLite(pid) })
 		fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 		for _, fd := range fds {
-			if err := f.add(container, pid, fd.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) { // closed meanwhile
+			if err := f.add(container, pid, fd.Name(), hasSQLite); err != nil && !errors.Is(err, fs.ErrNotExist) { // closed meanwhile
 				return err
 			}
 		}
@@ -107,7 +110,7 @@ func (f *finder) find(cgroups process.Cgroups, p state.Pod) ([]File, error) {
 	return f.found, err
 }
 
-func (f *finder) add(container string, pid int, fd string) error {
+func (f *finder) add(container string, pid int, fd string, hasSQLite func() bool) error {
 	link := fmt.Sprintf("/proc/%d/fd/%s", pid, fd)
 	var st unix.Stat_t
 	if unix.Stat(link, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || f.onlySQLite && st.Size%sqlitePage != 0 {
@@ -132,8 +135,8 @@ func (f *finder) add(container string, pid int, fd string) error {
 	file.Leased = bytes.Contains(info, []byte(" ACTIVE    WRITE "))
 	file.ReadOnly = flags&unix.O_ACCMODE == unix.O_RDONLY
 	if (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
-		d := descriptor{pid: pid, path: file.Path, flags: flags, lock: field(info, "lock"), size: st.Size, mode: st.Mode}
-		file.SQLite = isSQLite(link, file.Path, st.Size) || d.openedBySQLite()
+		d := descriptor{link: link, path: file.Path, flags: flags, lock: field(info, "lock"), size: st.Size, mode: st.Mode}
+		file.SQLite = d.isSQLite(hasSQLite)
 	}
 	if f.onlySQLite && !file.SQLite {
 		return nil

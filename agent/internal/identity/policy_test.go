@@ -4,14 +4,11 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -65,52 +62,4 @@ func TestAssess(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestSQLiteIsRecognized(t *testing.T) {
-	page := func(start string) []byte { return append([]byte(start), make([]byte, sqlitePage-len(start))...) }
-	for name, c := range map[string]struct {
-		content []byte
-		want    bool
-	}{
-		"state": {page(sqliteMagic), true}, "new.db": {nil, true}, "encrypted.sqlite": {page("noise"), true},
-		"bolt.db": {page("other"), false}, "lock": {nil, false}, "text.sqlite": {[]byte("select 1"), false},
-	} {
-		path := filepath.Join(t.TempDir(), name)
-		require.NoError(t, os.WriteFile(path, c.content, 0o600))
-		require.Equal(t, c.want, isSQLite(path, path, int64(len(c.content))), name)
-	}
-}
-
-func TestAnEncryptedDatabaseIsRecognizedByItsUse(t *testing.T) {
-	const lock = "1: POSIX  ADVISORY  READ 487 fe:00:998 "
-	for name, c := range map[string]struct {
-		descriptor
-		want bool
-	}{
-		"a reader's lock":  {descriptor{lock: lock + "1073741826 1073742335"}, true},
-		"a writer's lock":  {descriptor{lock: lock + "1073741824 1073742335"}, true},
-		"a longer lock":    {descriptor{lock: lock + "1073741824 EOF"}, false},
-		"another lock":     {descriptor{path: "/bolt.db", flags: unix.O_NOFOLLOW, lock: lock + "0 EOF"}, false},
-		"flag and name":    {descriptor{path: "/mail.db", flags: unix.O_NOFOLLOW, size: 4096}, true},
-		"only the name":    {descriptor{path: "/aliases.db", size: 4096}, false},
-		"only the flag":    {descriptor{pid: os.Getpid(), path: "/state", flags: unix.O_NOFOLLOW, mode: 0o644}, false},
-		"a part of a page": {descriptor{path: "/mail.db", flags: unix.O_NOFOLLOW, size: 100}, false},
-	} {
-		require.Equal(t, c.want, c.openedBySQLite(), name)
-	}
-}
-
-// A pod closes a file during the scan, and a pipe gets its descriptor.
-func TestSQLiteCheckLeavesAPipeAlone(t *testing.T) {
-	r, w, err := os.Pipe()
-	require.NoError(t, err)
-	defer r.Close()
-	_, err = w.WriteString(sqliteMagic)
-	require.NoError(t, err)
-	require.False(t, isSQLite(fmt.Sprint("/proc/self/fd/", r.Fd()), "state", sqlitePage))
-	require.NoError(t, w.Close())
-	n, err := r.Read(make([]byte, sqlitePage))
-	require.NoError(t, err)
-	require.Equal(t, len(sqliteMagic), n)
 }

@@ -16,6 +16,7 @@ type Mapping struct {
 	addresses        string // 7f00-7f01
 	offset           string
 	Writable, Shared bool
+	Executable       bool
 	Device           string // 08:01
 	Inode            uint64
 	Path             string // a newline appears as \012, and a deleted file ends in " (deleted)"
@@ -34,7 +35,7 @@ func Mappings(pid int) ([]Mapping, error) {
 		}
 		if path := strings.TrimLeft(line, " "); strings.HasPrefix(path, "/") {
 			inode, _ := strconv.ParseUint(fields[4], 10, 64) // 0 on error, which matches no file
-			all = append(all, Mapping{fields[0], fields[2], fields[1][1] == 'w', fields[1][3] == 's', fields[3], inode, strings.TrimSuffix(path, "\n")})
+			all = append(all, Mapping{fields[0], fields[2], fields[1][1] == 'w', fields[1][3] == 's', fields[1][2] == 'x', fields[3], inode, strings.TrimSuffix(path, "\n")})
 		}
 	}
 	return all, err
@@ -48,6 +49,12 @@ func (m Mapping) Position() (address, offset uint64) {
 	return address, offset
 }
 
+// Link returns the link in /proc to the mapped file. Unlike in maps, its addresses have no leading zeros.
+func (m Mapping) Link(pid int) string {
+	start, end, _ := strings.Cut(m.addresses, "-")
+	return fmt.Sprintf("/proc/%d/map_files/%s-%s", pid, strings.TrimLeft(start, "0"), strings.TrimLeft(end, "0"))
+}
+
 // MayStore reports whether the process can modify a file on disk through this mapping, now or after an mprotect. upper is the
 // overlay upper directory of its container.
 func (m Mapping) MayStore(pid int, upper string) bool {
@@ -55,7 +62,7 @@ func (m Mapping) MayStore(pid int, upper string) bool {
 	switch {
 	case !m.Shared:
 		return false
-	case unix.Statfs(fmt.Sprintf("/proc/%d/map_files/%s", pid, m.addresses), &fs) != nil:
+	case unix.Statfs(m.Link(pid), &fs) != nil:
 		return true
 	case fs.Type == unix.OVERLAYFS_SUPER_MAGIC && !m.Writable && !strings.HasSuffix(m.Path, " (deleted)") && !strings.Contains(m.Path, `\`):
 		// Most programs map image files this way. A file that was opened for writing has been copied up.
