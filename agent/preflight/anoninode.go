@@ -11,7 +11,7 @@ import (
 
 const (
 	reasonIOURing = "it uses io_uring"
-	fixIOURing    = "disable it in the program (MariaDB: innodb_use_native_aio=0), or deny it with a seccompProfile (RuntimeDefault does, except with containerd 1)"
+	fixIOURing    = "disable it in the program (MariaDB: innodb_use_native_aio=0), or deny it with a seccompProfile (RuntimeDefault does, except with containerd 1.x)"
 )
 
 // unsupportedAnonInodes explains the anonymous inodes that CRIU can't dump. name is a prefix of the kernel's name.

@@ -83,8 +83,8 @@ func (sc *scanner) checkRules(c *container, ns netns.NsHandle) error {
 	for _, list := range []string{"ip_tables_names", "ip6_tables_names"} {
 		if names, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/%s", c.Init, list)); err == nil && strings.TrimSpace(string(names)) != "" {
 			// A legacy table lasts as long as its network namespace, even without rules.
-			sc.refuseContainer(c, "filter outside the pod; then move it once with --restart, or recreate it",
-				"the pod's network has a table of %s, whose rules would be lost", strings.TrimSuffix(list, "_names"))
+			sc.refuseContainer(c, "filter outside the pod; then recreate it or, outside Kubernetes, move it once with --restart",
+				"the pod's network has an %stables-legacy table, whose rules would be lost", strings.TrimSuffix(list, "_tables_names"))
 		}
 	}
 	return nil

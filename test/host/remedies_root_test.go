@@ -110,7 +110,7 @@ func TestAPodMovesAfterTheRestartThatItsFindingsRecommend(t *testing.T) {
 	s.await("START 2\n")
 	left := m.preflight(t, "ams", s.pod.Name, "fra").Refusals
 	require.Len(t, left, 1)
-	require.Contains(t, left[0].Reason, "ip_tables", "a stopped pod keeps its network namespace")
+	require.Contains(t, left[0].Reason, "iptables-legacy", "a stopped pod keeps its network namespace")
 	m.do(t, "ams", "migrate", s.pod.Name, "--to", "fra", "--restart")
 	s.await("START 3\n")
 	require.Empty(t, s.move("ams", api.MoveOptions{}).Warnings)

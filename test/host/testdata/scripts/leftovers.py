@@ -10,7 +10,6 @@ import harness
 from probe_linux import call
 
 IN_MODIFY, IPT_SO_GET_INFO = 2, 64
-SYS_PERF_EVENT_OPEN = {"x86_64": 298, "aarch64": 241}[os.uname().machine]
 
 
 def trace_once() -> None:
@@ -21,7 +20,7 @@ def trace_once() -> None:
         if address in range(start, end):
             kind, path = int(Path("/sys/bus/event_source/devices/uprobe/type").read_text()), ctypes.create_string_buffer(rest[-1].encode())
             event = struct.pack("IIQ40xQQ", kind, 72, 1, ctypes.addressof(path), address - start + int(offset, 16))  # perf_event_attr
-            fd = call("syscall", SYS_PERF_EVENT_OPEN, event, 0, -1, -1, 0)
+            fd = call("perf_event_open", event, 0, -1, -1, 0)
             os.getppid()
             os.close(fd)
 
@@ -32,7 +31,7 @@ def create_obstacles() -> None:
     with socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_RAW) as s:  # as iptables-legacy --list does
         info = ctypes.create_string_buffer(b"filter", 84)
         call("getsockopt", s.fileno(), socket.IPPROTO_IP, IPT_SO_GET_INFO, info, ctypes.byref(ctypes.c_int(len(info))))
-    print("EXPECT ip_tables.*move it once with --restart")
+    print("EXPECT iptables-legacy.*move it once with --restart")
     os.posix_fallocate(os.open("/tmp/rotated", os.O_CREAT | os.O_RDWR), 0, 1100 << 20)
     call("inotify_add_watch", call("inotify_init"), b"/tmp/rotated", IN_MODIFY)
     os.remove("/tmp/rotated")

@@ -17,7 +17,7 @@ _NUMBERS = {
     "ioprio_get": (252, 31), "ioprio_set": (251, 30), "keyctl": (250, 219), "mbind": (237, 235), "membarrier": (324, 283),
     "mseal": (462, 462), "pkey_alloc": (330, 289), "pkey_free": (331, 290), "pkey_mprotect": (329, 288),
     "rt_sigaction": (13, 134), "sched_getattr": (315, 275), "sched_setattr": (314, 274), "set_mempolicy": (238, 237),
-    "timer_create": (222, 107), "timer_gettime": (224, 108), "timer_settime": (223, 110),
+    "timer_create": (222, 107), "timer_gettime": (224, 108), "timer_settime": (223, 110), "exit": (60, 93), "perf_event_open": (298, 241),
 }  # fmt: skip
 
 IPC_CREAT, IPC_NOWAIT, IPC_SET, IPC_STAT = 0o1000, 0o4000, 1, 2

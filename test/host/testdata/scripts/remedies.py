@@ -16,6 +16,7 @@ import struct
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -34,7 +35,6 @@ FAN_MARK_ADD, FAN_MARK_MOUNT, FAN_MARK_FILESYSTEM, FAN_EVENT_ON_CHILD = 1, 0x10,
 IP_RECVERR, SO_ZEROCOPY, MSG_ZEROCOPY = 11, 60, 0x4000000
 CLOCK_BOOTTIME, CLOCK_BOOTTIME_ALARM = 7, 9
 SYS_FSOPEN, SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_RESTRICT_SELF = 430, 444, 446
-SYS_EXIT = {"x86_64": 60, "aarch64": 93}[os.uname().machine]
 
 
 def await_event(fd: int | socket.socket, events: int = select.POLLIN) -> None:
@@ -137,12 +137,14 @@ def main_thread() -> Case:
         def setup(fd: int) -> None:
             thread = threading.Thread(target=answer, args=[fd])
             thread.start()
-            thread.join() if wait else call("syscall", SYS_EXIT, 0)
+            thread.join() if wait else call("exit", 0)
 
         return Worker(setup)
 
     worker = start(wait=False)
+    deadline = time.monotonic() + TIMEOUT
     while "State:\tZ" not in Path(f"/proc/{worker.pid}/status").read_text():
+        assert time.monotonic() < deadline, "the main thread has not exited"
         worker.parent()
     yield ["main thread has exited.*let the main thread wait"]
     worker.stop()
