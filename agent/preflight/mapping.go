@@ -67,10 +67,15 @@ func (sc *scanner) checkMappings(p *process) error {
 
 // length returns the size of an address range such as "7f00-7f01".
 func length(addresses string) int64 {
-	first, last, _ := strings.Cut(addresses, "-")
-	start, _ := strconv.ParseInt(first, 16, 64) // kernel addresses overflow and saturate at the maximum
-	end, _ := strconv.ParseInt(last, 16, 64)
+	start, end := bounds(addresses)
 	return end - start
+}
+
+func bounds(addresses string) (start, end int64) {
+	first, last, _ := strings.Cut(addresses, "-")
+	start, _ = strconv.ParseInt(first, 16, 64) // kernel addresses overflow and saturate at the maximum
+	end, _ = strconv.ParseInt(last, 16, 64)
+	return start, end
 }
 
 func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
@@ -78,10 +83,11 @@ func (sc *scanner) checkMapping(p *process, addresses string, m mapped) error {
 		p.container.attached = p
 	}
 	sc.checkRecordLocks(p, m.path)
-	link := fmt.Sprintf("/proc/%d/map_files/%s", p.pid, addresses)
+	start, end := bounds(addresses) // maps pads low addresses with zeros, and map_files does not
+	link := fmt.Sprintf("/proc/%d/map_files/%x-%x", p.pid, start, end)
 	switch {
 	case isInternal(m.path) && m.dev != fmt.Sprintf("%02x:%02x", unix.Major(sc.shmem), unix.Minor(sc.shmem)):
-		return sc.countHuge(p, m, link, length(addresses))
+		return sc.countHuge(p, m, link, end-start)
 	case m.path == "[uprobes]": // the kernel keeps this mapping after the tracer has gone
 		sc.refuse(p, "stop the tracer, and then restart the container", "it contains a tracer's breakpoints (uprobes)")
 		return nil

@@ -28,8 +28,9 @@ func mappedDevice() error {
 		return err
 	}
 	defer unix.Close(fd)
-	_, err = unix.Mmap(fd, 0, 4096, unix.PROT_READ, unix.MAP_SHARED)
-	return err
+	const low = 1 << 20 // /proc/PID/maps pads such an address with zeros, and map_files does not
+	_, _, errno := unix.Syscall6(unix.SYS_MMAP, low, 4096, unix.PROT_READ, unix.MAP_SHARED, uintptr(fd), 0)
+	return result(errno)
 }
 
 func tunnel() error {
