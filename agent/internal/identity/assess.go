@@ -83,7 +83,7 @@ func (r *Report) add(p Policy, open []File, places map[driver.Dir]place) {
 	}
 	affected := map[change][]File{}
 	for _, f := range open {
-		c := harmOf(f, places[f.Dir])
+		c := p.harmOf(f, places[f.Dir])
 		if c.harm == "" {
 			c = p.changeOf(f, places[f.Dir], f.ReadOnly && (appended[f.Path] || strings.HasSuffix(f.Path, ".log")))
 		}
@@ -121,14 +121,19 @@ func withoutJournals(open []File) []File {
 	return slices.DeleteFunc(slices.Clone(open), func(f File) bool { return journals[f.Path] })
 }
 
-const (
-	annotate = "annotate the pod with storage.drover.dev/file-identity: keep; drover apply then replaces the pod, and keeps only its named volumes"
-	onVolume = "first move such files to a named volume, and then " + annotate
-)
+const annotate = "annotate the pod with storage.drover.dev/file-identity: keep; drover apply then replaces the pod, and keeps only its named volumes"
+
+// remedy says how to keep all of a file's identity.
+func (p Policy) remedy() string {
+	if p == Keep {
+		return "move such files to a named volume"
+	}
+	return "first move such files to a named volume, and then " + annotate
+}
 
 // harmOf returns how a move breaks the program that has a file open, if it is one that is known to compare the file's identity.
-func harmOf(f File, at place) change {
-	c := change{harm: f.program(), fix: "to avoid this, " + onVolume}
+func (p Policy) harmOf(f File, at place) change {
+	c := change{harm: f.program(), fix: "to avoid this, " + p.remedy()}
 	switch c.harm {
 	case "":
 		return change{}
@@ -164,7 +169,8 @@ func harmOf(f File, at place) change {
 func (p Policy) changeOf(f File, at place, followed bool) change {
 	// Programs don't compare their temporary files. Nor their own logs and shared memory, unless they lock them.
 	matters := !f.Deleted && (f.Locked || !f.Log && !at.inMemory)
-	c := change{noticed: matters && (followed || p == Keep), fix: onVolume}
+	// The annotation shows that the pod cares about its volumes, but not about its configuration on the root file system.
+	c := change{noticed: matters && (followed || p == Keep && (f.Locked || !f.Dir.IsRoot())), fix: p.remedy()}
 	switch {
 	case p == Off || !matters && p != Keep:
 	case at.keepsInode == nil && followed:
@@ -172,6 +178,7 @@ func (p Policy) changeOf(f File, at place, followed bool) change {
 	case at.keepsInode == nil:
 		c.effect = "its inode and device numbers change, and its birth time"
 	case f.Deleted || !at.keepsInode(f.Inode):
+		c.noticed = matters && (followed || p == Keep) // the annotation promises this number everywhere
 		c.effect = "its inode number changes, because it is deleted, was copied up from the image after a move, or has a very high number"
 	case f.Log:
 	case !at.keepsDevice && !at.keepsBirth:

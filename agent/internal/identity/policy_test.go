@@ -63,3 +63,12 @@ func TestAssess(t *testing.T) {
 		})
 	}
 }
+
+// Dovecot has its mail on a volume, and its configuration open on the root file system.
+func TestKeepWarnsOfTheRootFileSystemOnlyWithEvidence(t *testing.T) {
+	root := driver.Dir{Name: driver.RootPrefix + "mail", Path: t.TempDir()}
+	r, err := Keep.Assess([]File{{Dir: root, Inode: 99, Path: "/users"}, {Dir: root, Inode: 99, Path: "/lock", Locked: true}}, []driver.Dir{root}, nil)
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(r.Notes), "/users open: its device number changes")
+	require.Regexp(t, `/lock open: its device number changes.*\(move such files to a named volume\)]`, fmt.Sprint(r.Warnings))
+}
