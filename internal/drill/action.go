@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -16,6 +17,7 @@ type action struct {
 	agent    func() Agent // of the source; in a lab, its client changes with a reboot
 	pod      api.Pod      // before the step
 	step     Step
+	journal  *journal
 	uncordon bool // the step cordons a node that was not cordoned
 	result   report.Step
 	group    string     // its ID, if the step moves one
@@ -48,21 +50,30 @@ func (a *action) do(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// awaitEvacuation waits until the pod has left its node.
+// awaitEvacuation waits until the pod has left its node, or the faults have ended. A lab can end one late.
 func (a *action) awaitEvacuation(ctx context.Context) error {
 	var within time.Duration
 	for _, f := range a.step.spec.Faults {
 		within = max(within, f.After+f.For)
 	}
-	left := poll(ctx, within, func(ctx context.Context) bool {
+	due, left := time.Now().Add(within), false
+	poll(ctx, within+healTimeout, func(ctx context.Context) bool {
 		pod, err := a.agent().GetPod(ctx, a.pod.Name)
 		a.result.Migration = cmp.Or(pod.Migration, a.result.Migration)
-		return err == nil && pod.Node != a.pod.Node && pod.Migration == ""
+		left = err == nil && pod.Node != a.pod.Node && pod.Migration == ""
+		return left || time.Now().After(due) && !slices.ContainsFunc(a.step.Faults, a.remainsInLab)
 	})
-	if !left {
-		return errors.New("the mesh did not move the pod: it needs the annotation drover.dev/evacuate: auto, and its node an urgent alarm")
+	switch {
+	case left:
+		return nil
+	case a.result.Migration != "":
+		return fmt.Errorf("the move %s was not complete when the faults ended", a.result.Migration)
 	}
-	return nil
+	return errors.New("the mesh did not move the pod: it needs the annotation drover.dev/evacuate: auto, and its node an urgent alarm")
+}
+
+func (a *action) remainsInLab(f Fault) bool {
+	return f.byLab && !a.journal.all([]Fault{f}, gone)
 }
 
 // awaitMove waits for the end of a move whose progress is no longer reported.

@@ -167,3 +167,25 @@ func TestLabFaults(t *testing.T) {
 		assert.Equal(t, r.ID, m.nodes["fra"].status.GetDrill().GetId(), "it is registered again")
 	})
 }
+
+// slowLab ends each fault 20 s late.
+type slowLab struct{ fakeLab }
+
+func (*slowLab) Inject(context.Context, *droverv1.Fault) (Heal, error) {
+	return func(ctx context.Context) (bool, string, error) { return sleep(ctx, 20*time.Second), "leaked", nil }, nil
+}
+
+func TestAnEvacuationHasUntilItsFaultEnds(t *testing.T) {
+	for arrival, want := range map[time.Duration]string{70 * time.Second: "^$", 90 * time.Second: "move-1 was not complete", 0: "needs the annotation"} {
+		simulate(t, arrival.String(), func(t *testing.T, m *fakeMesh) {
+			place := m.place()
+			place.Lab = &slowLab{}
+			if arrival > 0 {
+				m.at(30*time.Second, func() { m.pod.Migration = "move-1" })
+				m.at(arrival, func() { m.pod.Migration, m.pod.Node = "", "fra" })
+			}
+			r := mustRun(t.Context(), t, place, "steps: [{evacuate: {}, faults: [{kind: memory-leak, memory: 1GiB, for: 1m}]}]")
+			assert.Regexp(t, want, r.Steps[0].Error)
+		})
+	}
+}

@@ -34,8 +34,9 @@ func (r *run) step(ctx context.Context, number int, spec scenario.Step) error {
 	}
 	m := r.planner.mesh
 	a := &action{
-		agent: func() Agent { return r.place.Agent(s.Source) },
-		pod:   m.pod, step: s, uncordon: s.drained != "" && !m.node(s.drained).Cordoned,
+		journal: r.journal,
+		agent:   func() Agent { return r.place.Agent(s.Source) },
+		pod:     m.pod, step: s, uncordon: s.drained != "" && !m.node(s.drained).Cordoned,
 		result: report.Step{Kind: s.Kind, Detail: s.Detail, Started: time.Now()},
 	}
 	r.current = a

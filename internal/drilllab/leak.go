@@ -17,6 +17,9 @@ import (
 	"github.com/drover-mesh/drover/internal/units"
 )
 
+// leakOvertime is how long a leak that has fallen behind, on a busy machine, may continue towards the OOM kill.
+const leakOvertime = 40 * time.Second
+
 // siteMemory is the memory cgroup of a site.
 type siteMemory struct{ dir, limitFile, unlimited, swapFile string }
 
@@ -73,7 +76,8 @@ func (m *Mesh) leak(ctx context.Context, f *droverv1.Fault) (drill.Heal, error) 
 		lasted = time.Since(input.began).Round(time.Second)
 	})
 	return func(context.Context) (bool, string, error) {
-		stop()
+		defer stop()
+		defer time.AfterFunc(leakOvertime, stop).Stop() // a drill that stops early has canceled ctx
 		running.Wait()
 		detail := fmt.Sprintf("leaked %s in %s", units.Size(input.sent), lasted)
 		if cmd.ProcessState.ExitCode() == 128+9 {
