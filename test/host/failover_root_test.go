@@ -165,7 +165,6 @@ func TestFrozenCopyIsRevivedWhenTheTargetIsLost(t *testing.T) {
 	m.awaitWhole(t)
 	require.Equal(t, "ams", m.awaitSettled(t, "redis").Node)
 	require.Empty(t, copies(), "it ran at two places at once")
-	m.awaitOutput(t, m.adminSite("ams"), `(?m)^fra +fra +yes`, "pod", "explain", "redis") // once it has set the old files aside
 	_, err = m.migrate(t.Context(), t, "nyc", "redis", "fra")
 	require.NoError(t, err, "a later move")
 	require.Equal(t, "fra", m.awaitSettled(t, "redis").Node)

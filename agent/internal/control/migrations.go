@@ -39,7 +39,8 @@ func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOpt
 	if err != nil {
 		return api.Report{}, err
 	}
-	target, err := h.Measurer.MoveTarget(ctx, h.Quorum.View(), p, to, o, h.Readiness())
+	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
+	target, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
 	if err != nil {
 		if e := api.AsError(err); e.Code != api.NotFound {
 			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
@@ -86,7 +87,7 @@ func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveO
 	if err != nil {
 		return api.Preflight{}, err
 	}
-	v := h.Quorum.View()
+	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
 	chosen, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
 	if err == nil {
 		return h.Moves.DryRun(ctx, p, chosen, o)
