@@ -121,8 +121,8 @@ func (r *Router) Deliver(uid string, all Packets) error {
 		if err != nil {
 			return err
 		}
-		defer r.closing.Go(tap.close)                                                 // close in the background: held packets wait until Deliver returns
-		tap.oversized = func(frame []byte) error { return ep.inject(Packets{frame}) } // a datagram that arrived in fragments
+		defer r.closing.Go(tap.close)                                                           // close in the background: held packets wait until Deliver returns
+		tap.oversized = func(frame []byte) error { return ep.inject(Packets{frame}, nil, nil) } // a datagram that arrived in fragments
 		return wrap(tap.write(slices.DeleteFunc(slices.Clone(all), ep.sent)), "giving pod %s its packets back", uid)
 	})
 }

@@ -59,32 +59,45 @@ func (ep *endpoint) addressFor(from, bound netip.Addr) (to netip.Addr, ok bool) 
 	return to, ok
 }
 
-// DeliverOwn sends a local pod those of some packets that are datagrams from itself. pids returns its processes.
+// DeliverOwn sends a local pod those of some packets that are datagrams from itself, or to a socket that has since connected to
+// another peer. The pod must not run yet. pids returns its processes.
 func (r *Router) DeliverOwn(ctx context.Context, uid string, all Packets, pids func() []int) error {
 	ep, err := r.endpoint(uid)
 	if err != nil {
 		return err
 	}
-	if all = slices.DeleteFunc(slices.Clone(all), func(frame []byte) bool { return !ep.sent(frame) }); len(all) == 0 {
+	sockets, err := ep.datagramSockets()
+	if err != nil {
+		return err
+	}
+	ports := byPort(sockets)
+	if all = slices.DeleteFunc(slices.Clone(all), func(frame []byte) bool { return !ep.sent(frame) && ports.refusing(frame) == nil }); len(all) == 0 {
 		return nil
 	}
 	room, err := r.MakeRoom(uid, pids()) // the same data can take more space than it did
-	err = errors.Join(err, ep.use(func() error { return ep.inject(all) }), room.Close(ctx, 0))
+	err = errors.Join(err, ep.use(func() error { return ep.inject(all, ports, room.pids) }), room.Close(ctx, 0))
 	return wrap(err, "giving pod %s its own datagrams back", uid)
 }
 
 // sent reports whether a frame is a datagram from the pod itself.
 func (ep *endpoint) sent(frame []byte) bool {
 	from, _, ok := datagramAddresses(frame)
-	return ok && ep.internal(from)
+	return ok && ep.internal(from.Addr())
 }
 
-// inject sends datagrams over the pod's loopback device. The caller holds op.
-func (ep *endpoint) inject(all Packets) error {
+// inject sends datagrams over the pod's loopback device. ports and pids are nil if the pod runs. The caller holds op.
+func (ep *endpoint) inject(all Packets, ports udpPorts, pids []int) error {
 	return inside(ep.ns, func() (err error) {
 		for _, frame := range all {
-			if _, to, ok := datagramAddresses(frame); ok && ep.internal(to) && err == nil {
-				err = inet.Inject(to, frame[ipAt:], 0)
+			from, to, ok := datagramAddresses(frame)
+			if !ok || !ep.internal(to.Addr()) || err != nil {
+				continue
+			}
+			send := func() error { return inet.Inject(to.Addr(), frame[ipAt:], 0) }
+			if s := ports.refusing(frame); s != nil {
+				err = whileConnected(pids, s, from, send)
+			} else {
+				err = send()
 			}
 		}
 		return err
@@ -95,15 +108,19 @@ func (ep *endpoint) inject(all Packets) error {
 const ipAt = vnetHeader + 14
 
 // datagramAddresses returns the addresses in a frame as [datagram] builds it. It returns false for any other.
-func datagramAddresses(frame []byte) (from, to netip.Addr, ok bool) {
+func datagramAddresses(frame []byte) (from, to netip.AddrPort, ok bool) {
 	if len(frame) < ipAt+28 || [vnetHeader]byte(frame) != [vnetHeader]byte{} {
 		return from, to, false
 	}
+	join := func(address, port []byte) netip.AddrPort {
+		addr, _ := netip.AddrFromSlice(address)
+		return netip.AddrPortFrom(addr, binary.BigEndian.Uint16(port))
+	}
 	switch ip := frame[ipAt:]; {
 	case ip[0] == 0x45 && ip[9] == unix.IPPROTO_UDP:
-		return netip.AddrFrom4([4]byte(ip[12:])), netip.AddrFrom4([4]byte(ip[16:])), true
+		return join(ip[12:16], ip[20:]), join(ip[16:20], ip[22:]), true
 	case ip[0] == 0x60 && ip[6] == unix.IPPROTO_UDP && len(ip) >= 48:
-		return netip.AddrFrom16([16]byte(ip[8:])), netip.AddrFrom16([16]byte(ip[24:])), true
+		return join(ip[8:24], ip[40:]), join(ip[24:40], ip[42:]), true
 	}
 	return from, to, false
 }

@@ -60,3 +60,24 @@ func TestUnreadDatagramsGoWithThePod(t *testing.T) {
 	sent = []message{{own.LocalAddr().String(), "to itself"}}
 	require.Equal(t, sent, read(there))
 }
+
+func TestUnreadDatagramsReachASocketThatHasSinceConnected(t *testing.T) {
+	w := newWorld(t, "ams", "fra")
+	fra := w.sites[1]
+	w.set(map[int]string{5: "ams", 6: "ams"})
+	arriving := fra.pod(5, true)
+	for _, other := range podAddrs(6) {
+		earlier, peer := netip.AddrPortFrom(other, 7), netip.AddrPortFrom(other, 9)
+		conn := arriving.dial("udp", other, 9).(*net.UDPConn)
+		local := netip.MustParseAddrPort(conn.LocalAddr().String())
+		unread := Packets{datagram(podAddr(5), earlier, local, []byte("earlier")), datagram(podAddr(5), peer, local, []byte("later"))}
+		require.NoError(t, fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} }))
+		require.NoError(t, fra.r.Deliver(uidOf(5), unread))
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
+		for _, want := range []netip.AddrPort{earlier, peer} {
+			_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 100))
+			require.NoError(t, err, want)
+			require.Equal(t, want, from)
+		}
+	}
+}

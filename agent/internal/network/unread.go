@@ -47,8 +47,8 @@ func readUnread(file string) (route.Packets, error) {
 	return route.ReadPackets(f)
 }
 
-// RequeueOwn gives a restored pod the saved datagrams that it had sent to itself. It must not run yet, or newer ones would overtake
-// them. They are part of its state, so it also gets them from a checkpoint.
+// RequeueOwn gives a restored pod the saved datagrams that can't come from the network: see [route.Router.DeliverOwn]. It must not
+// run yet, or newer ones would overtake them. They are part of its state, so it also gets them from a checkpoint.
 func (r *Router) RequeueOwn(ctx context.Context, uid, images string, pids func() []int) error {
 	unread, err := readUnread(filepath.Join(images, unreadImage))
 	if err != nil || len(unread) == 0 {

@@ -27,8 +27,15 @@ def main() -> None:
         for data in sent:
             sender.send(data)
         own.append((receiver, sender))
+    connected, earlier = (socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) for _ in range(2))
+    connected.bind(("::", 7002))
+    earlier.sendto(b"earlier", ("::ffff:127.0.0.1", 7002))
+    connected.recv(1, socket.MSG_PEEK)
+    connected.connect(("::ffff:127.0.0.1", 9))
     for _ in range(5):
         harness.pause()
+    harness.equal("the datagram from before connect", connected.recv(100, socket.MSG_DONTWAIT), b"earlier")
+    harness.equal("that socket's peer", connected.getpeername()[:2], ("::ffff:127.0.0.1", 9))
     for receiver, sender in own:
         sender.send(b"new")
         got = [receiver.recvfrom(1 << 16, socket.MSG_DONTWAIT) for _ in range(len(sent) + 1)]
