@@ -46,6 +46,7 @@ func TestProgramsThatAMoveWouldHarmRestartWithTheirFiles(t *testing.T) {
 		{"sqlcipher-wal", "sqlcipher", "umask 077; " + encrypted("vault", "wal"), "sqlite"},
 		{"sqlcipher-db", "sqlcipher", "umask 077; " + encrypted("vault.db", "delete"), "sqlite"},
 		{"sqlcipher-private", "sqlcipher", "umask 077; " + encrypted("vault", "delete"), "sqlite"},
+		{"sqlcipher-temporary", "sqlcipher", "umask 077; " + encrypted("tmp1", "off"), "sqlite"},
 		{"samba", "samba smbclient", samba, "samba"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

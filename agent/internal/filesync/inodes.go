@@ -29,7 +29,9 @@ func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) error {
 	}
 	search := p.syncer.sharedSearch(p.pod.UID)
 	if search == nil || !frozen {
-		search = func() ([]identity.File, error) { return p.policy.Databases(p.syncer.Driver, p.pod, dirs) }
+		search = func() ([]identity.File, error) {
+			return p.syncer.Finder.Databases(p.syncer.Driver, p.pod, dirs, p.policy)
+		}
 	}
 	open, err := search()
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/freeze"
+	"github.com/drover-mesh/drover/agent/internal/identity"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -26,6 +27,7 @@ type Syncer struct {
 	Freezer *freeze.Freezer
 	Quota   *storage.Quota
 	Log     *slog.Logger
+	Finder  identity.Finder `exhaustruct:"optional"`
 
 	searches sync.Map // by pod uid; see ShareSearch
 }

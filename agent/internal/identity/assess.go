@@ -102,6 +102,8 @@ func (r *Report) add(p Policy, open []File, places map[driver.Dir]place) {
 				}
 			}
 			r.Harms = append(r.Harms, h)
+		case c.noticed && c.fix == "":
+			r.Warnings = append(r.Warnings, reason)
 		case c.noticed:
 			r.Warnings = append(r.Warnings, reason+" ("+c.fix+")")
 		default:
@@ -112,28 +114,32 @@ func (r *Report) add(p Policy, open []File, places map[driver.Dir]place) {
 
 // withoutJournals leaves out the files that SQLite keeps beside a database. What is said of the database covers them.
 func withoutJournals(open []File) []File {
-	journals := map[string]bool{}
+	databases := map[string]bool{}
 	for _, f := range open {
-		if f.SQLite {
-			journals[f.Path+"-journal"], journals[f.Path+"-wal"], journals[f.Path+"-shm"] = true, true, true
-		}
+		databases[f.Path] = databases[f.Path] || f.SQLite
 	}
-	return slices.DeleteFunc(slices.Clone(open), func(f File) bool { return journals[f.Path] })
+	return slices.DeleteFunc(slices.Clone(open), func(f File) bool { return databases[databaseOf(f.Path)] })
 }
 
 const annotate = "annotate the pod with storage.drover.dev/file-identity: keep; drover apply then replaces the pod, and keeps only its named volumes"
 
-// remedy says how to keep all of a file's identity.
-func (p Policy) remedy() string {
-	if p == Keep {
+// remedy says how to keep all of a file's identity. It returns "" if the user has done that already.
+func (p Policy) remedy(f File, at place) string {
+	switch {
+	case p != Keep:
+		return "first move such files to a named volume, and then " + annotate
+	case f.Dir.IsRoot() || at.inMemory:
 		return "move such files to a named volume"
 	}
-	return "first move such files to a named volume, and then " + annotate
+	return ""
 }
 
 // harmOf returns how a move breaks the program that has a file open, if it is one that is known to compare the file's identity.
 func (p Policy) harmOf(f File, at place) change {
-	c := change{harm: f.program(), fix: "to avoid this, " + p.remedy()}
+	c := change{harm: f.program()}
+	if remedy := p.remedy(f, at); remedy != "" {
+		c.fix = "to avoid this, " + remedy
+	}
 	switch c.harm {
 	case "":
 		return change{}
@@ -170,7 +176,7 @@ func (p Policy) changeOf(f File, at place, followed bool) change {
 	// Programs don't compare their temporary files. Nor their own logs and shared memory, unless they lock them.
 	matters := !f.Deleted && (f.Locked || !f.Log && !at.inMemory)
 	// The annotation shows that the pod cares about its volumes, but not about its configuration on the root file system.
-	c := change{noticed: matters && (followed || p == Keep && (f.Locked || !f.Dir.IsRoot())), fix: p.remedy()}
+	c := change{noticed: matters && (followed || p == Keep && (f.Locked || !f.Dir.IsRoot())), fix: p.remedy(f, at)}
 	switch {
 	case p == Off || !matters && p != Keep:
 	case at.keepsInode == nil && followed:
@@ -178,7 +184,7 @@ func (p Policy) changeOf(f File, at place, followed bool) change {
 	case at.keepsInode == nil:
 		c.effect = "its inode and device numbers change, and its birth time"
 	case f.Deleted || !at.keepsInode(f.Inode):
-		c.noticed = matters && (followed || p == Keep) // the annotation promises this number everywhere
+		c.noticed = matters && (followed || p == Keep) // with the annotation, users expect inode numbers to stay on the root file system too
 		c.effect = "its inode number changes, because it is deleted, was copied up from the image after a move, or has a very high number"
 	case f.Log:
 	case !at.keepsDevice && !at.keepsBirth:

@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
@@ -62,29 +61,29 @@ func (f File) servedBySamba() bool {
 }
 
 // OpenFiles lists the files that a pod has open in dirs. It leaves out files of the image that the pod has not changed.
-func OpenFiles(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
-	return (&finder{dirs: dirs}).find(cgroups, p)
+func (f *Finder) OpenFiles(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
+	return (&scan{finder: f, pod: p, dirs: dirs}).run(cgroups)
 }
 
-// Databases is OpenFiles for SQLite databases only, which is faster.
-func Databases(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
-	return (&finder{dirs: dirs, onlySQLite: true}).find(cgroups, p)
-}
-
-// Databases returns the open databases in dirs, or none if the policy does not depend on them.
-func (p Policy) Databases(cgroups process.Cgroups, pod state.Pod, dirs []driver.Dir) ([]File, error) {
-	if p == Off || p == Keep {
+// Databases is OpenFiles for SQLite databases only, which is faster. It returns none if the policy does not depend on them.
+func (f *Finder) Databases(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir, policy Policy) ([]File, error) {
+	if policy == Off || policy == Keep {
 		return nil, nil
 	}
-	return Databases(cgroups, pod, dirs)
+	found, err := (&scan{finder: f, pod: p, dirs: dirs, onlySQLite: true}).run(cgroups)
+	return slices.DeleteFunc(found, func(file File) bool { return !file.SQLite }), err
 }
 
-type finder struct {
+type scan struct {
+	finder     *Finder
+	pod        state.Pod
 	dirs       []driver.Dir
 	onlySQLite bool
 	mounts     map[string][]*mountinfo.Info // by container
 	found      []File
 	seen       map[use]bool
+	candidates []candidate // of the current process
+	positions  []int       // of those in found
 }
 
 // use is one way in which a file is open. Servers with many processes have each many times.
@@ -94,26 +93,34 @@ type use struct {
 	locked        bool
 }
 
-func (f *finder) find(cgroups process.Cgroups, p state.Pod) ([]File, error) {
-	f.mounts, f.seen = map[string][]*mountinfo.Info{}, map[use]bool{}
-	known := binaries{}
-	err := process.Each(cgroups, p, func(container string, pid int) error {
-		hasSQLite := sync.OnceValue(func() bool { return known.haveSQLite(pid) })
-		fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-		for _, fd := range fds {
-			if err := f.add(container, pid, fd.Name(), hasSQLite); err != nil && !errors.Is(err, fs.ErrNotExist) { // closed meanwhile
-				return err
-			}
-		}
-		return err
-	})
-	return f.found, err
+func (s *scan) run(cgroups process.Cgroups) ([]File, error) {
+	s.mounts, s.seen = map[string][]*mountinfo.Info{}, map[use]bool{}
+	err := process.Each(cgroups, s.pod, s.addProcess)
+	return s.found, err
 }
 
-func (f *finder) add(container string, pid int, fd string, hasSQLite func() bool) error {
+func (s *scan) addProcess(container string, pid int) error {
+	s.candidates, s.positions = nil, nil
+	fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	if err != nil {
+		return err
+	}
+	for _, fd := range fds {
+		if err := s.add(container, pid, fd.Name()); err != nil && !errors.Is(err, fs.ErrNotExist) { // closed meanwhile
+			return err
+		}
+	}
+	connected, err := s.finder.connected(pid, s.candidates)
+	for i, is := range connected {
+		s.found[s.positions[i]].SQLite = is
+	}
+	return err
+}
+
+func (s *scan) add(container string, pid int, fd string) error {
 	link := fmt.Sprintf("/proc/%d/fd/%s", pid, fd)
 	var st unix.Stat_t
-	if unix.Stat(link, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || f.onlySQLite && st.Size%sqlitePage != 0 {
+	if unix.Stat(link, &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG || s.onlySQLite && st.Size%sqlitePage != 0 {
 		return nil
 	}
 	info, err := os.ReadFile(fmt.Sprintf("/proc/%d/fdinfo/%s", pid, fd))
@@ -122,10 +129,10 @@ func (f *finder) add(container string, pid int, fd string, hasSQLite func() bool
 	}
 	flags, _ := strconv.ParseInt(field(info, "flags"), 8, 64)
 	u := use{st.Dev, st.Ino, flags, field(info, "lock") != ""}
-	if f.seen[u] {
+	if s.seen[u] {
 		return nil
 	}
-	f.seen[u] = true
+	s.seen[u] = true
 	file := File{Inode: st.Ino, Locked: u.locked, Log: flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_WRONLY|unix.O_APPEND, Deleted: st.Nlink == 0}
 	if file.Path, err = os.Readlink(link); err != nil {
 		return nil //nolint:nilerr // closed meanwhile, or its path is too long for a dump
@@ -134,24 +141,30 @@ func (f *finder) add(container string, pid int, fd string, hasSQLite func() bool
 	leased := bytes.Contains(info, []byte(" LEASE ")) // opening the file would break the lease
 	file.Leased = bytes.Contains(info, []byte(" ACTIVE    WRITE "))
 	file.ReadOnly = flags&unix.O_ACCMODE == unix.O_RDONLY
-	if (flags&unix.O_ACCMODE == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
-		d := descriptor{link: link, path: file.Path, flags: flags, lock: field(info, "lock"), size: st.Size, mode: st.Mode}
-		file.SQLite = d.isSQLite(hasSQLite)
-	}
-	if f.onlySQLite && !file.SQLite {
-		return nil
-	}
-	mount, err := f.mount(container, pid, field(info, "mnt_id"))
+	mount, err := s.mount(container, pid, field(info, "mnt_id"))
 	if mount == nil {
 		return err
 	}
-	if file.Dir = f.holder(container, mount, file, &st); file.Dir.Name == "" {
+	if file.Dir = s.holder(container, mount, file, &st); file.Dir.Name == "" {
 		return nil
 	}
 	name, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
+	if err != nil {
+		return err
+	}
 	file.Who = fmt.Sprintf("%s in container %s", bytes.TrimSpace(name), container)
-	f.found = append(f.found, file)
-	return err
+	database := no
+	if (flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
+		if database, err = (descriptor{link: link, path: file.Path, lock: field(info, "lock"), size: st.Size}).isSQLite(); err != nil {
+			return fmt.Errorf("reading %s: %w", file.Path, err)
+		}
+	}
+	if file.SQLite = database == yes; database == maybe {
+		s.seen[u] = false // the connection may belong to another descriptor
+		s.candidates, s.positions = append(s.candidates, candidate{s.pod.UID, link, file.Path, u}), append(s.positions, len(s.found))
+	}
+	s.found = append(s.found, file)
+	return nil
 }
 
 // field returns the value of the first line "name: value" of proc_pid_fdinfo(5).
@@ -165,8 +178,8 @@ func field(info []byte, name string) string {
 }
 
 // mount returns a container's mount with that ID, or nil.
-func (f *finder) mount(container string, pid int, id string) (*mountinfo.Info, error) {
-	if f.mounts[container] == nil {
+func (s *scan) mount(container string, pid int, id string) (*mountinfo.Info, error) {
+	if s.mounts[container] == nil {
 		table, err := os.Open(fmt.Sprintf("/proc/%d/mountinfo", pid))
 		if errors.Is(err, unix.EINVAL) { // the process is exiting
 			return nil, nil
@@ -175,19 +188,19 @@ func (f *finder) mount(container string, pid int, id string) (*mountinfo.Info, e
 			return nil, err
 		}
 		defer table.Close()
-		if f.mounts[container], err = mountinfo.GetMountsFromReader(table, nil); err != nil {
+		if s.mounts[container], err = mountinfo.GetMountsFromReader(table, nil); err != nil {
 			return nil, err
 		}
 	}
-	if at := slices.IndexFunc(f.mounts[container], func(m *mountinfo.Info) bool { return strconv.Itoa(m.ID) == id }); at >= 0 {
-		return f.mounts[container][at], nil
+	if at := slices.IndexFunc(s.mounts[container], func(m *mountinfo.Info) bool { return strconv.Itoa(m.ID) == id }); at >= 0 {
+		return s.mounts[container][at], nil
 	}
 	return nil, nil
 }
 
 // holder returns the directory that holds a file, or the zero Dir.
-func (f *finder) holder(container string, m *mountinfo.Info, file File, st *unix.Stat_t) driver.Dir {
-	for _, dir := range f.dirs {
+func (s *scan) holder(container string, m *mountinfo.Info, file File, st *unix.Stat_t) driver.Dir {
+	for _, dir := range s.dirs {
 		var here unix.Stat_t
 		switch {
 		case dir.IsRoot():

@@ -72,3 +72,11 @@ func TestKeepWarnsOfTheRootFileSystemOnlyWithEvidence(t *testing.T) {
 	require.Contains(t, fmt.Sprint(r.Notes), "/users open: its device number changes")
 	require.Regexp(t, `/lock open: its device number changes.*\(move such files to a named volume\)]`, fmt.Sprint(r.Warnings))
 }
+
+func TestKeepRecommendsNoVolumeForAFileOnOne(t *testing.T) {
+	volume := driver.Dir{Name: "volume/data", Path: t.TempDir()}
+	r, err := Keep.Assess([]File{{Dir: volume, Inode: 99, Path: "/db", SQLite: true}, {Dir: volume, Inode: 98, Path: "/lock"}}, []driver.Dir{volume}, nil)
+	require.NoError(t, err)
+	require.Empty(t, r.Harms[0].Fix)
+	require.NotContains(t, r.Warnings[0], "(")
+}

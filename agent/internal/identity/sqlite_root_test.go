@@ -3,8 +3,10 @@
 package identity
 
 import (
+	"crypto/rand"
 	"os"
 	"os/exec"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,7 +16,24 @@ func TestSQLiteIsFoundInAStaticProgram(t *testing.T) {
 	other := exec.CommandContext(t.Context(), "sleep", "600")
 	require.NoError(t, other.Start())
 	t.Cleanup(func() { _ = other.Wait() })
-	known := binaries{}
-	require.True(t, known.haveSQLite(os.Getpid()), "this program contains the message, and is mapped at a low address")
-	require.False(t, known.haveSQLite(other.Process.Pid))
+	var f Finder
+	require.True(t, f.mayHaveSQLite(os.Getpid()), "this program contains the message, and is mapped at a low address")
+	require.False(t, f.mayHaveSQLite(other.Process.Pid))
+}
+
+func TestMemoryIsSearchedOncePerMove(t *testing.T) {
+	var f Finder
+	files := []candidate{{pod: "u", path: "/data/" + rand.Text()}, {pod: "u", path: "/data/other"}}
+	connected := func() []bool {
+		found, err := f.connected(os.Getpid(), files)
+		require.NoError(t, err)
+		return found
+	}
+	require.Equal(t, []bool{false, false}, connected())
+	journal := files[0].path + journalSuffix
+	f.Forget("another pod")
+	require.Equal(t, []bool{false, false}, connected())
+	f.Forget("u")
+	require.Equal(t, []bool{true, false}, connected())
+	runtime.KeepAlive(journal)
 }

@@ -5,16 +5,15 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sys/unix"
 )
 
 func TestSQLiteIsRecognized(t *testing.T) {
-	const lock, flag = "1: POSIX  ADVISORY  READ 487 fe:00:998 ", unix.O_NOFOLLOW
-	const never, withSQLite, always = 0, 1, 2
+	const lock = "1: POSIX  ADVISORY  READ 487 fe:00:998 "
 	page := func(start string) []byte { return append([]byte(start), make([]byte, sqlitePage-len(start))...) }
 	encrypted := make([]byte, sqlitePage)
 	_, err := rand.NewChaCha8([32]byte{}).Read(encrypted)
@@ -22,38 +21,40 @@ func TestSQLiteIsRecognized(t *testing.T) {
 	for name, c := range map[string]struct {
 		descriptor
 		content []byte
-		want    int
+		want    verdict
 	}{
-		"the header":          {descriptor{path: "/state"}, page(sqliteMagic), always},
-		"a new one":           {descriptor{path: "/new.db"}, nil, always},
-		"a clear name":        {descriptor{path: "/vault.sqlite"}, encrypted, always},
-		"a reader's lock":     {descriptor{lock: lock + "1073741826 1073742335"}, encrypted, always},
-		"a writer's lock":     {descriptor{lock: lock + "1073741824 1073742335"}, encrypted, always},
-		"empty and private":   {descriptor{path: "/state", flags: flag, mode: 0o600}, nil, withSQLite},
-		"encrypted":           {descriptor{path: "/tmp/vault", flags: flag, mode: 0o644}, encrypted, withSQLite},
-		"an old SQLCipher":    {descriptor{path: "/vault.db"}, encrypted, withSQLite},
-		"a longer lock":       {descriptor{lock: lock + "1073741824 EOF"}, encrypted, never},
-		"a lock file":         {descriptor{path: "/lock", flags: flag, lock: lock + "0 EOF"}, nil, never},
-		"an empty file":       {descriptor{path: "/state"}, nil, never},
-		"a download":          {descriptor{path: "/film.part"}, encrypted, never},
-		"another database":    {descriptor{path: "/Thumbs.db", flags: flag}, page("other"), never},
-		"a part of a page":    {descriptor{path: "/text.sqlite"}, []byte("select 1"), never},
-		"a temporary file":    {descriptor{path: "/data/tmpx1", flags: flag, mode: 0o600}, nil, never},
-		"shared memory":       {descriptor{path: "/dev/shm/ring", flags: flag, mode: 0o644}, encrypted, never},
-		"a truncated journal": {descriptor{path: "/state-journal", flags: flag}, nil, never},
+		"the header":          {descriptor{path: "/state"}, page(sqliteMagic), yes},
+		"a clear name":        {descriptor{path: "/vault.sqlite"}, encrypted, yes},
+		"a reader's lock":     {descriptor{lock: lock + "1073741826 1073742335"}, encrypted, yes},
+		"a writer's lock":     {descriptor{lock: lock + "1073741824 1073742335"}, encrypted, yes},
+		"a new one":           {descriptor{path: "/new.db"}, nil, yes},
+		"empty":               {descriptor{path: "/tmp/tmpx1"}, nil, maybe},
+		"encrypted":           {descriptor{path: "/dev/shm/vault"}, encrypted, maybe},
+		"a longer lock":       {descriptor{lock: lock + "1073741824 EOF"}, encrypted, no},
+		"a lock file":         {descriptor{path: "/lock", lock: lock + "0 EOF"}, nil, no},
+		"another database":    {descriptor{path: "/Thumbs.db"}, page("other"), no},
+		"a part of a page":    {descriptor{path: "/text.sqlite"}, []byte("select 1"), no},
+		"a truncated journal": {descriptor{path: "/state-journal"}, nil, no},
 	} {
 		c.link, c.size = filepath.Join(t.TempDir(), "file"), int64(len(c.content))
 		require.NoError(t, os.WriteFile(c.link, c.content, 0o600))
-		require.Equal(t, c.want != never, c.isSQLite(func() bool { return true }), name)
-		require.Equal(t, c.want == always, c.isSQLite(func() bool { return false }), name)
+		got, err := c.isSQLite()
+		require.NoError(t, err, name)
+		require.Equal(t, c.want, got, name)
 	}
 }
 
-func TestSQLiteIsFoundAnywhereInAProgram(t *testing.T) {
-	for _, offset := range []int{0, codeChunk - len(sqliteMessage), codeChunk - 1, codeChunk, 3*codeChunk - 5} {
-		before := strings.Repeat("\x00", offset)
-		require.True(t, containsSQLite(strings.NewReader(before+sqliteMessage)), offset)
-		require.False(t, containsSQLite(strings.NewReader(before+sqliteMessage[1:])), offset)
+func TestSearcherFindsATextAcrossWrites(t *testing.T) {
+	longest := "/" + strings.Repeat("n", 255)
+	data := []byte("/a" + journalSuffix + "/b-journal, " + longest + journalSuffix)
+	for size := 1; size <= len(data); size++ {
+		var found []string
+		s := &searcher{text: journalSuffix, found: func(before []byte) { found = append(found, string(before)) }}
+		for chunk := range slices.Chunk(data, size) {
+			_, err := s.Write(chunk)
+			require.NoError(t, err)
+		}
+		require.Equal(t, []string{"/a", longest}, found, size)
 	}
 }
 
@@ -64,7 +65,8 @@ func TestSQLiteCheckLeavesAPipeAlone(t *testing.T) {
 	defer r.Close()
 	_, err = w.WriteString(sqliteMagic)
 	require.NoError(t, err)
-	require.False(t, descriptor{link: fmt.Sprint("/proc/self/fd/", r.Fd()), size: sqlitePage}.isSQLite(nil))
+	_, err = descriptor{link: fmt.Sprint("/proc/self/fd/", r.Fd()), size: sqlitePage}.isSQLite()
+	require.ErrorIs(t, err, os.ErrNotExist)
 	require.NoError(t, w.Close())
 	n, err := r.Read(make([]byte, sqlitePage))
 	require.NoError(t, err)

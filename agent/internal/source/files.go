@@ -36,7 +36,7 @@ func (s *Source) newFileInspector(p state.Pod, c driver.Layout, locks func() (fi
 	onDisk, err := s.Driver.MakeDirs(p)
 	i := &fileInspector{policy: identity.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: identity.InMemory(c.Tmpfs), subPaths: c.SubPaths, locks: locks}
 	i.open = sync.OnceValues(func() ([]identity.File, error) {
-		return identity.OpenFiles(s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
+		return s.FileSync.Finder.OpenFiles(s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
 	})
 	return i, errors.Join(settingsErr, err)
 }
@@ -93,6 +93,7 @@ func (s *Source) addFileFacts(p state.Pod, c driver.Layout, found preflight.Repo
 	if found.MapsFiles {
 		locks = s.lockFinder(p).Running
 	}
+	s.FileSync.Finder.Forget(p.UID)
 	i, err := s.newFileInspector(p, c, locks)
 	if err != nil {
 		return err
