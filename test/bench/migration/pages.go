@@ -78,7 +78,7 @@ func (c *counter) process(dir string) error {
 		switch {
 		case !ok:
 		case m.shared != "":
-			err = c.shared(filepath.Join(dir, "map_files", m.name), m.shared)
+			err = c.shared(filepath.Join(dir, "map_files", fmt.Sprintf("%x-%x", m.start, m.end)), m.shared)
 		default:
 			err = c.private(m, memory, pagemap)
 		}
@@ -149,7 +149,6 @@ func (c *counter) count(page []byte) {
 
 // mapping is a line of /proc/PID/maps.
 type mapping struct {
-	name       string // its range, as in /proc/PID/map_files
 	start, end uint64
 	shared     string // what it is, if other processes may have the same: System V, memfd, tmpfs; "" if it is private, or a file's
 }
@@ -160,8 +159,7 @@ func parseMapping(line string) (m mapping, ok bool) {
 	if len(fields) < 5 {
 		return m, false
 	}
-	m.name = fields[0]
-	from, to, _ := strings.Cut(m.name, "-")
+	from, to, _ := strings.Cut(fields[0], "-")
 	var err1, err2 error
 	m.start, err1 = strconv.ParseUint(from, 16, 64)
 	m.end, err2 = strconv.ParseUint(to, 16, 64)
