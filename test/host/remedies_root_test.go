@@ -78,6 +78,14 @@ func TestAPodMovesAfterTheRemediesOfItsFindings(t *testing.T) {
 	s.finish()
 }
 
+func TestAServerWithASlowClientMovesWithoutFastOpen(t *testing.T) {
+	s := begin(t).script(t, "ams", remediesPod("fast-open"))
+	s.configure("echo 3 >/proc/sys/net/ipv4/tcp_fastopen")
+	s.during(func() { s.assertFindings() })
+	require.Empty(t, s.move("fra", api.MoveOptions{}).Warnings)
+	s.finish()
+}
+
 func TestAPodMovesWithItsFindingsAccepted(t *testing.T) {
 	s := begin(t).script(t, "ams", remediesPod("harms"))
 	s.during(func() {
@@ -115,4 +123,15 @@ func TestAPodMovesAfterTheRestartThatItsFindingsRecommend(t *testing.T) {
 	s.await("START 3\n")
 	require.Empty(t, s.move("ams", api.MoveOptions{}).Warnings)
 	s.finish()
+}
+
+func TestAThreadHasItsOwnUmaskAgainAfterARestart(t *testing.T) {
+	m := begin(t)
+	s := m.script(t, "ams", remediesPod("umask"))
+	s.during(func() { s.assertFindings() })
+	s.move("fra", api.MoveOptions{})
+	s.await("UMASK shared at start 1\n")
+	m.do(t, "ams", "pod", "stop", s.pod.Name)
+	m.do(t, "ams", "pod", "start", s.pod.Name)
+	s.await("UMASK own at start 2\n")
 }

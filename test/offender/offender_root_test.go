@@ -82,6 +82,7 @@ func offenders() []offender {
 			reason: "a network namespace open that is not the container's", criu: lost},
 
 		{name: "foreign mount", role: "idle", after: mounts, reason: "a bind mount of an outside file system on /mnt", nobody: true, criu: "proper root mount"},
+		{name: "slave mount", role: "idle", after: mountsSlave, reason: "it receives the host's mounts under /mnt", nobody: true, criu: "unreachable sharing"},
 		{name: "file outside", role: "receiver", options: given(func() (int, error) { return unix.Open("/etc/hostname", unix.O_RDONLY, 0) }),
 			reason: "a file open that is not in its container: /etc/hostname", criu: "Can't lookup mount"},
 		{name: "process outside", role: "receiver", options: given(func() (int, error) { return unix.PidfdOpen(os.Getpid(), 0) }),

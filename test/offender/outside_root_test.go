@@ -64,16 +64,26 @@ func executes(t *testing.T, c *container) {
 }
 
 // mounts puts a directory of the host into the container.
-func mounts(t *testing.T, c *container) {
+func mounts(t *testing.T, c *container) { mountInto(t, c, "part", unix.MS_PRIVATE) }
+
+// mountsSlave adds a mount that receives those of the host.
+func mountsSlave(t *testing.T, c *container) {
+	mountInto(t, c, ".", unix.MS_SHARED)
+	shell(t, "nsenter --mount --target %d mount --no-mtab --make-slave /mnt", c.init)
+}
+
+// mountInto binds a directory of a new tmpfs on /mnt.
+func mountInto(t *testing.T, c *container, dir string, propagation uintptr) {
 	source := t.TempDir()
 	require.NoError(t, unix.Mount("host", source, "tmpfs", 0, ""))
 	t.Cleanup(func() { _ = unix.Unmount(source, unix.MNT_DETACH) })
-	require.NoError(t, os.Mkdir(filepath.Join(source, "part"), 0o755))
+	require.NoError(t, unix.Mount("", source, "", propagation, ""))
+	require.NoError(t, os.MkdirAll(filepath.Join(source, dir), 0o755))
 	done := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked: the thread is lost to its namespace
 		done <- func() error {
-			tree, err := unix.OpenTree(unix.AT_FDCWD, filepath.Join(source, "part"), unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
+			tree, err := unix.OpenTree(unix.AT_FDCWD, filepath.Join(source, dir), unix.OPEN_TREE_CLONE|unix.OPEN_TREE_CLOEXEC)
 			if err != nil {
 				return err
 			}

@@ -25,6 +25,8 @@ func requireRemedy(t *testing.T, c *container, remedy string) {
 		require.NoError(t, unix.SchedSetAttr(c.init, &unix.SchedAttr{Size: unix.SizeofSchedAttr}, 0))
 	case strings.HasPrefix(remedy, "unmount it"):
 		shell(t, "nsenter --mount --target %d umount --no-mtab /mnt", c.init)
+	case strings.HasSuffix(remedy, "(mount --make-private)"):
+		shell(t, "nsenter --mount --target %d mount --no-mtab --make-private /mnt", c.init)
 	case strings.HasPrefix(remedy, "remove it,"):
 		shell(t, "ip -n %s link delete extra0", c.pod.netns)
 	case strings.HasPrefix(remedy, "remove them,"):

@@ -13,6 +13,7 @@ import signal
 import socket
 import sqlite3
 import struct
+import subprocess
 import sys
 import tempfile
 import threading
@@ -33,6 +34,7 @@ SOL_NETLINK, NETLINK_ADD_MEMBERSHIP, RTNLGRP_NSID, RTNLGRP_STATS = 270, 1, 28, 3
 IN_MODIFY = FAN_MODIFY = 2
 FAN_MARK_ADD, FAN_MARK_MOUNT, FAN_MARK_FILESYSTEM, FAN_EVENT_ON_CHILD = 1, 0x10, 0x100, 0x8000000
 IP_RECVERR, SO_ZEROCOPY, MSG_ZEROCOPY = 11, 60, 0x4000000
+IP_MINTTL, TCP_FASTOPEN_NO_COOKIE = 21, 34
 CLOCK_BOOTTIME, CLOCK_BOOTTIME_ALARM = 7, 9
 SYS_FSOPEN, SYS_LANDLOCK_CREATE_RULESET, SYS_LANDLOCK_RESTRICT_SELF = 430, 444, 446
 
@@ -41,6 +43,13 @@ def await_event(fd: int | socket.socket, events: int = select.POLLIN) -> None:
     poll = select.poll()
     poll.register(fd, events)
     assert poll.poll(TIMEOUT * 1000)
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline, what
+        time.sleep(0.01)
 
 
 def read(fd: int) -> bytes:
@@ -127,6 +136,56 @@ def descriptor_table() -> Case:
     harness.equal("the worker's answer", worker.parent(), 1)
 
 
+def vfork() -> Case:
+    """The child of posix_spawn shares its parent's memory while it waits to open a named pipe. That of fork does not."""
+
+    def start(how: str) -> subprocess.Popen:
+        parent = subprocess.Popen([sys.executable, "-c", f"import os, sys; program = [sys.executable, '-V']; {how}; os.wait()"])
+        wait_until("it has a child", Path(f"/proc/{parent.pid}/task/{parent.pid}/children").read_text)
+        return parent
+
+    def finish(parent: subprocess.Popen) -> None:
+        Path("/disk/gate").write_text("")
+        harness.equal("the parent's exit code", parent.wait(TIMEOUT), 0)
+
+    os.mkfifo("/disk/gate")
+    parent = start("os.posix_spawn(program[0], program, {}, file_actions=[(os.POSIX_SPAWN_OPEN, 0, '/disk/gate', os.O_RDONLY, 0)])")
+    yield ["shares its memory with its parent.*or a separate process"]
+    finish(parent)
+    parent = start("os.fork() or open('/disk/gate') and os.execv(program[0], program)")
+    yield
+    finish(parent)
+
+
+def fast_open() -> Case:
+    """The client drops the SYN-ACK, so only Fast Open lets the server accept it."""
+
+    def serve(fast: bool) -> tuple[socket.socket, socket.socket]:
+        listener, client = socket.create_server(("127.0.0.1", 0)), socket.socket()
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_FASTOPEN, fast)
+        for s in listener, client:
+            s.setsockopt(socket.IPPROTO_TCP, TCP_FASTOPEN_NO_COOKIE, fast)
+        client.setsockopt(socket.IPPROTO_IP, IP_MINTTL, 255)
+        client.setblocking(False)
+        if fast:
+            client.sendto(b"request", socket.MSG_FASTOPEN, listener.getsockname())
+        else:
+            client.connect_ex(listener.getsockname())
+        return listener, client
+
+    wait_until("the test enables Fast Open", lambda: Path("/proc/sys/net/ipv4/tcp_fastopen").read_text() == "3\n")
+    listener, client = serve(fast=True)
+    await_event(listener)
+    with listener, client, listener.accept()[0]:
+        yield ["half-open connection.*disable TCP Fast Open"]
+    listener, client = serve(fast=False)
+    yield
+    client.setsockopt(socket.IPPROTO_IP, IP_MINTTL, 0)
+    await_event(client, select.POLLOUT)
+    client.send(b"request")
+    harness.equal("the slow client's request", read(listener.accept()[0].detach()), b"request")
+
+
 def main_thread() -> Case:
     def start(wait: bool) -> Worker:
         def answer(fd: int) -> None:
@@ -142,10 +201,7 @@ def main_thread() -> Case:
         return Worker(setup)
 
     worker = start(wait=False)
-    deadline = time.monotonic() + TIMEOUT
-    while "State:\tZ" not in Path(f"/proc/{worker.pid}/status").read_text():
-        assert time.monotonic() < deadline, "the main thread has not exited"
-        worker.parent()
+    wait_until("the main thread has exited", lambda: "State:\tZ" in Path(f"/proc/{worker.pid}/status").read_text())
     yield ["main thread has exited.*let the main thread wait"]
     worker.stop()
     worker = start(wait=True)
@@ -362,10 +418,11 @@ def extra_mount() -> Case:
 
 
 def no_database() -> Case:
-    """An empty temporary file is no obstacle, although this process has loaded SQLite."""
-    with tempfile.NamedTemporaryFile(dir="/disk"):
-        yield
-        yield
+    """Empty and random files are no obstacle, although this process has loaded SQLite and opens them as that does."""
+    for size in 0, 4096:
+        os.write(os.open(f"/disk/upload-{size}", os.O_CREAT | os.O_RDWR | os.O_NOFOLLOW, 0o644), os.urandom(size))
+    yield
+    yield
 
 
 def shared_memory() -> Case:
@@ -383,16 +440,17 @@ def shared_memory() -> Case:
 
 
 def known_programs() -> Case:
-    """The test accepts these. The database is still empty, and its name says nothing."""
+    """The test accepts these. The database is still empty, and looks like a temporary file."""
 
     def samba(_: int) -> None:
         prctl(PR_SET_NAME, b"smbd")
         os.open("/disk/letter.odt", os.O_CREAT | os.O_RDWR)
 
-    worker, database = Worker(samba), sqlite3.connect("/disk/orders")
+    _, path = tempfile.mkstemp(dir="/disk")
+    worker, database = Worker(samba), sqlite3.connect(path)
     os.open("/disk/dovecot.index.log", os.O_CREAT | os.O_RDWR)
     fcntl.lockf(os.open("/disk/write.lock", os.O_CREAT | os.O_RDWR), fcntl.LOCK_EX)
-    yield ["sqlite .*/disk/orders", "samba .*/disk/letter.odt", "dovecot .*/disk/dovecot.index.log", "birth-time .*/disk/write.lock"]
+    yield [f"sqlite .*{path} open", "samba .*/disk/letter.odt", "dovecot .*/disk/dovecot.index.log", "birth-time .*/disk/write.lock"]
     yield
     database.execute("create table orders (n)")
     harness.equal("the file server's answer", worker.parent(), 1)
@@ -412,6 +470,23 @@ def harms() -> Case:
     harness.equal("the unattached segment", call("shmget", 1, 0, 0), shmid)
 
 
+def umask() -> Case:
+    """The test restarts this after the move."""
+
+    def report() -> None:
+        os.umask(0o022)
+        own = thread.submit(os.umask, 0o077).result() == 0o077
+        print("UMASK", "own" if own else "shared", "at start", len(os.listdir("/disk")), flush=True)
+
+    tempfile.mkdtemp(dir="/disk")
+    thread = on_thread(lambda: (call("unshare", CLONE_FS), os.umask(0o077)))
+    report()
+    yield ["umask of its own.*restart the container after the move"]
+    yield
+    report()
+    harness.pause()
+
+
 def follower() -> Case:
     """The test runs this again with the annotation."""
     logs = {path: os.fstat(os.open(path, os.O_CREAT | os.O_RDONLY)) for path in ("/tmp/app.log", "/disk/app.log")}
@@ -425,10 +500,12 @@ GROUPS = {
     "main": [
         daemon, epoll_set, descriptor_table, linked_socket, passed_descriptor, segment, message_queue, zerocopy, socket_errors, netlink,
         listing, inotify, fanotify, packet_pipe, alarm_clock, extra_mount, main_thread, other_network, netlink_groups,
-        unfinished_mount, thread_pidfd, no_database, shared_memory,
+        unfinished_mount, thread_pidfd, no_database, vfork, shared_memory,
     ],
     "sidecar": [shared_memory],
     "harms": [known_programs, harms],
+    "fast-open": [fast_open],
+    "umask": [umask],
     "follower": [follower],
 }  # fmt: skip
 
