@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/test/isolation"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/programs"
 	"github.com/drover-mesh/drover/test/programs/manifests"
@@ -56,6 +57,9 @@ func TestPrograms(t *testing.T) {
 }
 
 func movedTwice(t *testing.T, p programs.Program) row {
+	if p.Name == "postgres" { // it would take the huge pages of another run's test
+		isolation.HugePages(t, 0)
+	}
 	m := take(t) // what its clients notice is measured
 	image, manifest := m.loadProgram(t, p, "ams", "fra")
 	pod := m.run(t, "ams", manifest)
