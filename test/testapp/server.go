@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 )
@@ -215,6 +216,9 @@ func (s *Server) open(path, text string) (err error) {
 		flags := os.O_RDONLY
 		if text != "" {
 			flags = os.O_RDWR | os.O_CREATE | os.O_APPEND
+		}
+		if strings.HasSuffix(path, ".sqlite") { // SQLite never opens a database for appending
+			flags &^= os.O_APPEND
 		}
 		if f, err = os.OpenFile(path, flags, 0o644); err != nil {
 			return err
