@@ -211,13 +211,18 @@ def _descriptor(name: str, fd: int) -> Values:
     yield "FIONREAD", attempt(fcntl.ioctl, fd, termios.FIONREAD, bytes(4))
     poll = select.poll()
     poll.register(fd, select.POLLIN | select.POLLOUT | select.POLLPRI | select.POLLRDHUP)
-    yield "poll", poll.poll(0)
+    ignored = ["ino", "it_value"]
+    if name in ("timerfd-cancelable", "timerfd-stopped"):  # each step of the host's clock is a tick, but makes read fail
+        ignored.append("ticks")
+        yield "expired", attempt(os.readv, fd, [bytearray(8)]) == 8
+    else:
+        yield "poll", poll.poll(0)
     info = _text(f"/proc/self/fdinfo/{fd}")
     info = re.sub(r" (ino|sdev|fhandle-\w+|f_handle):\w+| \w+:\w+:\d+", "", info)  # file identity again
     lists: dict[str, list[str]] = {}
     for field, value in _fields(info):
         lists.setdefault(field, []).append(value)
-    yield from ((f"fdinfo.{field}", sorted(values)) for field, values in lists.items() if field not in ("ino", "it_value"))
+    yield from ((f"fdinfo.{field}", sorted(values)) for field, values in lists.items() if field not in ignored)
     if name.startswith(("file", "memfd")):
         yield "content", attempt(os.pread, fd, 32, 0)
     if name.startswith("timerfd"):
