@@ -65,7 +65,10 @@ func (s *Service) end(ctx context.Context, halted bool) error {
 
 // isOver reports whether a running drill has expired, or was halted without a call to this agent.
 func (s *Service) isOver(r *droverv1.DrillRegistration) bool {
-	return r.GetRunning() && (time.Now().After(r.GetExpires().AsTime()) || s.signalled(r))
+	s.mu.Lock()
+	expired := time.Now().After(s.expires)
+	s.mu.Unlock()
+	return r.GetRunning() && (expired || s.signalled(r))
 }
 
 func (s *Service) signalled(r *droverv1.DrillRegistration) bool {

@@ -66,6 +66,7 @@ type Service struct {
 
 	mu       sync.Mutex                  // moves take it at every point, so nothing slow happens under it
 	current  *droverv1.DrillRegistration // nil before the first drill; replaced, never modified
+	expires  time.Time                   // of current, by the monotonic clock
 	held     map[string]context.CancelFunc
 	reported map[string]bool // the ids of the events about faults
 }
@@ -78,7 +79,10 @@ func New(c Config) *Service {
 	if err != nil {
 		c.Log.Error("ignoring the last drill; its faults end at their deadlines", "err", err)
 	}
-	return &Service{Config: c, begun: make(chan struct{}, 1), current: current, held: map[string]context.CancelFunc{}, reported: map[string]bool{}}
+	return &Service{
+		Config: c, begun: make(chan struct{}, 1), current: current, expires: task.Deadline(current.GetExpires().AsTime()),
+		held: map[string]context.CancelFunc{}, reported: map[string]bool{},
+	}
 }
 
 // Run records the events of faults, and ends a drill that expires or is halted, until ctx ends.
@@ -157,7 +161,7 @@ func (s *Service) begin(ctx context.Context, req *droverv1.BeginDrillRequest) er
 		return fmt.Errorf("registering the drill on %s: %w", s.Node.Name, errors.Join(err, s.Witness.Stop(), s.Signal.Close()))
 	}
 	s.mu.Lock()
-	s.current = r
+	s.current, s.expires = r, expires
 	clear(s.reported)
 	s.mu.Unlock()
 	select {
@@ -173,9 +177,8 @@ func (s *Service) begin(ctx context.Context, req *droverv1.BeginDrillRequest) er
 // extend makes the registration last for at least d from now. The caller holds changing.
 func (s *Service) extend(ctx context.Context, id string, d time.Duration) error {
 	r, err := s.update(id, func(r *droverv1.DrillRegistration) error {
-		if until := time.Now().Add(d); until.After(r.GetExpires().AsTime()) {
-			r.Expires = timestamppb.New(until)
-		}
+		s.expires = time.Now().Add(max(d, time.Until(s.expires)))
+		r.Expires = timestamppb.New(s.expires)
 		return nil
 	})
 	if err != nil {

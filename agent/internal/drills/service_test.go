@@ -245,3 +245,27 @@ func TestIsLocal(t *testing.T) {
 	require.False(t, isLocal("192.0.2.1:7400"))
 	require.False(t, isLocal(""))
 }
+
+// A test must not set the host's clock. Shifting the stored time the other way has the same effect.
+func TestAStepOfTheClockDoesNotChangeWhenADrillExpires(t *testing.T) {
+	for _, step := range []time.Duration{time.Hour, -time.Hour} {
+		inMesh(t, func(t *testing.T, m *mesh) {
+			for _, h := range []*host{m.ams, m.fra} {
+				_, err := h.update("d1", func(r *droverv1.DrillRegistration) error {
+					r.Expires.Seconds -= int64(step.Seconds())
+					return nil
+				})
+				require.NoError(t, err)
+			}
+			advance(ttl / 2)
+			require.NotNil(t, m.ams.Running())
+			require.NoError(t, m.fra.register("d1"))
+			m.fra.restart()
+			advance(ttl/2 + time.Second)
+			require.Nil(t, m.ams.Running())
+			require.NotNil(t, m.fra.Running(), "the renewal has corrected the stored time")
+			advance(ttl / 2)
+			require.Nil(t, m.fra.Running())
+		})
+	}
+}

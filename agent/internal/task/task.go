@@ -34,3 +34,9 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return true
 	}
 }
+
+// Deadline gives a stored time a monotonic reading, so that setting the clock later does not change when it is reached.
+func Deadline(t time.Time) time.Time {
+	now := time.Now()
+	return now.Add(t.Sub(now))
+}

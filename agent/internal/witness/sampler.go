@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
+	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"
@@ -89,12 +90,16 @@ func Sample(dir string) error {
 	if r.StartTime, _, err = detached.StartTime(r.PID); err != nil {
 		return err
 	}
+	var expires time.Time
 	for first := true; ; first = false {
 		j, err := shim.ReadJSON[job](filepath.Join(dir, jobFile))
 		if err != nil || !first && j.Drill != r.Job.Drill {
 			return err
 		}
-		if time.Now().After(j.Until) {
+		if !j.Until.Equal(r.Job.Until) { // the job is new, or was renewed
+			expires = task.Deadline(j.Until)
+		}
+		if time.Now().After(expires) {
 			return errors.Join(os.RemoveAll(filepath.Join(dir, recordFile)), os.Remove(filepath.Join(dir, jobFile)), os.Remove(dir))
 		}
 		r.Job = j
