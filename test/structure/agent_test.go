@@ -15,7 +15,7 @@ const agentInternal = "agent/internal/"
 // agentLayers orders the packages under agent/internal, as docs/ARCHITECTURE.md shows them. A package may import only those
 // before it.
 var agentLayers = slices.Concat([]string{
-	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "filelock", "subpath", "landlock", "backlog", "sockets",
+	"task", "watchdog", "observe", "events", "history", "tracing", "waits", "kernelstate", "conntrack", "nft", "pagetable", "disk", "cgroup", "detached", "frame", "preserve", "node", "netfault", "driver", "process", "identity", "filelock", "subpath", "landlock", "backlog", "sockets",
 	"cluster", "audit", "authz", "users", "ownership", "peer", "enroll", "podconfig", "offline", "secrets", "rotation",
 	"staleness", "storage", "images",
 	"network/follow", "network/catalog", "network", "network/flows", "network/dns", "network/service", "network/policy",

@@ -51,7 +51,7 @@ var importRules = []importRule{
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
 	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/backup", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
-	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/nft$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/staleness$", "agent/internal/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
+	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/nft$", "agent/internal/pagetable$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/staleness$", "agent/internal/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal/credential", module: []string{"agent/api", "transport$"}, thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},

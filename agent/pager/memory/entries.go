@@ -7,18 +7,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
-)
-
-// Bits of an entry of /proc/PID/pagemap: Documentation/admin-guide/mm/pagemap.rst.
-const (
-	entryFrame     = 1<<55 - 1
-	entrySoftDirty = 1 << 55
-	entryExclusive = 1 << 56
-	entryGuard     = 1 << 58
-	entryFile      = 1 << 61
-	entrySwapped   = 1 << 62
-	entryPresent   = 1 << 63
 )
 
 // entryWalker reads /proc/PID/pagemap, for kernels without PAGEMAP_SCAN.
@@ -33,9 +23,9 @@ func (w *entryWalker) walk(pagemap int, of mapping, _ uint64, visit func(span, u
 
 // each calls visit for the same pages as walk, one at a time and with their entries.
 func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry uint64)) (uint64, error) {
-	not := uint64(entryGuard)
+	var not uint64
 	if !of.anonymous { // in anonymous memory this bit marks the huge zero page (since July 2024), which CRIU dumps
-		not |= entryFile
+		not = pagetable.File
 	}
 	for of.start < of.end {
 		n, err := w.fill(pagemap, of.span)
@@ -45,7 +35,7 @@ func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry 
 		for _, e := range w.entries[:n] {
 			page := span{of.start, of.start + pager.PageSize}
 			of.start = page.end
-			if e&(entryPresent|entrySwapped) == 0 || e&not != 0 || w.isZero(e) {
+			if !pagetable.Populated(e) || e&not != 0 || w.isZero(e) {
 				continue
 			}
 			visit(page, e)
@@ -56,24 +46,12 @@ func (w *entryWalker) each(pagemap int, of mapping, visit func(page span, entry 
 
 // isZero reports whether an entry maps the zero page. Without the privilege to see frames, all frames read as 0.
 func (w *entryWalker) isZero(entry uint64) bool {
-	return entry&entryPresent != 0 && w.zero != 0 && entry&entryFrame == w.zero
+	return entry&pagetable.Present != 0 && w.zero != 0 && entry&pagetable.Frame == w.zero
 }
 
 // fill reads the entries of the first pages of a range.
 func (w *entryWalker) fill(pagemap int, of span) (int, error) {
-	return readEntries(pagemap, of.start, w.entries[:min(of.pages(), len(w.entries))])
-}
-
-// readEntries reads the entries of the pages starting at from and returns their number. That is 0 if the address space is gone
-// (pagemap_read in fs/proc/task_mmu.c).
-func readEntries(pagemap int, from uint64, into []uint64) (int, error) {
-	const size = 8
-	buffer := unsafe.Slice((*byte)(unsafe.Pointer(unsafe.SliceData(into))), len(into)*size)
-	n, err := unix.Pread(pagemap, buffer, int64(from/pager.PageSize*size))
-	if err != nil {
-		return 0, fmt.Errorf("reading the page map: %w", err)
-	}
-	return n / size, nil
+	return pagetable.Read(pagemap, of.start, w.entries[:min(of.pages(), len(w.entries))])
 }
 
 func openEntryWalker() (*entryWalker, error) {
@@ -94,7 +72,7 @@ func openEntryWalker() (*entryWalker, error) {
 	if _, err := w.fill(self, span{at, at + pager.PageSize}); err != nil {
 		return nil, err
 	}
-	if frame := w.entries[first] & entryFrame; isZeroPage(frame) {
+	if frame := w.entries[first] & pagetable.Frame; isZeroPage(frame) {
 		w.zero = frame
 	}
 	return w, nil

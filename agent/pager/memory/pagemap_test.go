@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -58,7 +59,7 @@ func seenOnce(t *testing.T, w walker) {
 func TestEntriesLikeThoseOfFiles(t *testing.T) {
 	w := &entryWalker{entries: make([]uint64, 8)}
 	all := span{0, 3 * pager.PageSize}
-	pagemap := pagemapOf(t, entryPresent|entryFile|1, entryPresent|entryFile|2, entryPresent|3)
+	pagemap := pagemapOf(t, pagetable.Present|pagetable.File|1, pagetable.Present|pagetable.File|2, pagetable.Present|3)
 	for anonymous, want := range map[bool][]span{true: {all}, false: {{2 * pager.PageSize, all.end}}} {
 		var got []span
 		_, err := w.walk(pagemap, mapping{span: all, anonymous: anonymous}, 0, func(s span, _ uint64) { got = add(got, s) })

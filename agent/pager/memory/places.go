@@ -1,6 +1,9 @@
 package memory
 
-import "github.com/drover-mesh/drover/agent/pager"
+import (
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/pager"
+)
 
 // placed is a run of pages that are also physically contiguous.
 type placed struct {
@@ -21,7 +24,7 @@ func (p *places) begin() { p.before, p.now, p.next = p.now, p.before[:0], 0 }
 
 // stays records a page's location and reports whether it is the same as in the last scan. Pages must be passed in order.
 func (p *places) stays(page span, entry uint64) bool {
-	at := entry & (entryFrame | entryFile | entrySwapped)
+	at := entry & (pagetable.Frame | pagetable.File | pagetable.Swapped)
 	if n := len(p.now); n > 0 && p.now[n-1].end == page.start && p.now[n-1].of(page.start) == at {
 		p.now[n-1].end = page.end
 	} else {

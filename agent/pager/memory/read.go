@@ -3,6 +3,7 @@ package memory
 import (
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -61,11 +62,11 @@ func (s *space) readPrivate(from uint64, into []byte) int {
 // isExclusive reports whether no other process maps any of these pages.
 func (s *space) isExclusive(from uint64, pages int) bool {
 	var entries [atOnce]uint64
-	if n, err := readEntries(s.pagemap, from, entries[:pages]); err != nil || n < pages {
+	if n, err := pagetable.Read(s.pagemap, from, entries[:pages]); err != nil || n < pages {
 		return false
 	}
 	for _, e := range entries[:pages] {
-		if e&entryExclusive == 0 {
+		if e&pagetable.Exclusive == 0 {
 			return false
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -30,7 +31,7 @@ type softDirty struct {
 func (t *softDirty) pages(_ walker, pagemap int, of mapping, visit func(span, state)) error {
 	_, err := t.entries.each(pagemap, of, func(page span, entry uint64) {
 		t.total++
-		if stays := t.places.stays(page, entry); stays && !t.fresh && entry&entrySoftDirty == 0 {
+		if stays := t.places.stays(page, entry); stays && !t.fresh && entry&pagetable.SoftDirty == 0 {
 			visit(page, clean)
 			return
 		}
@@ -92,10 +93,10 @@ func newSoftDirty() (*method, error) {
 	if _, err := w.each(self, mapping{span: span{at, at + pager.PageSize}}, func(_ span, entry uint64) { is = entry }); err != nil {
 		return nil, err
 	}
-	if is&entrySoftDirty == 0 {
+	if is&pagetable.SoftDirty == 0 {
 		return nil, errors.New("this kernel has no soft-dirty bits (CONFIG_MEM_SOFT_DIRTY)")
 	}
-	if is&entryFrame == 0 {
+	if is&pagetable.Frame == 0 {
 		return nil, errors.New("the kernel doesn't show where pages are")
 	}
 	track := func(spaces []*space) error {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -17,12 +18,12 @@ func TestCleanPagesInOtherPlacesMayBeOthers(t *testing.T) {
 		entries []uint64
 		unknown []span
 	}{
-		{"the first", []uint64{entryPresent | 7, entryPresent | 8, 0, entryPresent | 10, entrySwapped | 11}, []span{{0, 2 * page}, {3 * page, 5 * page}}},
-		{"the same", []uint64{entryPresent | 7, entryPresent | 8, 0, entryPresent | 10, entrySwapped | 11}, nil},
-		{"one written, one new", []uint64{entryPresent | 7, entryPresent | entrySoftDirty | 8, entryPresent | 9, entryPresent | 10, entrySwapped | 11}, []span{{page, 3 * page}}},
-		{"moved", []uint64{entryPresent | 107, entryPresent | 8, entryPresent | 10, entryPresent | 9, entrySwapped | 11}, []span{{0, page}, {2 * page, 4 * page}}},
-		{"the huge zero page in the frame of one that was freed", []uint64{entryPresent | entryFile | 107, entryPresent | 8, 0, 0, 0}, []span{{0, page}}},
-		{"back from swap space", []uint64{0, 0, 0, 0, entryPresent | 11}, []span{{4 * page, 5 * page}}},
+		{"the first", []uint64{pagetable.Present | 7, pagetable.Present | 8, 0, pagetable.Present | 10, pagetable.Swapped | 11}, []span{{0, 2 * page}, {3 * page, 5 * page}}},
+		{"the same", []uint64{pagetable.Present | 7, pagetable.Present | 8, 0, pagetable.Present | 10, pagetable.Swapped | 11}, nil},
+		{"one written, one new", []uint64{pagetable.Present | 7, pagetable.Present | pagetable.SoftDirty | 8, pagetable.Present | 9, pagetable.Present | 10, pagetable.Swapped | 11}, []span{{page, 3 * page}}},
+		{"moved", []uint64{pagetable.Present | 107, pagetable.Present | 8, pagetable.Present | 10, pagetable.Present | 9, pagetable.Swapped | 11}, []span{{0, page}, {2 * page, 4 * page}}},
+		{"the huge zero page in the frame of one that was freed", []uint64{pagetable.Present | pagetable.File | 107, pagetable.Present | 8, 0, 0, 0}, []span{{0, page}}},
+		{"back from swap space", []uint64{0, 0, 0, 0, pagetable.Present | 11}, []span{{4 * page, 5 * page}}},
 	} {
 		require.NoError(t, tracker.begin(true))
 		var v view

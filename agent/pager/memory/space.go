@@ -7,6 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 
@@ -109,7 +110,7 @@ func (s *space) lives() bool {
 // ended reports whether the address space is gone, which includes a zombie.
 func (s *space) ended() bool {
 	var first [1]uint64
-	n, err := readEntries(s.pagemap, 0, first[:])
+	n, err := pagetable.Read(s.pagemap, 0, first[:])
 	return err == nil && n == 0
 }
 
