@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -24,12 +25,22 @@ func Each(cgroups Cgroups, p state.Pod, visit func(container string, pid int) er
 			return err
 		}
 		for _, pid := range pids {
-			if err := visit(c.Name, pid); err != nil && !errors.Is(err, os.ErrNotExist) && !errors.Is(err, unix.ESRCH) && !errors.Is(err, os.ErrPermission) { // these errors mean that the process is exiting
+			if err := visit(c.Name, pid); err != nil && !causedByExit(pid, err) {
 				return fmt.Errorf("listing the files that the pod uses: %w", err)
 			}
 		}
 	}
 	return nil
+}
+
+// causedByExit reports whether an error from /proc means that a process is exiting. Its links deny access once it is gone
+// (proc_fd_access_allowed in fs/proc/base.c), but so can a file that it has open.
+func causedByExit(pid int, err error) bool {
+	if errors.Is(err, os.ErrPermission) {
+		_, alive, unknown := detached.StartTime(pid)
+		return !alive && unknown == nil
+	}
+	return errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH)
 }
 
 // IDs returns the process IDs of a pod.
