@@ -17,7 +17,7 @@ func TestTheFreezeDoesNotSearchForDatabasesWithoutNeed(t *testing.T) {
 	numbered := func(policy identity.Policy) map[string]*numberedDir {
 		pod := state.Pod{UID: "u", Containers: []state.Container{{Name: "app"}}}
 		p := &Packer{syncer: s, pod: pod, policy: policy, numbered: map[string]*numberedDir{}}
-		require.NoError(t, p.chooseNumbered([]driver.Dir{data, other}, true))
+		require.NoError(t, p.chooseNumbered(t.Context(), []driver.Dir{data, other}, true))
 		return p.numbered
 	}
 	require.Empty(t, numbered(identity.Off))

@@ -15,7 +15,7 @@ import (
 
 // chooseNumbered finds the directories that must keep their inode numbers from this generation on. It runs for each generation,
 // because a pod can open a database at any time.
-func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) error {
+func (p *Packer) chooseNumbered(ctx context.Context, dirs []driver.Dir, frozen bool) error {
 	dirs = slices.DeleteFunc(slices.Clone(dirs), func(dir driver.Dir) bool { return p.numbered[dir.Name] != nil })
 	if len(dirs) == 0 {
 		return nil
@@ -30,7 +30,7 @@ func (p *Packer) chooseNumbered(dirs []driver.Dir, frozen bool) error {
 	search := p.syncer.sharedSearch(p.pod.UID)
 	if search == nil || !frozen {
 		search = func() ([]identity.File, error) {
-			return p.syncer.Finder.Databases(p.syncer.Driver, p.pod, dirs, p.policy)
+			return p.syncer.Finder.Databases(ctx, p.syncer.Driver, p.pod, dirs, p.policy)
 		}
 	}
 	open, err := search()

@@ -66,7 +66,7 @@ func (p *Packer) Pack(ctx context.Context, w io.Writer, lift func() (restore fun
 	if err != nil {
 		return err
 	}
-	used, err := p.inUse(dirs, false)
+	used, err := p.inUse(ctx, dirs, false)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (p *Packer) prioritizePods() (done func()) {
 // PackLast implements [migrate.Upper]. It packs watched volumes during the dump, and again after it. The second pass only picks
 // up the links that CRIU has created, which the watch finds at once.
 func (p *Packer) PackLast(ctx context.Context, w io.Writer, dumped <-chan struct{}) error {
-	dirs, used, err := p.scanFrozen()
+	dirs, used, err := p.scanFrozen(ctx)
 	if err != nil {
 		return err
 	}
@@ -126,7 +126,7 @@ func (p *Packer) Fingerprints() map[string]volumes.Fingerprint {
 
 // PackFrozen packs a frozen pod whose dump has finished. The pod may resume and be packed again later.
 func (p *Packer) PackFrozen(ctx context.Context, w io.Writer) error {
-	dirs, used, err := p.scanFrozen()
+	dirs, used, err := p.scanFrozen(ctx)
 	if err != nil {
 		return err
 	}
@@ -134,19 +134,19 @@ func (p *Packer) PackFrozen(ctx context.Context, w io.Writer) error {
 }
 
 // scanFrozen returns the directories of a frozen pod and its files in use.
-func (p *Packer) scanFrozen() ([]driver.Dir, inUse, error) {
+func (p *Packer) scanFrozen(ctx context.Context) ([]driver.Dir, inUse, error) {
 	p.lastPause, p.DedupRounds = time.Now(), 0
 	dirs, err := p.syncer.Driver.MakeDirs(p.pod)
 	if err != nil {
 		return nil, inUse{}, err
 	}
-	used, err := p.inUse(dirs, true)
+	used, err := p.inUse(ctx, dirs, true)
 	return dirs, used, err
 }
 
 // inUse finds the files that the pod can write unnoticed, and those whose inode numbers it relies on.
-func (p *Packer) inUse(dirs []driver.Dir, frozen bool) (inUse, error) {
-	if err := p.chooseNumbered(dirs, frozen); err != nil {
+func (p *Packer) inUse(ctx context.Context, dirs []driver.Dir, frozen bool) (inUse, error) {
+	if err := p.chooseNumbered(ctx, dirs, frozen); err != nil {
 		return inUse{}, err
 	}
 	many := slices.ContainsFunc(dirs, func(t driver.Dir) bool { return p.watches[t.Name] != nil && p.Last[t.Name].Files() >= manyFiles })

@@ -27,7 +27,7 @@ type Syncer struct {
 	Freezer *freeze.Freezer
 	Quota   *storage.Quota
 	Log     *slog.Logger
-	Finder  identity.Finder `exhaustruct:"optional"`
+	Finder  identity.Finder `exhaustruct:"optional"` // needs no wiring: it is a cache that starts empty
 
 	searches sync.Map // by pod uid; see ShareSearch
 }

@@ -2,6 +2,7 @@ package identity
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"maps"
 	"path/filepath"
@@ -20,8 +21,8 @@ const (
 	maxAnswers    = 1 << 14
 )
 
-// Finder finds the open files of pods. It remembers its slow searches, so that a pause does not repeat those of preflight. The zero
-// value is ready for use.
+// Finder finds the open files of pods. It remembers its slow searches, so that a pause does not repeat them. The zero value is
+// ready for use.
 type Finder struct {
 	binaries    answers[binary]    // whether it contains SQLite
 	connections answers[candidate] // whether it is a database
@@ -40,7 +41,7 @@ type candidate struct {
 
 // connected returns which of a process's candidates it has an SQLite connection to. Each connection keeps the path of its journal
 // in memory, in any journal mode, and from before it opens the database (sqlite3PagerOpen in SQLite's pager.c).
-func (f *Finder) connected(pid int, candidates []candidate) ([]bool, error) {
+func (f *Finder) connected(ctx context.Context, pid int, candidates []candidate) ([]bool, error) {
 	connected, complete := make([]bool, len(candidates)), true
 	for i, c := range candidates {
 		answer, known := f.connections.get(c)
@@ -60,7 +61,7 @@ func (f *Finder) connected(pid int, candidates []candidate) ([]bool, error) {
 		}
 	}}
 	if f.mayHaveSQLite(pid) {
-		if err := process.CopyMemory(&journals, pid); err != nil {
+		if err := process.CopyMemory(ctx, &journals, pid); err != nil {
 			return nil, err
 		}
 	}

@@ -4,6 +4,7 @@ package identity
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -61,16 +62,16 @@ func (f File) servedBySamba() bool {
 }
 
 // OpenFiles lists the files that a pod has open in dirs. It leaves out files of the image that the pod has not changed.
-func (f *Finder) OpenFiles(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
-	return (&scan{finder: f, pod: p, dirs: dirs}).run(cgroups)
+func (f *Finder) OpenFiles(ctx context.Context, cgroups process.Cgroups, p state.Pod, dirs []driver.Dir) ([]File, error) {
+	return (&scan{finder: f, pod: p, dirs: dirs}).run(ctx, cgroups)
 }
 
 // Databases is OpenFiles for SQLite databases only, which is faster. It returns none if the policy does not depend on them.
-func (f *Finder) Databases(cgroups process.Cgroups, p state.Pod, dirs []driver.Dir, policy Policy) ([]File, error) {
+func (f *Finder) Databases(ctx context.Context, cgroups process.Cgroups, p state.Pod, dirs []driver.Dir, policy Policy) ([]File, error) {
 	if policy == Off || policy == Keep {
 		return nil, nil
 	}
-	found, err := (&scan{finder: f, pod: p, dirs: dirs, onlySQLite: true}).run(cgroups)
+	found, err := (&scan{finder: f, pod: p, dirs: dirs, onlySQLite: true}).run(ctx, cgroups)
 	return slices.DeleteFunc(found, func(file File) bool { return !file.SQLite }), err
 }
 
@@ -93,13 +94,13 @@ type use struct {
 	locked        bool
 }
 
-func (s *scan) run(cgroups process.Cgroups) ([]File, error) {
+func (s *scan) run(ctx context.Context, cgroups process.Cgroups) ([]File, error) {
 	s.mounts, s.seen = map[string][]*mountinfo.Info{}, map[use]bool{}
-	err := process.Each(cgroups, s.pod, s.addProcess)
+	err := process.Each(cgroups, s.pod, func(container string, pid int) error { return s.addProcess(ctx, container, pid) })
 	return s.found, err
 }
 
-func (s *scan) addProcess(container string, pid int) error {
+func (s *scan) addProcess(ctx context.Context, container string, pid int) error {
 	s.candidates, s.positions = nil, nil
 	fds, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	if err != nil {
@@ -110,7 +111,7 @@ func (s *scan) addProcess(container string, pid int) error {
 			return err
 		}
 	}
-	connected, err := s.finder.connected(pid, s.candidates)
+	connected, err := s.finder.connected(ctx, pid, s.candidates)
 	for i, is := range connected {
 		s.found[s.positions[i]].SQLite = is
 	}
@@ -154,17 +155,24 @@ func (s *scan) add(container string, pid int, fd string) error {
 	}
 	file.Who = fmt.Sprintf("%s in container %s", bytes.TrimSpace(name), container)
 	database := no
-	if (flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_RDWR || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
+	inPlace := flags&(unix.O_ACCMODE|unix.O_APPEND) == unix.O_RDWR // SQLite overwrites pages, which O_APPEND would prevent
+	if (inPlace || file.ReadOnly && file.Locked) && !file.Deleted && !leased {
 		if database, err = (descriptor{link: link, path: file.Path, lock: field(info, "lock"), size: st.Size}).isSQLite(); err != nil {
 			return fmt.Errorf("reading %s: %w", file.Path, err)
 		}
 	}
-	if file.SQLite = database == yes; database == maybe {
+	if file.SQLite = database == yes; database == maybe && !s.isJournal(file) {
 		s.seen[u] = false // the connection may belong to another descriptor
 		s.candidates, s.positions = append(s.candidates, candidate{s.pod.UID, link, file.Path, u}), append(s.positions, len(s.found))
 	}
 	s.found = append(s.found, file)
 	return nil
+}
+
+// isJournal reports whether a file is named like the journal of another open file. That saves a search of the memory.
+func (s *scan) isJournal(file File) bool {
+	database := databaseOf(file.Path)
+	return database != "" && slices.ContainsFunc(s.found, func(f File) bool { return f.Path == database && f.Dir.Name == file.Dir.Name })
 }
 
 // field returns the value of the first line "name: value" of proc_pid_fdinfo(5).

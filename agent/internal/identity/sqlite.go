@@ -48,7 +48,7 @@ func (d descriptor) isSQLite() (verdict, error) {
 	switch {
 	case bytes.HasPrefix(page, []byte(sqliteMagic)):
 		return yes, nil
-	case d.lock == "" && (d.size == 0 || looksEncrypted(page)) && databaseOf(d.path) == "":
+	case d.lock == "" && (d.size == 0 || looksEncrypted(page)):
 		return maybe, nil
 	}
 	return no, err

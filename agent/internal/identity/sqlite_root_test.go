@@ -21,11 +21,11 @@ func TestSQLiteIsFoundInAStaticProgram(t *testing.T) {
 	require.False(t, f.mayHaveSQLite(other.Process.Pid))
 }
 
-func TestMemoryIsSearchedOncePerMove(t *testing.T) {
+func TestMemoryIsSearchedAgainOnlyAfterForget(t *testing.T) {
 	var f Finder
 	files := []candidate{{pod: "u", path: "/data/" + rand.Text()}, {pod: "u", path: "/data/other"}}
 	connected := func() []bool {
-		found, err := f.connected(os.Getpid(), files)
+		found, err := f.connected(t.Context(), os.Getpid(), files)
 		require.NoError(t, err)
 		return found
 	}

@@ -23,18 +23,18 @@ func TestSQLiteIsRecognized(t *testing.T) {
 		content []byte
 		want    verdict
 	}{
-		"the header":          {descriptor{path: "/state"}, page(sqliteMagic), yes},
-		"a clear name":        {descriptor{path: "/vault.sqlite"}, encrypted, yes},
-		"a reader's lock":     {descriptor{lock: lock + "1073741826 1073742335"}, encrypted, yes},
-		"a writer's lock":     {descriptor{lock: lock + "1073741824 1073742335"}, encrypted, yes},
-		"a new one":           {descriptor{path: "/new.db"}, nil, yes},
-		"empty":               {descriptor{path: "/tmp/tmpx1"}, nil, maybe},
-		"encrypted":           {descriptor{path: "/dev/shm/vault"}, encrypted, maybe},
-		"a longer lock":       {descriptor{lock: lock + "1073741824 EOF"}, encrypted, no},
-		"a lock file":         {descriptor{path: "/lock", lock: lock + "0 EOF"}, nil, no},
-		"another database":    {descriptor{path: "/Thumbs.db"}, page("other"), no},
-		"a part of a page":    {descriptor{path: "/text.sqlite"}, []byte("select 1"), no},
-		"a truncated journal": {descriptor{path: "/state-journal"}, nil, no},
+		"the header":         {descriptor{path: "/state"}, page(sqliteMagic), yes},
+		"a clear name":       {descriptor{path: "/vault.sqlite"}, encrypted, yes},
+		"a reader's lock":    {descriptor{lock: lock + "1073741826 1073742335"}, encrypted, yes},
+		"a writer's lock":    {descriptor{lock: lock + "1073741824 1073742335"}, encrypted, yes},
+		"a new one":          {descriptor{path: "/new.db"}, nil, yes},
+		"empty":              {descriptor{path: "/tmp/tmpx1"}, nil, maybe},
+		"encrypted":          {descriptor{path: "/dev/shm/vault"}, encrypted, maybe},
+		"a longer lock":      {descriptor{lock: lock + "1073741824 EOF"}, encrypted, no},
+		"a lock file":        {descriptor{path: "/lock", lock: lock + "0 EOF"}, nil, no},
+		"another database":   {descriptor{path: "/Thumbs.db"}, page("other"), no},
+		"a part of a page":   {descriptor{path: "/text.sqlite"}, []byte("select 1"), no},
+		"a journal's suffix": {descriptor{path: "/travel-journal"}, encrypted, maybe},
 	} {
 		c.link, c.size = filepath.Join(t.TempDir(), "file"), int64(len(c.content))
 		require.NoError(t, os.WriteFile(c.link, c.content, 0o600))

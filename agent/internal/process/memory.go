@@ -1,7 +1,7 @@
 package process
 
 import (
-	"encoding/binary"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,24 +9,15 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/agent/internal/pagetable"
 )
 
-// Bits of an entry of proc_pid_pagemap(5).
-const (
-	pageGuard   = 1 << 58
-	pageOfFile  = 1 << 61
-	pageSwapped = 1 << 62
-	pagePresent = 1 << 63
-)
-
-const (
-	pagemapEntry = 8   // bytes
-	memoryBatch  = 256 // pages
-)
+const memoryBatch = 256 // pages
 
 // CopyMemory writes the private pages that a process has written to, in the order of their addresses. It skips the others, because
 // reading them would allocate memory.
-func CopyMemory(w io.Writer, pid int) error {
+func CopyMemory(ctx context.Context, w io.Writer, pid int) error {
 	smaps, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps", pid))
 	if err != nil {
 		return err
@@ -49,7 +40,7 @@ func CopyMemory(w io.Writer, pid int) error {
 			}
 		case (name == "Anonymous:" || name == "Swap:" || name == "Private_Hugetlb:") && strings.TrimSpace(value) != "0 kB":
 			for ; start < end; start += memoryBatch * c.page {
-				if err := c.batch(start, min(memoryBatch, (end-start)/c.page)); err != nil {
+				if err := c.batch(ctx, start, min(memoryBatch, (end-start)/c.page)); err != nil {
 					return err
 				}
 			}
@@ -62,15 +53,18 @@ type memoryCopy struct {
 	w            io.Writer
 	pagemap, mem *os.File
 	page         int64
-	entries      [memoryBatch * pagemapEntry]byte
+	entries      [memoryBatch]uint64
 	buffer       []byte
 }
 
-func (c *memoryCopy) batch(start, pages int64) error {
-	if _, err := c.pagemap.ReadAt(c.entries[:pages*pagemapEntry], start/c.page*pagemapEntry); errors.Is(err, io.EOF) {
-		return unix.ESRCH // its address space is gone
-	} else if err != nil {
+func (c *memoryCopy) batch(ctx context.Context, start, pages int64) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if n, err := pagetable.Read(int(c.pagemap.Fd()), uint64(start), c.entries[:pages]); err != nil {
 		return err
+	} else if int64(n) < pages {
+		return unix.ESRCH // its address space is gone
 	}
 	for i := int64(0); i < pages; i++ {
 		first := i
@@ -94,6 +88,5 @@ func (c *memoryCopy) batch(start, pages int64) error {
 }
 
 func (c *memoryCopy) written(page int64) bool {
-	entry := binary.NativeEndian.Uint64(c.entries[page*pagemapEntry:])
-	return entry&(pagePresent|pageSwapped) != 0 && entry&(pageOfFile|pageGuard) == 0
+	return pagetable.Populated(c.entries[page]) && c.entries[page]&pagetable.File == 0
 }

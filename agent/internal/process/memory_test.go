@@ -2,6 +2,8 @@ package process
 
 import (
 	"bytes"
+	"context"
+	"io"
 	"os"
 	"slices"
 	"testing"
@@ -39,10 +41,16 @@ func TestCopyMemoryReadsOnlyWrittenPages(t *testing.T) {
 	}
 
 	var copied markedPages
-	require.NoError(t, CopyMemory(&copied, os.Getpid()))
+	require.NoError(t, CopyMemory(t.Context(), &copied, os.Getpid()))
 	require.NotContains(t, copied.seen[:len(written)], false)
 	resident := make([]byte, pages)
 	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&memory[0])), uintptr(len(memory)), uintptr(unsafe.Pointer(&resident[0])))
 	require.Zero(t, errno)
 	require.Equal(t, len(written), bytes.Count(resident, []byte{1}))
+}
+
+func TestCopyMemoryEndsWithItsContext(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	require.ErrorIs(t, CopyMemory(ctx, io.Discard, os.Getpid()), context.Canceled)
 }

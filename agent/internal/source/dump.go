@@ -151,7 +151,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	if omit.SharedPages {
 		sentAsPages = memsync.SentAsPages
 	}
-	files, err := s.frozenFileInspector(p.Pod, c, found)
+	files, err := s.frozenFileInspector(ctx, p.Pod, c, found)
 	if err != nil {
 		return nil, err
 	}
@@ -182,7 +182,7 @@ func (s *Source) attach(ctx context.Context, p migrate.Plan, dir string, send ch
 }
 
 func (d *dump) inspectFrozen(ctx context.Context, files *fileInspector, dir string) (err error) {
-	if d.frozen, err = files.inspect(); err != nil {
+	if d.frozen, err = files.inspect(ctx); err != nil {
 		return err
 	}
 	names, err := d.frozen.save(dir)

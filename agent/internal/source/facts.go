@@ -94,7 +94,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 		return migrate.Facts{}, err
 	}
 	facts.Warnings = slices.Concat(facts.Warnings, outputCommitWarnings(p))
-	if err := s.addFileFacts(p, c, found, &facts); err != nil {
+	if err := s.addFileFacts(ctx, p, c, found, &facts); err != nil {
 		return migrate.Facts{}, err
 	}
 	if facts.Host, err = s.Node.Facts(ctx, s.Driver); err != nil {

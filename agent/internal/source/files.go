@@ -1,6 +1,7 @@
 package source
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"sync"
@@ -21,6 +22,7 @@ type fileInspector struct {
 	onDisk, inMemory []driver.Dir
 	subPaths         []runc.SubPath
 	open             func() ([]identity.File, error) // searches once, for all callers
+	stop             context.CancelFunc              // ends that search
 	locks            func() (filelock.Report, error) // nil if no mapping can hold a lock
 }
 
@@ -31,33 +33,46 @@ type fileReport struct {
 	mounts subpath.Report
 }
 
-func (s *Source) newFileInspector(p state.Pod, c driver.Layout, locks func() (filelock.Report, error)) (*fileInspector, error) {
+// newFileInspector discards what earlier moves, checkpoints and standbys have found in the pod's memory.
+func (s *Source) newFileInspector(ctx context.Context, p state.Pod, c driver.Layout, locks func() (filelock.Report, error)) (*fileInspector, error) {
 	settings, settingsErr := s.Driver.Settings(p)
 	onDisk, err := s.Driver.MakeDirs(p)
 	i := &fileInspector{policy: identity.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: identity.InMemory(c.Tmpfs), subPaths: c.SubPaths, locks: locks}
-	i.open = sync.OnceValues(func() ([]identity.File, error) {
-		return s.FileSync.Finder.OpenFiles(s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
-	})
+	s.FileSync.Finder.Forget(p.UID)
+	ctx, i.stop = context.WithCancel(context.WithoutCancel(ctx)) // a dump outlasts the call that prepares it
+	i.open = sync.OnceValues(func() ([]identity.File, error) { return s.openFiles(ctx, p, i) })
 	return i, errors.Join(settingsErr, err)
 }
 
+func (s *Source) openFiles(ctx context.Context, p state.Pod, i *fileInspector) ([]identity.File, error) {
+	return s.FileSync.Finder.OpenFiles(ctx, s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
+}
+
 // frozenFileInspector prepares to inspect a pod in its pause. That has time to search for locks only if a mapped file is locked now.
-func (s *Source) frozenFileInspector(p state.Pod, c driver.Layout, found preflight.Report) (*fileInspector, error) {
+func (s *Source) frozenFileInspector(ctx context.Context, p state.Pod, c driver.Layout, found preflight.Report) (*fileInspector, error) {
+	i, err := s.newFileInspector(ctx, p, c, nil)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := s.openFiles(ctx, p, i); err != nil { // searches the memory while the pod still runs; the Finder keeps the answers
+		return nil, err
+	}
 	if finder := s.lockFinder(p); found.MapsFiles {
 		if locked, err := finder.Any(); err != nil {
 			return nil, err
 		} else if locked {
-			return s.newFileInspector(p, c, finder.Frozen)
+			i.locks = finder.Frozen
 		}
 	}
-	return s.newFileInspector(p, c, nil)
+	return i, nil
 }
 
 func (s *Source) lockFinder(p state.Pod) filelock.Finder {
 	return filelock.Finder{Cgroups: s.Driver, Pod: p, Kernel: s.Kernel}
 }
 
-func (i *fileInspector) inspect() (r fileReport, err error) {
+func (i *fileInspector) inspect(ctx context.Context) (r fileReport, err error) {
+	defer context.AfterFunc(ctx, i.stop)()
 	open, err := i.open()
 	if err != nil {
 		return r, err
@@ -88,17 +103,16 @@ func (r fileReport) save(images string) (names []string, err error) {
 }
 
 // addFileFacts adds what a move does to a pod's files.
-func (s *Source) addFileFacts(p state.Pod, c driver.Layout, found preflight.Report, f *migrate.Facts) error {
+func (s *Source) addFileFacts(ctx context.Context, p state.Pod, c driver.Layout, found preflight.Report, f *migrate.Facts) error {
 	var locks func() (filelock.Report, error)
 	if found.MapsFiles {
 		locks = s.lockFinder(p).Running
 	}
-	s.FileSync.Finder.Forget(p.UID)
-	i, err := s.newFileInspector(p, c, locks)
+	i, err := s.newFileInspector(ctx, p, c, locks)
 	if err != nil {
 		return err
 	}
-	r, err := i.inspect()
+	r, err := i.inspect(ctx)
 	f.Harms, f.Warnings, f.Notes = append(f.Harms, r.Harms...), append(f.Warnings, r.Warnings...), slices.Concat(f.Notes, r.Notes, r.locks.Notes)
 	f.Uses, f.Numbered = append(f.Uses, r.Uses...), r.Images
 	return err
