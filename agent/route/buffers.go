@@ -29,12 +29,14 @@ func (r *Router) MakeRoom(uid string, pids []int) (*Room, error) {
 	if err != nil {
 		return &Room{}, err
 	}
+	sockets, listErr := ep.datagramSockets()
+	room, err := ep.makeRoom(pids, sockets)
+	return room, wrap(errors.Join(listErr, err), "enlarging the receive buffers of pod %s", uid)
+}
+
+func (ep *endpoint) makeRoom(pids []int, sockets map[uint32]*netlink.Socket) (*Room, error) {
 	room := &Room{ep: ep, pids: pids, original: map[uint32]bufferSetting{}}
-	all, err := ep.datagramSockets()
-	if err == nil {
-		err = withSockets(pids, all, func(fd int, s *netlink.Socket) error { return errors.Join(room.enlarge(fd, s.INode), unix.Close(fd)) })
-	}
-	return room, wrap(err, "enlarging the receive buffers of pod %s", uid)
+	return room, withSockets(pids, sockets, func(fd int, s *netlink.Socket) error { return errors.Join(room.enlarge(fd, s.INode), unix.Close(fd)) })
 }
 
 func (room *Room) enlarge(fd int, inode uint32) error {

@@ -121,8 +121,10 @@ func (r *Router) Deliver(uid string, all Packets) error {
 		if err != nil {
 			return err
 		}
-		defer r.closing.Go(tap.close)                                                           // close in the background: held packets wait until Deliver returns
-		tap.oversized = func(frame []byte) error { return ep.inject(Packets{frame}, nil, nil) } // a datagram that arrived in fragments
+		defer r.closing.Go(tap.close)              // close in the background: held packets wait until Deliver returns
+		tap.oversized = func(frame []byte) error { // a datagram that arrived in fragments
+			return inside(ep.ns, func() error { return ep.inject(frame) })
+		}
 		return wrap(tap.write(slices.DeleteFunc(slices.Clone(all), ep.sent)), "giving pod %s its packets back", uid)
 	})
 }

@@ -59,24 +59,32 @@ func (ep *endpoint) addressFor(from, bound netip.Addr) (to netip.Addr, ok bool) 
 	return to, ok
 }
 
-// DeliverOwn sends a local pod those of some packets that are datagrams from itself, or to a socket that has since connected to
-// another peer. The pod must not run yet. pids returns its processes.
-func (r *Router) DeliverOwn(ctx context.Context, uid string, all Packets, pids func() []int) error {
+// DeliverOwn gives a local pod the unread datagrams that can't arrive over its network device: those from the pod itself, and those
+// for a socket that has since connected to another peer. It returns the rest. The pod must not run yet. pids returns its processes.
+func (r *Router) DeliverOwn(ctx context.Context, uid string, unread Packets, pids func() []int) (rest Packets, err error) {
 	ep, err := r.endpoint(uid)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	sockets, err := ep.datagramSockets()
 	if err != nil {
-		return err
+		return nil, err
 	}
+	var own Packets
 	ports := byPort(sockets)
-	if all = slices.DeleteFunc(slices.Clone(all), func(frame []byte) bool { return !ep.sent(frame) && ports.refusing(frame) == nil }); len(all) == 0 {
-		return nil
+	for _, frame := range unread {
+		if ep.sent(frame) || ports.refusing(frame) != nil {
+			own = append(own, frame)
+		} else {
+			rest = append(rest, frame)
+		}
 	}
-	room, err := r.MakeRoom(uid, pids()) // the same data can take more space than it did
-	err = errors.Join(err, ep.use(func() error { return ep.inject(all, ports, room.pids) }), room.Close(ctx, 0))
-	return wrap(err, "giving pod %s its own datagrams back", uid)
+	if len(own) == 0 {
+		return rest, nil
+	}
+	room, err := ep.makeRoom(pids(), sockets) // the same data can take more space than it did
+	err = errors.Join(err, ep.use(func() error { return ep.requeue(own, ports, room.pids) }), room.Close(ctx, 0))
+	return rest, wrap(err, "giving pod %s its own datagrams back", uid)
 }
 
 // sent reports whether a frame is a datagram from the pod itself.
@@ -85,23 +93,12 @@ func (ep *endpoint) sent(frame []byte) bool {
 	return ok && ep.internal(from.Addr())
 }
 
-// inject sends datagrams over the pod's loopback device. ports and pids are nil if the pod runs. The caller holds op.
-func (ep *endpoint) inject(all Packets, ports udpPorts, pids []int) error {
-	return inside(ep.ns, func() (err error) {
-		for _, frame := range all {
-			from, to, ok := datagramAddresses(frame)
-			if !ok || !ep.internal(to.Addr()) || err != nil {
-				continue
-			}
-			send := func() error { return inet.Inject(to.Addr(), frame[ipAt:], 0) }
-			if s := ports.refusing(frame); s != nil {
-				err = whileConnected(pids, s, from, send)
-			} else {
-				err = send()
-			}
-		}
-		return err
-	})
+// inject sends a datagram for the pod over its loopback device, and ignores any other frame. The caller is in the pod's namespace.
+func (ep *endpoint) inject(frame []byte) error {
+	if _, to, ok := datagramAddresses(frame); ok && ep.internal(to.Addr()) {
+		return inet.Inject(to.Addr(), frame[ipAt:], 0)
+	}
+	return nil
 }
 
 // ipAt is the offset of the IP header in a frame.

@@ -56,7 +56,9 @@ func TestUnreadDatagramsGoWithThePod(t *testing.T) {
 	there := listen(fra.pod(5, true))
 	require.NoError(t, fra.r.Deliver(uidOf(5), unread))
 	require.Equal(t, sent, read(there))
-	require.NoError(t, fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} }))
+	rest, err := fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} })
+	require.NoError(t, err)
+	require.Len(t, rest, len(sent))
 	sent = []message{{own.LocalAddr().String(), "to itself"}}
 	require.Equal(t, sent, read(there))
 }
@@ -71,8 +73,10 @@ func TestUnreadDatagramsReachASocketThatHasSinceConnected(t *testing.T) {
 		conn := arriving.dial("udp", other, 9).(*net.UDPConn)
 		local := netip.MustParseAddrPort(conn.LocalAddr().String())
 		unread := Packets{datagram(podAddr(5), earlier, local, []byte("earlier")), datagram(podAddr(5), peer, local, []byte("later"))}
-		require.NoError(t, fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} }))
-		require.NoError(t, fra.r.Deliver(uidOf(5), unread))
+		rest, err := fra.r.DeliverOwn(t.Context(), uidOf(5), unread, func() []int { return []int{os.Getpid()} })
+		require.NoError(t, err)
+		require.Equal(t, unread[1:], rest)
+		require.NoError(t, fra.r.Deliver(uidOf(5), rest))
 		require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
 		for _, want := range []netip.AddrPort{earlier, peer} {
 			_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 100))

@@ -17,14 +17,17 @@ import (
 // image exists only if there were any.
 const unreadImage = "unread.packets"
 
+// restFile is beside unreadImage once RequeueOwn has delivered a part of that, and holds the rest. The image stays whole, because a
+// restore may be repeated.
+const restFile = "unread-rest.packets"
+
 // SaveUnread writes a pod's unread datagrams, if any, to the images directory and sends that image. A failure is only logged,
 // since it loses nothing but those datagrams.
 func (b *Buffer) SaveUnread(p state.Pod, images string, send chan<- migrate.Image) {
 	unread, err := b.Router.Unread(p.UID, process.IDs(b.Driver, p))
 	if len(unread) > 0 {
 		path := filepath.Join(images, unreadImage)
-		var text bytes.Buffer
-		writeErr := errors.Join(unread.Write(&text), os.WriteFile(path, text.Bytes(), 0o600))
+		writeErr := writeUnread(path, unread)
 		if writeErr == nil {
 			send <- migrate.Image{Name: unreadImage, Path: path}
 		}
@@ -33,6 +36,11 @@ func (b *Buffer) SaveUnread(p state.Pod, images string, send chan<- migrate.Imag
 	if err != nil {
 		b.Log.Warn("could not save a pod's unread datagrams; they are lost", "pod", p.Name, "err", err)
 	}
+}
+
+func writeUnread(file string, unread route.Packets) error {
+	var text bytes.Buffer
+	return errors.Join(unread.Write(&text), os.WriteFile(file, text.Bytes(), 0o600))
 }
 
 func readUnread(file string) (route.Packets, error) {
@@ -54,12 +62,25 @@ func (r *Router) RequeueOwn(ctx context.Context, uid, images string, pids func()
 	if err != nil || len(unread) == 0 {
 		return err
 	}
-	return r.DeliverOwn(ctx, uid, unread, pids)
+	rest, err := r.DeliverOwn(ctx, uid, unread, pids)
+	if err != nil || len(rest) == len(unread) {
+		return err
+	}
+	return writeUnread(filepath.Join(images, restFile), rest)
+}
+
+// undelivered returns the saved datagrams that RequeueOwn has left.
+func undelivered(images string) (route.Packets, error) {
+	file := filepath.Join(images, restFile)
+	if _, err := os.Stat(file); errors.Is(err, os.ErrNotExist) {
+		file = filepath.Join(images, unreadImage)
+	}
+	return readUnread(file)
 }
 
 // DeliverUnread delivers the other saved datagrams to the pod, at most once.
 func (b *Buffer) DeliverUnread(p migrate.Plan) {
-	unread, err := readUnread(b.unreadFile(p))
+	unread, err := undelivered(b.imagesDir(p))
 	if len(unread) > 0 {
 		err = errors.Join(err, b.DropUnread(p), b.Router.Deliver(p.Pod.UID, unread))
 	}
@@ -68,9 +89,12 @@ func (b *Buffer) DeliverUnread(p migrate.Plan) {
 	}
 }
 
-func (b *Buffer) unreadFile(p migrate.Plan) string {
-	return filepath.Join(b.Node.MoveDir(p.ID), "images", unreadImage)
+func (b *Buffer) imagesDir(p migrate.Plan) string {
+	return filepath.Join(b.Node.MoveDir(p.ID), "images")
 }
 
 // DropUnread removes the saved datagrams of a move.
-func (b *Buffer) DropUnread(p migrate.Plan) error { return os.RemoveAll(b.unreadFile(p)) }
+func (b *Buffer) DropUnread(p migrate.Plan) error {
+	images := b.imagesDir(p)
+	return errors.Join(os.RemoveAll(filepath.Join(images, unreadImage)), os.RemoveAll(filepath.Join(images, restFile)))
+}
