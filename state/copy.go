@@ -105,16 +105,21 @@ func (m *Machine) keepLeftFiles(pod Pod, to string, at time.Time) {
 // checkCopies keeps a pod and its volumes from a node where their places are not free yet, and from all nodes while a volume lacks
 // its files.
 func (v View) checkCopies(node, uid string, volumes []string) (reason string) {
-	hasOne := slices.ContainsFunc(volumes, func(name string) bool { return table.At(v.t.volumes, name) == Volume{Name: name, Node: node} }) // see abandon
 	for _, c := range table.All(v.t.copies) {
 		switch {
 		case slices.Contains(volumes, c.Becomes):
 			return fmt.Sprintf("volume %s is being recovered on %s", c.Becomes, c.Node)
-		case c.Pending && c.Kind != CopyStandby && c.Node == node && (c.UID == uid || slices.Contains(volumes, c.Volume) || c.Deleting && hasOne):
+		case c.Node == node && v.Obstructs(c, uid, volumes):
 			return fmt.Sprintf("node %s has not yet set aside the files that pod %s left there: try again later", node, c.Pod)
 		}
 	}
 	return ""
+}
+
+// Obstructs reports whether a copy keeps a pod and its volumes from the copy's node, until that node has set the files aside.
+func (v View) Obstructs(c Copy, uid string, volumes []string) bool {
+	isThere := func(name string) bool { return table.At(v.t.volumes, name) == Volume{Name: name, Node: c.Node} } // see abandon
+	return c.Pending && c.Kind != CopyStandby && (c.UID == uid || slices.Contains(volumes, c.Volume) || c.Deleting && slices.ContainsFunc(volumes, isThere))
 }
 
 // UseCopy makes a new volume of a copy, on the copy's node. No pod can have the volume until that node proposes [ReportCopy].

@@ -182,5 +182,19 @@ func (l *Instant) Watch(context.Context) <-chan struct{} {
 	return w
 }
 
+// Await returns the first view that satisfies ok.
+func (l *Instant) Await(ctx context.Context, ok func(state.View) bool) (state.View, error) {
+	for changed := l.Watch(ctx); ; {
+		select {
+		case <-changed:
+			if v := l.View(); ok(v) {
+				return v, nil
+			}
+		case <-ctx.Done():
+			return state.View{}, ctx.Err()
+		}
+	}
+}
+
 // Sync does nothing, since the state is always current.
 func (l *Instant) Sync(context.Context) error { return nil }

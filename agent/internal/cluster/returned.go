@@ -11,25 +11,24 @@ import (
 // setAsideWait is how long a move waits for a node that has returned. That takes a second, unless it must copy files to another disk.
 const setAsideWait = 10 * time.Second
 
+type awaiter interface {
+	View() state.View
+	Await(ctx context.Context, ok func(state.View) bool) (state.View, error)
+}
+
 // AwaitSetAside returns the view for choosing a move's target. It first waits until the node or site has set aside the files that
-// a failover of the pod left there. If that takes too long, the scheduler refuses the node and says why.
-func AwaitSetAside(ctx context.Context, s State, p state.Pod, to string, ready Readiness) state.View {
+// a failover of the pod left there.
+func AwaitSetAside(ctx context.Context, s awaiter, p state.Pod, to string, ready Readiness) state.View {
 	ctx, cancel := context.WithTimeout(ctx, setAsideWait)
 	defer cancel()
-	for changes := s.Watch(ctx); ; {
-		v := s.View()
-		pending := slices.ContainsFunc(v.Copies(), func(c state.Copy) bool {
+	v, err := s.Await(ctx, func(v state.View) bool {
+		return !slices.ContainsFunc(v.Copies(), func(c state.Copy) bool {
 			n, _ := v.Node(c.Node)
-			its := c.UID == p.UID || slices.Contains(p.Needs.Volumes, c.Volume)
-			return c.Pending && its && (n.Name == to || n.Site == to) && ready(n.Name) == ""
+			return (n.Name == to || n.Site == to) && v.Obstructs(c, p.UID, p.Needs.Volumes) && ready(n.Name) == ""
 		})
-		if !pending {
-			return v
-		}
-		select {
-		case <-changes:
-		case <-ctx.Done():
-			return v
-		}
+	})
+	if err != nil {
+		return s.View() // with which the scheduler refuses the node and says why
 	}
+	return v
 }
