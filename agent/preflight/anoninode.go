@@ -23,7 +23,7 @@ var unsupportedAnonInodes = []struct{ name, reason, fix string }{
 	{"btf", "it has BPF programs or maps open", "run it without BPF"},
 	{"seccomp notify", "it supervises the system calls of other processes (seccomp user notification)", "run it without that supervisor"},
 	{"landlock-ruleset", "it has a Landlock ruleset open", "close the ruleset after enforcing it"},
-	{"kvm", "it runs a virtual machine", "run it without the device"},
+	{"kvm", "it runs a virtual machine", "run it without the device /dev/kvm"},
 	{"fscontext", "it is about to mount a file system", "wait until the mount is complete, or close the fscontext descriptor"},
 	{"vfio", "it controls a host device", "run it without the device"},
 	{"iommufd", "it controls a host device", "run it without the device"},
