@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+
+	"github.com/drover-mesh/drover/agent/internal/cgroup"
 )
 
 // Kill kills the pod at once, so that none of its code runs again. It also works on a frozen pod and on the remains of
@@ -57,7 +58,7 @@ func (r *Runtime) unfence(uid string, containers []string) error {
 			return err
 		}
 	}
-	if err := whole.Thaw(); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := whole.Thaw(); err != nil && !cgroup.Gone(err) {
 		return err
 	}
 	return nil

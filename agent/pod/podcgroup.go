@@ -2,7 +2,6 @@ package pod
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,7 +33,7 @@ func (r *Runtime) Whole(ctx context.Context, uid string) (Freezer, error) {
 // false for a pod without a cgroup.
 func (r *Runtime) WholeFrozen(uid string) (bool, error) {
 	frozen, err := newFreezer(r.cgroups.pod(uid)).Frozen()
-	if errors.Is(err, os.ErrNotExist) {
+	if cgroup.Gone(err) {
 		return false, nil
 	}
 	return frozen, err

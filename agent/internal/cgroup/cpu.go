@@ -50,7 +50,7 @@ func (g Group) Prioritize(on bool) error {
 		from, to = to, from
 	}
 	now, err := os.ReadFile(g.weightFile())
-	if errors.Is(err, os.ErrNotExist) { // no cpu controller
+	if Gone(err) { // or it has no cpu controller
 		return nil
 	}
 	if err != nil || strings.TrimSpace(string(now)) != strconv.Itoa(from) {
@@ -144,15 +144,15 @@ func (g Group) cpuFile(v1, v2 string) string {
 	return filepath.Join(g.Dir("cpu"), v1)
 }
 
-// set writes a cgroup file. It does nothing if the kernel has no such file.
+// set writes a cgroup file. It does nothing if the kernel has no such file, or the cgroup is gone.
 func set(path, value string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY, 0)
-	if errors.Is(err, os.ErrNotExist) {
+	if err == nil {
+		_, err = f.WriteString(value)
+		err = errors.Join(err, f.Close())
+	}
+	if Gone(err) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(value)
-	return errors.Join(err, f.Close())
+	return err
 }

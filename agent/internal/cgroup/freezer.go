@@ -2,7 +2,6 @@ package cgroup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -139,7 +138,7 @@ func (f Freezer) KillAndWait(ctx context.Context) error {
 		if err != nil || left == 0 {
 			return err
 		}
-		if err := f.thaw(); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := f.thaw(); err != nil && !Gone(err) {
 			return err
 		}
 		if err := ctx.Err(); err != nil {

@@ -1,9 +1,7 @@
 package memsync
 
 import (
-	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -35,11 +33,8 @@ func (s *Syncer) SysVUser(p state.Pod) (string, error) {
 // attachesSharedMemory reports whether a process of a cgroup maps a System V segment. The kernel names these mappings /SYSV
 // followed by the key (ipc/shm.c).
 func attachesSharedMemory(dir string) (bool, error) {
-	pids, err := cgroup.Processes(dir)
+	pids, err := cgroup.Remaining(dir)
 	if err != nil {
-		if errors.Is(err, os.ErrNotExist) {
-			return false, nil
-		}
 		return false, err
 	}
 	for _, pid := range pids {

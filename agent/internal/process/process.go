@@ -20,8 +20,8 @@ type Cgroups interface {
 // Each calls visit for every process of a pod. It skips processes that exit meanwhile.
 func Each(cgroups Cgroups, p state.Pod, visit func(container string, pid int) error) error {
 	for _, c := range p.Containers {
-		pids, err := cgroup.Processes(cgroups.Cgroup(p.UID, c.Name))
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
+		pids, err := cgroup.Remaining(cgroups.Cgroup(p.UID, c.Name))
+		if err != nil {
 			return err
 		}
 		for _, pid := range pids {
