@@ -69,7 +69,7 @@ func (ep *endpoint) requeue(all Packets, ports udpPorts, pids []int) error {
 // injectConnected connects a UDP socket to a datagram's sender while it injects the datagram. Disconnecting the socket instead would
 // release a port that the kernel chose.
 func (ep *endpoint) injectConnected(fd int, frame []byte) error {
-	from, _, _ := datagramAddresses(frame)
+	from, _, _ := datagramAddresses(frame) // only a datagram has a refusing socket
 	var sender unix.Sockaddr = &unix.SockaddrInet6{Addr: from.Addr().As16(), Port: int(from.Port())}
 	if from.Addr().Is4() { // an IPv6 socket takes this too
 		sender = &unix.SockaddrInet4{Addr: from.Addr().As4(), Port: int(from.Port())}

@@ -29,7 +29,7 @@ func TestACgroupMayBeRemovedWhileItsFileIsInUse(t *testing.T) {
 
 	member := exec.CommandContext(t.Context(), "sleep", "600")
 	require.NoError(t, member.Start())
-	t.Cleanup(func() { _ = member.Wait() })
+	t.Cleanup(func() { _ = member.Wait() }) // reports that it was killed
 	require.NoError(t, os.WriteFile(filepath.Join(f.dir, "cgroup.procs"), fmt.Appendln(nil, member.Process.Pid), 0o600))
 	oneRound, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -34,7 +34,7 @@ func Each(cgroups Cgroups, p state.Pod, visit func(container string, pid int) er
 }
 
 // causedByExit reports whether an error from /proc means that a process is exiting. Its links deny access once it is gone
-// (proc_fd_access_allowed in fs/proc/base.c), but so can a file that it has open.
+// (proc_fd_access_allowed in fs/proc/base.c), but a living process can also have a file open that denies access, on FUSE for one.
 func causedByExit(pid int, err error) bool {
 	if errors.Is(err, os.ErrPermission) {
 		_, alive, unknown := detached.StartTime(pid)
