@@ -37,7 +37,7 @@ func TestThawRepeatsInterruptedCalls(t *testing.T) {
 			require.NoError(t, os.Mkdir(f.dir, 0o755))
 			defer func() { require.NoError(t, unix.Rmdir(f.dir)) }()
 			// cat would retry after EINTR. Perl's sysread does not.
-			pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+			pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0) // v1 freezes the reader of a stream without waking it
 			require.NoError(t, err)
 			ours, theirs := os.NewFile(uintptr(pair[0]), "ours"), os.NewFile(uintptr(pair[1]), "theirs")
 			defer ours.Close()
@@ -54,6 +54,15 @@ func TestThawRepeatsInterruptedCalls(t *testing.T) {
 			}, time.Minute, time.Millisecond)
 			for range 10 {
 				require.NoError(t, f.Freeze(t.Context()))
+				require.NoError(t, f.Thaw())
+			}
+			// The first freeze of a host on cgroup v1 patches the kernel, which gives the thread time.
+			other := Freezer{dir: f.dir + "-other", v2: f.v2}
+			require.NoError(t, os.Mkdir(other.dir, 0o755))
+			defer func() { require.NoError(t, unix.Rmdir(other.dir)) }()
+			require.NoError(t, other.BeginFreeze())
+			for range 1000 { // a freeze that is given up has woken the thread, which may not have run yet
+				require.NoError(t, f.BeginFreeze())
 				require.NoError(t, f.Thaw())
 			}
 			_, err = ours.WriteString("abc")

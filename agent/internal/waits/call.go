@@ -15,12 +15,14 @@ type call struct {
 }
 
 // currentCall returns the call that a thread is blocked in; see proc_pid_syscall(5).
-func currentCall(tid int) (_ call, blocked bool) {
-	text, err := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/syscall")
-	if err != nil {
-		return call{}, false
-	}
-	return parseCall(string(text))
+func currentCall(tid int) (_ call, blocked bool) { return parseCall(callLine(tid)) }
+
+// running is the line of a thread that is on a CPU or waits for one.
+const running = "running\n"
+
+func callLine(tid int) string {
+	text, _ := os.ReadFile("/proc/" + strconv.Itoa(tid) + "/syscall") // empty if the thread has exited
+	return string(text)
 }
 
 func parseCall(line string) (c call, ok bool) {

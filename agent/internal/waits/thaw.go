@@ -12,16 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// stopTimeout limits the wait for thawed threads to stop. It is reached only if one was killed, or an enclosing cgroup is frozen too.
+// stopTimeout limits the wait for thawed threads to stop. It is reached only if one waits for a disk, or an enclosing cgroup is frozen too.
 const stopTimeout = time.Second
 
 // Thaw calls thaw, and makes those of the frozen threads that the freezer has interrupted repeat their calls; see [Repeat]. A
 // thread that can't be traced keeps its EINTR. If this process dies meanwhile, the kernel releases the threads unharmed.
 func Thaw(threads []int, thaw func() error) error {
-	threads = slices.DeleteFunc(slices.Clone(threads), func(tid int) bool {
-		c, blocked := currentCall(tid)
-		return !blocked || !endless(c.number, c.args[2], c.args[3], c.args[4]) && !onSocket(c.number) || stoppedBySignal(tid)
-	})
+	threads = slices.DeleteFunc(slices.Clone(threads), func(tid int) bool { return !mayBeInterrupted(tid) })
 	if len(threads) == 0 {
 		return thaw()
 	}
@@ -30,6 +27,13 @@ func Thaw(threads []int, thaw func() error) error {
 	done := make(chan error, 1)
 	go trace(threads, thaw, done)
 	return <-done
+}
+
+// mayBeInterrupted includes the threads of an incomplete freeze that have been woken, but have not had a CPU since.
+func mayBeInterrupted(tid int) bool {
+	line := callLine(tid)
+	c, blocked := parseCall(line)
+	return line == running || blocked && (endless(c.number, c.args[2], c.args[3], c.args[4]) || onSocket(c.number)) && !stoppedBySignal(tid)
 }
 
 // stoppedBySignal reports whether a frozen thread is also in a group stop. Attaching to it would wait until cgroup v1 thaws it.
@@ -60,9 +64,20 @@ func trace(threads []int, thaw func() error, done chan<- error) {
 			runtime.UnlockOSThread()
 			break
 		}
+		if !slices.ContainsFunc(threads, alive) {
+			break
+		}
 		_ = unix.Nanosleep(&pause, nil)
 	}
 	done <- err // if this thread is still locked it exits, which detaches the rest
+}
+
+// alive reports whether a traced thread can still stop. It leaves an exit status to the thread's parent.
+func alive(tid int) bool {
+	const trapped = 4 // CLD_TRAPPED, which a tracer gets without asking
+	var info unix.Siginfo
+	err := unix.Waitid(unix.P_PID, tid, &info, unix.WEXITED|unix.WNOHANG|unix.WNOWAIT|unix.WALL, nil)
+	return err == nil && (info.Signo == 0 || info.Code == trapped)
 }
 
 // release detaches from a thread if it has stopped, and reports whether it did.
