@@ -9,20 +9,20 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/drover-mesh/drover/agent/internal/backlog"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
-	"github.com/drover-mesh/drover/agent/internal/events"
-	"github.com/drover-mesh/drover/agent/internal/history"
-	"github.com/drover-mesh/drover/agent/internal/metrics"
-	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/observe"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/reset"
-	"github.com/drover-mesh/drover/agent/internal/source"
-	"github.com/drover-mesh/drover/agent/internal/startup"
+	"github.com/drover-mesh/drover/agent/internal/server/reset"
+	"github.com/drover-mesh/drover/agent/internal/server/startup"
 	"github.com/drover-mesh/drover/agent/internal/storage"
-	"github.com/drover-mesh/drover/agent/internal/tracing"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/history"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/metrics"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/tracing"
+	"github.com/drover-mesh/drover/agent/internal/transfer/backlog"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -61,7 +61,7 @@ type agent struct {
 	node    *node.Node
 	stores  storage.Stores
 	runtime *pod.Runtime
-	router  *network.Router
+	router  *routing.Router
 	kernel  source.KernelReaders
 	backlog backlog.Reader
 
@@ -100,7 +100,7 @@ func (a *agent) open(ctx context.Context) error {
 		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
 	}
 	a.onClose(a.backlog.Close)
-	lacks := sync.OnceValue(func() preserve.Set { return network.KernelLacks(a.log, &a.backlog) })
+	lacks := sync.OnceValue(func() preserve.Set { return routing.KernelLacks(a.log, &a.backlog) })
 	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir, KernelLacks: lacks}
 	if err := startup.MakeDirs(a.node, c, a.log); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (a *agent) openHost(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.router, err = network.Open(ctx, c, a.runtime.Apart(), a.log); err != nil {
+	if a.router, err = routing.Open(ctx, c, a.runtime.Apart(), a.log); err != nil {
 		return err
 	}
 	a.onClose(a.router.Close)

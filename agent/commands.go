@@ -7,11 +7,11 @@ import (
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/drills"
-	"github.com/drover-mesh/drover/agent/internal/faults"
+	"github.com/drover-mesh/drover/agent/internal/drills/faults"
+	"github.com/drover-mesh/drover/agent/internal/drills/witness"
 	"github.com/drover-mesh/drover/agent/internal/network/dns"
-	"github.com/drover-mesh/drover/agent/internal/reset"
-	"github.com/drover-mesh/drover/agent/internal/sockets"
-	"github.com/drover-mesh/drover/agent/internal/witness"
+	"github.com/drover-mesh/drover/agent/internal/server/reset"
+	"github.com/drover-mesh/drover/agent/internal/transfer/sockets"
 	"github.com/drover-mesh/drover/configs"
 )
 

@@ -6,22 +6,22 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/drover-mesh/drover/agent/internal/clusternet"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
-	"github.com/drover-mesh/drover/agent/internal/hometoken"
-	"github.com/drover-mesh/drover/agent/internal/kubemove"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/hometoken"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/projected"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/recreate"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/shield"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/projected"
-	"github.com/drover-mesh/drover/agent/internal/recreate"
-	"github.com/drover-mesh/drover/agent/internal/source"
-	"github.com/drover-mesh/drover/agent/internal/target"
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/target"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/shim"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // RunOnKubernetes is [Run] for a node of a Kubernetes cluster. It moves the kubelet's pods, and runs none of its own. If the mesh
@@ -45,35 +45,35 @@ func (a *agent) openDriver(hostPods driver.Driver) (_ driver.Driver, err error) 
 // wireKubernetes adds the Kubernetes steps to both ends of a move.
 func (a *agent) wireKubernetes(p *parts, from *source.Source, to *target.Target, tasks *task.Group) error {
 	k, log := a.kubernetes, a.logFor("kubernetes")
-	shield, err := clusternet.OpenShield(a.node.RunPath("shield.json"), clusternet.KubeletCgroup)
+	probes, err := shield.OpenShield(a.node.RunPath("shield.json"), shield.KubeletCgroup)
 	if err != nil {
 		return err
 	}
-	tasks.Go(func(ctx context.Context) { shield.Run(ctx, log) })
-	p.topology.Traffic.KubeletSockets = clusternet.KubeletSockets
+	tasks.Go(func(ctx context.Context) { probes.Run(ctx, log) })
+	p.topology.Traffic.KubeletSockets = shield.KubeletSockets
 	connections := from.Flows.Kubelet()
-	hooks := []kubemove.Hook{shield, connections, kubemove.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
+	hooks := []mover.Hook{probes, connections, mover.VolumeHold{Store: shim.Dir, Dir: a.node.StatePath(node.KubernetesMovesDir)}}
 	volumes := projected.Volumes{Driver: a.kubelet}
-	attachments := kubemove.Attachments{connections.Image(), volumes}
+	attachments := mover.Attachments{connections.Image(), volumes}
 	recreator := &recreate.Recreator{
 		Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Source: from, Target: to, Attachments: attachments, Reach: p.moves.Config.Reach, Log: log,
 	}
-	p.mover = &kubemove.Mover{
+	p.mover = &mover.Mover{
 		Node: a.node, Self: kube.Place{Cluster: k.Cluster, Node: k.Name}, Driver: a.kubelet, Cluster: k.Objects, Hooks: hooks, State: a.quorum,
 		Proposer: p.proposer, Readiness: a.links.Members.Readiness, Moves: p.moves, Pagers: p.pagers, Router: a.router, Transport: a.links.Transport,
 		Tasks: tasks, Arriving: nil, Recreate: recreator.Recreate, Events: a.events, Survey: p.backend.Drainer.Dispatch.View, Measurer: a.links.Measurer, Log: log,
 	}
-	p.target = &kubemove.Destination{
+	p.target = &mover.Destination{
 		Target: to, Node: a.node, Driver: a.kubelet, Cluster: k.Objects, State: a.quorum, Hooks: hooks, Attachments: attachments,
 	}
 	p.moves.Kubernetes = p.mover
 	from.Attach = func(ctx context.Context, plan migrate.Plan, dir string) ([]string, error) {
-		return kubemove.Attachments{connections.Image().For(plan), volumes}.Save(ctx, plan, dir)
+		return mover.Attachments{connections.Image().For(plan), volumes}.Save(ctx, plan, dir)
 	}
-	pods := kubemove.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister, Rules: pod.PlacementOf}
+	pods := mover.Kubelet{Mover: p.mover, Requests: k.Requests, Lister: k.Lister, Rules: pod.PlacementOf}
 	p.backend.Drainer.Dispatch.Kubelet, p.topology.Unadopted = pods, pods.Unadopted
 	if a.config.Drills.Enabled {
-		p.backend.Migrations.Kubernetes = &kubemove.DrillMoves{Kubelet: pods, Drill: p.drills.Running}
+		p.backend.Migrations.Kubernetes = &mover.DrillMoves{Kubelet: pods, Drill: p.drills.Running}
 	}
 	return nil
 }
@@ -90,7 +90,7 @@ func (p *parts) recoverMoves(arriving func(uid string) bool) (finish func()) {
 }
 
 // runKubernetes joins this node's cluster to the mesh, and runs the controllers until ctx ends.
-func (a *agent) runKubernetes(ctx context.Context, mover *kubemove.Mover) error {
+func (a *agent) runKubernetes(ctx context.Context, mover *mover.Mover) error {
 	if err := mover.Join(ctx, a.kubernetes.KubernetesNode); err != nil {
 		return err
 	}

@@ -5,9 +5,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/drover-mesh/drover/agent/internal/metrics"
-	"github.com/drover-mesh/drover/agent/internal/tracing"
-	"github.com/drover-mesh/drover/agent/internal/watchdog"
+	"github.com/drover-mesh/drover/agent/internal/sys/watchdog"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/metrics"
+	"github.com/drover-mesh/drover/agent/internal/telemetry/tracing"
 )
 
 // openTracer comes first, because it replaces the logger.

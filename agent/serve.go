@@ -10,18 +10,18 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/drill"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/enroll"
+	"github.com/drover-mesh/drover/agent/internal/failover/recovery"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/enroll"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/offline"
-	"github.com/drover-mesh/drover/agent/internal/peer"
-	"github.com/drover-mesh/drover/agent/internal/probe"
-	"github.com/drover-mesh/drover/agent/internal/recovery"
-	"github.com/drover-mesh/drover/agent/internal/serving"
-	"github.com/drover-mesh/drover/agent/internal/task"
-	"github.com/drover-mesh/drover/agent/internal/watchdog"
+	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/server"
+	"github.com/drover-mesh/drover/agent/internal/sys/watchdog"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
 	"github.com/drover-mesh/drover/agent/migrate"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // serve runs the agent until ctx ends. Everything that it starts has ended when it returns.
@@ -65,7 +65,7 @@ func (a *agent) serve(ctx context.Context) error {
 	g, running := errgroup.WithContext(life)
 	run := func(loop func(context.Context)) { g.Go(func() error { loop(running); return nil }) }
 	a.serveMetrics(running, g, p)
-	server := &serving.Server{
+	server := &server.Server{
 		Config: a.config, Node: a.node, Links: a.links, Quorum: a.quorum, Reader: p.reader, Proposer: p.proposer, Cold: p.cold, Topology: p.topology,
 		Backend: p.backend, Dispatch: p.backend.Drainer.Dispatch, History: a.history, Placements: p.placements, Metrics: a.metrics, Log: a.log,
 	}

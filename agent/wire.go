@@ -4,53 +4,53 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/admission"
-	"github.com/drover-mesh/drover/agent/internal/checkpointer"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/coldmove"
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/control"
-	"github.com/drover-mesh/drover/agent/internal/copies"
-	"github.com/drover-mesh/drover/agent/internal/dispatch"
-	"github.com/drover-mesh/drover/agent/internal/drain"
+	"github.com/drover-mesh/drover/agent/internal/custody/copies"
+	"github.com/drover-mesh/drover/agent/internal/custody/fencing"
+	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
+	"github.com/drover-mesh/drover/agent/internal/custody/replica"
+	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/drills"
+	"github.com/drover-mesh/drover/agent/internal/drills/faults"
+	"github.com/drover-mesh/drover/agent/internal/drills/witness"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
-	"github.com/drover-mesh/drover/agent/internal/faults"
-	"github.com/drover-mesh/drover/agent/internal/fencing"
-	"github.com/drover-mesh/drover/agent/internal/filesync"
-	"github.com/drover-mesh/drover/agent/internal/freeze"
-	"github.com/drover-mesh/drover/agent/internal/images"
-	"github.com/drover-mesh/drover/agent/internal/kubemove"
-	"github.com/drover-mesh/drover/agent/internal/memsync"
-	"github.com/drover-mesh/drover/agent/internal/migration"
+	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
+	"github.com/drover-mesh/drover/agent/internal/failover/recovery"
+	"github.com/drover-mesh/drover/agent/internal/failover/resume"
+	"github.com/drover-mesh/drover/agent/internal/failover/scrub"
+	"github.com/drover-mesh/drover/agent/internal/failover/standby"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
+	"github.com/drover-mesh/drover/agent/internal/measure/topology"
+	"github.com/drover-mesh/drover/agent/internal/measure/usage"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/moves/coldmove"
+	"github.com/drover-mesh/drover/agent/internal/moves/dispatch"
+	"github.com/drover-mesh/drover/agent/internal/moves/migration"
+	"github.com/drover-mesh/drover/agent/internal/moves/restart"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
-	"github.com/drover-mesh/drover/agent/internal/network/stack"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/objects"
-	"github.com/drover-mesh/drover/agent/internal/offline"
-	"github.com/drover-mesh/drover/agent/internal/ownership"
-	"github.com/drover-mesh/drover/agent/internal/paging"
-	"github.com/drover-mesh/drover/agent/internal/probe"
-	"github.com/drover-mesh/drover/agent/internal/recovery"
-	"github.com/drover-mesh/drover/agent/internal/replica"
-	"github.com/drover-mesh/drover/agent/internal/restart"
-	"github.com/drover-mesh/drover/agent/internal/restore"
-	"github.com/drover-mesh/drover/agent/internal/resume"
-	"github.com/drover-mesh/drover/agent/internal/scrub"
-	"github.com/drover-mesh/drover/agent/internal/secrets"
-	"github.com/drover-mesh/drover/agent/internal/source"
-	"github.com/drover-mesh/drover/agent/internal/standby"
-	"github.com/drover-mesh/drover/agent/internal/supervisor"
-	"github.com/drover-mesh/drover/agent/internal/target"
-	"github.com/drover-mesh/drover/agent/internal/task"
-	"github.com/drover-mesh/drover/agent/internal/teardown"
-	"github.com/drover-mesh/drover/agent/internal/topology"
-	"github.com/drover-mesh/drover/agent/internal/usage"
-	"github.com/drover-mesh/drover/agent/internal/witness"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/admission"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/restore"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
+	"github.com/drover-mesh/drover/agent/internal/pipeline/target"
+	"github.com/drover-mesh/drover/agent/internal/placement/drain"
+	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
+	"github.com/drover-mesh/drover/agent/internal/server/control"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
+	"github.com/drover-mesh/drover/agent/internal/transfer/freeze"
+	"github.com/drover-mesh/drover/agent/internal/transfer/images"
+	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
+	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/agent/internal/trust/secrets"
 	"github.com/drover-mesh/drover/agent/internal/workloads"
+	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/internal/support"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // parts are the components that serve runs.
@@ -59,13 +59,13 @@ type parts struct {
 	proposer   *cluster.Proposer
 	secrets    *secrets.Service
 	topology   *topology.Service
-	network    *stack.Stack
+	network    *network.Stack
 	images     *images.Fetcher
 	fence      *fencing.Enforcer
 	pagers     *paging.Pagers
 	restorer   *restore.Restorer
 	target     migrate.Destination
-	mover      *kubemove.Mover // nil on a plain host
+	mover      *mover.Mover // nil on a plain host
 	moves      *migration.Manager
 	pageServer *memsync.PageServer
 	standbys   *standby.Manager
@@ -127,8 +127,8 @@ func (a *agent) wire(pipeline migrate.Config, tasks, moveTasks *task.Group) (*pa
 	a.onClose(tracked.Close)
 	carrier := &flows.Carrier{Node: n.Name, Router: a.router, State: lastKnown, Table: tracked}
 	pageReceiver := paging.NewReceiver(n, pods, pagers)
-	packets := &network.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
-	podNetwork := stack.New(stack.Config{
+	packets := &routing.Buffer{Node: n, Driver: pods, Router: a.router, Tasks: tasks, Transport: a.links.Transport, Log: log}
+	podNetwork := network.New(network.Config{
 		Agent: a.config, Node: n, Kubernetes: a.kubernetes != nil, State: lastKnown, Router: a.router, Members: a.links.Gossip,
 		Announced: offline.Announced{Mesh: lastKnown, Present: a.runtime.Ready}, Detach: detach, Flows: carrier, Log: log,
 	})

@@ -12,8 +12,8 @@ import (
 	"github.com/checkpoint-restore/go-criu/v8/rpc"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/internal/bounded"
 )
 

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 )
 
 // repair undoes what a CRIU that was killed during a dump has left in the frozen processes of a cgroup:

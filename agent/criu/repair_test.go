@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 )
 
 func TestLentNamesAreTakenBackWhateverTheirDirectoryIsCalled(t *testing.T) {

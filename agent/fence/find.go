@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 )
 
 // Find connects to all live fences of a node, and removes the sockets of dead ones. A node has one fence, or two while

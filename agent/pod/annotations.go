@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/internal/podconfig/staleness"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/staleness"
 	"github.com/drover-mesh/drover/state"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/internal/runc"
 )
 

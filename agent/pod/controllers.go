@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // MissingControllers returns the cgroup controllers that the pod's limits and requests need and this host lacks.

@@ -3,7 +3,7 @@ package pod
 import (
 	"context"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // Freezer is the cgroup of a container or a pod, in the hierarchy that can freeze its processes.

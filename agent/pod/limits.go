@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // A restore runs in the containers' cgroups. Under a limit of 50 millicores it takes four times as long, and it needs

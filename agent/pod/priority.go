@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // Reading and sending the memory or files of a running pod is background work. It can't get a lower priority than the

@@ -6,7 +6,7 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // minMemory is the smallest memory limit that Docker accepts, in bytes. With less, runc can barely start a container.

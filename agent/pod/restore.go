@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/internal/runc"
 )
 

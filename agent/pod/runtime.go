@@ -17,9 +17,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
-	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/runc"
 )

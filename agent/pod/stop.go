@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/internal/runc"
 )
 

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 )
 
 // OwnStreams makes each restored container's user the owner of its standard streams, as runc does at a start. The pipes

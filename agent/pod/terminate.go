@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 )
 
 // minGrace is how long a container has after its stop signal, if a hook or other containers have used up the grace period.

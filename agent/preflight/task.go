@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/waits"
+	"github.com/drover-mesh/drover/agent/internal/sys/waits"
 )
 
 // ioWorker marks the io_uring kernel threads of a process (PF_IO_WORKER in linux/sched.h).

@@ -11,7 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/preserve"
 )
 
-// checkUnix checks that a unix socket's peer is in the pod (criu/sk-unix.c, dump_one_unix_fd; agent/internal/sockets).
+// checkUnix checks that a unix socket's peer is in the pod (criu/sk-unix.c, dump_one_unix_fd; agent/internal/transfer/sockets).
 func (sc *scanner) checkUnix(p *process, s socket, known sockets) {
 	if s.name != "" {
 		sc.report.TalksToItself = true

@@ -20,7 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // fileServer is pod 5. It writes a file to each client and closes the connection, long before the client has read it.

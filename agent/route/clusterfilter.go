@@ -14,8 +14,8 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // This file has the packet filter of "Kubernetes" in DESIGN.md.

@@ -12,8 +12,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // This file has a plain host's packet filter for "Tracked connections" in DESIGN.md.

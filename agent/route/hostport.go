@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // published is a host port and the pod address that it forwards to.

@@ -9,7 +9,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // A frame on a detour has the MAC of its remnant as its source. The traffic control filters in this file forward it by that

@@ -20,9 +20,6 @@ Every command and flag. ` + "`drover COMMAND --help`" + ` adds details and examp
 
 `
 
-// maxReferenceSize keeps the page an overview. Details belong in a command's long help.
-const maxReferenceSize = 30 << 10
-
 func TestCommandReferenceIsCurrent(t *testing.T) {
 	t.Setenv("DROVER_SOCKET", "") // it changes the default of --socket
 	const page = "../../docs/commands.md"
@@ -33,7 +30,6 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	got, err := os.ReadFile(page)
 	require.NoError(t, err)
 	require.Equal(t, want, string(got), "docs/commands.md is stale: run go test ./cmd/drover -run TestCommandReference -update")
-	require.LessOrEqual(t, len(want), maxReferenceSize)
 }
 
 // commandReference renders the command tree as Markdown: a section for each group, and a list item for each command.

@@ -15,8 +15,7 @@ var guards = []struct {
 	broken []breach
 }{
 	{"imports", checkImports, importBreaches},
-	{"agent layers", checkAgentLayers, layerBreaches},
-	{"agent size", checkAgentSize, sizeBreaches},
+	{"folders", checkFolders, folderBreaches},
 	{"embedded components", checkEmbeddedComponents, embeddingBreaches},
 	{"public packages", checkPublicPackages, publicBreaches},
 	{"plain words", checkPlainWords, wordBreaches},

@@ -24,6 +24,7 @@ type importRule struct {
 var importRules = []importRule{
 	{dir: "internal/bounded"},
 	{dir: "internal/units"},
+	{dir: "internal/task"},
 	{dir: "internal/traceid"},
 	{dir: "internal/yamlfile", thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "internal/manifest/schema", thirdParty: []string{"k8s.io/api/", "k8s.io/apimachinery/", "sigs.k8s.io/json"}},
@@ -50,8 +51,8 @@ var importRules = []importRule{
 	{dir: "agent/migrate/converge"},
 	{dir: "agent/migrate/decide", module: []string{"state$"}},
 	{dir: "agent/migrate", kube: true, module: []string{"agent/internal/preserve$", "durable", "state$"}},
-	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/backup", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see agentLayers
-	{dir: "agent/*", module: []string{"agent/internal/cgroup$", "agent/internal/conntrack$", "agent/internal/detached$", "agent/internal/kernelstate$", "agent/internal/nft$", "agent/internal/pagetable$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/staleness$", "agent/internal/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
+	{dir: "agent/internal", kube: true, module: []string{"agent/", "configs", "durable", "internal/backup", "internal/manifest$", "internal/support", "state", "transport", "volumes"}, thirdParty: anything}, // see checkFolders
+	{dir: "agent/*", module: []string{"agent/internal/sys/cgroup$", "agent/internal/sys/conntrack$", "agent/internal/sys/detached$", "agent/internal/kernelstate$", "agent/internal/sys/nft$", "agent/internal/sys/pagetable$", "agent/internal/podconfig$", "agent/internal/preserve$", "agent/internal/podconfig/staleness$", "agent/internal/sys/waits$", "durable", "internal/manifest/schema", "state$"}, thirdParty: anything},
 	{dir: "agent", only: true, kube: true, module: []string{"agent", "configs", "durable", "internal/support", "state", "transport", "volumes"}, thirdParty: anything},
 	{dir: "cmd/internal/credential", module: []string{"agent/api", "transport$"}, thirdParty: []string{"go.yaml.in/yaml/v3"}},
 	{dir: "cmd/internal", kube: true, module: []string{"agent/api"}, thirdParty: anything},
@@ -80,7 +81,7 @@ func (r importRule) allows(own, path string, test bool) bool {
 	switch {
 	case test && (local == "test/isolation" || local == "test/volatile" || local == "test/fixture" || local == "test/bird"): // what a test runs on, whatever it tests
 		return true
-	case local == "internal/bounded", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
+	case local == "internal/bounded", local == "internal/task", local == "internal/units", local == "internal/yamlfile", local == "internal/inodes", local == "internal/inet", local == "internal/runc", local == "internal/traceid", local == "internal/logs":
 		return true
 	case strings.HasPrefix(local+"/", "internal/kube/") && r.kube:
 		return true
@@ -155,8 +156,8 @@ var importViolations = []struct{ dir, path string }{
 	{"agent/migrate/decide", "golang.org/x/sync/errgroup"},
 	{"agent", module + "/cmd/drover"},
 	{"agent", module + "/test/lab"},
-	{"agent/internal/source", module + "/agent"},
-	{"agent/internal/source", module + "/test/lab"},
+	{"agent/internal/pipeline/source", module + "/agent"},
+	{"agent/internal/pipeline/source", module + "/test/lab"},
 	{"agent/pod", module + "/agent/internal/driver"},
 	{"agent/api", module + "/agent/pod"},
 	{"agent/checkpoint", module + "/agent/pod"},

@@ -66,7 +66,7 @@ func checkPlainWords(tr tree) (problems []string) {
 }
 
 var wordBreaches = []breach{
-	{`write "timeout"`, map[string]string{"agent/internal/peer/x.go": "package peer\n\nconst linkPatience = 1\n"}},
+	{`write "timeout"`, map[string]string{"agent/internal/mesh/peer/x.go": "package peer\n\nconst linkPatience = 1\n"}},
 	{`write "again"`, map[string]string{"state/x.go": "package state\n\n// It begins anew.\n"}},
 	{`write "repair"`, map[string]string{"docs/a.md": "Run this to mend it.\n"}},
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/events"
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
 )
 
 func (s *Service) emit(d *droverv1.Drill, eventType, reason, message string) {

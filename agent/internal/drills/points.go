@@ -9,8 +9,8 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/events"
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // arm makes a request wait for its point.

@@ -1,5 +1,3 @@
-// Package drills is a node's part in a fault drill: it registers the drill, starts its faults at the points of a move, and
-// halts it. It needs no quorum, and the registration survives the agent.
 package drills
 
 import (
@@ -17,9 +15,9 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/agent/internal/faults"
-	"github.com/drover-mesh/drover/agent/internal/netfault"
+	"github.com/drover-mesh/drover/agent/internal/drills/faults"
+	"github.com/drover-mesh/drover/agent/internal/drills/netfault"
 	"github.com/drover-mesh/drover/durable"
 )
 

@@ -1,5 +1,3 @@
-// Package kernelstate reads, with BPF, state of threads, files and sockets that a dump needs and that no system call reports
-// without destroying it.
 package kernelstate
 
 import (

@@ -1,4 +1,3 @@
-// Package node describes this machine: its name, where the agent keeps its files, and what its kernel and CRIU can do.
 package node
 
 import (
@@ -11,8 +10,8 @@ import (
 	"sync"
 
 	"github.com/drover-mesh/drover/agent/criu"
-	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/durable"
 )
 

@@ -1,4 +1,3 @@
-// Package podconfig turns ConfigMaps, Secrets and the downward API into the variables and files of a host pod.
 package podconfig
 
 import (

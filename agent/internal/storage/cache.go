@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"

@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
+	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/nodetest"
 )
 
 func TestUsageByCategory(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/state"
 )
 

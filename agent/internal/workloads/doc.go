@@ -3,4 +3,6 @@
 //
 // Both decide in pure functions, and every command names the version that it was decided on. A new leader therefore needs nothing
 // from the old one, and commands that are still in flight do no harm.
+//
+// It may import the folders up to failover, in the order of docs/ARCHITECTURE.md.
 package workloads

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/events"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 

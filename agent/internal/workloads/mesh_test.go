@@ -18,11 +18,11 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
-	"github.com/drover-mesh/drover/agent/internal/authz"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/task"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 

@@ -6,9 +6,9 @@ import (
 	"maps"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/authz"
-	"github.com/drover-mesh/drover/agent/internal/cluster"
-	"github.com/drover-mesh/drover/agent/internal/events"
+	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/state"
 )

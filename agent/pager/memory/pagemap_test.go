@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 

@@ -1,7 +1,7 @@
 package memory
 
 import (
-	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 

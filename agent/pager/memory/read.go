@@ -3,7 +3,7 @@ package memory
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 

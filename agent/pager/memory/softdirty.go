@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 

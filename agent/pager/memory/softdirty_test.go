@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/internal/pagetable"
+	"github.com/drover-mesh/drover/agent/internal/sys/pagetable"
 	"github.com/drover-mesh/drover/agent/pager"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/waits"
+	"github.com/drover-mesh/drover/agent/internal/sys/waits"
 )
 
 // canInject reports that system calls can be injected on this architecture.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
-	"github.com/drover-mesh/drover/agent/internal/identity"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/inodes"
@@ -182,7 +182,7 @@ func (d *Driver) root(ctx context.Context, uid string, c state.Container, rootOf
 // That would not help a root file system: it shows the device number of its overlay.
 func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 	m, err := pod.ParseManifest(p.Manifest)
-	if err != nil || identity.Policy(m.FileIdentity()) != identity.Keep {
+	if err != nil || fileid.Policy(m.FileIdentity()) != fileid.Keep {
 		return err
 	}
 	dirs, err := d.makeVolumes(p.UID, m)

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 )
 

@@ -21,9 +21,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"

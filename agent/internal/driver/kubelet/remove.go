@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/internal/inodes"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"

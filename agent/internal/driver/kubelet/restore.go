@@ -14,10 +14,10 @@ import (
 	specs "github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/cgroup"
-	"github.com/drover-mesh/drover/agent/internal/detached"
-	"github.com/drover-mesh/drover/agent/internal/disk"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/sys/cgroup"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
+	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/internal/kube/shim"
 	"github.com/drover-mesh/drover/internal/runc"
 	"github.com/drover-mesh/drover/state"

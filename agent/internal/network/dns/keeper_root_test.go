@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
-	"github.com/drover-mesh/drover/agent/internal/detached"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
+	"github.com/drover-mesh/drover/agent/internal/sys/detached"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/isolation"
 )

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // firstSocket is the descriptor at which a resolver process has the first of [endpoints]. Later versions rely on that.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/drover-mesh/drover/agent/internal/task"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -64,7 +64,7 @@ func (c *Carrier) Sweeper(log *slog.Logger) *follow.Loop[map[netip.Addr]incarnat
 	sweep := func(_ context.Context, now map[netip.Addr]incarnation) (err error) {
 		ended := maps.Clone(before)
 		maps.DeleteFunc(ended, func(addr netip.Addr, old incarnation) bool { return now[addr] == old })
-		if before = now; len(ended) == 0 || !network.Tracked(c.State.View()) { // never retried: new connections may exist by then
+		if before = now; len(ended) == 0 || !routing.Tracked(c.State.View()) { // never retried: new connections may exist by then
 			return nil
 		}
 		flows, err := c.Table.Of(slices.Collect(maps.Keys(ended))...)

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
 )

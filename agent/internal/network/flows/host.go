@@ -10,16 +10,16 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/preserve"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
 
 // Carries reports whether the methods for host pods do anything for p. A nil Carrier carries nothing.
 func (c *Carrier) Carries(p state.Pod) bool {
-	return c != nil && p.Kubernetes == nil && network.Tracked(c.State.View())
+	return c != nil && p.Kubernetes == nil && routing.Tracked(c.State.View())
 }
 
 // around returns the topology of a host pod.
@@ -52,7 +52,7 @@ func (c *Carrier) Warnings(p state.Pod) (warnings []string, err error) {
 			anchored = append(anchored, next)
 		}
 	}
-	warnings = append(network.BrokenByNAT(c.Node, broken), t.anchorWarnings(anchored, 0)...)
+	warnings = append(routing.BrokenByNAT(c.Node, broken), t.anchorWarnings(anchored, 0)...)
 	carried, omitted := t.carried(flows)
 	if len(carried) > maxFlows {
 		return nil, fmt.Errorf("%w: move it when it has fewer", tooMany(carried))

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/state"
@@ -100,7 +100,7 @@ func newHosts(t *testing.T, ethernet bool) *hosts {
 		var err error
 		n.router, err = route.Open(t.Context(), route.Config{Node: name, Underlay: addr, PodCIDR: v.PodCIDR(), Ethernet: ethernet, NetNS: n.path, NamesDir: names})
 		require.NoError(t, err)
-		n.conns = &Carrier{Node: name, Router: &network.Router{Router: n.router}, State: mesh}
+		n.conns = &Carrier{Node: name, Router: &routing.Router{Router: n.router}, State: mesh}
 		n.inside(func() (err error) { n.conns.Table, err = conntrack.Open(0); return err })
 		t.Cleanup(func() {
 			require.NoError(t, errors.Join(n.router.Teardown(context.Background()), n.router.Close(), n.conns.Table.Close()))

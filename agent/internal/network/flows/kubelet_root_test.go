@@ -18,8 +18,8 @@ import (
 	"github.com/vishvananda/netns"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/conntrack"
-	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/agent/route"
 	"github.com/drover-mesh/drover/internal/kube"
@@ -149,7 +149,7 @@ func TestConnectionsOutliveMovesAndRollbacks(t *testing.T) {
 		var err error
 		n.router, err = route.Open(t.Context(), route.Config{Node: name, Underlay: addr, PodCIDR: mesh.View().PodCIDR(), NetNS: n.path, NamesDir: names})
 		require.NoError(t, err)
-		n.conns = &Carrier{Node: name, Router: &network.Router{Router: n.router}, State: mesh}
+		n.conns = &Carrier{Node: name, Router: &routing.Router{Router: n.router}, State: mesh}
 		n.inside(func() (err error) { n.conns.Table, err = conntrack.Open(0); return err })
 		t.Cleanup(func() { n.conns.Table.Close(); n.router.Close(); unix.Unmount(names, unix.MNT_DETACH) })
 		nodes[name], desired.Peers = n, append(desired.Peers, route.Peer{Node: name, Underlay: addr})

@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 	"github.com/drover-mesh/drover/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"go4.org/netipx"
 	"golang.org/x/sys/unix"
 
-	"github.com/drover-mesh/drover/agent/internal/nft"
+	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 )
 
 // elementsPerMessage keeps a list of set elements within the 64 KiB of a netlink attribute.

@@ -1,2 +1,0 @@
-// Package clusternet keeps the kubelet's probes and hooks away from a pod while it moves. See [Shield].
-package clusternet

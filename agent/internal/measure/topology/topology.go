@@ -1,0 +1,166 @@
+// Package topology tells placement and users what the mesh has measured: round trips, link rates, traffic, and what pods use.
+// Each node keeps its own measurements in memory, and whoever needs them asks. Nothing goes through Raft.
+package topology
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/drover-mesh/drover/agent/api"
+	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/internal/measure/traffic"
+	"github.com/drover-mesh/drover/agent/internal/measure/usage"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
+)
+
+const (
+	askTimeout = 2 * time.Second
+	maxAsking  = 128
+	// maxReuse is how long the nodes' answers are reused, so that many callers cost the mesh no more than one.
+	maxReuse = 3 * time.Second
+	// maxEntries limits each list in a node's answer and in a response.
+	maxEntries = 5000
+)
+
+func capped[T any](all []T) []T { return all[:min(len(all), maxEntries)] }
+
+// Config is what a [Service] is built from.
+type Config struct {
+	Node      string
+	Window    configs.Duration
+	State     cluster.State
+	Reader    *cluster.Reader
+	Driver    usage.Driver
+	Members   cluster.Members
+	Transport *transport.Transport
+	Peers     *http.Client
+	Trusts    func(node string) bool
+	Tasks     *task.Group
+	Log       *slog.Logger
+}
+
+// Service measures this node, and collects the measurements of the others.
+type Service struct {
+	Config
+	Rates   Rates
+	Traffic traffic.Meter
+	// Unadopted returns the kubelet's movable pods on this node that the mesh does not know yet. It is nil on a plain host.
+	Unadopted func(context.Context) []state.Pod
+
+	use      usage.History
+	scanning atomic.Bool
+	sampling sync.Mutex // guards Traffic and logged
+	logged   string
+
+	asking singleflight.Group
+	last   atomic.Pointer[survey]
+}
+
+// New returns a service. It starts nothing.
+func New(c Config) *Service {
+	window := time.Duration(cmp.Or(c.Window, configs.Default().TrafficWindow))
+	return &Service{Config: c, Traffic: traffic.Meter{Node: c.Node, Window: window}, use: usage.History{Driver: c.Driver}}
+}
+
+// A survey is the answers of all nodes at one time. It is not modified once it is stored.
+type survey struct {
+	taken   time.Time
+	answers map[string]*droverv1.NodeMeasurements
+	missing []*droverv1.MissingNode
+	graph   graph
+}
+
+// Measurements asks the live nodes, unless it has just done so. It leaves out those that take more than 2 seconds. The caller
+// must not modify the result.
+func (s *Service) Measurements(ctx context.Context) state.Measurements {
+	s.refresh(ctx)
+	return s.Cached()
+}
+
+// Cached never waits. It has the round trips from gossip, and the rest if the nodes were asked within the last window.
+func (s *Service) Cached() state.Measurements {
+	last := s.recent()
+	l := s.links(last)
+	return state.Measurements{RTT: l.knownRTT, Rate: l.rate, Traffic: last.graph.traffic, Use: last.graph.use}
+}
+
+func (s *Service) recent() *survey {
+	if last := s.last.Load(); last != nil && time.Since(last.taken) < s.Traffic.Window {
+		return last
+	}
+	return &survey{}
+}
+
+func (s *Service) links(last *survey) links {
+	return newLinks(s.State.View(), s.Members.Readiness(), s.Trusts, s.Members.Gossip.Distances(), last.answers)
+}
+
+func (s *Service) refresh(ctx context.Context) {
+	if time.Since(s.recent().taken) < min(maxReuse, s.interval()) {
+		return
+	}
+	done := s.asking.DoChan("", func() (any, error) {
+		// A caller that leaves must not put a partial result in the cache.
+		result := takeSurvey(context.WithoutCancel(ctx), s.State.View().Nodes(), s.Members.Readiness(), s.ask)
+		result.graph = merge(s.State.View(), s.Trusts, result.answers)
+		s.last.Store(result)
+		return result, nil
+	})
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+func (s *Service) ask(ctx context.Context, node string) (*droverv1.NodeMeasurements, error) {
+	if node == s.Node {
+		return s.GetNodeMeasurements(ctx, nil)
+	}
+	return api.NewPeerClient(s.Peers, s.Node, node).GetNodeMeasurements(ctx)
+}
+
+func takeSurvey(
+	ctx context.Context, nodes []state.Node, unready cluster.Readiness, ask func(context.Context, string) (*droverv1.NodeMeasurements, error),
+) *survey {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	answers, errs := make([]*droverv1.NodeMeasurements, len(nodes)), make([]error, len(nodes))
+	var asking errgroup.Group
+	asking.SetLimit(maxAsking)
+	for i, n := range nodes {
+		if why := unready(n.Name); why != "" {
+			errs[i] = errors.New(why)
+			continue
+		}
+		asking.Go(func() error {
+			if answers[i], errs[i] = ask(ctx, n.Name); errs[i] != nil && ctx.Err() != nil {
+				errs[i] = errors.New("it did not answer within " + askTimeout.String())
+			}
+			return nil
+		})
+	}
+	_ = asking.Wait() // the errors are in errs
+	s := &survey{taken: time.Now(), answers: map[string]*droverv1.NodeMeasurements{}}
+	for i, n := range nodes {
+		if errs[i] != nil {
+			s.missing = append(s.missing, &droverv1.MissingNode{Node: n.Name, Reason: events.Clip(errs[i].Error())})
+		} else {
+			s.answers[n.Name] = answers[i]
+		}
+	}
+	return s
+}

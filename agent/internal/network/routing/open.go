@@ -1,0 +1,73 @@
+package routing
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"path/filepath"
+	"slices"
+
+	"github.com/drover-mesh/drover/agent/doctor"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/agent/tunnel"
+	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/state"
+)
+
+// Open takes over this host's routes and tunnels, or creates them. detach is the command prefix that runs a program where it
+// outlives the agent.
+func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Router, error) {
+	config := route.Config{
+		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR,
+		VNI: int(c.Overlay.VNI), Port: int(c.Overlay.Port), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
+	}
+	r := &Router{ready: make(chan struct{})}
+	if c.Overlay.Backend == state.WireGuard {
+		program, err := node.Command("tunnel")
+		if err != nil {
+			return nil, err
+		}
+		config.Port, config.Tunnelled = route.DefaultPort, tunnel.Overhead // the configured port is the tunnels'
+		r.Tunnels, err = tunnel.Open(tunnel.Config{
+			Dir: filepath.Join(c.StateDir, "tunnels"), Port: c.Overlay.Port, VXLAN: route.DefaultPort, VNI: c.Overlay.VNI,
+			Program: slices.Concat(detach, program), Log: log.With("part", "tunnel"),
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	warnOfOverlap(log, c.PodCIDR, c.PodCIDR6)
+	var err error
+	if r.Router, err = route.Open(ctx, config); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+// Close releases the router. Routes and tunnels keep working.
+func (r *Router) Close() (err error) {
+	if r.Router != nil {
+		err = r.Router.Close()
+	}
+	if r.Tunnels != nil {
+		err = errors.Join(err, r.Tunnels.Close())
+	}
+	return err
+}
+
+// warnOfOverlap logs other users of the pod networks, which the pods' routes make unreachable from this host.
+func warnOfOverlap(log *slog.Logger, networks ...netip.Prefix) {
+	for _, pods := range networks {
+		if !pods.IsValid() {
+			continue
+		}
+		used, err := doctor.Real{}.Uses(pods)
+		if err != nil {
+			log.Warn("could not check whether the pod network is already in use", "err", err)
+		} else if used != "" {
+			log.Warn("the pod network overlaps addresses of other containers or hosts, which become unreachable; run drover doctor for a fix", "podCIDR", pods, "host", used)
+		}
+	}
+}

@@ -1,0 +1,5 @@
+// Package pipeline has the two ends of a move: source, and target with its admission and restore. Checkpoints and failover use
+// them too.
+//
+// It may import the folders up to custody, in the order of docs/ARCHITECTURE.md.
+package pipeline

@@ -1,0 +1,175 @@
+package control
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/moves/migration"
+	"github.com/drover-mesh/drover/agent/internal/moves/restart"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/state/quorum"
+)
+
+// Migrations serves the API for moves.
+type Migrations struct {
+	Node      *node.Node
+	Events    *events.Log
+	Moves     *migration.Manager
+	Quorum    *quorum.Quorum
+	Reader    *cluster.Reader
+	Readiness func() cluster.Readiness
+	Measurer  *cluster.Measurer
+	Restarts  *restart.Mover
+	// Kubernetes is set on a Kubernetes node that allows drills.
+	Kubernetes *mover.DrillMoves
+}
+
+// Migrate implements [api.Migrations].
+func (h *Migrations) Migrate(ctx context.Context, name, to string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
+	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate")
+	if p.Kubernetes != nil && h.Kubernetes != nil {
+		return h.Kubernetes.Migrate(ctx, p, to, o, progress)
+	}
+	if err != nil {
+		return api.Report{}, err
+	}
+	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
+	target, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
+	if err != nil {
+		if e := api.AsError(err); e.Code != api.NotFound {
+			h.Events.Emit(events.Event{Type: events.Warning, Reason: "MoveRefused", Pod: p.Name, Series: to, Message: "not moved to " + to + ": " + whyUnfit(e)})
+		}
+		return api.Report{}, cluster.Unchanged(err)
+	}
+	if o.Mode == api.ModeRestart && o.Group == "" {
+		return h.Restarts.Move(ctx, p, target, progress)
+	}
+	x, err := h.Moves.Start(p, target, o)
+	if err != nil {
+		return api.Report{}, err
+	}
+	if o.Outlast {
+		ctx = context.WithoutCancel(ctx)
+	}
+	return h.Moves.Follow(ctx, x, progress)
+}
+
+// whyUnfit says in one line why the scheduler found no target.
+func whyUnfit(e *api.Error) string {
+	why := e.Why
+	for _, v := range e.Violations {
+		why += "; " + v.Field + ": " + v.Why
+	}
+	return strings.TrimPrefix(why, "; ")
+}
+
+// FollowMigration implements [api.Migrations].
+func (h *Migrations) FollowMigration(ctx context.Context, name string, progress api.Progress) (api.Report, error) {
+	x, ok := h.Moves.Find(name)
+	if !ok {
+		return api.Report{}, api.Errorf(api.NotFound, "following "+name, "no move with that id or pod name is in progress on %s", h.Node.Name)
+	}
+	return h.Moves.Follow(context.WithoutCancel(ctx), x, progress)
+}
+
+// Preflight implements [api.Migrations].
+func (h *Migrations) Preflight(ctx context.Context, name, to string, o api.MoveOptions) (api.Preflight, error) {
+	p, err := h.Reader.HostPod(ctx, name, "moving "+name, "use kubectl drover migrate --dry-run")
+	if p.Kubernetes != nil && h.Kubernetes != nil {
+		return h.Kubernetes.Preflight(ctx, p, to, o)
+	}
+	if err != nil {
+		return api.Preflight{}, err
+	}
+	v := cluster.AwaitSetAside(ctx, h.Quorum, p, to, h.Readiness())
+	chosen, err := h.Measurer.MoveTarget(ctx, v, p, to, o, h.Readiness())
+	if err == nil {
+		return h.Moves.DryRun(ctx, p, chosen, o)
+	}
+	// Run the preflight checks on a named node anyway: they find obstacles that the scheduler does not know of.
+	if _, named := v.Node(to); !named || to == p.Node {
+		return api.Preflight{}, err
+	}
+	result, checkErr := h.Moves.Check(ctx, p, to, o)
+	if checkErr != nil {
+		return api.Preflight{}, err
+	}
+	return withSchedulerRefusal(result, api.AsError(err)), nil
+}
+
+// withSchedulerRefusal adds the scheduler's reason for rejecting the target, unless the target has itself refused the pod.
+func withSchedulerRefusal(result api.Preflight, unfit *api.Error) api.Preflight {
+	if slices.ContainsFunc(result.Refusals, func(r api.Refusal) bool { return r.Node == result.To }) {
+		return result
+	}
+	why := unfit.Why
+	for _, v := range unfit.Violations {
+		if v.Field == result.To {
+			why = v.Why
+		}
+	}
+	result.Refusals = append(result.Refusals, api.Refusal{Node: result.To, Reason: why, Cure: unfit.Cure})
+	return result
+}
+
+// CancelMigration implements [api.Migrations].
+func (h *Migrations) CancelMigration(ctx context.Context, name string) (api.Migration, error) {
+	what := "cancelling " + name
+	x, ok := h.Moves.Find(name)
+	if !ok {
+		return api.Migration{}, api.Errorf(api.NotFound, what, "no move with that id or pod name is in progress on %s", h.Node.Name)
+	}
+	m, err := h.Moves.Cancel(ctx, what, x)
+	if err != nil {
+		return api.Migration{}, err
+	}
+	return h.migration(m), nil
+}
+
+// ListMigrations implements [api.Migrations].
+func (h *Migrations) ListMigrations(ctx context.Context) ([]api.Migration, error) {
+	v, err := h.Reader.View(ctx, "listing migrations")
+	if err != nil {
+		return nil, err
+	}
+	var out []api.Migration
+	for _, m := range v.Migrations() {
+		out = append(out, h.migration(m))
+	}
+	return out, nil
+}
+
+// GetMigration implements [api.Migrations].
+func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration, error) {
+	what := "looking for migration " + id
+	v, err := h.Reader.View(ctx, what)
+	if err != nil {
+		return api.Migration{}, err
+	}
+	m, ok := v.Migration(id)
+	if !ok {
+		return api.Migration{}, api.Errorf(api.NotFound, what, "the mesh has no migration with that id")
+	}
+	return h.migration(m), nil
+}
+
+// migration converts the record of a move to its API form.
+func (h *Migrations) migration(m state.Migration) api.Migration {
+	out := api.Migration{
+		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
+		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings), Group: m.Group,
+	}
+	if m.Phase == state.Done && m.Source == h.Node.Name {
+		out.Report = h.Events.Report(m.ID)
+	}
+	if out.Report != nil { // the record has none while the mesh is at an older feature level
+		out.Warnings = out.Report.Warnings
+	}
+	return out
+}

@@ -1,0 +1,82 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
+	"github.com/drover-mesh/drover/state"
+	"github.com/drover-mesh/drover/transport"
+	"github.com/drover-mesh/drover/volumes"
+)
+
+// queryTimeout limits how long a node may take to answer an image query.
+const queryTimeout = 5 * time.Second
+
+// Peers are other nodes, which may have images.
+type Peers interface {
+	// Nodes lists the live nodes, nearest first.
+	Nodes() []string
+	// Image asks a node for an image by name. It returns volumes.ErrNotFound if the node doesn't have it.
+	Image(ctx context.Context, node, name string) (volumes.Image, error)
+	// Exporter returns a function that reads layers from a node.
+	Exporter(node string) volumes.Exporter
+}
+
+// MeshPeers implements [Peers] with the nodes of the mesh.
+type MeshPeers struct {
+	Members   cluster.Members
+	Transport *transport.Transport
+	Client    *http.Client
+	Trusts    func(node string) bool
+}
+
+// Nodes implements [Peers].
+func (m MeshPeers) Nodes() []string {
+	nodes := m.Members.Alive()
+	slices.SortStableFunc(nodes, func(a, b string) int { return int(m.Transport.RTT(a) - m.Transport.RTT(b)) })
+	return nodes
+}
+
+// Image implements [Peers]. Only a trusted node may say what a name means. Layers may come from any, since they have digests.
+func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image, error) {
+	if !m.Trusts(node) {
+		return volumes.Image{}, errors.New("a strict mesh takes image names only from servers")
+	}
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	client := api.NewPeerClient(m.Client, m.Members.Self, node)
+	i, err := client.InspectImage(ctx, name, "")
+	if err != nil {
+		if api.AsError(err).Code == api.NotFound {
+			return volumes.Image{}, volumes.ErrNotFound
+		}
+		return volumes.Image{}, err
+	}
+	image := volumes.Image{
+		Name: i.Name, Digest: state.Digest(i.Digest), Manifest: state.Digest(i.Manifest), Document: i.Document,
+		Platform: i.Platform, Created: i.Created, Tagged: i.Tagged,
+	}
+	for _, layer := range i.Layers {
+		image.Layers = append(image.Layers, state.Digest(layer))
+	}
+	return image, nil
+}
+
+// Exporter implements [Peers].
+func (m MeshPeers) Exporter(node string) volumes.Exporter {
+	return func(ctx context.Context, layer state.Digest) (io.ReadCloser, error) {
+		r, err := peer.Client{Node: node, Transport: m.Transport}.FetchLayer(ctx, layer)
+		if err != nil {
+			return nil, fmt.Errorf("from %s: %w", node, err)
+		}
+		return r, nil
+	}
+}

@@ -1,0 +1,57 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/state"
+)
+
+const (
+	// prefetchDelay is how soon after a change or a failure this node checks for missing layers.
+	prefetchDelay = 10 * time.Second
+	// prefetchInterval is how often it checks without a change. Layers that are not requested for a day are garbage-collected.
+	prefetchInterval = time.Hour
+)
+
+// RunPrefetch fetches the layers of pods that would fail over to this node, until ctx ends. A pod's current node may be the
+// only one that has them.
+func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready func() cluster.Readiness, measurer *cluster.Measurer) {
+	var seen uint64
+	var lastRun time.Time
+	lastErr := ""
+	for task.Sleep(ctx, prefetchDelay) {
+		v := mesh.View()
+		if lastErr == "" && v.Index() == seen && time.Since(lastRun) < prefetchInterval {
+			continue
+		}
+		seen, lastRun = v.Index(), time.Now()
+		err := f.prefetch(ctx, v, ready(), measurer.Cached())
+		if err == nil {
+			lastErr = ""
+		} else if msg := err.Error(); msg != lastErr && ctx.Err() == nil {
+			lastErr = msg
+			f.log.Warn("could not prefetch the layers of pods that may fail over to this node", "err", err)
+		}
+	}
+}
+
+func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Readiness, measured state.Measurements) error {
+	var errs []error
+	for _, s := range v.Pods() {
+		if !s.NeedsLease() || s.Node == f.node || s.Migration != "" {
+			continue
+		}
+		if d := state.Schedule(v, state.Request{Pod: &s, Fresh: true, Ready: ready, Measured: measured}); d.Node != f.node {
+			continue
+		}
+		if err := f.CopyLayers(ctx, s.Layers()); err != nil {
+			errs = append(errs, fmt.Errorf("pod %s: %w", s.Name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
