@@ -56,7 +56,7 @@ linters:
   exclusions:
     generated: lax
     rules:
-      - path-except: ^agent/[a-z]+\.go$
+      - path-except: ^agent/([a-z]+|internal/[a-z]+/feature)\.go$
         linters: [exhaustruct]
       # Most of what is closed was only read. Who writes to a file checks Close (and Sync) without being told.
       - text: "Error return value of `[^`]*[cC]lose` is not checked"

@@ -1,5 +1,4 @@
-// Package agent runs a node of the mesh. It only opens the node's resources, wires the packages under internal together,
-// and owns their goroutines.
+// Package agent runs a node of the mesh. It only opens the host, builds the features under internal, and runs their loops.
 package agent
 
 import (
@@ -7,29 +6,14 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
-	"sync"
 
-	"github.com/drover-mesh/drover/agent/internal/driver/kubelet"
-	"github.com/drover-mesh/drover/agent/internal/network/routing"
-	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/node/events"
-	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
-	"github.com/drover-mesh/drover/agent/internal/preserve"
-	"github.com/drover-mesh/drover/agent/internal/server/reset"
-	"github.com/drover-mesh/drover/agent/internal/server/startup"
-	"github.com/drover-mesh/drover/agent/internal/storage"
-	"github.com/drover-mesh/drover/agent/internal/telemetry/history"
-	"github.com/drover-mesh/drover/agent/internal/telemetry/metrics"
-	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"
+	"github.com/drover-mesh/drover/agent/internal/server"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/tracing"
-	"github.com/drover-mesh/drover/agent/internal/transfer/backlog"
-	"github.com/drover-mesh/drover/agent/pod"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/logs"
 	"github.com/drover-mesh/drover/internal/support"
-	"github.com/drover-mesh/drover/state/quorum"
-	"github.com/drover-mesh/drover/transport"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Run runs an agent until ctx ends or an error occurs that no retry can fix. Pods and their network outlive it. Moves
@@ -38,42 +22,56 @@ func Run(ctx context.Context, config configs.Config, version string, log *slog.L
 	return (&agent{config: config, version: version, log: log}).run(ctx)
 }
 
-func (a *agent) run(ctx context.Context) error {
-	a.recentLog = support.NewLog()
-	a.log = logs.Tee(a.log, a.recentLog)
-	defer a.close()
-	a.openTracer()
-	if err := a.open(ctx); err != nil {
-		return fmt.Errorf("starting the agent of %s: %w", a.config.Node, err)
-	}
-	return a.serve(ctx)
+// RunOnKubernetes is [Run] for a node of a Kubernetes cluster. It moves the kubelet's pods, and runs none of its own. If the mesh
+// refuses the cluster, the error is an api.Error with the code FailedPrecondition.
+func RunOnKubernetes(ctx context.Context, config configs.Config, version string, log *slog.Logger, node kube.Node) error {
+	return (&agent{config: config, version: version, log: log, kubernetes: &node}).run(ctx)
 }
 
-// agent holds the resources that a node opens at its start.
 type agent struct {
 	config     configs.Config
 	version    string
+	kubernetes *kube.Node // nil on a plain host
 	log        *slog.Logger
-	kubernetes *kube.Node      // nil on a plain host
-	kubelet    *kubelet.Driver // nil on a plain host
-	closers    []func() error  // in the order of opening
+	recentLog  *support.Log
+	tracer     *tracing.Tracer
+	closers    []func() error // in the order of opening
 
-	node    *node.Node
-	stores  storage.Stores
-	runtime *pod.Runtime
-	router  *routing.Router
-	kernel  source.KernelReaders
-	backlog backlog.Reader
+	resources
+	features server.Features
+	server   server.Feature
+}
 
-	observers observe.Observers
-	tracer    *tracing.Tracer
-	events    *events.Log
-	history   *history.Service
-	recentLog *support.Log
-	metrics   *metrics.Service
+// run returns when everything that it has started has ended.
+func (a *agent) run(ctx context.Context) error {
+	defer a.close()
+	a.openLog()
+	life, end := context.WithCancel(ctx)
+	defer end()
+	tasks := task.NewGroup(life)
+	err := a.openHost(ctx)
+	if err == nil {
+		err = a.build(ctx, tasks)
+	}
+	if err != nil {
+		return fmt.Errorf("starting the agent of %s: %w", a.config.Node, err)
+	}
+	defer func() {
+		end()
+		a.features.Moves.Wait()
+		a.features.Pipeline.Arrivals.Close()
+		tasks.Wait()
+	}()
+	return a.serve(life)
+}
 
-	links  *startup.Links
-	quorum *quorum.Quorum
+// openLog adds the copy for support bundles to the log, and the trace of a move to each of its lines.
+func (a *agent) openLog() {
+	a.recentLog = support.NewLog()
+	a.log = logs.Tee(a.log, a.recentLog)
+	a.tracer = tracing.Open(tracing.Node{Name: a.config.Node, Site: a.config.Site, Version: a.version}, a.log.With("part", "tracing"))
+	a.log = a.tracer.Logger(a.log)
+	a.onClose(a.tracer.Close)
 }
 
 func (a *agent) onClose(f func() error) { a.closers = append(a.closers, f) }
@@ -84,68 +82,4 @@ func (a *agent) close() {
 			a.log.Warn("stopping", "err", err)
 		}
 	}
-}
-
-// logFor returns the logger for one part of the agent.
-func (a *agent) logFor(part string) *slog.Logger { return a.log.With("part", part) }
-
-// open opens the host's resources, then the connections to the mesh.
-func (a *agent) open(ctx context.Context) error {
-	c := a.config
-	identity, err := transport.LoadIdentity(c.Identity)
-	if err != nil {
-		return err
-	}
-	if identity.Node != c.Node {
-		return fmt.Errorf("the identity in %s is that of node %s", c.Identity, identity.Node)
-	}
-	a.onClose(a.backlog.Close)
-	lacks := sync.OnceValue(func() preserve.Set { return routing.KernelLacks(a.log, &a.backlog) })
-	a.node = &node.Node{Name: c.Node, StateDir: c.StateDir, RunDir: c.RunDir, KernelLacks: lacks}
-	if err := startup.MakeDirs(a.node, c, a.log); err != nil {
-		return err
-	}
-	a.events = events.Open(a.node.StatePath(node.HistoryFile), c.Node, a.logFor("history"))
-	a.onClose(a.events.Close)
-	if err := a.openHost(ctx); err != nil {
-		return err
-	}
-	if a.links, err = startup.Connect(ctx, a.node, c, identity, a.version, a.log); err != nil {
-		return err
-	}
-	a.onClose(a.links.Close)
-	if err := a.openMetrics(); err != nil {
-		return err
-	}
-	if a.quorum, err = a.links.OpenQuorum(ctx, a.node, c, a.events, a.logFor("quorum")); err != nil {
-		return err
-	}
-	a.onClose(a.quorum.Close)
-	a.history = &history.Service{
-		Node: c.Node, Version: a.version, Events: a.events, Quorum: a.quorum, Members: a.links.Gossip.Members, Peers: a.links.Peers, Log: a.logFor("history"),
-	}
-	a.observers = append(a.observers, a.history)
-	return nil
-}
-
-func (a *agent) openHost(ctx context.Context) (err error) {
-	c := a.config
-	a.kernel = source.OpenKernelReaders(a.log)
-	a.onClose(a.kernel.Close)
-	if a.stores, err = storage.Open(a.node, storage.Limits{Disk: int64(c.DiskLimit), Cache: int64(c.KeepLimit)}, a.log); err != nil {
-		return err
-	}
-	if a.kubernetes != nil { // it runs no pod there, but provides the cgroup for processes that outlive the agent
-		a.runtime, err = reset.OpenBareRuntime(c, a.log)
-	} else {
-		a.runtime, err = pod.Open(reset.RuntimeConfig(c, a.log))
-	}
-	if err != nil {
-		return err
-	}
-	if a.router, err = routing.Open(ctx, c, a.runtime.Apart(), a.log); err != nil {
-		return err
-	}
-	a.onClose(a.router.Close)
-	return nil
 }

@@ -26,8 +26,8 @@ import (
 
 const ttl = 30 * time.Second
 
-// mesh is three nodes in virtual time. nyc does not allow faults.
-type mesh struct {
+// testMesh is three nodes in virtual time. nyc does not allow faults.
+type testMesh struct {
 	ams, fra, nyc *host
 
 	mu      sync.Mutex
@@ -38,17 +38,17 @@ type mesh struct {
 type host struct {
 	*Service
 	t    *testing.T
-	mesh *mesh
+	mesh *testMesh
 	stop func()
 
 	down, signal, watching atomic.Bool
 	workers                []*droverv1.FaultStatus // guarded by mesh.mu
 }
 
-func inMesh(t *testing.T, test func(t *testing.T, m *mesh)) {
+func inMesh(t *testing.T, test func(t *testing.T, m *testMesh)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m := &mesh{ams: new(host), fra: new(host), nyc: new(host)}
+		m := &testMesh{ams: new(host), fra: new(host), nyc: new(host)}
 		hosts, log := map[string]*host{"ams": m.ams, "fra": m.fra, "nyc": m.nyc}, slog.New(slog.DiscardHandler)
 		for name, h := range hosts {
 			n := &node.Node{Name: name, RunDir: t.TempDir()}
@@ -67,7 +67,7 @@ func inMesh(t *testing.T, test func(t *testing.T, m *mesh)) {
 func (h *host) boot(c Config) {
 	ctx, cancel := context.WithCancel(h.t.Context())
 	c.Tasks = task.NewGroup(ctx)
-	h.Service, h.stop = New(c), func() { cancel(); c.Tasks.Wait() }
+	h.Service, h.stop = newService(c), func() { cancel(); c.Tasks.Wait() }
 	c.Tasks.Go(h.Run)
 }
 

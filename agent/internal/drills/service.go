@@ -71,8 +71,8 @@ type Service struct {
 
 var _ api.Drills = (*Service)(nil)
 
-// New returns a Service that continues the drill of the previous agent, if there is one.
-func New(c Config) *Service {
+// newService returns a Service that continues the drill of the previous agent, if there is one.
+func newService(c Config) *Service {
 	current, err := load(c.Node.RunDir)
 	if err != nil {
 		c.Log.Error("ignoring the last drill; its faults end at their deadlines", "err", err)

@@ -21,7 +21,7 @@ func requireRefusal(t *testing.T, err error, code api.Code, text string) {
 }
 
 func TestOneDrillAtATime(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		m.ams.restart()
 		require.Equal(t, "link-cut", m.ams.Running().Name)
 		requireRefusal(t, m.ams.register("d2"), api.AlreadyExists, "link-cut is already running")
@@ -40,7 +40,7 @@ func TestOneDrillAtATime(t *testing.T) {
 }
 
 func TestRegistrationExpiresButNotBeforeItsFaults(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		require.NoError(t, m.fra.ask("", 0, fault("f", "loss", "")))
 		require.NoError(t, m.ams.ask("source.freeze", 0, fault("late", "loss", "")))
 		advance(ttl / 2)
@@ -60,7 +60,7 @@ func TestRegistrationExpiresButNotBeforeItsFaults(t *testing.T) {
 }
 
 func TestANodeMustOptIn(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		for _, err := range []error{
 			m.nyc.ask("", 0, fault("own", "loss", "")), m.nyc.ask("source.freeze", time.Second), m.ams.ask("", 0, fault("relayed", "panic", "nyc")),
 		} {
@@ -80,7 +80,7 @@ func TestANodeMustOptIn(t *testing.T) {
 }
 
 func TestPointFiresOnceForTheDrillsPod(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		kill := &droverv1.Fault{Id: "kill", Kind: "kill", Process: "agent"}
 		for range 2 {
 			require.NoError(t, m.ams.ask("source.freeze", 0, kill, fault("own", "loss", ""), fault("peer", "partition", "fra", "ams")))
@@ -110,7 +110,7 @@ func TestHoldEnds(t *testing.T) {
 		"at a halt": func(h *host) error { _, err := h.mesh.nyc.HaltDrill(h.t.Context(), nil); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
-			inMesh(t, func(t *testing.T, m *mesh) {
+			inMesh(t, func(t *testing.T, m *testMesh) {
 				require.NoError(t, m.fra.ask("target.gate", 10*time.Second))
 				continued := make(chan bool, 1)
 				go func() { m.fra.Reach(t.Context(), "web", "target.gate"); continued <- true }()
@@ -127,7 +127,7 @@ func TestHoldEnds(t *testing.T) {
 }
 
 func TestPanicIsRecordedForTheNextAgent(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		require.NoError(t, m.ams.ask("source.final", 0, fault("p", "panic", "")))
 		require.Panics(t, func() { m.ams.Reach(t.Context(), "web", "source.final") })
 		m.ams.restart()
@@ -139,7 +139,7 @@ func TestPanicIsRecordedForTheNextAgent(t *testing.T) {
 }
 
 func TestEventsAreRecordedOnce(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		require.NoError(t, m.ams.ask("source.freeze", 0, fault("a", "partition", "", "fra")))
 		m.ams.Reach(t.Context(), "web", "source.freeze")
 		requireRefusal(t, m.ams.ask("", 0, fault("b", "delay", "")), api.Aborted, "no netem")
@@ -163,7 +163,7 @@ func TestEventsAreRecordedOnce(t *testing.T) {
 
 func TestHaltReachesANodeThatIsCutOff(t *testing.T) {
 	for _, registered := range []bool{true, false} {
-		inMesh(t, func(t *testing.T, m *mesh) {
+		inMesh(t, func(t *testing.T, m *testMesh) {
 			require.NoError(t, m.fra.ask("", 0, fault("f", "partition", "", "ams", "nyc")))
 			if !registered { // as after a reboot; it has no token
 				require.NoError(t, os.Remove(m.nyc.Node.RunPath(registrationFile)))
@@ -180,7 +180,7 @@ func TestHaltReachesANodeThatIsCutOff(t *testing.T) {
 }
 
 func TestHaltNamesSilentNodes(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		m.fra.down.Store(true)
 		resp, err := m.ams.HaltDrill(t.Context(), nil)
 		require.NoError(t, err)
@@ -189,7 +189,7 @@ func TestHaltNamesSilentNodes(t *testing.T) {
 }
 
 func TestNextAgentFindsAHalt(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		m.ams.stop()
 		require.NoError(t, os.WriteFile(m.ams.Node.RunPath(haltedFile), []byte("d1"), 0o600))
 		m.ams.restart()
@@ -201,7 +201,7 @@ func TestNextAgentFindsAHalt(t *testing.T) {
 }
 
 func TestInvalidRequests(t *testing.T) {
-	inMesh(t, func(t *testing.T, m *mesh) {
+	inMesh(t, func(t *testing.T, m *testMesh) {
 		for text, change := range map[string]func(*droverv1.BeginDrillRequest){
 			"drill's id": func(r *droverv1.BeginDrillRequest) { r.Drill.Id = "../x" },
 			"printable":  func(r *droverv1.BeginDrillRequest) { r.Drill.Name = "\x1b[2J" },
@@ -249,7 +249,7 @@ func TestIsLocal(t *testing.T) {
 // A test must not set the host's clock. Shifting the stored time the other way has the same effect.
 func TestAStepOfTheClockDoesNotChangeWhenADrillExpires(t *testing.T) {
 	for _, step := range []time.Duration{time.Hour, -time.Hour} {
-		inMesh(t, func(t *testing.T, m *mesh) {
+		inMesh(t, func(t *testing.T, m *testMesh) {
 			for _, h := range []*host{m.ams, m.fra} {
 				_, err := h.update("d1", func(r *droverv1.DrillRegistration) error {
 					r.Expires.Seconds -= int64(step.Seconds())

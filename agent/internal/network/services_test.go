@@ -1,14 +1,14 @@
 package network
 
 import (
-	"context"
 	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/drover-mesh/drover/agent/internal/network/follow"
-	"github.com/drover-mesh/drover/agent/internal/network/service"
+	"github.com/drover-mesh/drover/agent/internal/mesh"
+	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/agent/internal/node/feature"
 )
 
 func TestNodeWithoutTheTableServesNoServices(t *testing.T) {
@@ -16,11 +16,9 @@ func TestNodeWithoutTheTableServesNoServices(t *testing.T) {
 		err              error
 		hasTable, serves bool
 	}{{nil, false, true}, {errors.ErrUnsupported, true, true}, {errors.ErrUnsupported, false, false}} {
-		var s Stack
-		loop := &follow.Loop[service.Plan]{Apply: func(context.Context, service.Plan) error { return c.err }}
-		s.watchServices(loop, func() bool { return c.hasTable })
+		s := newStack(feature.Env{Node: &node.Node{}}, mesh.Feature{})
 		require.True(t, s.servesServices.Load())
-		require.ErrorIs(t, loop.Apply(t.Context(), service.Plan{}), c.err)
+		s.servicesApplied(c.err, func() bool { return c.hasTable })
 		require.Equal(t, c.serves, s.servesServices.Load(), "%+v", c)
 	}
 }

@@ -20,7 +20,7 @@ type plainNode struct {
 
 // Delegate implements [api.Delegator].
 func (s *Server) Delegate(node string, client api.API) api.API {
-	if s.Links.Trust.Trusts(node) {
+	if s.Trust.Trusts(node) {
 		return client
 	}
 	return plainNode{API: client, name: node, server: s, permits: authz.Permits{Proposer: s.Proposer}}

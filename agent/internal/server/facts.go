@@ -9,7 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
-	"github.com/drover-mesh/drover/agent/internal/server/control"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 )
 
 // listTimeout is how long a node may take to list its checkpoints.
@@ -17,9 +17,9 @@ const listTimeout = 3 * time.Second
 
 func (s *Server) facts(ctx context.Context) authz.Facts {
 	return authz.Facts{
-		Manifest:    control.ManifestJSON,
+		Manifest:    podapi.ManifestJSON,
 		Checkpoints: func(name string) ([]api.Checkpoint, error) { return s.checkpoints(ctx, name) },
-		DrillPod:    func() string { return cmp.Or(s.Backend.RunningDrill(), new(api.RunningDrill)).Pod },
+		DrillPod:    func() string { return cmp.Or(s.RunningDrill(), new(api.RunningDrill)).Pod },
 	}
 }
 
@@ -28,14 +28,14 @@ func (s *Server) at(node string) api.API {
 	if node == s.Node.Name {
 		return s.Backend
 	}
-	return api.NewPeerClient(s.Links.Peers, s.Node.Name, node)
+	return api.NewPeerClient(s.Peers, s.Node.Name, node)
 }
 
 // checkpoints returns the copies of a checkpoint on the nodes that answer. It fails if there is none.
 func (s *Server) checkpoints(ctx context.Context, name string) ([]api.Checkpoint, error) {
 	ctx, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	nodes := append(s.Links.Members.Alive(), s.Node.Name)
+	nodes := append(s.Members.Alive(), s.Node.Name)
 	found := make([][]api.Checkpoint, len(nodes))
 	var asking sync.WaitGroup
 	for i, node := range nodes {

@@ -40,7 +40,7 @@ type guard struct {
 
 func (s *Server) guard() *guard {
 	return &guard{
-		self: s.Node.Name, methods: authz.Methods(), state: s.Quorum, trusts: s.Links.Trust.Trusts, facts: s.facts, audit: s.Links.Audit,
+		self: s.Node.Name, methods: authz.Methods(), state: s.Quorum, trusts: s.Trust.Trusts, facts: s.facts, audit: s.Audit,
 		catchUp: s.Reader.Wait, restore: s.prepareRestore,
 	}
 }

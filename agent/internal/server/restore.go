@@ -16,7 +16,7 @@ import (
 // prepareRestore runs on the server at which a restore enters a strict mesh. It fixes the target, and gives it the checkpoint and
 // a permit. The handlers would take the checkpoint from any node that claims its name.
 func (s *Server) prepareRestore(ctx context.Context, req *droverv1.RestoreCheckpointRequest) error {
-	if !s.Links.Trust.Strict() || api.PeerOf(ctx) != "" {
+	if !s.Trust.Strict() || api.PeerOf(ctx) != "" {
 		return nil
 	}
 	name := req.GetName()
@@ -28,7 +28,7 @@ func (s *Server) prepareRestore(ctx context.Context, req *droverv1.RestoreCheckp
 	if err != nil {
 		return err
 	}
-	source, err := restoreSource(v, copies, req.GetNode(), s.Links.Trust.Trusts)
+	source, err := restoreSource(v, copies, req.GetNode(), s.Trust.Trusts)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ func (s *Server) withStateAge(next http.Handler) http.Handler {
 	g := s.guard()
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		ctx := g.awaitState(req.Context(), req.URL.Path) // decides which state answers
-		if saved := s.Links.Offline.Saved(); !saved.IsZero() {
+		if saved := s.LastKnown.Saved(); !saved.IsZero() {
 			w.Header().Set(api.StateSavedHeader, saved.UTC().Format(time.RFC3339))
 		}
 		next.ServeHTTP(w, req.WithContext(ctx))

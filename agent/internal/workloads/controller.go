@@ -28,8 +28,8 @@ const (
 	commitTimeout = 15 * time.Second
 )
 
-// mesh is the committed state and its leader.
-type mesh interface {
+// meshState is the committed state and its leader.
+type meshState interface {
 	cluster.State
 	Leader() string
 }
@@ -43,7 +43,7 @@ type nodes interface {
 // Controller runs both controllers while its node is the leader.
 type Controller struct {
 	Node      string
-	State     mesh
+	State     meshState
 	Nodes     nodes
 	Readiness func() cluster.Readiness
 	Measurer  *cluster.Measurer

@@ -1,7 +1,8 @@
 // Package workloads runs the leader's controllers for applied objects. The workload controller keeps the Pod objects of
 // Deployments, StatefulSets, DaemonSets and Jobs. The pod controller makes the placed pods match the Pod objects.
+// Packages podapi and objects answer the requests for single pods and for applied objects.
 //
-// Both decide in pure functions, and every command names the version that it was decided on. A new leader therefore needs nothing
+// Both controllers decide in pure functions, and every command names the version that it was decided on. A new leader therefore needs nothing
 // from the old one, and commands that are still in flight do no harm.
 //
 // It may import the folders up to failover, in the order of docs/ARCHITECTURE.md.

@@ -42,7 +42,7 @@ func NewIn(t *testing.T, name, dir string) *Node {
 	var err error
 	n.Stores, err = storage.Open(n.Node, storage.Limits{}, n.Log)
 	require.NoError(t, err)
-	n.Driver = host.New(n.Node, nil, n.Layers)
+	n.Driver = host.New(n.Node, nil, n.Layers, slog.New(slog.DiscardHandler))
 
 	return n
 }

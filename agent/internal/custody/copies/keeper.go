@@ -22,6 +22,7 @@ const retryDelay = time.Second
 
 // Keeper does what the mesh's records ask of this node's copies, and reports it.
 type Keeper struct {
+	Node     *node.Node
 	Store    *Store
 	Proposer *cluster.Proposer
 	// TakeStandby moves a volume's files out of a standby's replica.
@@ -31,7 +32,7 @@ type Keeper struct {
 
 // Run works until ctx ends. The node must have caught up with the mesh.
 func (k *Keeper) Run(ctx context.Context) {
-	changes, problems := k.Proposer.State.Watch(ctx), map[string]bool{}
+	changes, problems := k.Proposer.Watch(ctx), map[string]bool{}
 	k.sweep()
 	for retry := (<-chan time.Time)(nil); ; {
 		select {
@@ -42,7 +43,7 @@ func (k *Keeper) Run(ctx context.Context) {
 		}
 		known := problems
 		retry, problems = nil, map[string]bool{}
-		for _, c := range k.Proposer.State.View().CopiesAt(k.Store.Node.Name) {
+		for _, c := range k.Proposer.View().CopiesAt(k.Node.Name) {
 			if c.Kept() && !c.Pending {
 				continue
 			}
@@ -100,10 +101,10 @@ func (k *Keeper) settle(ctx context.Context, c state.Copy) (state.ReportCopy, er
 
 // sweep removes the directories of copies that have become volumes. One with files stays: its record may be lost in a restore.
 func (k *Keeper) sweep() {
-	root := k.Store.Node.StatePath(node.CopiesDir)
+	root := k.Node.StatePath(node.CopiesDir)
 	dirs, _ := os.ReadDir(root)
 	for _, d := range dirs {
-		if _, known := k.Proposer.State.View().Copy(strings.TrimSuffix(d.Name(), draftSuffix)); !known {
+		if _, known := k.Proposer.View().Copy(strings.TrimSuffix(d.Name(), draftSuffix)); !known {
 			_ = os.Remove(filepath.Join(root, d.Name()))
 		}
 	}

@@ -44,14 +44,14 @@ func (s Service) RecoverCopy(ctx context.Context, req *droverv1.RecoverCopyReque
 	}
 	ctx, cancel := context.WithTimeout(ctx, recoverWait)
 	defer cancel()
-	for changes := s.Proposer.State.Watch(ctx); ; {
+	for changes := s.Proposer.Watch(ctx); ; {
 		select {
 		case <-ctx.Done():
 			return nil, api.Errorf(api.Unavailable, what, "%s has not moved the files yet", c.Node).
 				WithCure("it continues by itself, and pods wait for the volume; see drover node ls and drover events")
 		case <-changes:
 		}
-		if _, open := s.Proposer.State.View().Copy(c.Name); !open {
+		if _, open := s.Proposer.View().Copy(c.Name); !open {
 			return &droverv1.RecoverCopyResponse{Node: c.Node}, nil
 		}
 	}
@@ -67,7 +67,7 @@ func (s Service) change(ctx context.Context, what, name string, command state.Co
 	if err := s.Proposer.Sync(ctx, what); err != nil {
 		return state.Copy{}, err
 	}
-	c, ok := s.Proposer.State.View().Copy(name)
+	c, ok := s.Proposer.View().Copy(name)
 	if !ok || c.Deleting {
 		return c, api.Errorf(api.NotFound, what, "the mesh has no such copy").WithCure("drover volume ls shows the copies")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
@@ -108,7 +109,7 @@ func TestReplicaFollowsStandbys(t *testing.T) {
 
 // syncer returns a node's file syncer. It has no freezer, so it can pack only frozen pods.
 func syncer(n *nodetest.Node) *filesync.Syncer {
-	return &filesync.Syncer{Driver: n.Driver, Quota: n.Quota, Log: n.Log}
+	return &filesync.Syncer{Finder: new(fileid.Finder), Driver: n.Driver, Quota: n.Quota, Log: n.Log}
 }
 
 // testNode is a node that keeps replicas.

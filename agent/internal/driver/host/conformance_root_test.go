@@ -59,7 +59,7 @@ func (n *testNode) open() *Driver {
 		StateDir: n.node.StatePath(node.RuntimeDir), RunDir: n.node.RunDir, CgroupParent: "/" + isolation.Name(), Log: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(n.t, err)
-	return New(n.node, runtime, n.layers)
+	return New(n.node, runtime, n.layers, slog.New(slog.DiscardHandler))
 }
 
 func (n *testNode) Start(manifest string) (state.Pod, string) {

@@ -16,8 +16,7 @@ import (
 
 // Driver implements [driver.Driver] with package pod for containers and package volumes for root file systems.
 type Driver struct {
-	Log *slog.Logger // New sets one that discards
-
+	log     *slog.Logger
 	node    *node.Node
 	runtime *pod.Runtime
 	layers  *volumes.Store
@@ -26,8 +25,8 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 // New returns the driver for the pods of a runtime.
-func New(n *node.Node, runtime *pod.Runtime, layers *volumes.Store) *Driver {
-	return &Driver{Log: slog.New(slog.DiscardHandler), node: n, runtime: runtime, layers: layers}
+func New(n *node.Node, runtime *pod.Runtime, layers *volumes.Store, log *slog.Logger) *Driver {
+	return &Driver{log: log, node: n, runtime: runtime, layers: layers}
 }
 
 // notFoundError makes the runtime's "not found" error match the contract's. It keeps the text, which may say why.

@@ -198,7 +198,7 @@ func (d *Driver) makeImages(ctx context.Context, p state.Pod) error {
 			err = disk.EnsureImage(ctx, dir.Path, layout)
 		}
 		if errors.Is(err, disk.ErrNoRoom) {
-			d.Log.Warn("a volume stays a plain directory, so its device number changes in the next move", "pod", p.Name, "dir", dir.Name, "err", err)
+			d.log.Warn("a volume stays a plain directory, so its device number changes in the next move", "pod", p.Name, "dir", dir.Name, "err", err)
 		} else if err != nil {
 			return err
 		}

@@ -32,10 +32,9 @@ import (
 
 // Driver implements [driver.Driver].
 type Driver struct {
-	Detach []string // see [driver.Layout]
-
-	store shim.Store
-	log   *slog.Logger
+	detach []string // see [driver.Layout]
+	store  shim.Store
+	log    *slog.Logger
 
 	records sync.Mutex // held while a copy's record is changed or removed
 	limits  sync.Mutex // held while the limits of a pod are changed
@@ -44,7 +43,7 @@ type Driver struct {
 var _ driver.Driver = (*Driver)(nil)
 
 // New returns the driver for the files in dir, which is normally [shim.Dir].
-func New(dir string, log *slog.Logger) (*Driver, error) {
+func New(dir string, detach []string, log *slog.Logger) (*Driver, error) {
 	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -52,7 +51,7 @@ func New(dir string, log *slog.Logger) (*Driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Driver{store: shim.Store(dir), log: log}
+	d := &Driver{store: shim.Store(dir), detach: detach, log: log}
 	d.mountClaims()
 	return d, nil
 }

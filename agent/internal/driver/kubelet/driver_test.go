@@ -27,7 +27,7 @@ type testNode struct {
 
 func newNode(t *testing.T) testNode {
 	dir := t.TempDir()
-	d, err := New(dir+"/store", slog.New(slog.DiscardHandler))
+	d, err := New(dir+"/store", nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	return testNode{t, d, dir}
 }

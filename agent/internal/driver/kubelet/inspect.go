@@ -29,7 +29,7 @@ func (d *Driver) Layout(uid string) (driver.Layout, error) {
 	if err != nil {
 		return driver.Layout{}, err
 	}
-	layout := driver.Layout{NetNS: l.sandbox.NetNS, IPC: l.ipc(), Tmpfs: l.tmpfs(), SeesCgroups: true, Detach: d.Detach}
+	layout := driver.Layout{NetNS: l.sandbox.NetNS, IPC: l.ipc(), Tmpfs: l.tmpfs(), SeesCgroups: true, Detach: d.detach}
 	if layout.IPC == "" {
 		return driver.Layout{}, fmt.Errorf("pod %s/%s is not running", l.Namespace, l.Name)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
 	"github.com/drover-mesh/drover/agent/migrate"
@@ -40,7 +41,7 @@ func TestSavedChainIsLoadedOnceIfValid(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h := nodetest.New(t, "ams")
-			cp := &Checkpointer{Node: h.Node, Checkpoints: h.Checkpoints, FileSync: &filesync.Syncer{Driver: h.Driver}}
+			cp := &Checkpointer{Node: h.Node, Driver: h.Driver, Checkpoints: h.Checkpoints, FileSync: &filesync.Syncer{Finder: new(fileid.Finder), Driver: h.Driver}}
 			p := state.Pod{Name: "db", UID: "u-db", Epoch: 3}
 			chain := &Chain{Files: cp.FileSync.NewPacker(p), Next: 4, Pending: c.pending}
 			for name, since := range map[string]string{"one": "", "two": "one"} {

@@ -28,9 +28,15 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+type podDriver interface {
+	driver.Inspector
+	driver.Manifests
+	driver.Files
+}
+
 // Checkpointer takes checkpoints of this node's pods.
 type Checkpointer struct {
-	Driver      driver.Inspector
+	Driver      podDriver
 	Node        *node.Node
 	State       cluster.State
 	Checkpoints *checkpoint.Store
@@ -75,7 +81,7 @@ func (cp *Checkpointer) Take(ctx context.Context, pod state.Pod, c checkpoint.Ch
 		e.Refusals = cluster.APIRefusals(facts.Refusals)
 		return c, e
 	}
-	settings, err := cp.Source.Driver.Settings(pod)
+	settings, err := cp.Driver.Settings(pod)
 	if err != nil {
 		return c, err
 	}

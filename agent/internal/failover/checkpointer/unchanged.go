@@ -18,7 +18,7 @@ func (cp *Checkpointer) MatchStandby(ctx context.Context, pod state.Pod) error {
 	if c, err := cp.Checkpoints.Get(pod.Standby.Checkpoint); err != nil || json.Unmarshal(c.Trees, &want) != nil {
 		return errors.New("this node has no record of the standby's files")
 	}
-	dirs, err := cp.FileSync.Driver.MakeDirs(pod) // mounts their images
+	dirs, err := cp.Driver.MakeDirs(pod) // mounts their images
 	if err != nil {
 		return err
 	}

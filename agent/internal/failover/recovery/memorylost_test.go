@@ -29,7 +29,7 @@ func withLostPager(t *testing.T) *Recovery {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(root) })
 	n, log := &node.Node{Name: "ams1", StateDir: t.TempDir()}, slog.New(slog.DiscardHandler)
-	pods, mesh := host.New(n, &pod.Runtime{}, nil), &agenttest.Lagging{Views: agenttest.Views{Next: []state.View{here, here}}}
+	pods, mesh := host.New(n, &pod.Runtime{}, nil, slog.New(slog.DiscardHandler)), &agenttest.Lagging{Views: agenttest.Views{Next: []state.View{here, here}}}
 	pagers, err := paging.NewPagers(paging.Config{Store: configs.PageStore{Dir: root}})
 	require.NoError(t, err)
 	p := &Recovery{

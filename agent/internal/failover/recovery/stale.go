@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/custody/copies"
 	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -24,6 +25,7 @@ type StaleCopies struct {
 	Driver   podDriver
 	Node     *node.Node
 	State    cluster.State
+	Copies   *copies.Store
 	Owner    *ownership.Owner
 	Router   *routing.Router
 	Teardown *teardown.Teardown
@@ -120,7 +122,7 @@ func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 			all = append(all, pod)
 		}
 	}
-	for _, c := range sc.Teardown.Copies.Left(v) {
+	for _, c := range sc.Copies.Left(v) {
 		if !ours[c.UID] && !slices.ContainsFunc(all, func(pod state.Pod) bool { return pod.UID == c.UID }) {
 			all = append(all, minimalPod(c.UID, driver.Info{Name: c.Pod, Containers: c.Containers}))
 		}

@@ -82,7 +82,7 @@ func (rs *Resumer) restart(ctx context.Context, plan migrate.Plan, pod state.Pod
 	if err == nil {
 		err = rs.Restorer.RestoreTmpfs(plan, tmpfs)
 	}
-	if err := errors.Join(err, rs.Target.PageReceiver.Discard(ctx, plan)); err != nil {
+	if err := errors.Join(err, rs.PageReceiver.Discard(ctx, plan)); err != nil {
 		return err
 	}
 	if err := errors.Join(rs.Router.RemovePod(ctx, pod.UID), rs.Target.Forget(ctx, plan), rs.FileSync.Sync(pod)); err != nil {

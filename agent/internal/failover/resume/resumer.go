@@ -27,6 +27,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
+	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
 )
@@ -40,26 +41,27 @@ type podDriver interface {
 
 // Resumer starts pods on this node from checkpoints and standbys.
 type Resumer struct {
-	Driver      podDriver
-	Node        *node.Node
-	State       cluster.State
-	Cache       *storage.Cache
-	Checkpoints *checkpoint.Store
-	FileSync    *filesync.Syncer
-	Images      *images.Fetcher
-	MountTmpfs  func(state.Pod) (map[string]string, error) // mounts /dev/shm and the memory volumes of a pod that is yet to start
-	Owner       *ownership.Owner
-	Packets     *routing.Buffer
-	Proposer    *cluster.Proposer
-	Reach       func(ctx context.Context, point string) // called at the points where a drill can inject a fault
-	Replicas    *replica.Store
-	Restorer    *restore.Restorer
-	Router      *routing.Router
-	Start       func(context.Context, state.Pod) error // creates a locked pod on the files that it has, and starts it
-	Target      *target.Target
-	Teardown    *teardown.Teardown
-	Events      *events.Log
-	Log         *slog.Logger
+	Driver       podDriver
+	Node         *node.Node
+	State        cluster.State
+	Cache        *storage.Cache
+	Checkpoints  *checkpoint.Store
+	FileSync     *filesync.Syncer
+	Images       *images.Fetcher
+	MountTmpfs   func(state.Pod) (map[string]string, error) // mounts /dev/shm and the memory volumes of a pod that is yet to start
+	Owner        *ownership.Owner
+	Packets      *routing.Buffer
+	PageReceiver *paging.Receiver
+	Proposer     *cluster.Proposer
+	Reach        func(ctx context.Context, point string) // called at the points where a drill can inject a fault
+	Replicas     *replica.Store
+	Restorer     *restore.Restorer
+	Router       *routing.Router
+	Start        func(context.Context, state.Pod) error // creates a locked pod on the files that it has, and starts it
+	Target       *target.Target
+	Teardown     *teardown.Teardown
+	Events       *events.Log
+	Log          *slog.Logger
 }
 
 // Pods is what a rollback needs of the running pod.

@@ -28,7 +28,8 @@ type Scrubber struct {
 	Cache        *storage.Cache
 	Checkpointer *checkpointer.Checkpointer
 	Checkpoints  *checkpoint.Store
-	Images       *images.Fetcher
+	Layers       *volumes.Store
+	Peers        images.Peers
 	Replicas     *replica.Store
 	Log          *slog.Logger
 }
@@ -72,14 +73,14 @@ func (sc *Scrubber) Scrub(ctx context.Context, _ string, progress func(api.Scrub
 
 // items lists this node's layers, cached pods, replicas and checkpoints.
 func (sc *Scrubber) items(report *api.ScrubReport) (all []item, err error) {
-	layers, err := sc.Images.Store.Layers()
+	layers, err := sc.Layers.Layers()
 	if err != nil {
 		return nil, err
 	}
 	for _, layer := range layers {
 		all = append(all, item{
 			"layer", string(layer), &report.Layers,
-			func(ctx context.Context) (int64, error) { return sc.Images.Store.Verify(ctx, layer) },
+			func(ctx context.Context) (int64, error) { return sc.Layers.Verify(ctx, layer) },
 			func(ctx context.Context) (api.Outcome, string) { return sc.repairLayer(ctx, layer) },
 		})
 	}
@@ -155,12 +156,12 @@ func (sc *Scrubber) verifyCheckpoint(ctx context.Context, name string) (int64, e
 // repairLayer repairs a layer from this node's copy or from a peer's.
 func (sc *Scrubber) repairLayer(ctx context.Context, layer state.Digest) (api.Outcome, string) {
 	var others []volumes.Exporter
-	for _, node := range sc.Images.Peers.Nodes() {
-		others = append(others, sc.Images.Peers.Exporter(node))
+	for _, node := range sc.Peers.Nodes() {
+		others = append(others, sc.Peers.Exporter(node))
 	}
-	err := sc.Images.Store.Mend(ctx, layer, others)
+	err := sc.Layers.Mend(ctx, layer, others)
 	switch {
-	case err == nil && sc.Images.Store.Has(layer):
+	case err == nil && sc.Layers.Has(layer):
 		return api.Mended, ""
 	case err == nil:
 		return api.Removed, ""
@@ -186,7 +187,7 @@ func (sc *Scrubber) podsOn(layer state.Digest) (names []string) {
 
 // imagesWith lists this node's images that contain a layer.
 func (sc *Scrubber) imagesWith(layer state.Digest) (names []string) {
-	all, _ := sc.Images.Store.Images() // the names are only a hint
+	all, _ := sc.Layers.Images() // the names are only a hint
 	for _, i := range all {
 		if slices.Contains(i.Layers, layer) {
 			names = append(names, i.Name)

@@ -33,8 +33,8 @@ func newScrubber(t *testing.T) (sc *Scrubber, dir string, layer state.Digest) {
 	layer = registry.Pull(t, fra, "tool:1").Layers[0]
 	n := nodetest.NewIn(t, "ams", dir)
 	store, checkpoints, log := n.Layers, n.Checkpoints, n.Log
-	i := images.NewFetcher("ams", store, &agenttest.Peers{Names: []string{"nyc", "fra"}, Stores: map[string]*volumes.Store{"fra": fra}}, configs.Registries{}, log)
-	_, err := i.Ensure(t.Context(), registry.Host()+"/tool:1", "Never", nil)
+	peers := &agenttest.Peers{Names: []string{"nyc", "fra"}, Stores: map[string]*volumes.Store{"fra": fra}}
+	_, err := images.NewFetcher("ams", store, peers, nil, configs.Registries{}, log).Ensure(t.Context(), registry.Host()+"/tool:1", "Never", nil)
 	require.NoError(t, err)
 	for _, name := range []string{"noon", "standby"} {
 		d, err := checkpoints.Draft(name, 0)
@@ -51,7 +51,7 @@ func newScrubber(t *testing.T) (sc *Scrubber, dir string, layer state.Digest) {
 	}
 	mesh := &agenttest.Unchanging{Views: agenttest.Views{Next: []state.View{state.New().View()}}}
 	return &Scrubber{
-		Node: n.Node, State: mesh, Cache: n.Cache, Checkpoints: checkpoints, Images: i, Log: log,
+		Node: n.Node, State: mesh, Cache: n.Cache, Checkpoints: checkpoints, Layers: store, Peers: peers, Log: log,
 		Checkpointer: &checkpointer.Checkpointer{Node: n.Node, State: mesh, Checkpoints: checkpoints},
 		Replicas:     &replica.Store{Node: n.Node, Driver: n.Driver, Checkpoints: checkpoints},
 	}, dir, layer

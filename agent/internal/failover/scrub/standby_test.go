@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
@@ -44,7 +45,7 @@ func newStandbyFixture(t *testing.T) *standbyFixture {
 	fra := nodetest.New(t, "fra")
 	return &standbyFixture{
 		Scrubber: sc, pod: p, fra: fra, t: t, replica: filepath.Join(dir, node.ReplicasDir, p.UID),
-		files: (&filesync.Syncer{Driver: fra.Driver}).NewPacker(p),
+		files: (&filesync.Syncer{Finder: new(fileid.Finder), Driver: fra.Driver}).NewPacker(p),
 	}
 }
 

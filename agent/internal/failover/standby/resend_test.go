@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
 	"github.com/drover-mesh/drover/agent/internal/custody/replica"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/frame"
@@ -37,7 +38,7 @@ func idleStandbys(t *testing.T, name string, mesh cluster.State) *Manager {
 	n := nodetest.New(t, name)
 	return &Manager{
 		Node: n.Node, State: mesh, Checkpoints: n.Checkpoints, Images: &images.Fetcher{Store: n.Layers}, Log: n.Log,
-		Checkpointer: &checkpointer.Checkpointer{Node: n.Node, Checkpoints: n.Checkpoints, FileSync: &filesync.Syncer{Driver: n.Driver}},
+		Checkpointer: &checkpointer.Checkpointer{Node: n.Node, Driver: n.Driver, Checkpoints: n.Checkpoints, FileSync: &filesync.Syncer{Finder: new(fileid.Finder), Driver: n.Driver}},
 		Replicas:     &replica.Store{Node: n.Node, Driver: n.Driver, Cache: n.Cache, Checkpoints: n.Checkpoints, Quota: n.Quota},
 		renewals:     map[string]*renewal{},
 	}

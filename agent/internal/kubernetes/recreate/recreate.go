@@ -13,11 +13,15 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/target"
+	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
@@ -42,11 +46,15 @@ type podDriver interface {
 
 // Recreator puts pods into new Pod objects. This node is both ends of such a move.
 type Recreator struct {
+	Node        *node.Node
 	Driver      podDriver
 	Cluster     kube.Source
 	State       cluster.State
 	Source      *source.Source
 	Target      *target.Target
+	FileSync    *filesync.Syncer
+	Router      *routing.Router
+	Teardown    *teardown.Teardown
 	Attachments mover.Attachments
 	Reach       func(ctx context.Context, point string) // called before each step, where a drill can inject a fault
 	Log         *slog.Logger
@@ -84,7 +92,7 @@ func (r *Recreator) Recreate(ctx context.Context, m kube.Move, dir string) error
 	if !ok {
 		return errors.New("the mesh has no record of the pod")
 	}
-	j := &job{Recreator: r, aborted: m, move: local(m), plan: r.Source.Node.LocalPlan(pod), dir: dir}
+	j := &job{Recreator: r, aborted: m, move: local(m), plan: r.Node.LocalPlan(pod), dir: dir}
 	j.plan.ID, j.plan.Kubernetes = j.move.ID, &j.move
 	step, err := j.recorded()
 	for err == nil && step != done {
@@ -130,7 +138,7 @@ func (j *job) run(ctx context.Context, step string) (next string, err error) {
 	}
 	switch step {
 	case remove:
-		return unpack, j.Source.Teardown.RemovePod(paused, j.plan.Pod, false)
+		return unpack, j.Teardown.RemovePod(paused, j.plan.Pod, false)
 	case unpack:
 		return restore, j.unlessStopped(j.unpack(paused))
 	case restore:
@@ -155,7 +163,7 @@ func (j *job) imagesDir() string { return filepath.Join(j.dir, "data", "images")
 func (j *job) filesFile() string { return filepath.Join(j.dir, "data", "files") }
 
 // workDir holds the state of CRIU's dump and restore. A reboot removes it.
-func (j *job) workDir() string { return j.Source.Node.MoveDir(j.plan.ID) }
+func (j *job) workDir() string { return j.Node.MoveDir(j.plan.ID) }
 
 func (j *job) recorded() (string, error) {
 	step, err := bounded.ReadRecord(j.stepFile())

@@ -81,7 +81,7 @@ func (j *job) resume(ctx context.Context) error {
 	if err := j.Source.Resume(ctx, j.plan); err != nil {
 		return err
 	}
-	if err := j.Source.Router.Admit(j.move.UID); !errors.Is(err, route.ErrNoPod) {
+	if err := j.Router.Admit(j.move.UID); !errors.Is(err, route.ErrNoPod) {
 		return err
 	}
 	return nil
@@ -135,7 +135,7 @@ func (j *job) unpack(ctx context.Context) error {
 	if err := j.Driver.Assign(j.move); err != nil {
 		return err
 	}
-	if _, err := j.Target.Router.Prepare(ctx, j.plan.Pod, true); err != nil {
+	if _, err := j.Router.Prepare(ctx, j.plan.Pod, true); err != nil {
 		return err
 	}
 	f, err := os.Open(j.filesFile())
@@ -143,7 +143,7 @@ func (j *job) unpack(ctx context.Context) error {
 		return err
 	}
 	defer f.Close()
-	return j.Target.FileSync.Apply(ctx, j.plan.Pod, f)
+	return j.FileSync.Apply(ctx, j.plan.Pod, f)
 }
 
 // restore restores and resumes the pod, unless an earlier attempt has let it run.

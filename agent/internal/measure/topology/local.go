@@ -19,11 +19,6 @@ const scanWait = 300 * time.Millisecond
 
 // Run samples this node's traffic and pods until ctx ends. It sends nothing to other nodes.
 func (s *Service) Run(ctx context.Context) {
-	select {
-	case <-s.Reader.CaughtUp():
-	case <-ctx.Done():
-		return
-	}
 	for running := true; running; running = task.Sleep(ctx, s.interval()) {
 		v := s.State.View()
 		pods := s.localPods(ctx, v)
@@ -35,10 +30,10 @@ func (s *Service) Run(ctx context.Context) {
 func (s *Service) interval() time.Duration { return s.Traffic.Window / traffic.SamplesPerWindow }
 
 func (s *Service) localPods(ctx context.Context, v state.View) []state.Pod {
-	if s.Unadopted == nil {
+	if s.Kubelet.Unadopted == nil {
 		return v.PodsAt(s.Node)
 	}
-	return slices.Concat(v.PodsAt(s.Node), s.Unadopted(ctx))
+	return slices.Concat(v.PodsAt(s.Node), s.Kubelet.Unadopted(ctx))
 }
 
 // sampleTraffic returns the averages up to now. It logs an error once, however often it recurs.
@@ -71,7 +66,7 @@ func (s *Service) GetNodeMeasurements(ctx context.Context, _ *droverv1.GetNodeMe
 		Pods: s.use.Report(pods, func(uid string) bool { _, ok := v.PodByUID(uid); return ok }),
 	}
 	for _, node := range s.Members.Alive() { // a connection knows its link before the first probe and the first large move
-		m.RttMs[node] = api.Milliseconds(cmp.Or(s.Members.Gossip.RTT(node), s.Transport.RTT(node)))
+		m.RttMs[node] = api.Milliseconds(cmp.Or(s.Gossip.RTT(node), s.Transport.RTT(node)))
 		m.Rates[node] = cmp.Or(s.Rates.To(node), s.Transport.Rate(node))
 	}
 	return m, nil

@@ -12,11 +12,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/nftables/expr"
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/measure/traffic"
 	"github.com/drover-mesh/drover/agent/internal/measure/usage"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
@@ -38,6 +40,14 @@ const (
 
 func capped[T any](all []T) []T { return all[:min(len(all), maxEntries)] }
 
+// Kubelet is what a Kubernetes node adds. It is zero on a plain host.
+type Kubelet struct {
+	// Unadopted returns the movable pods on this node that the mesh does not know yet.
+	Unadopted func(context.Context) []state.Pod
+	// Sockets returns matches for the packets of the kubelet's probes.
+	Sockets func() [][]expr.Any
+}
+
 // Config is what a [Service] is built from.
 type Config struct {
 	Node      string
@@ -45,7 +55,10 @@ type Config struct {
 	State     cluster.State
 	Reader    *cluster.Reader
 	Driver    usage.Driver
+	Kubelet   Kubelet
+	Rates     *Rates
 	Members   cluster.Members
+	Gossip    *gossip.Mesh
 	Transport *transport.Transport
 	Peers     *http.Client
 	Trusts    func(node string) bool
@@ -56,10 +69,7 @@ type Config struct {
 // Service measures this node, and collects the measurements of the others.
 type Service struct {
 	Config
-	Rates   Rates
 	Traffic traffic.Meter
-	// Unadopted returns the kubelet's movable pods on this node that the mesh does not know yet. It is nil on a plain host.
-	Unadopted func(context.Context) []state.Pod
 
 	use      usage.History
 	scanning atomic.Bool
@@ -73,7 +83,7 @@ type Service struct {
 // New returns a service. It starts nothing.
 func New(c Config) *Service {
 	window := time.Duration(cmp.Or(c.Window, configs.Default().TrafficWindow))
-	return &Service{Config: c, Traffic: traffic.Meter{Node: c.Node, Window: window}, use: usage.History{Driver: c.Driver}}
+	return &Service{Config: c, Traffic: traffic.Meter{Node: c.Node, Window: window, KubeletSockets: c.Kubelet.Sockets}, use: usage.History{Driver: c.Driver}}
 }
 
 // A survey is the answers of all nodes at one time. It is not modified once it is stored.
@@ -106,7 +116,7 @@ func (s *Service) recent() *survey {
 }
 
 func (s *Service) links(last *survey) links {
-	return newLinks(s.State.View(), s.Members.Readiness(), s.Trusts, s.Members.Gossip.Distances(), last.answers)
+	return newLinks(s.State.View(), s.Members.Readiness(), s.Trusts, s.Gossip.Distances(), last.answers)
 }
 
 func (s *Service) refresh(ctx context.Context) {

@@ -58,7 +58,7 @@ func (p Permits) Restore(ctx context.Context, node string, restored state.Pod, c
 }
 
 func (p Permits) grant(ctx context.Context, permit state.Permit) error {
-	if unconfined(p.Proposer.State.View(), permit.Node) {
+	if unconfined(p.Proposer.View(), permit.Node) {
 		return nil
 	}
 	now := time.Now()

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/drover-mesh/drover/state"
 )
@@ -15,23 +14,17 @@ type MeasurementSource interface {
 	Cached() state.Measurements
 }
 
-// A Measurer passes measurements to components that are built before their source. One that is nil, or has no source yet, knows
-// nothing.
-type Measurer struct {
-	source atomic.Pointer[MeasurementSource]
-}
+// A Measurer schedules with measurements. One that is nil, or has no source, knows nothing.
+type Measurer struct{ Source MeasurementSource }
 
-// Follow sets the source.
-func (m *Measurer) Follow(source MeasurementSource) { m.source.Store(&source) }
-
-func (m *Measurer) hasSource() bool { return m != nil && m.source.Load() != nil }
+func (m *Measurer) hasSource() bool { return m != nil && m.Source != nil }
 
 // Cached returns what is known without asking another node.
 func (m *Measurer) Cached() state.Measurements {
 	if !m.hasSource() {
 		return state.Measurements{}
 	}
-	return (*m.source.Load()).Cached()
+	return m.Source.Cached()
 }
 
 // Fresh returns measurements that are at most seconds old.
@@ -39,7 +32,7 @@ func (m *Measurer) Fresh(ctx context.Context) state.Measurements {
 	if !m.hasSource() {
 		return state.Measurements{}
 	}
-	return (*m.source.Load()).Measurements(ctx)
+	return m.Source.Measurements(ctx)
 }
 
 // Schedule sets r.Measured and calls [state.Schedule]. It asks other nodes only if there is a choice to make.

@@ -22,8 +22,7 @@ func (labelledSource) Cached() state.Measurements {
 }
 
 func TestOnlyAChoiceWaitsForMeasurements(t *testing.T) {
-	var m Measurer
-	m.Follow(labelledSource{})
+	m := Measurer{Source: labelledSource{}}
 	for _, c := range []struct {
 		request state.Request
 		want    string

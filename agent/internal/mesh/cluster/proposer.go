@@ -87,3 +87,9 @@ func (p *Proposer) Change(ctx context.Context, what string, c state.Command) err
 	}
 	return nil
 }
+
+// View returns the state that the proposals change.
+func (p *Proposer) View() state.View { return p.State.View() }
+
+// Watch signals each change of that state, until ctx ends.
+func (p *Proposer) Watch(ctx context.Context) <-chan struct{} { return p.State.Watch(ctx) }

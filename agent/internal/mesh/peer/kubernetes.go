@@ -23,8 +23,8 @@ func (c Client) AwaitEnd(ctx context.Context, move string) error {
 	return err
 }
 
-// tokenIssuer issues service account tokens for pods whose home is this node's cluster.
-type tokenIssuer interface {
+// TokenIssuer issues service account tokens for pods whose home is this node's cluster.
+type TokenIssuer interface {
 	Issue(ctx context.Context, peer, uid string) (kube.Token, error)
 }
 

@@ -27,7 +27,7 @@ type Server struct {
 	Cold     coldReceiver
 	Uploads  *Uploads
 	Secrets  secretServer
-	Tokens   tokenIssuer                          // nil on a plain host
+	Tokens   TokenIssuer                          // nil on a plain host
 	Prepared func(context.Context)                // optional; called after a successful response to a prepare request
 	Freezing func()                               // optional; called shortly before an incoming move needs a commit
 	Admit    func(peer string, t wire.Type) error // optional; an error refuses the request

@@ -180,7 +180,7 @@ func (m *Mover) abort(ctx context.Context, id string) {
 
 // await returns when done accepts a move's record, which is zero once it is removed, or when ctx ends.
 func (m *Mover) await(ctx context.Context, id string, done func(state.ColdMove) bool) {
-	for changes := m.Proposer.State.Watch(ctx); ctx.Err() == nil; {
+	for changes := m.Proposer.Watch(ctx); ctx.Err() == nil; {
 		if g, _ := m.view().ColdMove(id); done(g) {
 			return
 		}
@@ -191,7 +191,7 @@ func (m *Mover) await(ctx context.Context, id string, done func(state.ColdMove) 
 	}
 }
 
-func (m *Mover) view() state.View { return m.Proposer.State.View() }
+func (m *Mover) view() state.View { return m.Proposer.View() }
 
 func (m *Mover) client(source string) droverv1connect.ColdMovesClient {
 	if source == m.Node.Name {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,6 +19,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/frame"
@@ -52,7 +54,7 @@ func newPair(t *testing.T) *pair {
 		p.Commit(t, state.RegisterNode{Node: state.Node{Name: name, Site: name, Version: state.VersionWithLevel("v1", state.LevelPlacement)}})
 		n := nodetest.New(t, name)
 		return &Mover{
-			Node: n.Node, Driver: n.Driver, Files: &filesync.Syncer{Driver: n.Driver, Quota: n.Quota},
+			Node: n.Node, Driver: n.Driver, Files: &filesync.Syncer{Finder: new(fileid.Finder), Driver: n.Driver, Quota: n.Quota},
 			Proposer: &cluster.Proposer{State: p, Log: n.Log}, Log: n.Log,
 		}
 	}
@@ -208,7 +210,7 @@ func TestEitherEndAbortsAnAbandonedMove(t *testing.T) {
 func TestMemoryVolumesNeedAnUpgradedMesh(t *testing.T) {
 	const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: db}, spec: {containers: [{name: db, image: db}], volumes: [{name: v, emptyDir: {%s}}]}}`
 	m := newPair(t).ams
-	m.Driver = host.New(m.Node, new(pod.Runtime), nil)
+	m.Driver = host.New(m.Node, new(pod.Runtime), nil, slog.New(slog.DiscardHandler))
 	require.NoError(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "")}))
 	require.ErrorContains(t, m.CheckMemoryVolumes(state.Pod{Manifest: fmt.Appendf(nil, manifest, "medium: Memory")}), "feature level 8")
 }

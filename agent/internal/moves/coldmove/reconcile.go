@@ -73,7 +73,7 @@ func ended() error {
 // Run removes this node's spare copies and aborts abandoned moves, until ctx ends.
 func (m *Mover) Run(ctx context.Context) {
 	var due map[step]time.Time
-	for changes := m.Proposer.State.Watch(ctx); ctx.Err() == nil; {
+	for changes := m.Proposer.Watch(ctx); ctx.Err() == nil; {
 		var retry <-chan time.Time
 		if due = m.reconcile(ctx, due, time.Now()); len(due) > 0 {
 			retry = time.After(retryInterval)

@@ -50,7 +50,7 @@ func (d *Dispatcher) WithKubelets(ctx context.Context, v state.View) state.View 
 
 // Move moves a pod to a node. If ctx ends first, it cancels the move and still waits for the outcome.
 func (d *Dispatcher) Move(ctx context.Context, p state.Pod, node string, o api.MoveOptions, progress api.Progress) (api.Report, error) {
-	v := d.Proposer.State.View()
+	v := d.Proposer.View()
 	from, _ := v.Node(p.Node)
 	to, _ := v.Node(node)
 	if from.Kubernetes != nil && to.Kubernetes != nil && from.Kubernetes.Cluster != to.Kubernetes.Cluster && statefulSetOf(p) != "" {
@@ -79,7 +79,7 @@ func (d *Dispatcher) DryRun(ctx context.Context, p state.Pod, node string, o api
 // Cordon closes a node to new pods, or opens it again. That includes its Node object, if it has one.
 func (d *Dispatcher) Cordon(ctx context.Context, node string, cordoned bool) error {
 	err := d.Proposer.Change(ctx, "changing the cordon of "+node, state.CordonNode{Name: node, Cordoned: cordoned})
-	v := d.Proposer.State.View()
+	v := d.Proposer.View()
 	if n, _ := v.Node(node); err == nil && n.Kubernetes != nil && v.FeatureLevel() >= state.LevelPlacement {
 		return d.cordonKubelet(ctx, v, n, cordoned)
 	}

@@ -104,11 +104,9 @@ func (d *Dispatcher) cordonKubelet(ctx context.Context, v state.View, n state.No
 	return api.Errorf(api.Unavailable, "changing the cordon of Node "+n.Kubernetes.Name, "%w", err).WithCure("run kubectl drover doctor, and try again")
 }
 
-// Mount serves this node's kubelet, if it has one, to other nodes.
-func (d *Dispatcher) Mount(mesh *http.ServeMux, options ...connect.HandlerOption) {
-	if d.Kubelet != nil {
-		mesh.Handle(droverv1connect.NewKubeletsHandler(kubeletHandler{d.Kubelet}, options...))
-	}
+// Handler serves this node's kubelet to other nodes.
+func (d *Dispatcher) Handler(options ...connect.HandlerOption) (string, http.Handler) {
+	return droverv1connect.NewKubeletsHandler(kubeletHandler{d.Kubelet}, options...)
 }
 
 type kubeletHandler struct{ local Kubelet }

@@ -68,7 +68,7 @@ func twoClusters(t *testing.T, prepare func(map[string]*fakeKubelet)) (*Dispatch
 		ln, err := api.ListenUnix(filepath.Join(dir, name))
 		require.NoError(t, err)
 		mux, served := http.NewServeMux(), make(chan error)
-		(&Dispatcher{Kubelet: k}).Mount(mux)
+		mux.Handle((&Dispatcher{Kubelet: k}).Handler())
 		go func() { served <- api.Serve(t.Context(), ln, mux, quiet) }()
 		t.Cleanup(func() { assert.NoError(t, <-served) })
 	}
@@ -138,7 +138,7 @@ func TestANodeSpeaksOnlyForItself(t *testing.T) {
 	v, err := d.View(t.Context())
 	require.NoError(t, err)
 	require.Equal(t, []state.Pod{web}, v.Pods())
-	require.Empty(t, d.Proposer.State.View().Pods(), "nothing is committed")
+	require.Empty(t, d.Proposer.View().Pods(), "nothing is committed")
 	require.Empty(t, v.Unlisted("a1"))
 	require.Contains(t, v.Unlisted("a2"), "connection refused")
 	require.NotEmpty(t, v.Unlisted("a3"))

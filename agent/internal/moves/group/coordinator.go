@@ -152,7 +152,7 @@ func (c *Coordinator) dryRun(ctx context.Context, members []Member, o api.MoveOp
 	plan, report := planOf(members), planOf(members)
 	create := creation(plan)
 	if o.Group = create.Group; o.Group != "" {
-		if _, r := c.Proposer.State.View().Try(create); !r.OK {
+		if _, r := c.Proposer.View().Try(create); !r.OK {
 			return api.GroupReport{}, api.Errorf(api.FailedPrecondition, moving(create.Pods), "%s", r.Reason).WithCure(r.Cure)
 		}
 	}

@@ -124,11 +124,11 @@ func TestMovingMembersShareTheBandwidth(t *testing.T) {
 
 func TestDryRunCommitsNothing(t *testing.T) {
 	c, members := newCoordinator(t, "a", "refused")
-	before := c.Proposer.State.View()
+	before := c.Proposer.View()
 	r, err := c.dryRun(t.Context(), members, api.MoveOptions{})
 	require.NoError(t, err)
 	assert.Equal(t, []string{"refused"}, r.Pods(api.MemberStayed))
-	assert.Equal(t, before, c.Proposer.State.View())
+	assert.Equal(t, before, c.Proposer.View())
 }
 
 func TestSelectPods(t *testing.T) {

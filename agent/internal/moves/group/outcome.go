@@ -45,7 +45,7 @@ func (c *Coordinator) conclude(ctx context.Context, report api.GroupReport, errs
 	}
 	const what = "moving the group"
 	_ = c.Proposer.Sync(ctx, what) // a stale view only leaves outcomes unknown
-	v := c.Proposer.State.View()
+	v := c.Proposer.View()
 	g, _ := v.Group(report.ID)
 	for i, err := range errs {
 		if m := &report.Members[i]; err != nil {

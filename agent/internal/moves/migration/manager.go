@@ -51,7 +51,7 @@ type Manager struct {
 	Standbys  *standby.Manager
 	Observers observe.Observers
 	// Kubernetes is set on a Kubernetes node.
-	Kubernetes kubernetesMoves
+	Kubernetes KubernetesMoves
 
 	meter peer.Meter
 

@@ -11,8 +11,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// kubernetesMoves adds what the moves of a kubelet's pods need.
-type kubernetesMoves interface {
+// KubernetesMoves adds what the moves of a kubelet's pods need.
+type KubernetesMoves interface {
 	// Source wraps the source of a move.
 	Source(p migrate.Plan, s migrate.Source) migrate.Source
 	// Busy reports whether a move of the pod has not been cleaned up yet.

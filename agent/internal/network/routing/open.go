@@ -16,14 +16,20 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
+// Devices are this host's routes and tunnels. The agent opens them before it joins the mesh.
+type Devices struct {
+	Router  *route.Router
+	Tunnels *tunnel.Tunnels // nil without encryption
+}
+
 // Open takes over this host's routes and tunnels, or creates them. detach is the command prefix that runs a program where it
 // outlives the agent.
-func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Router, error) {
+func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logger) (*Devices, error) {
 	config := route.Config{
 		Node: c.Node, Underlay: c.Address.Addr(), PodCIDR: c.PodCIDR,
 		VNI: int(c.Overlay.VNI), Port: int(c.Overlay.Port), Ethernet: c.Overlay.Backend == state.Routed, Gateway: c.Gateway, Log: log.With("part", "route"),
 	}
-	r := &Router{ready: make(chan struct{})}
+	r := &Devices{}
 	if c.Overlay.Backend == state.WireGuard {
 		program, err := node.Command("tunnel")
 		if err != nil {
@@ -47,7 +53,7 @@ func Open(ctx context.Context, c configs.Config, detach []string, log *slog.Logg
 }
 
 // Close releases the router. Routes and tunnels keep working.
-func (r *Router) Close() (err error) {
+func (r *Devices) Close() (err error) {
 	if r.Router != nil {
 		err = r.Router.Close()
 	}

@@ -20,14 +20,24 @@ import (
 type Router struct {
 	*route.Router
 	Tunnels *tunnel.Tunnels // carry the overlay; nil without encryption
+	hooks   Hooks
+	first   sync.Once
+	ready   chan struct{} // closed by the first Set
+}
+
+// Hooks are what other parts add to a router.
+type Hooks struct {
 	// Sandbox returns the network namespace that the CNI has set up for a kubelet's pod. It is nil on a plain host.
 	Sandbox func(uid string) (netns string, err error)
 	// BeforePod, if set, runs before a host pod's network is prepared. A restore calls it again while the pod is frozen.
 	BeforePod func(context.Context, state.Pod) error
 	// AfterFlush, if set, runs when an nftables table was deleted, as by the reload of a firewall.
 	AfterFlush func(context.Context)
-	first      sync.Once
-	ready      chan struct{} // closed by the first Set
+}
+
+// NewRouter returns a router that has set no routes yet.
+func NewRouter(d *Devices, hooks Hooks) *Router {
+	return &Router{Router: d.Router, Tunnels: d.Tunnels, hooks: hooks, ready: make(chan struct{})}
 }
 
 // Set calls [route.Router.Set], and unblocks Prepare if it succeeds.
@@ -50,8 +60,8 @@ func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns str
 	if s.Kubernetes != nil {
 		return r.attach(ctx, s, hold)
 	}
-	if r.BeforePod != nil {
-		if err := r.BeforePod(ctx, s); err != nil {
+	if r.hooks.BeforePod != nil {
+		if err := r.hooks.BeforePod(ctx, s); err != nil {
 			return "", err
 		}
 	}
@@ -63,10 +73,10 @@ func (r *Router) Prepare(ctx context.Context, s state.Pod, hold bool) (netns str
 }
 
 func (r *Router) attach(ctx context.Context, s state.Pod, hold bool) (netns string, err error) {
-	if r.Sandbox == nil {
+	if r.hooks.Sandbox == nil {
 		return "", fmt.Errorf("pod %s needs a Kubernetes node", s.Name)
 	}
-	if netns, err = r.Sandbox(s.UID); err != nil {
+	if netns, err = r.hooks.Sandbox(s.UID); err != nil {
 		return "", err
 	}
 	return r.AttachPod(ctx, s.UID, s.Addrs(), netns, hold)
@@ -92,8 +102,8 @@ func (r *Router) setTunnels(ctx context.Context, peers []tunnel.Peer) (map[strin
 }
 
 func (r *Router) afterFlush(ctx context.Context) {
-	if r.AfterFlush != nil {
-		r.AfterFlush(ctx)
+	if r.hooks.AfterFlush != nil {
+		r.hooks.AfterFlush(ctx)
 	}
 }
 

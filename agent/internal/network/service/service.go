@@ -5,6 +5,7 @@
 package service
 
 import (
+	"context"
 	"log/slog"
 	"net/netip"
 	"time"
@@ -28,13 +29,21 @@ type Config struct {
 	Members func() []gossip.Member
 	RTT     func(node string) time.Duration // zero if unknown
 	NetNS   int                             // descriptor of the host's network namespace, or 0 for the process's
+	Applied func(error)                     // if set, it gets the result of each change of the table
 	Log     *slog.Logger
 }
 
 // New returns the loop that keeps the table up to date.
 func New(c Config) *follow.Loop[Plan] {
 	p, k := &planner{Config: c}, &kernel{netns: c.NetNS}
-	return &follow.Loop[Plan]{Name: "Services", State: c.State, Plan: p.plan, Apply: k.apply, Intact: k.intact, Every: checkInterval, Log: c.Log}
+	apply := func(ctx context.Context, plan Plan) error {
+		err := k.apply(ctx, plan)
+		if c.Applied != nil {
+			c.Applied(err)
+		}
+		return err
+	}
+	return &follow.Loop[Plan]{Name: "Services", State: c.State, Plan: p.plan, Apply: apply, Intact: k.intact, Every: checkInterval, Log: c.Log}
 }
 
 // A Plan is the desired content of the table. Without frontends there is no table.

@@ -38,14 +38,14 @@ func (s *Source) newFileInspector(ctx context.Context, p state.Pod, c driver.Lay
 	settings, settingsErr := s.Driver.Settings(p)
 	onDisk, err := s.Driver.MakeDirs(p)
 	i := &fileInspector{policy: fileid.Policy(settings.FileIdentity), onDisk: onDisk, inMemory: fileid.InMemory(c.Tmpfs), subPaths: c.SubPaths, locks: locks}
-	s.FileSync.Finder.Forget(p.UID)
+	s.Finder.Forget(p.UID)
 	ctx, i.stop = context.WithCancel(context.WithoutCancel(ctx)) // a dump outlasts the call that prepares it
 	i.open = sync.OnceValues(func() ([]fileid.File, error) { return s.openFiles(ctx, p, i) })
 	return i, errors.Join(settingsErr, err)
 }
 
 func (s *Source) openFiles(ctx context.Context, p state.Pod, i *fileInspector) ([]fileid.File, error) {
-	return s.FileSync.Finder.OpenFiles(ctx, s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
+	return s.Finder.OpenFiles(ctx, s.Driver, p, slices.Concat(i.onDisk, i.inMemory))
 }
 
 // frozenFileInspector prepares to inspect a pod in its pause. That has time to search for locks only if a mapped file is locked now.

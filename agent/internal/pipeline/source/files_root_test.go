@@ -15,7 +15,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
-	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/preflight"
 	"github.com/drover-mesh/drover/state"
 )
@@ -65,7 +64,7 @@ func TestAJournalStartsNoSearchOfTheMemory(t *testing.T) {
 func TestEachDumpSearchesForConnectionsBeforeItsPause(t *testing.T) {
 	name := rand.Text() + "-wal"
 	d, pod := self(t, name)
-	s := &Source{Driver: d, FileSync: &filesync.Syncer{}}
+	s := &Source{Driver: d, Finder: new(fileid.Finder)}
 	findsDatabase := func() bool {
 		i, err := s.frozenFileInspector(t.Context(), pod, driver.Layout{}, preflight.Report{})
 		require.NoError(t, err)

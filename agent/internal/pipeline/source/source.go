@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/kernelstate"
 	"github.com/drover-mesh/drover/agent/internal/network/flows"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
@@ -55,6 +56,7 @@ type Source struct {
 	Router       *routing.Router
 	Teardown     *teardown.Teardown
 	FileSync     *filesync.Syncer
+	Finder       *fileid.Finder
 	// Attach writes further images of a frozen pod to dir, and returns their names. It may be nil.
 	Attach func(ctx context.Context, p migrate.Plan, dir string) ([]string, error)
 	Log    *slog.Logger

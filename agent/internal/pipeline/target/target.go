@@ -39,18 +39,12 @@ type podDriver interface {
 	driver.Files
 }
 
-// departures are the moves away from this node.
-type departures interface {
-	// AwaitDeparture returns when no earlier copy of the pod is being removed here.
-	AwaitDeparture(ctx context.Context, p state.Pod) error
-}
-
 // Target is this node as the target of a move. It implements [migrate.Destination].
 type Target struct {
 	Driver       podDriver
 	Node         *node.Node
 	Cache        *storage.Cache
-	Departures   departures
+	Departed     func(context.Context, state.Pod) error // see [Target.AwaitDeparture]
 	Fence        *fencing.Enforcer
 	FileSync     *filesync.Syncer
 	Flows        *flows.Carrier
@@ -79,7 +73,7 @@ func (tr *Target) Check(ctx context.Context, p migrate.Plan, f migrate.Facts) (m
 // Prepare implements [migrate.Destination].
 func (tr *Target) Prepare(ctx context.Context, p migrate.Plan) error {
 	if p.Source != p.Target { // a restore from a local checkpoint already holds the pod's lock
-		if err := tr.Departures.AwaitDeparture(ctx, p.Pod); err != nil {
+		if err := tr.Departed(ctx, p.Pod); err != nil {
 			return err
 		}
 	}
@@ -114,7 +108,7 @@ func (tr *Target) PrepareLate(ctx context.Context, p migrate.Plan) error {
 
 // AwaitDeparture returns when no earlier copy of the pod is being removed here.
 func (tr *Target) AwaitDeparture(ctx context.Context, p state.Pod) error {
-	return tr.Departures.AwaitDeparture(ctx, p)
+	return tr.Departed(ctx, p)
 }
 
 func (tr *Target) prepareNetwork(ctx context.Context, p migrate.Plan) error {

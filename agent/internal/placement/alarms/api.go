@@ -20,7 +20,7 @@ func (r *Responder) SignalNode(ctx context.Context, req *droverv1.SignalNodeRequ
 	if !a.Urgent {
 		a.Expected = a.Since.Add(within)
 	}
-	n, known := r.Proposer.State.View().Node(req.GetNode())
+	n, known := r.Proposer.View().Node(req.GetNode())
 	signalled := slices.ContainsFunc(n.Alarms, func(old state.Alarm) bool { return old.Name == a.Name && old.Source == a.Source })
 	switch {
 	case within < 0 || within > maxWithin:

@@ -86,7 +86,7 @@ func (r *Responder) Run(ctx context.Context) {
 			}
 		case <-ticker.C:
 		}
-		v := r.Proposer.State.View()
+		v := r.Proposer.View()
 		if self, _ := v.Node(r.Node); self.Server && v.Index() != r.idleAt {
 			r.respond(ctx)
 		}
@@ -94,7 +94,7 @@ func (r *Responder) Run(ctx context.Context) {
 }
 
 func (r *Responder) situation() situation {
-	return situation{view: r.Proposer.State.View(), now: time.Now(), ready: r.Readiness(), config: r.Config}
+	return situation{view: r.Proposer.View(), now: time.Now(), ready: r.Readiness(), config: r.Config}
 }
 
 func (r *Responder) respond(ctx context.Context) {

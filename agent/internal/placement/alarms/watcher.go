@@ -38,7 +38,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	d := detector{node: w.Node, sensors: w.Sensors, drainWithin: time.Duration(w.Config.DrainWithin)}
 	standbys := standbyWatch{node: w.Node}
 	for task.Sleep(ctx, sampleEvery) {
-		v := w.Proposer.State.View()
+		v := w.Proposer.View()
 		alarms := standbys.sample(time.Now(), v)
 		if w.Config.Watch {
 			alarms = append(alarms, d.sample(time.Now(), v, slices.DeleteFunc(w.current(state.FromWatch), named(staleStandby)))...)
@@ -67,13 +67,13 @@ func (w *Watcher) runHooks(ctx context.Context) {
 }
 
 func (w *Watcher) current(source state.AlarmSource) []state.Alarm {
-	n, _ := w.Proposer.State.View().Node(w.Node)
+	n, _ := w.Proposer.View().Node(w.Node)
 	return slices.DeleteFunc(slices.Clone(n.Alarms), func(a state.Alarm) bool { return a.Source != source })
 }
 
 // publish commits the alarms of a source that have begun, ended or changed their urgency.
 func (w *Watcher) publish(ctx context.Context, source state.AlarmSource, alarms []state.Alarm) {
-	if w.Proposer.State.View().FeatureLevel() < state.LevelPlacement {
+	if w.Proposer.View().FeatureLevel() < state.LevelPlacement {
 		return
 	}
 	var changes []state.SetAlarm

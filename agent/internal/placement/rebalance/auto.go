@@ -57,14 +57,14 @@ func (s *Service) tick(ctx context.Context) error {
 
 // onDuty reports whether a round could lead to a move. It asks no other node, which keeps an idle mesh quiet.
 func (s *Service) onDuty() bool {
-	v := s.Proposer.State.View()
+	v := s.Proposer.View()
 	hasKubelet := func(n state.Node) bool { return n.Kubernetes != nil } // its pods are committed only from their first move on
 	return v.FeatureLevel() >= state.LevelPlacement && s.running.Load() == nil && s.mayAct() && (anyOptsIn(v) || slices.ContainsFunc(v.Nodes(), hasKubelet))
 }
 
 // mayAct is false during a drill, whose faults distort the measurements.
 func (s *Service) mayAct() bool {
-	return cluster.Coordinator(s.Proposer.State.View(), s.Readiness()) == s.Node && s.RunningDrill() == nil
+	return cluster.Coordinator(s.Proposer.View(), s.Readiness()) == s.Node && s.RunningDrill() == nil
 }
 
 func optsIn(v state.View, p state.Pod) bool { return v.Policy(p.Name).Rebalance }

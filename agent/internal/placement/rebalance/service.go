@@ -72,7 +72,7 @@ func (s *Service) ApplyRebalance(ctx context.Context, req *droverv1.RebalanceReq
 	if err := s.Proposer.Sync(ctx, what); err != nil {
 		return err
 	}
-	if r := s.Proposer.State.View().Gate(state.RecordRebalance{}); !r.OK {
+	if r := s.Proposer.View().Gate(state.RecordRebalance{}); !r.OK {
 		return api.Errorf(api.FailedPrecondition, "", "%s", r.Reason).WithCure(r.Cure)
 	}
 	var sending sync.Mutex
@@ -106,7 +106,7 @@ func (s *Service) CancelRebalance(ctx context.Context, _ *droverv1.CancelRebalan
 // coordinator returns a client of the coordinator, or nil if that is this node. A server forwards only to an earlier name, so no
 // request goes round in circles.
 func (s *Service) coordinator() (peer *api.Client, err error) {
-	switch node := cluster.Coordinator(s.Proposer.State.View(), s.Readiness()); node {
+	switch node := cluster.Coordinator(s.Proposer.View(), s.Readiness()); node {
 	case "":
 		err = api.Errorf(api.Unavailable, what, "no server answers").WithCure("see drover status")
 	case s.Node:

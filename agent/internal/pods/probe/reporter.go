@@ -48,7 +48,7 @@ func (r *Reporter) Report(ctx context.Context) {
 }
 
 func (r *Reporter) report(ctx context.Context) error {
-	v := r.Proposer.State.View()
+	v := r.Proposer.View()
 	if v.FeatureLevel() < state.LevelNetwork {
 		return nil
 	}

@@ -2,9 +2,12 @@ package control
 
 import (
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/failover/scrub"
 	"github.com/drover-mesh/drover/agent/internal/measure/usage"
+	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/placement/drain"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/internal/support"
 )
 
@@ -13,9 +16,9 @@ type Backend struct {
 	*Mesh
 	*Enrolment
 	*Nodes
-	*Pods
+	*podapi.Pods
 	*Containers
-	*Migrations
+	*moves.Migrations
 	*Checkpoints
 	*Images
 	*Volumes
@@ -29,4 +32,15 @@ type Backend struct {
 	*support.Collector
 }
 
-var _ api.Backend = Backend{}
+// [api.NewHandler] would leave out a service whose methods are incomplete.
+var _ interface {
+	api.Backend
+	api.Drills
+	api.History
+	api.Meter
+	api.Networks
+	api.Objects
+	api.SupportCollector
+	api.Upgrader
+	droverv1connect.TaintsHandler
+} = Backend{}

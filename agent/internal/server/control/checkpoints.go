@@ -14,10 +14,12 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/failover/checkpointer"
 	"github.com/drover-mesh/drover/agent/internal/failover/resume"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -27,11 +29,13 @@ type Checkpoints struct {
 	Checkpoints  *checkpoint.Store
 	Node         *node.Node
 	Images       *images.Fetcher
+	ImagePeers   images.Peers
 	Peers        *http.Client
-	Pods         *Pods
+	Pods         *podapi.Pods
 	Quota        *storage.Quota
 	Reader       *cluster.Reader
 	Resumer      *resume.Resumer
+	State        *offline.Mesh
 	Supervisor   *supervisor.Supervisor
 }
 
@@ -91,7 +95,7 @@ func (h *Checkpoints) RestoreCheckpoint(ctx context.Context, name, _ string) (ap
 	if err != nil {
 		return api.Pod{}, err
 	}
-	return h.Pods.describe(p), nil
+	return h.Pods.Describe(p), nil
 }
 
 // checkLevel refuses a checkpoint from a newer mesh if some agent of this one could not read its manifest.
@@ -101,11 +105,11 @@ func (h *Checkpoints) checkLevel(name string) error {
 	if err != nil {
 		return storage.CheckpointError(what, err)
 	}
-	m, err := parseManifest(c.Pod.Manifest)
+	m, err := podapi.ParseManifest(c.Pod.Manifest)
 	if err != nil {
 		return err
 	}
-	if r := h.Pods.State.View().Require(m.Requires()); !r.OK {
+	if r := h.State.View().Require(m.Requires()); !r.OK {
 		return api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
 	return nil
@@ -113,8 +117,8 @@ func (h *Checkpoints) checkLevel(name string) error {
 
 // SameSpec implements [resume.Pods].
 func (*Checkpoints) SameSpec(a, b []byte) bool {
-	first, firstErr := parseManifest(a)
-	second, secondErr := parseManifest(b)
+	first, firstErr := podapi.ParseManifest(a)
+	second, secondErr := podapi.ParseManifest(b)
 	return firstErr == nil && secondErr == nil && !first.NeedsRestart(second)
 }
 
@@ -129,7 +133,7 @@ func (h *Checkpoints) KillPod(ctx context.Context, p state.Pod) error {
 // fetchCheckpoint copies a checkpoint from another node.
 func (h *Checkpoints) fetchCheckpoint(ctx context.Context, name string) error {
 	what := "fetching checkpoint " + name
-	for _, node := range h.Images.Peers.Nodes() {
+	for _, node := range h.ImagePeers.Nodes() {
 		from := api.NewPeerClient(h.Peers, h.Node.Name, node)
 		all, err := from.ListCheckpoints(ctx, true)
 		if err != nil || !slices.ContainsFunc(all, func(c api.Checkpoint) bool { return c.Name == name }) {

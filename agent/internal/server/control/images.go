@@ -24,12 +24,13 @@ import (
 type Images struct {
 	Node   *node.Node
 	Images *images.Fetcher
+	Layers *volumes.Store
 	Quorum *quorum.Quorum
 }
 
 // LoadImage implements [api.Images].
 func (h *Images) LoadImage(ctx context.Context, o api.LoadImage, r io.Reader) ([]api.Image, error) {
-	loaded, err := h.Images.Store.Load(ctx, volumes.LoadOptions{Name: o.Name, Platform: o.Platform}, r)
+	loaded, err := h.Layers.Load(ctx, volumes.LoadOptions{Name: o.Name, Platform: o.Platform}, r)
 	if err != nil {
 		return nil, images.APIError(strings.TrimSpace("loading image "+o.Name), err)
 	}
@@ -38,7 +39,7 @@ func (h *Images) LoadImage(ctx context.Context, o api.LoadImage, r io.Reader) ([
 
 // ListImages implements [api.Images].
 func (h *Images) ListImages(_ context.Context, _ string) ([]api.Image, error) {
-	all, err := h.Images.Store.Images()
+	all, err := h.Layers.Images()
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +64,7 @@ func (h *Images) TagImage(_ context.Context, name, tag, _ string) (api.Image, er
 	if err != nil {
 		return api.Image{}, err
 	}
-	tagged, err := h.Images.Store.Tag(found[0], tag)
+	tagged, err := h.Layers.Tag(found[0], tag)
 	if err != nil {
 		return api.Image{}, images.APIError(what, err)
 	}
@@ -85,7 +86,7 @@ func (h *Images) RemoveImage(_ context.Context, name, _ string) (api.RemovedImag
 		return api.RemovedImage{}, api.Errorf(api.FailedPrecondition, what, "it has several names: %s", strings.Join(names, ", ")).
 			WithCure("remove it by each of its names")
 	}
-	freed, err := h.Images.Store.Remove(found[0].Name)
+	freed, err := h.Layers.Remove(found[0].Name)
 	var inUse *volumes.InUseError
 	if errors.As(err, &inUse) {
 		return api.RemovedImage{}, api.Errorf(api.FailedPrecondition, what, "it is used by %s", strings.Join(h.podsOf(inUse.Roots), ", ")).
@@ -158,7 +159,7 @@ func throttleProgress(progress func(api.LayerProgress)) func(volumes.Progress) {
 }
 
 func (h *Images) findImages(what, name string) ([]volumes.Image, error) {
-	found, err := h.Images.Store.Find(name)
+	found, err := h.Layers.Find(name)
 	if errors.Is(err, volumes.ErrNotFound) {
 		return nil, api.Errorf(api.NotFound, what, "%s does not have it", h.Node.Name).
 			WithCure(fmt.Sprintf("drover image ls --node %s shows what it has", h.Node.Name))

@@ -10,11 +10,15 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
+	"github.com/drover-mesh/drover/transport"
 )
 
 // Mesh serves the API for the status of the mesh, and key rotation.
@@ -23,20 +27,22 @@ type Mesh struct {
 	BGPSessions     func(context.Context) []api.BGPSession
 	ClockOffsets    func() map[string]time.Duration
 	Config          configs.Config
-	Migrations      *Migrations
+	Migrations      *moves.Migrations
 	NetworkProblems func() []string
 	Nodes           *Nodes
-	Pods            *Pods
+	Pods            *podapi.Pods
 	Quorum          *quorum.Quorum
 	Router          *routing.Router
 	RunningDrill    func() *api.RunningDrill
 	Started         time.Time
+	State           *offline.Mesh
+	Transport       *transport.Transport
 	Version         string
 }
 
 // GetStatus implements [api.Mesh].
 func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
-	v := h.Pods.State.View()
+	v := h.State.View()
 	nodes, err := h.Nodes.ListNodes(ctx)
 	if err != nil {
 		return api.Status{}, err
@@ -56,7 +62,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	if v.PodCIDR6().IsValid() {
 		s.PodCIDR6 = v.PodCIDR6().String()
 	}
-	id := h.Nodes.Transport.Identity()
+	id := h.Transport.Identity()
 	checkClocks(&s, h.ClockOffsets()) // first, because a wrong clock causes other problems
 	checkCertificate(&s, time.Now(), id.ValidFrom(), id.Expires)
 	for _, n := range nodes {
@@ -74,7 +80,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.PodsTotal++
 		if p.Node == h.Config.Node {
 			s.PodsHere++
-			switch d := h.Pods.describe(p); {
+			switch d := h.Pods.Describe(p); {
 			case d.Phase == api.PodFailed:
 				s.Problems = append(s.Problems, fmt.Sprintf("pod %s failed: %s", p.Name, d.Reason))
 			case slices.ContainsFunc(d.Containers, api.Container.BacksOff):
@@ -85,7 +91,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
-	if s.StateSaved = h.Pods.State.Saved(); !s.StateSaved.IsZero() {
+	if s.StateSaved = h.State.Saved(); !s.StateSaved.IsZero() {
 		s.FeatureLevel, s.UpgradeAvailable = uint32(v.FeatureLevel()), false
 		s.Problems = append(s.Problems, "this node has not reached a majority of the servers since it started: it runs the pods that no other node can have, "+
 			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST")+
@@ -94,7 +100,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Problems = append(s.Problems, "the mesh has no leader: pods keep running, but none can be started, moved or removed "+
 			"until a majority of the servers is reachable")
 	}
-	checkLease(&s, time.Duration(h.Config.Lease), h.Nodes.Transport.RTT)
+	checkLease(&s, time.Duration(h.Config.Lease), h.Transport.RTT)
 	s.Problems = slices.Concat(s.Problems, h.NetworkProblems(), cluster.Alarms(v.Nodes()...))
 	if v.Rotation(state.KeyCA).Busy() {
 		s.Problems = append(s.Problems, "no host can join until the CA is rotated: drover mesh rotate-ca --watch shows what that waits for")
@@ -107,7 +113,7 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 		s.Problems = append(s.Problems, q.Waiting)
 	}
 	for _, m := range v.OpenMigrations() {
-		s.Migrations = append(s.Migrations, h.Migrations.migration(m))
+		s.Migrations = append(s.Migrations, h.Migrations.DescribeMove(m))
 	}
 	return s, nil
 }

@@ -7,8 +7,11 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/placement/drain"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 	"github.com/drover-mesh/drover/transport"
@@ -19,19 +22,21 @@ type Nodes struct {
 	Drainer    *drain.Drainer
 	Node       *node.Node
 	Gossip     *gossip.Mesh
-	Migrations *Migrations
-	Pods       *Pods
+	Migrations *moves.Migrations
+	Pods       *podapi.Pods
 	Proposer   *cluster.Proposer
 	Quorum     *quorum.Quorum
 	Reachable  *cluster.Reachability
 	Reader     *cluster.Reader
 	Readiness  func() cluster.Readiness
+	Measurer   *cluster.Measurer
+	State      *offline.Mesh
 	Transport  *transport.Transport
 }
 
 // ListNodes implements [api.Nodes].
 func (h *Nodes) ListNodes(context.Context) ([]api.Node, error) {
-	v := h.Pods.State.View()
+	v := h.State.View()
 	allocated, states := v.Allocations(), h.nodeStates()
 	var out []api.Node
 	for _, n := range v.Nodes() {
@@ -99,7 +104,7 @@ func (h *Nodes) GetNode(ctx context.Context, name string) (api.NodeDetails, erro
 	for _, p := range v.Pods() {
 		if p.Node == name {
 			d.PodList = append(d.PodList, api.NodePod{
-				Name: p.Name, Phase: h.Pods.describe(p).Phase, Requested: api.Resources{CPUMilli: p.Needs.CPU, MemoryBytes: p.Needs.Memory},
+				Name: p.Name, Phase: h.Pods.Describe(p).Phase, Requested: api.Resources{CPUMilli: p.Needs.CPU, MemoryBytes: p.Needs.Memory},
 				Pinned: p.Needs.Pinned,
 			})
 		} else if p.DrainedFrom == name {
@@ -108,7 +113,7 @@ func (h *Nodes) GetNode(ctx context.Context, name string) (api.NodeDetails, erro
 	}
 	for _, m := range v.OpenMigrations() {
 		if m.Source == name || m.Target == name {
-			d.Moves = append(d.Moves, h.Migrations.migration(m))
+			d.Moves = append(d.Moves, h.Migrations.DescribeMove(m))
 		}
 	}
 	return d, nil
@@ -154,7 +159,7 @@ func (h *Nodes) Explain(ctx context.Context, name string, manifest []byte, to st
 		}
 		return h.explain(ctx, p, state.Request{Pod: &p, To: to})
 	}
-	m, err := parseManifest(manifest)
+	m, err := podapi.ParseManifest(manifest)
 	if err != nil {
 		return api.Explanation{}, err
 	}
@@ -173,12 +178,12 @@ func (h *Nodes) explain(ctx context.Context, p state.Pod, r state.Request) (api.
 	if err != nil {
 		return api.Explanation{}, err
 	}
-	r.Ready, r.Measured = h.Readiness(), h.Pods.Measurer.Fresh(ctx)
+	r.Ready, r.Measured = h.Readiness(), h.Measurer.Fresh(ctx)
 	d := state.Schedule(v, r)
 	if len(d.Nodes) == 0 {
 		return api.Explanation{}, cluster.Unschedulable(what, v, r, d)
 	}
 	x := cluster.Explanation(p, d)
-	x.Lost = h.Pods.outageReason(p)
+	x.Lost = h.Pods.OutageReason(p)
 	return x, nil
 }

@@ -66,53 +66,52 @@ type Sources struct {
 	Alive func(context.Context) error
 }
 
-// Service keeps and serves the metrics of one agent.
-type Service struct {
+// Counters count what happens. The components that report to them are built before the [Service] that reads those components.
+type Counters struct {
 	Moves     *Moves
 	Failovers *Failovers
+}
 
-	config   configs.Config
+// NewCounters returns counters at zero.
+func NewCounters() Counters { return Counters{Moves: newMoves(), Failovers: newFailovers()} }
+
+// Service keeps and serves the metrics of one agent.
+type Service struct {
+	Counters
+
 	log      *slog.Logger
 	handler  http.Handler
-	listener net.Listener          // nil if metrics.listen is off
-	labelled prometheus.Registerer // adds the labels node and site
+	listener net.Listener // nil if metrics.listen is off
 
-	// Set by Attach.
 	mesh   *meshCollector
 	pods   *podCollector
 	store  *storeCollector
 	health *health
 }
 
-// Open binds metrics.listen, if it is set. Call [Service.Attach] and [Service.Run] next, and finally [Service.Close].
-func Open(c configs.Config, version string, log *slog.Logger) (*Service, error) {
+// Open binds metrics.listen, if it is set. Call [Service.Run] next, and finally [Service.Close].
+func Open(c configs.Config, version string, counters Counters, from Sources, log *slog.Logger) (*Service, error) {
 	listener, err := listen(c.Metrics.Listen)
 	if err != nil {
 		return nil, err
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	alive := &health{node: c.Node, from: from}
 	s := &Service{
-		Moves: newMoves(), Failovers: newFailovers(), config: c, log: log, listener: listener,
-		labelled: prometheus.WrapRegistererWith(prometheus.Labels{"node": c.Node, "site": c.Site}, registry),
+		Counters: counters, log: log, listener: listener, health: alive,
+		mesh: &meshCollector{node: c.Node, from: from, health: alive}, pods: newPodCollector(c, from, log), store: newStoreCollector(c, from, log),
 		handler: promhttp.HandlerFor(registry, promhttp.HandlerOpts{
 			MaxRequestsInFlight: maxScrapes, Timeout: requestTimeout,
 			ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 			OfferedCompressions: []promhttp.Compression{promhttp.Identity, promhttp.Gzip},
 		}),
 	}
-	s.labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
-		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded)
+	labelled := prometheus.WrapRegistererWith(prometheus.Labels{"node": c.Node, "site": c.Site}, registry)
+	labelled.MustRegister(buildInfo(version), s.Moves.total, s.Moves.sent, s.Moves.downtime, s.Moves.duration, s.Moves.steps,
+		collector(s.Moves.collectRunning), s.Failovers.total, s.Failovers.stranded,
+		collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP))
 	return s, nil
-}
-
-// Attach adds the metrics that are read from the components. Call it once, before serving.
-func (s *Service) Attach(from Sources) {
-	s.health = &health{node: s.config.Node, from: from}
-	s.mesh = &meshCollector{node: s.config.Node, from: from, health: s.health}
-	s.pods = newPodCollector(s.config, from, s.log)
-	s.store = newStoreCollector(s.config, from, s.log)
-	s.labelled.MustRegister(collector(s.mesh.collect), collector(s.pods.collect), collector(s.store.collect), collector(from.collectBGP))
 }
 
 // Run takes samples, and serves metrics.listen, until ctx ends.

@@ -185,20 +185,20 @@ func TestConcurrentScrapesAreLimited(t *testing.T) {
 
 func TestListenErrorsSayWhatToDo(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
-	first, err := Open(testConfig(t, "127.0.0.1:0"), "v1", log)
+	first, err := Open(testConfig(t, "127.0.0.1:0"), "v1", NewCounters(), Sources{}, log)
 	require.NoError(t, err)
 	taken := testConfig(t, first.listener.Addr().String())
-	_, err = Open(taken, "v1", log)
+	_, err = Open(taken, "v1", NewCounters(), Sources{}, log)
 	require.ErrorContains(t, err, "serving metrics on "+taken.Metrics.Listen.String()+": the port is in use")
 	assert.Contains(t, api.AsError(err).Cure, "metrics.listen")
 
 	require.NoError(t, first.Close())
-	second, err := Open(taken, "v1", log)
+	second, err := Open(taken, "v1", NewCounters(), Sources{}, log)
 	require.NoError(t, err)
 	require.NoError(t, second.Close())
 
 	taken.Metrics.Listen = netip.AddrPort{}
-	off, err := Open(taken, "v1", log)
+	off, err := Open(taken, "v1", NewCounters(), Sources{}, log)
 	require.NoError(t, err)
 	assert.Nil(t, off.listener)
 }

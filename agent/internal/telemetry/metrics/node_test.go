@@ -58,13 +58,14 @@ func startNode(t *testing.T) *testNode {
 	require.NoError(t, transport.InitMesh(dir, "test", []string{"fra"}))
 	identity, err := transport.LoadIdentity(filepath.Join(dir, "fra"))
 	require.NoError(t, err)
-	s, err := Open(testConfig(t, "127.0.0.1:0"), "v1", slog.New(slog.NewTextHandler(failOnWarning{t}, &slog.HandlerOptions{Level: slog.LevelWarn})))
-	require.NoError(t, err)
 	n := &testNode{
-		Service: s, t: t, identity: identity, changed: make(chan struct{}), caughtUp: make(chan struct{}),
+		t: t, identity: identity, changed: make(chan struct{}), caughtUp: make(chan struct{}),
 		machine: agenttest.ThreeNodes(t, "redis").Machine, status: quorum.Status{Leader: "ams", Term: 3, Voters: []string{"ams", "fra", "nyc"}},
 	}
-	s.Attach(Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, BGP: n, CaughtUp: n.caughtUp, Alive: n.alive})
+	from := Sources{Quorum: n, Gossip: n, Transport: n, Router: n, Pods: n, Fence: n, Store: n, BGP: n, CaughtUp: n.caughtUp, Alive: n.alive}
+	s, err := Open(testConfig(t, "127.0.0.1:0"), "v1", NewCounters(), from, slog.New(slog.NewTextHandler(failOnWarning{t}, &slog.HandlerOptions{Level: slog.LevelWarn})))
+	require.NoError(t, err)
+	n.Service = s
 	ended := make(chan error)
 	go func() { ended <- s.Run(t.Context()) }()
 	t.Cleanup(func() { assert.NoError(t, <-ended) })

@@ -20,6 +20,7 @@ import (
 	"github.com/drover-mesh/drover/agent/checkpoint"
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/agenttest/nodetest"
+	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
 	"github.com/drover-mesh/drover/agent/migrate"
 	"github.com/drover-mesh/drover/state"
@@ -95,7 +96,9 @@ func TestApplyStopsAtDiskLimit(t *testing.T) {
 }
 
 // syncer returns a node's file syncer. It has no freezer, so it can pack only frozen pods.
-func syncer(n *nodetest.Node) *Syncer { return &Syncer{Driver: n.Driver, Quota: n.Quota, Log: n.Log} }
+func syncer(n *nodetest.Node) *Syncer {
+	return &Syncer{Finder: new(fileid.Finder), Driver: n.Driver, Quota: n.Quota, Log: n.Log}
+}
 
 func TestPackToFileKeepsReserveFree(t *testing.T) {
 	dir := t.TempDir()

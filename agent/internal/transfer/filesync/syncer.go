@@ -27,7 +27,7 @@ type Syncer struct {
 	Freezer *freeze.Freezer
 	Quota   *storage.Quota
 	Log     *slog.Logger
-	Finder  fileid.Finder `exhaustruct:"optional"` // needs no wiring: it is a cache that starts empty
+	Finder  *fileid.Finder
 
 	searches sync.Map // by pod uid; see ShareSearch
 }

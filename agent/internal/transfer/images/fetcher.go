@@ -23,21 +23,23 @@ const (
 
 // Fetcher adds images to this node's store, from other nodes or from registries.
 type Fetcher struct {
-	node       string
-	Store      *volumes.Store
-	Peers      Peers
-	registries configs.Registries
-	log        *slog.Logger
-	// PullSecrets returns a pod's image pull secrets, each as Docker's config.json. It may be nil.
-	PullSecrets func(ctx context.Context, manifest []byte) ([][]byte, error)
+	node        string
+	Store       *volumes.Store
+	Peers       Peers
+	registries  configs.Registries
+	log         *slog.Logger
+	pullSecrets PullSecrets // may be nil
 
 	mu         sync.Mutex
 	inProgress map[string]chan struct{} // by image name; closed when the fetch ends
 }
 
+// PullSecrets returns a pod's image pull secrets, each as Docker's config.json.
+type PullSecrets func(ctx context.Context, manifest []byte) ([][]byte, error)
+
 // NewFetcher returns the fetcher of the named node.
-func NewFetcher(node string, store *volumes.Store, peers Peers, registries configs.Registries, log *slog.Logger) *Fetcher {
-	return &Fetcher{node: node, Store: store, Peers: peers, registries: registries, log: log, inProgress: map[string]chan struct{}{}}
+func NewFetcher(node string, store *volumes.Store, peers Peers, secrets PullSecrets, registries configs.Registries, log *slog.Logger) *Fetcher {
+	return &Fetcher{node: node, Store: store, Peers: peers, pullSecrets: secrets, registries: registries, log: log, inProgress: map[string]chan struct{}{}}
 }
 
 // Ensure returns an image, and fetches it if necessary. It tries the local store, then other nodes, then the registry with this

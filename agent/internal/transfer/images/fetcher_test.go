@@ -26,7 +26,7 @@ func newTestFetcher(t *testing.T, s *agenttest.Registry, peers Peers) *Fetcher {
 	if s != nil {
 		registries.Insecure = []string{s.Host()}
 	}
-	return NewFetcher("ams", agenttest.NewLayerStore(t), peers, registries, slog.New(slog.DiscardHandler))
+	return NewFetcher("ams", agenttest.NewLayerStore(t), peers, nil, registries, slog.New(slog.DiscardHandler))
 }
 
 func TestLocalImageIsNotFetched(t *testing.T) {
@@ -179,7 +179,7 @@ func TestImageForOtherPlatformIsRefused(t *testing.T) {
 	s := agenttest.NewRegistry(t)
 	s.Push(t, "tool:1", "s390x", 1)
 	peers := &agenttest.Peers{Names: []string{"fra"}, Stores: map[string]*volumes.Store{"fra": agenttest.NewLayerStore(t)}}
-	_, err := NewFetcher("fra", peers.Stores["fra"], &agenttest.Peers{}, configs.Registries{Insecure: []string{s.Host()}}, slog.New(slog.DiscardHandler)).
+	_, err := NewFetcher("fra", peers.Stores["fra"], &agenttest.Peers{}, nil, configs.Registries{Insecure: []string{s.Host()}}, slog.New(slog.DiscardHandler)).
 		tryPull(t.Context(), PullRequest{Name: parseName(t, s.Host()+"/tool:1"), Platform: "linux/s390x"})
 	require.NoError(t, err, "it may be pulled for other nodes")
 	_, err = newTestFetcher(t, s, peers).Ensure(t.Context(), s.Host()+"/tool:1", "", nil)

@@ -33,8 +33,8 @@ func (f *Fetcher) credentials(ctx context.Context, p PullRequest) (registry.Cred
 	if p.Credentials != nil {
 		return *p.Credentials, nil
 	}
-	if p.pod != nil && f.PullSecrets != nil {
-		configs, err := f.PullSecrets(ctx, p.pod)
+	if p.pod != nil && f.pullSecrets != nil {
+		configs, err := f.pullSecrets(ctx, p.pod)
 		if err != nil {
 			return registry.Credentials{}, err
 		}

@@ -26,7 +26,7 @@ func TestAPullSecretOpensAPrivateRegistry(t *testing.T) {
 	defer private.Close()
 	f := newTestFetcher(t, private, &agenttest.Peers{})
 	pull := func(password string) error {
-		f.PullSecrets = func(context.Context, []byte) ([][]byte, error) {
+		f.pullSecrets = func(context.Context, []byte) ([][]byte, error) {
 			return [][]byte{
 				[]byte(`{"credsStore":"never-run","auths":{"other.invalid":{"username":"u","password":"right"}}}`),
 				[]byte(`{"auths":{"` + private.Host() + `":{"username":"u","password":"` + password + `"}}}`),

@@ -21,7 +21,7 @@ func (r *Rotator) GetRotations(ctx context.Context, _ *droverv1.GetRotationsRequ
 	if err := r.Proposer.Sync(ctx, "listing rotations"); err != nil {
 		return nil, err
 	}
-	v, list := r.Proposer.State.View(), &droverv1.RotationList{}
+	v, list := r.Proposer.View(), &droverv1.RotationList{}
 	for _, p := range state.KeyPurposes() {
 		if rotation := v.Rotation(p); rotation.Busy() {
 			phase := cmp.Or(string(rotation.Phase), "pending")

@@ -38,7 +38,7 @@ func (r *Rotator) runCatchUp(ctx context.Context) {
 func (r *Rotator) seesMajority() bool {
 	servers, notReady, live := r.Servers.List(), r.Readiness(), 0
 	if len(servers) == 0 { // a new node, or a mesh below the feature level for rotation
-		servers = places(r.Proposer.State.View(), func(n state.Node) bool { return n.Server })
+		servers = places(r.Proposer.View(), func(n state.Node) bool { return n.Server })
 	}
 	for _, s := range servers {
 		if notReady(s.Node) == "" {

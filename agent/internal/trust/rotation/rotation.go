@@ -58,9 +58,9 @@ func (r *Rotator) Run(ctx context.Context, caughtUp <-chan struct{}) {
 	case <-ctx.Done():
 	}
 	warn := rate.Sometimes{Interval: time.Minute}
-	for changed := r.Proposer.State.Watch(ctx); ctx.Err() == nil; {
+	for changed := r.Proposer.Watch(ctx); ctx.Err() == nil; {
 		err, wait := r.reconcile(ctx), idleEvery
-		busy := func(p state.KeyPurpose) bool { return r.Proposer.State.View().Rotation(p).Busy() }
+		busy := func(p state.KeyPurpose) bool { return r.Proposer.View().Rotation(p).Busy() }
 		if err != nil || slices.ContainsFunc(state.KeyPurposes(), busy) {
 			wait = retryEvery
 		}
@@ -83,7 +83,7 @@ func (r *Rotator) commit(ctx context.Context, c state.Command) error {
 func (r *Rotator) reconcile(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	mesh, id := r.Proposer.State, r.Transport.Identity()
+	mesh, id := r.Proposer, r.Transport.Identity()
 	v := mesh.View()
 	if _, member := v.Node(id.Node); !member || !v.Gate(state.ReportKeys{}).OK {
 		return nil
@@ -98,7 +98,7 @@ func (r *Rotator) reconcile(ctx context.Context) error {
 		if !needs(v, id.Node, p) || !v.Rotation(p).Busy() && r.has(v, p) {
 			continue
 		}
-		if err := mesh.Sync(ctx); err != nil { // an old view would drop newer keys
+		if err := mesh.Sync(ctx, "reading the rotation"); err != nil { // an old view would drop newer keys
 			return err
 		}
 		v = mesh.View()

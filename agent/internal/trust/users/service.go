@@ -49,7 +49,7 @@ func (s *Service) CreateUser(ctx context.Context, req *droverv1.CreateUserReques
 	if err := s.Proposer.Change(ctx, what, state.CreateUser{User: u}); err != nil {
 		return nil, err
 	}
-	v := s.Proposer.State.View()
+	v := s.Proposer.View()
 	u, _ = v.User(u.ID)
 	resp := &droverv1.CreateUserResponse{
 		User:        describe(v, u),
@@ -79,7 +79,7 @@ func (s *Service) RevokeUser(ctx context.Context, req *droverv1.RevokeUserReques
 	if err := s.Proposer.Sync(ctx, what); err != nil {
 		return nil, err
 	}
-	before := s.Proposer.State.View()
+	before := s.Proposer.View()
 	named := func(u state.User) bool { return u.Name == req.GetName() || u.ID == req.GetName() }
 	if !slices.ContainsFunc(before.Users(), named) {
 		return nil, api.Errorf(api.NotFound, what, "the mesh has no user %.64q", req.GetName()).WithCure("drover user ls shows the users")
@@ -92,7 +92,7 @@ func (s *Service) RevokeUser(ctx context.Context, req *droverv1.RevokeUserReques
 	if err := s.Proposer.Change(ctx, what, state.RevokeUser{User: req.GetName(), Reason: reason}); err != nil {
 		return nil, err
 	}
-	return list(s.Proposer.State.View(), func(u state.User) bool {
+	return list(s.Proposer.View(), func(u state.User) bool {
 		was, _ := before.User(u.ID)
 		return u.Revoked != "" && (named(u) || was.Revoked == "")
 	}), nil

@@ -1,4 +1,4 @@
-package control
+package moves
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/drover-mesh/drover/agent/api"
-	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/moves/migration"
 	"github.com/drover-mesh/drover/agent/internal/moves/restart"
@@ -15,6 +14,12 @@ import (
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/state/quorum"
 )
+
+// drillMover moves a kubelet's pod for a drill.
+type drillMover interface {
+	Migrate(ctx context.Context, p state.Pod, to string, o api.MoveOptions, progress api.Progress) (api.Report, error)
+	Preflight(ctx context.Context, p state.Pod, to string, o api.MoveOptions) (api.Preflight, error)
+}
 
 // Migrations serves the API for moves.
 type Migrations struct {
@@ -27,7 +32,7 @@ type Migrations struct {
 	Measurer  *cluster.Measurer
 	Restarts  *restart.Mover
 	// Kubernetes is set on a Kubernetes node that allows drills.
-	Kubernetes *mover.DrillMoves
+	Kubernetes drillMover
 }
 
 // Migrate implements [api.Migrations].
@@ -129,7 +134,7 @@ func (h *Migrations) CancelMigration(ctx context.Context, name string) (api.Migr
 	if err != nil {
 		return api.Migration{}, err
 	}
-	return h.migration(m), nil
+	return h.DescribeMove(m), nil
 }
 
 // ListMigrations implements [api.Migrations].
@@ -140,7 +145,7 @@ func (h *Migrations) ListMigrations(ctx context.Context) ([]api.Migration, error
 	}
 	var out []api.Migration
 	for _, m := range v.Migrations() {
-		out = append(out, h.migration(m))
+		out = append(out, h.DescribeMove(m))
 	}
 	return out, nil
 }
@@ -156,11 +161,11 @@ func (h *Migrations) GetMigration(ctx context.Context, id string) (api.Migration
 	if !ok {
 		return api.Migration{}, api.Errorf(api.NotFound, what, "the mesh has no migration with that id")
 	}
-	return h.migration(m), nil
+	return h.DescribeMove(m), nil
 }
 
-// migration converts the record of a move to its API form.
-func (h *Migrations) migration(m state.Migration) api.Migration {
+// DescribeMove converts the record of a move to its API form.
+func (h *Migrations) DescribeMove(m state.Migration) api.Migration {
 	out := api.Migration{
 		ID: m.ID, Pod: m.Pod, From: m.Source, To: m.Target, Epoch: m.Epoch, Phase: api.MigrationPhase(strings.ToLower(string(m.Phase))),
 		Reason: m.Reason, Step: h.Moves.Step(m.ID), Warnings: api.Warnings(m.Warnings), Group: m.Group,

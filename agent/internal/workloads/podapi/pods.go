@@ -1,4 +1,5 @@
-package control
+// Package podapi answers the requests to run, list, stop and remove pods.
+package podapi
 
 import (
 	"cmp"
@@ -42,7 +43,7 @@ type Pods struct {
 
 // PlacePod implements [api.Backend].
 func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (string, error) {
-	m, err := parseManifest(manifest)
+	m, err := ParseManifest(manifest)
 	if err != nil {
 		return "", err
 	}
@@ -74,8 +75,8 @@ func (h *Pods) PlacePod(ctx context.Context, manifest []byte, node string) (stri
 	return d.Node, nil
 }
 
-// parseManifest parses a manifest. Its error names each invalid field.
-func parseManifest(manifest []byte) (*pod.Manifest, error) {
+// ParseManifest parses a manifest. Its error names each invalid field.
+func ParseManifest(manifest []byte) (*pod.Manifest, error) {
 	m, err := pod.ParseManifest(manifest)
 	var invalid *pod.ManifestError
 	if errors.As(err, &invalid) {
@@ -100,7 +101,7 @@ func parseManifest(manifest []byte) (*pod.Manifest, error) {
 
 // ManifestJSON returns a pod's manifest as [Pods.RunPod] would commit it.
 func ManifestJSON(manifest []byte) ([]byte, error) {
-	m, err := parseManifest(manifest)
+	m, err := ParseManifest(manifest)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +110,7 @@ func ManifestJSON(manifest []byte) ([]byte, error) {
 
 // RunPod implements [api.Pods].
 func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, error) {
-	m, err := parseManifest(manifest)
+	m, err := ParseManifest(manifest)
 	if err != nil {
 		return api.Pod{}, err
 	}
@@ -117,7 +118,7 @@ func (h *Pods) RunPod(ctx context.Context, manifest []byte, _ string) (api.Pod, 
 	if err != nil {
 		return api.Pod{}, err
 	}
-	return h.describe(p), nil
+	return h.Describe(p), nil
 }
 
 // ListPods implements [api.Pods].
@@ -129,7 +130,7 @@ func (h *Pods) ListPods(ctx context.Context, local bool) ([]api.Pod, error) {
 	var all []api.Pod
 	for _, p := range v.Pods() {
 		if !local || p.Node == h.Node.Name {
-			all = append(all, h.describe(p))
+			all = append(all, h.Describe(p))
 		}
 	}
 	return all, nil
@@ -141,7 +142,7 @@ func (h *Pods) GetPod(ctx context.Context, name string) (api.Pod, error) {
 	if err != nil {
 		return api.Pod{}, err
 	}
-	out := h.describe(p)
+	out := h.Describe(p)
 	out.Manifest = p.Manifest
 	if p.Node != h.Node.Name { // shown if the owner does not respond, which gossip may not have noticed yet
 		out.Reason = h.forecast(p, h.Readiness())
@@ -171,7 +172,7 @@ func (h *Pods) ReplicatePod(ctx context.Context, name string, s *api.Standby) (a
 	if !r.OK {
 		return api.Pod{}, api.Errorf(api.FailedPrecondition, what, "%s", r.Reason).WithCure(r.Cure)
 	}
-	return h.describe(*r.Pod), nil
+	return h.Describe(*r.Pod), nil
 }
 
 // RemovePod implements [api.Pods].

@@ -1,4 +1,4 @@
-package control
+package podapi
 
 import (
 	"testing"
@@ -16,7 +16,7 @@ func TestInvalidManifestFieldsAreCounted(t *testing.T) {
 		{"restartPolicy: Sometimes", "1 field is invalid", []string{"spec.restartPolicy"}},
 		{"restartPolicy: Sometimes, hostNetwork: true", "2 fields are invalid", []string{"spec.restartPolicy", "spec.hostNetwork"}},
 	} {
-		_, err := parseManifest([]byte(`{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: web, image: web}], ` +
+		_, err := ParseManifest([]byte(`{apiVersion: v1, kind: Pod, metadata: {name: web}, spec: {containers: [{name: web, image: web}], ` +
 			c.spec + `}}`))
 		require.Error(t, err)
 		e := api.AsError(err)

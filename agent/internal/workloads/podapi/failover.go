@@ -1,4 +1,4 @@
-package control
+package podapi
 
 import (
 	"fmt"
@@ -33,8 +33,8 @@ func standbyOf(s *state.Standby) *api.Standby {
 	}
 }
 
-// outageReason describes what will happen to a pod whose node is unreachable. It returns "" if the node is reachable.
-func (h *Pods) outageReason(p state.Pod) string {
+// OutageReason describes what will happen to a pod whose node is unreachable. It returns "" if the node is reachable.
+func (h *Pods) OutageReason(p state.Pod) string {
 	ready := h.Readiness()
 	if p.Node == "" || ready(p.Node) == "" {
 		return ""

@@ -1,4 +1,4 @@
-package control
+package podapi
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// describe returns what this node knows about a pod.
-func (h *Pods) describe(p state.Pod) api.Pod {
+// Describe returns what this node knows about a pod.
+func (h *Pods) Describe(p state.Pod) api.Pod {
 	out := api.Pod{
 		Name: p.Name, UID: p.UID, Address: p.Addr.String(), Addresses: addressesOf(p), Node: p.Node,
 		Epoch: p.Epoch, Migration: p.Migration, Created: p.Created, Phase: api.PodUnknown,
@@ -48,7 +48,7 @@ func (h *Pods) describe(p state.Pod) api.Pod {
 		out.Containers = append(out.Containers, describeContainer(c, known[c.Name]))
 	}
 	if !here {
-		out.Reason = h.outageReason(p)
+		out.Reason = h.OutageReason(p)
 		return out
 	}
 	if why := h.State.Waits(p); why != "" && !p.Stopped && !h.Runtime.Ready(p.UID) {
@@ -111,7 +111,7 @@ func (h *Pods) describeKubernetes(p state.Pod, out api.Pod) api.Pod {
 	}
 	switch {
 	case p.Node != h.Node.Name:
-		out.Reason = h.outageReason(p)
+		out.Reason = h.OutageReason(p)
 	case p.Migration != "":
 		out.Phase = api.PodMigrating
 	default:

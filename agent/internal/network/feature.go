@@ -1,0 +1,69 @@
+package network
+
+import (
+	"context"
+
+	"github.com/drover-mesh/drover/agent/internal/mesh"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/network/bgp"
+	"github.com/drover-mesh/drover/agent/internal/network/flows"
+	"github.com/drover-mesh/drover/agent/internal/network/neighbor"
+	"github.com/drover-mesh/drover/agent/internal/network/routing"
+	"github.com/drover-mesh/drover/agent/internal/node/feature"
+	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
+)
+
+// Feature holds what later features use.
+type Feature struct {
+	feature.Work
+	Router  *routing.Router
+	Packets *routing.Buffer
+	Flows   *flows.Carrier
+	BGP     *bgp.Speaker
+	// Problems says which of Services, names and policies this node could not set up, and why.
+	Problems func() []string
+	Close    func() error
+}
+
+// Host is what the network needs of the host and its pods.
+type Host struct {
+	Devices *routing.Devices
+	Present func(uid string) bool                      // whether a host pod was created since the last boot
+	Sandbox func(uid string) (netns string, err error) // see [routing.Hooks]
+}
+
+// New builds the router and what a node offers on top of its routes. It changes nothing on the host.
+func New(env feature.Env, host Host, m mesh.Feature) (f Feature, err error) {
+	tracked, err := conntrack.Open(0)
+	if err != nil {
+		return f, err
+	}
+	self, s := env.Node.Name, newStack(env, m)
+	f.Problems, f.Close = s.allProblems, tracked.Close
+	f.Router = routing.NewRouter(host.Devices, routing.Hooks{Sandbox: host.Sandbox, BeforePod: s.beforePod, AfterFlush: s.restoreTables})
+	f.Packets = &routing.Buffer{Node: env.Node, Driver: env.Driver, Router: f.Router, Tasks: env.Tasks, Transport: m.Transport, Log: env.Log}
+	f.Flows = &flows.Carrier{Node: self, Router: f.Router, State: m.LastKnown, Table: tracked}
+	announced := offline.Announced{Mesh: m.LastKnown, Present: host.Present}
+	f.BGP = bgp.New(bgp.Config{
+		BGP: env.Config.BGP, Node: self, RouterID: env.Config.Address.Addr(), ServesServices: s.servesServices.Load, State: announced, Log: env.LogFor("bgp"),
+	})
+	proxy := &neighbor.Proxy{
+		Node: self, Interface: env.Config.Neighbors.Interface, LoadBalancerNodes: env.Config.Neighbors.LoadBalancerNodes,
+		Members: m.Gossip.Members, ServesServices: s.servesServices.Load, State: announced, Log: env.LogFor("neighbor"),
+	}
+
+	f.WithState.Run(s.loops...)
+	f.WithState.Run(f.BGP.Run, proxy.Run, f.Flows.Cleaner(env.Log).Run, func(ctx context.Context) { f.Router.Run(ctx, self, m.LastKnown, env.Log) })
+	if !env.Kubernetes {
+		f.WithState.Run(f.Flows.Sweeper(env.Log).Run)
+	}
+	f.CaughtUp.First(func(ctx context.Context) { // before the moves of the previous agent are finished
+		if err := f.Router.Apply(ctx, self, m.Quorum.View()); err != nil {
+			env.Log.Error("setting routes", "err", err)
+		}
+	})
+	if host.Devices.Tunnels != nil {
+		f.CaughtUp.Run(func(ctx context.Context) { f.Router.AdvertiseTunnels(ctx, m.Self(), m.Proposer) })
+	}
+	return f, nil
+}

@@ -1,0 +1,55 @@
+package pods
+
+import (
+	"context"
+
+	"github.com/drover-mesh/drover/agent/internal/custody"
+	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/mesh"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/network"
+	"github.com/drover-mesh/drover/agent/internal/node/feature"
+	"github.com/drover-mesh/drover/agent/internal/pipeline"
+	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"
+	"github.com/drover-mesh/drover/agent/internal/transfer"
+	"github.com/drover-mesh/drover/agent/internal/trust"
+	"github.com/drover-mesh/drover/agent/pod"
+)
+
+// Feature holds what later features use.
+type Feature struct {
+	feature.Work
+	Driver     *host.Driver
+	Runtime    *pod.Runtime
+	Probes     *probe.Manager
+	Supervisor *supervisor.Supervisor
+}
+
+// New builds the supervisor and the probes. On a Kubernetes node they have no pods, and no loops.
+func New(
+	env feature.Env, runtime *pod.Runtime, driver *host.Driver,
+	m mesh.Feature, keys trust.Feature, carry transfer.Feature, net network.Feature, keep custody.Feature, ends pipeline.Feature,
+) (f Feature) {
+	f.Driver, f.Runtime = driver, runtime
+	f.Probes = &probe.Manager{Runtime: runtime, State: m.LastKnown, Owner: keep.Owner, Router: net.Router, Events: env.Events, Log: env.Log}
+	f.Supervisor = &supervisor.Supervisor{
+		Node: env.Node, Driver: driver, Runtime: runtime, State: m.LastKnown, Fence: keep.Fence, Images: carry.Images, Owner: keep.Owner, Proposer: m.Proposer,
+		Router: net.Router, Secrets: keys.Secrets, Stored: m.Records, Teardown: keep.Teardown, Events: env.Events, Log: env.Log,
+	}
+	if env.Kubernetes {
+		return f
+	}
+
+	f.WithState.Run(f.Probes.Run,
+		func(ctx context.Context) { f.Supervisor.Run(ctx, ends.Arrivals.Held) },
+		func(ctx context.Context) { f.Supervisor.RunInputs(ctx, ends.Arrivals.Held) })
+	f.CaughtUp.Run(func(ctx context.Context) {
+		records := offline.Keeper{
+			Node: env.Node.Name, Records: m.Records, State: m.Quorum, Inputs: runtime.Inputs, Log: env.Log,
+			StoreSecrets: !env.Config.Offline.NoSecrets && !m.Self().Enrols, // with the CA key it can decrypt them itself
+		}
+		records.Run(ctx)
+	})
+	return f
+}

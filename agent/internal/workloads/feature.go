@@ -1,0 +1,47 @@
+package workloads
+
+import (
+	"github.com/drover-mesh/drover/agent/internal/custody"
+	"github.com/drover-mesh/drover/agent/internal/failover"
+	"github.com/drover-mesh/drover/agent/internal/measure"
+	"github.com/drover-mesh/drover/agent/internal/mesh"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
+	"github.com/drover-mesh/drover/agent/internal/node/feature"
+	"github.com/drover-mesh/drover/agent/internal/pods"
+	"github.com/drover-mesh/drover/agent/internal/pods/probe"
+	"github.com/drover-mesh/drover/agent/internal/trust"
+	"github.com/drover-mesh/drover/agent/internal/workloads/objects"
+	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
+)
+
+// Feature holds what later features use.
+type Feature struct {
+	feature.Work
+	Pods    *podapi.Pods
+	Objects *objects.Service
+}
+
+// New builds the API for pods and objects, and the leader's controllers.
+func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.Feature, keep custody.Feature, local pods.Feature, saved failover.Feature) (f Feature) {
+	self := env.Node.Name
+	f.Objects = &objects.Service{State: m.LastKnown, Proposer: m.Proposer, Reader: m.Reader, Seal: keys.Secrets.Seal}
+	f.Pods = &podapi.Pods{
+		Node: env.Node, Runtime: local.Runtime, Fence: keep.Fence, Owner: keep.Owner, Probes: local.Probes, Proposer: m.Proposer, State: m.LastKnown, Reader: m.Reader,
+		Readiness: m.Readiness, Measurer: measured.Measurer, Recovery: saved.Recovery, Standbys: saved.Standbys, Supervisor: local.Supervisor, Teardown: keep.Teardown,
+	}
+	nodes := Peers{Node: self, Client: m.Peers, PlaceHere: local.Supervisor.Place, ListHere: f.Pods.ListPods}
+	controller := &Controller{
+		Node: self, State: m.Quorum, Nodes: nodes, Readiness: m.Readiness, Measurer: measured.Measurer, Events: env.Events, Log: env.LogFor("workloads"),
+	}
+
+	f.PeerAPI = []feature.Route{nodes.Handler}
+	f.CaughtUp.Run(controller.Run)
+	if !env.Kubernetes {
+		proposer := &cluster.Proposer{State: offline.Local{Mesh: m.LastKnown}, Log: env.Log}
+		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Log: env.Log}
+		f.WithState.First(readiness.Report)
+		f.WithState.Run(readiness.Run)
+	}
+	return f
+}
