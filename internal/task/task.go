@@ -1,4 +1,4 @@
-// Package task runs and paces the agent's background work.
+// Package task runs and paces background work: loops, retries, requests to many nodes, and HTTP servers.
 package task
 
 import (
@@ -25,13 +25,31 @@ func (g *Group) Go(task func(ctx context.Context)) { g.tasks.Go(func() { task(g.
 // Wait returns when all tasks have ended.
 func (g *Group) Wait() { g.tasks.Wait() }
 
-// Sleep waits for d. It returns false if ctx ends first.
-func Sleep(ctx context.Context, d time.Duration) bool {
+// Sleep waits for d. It returns false if ctx has ended.
+func Sleep(ctx context.Context, d time.Duration) bool { return Pause(ctx, d) == nil }
+
+// Pause waits for d, or returns why ctx has ended.
+func Pause(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
-		return false
 	case <-time.After(d):
-		return true
+	}
+	return context.Cause(ctx)
+}
+
+// Poll calls try until it succeeds or ctx ends. It prefers the error of an attempt that ctx did not cut short.
+func Poll(ctx context.Context, every time.Duration, try func(context.Context) error) (last error) {
+	for {
+		err := try(ctx)
+		if err == nil {
+			return nil
+		}
+		if last == nil || ctx.Err() == nil {
+			last = err
+		}
+		if !Sleep(ctx, every) {
+			return last
+		}
 	}
 }
 
