@@ -5,10 +5,11 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // forwardedHeader names the node that forwarded a request, so that none goes round in circles.
@@ -100,15 +101,16 @@ func ofPeers[T any](ctx context.Context, h *handler, ask func(ctx context.Contex
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerPatience)
-	defer cancel()
-	said := make([][]T, len(nodes))
-	var asked sync.WaitGroup
-	for i, n := range nodes {
-		if n.Name != h.config.Node && n.State == NodeAlive {
-			asked.Go(func() { said[i], _ = ask(ctx, h.peer(n.Name)) })
-		}
-	}
-	asked.Wait()
+	others := slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.Name == h.config.Node || n.State != NodeAlive })
+	said := task.AskAll(ctx, namesOf(others), task.Bounds{Timeout: peerPatience}, func(ctx context.Context, node string) ([]T, error) {
+		return ask(ctx, h.peer(node))
+	}).Values()
 	return slices.Concat(said...), nil
+}
+
+func namesOf(nodes []Node) (names []string) {
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	return names
 }

@@ -3,10 +3,12 @@ package api
 import (
 	"context"
 	"fmt"
-	"sync"
+	"maps"
+	"slices"
 	"time"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 type podsHandler struct{ *handler }
@@ -67,23 +69,19 @@ func (h podsHandler) askOwners(ctx context.Context, pods []Pod) {
 			delete(byNode, n.Name)
 		}
 	}
-	var asked sync.WaitGroup
-	for node, theirs := range byNode {
-		asked.Go(func() {
-			said, err := h.peer(node).ListPods(ctx, true)
-			for _, pod := range theirs {
-				if err != nil {
-					pod.Phase, pod.Reason = PodUnknown, sentences(node+" does not answer", pod.Reason)
-				}
-				for _, s := range said {
-					if s.UID == pod.UID && s.Node == node {
-						*pod = s
-					}
+	list := func(ctx context.Context, node string) ([]Pod, error) { return h.peer(node).ListPods(ctx, true) }
+	for _, a := range task.AskAll(ctx, slices.Collect(maps.Keys(byNode)), task.Bounds{Timeout: peerPatience}, list) {
+		for _, pod := range byNode[a.Node] {
+			if a.Err != nil {
+				pod.Phase, pod.Reason = PodUnknown, sentences(a.Node+" does not answer", pod.Reason)
+			}
+			for _, s := range a.Value {
+				if s.UID == pod.UID && s.Node == a.Node {
+					*pod = s
 				}
 			}
-		})
+		}
 	}
-	asked.Wait()
 }
 
 // sentences puts what is said of a pod together.

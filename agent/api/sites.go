@@ -9,6 +9,7 @@ import (
 	"time"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -37,20 +38,20 @@ func (h *sitesHandler) RoundTrips(ctx context.Context, _ *droverv1.RoundTripsReq
 	if err != nil {
 		return nil, err
 	}
-	// A caller that leaves must not put a partial result in the cache.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), peerPatience)
-	defer cancel()
 	asked := onePerSite(nodes, h.config.Node)
-	views := make([][]Node, len(asked))
-	var asking sync.WaitGroup
-	for i, n := range asked {
-		if n.Name == h.config.Node {
-			views[i] = nodes
-		} else if h.config.Peers != nil {
-			asking.Go(func() { views[i], _ = h.peer(n.Name).ListNodes(ctx) }) // the other sites have measured a silent one
+	list := func(ctx context.Context, node string) ([]Node, error) {
+		if node == h.config.Node {
+			return nodes, nil
+		} else if h.config.Peers == nil {
+			return nil, nil
 		}
+		return h.peer(node).ListNodes(ctx)
 	}
-	asking.Wait()
+	var views [][]Node
+	// A caller that leaves must not put a partial result in the cache.
+	for _, a := range task.AskAll(context.WithoutCancel(ctx), namesOf(asked), task.Bounds{Timeout: peerPatience}, list) {
+		views = append(views, a.Value) // the other sites have measured a silent one
+	}
 	h.cached, h.expires = shortestRoundTrips(asked, views), time.Now().Add(roundTripsTTL)
 	return h.cached, nil
 }

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"golang.org/x/sync/errgroup"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Meter measures the CPU and memory that pods and nodes use. [NewHandler] serves it if the [Backend] implements it. A Backend
@@ -112,35 +112,21 @@ func (h *handler) nodesNamed(ctx context.Context, name string) ([]Node, error) {
 func measureAll[T interface{ GetName() string }](
 	ctx context.Context, h usageHandler, nodes []Node, measure func(context.Context, Meter) ([]T, error),
 ) (all []T, missing []*droverv1.MissingNode) {
-	results, errs := make([][]T, len(nodes)), make([]error, len(nodes))
-	var asking errgroup.Group
-	asking.SetLimit(maxMeasuring)
-	for i, n := range nodes {
-		meter := h.meter
-		if n.State.gone() {
-			errs[i] = errors.New("its state is " + string(n.State))
-			continue
+	names := namesOf(nodes)
+	answers := task.AskAll(ctx, names, task.Bounds{Timeout: measureTimeout, AtOnce: maxMeasuring}, func(ctx context.Context, node string) ([]T, error) {
+		if s := nodes[slices.Index(names, node)].State; s.gone() {
+			return nil, errors.New("its state is " + string(s))
+		} else if node == h.config.Node {
+			return measure(ctx, h.meter)
 		}
-		if n.Name != h.config.Node {
-			meter = h.peer(n.Name)
-		}
-		asking.Go(func() error {
-			start := time.Now()
-			ctx, cancel := context.WithTimeout(ctx, measureTimeout)
-			defer cancel()
-			if results[i], errs[i] = measure(ctx, meter); errs[i] != nil && time.Since(start) >= measureTimeout {
-				errs[i] = errors.New("it did not answer within " + measureTimeout.String())
-			}
-			return nil
-		})
-	}
-	_ = asking.Wait() // the errors are in errs
-	for i, err := range errs {
-		if err != nil {
-			missing = append(missing, &droverv1.MissingNode{Node: nodes[i].Name, Reason: err.Error()})
+		return measure(ctx, h.peer(node))
+	})
+	for _, a := range answers {
+		if a.Err != nil {
+			missing = append(missing, &droverv1.MissingNode{Node: a.Node, Reason: a.Err.Error()})
 		}
 	}
-	all = slices.Concat(results...)
+	all = slices.Concat(answers.Values()...)
 	slices.SortStableFunc(all, func(a, b T) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	return all, missing
 }

@@ -3,10 +3,10 @@ package api
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 type volumesHandler struct{ *handler }
@@ -32,30 +32,14 @@ func (h volumesHandler) Get(ctx context.Context, req *droverv1.GetVolumeRequest)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookPatience)
-	defer cancel()
-	copies, errs := make([]*droverv1.VolumeCopy, len(nodes)), make([]error, len(nodes))
-	var all sync.WaitGroup
-	for i, n := range nodes {
-		all.Go(func() {
-			if n.Name == h.config.Node {
-				copies[i], errs[i] = h.Look(ctx, req)
-			} else {
-				copies[i], errs[i] = h.peer(n.Name).volumes.Look(ctx, req)
-			}
-		})
-	}
-	all.Wait()
-	out := &droverv1.GetVolumeResponse{Volume: volumeToProto(volume)}
-	for i, n := range nodes {
-		switch {
-		case errs[i] != nil:
-			out.Silent = append(out.Silent, n.Name)
-		case copies[i].GetFiles() > 0:
-			out.Copies = append(out.Copies, copies[i])
+	answers := task.AskAll(ctx, namesOf(nodes), task.Bounds{Timeout: lookPatience}, func(ctx context.Context, node string) (*droverv1.VolumeCopy, error) {
+		if node == h.config.Node {
+			return h.Look(ctx, req)
 		}
-	}
-	return out, nil
+		return h.peer(node).volumes.Look(ctx, req)
+	})
+	copies := slices.DeleteFunc(answers.Values(), func(c *droverv1.VolumeCopy) bool { return c.GetFiles() <= 0 })
+	return &droverv1.GetVolumeResponse{Volume: volumeToProto(volume), Copies: copies, Silent: answers.Silent()}, nil
 }
 
 func (h volumesHandler) Look(ctx context.Context, req *droverv1.GetVolumeRequest) (*droverv1.VolumeCopy, error) {

@@ -65,7 +65,12 @@ func survey(ctx context.Context, place Place, pod string) (m mesh, err error) {
 		m.nodes = append(m.nodes, &node{Node: n})
 	}
 	slices.SortFunc(m.nodes, func(a, b *node) int { return strings.Compare(a.Name, b.Name) })
-	return m, askAll(ctx, askTimeout, m.nodes, func(ctx context.Context, n *node) error {
+	var names []string
+	for _, n := range m.nodes {
+		names = append(names, n.Name)
+	}
+	return m, askAll(ctx, askTimeout, names, func(ctx context.Context, name string) error {
+		n := m.nodes[slices.Index(names, name)]
 		if n.State != api.NodeAlive {
 			n.absent, n.down = fmt.Errorf("it is %s", n.State), true
 		} else if n.drills, n.absent = place.Agent(n.Name).GetDrill(ctx, &droverv1.GetDrillRequest{Node: n.Name}); n.absent != nil {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -40,16 +40,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// askAll calls ask concurrently for all items, each with a timeout, and returns the first error.
-func askAll[T any](ctx context.Context, timeout time.Duration, items []T, ask func(context.Context, T) error) error {
-	var group errgroup.Group
-	group.SetLimit(32)
-	for _, item := range items {
-		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, timeout)
-			defer cancel()
-			return ask(ctx, item)
-		})
-	}
-	return group.Wait()
+// askAll returns the first error of the nodes.
+func askAll(ctx context.Context, timeout time.Duration, nodes []string, ask func(context.Context, string) error) error {
+	return task.TellAll(ctx, nodes, task.Bounds{Timeout: timeout, AtOnce: 32}, ask).FirstErr()
 }

@@ -16,10 +16,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/internal/units"
 )
 
@@ -98,19 +97,15 @@ func Build(ctx context.Context, name string, r Request) ([]byte, Index, error) {
 		b.receive(ctx, dir, r.Timeout, r.Fallback)
 	}
 	local.Wait() // these come first, in case the others fill the bundle
-	var others errgroup.Group
-	others.SetLimit(maxCollecting)
+	var others []string
 	for _, n := range r.Others {
 		if n.State == api.NodeDead || n.State == api.NodeLeft {
 			b.report("nodes/"+n.Name, "the node's state is "+string(n.State))
 			continue
 		}
-		others.Go(func() error {
-			b.receive(ctx, "nodes/"+n.Name, r.Timeout, ask(&droverv1.CollectRequest{Node: n.Name}))
-			return nil
-		})
+		others = append(others, "nodes/"+n.Name)
 	}
-	_ = others.Wait() // the errors are in the index
+	b.receiveAll(ctx, others, r.Timeout, func(dir string) collectFunc { return ask(&droverv1.CollectRequest{Node: path.Base(dir)}) })
 	slices.SortFunc(b.index.Files, func(a, b File) int { return cmp.Compare(a.Path, b.Path) })
 	slices.SortStableFunc(b.index.Problems, func(a, b Problem) int { return cmp.Compare(a.Path, b.Path) })
 	index, err := json.MarshalIndent(b.index, "", "  ")
@@ -125,22 +120,27 @@ var validName = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile
 
 // receive adds the files that from sends to a directory, and reports whether it has sent them all.
 func (b *bundle) receive(ctx context.Context, dir string, timeout time.Duration, from collectFunc) bool {
-	start, count := time.Now(), 0
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	err := from(ctx, func(f *droverv1.SupportFile) error {
-		if count++; count > maxFiles || !validName().MatchString(f.GetName()) {
-			return fmt.Errorf("the agent sent too many files, or the invalid name %q", f.GetName())
-		}
-		return b.add(dir+"/"+f.GetName(), f)
+	return b.receiveAll(ctx, []string{dir}, timeout, func(string) collectFunc { return from })
+}
+
+func (b *bundle) receiveAll(ctx context.Context, dirs []string, timeout time.Duration, from func(dir string) collectFunc) bool {
+	answers := task.TellAll(ctx, dirs, task.Bounds{Timeout: timeout, AtOnce: maxCollecting}, func(ctx context.Context, dir string) error {
+		count := 0
+		return from(dir)(ctx, func(f *droverv1.SupportFile) error {
+			if count++; count > maxFiles || !validName().MatchString(f.GetName()) {
+				return fmt.Errorf("the agent sent too many files, or the invalid name %q", f.GetName())
+			}
+			return b.add(dir+"/"+f.GetName(), f)
+		})
 	})
-	if err != nil && time.Since(start) >= timeout {
-		err = fmt.Errorf("the agent did not answer within %s", timeout)
+	for _, a := range answers {
+		if a.TimedOut() {
+			b.report(a.Node, fmt.Sprintf("the agent did not answer within %s", timeout))
+		} else if a.Err != nil {
+			b.report(a.Node, a.Err.Error())
+		}
 	}
-	if err != nil {
-		b.report(dir, err.Error())
-	}
-	return err == nil
+	return answers.FirstErr() == nil
 }
 
 func (b *bundle) add(name string, f *droverv1.SupportFile) error {

@@ -23,6 +23,12 @@ type Answer[T any] struct {
 	Err   error
 }
 
+// TimedOut reports whether the node has used up its time.
+func (a Answer[T]) TimedOut() bool {
+	_, ok := errors.AsType[silence](a.Err)
+	return ok
+}
+
 // Answers are in the order of the nodes.
 type Answers[T any] []Answer[T]
 

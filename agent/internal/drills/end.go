@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -116,8 +115,6 @@ func (s *Service) HaltDrill(ctx context.Context, req *droverv1.HaltDrillRequest)
 
 // haltPeers adds the answers of all other nodes to resp.
 func (s *Service) haltPeers(ctx context.Context, signalled string, resp *droverv1.HaltDrillResponse) {
-	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
-	defer cancel()
 	var names []string
 	for _, n := range s.State.View().Nodes() {
 		names = append(names, n.Name)
@@ -129,33 +126,24 @@ func (s *Service) haltPeers(ctx context.Context, signalled string, resp *droverv
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == s.Node.Name })
-	answers := make([]*droverv1.DrillStatus, len(names))
-	var asking sync.WaitGroup
-	for i, name := range names {
-		asking.Go(func() { answers[i] = s.haltPeer(ctx, name, signalled) })
-	}
-	asking.Wait()
-	for i, answer := range answers {
-		if answer == nil {
-			resp.Unreachable = append(resp.Unreachable, names[i])
-		} else {
-			resp.Nodes = append(resp.Nodes, answer)
-		}
-	}
+	answers := task.AskAll(ctx, names, task.Bounds{Timeout: confirmTimeout}, func(ctx context.Context, node string) (*droverv1.DrillStatus, error) {
+		return s.haltPeer(ctx, node, signalled)
+	})
+	resp.Nodes, resp.Unreachable = append(resp.Nodes, answers.Values()...), append(resp.Unreachable, answers.Silent()...)
 }
 
-// haltPeer returns nil if the node has not confirmed when ctx ends.
-func (s *Service) haltPeer(ctx context.Context, node, signalled string) *droverv1.DrillStatus {
+// haltPeer fails if the node has not confirmed when ctx ends.
+func (s *Service) haltPeer(ctx context.Context, node, signalled string) (*droverv1.DrillStatus, error) {
 	for {
 		resp, err := s.Peer(node).HaltDrill(ctx, &droverv1.HaltDrillRequest{Local: true, SignalledDrillId: signalled})
 		switch {
 		case len(resp.GetNodes()) > 0:
-			return resp.GetNodes()[0]
+			return resp.GetNodes()[0], nil
 		case refused(err): // its agent is too old for drills
-			return &droverv1.DrillStatus{Node: node}
+			return &droverv1.DrillStatus{Node: node}, nil
 		case !task.Sleep(ctx, pollInterval):
 			s.Log.Warn("a node did not confirm the halt of a drill", "node", node, "err", err)
-			return nil
+			return nil, ctx.Err()
 		}
 	}
 }

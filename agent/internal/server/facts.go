@@ -3,13 +3,12 @@ package server
 import (
 	"cmp"
 	"context"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/mesh/authz"
 	"github.com/drover-mesh/drover/agent/internal/workloads/podapi"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // listTimeout is how long a node may take to list its checkpoints.
@@ -33,24 +32,19 @@ func (s *Server) at(node string) api.API {
 
 // checkpoints returns the copies of a checkpoint on the nodes that answer. It fails if there is none.
 func (s *Server) checkpoints(ctx context.Context, name string) ([]api.Checkpoint, error) {
-	ctx, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	nodes := append(s.Members.Alive(), s.Node.Name)
-	found := make([][]api.Checkpoint, len(nodes))
-	var asking sync.WaitGroup
-	for i, node := range nodes {
-		asking.Go(func() {
-			all, _ := s.at(node).ListCheckpoints(ctx, true)
-			for _, c := range all {
-				if c.Name == name {
-					c.Node = node // a node speaks only for itself
-					found[i] = append(found[i], c)
-				}
-			}
-		})
+	list := func(ctx context.Context, node string) ([]api.Checkpoint, error) {
+		return s.at(node).ListCheckpoints(ctx, true)
 	}
-	asking.Wait()
-	if copies := slices.Concat(found...); len(copies) > 0 {
+	var copies []api.Checkpoint
+	for _, a := range task.AskAll(ctx, append(s.Members.Alive(), s.Node.Name), task.Bounds{Timeout: listTimeout}, list) {
+		for _, c := range a.Value {
+			if c.Name == name {
+				c.Node = a.Node // a node speaks only for itself
+				copies = append(copies, c)
+			}
+		}
+	}
+	if len(copies) > 0 {
 		return copies, nil
 	}
 	return nil, api.Errorf(api.NotFound, "looking for checkpoint "+name, "no node that answers has it").WithCure("drover checkpoint ls shows them")

@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -50,19 +50,15 @@ func (c *Controller) observe(ctx context.Context, workloads []state.Object, last
 			}
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	all := v.Nodes()
-	answers := make([][]api.Pod, len(all))
-	var asked sync.WaitGroup
-	for i, n := range all {
+	var up []string
+	for _, n := range v.Nodes() {
 		if ready(n.Name) != "" {
 			s.downSince[n.Name] = cmp.Or(last.downSince[n.Name], s.now)
 		} else if hosts[n.Name] {
-			asked.Go(func() { answers[i], _ = c.Nodes.Pods(ctx, n.Name) }) // the status names a node that gives no answer
+			up = append(up, n.Name)
 		}
 	}
-	asked.Wait()
+	answers := task.AskAll(ctx, up, task.Bounds{Timeout: askTimeout}, c.Nodes.Pods).Values() // the status names a node that gives no answer
 	for _, p := range slices.Concat(answers...) {
 		r, before := report{Pod: p}, last.pods[p.UID]
 		switch {

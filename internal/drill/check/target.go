@@ -7,10 +7,9 @@ import (
 	"net"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Agent is the part of [api.Client] that checks use.
@@ -37,21 +36,14 @@ func (t Target) eachNode(ctx context.Context, look func(ctx context.Context, i i
 	if len(t.Nodes) == 0 {
 		return errors.New("the drill is not registered on any node")
 	}
-	problems := make([]string, len(t.Nodes))
-	var group errgroup.Group
-	group.SetLimit(32)
-	for i, node := range t.Nodes {
-		group.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, lookTimeout)
-			defer cancel()
-			if err := look(ctx, i); err != nil {
-				problems[i] = fmt.Sprintf("%s: %v", node, err)
-			}
-			return nil
-		})
+	var problems []string
+	at := func(ctx context.Context, node string) error { return look(ctx, slices.Index(t.Nodes, node)) }
+	for _, a := range task.TellAll(ctx, t.Nodes, task.Bounds{Timeout: lookTimeout, AtOnce: 32}, at) {
+		if a.Err != nil {
+			problems = append(problems, fmt.Sprintf("%s: %v", a.Node, a.Err))
+		}
 	}
-	_ = group.Wait() // the errors are in problems
-	return summarize(slices.DeleteFunc(problems, func(p string) bool { return p == "" }))
+	return summarize(problems)
 }
 
 func (t Target) inspect(ctx context.Context, node string) (*droverv1.PodInspection, error) {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/google/nftables/expr"
-	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -31,7 +30,6 @@ import (
 
 const (
 	askTimeout = 2 * time.Second
-	maxAsking  = 128
 	// maxReuse is how long the nodes' answers are reused, so that many callers cost the mesh no more than one.
 	maxReuse = 3 * time.Second
 	// maxEntries limits each list in a node's answer and in a response.
@@ -146,30 +144,24 @@ func (s *Service) ask(ctx context.Context, node string) (*droverv1.NodeMeasureme
 func takeSurvey(
 	ctx context.Context, nodes []state.Node, unready cluster.Readiness, ask func(context.Context, string) (*droverv1.NodeMeasurements, error),
 ) *survey {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, askTimeout) // for all nodes together, because a placement waits
 	defer cancel()
-	answers, errs := make([]*droverv1.NodeMeasurements, len(nodes)), make([]error, len(nodes))
-	var asking errgroup.Group
-	asking.SetLimit(maxAsking)
-	for i, n := range nodes {
-		if why := unready(n.Name); why != "" {
-			errs[i] = errors.New(why)
-			continue
-		}
-		asking.Go(func() error {
-			if answers[i], errs[i] = ask(ctx, n.Name); errs[i] != nil && ctx.Err() != nil {
-				errs[i] = errors.New("it did not answer within " + askTimeout.String())
-			}
-			return nil
-		})
+	var names []string
+	for _, n := range nodes {
+		names = append(names, n.Name)
 	}
-	_ = asking.Wait() // the errors are in errs
+	answers := task.AskAll(ctx, names, task.Bounds{Timeout: askTimeout}, func(ctx context.Context, node string) (*droverv1.NodeMeasurements, error) {
+		if why := unready(node); why != "" {
+			return nil, errors.New(why)
+		}
+		return ask(ctx, node)
+	})
 	s := &survey{taken: time.Now(), answers: map[string]*droverv1.NodeMeasurements{}}
-	for i, n := range nodes {
-		if errs[i] != nil {
-			s.missing = append(s.missing, &droverv1.MissingNode{Node: n.Name, Reason: events.Clip(errs[i].Error())})
+	for _, a := range answers {
+		if a.Err != nil {
+			s.missing = append(s.missing, &droverv1.MissingNode{Node: a.Node, Reason: events.Clip(a.Err.Error())})
 		} else {
-			s.answers[n.Name] = answers[i]
+			s.answers[a.Node] = a.Value
 		}
 	}
 	return s

@@ -14,6 +14,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -49,40 +50,33 @@ func (d *Dispatcher) kubeletAt(node string) kubeletClient {
 
 // inventories asks all Kubernetes nodes at once.
 func (d *Dispatcher) inventories(ctx context.Context, v state.View) map[string]state.Inventory {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	var asking sync.WaitGroup
-	var mu sync.Mutex
 	all, readiness := map[string]state.Inventory{}, sync.OnceValue(d.Readiness)
+	var up []string
 	for _, n := range v.Nodes() {
-		if n.Kubernetes == nil {
-			continue
+		switch {
+		case n.Kubernetes == nil:
+		case v.FeatureLevel() < state.LevelPlacement:
+			all[n.Name] = state.Inventory{Missing: fmt.Sprintf("that needs feature level %d", state.LevelPlacement)}
+		case readiness()(n.Name) != "":
+			all[n.Name] = state.Inventory{Missing: readiness()(n.Name)}
+		default:
+			up = append(up, n.Name)
 		}
-		asking.Go(func() {
-			inventory := state.Inventory{Missing: readiness()(n.Name)}
-			if v.FeatureLevel() < state.LevelPlacement {
-				inventory.Missing = fmt.Sprintf("that needs feature level %d", state.LevelPlacement)
-			} else if inventory.Missing == "" {
-				inventory = d.inventoryOf(ctx, n.Name)
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all[n.Name] = inventory
-		})
 	}
-	asking.Wait()
+	for _, a := range task.AskAll(ctx, up, task.Bounds{Timeout: askTimeout}, d.inventoryOf) {
+		if all[a.Node] = a.Value; a.Err != nil {
+			all[a.Node] = state.Inventory{Missing: events.Clip(a.Err.Error())}
+		}
+	}
 	return all
 }
 
-func (d *Dispatcher) inventoryOf(ctx context.Context, node string) (inventory state.Inventory) {
+func (d *Dispatcher) inventoryOf(ctx context.Context, node string) (inventory state.Inventory, err error) {
 	resp, err := d.kubeletAt(node).GetInventory(ctx, &droverv1.GetInventoryRequest{})
 	if err == nil {
 		err = json.Unmarshal(resp.GetInventory(), &inventory)
 	}
-	if err != nil {
-		return state.Inventory{Missing: events.Clip(err.Error())}
-	}
-	return inventory
+	return inventory, err
 }
 
 // cordonKubelet changes the Node object of n through any live agent of its cluster, since n itself may be down.

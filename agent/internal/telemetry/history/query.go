@@ -5,7 +5,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -15,6 +14,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/gossip"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // readTimeout is how long a query waits for a server.
@@ -57,34 +57,22 @@ func (s *Service) logs() []string {
 }
 
 // answer is what one log has said.
-type answer struct {
-	node string
-	resp *droverv1.ReadHistoryResponse // nil if err is set
-	err  error
-}
+type answer = task.Answer[*droverv1.ReadHistoryResponse]
 
 // list merges the logs, and returns the newest records, oldest first. This node's own log always answers.
 func (s *Service) list(ctx context.Context, req *droverv1.ReadHistoryRequest) ([]*droverv1.HistoryRecord, *droverv1.HistoryCoverage, cursor) {
-	ctx, cancel := context.WithTimeout(ctx, readTimeout)
-	defer cancel()
 	nodes := s.logs()
 	if source := s.latestSource(req); source != "" && !slices.Contains(nodes, source) {
 		nodes = append(nodes, source)
 	}
-	answers := make([]answer, len(nodes))
-	var reads sync.WaitGroup
-	for i, node := range nodes {
-		reads.Go(func() {
-			resp, err := s.at(node).Read(ctx, req)
-			answers[i] = answer{node, resp, err}
-		})
-	}
-	reads.Wait()
+	answers := task.AskAll(ctx, nodes, task.Bounds{Timeout: readTimeout}, func(ctx context.Context, node string) (*droverv1.ReadHistoryResponse, error) {
+		return s.at(node).Read(ctx, req)
+	})
 	records, truncated := merge(answers, int(req.GetLimit()))
 	coverage := s.coverage(answers)
 	coverage.Truncated = truncated
-	best := answers[slices.IndexFunc(answers, func(a answer) bool { return a.err == nil })]
-	return records, coverage, cursor{best.node, best.resp.GetPosition()}
+	best := answers[slices.IndexFunc(answers, func(a answer) bool { return a.Err == nil })]
+	return records, coverage, cursor{best.Node, best.Value.GetPosition()}
 }
 
 // latestSource returns the source of the latest move that a request asks for, if that node is alive. The servers may not have its
@@ -103,8 +91,8 @@ func (s *Service) latestSource(req *droverv1.ReadHistoryRequest) string {
 func merge(answers []answer, limit int) (records []*droverv1.HistoryRecord, truncated bool) {
 	byKey := map[string]*droverv1.HistoryRecord{}
 	for _, a := range answers {
-		truncated = truncated || a.resp.GetTruncated()
-		for _, r := range a.resp.GetRecords() {
+		truncated = truncated || a.Value.GetTruncated()
+		for _, r := range a.Value.GetRecords() {
 			if known := byKey[events.Key(r)]; known == nil || r.GetRevision() > known.GetRevision() {
 				byKey[events.Key(r)] = r
 			}
@@ -128,21 +116,21 @@ func (s *Service) coverage(answers []answer) *droverv1.HistoryCoverage {
 	heard, problems, fromServer := map[string]bool{}, map[string]string{}, false
 	for _, a := range answers {
 		switch {
-		case connect.CodeOf(a.err) == connect.CodeUnimplemented:
-			problems[a.node] = "its agent is too old to keep a history"
+		case connect.CodeOf(a.Err) == connect.CodeUnimplemented:
+			problems[a.Node] = "its agent is too old to keep a history"
 			continue
-		case a.err != nil:
-			problems[a.node] = "it does not answer"
+		case a.Err != nil:
+			problems[a.Node] = "it does not answer"
 			continue
-		case a.resp.GetProblem() != "":
-			problems[a.node] = "it can't write its history: " + a.resp.GetProblem()
+		case a.Value.GetProblem() != "":
+			problems[a.Node] = "it can't write its history: " + a.Value.GetProblem()
 		}
-		heard[a.node] = true
-		for _, source := range a.resp.GetSources() {
+		heard[a.Node] = true
+		for _, source := range a.Value.GetSources() {
 			heard[source] = true
 		}
-		isServer := slices.Contains(servers, a.node)
-		if since := a.resp.GetSince(); c.GetSince() == nil || isServer && since.AsTime().Before(c.GetSince().AsTime()) {
+		isServer := slices.Contains(servers, a.Node)
+		if since := a.Value.GetSince(); c.GetSince() == nil || isServer && since.AsTime().Before(c.GetSince().AsTime()) {
 			c.Since = since
 		}
 		fromServer = fromServer || isServer

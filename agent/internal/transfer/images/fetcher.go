@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/volumes"
 	"github.com/drover-mesh/drover/volumes/oci"
 )
@@ -149,29 +150,23 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 	if len(nodes) == 0 {
 		return volumes.Image{}, errors.New("no other node is online")
 	}
-	results := make([]peerImage, len(nodes))
-	var queries sync.WaitGroup
-	for n, node := range nodes {
-		queries.Go(func() {
-			image, err := f.Peers.Image(ctx, node, name.String())
-			results[n] = peerImage{node, image, err}
-		})
-	}
-	queries.Wait()
+	results := task.AskAll(ctx, nodes, task.Bounds{Timeout: queryTimeout}, func(ctx context.Context, node string) (volumes.Image, error) {
+		return f.Peers.Image(ctx, node, name.String())
+	})
 	var best volumes.Image
 	var tried []string
 	for _, a := range results {
 		switch {
-		case errors.Is(a.err, volumes.ErrNotFound):
-			tried = append(tried, a.node+" does not have it")
-		case a.err != nil:
-			tried = append(tried, fmt.Sprintf("could not ask %s: %v", a.node, a.err))
-		case !isNamed(a.image, name):
-			tried = append(tried, fmt.Sprintf("%s has %s", a.node, a.image.Name))
-		case !runsHere(a.image):
-			tried = append(tried, fmt.Sprintf("%s has it for %s", a.node, a.image.Platform))
-		case best.Name == "" || a.image.Tagged.After(best.Tagged):
-			best = a.image
+		case errors.Is(a.Err, volumes.ErrNotFound):
+			tried = append(tried, a.Node+" does not have it")
+		case a.Err != nil:
+			tried = append(tried, fmt.Sprintf("could not ask %s: %v", a.Node, a.Err))
+		case !isNamed(a.Value, name):
+			tried = append(tried, fmt.Sprintf("%s has %s", a.Node, a.Value.Name))
+		case !runsHere(a.Value):
+			tried = append(tried, fmt.Sprintf("%s has it for %s", a.Node, a.Value.Platform))
+		case best.Name == "" || a.Value.Tagged.After(best.Tagged):
+			best = a.Value
 		}
 	}
 	if best.Name == "" {
@@ -180,10 +175,10 @@ func (f *Fetcher) fromPeers(ctx context.Context, name oci.Name, progress func(vo
 	// Ask the nodes that have the image first. The others may still have some of its layers.
 	var has, other []volumes.Exporter
 	for _, a := range results {
-		if a.err == nil && a.image.Digest == best.Digest {
-			has = append(has, f.Peers.Exporter(a.node))
+		if a.Err == nil && a.Value.Digest == best.Digest {
+			has = append(has, f.Peers.Exporter(a.Node))
 		} else {
-			other = append(other, f.Peers.Exporter(a.node))
+			other = append(other, f.Peers.Exporter(a.Node))
 		}
 	}
 	image, err := f.Store.Copy(ctx, best, append(has, other...), progress)
@@ -210,11 +205,4 @@ func isNamed(image volumes.Image, name oci.Name) bool {
 		return has.Registry == name.Registry && has.Repository == name.Repository
 	}
 	return has == name
-}
-
-// peerImage is a node's response to an image query.
-type peerImage struct {
-	node  string
-	image volumes.Image
-	err   error
 }

@@ -50,8 +50,6 @@ func (m MeshPeers) Image(ctx context.Context, node, name string) (volumes.Image,
 	if !m.Trusts(node) {
 		return volumes.Image{}, errors.New("a strict mesh takes image names only from servers")
 	}
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
-	defer cancel()
 	client := api.NewPeerClient(m.Client, m.Members.Self, node)
 	i, err := client.InspectImage(ctx, name, "")
 	if err != nil {
