@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // socketMode lets root and the socket's group in.
@@ -97,19 +99,7 @@ func Serve(ctx context.Context, ln net.Listener, handler http.Handler, log *slog
 		ConnContext:       withPeer,
 		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelWarn),
 	}
-	served := make(chan error, 1)
-	go func() { served <- server.Serve(ln) }()
-	select {
-	case err := <-served:
-		return fmt.Errorf("serving the API on %s: %w", ln.Addr(), err)
-	case <-ctx.Done():
-	}
-	patience, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopPatience)
-	defer cancel()
-	if server.Shutdown(patience) != nil {
-		_ = server.Close()
-	}
-	if err := <-served; !errors.Is(err, http.ErrServerClosed) {
+	if err := task.ServeHTTP(ctx, server, ln, stopPatience); err != nil {
 		return fmt.Errorf("serving the API on %s: %w", ln.Addr(), err)
 	}
 	return nil

@@ -153,9 +153,7 @@ func (r *Router) addClients(x index, ports []published) error {
 		return fmt.Errorf("translating clients: %w", err)
 	}
 	f := filter{nft.Change{Conn: conn, Table: &nftables.Table{Name: clientsTable, Family: nftables.TableFamilyINet}}}
-	conn.AddTable(f.Table)
-	conn.DelTable(f.Table) // discard the previous rules
-	conn.AddTable(f.Table)
+	f.Empty()
 	answers := f.Chain("answers", nftables.ChainTypeFilter, nftables.ChainHookForward, nftables.ChainPriorityFilter, 0)
 	leaves := func(pods netip.Prefix) []expr.Any {
 		ip := nft.HeaderOf(pods.Addr())

@@ -54,12 +54,11 @@ func (r *Router) setClusterFilter(c clusters, overlay int) error {
 			return nil
 		}
 	}
-	conn.AddTable(f.Table)
-	conn.DelTable(f.Table) // discard the previous rules
+	f.Empty()
 	if len(c.own) == 0 {
+		conn.DelTable(f.Table)
 		next = clusterFilter{}
 	} else {
-		conn.AddTable(f.Table)
 		err = r.addClusterRules(f, c, overlay)
 	}
 	if err = errors.Join(err, conn.Flush()); err == nil {

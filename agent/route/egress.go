@@ -134,9 +134,7 @@ func (r *Router) setAnchors(x index, overlay int) error {
 			removed[binary.BigEndian.Uint32(e.Val)] = true
 		}
 	}
-	conn.AddTable(f.Table)
-	conn.DelTable(f.Table) // discard the previous rules
-	conn.AddTable(f.Table)
+	f.Empty()
 	f.addReturning(r.cfg.PodCIDR)
 	f.addLost()
 	if err := errors.Join(f.addAnchors(next.nodes, overlay), conn.Flush()); err != nil {

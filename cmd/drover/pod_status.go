@@ -16,17 +16,13 @@ func readyCount(p api.Pod) string {
 	if p.Phase == api.PodUnknown {
 		return ""
 	}
-	ready, all := 0, 0
+	all := 0
 	for _, c := range p.Containers {
-		if c.Init && !c.Sidecar {
-			continue
-		}
-		all++
-		if c.Ready {
-			ready++
+		if !c.Init || c.Sidecar {
+			all++
 		}
 	}
-	return fmt.Sprintf("%d/%d", ready, all)
+	return fmt.Sprintf("%d/%d", all-len(p.UnreadyContainers()), all)
 }
 
 // restarts returns the RESTARTS column, such as "3 (20s ago)". As in kubectl, the age is that of the latest exit. The column is

@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // action is what a step does to the mesh, apart from its faults.
@@ -46,7 +47,7 @@ func (a *action) do(ctx context.Context) error {
 		}
 		return err
 	}
-	sleep(ctx, spec.Wait)
+	task.Sleep(ctx, spec.Wait)
 	return ctx.Err()
 }
 
@@ -84,7 +85,7 @@ func (a *action) awaitMove(ctx context.Context, within time.Duration) {
 			moving, a.result.Migration = pod.Migration != "", cmp.Or(pod.Migration, a.result.Migration)
 			return err == nil
 		})
-		moving = moving && answered && sleep(ctx, pollInterval)
+		moving = moving && answered && task.Sleep(ctx, pollInterval)
 	}
 	a.result.Ended = time.Now()
 }

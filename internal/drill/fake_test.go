@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // fakeMesh has the servers ams, fra and nyc, of which nyc leads, and the plain node fra2. Its pod web is on ams.
@@ -183,7 +184,7 @@ func (m *fakeMesh) Migrate(ctx context.Context, pod, to string, _ api.MoveOption
 	if held := m.reachPoints(); held != nil {
 		<-held.continued
 	}
-	if !sleep(ctx, 10*time.Second) {
+	if !task.Sleep(ctx, 10*time.Second) {
 		return api.Report{}, ctx.Err()
 	}
 	defer m.lock()()

@@ -12,6 +12,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -92,7 +93,7 @@ func (in *injection) request(ctx context.Context, node string, t trigger) error 
 }
 
 func (in *injection) fireOnTime(ctx context.Context, t trigger) {
-	if !sleep(ctx, t.after) {
+	if !task.Sleep(ctx, t.after) {
 		return
 	}
 	if len(t.byAgents) > 0 {
@@ -115,7 +116,7 @@ func (in *injection) fireOnTime(ctx context.Context, t trigger) {
 
 func (in *injection) fireAtPoint(ctx context.Context, t trigger) {
 	node := in.step.nodeAt(t.point)
-	for sleep(ctx, pollInterval/4) {
+	for task.Sleep(ctx, pollInterval/4) {
 		if status, _ := in.nodes.look(ctx, node); slices.Contains(status.GetHeldPoints(), t.point) {
 			in.nodes.await(ctx, askTimeout, t.byAgents, attempted) // the lab's faults may end the agent that starts these
 			in.injectInLab(ctx, t.lab)
@@ -135,7 +136,7 @@ func (in *injection) injectInLab(ctx context.Context, faults []Fault) {
 		}
 		in.journal.update(id, func(f *report.Fault) { f.Started = began })
 		in.lab.Go(func() {
-			sleep(ctx, f.spec.For)
+			task.Sleep(ctx, f.spec.For)
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healTimeout)
 			defer cancel()
 			hit, detail, err := heal(ctx)

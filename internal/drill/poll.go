@@ -26,18 +26,9 @@ func poll(ctx context.Context, within time.Duration, done func(context.Context) 
 		if ok {
 			return true
 		}
-		sleep(ctx, pollInterval)
+		task.Sleep(ctx, pollInterval)
 	}
 	return false
-}
-
-// sleep reports false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 // askAll returns the first error of the nodes.

@@ -12,6 +12,7 @@ import (
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -59,7 +60,7 @@ func (r *registration) watch(ctx context.Context) (stop func()) {
 	var watchers sync.WaitGroup
 	for _, node := range r.nodes {
 		watchers.Go(func() {
-			for renewed := time.Now(); sleep(ctx, watchInterval); {
+			for renewed := time.Now(); task.Sleep(ctx, watchInterval); {
 				if status, _ := r.look(ctx, node); status.GetRunning() && time.Since(renewed) > renewInterval && r.renew(ctx, node) == nil {
 					renewed = time.Now()
 				}

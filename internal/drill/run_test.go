@@ -15,6 +15,7 @@ import (
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const longCut = "{kind: partition, at: source.freeze, for: 5m}"
@@ -172,7 +173,7 @@ func TestLabFaults(t *testing.T) {
 type slowLab struct{ fakeLab }
 
 func (*slowLab) Inject(context.Context, *droverv1.Fault) (Heal, error) {
-	return func(ctx context.Context) (bool, string, error) { return sleep(ctx, 20*time.Second), "leaked", nil }, nil
+	return func(ctx context.Context) (bool, string, error) { return task.Sleep(ctx, 20*time.Second), "leaked", nil }, nil
 }
 
 func TestAnEvacuationHasUntilItsFaultEnds(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drilllab"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -85,7 +86,7 @@ func (g *ground) up(ctx context.Context) error {
 	if err := g.Client(first).RemovePod(ctx, podName); err != nil {
 		return err
 	}
-	if err := pause(ctx, time.Second); err != nil { // the last of it is removed in the background
+	if err := task.Pause(ctx, time.Second); err != nil { // the last of it is removed in the background
 		return err
 	}
 	g.clean, g.used = map[string]lab.Footprint{}, map[string]seen{}
@@ -212,31 +213,10 @@ func (g *ground) keepLogs(dir string, r result) {
 func until(ctx context.Context, limit time.Duration, done func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	var last error
-	for {
-		err := done(ctx)
-		if err == nil {
-			return nil
-		}
-		if last == nil || ctx.Err() == nil { // else it only says that time was up
-			last = err
-		}
-		if pause(ctx, 50*time.Millisecond) != nil {
-			return fmt.Errorf("after %s: %w", limit, last)
-		}
+	if err := task.Poll(ctx, 50*time.Millisecond, done); err != nil {
+		return fmt.Errorf("after %s: %w", limit, err)
 	}
-}
-
-// pause waits, or returns why not.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
-	}
+	return nil
 }
 
 // silent is a progress that nobody watches.

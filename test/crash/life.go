@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // lifeReport is build/life.json.
@@ -105,7 +107,7 @@ func (e *edge) round(ctx context.Context, steps []step) {
 		n, delay := e.report.Steps, time.Duration(e.rand.IntN(2500))*time.Millisecond
 		fmt.Fprintf(e.out, "%4d  %s +%.1fs  %s\n", n, time.Now().Format(time.TimeOnly), delay.Seconds(), s.name)
 		running.Go(func() {
-			if err := errors.Join(pause(ctx, delay), s.do(ctx)); err != nil {
+			if err := errors.Join(task.Pause(ctx, delay), s.do(ctx)); err != nil {
 				fmt.Fprintf(e.out, "      step %d: %.200s\n", n, strings.Join(strings.Fields(err.Error()), " "))
 			}
 		})
@@ -133,7 +135,7 @@ func retry(ctx context.Context, try func(context.Context) error) error {
 	return until(ctx, recoverWithin, func(ctx context.Context) error {
 		err := try(ctx)
 		if err != nil {
-			_ = pause(ctx, time.Second) // until notices the end of ctx
+			_ = task.Pause(ctx, time.Second) // until notices the end of ctx
 		}
 		return err
 	})

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/wan"
 )
 
@@ -33,7 +34,7 @@ func (e *edge) faults() []kind {
 		at("power", "cut the power of %s", e.powerCut),
 		at("blackout", "cut the power of all sites; %s returns first", e.blackout),
 		at("cut", "cut the links of %s", func(ctx context.Context, site string) error {
-			return errors.Join(e.isolate(ctx, site, true), pause(ctx, 2*longOutage), e.isolate(ctx, site, false))
+			return errors.Join(e.isolate(ctx, site, true), task.Pause(ctx, 2*longOutage), e.isolate(ctx, site, false))
 		}),
 		at("offline", "cut the links and the power of %s; the power returns first", e.rebootOffline),
 		at("disk", "fill the disk of %s", func(ctx context.Context, site string) error {
@@ -50,7 +51,7 @@ func (e *edge) reboot(ctx context.Context, site string) error {
 
 // powerCut lasts until the pod with a standby has left the site, or the mesh has a reason to wait.
 func (e *edge) powerCut(ctx context.Context, site string) error {
-	err := errors.Join(e.CutPower(ctx, site), pause(ctx, longOutage))
+	err := errors.Join(e.CutPower(ctx, site), task.Pause(ctx, longOutage))
 	ask := e.server()
 	if ask == site && !e.strict {
 		ask = e.Sites()[1].Name

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // A kind of step, and how one is drawn.
@@ -110,7 +111,7 @@ func (e *edge) update() step {
 func (e *edge) drain() step {
 	site := e.anyHost()
 	do := func(ctx context.Context) error {
-		if err := errors.Join(e.admin(ctx, "node drain --timeout 1m "+site), pause(ctx, 5*time.Second)); err != nil {
+		if err := errors.Join(e.admin(ctx, "node drain --timeout 1m "+site), task.Pause(ctx, 5*time.Second)); err != nil {
 			return err
 		}
 		pods, err := e.Client(e.server()).ListPods(ctx, false)

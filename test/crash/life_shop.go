@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
@@ -121,7 +122,7 @@ func (e *edge) close(ctx context.Context) error {
 // watchCopies looks for two running pods of one name, also if one has replaced the other.
 func (e *edge) watchCopies(ctx context.Context) {
 	names := map[string]string{} // by UID
-	for pause(ctx, 5*glance) == nil {
+	for task.Pause(ctx, 5*glance) == nil {
 		groups, _ := filepath.Glob(e.freezer + "/drover-lab-" + e.Name() + "/*/pods/*/cgroup.procs")
 		places, uids := map[string]int{}, map[string]bool{}
 		for _, group := range groups {

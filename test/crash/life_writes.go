@@ -17,6 +17,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -45,7 +46,7 @@ func newWriter(g *ground, p api.Pod) *writer {
 
 func (w *writer) run(ctx context.Context) {
 	defer w.client.Close()
-	for n := 0; pause(ctx, 100*time.Millisecond) == nil; n++ {
+	for n := 0; task.Pause(ctx, 100*time.Millisecond) == nil; n++ {
 		if value := fmt.Sprintf("write-%08d", n); w.client.SAdd(ctx, "writes", value).Err() == nil {
 			w.mu.Lock()
 			w.acked[value] = time.Now()

@@ -17,6 +17,7 @@ import (
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
 	"github.com/drover-mesh/drover/internal/drilllab"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/workload"
 )
@@ -171,7 +172,7 @@ func (t *trial) run(ctx context.Context, r *result) {
 func (t *trial) runDrill(ctx context.Context) (report.Report, error) {
 	for begun := time.Now(); ; {
 		verdict, err := drill.Run(ctx, t.ground.Place(), t.drill(t.target, t.long), drill.Options{})
-		if err == nil || time.Since(begun) > askAgain || pause(ctx, 200*time.Millisecond) != nil {
+		if err == nil || time.Since(begun) > askAgain || task.Pause(ctx, 200*time.Millisecond) != nil {
 			return verdict, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/transport"
 )
 
@@ -163,7 +164,7 @@ func (l *Lab) awaitAgent(ctx context.Context, o Options, site string) error {
 		case status.Restarts >= maxRestarts:
 			return fmt.Errorf("crashed %d times (%s)", status.Restarts, status.LastExit)
 		}
-		if late := pause(ctx, 50*time.Millisecond); late != nil {
+		if late := task.Pause(ctx, 50*time.Millisecond); late != nil {
 			return fmt.Errorf("isn't ready: %w: %w", late, err)
 		}
 	}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/moby/sys/mountinfo"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // hierarchies are the mount points of the cgroup hierarchies, v1 and v2, each once.
@@ -157,7 +159,7 @@ func destroyCgroup(ctx context.Context, path string) error {
 		if stuck == nil {
 			continue
 		}
-		if pause(ctx, 20*time.Millisecond) != nil {
+		if task.Pause(ctx, 20*time.Millisecond) != nil {
 			return fmt.Errorf("removing cgroup %s: %w", path, stuck)
 		}
 	}
@@ -186,17 +188,5 @@ func thawCgroup(dir string) {
 		if _, err := os.Stat(path); err == nil {
 			_ = os.WriteFile(path, []byte(value), 0)
 		}
-	}
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-timer.C:
-		return nil
 	}
 }

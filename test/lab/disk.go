@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // leastDisk is what an agent needs to begin, in bytes.
@@ -206,7 +208,7 @@ func awaitLoops(ctx context.Context, dir string) error {
 		if err != nil || len(left) == 0 {
 			return err
 		}
-		if late := pause(ctx, 10*time.Millisecond); late != nil {
+		if late := task.Pause(ctx, 10*time.Millisecond); late != nil {
 			return fmt.Errorf("waiting for %s to be detached: %w", strings.Join(left, ", "), late)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // downTimeout bounds a clean-up whose caller has run out of time already.
@@ -149,7 +150,7 @@ func lockDir(ctx context.Context, dir string, create bool) (*os.File, error) {
 				return nil, fmt.Errorf("locking %s: %w", dir, err)
 			}
 		}
-		if err := pause(ctx, 50*time.Millisecond); err != nil {
+		if err := task.Pause(ctx, 50*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("another drover lab up or down is using it: %w", err)
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"github.com/prometheus/procfs"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Leak is something that is there after a lab and wasn't before it.
@@ -99,7 +101,7 @@ func (s State) Leaks(ctx context.Context) ([]Leak, error) {
 			return nil, err
 		}
 		leaks := s.Diff(now)
-		if len(leaks) == 0 || pause(ctx, 100*time.Millisecond) != nil {
+		if len(leaks) == 0 || task.Pause(ctx, 100*time.Millisecond) != nil {
 			return leaks, nil
 		}
 	}

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/wan"
 )
@@ -70,15 +71,7 @@ func RunRouter(ctx context.Context, dir string, log *slog.Logger) error {
 		}
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
-	done := make(chan error, 1)
-	go func() { done <- server.Serve(listener) }()
-	select {
-	case <-ctx.Done():
-		err = server.Close()
-		<-done //nolint:errcheck // http.ErrServerClosed
-	case err = <-done:
-	}
-	return errors.Join(err, router.Close())
+	return errors.Join(task.ServeHTTP(ctx, server, listener, 0), router.Close())
 }
 
 // plug connects a site that has started anew, or takes it off the network.

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // stopTimeout is how long an agent may take to end, as in its systemd unit (TimeoutStopSec).
@@ -46,7 +47,7 @@ func (l *Lab) StartAgent(ctx context.Context, site string) error {
 		case now.Running && l.answers(ctx, site):
 			return nil
 		}
-		if late := pause(ctx, 20*time.Millisecond); late != nil {
+		if late := task.Pause(ctx, 20*time.Millisecond); late != nil {
 			return fmt.Errorf("the agent of site %s doesn't answer: %w; the end of its log:\n%s", site, late, tail(l.AgentLog(site)))
 		}
 	}
@@ -102,7 +103,7 @@ func (l *Lab) StopAgent(ctx context.Context, site string) error {
 				told = 0 // it may just have ended
 			}
 		}
-		if late := pause(ctx, 20*time.Millisecond); late != nil {
+		if late := task.Pause(ctx, 20*time.Millisecond); late != nil {
 			return errors.Join(
 				fmt.Errorf("the agent of site %s did not exit on SIGTERM and was killed: %w", site, late),
 				l.SignalAgent(context.WithoutCancel(ctx), site, unix.SIGKILL))

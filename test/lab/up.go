@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Up starts a lab and returns when it serves, telling its progress in lines. A lab of that name that
@@ -169,7 +171,7 @@ func await(ctx context.Context, process *exec.Cmd, socket, log string) error {
 		if info.Signo != 0 {
 			return fmt.Errorf("its process died:\n%s", tail(log))
 		}
-		if err := pause(ctx, 5*time.Millisecond); err != nil {
+		if err := task.Pause(ctx, 5*time.Millisecond); err != nil {
 			return fmt.Errorf("waiting for its process: %w:\n%s", err, tail(log))
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"embed"
 	"encoding/json"
-	"errors"
 	"io/fs"
 	"net"
 	"net/http"
@@ -13,6 +12,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/internal/traceid"
 )
 
@@ -64,11 +64,7 @@ func (s *Server) NewLink(addr net.Addr) Link {
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer s.agent.close()
 	server := &http.Server{Handler: s, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(ln); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return task.ServeHTTP(ctx, server, ln, 0)
 }
 
 // ServeHTTP checks where a request comes from, and then serves it.

@@ -81,28 +81,3 @@ func Verdict(name, detail string, err error) report.Check {
 	}
 	return report.Check{Name: name, Passed: true, Detail: detail}
 }
-
-// retry calls look until it succeeds or ctx ends. It prefers the error of a look that ctx did not cut short.
-func retry(ctx context.Context, look func(context.Context) error) (last error) {
-	for {
-		err := look(ctx)
-		if err == nil {
-			return nil
-		}
-		if last == nil || ctx.Err() == nil {
-			last = err
-		}
-		if !sleep(ctx, pollInterval) {
-			return last
-		}
-	}
-}
-
-// sleep reports false if ctx has ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
-}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // NoLeaks checks that no node keeps anything of a finished move, or of the pod once it has left. It ignores leftovers that
@@ -27,7 +28,7 @@ func (c *noLeaks) Start(ctx context.Context, _ func(error)) error {
 }
 
 func (c *noLeaks) Finish(ctx context.Context) report.Check {
-	err := retry(ctx, func(ctx context.Context) error { return c.target.eachNode(ctx, c.look) })
+	err := task.Poll(ctx, pollInterval, func(ctx context.Context) error { return c.target.eachNode(ctx, c.look) })
 	return Verdict(c.Name(), "the drill left nothing behind on any node", err)
 }
 

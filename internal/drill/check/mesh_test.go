@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 var _ Agent = (*api.Client)(nil)
@@ -54,8 +55,8 @@ func (n *node) GetPod(context.Context, string) (api.Pod, error) { return n.read(
 func (n *node) Exec(_ context.Context, e api.Exec) (int, error) { return n.read().exec(e) }
 
 func (n *node) InspectPod(ctx context.Context, _ *droverv1.InspectPodRequest) (*droverv1.PodInspection, error) {
-	sleep(ctx, n.there)
-	defer sleep(ctx, n.back)
+	task.Sleep(ctx, n.there)
+	defer task.Sleep(ctx, n.back)
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	seen := &droverv1.PodInspection{Now: timestamppb.New(n.now()), Leftovers: n.leftovers}
@@ -102,7 +103,7 @@ func (m *mesh) start(checks ...Check) {
 
 // after lets virtual time pass, and then makes the changes.
 func (m *mesh) after(d time.Duration, changes ...func()) {
-	sleep(m.t.Context(), d)
+	task.Sleep(m.t.Context(), d)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, change := range changes {

@@ -11,6 +11,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // maxSamples bounds a probe's memory and the size of the HTML page.
@@ -68,7 +69,7 @@ func (p *probe) Name() string { return p.spec.Name }
 func (p *probe) Start(ctx context.Context, fail func(error)) error {
 	first, cancel := context.WithTimeout(ctx, max(startTimeout, p.spec.Timeout))
 	defer cancel()
-	if err := retry(first, p.attempt); err != nil {
+	if err := task.Poll(first, pollInterval, p.attempt); err != nil {
 		p.held.close()
 		return err
 	}
@@ -134,7 +135,7 @@ func (p *probe) untilSuccess(ctx context.Context) {
 func (p *probe) rest(ctx context.Context) bool {
 	select {
 	case <-p.finishing:
-		return sleep(ctx, min(p.spec.Every, pollInterval))
+		return task.Sleep(ctx, min(p.spec.Every, pollInterval))
 	case <-time.After(p.spec.Every):
 	case <-ctx.Done():
 	}
@@ -196,7 +197,7 @@ func (p *probe) Finish(ctx context.Context) report.Check {
 	defer p.stop()
 	defer context.AfterFunc(ctx, p.stop)()
 	if p.held != nil && p.held.spec.Expect == "" {
-		sleep(ctx, 3*keepAliveInterval) // without answers, only a keepalive reveals that the pod has forgotten the connection
+		task.Sleep(ctx, 3*keepAliveInterval) // without answers, only a keepalive reveals that the pod has forgotten the connection
 	}
 	close(p.finishing)
 	<-p.done

@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill/report"
 	"github.com/drover-mesh/drover/internal/drill/scenario"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // service answers each line with +PONG, on connections in memory.
@@ -43,7 +44,7 @@ func (m *mesh) serve() *service {
 			for lines := bufio.NewScanner(server); lines.Scan(); {
 				_, _ = io.WriteString(server, "+PO")
 				for s.frozen.Load() {
-					if !sleep(m.t.Context(), 10*ms) {
+					if !task.Sleep(m.t.Context(), 10*ms) {
 						return
 					}
 				}

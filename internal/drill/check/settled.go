@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Settled checks that the mesh recovers in time, as [AwaitSettled] defines it, and that the pod has kept its state.
@@ -46,7 +47,7 @@ func (c settled) Finish(ctx context.Context) report.Check {
 // AwaitSettled waits until the mesh has a leader, the drill's nodes are alive, no move of the pod is open, and the agents
 // agree on the node where the pod runs and is ready. With t.StateLoss the pod may instead have ended for a stated reason.
 func AwaitSettled(ctx context.Context, t Target) (pod api.Pod, err error) {
-	err = retry(ctx, func(ctx context.Context) error {
+	err = task.Poll(ctx, pollInterval, func(ctx context.Context) error {
 		views := make([]api.Pod, len(t.Nodes))
 		err := t.eachNode(ctx, func(ctx context.Context, i int) (err error) {
 			views[i], err = viewOf(ctx, t, t.Nodes[i])

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/internal/drill/report"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // collectInterval bounds how late two copies are noticed, and how much evidence a node loses with its power.
@@ -50,7 +51,7 @@ func (*singleCopy) Name() string { return "single-copy" }
 func (c *singleCopy) Start(ctx context.Context, fail func(error)) error {
 	first, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	err := retry(first, func(ctx context.Context) error {
+	err := task.Poll(first, pollInterval, func(ctx context.Context) error {
 		err := c.target.eachNode(ctx, c.collect)
 		if err == nil && len(c.runs) == 0 {
 			return errors.New("no node sees the pod's processes running")
@@ -64,7 +65,7 @@ func (c *singleCopy) Start(ctx context.Context, fail func(error)) error {
 	var once sync.Once
 	for i := range c.target.Nodes { // separately, so that a node that is cut off does not delay the others
 		c.watchers.Go(func() {
-			for sleep(ctx, collectInterval) {
+			for task.Sleep(ctx, collectInterval) {
 				look, cancel := context.WithTimeout(ctx, lookTimeout)
 				_ = c.collect(look, i) // Finish insists on an answer
 				cancel()
@@ -80,7 +81,7 @@ func (c *singleCopy) Start(ctx context.Context, fail func(error)) error {
 func (c *singleCopy) Finish(ctx context.Context) report.Check {
 	c.stop()
 	c.watchers.Wait()
-	err := retry(ctx, func(ctx context.Context) error { return c.target.eachNode(ctx, c.collect) })
+	err := task.Poll(ctx, pollInterval, func(ctx context.Context) error { return c.target.eachNode(ctx, c.collect) })
 	var margin time.Duration
 	for _, r := range c.runs {
 		margin = max(margin, r.margin)

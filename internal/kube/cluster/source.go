@@ -3,12 +3,10 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
-	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"github.com/drover-mesh/drover/internal/kube"
@@ -126,13 +124,7 @@ func (c *cluster) Retire(ctx context.Context, m kube.Move) error {
 func (c *cluster) awaitReady(ctx context.Context, m kube.Move) error {
 	_, err := poll(ctx, readyTimeout, func() (bool, error) {
 		clone, err := c.targetPod(ctx, m)
-		return !alive(clone) || finished(clone) || ready(clone) || !ready(m.Pod), err
+		return !alive(clone) || finished(clone) || kube.PodReady(clone) || !kube.PodReady(m.Pod), err
 	})
 	return err
-}
-
-func ready(pod *corev1.Pod) bool {
-	return slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/kube/v1alpha1"
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/annotation"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -79,7 +80,7 @@ func (mv *move) run(ctx context.Context) {
 		if first {
 			mv.node.log.Warn("could not record the result of a Migration; retrying", "move", mv.migration.MoveID(), "migration", client.ObjectKeyFromObject(mv.migration), "error", err)
 		}
-		if !sleep(ctx, retryEvery) {
+		if !task.Sleep(ctx, retryEvery) {
 			return
 		}
 	}
@@ -119,7 +120,7 @@ func (mv *move) carryOut(ctx context.Context) error {
 		}
 		// An agent that is stopping, or has just started, can't tell what became of the move. That is not its outcome.
 		unknown := api.AsError(err).Code == api.Unavailable && (m.Status.Phase == v1alpha1.Running || errors.Is(err, context.Canceled))
-		if !unknown || time.Now().After(deadline) || !sleep(ctx, retryEvery) {
+		if !unknown || time.Now().After(deadline) || !task.Sleep(ctx, retryEvery) {
 			return err
 		}
 		r.Pod = mv.pod(ctx)
@@ -160,7 +161,7 @@ func (mv *move) pod(ctx context.Context) *corev1.Pod {
 		err := mv.node.Get(ctx, client.ObjectKey{Namespace: m.Namespace, Name: m.Spec.Pod}, pod)
 		switch {
 		case client.IgnoreNotFound(err) != nil:
-			if sleep(ctx, retryEvery) {
+			if task.Sleep(ctx, retryEvery) {
 				continue
 			}
 		case err != nil || pod.UID != m.Status.PodUID:
@@ -182,7 +183,7 @@ func (mv *move) forwardCancel(ctx context.Context) {
 	}
 	for ctx.Err() == nil {
 		mv.node.mesh.Cancel(mv.migration.MoveID())
-		sleep(ctx, cancelEvery)
+		task.Sleep(ctx, cancelEvery)
 	}
 }
 
@@ -197,7 +198,7 @@ func (mv *move) publish(ctx context.Context) {
 		if mv.write(ctx) != nil {
 			mv.progress.touch()
 		}
-		sleep(ctx, statusEvery)
+		task.Sleep(ctx, statusEvery)
 	}
 }
 

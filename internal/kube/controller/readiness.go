@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/client-go/util/workqueue"
@@ -51,9 +50,7 @@ func (r *readiness) Reconcile(ctx context.Context, req reconcile.Request) (recon
 	if !ok || moved.Kubernetes == nil || placeOf(view, moved.Node) != v1alpha1.Place(r.self) {
 		return reconcile.Result{}, nil
 	}
-	ready := pod.DeletionTimestamp == nil && slices.ContainsFunc(pod.Status.Conditions, func(c corev1.PodCondition) bool {
-		return c.Type == corev1.PodReady && c.Status == corev1.ConditionTrue
-	})
+	ready := pod.DeletionTimestamp == nil && kube.PodReady(pod)
 	// During a move the Pod objects come and go while the pod serves on.
 	if moved.Kubernetes.Unready != ready || moved.Migration != "" && !ready && (pod.DeletionTimestamp != nil || !isSource(view, moved)) {
 		return reconcile.Result{}, nil

@@ -34,6 +34,7 @@ import (
 	"github.com/drover-mesh/drover/internal/kube"
 	"github.com/drover-mesh/drover/internal/kube/endpoints"
 	"github.com/drover-mesh/drover/internal/kube/eviction"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -136,21 +137,11 @@ func restart(ctx context.Context, log *slog.Logger, run func() error) {
 			last = err.Error()
 			log.Warn("a Kubernetes controller has stopped and will start again", "error", err)
 		}
-		sleep(ctx, restartDelay)
+		task.Sleep(ctx, restartDelay)
 	}
 }
 
 // retries limits a controller's backoff. The default grows to 16 minutes, which would outlast an outage by as much.
 func retries() crcontroller.Options {
 	return crcontroller.Options{RateLimiter: workqueue.NewTypedItemExponentialFailureRateLimiter[reconcile.Request](50*time.Millisecond, 10*time.Second)}
-}
-
-// sleep waits for d, and reports whether ctx is still alive.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/subtle"
 	"crypto/tls"
-	"errors"
 	"log/slog"
 	"net"
 	"net/http"
@@ -16,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/webhook/admission"
 
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // How often an agent reads the credentials: normally, and after a failure.
@@ -51,13 +51,7 @@ func Serve(ctx context.Context, addr string, c client.Client, namespace string, 
 	defer renewing.Wait()
 	defer stop()
 	renewing.Go(func() {
-		defer server.Close()
-		for pause := syncEvery; ; {
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-				return
-			}
+		for pause := syncEvery; task.Sleep(ctx, pause); {
 			next, err := syncCredentials(ctx, c, namespace, time.Now())
 			if err == nil {
 				pause = syncEvery
@@ -68,10 +62,7 @@ func Serve(ctx context.Context, addr string, c client.Client, namespace string, 
 			}
 		}
 	})
-	if err := server.ServeTLS(listener, "", ""); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return task.ServeHTTP(ctx, server, listener, 0)
 }
 
 // atSecretPath serves only the path of the credentials. Pods can reach the port too, but only the API server knows the path.

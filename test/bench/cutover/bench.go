@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/bird"
@@ -263,7 +264,7 @@ func (b *bench) move(ctx context.Context, n int, how way) (m Move, err error) {
 	if b.direct != nil {
 		b.direct.begin()
 	}
-	if err := pause(ctx, settle); err != nil {
+	if err := task.Pause(ctx, settle); err != nil {
 		return m, err
 	}
 	switch how {
@@ -282,7 +283,7 @@ func (b *bench) move(ctx context.Context, n int, how way) (m Move, err error) {
 		return m, err
 	}
 	m.TotalMS = api.Milliseconds(time.Since(begun))
-	if err := pause(ctx, settle); err != nil {
+	if err := task.Pause(ctx, settle); err != nil {
 		return m, err
 	}
 	direct := m
@@ -336,7 +337,7 @@ func (b *bench) unattended(ctx context.Context) (u Unattended, err error) {
 		return u, err
 	}
 	b.Status(fmt.Sprintf("no agent runs for %v, and clients go on", b.Unattended))
-	if err := pause(ctx, b.Unattended); err != nil {
+	if err := task.Pause(ctx, b.Unattended); err != nil {
 		return u, err
 	}
 	after, err := b.clients.total(ctx)
@@ -369,13 +370,3 @@ func (m *moving) Event(e api.Event) {
 
 // wait returns what went wrong of what was done.
 func (m *moving) wait() error { return m.jobs.Wait() }
-
-// pause waits, or returns why ctx ended.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
-}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // startRouter starts BIRD on the outside host, in place of one that runs, and waits until it has a session with every node.
@@ -73,10 +75,5 @@ func firstDirect(window []datagram, released int64, link time.Duration) (time.Du
 func poll(ctx context.Context, try func() error) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	for {
-		err := try()
-		if err == nil || pause(ctx, 100*time.Millisecond) != nil {
-			return err
-		}
-	}
+	return task.Poll(ctx, 100*time.Millisecond, func(context.Context) error { return try() })
 }

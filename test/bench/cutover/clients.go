@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -115,7 +116,7 @@ func (c *clients) total(ctx context.Context) (t totals, err error) {
 	for i, f := range c.flows {
 		marks[i] = f.count()
 	}
-	if err := pause(ctx, settle); err != nil {
+	if err := task.Pause(ctx, settle); err != nil {
 		return t, err
 	}
 	for i, f := range c.flows {

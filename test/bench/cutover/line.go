@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // think is what a client waits between an answer and its next question.
@@ -36,7 +38,7 @@ func openLine(ctx context.Context, p path) (*line, error) {
 		if l.conn, err = p.connect(limit, "tcp4"); err == nil {
 			break
 		}
-		if pause(limit, 20*time.Millisecond) != nil { // the pod was only just started
+		if task.Pause(limit, 20*time.Millisecond) != nil { // the pod was only just started
 			return nil, err
 		}
 	}

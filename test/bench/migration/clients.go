@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"sync"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // clients are the load and the probe of a guest.
@@ -31,7 +33,7 @@ func startClients(ctx context.Context, g guest, rate float64) *clients {
 
 // settle lets some seconds go by. The error is that of a connection.
 func (c *clients) settle(ctx context.Context) error {
-	if err := pause(ctx, warmUp); err != nil {
+	if err := task.Pause(ctx, warmUp); err != nil {
 		return err
 	}
 	select {

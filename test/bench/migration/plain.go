@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // plain is a workload as other tools run it: in the network of its host, without a mesh.
@@ -121,7 +122,7 @@ func (b *bench) reach(ctx context.Context, p plain, site string, moved <-chan er
 			moved = done
 		default:
 		}
-		if err := pause(ctx, probePace); err != nil {
+		if err := task.Pause(ctx, probePace); err != nil {
 			return time.Time{}, err
 		}
 	}

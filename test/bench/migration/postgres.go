@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
 
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/programs/manifests"
 	images "github.com/drover-mesh/drover/test/workload"
 	"github.com/drover-mesh/drover/test/workload/noise"
@@ -170,7 +171,7 @@ func (g *postgresGuest) connect(ctx context.Context, dial Dialer) (*pgx.Conn, er
 		if err == nil {
 			return conn, nil
 		}
-		if pause(ctx, 100*time.Millisecond) != nil {
+		if task.Pause(ctx, 100*time.Millisecond) != nil {
 			return nil, fmt.Errorf("connecting to postgres: %w", err)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // probePace is what the probe waits between an answer and its next question.
@@ -28,7 +30,7 @@ func startProbe(ask func() error) *probe {
 	p := &probe{ask: ask, stop: stop, done: make(chan struct{}), last: time.Now()}
 	go func() {
 		defer close(p.done)
-		for p.once() == nil && pause(ctx, probePace) == nil {
+		for p.once() == nil && task.Pause(ctx, probePace) == nil {
 		}
 	}()
 	return p
@@ -75,7 +77,7 @@ func (p *probe) await(ctx context.Context, n int64) error {
 		if err != nil || answers >= goal {
 			return err
 		}
-		if err := pause(ctx, 5*time.Millisecond); err != nil {
+		if err := task.Pause(ctx, 5*time.Millisecond); err != nil {
 			return err
 		}
 	}

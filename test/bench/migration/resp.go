@@ -9,6 +9,8 @@ import (
 	"net"
 	"strconv"
 	"time"
+
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Dialer connects from where a client stands.
@@ -121,18 +123,8 @@ func dialPatiently(ctx context.Context, dial Dialer, address string) (net.Conn, 
 		if err == nil {
 			return conn, nil
 		}
-		if pause(ctx, 20*time.Millisecond) != nil {
+		if task.Pause(ctx, 20*time.Millisecond) != nil {
 			return nil, fmt.Errorf("connecting to %s: %w", address, err)
 		}
-	}
-}
-
-// pause waits, or returns why ctx ended.
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -95,7 +96,7 @@ func (b *bench) removePod(ctx context.Context, name string) error {
 	defer cancel()
 	for {
 		err := b.client.RemovePod(limit, name)
-		if err == nil || !slices.Contains([]api.Code{api.FailedPrecondition, api.Unavailable}, api.AsError(err).Code) || pause(limit, 200*time.Millisecond) != nil {
+		if err == nil || !slices.Contains([]api.Code{api.FailedPrecondition, api.Unavailable}, api.AsError(err).Code) || task.Pause(limit, 200*time.Millisecond) != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // stepRounds is the step of a move in which memory is sent in rounds.
@@ -39,10 +40,10 @@ func (b *bench) throughput(ctx context.Context, n int, manifest []byte) (*float6
 		go func() { looped <- g.saturate(loop, func(n int) { answers.Add(int64(n)) }) }()
 		w := &roundsWatch{answers: &answers, cancel: func() { _, _ = b.client.CancelMigration(ctx, p.Name) }}
 		var rate float64
-		err = pause(ctx, before/3) // up to speed
+		err = task.Pause(ctx, before/3) // up to speed
 		if err == nil {
 			begun, had := time.Now(), answers.Load()
-			err = pause(ctx, before)
+			err = task.Pause(ctx, before)
 			rate = float64(answers.Load()-had) / time.Since(begun).Seconds()
 		}
 		if err == nil {

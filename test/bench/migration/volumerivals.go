@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -104,7 +105,7 @@ func (b volumeBench) sameChanges(ctx context.Context, p api.Pod, w writer) (*Sam
 			return nil, err
 		}
 	}
-	err := errors.Join(w.loading.want(fmt.Sprint("rate ", b.Writes), "ok"), pause(ctx, changeFor), w.loading.want("rate 0", "ok"))
+	err := errors.Join(w.loading.want(fmt.Sprint("rate ", b.Writes), "ok"), task.Pause(ctx, changeFor), w.loading.want("rate 0", "ok"))
 	var s SameChanges
 	if err == nil {
 		s.RsyncBytes, err = b.bothWays(ctx, func() error { return b.rsyncPass(ctx) })

@@ -38,10 +38,15 @@ func Replace(netns int, table string) (Change, error) {
 	if err != nil {
 		return c, err
 	}
+	c.Empty()
+	return c, nil
+}
+
+// Empty creates the table in place of any with its name.
+func (c Change) Empty() {
 	c.Conn.AddTable(c.Table) // so that there is one to delete
 	c.Conn.DelTable(c.Table)
 	c.Conn.AddTable(c.Table)
-	return c, nil
 }
 
 // Chain adds a base chain with the given priority minus sooner.

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/net/netutil"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // The endpoints have no authentication, so a client must not be able to use up the agent's descriptors or CPU.
@@ -70,8 +71,7 @@ func (s *Service) serve(ctx context.Context) error {
 		Handler: mux, MaxHeaderBytes: maxHeaderBytes, ReadTimeout: requestTimeout, WriteTimeout: 2 * requestTimeout, IdleTimeout: idleTimeout,
 		ErrorLog: slog.NewLogLogger(s.log.Handler(), slog.LevelWarn),
 	}
-	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
-	if err := server.Serve(s.listener); !errors.Is(err, http.ErrServerClosed) {
+	if err := task.ServeHTTP(ctx, server, s.listener, 0); err != nil {
 		return fmt.Errorf("serving metrics on %s: %w", s.listener.Addr(), err)
 	}
 	return nil

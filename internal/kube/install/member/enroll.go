@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/kube/install"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -60,7 +61,7 @@ func (m *Member) enroll(ctx context.Context) (record, error) {
 			delay = refusedDelay
 		}
 		m.Reporter.NotJoined(err.Error(), refused.token)
-		if !sleep(ctx, delay) {
+		if !task.Sleep(ctx, delay) {
 			return record{}, ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/kube/install"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -54,7 +55,7 @@ func (m *Member) Keep(ctx context.Context, agent Agent, mesh Mesh) {
 		if err != nil && ctx.Err() == nil && !apierrors.IsConflict(err) {
 			m.Log.Warn("could not update the cluster's membership; retrying", "err", err)
 		}
-		if !sleep(ctx, wait) {
+		if !task.Sleep(ctx, wait) {
 			return
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/internal/kube/install"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // minServers is the fewest servers that must remain when one is removed. With only one, it may need the removed server's vote to
@@ -121,7 +122,7 @@ func removeSelf(ctx context.Context, agent *api.Client, self string, servers []s
 				return true
 			}
 		}
-		if !sleep(ctx, retryDelay) {
+		if !task.Sleep(ctx, retryDelay) {
 			return false
 		}
 	}
@@ -140,7 +141,7 @@ func removeNode(ctx context.Context, agent *api.Client, node string) error {
 			}
 			err = fmt.Errorf("node %s is removed, but still has a vote; see drover status", node)
 		}
-		if !sleep(ctx, retryDelay) {
+		if !task.Sleep(ctx, retryDelay) {
 			return err
 		}
 	}

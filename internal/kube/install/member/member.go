@@ -156,13 +156,3 @@ func (m *Member) config(r record) (configs.Config, []byte, error) {
 	c, err := configs.Parse("the chart's values", file)
 	return c, file, err
 }
-
-// sleep waits, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}

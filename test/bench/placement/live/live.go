@@ -3,7 +3,7 @@ package live
 
 import (
 	"context"
-	_ "embed" // for the manifest
+	_ "embed"
 	"errors"
 	"fmt"
 	"net"
@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/bench/migration"
 	"github.com/drover-mesh/drover/test/lab"
 	"github.com/drover-mesh/drover/test/wan"
@@ -179,10 +180,10 @@ func (b *bench) drover(ctx context.Context, stdin string, args ...string) error 
 func (b *bench) compare(ctx context.Context, duration time.Duration) (r Result, err error) {
 	steady := func(what string) (Phase, error) {
 		b.status(what)
-		if err := wait(ctx, warmUp); err != nil {
+		if err := task.Pause(ctx, warmUp); err != nil {
 			return Phase{}, err
 		}
-		return b.measure(ctx, func() error { return wait(ctx, duration) })
+		return b.measure(ctx, func() error { return task.Pause(ctx, duration) })
 	}
 	if r.Before, err = steady("measuring with one tier at each site"); err != nil {
 		return r, err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/test/workload"
 )
 
@@ -40,7 +41,7 @@ func startLoad(ctx context.Context, dial workload.Dialer, url string) (*load, er
 	first := newVisitor(dial, url+"/first")
 	defer first.client.CloseIdleConnections()
 	for err := first.visit(ready); err != nil; err = first.visit(ready) {
-		if wait(ready, visitInterval) != nil {
+		if task.Pause(ready, visitInterval) != nil {
 			return nil, fmt.Errorf("the service does not answer: %w", err)
 		}
 	}
@@ -52,7 +53,7 @@ func startLoad(ctx context.Context, dial workload.Dialer, url string) (*load, er
 			v := newVisitor(dial, fmt.Sprint(url, "/", i))
 			defer v.client.CloseIdleConnections()
 			next := time.Now().Add(time.Duration(i) * visitInterval / visitors)
-			for wait(going, time.Until(next)) == nil {
+			for task.Pause(going, time.Until(next)) == nil {
 				start := time.Now()
 				err := v.visit(ctx) // stop lets it finish, so that a hanging request counts as failed
 				l.record(time.Since(start), err)
@@ -126,12 +127,4 @@ func (v *visitor) visit(ctx context.Context) error {
 		return fmt.Errorf("visit %d of %s: %s: %q", want, v.url, resp.Status, answer)
 	}
 	return nil
-}
-
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }
