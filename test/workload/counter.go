@@ -1,6 +1,7 @@
 package workload
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,26 +10,27 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redis/go-redis/v9"
+	"github.com/drover-mesh/drover/internal/task"
+	"github.com/drover-mesh/drover/test/internal/resp"
 )
 
 // Dialer connects from where the client stands.
 type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
-// patience is how long the counter waits for an answer before it calls the connection dead.
+// patience is how long the counter waits to send before it calls the connection dead.
 const patience = 90 * time.Second
 
 // Counter is a client that increments one number in a Redis as fast as it gets answers, over one connection. Those that know it by
 // different addresses don't share the number. It never
 // connects again: what happens to the connection, the counter reports.
 type Counter struct {
-	client *redis.Client
-	key    string // of its number
+	client *resp.Conn
+	using  sync.Mutex // held for each exchange with it
+	key    string     // of its number
 	stop   context.CancelFunc
 	done   chan struct{}
 
 	mu           sync.Mutex
-	dials        int
 	acknowledged int64 // answers received
 	mismatched   int64 // answers that were not the number after the one before
 	last         int64 // number
@@ -49,62 +51,40 @@ type Count struct {
 // NewCounter connects to a Redis.
 func NewCounter(ctx context.Context, dial Dialer, address string) (*Counter, error) {
 	c := &Counter{key: "drover:count:" + address, done: make(chan struct{}), news: make(chan struct{})}
-	c.client = redis.NewClient(&redis.Options{
-		Addr: address, Protocol: 2, DisableIdentity: true, MaxRetries: -1, PoolSize: 1, PoolTimeout: patience,
-		ReadTimeout: patience, WriteTimeout: patience, DialTimeout: 10 * time.Second,
-		PipelinePoolSize: -1, // otherwise go-redis opens extra connections for pipelines
-		Dialer: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			if c.dials > 0 {
-				return nil, errors.New("the one connection has broken")
-			}
-			conn, err := dial(ctx, network, address)
-			if err == nil {
-				c.dials++
-			}
-			return conn, err
-		},
+	var conn net.Conn
+	err := task.Poll(ctx, 20*time.Millisecond, func(ctx context.Context) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, 10*time.Second) // it may have to wait for a standby
+		defer cancel()
+		conn, err = dial(ctx, "tcp", address)
+		return err
 	})
-	err := awaitListener(ctx, dial, address)
-	if err == nil {
-		err = c.client.Ping(ctx).Err()
-	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("connecting to redis at %s: %w", address, err), c.client.Close())
+		return nil, fmt.Errorf("connecting to redis at %s: %w", address, errors.Join(ctx.Err(), err))
+	}
+	c.client = resp.New(conn)
+	if _, err := c.client.Do("PING"); err != nil {
+		return nil, errors.Join(fmt.Errorf("connecting to redis at %s: %w", address, err), conn.Close())
 	}
 	return c, nil
-}
-
-// awaitListener waits until connections are accepted. The client itself would try again by connections that it throws away,
-// and it has only one.
-func awaitListener(ctx context.Context, dial Dialer, address string) error {
-	for {
-		attempt, cancel := context.WithTimeout(ctx, 10*time.Second) // it may have to wait for a standby
-		conn, err := dial(attempt, "tcp", address)
-		cancel()
-		if err == nil {
-			return conn.Close()
-		}
-		select {
-		case <-ctx.Done():
-			return errors.Join(ctx.Err(), err)
-		case <-time.After(20 * time.Millisecond):
-		}
-	}
 }
 
 // Fill stores random data.
 func (c *Counter) Fill(ctx context.Context, bytes int64) error {
 	const chunk, atOnce = 64 << 10, 64 // values whose answers are waited for together
+	c.using.Lock()
+	defer c.using.Unlock()
+	defer c.client.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next use reports a broken connection
 	for i := int64(0); i*chunk < bytes; {
-		values := c.client.Pipeline()
-		for ; i*chunk < bytes && values.Len() < atOnce; i++ {
+		sent, err := 0, cmp.Or(ctx.Err(), c.client.SetWriteDeadline(time.Now().Add(patience)))
+		for ; err == nil && i*chunk < bytes && sent < atOnce; i, sent = i+1, sent+1 {
 			value := make([]byte, min(chunk, bytes-i*chunk))
 			_, _ = rand.Read(value) // never fails
-			values.Set(ctx, fmt.Sprintf("fill:%d", i), value, 0)
+			err = c.client.Send([]byte("SET"), fmt.Appendf(nil, "fill:%d", i), value)
 		}
-		if _, err := values.Exec(ctx); err != nil {
+		for err = cmp.Or(err, c.client.Flush()); err == nil && sent > 0; sent-- {
+			_, err = c.client.Reply()
+		}
+		if err != nil {
 			return fmt.Errorf("filling redis: %w", err)
 		}
 	}
@@ -119,13 +99,19 @@ func (c *Counter) Start() {
 		defer close(c.done)
 		for ctx.Err() == nil {
 			asked := time.Now()
-			n, err := c.client.Incr(context.WithoutCancel(ctx), c.key).Result()
+			n, err := c.do("INCR", c.key)
 			c.note(n, time.Since(asked), err)
 			if err != nil {
 				return
 			}
 		}
 	}()
+}
+
+func (c *Counter) do(command ...string) (int64, error) {
+	c.using.Lock()
+	defer c.using.Unlock()
+	return c.client.Do(command...)
 }
 
 func (c *Counter) note(n int64, waited time.Duration, err error) {
@@ -178,19 +164,19 @@ func (c *Counter) Await(ctx context.Context, n int64) error {
 func (c *Counter) Close() error { return c.client.Close() }
 
 // Stop ends the counting and compares what was acknowledged with what the Redis has. The error is that of the connection.
-func (c *Counter) Stop(ctx context.Context) (Count, error) {
+func (c *Counter) Stop(_ context.Context) (Count, error) {
 	defer c.client.Close()
 	c.stop()
 	<-c.done
 	c.mu.Lock()
-	count := Count{Connections: c.dials, Acknowledged: c.acknowledged}
+	count := Count{Connections: 1, Acknowledged: c.acknowledged}
 	err := c.err
 	c.mu.Unlock()
 	if err != nil {
 		count.Resets = 1
 		return count, fmt.Errorf("the client's connection: %w", err)
 	}
-	stored, err := c.client.Get(ctx, c.key).Int64()
+	stored, err := c.do("INCRBY", c.key, "0")
 	if err != nil {
 		count.Resets = 1
 		return count, fmt.Errorf("reading the number at the end: %w", err)

@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	images "github.com/drover-mesh/drover/test/workload"
+
+	"github.com/drover-mesh/drover/test/internal/resp"
 )
 
 //go:embed redis.yaml
@@ -45,7 +47,7 @@ func (w *redisWorkload) plain(memory int64) *plain {
 			return g.fill(ctx)
 		},
 		greet: func(conn net.Conn) error {
-			_, err := newRedisConn(conn).do("PING")
+			_, err := resp.New(conn).Do("PING")
 			return err
 		},
 	}
@@ -64,7 +66,7 @@ type redisGuest struct {
 	at      place
 	keys    int
 	data    *slots
-	probing *redisConn
+	probing *resp.Conn
 	asked   int64
 	writing []*redisWriter
 }
@@ -87,12 +89,12 @@ func openRedis(ctx context.Context, at place, port string, memory int64) (_ *red
 	return g, err
 }
 
-func (g *redisGuest) connect(ctx context.Context, dial Dialer) (*redisConn, error) {
+func (g *redisGuest) connect(ctx context.Context, dial Dialer) (*resp.Conn, error) {
 	conn, err := dialPatiently(ctx, dial, g.address)
 	if err != nil {
 		return nil, err
 	}
-	return newRedisConn(conn), nil
+	return resp.New(conn), nil
 }
 
 func (g *redisGuest) writers(ctx context.Context, dial Dialer) (all []*redisWriter, err error) {
@@ -101,7 +103,7 @@ func (g *redisGuest) writers(ctx context.Context, dial Dialer) (all []*redisWrit
 		if err != nil {
 			return all, err
 		}
-		all = append(all, &redisWriter{redisConn: conn, data: g.data, mine: i, of: writers})
+		all = append(all, &redisWriter{Conn: conn, data: g.data, mine: i, of: writers})
 	}
 	return all, nil
 }
@@ -117,7 +119,7 @@ func (g *redisGuest) fill(ctx context.Context) error {
 	var answered errgroup.Group
 	answered.Go(func() error {
 		for range g.keys {
-			if _, err := conn.reply(); err != nil {
+			if _, err := conn.Reply(); err != nil {
 				conn.Close() // the sender must not wait for a Redis that waits for its answers to be read
 				return err
 			}
@@ -127,12 +129,12 @@ func (g *redisGuest) fill(ctx context.Context) error {
 	value := make([]byte, keySize)
 	for key := range g.keys {
 		g.data.putKey(value, key, g.data.acked)
-		if err = conn.send([]byte("SET"), keyName(key), value); err != nil {
+		if err = conn.Send([]byte("SET"), keyName(key), value); err != nil {
 			break
 		}
 	}
 	if err == nil {
-		err = conn.w.Flush()
+		err = conn.Flush()
 	}
 	if err != nil {
 		conn.Close()
@@ -147,7 +149,7 @@ func keyName(key int) []byte { return strconv.AppendInt([]byte("key:"), int64(ke
 
 // ask implements guest.
 func (g *redisGuest) ask() error {
-	n, err := g.probing.do("INCR", "probe")
+	n, err := g.probing.Do("INCR", "probe")
 	if err != nil {
 		return err
 	}
@@ -179,7 +181,7 @@ func (g *redisGuest) saturate(ctx context.Context, done func(answers int)) error
 				return err
 			}
 			defer conn.Close()
-			return conn.flood(ctx, rand.New(rand.NewPCG(g.at.seed, uint64(i))), g.keys, done)
+			return floodRedis(ctx, conn, rand.New(rand.NewPCG(g.at.seed, uint64(i))), g.keys, done)
 		})
 	}
 	return all.Wait()
@@ -210,17 +212,17 @@ func (g *redisGuest) verify(ctx context.Context, dial Dialer) (v Verdict, err er
 	const window = 16 // values under way
 	for key := range g.keys + window {
 		if key < g.keys {
-			if err := conn.send([]byte("GET"), keyName(key)); err != nil {
+			if err := conn.Send([]byte("GET"), keyName(key)); err != nil {
 				return v, err
 			}
-			if err := conn.w.Flush(); err != nil {
+			if err := conn.Flush(); err != nil {
 				return v, err
 			}
 		}
 		if key < window {
 			continue
 		}
-		if err := conn.value(have); err != nil {
+		if err := conn.Value(have); err != nil {
 			return v, errors.Join(context.Cause(ctx), fmt.Errorf("reading key %d: %w", key-window, err))
 		}
 		v.Checked++
@@ -229,7 +231,7 @@ func (g *redisGuest) verify(ctx context.Context, dial Dialer) (v Verdict, err er
 			v.Lost += g.data.lost(have, key-window)
 		}
 	}
-	stored, err := conn.do("INCRBY", "probe", "0")
+	stored, err := conn.Do("INCRBY", "probe", "0")
 	v.Lost += max(0, g.asked-stored)
 	return v, err
 }

@@ -8,12 +8,13 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/drover-mesh/drover/test/internal/resp"
 	"github.com/drover-mesh/drover/test/workload/noise"
 )
 
 // redisWriter overwrites slots of a Redis over one connection.
 type redisWriter struct {
-	*redisConn
+	*resp.Conn
 	data     *slots
 	mine, of int // it owns every of-th slot, from mine on
 	key, at  []byte
@@ -28,12 +29,12 @@ func (w *redisWriter) overwrite(dice *rand.Rand) (slot uint32, err error) {
 	noise.Put(w.value[:], w.data.seed, slot, w.data.sent[slot])
 	w.key = strconv.AppendInt(append(w.key[:0], "key:"...), int64(slot)/slotsPerKey, 10)
 	w.at = strconv.AppendInt(w.at[:0], int64(slot)%slotsPerKey*slotSize, 10)
-	return slot, w.send([]byte("SETRANGE"), w.key, w.at, w.value[:])
+	return slot, w.Send([]byte("SETRANGE"), w.key, w.at, w.value[:])
 }
 
 // acknowledge reads the answer to an overwrite.
 func (w *redisWriter) acknowledge(slot uint32) error {
-	n, err := w.reply()
+	n, err := w.Reply()
 	if err != nil {
 		return err
 	}
@@ -76,7 +77,7 @@ func (w *redisWriter) paced(ctx context.Context, rate float64) error {
 				return err
 			}
 		}
-		return w.w.Flush()
+		return w.Flush()
 	})
 	close(under)
 	return errors.Join(<-answered, err)
