@@ -2,6 +2,7 @@ package state
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/drover-mesh/drover/state/internal/table"
@@ -15,6 +16,8 @@ type indexes struct {
 	podByHostPort table.Map[string, string] // by [HostPort.String]
 	podsByNode    nameIndex                 // by each node of nodesOf
 	podsDrained   nameIndex                 // by Pod.DrainedFrom
+	podsByStandby nameIndex                 // by the node that has their standby
+	podsByOrigin  nameIndex                 // by Origin.From
 	volumesByNode nameIndex
 	usage         table.Map[string, nodeUsage] // of the nodes that have pods
 	open          table.Map[string, struct{}]  // IDs of the open migrations
@@ -52,6 +55,7 @@ func (m *Machine) putPod(pod Pod) {
 	t := &m.t
 	old, existed := table.Get(t.pods, pod.Name)
 	table.Put(&t.pods, pod.Name, pod)
+	t.indexCopies(pod.Name, old, pod)
 	if pod.Stopped || pod.Deleting {
 		m.setReady(pod.UID, false)
 	}
@@ -75,6 +79,20 @@ func (m *Machine) putPod(pod Pod) {
 	}
 }
 
+// indexCopies follows the other nodes that may have data of a pod.
+func (t *tables) indexCopies(name string, old, pod Pod) {
+	move := func(index *nameIndex, from, to string) {
+		if from != to && from != "" {
+			index.remove(from, name)
+		}
+		if from != to && to != "" {
+			index.add(to, name)
+		}
+	}
+	move(&t.podsByStandby, cmp.Or(old.Standby, &Standby{}).Node, cmp.Or(pod.Standby, &Standby{}).Node)
+	move(&t.podsByOrigin, cmp.Or(old.Origin, &Origin{}).From, cmp.Or(pod.Origin, &Origin{}).From)
+}
+
 func (t *tables) indexMeta(pod Pod) {
 	meta := pod.meta()
 	table.Put(&t.podMeta, pod.Name, meta)
@@ -89,6 +107,7 @@ func (t *tables) indexMeta(pod Pod) {
 func (m *Machine) dropPod(pod Pod) {
 	t := &m.t
 	table.Remove(&t.pods, pod.Name)
+	t.indexCopies(pod.Name, pod, Pod{})
 	m.setReady(pod.UID, false)
 	table.Remove(&t.podMeta, pod.Name)
 	table.Remove(&t.bounded, pod.Name)

@@ -19,7 +19,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
-	var full, drained, leased bool
+	var full, drained, leased, standby, origin bool
 	for seed := range seeds {
 		m, w := New(), newWorkload(seed)
 		var old View
@@ -36,6 +36,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 				full = full || !ok
 			}
 			drained, leased = drained || table.Len(v.t.podsDrained.keys) > 0, leased || len(v.LeaseHolders()) > 0
+			standby, origin = standby || table.Len(v.t.podsByStandby.keys) > 0, origin || table.Len(v.t.podsByOrigin.keys) > 0
 			if step%100 == 0 {
 				require.Equal(t, oldSnapshot, snapshotOf(t, old), "seed %d, step %d", seed, step)
 				require.Equal(t, scanRecords(old), readIndexes(old), "seed %d, step %d", seed, step)
@@ -47,6 +48,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 		}
 	}
 	require.True(t, full && drained && leased, "the workload misses a case: full CIDR %t, drained pod %t, lease %t", full, drained, leased)
+	require.True(t, standby && origin, "the workload misses a case: standby %t, failover %t", standby, origin)
 }
 
 func snapshotOf(t *testing.T, v View) []byte {
@@ -60,6 +62,7 @@ type lookups struct {
 	ByUID, ByPort                   map[string]string
 	ByAddr                          map[uint32]string
 	Owned, Duties, Drained, Volumes map[string][]string // by node
+	Standbys, From                  map[string][]string
 	Allocations                     map[string]Allocation
 	LeaseHolders, Open              []string
 }
@@ -68,6 +71,7 @@ func newLookups() lookups {
 	return lookups{
 		ByUID: map[string]string{}, ByPort: map[string]string{}, ByAddr: map[uint32]string{}, Allocations: map[string]Allocation{},
 		Owned: map[string][]string{}, Duties: map[string][]string{}, Drained: map[string][]string{}, Volumes: map[string][]string{},
+		Standbys: map[string][]string{}, From: map[string][]string{},
 	}
 }
 
@@ -88,6 +92,12 @@ func readIndexes(v View) lookups {
 		}
 		for name := range v.t.podsDrained.names(node) {
 			l.Drained[node] = append(l.Drained[node], name)
+		}
+		for _, pod := range v.StandbysAt(node) {
+			l.Standbys[node] = append(l.Standbys[node], pod.Name)
+		}
+		for _, pod := range v.PodsFrom(node) {
+			l.From[node] = append(l.From[node], pod.Name)
 		}
 		for _, volume := range v.VolumesAt(node) {
 			l.Volumes[node] = append(l.Volumes[node], volume.Name)
@@ -110,6 +120,12 @@ func scanRecords(v View) lookups {
 		l.Owned[pod.Node] = append(l.Owned[pod.Node], pod.Name)
 		if pod.DrainedFrom != "" {
 			l.Drained[pod.DrainedFrom] = append(l.Drained[pod.DrainedFrom], pod.Name)
+		}
+		if s := pod.Standby; s != nil && s.Node != "" {
+			l.Standbys[s.Node] = append(l.Standbys[s.Node], pod.Name)
+		}
+		if o := pod.Origin; o != nil && o.From != "" {
+			l.From[o.From] = append(l.From[o.From], pod.Name)
 		}
 		g, _ := v.Migration(pod.Migration)
 		for _, node := range workloadNodes {

@@ -52,6 +52,19 @@ func (v View) PodByUID(uid string) (Pod, bool) {
 	return table.Get(v.t.pods, table.At(v.t.podByUID, uid))
 }
 
+// StandbysAt returns the pods whose standby is on a node, sorted by name.
+func (v View) StandbysAt(node string) []Pod { return v.podsIn(v.t.podsByStandby, node) }
+
+// PodsFrom returns the pods whose previous incarnation ran on a node, sorted by name.
+func (v View) PodsFrom(node string) []Pod { return v.podsIn(v.t.podsByOrigin, node) }
+
+func (v View) podsIn(index nameIndex, node string) (pods []Pod) {
+	for name := range index.names(node) {
+		pods = append(pods, table.At(v.t.pods, name))
+	}
+	return pods
+}
+
 // PodsAt returns the pods that a node owns, sorted by name. Its cost depends on those pods, not on the size of the mesh.
 func (v View) PodsAt(node string) []Pod {
 	var pods []Pod

@@ -105,3 +105,6 @@ func alive(pid int) bool {
 	_, ok, err := detached.StartTime(pid)
 	return ok || err != nil
 }
+
+// ExitDir returns the directory in which a file appears when a container has exited.
+func (r *Runtime) ExitDir() string { return r.exits() }

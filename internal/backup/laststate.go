@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/configs"
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -59,19 +60,10 @@ func (s *Service) Run(ctx context.Context) {
 	if s.Config.Backup.Dir != "" && s.Config.Role == configs.Server {
 		schedule.Go(func() { s.runSchedule(ctx) })
 	}
-	tick := time.NewTicker(time.Second) // a watch would write during the freeze of each move
-	defer tick.Stop()
-	for failed, stopping := false, false; !stopping; {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			stopping = true
-		}
-		err := s.save(time.Now(), stopping)
-		if err != nil && !failed {
-			s.Log.Warn("could not save the state for a restore of the mesh", "err", err)
-		}
-		failed = err != nil
+	failed := task.LogOnce(s.Log.Warn, "could not save the state for a restore of the mesh")
+	for running := true; running; {
+		running = task.Sleep(ctx, time.Second) // a watch would write during the freeze of each move
+		failed.Note(context.WithoutCancel(ctx), s.save(time.Now(), !running))
 	}
 }
 

@@ -13,10 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -82,12 +81,11 @@ func (s *survey) run(ctx context.Context) error {
 			}
 			return s.checkServersLost(ctx)
 		}
-		var g errgroup.Group
-		g.SetLimit(askAtOnce)
-		for _, node := range due {
-			g.Go(func() error { s.visit(ctx, node); return ctx.Err() })
-		}
-		if err := g.Wait(); err != nil {
+		task.TellAll(ctx, due, task.Bounds{Timeout: askTimeout, AtOnce: askAtOnce}, func(ctx context.Context, node string) error {
+			s.visit(ctx, node) // its report holds the error
+			return nil
+		})
+		if err := ctx.Err(); err != nil {
 			return err
 		}
 		for _, node := range s.ahead() {
@@ -199,20 +197,22 @@ func (s *survey) complete() error {
 
 // checkServersLost refuses to make a second mesh beside servers that still work.
 func (s *survey) checkServersLost(ctx context.Context) error {
-	var g errgroup.Group
+	var lost []string
 	for _, n := range s.archive.View.Nodes() {
-		if _, asked := s.reports[n.Name]; asked || !n.Server {
-			continue
+		if _, asked := s.reports[n.Name]; !asked && n.Server {
+			lost = append(lost, n.Name)
 		}
-		g.Go(func() error {
-			if last, err := s.ask(ctx, n.Name, s.contacts[n.Name]); err == nil && last.GetLeader() != "" {
-				return api.Errorf(api.FailedPrecondition, restoring, "the server %s is running and has a leader", n.Name).
-					WithCure("a mesh that works needs no restore; to replace it anyway, switch off all its servers")
-			}
-			return ctx.Err()
-		})
 	}
-	return g.Wait()
+	ask := func(ctx context.Context, node string) (*droverv1.LastState, error) {
+		return s.ask(ctx, node, s.contacts[node])
+	}
+	for _, a := range task.AskAll(ctx, lost, task.Bounds{Timeout: askTimeout}, ask) {
+		if a.Err == nil && a.Value.GetLeader() != "" {
+			return api.Errorf(api.FailedPrecondition, restoring, "the server %s is running and has a leader", a.Node).
+				WithCure("a mesh that works needs no restore; to replace it anyway, switch off all its servers")
+		}
+	}
+	return ctx.Err()
 }
 
 // A caller reaches nodes without gossip, whose key may have changed.
@@ -236,7 +236,5 @@ func (k caller) ask(ctx context.Context, node string, c contact) (*droverv1.Last
 		defer cancel()
 		return t.Dial(ctx, node, transport.API)
 	})
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
 	return api.NewPeerClient(peers, k.identity.Node, node).GetLastState(ctx)
 }

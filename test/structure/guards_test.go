@@ -16,6 +16,7 @@ var guards = []struct {
 }{
 	{"imports", checkImports, importBreaches},
 	{"folders", checkFolders, folderBreaches},
+	{"wiring", checkWiring, wiringBreaches},
 	{"embedded components", checkEmbeddedComponents, embeddingBreaches},
 	{"public packages", checkPublicPackages, publicBreaches},
 	{"plain words", checkPlainWords, wordBreaches},

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 	"github.com/drover-mesh/drover/agent/internal/trust"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Feature holds what later features use.
@@ -24,6 +25,8 @@ type Feature struct {
 	Runtime    *pod.Runtime
 	Probes     *probe.Manager
 	Supervisor *supervisor.Supervisor
+	// Changed signals that a pod of this node, the state of a container or the result of a probe has changed.
+	Changed *task.Signal
 }
 
 // New builds the supervisor and the probes. On a Kubernetes node they have no pods, and no loops.
@@ -31,17 +34,25 @@ func New(
 	env feature.Env, runtime *pod.Runtime, driver *host.Driver,
 	m mesh.Feature, keys trust.Feature, carry transfer.Feature, net network.Feature, keep custody.Feature, ends pipeline.Feature,
 ) (f Feature) {
-	f.Driver, f.Runtime = driver, runtime
-	f.Probes = &probe.Manager{Runtime: runtime, State: m.LastKnown, Owner: keep.Owner, Router: net.Router, Events: env.Events, Log: env.Log}
+	f.Driver, f.Runtime, f.Changed = driver, runtime, new(task.Signal)
+	f.Probes = &probe.Manager{
+		Node: env.Node.Name, Runtime: runtime, State: m.LastKnown, Owner: keep.Owner, Router: net.Router, Changed: f.Changed, Events: env.Events, Log: env.Log,
+	}
 	f.Supervisor = &supervisor.Supervisor{
 		Node: env.Node, Driver: driver, Runtime: runtime, State: m.LastKnown, Fence: keep.Fence, Images: carry.Images, Owner: keep.Owner, Proposer: m.Proposer,
-		Router: net.Router, Secrets: keys.Secrets, Stored: m.Records, Teardown: keep.Teardown, Events: env.Events, Log: env.Log,
+		Router: net.Router, Secrets: keys.Secrets, Stored: m.Records, Teardown: keep.Teardown, MemoryLost: carry.Pagers.Lost,
+		Changed: f.Changed, Events: env.Events, Log: env.Log,
 	}
 	if env.Kubernetes {
 		return f
 	}
 
+	exits := task.Loop{Failed: task.LogOnce(env.Log.Warn, "cannot watch for exits, so restarts take up to a second longer; raise the fs.inotify limits")}
 	f.WithState.Run(f.Probes.Run,
+		func(ctx context.Context) {
+			exits.Run(ctx, func(ctx context.Context) error { return watchExits(ctx, runtime.ExitDir(), f.Changed) })
+		},
+		func(ctx context.Context) { watchOwn(ctx, m.LastKnown, env.Node.Name, f.Changed) },
 		func(ctx context.Context) { f.Supervisor.Run(ctx, ends.Arrivals.Held) },
 		func(ctx context.Context) { f.Supervisor.RunInputs(ctx, ends.Arrivals.Held) })
 	f.CaughtUp.Run(func(ctx context.Context) {

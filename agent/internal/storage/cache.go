@@ -19,6 +19,7 @@ import (
 	"github.com/drover-mesh/drover/durable"
 	"github.com/drover-mesh/drover/internal/bounded"
 	"github.com/drover-mesh/drover/internal/inodes"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/volumes"
 )
@@ -188,27 +189,16 @@ func (c *Cache) Volume(name string) (dir string, since time.Time, err error) {
 
 // Run evicts cached data until ctx ends.
 func (c *Cache) Run(ctx context.Context, mesh cluster.State) {
-	changes := mesh.Watch(ctx)
 	var lastCheck time.Time
-	for {
+	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Every: sweepEvery, Failed: task.LogOnce(c.log.Error, "could not evict cached data")}
+	loop.Run(ctx, func(ctx context.Context) error {
 		err := c.sweep(mesh.View(), time.Now())
 		if time.Since(lastCheck) >= sweepEvery {
 			lastCheck = time.Now()
 			err = errors.Join(err, c.keepDiskFree(), c.shrink(ctx))
 		}
-		if err != nil && ctx.Err() == nil {
-			c.log.Error("could not evict cached data", "err", err)
-		}
-		timeout, cancel := context.WithTimeout(ctx, sweepEvery)
-		select {
-		case <-changes:
-		case <-timeout.Done():
-		}
-		cancel()
-		if ctx.Err() != nil {
-			return
-		}
-	}
+		return err
+	})
 }
 
 // sweep removes the files of deleted pods, and entries older than maxAge.
@@ -219,14 +209,10 @@ func (c *Cache) sweep(v state.View, now time.Time) error {
 	if err != nil || len(all) == 0 || v.Index() == 0 {
 		return err
 	}
-	exists := map[string]bool{}
-	for _, p := range v.Pods() {
-		exists[p.UID] = true
-	}
 	var errs []error
 	for _, p := range all {
-		switch {
-		case !exists[p.UID]:
+		switch _, exists := v.PodByUID(p.UID); {
+		case !exists:
 			errs = append(errs, c.Remove(p.UID))
 		case now.Sub(p.At) >= maxAge:
 			errs = append(errs, c.removeUnlessPinned(p.UID))

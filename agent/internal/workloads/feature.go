@@ -39,7 +39,7 @@ func New(env feature.Env, m mesh.Feature, keys trust.Feature, measured measure.F
 	f.CaughtUp.Run(controller.Run)
 	if !env.Kubernetes {
 		proposer := &cluster.Proposer{State: offline.Local{Mesh: m.LastKnown}, Log: env.Log}
-		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Log: env.Log}
+		readiness := &probe.Reporter{Node: self, Proposer: proposer, ListPods: f.Pods.ListPods, Changed: local.Changed, Log: env.Log}
 		f.WithState.First(readiness.Report)
 		f.WithState.Run(readiness.Run)
 	}

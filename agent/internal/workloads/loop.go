@@ -16,33 +16,29 @@ const idleInterval = 5 * time.Second
 
 // runWorkloads is the workload controller.
 func (c *Controller) runWorkloads(ctx context.Context) {
-	changes := c.State.Watch(ctx)
 	var seen observations
-	var timer <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-timer:
+	var last time.Time // the end of the last pass that had workloads
+	task.Loop{Wake: task.On(c.State.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
+		if !task.Sleep(ctx, pollInterval-time.Since(last)) {
+			return 0, nil
 		}
 		all := workloadsOf(c.State.View())
-		switch {
-		case len(all) == 0:
-			timer, seen = nil, observations{}
-			continue
-		case !c.leads():
-			timer, seen = time.After(pollInterval), observations{}
-		default:
-			seen = c.observe(ctx, all, seen)
-			c.reconcile(ctx, seen)
-			timer = time.After(idleInterval)
-			if slices.ContainsFunc(all, func(o state.Object) bool { return o.Status.Phase != Ready && !finished(o) }) {
-				timer = time.After(pollInterval)
-			}
+		if len(all) == 0 {
+			seen = observations{}
+			return 0, nil
 		}
-		task.Sleep(ctx, pollInterval)
-	}
+		defer func() { last = time.Now() }()
+		if !c.leads() {
+			seen = observations{}
+			return pollInterval, nil
+		}
+		seen = c.observe(ctx, all, seen)
+		c.reconcile(ctx, seen)
+		if slices.ContainsFunc(all, func(o state.Object) bool { return o.Status.Phase != Ready && !finished(o) }) {
+			return pollInterval, nil
+		}
+		return idleInterval, nil
+	})
 }
 
 func workloadsOf(v state.View) []state.Object {

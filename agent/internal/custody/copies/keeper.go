@@ -14,6 +14,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -32,22 +33,16 @@ type Keeper struct {
 
 // Run works until ctx ends. The node must have caught up with the mesh.
 func (k *Keeper) Run(ctx context.Context) {
-	changes, problems := k.Proposer.Watch(ctx), map[string]bool{}
+	var problems map[string]bool
 	k.sweep()
-	for retry := (<-chan time.Time)(nil); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-retry:
-		}
+	task.Loop{Wake: task.On(k.Proposer.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		known := problems
-		retry, problems = nil, map[string]bool{}
+		problems = map[string]bool{}
 		for _, c := range k.Proposer.View().CopiesAt(k.Node.Name) {
 			if c.Kept() && !c.Pending {
 				continue
 			}
-			retry = time.After(retryDelay)
+			again = retryDelay
 			if err := k.advance(ctx, c); err != nil && ctx.Err() == nil {
 				problem := fmt.Sprintf("copy %s: %v", c.Name, err)
 				if problems[problem] = true; !known[problem] {
@@ -55,7 +50,8 @@ func (k *Keeper) Run(ctx context.Context) {
 				}
 			}
 		}
-	}
+		return again, nil
+	})
 }
 
 // advance takes the next step for a copy, and reports it.

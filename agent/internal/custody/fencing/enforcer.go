@@ -251,13 +251,10 @@ func (f *Enforcer) sendLease(ctx context.Context, end fence.Instant) error {
 // renewEgress lets the fenced pods send until the lease expires. It excludes copies that belong to another node or an earlier
 // incarnation, because the kernel would still answer packets for them. f.mu must be held.
 func (f *Enforcer) renewEgress(end fence.Instant) error {
-	stale := map[string]bool{}
-	for _, s := range f.leases.View().Pods() {
-		stale[s.UID] = s.Node != f.node || f.pods.Stale(s)
-	}
+	v := f.leases.View()
 	var devices []string
 	for uid := range f.fenced {
-		if !stale[uid] {
+		if s, known := v.PodByUID(uid); !known || s.Node == f.node && !f.pods.Stale(s) {
 			devices = append(devices, route.DeviceOf(uid))
 		}
 	}

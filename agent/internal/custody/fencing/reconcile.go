@@ -10,6 +10,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/fence"
 	"github.com/drover-mesh/drover/agent/route"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -29,14 +30,8 @@ func (f *Enforcer) Run(ctx context.Context, gated func(uid string) bool) {
 	renewals, views := f.leases.WatchLease(ctx), f.leases.Watch(ctx)
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
-	lastErr := ""
-	for {
-		err := f.reconcile(ctx)
-		if msg := fmt.Sprint(err); msg != lastErr && ctx.Err() == nil {
-			if lastErr = msg; err != nil {
-				f.log.Error("could not fence pods", "err", err)
-			}
-		}
+	for failed := task.LogOnce(f.log.Error, "could not fence pods"); ; {
+		failed.Note(ctx, f.reconcile(ctx))
 		select {
 		case <-ctx.Done():
 			f.mu.Lock()
@@ -122,8 +117,8 @@ func (f *Enforcer) reconcile(ctx context.Context) error {
 // thaw resumes fenced pods after the lease has returned. v is at least as new as the lease, so it shows any failover. A pod
 // that a move has frozen stays frozen, because a move freezes the containers' cgroups. f.mu must be held.
 func (f *Enforcer) thaw(ctx context.Context, v state.View) error {
-	for _, s := range v.Pods() {
-		if s.Node != f.node || !f.fenced[s.UID] || !frozenIn(f.last, s.UID) && !f.pods.Frozen(s.UID) || f.pods.Stale(s) {
+	for _, s := range v.PodsAt(f.node) {
+		if !f.fenced[s.UID] || !frozenIn(f.last, s.UID) && !f.pods.Frozen(s.UID) || f.pods.Stale(s) {
 			continue
 		}
 		if _, err := f.record(f.process.Thaw(ctx, s.UID)); err != nil {

@@ -105,8 +105,8 @@ func (cp *Checkpointer) DropSavedChain(uid string) error { return os.RemoveAll(c
 // SweepSavedChains removes the saved chains of pods that have left this node or no longer have a standby.
 func (cp *Checkpointer) SweepSavedChains(v state.View) error {
 	here := map[string]bool{}
-	for _, pod := range v.Pods() {
-		here[pod.UID] = pod.Node == cp.Node.Name && pod.Standby != nil
+	for _, pod := range v.PodsAt(cp.Node.Name) {
+		here[pod.UID] = pod.Standby != nil
 	}
 	left, err := os.ReadDir(cp.savedDir())
 	if errors.Is(err, fs.ErrNotExist) {

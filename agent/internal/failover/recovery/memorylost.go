@@ -32,7 +32,7 @@ func (rc *Recovery) FailMemoryLost(ctx context.Context, uid string, why error, a
 	if _, err := rc.Pagers.Find(ctx, uid); !errors.Is(err, fill.ErrLost) { // that copy was removed meanwhile; any copy here now is another one
 		return err
 	}
-	for _, pod := range rc.State.View().Pods() {
+	for _, pod := range rc.State.View().PodsAt(rc.Node.Name) {
 		if _, ours := rc.Owner.Owns(pod); ours && pod.UID == uid {
 			rc.Log.Error("a pod has failed", "pod", pod.Name, "err", why)
 			return rc.Teardown.Fail(ctx, pod, fmt.Errorf("%w: %w", migrate.ErrBereft, why).Error())

@@ -18,6 +18,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
 	"github.com/drover-mesh/drover/agent/internal/transfer/paging"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -63,16 +64,10 @@ type Recovery struct {
 func (rc *Recovery) Run(ctx context.Context, joined <-chan struct{}, arriving func(uid string) bool) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	for {
+	task.Loop{Wake: task.On(joined), Every: reconcileInterval}.Run(ctx, func(ctx context.Context) error {
 		rc.reconcile(ctx, &workers, arriving)
-		select {
-		case <-ctx.Done():
-			return
-		case <-joined:
-			joined = nil
-		case <-time.After(reconcileInterval):
-		}
-	}
+		return nil
+	})
 }
 
 // reconcile restarts the pods that a reboot ended, and continues the removals that an earlier agent started. It leaves running

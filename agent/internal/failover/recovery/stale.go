@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/node"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -38,21 +39,8 @@ type StaleCopies struct {
 // Run removes stale copies on each state change, and periodically, until ctx ends.
 func (sc *StaleCopies) Run(ctx context.Context, arriving func(uid string) bool) {
 	sc.swept = map[string]uint64{}
-	changes := sc.State.Watch(ctx)
-	for {
-		if err := sc.sweep(ctx, arriving); err != nil && ctx.Err() == nil {
-			sc.Log.Error("removing copies of pods that run elsewhere now", "err", err)
-		}
-		retry, cancel := context.WithTimeout(ctx, reconcileInterval)
-		select {
-		case <-changes:
-		case <-retry.Done():
-		}
-		cancel()
-		if ctx.Err() != nil {
-			return
-		}
-	}
+	loop := task.Loop{Wake: task.On(sc.State.Watch(ctx)), Failed: task.LogOnce(sc.Log.Error, "removing copies of pods that run elsewhere now")}
+	loop.Run(ctx, func(ctx context.Context) error { return sc.sweep(ctx, arriving) })
 }
 
 func (sc *StaleCopies) sweep(ctx context.Context, arriving func(uid string) bool) error {
@@ -117,8 +105,8 @@ func (sc *StaleCopies) candidates() ([]state.Pod, error) {
 	}
 	var all []state.Pod
 	// An interrupted removal leaves no marker. So each agent process removes, once, every pod that failed over from here.
-	for _, pod := range v.Pods() {
-		if pod.Origin != nil && pod.Origin.From == sc.Node.Name && sc.swept[pod.UID] < pod.Epoch && !ours[pod.UID] {
+	for _, pod := range v.PodsFrom(sc.Node.Name) {
+		if sc.swept[pod.UID] < pod.Epoch && !ours[pod.UID] {
 			all = append(all, pod)
 		}
 	}

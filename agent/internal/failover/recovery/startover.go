@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/driver"
 	"github.com/drover-mesh/drover/agent/internal/podconfig/staleness"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -88,25 +89,18 @@ func (rc *Recovery) reportLoss(ctx context.Context, pod state.Pod, rebooted bool
 func (rc *Recovery) RunStartOver(ctx context.Context, arriving func(uid string) bool) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
-	changes := rc.State.Watch(ctx)
-	for {
-		var retry <-chan time.Time
+	task.Loop{Wake: task.On(rc.State.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		for _, pod := range rc.State.View().PodsAt(rc.Node.Name) {
 			if _, ours := rc.Owner.Owns(pod); !ours || !ownership.StartsOver(pod) {
 				continue
 			}
-			if waiting, _ := rc.Owner.AwaitsStart(pod); waiting && retry == nil {
-				retry = time.After(pollInterval)
+			if waiting, _ := rc.Owner.AwaitsStart(pod); waiting {
+				again = pollInterval
 			}
 			rc.begin(ctx, &workers, pod, arriving)
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-retry:
-		}
-	}
+		return again, nil
+	})
 }
 
 // recordError records the result of a pod's last start attempt, and reports whether it is a new error.

@@ -244,13 +244,12 @@ func (rs *Resumer) finish(ctx context.Context, pod state.Pod) error {
 
 // Gated reports whether a pod is being restored from a checkpoint here and has not been resumed yet.
 func (rs *Resumer) Gated(uid string) bool {
-	for _, pod := range rs.State.View().Pods() {
-		if pod.UID == uid && ownership.StartsOver(pod) && pod.Origin.Checkpoint != "" {
-			waiting, err := rs.Owner.AwaitsStart(pod)
-			return (waiting || err != nil) && rs.Restorer.Gated(rs.plan(pod).ID)
-		}
+	pod, _ := rs.State.View().PodByUID(uid)
+	if !ownership.StartsOver(pod) || pod.Origin.Checkpoint == "" {
+		return false
 	}
-	return false
+	waiting, err := rs.Owner.AwaitsStart(pod)
+	return (waiting || err != nil) && rs.Restorer.Gated(rs.plan(pod).ID)
 }
 
 // unpackMemory puts a checkpoint's memory and images where the restore expects them.

@@ -21,6 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/source"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -90,12 +91,12 @@ func (m *Manager) Run(ctx context.Context) {
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
 	var swept time.Time
-	for m.await(ctx) {
+	for failed := task.LogOnce(m.Log.Error, "removing old standbys"); m.await(ctx); {
 		v := m.State.View()
 		m.retain(v)
 		var eligible []state.Pod
-		for _, pod := range v.Pods() {
-			if pod.Node == m.Node.Name && pod.Migration != "" { // the move may use the chain
+		for _, pod := range v.PodsAt(m.Node.Name) {
+			if pod.Migration != "" { // the move may use the chain
 				continue
 			}
 			if _, ours := m.Owner.Owns(pod); !ours || pod.Standby == nil || pod.Stopped || pod.Deleting {
@@ -116,9 +117,7 @@ func (m *Manager) Run(ctx context.Context) {
 			continue
 		}
 		swept = time.Now()
-		if err := m.sweep(v); err != nil {
-			m.Log.Error("removing old standbys", "err", err)
-		}
+		failed.Note(ctx, m.sweep(v))
 	}
 }
 
@@ -136,17 +135,13 @@ func (m *Manager) Forget(uid string) {
 	}
 }
 
-// retain forgets pods that no longer exist.
+// retain forgets pods that are no longer here.
 func (m *Manager) retain(v state.View) {
-	exists := map[string]bool{}
-	for _, pod := range v.Pods() {
-		exists[pod.UID] = true
-	}
 	m.mu.Lock()
 	all := slices.Collect(maps.Keys(m.renewals))
 	m.mu.Unlock()
 	for _, uid := range all {
-		if !exists[uid] {
+		if pod, _ := v.PodByUID(uid); pod.Node != m.Node.Name {
 			m.Forget(uid)
 		}
 	}

@@ -86,13 +86,17 @@ func (m *Manager) checkClaims(c checkpoint.Checkpoint, now state.Pod) error {
 // RunReplicas advances this node's replicas to their committed standbys until ctx ends, so that a failover has little left to
 // do.
 func (m *Manager) RunReplicas(ctx context.Context) {
-	changes, lastErr := m.State.Watch(ctx), ""
-	for ctx.Err() == nil {
+	var failed time.Time
+	loop := task.Loop{
+		Wake: task.On(m.State.Watch(ctx)), Failed: task.LogOnce(m.Log.Warn, "could not apply a standby to its replica"),
+		Every: retryDelay, // a scrub may have removed one
+	}
+	loop.Run(ctx, func(ctx context.Context) error {
+		if err := task.Pause(ctx, retryDelay-time.Since(failed)); err != nil { // an attempt costs too much to repeat it at each commit
+			return err
+		}
 		var errs []error
-		for _, pod := range m.State.View().Pods() {
-			if pod.Standby == nil || pod.Standby.Node != m.Node.Name {
-				continue
-			}
+		for _, pod := range m.State.View().StandbysAt(m.Node.Name) {
 			err := m.Replicas.Advance(ctx, pod.Standby.Checkpoint)
 			if err == nil {
 				err = m.Replicas.Compact(ctx, pod.UID)
@@ -101,24 +105,11 @@ func (m *Manager) RunReplicas(ctx context.Context) {
 				err = m.reportLost(ctx, pod)
 			}
 			if err != nil {
-				errs = append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
+				failed, errs = time.Now(), append(errs, fmt.Errorf("pod %s: %w", pod.Name, err))
 			}
 		}
-		if err := errors.Join(errs...); err != nil {
-			if now := err.Error(); now != lastErr && ctx.Err() == nil {
-				lastErr = now
-				m.Log.Warn("could not apply a standby to its replica", "err", err)
-			}
-			task.Sleep(ctx, retryDelay)
-			continue
-		}
-		lastErr = ""
-		select {
-		case <-ctx.Done():
-		case <-changes:
-		case <-time.After(retryDelay): // a scrub may have removed one
-		}
-	}
+		return errors.Join(errs...)
+	})
 }
 
 // reportLost tells the mesh that a pod's standby is missing here, unless a newer one has replaced it.

@@ -134,16 +134,13 @@ func (mv *Mover) conclude(ctx context.Context, id string, move *migration.Move) 
 	if move != nil {
 		mv.Moves.Wait(ctx, move)
 	}
-	lifetime := mv.Tasks.Context()
-	for lastErr := ""; lifetime.Err() == nil; task.Sleep(lifetime, retryInterval) {
+	failed := task.LogOnce(mv.Log.With("move", id).Warn, "could not clean up after a move; retrying")
+	for lifetime := mv.Tasks.Context(); lifetime.Err() == nil; task.Sleep(lifetime, retryInterval) {
 		err := mv.cleanUp(lifetime, id)
 		if err == nil {
 			return
 		}
-		if err.Error() != lastErr && lifetime.Err() == nil {
-			lastErr = err.Error()
-			mv.Log.Warn("could not clean up after a move; retrying", "move", id, "err", err)
-		}
+		failed.Note(lifetime, err)
 	}
 }
 

@@ -60,6 +60,7 @@ type Mover struct {
 	busy    map[string]bool   // by the pod's UID in the mesh
 	ordered map[string]*order // by the pod's name in the mesh
 
+	inUse     cluster.Memo[[]netip.Addr]
 	addresses sync.Mutex   // guards reserved
 	reserved  []netip.Addr // as last written for the CNI plugin
 }

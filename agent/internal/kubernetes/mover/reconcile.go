@@ -23,7 +23,7 @@ const (
 // Join records that this node belongs to its cluster. It waits for the mesh to reach the feature level for that, and fails if the
 // mesh refuses the cluster.
 func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
-	for lastErr := ""; ; {
+	for failed := task.LogOnce(mv.Log.Warn, "this node has not joined the mesh yet"); ; {
 		supported := mv.State.View().FeatureLevel() >= state.LevelKubernetes
 		r, err := mv.Proposer.ProposeAndSync(ctx, "joining the mesh", state.JoinCluster{Node: mv.Node.Name, Kubernetes: k})
 		switch {
@@ -35,10 +35,7 @@ func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
 				return err
 			}
 		}
-		if err.Error() != lastErr && ctx.Err() == nil {
-			lastErr = err.Error()
-			mv.Log.Warn("this node has not joined the mesh yet", "err", err)
-		}
+		failed.Note(ctx, err)
 		if !task.Sleep(ctx, 5*pollInterval) {
 			return ctx.Err()
 		}
@@ -47,35 +44,30 @@ func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
 
 // Run keeps the mesh's records in step with the kubelet's pods, and the CNI plugin's list of addresses with the mesh, until ctx ends.
 func (mv *Mover) Run(ctx context.Context) {
-	changes, swept, lastErr := mv.State.Watch(ctx), time.Time{}, ""
-	for {
+	var swept time.Time
+	loop := task.Loop{Wake: task.On(mv.State.Watch(ctx)), Every: reconcileInterval, Failed: task.LogOnce(mv.Log.Error, "reconciling the kubelet's pods")}
+	loop.Run(ctx, func(ctx context.Context) error {
 		err := errors.Join(mv.reserveAddresses(), mv.reconcile(ctx))
 		if time.Since(swept) > sweepInterval {
 			swept, err = time.Now(), errors.Join(err, mv.Driver.Sweep(ctx))
 		}
-		if err != nil && err.Error() != lastErr && ctx.Err() == nil {
-			lastErr = err.Error()
-			mv.Log.Error("reconciling the kubelet's pods", "err", err)
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-time.After(reconcileInterval):
-		}
-	}
+		return err
+	})
 }
 
 // reserveAddresses tells the CNI plugin which addresses the cluster must not give out again.
 func (mv *Mover) reserveAddresses() error {
 	mv.addresses.Lock()
 	defer mv.addresses.Unlock()
-	addrs := []netip.Addr{}
-	for _, p := range mv.State.View().Pods() {
-		if p.Kubernetes != nil {
-			addrs = append(addrs, p.Addr)
+	addrs := mv.inUse.Of(mv.State.View(), func(v state.View) []netip.Addr {
+		addrs := []netip.Addr{}
+		for _, p := range v.Pods() {
+			if p.Kubernetes != nil {
+				addrs = append(addrs, p.Addr)
+			}
 		}
-	}
+		return addrs
+	})
 	if mv.reserved != nil && slices.Equal(addrs, mv.reserved) {
 		return nil
 	}

@@ -64,12 +64,8 @@ func OpenShield(path string, kubelet func() (cgroup string, err error)) (*Shield
 
 // Run keeps the rules in place until ctx ends, and then stops answering.
 func (s *Shield) Run(ctx context.Context, log *slog.Logger) {
-	for lastErr := ""; ctx.Err() == nil; task.Sleep(ctx, repairInterval) {
-		if err := s.repair(); err != nil && err.Error() != lastErr {
-			lastErr = err.Error()
-			log.Warn("could not keep the kubelet's probes away from a moving pod", "err", err)
-		}
-	}
+	loop := task.Loop{Every: repairInterval, Failed: task.LogOnce(log.Warn, "could not keep the kubelet's probes away from a moving pod")}
+	loop.Run(ctx, func(context.Context) error { return s.repair() })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err := s.stopAnswering(); err != nil {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/nftables/expr"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/sys/nft"
 	"github.com/drover-mesh/drover/state"
 )
@@ -26,6 +27,7 @@ type Meter struct {
 
 	netns   int // 0 outside tests
 	layout  layout
+	adopted cluster.Memo[map[netip.Addr]bool]
 	stamp   nft.Stamp
 	totals  Counts
 	sampled time.Time
@@ -46,7 +48,7 @@ func (m *Meter) Sample(v state.View, local []state.Pod, now time.Time) error {
 		}
 		gained := totals.since(m.totals)
 		if self.Kubernetes != nil {
-			gained = attribute(gained, self.Kubernetes.PodCIDRs, addresses(local), addresses(v.Pods()))
+			gained = attribute(gained, self.Kubernetes.PodCIDRs, addresses(local), m.adopted.Of(v, allAddresses))
 		}
 		m.window, m.totals = m.window.add(gained, now.Sub(m.sampled), m.Window), totals
 	}
@@ -111,3 +113,5 @@ func attribute(all Counts, networks []netip.Prefix, local, adopted map[netip.Add
 	}
 	return own
 }
+
+func allAddresses(v state.View) map[netip.Addr]bool { return addresses(v.Pods()) }

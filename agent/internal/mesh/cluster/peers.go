@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -29,16 +30,8 @@ func (k *KnownPeers) Addrs() []netip.AddrPort { return slices.Clone(k.addrs.List
 
 // Run saves the addresses whenever the committed state changes, until ctx ends.
 func (k *KnownPeers) Run(ctx context.Context, mesh State) {
-	for changed := mesh.Watch(ctx); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-			if err := k.save(mesh.View()); err != nil {
-				k.log.Warn("could not save the addresses of other nodes", "err", err)
-			}
-		}
-	}
+	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Failed: task.LogOnce(k.log.Warn, "could not save the addresses of other nodes")}
+	loop.Run(ctx, func(context.Context) error { return k.save(mesh.View()) })
 }
 
 // save stores the addresses in v. It ignores a view without nodes, which an agent has just after its start.

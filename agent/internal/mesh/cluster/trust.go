@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -83,19 +84,8 @@ func (t *Trust) Persist(ctx context.Context, mesh State, current <-chan struct{}
 	case <-current:
 	}
 	t.current.Store(true)
-	failed := false
-	for changed := mesh.Watch(ctx); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-			err := t.saved.Save(TrustedServers(mesh.View()))
-			if err != nil && !failed {
-				t.log.Warn("could not save the list of servers", "err", err)
-			}
-			failed = err != nil
-		}
-	}
+	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Failed: task.LogOnce(t.log.Warn, "could not save the list of servers")}
+	loop.Run(ctx, func(context.Context) error { return t.saved.Save(TrustedServers(mesh.View())) })
 }
 
 // TrustedServers returns the servers of a strict mesh, and none for an open one.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/internal/bounded"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -64,14 +65,7 @@ func (r *Revocations) Follow(mesh cluster.State) { r.state.Store(&mesh) }
 
 // Enforce disconnects nodes when their certificates are revoked, until ctx ends.
 func (r *Revocations) Enforce(ctx context.Context, mesh cluster.State, t *transport.Transport) {
-	for changed := mesh.Watch(ctx); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-			t.CloseRevoked()
-		}
-	}
+	task.Loop{Wake: task.On(mesh.Watch(ctx))}.Run(ctx, func(context.Context) error { t.CloseRevoked(); return nil })
 }
 
 // Persist saves the enrolments whenever the committed state changes, until ctx ends. It starts when current is closed, because
@@ -82,17 +76,6 @@ func (r *Revocations) Persist(ctx context.Context, mesh cluster.State, current <
 		return
 	case <-current:
 	}
-	failed := false
-	for changed := mesh.Watch(ctx); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-			err := r.saved.Save(mesh.View().Enrolments())
-			if err != nil && !failed {
-				r.log.Warn("could not save the list of removed nodes", "err", err)
-			}
-			failed = err != nil
-		}
-	}
+	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Failed: task.LogOnce(r.log.Warn, "could not save the list of removed nodes")}
+	loop.Run(ctx, func(context.Context) error { return r.saved.Save(mesh.View().Enrolments()) })
 }

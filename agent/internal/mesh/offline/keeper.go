@@ -6,15 +6,12 @@ import (
 	"errors"
 	"log/slog"
 	"maps"
-	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
-
-// retryDelay is how soon a failed write is repeated.
-const retryDelay = 5 * time.Second
 
 // Keeper keeps a record for each pod that is exclusive to this node.
 type Keeper struct {
@@ -29,23 +26,9 @@ type Keeper struct {
 
 // Run works until ctx ends. The node must have caught up with the mesh.
 func (k *Keeper) Run(ctx context.Context) {
-	changes := k.State.Watch(ctx)
-	for retry := (<-chan time.Time)(nil); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-k.Records.changed:
-		case <-retry:
-		}
-		err := k.update(ctx)
-		if err != nil && retry == nil && ctx.Err() == nil {
-			k.Log.Warn("after a reboot, some pods would wait for the mesh", "err", err)
-		}
-		if retry = nil; err != nil {
-			retry = time.After(retryDelay)
-		}
-	}
+	task.Loop{
+		Wake: task.On(k.State.Watch(ctx), k.Records.changed), Failed: task.LogOnce(k.Log.Warn, "after a reboot, some pods would wait for the mesh"),
+	}.Run(ctx, k.update)
 }
 
 func (k *Keeper) update(ctx context.Context) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	"github.com/drover-mesh/drover/agent/internal/sys/disk"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -73,17 +74,12 @@ func ended() error {
 // Run removes this node's spare copies and aborts abandoned moves, until ctx ends.
 func (m *Mover) Run(ctx context.Context) {
 	var due map[step]time.Time
-	for changes := m.Proposer.Watch(ctx); ctx.Err() == nil; {
-		var retry <-chan time.Time
+	task.Loop{Wake: task.On(m.Proposer.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		if due = m.reconcile(ctx, due, time.Now()); len(due) > 0 {
-			retry = time.After(retryInterval)
+			again = retryInterval
 		}
-		select {
-		case <-changes:
-		case <-retry:
-		case <-ctx.Done():
-		}
-	}
+		return again, nil
+	})
 }
 
 // step is something that this node has yet to do for a move: abort it if it is open, or else remove the spare copy.

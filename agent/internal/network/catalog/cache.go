@@ -6,28 +6,28 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/state"
 )
 
 // A Cache builds catalogs, and parses a manifest only when it has changed. The zero value is ready, and safe for concurrent use.
 type Cache struct {
-	mu       sync.Mutex
+	last     cluster.Memo[Catalog] // its lock guards the rest
 	pods     map[string]parsed[Pod]
 	services map[state.ObjectKey]parsed[*corev1.ServiceSpec]
 }
 
-// Of returns the view's catalog. It is empty below [state.LevelNetwork].
-func (c *Cache) Of(v state.View) (all Catalog) {
+// Of returns the view's catalog, which callers share. It is empty below [state.LevelNetwork].
+func (c *Cache) Of(v state.View) Catalog { return c.last.Of(v, c.build) }
+
+func (c *Cache) build(v state.View) (all Catalog) {
 	if v.FeatureLevel() < state.LevelNetwork {
 		return all
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	pods, running := make(map[string]parsed[Pod], len(c.pods)), byLabel{}
 	for _, p := range v.Pods() {
 		if p.Kubernetes != nil {

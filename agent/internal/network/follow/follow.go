@@ -10,14 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
-
-// Interval is how often a loop checks its part when no change is known.
-const Interval = 10 * time.Second
-
-// retryInterval is the first wait after a failure. It doubles up to the loop's interval.
-const retryInterval = time.Second
 
 // State is the committed state.
 type State interface {
@@ -34,12 +29,16 @@ type Loop[P any] struct {
 	Apply func(context.Context, P) error
 	// Intact reports whether an applied plan is still in place. If it is nil, every check applies the plan again.
 	Intact func(P) bool
-	Every  time.Duration // between checks; zero means [Interval]
+	Every  time.Duration // between checks; zero means [task.Interval]
+	// Sooner, if set, may shorten the time until the next check.
+	Sooner func() time.Duration
 	Log    *slog.Logger
 
 	mu      sync.Mutex
 	applied *P // nil after a failure
 	problem atomic.Pointer[string]
+	suspect atomic.Bool // see Recheck
+	wake    task.Signal
 }
 
 // Problem says why the last plan could not be applied, or returns "". It does not wait for a running Apply.
@@ -55,6 +54,12 @@ func (l *Loop[P]) Sync(ctx context.Context) error { return l.apply(ctx, false) }
 
 // Check is like Sync, but also repairs what another program has removed.
 func (l *Loop[P]) Check(ctx context.Context) error { return l.apply(ctx, true) }
+
+// Recheck makes Run check at once.
+func (l *Loop[P]) Recheck() {
+	l.suspect.Store(true)
+	l.wake.Notify()
+}
 
 func (l *Loop[P]) apply(ctx context.Context, check bool) error {
 	l.mu.Lock()
@@ -75,28 +80,21 @@ func (l *Loop[P]) apply(ctx context.Context, check bool) error {
 
 // Run follows the state until ctx ends. It logs an error once, however often it recurs.
 func (l *Loop[P]) Run(ctx context.Context) {
-	changes, every := l.State.Watch(ctx), cmp.Or(l.Every, Interval)
-	checks := time.NewTicker(every)
-	defer checks.Stop()
-	logged, backOff := "", retryInterval
-	for check := true; ; {
-		var retry <-chan time.Time
-		if err := l.apply(ctx, check); err == nil {
-			logged, backOff = "", retryInterval
-		} else if ctx.Err() == nil {
-			if err.Error() != logged {
-				l.Log.Error("could not set up "+l.Name+"; retrying", "err", err)
-			}
-			logged, retry, backOff = err.Error(), time.After(backOff), min(2*backOff, every)
-		}
-		check = false
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-retry:
-		case <-checks.C:
-			check = true
-		}
+	var due time.Time // of the next check, which commits don't postpone
+	loop := task.Loop{
+		Wake: task.On(l.State.Watch(ctx), l.wake.Watch(ctx)), Every: cmp.Or(l.Every, task.Interval),
+		Failed: task.LogOnce(l.Log.Error, "could not set up "+l.Name+"; retrying"),
 	}
+	loop.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
+		check := l.suspect.Swap(false) || time.Until(due) <= 0
+		err := l.apply(ctx, check)
+		wait := loop.Every
+		if l.Sooner != nil {
+			wait = min(wait, l.Sooner())
+		}
+		if check || wait < time.Until(due) {
+			due = time.Now().Add(wait)
+		}
+		return max(time.Until(due), 1), err
+	})
 }

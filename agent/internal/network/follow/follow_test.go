@@ -16,6 +16,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/agenttest"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -51,7 +52,7 @@ func TestLoopAppliesChangesRepairsAndRetries(t *testing.T) {
 		require.EqualValues(t, 1, after(0), "a new plan is applied at once")
 
 		removed.Store(true)
-		require.EqualValues(t, 1, after(follow.Interval), "a removed plan is restored")
+		require.EqualValues(t, 1, after(task.Interval), "a removed plan is restored")
 
 		removed.Store(true)
 		failing.Store(true)
@@ -59,7 +60,7 @@ func TestLoopAppliesChangesRepairsAndRetries(t *testing.T) {
 		require.Error(t, loop.Sync(t.Context()), "a failed plan does not count as applied")
 		require.Equal(t, "this node could not set up routes: busy", loop.Problem())
 		failing.Store(false)
-		require.EqualValues(t, 1, after(follow.Interval))
+		require.EqualValues(t, 1, after(task.Interval))
 		require.Empty(t, loop.Problem())
 		require.Equal(t, 1, strings.Count(log.String(), "could not set up routes"))
 	})

@@ -3,12 +3,12 @@ package routing
 import (
 	"context"
 	"log/slog"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
+	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
@@ -30,43 +30,24 @@ type dataPlane interface {
 // state, which is slow on a host with many pods. It is therefore skipped for commits that change no route, such as those of
 // standbys.
 func reconcile(ctx context.Context, node string, mesh cluster.State, r dataPlane, log *slog.Logger) {
-	changes := mesh.Watch(ctx)
+	var last cluster.Memo[plan]
+	routes := &follow.Loop[plan]{
+		Name: "routes", State: mesh, Apply: r.apply, Every: reconcileInterval, Sooner: r.interval, Log: log,
+		Plan: func(v state.View) plan { return last.Of(v, func(v state.View) plan { return planOf(node, v) }) },
+	}
 	flushed := make(chan struct{}, 1)
-	var watching sync.WaitGroup
-	defer watching.Wait()
-	watching.Go(func() {
-		for lastErr := ""; ctx.Err() == nil; task.Sleep(ctx, reconcileInterval) {
-			if err := r.Flushed(ctx, flushed); err != nil && err.Error() != lastErr {
-				lastErr = err.Error()
-				log.Warn("cannot watch the network configuration; what other programs remove is repaired with a delay", "err", err)
-			}
-		}
-	})
-	var (
-		applied plan // the last plan applied; zero after a failure
-		repair  <-chan time.Time
-	)
-	for changed := false; ; {
-		if next := planOf(node, mesh.View()); !changed || !reflect.DeepEqual(next, applied) {
-			applied = next
-			if err := r.apply(ctx, next); err != nil {
-				applied = plan{}
-				if ctx.Err() == nil {
-					log.Error("could not set routes", "err", err)
-				}
-			}
-			repair = time.After(r.interval())
-		}
-		changed = false
+	watcher := task.Loop{Failed: task.LogOnce(log.Warn, "cannot watch the network configuration; what other programs remove is repaired with a delay")}
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { routes.Run(ctx) })
+	loops.Go(func() { watcher.Run(ctx, func(ctx context.Context) error { return r.Flushed(ctx, flushed) }) })
+	for ; ; routes.Recheck() {
 		select {
 		case <-ctx.Done():
 			return
-		case <-changes:
-			changed = true
 		case <-flushed:
 			r.afterFlush(ctx)
 		case <-r.due():
-		case <-repair:
 		}
 	}
 }
@@ -86,18 +67,11 @@ func (r *Router) Run(ctx context.Context, node string, mesh cluster.State, log *
 
 // AdvertiseTunnels registers the node again whenever its tunnel endpoints differ from the committed ones, until ctx ends.
 func (r *Router) AdvertiseTunnels(ctx context.Context, self state.Node, mesh *cluster.Proposer) {
-	changes := mesh.State.Watch(ctx)
-	for {
+	task.Loop{Wake: task.On(mesh.Watch(ctx)), Every: time.Second}.Run(ctx, func(ctx context.Context) error {
 		self.Tunnels = r.Tunnels.Ends()
-		known, ok := mesh.State.View().Node(self.Name)
-		if ok && !slices.Equal(known.Tunnels, self.Tunnels) && !mesh.Insist(ctx, state.RegisterNode{Node: self}) {
-			return
+		if known, ok := mesh.View().Node(self.Name); ok && !slices.Equal(known.Tunnels, self.Tunnels) {
+			mesh.Insist(ctx, state.RegisterNode{Node: self})
 		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-changes:
-		case <-time.After(time.Second):
-		}
-	}
+		return nil
+	})
 }

@@ -39,10 +39,9 @@ func verdict(p state.Pod, epoch uint64) route.Verdict {
 
 // tendRemnants calls Remnants regularly until ctx ends.
 func (r *Router) tendRemnants(ctx context.Context, mesh cluster.State, log *slog.Logger) {
-	for lastErr := ""; task.Sleep(ctx, tendInterval); {
-		if _, err := r.Remnants(ctx, mesh); err != nil && err.Error() != lastErr && ctx.Err() == nil {
-			lastErr = err.Error()
-			log.Warn("could not check the connections that pods have left behind", "err", err)
-		}
-	}
+	loop := task.Loop{Every: tendInterval, Failed: task.LogOnce(log.Warn, "could not check the connections that pods have left behind")}
+	loop.Run(ctx, func(ctx context.Context) error {
+		_, err := r.Remnants(ctx, mesh)
+		return err
+	})
 }

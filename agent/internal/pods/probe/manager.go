@@ -23,13 +23,18 @@ import (
 // pollInterval is how often the set of running containers is checked.
 const pollInterval = time.Second
 
+// restInterval joins the changes of many pods into one pass.
+const restInterval = 100 * time.Millisecond
+
 // Manager runs the probes of this node's containers. Probes stop while a pod moves, and start again with no failures counted
 // wherever it runs next; a startup probe that has passed does not. A move thus never causes a restart.
 type Manager struct {
+	Node    string
 	Runtime *pod.Runtime
 	State   cluster.State
 	Owner   *ownership.Owner
 	Router  *routing.Router
+	Changed *task.Signal
 	Events  *events.Log
 	Log     *slog.Logger
 
@@ -54,7 +59,10 @@ type target struct {
 	ready atomic.Pointer[bool] // nil until the probes have a result
 }
 
-func (x *target) setReady(ready bool) { x.ready.Store(&ready) }
+func (x *target) setReady(ready bool) (changed bool) {
+	was := x.ready.Swap(&ready)
+	return was == nil || *was != ready
+}
 
 // runOf identifies a container's run. It includes the PID, since a stop resets the count of starts.
 func runOf(s state.Pod, c pod.ContainerStatus) string {
@@ -64,16 +72,19 @@ func runOf(s state.Pod, c pod.ContainerStatus) string {
 // Run probes this node's containers until ctx ends, and then waits for the running probes.
 func (m *Manager) Run(ctx context.Context) {
 	m.limiter = newExecLimiter(runtime.NumCPU())
-	for task.Sleep(ctx, pollInterval) {
+	task.Sleep(ctx, pollInterval) // recovery locks each pod at the start, and the first scan would miss it
+	task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Rest: restInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		want := map[string]bool{}
-		for _, s := range m.State.View().Pods() {
+		for _, s := range m.State.View().PodsAt(m.Node) {
+			again = pollInterval
 			if _, ok := m.Owner.Owns(s); ok && !s.Deleting && !s.Stopped {
 				m.sync(ctx, s, want)
 			}
 		}
 		m.scanned = true
 		m.stopWorkers(func(id string, _ *target) bool { return !want[id] })
-	}
+		return again, nil
+	})
 	m.stopWorkers(func(string, *target) bool { return true })
 }
 
@@ -146,7 +157,11 @@ func (m *Manager) startWorker(ctx context.Context, s state.Pod, c pod.ContainerS
 			}
 			w.startup = pod.StartupPending
 		}
-		w.run(ctx, p, tgt.setReady)
+		w.run(ctx, p, func(ready bool) {
+			if tgt.setReady(ready) {
+				m.Changed.Notify()
+			}
+		})
 	}()
 }
 

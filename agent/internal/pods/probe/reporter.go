@@ -24,6 +24,7 @@ type Reporter struct {
 	Node     string
 	Proposer *cluster.Proposer
 	ListPods func(ctx context.Context, local bool) ([]api.Pod, error)
+	Changed  *task.Signal
 	Log      *slog.Logger
 
 	restarts map[string]int // by UID, as of the last successful report
@@ -32,9 +33,12 @@ type Reporter struct {
 
 // Run reports until ctx ends.
 func (r *Reporter) Run(ctx context.Context) {
-	for task.Sleep(ctx, reportInterval) {
-		r.Report(ctx)
-	}
+	task.Loop{Wake: task.On(r.Changed.Watch(ctx)), Rest: restInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
+		if r.Report(ctx); len(r.Proposer.View().PodsAt(r.Node)) > 0 { // not every change has a signal: the fence gives none
+			again = reportInterval
+		}
+		return again, nil
+	})
 }
 
 // Report commits the changes, if there are any. An agent calls it before it restarts containers, so that none that exited while

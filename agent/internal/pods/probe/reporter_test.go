@@ -95,7 +95,7 @@ func TestAContainerKeepsItsReadinessUntilItsProbeHasAResult(t *testing.T) {
 		worker{manager: &m, probe: func(context.Context, *pod.Probe) error {
 			beforeEachProbe = append(beforeEachProbe, m.Ready(p, c, probes))
 			return errors.New("bad")
-		}}.run(ctx, probes, tgt.setReady)
+		}}.run(ctx, probes, func(ready bool) { tgt.setReady(ready) })
 		require.Equal(t, []bool{true, true, false}, beforeEachProbe)
 
 		report(false)

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"cmp"
+	"maps"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/pod"
@@ -50,4 +51,23 @@ func WantsRestart(m *pod.Manifest, c pod.ContainerStatus) bool {
 		return c.ExitCode != 0
 	}
 	return true // Always, which is Kubernetes' default
+}
+
+// failures pace the pods that could not be reconciled, by UID. Undoing a failed start is an exit, which wakes the supervisor again.
+type failures map[string]failure
+
+type failure struct {
+	err error
+	at  time.Time
+}
+
+func (f failures) add(uid string, err error) error {
+	f[uid] = failure{err, time.Now()}
+	return err
+}
+
+// recent returns a pod's error if it is too soon for another attempt.
+func (f failures) recent(uid string) error {
+	maps.DeleteFunc(f, func(_ string, last failure) bool { return time.Since(last.at) >= pollInterval })
+	return f[uid].err
 }

@@ -1,8 +1,10 @@
 package supervisor
 
 import (
+	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -56,4 +58,14 @@ func TestAnExitWithAWrongClockDelaysNoRestart(t *testing.T) {
 	}
 	require.False(t, mayRestart(exited(now), now))
 	require.True(t, mayRestart(exited(now.AddDate(0, 0, 70)), now))
+}
+
+func TestAFailedStartWaitsButHoldsUpNoOtherPod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failed := failures{}
+		require.Equal(t, failed.add("a", errors.ErrUnsupported), failed.recent("a"))
+		require.NoError(t, failed.recent("b"))
+		<-time.After(pollInterval)
+		require.NoError(t, failed.recent("a"))
+	})
 }

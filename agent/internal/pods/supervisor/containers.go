@@ -16,9 +16,9 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// How often containers are checked for an exit.
+// How often containers are checked.
 const (
-	pollInterval     = time.Second           // normally
+	pollInterval     = time.Second           // for the end of a back-off or of a lock, which have no signal
 	initPollInterval = 20 * time.Millisecond // while a user waits for an init container
 )
 
@@ -45,6 +45,8 @@ func due(m *pod.Manifest, status pod.Status, backOffOver func(pod.ContainerStatu
 	}
 	return start
 }
+
+func exited(c pod.ContainerStatus) bool { return c.Phase == pod.Exited }
 
 // Succeeded reports whether a container has exited with code 0.
 func Succeeded(c pod.ContainerStatus) bool { return c.Phase == pod.Exited && c.ExitCode == 0 }
@@ -153,6 +155,9 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 	now := time.Now()
 	start := due(m, status, func(c pod.ContainerStatus) bool { return mayRestart(c, now) })
 	if len(start) > 0 {
+		if slices.ContainsFunc(status.Containers, exited) && su.MemoryLost(ctx, p.UID) { // recovery is about to report that; a restart would hide it
+			return status, nil
+		}
 		if err := su.Fence.Allowed(ctx, p); err != nil {
 			return status, err
 		}
@@ -171,6 +176,7 @@ func (su *Supervisor) advance(ctx context.Context, p state.Pod, m *pod.Manifest)
 	if err := errors.Join(errs...); err != nil || len(start) == 0 {
 		return status, err
 	}
+	su.Changed.Notify()
 	return su.Runtime.Status(p.UID)
 }
 
@@ -192,19 +198,26 @@ func restartEvent(p state.Pod, c pod.ContainerStatus) events.Event {
 func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
-	for task.Sleep(ctx, pollInterval) {
-		for _, p := range su.State.View().Pods() {
+	failed := failures{}
+	loop := task.Loop{Wake: task.On(su.Changed.Watch(ctx)), Rest: initPollInterval, Failed: task.LogOnce(su.Log.Error, "reconciling a pod's containers")}
+	loop.RunTimed(ctx, func(ctx context.Context) (again time.Duration, errs error) {
+		for _, p := range su.State.View().PodsAt(su.Node.Name) {
+			again = pollInterval
 			if p.Deleting && !arriving(p.UID) {
 				su.removeApplied(ctx, p, &stopping)
 			}
 			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
 			}
+			if err := failed.recent(p.UID); err != nil {
+				errs = errors.Join(errs, err)
+				continue
+			}
 			if _, awaited := su.awaited.Load(p.UID); awaited || su.upToDate(p) || !su.lockRunnable(p) {
 				continue
 			}
-			if err := su.reconcile(ctx, p); err != nil && ctx.Err() == nil {
-				su.Log.Error("reconciling a pod's containers", "pod", p.Name, "err", err)
+			if err := su.reconcile(ctx, p); err != nil {
+				errs = errors.Join(errs, failed.add(p.UID, fmt.Errorf("pod %s: %w", p.Name, err)))
 			}
 			if su.onlySidecarsRun(p) { // other pods must not wait for their grace period
 				stopping.Go(func() { su.stopSidecars(ctx, p) })
@@ -212,7 +225,8 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 			}
 			su.Owner.Unlock(p.UID)
 		}
-	}
+		return again, errs
+	})
 }
 
 // upToDate reports whether a pod has no container to start or stop, no exit to report, and no limits to apply after a move. Run checks

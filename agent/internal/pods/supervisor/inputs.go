@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// inputsInterval is how soon a pod sees a changed ConfigMap or Secret.
+	// inputsInterval is the shortest time between two updates.
 	inputsInterval = 500 * time.Millisecond
 	// inputsRetry is how soon a failed update is repeated if the committed state stays the same.
 	inputsRetry = 5 * time.Second
@@ -82,19 +82,20 @@ func (su *Supervisor) lastCheck(uid string) inputsCheck {
 // RunInputs keeps the ConfigMaps and Secrets of this node's pods current, until ctx ends. It is apart from Run, so that a slow
 // server delays no restart.
 func (su *Supervisor) RunInputs(ctx context.Context, arriving func(uid string) bool) {
-	for task.Sleep(ctx, inputsInterval) {
+	task.Loop{Wake: task.On(su.State.Watch(ctx)), Every: inputsRetry, Rest: inputsInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		v, checks := su.State.View(), map[string]inputsCheck{}
-		for _, p := range v.Pods() {
-			if p.Node != su.Node.Name {
-				continue
-			}
+		for _, p := range v.PodsAt(su.Node.Name) {
 			last := su.lastCheck(p.UID)
 			checks[p.UID] = last
-			if last.index == v.Index() && last.latest == v.Latest() && (last.problem == "" || time.Since(last.at) < inputsRetry) || arriving(p.UID) {
+			if last.index == v.Index() && last.latest == v.Latest() && (last.problem == "" || time.Since(last.at) < inputsRetry) {
 				continue
 			}
-			problem, done := su.updateInputs(ctx, p)
+			problem, done := "", false
+			if !arriving(p.UID) {
+				problem, done = su.updateInputs(ctx, p)
+			}
 			if !done || ctx.Err() != nil {
+				again = inputsInterval
 				continue
 			}
 			checks[p.UID] = inputsCheck{index: v.Index(), latest: v.Latest(), at: time.Now(), problem: problem}
@@ -103,7 +104,8 @@ func (su *Supervisor) RunInputs(ctx context.Context, arriving func(uid string) b
 			}
 		}
 		su.inputsChecks.Store(&checks)
-	}
+		return again, nil
+	})
 }
 
 // updateInputs updates one pod. done is false if the pod is busy. It holds the lock only to write, so that no move waits for a server.

@@ -24,6 +24,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/podconfig"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -42,7 +43,10 @@ type Supervisor struct {
 	Teardown *teardown.Teardown
 	Driver   *host.Driver
 	Events   *events.Log
+	Changed  *task.Signal // wakes Run
 	Log      *slog.Logger
+	// MemoryLost reports whether a pod's pager has failed.
+	MemoryLost func(ctx context.Context, uid string) bool
 
 	inputsChecks atomic.Pointer[map[string]inputsCheck] // by UID
 	awaited      sync.Map                               // the UIDs of reserveStart

@@ -21,23 +21,17 @@ const (
 // RunPrefetch fetches the layers of pods that would fail over to this node, until ctx ends. A pod's current node may be the
 // only one that has them.
 func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready func() cluster.Readiness, measurer *cluster.Measurer) {
-	var seen uint64
-	var lastRun time.Time
-	lastErr := ""
-	for task.Sleep(ctx, prefetchDelay) {
-		v := mesh.View()
-		if lastErr == "" && v.Index() == seen && time.Since(lastRun) < prefetchInterval {
-			continue
-		}
-		seen, lastRun = v.Index(), time.Now()
-		err := f.prefetch(ctx, v, ready(), measurer.Cached())
-		if err == nil {
-			lastErr = ""
-		} else if msg := err.Error(); msg != lastErr && ctx.Err() == nil {
-			lastErr = msg
-			f.log.Warn("could not prefetch the layers of pods that may fail over to this node", "err", err)
-		}
+	loop := task.Loop{
+		Wake: task.On(mesh.Watch(ctx)), Every: prefetchInterval, Rest: prefetchDelay,
+		Failed: task.LogOnce(f.log.Warn, "could not prefetch the layers of pods that may fail over to this node"),
 	}
+	task.Sleep(ctx, prefetchDelay)
+	loop.RunTimed(ctx, func(ctx context.Context) (again time.Duration, err error) {
+		if err = f.prefetch(ctx, mesh.View(), ready(), measurer.Cached()); err != nil {
+			again = prefetchDelay // the return of a node causes no commit
+		}
+		return again, err
+	})
 }
 
 func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Readiness, measured state.Measurements) error {

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -122,6 +123,14 @@ func (p *Pagers) Start(ctx context.Context, uid string, workDirs map[string]stri
 	}
 	_, err = pg.Start(ctx, containers)
 	return err
+}
+
+// Lost reports whether a pod's pager has failed. One that does not answer within a second has not.
+func (p *Pagers) Lost(ctx context.Context, uid string) bool {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, err := p.Find(ctx, uid)
+	return errors.Is(err, fill.ErrLost)
 }
 
 // Find returns a pod's pager, or nil if it has none.

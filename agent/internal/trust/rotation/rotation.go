@@ -13,10 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/time/rate"
-
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/enroll"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 	"github.com/drover-mesh/drover/transport"
 )
@@ -57,22 +56,14 @@ func (r *Rotator) Run(ctx context.Context, caughtUp <-chan struct{}) {
 	case <-caughtUp:
 	case <-ctx.Done():
 	}
-	warn := rate.Sometimes{Interval: time.Minute}
-	for changed := r.Proposer.Watch(ctx); ctx.Err() == nil; {
-		err, wait := r.reconcile(ctx), idleEvery
-		busy := func(p state.KeyPurpose) bool { return r.Proposer.View().Rotation(p).Busy() }
-		if err != nil || slices.ContainsFunc(state.KeyPurposes(), busy) {
-			wait = retryEvery
+	loop := task.Loop{Wake: task.On(r.Proposer.Watch(ctx)), Every: idleEvery, Failed: task.LogOnce(r.Log.Warn, "rotating keys; will retry")}
+	busy := func(p state.KeyPurpose) bool { return r.Proposer.View().Rotation(p).Busy() }
+	loop.RunTimed(ctx, func(ctx context.Context) (again time.Duration, err error) {
+		if err = r.reconcile(ctx); slices.ContainsFunc(state.KeyPurposes(), busy) {
+			again = retryEvery
 		}
-		if err != nil && ctx.Err() == nil {
-			warn.Do(func() { r.Log.Warn("rotating keys; will retry", "err", err) })
-		}
-		select {
-		case <-changed:
-		case <-time.After(wait):
-		case <-ctx.Done():
-		}
-	}
+		return again, err
+	})
 }
 
 func (r *Rotator) commit(ctx context.Context, c state.Command) error {

@@ -127,11 +127,13 @@ func (h *Pods) ListPods(ctx context.Context, local bool) ([]api.Pod, error) {
 	if err != nil {
 		return nil, err
 	}
+	listed := v.PodsAt(h.Node.Name)
+	if !local {
+		listed = v.Pods()
+	}
 	var all []api.Pod
-	for _, p := range v.Pods() {
-		if !local || p.Node == h.Node.Name {
-			all = append(all, h.Describe(p))
-		}
+	for _, p := range listed {
+		all = append(all, h.Describe(p))
 	}
 	return all, nil
 }
