@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/internal/task"
 )
 

@@ -19,7 +19,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
-	var full, drained, leased, standby, origin bool
+	var full, drained, leased, origin bool
 	for seed := range seeds {
 		m, w := New(), newWorkload(seed)
 		var old View
@@ -36,7 +36,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 				full = full || !ok
 			}
 			drained, leased = drained || table.Len(v.t.podsDrained.keys) > 0, leased || len(v.LeaseHolders()) > 0
-			standby, origin = standby || table.Len(v.t.podsByStandby.keys) > 0, origin || table.Len(v.t.podsByOrigin.keys) > 0
+			origin = origin || table.Len(v.t.podsByOrigin.keys) > 0
 			if step%100 == 0 {
 				require.Equal(t, oldSnapshot, snapshotOf(t, old), "seed %d, step %d", seed, step)
 				require.Equal(t, scanRecords(old), readIndexes(old), "seed %d, step %d", seed, step)
@@ -48,7 +48,7 @@ func TestIndexesMatchAScan(t *testing.T) {
 		}
 	}
 	require.True(t, full && drained && leased, "the workload misses a case: full CIDR %t, drained pod %t, lease %t", full, drained, leased)
-	require.True(t, standby && origin, "the workload misses a case: standby %t, failover %t", standby, origin)
+	require.True(t, origin, "the workload has no failover")
 }
 
 func snapshotOf(t *testing.T, v View) []byte {
@@ -164,4 +164,17 @@ func scanFreeAddress(v View) (netip.Addr, bool) {
 		}
 	}
 	return netip.Addr{}, false
+}
+
+func TestTheIndexFollowsAStandby(t *testing.T) {
+	m, _ := copiesMesh(t, false)
+	require.Len(t, m.View().StandbysAt("fra"), 1)
+	again, err := restored(m)
+	require.NoError(t, err)
+	require.Len(t, again.View().StandbysAt("fra"), 1)
+
+	must(t, m, DropStandby{UID: "old", Node: "fra", Checkpoint: "s"})
+	require.Empty(t, m.View().StandbysAt("fra"))
+	must(t, again, DeletePod{Name: "db", UID: "old"})
+	require.Empty(t, again.View().StandbysAt("fra"))
 }

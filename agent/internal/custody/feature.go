@@ -10,9 +10,9 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/custody/replica"
 	"github.com/drover-mesh/drover/agent/internal/custody/teardown"
 	"github.com/drover-mesh/drover/agent/internal/driver"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/network"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 )

@@ -7,9 +7,9 @@ import (
 	"github.com/drover-mesh/drover/agent/drill"
 	"github.com/drover-mesh/drover/agent/internal/drills/faults"
 	"github.com/drover-mesh/drover/agent/internal/drills/witness"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/network"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 )
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/drills"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/kubernetes/hometoken"
 	"github.com/drover-mesh/drover/agent/internal/kubernetes/mover"
 	"github.com/drover-mesh/drover/agent/internal/kubernetes/projected"
@@ -18,7 +19,6 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 	"github.com/drover-mesh/drover/agent/migrate"

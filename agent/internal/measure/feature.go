@@ -2,11 +2,11 @@ package measure
 
 import (
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/measure/topology"
 	"github.com/drover-mesh/drover/agent/internal/measure/usage"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 )
 

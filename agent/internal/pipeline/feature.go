@@ -5,11 +5,11 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/drills"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network"
 	"github.com/drover-mesh/drover/agent/internal/node"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/admission"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/restore"
 	"github.com/drover-mesh/drover/agent/internal/pipeline/source"

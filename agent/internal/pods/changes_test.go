@@ -87,7 +87,7 @@ func TestOnlyCommitsAboutItsOwnPodsWakeANode(t *testing.T) {
 			return len(signals) > 0
 		}
 		require.False(t, wakes(state.CordonNode{Name: p.Node, Cordoned: true}))
-		require.True(t, wakes(state.DeletePod{UID: p.UID}))
+		require.True(t, wakes(state.DeletePod{Name: p.Name, UID: p.UID}))
 	})
 }
 

@@ -5,10 +5,10 @@ import (
 
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/driver/host"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
 	"github.com/drover-mesh/drover/agent/internal/network"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
 	"github.com/drover-mesh/drover/agent/internal/pods/supervisor"

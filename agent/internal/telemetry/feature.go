@@ -1,8 +1,8 @@
 package telemetry
 
 import (
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/history"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/metrics"
 	"github.com/drover-mesh/drover/agent/internal/telemetry/observe"

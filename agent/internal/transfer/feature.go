@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/drover-mesh/drover/agent/internal/driver/fileid"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/measure"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/freeze"

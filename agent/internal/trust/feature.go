@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/drover-mesh/drover/agent/api/v1/droverv1connect"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/trust/rotation"
 	"github.com/drover-mesh/drover/agent/internal/trust/secrets"
 	"github.com/drover-mesh/drover/agent/internal/trust/users"

@@ -3,11 +3,11 @@ package workloads
 import (
 	"github.com/drover-mesh/drover/agent/internal/custody"
 	"github.com/drover-mesh/drover/agent/internal/failover"
+	"github.com/drover-mesh/drover/agent/internal/feature"
 	"github.com/drover-mesh/drover/agent/internal/measure"
 	"github.com/drover-mesh/drover/agent/internal/mesh"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/offline"
-	"github.com/drover-mesh/drover/agent/internal/node/feature"
 	"github.com/drover-mesh/drover/agent/internal/pods"
 	"github.com/drover-mesh/drover/agent/internal/pods/probe"
 	"github.com/drover-mesh/drover/agent/internal/trust"

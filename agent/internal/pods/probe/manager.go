@@ -20,11 +20,8 @@ import (
 	"github.com/drover-mesh/drover/state"
 )
 
-// pollInterval is how often the set of running containers is checked.
+// pollInterval is how often the set of running containers is checked. A probe right after a start would fail, and wait a whole period.
 const pollInterval = time.Second
-
-// restInterval joins the changes of many pods into one pass.
-const restInterval = 100 * time.Millisecond
 
 // Manager runs the probes of this node's containers. Probes stop while a pod moves, and start again with no failures counted
 // wherever it runs next; a startup probe that has passed does not. A move thus never causes a restart.
@@ -73,7 +70,7 @@ func runOf(s state.Pod, c pod.ContainerStatus) string {
 func (m *Manager) Run(ctx context.Context) {
 	m.limiter = newExecLimiter(runtime.NumCPU())
 	task.Sleep(ctx, pollInterval) // recovery locks each pod at the start, and the first scan would miss it
-	task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Rest: restInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
+	task.Loop{Wake: task.On(m.Changed.Watch(ctx)), Rest: pollInterval}.RunTimed(ctx, func(ctx context.Context) (again time.Duration, _ error) {
 		want := map[string]bool{}
 		for _, s := range m.State.View().PodsAt(m.Node) {
 			again = pollInterval

@@ -15,6 +15,8 @@ import (
 
 const (
 	reportInterval = 500 * time.Millisecond
+	// restInterval joins the changes of many pods into one report.
+	restInterval = 100 * time.Millisecond
 	// maxReport is the most pods in one command, which keeps it below [state.MaxCommand].
 	maxReport = 1000
 )

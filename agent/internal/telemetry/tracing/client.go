@@ -22,8 +22,8 @@ const maxResponse = 64 << 10
 // errRejected means that repeating a request would not help.
 var errRejected = errors.New("the collector rejected them")
 
-// client sends spans by OTLP; see https://opentelemetry.io/docs/specs/otlp/. It stands in for the SDK's clients, which both link
-// grpc-go, and with it 5 MB more into the program and into each agent's memory.
+// client sends spans by OTLP; see https://opentelemetry.io/docs/specs/otlp/. It stands in for the SDK's clients, which go on sending
+// when a setting such as the CA file is invalid.
 type client struct {
 	settings *settings
 	header   http.Header
