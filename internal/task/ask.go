@@ -29,6 +29,14 @@ func (a Answer[T]) TimedOut() bool {
 	return ok
 }
 
+// Cause is Err as ask has returned it, also after a timeout.
+func (a Answer[T]) Cause() error {
+	if s, ok := errors.AsType[silence](a.Err); ok {
+		return s.cause
+	}
+	return a.Err
+}
+
 // Answers are in the order of the nodes.
 type Answers[T any] []Answer[T]
 
@@ -79,13 +87,11 @@ func (all Answers[T]) Silent() (nodes []string) {
 	return nodes
 }
 
-// FirstErr returns the first failure, as ask has returned it.
+// FirstErr returns the cause of the first failure.
 func (all Answers[T]) FirstErr() error {
 	for _, a := range all {
-		if s, ok := errors.AsType[silence](a.Err); ok {
-			return s.cause
-		} else if a.Err != nil {
-			return a.Err
+		if a.Err != nil {
+			return a.Cause()
 		}
 	}
 	return nil

@@ -3,7 +3,7 @@ package task
 import (
 	"cmp"
 	"context"
-	reflect "reflect"
+	"reflect"
 	"slices"
 	"time"
 )

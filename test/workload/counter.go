@@ -169,7 +169,7 @@ func (c *Counter) Stop(_ context.Context) (Count, error) {
 	c.stop()
 	<-c.done
 	c.mu.Lock()
-	count := Count{Connections: 1, Acknowledged: c.acknowledged}
+	count := Count{Connections: 1, Acknowledged: c.acknowledged} // it keeps no dialer
 	err := c.err
 	c.mu.Unlock()
 	if err != nil {

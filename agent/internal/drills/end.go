@@ -126,7 +126,8 @@ func (s *Service) haltPeers(ctx context.Context, signalled string, resp *droverv
 	}
 	slices.Sort(names)
 	names = slices.DeleteFunc(names, func(name string) bool { return name == s.Node.Name })
-	answers := task.AskAll(ctx, names, task.Bounds{Timeout: confirmTimeout}, func(ctx context.Context, node string) (*droverv1.DrillStatus, error) {
+	all := task.Bounds{Timeout: confirmTimeout, AtOnce: len(names)} // nodes that the drill has cut off must not delay the others
+	answers := task.AskAll(ctx, names, all, func(ctx context.Context, node string) (*droverv1.DrillStatus, error) {
 		return s.haltPeer(ctx, node, signalled)
 	})
 	resp.Nodes, resp.Unreachable = append(resp.Nodes, answers.Values()...), append(resp.Unreachable, answers.Silent()...)

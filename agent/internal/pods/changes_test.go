@@ -4,7 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
-	reflect "reflect"
+	"reflect"
 	"runtime"
 	"strconv"
 	"sync/atomic"

@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 	"log/slog"
-	reflect "reflect"
+	"reflect"
 	"testing"
 
 	"github.com/stretchr/testify/require"

@@ -190,12 +190,13 @@ func (c *Cache) Volume(name string) (dir string, since time.Time, err error) {
 // Run evicts cached data until ctx ends.
 func (c *Cache) Run(ctx context.Context, mesh cluster.State) {
 	var lastCheck time.Time
-	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Every: sweepEvery, Failed: task.LogOnce(c.log.Error, "could not evict cached data")}
+	checks := task.LogOnce(c.log.Error, "could not evict cached data")
+	loop := task.Loop{Wake: task.On(mesh.Watch(ctx)), Every: sweepEvery, Failed: task.LogOnce(c.log.Error, "could not remove outdated cached data")}
 	loop.Run(ctx, func(ctx context.Context) error {
 		err := c.sweep(mesh.View(), time.Now())
 		if time.Since(lastCheck) >= sweepEvery {
 			lastCheck = time.Now()
-			err = errors.Join(err, c.keepDiskFree(), c.shrink(ctx))
+			checks.Note(ctx, errors.Join(c.keepDiskFree(), c.shrink(ctx)))
 		}
 		return err
 	})

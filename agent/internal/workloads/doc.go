@@ -2,8 +2,8 @@
 // Deployments, StatefulSets, DaemonSets and Jobs. The pod controller makes the placed pods match the Pod objects.
 // Packages podapi and objects answer the requests for single pods and for applied objects.
 //
-// Both controllers decide in pure functions, and every command names the version that it was decided on. A new leader therefore needs nothing
-// from the old one, and commands that are still in flight do no harm.
+// Both controllers decide in pure functions, and every command names the version that it was decided on. A new leader therefore
+// needs nothing from the old one, and commands that are still in flight do no harm.
 //
 // It may import the folders up to failover, in the order of docs/ARCHITECTURE.md.
 package workloads

@@ -40,7 +40,7 @@ func (t Target) eachNode(ctx context.Context, look func(ctx context.Context, i i
 	at := func(ctx context.Context, node string) error { return look(ctx, slices.Index(t.Nodes, node)) }
 	for _, a := range task.TellAll(ctx, t.Nodes, task.Bounds{Timeout: lookTimeout, AtOnce: 32}, at) {
 		if a.Err != nil {
-			problems = append(problems, fmt.Sprintf("%s: %v", a.Node, a.Err))
+			problems = append(problems, fmt.Sprintf("%s: %v", a.Node, a.Cause()))
 		}
 	}
 	return summarize(problems)

@@ -64,29 +64,42 @@ type Recovery struct {
 func (rc *Recovery) Run(ctx context.Context, joined <-chan struct{}, arriving func(uid string) bool) {
 	var workers sync.WaitGroup
 	defer workers.Wait()
+	first := true
 	task.Loop{Wake: task.On(joined), Every: reconcileInterval}.Run(ctx, func(ctx context.Context) error {
-		rc.reconcile(ctx, &workers, arriving)
+		for _, pod := range rc.reconcile(ctx, &workers, arriving) {
+			if first { // the supervisor was faster, and the previous agent may have left the pod frozen
+				workers.Go(func() {
+					for locked := true; locked && task.Sleep(ctx, pollInterval); {
+						locked = rc.begin(ctx, &workers, pod, arriving)
+					}
+				})
+			}
+		}
+		first = false
 		return nil
 	})
 }
 
 // reconcile restarts the pods that a reboot ended, and continues the removals that an earlier agent started. It leaves running
 // pods alone: they are not affected by an agent restart.
-func (rc *Recovery) reconcile(ctx context.Context, workers *sync.WaitGroup, arriving func(uid string) bool) {
+func (rc *Recovery) reconcile(ctx context.Context, workers *sync.WaitGroup, arriving func(uid string) bool) (locked []state.Pod) {
 	v := rc.State.View()
 	for _, pod := range v.PodsAt(rc.Node.Name) {
-		rc.begin(ctx, workers, pod, arriving)
+		if rc.begin(ctx, workers, pod, arriving) {
+			locked = append(locked, pod)
+		}
 	}
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
 	maps.DeleteFunc(rc.lastErrors, func(uid, _ string) bool { pod, _ := v.PodByUID(uid); return pod.Node != rc.Node.Name })
+	return locked
 }
 
 // begin locks and reconciles a pod, if this node owns it and it is not locked already. Each pod has its own goroutine, so that
 // none waits for another's image, Secret or lease.
-func (rc *Recovery) begin(ctx context.Context, workers *sync.WaitGroup, pod state.Pod, arriving func(uid string) bool) {
-	if _, ok := rc.Owner.Owns(pod); !ok || !rc.Owner.TryLockFor(ownership.Maintenance, pod.UID) {
-		return
+func (rc *Recovery) begin(ctx context.Context, workers *sync.WaitGroup, pod state.Pod, arriving func(uid string) bool) (wasLocked bool) {
+	if _, ours := rc.Owner.Owns(pod); !ours || !rc.Owner.TryLockFor(ownership.Maintenance, pod.UID) {
+		return ours
 	}
 	workers.Go(func() {
 		defer rc.Owner.Unlock(pod.UID)
@@ -101,6 +114,7 @@ func (rc *Recovery) begin(ctx context.Context, workers *sync.WaitGroup, pod stat
 			rc.Log.Error("recovering a pod", "pod", pod.Name, "err", err)
 		}
 	})
+	return false
 }
 
 // reconcilePod brings a locked pod to the state that the mesh wants.

@@ -3,6 +3,8 @@ package recovery
 import (
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -32,4 +34,24 @@ func TestMissingPodWithAStandbyIsNotStartedFromItsImage(t *testing.T) {
 	rc := &Recovery{Node: n, Teardown: &teardown.Teardown{Node: n}}
 	pod := state.Pod{UID: "u1", Epoch: 1, Standby: &state.Standby{Node: "fra", Checkpoint: "s-1"}}
 	require.ErrorContains(t, rc.startMissing(t.Context(), pod), "its state is not on this host")
+}
+
+func TestAPodThatIsLockedAtTheStartIsRecoveredSoonAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mesh := &agenttest.Instant{Machine: agenttest.ThreeNodes(t, "redis").Machine}
+		pod, _ := mesh.View().Pod("redis")
+		n, examined := &node.Node{Name: pod.Node}, make(chan time.Time, 1)
+		rc := &Recovery{Node: n, State: mesh, Owner: &ownership.Owner{Node: n, State: mesh}}
+		require.True(t, rc.Owner.TryLockFor(ownership.Maintenance, pod.UID))
+		start := time.Now()
+		go rc.Run(t.Context(), nil, func(uid string) bool {
+			if uid == pod.UID {
+				examined <- time.Now()
+			}
+			return true
+		})
+		synctest.Wait()
+		rc.Owner.Unlock(pod.UID)
+		require.Equal(t, pollInterval, (<-examined).Sub(start))
+	})
 }

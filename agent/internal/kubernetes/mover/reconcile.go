@@ -45,11 +45,13 @@ func (mv *Mover) Join(ctx context.Context, k state.KubernetesNode) error {
 // Run keeps the mesh's records in step with the kubelet's pods, and the CNI plugin's list of addresses with the mesh, until ctx ends.
 func (mv *Mover) Run(ctx context.Context) {
 	var swept time.Time
+	sweeps := task.LogOnce(mv.Log.Error, "removing the records of the kubelet's former pods")
 	loop := task.Loop{Wake: task.On(mv.State.Watch(ctx)), Every: reconcileInterval, Failed: task.LogOnce(mv.Log.Error, "reconciling the kubelet's pods")}
 	loop.Run(ctx, func(ctx context.Context) error {
 		err := errors.Join(mv.reserveAddresses(), mv.reconcile(ctx))
 		if time.Since(swept) > sweepInterval {
-			swept, err = time.Now(), errors.Join(err, mv.Driver.Sweep(ctx))
+			swept = time.Now()
+			sweeps.Note(ctx, mv.Driver.Sweep(ctx))
 		}
 		return err
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/catalog"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -45,6 +46,7 @@ type Keeper struct {
 
 	sockets []*os.File // kept open, so that queries wait during a restart
 	child   *child
+	wanted  cluster.Memo[bool]
 	exits   chan struct{}
 	loop    atomic.Pointer[follow.Loop[*Config]] // set by Run
 }
@@ -104,7 +106,7 @@ func (k *Keeper) plan(v state.View) *Config {
 	if v.FeatureLevel() < state.LevelNetwork {
 		return nil
 	}
-	if _, err := os.Stat(lockIn(k.RunDir)); err != nil && !wanted(v) { // once started, it must not go stale
+	if _, err := os.Stat(lockIn(k.RunDir)); err != nil && !k.wanted.Of(v, wanted) { // once started, it must not go stale
 		return nil
 	}
 	c := &Config{PodCIDRs: []netip.Prefix{v.PodCIDR()}, Records: recordsOf(k.Catalog(v))}

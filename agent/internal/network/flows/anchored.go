@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/network/follow"
 	"github.com/drover-mesh/drover/agent/internal/network/routing"
 	"github.com/drover-mesh/drover/agent/internal/sys/conntrack"
@@ -75,7 +76,9 @@ func (c *Carrier) Sweeper(log *slog.Logger) *follow.Loop[map[netip.Addr]incarnat
 		}
 		return unlessUnsupported(err)
 	}
-	return &follow.Loop[map[netip.Addr]incarnation]{Name: "anchors", State: c.State, Plan: incarnations, Apply: sweep, Log: log}
+	var last cluster.Memo[map[netip.Addr]incarnation]
+	plan := func(v state.View) map[netip.Addr]incarnation { return last.Of(v, incarnations) }
+	return &follow.Loop[map[netip.Addr]incarnation]{Name: "anchors", State: c.State, Plan: plan, Apply: sweep, Log: log}
 }
 
 func incarnations(v state.View) map[netip.Addr]incarnation {

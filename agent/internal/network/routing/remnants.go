@@ -40,6 +40,7 @@ func verdict(p state.Pod, epoch uint64) route.Verdict {
 // tendRemnants calls Remnants regularly until ctx ends.
 func (r *Router) tendRemnants(ctx context.Context, mesh cluster.State, log *slog.Logger) {
 	loop := task.Loop{Every: tendInterval, Failed: task.LogOnce(log.Warn, "could not check the connections that pods have left behind")}
+	task.Sleep(ctx, tendInterval) // the routes come first
 	loop.Run(ctx, func(ctx context.Context) error {
 		_, err := r.Remnants(ctx, mesh)
 		return err

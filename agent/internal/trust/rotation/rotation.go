@@ -59,7 +59,7 @@ func (r *Rotator) Run(ctx context.Context, caughtUp <-chan struct{}) {
 	loop := task.Loop{Wake: task.On(r.Proposer.Watch(ctx)), Every: idleEvery, Failed: task.LogOnce(r.Log.Warn, "rotating keys; will retry")}
 	busy := func(p state.KeyPurpose) bool { return r.Proposer.View().Rotation(p).Busy() }
 	loop.RunTimed(ctx, func(ctx context.Context) (again time.Duration, err error) {
-		if err = r.reconcile(ctx); slices.ContainsFunc(state.KeyPurposes(), busy) {
+		if err = r.reconcile(ctx); err != nil || slices.ContainsFunc(state.KeyPurposes(), busy) {
 			again = retryEvery
 		}
 		return again, err

@@ -3,7 +3,7 @@ package live
 
 import (
 	"context"
-	_ "embed"
+	_ "embed" // for the manifest
 	"errors"
 	"fmt"
 	"net"
