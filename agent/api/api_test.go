@@ -271,3 +271,23 @@ func TestPlainHTTPWorksToo(t *testing.T) {
 	_, err = api.NewClient(socket).RunPod(t.Context(), make([]byte, 5<<20), "")
 	assert.Equal(t, api.InvalidArgument, codeOf(t, err))
 }
+
+func TestListsNameTheNodesThatDidNotAnswer(t *testing.T) {
+	m := newMesh(t)
+	m.ams.Nodes = []api.Node{{Name: "ams"}, {Name: "fra", State: api.NodeAlive}, {Name: "gru", State: api.NodeAlive}, {Name: "sin", State: api.NodeDead}}
+	m.fra.Checkpoints, m.fra.Kept = []api.Checkpoint{{Name: "noon", Node: "fra"}}, []api.KeptPod{{Pod: "web", Node: "fra"}}
+
+	checkpoints, silent, err := m.client.SurveyCheckpoints(t.Context())
+	require.NoError(t, err)
+	assert.Len(t, checkpoints, 1)
+	assert.ElementsMatch(t, []string{"gru", "sin"}, silent)
+
+	kept, silent, err := m.client.SurveyKept(t.Context())
+	require.NoError(t, err)
+	assert.Len(t, kept, 1)
+	assert.ElementsMatch(t, []string{"gru", "sin"}, silent)
+
+	_, err = m.client.RestoreCheckpoint(t.Context(), "dawn", "")
+	assert.Equal(t, api.NotFound, codeOf(t, err))
+	assert.ErrorContains(t, err, "sin, gru did not answer")
+}

@@ -9,6 +9,7 @@ import (
 	"connectrpc.com/connect"
 
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // Checkpoints makes, shows and removes checkpoints, and has pods begin from them. A Backend is asked only for what its own node keeps, or,
@@ -58,18 +59,18 @@ func (h checkpointsHandler) List(ctx context.Context, req *droverv1.ListCheckpoi
 	if err != nil {
 		return nil, err
 	}
+	var theirs []Checkpoint
+	var silent []string
 	if !req.GetLocal() {
-		theirs, err := h.ofPeers(ctx)
-		if err != nil {
+		if theirs, silent, err = h.ofPeers(ctx); err != nil {
 			return nil, err
 		}
-		all = append(all, theirs...)
 	}
-	return &droverv1.ListCheckpointsResponse{Checkpoints: each(all, checkpointToProto)}, nil
+	return &droverv1.ListCheckpointsResponse{Checkpoints: each(append(all, theirs...), checkpointToProto), Silent: silent}, nil
 }
 
 // ofPeers asks the other nodes for their checkpoints.
-func (h checkpointsHandler) ofPeers(ctx context.Context) ([]Checkpoint, error) {
+func (h checkpointsHandler) ofPeers(ctx context.Context) (all []Checkpoint, silent []string, err error) {
 	return ofPeers(ctx, h.handler, func(ctx context.Context, peer *Client) ([]Checkpoint, error) { return peer.ListCheckpoints(ctx, true) })
 }
 
@@ -79,9 +80,10 @@ func (h checkpointsHandler) keeper(ctx context.Context, name string) (API, strin
 	if err != nil {
 		return nil, "", err
 	}
-	theirs := []Checkpoint(nil)
+	var theirs []Checkpoint
+	var silent []string
 	if !hasCheckpoint(here, name) && forwardedBy(ctx) == "" {
-		if theirs, err = h.ofPeers(ctx); err != nil {
+		if theirs, silent, err = h.ofPeers(ctx); err != nil {
 			return nil, "", err
 		}
 	}
@@ -91,7 +93,7 @@ func (h checkpointsHandler) keeper(ctx context.Context, name string) (API, strin
 			return at, c.Node, err
 		}
 	}
-	return nil, "", Errorf(NotFound, "looking for checkpoint "+name, "no node that answers has it").WithCure("drover checkpoint ls shows them")
+	return nil, "", Errorf(NotFound, "looking for checkpoint "+name, "no node that answers has it%s", task.NameSilent(silent)).WithCure("drover checkpoint ls shows them")
 }
 
 func hasCheckpoint(all []Checkpoint, name string) bool {
@@ -161,6 +163,12 @@ func (c *Client) CreateCheckpoint(ctx context.Context, pod, name string) (Checkp
 func (c *Client) ListCheckpoints(ctx context.Context, local bool) ([]Checkpoint, error) {
 	resp, err := c.checkpoints.List(ctx, &droverv1.ListCheckpointsRequest{Local: local})
 	return each(resp.GetCheckpoints(), checkpointFromProto), c.wrap(err)
+}
+
+// SurveyCheckpoints returns the checkpoints of all nodes, and names the nodes that did not answer.
+func (c *Client) SurveyCheckpoints(ctx context.Context) (all []Checkpoint, silent []string, err error) {
+	resp, err := c.checkpoints.List(ctx, &droverv1.ListCheckpointsRequest{})
+	return each(resp.GetCheckpoints(), checkpointFromProto), append([]string{}, resp.GetSilent()...), c.wrap(err)
 }
 
 // RestoreCheckpoint has a pod begin from a checkpoint, and returns it when it runs.

@@ -92,20 +92,29 @@ func cleartextHTTP2() *http.Protocols {
 	return p
 }
 
-// ofPeers asks the other nodes for what they have. One that doesn't answer in time is left out.
-func ofPeers[T any](ctx context.Context, h *handler, ask func(ctx context.Context, peer *Client) ([]T, error)) ([]T, error) {
+// ofPeers asks the other nodes for what they have, and names those that did not answer. It does not wait for one that is down.
+func ofPeers[T any](ctx context.Context, h *handler, ask func(ctx context.Context, peer *Client) ([]T, error)) (all []T, silent []string, err error) {
 	if h.config.Peers == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
 	nodes, err := h.backend.ListNodes(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	others := slices.DeleteFunc(slices.Clone(nodes), func(n Node) bool { return n.Name == h.config.Node || n.State != NodeAlive })
-	said := task.AskAll(ctx, namesOf(others), task.Bounds{Timeout: peerPatience}, func(ctx context.Context, node string) ([]T, error) {
+	var alive []string
+	for _, n := range nodes {
+		switch {
+		case n.Name == h.config.Node:
+		case n.State == NodeAlive:
+			alive = append(alive, n.Name)
+		default:
+			silent = append(silent, n.Name)
+		}
+	}
+	answers := task.AskAll(ctx, alive, task.Bounds{Timeout: peerPatience}, func(ctx context.Context, node string) ([]T, error) {
 		return ask(ctx, h.peer(node))
-	}).Values()
-	return slices.Concat(said...), nil
+	})
+	return slices.Concat(answers.Values()...), append(silent, answers.Silent()...), nil
 }
 
 func namesOf(nodes []Node) (names []string) {

@@ -82,13 +82,14 @@ func (h volumesHandler) Remove(ctx context.Context, req *droverv1.RemoveVolumeRe
 
 func (h volumesHandler) ListKept(ctx context.Context, req *droverv1.ListKeptRequest) (*droverv1.ListKeptResponse, error) {
 	all, err := h.backend.ListKept(ctx, true)
+	var silent []string
 	if err == nil && !req.GetLocal() {
 		var theirs []KeptPod
-		theirs, err = ofPeers(ctx, h.handler, func(ctx context.Context, peer *Client) ([]KeptPod, error) { return peer.ListKept(ctx, true) })
+		theirs, silent, err = ofPeers(ctx, h.handler, func(ctx context.Context, peer *Client) ([]KeptPod, error) { return peer.ListKept(ctx, true) })
 		all = append(all, theirs...)
 	}
 	slices.SortStableFunc(all, func(a, b KeptPod) int { return a.Since.Compare(b.Since) })
-	return &droverv1.ListKeptResponse{Pods: each(all, func(k KeptPod) *droverv1.KeptPod {
+	return &droverv1.ListKeptResponse{Silent: silent, Pods: each(all, func(k KeptPod) *droverv1.KeptPod {
 		return &droverv1.KeptPod{Pod: k.Pod, Node: k.Node, Bytes: k.Bytes, Since: timeToProto(k.Since)}
 	})}, err
 }
@@ -96,9 +97,17 @@ func (h volumesHandler) ListKept(ctx context.Context, req *droverv1.ListKeptRequ
 // ListKept returns the pods that have left nodes which keep their files, or those of the asked node only.
 func (c *Client) ListKept(ctx context.Context, local bool) ([]KeptPod, error) {
 	resp, err := c.volumes.ListKept(ctx, &droverv1.ListKeptRequest{Local: local})
-	return each(resp.GetPods(), func(k *droverv1.KeptPod) KeptPod {
-		return KeptPod{Pod: k.GetPod(), Node: k.GetNode(), Bytes: k.GetBytes(), Since: timeFromProto(k.GetSince())}
-	}), c.wrap(err)
+	return each(resp.GetPods(), keptFromProto), c.wrap(err)
+}
+
+// SurveyKept returns the pods whose files any node keeps, and names the nodes that did not answer.
+func (c *Client) SurveyKept(ctx context.Context) (all []KeptPod, silent []string, err error) {
+	resp, err := c.volumes.ListKept(ctx, &droverv1.ListKeptRequest{})
+	return each(resp.GetPods(), keptFromProto), append([]string{}, resp.GetSilent()...), c.wrap(err)
+}
+
+func keptFromProto(k *droverv1.KeptPod) KeptPod {
+	return KeptPod{Pod: k.GetPod(), Node: k.GetNode(), Bytes: k.GetBytes(), Since: timeFromProto(k.GetSince())}
 }
 
 // ListVolumes returns the named volumes of the mesh.

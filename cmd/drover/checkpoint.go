@@ -59,11 +59,12 @@ func (c *cli) checkpointList() *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: "List checkpoints", Example: "  drover checkpoint ls", Args: noArgs,
 		RunE: c.query(func(ctx context.Context, client *api.Client, _ []string) error {
-			all, err := client.ListCheckpoints(ctx, false)
+			all, silent, err := client.SurveyCheckpoints(ctx)
 			if err != nil {
 				return err
 			}
-			return c.print(map[string]any{"checkpoints": all}, func(w io.Writer) error {
+			return c.print(map[string]any{"checkpoints": all, "silent": silent}, func(w io.Writer) error {
+				c.warnOfSilentNodes("checkpoints", silent)
 				var rows [][]string
 				for _, one := range all {
 					rows = append(rows, []string{one.Name, one.Pod, one.Node, ui.Age(c.now(), one.Taken), units.Size(one.Size), pauseOf(one).String()})

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -54,5 +55,18 @@ func TestUnknownFormatNamesAll(t *testing.T) {
 		c, code := drover(t, "/no/such/socket", append(args, "-o", "xml"))
 		assert.Equal(t, exitUsage, code, args)
 		assert.Contains(t, c.stderr.String(), `--output "xml" must be one of table, wide, json, yaml`, args)
+	}
+}
+
+func TestListsWarnOfNodesThatDidNotAnswer(t *testing.T) {
+	b := fake()
+	b.Nodes = []api.Node{{Name: "ams", State: api.NodeAlive}, {Name: "fra", State: api.NodeDead}}
+	socket := apitest.Serve(t, b, new(http.Client))
+	c, code := drover(t, socket, []string{"checkpoint", "ls"})
+	require.Zero(t, code)
+	require.Equal(t, "Warning: fra did not answer, so the list lacks any checkpoints there; see drover node ls\n", c.stderr.String())
+	for _, noun := range []string{"checkpoint", "volume"} {
+		c, _ = drover(t, socket, []string{noun, "ls", "-o", "json"})
+		require.Regexp(t, `"silent": \[\s*"fra"\s*\]`, c.stdout.String())
 	}
 }

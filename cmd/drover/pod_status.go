@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -71,6 +72,13 @@ func (c *cli) warnOfWaitingPods(pods []api.Pod) {
 		} else {
 			c.warnf("%s and %d more are not running: %s", names[0], len(names)-1, reason)
 		}
+	}
+}
+
+// warnOfSilentNodes says that a list may be incomplete.
+func (c *cli) warnOfSilentNodes(listed string, nodes []string) {
+	if len(nodes) > 0 {
+		c.warnf("%s did not answer, so the list lacks any %s there; see drover node ls", strings.Join(nodes, ", "), listed)
 	}
 }
 

@@ -33,7 +33,7 @@ A third lists copies, such as the files that a failover has left. Those stay unt
 				if err != nil {
 					return err
 				}
-				kept, err := client.ListKept(ctx, false)
+				kept, silent, err := client.SurveyKept(ctx)
 				if err != nil {
 					return err
 				}
@@ -41,7 +41,8 @@ A third lists copies, such as the files that a failover has left. Those stay unt
 				if err != nil {
 					return err
 				}
-				return c.print(map[string]any{"volumes": volumes, "kept": kept, "copies": copies}, func(w io.Writer) error {
+				return c.print(map[string]any{"volumes": volumes, "kept": kept, "copies": copies, "silent": silent}, func(w io.Writer) error {
+					c.warnOfSilentNodes("cached files", silent)
 					if err := c.volumeTable(w, volumes, kept); err != nil || len(copies) == 0 {
 						return err
 					}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"time"
 )
@@ -51,9 +52,11 @@ func AskAll[T any](ctx context.Context, nodes []string, b Bounds, ask func(ctx c
 			defer func() { <-slots }()
 			ctx, cancel := context.WithTimeout(ctx, b.Timeout)
 			defer cancel()
+			deadline, _ := ctx.Deadline() // the caller's may be earlier
+			allowed := max(time.Until(deadline), 0)
 			value, err := ask(ctx, node)
-			if deadline, _ := ctx.Deadline(); err != nil && time.Until(deadline) <= 0 { // a transport may notice it before ctx does
-				err = silence{b.Timeout, err}
+			if err != nil && time.Until(deadline) <= 0 { // a transport may notice it before ctx does
+				err = silence{allowed.Round(100 * time.Millisecond), err}
 			}
 			answers[i] = Answer[T]{node, value, err}
 		})
@@ -85,6 +88,14 @@ func (all Answers[T]) Silent() (nodes []string) {
 		}
 	}
 	return nodes
+}
+
+// NameSilent returns a clause to append to a message, or "" if no node was silent.
+func NameSilent(nodes []string) string {
+	if len(nodes) == 0 {
+		return ""
+	}
+	return "; " + strings.Join(nodes, ", ") + " did not answer"
 }
 
 // FirstErr returns the cause of the first failure.

@@ -23,3 +23,12 @@ func TestAskAllKeepsItsBoundsAndNamesTheSilent(t *testing.T) {
 		require.Equal(t, context.DeadlineExceeded, answers.FirstErr())
 	})
 }
+
+func TestAskAllNamesTheCallersShorterTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		answers := TellAll(ctx, []string{"ams"}, Bounds{Timeout: time.Minute}, func(ctx context.Context, _ string) error { return Pause(ctx, time.Hour) })
+		require.EqualError(t, answers[0].Err, "it did not answer within 1s")
+	})
+}

@@ -261,8 +261,10 @@ func (x *ListCheckpointsRequest) GetLocal() bool {
 }
 
 type ListCheckpointsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checkpoints   []*Checkpoint          `protobuf:"bytes,1,rep,name=checkpoints,proto3" json:"checkpoints,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Checkpoints []*Checkpoint          `protobuf:"bytes,1,rep,name=checkpoints,proto3" json:"checkpoints,omitempty"`
+	// Nodes that didn't answer.
+	Silent        []string `protobuf:"bytes,2,rep,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -300,6 +302,13 @@ func (*ListCheckpointsResponse) Descriptor() ([]byte, []int) {
 func (x *ListCheckpointsResponse) GetCheckpoints() []*Checkpoint {
 	if x != nil {
 		return x.Checkpoints
+	}
+	return nil
+}
+
+func (x *ListCheckpointsResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
 	}
 	return nil
 }
@@ -772,9 +781,10 @@ const file_checkpoints_proto_rawDesc = "" +
 	"checkpoint\x18\x01 \x01(\v2\x15.drover.v1.CheckpointR\n" +
 	"checkpoint\".\n" +
 	"\x16ListCheckpointsRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"R\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"j\n" +
 	"\x17ListCheckpointsResponse\x127\n" +
-	"\vcheckpoints\x18\x01 \x03(\v2\x15.drover.v1.CheckpointR\vcheckpoints\"B\n" +
+	"\vcheckpoints\x18\x01 \x03(\v2\x15.drover.v1.CheckpointR\vcheckpoints\x12\x16\n" +
+	"\x06silent\x18\x02 \x03(\tR\x06silent\"B\n" +
 	"\x18RestoreCheckpointRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"=\n" +

@@ -465,8 +465,10 @@ func (x *ListKeptRequest) GetLocal() bool {
 }
 
 type ListKeptResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pods          []*KeptPod             `protobuf:"bytes,1,rep,name=pods,proto3" json:"pods,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Pods  []*KeptPod             `protobuf:"bytes,1,rep,name=pods,proto3" json:"pods,omitempty"`
+	// Nodes that didn't answer.
+	Silent        []string `protobuf:"bytes,2,rep,name=silent,proto3" json:"silent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,6 +506,13 @@ func (*ListKeptResponse) Descriptor() ([]byte, []int) {
 func (x *ListKeptResponse) GetPods() []*KeptPod {
 	if x != nil {
 		return x.Pods
+	}
+	return nil
+}
+
+func (x *ListKeptResponse) GetSilent() []string {
+	if x != nil {
+		return x.Silent
 	}
 	return nil
 }
@@ -1144,9 +1153,10 @@ const file_volumes_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14RemoveVolumeResponse\"'\n" +
 	"\x0fListKeptRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\":\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"R\n" +
 	"\x10ListKeptResponse\x12&\n" +
-	"\x04pods\x18\x01 \x03(\v2\x12.drover.v1.KeptPodR\x04pods\"w\n" +
+	"\x04pods\x18\x01 \x03(\v2\x12.drover.v1.KeptPodR\x04pods\x12\x16\n" +
+	"\x06silent\x18\x02 \x03(\tR\x06silent\"w\n" +
 	"\aKeptPod\x12\x10\n" +
 	"\x03pod\x18\x01 \x01(\tR\x03pod\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x14\n" +

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
@@ -36,7 +37,9 @@ func (s *Server) checkpoints(ctx context.Context, name string) ([]api.Checkpoint
 		return s.at(node).ListCheckpoints(ctx, true)
 	}
 	var copies []api.Checkpoint
-	for _, a := range task.AskAll(ctx, append(s.Members.Alive(), s.Node.Name), task.Bounds{Timeout: listTimeout}, list) {
+	asked := append(s.Members.Alive(), s.Node.Name)
+	answers := task.AskAll(ctx, asked, task.Bounds{Timeout: listTimeout}, list)
+	for _, a := range answers {
 		for _, c := range a.Value {
 			if c.Name == name {
 				c.Node = a.Node // a node speaks only for itself
@@ -47,5 +50,11 @@ func (s *Server) checkpoints(ctx context.Context, name string) ([]api.Checkpoint
 	if len(copies) > 0 {
 		return copies, nil
 	}
-	return nil, api.Errorf(api.NotFound, "looking for checkpoint "+name, "no node that answers has it").WithCure("drover checkpoint ls shows them")
+	silent := answers.Silent()
+	for _, n := range s.LastKnown.View().Nodes() {
+		if !slices.Contains(asked, n.Name) {
+			silent = append(silent, n.Name)
+		}
+	}
+	return nil, api.Errorf(api.NotFound, "looking for checkpoint "+name, "no node that answers has it%s", task.NameSilent(silent)).WithCure("drover checkpoint ls shows them")
 }
