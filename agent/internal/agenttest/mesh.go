@@ -198,3 +198,6 @@ func (l *Instant) Await(ctx context.Context, ok func(state.View) bool) (state.Vi
 
 // Sync does nothing, since the state is always current.
 func (l *Instant) Sync(context.Context) error { return nil }
+
+// NoState returns the view of a node whose Raft has not started.
+func NoState() state.View { return state.View{} }

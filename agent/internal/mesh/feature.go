@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -54,12 +55,20 @@ type Feature struct {
 
 // New joins the gossip, listens for other nodes, and starts Raft, which reports each command to committed.
 func New(ctx context.Context, env feature.Env, identity *transport.Identity, committed func(quorum.Commit)) (f Feature, err error) {
-	if err := f.connect(ctx, env, identity); err != nil {
+	var opened atomic.Pointer[quorum.Quorum]
+	view := func() state.View { // Raft's own connections are checked against it, so it is empty until Raft has started
+		if q := opened.Load(); q != nil {
+			return q.View()
+		}
+		return state.View{}
+	}
+	if err := f.connect(ctx, env, identity, view); err != nil {
 		return f, err
 	}
 	if err := f.openQuorum(ctx, env, committed); err != nil {
 		return f, errors.Join(err, f.disconnect())
 	}
+	opened.Store(f.Quorum)
 	f.LastKnown = &offline.Mesh{State: f.Quorum, Node: env.Node.Name, Records: f.Records}
 	f.Reader = cluster.NewReader(f.LastKnown)
 	f.Proposer = &cluster.Proposer{State: offline.Committed{Mesh: f.LastKnown}, Log: env.Log}
@@ -88,12 +97,12 @@ func (f *Feature) Close() error { return errors.Join(f.Quorum.Close(), f.disconn
 
 func (f *Feature) disconnect() error { return errors.Join(f.Transport.Close(), f.Gossip.Close()) }
 
-func (f *Feature) connect(ctx context.Context, env feature.Env, identity *transport.Identity) (err error) {
+func (f *Feature) connect(ctx context.Context, env feature.Env, identity *transport.Identity, view func() state.View) (err error) {
 	c, n := env.Config, env.Node
 	f.Audit = audit.Open(n.StatePath("audit"), env.Log)
 	f.KnownPeers = cluster.LoadKnownPeers(n.StatePath("peers.json"), env.Log)
-	f.revocations = enroll.LoadRevocations(n.StatePath("revoked.json"), env.Log)
-	f.Trust = cluster.LoadTrust(c.Identity, env.Log)
+	f.revocations = enroll.LoadRevocations(n.StatePath("revoked.json"), view, env.Log)
+	f.Trust = cluster.LoadTrust(c.Identity, view, env.Log)
 	f.Guard = authz.LinkGuard{Trust: f.Trust, Audit: f.Audit}
 	f.Gossip, err = gossip.Open(ctx, gossip.Config{
 		Node: c.Node, Site: c.Site, QUIC: c.Address, Version: env.Version,
@@ -140,11 +149,5 @@ func (f *Feature) openQuorum(ctx context.Context, env feature.Env, committed fun
 			return records.BeforePropose(ctx, q, c)
 		},
 	})
-	if err != nil {
-		return err
-	}
-	// Raft's own connections pass these two, so they work from their files until here.
-	f.revocations.Follow(f.Quorum)
-	f.Trust.Follow(f.Quorum)
-	return nil
+	return err
 }

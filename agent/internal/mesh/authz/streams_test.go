@@ -45,8 +45,7 @@ func (a *linkAudit) Record(e audit.Entry) error {
 
 func TestLinksOfAPlainNodeAreLimited(t *testing.T) {
 	mesh, log := agenttest.StrictMesh(t), new(linkAudit)
-	g := LinkGuard{Trust: cluster.LoadTrust(t.TempDir(), slog.New(slog.DiscardHandler)), Audit: log}
-	g.Trust.Follow(mesh)
+	g := LinkGuard{Trust: cluster.LoadTrust(t.TempDir(), mesh.View, slog.New(slog.DiscardHandler)), Audit: log}
 	forServers := func(node string) []error {
 		return []error{
 			g.Stream(node, quorum.Raft), g.Request(node, quorum.OpLead, node), g.Request(node, quorum.OpRelay, "nyc"),

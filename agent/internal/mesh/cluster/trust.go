@@ -22,26 +22,19 @@ const maxServersFile = 1 << 20 // bytes
 type Trust struct {
 	saved   *Persisted[transport.Server] // empty in an open mesh
 	log     *slog.Logger
-	state   atomic.Pointer[State]
+	view    func() state.View
 	current atomic.Bool // the view is at least as new as the file
 }
 
-// LoadTrust reads what the join or an earlier agent has saved in an identity directory.
-func LoadTrust(identity string, log *slog.Logger) *Trust {
+// LoadTrust reads what the join or an earlier agent has saved in an identity directory. view returns the committed state.
+func LoadTrust(identity string, view func() state.View, log *slog.Logger) *Trust {
 	const warning = "ignoring the saved list of servers: this node trusts all others until it has the mesh's state"
-	return &Trust{saved: LoadPersisted[transport.Server](filepath.Join(identity, transport.ServersFile), maxServersFile, warning, log), log: log}
+	saved := LoadPersisted[transport.Server](filepath.Join(identity, transport.ServersFile), maxServersFile, warning, log)
+	return &Trust{saved: saved, view: view, log: log}
 }
-
-// Follow makes t consult the committed state too.
-func (t *Trust) Follow(mesh State) { t.state.Store(&mesh) }
 
 // View returns the committed state, which is empty at first.
-func (t *Trust) View() state.View {
-	if mesh := t.state.Load(); mesh != nil {
-		return (*mesh).View()
-	}
-	return state.View{}
-}
+func (t *Trust) View() state.View { return t.view() }
 
 // remembered returns the saved servers, until the view replaces them.
 func (t *Trust) remembered() []transport.Server {

@@ -18,9 +18,8 @@ func TestTrustOutlastsARestart(t *testing.T) {
 		dir, log, mesh := t.TempDir(), slog.New(slog.DiscardHandler), agenttest.StrictMesh(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		trust, current := LoadTrust(dir, log), make(chan struct{})
-		require.True(t, trust.Trusts("fra"), "no file, no state")
-		trust.Follow(mesh)
+		require.True(t, LoadTrust(dir, agenttest.NoState, log).Trusts("fra"), "no file, no state")
+		trust, current := LoadTrust(dir, mesh.View, log), make(chan struct{})
 		close(current)
 		go trust.Persist(ctx, mesh, current)
 		for _, strict := range []bool{true, false} {
@@ -28,7 +27,7 @@ func TestTrustOutlastsARestart(t *testing.T) {
 			_, err := mesh.Propose(ctx, state.SetTrust{Strict: strict})
 			require.NoError(t, err)
 			synctest.Wait()
-			for _, knows := range []*Trust{trust, LoadTrust(dir, log)} {
+			for _, knows := range []*Trust{trust, LoadTrust(dir, agenttest.NoState, log)} {
 				require.True(t, knows.Trusts("ams"))
 				require.Equal(t, !strict, knows.Trusts("fra"))
 				require.Equal(t, strict, knows.Registered("ams").IsValid())
@@ -38,8 +37,7 @@ func TestTrustOutlastsARestart(t *testing.T) {
 }
 
 func TestSavedServersHoldWhileAnOlderLogIsReplayed(t *testing.T) {
-	trust := LoadTrust("../../../../test/upgrade/testdata/trust", slog.New(slog.DiscardHandler))
-	trust.Follow(&agenttest.Instant{Machine: agenttest.ThreeNodes(t).Machine})
+	trust := LoadTrust("../../../../test/upgrade/testdata/trust", agenttest.ThreeNodes(t).Machine.View, slog.New(slog.DiscardHandler))
 	require.True(t, trust.IsServer("lon"))
 	require.False(t, trust.Trusts("fra"))
 	require.Equal(t, netip.MustParseAddrPort("192.0.2.1:7400"), trust.Registered("lon"))

@@ -78,8 +78,7 @@ func (w *testMesh) open(node string, addr netip.AddrPort, l cluster.State) (*tes
 	id, err := transport.LoadIdentity(w.identityOf(node))
 	require.NoError(w.t, err)
 	log := slog.New(slog.NewTextHandler(w.log, nil))
-	revoked := LoadRevocations(filepath.Join(w.dir, node+"-revoked.json"), log)
-	revoked.Follow(w)
+	revoked := LoadRevocations(filepath.Join(w.dir, node+"-revoked.json"), w.View, log)
 	tr, err := transport.Listen(transport.Config{
 		Addr: addr, Identity: id, Log: log, Revoked: revoked.Reason, MemberKey: revoked.MemberKey,
 		Resolve: func(name string) (netip.AddrPort, error) {

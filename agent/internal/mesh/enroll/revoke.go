@@ -17,22 +17,20 @@ import (
 type Revocations struct {
 	saved   *cluster.Persisted[state.Enrolment]
 	log     *slog.Logger
-	state   atomic.Pointer[cluster.State]
+	view    func() state.View
 	current atomic.Pointer[ledMesh] // set once the view has caught up
 }
 
-// LoadRevocations reads the list that an earlier agent has saved at path.
-func LoadRevocations(path string, log *slog.Logger) *Revocations {
+// LoadRevocations reads the list that an earlier agent has saved at path. view returns the committed state.
+func LoadRevocations(path string, view func() state.View, log *slog.Logger) *Revocations {
 	const warning = "ignoring the saved list of removed nodes until the mesh sends it again"
-	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, bounded.MaxRecord, warning, log), log: log}
+	return &Revocations{saved: cluster.LoadPersisted[state.Enrolment](path, bounded.MaxRecord, warning, log), view: view, log: log}
 }
 
 // Reason returns why a certificate is revoked, or "" if it is valid; see [transport.Config].
 func (r *Revocations) Reason(node string, generation uint64) string {
-	if mesh := r.state.Load(); mesh != nil {
-		if reason := (*mesh).View().Revoked(node, generation); reason != "" {
-			return reason
-		}
+	if reason := r.view().Revoked(node, generation); reason != "" {
+		return reason
 	}
 	for _, e := range r.saved.List() {
 		if e.Node == node {
@@ -59,9 +57,6 @@ func (r *Revocations) MemberKey(node string) state.Digest {
 
 // caughtUp makes MemberKey consult the committed state.
 func (r *Revocations) caughtUp(mesh ledMesh) { r.current.Store(&mesh) }
-
-// Follow makes Reason consult the committed state too.
-func (r *Revocations) Follow(mesh cluster.State) { r.state.Store(&mesh) }
 
 // Enforce disconnects nodes when their certificates are revoked, until ctx ends.
 func (r *Revocations) Enforce(ctx context.Context, mesh cluster.State, t *transport.Transport) {

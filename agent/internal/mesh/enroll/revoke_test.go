@@ -27,8 +27,8 @@ func TestRevocationsSurviveRestart(t *testing.T) {
 		_, err := l.Propose(t.Context(), c)
 		require.NoError(t, err)
 	}
-	run := func(l cluster.State, current chan struct{}) (r *Revocations, stop func()) {
-		r = LoadRevocations(path, log)
+	run := func(l cluster.State, view func() state.View, current chan struct{}) (r *Revocations, stop func()) {
+		r = LoadRevocations(path, view, log)
 		ctx, cancel := context.WithCancel(t.Context())
 		var running sync.WaitGroup
 		running.Go(func() { r.Persist(ctx, l, current) })
@@ -36,7 +36,7 @@ func TestRevocationsSurviveRestart(t *testing.T) {
 	}
 	current := make(chan struct{})
 	close(current)
-	r, stop := run(l, current)
+	r, stop := run(l, agenttest.NoState, current) // so only the file can name a removed node
 	require.Empty(t, r.Reason("sin", 0))
 	_, err := l.Propose(t.Context(), state.ForgetNode{Name: "sin", At: time.Now()})
 	require.NoError(t, err)
@@ -44,13 +44,12 @@ func TestRevocationsSurviveRestart(t *testing.T) {
 	stop()
 
 	// The restarted agent has no state yet, or only a log from before the removal.
-	again, stop := run(&agenttest.Instant{Machine: state.New()}, make(chan struct{}))
-	again.Follow(&agenttest.Instant{Machine: state.New()})
+	again, stop := run(&agenttest.Instant{Machine: state.New()}, state.New().View, make(chan struct{}))
 	stop()
 	require.Equal(t, "the node was removed from the mesh", again.Reason("sin", 0))
 	require.Empty(t, again.Reason("sin", 1), "it has joined again")
 	require.Empty(t, again.Reason("ams", 0))
-	require.Equal(t, "the node was removed from the mesh", LoadRevocations(path, log).Reason("sin", 0))
+	require.Equal(t, "the node was removed from the mesh", LoadRevocations(path, agenttest.NoState, log).Reason("sin", 0))
 }
 
 func TestUnreadableRevocationsAreIgnored(t *testing.T) {
@@ -58,7 +57,7 @@ func TestUnreadableRevocationsAreIgnored(t *testing.T) {
 	for _, text := range []string{"", "{", "[1]"} {
 		require.NoError(t, os.WriteFile(path, []byte(text), 0o600))
 		log := &logBuffer{}
-		require.Empty(t, LoadRevocations(path, slog.New(slog.NewTextHandler(log, nil))).Reason("sin", 0))
+		require.Empty(t, LoadRevocations(path, agenttest.NoState, slog.New(slog.NewTextHandler(log, nil))).Reason("sin", 0))
 		require.Contains(t, log.String(), "ignoring the saved list of removed nodes")
 	}
 }
