@@ -58,6 +58,7 @@ func New(
 		Readiness: m.Readiness, Moves: move.Live, Pagers: carry.Pagers, Router: net.Router, Transport: m.Transport, Tasks: env.Tasks,
 		Arriving: ends.Arrivals.Held, Recreate: recreator.Recreate, Events: env.Events, Survey: move.Dispatch.View, Measurer: measured.Measurer, Log: log,
 	}
+	d.pods = mover.Kubelet{Node: n.Name, Mover: &d.mover, Proposer: m.Proposer, Tasks: env.Tasks, Requests: k.Requests, Lister: k.Lister, Rules: d.rules}
 	d.destination = mover.Destination{Target: ends.Target, Node: n, Driver: d.driver, Cluster: k.Objects, State: m.Quorum, Hooks: hooks, Attachments: attachments}
 	d.drillMoves = mover.DrillMoves{Kubelet: d.pods, Drill: drill.Service.Running}
 	d.attachments = func(p migrate.Plan) mover.Attachments { return mover.Attachments{connections.Image().For(p), volumes} }

@@ -31,9 +31,10 @@ type Steps struct {
 type declared struct {
 	node   kube.Node
 	driver *kubelet.Driver
-	pods   mover.Kubelet
+	rules  func(*corev1.Pod) *state.Placement
 
 	mover       mover.Mover
+	pods        mover.Kubelet
 	destination mover.Destination
 	drillMoves  mover.DrillMoves
 	attachments func(migrate.Plan) mover.Attachments
@@ -41,15 +42,15 @@ type declared struct {
 
 // Declare returns steps that work once [New] has returned. rules translates a Pod's affinity, spread constraints and tolerations.
 func Declare(c configs.Config, k kube.Node, driver *kubelet.Driver, rules func(*corev1.Pod) *state.Placement) Steps {
-	d := &declared{node: k, driver: driver}
-	d.pods = mover.Kubelet{Mover: &d.mover, Requests: k.Requests, Lister: k.Lister, Rules: rules}
+	d := &declared{node: k, driver: driver, rules: rules}
 	attach := func(ctx context.Context, p migrate.Plan, dir string) ([]string, error) {
 		return d.attachments(p).Save(ctx, p, dir)
 	}
+	unadopted := func(ctx context.Context) []state.Pod { return d.pods.Unadopted(ctx) }
 	s := Steps{
-		Topology: topology.Kubelet{Unadopted: d.pods.Unadopted, Sockets: shield.KubeletSockets},
+		Topology: topology.Kubelet{Unadopted: unadopted, Sockets: shield.KubeletSockets},
 		Pipeline: &pipeline.Kubelet{Attach: attach, Destination: &d.destination},
-		Moves:    moves.Kubelet{Steps: &d.mover, Pods: d.pods},
+		Moves:    moves.Kubelet{Steps: &d.mover, Pods: &d.pods},
 		declared: d,
 	}
 	if c.Drills.Enabled {

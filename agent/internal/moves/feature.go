@@ -16,6 +16,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves/restart"
 	"github.com/drover-mesh/drover/agent/internal/pipeline"
 	"github.com/drover-mesh/drover/agent/internal/pods"
+	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/telemetry"
 	"github.com/drover-mesh/drover/agent/internal/transfer"
 	"github.com/drover-mesh/drover/agent/internal/transfer/memsync"
@@ -45,7 +46,7 @@ type Kubelet struct {
 
 // New builds the movers.
 func New(
-	env feature.Env, kubelet Kubelet, m mesh.Feature, record telemetry.Feature, measured measure.Feature, carry transfer.Feature,
+	env feature.Env, quota *storage.Quota, kubelet Kubelet, m mesh.Feature, record telemetry.Feature, measured measure.Feature, carry transfer.Feature,
 	keep custody.Feature, ends pipeline.Feature, local pods.Feature, saved failover.Feature, applied workloads.Feature,
 ) (f Feature) {
 	n, running := env.Node, task.NewGroup(env.Tasks.Context())
@@ -59,7 +60,7 @@ func New(
 	}
 	f.Cold = &coldmove.Mover{
 		Node: n, Driver: local.Driver, Idle: local.Supervisor.Idle, Files: carry.Files, Images: carry.Images, Owner: keep.Owner, Proposer: m.Proposer,
-		Teardown: keep.Teardown, Peers: m.Peers, Transport: m.Transport, Events: env.Events, Log: env.LogFor("migrate"),
+		Quota: quota, Teardown: keep.Teardown, Peers: m.Peers, Transport: m.Transport, Events: env.Events, Log: env.LogFor("migrate"),
 	}
 	restarts := &restart.Mover{Node: n, Tasks: env.Tasks, Host: restart.Hosts(n.Name, applied.Pods, m.Peers), Cold: f.Cold, View: m.Quorum.View, Events: env.Events}
 	f.Migrations = &Migrations{

@@ -67,7 +67,7 @@ func New(
 	f.Target = &target.Target{
 		Node: n, Driver: env.Driver, Admission: checker, Cache: stores.Cache, Departed: host.AwaitDeparture, Fence: keep.Fence, FileSync: carry.Files,
 		Freezer: carry.Freezer, Layers: stores.Layers, Packets: net.Packets, PageReceiver: carry.PageReceiver, Pagers: carry.Pagers,
-		Replicas: keep.Replicas, Restorer: f.Restorer, Flows: net.Flows, Router: net.Router, Tasks: env.Tasks, Teardown: keep.Teardown,
+		Replicas: keep.Replicas, Restorer: f.Restorer, Flows: net.Flows, Router: net.Router, Tasks: env.Tasks, Teardown: keep.Teardown, Log: env.Log,
 	}
 	attach, destination := net.Flows.Save, migrate.Destination(f.Target)
 	if k := host.Kubelet; k != nil {

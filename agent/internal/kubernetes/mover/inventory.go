@@ -8,7 +8,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/internal/kube"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -18,7 +20,10 @@ const listTimeout = 2 * time.Second
 // Kubelet lets the mesh plan and start moves of this node's pods. Each is a Migration, so it takes the same path, and passes the same
 // checks, as one from kubectl.
 type Kubelet struct {
+	Node     string
 	Mover    *Mover
+	Proposer *cluster.Proposer
+	Tasks    *task.Group
 	Requests kube.Requests
 	Lister   kube.Lister
 	// Rules translates a pod's affinity, spread constraints and tolerations.
@@ -54,7 +59,7 @@ func (k Kubelet) pods(ctx context.Context) (all []state.Pod, err error) {
 	}
 	for _, l := range listed {
 		p, err := k.Mover.lookUp(kube.Request{Pod: l.Pod})
-		if _, left := k.Mover.View().PodByUID(p.UID); err != nil || p.Node != k.Mover.Node.Name || left && p.Epoch == 0 {
+		if _, left := k.Mover.View().PodByUID(p.UID); err != nil || p.Node != k.Node || left && p.Epoch == 0 {
 			continue
 		}
 		if p.Manifest, err = json.Marshal(reduced(l.Pod)); err != nil {

@@ -52,7 +52,7 @@ func (mv *Mover) addOrder(pod string, o *order) (remove func()) {
 // request finds the Pod object for a pod's name in the mesh.
 func (k Kubelet) request(ctx context.Context, name, to string, o api.MoveOptions) (kube.Request, error) {
 	what := "moving " + name + " to " + to
-	if err := k.Mover.Proposer.Sync(ctx, what); err != nil {
+	if err := k.Proposer.Sync(ctx, what); err != nil {
 		return kube.Request{}, err
 	}
 	v := k.Mover.View()
@@ -60,10 +60,10 @@ func (k Kubelet) request(ctx context.Context, name, to string, o api.MoveOptions
 	if n.Kubernetes == nil {
 		return kube.Request{}, api.Errorf(api.FailedPrecondition, what, "the mesh has no Kubernetes node of that name").WithCure("see drover node ls")
 	}
-	here := slices.Concat(v.PodsAt(k.Mover.Node.Name), k.Unadopted(ctx))
+	here := slices.Concat(v.PodsAt(k.Node), k.Unadopted(ctx))
 	i := slices.IndexFunc(here, func(p state.Pod) bool { return p.Name == name && p.Kubernetes != nil })
 	if i < 0 {
-		return kube.Request{}, api.Errorf(api.NotFound, what, "it no longer runs on %s", k.Mover.Node.Name).WithCure("see kubectl get pods -o wide")
+		return kube.Request{}, api.Errorf(api.NotFound, what, "it no longer runs on %s", k.Node).WithCure("see kubectl get pods -o wide")
 	}
 	pod, err := k.Requests.Pod(ctx, here[i].Kubernetes.Namespace, here[i].Kubernetes.Name)
 	if err != nil {
@@ -112,7 +112,7 @@ func (k Kubelet) migrate(ctx context.Context, prefix, pod, to string, o api.Move
 			TTLSecondsAfterFinished: new(int32(orderTTL.Seconds())),
 		},
 	}
-	lifetime := k.Mover.Tasks.Context()
+	lifetime := k.Tasks.Context()
 	wanted, following := ctx, lifetime
 	if o.Outlast {
 		wanted, following = context.WithoutCancel(ctx), ctx

@@ -24,6 +24,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/agent/internal/storage"
 	"github.com/drover-mesh/drover/agent/internal/transfer/filesync"
 	"github.com/drover-mesh/drover/agent/internal/transfer/images"
 	"github.com/drover-mesh/drover/state"
@@ -54,6 +55,7 @@ type Mover struct {
 	Idle      func(state.Pod) (driver.History, bool, error)
 	Files     *filesync.Syncer
 	Images    *images.Fetcher
+	Quota     *storage.Quota
 	Owner     *ownership.Owner
 	Proposer  *cluster.Proposer
 	Teardown  *teardown.Teardown

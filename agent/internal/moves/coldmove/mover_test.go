@@ -55,7 +55,7 @@ func newPair(t *testing.T) *pair {
 		n := nodetest.New(t, name)
 		return &Mover{
 			Node: n.Node, Driver: n.Driver, Files: &filesync.Syncer{Finder: new(fileid.Finder), Driver: n.Driver, Quota: n.Quota},
-			Proposer: &cluster.Proposer{State: p, Log: n.Log}, Log: n.Log,
+			Quota: n.Quota, Proposer: &cluster.Proposer{State: p, Log: n.Log}, Log: n.Log,
 		}
 	}
 	p.ams, p.fra = mover("ams"), mover("fra")
@@ -142,7 +142,7 @@ func TestCommitWithoutAResponseIsASuccess(t *testing.T) {
 
 func TestTargetRefuses(t *testing.T) {
 	p := newPair(t)
-	p.fra.Files.Quota.Limit = 1
+	p.fra.Quota.Limit = 1
 	p.start(t)
 	for _, why := range []string{"diskLimit", "cordoned"} {
 		_, err := p.ams.MoveVolume(t.Context(), "data", "fra")

@@ -102,5 +102,5 @@ func (m *Mover) checkSpace(ctx context.Context, g state.ColdMove, h header, dirs
 		}
 	}
 	what := "the files of " + g.String()
-	return cmp.Or(m.Files.Quota.CheckDrill(what), m.Files.Quota.Admit(ctx, need[home.Device], what))
+	return cmp.Or(m.Quota.CheckDrill(what), m.Quota.Admit(ctx, need[home.Device], what))
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
@@ -59,6 +60,7 @@ type Target struct {
 	Tasks        *task.Group
 	Teardown     *teardown.Teardown
 	Admission    *admission.Checker
+	Log          *slog.Logger
 }
 
 var _ migrate.Destination = (*Target)(nil)
@@ -191,7 +193,7 @@ func (tr *Target) Discard(ctx context.Context, p migrate.Plan) error {
 	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
 		return err
 	}
-	support.LogCRIU(tr.Restorer.Log, p.ID, tr.Node.MoveDir(p.ID))
+	support.LogCRIU(tr.Log, p.ID, tr.Node.MoveDir(p.ID))
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
 }
 
@@ -206,7 +208,7 @@ func (tr *Target) Destroy(ctx context.Context, p migrate.Plan) error {
 	if err := tr.PageReceiver.Discard(ctx, p); err != nil {
 		return err
 	}
-	support.LogCRIU(tr.Restorer.Log, p.ID, tr.Node.MoveDir(p.ID))
+	support.LogCRIU(tr.Log, p.ID, tr.Node.MoveDir(p.ID))
 	return os.RemoveAll(tr.Node.MoveDir(p.ID))
 }
 

@@ -188,7 +188,7 @@ func (r *Rotator) follow(ctx context.Context, v state.View, p state.KeyPurpose) 
 			if slices.ContainsFunc(r.waitingFor(v, p), v.HoldsKeys) { // they may still sign with the old CA
 				return nil
 			}
-			err = (&enroll.Renewer{Dir: r.Dir, Transport: r.Transport, View: r.Proposer.State.View, Log: r.Log}).Renew(ctx)
+			err = (&enroll.Renewer{Dir: r.Dir, Transport: r.Transport, View: r.Proposer.View, Log: r.Log}).Renew(ctx)
 		}
 		if err != nil || !r.has(v, p) {
 			return err
