@@ -126,22 +126,23 @@ func (q *Quota) evict(ctx context.Context, used, need int64) (int64, error) {
 
 // Run scans periodically until ctx ends, and evicts cached data when pods have grown past the limit.
 func (q *Quota) Run(ctx context.Context) {
-	for wasOver := false; q.Limit > 0; {
+	if q.Limit <= 0 {
+		return
+	}
+	wasOver := false
+	loop := task.Loop{Every: sweepEvery, Rest: sweepEvery, Failed: task.LogOnce(q.Log.Error, "could not enforce diskLimit")}
+	loop.Run(ctx, func(ctx context.Context) error {
 		used, err := q.used(ctx, pausePeriodic, q.Limit)
 		if err == nil && used > q.Limit {
 			used, err = q.evict(ctx, used, 0)
-		}
-		if err != nil && ctx.Err() == nil {
-			q.Log.Error("could not enforce diskLimit", "err", err)
 		}
 		over := used > q.Limit
 		if over && !wasOver {
 			q.Log.Warn("this node is over its diskLimit: its pods keep running, but it refuses moves, standbys, checkpoints and images", "used", used, "limit", q.Limit)
 		}
-		if wasOver = over; !task.Sleep(ctx, sweepEvery) {
-			return
-		}
-	}
+		wasOver = over
+		return err
+	})
 }
 
 // estimate returns an upper bound of the usage, given the disk's free bytes. known is false before the first scan.

@@ -10,6 +10,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/agent/pod"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -46,6 +47,7 @@ type placer struct {
 	running  map[string]*attempt
 	reserved map[string]state.Pod // about to be created, so that no other pod is given their room
 	done     chan *attempt
+	ended    task.Signal // follows each send to done
 }
 
 func newPlacer(c *Controller) *placer {
@@ -56,27 +58,14 @@ func newPlacer(c *Controller) *placer {
 }
 
 func (p *placer) run(ctx context.Context) {
-	changes := p.State.Watch(ctx)
-	var timer <-chan time.Time
-	for {
-		select {
-		case <-ctx.Done():
-			for range p.running {
-				<-p.done
-			}
-			return
-		case a := <-p.done:
-			p.finish(a)
-		case <-changes:
-		case <-timer:
-		}
+	task.Loop{Wake: task.On(p.State.Watch(ctx), p.ended.Watch(ctx))}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		for len(p.done) > 0 {
 			p.finish(<-p.done)
 		}
-		timer = nil
-		if delay := p.pass(ctx); delay > 0 {
-			timer = time.After(delay)
-		}
+		return p.pass(ctx), nil
+	})
+	for range p.running {
+		<-p.done
 	}
 }
 
@@ -220,6 +209,7 @@ func (p *placer) start(ctx context.Context, a *attempt, s step) {
 		defer cancel()
 		a.err = p.execute(ctx, a.object, a.manifest, s)
 		p.done <- a
+		p.ended.Notify()
 	}()
 }
 

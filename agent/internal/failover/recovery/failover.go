@@ -13,7 +13,7 @@ import (
 	"github.com/drover-mesh/drover/state/quorum"
 )
 
-// failoverInterval is how often the leader checks for lost nodes.
+// failoverInterval is how often the leader checks for lost nodes. A lease ends without a commit.
 const failoverInterval = 500 * time.Millisecond
 
 // leader is the part of a server that only works on the Raft leader; see [quorum.Quorum.FailOver].
@@ -41,9 +41,7 @@ type Failovers struct {
 
 // Run checks for lost nodes until ctx ends.
 func (f *Failovers) Run(ctx context.Context) {
-	for task.Sleep(ctx, failoverInterval) {
-		f.check()
-	}
+	task.Loop{Every: failoverInterval}.Run(ctx, func(context.Context) error { f.check(); return nil })
 }
 
 func (f *Failovers) check() {

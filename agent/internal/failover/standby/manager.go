@@ -45,7 +45,7 @@ type Manager struct {
 	Log          *slog.Logger
 	Transport    *transport.Transport
 
-	ended    chan struct{} // signals that a renewal has ended; signals are coalesced
+	ended    task.Signal // a renewal has ended
 	incoming transfers
 
 	mu       sync.Mutex
@@ -86,39 +86,43 @@ type renewal struct {
 
 // Run renews standbys when they are due, and removes unneeded ones, until ctx ends.
 func (m *Manager) Run(ctx context.Context) {
-	m.ended = make(chan struct{}, 1)
 	defer m.saveChains()
 	var renewing sync.WaitGroup
 	defer renewing.Wait()
 	var swept time.Time
-	for failed := task.LogOnce(m.Log.Error, "removing old standbys"); m.await(ctx); {
+	var sweepErr error
+	task.Sleep(ctx, pollInterval) // recovery first thaws the pods whose renewal the previous agent left unfinished
+	loop := task.Loop{Wake: task.On(m.ended.Watch(ctx)), Failed: task.LogOnce(m.Log.Error, "removing old standbys")}
+	loop.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		v := m.State.View()
 		m.retain(v)
-		var eligible []state.Pod
-		for _, pod := range v.PodsAt(m.Node.Name) {
-			if pod.Migration != "" { // the move may use the chain
-				continue
-			}
-			if _, ours := m.Owner.Owns(pod); !ours || pod.Standby == nil || pod.Stopped || pod.Deleting {
-				m.Forget(pod.UID)
-				continue
-			}
-			if waiting, err := m.Owner.AwaitsStart(pod); waiting || err != nil || m.Owner.Busy(pod.UID) {
-				continue
-			}
-			eligible = append(eligible, pod)
-		}
-		for _, pod := range m.sortByDue(eligible) {
+		for _, pod := range m.sortByDue(m.eligible(v)) {
 			if r := m.due(pod); r != nil {
 				renewing.Go(func() { m.done(ctx, pod, r, m.renew(ctx, pod, r)) })
 			}
 		}
-		if time.Since(swept) < pollInterval {
+		if time.Since(swept) >= pollInterval {
+			swept, sweepErr = time.Now(), m.sweep(v)
+		}
+		return m.untilDue(), sweepErr
+	})
+}
+
+// eligible returns the pods whose standby could be renewed now. It forgets those that no longer get one.
+func (m *Manager) eligible(v state.View) (pods []state.Pod) {
+	for _, pod := range v.PodsAt(m.Node.Name) {
+		if pod.Migration != "" { // the move may use the chain
 			continue
 		}
-		swept = time.Now()
-		failed.Note(ctx, m.sweep(v))
+		if _, ours := m.Owner.Owns(pod); !ours || pod.Standby == nil || pod.Stopped || pod.Deleting {
+			m.Forget(pod.UID)
+			continue
+		}
+		if waiting, err := m.Owner.AwaitsStart(pod); !waiting && err == nil && !m.Owner.Busy(pod.UID) {
+			pods = append(pods, pod)
+		}
 	}
+	return pods
 }
 
 func (m *Manager) client(node string) peer.Client {

@@ -46,24 +46,17 @@ func (m *Manager) full() bool {
 // minWait is the shortest time between two checks. It avoids a busy loop when a due renewal is blocked.
 const minWait = 100 * time.Millisecond
 
-// await returns when a renewal may be due, or after pollInterval. It returns false if ctx has ended.
-func (m *Manager) await(ctx context.Context) bool {
-	pause := pollInterval
+// untilDue returns the time until a renewal may be due, at most pollInterval.
+func (m *Manager) untilDue() time.Duration {
 	m.mu.Lock()
-	full := m.full()
+	defer m.mu.Unlock()
+	pause, full := pollInterval, m.full()
 	for _, r := range m.renewals {
 		if !r.running && (r.urgent || !full) { // otherwise m.ended wakes the loop
 			pause = min(pause, max(time.Until(r.next), minWait))
 		}
 	}
-	m.mu.Unlock()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-m.ended:
-	case <-time.After(pause):
-	}
-	return true
+	return pause
 }
 
 // due marks a pod's renewal as running and returns it. It returns nil if the renewal is not due, is already running, or must
@@ -107,10 +100,7 @@ func (m *Manager) done(ctx context.Context, pod state.Pod, r *renewal, err error
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	r.running, r.ended = false, time.Now()
-	select {
-	case m.ended <- struct{}{}:
-	default:
-	}
+	m.ended.Notify()
 	if err == nil {
 		if r.problem != "" {
 			m.Events.Emit(events.Event{Type: events.Normal, Reason: "StandbyRenewed", Pod: pod.Name, Series: "standby", Message: "the standby is renewed again"})

@@ -15,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/internal/moves/group"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
 	"github.com/drover-mesh/drover/configs"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -29,6 +30,10 @@ const (
 	maxRetry = 10 * time.Minute
 	// inventoryLife is how long one list of the kubelets' pods is used while nothing is committed.
 	inventoryLife = 15 * time.Second
+	// recheck is how often an alarm is looked at again. Its waits end, and nodes come and go, without a commit.
+	recheck = time.Second
+	// rest keeps a burst of commits from causing a scan of the pods for each.
+	rest = 250 * time.Millisecond
 )
 
 // Responder acts on all nodes' alarms while this node is the coordinator. What the next one needs is in the committed state.
@@ -54,6 +59,7 @@ type Responder struct {
 	listedIndex uint64
 	moves       sync.WaitGroup
 	ended       chan outcome
+	wake        task.Signal // follows each send to ended
 }
 
 // An attempt is the evacuation of one pod.
@@ -74,30 +80,32 @@ type outcome struct {
 func (r *Responder) Run(ctx context.Context) {
 	r.attempts, r.ended = map[string]*attempt{}, make(chan outcome, maxMoves)
 	defer r.moves.Wait()
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case o := <-r.ended:
+	loop := task.Loop{
+		Wake: task.On(r.Proposer.Watch(ctx), r.wake.Watch(ctx)), Rest: rest, Failed: task.LogOnce(r.Log.Warn, "responding to an alarm"),
+	}
+	loop.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
+		for len(r.ended) > 0 {
+			o := <-r.ended
 			for _, a := range o.attempts {
 				r.finish(a, o.err)
 			}
-		case <-ticker.C:
 		}
 		v := r.Proposer.View()
-		if self, _ := v.Node(r.Node); self.Server && v.Index() != r.idleAt {
-			r.respond(ctx)
+		if self, _ := v.Node(r.Node); !self.Server || v.Index() == r.idleAt {
+			return 0, nil
 		}
-	}
+		if err := r.respond(ctx); err != nil {
+			return 0, err
+		}
+		return recheck, nil
+	})
 }
 
 func (r *Responder) situation() situation {
 	return situation{view: r.Proposer.View(), now: time.Now(), ready: r.Readiness(), config: r.Config}
 }
 
-func (r *Responder) respond(ctx context.Context) {
+func (r *Responder) respond(ctx context.Context) error {
 	s := r.situation()
 	commands := undo(s.view)
 	if len(commands) == 0 && !slices.ContainsFunc(s.view.Nodes(), state.Node.Alarmed) {
@@ -105,7 +113,7 @@ func (r *Responder) respond(ctx context.Context) {
 	}
 	if s.coordinator() != r.Node {
 		r.since, r.held = nil, ""
-		return
+		return nil
 	}
 	nodes, held := s.alarmed()
 	if held != "" {
@@ -136,11 +144,11 @@ func (r *Responder) respond(ctx context.Context) {
 	}
 	for _, c := range commands {
 		if err := r.Proposer.Change(ctx, "responding to an alarm", c); err != nil {
-			r.Log.Warn("responding to an alarm", "command", c.Kind(), "err", err)
-			return
+			return fmt.Errorf("%s: %w", c.Kind(), err)
 		}
 		r.announce(s.view, c)
 	}
+	return nil
 }
 
 // list spares the API servers, because an alarm can last for days.
@@ -190,7 +198,10 @@ func (r *Responder) evacuate(ctx context.Context, s situation, n state.Node) {
 			attempts = append(attempts, a)
 		}
 		if fromNode += len(members); len(members) > 0 {
-			r.moves.Go(func() { r.ended <- outcome{attempts, r.Move(ctx, members)} })
+			r.moves.Go(func() {
+				r.ended <- outcome{attempts, r.Move(ctx, members)}
+				r.wake.Notify()
+			})
 		}
 	}
 }

@@ -16,12 +16,11 @@ const checksPerSustain = 10
 
 // Run moves the pods that opt in while this node is the coordinator, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	interval := max(time.Second, time.Duration(s.Config.Sustain)/checksPerSustain)
-	for s.Config.Auto && task.Sleep(ctx, interval) {
-		if err := s.tick(ctx); err != nil && ctx.Err() == nil {
-			s.Log.Info("skipping a round of rebalancing", "err", err)
-		}
+	if !s.Config.Auto {
+		return
 	}
+	interval := max(time.Second, time.Duration(s.Config.Sustain)/checksPerSustain)
+	task.Loop{Every: interval, Rest: interval, Failed: task.LogOnce(s.Log.Info, "skipping a round of rebalancing")}.Run(ctx, s.tick)
 }
 
 func (s *Service) tick(ctx context.Context) error {

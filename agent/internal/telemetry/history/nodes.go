@@ -36,18 +36,17 @@ type presence struct {
 func (s *Service) watchNodes(ctx context.Context) {
 	var known map[string]presence
 	var elected time.Time
-	for task.Sleep(ctx, pollInterval) {
-		if s.Quorum.Status().Role != "leader" {
+	task.Loop{Every: pollInterval}.Run(ctx, func(context.Context) error { // a change of the leader has no signal
+		switch {
+		case s.Quorum.Status().Role != "leader":
 			known, elected = nil, time.Time{}
-			continue
-		}
-		if elected.IsZero() {
+		case elected.IsZero():
 			elected = time.Now()
-		}
-		if time.Since(elected) >= leaderGrace {
+		case time.Since(elected) >= leaderGrace:
 			known = s.checkNodes(known)
 		}
-	}
+		return nil
+	})
 }
 
 func (s *Service) checkNodes(known map[string]presence) map[string]presence {
