@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
@@ -36,10 +37,7 @@ func (f *Fetcher) RunPrefetch(ctx context.Context, mesh cluster.State, ready fun
 
 func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Readiness, measured state.Measurements) error {
 	var errs []error
-	for _, s := range v.Pods() {
-		if !s.NeedsLease() || s.Node == f.node || s.Migration != "" {
-			continue
-		}
+	for _, s := range mayFailOver(v, f.node) {
 		if d := state.Schedule(v, state.Request{Pod: &s, Fresh: true, Ready: ready, Measured: measured}); d.Node != f.node {
 			continue
 		}
@@ -48,4 +46,14 @@ func (f *Fetcher) prefetch(ctx context.Context, v state.View, ready cluster.Read
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// mayFailOver returns the other nodes' pods that have a failover policy. It reads no pod of a node without a lease.
+func mayFailOver(v state.View, self string) (pods []state.Pod) {
+	for _, node := range v.LeaseHolders() {
+		if node != self {
+			pods = append(pods, slices.DeleteFunc(v.PodsAt(node), func(p state.Pod) bool { return !p.NeedsLease() || p.Migration != "" })...)
+		}
+	}
+	return pods
 }
