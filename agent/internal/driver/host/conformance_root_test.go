@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/fsnotify/fsnotify"
 	"github.com/stretchr/testify/require"
 
 	"github.com/drover-mesh/drover/agent/internal/driver"
@@ -28,6 +29,30 @@ import (
 func TestMain(m *testing.M) { isolation.Main(m, "driver", nil) }
 
 func TestConformance(t *testing.T) { drivertest.Run(t, newTestNode) }
+
+// The agent watches that directory, to wake the supervisor.
+func TestAnExitCreatesAFileOnceTheStatusShowsIt(t *testing.T) {
+	n := newTestNode(t).(*testNode)
+	runtime := n.open().runtime
+	exits, err := fsnotify.NewWatcher()
+	require.NoError(t, err)
+	defer exits.Close()
+	require.NoError(t, exits.Add(runtime.ExitDir()))
+
+	p, _ := n.Start(`{apiVersion: v1, kind: Pod, metadata: {name: brief}, spec: {containers: [{name: app, image: shell, command: [/bin/sh, -c, "exit 3"]}]}}`)
+	for timeout := time.After(time.Minute); ; {
+		select {
+		case e := <-exits.Events:
+			status, err := runtime.Status(p.UID)
+			require.NoError(t, err)
+			if c := status.Containers[0]; e.Has(fsnotify.Create) && c.Phase == pod.Exited && c.ExitCode == 3 {
+				return
+			}
+		case <-timeout:
+			t.Fatal("no file was created after the exit")
+		}
+	}
+}
 
 // testNode implements [drivertest.Node] with runc.
 type testNode struct {

@@ -4,12 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
-	"time"
 
-	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/pod"
-	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -55,23 +51,4 @@ func (su *Supervisor) checkCordon(tied bool) error {
 		return errors.New("the node was cordoned meanwhile")
 	}
 	return nil
-}
-
-// servicesDelay lets distant nodes take a deleted pod out of their Services before it gets its stop signal.
-const servicesDelay = time.Second
-
-// removeApplied starts to remove an applied pod that is marked as deleting. Each has its own goroutine, because of its grace period.
-func (su *Supervisor) removeApplied(ctx context.Context, p state.Pod, removals *sync.WaitGroup) {
-	if _, ok := su.Owner.Owns(p); !ok || !ownership.Applied(su.State.View(), p) || !su.Owner.TryLock(p.UID) {
-		return
-	}
-	removals.Go(func() {
-		defer su.Owner.Unlock(p.UID)
-		if len(su.State.View().Objects(state.ObjectService)) > 0 && !task.Sleep(ctx, servicesDelay) {
-			return
-		}
-		if err := su.stopAndDelete(ctx, p); err != nil && ctx.Err() == nil {
-			su.Log.Error("removing a pod", "pod", p.Name, "err", err)
-		}
-	})
 }

@@ -199,12 +199,15 @@ func (su *Supervisor) Run(ctx context.Context, arriving func(uid string) bool) {
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	failed := failures{}
+	removing := &removals{owner: su.Owner, remove: su.stopAndDelete, running: &stopping, log: su.Log, failed: map[string]*task.Logger{}}
 	loop := task.Loop{Wake: task.On(su.Changed.Watch(ctx)), Rest: initPollInterval, Failed: task.LogOnce(su.Log.Error, "reconciling a pod's containers")}
 	loop.RunTimed(ctx, func(ctx context.Context) (again time.Duration, errs error) {
-		for _, p := range su.State.View().PodsAt(su.Node.Name) {
+		v := su.State.View()
+		removing.forgetRemoved(v)
+		for _, p := range v.PodsAt(su.Node.Name) {
 			again = pollInterval
 			if p.Deleting && !arriving(p.UID) {
-				su.removeApplied(ctx, p, &stopping)
+				removing.start(ctx, su.State.View(), p)
 			}
 			if _, ok := su.Owner.Owns(p); !ok || p.Deleting || p.Stopped || arriving(p.UID) {
 				continue
