@@ -238,3 +238,12 @@ func BenchmarkFirstPacket(b *testing.B) {
 	b.ReportMetric(many, "ns/1000-services")
 	b.ReportMetric(many/few, "ratio")
 }
+
+func TestTheResultOfEachChangeIsReported(t *testing.T) {
+	const noSuchDescriptor = 1 << 30
+	var results []error
+	loop := New(Config{NetNS: noSuchDescriptor, Applied: func(err error) { results = append(results, err) }})
+	err := loop.Apply(t.Context(), Plan{})
+	require.ErrorContains(t, err, "writing the nftables table")
+	require.Equal(t, []error{err}, results)
+}
