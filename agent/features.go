@@ -54,7 +54,7 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 	if f.Drills, err = drills.New(env, f.Mesh, f.Transfer, f.Network); err != nil {
 		return err
 	}
-	if f.Custody, err = custody.New(env, a.stores, a.hostPods, f.Mesh, f.Transfer, f.Network); err != nil {
+	if f.Custody, err = custody.New(env, a.stores, a.hostPods, a.gated, f.Mesh, f.Transfer, f.Network); err != nil {
 		return err
 	}
 	f.Pipeline = pipeline.New(env, host, f.Mesh, f.Telemetry, f.Transfer, f.Network, f.Drills, f.Custody)
@@ -77,6 +77,11 @@ func (a *agent) build(ctx context.Context, tasks *task.Group) (err error) {
 
 func (a *agent) awaitDeparture(ctx context.Context, p state.Pod) error {
 	return a.features.Moves.Live.AwaitDeparture(ctx, p)
+}
+
+func (a *agent) gated(uid string) bool {
+	ends := a.features.Pipeline
+	return ends.Restorer.Gated(ends.Arrivals.Of(uid)) || a.features.Failover.Resumer.Gated(uid)
 }
 
 func (a *agent) usesClusterDNS(uid string) bool {

@@ -32,12 +32,13 @@ type HostFiles interface {
 	OwnDirs(uid string, containers []string) ([]driver.Dir, error)
 }
 
-// New builds the locks, the fence, and what keeps or removes the data of pods. Feature failover runs the fence's loop, which must
-// know of all restores.
-func New(env feature.Env, stores storage.Stores, files HostFiles, m mesh.Feature, carry transfer.Feature, net network.Feature) (f Feature, err error) {
+// New builds the locks, the fence, and what keeps or removes the data of pods. gated reports whether a pod is being restored, and may not run yet.
+func New(
+	env feature.Env, stores storage.Stores, files HostFiles, gated func(uid string) bool, m mesh.Feature, carry transfer.Feature, net network.Feature,
+) (f Feature, err error) {
 	f.Owner = &ownership.Owner{Node: env.Node, Driver: env.Driver, State: m.LastKnown, Waits: m.LastKnown.Waits}
 	f.Fence, err = fencing.New(fencing.Config{
-		Node: env.Node, Driver: env.Driver, Owner: f.Owner, Leases: m.Quorum, Version: env.Version, Detach: env.Detach, Log: env.LogFor("fence"),
+		Node: env.Node, Driver: env.Driver, Owner: f.Owner, Leases: m.Quorum, Version: env.Version, Detach: env.Detach, Gated: gated, Log: env.LogFor("fence"),
 	})
 	if err != nil {
 		return f, err
@@ -57,6 +58,7 @@ func New(env feature.Env, stores storage.Stores, files HostFiles, m mesh.Feature
 			env.Log.Error("taking over the fence of an earlier agent", "err", err)
 		}
 	})
+	f.AtStart.Run(f.Fence.Run)
 	// With an older view, the cache would evict the files of pods that exist.
 	f.CaughtUp.Run(stores.Quota.Run, func(ctx context.Context) { stores.Cache.Run(ctx, m.Quorum) })
 	if !env.Kubernetes {

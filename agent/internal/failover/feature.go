@@ -65,14 +65,11 @@ func New(
 	stale := &recovery.StaleCopies{
 		Node: n, Driver: env.Driver, State: m.Quorum, Copies: keep.Copies, Owner: keep.Owner, Peers: m.Peers, Router: net.Router, Teardown: keep.Teardown, Log: env.Log,
 	}
-	gated := func(uid string) bool { return ends.Restorer.Gated(ends.Arrivals.Of(uid)) || f.Resumer.Gated(uid) }
 	memoryLost := func(ctx context.Context, uid string, why error) error {
 		return f.Recovery.FailMemoryLost(ctx, uid, why, arriving)
 	}
 
-	f.AtStart.Run(failovers.Run,
-		func(ctx context.Context) { keep.Fence.Run(ctx, gated) },
-		func(ctx context.Context) { carry.Pagers.Run(ctx, memoryLost) })
+	f.AtStart.Run(failovers.Run, func(ctx context.Context) { carry.Pagers.Run(ctx, memoryLost) })
 	if !env.Kubernetes {
 		f.WithState.Run(func(ctx context.Context) { f.Recovery.Run(ctx, m.Reader.CaughtUp(), arriving) })
 		f.CaughtUp.Run(f.Standbys.Run, f.Standbys.RunReplicas,

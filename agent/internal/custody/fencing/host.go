@@ -25,7 +25,9 @@ type Config struct {
 	// Detach is the command prefix that lets the fence outlive the agent. A systemd unit must stop the fence with SIGKILL: it
 	// ignores SIGTERM, because its pods would keep running without it.
 	Detach []string
-	Log    *slog.Logger
+	// Gated reports whether an incoming pod is not yet allowed to run.
+	Gated func(uid string) bool
+	Log   *slog.Logger
 }
 
 // podDriver is what this package needs of the pod driver.
@@ -43,7 +45,7 @@ func New(c Config) (*Enforcer, error) {
 	p := fenceLauncher{dir: c.Node.RunPath(node.FenceDir), command: slices.Concat(c.Detach, program)}
 	return &Enforcer{
 		node: c.Node.Name, version: c.Version, leases: c.Leases, pods: driverCgroups{c.Driver, c.Owner},
-		egress: fence.NewMute(0), start: p.start, find: p.find, clock: fence.Now, log: c.Log,
+		egress: fence.NewMute(0), start: p.start, find: p.find, clock: fence.Now, gated: c.Gated, log: c.Log,
 		fenced: map[string]bool{}, leaving: map[string]bool{}, expected: map[string]bool{},
 	}, nil
 }

@@ -23,10 +23,7 @@ const (
 
 // Run reconciles the fence until ctx ends. It passes each lease renewal to the fence and the egress filter, and thaws fenced
 // pods that this node still owns. It replaces a fence that exits, and stops one that has no pods. The fence outlives Run.
-func (f *Enforcer) Run(ctx context.Context, gated func(uid string) bool) {
-	f.mu.Lock()
-	f.gated = gated
-	f.mu.Unlock()
+func (f *Enforcer) Run(ctx context.Context) {
 	renewals, views := f.leases.WatchLease(ctx), f.leases.Watch(ctx)
 	tick := time.NewTicker(reconcileInterval)
 	defer tick.Stop()
