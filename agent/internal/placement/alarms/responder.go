@@ -94,10 +94,14 @@ func (r *Responder) Run(ctx context.Context) {
 		if self, _ := v.Node(r.Node); !self.Server || v.Index() == r.idleAt {
 			return 0, nil
 		}
-		if err := r.respond(ctx); err != nil {
-			return 0, err
+		s := r.situation()
+		if s.coordinator() == r.Node {
+			return r.respond(ctx, s)
 		}
-		return recheck, nil
+		if r.since, r.held = nil, ""; slices.ContainsFunc(v.Nodes(), state.Node.Alarmed) {
+			return recheck, nil // this server may have to take over
+		}
+		return 0, nil
 	})
 }
 
@@ -105,15 +109,10 @@ func (r *Responder) situation() situation {
 	return situation{view: r.Proposer.View(), now: time.Now(), ready: r.Readiness(), config: r.Config}
 }
 
-func (r *Responder) respond(ctx context.Context) error {
-	s := r.situation()
+func (r *Responder) respond(ctx context.Context, s situation) (again time.Duration, _ error) {
 	commands := undo(s.view)
 	if len(commands) == 0 && !slices.ContainsFunc(s.view.Nodes(), state.Node.Alarmed) {
 		r.idleAt = s.view.Index()
-	}
-	if s.coordinator() != r.Node {
-		r.since, r.held = nil, ""
-		return nil
 	}
 	nodes, held := s.alarmed()
 	if held != "" {
@@ -144,11 +143,11 @@ func (r *Responder) respond(ctx context.Context) error {
 	}
 	for _, c := range commands {
 		if err := r.Proposer.Change(ctx, "responding to an alarm", c); err != nil {
-			return fmt.Errorf("%s: %w", c.Kind(), err)
+			return 0, fmt.Errorf("%s: %w", c.Kind(), err)
 		}
 		r.announce(s.view, c)
 	}
-	return nil
+	return recheck, nil
 }
 
 // list spares the API servers, because an alarm can last for days.
