@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/node/events"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 const (
@@ -63,13 +65,10 @@ func (s *Service) inject(ctx context.Context, r *droverv1.DrillRegistration, fau
 	for _, f := range faults {
 		byNode[f.GetNode()] = append(byNode[f.GetNode()], f)
 	}
-	var peers errgroup.Group
-	for node, faults := range byNode {
-		if node != s.Node.Name {
-			peers.Go(func() error { return s.startOnPeer(r, node, faults) })
-		}
-	}
-	peerErr := peers.Wait()
+	peers := slices.DeleteFunc(slices.Sorted(maps.Keys(byNode)), func(node string) bool { return node == s.Node.Name })
+	peerErr := task.TellAll(ctx, peers, task.Bounds{Timeout: startTimeout}, func(_ context.Context, node string) error {
+		return s.startOnPeer(r, node, byNode[node]) // the request outlasts the caller's, which a fault may end
+	}).FirstErr()
 	if own := byNode[s.Node.Name]; len(own) > 0 {
 		panics, err = s.startHere(ctx, r, own)
 	}

@@ -131,14 +131,8 @@ func Run(ctx context.Context, c Config, mesh kube.Mesh, log *slog.Logger) error 
 
 // restart calls run again whenever it returns, until ctx ends.
 func restart(ctx context.Context, log *slog.Logger, run func() error) {
-	var last string
-	for ctx.Err() == nil {
-		if err := run(); err != nil && ctx.Err() == nil && err.Error() != last {
-			last = err.Error()
-			log.Warn("a Kubernetes controller has stopped and will start again", "error", err)
-		}
-		task.Sleep(ctx, restartDelay)
-	}
+	failed := task.LogOnce(log.Warn, "a Kubernetes controller has stopped and will start again")
+	task.Loop{Every: restartDelay, Rest: restartDelay, Failed: failed}.Run(ctx, func(context.Context) error { return run() })
 }
 
 // retries limits a controller's backoff. The default grows to 16 minutes, which would outlast an outage by as much.

@@ -19,12 +19,13 @@ const scanWait = 300 * time.Millisecond
 
 // Run samples this node's traffic and pods until ctx ends. It sends nothing to other nodes.
 func (s *Service) Run(ctx context.Context) {
-	for running := true; running; running = task.Sleep(ctx, s.interval()) {
+	task.Loop{Every: s.interval()}.Run(ctx, func(ctx context.Context) error {
 		v := s.State.View()
 		pods := s.localPods(ctx, v)
-		s.sampleTraffic(v, pods)
+		s.sampleTraffic(ctx, v, pods)
 		s.use.Sample(pods)
-	}
+		return nil
+	})
 }
 
 func (s *Service) interval() time.Duration { return s.Traffic.Window / traffic.SamplesPerWindow }
@@ -37,17 +38,13 @@ func (s *Service) localPods(ctx context.Context, v state.View) []state.Pod {
 }
 
 // sampleTraffic returns the averages up to now. It logs an error once, however often it recurs.
-func (s *Service) sampleTraffic(v state.View, pods []state.Pod) traffic.Counts {
+func (s *Service) sampleTraffic(ctx context.Context, v state.View, pods []state.Pod) traffic.Counts {
 	s.sampling.Lock()
 	defer s.sampling.Unlock()
-	if err := s.Traffic.Sample(v, pods, time.Now()); err != nil {
-		if err.Error() != s.logged {
-			s.Log.Error("could not count the traffic of pods; retrying", "err", err)
-		}
-		s.logged = err.Error()
+	err := s.Traffic.Sample(v, pods, time.Now())
+	if s.failed.Note(ctx, err); err != nil {
 		return nil
 	}
-	s.logged = ""
 	return s.Traffic.Rates()
 }
 
@@ -62,7 +59,7 @@ func (s *Service) GetNodeMeasurements(ctx context.Context, _ *droverv1.GetNodeMe
 	pods := s.localPods(ctx, v)
 	s.scanFiles(pods)
 	m := &droverv1.NodeMeasurements{
-		RttMs: map[string]float64{}, Rates: map[string]float64{}, Flows: heaviest(s.sampleTraffic(v, pods)),
+		RttMs: map[string]float64{}, Rates: map[string]float64{}, Flows: heaviest(s.sampleTraffic(ctx, v, pods)),
 		Pods: s.use.Report(pods, func(uid string) bool { _, ok := v.PodByUID(uid); return ok }),
 	}
 	for _, node := range s.Members.Alive() { // a connection knows its link before the first probe and the first large move

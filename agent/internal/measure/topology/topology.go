@@ -71,8 +71,8 @@ type Service struct {
 
 	use      usage.History
 	scanning atomic.Bool
-	sampling sync.Mutex // guards Traffic and logged
-	logged   string
+	sampling sync.Mutex // guards Traffic and failed
+	failed   task.Logger
 
 	asking singleflight.Group
 	last   atomic.Pointer[survey]
@@ -81,7 +81,10 @@ type Service struct {
 // New returns a service. It starts nothing.
 func New(c Config) *Service {
 	window := time.Duration(cmp.Or(c.Window, configs.Default().TrafficWindow))
-	return &Service{Config: c, Traffic: traffic.Meter{Node: c.Node, Window: window, KubeletSockets: c.Kubelet.Sockets}, use: usage.History{Driver: c.Driver}}
+	return &Service{
+		Config: c, Traffic: traffic.Meter{Node: c.Node, Window: window, KubeletSockets: c.Kubelet.Sockets}, use: usage.History{Driver: c.Driver},
+		failed: task.LogOnce(c.Log.Error, "could not count the traffic of pods; retrying"),
+	}
 }
 
 // A survey is the answers of all nodes at one time. It is not modified once it is stored.

@@ -16,6 +16,8 @@ const (
 	probesPerRound = 4
 	// probeEvery is how often a node is probed, as long as the probes succeed.
 	probeEvery = 15 * time.Second
+	// probeTimeout is longer than the transport's own, whose error explains more.
+	probeTimeout = 10 * time.Second
 	// failuresToReport lets one probe fail while gossip has not yet noticed that a node is dead.
 	failuresToReport = 2
 )
@@ -59,13 +61,14 @@ func (r *Reachability) Problem(node string) string {
 
 // Run probes until ctx ends.
 func (r *Reachability) Run(ctx context.Context) {
-	for task.Sleep(ctx, probeTick) {
-		var round sync.WaitGroup
-		for _, node := range r.due() {
-			round.Go(func() { r.record(node, r.prober.Probe(ctx, node)) })
-		}
-		round.Wait()
-	}
+	task.Sleep(ctx, probeTick) // gossip knows no node yet
+	task.Loop{Every: probeTick}.Run(ctx, func(ctx context.Context) error {
+		task.TellAll(ctx, r.due(), task.Bounds{Timeout: probeTimeout}, func(ctx context.Context, node string) error {
+			r.record(node, r.prober.Probe(ctx, node)) // at once: a silent node must not delay the others' results
+			return nil
+		})
+		return nil
+	})
 }
 
 // due returns the nodes to probe now, those that have waited longest first.

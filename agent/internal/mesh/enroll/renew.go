@@ -35,7 +35,7 @@ type Renewer struct {
 func (r *Renewer) Run(ctx context.Context) {
 	var tried time.Time
 	warn := rate.Sometimes{Interval: retryEvery / 2}
-	for {
+	task.Loop{Every: checkEvery}.Run(ctx, func(ctx context.Context) error {
 		if id := r.Transport.Identity(); !id.ValidAt(time.Now()) || time.Until(id.Expires) < renewBelow && time.Since(tried) >= retryEvery {
 			tried = time.Now()
 			attempt, cancel := context.WithTimeout(ctx, time.Minute)
@@ -45,10 +45,8 @@ func (r *Renewer) Run(ctx context.Context) {
 				warn.Do(func() { r.Log.Warn("this node's certificate could not be renewed", "expires", id.Expires, "err", err) })
 			}
 		}
-		if !task.Sleep(ctx, checkEvery) {
-			return
-		}
-	}
+		return nil // the warning recurs, because the certificate runs out
+	})
 }
 
 // Renew obtains a new certificate, saves it, and makes the transport use it.

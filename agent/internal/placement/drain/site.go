@@ -9,11 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
 	"github.com/drover-mesh/drover/agent/internal/moves/group"
+	"github.com/drover-mesh/drover/internal/task"
 	"github.com/drover-mesh/drover/state"
 )
 
@@ -117,16 +116,20 @@ func (dr *Drainer) evacuate(ctx context.Context, what string, e *evacuation, pro
 	return r, forecast, nil
 }
 
+// cordonTimeout allows for a commit, and for trying several agents of a Kubernetes cluster.
+const cordonTimeout = time.Minute
+
 func (dr *Drainer) cordonSite(ctx context.Context, v state.View, e *evacuation) error {
 	if e.options.DryRun {
 		return nil
 	}
-	var all errgroup.Group
-	all.SetLimit(maxParallel)
+	var nodes []string
 	for _, n := range v.NodesAt(e.site) {
-		all.Go(func() error { return dr.Dispatch.Cordon(ctx, n.Name, !e.back) })
+		nodes = append(nodes, n.Name)
 	}
-	return all.Wait()
+	return task.TellAll(ctx, nodes, task.Bounds{Timeout: cordonTimeout, AtOnce: maxParallel}, func(ctx context.Context, node string) error {
+		return dr.Dispatch.Cordon(ctx, node, !e.back)
+	}).FirstErr()
 }
 
 // siteIs reports whether all nodes of a site are cordoned, or all uncordoned.

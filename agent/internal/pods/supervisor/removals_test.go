@@ -48,7 +48,7 @@ func TestAFailedRemovalIsLoggedOnce(t *testing.T) {
 func TestAPodLeavesTheServicesBeforeItIsSignalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, waited := time.Now(), []time.Duration{}
-		r, v, p := newRemovals(t, slog.Default(), func(context.Context, state.Pod) error { waited = append(waited, time.Since(start)); return nil })
+		r, v, p := newRemovals(t, slog.New(slog.DiscardHandler), func(context.Context, state.Pod) error { waited = append(waited, time.Since(start)); return nil })
 		r.start(t.Context(), v, p)
 		r.running.Wait()
 

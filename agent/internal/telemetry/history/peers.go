@@ -121,7 +121,7 @@ func (s *Service) forward(ctx context.Context) {
 	var senders sync.WaitGroup
 	defer senders.Wait()
 	running := map[string]context.CancelFunc{}
-	for more := true; more; more = task.Sleep(ctx, pollInterval) {
+	task.Loop{Every: pollInterval}.Run(ctx, func(context.Context) error {
 		servers := s.servers()
 		for server, stop := range running {
 			if !slices.Contains(servers, server) {
@@ -136,7 +136,8 @@ func (s *Service) forward(ctx context.Context) {
 				senders.Go(func() { s.send(sending, server) })
 			}
 		}
-	}
+		return nil
+	})
 }
 
 // send sends this node's records to a server until ctx ends.

@@ -23,16 +23,17 @@ const maxContacts = 8
 // runCatchUp asks for the gossip key whenever gossip shows no majority of servers. A node that has missed a rotation can't learn
 // of it from the committed state, because it finds the servers through gossip.
 func (r *Rotator) runCatchUp(ctx context.Context) {
-	for wait := minCatchUp; task.Sleep(ctx, wait); {
+	wait, failed := minCatchUp, task.LogOnce(r.Log.Warn, "could not store the mesh's gossip key")
+	task.Sleep(ctx, wait) // gossip knows no node yet
+	task.Loop{Every: maxCatchUp}.RunTimed(ctx, func(ctx context.Context) (time.Duration, error) {
 		if r.seesMajority() {
 			wait = minCatchUp
-			continue
+		} else {
+			failed.Note(ctx, r.catchUp(ctx))
+			wait = min(2*wait, maxCatchUp) // also without an error: no node may have answered
 		}
-		if err := r.catchUp(ctx); err != nil {
-			r.Log.Warn("could not store the mesh's gossip key", "err", err)
-		}
-		wait = min(2*wait, maxCatchUp)
-	}
+		return wait, nil
+	})
 }
 
 func (r *Rotator) seesMajority() bool {
