@@ -28,7 +28,7 @@ func (s *Store) Mend(ctx context.Context, layer state.Digest, others []Exporter)
 	if !s.Has(layer) {
 		return nil
 	}
-	return fmt.Errorf("mending layer %s: nobody has it whole: %w", layer.Short(), errors.Join(errs...))
+	return fmt.Errorf("repairing layer %s: no node has an intact copy: %w", layer.Short(), errors.Join(errs...))
 }
 
 // renew replaces a layer with the copy from export.

@@ -17,7 +17,7 @@ func TestALayerIsMendedUnderAPodAsFarAsItCanBe(t *testing.T) {
 	root := mounted(t, s, "pod", loadSample(t, s))
 
 	damages["corrupt: its packed form"].do(t, s, layer)
-	require.ErrorContains(t, s.Mend(t.Context(), layer, nil), "nobody has it whole")
+	require.ErrorContains(t, s.Mend(t.Context(), layer, nil), "no node has an intact copy")
 	require.NoError(t, s.Mend(t.Context(), layer, []Exporter{exporter(other)}))
 	_, err := s.Verify(t.Context(), layer)
 	require.NoError(t, err)

@@ -78,7 +78,7 @@ func TestDamagedLayersAreFoundAndMended(t *testing.T) {
 			require.ErrorContains(t, err, says)
 			err = s.Mend(t.Context(), image.Digest, []Exporter{nobody})
 			if !damage.files {
-				require.ErrorContains(t, err, "nobody has it whole")
+				require.ErrorContains(t, err, "no node has an intact copy")
 				require.True(t, s.Has(image.Digest), "an image needs it")
 				require.NoError(t, s.Mend(t.Context(), image.Digest, []Exporter{nobody, exporter(other)}))
 			} else {

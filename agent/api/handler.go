@@ -101,7 +101,7 @@ func (h *handler) at(ctx context.Context, node string) (API, error) {
 		return h.backend, nil
 	}
 	if by := forwardedBy(ctx); by != "" {
-		return nil, Errorf(Unavailable, "", "%s sent the request to %s, but %s should answer it: what they know differs for the moment",
+		return nil, Errorf(Unavailable, "", "%s sent the request to %s, but %s should answer it: the nodes disagree about the owner",
 			by, h.config.Node, node).WithCure("try again")
 	}
 	if h.config.Delegator != nil {

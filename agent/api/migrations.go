@@ -84,7 +84,7 @@ func (h migrationsHandler) atSource(ctx context.Context, name string) (API, stri
 	}
 	at, err := h.atOwner(ctx, name)
 	if e, ok := errors.AsType[*Error](err); ok && e.Code == NotFound {
-		return nil, "", Errorf(NotFound, "", "no open migration has the id, and no pod the name, %q", name)
+		return nil, "", Errorf(NotFound, "", "no running move or pod is named %q", name)
 	}
 	return at, name, err
 }

@@ -30,7 +30,7 @@ func openBirths(pid int) (*births, error) {
 	b := &births{}
 	if err := b.open(info.Sys().(*syscall.Stat_t)); err != nil {
 		b.close()
-		return nil, fmt.Errorf("counting who is born: %w", err)
+		return nil, fmt.Errorf("counting new processes: %w", err)
 	}
 	return b, nil
 }
