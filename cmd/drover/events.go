@@ -84,8 +84,8 @@ type historyFlags struct {
 }
 
 func (f *historyFlags) register(cmd *cobra.Command, things string, limit uint32) {
-	cmd.Flags().StringVar(&f.pod, "pod", "", "only "+things+" of the pod with this `name`, also if it was removed")
-	cmd.Flags().StringVar(&f.node, "node", "", "only "+things+" that involve the node with this `name`")
+	cmd.Flags().StringVar(&f.pod, "pod", "", "only "+things+" of this `pod`, also if it was removed")
+	cmd.Flags().StringVar(&f.node, "node", "", "only "+things+" that involve this `node`")
 	cmd.Flags().StringVar(&f.since, "since", "", "only "+things+" after this `time`, such as 1h or 2026-03-01T12:00:00Z")
 	cmd.Flags().Uint32Var(&f.limit, "limit", limit, "only the newest `n` "+things+"; 0 shows all")
 }

@@ -63,3 +63,11 @@ func TestExamplesParse(t *testing.T) {
 		}
 	}
 }
+
+func TestHelpGroupsTheCommandsByTopic(t *testing.T) {
+	c, code := drover(t, "", []string{"--help"})
+	require.Zero(t, code)
+	require.Regexp(t, `\nMove pods:\n  migrate +Live-migrate`, c.stdout.String())
+	_, rest, _ := strings.Cut(c.stdout.String(), "\nAdditional Commands:\n")
+	require.Regexp(t, `^  completion .*\n  help .*\n  version .*\n\n`, rest, "give a new command its topic in groupByTopic")
+}

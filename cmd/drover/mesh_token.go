@@ -62,7 +62,7 @@ else that a server does.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&o.Server, "server", false, "admit servers instead of plain nodes")
-	cmd.Flags().StringVar(&o.Node, "node", "", "admit only the node with this `name`")
+	cmd.Flags().StringVar(&o.Node, "node", "", "admit only a node of this `name`")
 	cmd.Flags().IntVar(&o.Uses, "uses", 1, "`number` of hosts that may join")
 	cmd.Flags().DurationVar(&o.Lifetime, "expires", time.Hour, "lifetime, from 1m to 720h")
 	return cmd

@@ -40,8 +40,8 @@ A move that fails is rolled back: the pod keeps running on its old node, and the
 move and waits for the rollback, unless the move is past its point of no return; then it finishes. A second Ctrl-C
 exits at once, and the agents complete the rollback.
 
-If an agent restarts while the pod is still running on its old node, the move waits for the agent and resumes with
-the data that was already sent.
+If an agent restarts while the pod is still running on its old node, the move waits for the agent and starts again.
+It sends the memory again, but not the files and complete image layers.
 
 With -l instead of POD, up to 32 matching pods of one namespace move as a group. All are copied while they run, and
 then cut over together. If one fails before the point of no return, all are rolled back. They share --bandwidth equally.

@@ -13,13 +13,13 @@ import (
 
 func (c *cli) addNamespaceFlag(cmd *cobra.Command) {
 	if cmd.Flags().Lookup("namespace") == nil {
-		cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "`name` of the namespace")
+		cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "the `namespace`")
 	}
 }
 
 // addNamespaceFilter adds -n to a command that lists all namespaces by default. -A is accepted for those used to kubectl.
 func (c *cli) addNamespaceFilter(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "show only the namespace with this `name`")
+	cmd.Flags().StringVarP(&c.namespace, "namespace", "n", "", "only this `namespace`")
 	cmd.Flags().BoolP("all-namespaces", "A", false, "show all namespaces, which is the default")
 	cmd.Flag("all-namespaces").Hidden = true
 }

@@ -49,7 +49,7 @@ This uses only what the mesh has recorded and measured. drover migrate --dry-run
 		}),
 	}
 	cmd.Flags().StringVarP(&file, "file", "f", "", "manifest `file` of a new pod; - reads stdin")
-	cmd.Flags().StringVar(&to, "to", "", "consider only the site or node with this `name`")
+	cmd.Flags().StringVar(&to, "to", "", "consider only this `SITE|NODE`")
 	return cmd
 }
 

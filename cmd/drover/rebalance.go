@@ -33,7 +33,7 @@ Exit codes: 0 planned or done; 5 cancelled; 6 a step failed, or another rebalanc
 	req := &droverv1.RebalanceRequest{}
 	apply := cmd.Flags().Bool("apply", false, "carry out the plan")
 	cmd.Flags().StringVarP(&req.Selector, "selector", "l", "", "move only pods with these `labels`, such as app=shop")
-	cmd.Flags().StringVarP(&req.Namespace, "namespace", "n", "", "move only pods of the namespace with this `name`")
+	cmd.Flags().StringVarP(&req.Namespace, "namespace", "n", "", "only pods in this `namespace`")
 	cmd.Flags().Int64Var(&req.MaxMoves, "max-moves", state.MaxRebalanced, "plan at most this `number` of moves")
 	plan := c.query(func(ctx context.Context, client *api.Client, _ []string) error {
 		plan, err := client.PlanRebalance(ctx, req)

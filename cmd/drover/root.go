@@ -88,6 +88,7 @@ drover pod exec exits with the code of its command.`,
 	root.AddCommand(c.topCommand(), c.topologyCommand(), c.supportBundleCommand())
 	root.AddCommand(c.applyCommand(), c.diffCommand(), c.scaleCommand())
 	root.AddCommand(c.shortcuts()...)
+	groupByTopic(root)
 	walk(root, c.qualifyFirstArgument)
 	c.addVersionFlag(root)
 	walk(root, addAliases)
