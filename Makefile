@@ -199,7 +199,7 @@ lint: tools ## vet and golangci-lint on all build tags; go.mod is tidy
 	@$(GO) vet -tags $(TAGS) ./...
 	@$(GOLANGCI) run --allow-serial-runners --build-tags $(TAGS) ./...
 
-sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/lab.md)
+sim: ## run SEEDS=1000 simulated meshes full of faults; SEED=7 replays one, BREAK=rule breaks a rule and must fail (docs/develop/lab.md)
 	@mkdir -p bin
 	@$(GO) build -o bin/simulate ./test/sim/simulate
 	@bin/simulate $(if $(SEED),-seed "$(SEED)",-seeds "$(SEEDS)" $(if $(BREAK),-break "$(BREAK)")) $(ARGS)

@@ -18,7 +18,7 @@ import (
 )
 
 // Config is the configuration of an agent. The `want` tag describes a field's valid values for error messages.
-// docs/configuration.md is generated from the fields' comments, these tags and Default: go test ./configs -run Reference
+// docs/reference/configuration.md is generated from the fields' comments, these tags and Default: go test ./configs -run Reference
 // -update.
 type Config struct {
 	// Node is the node's name. It is unique in the mesh and must match the node's certificate. Required.

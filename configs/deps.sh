@@ -104,6 +104,7 @@ mkfs.ext4 e2fsprogs     it formats the images that keep inode numbers, and the d
 mkfs.xfs  xfsprogs      the tests need a file system with reflinks
 iptables-nft iptables   the tests of doctor write firewall rules as Docker does
 bird      bird2         it is the router in the tests of BGP
+curl      curl          it is the client in the example of the manual, which a test runs
 patchelf  patchelf      it makes the programs in the Kubernetes image use their own libraries
 gcc       gcc           the race detector of go test needs a C compiler
 '
@@ -125,7 +126,7 @@ version_of() {
 	conmon) conmon --version | awk '{print $3; exit}' ;;
 	mmdebstrap) mmdebstrap --version | awk '{print $2; exit}' ;;
 	ip) ip -V | sed -n 's/.*iproute2-\([^, ]*\).*/\1/p' ;;
-	nft | iptables-nft | patchelf) $1 --version | awk '{print $2; exit}' ;;
+	nft | iptables-nft | patchelf | curl) $1 --version | awk '{print $2; exit}' ;;
 	git) git --version | awk '{print $3; exit}' ;;
 	gcc) gcc -dumpfullversion ;;
 	bird) bird --version 2>&1 | awk '{print $3; exit}' ;;

@@ -25,7 +25,7 @@ func TestDocsExplainEveryCRIUPatch(t *testing.T) {
 	files, err := filepath.Glob("criu/*.patch")
 	require.NoError(t, err)
 	require.NotEmpty(t, files)
-	page, err := os.ReadFile("../docs/development.md")
+	page, err := os.ReadFile("../docs/develop/development.md")
 	require.NoError(t, err)
 	_, table, _ := strings.Cut(string(page), "| Patch | Upstream | Purpose | Without it |\n")
 	table, _, _ = strings.Cut(table, "\n\n")
@@ -34,7 +34,7 @@ func TestDocsExplainEveryCRIUPatch(t *testing.T) {
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.+?)` \\| (?:Fix|Speed|No) \\| [^|]+ \\| [^|]+ \\|$").FindAllStringSubmatch(table, -1) {
 		listed = append(listed, "criu/"+row[1]+".patch")
 	}
-	assert.ElementsMatch(t, files, listed, "each patch needs one row in docs/development.md, with all columns filled")
+	assert.ElementsMatch(t, files, listed, "each patch needs one row in docs/develop/development.md, with all columns filled")
 }
 
 // A later build is always an upgrade.

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/configuration.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/configuration.md")
 
-const referencePage = "../docs/configuration.md"
+const referencePage = "../docs/reference/configuration.md"
 
 const referenceHead = `# Configuration
 
@@ -30,7 +30,7 @@ If a field is unknown or a value is invalid, the agent shows the line and exits 
 
 The file is YAML or JSON, in UTF-8 or UTF-16, and may use anchors. It is limited to 64 KiB with its aliases expanded, and to 100
 levels. Sizes take units such as GiB or Gi (powers of 1024) and GB or G (powers of 1000), rates such as mbit or Mbps, and
-durations up to d for days. If you may downgrade, keep to plain YAML and the units in the table: older agents read no others.
+durations up to d for days.
 
 | Field | Meaning | Valid values | Default |
 |---|---|---|---|

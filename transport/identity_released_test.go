@@ -14,7 +14,7 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// The release wrote these identities, see docs/compatibility.md. Their certificates expire, so the test runs in
+// The release wrote these identities, see docs/develop/compatibility.md. Their certificates expire, so the test runs in
 // virtual time, on a day when they were valid.
 func TestIdentitiesOfTheReleaseWork(t *testing.T) { fixture.Each(t, "identities", checkIdentities) }
 

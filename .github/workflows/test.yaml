@@ -1,4 +1,4 @@
-# The tiers of docs/development.md. The tests need root and a whole machine, so they don't run in a container.
+# The tiers of docs/develop/development.md. The tests need root and a whole machine, so they don't run in a container.
 name: test
 
 on:

@@ -10,7 +10,7 @@ func checkFirewall(_ context.Context, host Host, cfg Config) []Finding {
 	if !cfg.PodCIDR.IsValid() {
 		return nil
 	}
-	fix := fmt.Sprintf("iptables -I DOCKER-USER -s %[1]s -j ACCEPT; iptables -I DOCKER-USER -d %[1]s -j ACCEPT # Docker; others: docs/network.md", cfg.PodCIDR)
+	fix := fmt.Sprintf("iptables -I DOCKER-USER -s %[1]s -j ACCEPT; iptables -I DOCKER-USER -d %[1]s -j ACCEPT # Docker; others: docs/network/network.md", cfg.PodCIDR)
 	chain, err := host.Refuses(cfg.PodCIDR)
 	if err == nil && chain != "" {
 		err = fmt.Errorf("%s drops forwarded packets, and has no rule that accepts %s", chain, cfg.PodCIDR)

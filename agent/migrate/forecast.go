@@ -7,7 +7,7 @@ import (
 	"github.com/drover-mesh/drover/agent/migrate/converge"
 )
 
-// copyRate is the measured rate, in bytes per second, at which CRIU writes images and reads them back (docs/BENCHMARKS.md).
+// copyRate is the measured rate, in bytes per second, at which CRIU writes images and reads them back.
 const copyRate = 700 << 20
 
 // Forecast estimates the move from a sample of the pod. Files and layers count at their full size, although less is

@@ -9,7 +9,7 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// An earlier commit wrote this file, see docs/compatibility.md.
+// An earlier commit wrote this file, see docs/develop/compatibility.md.
 func TestKubernetesJournalOfAnEarlierCommitOpens(t *testing.T) {
 	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
 		j := reopened(t, filepath.Join(dir, "journals"), AsSource)

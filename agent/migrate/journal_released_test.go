@@ -17,7 +17,7 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// Earlier commits wrote these journals, see docs/compatibility.md.
+// Earlier commits wrote these journals, see docs/develop/compatibility.md.
 func TestJournalsOfEarlierCommitsOpen(t *testing.T) {
 	version1 := Plan{ID: "m1.2", Source: "ams", Target: "fra", Mode: PreCopy, Pod: state.Pod{
 		Name: "redis", UID: "u1", Manifest: []byte(`{"kind":"Pod"}`), Addr: netip.MustParseAddr("10.88.0.2"), Node: "ams", Epoch: 3,

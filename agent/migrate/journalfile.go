@@ -33,7 +33,7 @@ const journalTitle = "drover journal %d %d %08x"
 
 // errDamaged means that a journal differs from what was synced to disk.
 var errDamaged = errors.New("the journal is damaged: the disk has lost or changed what it had confirmed; " +
-	"its move stays as it is until the file is repaired or removed, see docs/troubleshooting.md")
+	"its move stays as it is until the file is repaired or removed, see docs/operate/troubleshooting.md")
 
 // header identifies the move that a journal belongs to.
 type header struct {

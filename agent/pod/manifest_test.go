@@ -172,7 +172,7 @@ func TestManifestSurvivesJSON(t *testing.T) {
 }
 
 func TestManifestOfTheDocumentationIsTaken(t *testing.T) {
-	page, err := os.ReadFile("../../docs/pods.md")
+	page, err := os.ReadFile("../../docs/pods/pods.md")
 	require.NoError(t, err)
 	manifests := strings.Split(string(page), "```yaml\n")
 	require.Greater(t, len(manifests), 1)

@@ -62,7 +62,7 @@ func main() {
 
 func run(ctx context.Context, args []string, log *slog.Logger) error {
 	if len(args) == 0 {
-		return errors.New("drover-node runs only in the pods of drover's chart; see docs/kubernetes.md")
+		return errors.New("drover-node runs only in the pods of drover's chart; see docs/kubernetes/install.md")
 	}
 	if os.Getenv(podRootEnv) != "" {
 		return runOnNode(ctx, args, log)

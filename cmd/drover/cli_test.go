@@ -21,7 +21,7 @@ import (
 	"github.com/drover-mesh/drover/agent/api/apitest"
 )
 
-// updateGolden rewrites the golden files and docs/commands.md: go test ./cmd/drover -update.
+// updateGolden rewrites the golden files and docs/reference/commands.md: go test ./cmd/drover -update.
 var updateGolden = flag.Bool("update", false, "write the golden files")
 
 // call is one invocation of drover in a test, with its output.

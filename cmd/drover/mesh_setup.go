@@ -113,7 +113,7 @@ func (n *joiningNode) complete(what string, c configs.Config) (configs.Config, [
 	if err != nil {
 		return c, nil, api.Errorf(api.InvalidArgument, what, "%w", err)
 	}
-	header := "# Written by drover. All fields are described in docs/configuration.md\n"
+	header := "# Written by drover. All fields are described in docs/reference/configuration.md\n"
 	return read, append([]byte(header), file...), nil
 }
 
@@ -162,7 +162,7 @@ func (n *joiningNode) start(ctx context.Context, m machine, what string, c confi
 	alive, err = awaitMesh(ctx, c)
 	if err != nil {
 		return true, 0, api.Errorf(api.Unavailable, what, "the host is now a node and its agent is running, but it cannot reach the mesh: %w", err).
-			WithCure("see drover status and journalctl -u drover-agent; all nodes must reach each other on the ports listed in docs/install.md")
+			WithCure("see drover status and journalctl -u drover-agent; all nodes must reach each other on the ports listed in docs/start/requirements.md")
 	}
 	return true, alive, nil
 }

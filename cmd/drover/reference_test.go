@@ -2,34 +2,26 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
-	"github.com/stretchr/testify/require"
+
+	"github.com/drover-mesh/drover/cmd/internal/reftest"
 )
 
 const referenceHeader = `# Commands
 
-<!-- Generated from the help texts. To update: go test ./cmd/drover -run TestCommandReference -update -->
+<!-- Generated from the help texts. To update: go test -p 1 ./cmd/drover ./cmd/kubectl-drover -run TestCommandReference -update -->
 
-Every command and flag. ` + "`drover COMMAND --help`" + ` adds details and examples.
+Every command and flag of ` + "`drover` and [`kubectl drover`](#kubectl-drover)" + `. ` + "`drover COMMAND --help`" + ` adds details and examples.
 
 `
 
 func TestCommandReferenceIsCurrent(t *testing.T) {
 	t.Setenv("DROVER_SOCKET", "") // it changes the default of --socket
-	const page = "../../docs/commands.md"
-	want := commandReference((&cli{}).command())
-	if *updateGolden {
-		require.NoError(t, os.WriteFile(page, []byte(want), 0o644))
-	}
-	got, err := os.ReadFile(page)
-	require.NoError(t, err)
-	require.Equal(t, want, string(got), "docs/commands.md is stale: run go test ./cmd/drover -run TestCommandReference -update")
+	reftest.Check(t, reftest.Drover, commandReference((&cli{}).command()), *updateGolden)
 }
 
 // commandReference renders the command tree as Markdown: a section for each group, and a list item for each command.
@@ -68,38 +60,18 @@ func writeShortcut(page *strings.Builder, cmd *cobra.Command) {
 		types = append(types, sub.Name())
 	}
 	usage := strings.TrimSpace(cmd.CommandPath() + " " + strings.Join(types, "|"))
-	fmt.Fprintf(page, "- `%s`%s: %s.\n", usage, otherNames(cmd), cmd.Short)
+	fmt.Fprintf(page, "- `%s`%s: %s.\n", usage, reftest.Also(otherNames(cmd)), cmd.Short)
 }
 
 func writeCommand(page *strings.Builder, cmd *cobra.Command) {
-	if cmd.Hidden {
-		return
+	if !cmd.Hidden {
+		page.WriteString(reftest.Item(cmd, otherNames(cmd)))
 	}
-	usage := cmd.CommandPath() + strings.TrimPrefix(cmd.Use, cmd.Name())
-	fmt.Fprintf(page, "- `%s`%s: %s.\n", usage, otherNames(cmd), cmd.Short)
-	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
-		value, text := pflag.UnquoteUsage(f)
-		name := strings.TrimSpace("--" + f.Name + " " + value)
-		if f.Shorthand != "" {
-			name = "-" + f.Shorthand + ", " + name
-		}
-		if !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue) {
-			text += " (default: " + f.DefValue + ")"
-		}
-		fmt.Fprintf(page, "  - `%s`: %s\n", name, text)
-	})
 }
 
-// otherNames lists a command's aliases, except those that every ls and rm has.
-func otherNames(cmd *cobra.Command) string {
+// otherNames returns a command's aliases, except those that every ls and rm has.
+func otherNames(cmd *cobra.Command) []string {
 	common := &cobra.Command{Use: cmd.Use}
 	addAliases(common)
-	own := slices.DeleteFunc(slices.Clone(cmd.Aliases), common.HasAlias)
-	if len(own) == 0 {
-		return ""
-	}
-	return " (also `" + strings.Join(own, "`, `") + "`)"
+	return slices.DeleteFunc(slices.Clone(cmd.Aliases), common.HasAlias)
 }

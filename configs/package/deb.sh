@@ -45,7 +45,7 @@ doc=usr/share/doc/drover
 place "$package/copyright" $doc/copyright
 "$package/notices.sh" "$binary" | compress $doc/third-party-notices.gz
 # The pages keep the repository's layout, so that their links work.
-for page in README.md CHANGELOG.md docs/*.md docs/*.png; do place "$page" "$doc/$page"; done
+for page in README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs/*.md docs/*/*; do place "$page" "$doc/$page"; done
 place configs/agent.example.yaml $doc/examples/agent.yaml
 place test/workload/redis.yaml $doc/examples/redis.yaml
 place configs/examples/visits.yaml $doc/examples/visits.yaml

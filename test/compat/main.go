@@ -3,7 +3,7 @@
 // metrics and drill scenarios. Additions pass.
 //
 // A baseline is a directory of text files that describes one release, so the check needs no Git history.
-// See docs/compatibility.md.
+// See docs/develop/compatibility.md.
 //
 //	compat BASELINE...               check the tree in the current directory
 //	compat -write -tree DIR BASELINE describe the tree in DIR
@@ -56,7 +56,7 @@ func run(dir string, write bool, baselines []string, out io.Writer) error {
 		broken = broken || len(problems) > 0
 	}
 	if broken {
-		return errors.New("users of a release rely on what is listed above; restore it, and add the new form beside it (docs/compatibility.md)")
+		return errors.New("users of a release rely on what is listed above; restore it, and add the new form beside it (docs/develop/compatibility.md)")
 	}
 	return nil
 }

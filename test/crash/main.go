@@ -1,5 +1,5 @@
 // Command crash runs the drills of the catalogue at every point of a move, on one mesh in a lab. It adds checks that only the
-// lab's host can make, and that do not rely on the agents. See docs/lab.md.
+// lab's host can make, and that do not rely on the agents. See docs/develop/lab.md.
 package main
 
 import (

@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
-		leftName, updateName, offlineName, quotaName, standbyName, sqliteName,
+		leftName, updateName, offlineName, quotaName, standbyName, sqliteName, exampleName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -113,6 +113,7 @@ var (
 	benchName   = testlab.Name("bench")
 	demoName    = testlab.Name("demo")
 	tourName    = testlab.Name("tour")
+	exampleName = testlab.Name("visit")
 	joinName    = testlab.Name("join")
 	backupName  = testlab.Name("backup")
 	rotateName  = testlab.Name("rotate")

@@ -98,7 +98,7 @@ func TestPrometheusScrapesAMove(t *testing.T) {
 	monitoring.Promtool(t, moving, "check", "metrics")
 	served := slices.Concat(monitoring.Served(t, idle), monitoring.Served(t, moving))
 	slices.Sort(served)
-	assert.ElementsMatch(t, monitoring.Documented(t), slices.Compact(served), "docs/metrics.md (A) must list what is served (B)")
+	assert.ElementsMatch(t, monitoring.Documented(t), slices.Compact(served), "docs/reference/metrics.md (A) must list what is served (B)")
 	p.checkDashboard()
 	p.checkAlerts()
 }

@@ -5,7 +5,6 @@ package host
 import (
 	"fmt"
 	"os"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -39,17 +38,16 @@ spec:
     securityContext: {runAsUser: 1000, runAsGroup: 2000}
 `
 
-// mayChange returns the names in the last column of the table of values that a move changes.
+// mayChange returns the names of the values that a move changes. Each group of them must be a row in the manual.
 func mayChange(t *testing.T) (names []string) {
-	text, err := os.ReadFile("../../docs/limits.md")
+	manual, err := os.ReadFile("../../docs/reference/limits.md")
 	require.NoError(t, err)
-	_, section, found := strings.Cut(string(text), "\n## Values that change\n")
-	require.True(t, found)
-	section, _, _ = strings.Cut(section, "\n## ")
-	for _, cell := range regexp.MustCompile(`(?m)[^|]*\|$`).FindAllString(section, -1) {
-		for _, name := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1) {
-			names = append(names, name[1])
-		}
+	list, err := os.ReadFile("testdata/may-change.txt")
+	require.NoError(t, err)
+	for _, group := range strings.Split(string(list), "\n\n# ")[1:] {
+		row, patterns, _ := strings.Cut(group, "\n")
+		require.Contains(t, string(manual), "\n| "+row+" | ")
+		names = append(names, strings.Fields(patterns)...)
 	}
 	return names
 }

@@ -49,7 +49,7 @@ spec:
   - {name: main, image: redis, command: [redis-server, --requirepass, $(PASSWORD)], envFrom: [{secretRef: {name: login}}]}
 `
 
-// The subtests are the refusals that docs/security.md lists. nyc is the stolen node, and sin the server.
+// The subtests are the refusals that docs/security/security.md lists. nyc is the stolen node, and sin the server.
 func TestStolenNodeIsConfined(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()

@@ -17,7 +17,7 @@ import (
 const (
 	DashboardFile = "../../configs/kubernetes/chart/monitoring/dashboard.json"
 	AlertsFile    = "../../configs/kubernetes/chart/monitoring/alerts.yaml"
-	docsFile      = "../../docs/metrics.md"
+	metricsPage   = "../../docs/reference/metrics.md"
 )
 
 // Dashboard is the part of a Grafana dashboard that tests look at.
@@ -76,7 +76,7 @@ func Selectors(expr string) []string { return selector.FindAllString(expr, -1) }
 // Documented returns the metrics in the manual's table, as in "drover_pods{phase} gauge". Labels are sorted, and omit node and site.
 func Documented(t *testing.T) (all []string) {
 	t.Helper()
-	for line := range strings.Lines(string(read(t, docsFile))) {
+	for line := range strings.Lines(string(read(t, metricsPage))) {
 		if cells := strings.Split(line, " | "); strings.HasPrefix(line, "| `drover_") {
 			for _, name := range Selectors(cells[0]) {
 				all = append(all, name+" "+cells[1])

@@ -12,7 +12,7 @@ import (
 
 func TestEveryAlertLinksToItsRunbook(t *testing.T) {
 	sections := map[string]string{}
-	for _, section := range strings.Split(string(read(t, docsFile)), "\n### ")[1:] {
+	for _, section := range strings.Split(string(read(t, "../../docs/metrics.md")), "\n## ")[1:] {
 		heading, text, _ := strings.Cut(section, "\n")
 		sections[strings.ReplaceAll(strings.ToLower(heading), " ", "-")] = text
 	}

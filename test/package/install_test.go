@@ -36,7 +36,7 @@ func TestInstall(t *testing.T) {
 	t.Run("unpatched CRIU", s.unpatchedCRIU)
 }
 
-// goInstall installs the commit at HEAD, as docs/install.md describes.
+// goInstall installs the commit at HEAD, as docs/start/install.md describes.
 func (s system) goInstall(t *testing.T) {
 	proxies := "file://" + run(t, nil, "go", "env", "GOMODCACHE") + "/cache/download," + run(t, nil, "go", "env", "GOPROXY")
 	commit := run(t, nil, "git", "rev-parse", "HEAD")
@@ -85,7 +85,7 @@ func (s system) requireDemo(t *testing.T, drover string) {
 	require.Len(t, result.Moves, 1)
 }
 
-// firstMove runs the commands of "A first move" in docs/install.md. The lab has no systemd and no registry, so the test
+// firstMove runs the commands of "A first move" in docs/start/install.md. The lab has no systemd and no registry, so the test
 // also starts the agents and loads the image.
 func (s system) firstMove(t *testing.T) {
 	out := s.sh(t, "lab="+labName()+`

@@ -7,5 +7,5 @@
 // what is decided (agent.go, duties.go, moves.go), a network, and the clients of the pods (client.go), who notice when
 // something that they were told is lost.
 //
-// docs/lab.md says how to run it and what it shows.
+// docs/develop/lab.md says how to run it and what it shows.
 package sim

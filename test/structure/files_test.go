@@ -17,7 +17,7 @@ const maxLines = 600
 // topLevel is what may lie in the root of the repository, besides files whose name begins with a dot.
 var topLevel = []string{
 	"agent", "cmd", "configs", "docs", "durable", "internal", "state", "test", "transport", "volumes",
-	"CHANGELOG.md", "LICENSE", "Makefile", "README.md", "go.mod", "go.sum",
+	"CHANGELOG.md", "CONTRIBUTING.md", "LICENSE", "Makefile", "README.md", "SECURITY.md", "go.mod", "go.sum",
 }
 
 func checkTopLevel(tr tree) []string {

@@ -53,8 +53,11 @@ var guards = []struct {
 	}},
 	{"named pages", checkNamedPages, []breach{
 		{"state/x.go: names docs/gone.md", map[string]string{"state/x.go": "package state // see docs/gone.md\n"}},
+		{"state/x.go: names docs/moves/gone.md", map[string]string{"state/x.go": "package state // see docs/moves/gone.md\n"}},
 		{"Makefile: names docs/a.md#there", map[string]string{"Makefile": "sim: ## (docs/a.md#there)\n", "docs/a.md": "## Here\n"}},
 	}},
+	{"manual", checkManual, manualBreaches},
+	{"indexes", checkIndexes, indexBreaches},
 	{"global loggers", checkGlobalLoggers, []breach{
 		{"slog.Info", map[string]string{"agent/x.go": "package agent\nimport \"log/slog\"\nfunc f() { slog.Info(\"x\") }\n"}},
 		{"slog.Default", map[string]string{"agent/x.go": "package agent\nimport l \"log/slog\"\nvar x = l.Default()\n"}},

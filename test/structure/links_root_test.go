@@ -7,6 +7,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -37,8 +39,7 @@ func TestLinksWorkInThePackage(t *testing.T) {
 		}
 		return err
 	}))
-	pages, err := fs.Glob(os.DirFS(repo.root), "docs/*.md")
-	require.NoError(t, err)
+	pages := slices.DeleteFunc(slices.Clone(repo.files), func(file string) bool { return !strings.HasPrefix(file, "docs/") })
 	require.Subset(t, packed.files, append(pages, "README.md"))
 	for _, problem := range checkLinks(packed) {
 		t.Error(problem)

@@ -17,7 +17,7 @@ var (
 	// unslugged is what GitHub leaves out of a heading's anchor.
 	unslugged = regexp.MustCompile(`[^\pL\pN _-]`)
 	// namedPages are paths of pages in code and messages. The first group is set for another project's: "runc's docs/...".
-	namedPages = regexp.MustCompile(`(?:('s )|\.\./|[^\w/]|^)(docs/[\w-]+\.md)(?:#([\w-]+))?`)
+	namedPages = regexp.MustCompile(`(?:('s )|\.\./|[^\w/]|^)(docs/(?:[\w-]+/)?[\w-]+\.md)(?:#([\w-]+))?`)
 )
 
 // checkLinks finds links of the documentation to files that aren't there, and to headings that no page has.

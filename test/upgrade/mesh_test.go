@@ -153,7 +153,7 @@ func (m *mesh) add(site string, b binary, command ...string) {
 	m.start(site, b)
 }
 
-// replace upgrades or downgrades a node as docs/install.md says.
+// replace upgrades or downgrades a node as docs/operate/upgrade.md says.
 func (m *mesh) replace(site string, b binary) {
 	m.t.Helper()
 	m.install(site, b)

@@ -11,7 +11,7 @@ type Profile struct {
 	Conditions string // as ParseConditions reads them
 }
 
-// Profiles returns the named links. docs/lab-wan.md explains their values.
+// Profiles returns the named links. docs/develop/lab-wan.md explains their values.
 func Profiles() []Profile {
 	return []Profile{
 		{"lte", "50mbit/70ms,return-rate=15mbit,jitter=5ms,loss=0.5%,burst=2ms"},

@@ -15,7 +15,7 @@ const RestartAnnotation = "move.drover.dev/restart"
 // Finding names a kind of [Harm]. Users type these names, and checkpoints store them, so they never change.
 type Finding string
 
-// The findings, in the order of docs/limits.md.
+// The findings, in the order of docs/reference/limits.md.
 const (
 	SQLite          Finding = "sqlite"
 	Dovecot         Finding = "dovecot"

@@ -20,7 +20,7 @@ func TestAcceptedNamesEachFindingExactly(t *testing.T) {
 }
 
 func TestDocsExplainEveryFinding(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/limits.md")
+	page, err := os.ReadFile("../../../docs/reference/limits.md")
 	require.NoError(t, err)
 	for _, name := range Findings() {
 		require.Contains(t, string(page), "\n| `"+name+"` | ")

@@ -51,13 +51,15 @@ func TestLoad(t *testing.T) {
 }
 
 func TestTheManualsExampleIsValid(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/drills.md")
+	manual, err := os.ReadFile("../../../docs/operate/drills.md")
 	require.NoError(t, err)
 	_, example, _ := strings.Cut(string(manual), "```yaml\n")
 	example, _, _ = strings.Cut(example, "```")
 	_, err = Parse("drills.md", []byte(example))
 	require.NoError(t, err)
+	reference, err := os.ReadFile("../../../docs/reference/scenarios.md")
+	require.NoError(t, err)
 	for kind := range parameters() {
-		assert.Contains(t, string(manual), "| `"+kind+"` |")
+		assert.Contains(t, string(reference), "| `"+kind+"` |")
 	}
 }

@@ -81,7 +81,7 @@ func (d *decoder) kind(apiVersion, name string) (kind, bool) {
 	case name == "":
 		d.failf("", "not a Kubernetes object: want a map with apiVersion, kind and metadata")
 	case !known:
-		advice := "docs/manifest-fields.md lists the kinds"
+		advice := "docs/reference/manifest-fields.md lists the kinds"
 		if meant := yamlfile.Nearest(name, slices.Sorted(maps.Keys(d.kinds))); meant != "" {
 			advice = fmt.Sprintf("did you mean %q?", meant)
 		}

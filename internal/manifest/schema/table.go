@@ -1,5 +1,5 @@
 // Package schema decodes Kubernetes objects strictly, and says for each kind and field whether drover honours, ignores or
-// refuses it. docs/manifest-fields.md is generated from its table.
+// refuses it. docs/reference/manifest-fields.md is generated from its table.
 package schema
 
 import (

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite docs/manifest-fields.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/manifest-fields.md")
 
 // classified returns the types that a manifest can reach through honoured fields, each before those that it contains.
 func classified() []reflect.Type {
@@ -73,7 +73,7 @@ func row(owner string, r rule) string {
 }
 
 func TestReferenceIsCurrent(t *testing.T) {
-	const path, marker = "../../../docs/manifest-fields.md", "<!-- The rest is generated: go test ./internal/manifest/schema -update -->\n"
+	const path, marker = "../../../docs/reference/manifest-fields.md", "<!-- The rest is generated: go test ./internal/manifest/schema -update -->\n"
 	page, err := os.ReadFile(path)
 	require.NoError(t, err)
 	introduction, _, _ := strings.Cut(string(page), marker)

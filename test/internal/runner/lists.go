@@ -48,6 +48,7 @@ var slowKubernetesTests = []string{
 	"TestBenchKubernetes",
 	"TestFaults",
 	"TestMoveOutlastsTheRuntimeTimeout",
+	"TestTutorial",
 }
 
 // inStrictMeshes run a second time where plain nodes own the pods.

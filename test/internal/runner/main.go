@@ -1,5 +1,5 @@
 // Command runner runs the repository's test suites for the Makefile, whose variables its messages name. It continues after a failure,
-// and resumes a run that was stopped. Its arguments are flags for go test. See docs/development.md.
+// and resumes a run that was stopped. Its arguments are flags for go test. See docs/develop/development.md.
 package main
 
 import (

@@ -1,5 +1,5 @@
 // Command simulate runs meshes whose time, chance and faults come from a seed, and checks the rules of ownership after every
-// event. See docs/lab.md.
+// event. See docs/develop/lab.md.
 package main
 
 import (

@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// An earlier commit wrote this file, see docs/compatibility.md.
+// An earlier commit wrote this file, see docs/develop/compatibility.md.
 func TestSavedLimitsOfAnEarlierCommitOpen(t *testing.T) {
 	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
 		saved, err := shim.ReadJSON[savedLimits](shim.Container{Bundle: filepath.Join(dir, "bundle")}.RunFile(savedFile))

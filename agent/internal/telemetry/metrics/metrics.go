@@ -26,7 +26,7 @@ import (
 	"github.com/drover-mesh/drover/transport"
 )
 
-// Limits on the series that name a pod or another node. docs/metrics.md states them.
+// Limits on the series that name a pod or another node. docs/reference/metrics.md states them.
 const (
 	maxRunningMoves = 32
 	maxPods         = 100

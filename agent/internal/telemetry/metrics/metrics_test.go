@@ -122,7 +122,7 @@ func TestSeriesAreBoundedInALargeMesh(t *testing.T) {
 	n.await(map[string]float64{"drover_pods{phase=Running}": 300, "drover_store_used_bytes{kind=images}": 7, "drover_container_restarts_total{pod=pod-299}": 299})
 
 	got := n.scrape()
-	assert.LessOrEqual(t, len(got), 1000, "docs/metrics.md promises that")
+	assert.LessOrEqual(t, len(got), 1000, "docs/reference/metrics.md promises that")
 	assert.Contains(t, got, "drover_standby_lag_seconds{pod=pod-299}", "the most overdue")
 	assert.Contains(t, got, "drover_peer_rtt_seconds{peer=nyc,peer_site=nyc}", "a server")
 	for site := range 20 {

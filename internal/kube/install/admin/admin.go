@@ -53,7 +53,7 @@ func Find(ctx context.Context, connection *rest.Config, namespace string) (*Inst
 	case err != nil:
 		return nil, api.Errorf(api.Unavailable, what, "%w", err)
 	case len(maps.Items) == 0:
-		return nil, api.Errorf(api.NotFound, what, "it is not installed in this cluster").WithCure("install its chart; see docs/kubernetes.md")
+		return nil, api.Errorf(api.NotFound, what, "it is not installed in this cluster").WithCure("install its chart; see docs/kubernetes/install.md")
 	case len(maps.Items) > 1:
 		return nil, api.Errorf(api.FailedPrecondition, what, "the namespaces %s and %s both have its ConfigMap", maps.Items[0].Namespace, maps.Items[1].Namespace).
 			WithCure("choose one with --namespace")

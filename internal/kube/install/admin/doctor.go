@@ -91,7 +91,7 @@ func (in *Installation) checkNetwork(ctx context.Context, nodes []string) doctor
 	in.Progress(fmt.Sprintf("moving a test pod from %s to %s", nodes[0], nodes[1]))
 	address, err := in.moveTestPod(ctx, nodes[0], nodes[1], clients)
 	if err != nil {
-		f.Level, f.Found, f.Cure = doctor.Fail, err.Error(), "see the table of CNIs in docs/kubernetes.md, and the ports that nodes need"
+		f.Level, f.Found, f.Cure = doctor.Fail, err.Error(), "see the tested CNIs and the ports in docs/start/requirements.md"
 		return f
 	}
 	f.Found = fmt.Sprintf("%s moved from %s to %s, and answers pods on %d nodes", address, nodes[0], nodes[1], len(clients))

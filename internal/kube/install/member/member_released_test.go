@@ -10,7 +10,7 @@ import (
 	"github.com/drover-mesh/drover/test/fixture"
 )
 
-// An earlier commit wrote this file, see docs/compatibility.md.
+// An earlier commit wrote this file, see docs/develop/compatibility.md.
 func TestRecordOfAnEarlierCommitOpens(t *testing.T) {
 	fixture.Each(t, "kubernetes", func(t *testing.T, dir string) {
 		require.NoError(t, os.Mkdir(filepath.Join(dir, "identity"), 0o700))

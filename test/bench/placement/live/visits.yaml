@@ -1,4 +1,4 @@
-# A visit counter in three tiers that find each other by name. docs/example.md walks through it.
+# A visit counter in three tiers that find each other by name. docs/start/example.md walks through it.
 #
 #   client -> port 30080 of any node -> web (nginx) -> api (Python) -> db (Redis)
 #

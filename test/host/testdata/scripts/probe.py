@@ -1,6 +1,6 @@
 """Records all that a program can read about itself before and after each of two moves, and fails on any difference.
 
-The environment variable MAY_CHANGE lists the exceptions, from docs/limits.md. Each is a pattern for the end of a value's name.
+The environment variable MAY_CHANGE lists the exceptions, from may-change.txt. Each is a pattern for the end of a value's name.
 """
 
 import fnmatch
@@ -88,7 +88,7 @@ def main() -> None:
     before = record()
     for pattern in may_change:
         if not any(matches(name, pattern) for name in before):
-            harness.fail(f"docs/limits.md lists {pattern}, which the probe does not read")
+            harness.fail(f"may-change.txt lists {pattern}, which the probe does not read")
     for _ in range(2):
         harness.pause()
         after = record()
