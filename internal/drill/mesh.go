@@ -10,10 +10,14 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
+	"github.com/drover-mesh/drover/internal/task"
 )
 
 // defaultLease is assumed if the agent does not report the lease, which only servers do.
 const defaultLease = 6 * time.Second
+
+// thawTimeout is how long a frozen pod may take to resume before a drill refuses it.
+const thawTimeout = 10 * time.Second
 
 // mesh is what a step is planned from.
 type mesh struct {
@@ -51,7 +55,7 @@ func survey(ctx context.Context, place Place, pod string) (m mesh, err error) {
 		}
 		pod = pods[0].Name
 	}
-	if m.pod, err = home.GetPod(ctx, pod); err != nil {
+	if m.pod, err = awaitThaw(ctx, home, pod); err != nil {
 		return m, err
 	}
 	m.others = slices.DeleteFunc(pods, func(p api.Pod) bool {
@@ -78,6 +82,17 @@ func survey(ctx context.Context, place Place, pod string) (m mesh, err error) {
 		}
 		return nil
 	})
+}
+
+// awaitThaw returns a pod once it is not frozen, or after thawTimeout. Checkpoints and standby updates freeze a healthy pod briefly.
+func awaitThaw(ctx context.Context, agent Agent, name string) (api.Pod, error) {
+	deadline := time.Now().Add(thawTimeout)
+	for {
+		pod, err := agent.GetPod(ctx, name)
+		if err != nil || pod.Phase != api.PodFrozen || time.Now().After(deadline) || !task.Sleep(ctx, pollInterval) {
+			return pod, err
+		}
+	}
 }
 
 // node returns nil if the mesh has no such node.

@@ -2,6 +2,7 @@ package drill
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -77,6 +78,20 @@ func TestRefusals(t *testing.T) {
 			assert.Nil(t, m.nodes["ams"].status.GetDrill(), "nothing was registered")
 		})
 	}
+}
+
+// Each update of a standby freezes its pod for a moment.
+func TestOnlyAPodThatStaysFrozenIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newFakeMesh(), parse(t, "steps: [{move: {to: fra}}]")
+		m.pod.Phase = api.PodFrozen
+		_, err := DryRun(t.Context(), m.place(), s, Options{})
+		require.ErrorContains(t, err, "web is Frozen")
+
+		m.at(2*time.Second, func() { m.pod.Phase = api.PodRunning })
+		_, err = DryRun(t.Context(), m.place(), s, Options{})
+		require.NoError(t, err)
+	})
 }
 
 func TestTheSeedPicksTargetAndPoint(t *testing.T) {
