@@ -10,7 +10,7 @@ const (
 	Operation Purpose = iota
 	// Maintenance is periodic work of the agent, which usually finds nothing to do.
 	Maintenance
-	// Checkpointing is a checkpoint, or a restore that is being retried. The pod does not count as busy.
+	// Checkpointing is a checkpoint, a dry run's scan, or a restore that is being retried. The pod does not count as busy.
 	Checkpointing
 	// Starting is the creation of a new pod, until its first containers run.
 	Starting
@@ -51,8 +51,11 @@ func (o *Owner) TryLockFor(p Purpose, uid string) bool {
 }
 
 // Lock locks a pod for a user's request. It waits for background work, but fails at once during another [Operation].
-func (o *Owner) Lock(uid string) bool {
-	for start := time.Now(); !o.TryLock(uid); {
+func (o *Owner) Lock(uid string) bool { return o.LockFor(Operation, uid) }
+
+// LockFor is [Owner.Lock] with the given purpose.
+func (o *Owner) LockFor(p Purpose, uid string) bool {
+	for start := time.Now(); !o.TryLockFor(p, uid); {
 		if !o.AwaitUnlocked(uid, start) {
 			return false
 		}

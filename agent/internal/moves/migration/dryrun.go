@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/drover-mesh/drover/agent/api"
+	"github.com/drover-mesh/drover/agent/internal/custody/ownership"
 	"github.com/drover-mesh/drover/agent/internal/mesh/cluster"
 	"github.com/drover-mesh/drover/agent/internal/mesh/peer"
 	"github.com/drover-mesh/drover/agent/internal/node"
@@ -57,11 +58,29 @@ func (m *Manager) DryRunPlan(ctx context.Context, plan migrate.Plan) (api.Prefli
 }
 
 func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Preflight, error) {
-	result, err := migrate.LookAhead(ctx, plan, m.sourceOf(plan), peer.Client{Node: plan.Target, Transport: m.Transport})
+	source := m.sourceOf(plan)
+	if plan.Pod.Standby != nil {
+		source = betweenUpdates{source, m.Owner}
+	}
+	result, err := migrate.LookAhead(ctx, plan, source, peer.Client{Node: plan.Target, Transport: m.Transport})
 	if err != nil {
 		return result, moveError(plan, err)
 	}
 	return result, nil
+}
+
+// betweenUpdates scans a pod between two updates of its standby. An update freezes and traces the pod, which would look like
+// an obstacle. A move needs no such care, because it holds the pod's lock.
+type betweenUpdates struct {
+	migrate.Source
+	owner *ownership.Owner
+}
+
+func (s betweenUpdates) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	if s.owner.LockFor(ownership.Checkpointing, p.UID) { // if another operation holds the lock, no update runs either
+		defer s.owner.Unlock(p.UID)
+	}
+	return s.Source.Facts(ctx, p)
 }
 
 // preflightOf converts a preflight result to its API form.
