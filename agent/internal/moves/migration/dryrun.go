@@ -59,8 +59,8 @@ func (m *Manager) DryRunPlan(ctx context.Context, plan migrate.Plan) (api.Prefli
 
 func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Preflight, error) {
 	source := m.sourceOf(plan)
-	if plan.Pod.Standby != nil {
-		source = betweenUpdates{source, m.Owner}
+	if plan.Kubernetes == nil { // the kubelet's pods have no checkpoints
+		source = betweenCheckpoints{source, m.Owner}
 	}
 	result, err := migrate.LookAhead(ctx, plan, source, peer.Client{Node: plan.Target, Transport: m.Transport})
 	if err != nil {
@@ -69,15 +69,15 @@ func (m *Manager) preflight(ctx context.Context, plan migrate.Plan) (migrate.Pre
 	return result, nil
 }
 
-// betweenUpdates scans a pod between two updates of its standby. An update freezes and traces the pod, which would look like
+// betweenCheckpoints scans a pod while no checkpoint or standby update runs. Those freeze and trace the pod, which would look like
 // an obstacle. A move needs no such care, because it holds the pod's lock.
-type betweenUpdates struct {
+type betweenCheckpoints struct {
 	migrate.Source
 	owner *ownership.Owner
 }
 
-func (s betweenUpdates) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
-	if s.owner.LockFor(ownership.Checkpointing, p.UID) { // if another operation holds the lock, no update runs either
+func (s betweenCheckpoints) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
+	if s.owner.LockFor(ownership.Checkpointing, p.UID) { // if another operation holds the lock, no checkpoint runs either
 		defer s.owner.Unlock(p.UID)
 	}
 	return s.Source.Facts(ctx, p)

@@ -28,3 +28,31 @@ func TestADryRunWaitsForAStandbysUpdate(t *testing.T) {
 	}
 	m.requireUnharmed(t, counter)
 }
+
+// A user's checkpoint does the same to a pod without a standby.
+func TestADryRunWaitsForACheckpoint(t *testing.T) {
+	m := begin(t)
+	_, counter := m.redis(t, "fra", 1<<20)
+	fra := m.clients["fra"]
+	var result api.Preflight
+	var failure error
+	answered := make(chan struct{})
+	met := m.meet(t, "fra", "checkpoint.dumped", func() {
+		go func() {
+			defer close(answered)
+			result, failure = fra.Preflight(t.Context(), "redis", "ams", api.MoveOptions{})
+		}()
+		select { // a dry run that does not wait answers while the pod is frozen
+		case <-answered:
+		case <-time.After(3 * time.Second):
+		}
+	})
+	_, err := fra.CreateCheckpoint(t.Context(), "redis", "beside")
+	require.True(t, met(), "%v", err)
+	<-answered
+	require.NoError(t, err)
+	require.NoError(t, fra.RemoveCheckpoint(t.Context(), "beside"))
+	require.NoError(t, failure)
+	require.Empty(t, result.Refusals)
+	m.requireUnharmed(t, counter)
+}
