@@ -10,7 +10,6 @@ import (
 
 	"github.com/drover-mesh/drover/agent/api"
 	droverv1 "github.com/drover-mesh/drover/agent/api/v1"
-	"github.com/drover-mesh/drover/internal/task"
 )
 
 // defaultLease is assumed if the agent does not report the lease, which only servers do.
@@ -85,14 +84,12 @@ func survey(ctx context.Context, place Place, pod string) (m mesh, err error) {
 }
 
 // awaitThaw returns a pod once it is not frozen, or after thawTimeout. Checkpoints and standby updates freeze a healthy pod briefly.
-func awaitThaw(ctx context.Context, agent Agent, name string) (api.Pod, error) {
-	deadline := time.Now().Add(thawTimeout)
-	for {
-		pod, err := agent.GetPod(ctx, name)
-		if err != nil || pod.Phase != api.PodFrozen || time.Now().After(deadline) || !task.Sleep(ctx, pollInterval) {
-			return pod, err
-		}
-	}
+func awaitThaw(ctx context.Context, agent Agent, name string) (pod api.Pod, err error) {
+	poll(ctx, thawTimeout, func(context.Context) bool {
+		pod, err = agent.GetPod(ctx, name) // with poll's context, the last answer could be a timeout instead of the phase
+		return err != nil || pod.Phase != api.PodFrozen
+	})
+	return pod, cmp.Or(err, ctx.Err())
 }
 
 // node returns nil if the mesh has no such node.
