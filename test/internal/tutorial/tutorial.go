@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -65,29 +66,39 @@ func (tu Tutorial) Run(t *testing.T) {
 		out, err := os.ReadFile(outputOf(i))
 		require.NoError(t, err)
 		t.Logf("%s%s", block[1], out)
-		require.NoError(t, compare(block[2], string(out)), "the output of:\n%s", block[1])
+		if block[2] != "" {
+			assert.NoError(t, compare(block[2], string(out)), "the output of:\n%s", block[1])
+		}
 	}
 }
 
 var quantity = regexp.MustCompile(`\b[\d.]+ (ms|s|B|KiB|MiB|GiB)\b`)
 
-// compare fails unless the lines that a page shows are in the output, in their order.
+// compare fails unless the output has the lines that a page shows, and no others. If the page shows progress, the output may have
+// more lines of it: the number of pre-copy rounds varies.
 func compare(shown, output string) error {
-	lines := strings.Split(output, "\n")
-	for want := range strings.Lines(shown) {
-		i := slices.IndexFunc(lines, func(line string) bool { return essence(line) == essence(want) })
-		if i < 0 {
-			return fmt.Errorf("the page shows %q, which is not next in:\n%s", want, output)
+	want := slices.Collect(strings.Lines(shown))
+	showsProgress := slices.ContainsFunc(want, isProgress)
+	for line := range strings.Lines(output) {
+		switch {
+		case len(want) > 0 && essence(line) == essence(want[0]):
+			want = want[1:]
+		case !showsProgress || !isProgress(line):
+			return fmt.Errorf("the page does not show %q at its place in:\n%s", line, output)
 		}
-		lines = lines[i+1:]
+	}
+	if len(want) > 0 {
+		return fmt.Errorf("the page shows %q, which is missing in:\n%s", want[0], output)
 	}
 	return nil
 }
 
+func isProgress(line string) bool { return strings.HasPrefix(line, " ") }
+
 // essence leaves out what differs between runs: times, sizes, and the details of an indented line of progress.
 func essence(line string) string {
 	words := strings.Fields(quantity.ReplaceAllString(line, "N"))
-	if strings.HasPrefix(line, " ") && len(words) > 0 {
+	if isProgress(line) && len(words) > 0 {
 		return " " + words[0]
 	}
 	return strings.Join(words, " ")

@@ -18,3 +18,11 @@ func TestOnlyTimesSizesAndProgressMayDiffer(t *testing.T) {
 		assert.Equal(t, same, compare(shown, output) == nil, output)
 	}
 }
+
+func TestLinesThatThePageLacksFail(t *testing.T) {
+	assert.NoError(t, compare("hello\n", "hello\n"))
+	for _, output := range []string{"Warning: x\nhello\n", "hello\nhello\n", "hello\n  more\n"} {
+		assert.Error(t, compare("hello\n", output), output)
+	}
+	assert.Error(t, compare("  freeze\ndone\n", "  freeze\nWarning: x\ndone\n"))
+}
