@@ -167,7 +167,7 @@ func (sc *scanner) checkListing(p *process, d descriptor) {
 		return
 	}
 	if rest, _ := dir.Readdirnames(1); len(rest) > 0 {
-		sc.warn(p, "move the pod when the listing has ended", "it is listing the directory %s, and may miss or repeat entries", d.link)
+		sc.warnIfPersistent(p, "move the pod when the listing has ended", "it is listing the directory %s, and may miss or repeat entries", d.link)
 	}
 }
 

@@ -34,13 +34,14 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 			return Report{}, fmt.Errorf("inspecting the pod's processes: %w", err)
 		}
 		if sc != nil {
-			next.carryCounts(sc.findings)
+			carryCounts(next.findings, sc.findings)
+			carryCounts(next.warned, sc.warned)
 			next.carryUses(sc.passing)
 		}
 		sc = next
 		usesUnconfirmed := slices.ContainsFunc(sc.passing, passingUse.unconfirmed)
 		lasting := slices.ContainsFunc(sc.findings, func(f finding) bool { return f.patient && f.unconfirmed() && f.seen > attempt-confirmations })
-		if attempt >= attempts-1 && !lasting || !usesUnconfirmed && !slices.ContainsFunc(sc.findings, finding.unconfirmed) {
+		if attempt >= attempts-1 && !lasting || !usesUnconfirmed && !slices.ContainsFunc(slices.Concat(sc.findings, sc.warned), finding.unconfirmed) {
 			break
 		}
 		select {
@@ -53,6 +54,7 @@ func Scan(ctx context.Context, t Target) (Report, error) {
 		sc.relies(use.process, use.kind)
 	}
 	sc.report.Refusals = refusals(slices.DeleteFunc(sc.findings, finding.unconfirmed))
+	sc.warned = slices.DeleteFunc(sc.warned, finding.unconfirmed)
 	sc.report.Harms, sc.report.Warnings, sc.report.Notes, sc.report.Uses = sc.harms(), sc.lines(sc.warned), sc.lines(sc.noted), sc.usedKinds()
 	sc.report.Took = time.Since(start)
 	return sc.report, nil
@@ -83,10 +85,10 @@ func (f finding) unconfirmed() bool {
 }
 
 // carryCounts adds the previous scan's counts to the findings that persist.
-func (sc *scanner) carryCounts(before []finding) {
-	for i, f := range sc.findings {
+func carryCounts(now, before []finding) {
+	for i, f := range now {
 		if at := slices.IndexFunc(before, f.same); at >= 0 {
-			sc.findings[i].seen += before[at].seen
+			now[i].seen += before[at].seen
 		}
 	}
 }
@@ -123,6 +125,7 @@ type scanner struct {
 	events       bool // see Target.RouteEvents
 	scans        bool // the kernel has PAGEMAP_SCAN
 	reservations bool // see Target.Reservations
+	warnAtOnce   bool // see Target.WarnAtOnce
 	readsBacklog func() bool
 	kernel       *kernelstate.Reader // may be nil
 	landlocked   func(tid int) bool
@@ -150,7 +153,7 @@ func scanOnce(ctx context.Context, t Target) (*scanner, error) {
 	}
 	sc := &scanner{
 		shmem: shmem, objects: map[object][]*process{}, ends: map[uint64]socketRef{}, counted: map[uint64]bool{},
-		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog,
+		netns: t.NetNS, events: t.RouteEvents, scans: t.PagemapScan, reservations: t.Reservations, readsBacklog: t.ReadsBacklog, warnAtOnce: t.WarnAtOnce,
 		uses: map[preserve.Kind][]*process{}, harmed: map[preserve.Finding][]finding{}, landlocked: t.Landlocked, kernel: t.Kernel, kept: t.Kept,
 		report: Report{Private: map[string]int64{}, HugePool: map[int64]int64{}},
 	}

@@ -20,7 +20,7 @@ func TestTransientFindingsAreNotRefusals(t *testing.T) {
 	see := func(what func(*scanner)) {
 		next := &scanner{}
 		what(next)
-		next.carryCounts(sc.findings)
+		carryCounts(next.findings, sc.findings)
 		sc = next
 	}
 	stays := func(sc *scanner) { sc.refuseIfPersistent(p, "fix", "it stays") }
@@ -111,7 +111,7 @@ func TestASlowDiskIsNotARefusal(t *testing.T) {
 	for scans := 1; scans <= patientConfirmations; scans++ {
 		next := &scanner{}
 		next.refuseIfStuck(p, "one wait", "fix", "it sleeps")
-		next.carryCounts(sc.findings)
+		carryCounts(next.findings, sc.findings)
 		sc = next
 		require.Equal(t, time.Duration(scans)*pause < 5*time.Second, sc.findings[0].unconfirmed())
 	}

@@ -39,15 +39,15 @@ func (sc *scanner) warnOfSocket(p *process, protocol string, s kernelstate.Socke
 	case protocol == "":
 		return
 	case s.Error != 0 && unread && s.Queued == 0 && strings.HasPrefix(protocol, "UDP"): // copying the datagrams clears it
-		sc.warn(p, wait, "it has a UDP socket with unread datagrams and the pending error %s, which may be lost", unix.ErrnoName(s.Error))
+		sc.warnIfPersistent(p, wait, "it has a UDP socket with unread datagrams and the pending error %s, which may be lost", unix.ErrnoName(s.Error))
 	case s.Error == 0, strings.HasPrefix(protocol, "UDP"), protocol == "UNIX-STREAM":
 	case !tcp:
-		sc.warn(p, wait, "it has a %s socket with the pending error %s, which is lost", protocol, unix.ErrnoName(s.Error))
+		sc.warnIfPersistent(p, wait, "it has a %s socket with the pending error %s, which is lost", protocol, unix.ErrnoName(s.Error))
 	case slices.Contains([]unix.Errno{unix.ETIMEDOUT, unix.ECONNABORTED}, s.Error):
 		sc.note(p, "it has a TCP socket with the pending error %s, which becomes ECONNRESET", unix.ErrnoName(s.Error))
 	}
 	if s.Queued > 0 {
-		sc.warn(p, wait, "it has a socket with an unread error queue (MSG_ERRQUEUE), whose messages are lost")
+		sc.warnIfPersistent(p, wait, "it has a socket with an unread error queue (MSG_ERRQUEUE), whose messages are lost")
 	}
 	if s.ZeroCopies > 0 {
 		sc.harm(p, preserve.ZeroCopy, "disable MSG_ZEROCOPY in the program", "it sends with MSG_ZEROCOPY, and the numbers of the notifications would restart at 0")

@@ -16,6 +16,11 @@ func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix})
 }
 
+// warnIfPersistent is warn for state that a busy program has for a moment. The reason must be the same in every scan.
+func (sc *scanner) warnIfPersistent(p *process, fix, reason string, args ...any) {
+	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix, transient: !sc.warnAtOnce, seen: 1})
+}
+
 // warnPod is warn for state that belongs to the whole pod.
 func (sc *scanner) warnPod(fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: sc.containers[0], reason: fmt.Sprintf(reason, args...), fix: fix})

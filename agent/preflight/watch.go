@@ -51,15 +51,22 @@ func (sc *scanner) checkInotify(p *process, d descriptor) error {
 	if err != nil {
 		return err
 	}
+	watching := false
 	for line := range strings.Lines(string(info)) {
 		if strings.HasPrefix(line, "inotify wd:") {
+			watching = true
 			sc.report.Watches++
 			sc.noteWatch(p, line, "inotify")
 			sc.relies(p, preserve.Inotify)
 		}
 	}
-	if p.unread(d.fd) {
-		sc.warn(p, fixUnreadEvents, "it has unread inotify events; it gets IN_Q_OVERFLOW in their place")
+	const lost = "it has unread inotify events; it gets IN_Q_OVERFLOW in their place"
+	switch {
+	case !p.unread(d.fd):
+	case watching:
+		sc.warnIfPersistent(p, fixUnreadEvents, lost)
+	default: // removing a watch queues IN_IGNORED, which a program need not read after its last one
+		sc.note(p, lost)
 	}
 	return nil
 }
@@ -80,7 +87,7 @@ func (sc *scanner) checkFanotify(p *process, d descriptor) error {
 		}
 	}
 	if p.unread(d.fd) {
-		sc.warn(p, fixUnreadEvents, "it has unread fanotify events, which are lost")
+		sc.warnIfPersistent(p, fixUnreadEvents, "it has unread fanotify events, which are lost")
 	}
 	return nil
 }
@@ -129,8 +136,8 @@ func (sc *scanner) checkWatches(ctx context.Context) error {
 			case !ok && !complete:
 				sc.refuse(w.process, "keep the watched files on a volume", "it uses %s to watch a file (inode %d) that is not among the first %d of the container",
 					w.by, w.node.ino, maxSearched)
-			case !ok:
-				sc.refuse(w.process, "remove watches on deleted or moved files, or restart the container",
+			case !ok: // a program that waits for a lock file has such a watch for a moment
+				sc.refuseIfPersistent(w.process, "remove watches on deleted or moved files, or restart the container",
 					"it uses %s to watch a file whose path can't be found (inode %d)", w.by, w.node.ino)
 			case !inCRIUSearchPath(path) && !slices.Contains(paths[c.Name], path):
 				paths[c.Name] = append(paths[c.Name], path)

@@ -16,6 +16,9 @@ func roles() map[string]func() error {
 	return map[string]func() error{
 		"idle":                         func() error { return nil },
 		"clean":                        clean,
+		"busy":                         busy,
+		"former watcher":               formerWatcher,
+		"listing":                      func() error { _, err := beginListing(); return err },
 		"adopted by a subreaper":       func() error { return daemon(true) },
 		"adopted by the first process": func() error { return daemon(false) },
 		"subreaper":                    func() error { return supervise(1) },

@@ -116,7 +116,7 @@ func (s *Source) DumpTo(ctx context.Context, p migrate.Plan, images string) (_ I
 	if p.Source == p.Target { // a checkpoint or a standby
 		kinds = preserve.Supported(features.HasPatch)
 	}
-	found, err := s.scan(ctx, c, false, kinds) // scan again: the pod has kept running since preflight
+	found, err := s.scan(ctx, c, preflight.Target{Kept: kinds, WarnAtOnce: p.Source == p.Target}) // scan again: the pod has kept running since preflight
 	if err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ import (
 
 // Facts implements [migrate.Source].
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
-	return s.facts(ctx, p, nil)
+	return s.facts(ctx, p, preflight.Target{Reservations: true})
 }
 
 // CheckpointFacts is Facts for a checkpoint or a standby. It does not wait to see if a connection that this node keeps persists.
@@ -28,14 +28,14 @@ func (s *Source) CheckpointFacts(ctx context.Context, p state.Pod) (migrate.Fact
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	facts, err := s.facts(ctx, p, preserve.Supported(features.HasPatch))
+	facts, err := s.facts(ctx, p, preflight.Target{Reservations: true, Kept: preserve.Supported(features.HasPatch), WarnAtOnce: true})
 	if !p.CommitsOutput() { // a restore ends the connections with other hosts anyway
 		facts.Uses = slices.DeleteFunc(facts.Uses, func(u preserve.Use) bool { return u.Kind == preserve.AcceptQueues })
 	}
 	return facts, err
 }
 
-func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (migrate.Facts, error) {
+func (s *Source) facts(ctx context.Context, p state.Pod, options preflight.Target) (migrate.Facts, error) {
 	status, err := s.Driver.Status(p.UID)
 	if err != nil {
 		return migrate.Facts{}, err
@@ -47,7 +47,7 @@ func (s *Source) facts(ctx context.Context, p state.Pod, kept preserve.Set) (mig
 	if err != nil {
 		return migrate.Facts{}, err
 	}
-	found, err := s.scan(ctx, c, true, kept)
+	found, err := s.scan(ctx, c, options)
 	if err != nil {
 		return migrate.Facts{}, err
 	}
@@ -153,16 +153,15 @@ func (s *Source) kernelNotes(found preflight.Report) (lines []string) {
 	return lines
 }
 
-// scan runs the preflight scan of a pod. With reservations it also measures reserved address space, which matters only before a
-// move starts. For kept, see [preflight.Target].
-func (s *Source) scan(ctx context.Context, c driver.Layout, reservations bool, kept preserve.Set) (preflight.Report, error) {
+// scan runs the preflight scan of a pod. t has the caller's options; scan adds the pod and this node's abilities.
+func (s *Source) scan(ctx context.Context, c driver.Layout, t preflight.Target) (preflight.Report, error) {
 	features, err := s.Node.Features(ctx)
 	if err != nil {
 		return preflight.Report{}, err
 	}
-	t := preflight.Target{NetNS: c.NetNS, RouteEvents: features.RouteEvents, PagemapScan: features.PagemapScan, Reservations: reservations, Kernel: s.Kernel}
+	t.NetNS, t.RouteEvents, t.PagemapScan = c.NetNS, features.RouteEvents, features.PagemapScan
 	t.ReadsBacklog = func() bool { return s.Backlog.Check() == nil }
-	t.Landlocked, t.Kept = s.Landlocked, kept
+	t.Landlocked, t.Kernel = s.Landlocked, s.Kernel
 	for _, one := range c.Containers {
 		t.Containers = append(t.Containers, preflight.Container{
 			Name: one.Name, Init: one.Pid, Cgroups: []string{one.Cgroup.Path()}, Mounts: slices.Collect(maps.Keys(one.External)),
