@@ -18,7 +18,7 @@ func roles() map[string]func() error {
 		"clean":                        clean,
 		"busy":                         busy,
 		"former watcher":               formerWatcher,
-		"listing":                      func() error { _, err := beginListing(); return err },
+		"listing":                      beginListing,
 		"adopted by a subreaper":       func() error { return daemon(true) },
 		"adopted by the first process": func() error { return daemon(false) },
 		"subreaper":                    func() error { return supervise(1) },

@@ -5,7 +5,6 @@ package offender
 import (
 	"errors"
 	"os"
-	"os/signal"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -15,28 +14,18 @@ import (
 	"github.com/drover-mesh/drover/agent/preflight"
 )
 
-func beginListing() (dir int, err error) {
-	if dir, err = unix.Open("/", unix.O_DIRECTORY, 0); err == nil {
-		_, err = unix.Getdents(dir, make([]byte, 64))
-	}
-	return dir, err
+func beginListing() error {
+	dir, err := unix.Open("/", unix.O_DIRECTORY, 0)
+	_, err2 := unix.Getdents(dir, make([]byte, 64))
+	return errors.Join(err, err2)
 }
 
-// busy is in the middle of a listing, and has not yet read that a lock file was removed. It finishes both on SIGUSR1.
+// busy is in the middle of a listing, and has not yet read that a lock file was removed. undoOnSignal ends both.
 func busy() error {
-	lock, err := unix.Open("/lock", unix.O_CREAT, 0o600)
+	_, err := unix.Open("/lock", unix.O_CREAT, 0o600)
 	queue, err2 := unix.InotifyInit1(0)
 	_, err3 := unix.InotifyAddWatch(queue, "/lock", unix.IN_ATTRIB)
-	dir, err4 := beginListing()
-	finish := make(chan os.Signal, 1)
-	signal.Notify(finish, unix.SIGUSR1)
-	go func() {
-		<-finish
-		if errors.Join(unix.Close(queue), unix.Close(dir), unix.Close(lock)) == nil {
-			_ = os.WriteFile("/finished", nil, 0o600) // the test fails without it
-		}
-	}()
-	return errors.Join(err, err2, err3, err4, os.Remove("/lock"))
+	return errors.Join(err, err2, err3, beginListing(), os.Remove("/lock"))
 }
 
 func TestWorkThatEndsDuringTheScanIsNoFinding(t *testing.T) {
@@ -51,8 +40,8 @@ func TestWorkThatEndsDuringTheScanIsNoFinding(t *testing.T) {
 	target.Landlocked = func(tid int) bool { // each scan calls it before it reads the descriptors
 		if tid == c.init {
 			if scans++; scans == 2 {
-				require.NoError(t, unix.Kill(c.init, unix.SIGUSR1))
-				eventually(t, "it finishes", func() bool { return exists(c.disk + "/upper/finished") })
+				require.NoError(t, unix.Kill(c.init, unix.SIGUSR2))
+				eventually(t, "it finishes", func() bool { return exists(c.disk + "/upper/undone") })
 			}
 		}
 		return false
