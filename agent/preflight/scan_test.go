@@ -116,3 +116,12 @@ func TestASlowDiskIsNotARefusal(t *testing.T) {
 		require.Equal(t, time.Duration(scans)*pause < 5*time.Second, sc.findings[0].unconfirmed())
 	}
 }
+
+func TestAWatchWithoutAPathMustPersist(t *testing.T) {
+	for searchedAll, reason := range map[bool]string{true: "can't be found (inode 7)", false: "the first 2000000 of the container (inode 7)"} {
+		sc := &scanner{}
+		sc.refusePathless(watch{process: &process{}, by: "inotify", node: node{ino: 7}}, searchedAll)
+		require.Contains(t, sc.findings[0].reason, reason)
+		require.True(t, sc.findings[0].unconfirmed(), reason)
+	}
+}

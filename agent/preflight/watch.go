@@ -133,12 +133,8 @@ func (sc *scanner) checkWatches(ctx context.Context) error {
 			path, ok := searched[w.node]
 			switch {
 			case found[w.node]:
-			case !ok && !complete:
-				sc.refuse(w.process, "keep the watched files on a volume", "it uses %s to watch a file (inode %d) that is not among the first %d of the container",
-					w.by, w.node.ino, maxSearched)
-			case !ok: // a program that waits for a lock file has such a watch for a moment
-				sc.refuseIfPersistent(w.process, "remove watches on deleted or moved files, or restart the container",
-					"it uses %s to watch a file whose path can't be found (inode %d)", w.by, w.node.ino)
+			case !ok:
+				sc.refusePathless(w, complete)
 			case !inCRIUSearchPath(path) && !slices.Contains(paths[c.Name], path):
 				paths[c.Name] = append(paths[c.Name], path)
 			}
@@ -147,4 +143,13 @@ func (sc *scanner) checkWatches(ctx context.Context) error {
 		slices.SortFunc(paths[c.Name], func(a, b string) int { return strings.Count(b, "/") - strings.Count(a, "/") })
 	}
 	return nil
+}
+
+// refusePathless refuses a watch whose file was not found, if it persists: a program that waits for a lock file has one for a moment.
+func (sc *scanner) refusePathless(w watch, searchedAll bool) {
+	fix, which := "remove watches on deleted or moved files, or restart the container", "whose path can't be found"
+	if !searchedAll {
+		fix, which = "keep the watched files on a volume", fmt.Sprintf("that is not among the first %d of the container", maxSearched)
+	}
+	sc.refuseIfPersistent(w.process, fix, "it uses %s to watch a file %s (inode %d)", w.by, which, w.node.ino)
 }
