@@ -69,11 +69,13 @@ type finding struct {
 	transient bool   // it may go away by itself
 	patient   bool   // see patientConfirmations
 	of        string // identifies the instance, if a process can have several with the same reason
+	topic     string // compared in place of a reason whose details can change between scans
 	seen      int    // number of consecutive scans that found it
 }
 
 func (f finding) same(other finding) bool {
-	if f.reason != other.reason || f.of != other.of || f.container.Name != other.container.Name || (f.process == nil) != (other.process == nil) {
+	if cmp.Or(f.topic, f.reason) != cmp.Or(other.topic, other.reason) || f.of != other.of ||
+		f.container.Name != other.container.Name || (f.process == nil) != (other.process == nil) {
 		return false
 	}
 	return f.process == nil || f.process.pid == other.process.pid

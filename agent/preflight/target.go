@@ -22,7 +22,7 @@ type Target struct {
 	ReadsBacklog func() bool
 	// Kept has kinds that both ends are known to keep. Connections of these kinds are reported without a check that they persist.
 	Kept preserve.Set
-	// WarnAtOnce reports warnings without a check that they persist, which would delay each update of a standby.
+	// WarnAtOnce reports warnings after one scan. Waiting to see if they persist would delay each update of a standby.
 	WarnAtOnce bool
 	// Landlocked reports whether Landlock restricts a thread. It is nil if this node can't tell.
 	Landlocked func(tid int) bool

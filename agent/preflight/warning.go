@@ -16,9 +16,11 @@ func (sc *scanner) warn(p *process, fix, reason string, args ...any) {
 	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix})
 }
 
-// warnIfPersistent is warn for state that a busy program has for a moment. The reason must be the same in every scan.
+// warnIfPersistent is warn for state that a busy program has for a moment. args can differ between scans, as the directories of a walk do.
 func (sc *scanner) warnIfPersistent(p *process, fix, reason string, args ...any) {
-	sc.warned = append(sc.warned, finding{container: p.container, process: p, reason: fmt.Sprintf(reason, args...), fix: fix, transient: !sc.warnAtOnce, seen: 1})
+	sc.warned = append(sc.warned, finding{
+		container: p.container, process: p, reason: fmt.Sprintf(reason, args...), topic: reason, fix: fix, transient: !sc.warnAtOnce, seen: 1,
+	})
 }
 
 // warnPod is warn for state that belongs to the whole pod.

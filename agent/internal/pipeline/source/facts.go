@@ -19,7 +19,7 @@ import (
 
 // Facts implements [migrate.Source].
 func (s *Source) Facts(ctx context.Context, p state.Pod) (migrate.Facts, error) {
-	return s.facts(ctx, p, preflight.Target{Reservations: true})
+	return s.facts(ctx, p, preflight.Target{Reservations: true}) // reserved address space matters only before a move starts
 }
 
 // CheckpointFacts is Facts for a checkpoint or a standby. It does not wait to see if a connection that this node keeps persists.
