@@ -354,7 +354,16 @@ func TestJoinRetriesUnknownOutcome(t *testing.T) {
 	require.Len(t, tok.Used, 1)
 
 	w.ams.enroller.State = &unsure{State: w, left: 1000}
-	_, err = w.join(w.token(nil), "sin", time.Second)
+	_, key, err := ed25519.GenerateKey(rand.Reader)
+	require.NoError(t, err)
+	ctx, giveUp := context.WithTimeout(t.Context(), time.Minute)
+	defer giveUp()
+	token = w.token(nil)
+	_, err = transport.Join(ctx, transport.JoinConfig{Token: token, Addr: w.ams.Addr(), Node: "sin", Key: key, Waiting: func(string) {
+		if tok, _ := w.View().Token(token.ID()); len(tok.Used) > 0 { // only a request that was sent can have an unknown outcome
+			giveUp()
+		}
+	}})
 	var failed *transport.JoinError
 	require.ErrorAs(t, err, &failed)
 	require.True(t, failed.Unknown)
