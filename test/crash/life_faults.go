@@ -38,7 +38,8 @@ func (e *edge) faults() []kind {
 		}),
 		at("offline", "cut the links and the power of %s; the power returns first", e.rebootOffline),
 		at("disk", "fill the disk of %s", func(ctx context.Context, site string) error {
-			return e.Exec(ctx, site, "sh", "-c", `cd /var/lib/drover; fallocate -l $(df -B1 --output=avail . | tail -1) full; cat /dev/zero >>full; sleep 8; rm full`).Run()
+			// Without the sync, a power cut in the next seconds brings the file back.
+			return e.Exec(ctx, site, "sh", "-c", `cd /var/lib/drover; fallocate -l $(df -B1 --output=avail . | tail -1) full; cat /dev/zero >>full; sleep 8; rm full && sync .`).Run()
 		}),
 		at("ahead", "start %s 70 days ahead", func(ctx context.Context, site string) error { return e.wrongClock(ctx, site, 70*24*time.Hour) }),
 		at("behind", "start %s 3 hours behind", func(ctx context.Context, site string) error { return e.wrongClock(ctx, site, -3*time.Hour) }),
