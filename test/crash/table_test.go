@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -91,6 +92,25 @@ func TestRuns(t *testing.T) {
 	require.True(t, runs(group))
 	write("cgroup.events", "populated 1\nfrozen 1\n")
 	require.False(t, runs(group))
+}
+
+func TestEachPodHasItsOwnGate(t *testing.T) {
+	moves := t.TempDir()
+	restore := func(uid, container string, files ...string) {
+		work := filepath.Join(moves, "m-"+uid, "restore", container)
+		require.NoError(t, os.MkdirAll(work, 0o700))
+		for _, name := range append(files, "restore.json") {
+			require.NoError(t, os.WriteFile(filepath.Join(work, name), []byte(`{"Cgroup":"/pods/`+uid+"/"+container+`"}`), 0o600))
+		}
+	}
+	restore("a", "redis")
+	require.True(t, gated(moves, "a"))
+	assert.False(t, gated(moves, "b"), "another pod's restore must not hide a second copy")
+	restore("b", "redis", "resuming")
+	assert.True(t, gated(moves, "a"), "only another pod has resumed")
+	require.False(t, gated(moves, "b"))
+	restore("a", "sidecar", "resuming")
+	require.False(t, gated(moves, "a"), "one container is enough")
 }
 
 func TestSumsCountCases(t *testing.T) {

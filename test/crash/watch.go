@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/drover-mesh/drover/agent/criu"
 	"github.com/drover-mesh/drover/test/lab"
 )
 
@@ -83,7 +84,10 @@ func (g *ground) running(uid string) (sites []string) {
 	// A restored pod sleeps in its cgroup before it has ever run. Whether it may run says the gate, which is asked only if it
 	// matters.
 	if len(sites) > 1 {
-		sites = slices.DeleteFunc(sites, g.gated)
+		sites = slices.DeleteFunc(sites, func(site string) bool {
+			moves, err := g.Path(site, "/run/drover/moves")
+			return err != nil || gated(moves, uid) // an error means that it has just lost its power
+		})
 	}
 	return sites
 }
@@ -108,15 +112,21 @@ func frozen(group string) bool {
 	return err == nil && bytes.Contains(events, []byte("frozen 1"))
 }
 
-// gated says whether a restore is under way at a site whose pod has not begun to run.
-func (g *ground) gated(site string) bool {
-	dir, err := g.Path(site, "/run/drover/moves")
-	if err != nil {
-		return true // it has just lost its power
+// gated reports whether a site's moves hold a restore of this pod, and none of its containers has begun to run.
+// Other pods may arrive at the same time, and their gates say nothing of this one.
+func gated(moves, uid string) (waits bool) {
+	works, _ := filepath.Glob(moves + "/*/restore/*")
+	for _, work := range works {
+		restore, err := criu.OpenRestore(work)
+		if err != nil || !strings.Contains(restore.Cgroup(), "/pods/"+uid+"/") {
+			continue
+		}
+		if begun, _ := filepath.Glob(work + "/resum*"); len(begun) > 0 { // restore.Ran would look outside the site's mounts
+			return false
+		}
+		waits = true
 	}
-	restores, _ := filepath.Glob(dir + "/*/restore/*/restore.json")
-	begun, _ := filepath.Glob(dir + "/*/restore/*/resum*")
-	return len(restores) > 0 && len(begun) == 0
+	return waits
 }
 
 // freezerRoot is where the cgroup hierarchy is that freezes.
