@@ -31,6 +31,25 @@ const (
 const freezePods = `for f in /sys/fs/cgroup/freezer/pods/*/freezer.state; do [ ! -e $f ] || echo FROZEN >$f; done
 	for f in /sys/fs/cgroup/pods/*/cgroup.freeze; do [ ! -e $f ] || echo 1 >$f; done`
 
+// maxRTO is the longest that Linux waits before it retransmits. With output commit a round trip takes seconds, so a few lost
+// segments bring a client close to that.
+const maxRTO = 2 * time.Minute
+
+// backoffConn extends each read deadline by the time that its TCP may take to resend a lost request.
+type backoffConn struct{ net.Conn }
+
+func (c backoffConn) SetReadDeadline(t time.Time) error { return c.Conn.SetReadDeadline(t.Add(maxRTO)) }
+
+func allowBackoff(dial workload.Dialer) workload.Dialer {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		return backoffConn{conn}, nil
+	}
+}
+
 // The host of a Redis that has a standby loses its power. The Redis goes on elsewhere with what it had at the last renewal, says what was lost,
 // and has another standby; its client had noticed nothing of the renewals. These go on with what the other node has, whatever happens to the agents. Another, whose answers wait for its standby, loses nothing that it has
 // told its client, nor the connection. The agent there is killed while the first of them waits to run.
@@ -56,7 +75,7 @@ func TestPodGoesOnFromItsStandby(t *testing.T) {
 	filled := read()
 	set := time.Now()
 	bank := m.run(t, "fra", []byte(strings.NewReplacer("name: redis\n  ", "name: bank\n  ", "standby-every: 1s", `output-commit: "true"`).Replace(manifest)))
-	customer, err := workload.NewCounter(t.Context(), m.Dialer(lab.ClientSite), net.JoinHostPort(bank.Address, "6379"))
+	customer, err := workload.NewCounter(t.Context(), allowBackoff(m.Dialer(lab.ClientSite)), net.JoinHostPort(bank.Address, "6379"))
 	require.NoError(t, err)
 	customer.Start()
 	copies := m.watchCopies(t, redis.UID)
@@ -99,6 +118,7 @@ func TestPodGoesOnFromItsStandby(t *testing.T) {
 	require.Equal(t, "standby", pod.Origin.Kind)
 	require.Equal(t, "it had", client.Get(t.Context(), "what").Val())
 	require.Equal(t, filled, read(), "a digest of 100 MiB")
+	require.NoError(t, customer.Await(t.Context(), 1), "the request that was lost with fra") // the read deadline bounds this
 	m.requireUnharmed(t, customer)
 	t.Log(m.do(t, "ams", "pod", "get", "bank"))
 	eventually(t, "ams has a standby", func() error {
