@@ -34,7 +34,11 @@ type Image struct {
 }
 
 func (s *Store) imagePath(name oci.Name) string {
-	sum := sha256.Sum256([]byte(name.String())) // an image name can be too long for a file name
+	key := name.String()
+	if strings.Contains(name.Registry, "_") {
+		key = "/" + key // earlier releases spelled these names so, and their records must still be found
+	}
+	sum := sha256.Sum256([]byte(key)) // an image name can be too long for a file name
 	return filepath.Join(s.dir, "images", hex.EncodeToString(sum[:])+".json")
 }
 
@@ -64,6 +68,7 @@ func (s *Store) readImage(path string) (Image, error) {
 	if err := json.Unmarshal(content, &image); err != nil {
 		return Image{}, fmt.Errorf("%s: %w: %w", path, ErrCorrupt, err)
 	}
+	image.Name = strings.TrimPrefix(image.Name, "/") // see imagePath
 	return image, nil
 }
 

@@ -3,6 +3,7 @@ package volumes
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -34,6 +35,27 @@ func TestNamesAreThoseOfDocker(t *testing.T) {
 	}
 	_, err = s.Tag(image, "redis@"+string(image.Digest))
 	require.ErrorContains(t, err, "a digest is computed, not given")
+}
+
+// Earlier releases recorded such a name with a leading slash, which made it impossible to remove or copy.
+func TestAStoredImageWithAnUnderscoreInItsRegistry(t *testing.T) {
+	const name, stored = "my_site.lan/app:1", "/my_site.lan/app:1"
+	s := newStore(t)
+	image, err := load(t, s, name, bytes.NewReader(sampleTar(t)))
+	require.NoError(t, err)
+	record := filepath.Join(s.dir, "images", hexOf(oci.DigestOf([]byte(stored)))+".json")
+	require.FileExists(t, record)
+	image.Name = stored
+	content, err := json.Marshal(image)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(record, content, 0o600))
+
+	found, err := s.Image(name)
+	require.NoError(t, err)
+	_, err = s.Remove(name)
+	require.NoError(t, err)
+	require.NoFileExists(t, record)
+	require.Equal(t, name, found.Name)
 }
 
 func TestAnImageIsFoundByItsDigest(t *testing.T) {

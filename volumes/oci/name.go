@@ -2,6 +2,7 @@ package oci
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/distribution/reference"
 
@@ -23,7 +24,8 @@ func ParseName(s string) (Name, error) {
 	if err != nil {
 		return Name{}, fmt.Errorf("image name %.200q is %w: take [REGISTRY/]REPOSITORY[:TAG], in lower case but for the tag: %w", s, ErrName, err)
 	}
-	n := Name{Registry: reference.Domain(named), Repository: reference.Path(named)}
+	var n Name
+	n.Registry, n.Repository, _ = strings.Cut(named.Name(), "/") // reference.Domain is empty for a host with an underscore
 	switch r := named.(type) {
 	case reference.Tagged:
 		n.Tag = r.Tag()

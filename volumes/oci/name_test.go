@@ -19,6 +19,8 @@ func TestNamesAreReadAsDockersUsersMeanThem(t *testing.T) {
 		"localhost/app":                   {"localhost/app:latest", "localhost/app:latest"},
 		"localhost:5000/app":              {"localhost:5000/app:latest", "localhost:5000/app:latest"},
 		"10.0.0.5:5000/app:2":             {"10.0.0.5:5000/app:2", "10.0.0.5:5000/app:2"},
+		"my_site.lan/team/app":            {"my_site.lan/team/app:latest", "my_site.lan/team/app:latest"},
+		"my_team/app":                     {"docker.io/my_team/app:latest", "my_team/app:latest"},
 		"redis@" + digest:                 {"docker.io/library/redis@" + digest, "redis@" + digest},
 		"redis:7@" + digest:               {"docker.io/library/redis@" + digest, "redis@" + digest},
 	} {
