@@ -149,7 +149,7 @@ func (sc *scanner) checkWatches(ctx context.Context) error {
 func (sc *scanner) refusePathless(w watch, searchedAll bool) {
 	fix, which := "remove watches on deleted or moved files, or restart the container", "whose path can't be found"
 	if !searchedAll {
-		fix, which = "keep the watched files on a volume", fmt.Sprintf("that is not among the first %d of the container", maxSearched)
+		fix, which = "keep the watched files on a volume", fmt.Sprintf("that is not among the first %d files of the container", maxSearched)
 	}
 	sc.refuseIfPersistent(w.process, fix, "it uses %s to watch a file %s (inode %d)", w.by, which, w.node.ino)
 }
