@@ -37,9 +37,10 @@ func TestMeshUpgrade(t *testing.T) {
 func TestStatusShowsTheFeatureLevel(t *testing.T) {
 	for want, status := range map[string]api.Status{
 		"level 1, the latest": {AppliedIndex: 9, FeatureLevel: 1, LatestFeatureLevel: 1},
-		"level 1; all nodes support level 2: run drover mesh upgrade": {AppliedIndex: 9, FeatureLevel: 1, LatestFeatureLevel: 2, UpgradeAvailable: true},
-		"level 0; for level 1, upgrade drover on fra, nyc":            {AppliedIndex: 9, LatestFeatureLevel: 1, NodesToUpgrade: []string{"fra", "nyc"}},
-		"level not known yet": {LatestFeatureLevel: 1},
+		"level 1; all nodes support level 2: run drover mesh upgrade":   {AppliedIndex: 9, FeatureLevel: 1, LatestFeatureLevel: 2, UpgradeAvailable: true},
+		"level 1; this node supports level 2":                           {AppliedIndex: 9, FeatureLevel: 1, LatestFeatureLevel: 2},
+		"level 0; for level 1, upgrade drover on fra, nyc":              {AppliedIndex: 9, LatestFeatureLevel: 1, NodesToUpgrade: []string{"fra", "nyc"}},
+		"level not known yet":                                           {LatestFeatureLevel: 1},
 		"level not reported: this node's agent predates feature levels": {AppliedIndex: 9},
 	} {
 		c, code := drover(t, apitest.Serve(t, &apitest.Backend{Status: status}, nil), []string{"status"})

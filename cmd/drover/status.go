@@ -105,6 +105,8 @@ func describeFeatureLevel(s api.Status) string {
 		return fmt.Sprintf("level %d; all nodes support level %d: run drover mesh upgrade", s.FeatureLevel, s.LatestFeatureLevel)
 	case len(s.NodesToUpgrade) > 0:
 		return fmt.Sprintf("level %d; for level %d, upgrade drover on %s", s.FeatureLevel, s.LatestFeatureLevel, strings.Join(s.NodesToUpgrade, ", "))
+	case s.FeatureLevel < s.LatestFeatureLevel:
+		return fmt.Sprintf("level %d; this node supports level %d", s.FeatureLevel, s.LatestFeatureLevel)
 	}
 	return fmt.Sprintf("level %d, the latest", s.FeatureLevel)
 }

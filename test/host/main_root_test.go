@@ -58,7 +58,7 @@ func runAll(m *testing.M) (code int, err error) {
 	labs := append([]string{
 		demoName, tourName, joinName, backupName, rotateName, tunnelName, egressName, strictName, rolesName, routedName, bgpName, tracedName, faultsName,
 		benchName, alarmName, lossyName, followName, shotName, shortName, longName, initName, rebootName, emptyName, powerName, absentName,
-		leftName, updateName, offlineName, quotaName, standbyName, sqliteName, exampleName,
+		leftName, updateName, offlineName, aloneName, quotaName, standbyName, sqliteName, exampleName,
 	}, meshNames...)
 	before, err := lab.Snapshot(labs...)
 	if err != nil {
@@ -132,6 +132,7 @@ var (
 	leftName    = testlab.Name("left")
 	updateName  = testlab.Name("update")
 	offlineName = testlab.Name("offline")
+	aloneName   = testlab.Name("alone")
 	emptyName   = testlab.Name("empty")
 	quotaName   = testlab.Name("quota")
 	standbyName = testlab.Name("standby")

@@ -100,3 +100,19 @@ func TestANodeWorksWithoutTheMeshAfterAReboot(t *testing.T) {
 	m.awaitListed(t, "safe .*Running")
 	require.Empty(t, m.inSite(t, "fra", storedSecrets))
 }
+
+// A server that starts alone knows Raft's members, but has not applied the log that has their feature levels.
+func TestAnOfflineServerAsksForNoUpgrade(t *testing.T) {
+	m := ownLab(t, lab.Options{Name: aloneName, Sites: 3})
+	m.awaitWhole(t)
+	for site := range m.clients {
+		require.NoError(t, m.StopAgent(t.Context(), site))
+	}
+	require.NoError(t, m.KeepAgent(t.Context(), "ams", true))
+	var status string
+	require.True(t, waitFor(func() bool {
+		status, _, _ = m.drover(t, "ams", "status")
+		return strings.Contains(status, "it runs the pods that no other node can have")
+	}), "ams is offline")
+	require.NotContains(t, status, "upgrade drover on")
+}

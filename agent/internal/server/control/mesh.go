@@ -92,7 +92,8 @@ func (h *Mesh) GetStatus(ctx context.Context) (api.Status, error) {
 	}
 	s.Problems = append(s.Problems, h.brokenTunnels(nodes)...)
 	if s.StateSaved = h.State.Saved(); !s.StateSaved.IsZero() {
-		s.FeatureLevel, s.UpgradeAvailable = uint32(v.FeatureLevel()), false
+		// The quorum's state is not loaded yet, so it can't tell which nodes are behind.
+		s.FeatureLevel, s.UpgradeAvailable, s.NodesToUpgrade = uint32(v.FeatureLevel()), false, nil
 		s.Problems = append(s.Problems, "this node has not reached a majority of the servers since it started: it runs the pods that no other node can have, "+
 			"from the state that it saved at "+s.StateSaved.UTC().Format(time.DateTime+" MST")+
 			". If the node was removed from the mesh, switch it off: those pods may run twice")
