@@ -49,7 +49,7 @@ func TestWebViewScreenshot(t *testing.T) {
 			m.run(t, site, fmt.Appendf(nil, touchingPod, pod, 4<<20, 10))
 		}
 	}
-	m.run(t, "ams", fmt.Appendf(nil, touchingPod, "game", 128<<20, 2000))
+	m.run(t, "ams", fmt.Appendf(nil, touchingPod, "game", 64<<20, 200)) // beside a browser, two busy cores send about 900 pages a second
 	for pair, ms := range map[[2]string]time.Duration{
 		{"ams", "fra"}: 8, {"ams", "nyc"}: 76, {"fra", "nyc"}: 84, {"ams", "sin"}: 162, {"fra", "sin"}: 154,
 		{"nyc", "sin"}: 228, {"ams", "syd"}: 256, {"fra", "syd"}: 248, {"nyc", "syd"}: 204, {"sin", "syd"}: 92,
@@ -78,7 +78,7 @@ func TestWebViewScreenshot(t *testing.T) {
 
 	// The picture shows the result of one move, while a slow one is still on the map.
 	var moves sync.WaitGroup
-	defer moves.Wait()
+	t.Cleanup(moves.Wait) // after a failure, the end of ctx cancels them
 	slow, cancel := context.WithCancel(ctx)
 	defer cancel()
 	moves.Go(func() {
@@ -94,6 +94,8 @@ func TestWebViewScreenshot(t *testing.T) {
 	tab.AwaitText(".totals", "last 3 moves")
 	path := cmp.Or(*screenshot, filepath.Join(t.TempDir(), "web.png"))
 	tab.Screenshot(path)
+	cancel()
+	moves.Wait()
 	info, err := os.Stat(path)
 	require.NoError(t, err)
 	assert.Less(t, info.Size(), int64(200_000))
