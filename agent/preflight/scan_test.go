@@ -118,7 +118,7 @@ func TestASlowDiskIsNotARefusal(t *testing.T) {
 }
 
 func TestAWatchWithoutAPathMustPersist(t *testing.T) {
-	for searchedAll, reason := range map[bool]string{true: "can't be found (inode 7)", false: "the first 2000000 of the container (inode 7)"} {
+	for searchedAll, reason := range map[bool]string{true: "can't be found (inode 7)", false: "the first 2000000 files of the container (inode 7)"} {
 		sc := &scanner{}
 		sc.refusePathless(watch{process: &process{}, by: "inotify", node: node{ino: 7}}, searchedAll)
 		require.Contains(t, sc.findings[0].reason, reason)
