@@ -49,7 +49,7 @@ func TestWebViewScreenshot(t *testing.T) {
 			m.run(t, site, fmt.Appendf(nil, touchingPod, pod, 4<<20, 10))
 		}
 	}
-	m.run(t, "ams", fmt.Appendf(nil, touchingPod, "game", 64<<20, 200)) // beside a browser, two busy cores send about 900 pages a second
+	m.run(t, "ams", fmt.Appendf(nil, touchingPod, "game", 16<<20, 40)) // a busy machine sends as few as 250 pages a second
 	for pair, ms := range map[[2]string]time.Duration{
 		{"ams", "fra"}: 8, {"ams", "nyc"}: 76, {"fra", "nyc"}: 84, {"ams", "sin"}: 162, {"fra", "sin"}: 154,
 		{"nyc", "sin"}: 228, {"ams", "syd"}: 256, {"fra", "syd"}: 248, {"nyc", "syd"}: 204, {"sin", "syd"}: 92,
@@ -81,14 +81,17 @@ func TestWebViewScreenshot(t *testing.T) {
 	t.Cleanup(moves.Wait) // after a failure, the end of ctx cancels them
 	slow, cancel := context.WithCancel(ctx)
 	defer cancel()
+	moved := make(chan error, 1)
 	moves.Go(func() {
-		_, err := m.migrate(ctx, t, "ams", "game", "nyc")
-		assert.NoError(t, err)
+		// The limit leaves the slow move time to begin, also on a fast machine.
+		_, err := m.clients["ams"].Migrate(ctx, "game", "nyc", api.MoveOptions{Bandwidth: 4_000_000}, &watcher{t: t})
+		moved <- err
 	})
 	tab.AwaitText(".current h2", "game")
 	moves.Go(func() {
 		m.clients["ams"].Migrate(slow, "cache", "fra", api.MoveOptions{Bandwidth: 50_000}, &watcher{t: t})
 	})
+	require.NoError(t, <-moved)
 	tab.AwaitText(".current .pause", "Downtime")
 	tab.Await(`document.querySelectorAll('.mover').length === 1 && document.querySelectorAll('.chip.busy').length === 1`)
 	tab.AwaitText(".totals", "last 3 moves")
